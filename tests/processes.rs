@@ -3,6 +3,7 @@
 mod attackers;
 mod audit;
 mod cluster;
+mod crowd;
 mod damaged_log;
 mod demo;
 mod drain;

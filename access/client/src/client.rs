@@ -85,6 +85,8 @@ pub struct Session {
     interval: Duration,
     /// Uptime before which the user does not shake.
     rests_until: Duration,
+    /// Node whose answer to the last shake was lost. It alone can give that ticket again, so the next shake goes there.
+    unanswered: Option<usize>,
 }
 
 impl Session {
@@ -94,7 +96,7 @@ impl Session {
         token.truncate(token.trim_end().len());
         let user = token::claimed_user(token.as_bytes()).unwrap_or_default();
         let (near, interval, rests_until) = (user.0 as usize, Duration::ZERO, Duration::ZERO);
-        Session { user, near, history: None, resources: 0, token, interval, rests_until }
+        Session { user, near, history: None, resources: 0, token, interval, rests_until, unanswered: None }
     }
 
     fn hear(&mut self, answer: &Result<Answer, HttpError>) {
@@ -208,9 +210,12 @@ impl<T: Transport> Client<T> {
     ) -> Result<A, CallError> {
         let until = self.clock.uptime().saturating_add(patience);
         let (mut may_be_done, mut retry_after) = (false, RETRY_AFTER);
+        let again = session.unanswered.take_if(|_| class == Class::Shake);
         for round in 0.. {
             let priority = class.priority(session.user, self.clock.now());
-            for node in order(&self.nodes, session.near, priority, self.clock.uptime()) {
+            let mut nodes = order(&self.nodes, session.near, priority, self.clock.uptime());
+            nodes.sort_by_key(|node| Some(*node) != again);
+            for node in nodes {
                 let (user, body) = (session.user, body.clone());
                 let request = Request { user, node, path, body, token: &session.token };
                 let answer = self.transport.send(&request).await;
@@ -219,7 +224,13 @@ impl<T: Transport> Client<T> {
                 session.hear(&answer);
                 match read(&answer) {
                     Err(CallError::Busy { retry_after: asked }) => retry_after = retry_after.max(asked),
-                    Err(CallError::Unknown) => may_be_done = true,
+                    Err(CallError::Unknown) => {
+                        may_be_done = true;
+                        // Once only: a node that stands still must not keep the user from the others.
+                        if class == Class::Shake && again != Some(node) {
+                            session.unanswered = Some(node);
+                        }
+                    }
                     settled => return settled,
                 }
                 if may_be_done && until <= uptime {
@@ -305,6 +316,18 @@ mod tests {
             CallError::Unknown => "unknown".to_owned(),
         });
         (outcome, client.transport.asked)
+    }
+
+    #[tokio::test]
+    async fn after_a_lost_answer_the_same_node_is_asked_once_more_and_then_another() {
+        let clock = Arc::new(ManualClock::default());
+        let answers = ["lost", "well", "well"];
+        let scripted = Scripted { answers, clock: Arc::clone(&clock), asked: Vec::new() };
+        let (mut client, mut session) = (Client::over(scripted, 3, clock), Session::new(String::new()));
+        for expected in [Err(CallError::Unknown), Err(CallError::Unknown), Ok(Shaken::Nothing)] {
+            assert_eq!(client.shake(&mut session).await, expected);
+        }
+        assert_eq!(client.transport.asked, [0, 0, 1]);
     }
 
     #[tokio::test]
