@@ -129,17 +129,24 @@ impl Returns {
         self.waiting.is_empty()
     }
 
-    /// Writes the waiting returns to the store. Unconfirmed ones wait on; the error is the last refusal.
+    /// Writes the waiting returns to the store, each after the one before: that of a process's last claim tells
+    /// operators that it keeps nothing. Unconfirmed ones wait on.
     pub async fn write(&mut self, kv: &dyn Kv, disk: &dyn Disk) -> Result<(), String> {
-        let sends = self.waiting.iter().map(|returned| {
-            let ReturnedRange { build, slot, file, from, generation, first, at_ms } = *returned;
+        while let Some(&ReturnedRange { build, slot, file, from, generation, first, at_ms }) =
+            self.waiting.first()
+        {
             let place = ClaimPlace { slot, file, from, generation };
-            async move { give_back(kv, (build, place), &ReturnRecord { format: FORMAT, first, at_ms }).await }
-        });
-        let answers = futures_util::future::join_all(sends).await;
-        let mut confirmed = answers.iter().map(Result::is_ok);
-        self.waiting.retain(|_| !confirmed.next().expect("an answer for each"));
-        if self.waiting.is_empty() && self.is_saved {
+            match give_back(kv, (build, place), &ReturnRecord { format: FORMAT, first, at_ms }).await {
+                Ok(()) => {}
+                Err(error @ (KvError::Unknown(_) | KvError::Unavailable(_))) => {
+                    return Err(format!("ranges are not given back yet: {error}"));
+                }
+                // It would be refused for ever, and keep the node from claiming.
+                Err(error) => tracing::error!(%slot, %file, first, %error, "the rest of a claim is skipped"),
+            }
+            self.waiting.remove(0);
+        }
+        if self.is_saved {
             match disk.remove(&self.path) {
                 Err(error) if error.kind() != io::ErrorKind::NotFound => {
                     tracing::warn!(path = %self.path.display(), %error, "it is written again at the next start");
@@ -147,8 +154,7 @@ impl Returns {
                 _ => self.is_saved = false,
             }
         }
-        let refusal = answers.into_iter().rev().find_map(Result::err);
-        refusal.map_or(Ok(()), |error| Err(format!("ranges are not given back yet: {error}")))
+        Ok(())
     }
 
     /// Saves the waiting returns for the next start. After an error their records are skipped.

@@ -189,10 +189,12 @@ impl Driver {
         }
         self.retire();
         self.publish();
-        if !self.returns.is_empty() {
-            problems.extend(self.returns.write(&*self.kv, &*self.disk).await.err());
-        }
-        let pause = match self.supply().await {
+        let supplied = async {
+            // A claim says how much its process has not issued, and waiting returns are not part of that.
+            self.returns.write(&*self.kv, &*self.disk).await?;
+            self.supply().await
+        };
+        let pause = match supplied.await {
             Ok(pause) => pause,
             Err(problem) => {
                 // Users are not asked to wait for a store that does not answer.
@@ -356,7 +358,7 @@ impl Driver {
             let first = range.close();
             *self.state.issued.entry(range.place.slot).or_insert(0) += u64::from(first - range.place.from);
             if first < range.to {
-                self.progress.last = None;
+                self.progress.last.take_if(|(last, _)| *last == range.place);
                 self.returns.add(build, range.place, first, self.clock.now());
             }
         }

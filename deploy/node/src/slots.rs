@@ -65,18 +65,18 @@ fn count(
     last_boots: &BTreeMap<NodeId, u32>,
 ) -> Result<SlotFigures> {
     let files = || roster.files.iter().filter(|entry| entry.slot == slot);
-    // The last claim of each process: its revision, and how much the process had not issued then.
-    let mut last: BTreeMap<Owner, (i64, u32)> = BTreeMap::new();
-    let mut returned: BTreeMap<ClaimPlace, i64> = BTreeMap::new();
+    // The last claim of each process: its revision and place, and how much the process had not issued then.
+    let mut last: BTreeMap<Owner, (i64, ClaimPlace, u32)> = BTreeMap::new();
+    let mut returned: BTreeSet<ClaimPlace> = BTreeSet::new();
     for pair in pairs {
         match ClaimPlace::parse(roster.build, &String::from_utf8_lossy(&pair.key)) {
-            Some((_, ClaimKind::Claim)) => {
+            Some((place, ClaimKind::Claim)) => {
                 let Versioned { record: claim, revision } = Versioned::<ClaimRecord>::read(pair)?;
                 let owner = Owner { node: claim.node, boot_epoch: claim.boot_epoch };
-                let newest = last.entry(owner).or_default();
-                *newest = (revision, claim.held).max(*newest);
+                let this = (revision, place, claim.held);
+                last.entry(owner).and_modify(|newest| *newest = this.max(*newest)).or_insert(this);
             }
-            Some((place, ClaimKind::Return)) => drop(returned.insert(place, pair.mod_revision)),
+            Some((place, ClaimKind::Return)) => drop(returned.insert(place)),
             None => {}
         }
     }
@@ -85,17 +85,15 @@ fn count(
         let free: u64 = claims.free(entry.no).map(|free| u64::from(free.to - free.place.from)).sum();
         zones.entry(entry.home.zone()).or_default().left += free;
     }
-    let mut owned: BTreeMap<Owner, (u64, bool)> = BTreeMap::new();
+    let mut owned: BTreeMap<Owner, u64> = BTreeMap::new();
     for (place, range) in claims.owned() {
-        let (records, closed) = owned.entry(range.owner).or_default();
-        *records += u64::from(range.to - place.from);
-        // A process gives back all it holds at once.
-        let last_claim = last.get(&range.owner).map_or(0, |(revision, _)| *revision);
-        *closed |= returned.get(&place).is_some_and(|revision| last_claim < *revision);
+        *owned.entry(range.owner).or_default() += u64::from(range.to - place.from);
     }
-    for (owner, (records, closed)) in owned {
+    for (owner, records) in owned {
         let figures = zones.entry(owner.node.zone()).or_default();
-        let at_most = if closed { 0 } else { last.get(&owner).map_or(0, |(_, held)| u64::from(*held)) };
+        // A process returns its last claim after all the others.
+        let open = last.get(&owner).filter(|(_, place, _)| !returned.contains(place));
+        let at_most = open.map_or(0, |(_, _, held)| u64::from(*held));
         let (held, place) = match answering.get(&owner.node) {
             Some((boot_epoch, held)) if *boot_epoch == owner.boot_epoch => {
                 (held.get(&slot).copied().unwrap_or(0), &mut figures.left)
@@ -197,6 +195,9 @@ mod tests {
         assert_eq!(store.zone("a", &[]).await, [28, 50, 22, 0]);
         store.boot("a1", 2).await;
         assert_eq!(store.zone("a", &[("a1", 2, 0)]).await, [28, 50, 0, 22]);
+        assert_eq!(store.zone("a", &[]).await, [28, 50, 0, 22]);
+        // It ended between two returns: the second claim may still be whole.
+        store.give_back((0, 0, 30)).await;
         assert_eq!(store.zone("a", &[]).await, [28, 50, 0, 22]);
         // What it gave back before it ended was not skipped.
         store.give_back((0, 30, 45)).await;
