@@ -2,12 +2,13 @@
 //! processes, one of them dead or standing still.
 
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use hongbao::cli::token::Login;
 use serde_json::json;
-use tests::{DevCluster, NODES, Ran, eventually, hongbao, path, within};
+use tests::{DevCluster, NODES, Ran, eventually, hongbao, path, run, within};
 use world::Clock;
 use world::clock::SystemClock;
 
@@ -54,18 +55,23 @@ fn check_without(node: &str, signal: &str) {
             assert!(ran.err.contains(words), "{line}: {}", ran.err);
         }
     }
-    for line in [
-        "key list",
-        "key revoke 1 --yes",
-        "key activate 1 --yes",
-        "token issue --user 7",
-        "quota 1000 --yes",
-        "pause --yes --event gala",
-        "resume --yes --event gala",
-        "slot list",
-    ] {
+    for line in ["key list", "token issue --user 7", "switch list", "slot list"] {
         soon(&cluster, line, &build).expect(0);
     }
+    for line in [
+        "key revoke 1 --yes",
+        "key activate 1 --yes",
+        "quota 1000 --zone c --yes",
+        "pause --yes --event gala",
+        "resume --yes --event gala",
+    ] {
+        let ran = soon(&cluster, line, &build).expect(0);
+        assert!(ran.err.contains(&format!("{node} (127.0.0.1:")), "{line}: {}", ran.err);
+    }
+    let files = tempfile::tempdir().expect("tempdir");
+    std::fs::write(files.path().join("card.txt"), "a red envelope").expect("written");
+    let published = soon(&cluster, "resource publish BUILD --version 1", files.path()).expect(0);
+    assert!(published.err.contains(&format!("{node} may lack files")), "{}", published.err);
     soon(&cluster, "deploy activate --build BUILD --yes", &build).says(0, &["nothing changed", "is open"]);
     let other = if node == "b1" { "c1" } else { "b1" };
     cluster.ticket(other, &cluster.user(7));
@@ -102,6 +108,28 @@ fn an_event_begins_with_a_zone_failed_over_and_keys_are_revoked_and_activated() 
         soon(&cluster, &format!("deploy {line} --build BUILD"), &build).expect(0);
     }
     revoke_and_activate(&cluster, &build);
+}
+
+#[test]
+fn users_of_every_zone_win_in_an_event_that_is_activated_five_minutes_late() {
+    let cluster = DevCluster::up();
+    let planned = cluster.build("gala", &[]);
+    let script = planned.with_extension("toml");
+    let mut text = std::fs::read_to_string(&script).expect("the script");
+    for (time, from_now) in [("2016-02-07T10:00:00", "-5 min"), ("2016-02-07T10:30:00", "5 min")] {
+        let in_shanghai = run(Command::new("date").env("TZ", "CST-8").args(["-d", from_now, "+%FT%T"]));
+        text = text.replace(time, in_shanghai.expect(0).out.trim());
+    }
+    std::fs::write(&script, text).expect("written");
+    let (budget, build) = (planned.with_extension("csv"), planned.with_extension("late"));
+    let files = ["--budget", path(&budget), "--script", path(&script), "--out", path(&build)];
+    hongbao(&[&["plan", "build", "--scheme", "A"][..], &files].concat()).expect(0);
+    for line in ["keys", "push", "activate --yes"] {
+        cluster.types(&format!("deploy {line} --build BUILD"), &build).expect(0);
+    }
+    for (user, node) in (1..).zip(NODES.iter().cycle().take(9)) {
+        cluster.ticket(node, &cluster.user(user));
+    }
 }
 
 #[test]
@@ -323,6 +351,10 @@ fn an_event_is_paused_closed_opened_again_and_ended_and_the_next_one_follows() {
     let next = cluster.build("finale", &[]);
     cluster.begin(&next, 600);
     assert_eq!(cluster.json("slot list")["event"], "finale");
+    let ticket = cluster.ticket("a1", &early);
+    eventually("a user at the last event's limit opens a packet of this one", || {
+        (cluster.open("c1", &early, &ticket).0 == 200).then_some(())
+    });
     cluster.types("reconcile run --build BUILD", &build).says(7, &["was funded here before"]);
     let earlier = cluster.types("reconcile run --earlier --build BUILD -o json", &build).expect(0).json();
     assert_eq!((&earlier["report"]["event"], &earlier["report"]["complete"]), (&json!("gala"), &json!(true)));

@@ -256,6 +256,9 @@ pub struct EventReport {
     /// Pages shown to users who win nothing, in the order of the plan.
     #[serde(default)]
     pub pages: Vec<PageFigures>,
+    /// Nodes that did not answer for these figures.
+    #[serde(default)]
+    pub silent: Vec<NodeId>,
     /// Event time of the node that answers. Operators' clocks may be wrong.
     pub now_ms: UnixMs,
 }

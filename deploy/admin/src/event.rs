@@ -4,16 +4,21 @@ use futures_util::future::BoxFuture;
 use ticket::control::EventRecord;
 use world::UnixMs;
 
-use crate::api::{EventOutcome, EventRequest};
+use crate::api::{EventOutcome, EventReport, EventRequest};
 use crate::connection::{Connected, operation_name};
 use crate::error::{Context, ErrorKind, Result};
 
 /// Reads the active event, and the event time of the node that answered. `NotFound` when there is none.
 pub async fn active(connected: &Connected) -> Result<(EventRecord, UnixMs)> {
     let report = connected.event().await?;
-    let event =
-        report.event.context(ErrorKind::NotFound, "no event is active; see `hongbao deploy activate`");
-    Ok((event?, report.now_ms))
+    Ok((report.active()?.clone(), report.now_ms))
+}
+
+impl EventReport {
+    /// Returns the active event. `NotFound` when there is none.
+    pub fn active(&self) -> Result<&EventRecord> {
+        self.event.as_ref().context(ErrorKind::NotFound, "no event is active; see `hongbao deploy activate`")
+    }
 }
 
 /// Has a node change the active event. `NotFound` when none is active, `Conflict` when it was changed

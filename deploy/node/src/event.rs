@@ -23,13 +23,20 @@ const OPERATIONS_KEPT: usize = 8;
 pub async fn report(admin: &AdminContext) -> Result<EventReport> {
     let now_ms = admin.clock.now();
     let Some(Versioned { record: event, .. }) = records::event(&*admin.kv).await? else {
-        return Ok(EventReport { event: None, slots: Vec::new(), pages: Vec::new(), now_ms });
+        return Ok(EventReport {
+            event: None,
+            slots: Vec::new(),
+            pages: Vec::new(),
+            silent: Vec::new(),
+            now_ms,
+        });
     };
     let roster = admin.roster(event.build)?;
     let nodes = zones::ask_nodes(admin).await;
     let slots = slots::report(&*admin.kv, &roster, &slots::answering(&nodes)).await?;
     let pages = exposures(&*admin.kv, &roster, event.steering.rules.at(now_ms)).await?;
-    Ok(EventReport { event: Some(event), slots, pages, now_ms })
+    let silent = nodes.iter().filter(|(_, report)| report.is_none()).map(|(node, _)| *node).collect();
+    Ok(EventReport { event: Some(event), slots, pages, silent, now_ms })
 }
 
 /// Reports on an event after a step. When that cannot be done after it was `changed`, the outcome is unknown.

@@ -143,7 +143,16 @@ pub async fn run(change: Change, step: Step, format: Format) -> Result<()> {
     let built = build.as_ref().map(|build| build.manifest.event.as_str());
     change.consent.check(&event.event, built, preview).await?;
     let outcome = admin::event::change(&connected, request).await?;
+    warn_of_silent(&connected, &outcome.report);
     print(format, &outcome, |outcome| change_sentence(&outcome.report))
+}
+
+/// Names the nodes that may not have heard of a change.
+pub(super) fn warn_of_silent(connected: &Connected, report: &EventReport) {
+    for node in connected.cluster.nodes.iter().filter(|node| report.silent.contains(&node.id)) {
+        let cure = "it takes the change by itself when it reaches another zone again";
+        eprintln!("hongbao: {} ({}) does not answer and may lack this change; {cure}", node.id, node.admin);
+    }
 }
 
 fn change_sentence(report: &EventReport) -> String {

@@ -16,6 +16,7 @@ use ticket::id::KeyId;
 use world::NodeId;
 
 use super::connection::Target;
+use super::event::warn_of_silent;
 use crate::output::{Format, confirm, print};
 
 #[derive(Debug, Subcommand)]
@@ -74,7 +75,8 @@ pub async fn run(command: KeyCommand, format: Format) -> Result<()> {
 
 async fn operate(operation: Operation, verb: &str, format: Format) -> Result<()> {
     let connected = operation.target.connect()?;
-    let build = admin::event::active(&connected).await?.0.build;
+    let event = connected.event().await?;
+    let build = event.active()?.build;
     let (mut keys, mut nodes) = (BTreeSet::new(), BTreeSet::new());
     for leaked in operation.keys {
         match leaked {
@@ -93,6 +95,7 @@ async fn operate(operation: Operation, verb: &str, format: Format) -> Result<()>
     let answer = connected.call_any(|_| false, Method::POST, &path, json_body(&request)?).await;
     let report: KeysReport =
         answer.map_err(|error: OpError| error.if_unknown("look at `hongbao key list`, and repeat"))?;
+    warn_of_silent(&connected, &event);
     print(format, &report, sentence)
 }
 

@@ -18,7 +18,7 @@ use world::{NodeId, ZoneId};
 
 use super::audit;
 use super::connection::Target;
-use super::event::{Because, duration, in_ms, moment};
+use super::event::{Because, duration, in_ms, moment, warn_of_silent};
 use crate::output::{Format, confirm, grouped, print, table};
 
 #[derive(Debug, Subcommand)]
@@ -205,6 +205,9 @@ pub async fn steer(
     let request = steering.because.request(&before, step.clone());
     let send = async |dry_run| {
         let outcome = admin::event::change(&connected, EventRequest { dry_run, ..request.clone() }).await?;
+        if outcome.changed {
+            warn_of_silent(&connected, &outcome.report);
+        }
         let lost = loses(&step, &outcome.report);
         let after = outcome.report.event.unwrap_or_else(|| before.clone());
         let mut what = differences(&before, &after, outcome.report.now_ms);
