@@ -13,6 +13,9 @@
 //! Limits: an account is the sum of one counter in each data group. Each transfer is inside one
 //! group, so the sum over the accounts is 0 even when the groups are read one after the other; that
 //! an account is not below 0 may be judged only by a reading of one moment ([`Reading::at_once`]).
+//! A packet that an insider made up is held like a real one until crediting rejects it: meanwhile a
+//! batch that is nearly won looks overdrawn, by that much and no more. Refusing to hold it would refuse
+//! the last real packets instead.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -38,6 +41,9 @@ pub struct Reading {
     pub accounts: Accounts,
 }
 
+/// Fen of each batch that are held for made-up packets until they are rejected.
+type Forged = BTreeMap<BatchId, u64>;
+
 /// Judges readings, in order of time, the reconciles before the crediting and after the refund, and the
 /// credits in the rows. Findings about what an insider made up are right, and no differences.
 pub fn check(
@@ -48,10 +54,14 @@ pub fn check(
     made_up: &BTreeSet<PacketId>,
 ) -> Verdict {
     let mut findings = Findings::new("I5", PROPERTY);
-    flow(&plan.orders, readings, &mut findings);
-    for report in reconciles {
-        differences(report, made_up, &mut findings);
-        lines(&plan.orders, &report.batches, &mut findings);
+    let mut forged = Forged::new();
+    for row in made_up.iter().filter_map(|packet| books.rows.get(packet)) {
+        *forged.entry(row.packet.batch).or_default() += row.amount.get();
+    }
+    flow(&plan.orders, readings, &forged, &mut findings);
+    for (report, forged) in reconciles.into_iter().zip([&forged, &Forged::new()]) {
+        differences(report, made_up, forged, &mut findings);
+        lines(&plan.orders, &report.batches, forged, &mut findings);
     }
     let [_, last] = reconciles;
     let totals = &last.totals;
@@ -109,7 +119,7 @@ fn of(balances: &Balances, kind: AccountKind) -> i64 {
     balances.get(&kind).copied().unwrap_or(0)
 }
 
-fn flow(orders: &[Order], readings: &[Reading], findings: &mut Findings) {
+fn flow(orders: &[Order], readings: &[Reading], forged: &Forged, findings: &mut Findings) {
     let mut before = Accounts::new();
     for reading in readings {
         for batch in before.keys().filter(|batch| !reading.accounts.contains_key(batch)) {
@@ -119,13 +129,19 @@ fn flow(orders: &[Order], readings: &[Reading], findings: &mut Findings) {
             balanced(*batch, now, reading.at, findings);
             let last = before.insert(*batch, now.clone()).unwrap_or_default();
             let order = orders.iter().find(|order| order.batch == *batch);
-            one_batch((*batch, order), &last, now, reading, findings);
+            one_batch(
+                (*batch, order, forged.get(batch).copied().unwrap_or(0)),
+                &last,
+                now,
+                reading,
+                findings,
+            );
         }
     }
 }
 
 fn one_batch(
-    (batch, order): (BatchId, Option<&Order>),
+    (batch, order, forged): (BatchId, Option<&Order>, u64),
     last: &Balances,
     now: &Balances,
     reading: &Reading,
@@ -139,7 +155,8 @@ fn one_batch(
     });
     for kind in AccountKind::ALL.into_iter().filter(|kind| *kind != AccountKind::Sponsor) {
         let (was, is) = (of(last, kind), of(now, kind));
-        findings.must(!reading.at_once || 0 <= is, at, || {
+        let overdraft = if kind == AccountKind::Escrow { forged } else { 0 };
+        findings.must(!reading.at_once || 0 <= is.saturating_add_unsigned(overdraft), at, || {
             format!("account {kind:?} of batch {batch} stands at {is} fen")
         });
         let may_fall = matches!(kind, AccountKind::Escrow | AccountKind::Held);
@@ -151,9 +168,16 @@ fn one_batch(
     }
 }
 
-fn differences(report: &Reconciled, made_up: &BTreeSet<PacketId>, findings: &mut Findings) {
-    let expected =
-        |finding: &&Finding| matches!(finding, Finding::Row { packet, .. } if made_up.contains(packet));
+fn differences(report: &Reconciled, made_up: &BTreeSet<PacketId>, forged: &Forged, findings: &mut Findings) {
+    let expected = |finding: &&Finding| match finding {
+        Finding::Row { packet, .. } => made_up.contains(packet),
+        Finding::Batch { batch, expected_fen, found_fen, .. } => {
+            let is_overdrawn =
+                report.batches.iter().any(|line| line.batch == *batch && line.unissued_fen == 0);
+            is_overdrawn && Some(&expected_fen.abs_diff(*found_fen)) <= forged.get(batch)
+        }
+        _ => false,
+    };
     let right = report.findings.iter().filter(expected).count() as u64;
     let wrong = report.totals.mismatches.saturating_sub(right);
     findings.must(wrong == 0, None, || {
@@ -162,7 +186,7 @@ fn differences(report: &Reconciled, made_up: &BTreeSet<PacketId>, findings: &mut
     });
 }
 
-fn lines(orders: &[Order], lines: &[BatchLine], findings: &mut Findings) {
+fn lines(orders: &[Order], lines: &[BatchLine], forged: &Forged, findings: &mut Findings) {
     for Order { batch, amount, .. } in orders {
         let budget = amount.get();
         let Some(line) = lines.iter().find(|line| line.batch == *batch) else {
@@ -177,7 +201,9 @@ fn lines(orders: &[Order], lines: &[BatchLine], findings: &mut Findings) {
                 line.budget_fen
             )
         });
-        findings.must(sum == u128::from(budget), None, || {
+        let overdraft = forged.get(batch).filter(|_| line.unissued_fen == 0).copied().unwrap_or(0);
+        let most = u128::from(budget) + u128::from(overdraft);
+        findings.must((u128::from(budget)..=most).contains(&sum), None, || {
             let [credited, pending, refunded, unissued] = parts;
             format!(
                 "batch {batch}: {credited} credited + {pending} pending + {refunded} refunded + {unissued} unissued = {sum} fen, not {budget}"
@@ -213,7 +239,7 @@ mod tests {
     fn check_accounts(readings: &[[i64; 5]], expected: &[&str]) {
         let readings: Vec<Reading> = readings.iter().copied().map(reading).collect();
         let mut findings = Findings::new("I5", PROPERTY);
-        flow(&[order()], &readings, &mut findings);
+        flow(&[order()], &readings, &Forged::from([(BATCH, 9)]), &mut findings);
         expect(&findings.verdict(|_| String::new()), expected);
     }
 
@@ -221,7 +247,7 @@ mod tests {
         let mut line = BatchLine { batch: BATCH, budget_fen, unissued_fen, ..BatchLine::default() };
         (line.credited.fen, line.pending.fen) = (50, 5);
         let mut findings = Findings::new("I5", PROPERTY);
-        lines(&[order()], &[line], &mut findings);
+        lines(&[order()], &[line], &Forged::from([(BATCH, 9)]), &mut findings);
         expect(&findings.verdict(|_| String::new()), expected);
     }
 
@@ -237,6 +263,8 @@ mod tests {
         check_accounts(&[[-100, 70, 0, 30, 0], [-100, 100, 0, 0, 0]], &[said]);
         let said = "batch 1 was refunded 40 fen and then 80";
         check_accounts(&[[-100, 60, 0, 0, 40], [-100, 20, 0, 0, 80]], &[said]);
+        // Nine fen are held for a packet that was made up.
+        check_accounts(&[[-100, -9, 9, 100, 0]], &[]);
         check_accounts(&[[-100, -10, 0, 110, 0]], &["account Escrow of batch 1 stands at -10 fen"]);
         let said = "the sponsor of batch 1 paid in 200 fen, not Some(100)";
         check_accounts(&[[-200, 200, 0, 0, 0]], &[said]);
@@ -258,6 +286,11 @@ mod tests {
         check_line(100, 45, &[]);
         let sum = "batch 1: 50 credited + 5 pending + 0 refunded + 44 unissued = 99 fen, not 100";
         check_line(100, 44, &[sum]);
+        check_line(
+            100,
+            46,
+            &["batch 1: 50 credited + 5 pending + 0 refunded + 46 unissued = 101 fen, not 100"],
+        );
         let budget = "the reconcile says batch 1 has 99 fen, the sponsor ordered 100";
         check_line(99, 44, &[budget, sum]);
     }
