@@ -19,8 +19,9 @@ DEMO_FLAGS ?=
 SIM := $(TARGET)/debug/hongbao-sim
 SIM_FLAGS ?= --seeds 1000
 FUZZ_SECONDS ?= 60
-# The program as the tests want it: with other features of the libraries, all would be compiled twice.
+# The programs as the tests want them: with other features of the libraries, all would be compiled twice.
 BUILD := cargo test --locked --workspace --no-run --quiet --test program
+BUILD_SIM := cargo test --locked --workspace --no-run --test seeds
 
 .PHONY: setup demo sim mutants fuzz test verify verify-cheap deny fix bench bench-peers build doc package
 
@@ -41,16 +42,16 @@ demo: setup
 	@$(HONGBAO) demo $(DEMO_FLAGS)
 
 sim: setup
-	@echo "building the simulator (the first time: about 20 minutes on two cores)" >&2
-	@cargo build --locked -p sim
+	@echo "building the simulator (after 'make demo': a few minutes on two cores)" >&2
+	@$(BUILD_SIM)
 	@$(SIM) run --seed $$(date +%s) $(SIM_FLAGS)
 
 mutants: setup
-	@cargo build --locked -p sim
+	@$(BUILD_SIM)
 	@$(SIM) mutants
 
 fuzz: setup
-	@cargo build --locked -p sim
+	@$(BUILD_SIM)
 	@deploy/setup/fuzz.sh $(SIM) $(FUZZ_SECONDS)
 
 test: setup

@@ -4,6 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use admin::api::SlotFigures;
 use hongbao::demo::books::Books;
 use hongbao::demo::crowd::Memory;
 use hongbao::demo::judge::i2_claims::ControlWrite;
@@ -72,6 +73,8 @@ pub struct Closing {
     pub after: Reconciled,
     pub books: Books,
     pub build: BuildId,
+    /// Slots as `slot list` shows them at last.
+    pub slots: Vec<SlotFigures>,
     /// Number of claims and returns that were written for the build.
     pub claims: usize,
     pub bank: BankBooks,

@@ -15,6 +15,7 @@ use crate::oracle::i9_island::{self, Outages};
 use crate::oracle::{
     Findings, Verdict, bank, commands, exposures, i7_nothing_lost, i8_leases, i8_replay, i8_watchers,
     i10_convergence, i11_refused, i14_flow, i14_visits, limits, queue_delivery, resources, rules, seals,
+    skipped,
 };
 use crate::stage::Stage;
 
@@ -43,6 +44,9 @@ pub fn judge(stage: &Stage, knobs: &Knobs, ending: &Ending, outages: &Outages) -
     verdicts.push(converged(stage, &evidence, knobs, ending));
     if let (Scenario::Event, Some(closing)) = (knobs.scenario, &evidence.closing) {
         verdicts.extend(money(stage, &evidence, closing));
+        let event = stage.shared.event.lock();
+        let windows = event.as_ref().filter(|_| !knobs.steered).map_or(&[][..], |event| &event.slots);
+        verdicts.push(skipped::check(&closing.slots, windows, &evidence.control, &evidence.issues));
         verdicts.extend(knobs.flow.map(|flow| flowed(stage, &evidence, closing, flow)));
         verdicts.extend(knobs.steered.then(|| rules::check(&evidence).or_nothing_to_see()));
     }

@@ -22,6 +22,7 @@ pub mod queue_delivery;
 pub mod resources;
 pub mod rules;
 pub mod seals;
+pub mod skipped;
 
 #[cfg(test)]
 pub mod testing;

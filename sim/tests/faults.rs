@@ -67,9 +67,13 @@ const FAULTS: &[(&str, Effects)] = &[
 const DRILLS: &[(&str, Effects)] = &[
     ("bank-pays-silently.toml", &[("bank-paid-silently", 1), ("bank-reported-twice", 1)]),
     ("blackout.toml", &[("unsynced-writes-lost", 1)]),
+    ("crowd-in-one-zone.toml", &[("slots-given-out", 2)]),
     ("key-leak.toml", &[("operator", 1)]),
+    ("late-start.toml", &[("slots-given-out", 2)]),
+    ("mistaken-failover.toml", &[("failover-refused-without-force", 3), ("slots-given-out", 2)]),
     ("old-zone-returns.toml", &[("old-controller-turned-down", 2)]),
     ("queue-backlog.toml", &[("backlog-most", 40), ("burst-opens", 1), ("devices-failed", 1)]),
+    ("zone-dead-before-start.toml", &[("slots-given-out", 2)]),
 ];
 
 fn run(words: &str, least: Effects) -> Run {

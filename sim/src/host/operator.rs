@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use admin::api::{Accept, EventOutcome, EventReport, EventRequest, Step, ZoneRequest, ZonesReport};
-use admin::api::{KeysReport, KeysRequest};
+use admin::api::{KeysReport, KeysRequest, SlotFigures};
 use admin::connection::Connected;
 use admin::copies::NodeCopies;
 use admin::distribute::{BuildDir, Schedule};
@@ -59,11 +59,13 @@ const GAP: Duration = Duration::from_millis(600);
 const SLOT_MIN: Duration = Duration::from_millis(2_000);
 /// Time for which the event is degraded once the faults are over.
 const DEGRADED_AT_LAST_MS: u64 = 500;
+/// Share of its packets with which a slot counts as given out.
+const FULL_PERCENT: u64 = 98;
 /// Shortest and longest pause between two changes of the running event.
 const STEER_AFTER_MS: (u64, u64) = (500, 6_000);
 
 pub fn because(reason: &str) -> ZoneRequest {
-    ZoneRequest { reason: reason.to_owned(), dry_run: false, force: true, operation: None }
+    ZoneRequest { reason: reason.to_owned(), dry_run: false, force: false, operation: None }
 }
 
 fn set(key: &str, value: impl ToString, ttl_ms: Option<u64>) -> Step {
@@ -346,8 +348,17 @@ impl Tools {
         let path = format!("/v1/builds/{build}/keys");
         let keys: KeysReport = self.insist("the data keys", async || self.connected.get(&path).await).await?;
         let (bank, revoked) = (self.shared.client_faults.bank.books(), keys.revoked);
+        let slots = self.insist("the slots' figures", async || self.connected.event().await).await?.slots;
+        let issues = self.shared.evidence().issues.clone();
+        let out_percent = |slot: &SlotFigures| {
+            let issued = issues.iter().filter(|issue| issue.place.slot == slot.slot.0).count() as u64;
+            (100 * issued).checked_div(slot.planned)
+        };
+        let full = slots.iter().filter(|slot| Some(FULL_PERCENT) <= out_percent(slot));
+        self.shared.count("slots-given-out", full.count() as u64);
         self.shared.wait_for("the replicas to agree");
-        self.shared.evidence().closing = Some(Closing { before, after, books, build, claims, bank, revoked });
+        let closing = Closing { before, after, books, build, slots, claims, bank, revoked };
+        self.shared.evidence().closing = Some(closing);
         Ok(())
     }
 

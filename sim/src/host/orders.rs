@@ -5,6 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use admin::api::ZoneRequest;
 use admin::error::{ErrorKind, OpError};
 use admin::{event, membership, zone};
 use tokio::sync::mpsc;
@@ -65,7 +66,16 @@ async fn send(tools: &Tools, order: Order) -> Result<(bool, String), OpError> {
     Ok(match order {
         Order::Failover(zone) | Order::Restore(zone) => {
             let verb = if order == Order::Failover(zone) { "failover" } else { "restore" };
-            let outcome = zone::request(connected, zone, verb, because("simulated")).await?;
+            let ask =
+                |force| zone::request(connected, zone, verb, ZoneRequest { force, ..because("simulated") });
+            let outcome = match ask(false).await {
+                // Operators insist: the worst that a person does with a zone that serves.
+                Err(refusal) if refusal.message.contains("--force") => {
+                    tools.shared.happened("failover-refused-without-force");
+                    ask(true).await?
+                }
+                answer => answer?,
+            };
             (outcome.changed, format!("{} {} at epoch {}", outcome.zone, outcome.state, outcome.epoch))
         }
         Order::Revoke(key) => {

@@ -79,7 +79,7 @@ pub struct Claim {
     pub node: NodeId,
     /// First record after the range; returned ones left out.
     pub to: u32,
-    boot: u32,
+    pub boot: u32,
     returned: bool,
 }
 

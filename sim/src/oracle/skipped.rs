@@ -1,0 +1,86 @@
+//! SKIP: a process that is lost keeps little of a slot, and operators are never told that it was given.
+//!
+//! Limits: how much a process keeps of a slot whose pace or times were changed; yuan, which reconcile counts.
+
+use std::collections::BTreeMap;
+
+use admin::api::SlotFigures;
+use hongbao::demo::judge::i2_claims::{self, ControlWrite};
+use ticket::control::SlotWindow;
+
+use super::{Findings, Verdict};
+use crate::history::access::Issue;
+
+/// Shortest time whose release a process may keep: one claim in a short slot.
+const CLAIM_MS: u64 = 400;
+
+/// Compares the figures of `slot list` with what really left. `windows` are the slots that ran as planned.
+pub fn check(
+    slots: &[SlotFigures],
+    windows: &[SlotWindow],
+    control: &[(i64, ControlWrite)],
+    issues: &[Issue],
+) -> Verdict {
+    let mut findings = Findings::new("SKIP", "what a lost process keeps is little, and never called given");
+    // I2 says what is wrong with them.
+    let claims = i2_claims::follow(control, &mut Findings::new("I2", ""));
+    for SlotFigures { slot, planned, zones, .. } in slots {
+        let issues = || issues.iter().filter(|issue| issue.place.slot == slot.0);
+        for (zone, figures) in zones {
+            let issued = issues().filter(|issue| issue.node.zone() == *zone).count() as u64;
+            let (given, unsure) = (figures.given, figures.frozen + figures.skipped);
+            findings.must((given..=given + unsure).contains(&issued), None, || {
+                format!(
+                    "zone {zone} issued {issued} of slot {slot}: said were {given}, and perhaps {unsure} more"
+                )
+            });
+        }
+        let Some(window) = windows.iter().find(|window| window.slot == *slot) else { continue };
+        let most = (planned / 100).max(planned * CLAIM_MS / (window.end_ms.0 - window.start_ms.0)).max(1);
+        let mut claimed = BTreeMap::new();
+        for (place, claim) in claims.iter().filter(|(place, _)| place.slot == *slot) {
+            *claimed.entry((claim.node, claim.boot)).or_insert(0) += u64::from(claim.to - place.from);
+        }
+        for ((node, boot), claimed) in claimed {
+            let issued = issues().filter(|issue| (issue.node, issue.boot) == (node, boot.into())).count();
+            let kept = claimed.saturating_sub(issued as u64);
+            findings.must(kept <= most, None, || {
+                format!("start {boot} of {node} kept {kept} of the {planned} packets of slot {slot}, {most} at most")
+            });
+        }
+    }
+    let skipped: u64 = slots.iter().map(|slot| slot.all.skipped).sum();
+    findings.verdict(|_| format!("at most {skipped} packets were skipped"))
+}
+
+#[cfg(test)]
+mod tests {
+    use admin::api::Figures;
+    use ticket::control::ClaimPlace;
+    use ticket::id::{FileNo, SlotNo};
+    use world::UnixMs;
+
+    use super::*;
+    use crate::history::Moment;
+    use crate::oracle::testing::{expect, issue, node};
+
+    #[test]
+    fn a_large_claim_that_is_lost_and_a_wrong_figure_are_noticed() {
+        let (slot, a1) = (SlotNo(0), node("a1"));
+        let id = "only".to_owned();
+        let window = SlotWindow { slot, id, start_ms: UnixMs(0), end_ms: UnixMs(60_000) };
+        let issues = vec![issue("a1", Moment { number: 0, at_ms: 0 }); 5];
+        for (to, given, skipped, expected) in [
+            (15, 3, 12, None),
+            (16, 3, 13, Some("start 1 of a1 kept 11 of the 1000 packets of slot 0, 10 at most")),
+            (15, 6, 9, Some("zone a issued 5 of slot 0: said were 6, and perhaps 9 more")),
+            (15, 3, 1, Some("zone a issued 5 of slot 0: said were 3, and perhaps 1 more")),
+        ] {
+            let place = ClaimPlace { slot, file: FileNo(0), from: 0, generation: 0 };
+            let control = [(1, ControlWrite::Claim { place, node: a1, boot: 1, zone_epoch: 0, to })];
+            let all = Figures { given, skipped, ..Figures::default() };
+            let slots = [SlotFigures { slot, planned: 1_000, all, zones: [(a1.zone(), all)].into() }];
+            expect(&check(&slots, std::slice::from_ref(&window), &control, &issues), expected);
+        }
+    }
+}
