@@ -53,8 +53,11 @@ fn an_event_survives_the_loss_of_a_zone() {
     assert_eq!(report["zone_failed"], "b");
     assert!(number(&report, "/writable_again_ms") < 3_000);
     assert!(number(&report, "/claims/taken_over") > 0, "the other zones hand out the lost zone's files");
-    let (skipped, planned) = (number(&report, "/packets/skipped"), number(&report, "/packets/planned"));
-    assert!(skipped * 100 <= planned, "a lost zone keeps what it claims at once, not {skipped} of {planned}");
+    for slot in report["slots"].as_array().expect("a list") {
+        // The release of 0.4 s, in a slot of 20 s.
+        let claim = number(slot, "/planned") / 50;
+        assert!(number(slot, "/skipped") <= claim, "a lost zone keeps one claim at most: {slot}");
+    }
 }
 
 #[test]

@@ -4,10 +4,10 @@
 //!
 //! ```text
 //!   slot   island    one-way   killed    stopped   late      mistaken     25 s and 3,000 packets each
-//!   fault  ...###... ...###... ...###... ...###... ###...... ...###...    8 s, then the slot goes on
+//!   fault  ...###... ...###... ...###### ...###... ###...... ...###...    8 s; nobody helps the killed zone
 //! ```
-//! Judged by what was promised: of every slot that share of the packets reaches users, no packet
-//! reaches two, and the books agree with what the crowd was told, to the fen.
+//! Judged by what was promised: 98 % of every slot are given, users win at every zone that serves, a lost zone keeps
+//! one claim at most, no packet reaches two users, and the books agree with what the crowd was told, to the fen.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -27,10 +27,10 @@ use world::{Clock, UnixMs};
 const PACKETS: u64 = 3_000;
 /// Promised share of a slot.
 const REACH_PERCENT: u64 = 98;
-/// The same, less what a lost node had claimed, which in a slot this short is up to 2 %, and what was on
-/// its way to users when their zone went.
+/// The same, less what was on its way to users when their zone went.
 const REACH_PERCENT_AFTER_LOSS: u64 = 95;
-const FAULT_LASTS: Duration = Duration::from_secs(8);
+/// Most that a node holds: in a slot this short, the release of 0.4 s.
+const CLAIM_MAX: u64 = PACKETS * 400 / 25_000;
 /// Users of each slot. Each may have three packets.
 const USERS: u64 = 4_000;
 const SHAKES_PER_SECOND: u32 = 900;
@@ -40,6 +40,7 @@ struct Fault {
     slot: &'static str,
     /// Time from the slot's start to the fault.
     after_ms: i64,
+    lasts_ms: i64,
     zones: &'static [usize],
     strike: fn(&mut Zones, usize),
     mend: fn(&mut Zones, usize),
@@ -56,13 +57,13 @@ const fn loss(
     mend: fn(&mut Zones, usize),
 ) -> Fault {
     let (after_ms, reach_percent) = (8_000, REACH_PERCENT_AFTER_LOSS);
-    Fault { slot, after_ms, zones, strike, mend, crowd: &[0, 1, 2], reach_percent }
+    Fault { slot, after_ms, lasts_ms: 8_000, zones, strike, mend, crowd: &[0, 1, 2], reach_percent }
 }
 
 const FAULTS: [Fault; 6] = [
     loss("island", &[2], Zones::cut_off, |zones, _| zones.heal()),
     loss("one-way", &[1], Zones::mute, |zones, _| zones.heal()),
-    loss("killed", &[0], Zones::kill, Zones::start),
+    Fault { lasts_ms: 17_000, ..loss("killed", &[0], Zones::kill, Zones::start) },
     loss("stopped", &[2], Zones::pause, Zones::resume),
     Fault {
         after_ms: -2_000,
@@ -101,17 +102,50 @@ fn gather(zones: &Zones, fault: &Fault, round: u64) -> Crowd {
     Crowd::start(options, tokens, &net, &clock)
 }
 
+/// Returns how many packets of a slot each node's process has issued; `None` for one that does not say.
+fn issued(zones: &Zones, round: u64) -> [Option<u64>; 3] {
+    let status = operate(zones.dir(), "status -o json").json();
+    [0, 1, 2].map(|zone| {
+        let slots = status["nodes"][zone]["report"]["slots"].as_object()?;
+        slots.get(&round.to_string()).map_or(Some(0), |slot| slot["issued"].as_u64())
+    })
+}
+
+/// Checks who went on issuing, by what nodes had issued after the fault began, before and after its end, and at last.
+fn check_zones(fault: &Fault, seen: [[Option<u64>; 3]; 4]) {
+    let [began, ending, ended, last] = seen;
+    let has_quorum = fault.zones.len() == 1;
+    for zone in fault.crowd.iter().copied() {
+        let what = format!("{} in slot {}: {seen:?}", NODES[zone], fault.slot);
+        let meanwhile = ending[zone].unwrap_or(0).saturating_sub(began[zone].unwrap_or(0));
+        if fault.zones.contains(&zone) {
+            assert!(meanwhile <= CLAIM_MAX, "more than it had claimed left at {what}");
+        } else if has_quorum {
+            assert!(CLAIM_MAX < meanwhile, "during the fault users won too little at {what}");
+        }
+        let is_back = fault.after_ms + fault.lasts_ms < 25_000;
+        assert!(!is_back || ended[zone] < last[zone], "after the fault nobody won at {what}");
+    }
+}
+
 /// Plays one slot with its fault; answers what its users remember.
 async fn play(zones: &mut Zones, fault: &Fault, round: u64, window: &Value) -> Memory {
     let crowd = gather(zones, fault, round);
     let [start, end] = ["start_ms", "end_ms"].map(|name| UnixMs(window[name].as_u64().expect("a time")));
     let until = |moment: UnixMs| sleep(moment.since(SystemClock::new().now()));
-    until(UnixMs(start.0.saturating_add_signed(fault.after_ms))).await;
+    let after = |ms: i64| until(UnixMs(start.0.saturating_add_signed(fault.after_ms + ms)));
+    after(0).await;
     fault.zones.iter().for_each(|zone| (fault.strike)(zones, *zone));
-    sleep(FAULT_LASTS).await;
+    let began = issued(zones, round);
+    // The question waits for a node that stands still.
+    after(fault.lasts_ms - 2_000).await;
+    let ending = issued(zones, round);
+    after(fault.lasts_ms).await;
     fault.zones.iter().for_each(|zone| (fault.mend)(zones, *zone));
+    let ended = issued(zones, round);
     until(end).await;
     let memory = crowd.finish().await;
+    check_zones(fault, [began, ending, ended.map(|it| it.or(Some(0))), issued(zones, round)]);
     if let Some(fallen) = zones.fallen() {
         panic!("{fallen}");
     }
@@ -186,9 +220,10 @@ async fn an_event_keeps_its_promises_through_a_fault_in_every_slot() {
     for (round, fault) in FAULTS.iter().enumerate() {
         let enough = PACKETS * fault.reach_percent <= reached[round].1 * 100;
         assert!(enough, "less than {} % of {} reached users: {reached:?}", fault.reach_percent, fault.slot);
-        for zone in fault.crowd.iter().map(|zone| &NODES[*zone][..1]) {
-            let given = slots["slots"][round]["zones"][zone]["given"].as_u64();
-            assert!(Some(0) < given, "nobody won in zone {zone} of slot {}: {slots}", fault.slot);
-        }
+        let slot = &slots["slots"][round];
+        let [given, frozen, skipped] =
+            ["given", "frozen", "skipped"].map(|of| slot[of].as_u64().expect("a count"));
+        assert!(PACKETS * REACH_PERCENT <= given * 100 && frozen + skipped <= CLAIM_MAX, "{slot}");
+        assert_eq!(0 < skipped, fault.slot == "killed", "only a crash skips packets: {slot}");
     }
 }
