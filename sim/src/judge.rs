@@ -44,10 +44,10 @@ pub fn judge(stage: &Stage, knobs: &Knobs, ending: &Ending, outages: &Outages) -
     verdicts.push(converged(stage, &evidence, knobs, ending));
     if let (Scenario::Event, Some(closing)) = (knobs.scenario, &evidence.closing) {
         verdicts.extend(money(stage, &evidence, closing));
+        verdicts.extend(knobs.flow.map(|flow| flowed(stage, &evidence, closing, flow)));
         let event = stage.shared.event.lock();
         let windows = event.as_ref().filter(|_| !knobs.steered).map_or(&[][..], |event| &event.slots);
         verdicts.push(skipped::check(&closing.slots, windows, &evidence.control, &evidence.issues));
-        verdicts.extend(knobs.flow.map(|flow| flowed(stage, &evidence, closing, flow)));
         verdicts.extend(knobs.steered.then(|| rules::check(&evidence).or_nothing_to_see()));
     }
     let Evidence { kv, etcd, queue, .. } = &*evidence;

@@ -9,7 +9,7 @@
 //! At a calm node entitled shakes must not come to nothing
 //! - three times in a row and for a second, while packets are owed;
 //! - more often than not for `W`, while packets are owed;
-//! - for `W`, while more packets leave elsewhere than others can have held before.
+//! - for `W` without a pause of a second, while more packets leave elsewhere than others can have held before.
 //!
 //! And a calm node gives out nothing before a slot or after it, whatever its own wall clock shows. Claims
 //! are not looked at: who holds what is no excuse.
@@ -222,8 +222,13 @@ impl Slot {
         let (stock, visits) = (&self.held[&node], seen.visits.iter().filter(|visit| visit.node == node));
         let inside = |visit: &&Visit| from_ms <= visit.asked.at_ms && visit.answered.at_ms < end_ms;
         let (mut times_owed, [mut starved, mut short, mut shut_out]) = (0, <[Run; 3]>::default());
+        let mut asked_ms = 0;
         for visit in visits.filter(inside) {
             let until_ms = visit.answered.at_ms;
+            // A node that nobody asks claims nothing, and others rightly take its packets.
+            if std::mem::replace(&mut asked_ms, visit.asked.at_ms) + LOST_FOR_MS < visit.asked.at_ms {
+                shut_out = Run::default();
+            }
             let since = |calm: &Calm, at: Moment| calm.lasted(node, at.at_ms - WITHIN_MS, until_ms);
             let runs = [(&mut starved, &seen.calm), (&mut short, &seen.calm), (&mut shut_out, &seen.brisk)];
             for (run, calm) in runs {

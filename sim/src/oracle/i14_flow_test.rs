@@ -36,6 +36,8 @@ struct Play {
     length_ms: u64,
     /// Nodes that users go to.
     asked: &'static [&'static str],
+    /// Time between two shakes at a1.
+    a1_every_ms: u64,
     gives: Gives,
     active_ms: u64,
     probes_fail: fn(&str, u64) -> bool,
@@ -48,6 +50,7 @@ impl Default for Play {
         Play {
             length_ms: 20_000,
             asked: &NODES,
+            a1_every_ms: 50,
             gives: |_, _| &[0, 1, 2],
             active_ms: 5_000,
             probes_fail: |_, _| false,
@@ -91,7 +94,9 @@ impl Play {
         for at_ms in (START_MS.max(self.active_ms)..START_MS + self.length_ms - 10).step_by(50) {
             let share = ((at_ms - START_MS) * 1_000 / self.length_ms).min(900);
             let released = u32::try_from(u64::from(PER_FILE) * share / 900).expect("small");
-            for name in self.asked {
+            for name in
+                self.asked.iter().filter(|name| **name != "a1" || at_ms.is_multiple_of(self.a1_every_ms))
+            {
                 user += 1;
                 let call = AccessCall::Shake { user, shows_history: false, resources: 0 };
                 let op = run.visits.invoke(moments.next(at_ms), 0, Some(node(name)), call);
@@ -230,6 +235,7 @@ fn a_zone_that_is_shut_out_while_others_give_out_everything_is_seen() {
     Play { gives: first, ..Play::default() }.check_wrong(&[AT_A1, "packets left elsewhere"]);
     // Without shakes there is nothing to judge.
     Play { gives: first, asked: &["c1"], ..Play::default() }.check_right();
+    Play { gives: first, asked: &["a1", "c1"], a1_every_ms: 1_500, ..Play::default() }.check_right();
 }
 
 #[test]
