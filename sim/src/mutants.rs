@@ -63,6 +63,10 @@ pub fn shape(mutant: Mutant, knobs: &mut Knobs) {
 }
 
 pub(crate) fn stir(mutant: Mutant, mix: &mut Mix) {
+    if mutant == Mutant::QuotaIgnored {
+        // A quota is judged only after seconds of calm.
+        mix.clear();
+    }
     for (class, episodes) in preset(mutant).1 {
         let intensity = mix.entry(*class).or_default();
         *intensity = (*episodes).max(*intensity);

@@ -59,6 +59,8 @@ const GAP: Duration = Duration::from_millis(600);
 const SLOT_MIN: Duration = Duration::from_millis(2_000);
 /// Time for which the event is degraded once the faults are over.
 const DEGRADED_AT_LAST_MS: u64 = 500;
+/// Time without further changes after a low quota: an oracle has to see a whole second of it at a calm node.
+const QUOTA_STANDS: Duration = Duration::from_secs(4);
 /// Share of its packets with which a slot counts as given out.
 const FULL_PERCENT: u64 = 98;
 /// Shortest and longest pause between two changes of the running event.
@@ -275,6 +277,7 @@ impl Tools {
         // Long enough that an oracle sees it in force.
         let long_ms = Some(chance.random_range(500..8_000));
         let switches = ["switch.opens", "switch.packets", "switch.pages"];
+        let mut left_alone = Duration::ZERO;
         let step = match (chance.random_range(0..13), event.running(now)) {
             (0, _) => set("pace_percent", chance.random_range(0..300), ttl_ms),
             (1, _) => set("pace_percent", chance.random_range(30..300), None),
@@ -285,7 +288,10 @@ impl Tools {
             }
             (4, _) => Step::Pause { ttl_ms },
             (5..8, _) => set("degrade", format!("L{}", chance.random_range(1..=4)), long_ms),
-            (8 | 9, _) => set("quota_per_s", chance.random_range(1..6), long_ms),
+            (8 | 9, _) => {
+                left_alone = QUOTA_STANDS;
+                set("quota_per_s", chance.random_range(1..6), Some(chance.random_range(6_000..9_000)))
+            }
             (10, _) => set(switches[chance.random_range(0..switches.len())], "off", long_ms),
             (11, _) => {
                 let most = chance.random_range(0..60);
@@ -293,7 +299,9 @@ impl Tools {
             }
             _ => Step::Resume,
         };
-        Ok(event::change(&self.connected, EventRequest::new(&event, step)).await?.changed)
+        let changed = event::change(&self.connected, EventRequest::new(&event, step)).await?.changed;
+        tokio::time::sleep(left_alone).await;
+        Ok(changed)
     }
 
     /// Restores a zone; fails unless all are active.

@@ -2,7 +2,8 @@
 //!
 //! - With all of the build's keys: forges packets, and enqueues them as if a node had issued them and a user had opened
 //!   them. Every tag and proof is right; only the plan knows that they are no packets.
-//! - With an opener's keys: enqueues packets of the plan that nodes issue to others. Only the proof of issue is wrong.
+//! - With an opener's keys: enqueues packets of the plan that nodes issue to others, in a stranger's name, and in the
+//!   winner's own before the winner does. Only the proof of issue is wrong.
 //! - In runs with `openings-taken`: takes the openings of others from the queue and acks them.
 //!
 //! Invariant: a forged packet is recorded before it is sent.
@@ -22,7 +23,7 @@ use rand::RngExt;
 use ticket::claims::Owned;
 use ticket::control::ClaimPlace;
 use ticket::file::TicketFile;
-use ticket::id::{KeyId, UserId};
+use ticket::id::{FileNo, KeyId, SlotNo, UserId};
 use ticket::keys::{BuildSecret, KeyList, ProofMaster};
 use ticket::mint::RecordSealer;
 use ticket::money::Fen;
@@ -36,6 +37,7 @@ use world::subject::NodeRole;
 
 use super::Tools;
 use crate::env::net::sim_net_as;
+use crate::history::access::Issue;
 use crate::host::pause;
 use crate::knobs::{Purpose, stream};
 
@@ -71,10 +73,28 @@ pub async fn run(tools: &Tools, build: &BuildDir) -> Result<(), OpError> {
         let forged = forge(tools, build, number, claim, &mut chance)?;
         tools.shared.evidence().forged.insert(forged.packet);
         enqueue((tools, &queue), &forged, "packets-made-up").await;
-        let stolen = steal(build, claim, forged, &mut chance)?;
+        let (place, owned) = claim;
+        let thief = UserId(forged.user.0 + THIEVES_AFTER);
+        let index = chance.random_range(place.from..owned.to);
+        let stolen = steal(build, Opening { user: thief, index, ..forged })?;
         enqueue((tools, &queue), &stolen, "packets-of-others-opened").await;
+        let Issue { place, node, user, .. } = next_issue(tools).await;
+        let (slot, file, index) = (SlotNo(place.slot), FileNo(place.file), place.index);
+        let squatter = steal(build, Opening { user: UserId(user), slot, file, index, node, ..forged })?;
+        enqueue((tools, &queue), &squatter, "ids-of-winners-taken").await;
     }
     Ok(())
+}
+
+/// Waits for the next record that leaves a node: a lucky guess, made before its ticket has reached the user.
+async fn next_issue(tools: &Tools) -> Issue {
+    let before = tools.shared.evidence().issues.len();
+    loop {
+        if let Some(issue) = tools.shared.evidence().issues.get(before) {
+            return issue.clone();
+        }
+        tokio::time::sleep(Duration::from_millis(1)).await;
+    }
 }
 
 async fn enqueue((tools, queue): (&Tools, &QueueClient), opening: &Opening, effect: &str) {
@@ -146,25 +166,20 @@ fn forge(
     Ok(Opening { proof, ..opening })
 }
 
-/// Makes an opening of a packet that its node issued, or will issue, to another user.
-fn steal(
-    build: &BuildDir,
-    (place, owned): (ClaimPlace, Owned),
-    forged: Opening,
-    chance: &mut Stream,
-) -> Result<Opening, OpError> {
+/// Puts the real packet of its place into an opening, whose proof is then wrong.
+fn steal(build: &BuildDir, opening: Opening) -> Result<Opening, OpError> {
     let (manifest, disk) = (&build.manifest, &*build.disk);
-    let entry = &manifest.files[place.file.0 as usize].entry;
+    let entry = &manifest.files[opening.file.0 as usize].entry;
     let file = TicketFile::load(disk, &entry.path_in(&build.path), entry);
     let file = file.context(ErrorKind::Other, "reading a ticket file")?;
-    let index = chance.random_range(place.from..owned.to);
-    let record =
-        file.records().nth(index as usize).context(ErrorKind::Other, "the file has no such record")?;
+    let record = file
+        .records()
+        .nth(opening.index as usize)
+        .context(ErrorKind::Other, "the file has no such record")?;
     let secret = BuildSecret::load(disk, &build.path.join("keys/build.key"));
     let secret = secret.context(ErrorKind::Other, "reading the build's key")?;
     let keys = KeyList::all(manifest.key_count);
     let keys = OpenKeyring::new(&secret, manifest.build, manifest.key_count, keys);
-    let opened = keys.open(place.slot, &record).context(ErrorKind::Other, "opening a record")?;
-    let user = UserId(forged.user.0 + THIEVES_AFTER);
-    Ok(Opening { packet: opened.id, user, amount: opened.amount, key: opened.key, index, record, ..forged })
+    let opened = keys.open(opening.slot, &record).context(ErrorKind::Other, "opening a record")?;
+    Ok(Opening { packet: opened.id, amount: opened.amount, key: opened.key, record, ..opening })
 }
