@@ -205,7 +205,9 @@ fn steer(cluster: &DevCluster, build: &Path) {
     assert_eq!((&rules()["version"], &rules()["rules"]["pace_percent"]), (&json!(0), &json!(100)));
 
     while outcome("a1") == "packet" {}
-    cluster.types("pace 50% --reason slower --yes", build).expect(0);
+    cluster.types("pace 50% --reason slower --yes", build).says(0, &["still go out"]);
+    cluster.types("pace 70 --ttl 0 --yes", build).says(2, &["more than 0"]);
+    cluster.types("rules set pace_percent=5 pace_percent=7 --yes", build).says(2, &["named twice"]);
     for _ in 0..3 {
         within(Duration::from_secs(3), "what is left goes on at half the pace", || {
             (outcome("a1") == "packet").then_some(())

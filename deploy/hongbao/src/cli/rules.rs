@@ -3,11 +3,11 @@
 //! Invariant: every command that changes a rule is a form of `rules set`; it says what it will do and asks
 //! first.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use admin::api::{EventReport, EventRequest, Step};
-use admin::error::{OpError, Result};
+use admin::error::{ErrorKind, OpError, Result};
 use clap::{Args, Subcommand};
 use node::steer::{differences, index_of};
 use serde::Serialize;
@@ -68,7 +68,8 @@ pub enum DegradeCommand {
 
 #[derive(Debug, Args)]
 pub struct Pace {
-    /// Speed at which the rest of a slot is released: 100 is as planned, 0 stops it
+    /// Speed at which the rest of a slot is released: 100 is as planned, 0 releases no more. Packets that are
+    /// released and not won yet still go out: `quota` slows those down, `pause` stops them
     percent: String,
     #[command(flatten)]
     change: RuleChange,
@@ -91,7 +92,7 @@ pub struct Quota {
 #[derive(Debug, Args)]
 pub struct RuleChange {
     /// Let the change end by itself after this time: 10m
-    #[arg(long, value_parser = duration)]
+    #[arg(long, value_parser = lifetime)]
     ttl: Option<Duration>,
     /// Let it hold only while this slot runs
     #[arg(long, value_name = "ID", conflicts_with = "ttl")]
@@ -176,6 +177,10 @@ pub async fn quota(quota: Quota, format: Format) -> Result<()> {
 
 async fn set(rules: Vec<(String, String)>, change: RuleChange, format: Format) -> Result<()> {
     let RuleChange { ttl, slot, from, until, steering } = change;
+    let mut keys = BTreeSet::new();
+    if let Some((key, _)) = rules.iter().find(|(key, _)| !keys.insert(key)) {
+        return Err(OpError::new(ErrorKind::Invalid, format!("{key} is named twice: give it one value")));
+    }
     let rules = rules.into_iter().collect();
     let step = |event: &EventRecord| {
         let Some(slot) = slot else { return Ok(Step::SetRules { rules, ttl_ms: ttl.map(in_ms) }) };
@@ -184,6 +189,12 @@ async fn set(rules: Vec<(String, String)>, change: RuleChange, format: Format) -
         Ok(Step::PlanRules { rules, slot, from_ms: time(from)?, until_ms: time(until)? })
     };
     steer(&steering, step, format).await
+}
+
+fn lifetime(text: &str) -> Result<Duration, String> {
+    let bounds = Duration::from_millis(1)..=Duration::from_secs(30 * 86_400);
+    let lifetime = Some(duration(text)?).filter(|lifetime| bounds.contains(lifetime));
+    lifetime.ok_or_else(|| "write more than 0 and at most 720h; without --ttl the change stays".to_owned())
 }
 
 fn rule(text: &str) -> Result<(String, String), String> {
@@ -208,10 +219,10 @@ pub async fn steer(
         if outcome.changed {
             warn_of_silent(&connected, &outcome.report);
         }
-        let lost = loses(&step, &outcome.report);
+        let caveat = caveat(&step, &outcome.report);
         let after = outcome.report.event.unwrap_or_else(|| before.clone());
         let mut what = differences(&before, &after, outcome.report.now_ms);
-        what.extend(lost.filter(|_| !what.is_empty()));
+        what.extend(caveat.filter(|_| !what.is_empty()));
         let (event, version) = (after.event, after.steering.version);
         Ok::<_, OpError>(Steered { event, version, changed: outcome.changed, what })
     };
@@ -226,7 +237,14 @@ pub async fn steer(
     print(format, &steered, |steered| sentence(steered, steering.dry_run))
 }
 
-fn loses(step: &Step, report: &EventReport) -> Option<String> {
+/// Says what a person may not expect of a step.
+fn caveat(step: &Step, report: &EventReport) -> Option<String> {
+    if let Step::SetRules { rules, .. } = step {
+        let percent: u32 = rules.get("pace_percent")?.parse().ok()?;
+        let cure = "`hongbao quota` slows them down, `hongbao pause` stops them";
+        return (percent < 100)
+            .then(|| format!("packets that are released and not won yet still go out: {cure}"));
+    }
     let Step::SkipSlot { slot } = step else { return None };
     let window = report.event.as_ref()?.slots.iter().find(|window| window.id == *slot)?;
     let left = report.slots.iter().find(|figures| figures.slot == window.slot)?.all.left;

@@ -28,7 +28,7 @@ pub enum SlotCommand {
     Move {
         /// Id of the slot
         slot: String,
-        /// Its new start: 20:15[:30] in the time of the event, or +5m
+        /// Its new start: 20:15[:30] in the time of the event, or +5m after its present start
         #[arg(long, value_name = "TIME")]
         start: String,
         #[command(flatten)]
@@ -41,7 +41,7 @@ pub enum SlotCommand {
         /// Time to add: 5m
         #[arg(long, value_parser = duration, conflicts_with = "end", required_unless_present = "end")]
         by: Option<Duration>,
-        /// Its new end: 20:45[:30] in the time of the event, or +5m
+        /// Its new end: 20:45[:30] in the time of the event, or +5m after its present end
         #[arg(long, value_name = "TIME")]
         end: Option<String>,
         #[command(flatten)]
