@@ -5,8 +5,8 @@ cd "$(dirname "$0")/../.."
 deploy/setup/system.sh "chromium  the test of the page on which people shake  command -v chromium"
 if cargo nextest --version >/dev/null 2>&1; then
   cargo nextest run --locked --workspace "$@"
-  # nextest leaves out examples in documents.
-  exec cargo test --locked --doc --package access-client
+  # nextest leaves out examples in documents. For one package alone, libraries would be compiled again.
+  exec cargo test --locked --doc --workspace
 fi
 cargo test --locked --workspace --exclude tests "$@"
 # Whole clusters want the machine's cores for themselves.
