@@ -146,13 +146,12 @@ impl Returns {
             }
             self.waiting.remove(0);
         }
-        if self.is_saved {
-            match disk.remove(&self.path) {
-                Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                    tracing::warn!(path = %self.path.display(), %error, "it is written again at the next start");
-                }
-                _ => self.is_saved = false,
-            }
+        // Tried once: this runs at every turn of the driver.
+        if std::mem::take(&mut self.is_saved)
+            && let Err(error) = disk.remove(&self.path)
+            && error.kind() != io::ErrorKind::NotFound
+        {
+            tracing::warn!(path = %self.path.display(), %error, "it is written again at the next start");
         }
         Ok(())
     }
