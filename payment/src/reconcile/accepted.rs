@@ -25,6 +25,8 @@ use super::report::Finding;
 use crate::bulk::each;
 use crate::keyspace::{self, BuildTag};
 use crate::open::route_of;
+use crate::rejection::Rejection;
+use crate::row::{Reason, Row, RowState};
 
 /// Counts the rows and the evidence that the openings of each partition left. One of a build that was never funded here is a
 /// finding.
@@ -47,16 +49,24 @@ pub(super) async fn settled(
             auditor.finding(Finding::Foreign { packet, user });
         }
     };
+    // Claims change between two deliveries, so an opening may leave both: evidence that it was not claimed, and a row.
+    let mut unclaimed = BTreeSet::new();
+    let said = |row: &Row| (row.packet, Row { state: RowState::Pending, ..row.clone() }.encode());
     // What cannot be read was a finding before.
-    each(kv, keyspace::ROW.to_vec(), |key, value| {
-        if let Ok(row) = read_row(key, value) {
-            see(row.packet, row.user);
+    each(kv, keyspace::REJECTED.to_vec(), |key, value| {
+        let Some((packet, user)) = keyspace::parse_rejected(key) else { return };
+        see(packet, user);
+        if let Ok(Rejection { reason: Reason::NotClaimed, opening }) = Rejection::decode(packet, user, value)
+        {
+            unclaimed.insert(said(&Row::of(&opening, RowState::Pending)));
         }
     })
     .await?;
-    each(kv, keyspace::REJECTED.to_vec(), |key, _| {
-        if let Some((packet, user)) = keyspace::parse_rejected(key) {
-            see(packet, user);
+    each(kv, keyspace::ROW.to_vec(), |key, value| {
+        if let Ok(row) = read_row(key, value)
+            && (unclaimed.is_empty() || !unclaimed.contains(&said(&row)))
+        {
+            see(row.packet, row.user);
         }
     })
     .await?;

@@ -389,6 +389,20 @@ async fn a_report_without_all_journals_is_not_clean() {
     assert_eq!((report.missing_journals.len(), report.unjournalled.count), (1, 2), "{:?}", report.findings);
 }
 
+/// Seed 331220: its range was returned between two deliveries.
+#[tokio::test(start_paused = true)]
+async fn an_opening_that_has_a_row_and_was_found_unclaimed_counts_once() {
+    let (scene, openings) = Scene::settled(&[(1, 0), (2, 6)]).await;
+    let again: Vec<_> = openings.iter().map(|it| Command::Settle(*it, Some(Reason::NotClaimed))).collect();
+    bulk::execute(&scene.kv, &again, None).await.expect("evidence");
+    assert_eq!(scene.clean_report("at rest").await.rejections["not_claimed"].count, 2);
+    // Another opening of the packet is one that the queue never had.
+    let other = Opening { opened_ms: UnixMs(1), proof: [1; PROOF_LEN], ..openings[0] };
+    bulk::execute(&scene.kv, &[Command::Settle(other, Some(Reason::NotClaimed))], None).await.expect("kept");
+    let findings = scene.report().await.findings;
+    assert!(matches!(findings[..], [Finding::Queue { .. }]), "{findings:?}");
+}
+
 #[tokio::test(start_paused = true)]
 async fn openings_that_somebody_took_or_that_name_no_build_of_ours_are_found() {
     let (scene, _) = Scene::settled(&[(1, 1)]).await;
