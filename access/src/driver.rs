@@ -1,12 +1,12 @@
 //! Loop behind an access node: reads the store, claims ranges by need, returns what is left.
 //!
 //! ```text
-//!   each turn:  view (or the last good one)
+//!   each turn:  view of the last look (or the last good one)
 //!               build: roster, seal key, boot epoch                  once per build
 //!               over, idle, superseded: close the range, return the rest
 //!               demand: read the records, claim them, put them on the shelf
 //!               snapshots for issuer and status: swapped whole
-//!   woken by:   the poll interval, a shake that found nothing, a change of claims
+//!   woken by:   a look at the store, a shake that found nothing, a change of claims
 //! ```
 //! What belongs to a build ends with it: its users, its journal and its exposures, the latter two with a task each.
 //!
@@ -14,6 +14,7 @@
 //! of this process; it is closed before it is returned; while the outcome of a claim is unknown, no other
 //! claim is made.
 
+mod look;
 mod supply;
 
 use std::collections::BTreeMap;
@@ -23,31 +24,28 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use kvsvr::api::Kv;
-use ticket::control::{
-    ClaimPlace, EventRecord, EventState, RESOURCES_KEY, SESSIONS_KEY, SlotWindow, ZoneState,
-};
+use ticket::control::{ClaimPlace, EventRecord, EventState, SlotWindow, ZoneState};
 use ticket::file::{CheckedFile, RecordRange};
 use ticket::id::{FileNo, SlotNo};
 use ticket::manifest::Roster;
-use ticket::resources::ResourceRecord;
 use ticket::seal::NodeSealer;
-use ticket::sessions::SessionRecord;
 use ticket::sign::SigningKey;
 use ticket::token::event_tag;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 use world::disk::Disk;
 use world::mutant::{Mutant, armed};
 use world::{Clock, UnixMs};
 
+use self::look::{Look, keep_looking};
 use crate::claim::{ClaimIntent, HeldFile, SlotFiles, holdings};
 use crate::claimer::Returns;
 use crate::deployed::{NodeConfig, load_build};
 use crate::exposures::{self, Exposures};
 use crate::issuer::{Issuer, IssuerSnapshot};
 use crate::journal::{self, Journal};
-use crate::records::{Follower, View, bounded, get, take_boot_epoch};
+use crate::records::{Follower, View, take_boot_epoch};
 use crate::shake::{Terms, phase};
 use crate::shelf::{Meter, ShelfRange};
 use crate::status::StatusSnapshot;
@@ -110,8 +108,9 @@ pub struct Driver {
     returns: Returns,
     view: View,
     state: StatusSnapshot,
-    /// Time of the last attempt to read; `None` to read at once.
-    refreshed_at: Option<Instant>,
+    /// True from a claim that the store did not take until the next look, which `outdated` asks for.
+    is_outdated: bool,
+    outdated: Arc<Notify>,
     serving: Option<Serving>,
     progress: SlotProgress,
     pending: Option<Pending>,
@@ -137,7 +136,8 @@ impl Driver {
             returns,
             view: View::default(),
             state: StatusSnapshot::default(),
-            refreshed_at: None,
+            is_outdated: false,
+            outdated: Arc::default(),
             serving: None,
             progress: SlotProgress::default(),
             pending: None,
@@ -148,22 +148,29 @@ impl Driver {
 
     /// Takes turns until the node stops, then returns all unissued records.
     pub async fn run(mut self, mut stopped: watch::Receiver<bool>) {
+        let (looked, looks) = watch::channel(None);
+        let world = (Arc::clone(&self.kv), Arc::clone(&self.clock));
+        let (node, poll, outdated) = (self.config.node, self.config.poll, Arc::clone(&self.outdated));
         tokio::select! {
             biased;
             _ = stopped.changed() => {}
-            () = self.take_turns() => {}
+            () = keep_looking(world, (node, poll), outdated, looked) => {}
+            () = self.take_turns(looks) => {}
         }
         self.shut_down().await;
     }
 
-    async fn take_turns(&mut self) {
+    async fn take_turns(&mut self, mut looks: watch::Receiver<Option<Look>>) {
         let issuer = Arc::clone(&self.issuer);
         loop {
-            let pause = self.turn().await;
+            let is_new = looks.has_changed().is_ok_and(|is_new| is_new);
+            let look = if is_new { looks.borrow_and_update().clone() } else { None };
+            let pause = self.turn(look).await;
             let least = tokio::time::sleep(TURN_PAUSE_MIN);
             tokio::select! {
                 biased;
                 () = tokio::time::sleep(pause) => {}
+                _ = looks.changed() => looks.mark_changed(),
                 () = issuer.demand.missed() => {}
                 () = self.follow() => {}
             }
@@ -179,14 +186,11 @@ impl Driver {
     }
 
     /// Takes one turn; returns the time until the next one, unless something wakes the driver.
-    async fn turn(&mut self) -> Duration {
-        let mut problems = Vec::new();
-        if self.refreshed_at.is_none_or(|at| self.config.poll <= at.elapsed()) {
-            self.refreshed_at = Some(Instant::now());
-            problems.extend(self.read_store().await);
-        } else {
-            problems.extend(self.state.problems.iter().cloned());
-        }
+    async fn turn(&mut self, look: Option<Look>) -> Duration {
+        let mut problems = match look {
+            Some(look) => self.take_in(look).await,
+            None => self.state.problems.clone(),
+        };
         self.retire();
         self.publish();
         let supplied = async {
@@ -208,12 +212,9 @@ impl Driver {
         pause
     }
 
-    async fn read_store(&mut self) -> Vec<String> {
+    async fn take_in(&mut self, Look { view, resources, sessions, at }: Look) -> Vec<String> {
         let mut problems = Vec::new();
-        let resources = bounded(get::<ResourceRecord>(&*self.kv, RESOURCES_KEY));
-        let sessions = bounded(get::<SessionRecord>(&*self.kv, SESSIONS_KEY));
-        let view = View::read(&*self.kv, self.config.node);
-        let (view, resources, sessions) = tokio::join!(view, resources, sessions);
+        self.is_outdated = false;
         match view {
             Ok(view) => {
                 self.view = view;
@@ -224,18 +225,12 @@ impl Driver {
                 let current = self.view.event.as_ref().filter(|seen| seen.record.state != EventState::Ended);
                 self.state.event_tag = current.map_or(0, |seen| event_tag(&seen.record.event));
                 self.state.build = self.view.event.as_ref().map(|seen| seen.record.build);
-                self.state.viewed_at = Some(self.clock.uptime());
+                self.state.viewed_at = Some(at);
             }
-            Err(error) => problems.push(format!("the store cannot be read: {error}")),
+            Err(problem) => problems.push(problem),
         }
-        match resources {
-            Ok(found) => self.state.resources = found.map(|found| Arc::new(found.record)),
-            Err(error) => problems.push(format!("the versions of resources cannot be read: {error}")),
-        }
-        match sessions {
-            Ok(found) => self.state.sessions = found.map(|found| Arc::new(found.record)),
-            Err(error) => problems.push(format!("the session keys cannot be read: {error}")),
-        }
+        problems.extend(resources.map(|found| self.state.resources = found).err());
+        problems.extend(sessions.map(|found| self.state.sessions = found).err());
         let loaded = self.load_build().await;
         if FAULT_RETRY <= self.faults_at.elapsed() {
             (self.faults_at, self.faults) = (Instant::now(), BTreeMap::new());

@@ -13,6 +13,7 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::FutureExt;
 use kvsvr::api::{
     Compare, ControlOp, KeyValue, Kv, KvError, RangePage, TxnOutcome, Watch, WatchBatch, WatchEnd, WatchEvent,
 };
@@ -235,6 +236,11 @@ impl Follower {
             Ok(batch) => self.take_in(&batch),
             Err(end) => self.start_over(&end),
         }
+    }
+
+    /// Takes in the claims of others that have arrived.
+    pub fn catch_up(&mut self) {
+        while self.follow().now_or_never().is_some() {}
     }
 
     fn take_in(&mut self, batch: &WatchBatch) {

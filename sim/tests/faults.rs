@@ -61,6 +61,9 @@ const FAULTS: &[(&str, Effects)] = &[
     // Found by seeds 40115 and 40160: what had been put off by a moment while clocks were ten minutes ahead
     // waited until the time was what it had been before they were set right.
     ("run --seed 1002 --schedule clocks-ahead.json", &[("clock-jump", 1)]),
+    // Found by seeds 330962 and 330582: claims waited for reads, and were decided by what was known long before.
+    ("run --seed 4 --i14 --schedule far-zone.json", &[("latency", 1)]),
+    ("run --seed 6 --i14 --schedule slow-store.json", &[("latency", 2)]),
 ];
 
 /// What drills must show.

@@ -17,7 +17,7 @@ use ticket::manifest::FileEntry;
 use world::disk::Disk;
 use world::mutant::{Mutant, armed};
 
-use super::{Driver, Pending, Serving, SlotProgress, TURN_PAUSE_MIN};
+use super::{Driver, Pending, Serving, SlotProgress};
 use crate::claim::{Decision, Situation, intent, lead_ms, next};
 use crate::claimer::{ClaimOutcome, claim};
 use crate::deployed::build_dir;
@@ -26,8 +26,6 @@ use world::blocking::off_the_scheduler;
 
 /// A slot's claims are read this long before it starts.
 const LOAD_AHEAD_MS: u64 = 3_000;
-/// Claims of one turn. More wait for the next one, after the view was looked at.
-const CLAIMS_PER_TURN: usize = 8;
 
 impl Serving {
     /// Reads a range before it is claimed. The first range of a file costs a look at all of it.
@@ -54,26 +52,25 @@ impl Driver {
     /// Claims what users ask for; returns how long it lasts.
     pub(super) async fn supply(&mut self) -> Result<Duration, String> {
         self.load_claims().await?;
-        for _ in 0..CLAIMS_PER_TURN {
-            if self.refreshed_at.is_none() {
-                // The records that claims depend on have changed: look first, at once.
-                break;
-            }
-            if self.pending.is_none() {
-                let (decision, pause) = self.decide();
-                self.issuer.demand.set_claimable_at(decision.claimable_at);
-                let Some(target) = decision.target else { return Ok(pause) };
-                self.prepare(target);
-            }
-            self.send_claim().await?;
-            self.publish();
+        if self.is_outdated {
+            // The next look wakes the driver.
+            return Ok(self.config.poll);
         }
-        Ok(TURN_PAUSE_MIN)
+        if self.pending.is_none() {
+            let (decision, pause) = self.decide();
+            self.issuer.demand.set_claimable_at(decision.claimable_at);
+            let Some(target) = decision.target else { return Ok(pause) };
+            self.prepare(target);
+        }
+        self.send_claim().await?;
+        Ok(Duration::ZERO)
     }
 
     async fn load_claims(&mut self) -> Result<(), String> {
         let now = self.clock.now();
         let Some(serving) = &mut self.serving else { return Ok(()) };
+        // Else a node far from the leader asks for what is taken, again and again.
+        serving.follower.catch_up();
         let is_near =
             |slot: &&SlotWindow| slot.start_ms.0.saturating_sub(LOAD_AHEAD_MS) <= now.0 && now < slot.end_ms;
         for window in serving.snapshot.event.slots.iter().filter(is_near) {
@@ -162,7 +159,7 @@ impl Driver {
             ClaimOutcome::Mine(record) => self.own(pending, &record),
             ClaimOutcome::Theirs(record) => self.note_claim(&pending, &record),
             ClaimOutcome::Outdated => {
-                self.refreshed_at = None;
+                self.look_again();
                 // A record that cannot be read is not asked for again and again.
                 let is_fresh = |at: Duration| self.clock.uptime() < at + 2 * self.config.poll;
                 let outdated = format!(
@@ -172,11 +169,17 @@ impl Driver {
             }
             ClaimOutcome::NotMade(reason) | ClaimOutcome::Unknown(reason) => {
                 // The store is in trouble: look before the next one.
-                self.refreshed_at = None;
+                self.look_again();
                 return Err(format!("no records of slot {slot} are claimed: {reason}"));
             }
         }
         Ok(())
+    }
+
+    /// Makes no claim before the next look, and asks for that now.
+    fn look_again(&mut self) {
+        self.is_outdated = true;
+        self.outdated.notify_one();
     }
 
     fn note_claim(&mut self, pending: &Pending, record: &ClaimRecord) {

@@ -6,7 +6,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use access_client::wire::{ClosedReason, Shaken};
 use futures_util::{StreamExt, stream};
 use kvsvr::testing::{Fault, Injector};
-use ticket::control::{EVENT_KEY, EventRecord, ExposureRecord, ZoneState, exposures_key};
+use ticket::control::{
+    ClaimPlace, ClaimRecord, EVENT_KEY, EventRecord, ExposureRecord, FORMAT, ZoneState, exposures_key,
+};
 use ticket::id::{FileNo, SlotNo, UserId};
 use ticket::rules::Rules;
 use world::NodeId;
@@ -192,9 +194,11 @@ async fn what_a_crash_skips_is_what_the_process_held_and_a_stop_skips_nothing() 
 
 /// Has a node's process die before or after its `call` to the store; another one goes on.
 async fn die_at(call: u64, fault: Fault) {
+    // While the clock stands, records are claimed one by one, and the store in memory looks at all claims for each.
+    const COUNT: u32 = 600;
     let (scene, users) = scene(&[(0, &["a1"], COUNT)], MOMENT_MS).await;
     let at = scene.start_through("a1", Injector::with([(call, fault)]));
-    users.take(&at, 400).await;
+    users.take(&at, 200).await;
     crash(at).await;
     let again = scene.start("a1");
     users.take(&again, COUNT as usize).await;
@@ -267,6 +271,28 @@ async fn wherever_users_ask_they_get_what_is_due_also_of_homes_that_are_not_ther
     scene.clock.advance(Duration::from_secs(2));
     eventually("b1 keeps nothing that nobody asks for", || held(&at) == 0).await;
     assert_eq!(users.take(&other, 100).await, 80, "and c1 what is left");
+}
+
+#[tokio::test]
+async fn a_node_far_from_the_store_does_not_ask_for_what_others_have_taken() {
+    let (scene, users) = scene(&[(0, &["a1", "b1"], 4_000)], MOMENT_MS).await;
+    let faults = Injector::slow(Duration::from_millis(10));
+    let at = scene.start_through("a1", faults.clone());
+    looks_more(&faults).await;
+    let (node, zone_epoch) = (crate::testkit::node("b1"), world::Epoch::default());
+    let claim = |from: u32| {
+        let place = ClaimPlace { slot: SlotNo(0), file: FileNo(0), from, generation: 0 };
+        let (format, to) = (FORMAT, from + 1);
+        let record = ClaimRecord { format, node, boot_epoch: 1, zone_epoch, to, held: 1, at_ms: START };
+        records::put(place.key(BUILD), &record)
+    };
+    users.shake(&at);
+    scene.kv.txn(Vec::new(), (0..100).map(claim).collect()).await.expect("b1 was faster");
+    while !users.shake(&at) {
+        tokio::time::sleep(Duration::from_millis(1)).await;
+    }
+    let claims = at.issuer.counters.read().claims;
+    assert!(claims["refused"] <= 1, "{claims:?}");
 }
 
 #[tokio::test]

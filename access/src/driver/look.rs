@@ -1,0 +1,55 @@
+//! Reads of the records that a node follows. They run beside the driver's turns: no claim waits for one.
+//!
+//! Invariant: one look at a time, so none is older than the one before it.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use kvsvr::api::Kv;
+use serde::de::DeserializeOwned;
+use ticket::control::{RESOURCES_KEY, SESSIONS_KEY};
+use ticket::resources::ResourceRecord;
+use ticket::sessions::SessionRecord;
+use tokio::sync::{Notify, watch};
+use world::{Clock, NodeId};
+
+use crate::records::{View, bounded, get};
+
+/// Result of one look at the store. Errors are sentences for `status`.
+#[derive(Clone)]
+pub(super) struct Look {
+    pub view: Result<View, String>,
+    pub resources: Result<Option<Arc<ResourceRecord>>, String>,
+    pub sessions: Result<Option<Arc<SessionRecord>>, String>,
+    /// Uptime at its end.
+    pub at: Duration,
+}
+
+/// Looks every `poll`, and at once when `outdated` is notified; never returns.
+pub(super) async fn keep_looking(
+    (kv, clock): (Arc<dyn Kv>, Arc<dyn Clock>),
+    (node, poll): (NodeId, Duration),
+    outdated: Arc<Notify>,
+    looks: watch::Sender<Option<Look>>,
+) {
+    loop {
+        let next = tokio::time::sleep(poll);
+        let (view, resources, sessions) = tokio::join!(
+            View::read(&*kv, node),
+            read(&*kv, RESOURCES_KEY, "versions of resources"),
+            read(&*kv, SESSIONS_KEY, "session keys"),
+        );
+        let view = view.map_err(|error| format!("the store cannot be read: {error}"));
+        looks.send_replace(Some(Look { view, resources, sessions, at: clock.uptime() }));
+        tokio::select! {
+            biased;
+            () = outdated.notified() => {}
+            () = next => {}
+        }
+    }
+}
+
+async fn read<T: DeserializeOwned>(kv: &dyn Kv, key: &str, what: &str) -> Result<Option<Arc<T>>, String> {
+    let found = bounded(get(kv, key)).await.map_err(|error| format!("the {what} cannot be read: {error}"))?;
+    Ok(found.map(|found| Arc::new(found.record)))
+}
