@@ -209,11 +209,24 @@ impl Tools {
         }
         self.insist("every zone to be active", async || self.restore_zones().await).await?;
         shared.wait_for("the last slot to end");
-        until(|| last_end.is_none_or(|end| end <= self.clock.now())).await;
+        tokio::select! {
+            biased;
+            () = until(|| last_end.is_none_or(|end| end <= self.clock.now())) => {}
+            // With everybody at one door, a new disk there means that nobody wins until it has the files.
+            () = self.push_again(), if self.knobs.crowd_at.is_some() => {}
+        }
         shared.send_home();
         shared.wait_for("the crowd to go home");
         until(|| shared.evidence().memory.is_some()).await;
         self.settle(build, &money).await
+    }
+
+    /// Carries out `deploy push` until all nodes have their files; never returns.
+    async fn push_again(&self) {
+        while self.push(Build::First).await.is_err() {
+            tokio::time::sleep(AGAIN_AFTER).await;
+        }
+        std::future::pending().await
     }
 
     /// Credits what is pending through the bank, again and again; by two workers while it reports twice.

@@ -11,6 +11,9 @@
 //! - more often than not for `W`, while packets are owed;
 //! - for `W` without a pause of a second, while more packets leave elsewhere than others can have held before.
 //!
+//! A node may hold two leads and makes one claim at a time, so it keeps up with the release only if a claim takes less than
+//! a lead. The last two rules and the slot's end ask for that; the first holds for any calm node.
+//!
 //! And a calm node gives out nothing before a slot or after it, whatever its own wall clock shows. Claims
 //! are not looked at: who holds what is no excuse.
 //!
@@ -61,15 +64,12 @@ pub fn check(evidence: &Evidence<'_>) -> Verdict {
     let nodes: Vec<NodeId> = nodes.into_iter().collect();
     let run = evidence.run;
     let calm = |within_ms| Calm::new(&run.conditions, &nodes, (&run.issues, evidence.quota_per_s), within_ms);
-    let seen = Seen {
-        visits: entitled(&run.visits, &run.issues, evidence.limits),
-        calm: calm(PROBE_WITHIN_MS),
-        brisk: calm(LEAD_MS.0),
-    };
+    let (visits, all_calm) = (entitled(&run.visits, &run.issues, evidence.limits), calm(PROBE_WITHIN_MS));
     let (slots, mut owed) = (run.conditions.slots(), 0);
     let long = |running: &&Running| running.window.start_ms + SLOT_MIN_MS <= running.window.end_ms;
     for running in slots.iter().filter(long) {
         let slot = Slot::new(evidence, *running, &nodes);
+        let seen = Seen { visits: &visits, calm: &all_calm, brisk: &calm(slot.lead_ms.min(PROBE_WITHIN_MS)) };
         for node in &nodes {
             owed += slot.judge_node(*node, &seen, &mut findings);
         }
@@ -82,7 +82,7 @@ pub fn check(evidence: &Evidence<'_>) -> Verdict {
                 && window.start_ms <= at.at_ms + TIME_ERROR_MAX_MS
                 && at.at_ms <= window.end_ms + TIME_ERROR_MAX_MS
         };
-        if !slots.iter().any(runs) && seen.calm.lasted(*node, from_ms, at.at_ms) {
+        if !slots.iter().any(runs) && all_calm.lasted(*node, from_ms, at.at_ms) {
             let what = format!("{node} gave out a packet of slot {}, which did not run", place.slot);
             findings.violation(Some(*at), what);
         }
@@ -92,11 +92,11 @@ pub fn check(evidence: &Evidence<'_>) -> Verdict {
     })
 }
 
-struct Seen {
-    visits: Vec<Visit>,
-    calm: Calm,
-    /// Calm, with claims that take less than a lead: no other node is always faster.
-    brisk: Calm,
+struct Seen<'a> {
+    visits: &'a [Visit],
+    calm: &'a Calm,
+    /// Calm, with claims that take less than a lead.
+    brisk: &'a Calm,
 }
 
 /// Packets that one node can issue in a slot, by home node, and the times at which any node issued them.
@@ -172,6 +172,7 @@ struct Slot {
     epochs_ms: Vec<u64>,
     /// Packets that one boot epoch may hold.
     bound: u64,
+    lead_ms: u64,
 }
 
 impl Slot {
@@ -196,6 +197,7 @@ impl Slot {
             // The event's rules do not change.
             finish_ms: from_ms + release_ms(length_ms, left_ms, Rules::default().finish_percent),
             epochs_ms,
+            lead_ms,
         }
     }
 
@@ -216,7 +218,7 @@ impl Slot {
     }
 
     /// Finds runs of shakes that should have won; returns the number of shakes while packets were owed.
-    fn judge_node(&self, node: NodeId, seen: &Seen, findings: &mut Findings) -> u64 {
+    fn judge_node(&self, node: NodeId, seen: &Seen<'_>, findings: &mut Findings) -> u64 {
         let (from_ms, end_ms) =
             (self.from_ms + WITHIN_MS, self.running.window.end_ms.min(self.running.until_ms));
         let (stock, visits) = (&self.held[&node], seen.visits.iter().filter(|visit| visit.node == node));
@@ -230,16 +232,17 @@ impl Slot {
                 shut_out = Run::default();
             }
             let since = |calm: &Calm, at: Moment| calm.lasted(node, at.at_ms - WITHIN_MS, until_ms);
-            let runs = [(&mut starved, &seen.calm), (&mut short, &seen.calm), (&mut shut_out, &seen.brisk)];
+            let runs = [(&mut starved, seen.calm), (&mut short, seen.brisk), (&mut shut_out, seen.brisk)];
             for (run, calm) in runs {
                 if run.first.is_some_and(|first| !since(calm, first)) {
                     *run = Run::default();
                 }
             }
-            if !since(&seen.calm, visit.asked) {
+            if !since(seen.calm, visit.asked) {
                 continue;
             }
             findings.checked();
+            let is_brisk = since(seen.brisk, visit.asked);
             // Packets that should have left by now and that no node holds.
             let released = self.released_by(stock, visit.asked.at_ms.saturating_sub(WITHIN_MS));
             let owed = released.saturating_sub(stock.issued_by(until_ms) + self.allowance(until_ms));
@@ -257,7 +260,7 @@ impl Slot {
                     starved = Run::default();
                     self.blame(visit, first, &why, findings);
                 }
-                if let Some(first) = short.add(visit, WITHIN_MS) {
+                if is_brisk && let Some(first) = short.add(visit, WITHIN_MS) {
                     let run = std::mem::take(&mut short);
                     // Without a win it was blamed already.
                     if run.is_dry() && run.won > 0 {
@@ -268,9 +271,7 @@ impl Slot {
             }
             if visit.won {
                 shut_out = Run::default();
-            } else if since(&seen.brisk, visit.asked)
-                && let Some(first) = shut_out.dry_for(visit, WITHIN_MS)
-            {
+            } else if is_brisk && let Some(first) = shut_out.dry_for(visit, WITHIN_MS) {
                 let elsewhere = stock.issued_elsewhere(node, first.at_ms, until_ms);
                 // More than others can have held before: they claimed while this node did not.
                 if self.allowance(until_ms) < elsewhere {
@@ -289,13 +290,13 @@ impl Slot {
         findings.violation(Some(first), what);
     }
 
-    /// Judges what is left when the slot ends, if users in calm zones could have taken it.
-    fn judge_end(&self, nodes: &[NodeId], seen: &Seen, findings: &mut Findings) {
+    /// Judges what is left when the slot ends, if users in brisk zones could have taken it.
+    fn judge_end(&self, nodes: &[NodeId], seen: &Seen<'_>, findings: &mut Findings) {
         let Running { window: Window { slot, end_ms, .. }, since_ms, until_ms } = self.running;
         if until_ms < end_ms {
             return;
         }
-        let troubled = |node: &&NodeId| !seen.calm.lasted(**node, end_ms - WITHIN_MS, end_ms);
+        let troubled = |node: &&NodeId| !seen.brisk.lasted(**node, end_ms - WITHIN_MS, end_ms);
         let troubled: BTreeSet<ZoneId> = nodes.iter().filter(troubled).map(|node| node.zone()).collect();
         let released_ms = self.finish_ms.max(since_ms + WITHIN_MS);
         let lost = |visit: &&Visit| {

@@ -41,6 +41,7 @@ struct Play {
     gives: Gives,
     active_ms: u64,
     probes_fail: fn(&str, u64) -> bool,
+    probe_ms: u64,
     changes: Vec<(u64, Change)>,
     spells: Vec<Spell>,
 }
@@ -54,6 +55,7 @@ impl Default for Play {
             gives: |_, _| &[0, 1, 2],
             active_ms: 5_000,
             probes_fail: |_, _| false,
+            probe_ms: 9,
             changes: Vec::new(),
             spells: Vec::new(),
         }
@@ -73,7 +75,12 @@ impl Play {
             for asked_ms in (0..end_ms + 1_000).step_by(100) {
                 let fails = (self.probes_fail)(name, asked_ms);
                 let revision = (!fails).then(|| revision(asked_ms) + number);
-                probes.push(ProbeWrite { node: node(name), asked_ms, answered_ms: asked_ms + 9, revision });
+                probes.push(ProbeWrite {
+                    node: node(name),
+                    asked_ms,
+                    answered_ms: asked_ms + self.probe_ms,
+                    revision,
+                });
             }
         }
         let slots = vec![Window { slot: 0, start_ms: START_MS, end_ms }];
@@ -161,6 +168,15 @@ fn a_zone_that_sits_on_packets_while_all_users_are_elsewhere_is_seen() {
     let play = Play { asked: &["a1"], gives: own, ..Play::default() };
     assert!(play.verdict().violation_count > 3);
     play.check_wrong(&[AT_A1, " times did, though ", "packets were overdue"]);
+}
+
+#[test]
+fn where_a_claim_takes_longer_than_a_lead_a_node_owes_packets_but_no_rate() {
+    let slow = |probe_ms, gives| Play { asked: &["a1"], gives, probe_ms, ..Play::default() };
+    let now_and_then: Gives = |_, at_ms| if at_ms % 500 == 0 { &[1] } else { &[0] };
+    slow(200, now_and_then).check_wrong(&[AT_A1, " times did, though "]);
+    slow(201, now_and_then).check_right();
+    slow(500, NOTHING).check_wrong(&[AT_A1]);
 }
 
 #[test]
