@@ -13,7 +13,8 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::FutureExt;
+use futures_util::stream::{self, BoxStream};
+use futures_util::{FutureExt, StreamExt};
 use kvsvr::api::{
     Compare, ControlOp, KeyValue, Kv, KvError, RangePage, TxnOutcome, Watch, WatchBatch, WatchEnd, WatchEvent,
 };
@@ -202,7 +203,13 @@ pub(crate) async fn take_boot_epoch(
 pub(crate) struct Follower {
     build: BuildId,
     pub slots: BTreeMap<SlotNo, SlotClaims>,
-    watch: Option<Box<dyn Watch>>,
+    watch: Option<BoxStream<'static, Result<WatchBatch, WatchEnd>>>,
+}
+
+/// Keeps the call of a watch that is under way. One that is given up begins to connect anew, and a busy driver would
+/// give up each before its answer.
+fn batches(watch: Box<dyn Watch>) -> BoxStream<'static, Result<WatchBatch, WatchEnd>> {
+    stream::unfold(watch, async |mut watch| Some((watch.next().await, watch))).boxed()
 }
 
 impl Follower {
@@ -218,7 +225,7 @@ impl Follower {
         let (claims, page) = bounded(slot_claims(kv, roster, slot)).await?;
         self.slots.insert(slot, claims);
         let from = page.revision + 1;
-        self.watch.get_or_insert_with(|| kv.watch(claims_prefix(self.build).as_bytes(), from));
+        self.watch.get_or_insert_with(|| batches(kv.watch(claims_prefix(self.build).as_bytes(), from)));
         Ok(())
     }
 
@@ -232,7 +239,7 @@ impl Follower {
     /// Waits for claims of others and takes them in. May be given up and called again.
     pub async fn follow(&mut self) {
         let Some(watch) = &mut self.watch else { return std::future::pending().await };
-        match watch.next().await {
+        match watch.next().await.expect("the stream has no end") {
             Ok(batch) => self.take_in(&batch),
             Err(end) => self.start_over(&end),
         }
@@ -271,6 +278,28 @@ mod tests {
     use ticket::control::BOOT_PREFIX;
 
     use super::*;
+
+    /// Watch that takes a round trip to say that it is over.
+    struct Far;
+
+    #[async_trait::async_trait]
+    impl Watch for Far {
+        async fn next(&mut self) -> Result<WatchBatch, WatchEnd> {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+            Err(WatchEnd::Compacted { revision: 1 })
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_watch_gets_its_answer_although_nobody_waits_for_it() {
+        let mut follower =
+            Follower { watch: Some(batches(Box::new(Far))), ..Follower::new(BuildId([1; 16])) };
+        for _ in 0..6 {
+            follower.catch_up();
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+        assert!(follower.watch.is_none());
+    }
 
     #[tokio::test]
     async fn a_record_is_replaced_only_by_who_has_seen_it() {

@@ -85,6 +85,8 @@ async fn act(tools: &Tools, operation: &Operation) {
     let kv = clients::kv(&tools.connected.cluster, &sim_net_as(NodeRole::Control), None);
     let invoked = shared.moment();
     let outcome = match commit(&kv, operation).await {
+        // Two that copied one record carry one name, and the second finds the work done.
+        Ok(standing) if standing != operation.record => Outcome::Refused("another one did it".to_owned()),
         Ok(_) => {
             Outcome::Done(OperatorReply { changed: true, said: "committed by an old controller".to_owned() })
         }

@@ -1,7 +1,9 @@
 //! Writes to the system group through a running node: they show whether it could claim now, and date
 //! the cluster's own records.
 //!
-//! Invariant: a probe takes the way of the node's own claims, from its host and with the same client.
+//! Invariant: a probe takes the way of the node's own claims, from its host and with a client like the node's.
+//!
+//! Limits: its connections are its own, so it may pass while one of the node's is dead and not yet given up.
 
 use std::sync::Arc;
 use std::time::Duration;
