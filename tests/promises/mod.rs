@@ -42,6 +42,8 @@ use nemesis::{FAULTS, Fault, Nemesis};
 const CLIENTS_PER_ZONE: u32 = 2;
 const KEYS: u32 = 5;
 const HOLDERS: u32 = 3;
+/// Number of the first client of the nemesis.
+const NEMESIS: u32 = 90;
 /// Time that a call of our own client may take.
 const DEADLINE: Duration = Duration::from_millis(2_500);
 const HOME_WITHIN: Duration = Duration::from_secs(60);
@@ -146,7 +148,8 @@ async fn play(
     let mut zones = Zones::up(mutant);
     let party = Party::of(&zones, Seed::from_number(number)).await;
     let (working, watching, record) = (party.work(), party.watch(), &party.record);
-    let mut nemesis = Nemesis::new(&party.etcd, party.seed.stream(999)).await;
+    let own = |zone: usize| party.client(NEMESIS + zone as u32, Some(node(zone)), party.etcd[zone].clone());
+    let mut nemesis = Nemesis::new((0..NODES.len()).map(own).collect(), party.seed.stream(999)).await;
     let came = nemesis.run(&mut zones, record, faults, lasts, mutant.is_some()).await;
     record.heal();
     record.send_home();
@@ -187,8 +190,7 @@ async fn a_zone_that_answers_reads_without_asking_a_quorum_is_found_out() {
     if !tokio::task::block_in_place(|| inside(name)) {
         return;
     }
-    // Whether a client reads from a zone that is cut off what was written elsewhere meanwhile is chance: in half of
-    // this time a run saw nothing of it. Most end sooner.
+    // It ends with the first cut that hits the leader.
     let faults = [Fault::CutOff];
     let (verdicts, ..) = play(Some("read-without-quorum"), &faults, Duration::from_secs(40)).await;
     let mut broken = verdicts.iter().filter(|verdict| verdict.violation_count > 0);

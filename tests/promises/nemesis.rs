@@ -10,7 +10,10 @@ use std::time::Duration;
 
 use rand::RngExt;
 use sim::RunState;
+use sim::history::Outcome;
+use sim::history::kv::KvCall;
 use sim::host::etcd::Etcd;
+use sim::host::kv::{Api, KvClient};
 use sim::oracle::i8_replay;
 use sim::time::elapsed_ms;
 use tests::NODES;
@@ -23,6 +26,8 @@ const LASTS_MS: (u64, u64) = (1_000, 3_500);
 const STILL_MS: (u64, u64) = (3_000, 12_000);
 const QUIET_MS: (u64, u64) = (800, 2_500);
 const LEADER_WITHIN: Duration = Duration::from_millis(300);
+/// Attempts to write while one zone is cut off; each waits for seconds.
+const WRITES_MAX: u32 = 10;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Fault {
@@ -48,16 +53,17 @@ fn is_broken(record: &RunState) -> bool {
 }
 
 pub struct Nemesis {
-    clients: Vec<Etcd>,
+    /// One for each zone.
+    clients: Vec<KvClient<Etcd>>,
     members: Vec<u64>,
     chance: Stream,
 }
 
 impl Nemesis {
-    pub async fn new(clients: &[Etcd], chance: Stream) -> Nemesis {
-        let (mut clients, mut members) = (clients.to_vec(), Vec::new());
-        for Etcd(client) in &mut clients {
-            let status = client.status().await.expect("it serves");
+    pub async fn new(mut clients: Vec<KvClient<Etcd>>, chance: Stream) -> Nemesis {
+        let mut members = Vec::new();
+        for client in &mut clients {
+            let status = client.api.0.status().await.expect("it serves");
             members.push(status.header().expect("a header").member_id());
         }
         Nemesis { clients, members, chance }
@@ -118,9 +124,25 @@ impl Nemesis {
                 self.pause(LASTS_MS).await;
                 zones.start(other);
             }
-            Fault::CutOff | Fault::Mute | Fault::Part => {}
+            Fault::CutOff => self.invite_stale_read(zone, other).await,
+            Fault::Mute | Fault::Part => {}
         }
         zones.heal();
+    }
+
+    /// Writes through another zone, then reads at the one that is cut off. Left to chance this may not happen in a
+    /// whole run: that zone's own clients soon all wait for writes.
+    async fn invite_stale_read(&mut self, cut_off: usize, other: usize) {
+        let key = format!("{}nemesis", Etcd::PREFIX);
+        for attempt in 0..WRITES_MAX {
+            let put = KvCall::Put { key: key.clone(), value: format!("nemesis.{}.{attempt}", elapsed_ms()) };
+            if let Some(Outcome::Done(_)) = self.clients[other].call(put).await {
+                self.clients[cut_off].call(KvCall::Get { key }).await;
+                return;
+            }
+            self.pause(QUIET_MS).await;
+        }
+        panic!("{} takes no write while only {} is cut off", NODES[other], NODES[cut_off]);
     }
 
     async fn victim(&mut self, leader_always: bool) -> usize {
@@ -132,8 +154,8 @@ impl Nemesis {
     }
 
     async fn leader(&mut self) -> Option<usize> {
-        for Etcd(client) in &mut self.clients {
-            let Ok(Ok(status)) = timeout(LEADER_WITHIN, client.status()).await else { continue };
+        for client in &mut self.clients {
+            let Ok(Ok(status)) = timeout(LEADER_WITHIN, client.api.0.status()).await else { continue };
             if let Some(zone) = self.members.iter().position(|member| *member == status.leader()) {
                 return Some(zone);
             }

@@ -109,7 +109,7 @@ impl<A: Api> KvClient<A> {
     }
 
     /// Makes a call; returns `None` when the device fails meanwhile, and the outcome stays unknown.
-    async fn call(&mut self, call: KvCall) -> Option<Outcome<KvReply>> {
+    pub async fn call(&mut self, call: KvCall) -> Option<Outcome<KvReply>> {
         let KvClient { number, asks, api, device, shared, .. } = self;
         let id =
             A::recorded(&mut shared.evidence()).history.invoke(shared.moment(), *number, *asks, call.clone());
