@@ -32,7 +32,7 @@ use crate::config::ReplicaConfig;
 use crate::engine::View;
 use crate::error::{ProposeError, ReadError, TransferError};
 use crate::limits::LEADER_LOST_AFTER;
-use crate::log::BootstrapVote;
+use crate::log::{BootstrapVote, LogWriter};
 use crate::machine::Machine;
 use crate::member::{Member, MemberOf};
 use crate::member_id::{MemberId, node_of};
@@ -52,6 +52,7 @@ pub struct Group {
     pub(crate) state: Arc<State>,
     pub(crate) links: Arc<Links>,
     pub(crate) bootstrap_vote: BootstrapVote,
+    pub(crate) log_writer: LogWriter,
     /// Time of a leader's last message.
     pub(crate) heard_at: Arc<Mutex<Option<Instant>>>,
     pub(crate) clock: GroupClock,

@@ -179,6 +179,7 @@ impl Host {
             state,
             links: Arc::clone(&self.links),
             bootstrap_vote,
+            log_writer: self.engines.log_writer.clone(),
             heard_at: Arc::default(),
             clock: GroupClock::new(Arc::clone(&self.clock)),
             batcher: Batcher::new(),

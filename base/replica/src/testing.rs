@@ -26,11 +26,12 @@ use crate::engine::{EngineError, View, Visit, scan};
 use crate::error::{ProposeError, ReadError, TransferError};
 use crate::host::{Engines, Host, HostConfig};
 use crate::identity::Identity;
-use crate::log::LogWriter;
+use crate::log::{LogWriter, Pause};
 use crate::machine::{At, Machine, Txn};
 use crate::member::{Member, MemberOf};
 use crate::member_id::{DiskNo, MemberId};
 use crate::members::{self, MemberError};
+pub use crate::network::wire::read_as_any_message;
 use crate::status::Standing;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -366,8 +367,13 @@ pub fn nodes() -> [NodeId; 3] {
 
 /// Starts a host of node a1 on disks in memory, for groups without another member. Needs a runtime.
 pub fn lone_host() -> Arc<Host> {
+    lone_host_pausing(Arc::new(|| Box::pin(std::future::ready(()))))
+}
+
+/// Starts such a host whose log awaits `pause` before each sync.
+pub(crate) fn lone_host_pausing(pause: Pause) -> Arc<Host> {
     let (log, state) = (SimEngine::open(&SimDisk::new()), SimEngine::open(&SimDisk::new()));
-    let log_writer = LogWriter::start_task(log.clone(), Arc::new(|| Box::pin(std::future::ready(()))));
+    let log_writer = LogWriter::start_task(log.clone(), pause);
     let member = MemberId { node: nodes()[0], disk: DiskNo::new(1).expect("48 bits, not 0") };
     let identity = Identity { cluster: "test".to_owned(), member, starts: 1 };
     let config = HostConfig { identity, replica: ReplicaConfig::default() };

@@ -76,3 +76,29 @@ fn skippable(engines: &Engines, group: GroupId, index: u64) -> Result<(Entry, Su
     };
     Ok((entry, summary))
 }
+
+#[cfg(test)]
+mod tests {
+    use openraft::vote::RaftLeaderId;
+
+    use super::*;
+    use crate::engine::sim::{SimDisk, SimEngine};
+    use crate::log::LogWriter;
+    use crate::member_id::member;
+    use crate::types::{LeaderId, LogId, Proposal};
+
+    #[tokio::test]
+    async fn what_was_skipped_is_kept_with_the_reason() {
+        let (log, state) = (SimEngine::open(&SimDisk::new()), SimEngine::open(&SimDisk::new()));
+        let engines = Engines { log_writer: LogWriter::start_at_once(log.clone()), log, state };
+        let (group, log_id) = (GroupId(1), LogId::new(LeaderId::new(1, member("a1", 1).raft_id()), 5));
+        let payload = EntryPayload::Normal(Proposal::pack(1, [&b"poison"[..]].into_iter()));
+        let entry = codec::entry_to_pb(&Entry { log_id, payload });
+        let put = Batch::with(|batch| batch.put(keys::entry(group, 5).to_vec(), codec::store(&entry)));
+        engines.log.write_durable(put).expect("written");
+        skip(&engines, group, 5, "it ends every start").expect("skipped");
+        let kept = engines.log.get(&keys::encode(group, Kind::Skipped, 5)).expect("read").expect("a record");
+        let kept: pb::SkippedEntry = codec::load(kept).expect("readable");
+        assert_eq!((kept.entry, &*kept.reason), (Some(entry), "it ends every start"));
+    }
+}

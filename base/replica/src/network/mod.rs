@@ -22,4 +22,4 @@ pub(crate) mod link;
 pub(crate) mod registry;
 pub(crate) mod service;
 mod snapshot;
-mod wire;
+pub(crate) mod wire;

@@ -158,7 +158,11 @@ impl Group {
 
     pub(super) async fn install_snapshot(&self, vote: Vote, snapshot: StateSnapshot) -> Result<Vote, Status> {
         check_vote(&self.raft, &vote).map_err(unavailable)?;
-        self.raft.install_full_snapshot(vote, snapshot).await.map(|answer| answer.vote).map_err(unavailable)
+        let answer = self.raft.install_full_snapshot(vote, snapshot).await.map_err(unavailable)?;
+        // The leader takes the answer to mean that all of it is durable here. openraft 0.10.0-alpha.37 skips a snapshot
+        // that committed entries cover and answers at once, though these may still wait for their sync.
+        self.log_writer.settled().await.map_err(unavailable)?;
+        Ok(answer.vote)
     }
 }
 
@@ -220,12 +224,48 @@ impl Registry {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
+    use openraft::EntryPayload;
     use openraft::vote::RaftLeaderId;
+    use tokio::time::timeout;
 
     use super::*;
     use crate::member_id::member;
-    use crate::testing::{Sums, lone_host};
-    use crate::types::LeaderId;
+    use crate::state::SnapshotData;
+    use crate::testing::{Sums, lone_host, lone_host_pausing};
+    use crate::types::{Entry, LeaderId, LogId, SnapshotMeta};
+
+    /// openraft 0.10.0-alpha.37 does not wait (`FollowingHandler::install_full_snapshot`); 0.10.2 does.
+    #[tokio::test(start_paused = true)]
+    async fn a_snapshot_that_is_skipped_is_acknowledged_when_the_log_that_covers_it_is_durable() {
+        let disk = Arc::new(tokio::sync::Mutex::new(()));
+        let syncs = Arc::clone(&disk);
+        let host = lone_host_pausing(Arc::new(move || {
+            let syncs = Arc::clone(&syncs);
+            Box::pin(async move { drop(syncs.lock().await) })
+        }));
+        let leader = member("b1", 1);
+        let voters = [(host.node(), "127.0.0.1:1".to_owned()), (leader.node, "127.0.0.1:2".to_owned())];
+        let group =
+            host.add_group(GroupId(1), Sums::default(), &voters, leader.node).await.expect("a member");
+        let vote = Vote { leader_id: LeaderId::new(1, leader.raft_id()), committed: true };
+        let append = |entries: Vec<Entry>, leader_commit| {
+            group.raft.append_entries(AppendRequest { vote, prev_log_id: None, entries, leader_commit })
+        };
+        append(Vec::new(), None).await.expect("the vote is durable");
+
+        let (stalled, long) = (disk.lock().await, Duration::from_secs(1));
+        let log_id = LogId::new(vote.leader_id, 0);
+        let appended = append(vec![Entry { log_id, payload: EntryPayload::Blank }], Some(log_id));
+        timeout(long, appended).await.expect_err("the entry waits for its sync");
+        let meta = SnapshotMeta { last_log_id: Some(log_id), last_membership: Default::default() };
+        let snapshot = StateSnapshot { meta, snapshot: SnapshotData::Incoming(group.stage_snapshot()) };
+        let mut answer = std::pin::pin!(group.install_snapshot(vote, snapshot));
+        timeout(long, &mut answer).await.expect_err("nothing of it is durable");
+        drop(stalled);
+        assert_eq!(answer.await.expect("an answer"), vote);
+    }
 
     #[tokio::test]
     async fn a_leader_hears_at_once_that_a_member_has_stopped() {

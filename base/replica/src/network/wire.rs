@@ -4,9 +4,11 @@
 
 use openraft::errors::{RPCError, Unreachable};
 use openraft::raft::StreamAppendError;
+use prost::Message;
 
 use crate::codec::{
-    CodecError, entry_from_pb, entry_to_pb, log_id_from_pb, log_id_to_pb, pb, vote_from_pb, vote_to_pb,
+    CodecError, entry_from_pb, entry_to_pb, log_id_from_pb, log_id_to_pb, pb, snapshot_meta_from_pb,
+    vote_from_pb, vote_to_pb,
 };
 use crate::types::{
     AppendRequest, AppendResponse, AppendResult, LogId, TransferRequest, TypeConfig, Vote, VoteRequest,
@@ -167,6 +169,25 @@ pub(super) fn transfer_to_pb(group: u32, request: &TransferRequest) -> pb::Trans
 pub(super) fn transfer_from_pb(request: pb::TransferRequest) -> Result<TransferRequest, CodecError> {
     let from = vote_from_pb(&request.from_leader.ok_or(CodecError::Missing("from_leader"))?)?;
     Ok(TransferRequest::new(from, request.to, log_id(request.last.as_ref())?))
+}
+
+/// Reads bytes as each of Raft's messages, for fuzzing.
+///
+/// # Panics
+/// If a request that is taken does not read back as it is written.
+pub fn read_as_any_message(body: &[u8]) {
+    if let Ok(Ok(request)) = Message::decode(body).map(append_from_pb) {
+        let written = append_to_pb(&request);
+        assert_eq!(append_from_pb(written.clone()).as_ref().map(append_to_pb).ok(), Some(written));
+    }
+    if let Ok(Ok(request)) = Message::decode(body).map(vote_request_from_pb) {
+        assert_eq!(vote_request_from_pb(vote_request_to_pb(0, &request)).ok(), Some(request));
+    }
+    let _ = Message::decode(body).map(transfer_from_pb);
+    let _ = Message::decode(body).map(snapshot_meta_from_pb);
+    let _ = Message::decode(body).map(beat_from_pb);
+    let _ = Message::decode(body).map(vote_response_from_pb);
+    let _ = pb::AppendReply::decode(body).map(|reply| outcome_from_pb(reply.outcome));
 }
 
 #[cfg(test)]
