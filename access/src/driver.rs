@@ -118,6 +118,16 @@ pub struct Driver {
     faults_at: Instant,
 }
 
+impl Drop for Driver {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            self.issuer.set_snapshot(None);
+            let problems = vec!["the driver ended in a panic and begins anew: see the log".to_owned()];
+            self.status.store(Arc::new(StatusSnapshot { problems, ..StatusSnapshot::default() }));
+        }
+    }
+}
+
 impl Driver {
     pub fn new(
         config: NodeConfig,
@@ -163,6 +173,12 @@ impl Driver {
     async fn take_turns(&mut self, mut looks: watch::Receiver<Option<Look>>) {
         let issuer = Arc::clone(&self.issuer);
         loop {
+            // Nothing may be issued that no journal keeps.
+            if let Some(Err(ended)) = self.keepers.try_join_next()
+                && let Ok(panic) = ended.try_into_panic()
+            {
+                std::panic::resume_unwind(panic);
+            }
             let is_new = looks.has_changed().is_ok_and(|is_new| is_new);
             let look = if is_new { looks.borrow_and_update().clone() } else { None };
             let pause = self.turn(look).await;
@@ -421,6 +437,6 @@ impl Driver {
         // The issuer stays closed.
         self.publish_status();
         self.serving = None;
-        self.keepers.join_all().await;
+        std::mem::take(&mut self.keepers).join_all().await;
     }
 }

@@ -15,6 +15,7 @@ use ticket::resources::ResourceRecord;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use world::Clock;
+use world::background::persist;
 use world::disk::Disk;
 
 use crate::deployed::NodeConfig;
@@ -50,9 +51,13 @@ impl AccessNode {
         let status = Arc::new(ArcSwap::from_pointee(StatusSnapshot::default()));
         let (data_dir, issues) = (config.data_dir.clone(), config.issues);
         let environment = (kv, Arc::clone(&disk), Arc::clone(&clock));
-        let driver = Driver::new(config, environment, (Arc::clone(&issuer), Arc::clone(&status)));
         let (stopping, stop) = (AtomicBool::new(false), watch::Sender::new(false));
-        let driver = Mutex::new(Some(tokio::spawn(driver.run(stop.subscribe()))));
+        // After a panic another driver begins, as after a crash: with a boot epoch of its own.
+        let arguments = (config, environment, (Arc::clone(&issuer), Arc::clone(&status)), stop.subscribe());
+        let driver = persist(stop.subscribe(), arguments, |(config, environment, shared, stopped)| {
+            Driver::new(config, environment, shared).run(stopped)
+        });
+        let driver = Mutex::new(Some(tokio::spawn(driver)));
         Arc::new(AccessNode { issuer, disk, data_dir, issues, clock, status, stopping, stop, driver })
     }
 

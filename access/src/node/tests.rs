@@ -1,14 +1,14 @@
 //! Running nodes over one store, judged by the tickets that users hold, not by what nodes say about themselves.
 
+mod store;
+
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use access_client::wire::{ClosedReason, Shaken};
 use futures_util::{StreamExt, stream};
 use kvsvr::testing::{Fault, Injector};
-use ticket::control::{
-    ClaimPlace, ClaimRecord, EVENT_KEY, EventRecord, ExposureRecord, FORMAT, ZoneState, exposures_key,
-};
+use ticket::control::{EVENT_KEY, EventRecord, ExposureRecord, ZoneState, exposures_key};
 use ticket::id::{FileNo, SlotNo, UserId};
 use ticket::rules::Rules;
 use world::NodeId;
@@ -271,46 +271,6 @@ async fn wherever_users_ask_they_get_what_is_due_also_of_homes_that_are_not_ther
     scene.clock.advance(Duration::from_secs(2));
     eventually("b1 keeps nothing that nobody asks for", || held(&at) == 0).await;
     assert_eq!(users.take(&other, 100).await, 80, "and c1 what is left");
-}
-
-#[tokio::test]
-async fn a_node_far_from_the_store_does_not_ask_for_what_others_have_taken() {
-    let (scene, users) = scene(&[(0, &["a1", "b1"], 4_000)], MOMENT_MS).await;
-    let faults = Injector::slow(Duration::from_millis(10));
-    let at = scene.start_through("a1", faults.clone());
-    looks_more(&faults).await;
-    let (node, zone_epoch) = (crate::testkit::node("b1"), world::Epoch::default());
-    let claim = |from: u32| {
-        let place = ClaimPlace { slot: SlotNo(0), file: FileNo(0), from, generation: 0 };
-        let (format, to) = (FORMAT, from + 1);
-        let record = ClaimRecord { format, node, boot_epoch: 1, zone_epoch, to, held: 1, at_ms: START };
-        records::put(place.key(BUILD), &record)
-    };
-    users.shake(&at);
-    scene.kv.txn(Vec::new(), (0..100).map(claim).collect()).await.expect("b1 was faster");
-    while !users.shake(&at) {
-        tokio::time::sleep(Duration::from_millis(1)).await;
-    }
-    let claims = at.issuer.counters.read().claims;
-    assert!(claims["refused"] <= 1, "{claims:?}");
-}
-
-#[tokio::test]
-async fn without_the_store_a_node_issues_what_it_claimed_and_claims_nothing() {
-    for fault in [Fault::Unavailable, Fault::UnknownDone] {
-        let (scene, users) = scene(&[(0, &["a1"], 4_000)], MOMENT_MS).await;
-        let at = scene.start("a1");
-        assert_eq!(users.take(&at, 100).await, 100);
-        scene.kv.faults.set(Some(fault));
-        at_rest(&at).await;
-        let held = held(&at);
-        assert_eq!(users.take(&at, 4_000).await, held);
-        assert!(!at.status().problems.is_empty(), "the node notices");
-        scene.kv.faults.set(None);
-        // A claim whose answer was lost is the node's all the same.
-        assert_eq!(users.take(&at, 4_000).await, 3_900 - held);
-        eventually("the trouble is over", || at.status().problems.is_empty()).await;
-    }
 }
 
 #[tokio::test]

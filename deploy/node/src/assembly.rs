@@ -10,7 +10,6 @@
 //! Invariant: what a role needs of the outside world it gets from [`Environment`]; the simulator hands in
 //! others.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -40,9 +39,6 @@ use replica::member::Member;
 use serde::Serialize;
 use ticket::control::{self, FORMAT, SESSIONS_KEY, ZoneRecord, ZoneState};
 use tokio::sync::{mpsc, watch};
-use tokio::task::JoinHandle;
-use tonic::body::Body;
-use tonic::codegen::{Body as HttpBody, Bytes, Service, StdError, http};
 use world::background::{persist, stop_of};
 use world::disk::Disk;
 use world::net::{Incoming, Net, Port, Tls};
@@ -62,6 +58,7 @@ use crate::settings::Settings;
 use crate::slot_keys::Neighbours;
 use crate::storage::{Storage, data_machine};
 use crate::store::TicketStore;
+use crate::tasks::Tasks;
 use crate::timekeeper::Timekeeper;
 
 /// Time that a stopping node has to hand its leaderships over. The others elect leaders for what is left.
@@ -414,7 +411,7 @@ impl Services {
         admin: Router,
     ) -> (Services, mpsc::Receiver<OpError>) {
         let (fail, failures) = mpsc::channel(8);
-        let (mut peers, mut users, mut tasks) = (Tasks::new(), Tasks::new(), Tasks::new());
+        let [mut peers, mut users, mut tasks] = [(); 3].map(|()| Tasks::new(fail.clone()));
         if let (Some(groups), Some([to_peers, to_etcd])) = (groups, ports.members) {
             peers.serve(to_peers, Checked(peer_routes(host, groups)), limits.peers);
             tasks.serve(to_etcd, groups.kv.etcd_port(), limits.etcd);
@@ -432,59 +429,5 @@ impl Services {
         }
         tasks.serve(ports.admin, admin, limits.admin);
         (Services { peers, users, tasks }, failures)
-    }
-}
-
-struct Tasks {
-    stop: watch::Sender<bool>,
-    tasks: Vec<JoinHandle<()>>,
-}
-
-impl Tasks {
-    fn new() -> Tasks {
-        Tasks { stop: watch::Sender::new(false), tasks: Vec::new() }
-    }
-
-    /// Starts a task that ends by itself when its receiver turns true or loses its sender.
-    fn spawn<F>(&mut self, task: impl FnOnce(watch::Receiver<bool>) -> F)
-    where
-        F: Future<Output = ()> + Send + 'static,
-    {
-        self.tasks.push(world::background::spawn(Box::pin(task(self.stop.subscribe()))));
-    }
-
-    /// Has work done until it ends or the node stops. After a panic it begins anew.
-    fn run<A, F>(&mut self, arguments: A, work: impl Fn(A) -> F + Send + 'static)
-    where
-        A: Clone + Send + 'static,
-        F: Future<Output = ()> + Send + 'static,
-    {
-        self.spawn(|stopped| async move {
-            tokio::select! {
-                biased;
-                () = stop_of(stopped.clone()) => {}
-                () = persist(stopped, arguments, work) => {}
-            }
-        });
-    }
-
-    fn serve<S, B>(&mut self, incoming: Incoming, service: S, port: Port)
-    where
-        S: Service<http::Request<Body>, Response = http::Response<B>, Error = Infallible>,
-        S: Clone + Send + Sync + 'static,
-        S::Future: Send,
-        B: HttpBody<Data = Bytes> + Send + 'static,
-        B::Error: Into<StdError>,
-    {
-        self.spawn(|stopped| world::net::serve(incoming, service, port, stop_of(stopped)));
-    }
-
-    /// Tells all tasks to stop. Those that go on after `patience` are aborted; false if there were any.
-    async fn end(mut self, patience: Duration) -> bool {
-        self.stop.send_replace(true);
-        let ended = futures_util::future::join_all(&mut self.tasks);
-        let in_time = tokio::time::timeout(patience, ended).await.is_ok();
-        self.tasks.iter().for_each(JoinHandle::abort);
-        in_time
     }
 }

@@ -30,6 +30,7 @@ pub mod snapshot;
 pub mod steer;
 pub mod storage;
 mod store;
+mod tasks;
 pub mod timekeeper;
 pub mod zones;
 

@@ -67,6 +67,8 @@ struct State {
     /// Chance of a bad line, by which it delays and loses.
     chance: Option<u64>,
     dead: bool,
+    reads_stall: bool,
+    panics: bool,
 }
 
 impl State {
@@ -122,6 +124,16 @@ impl Injector {
         self.0.lock().standing = standing;
     }
 
+    /// Leaves every read from now on without an answer.
+    pub fn stall_reads(&self) {
+        self.0.lock().reads_stall = true;
+    }
+
+    /// Has the next call panic.
+    pub fn panic_once(&self) {
+        self.0.lock().panics = true;
+    }
+
     pub fn calls(&self) -> u64 {
         self.0.lock().calls
     }
@@ -129,6 +141,7 @@ impl Injector {
     async fn next(&self, is_write: bool) -> Option<Fault> {
         let latency = {
             let mut state = self.0.lock();
+            assert!(!std::mem::take(&mut state.panics), "injected");
             state.latency + Duration::from_micros(state.draw(1_000))
         };
         if latency.is_zero() {
@@ -142,6 +155,7 @@ impl Injector {
     /// Makes a call that only reads. If it goes wrong, nothing happened.
     pub async fn read<T, E: From<KvError>>(&self, call: impl Future<Output = Result<T, E>>) -> Result<T, E> {
         match self.next(false).await {
+            _ if self.0.lock().reads_stall => std::future::pending().await,
             None => call.await,
             Some(Fault::Denied) => Err(Fault::Denied.error()),
             Some(_) => Err(Fault::Unavailable.error()),
