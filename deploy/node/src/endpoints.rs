@@ -30,7 +30,7 @@ use world::metrics::CONTENT_TYPE;
 use crate::arrival::Arrival;
 use crate::context::{AdminContext, REQUEST_BYTES_MAX, parse_json};
 use crate::dead_letters::redrive;
-use crate::guard::{Call, Guard, words};
+use crate::guard::{Call, Guard, unknown, words};
 use crate::{activate, event, journal, members, people, resources, sessions, slot_keys, snapshot, zones};
 
 struct Refusal(OpError);
@@ -123,7 +123,7 @@ async fn read(admin: &AdminContext, words: &[&str]) -> Result<Response> {
             local(|| Ok(admin.resources.held(&record, *which == "verified")))
         }
         ["snapshot"] => Ok(snapshot::save(admin).await?.into_response()),
-        _ => unknown(words),
+        _ => Err(unknown(words)),
     }
 }
 
@@ -174,7 +174,7 @@ async fn change(
             let (pushed, record) = (parse_json::<SignedManifest>(body)?, resources::report(kv).await?.record);
             local(|| admin.resources.take(&pushed, record))
         }
-        _ => unknown(words),
+        _ => Err(unknown(words)),
     }
 }
 
@@ -202,11 +202,6 @@ fn json<T: Serialize>(answer: T) -> Result<Response> {
 /// Answers with what reading and writing files on this node brings.
 fn local<T: Serialize>(work: impl FnOnce() -> Result<T>) -> Result<Response> {
     json(off_the_scheduler(work)?)
-}
-
-fn unknown(words: &[&str]) -> Result<Response> {
-    let message = format!("the admin port has no endpoint {} for this method", words.join("/"));
-    Err(OpError::new(ErrorKind::NotFound, message))
 }
 
 fn parse<T: std::str::FromStr>(text: &str) -> Result<T>

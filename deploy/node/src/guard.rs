@@ -1,9 +1,9 @@
 //! Decides who may do what on the admin port, and has every command leave its entries in the journal.
 //!
 //! ```text
-//!   request -> identify -> need: which role? two treasurers? -> entry -> work -> entry with the outcome
+//!   request -> its row -> identify -> a deed for two treasurers? -> entry -> work -> entry with the outcome
 //! ```
-//! Invariants: a caller is judged by the head before a byte of the body is read. No command acts before its entry
+//! Invariants: a call without a row reaches no endpoint. A caller is judged by the head before a byte of the body is read. No command acts before its entry
 //! stands. It ends although its caller has gone, so that its outcome is known.
 
 use std::sync::Arc;
@@ -27,6 +27,7 @@ use ticket::control::EventState;
 use ticket::digest::Digest;
 use ticket::id::BuildId;
 use world::net::{AuthThrottle, PeerIdentity, Source};
+use world::subject::PersonRole::{Operator, Treasurer, Viewer};
 use world::subject::{PersonRole, Subject};
 use world::{Clock, NodeId};
 
@@ -35,10 +36,10 @@ use crate::journal;
 use crate::people::{self, ADMIN, ANYBODY, People};
 use crate::rights::{self, SHIP_JOURNAL, TELL_SHARES};
 
-/// Wrong tokens of one address that are logged at once.
-const WRONG_TOKENS_LOGGED: u32 = 20;
-/// Time after which another one is.
-const WRONG_TOKEN_LOGGED_EVERY: Duration = Duration::from_secs(1);
+/// Wrong tokens that one address may send at once. Then none of its tokens is looked at.
+const WRONG_TOKENS_MAX: u32 = 50;
+/// Time after which it may send another one.
+const WRONG_TOKEN_EVERY: Duration = Duration::from_secs(1);
 /// Time for which people are known before they are read again.
 const KNOWN_FOR: Duration = Duration::from_secs(1);
 const READ_WITHIN: Duration = Duration::from_secs(1);
@@ -47,6 +48,55 @@ const BEGUN_WITHIN: Duration = Duration::from_secs(3);
 /// Characters of a request, an error or a change that an entry keeps.
 const TEXT_MAX: usize = 2_000;
 const CHANGES_MAX: usize = 50;
+
+#[derive(Clone, Copy, Debug)]
+enum Right {
+    /// No token is needed: nodes ask each other how they are.
+    Anybody,
+    /// A node's certificate with the right to this call of `rights.rs`.
+    Node(&'static str),
+    /// The least role. Nothing is written down: it is a read, or a file that a signed document has to name.
+    Unrecorded(PersonRole),
+    /// The least role for a command. A deed takes a treasurer, whatever stands here.
+    Command(PersonRole),
+}
+
+/// All calls of the admin port, by who may make them; `*` is any one word.
+const ROWS: &[(Right, &str, &[&str])] = &[
+    (Right::Anybody, "GET", &["/metrics", "health", "status", "time", "builds/*", "builds/*/journals"]),
+    (Right::Node(SHIP_JOURNAL), "PUT", &["builds/*/journals/*"]),
+    (Right::Node(TELL_SHARES), "GET", &["builds/*/shares/*"]),
+    (Right::Unrecorded(Viewer), "GET", &["zones", "members", "certificates/revoked", "event", "sessions"]),
+    (
+        Right::Unrecorded(Viewer),
+        "GET",
+        &["builds/*/roster", "builds/*/keys", "journal/*", "people", "approvals"],
+    ),
+    (Right::Unrecorded(Viewer), "GET", &["resources", "resources/held", "resources/verified"]),
+    // These name users, or hold all that there is.
+    (Right::Unrecorded(Operator), "GET", &["builds/*/journals/*", "snapshot"]),
+    (Right::Unrecorded(Operator), "PUT", &["builds/*/files/*", "resources/files/*"]),
+    (Right::Command(Operator), "PUT", &["builds/*/roster", "builds/*/keys", "resources/manifest"]),
+    (Right::Command(Operator), "POST", &["zones/*/failover", "zones/*/restore", "drain", "rebalance"]),
+    (Right::Command(Operator), "POST", &["members/*", "queue/redrive", "certificates/revoked", "event"]),
+    (Right::Command(Operator), "POST", &["builds/*/keys/revoke", "sessions", "resources"]),
+    (Right::Command(Treasurer), "PUT", &["event", "people"]),
+    (Right::Command(Treasurer), "POST", &["builds/*/keys/activate", "money", "approvals/*"]),
+];
+
+fn right(method: &Method, words: &[&str]) -> Option<Right> {
+    let method = if method == Method::HEAD { "GET" } else { method.as_str() };
+    let fits = |path: &&str| {
+        let same = |(part, word): (&str, &&str)| part == "*" || part == *word;
+        path.split('/').count() == words.len() && path.split('/').zip(words).all(same)
+    };
+    ROWS.iter().find(|row| row.1 == method && row.2.iter().any(fits)).map(|row| row.0)
+}
+
+pub(super) fn unknown(words: &[&str]) -> OpError {
+    let message = format!("the admin port has no endpoint {} for this method", words.join("/"));
+    OpError::new(ErrorKind::NotFound, message)
+}
 
 pub(super) struct Guard {
     node: NodeId,
@@ -112,7 +162,7 @@ impl Guard {
         treasurers: u8,
         worth: Worth,
     ) -> Arc<Guard> {
-        let wrong = Mutex::new(AuthThrottle::new(WRONG_TOKENS_LOGGED, WRONG_TOKEN_LOGGED_EVERY));
+        let wrong = Mutex::new(AuthThrottle::new(WRONG_TOKENS_MAX, WRONG_TOKEN_EVERY));
         // Without tokens nobody can be told from anybody else.
         let takes_two = treasurers > 1 && token.is_some();
         Arc::new(Guard { node, kv, clock, token, takes_two, worth, known: Default::default(), wrong })
@@ -129,37 +179,29 @@ impl Guard {
     {
         let (head, body) = request.into_parts();
         let (method, path) = (head.method.clone(), head.uri.path().to_owned());
-        let (is_read, words) = (method.is_safe(), words(&path));
-        // Nodes with the right to a call need no token.
-        let of_node = |call| {
-            let allowed = rights::check_caller(call, &head.extensions);
-            allowed.map(|()| true).map_err(|denied| OpError::new(ErrorKind::Denied, denied))
-        };
-        let is_open = match &*words {
-            // How a node is. Nodes ask each other, and need no operator's rights.
-            ["", "metrics"] | ["health" | "status" | "time"] | ["builds", _] | ["builds", _, "journals"] => {
-                is_read
+        let words = words(&path);
+        let right = right(&method, &words);
+        let role = match right {
+            Some(Right::Unrecorded(role) | Right::Command(role)) => role,
+            Some(Right::Anybody | Right::Node(_)) => {
+                if let Some(Right::Node(call)) = right {
+                    let allowed = rights::check_caller(call, &head.extensions);
+                    allowed.map_err(|denied| OpError::new(ErrorKind::Denied, denied))?;
+                }
+                return work(Call { method, path, body, by: ANYBODY.to_owned() }).await;
             }
-            ["builds", _, "journals", _] if method == Method::PUT => of_node(SHIP_JOURNAL)?,
-            ["builds", _, "shares", _] if is_read => of_node(TELL_SHARES)?,
-            _ => false,
+            None => return Err(unknown(&words)),
         };
-        if is_open {
-            return work(Call { method, path, body, by: ANYBODY.to_owned() }).await;
-        }
         let caller = self.identify(&head).await?;
-        // These name users, or hold all that there is.
-        let is_private = matches!(&*words, ["builds", _, "journals", _] | ["snapshot"]);
-        caller.check(if is_read && !is_private { PersonRole::Viewer } else { PersonRole::Operator })?;
-        // A file is taken only if a signed document names it, and that has an entry.
-        let is_file = matches!(&*words, ["builds", _, "files", _] | ["resources", "files", _]);
-        if is_read || is_file {
+        caller.check(role)?;
+        if !matches!(right, Some(Right::Command(_))) {
             return work(Call { method, path, body, by: caller.name }).await;
         }
         let body = to_bytes(body, REQUEST_BYTES_MAX).await;
         let body = body.context(ErrorKind::Invalid, "receiving the request")?;
-        let (role, deed) = self.need(&method, &words, &body).await?;
-        caller.check(role)?;
+        let deed = self.deed(&method, &words, &body).await?;
+        caller.check(if deed.is_some() { Treasurer } else { role })?;
+        let deed = deed.filter(|_| self.takes_two);
         let asked: Asked = serde_json::from_slice(&body).unwrap_or_default();
         let is_trial = asked.dry_run && matches!(words[0], "event" | "zones" | "drain" | "members");
         let call = Call { method, path, body: Body::from(body.clone()), by: caller.name.clone() };
@@ -186,7 +228,11 @@ impl Guard {
         let given = head.headers.get("authorization").and_then(|value| value.to_str().ok());
         // Digests are compared, so that the time taken says nothing about the token.
         let given = given.and_then(|value| value.strip_prefix("Bearer ")).map(|it| Digest::of(it.as_bytes()));
-        let unnamed = |name: &str| Some((name.to_owned(), PersonRole::Treasurer));
+        let is_held_up = given.is_some() && self.wrong.lock().is_held_up(from, self.clock.uptime());
+        ErrorKind::Denied.unless(!is_held_up, || {
+            format!("too many wrong tokens came from {from}: end what sends them, and repeat in a second")
+        })?;
+        let unnamed = |name: &str| Some((name.to_owned(), Treasurer));
         let found = match (&self.token, given) {
             (None, _) => certified.or_else(|| unnamed(ANYBODY)),
             (Some(_), None) => certified,
@@ -213,11 +259,11 @@ impl Guard {
         };
         // Every node has the cluster's token, and who has the authority's key can issue any certificate: they make
         // treasurers, and are none once there are two.
-        let is_operator = role == PersonRole::Treasurer
+        let is_operator = role == Treasurer
             && self.takes_two
             && (head.method.is_safe()
                 || !self.people().await.is_ok_and(|people| people::treasurers(&people) < 2));
-        Ok(Caller { name, role: if is_operator { PersonRole::Operator } else { role }, from })
+        Ok(Caller { name, role: if is_operator { Operator } else { role }, from })
     }
 
     /// Returns everybody who is known. When KvSvr does not answer, the last ones stay.
@@ -237,13 +283,8 @@ impl Guard {
             .context(ErrorKind::Unavailable, format_args!("your token cannot be checked: {cure}"))
     }
 
-    /// Returns the least role for a command and, if a second treasurer has to agree, the deed.
-    async fn need(
-        &self,
-        method: &Method,
-        parts: &[&str],
-        body: &[u8],
-    ) -> Result<(PersonRole, Option<String>)> {
+    /// Returns in words what a command does, if it is one that a second treasurer has to agree to.
+    async fn deed(&self, method: &Method, parts: &[&str], body: &[u8]) -> Result<Option<String>> {
         let deed = match (method, parts) {
             (&Method::PUT, ["event"]) => {
                 let ActivateRequest { event, accept, .. } = parse_json(body)?;
@@ -262,7 +303,7 @@ impl Guard {
                     Step::Close { .. } => format!("close event {event}"),
                     Step::Resume if reopens => format!("open event {event} again"),
                     Step::End => format!("end event {event} for good, and refund what is left"),
-                    _ => return Ok((PersonRole::Operator, None)),
+                    _ => return Ok(None),
                 }
             }
             (&Method::POST, ["builds", build, "keys", "activate"]) => {
@@ -276,22 +317,21 @@ impl Guard {
                     MoneyStep::Credit { accept } if !accept.is_empty() => {
                         format!("credit pending packets of build {build} in spite of {}", accept.join(", "))
                     }
-                    _ => return Ok((PersonRole::Treasurer, None)),
+                    _ => return Ok(None),
                 }
             }
             (&Method::PUT, ["people"]) => {
                 let PersonRequest { name, role, token, days } = parse_json(body)?;
                 // The first treasurer has no other one to ask. This node may not know yet that there is one.
-                let takes_two = self.takes_two && role == PersonRole::Treasurer && days > 0;
+                let takes_two = self.takes_two && role == Treasurer && days > 0;
                 if !takes_two || people::treasurers(&people::all(&*self.kv).await?) == 0 {
-                    return Ok((PersonRole::Treasurer, None));
+                    return Ok(None);
                 }
                 format!("make {name} a treasurer for {days} days, by the token with digest {token}")
             }
-            (&Method::POST, ["approvals", _]) => return Ok((PersonRole::Treasurer, None)),
-            _ => return Ok((PersonRole::Operator, None)),
+            _ => return Ok(None),
         };
-        Ok((PersonRole::Treasurer, Some(deed).filter(|_| self.takes_two)))
+        Ok(Some(deed))
     }
 
     /// Carries a command out between its two entries.

@@ -171,3 +171,44 @@ async fn an_unknown_outcome_is_written_as_that_and_one_that_nobody_waits_for_is_
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }
+
+#[tokio::test]
+async fn every_call_that_is_documented_has_a_row_and_a_viewer_changes_nothing() {
+    let scene = Scene::new();
+    assert_eq!(scene.add(ADMIN, "vic", "viewer").await.0, 200);
+    let documented = include_str!("../../../docs/operating/admin.md").lines();
+    let documented: Vec<&str> =
+        documented.filter_map(|line| line.strip_prefix("| `")?.split('`').next()).collect();
+    assert_eq!(documented.len(), ROWS.iter().map(|row| row.2.len()).sum::<usize>());
+    for call in documented {
+        let call = call.replace(['{', '}'], "");
+        scene.clock.advance(2 * KNOWN_FOR);
+        let is_private = call.ends_with("journals/c") || call.ends_with("snapshot");
+        let expected = if call.starts_with("GET") && !is_private { 200 } else { 403 };
+        // Without certificates nothing tells nodes from people.
+        if call.starts_with("PUT /v1/builds/b/journals") || call.contains("shares") {
+            assert_eq!(scene.send("certified viewer", &call, Value::Null).await.0, 403, "{call}");
+        } else if call != "GET /v1/people" {
+            assert_eq!(scene.send("vic", &call, Value::Null).await.0, expected, "{call}");
+        }
+    }
+    assert_eq!(scene.send(ADMIN, "POST /v1/new", Value::Null).await.0, 404, "what has no row is not done");
+}
+
+#[tokio::test]
+async fn a_token_expires_and_an_address_that_guesses_has_to_wait() {
+    let scene = Scene::new();
+    let for_ever = json!({ "name": "eve", "role": "viewer", "token": Digest::of(b"eve"), "days": u32::MAX });
+    assert!(scene.send(ADMIN, "PUT /v1/people", for_ever).await.1.contains("at most 3650 days"));
+    assert_eq!(scene.add(ADMIN, "eve", "operator").await.0, 200);
+    assert_eq!(scene.send("eve", "GET /v1/zones", Value::Null).await.0, 200);
+    scene.clock.advance(Duration::from_secs(9 * 86_400));
+    assert_eq!(scene.send("eve", "GET /v1/zones", Value::Null).await.0, 403);
+    for guess in 0..WRONG_TOKENS_MAX {
+        assert_eq!(scene.add(&guess.to_string(), "eve", "viewer").await.0, 403);
+    }
+    assert!(scene.add(ADMIN, "eve", "viewer").await.1.contains("too many wrong tokens"));
+    assert_eq!(scene.add("certified treasurer", "vic", "viewer").await.0, 200, "it sends no token");
+    scene.clock.advance(WRONG_TOKEN_EVERY);
+    assert_eq!(scene.add(ADMIN, "eve", "viewer").await.0, 200);
+}

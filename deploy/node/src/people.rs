@@ -4,7 +4,6 @@
 //! one of them could take the other's place.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use access::records::{self, Versioned};
 use admin::error::{Context, ErrorKind, OpError, Result};
@@ -16,11 +15,11 @@ use ticket::digest::Digest;
 use world::UnixMs;
 use world::subject::PersonRole;
 
+use crate::steer::{DAY_MS, check_span};
+
 /// Names of those who have no record: who presents the cluster's own token, and everybody if there is none.
 pub(super) const ADMIN: &str = "admin";
 pub(super) const ANYBODY: &str = "anybody";
-
-const DAY: Duration = Duration::from_secs(86_400);
 
 pub(super) type People = BTreeMap<String, Versioned<Person>>;
 
@@ -43,6 +42,8 @@ pub(super) async fn put(kv: &dyn Kv, request: &PersonRequest, now: UnixMs) -> Re
             "{name:?} is no name: write 1 to 32 of a-z, 0-9, -, . and _, but neither {ADMIN} nor {ANYBODY}"
         )
     })?;
+    let life_ms = u64::from(*days) * DAY_MS;
+    check_span("a token's life", 0, life_ms)?;
     let people = all(kv).await?;
     let other = people.iter().find(|(other, person)| *other != name && person.record.token == *token);
     ErrorKind::Invalid
@@ -54,7 +55,7 @@ pub(super) async fn put(kv: &dyn Kv, request: &PersonRequest, now: UnixMs) -> Re
             "{name} is a treasurer and stays one: revoke the token, and choose another name for another role"
         )
     })?;
-    let person = Person { format: FORMAT, role: *role, token: *token, expires_ms: now.plus(DAY * *days) };
+    let person = Person { format: FORMAT, role: *role, token: *token, expires_ms: UnixMs(now.0 + life_ms) };
     let (key, revision) = (format!("{PEOPLE_PREFIX}{name}"), seen.map(|seen| seen.revision));
     let written = records::compare_and_set(kv, &key, revision, &person, Vec::new()).await?;
     ErrorKind::Conflict

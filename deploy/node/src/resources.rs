@@ -172,6 +172,7 @@ impl ResourceStore {
 fn roll_out(record: &mut ResourceRecord, step: &RolloutStep, now: UnixMs) -> Result<()> {
     let RolloutStep { version, percent, spread_ms, node_bytes_per_s } = *step;
     ErrorKind::Invalid.unless(percent <= 100, || format!("{percent} percent are more than all users"))?;
+    crate::steer::check_span("the spread of downloads", 0, spread_ms.unwrap_or_default())?;
     let rollout = record.versions.get_mut(&version);
     let rollout = rollout.context(ErrorKind::NotFound, format_args!("version {version} is not published"))?;
     let next = Rollout { percent, spread_ms: spread_ms.unwrap_or(rollout.spread_ms), ..*rollout };

@@ -18,6 +18,17 @@ use ticket::rules::{KEYS, RuleError, page_of, value_text};
 use ticket::steering::{FormerEnd, Released};
 use world::UnixMs;
 
+/// Longest time that an operator may name. More is a slip of the finger, or of the unit.
+const SPAN_DAYS_MAX: u64 = 3_650;
+pub(crate) const DAY_MS: u64 = 86_400_000;
+
+/// Checks a span of time from an operator. `Invalid`, naming the bounds.
+pub(crate) fn check_span(what: &str, least_ms: u64, ms: u64) -> Result<()> {
+    ErrorKind::Invalid.unless((least_ms..=SPAN_DAYS_MAX * DAY_MS).contains(&ms), || {
+        format!("{what} is at least {least_ms} ms and at most {SPAN_DAYS_MAX} days, not {ms} ms")
+    })
+}
+
 /// Returns the event after a step. `claimed_ppb` is the part of the slot to be moved that nodes have claimed. `Invalid`
 /// for a rule or a time that cannot be, `NotFound` for a slot that does not exist, `Refused` when it is not possible now.
 pub fn after(
@@ -30,8 +41,9 @@ pub fn after(
     if record.state == EventState::Ended && !matches!(step, Step::Close { .. } | Step::End) {
         return refused(record, now, "its money has gone back or is about to, and there is no way back");
     }
-    let until = |ttl_ms: &Option<u64>| ttl_ms.map(|ttl_ms| UnixMs(now.0.saturating_add(ttl_ms)));
-    let mut next = record.clone();
+    check_times(step, now)?;
+    let until = |ttl_ms: &Option<u64>| ttl_ms.map(|ttl_ms| UnixMs(now.0 + ttl_ms));
+    let (mut next, is_closed) = (record.clone(), record.state == EventState::Closed);
     match step {
         Step::SetRules { rules, ttl_ms } => {
             check_promises(rules, roster)?;
@@ -70,9 +82,7 @@ pub fn after(
             let window = not_over(&mut next, slot, now)?;
             (window.start_ms, window.end_ms) = (window.start_ms.min(now), now);
         }
-        Step::Pause { .. } if record.state == EventState::Closed => {
-            return refused(record, now, "it issues nothing anyway");
-        }
+        Step::Pause { .. } if is_closed => return refused(record, now, "it issues nothing anyway"),
         Step::Pause { ttl_ms } => {
             next = in_state(record, EventState::Paused);
             next.steering.resumes_ms = until(ttl_ms);
@@ -115,6 +125,19 @@ pub fn restored(record: &EventRecord, saved: UnixMs, now: UnixMs) -> EventRecord
     // It answers nobody's request.
     next.steering.operations.push(String::new());
     next
+}
+
+fn check_times(step: &Step, now: UnixMs) -> Result<()> {
+    match *step {
+        Step::SetRules { ttl_ms: Some(ms), .. } | Step::Pause { ttl_ms: Some(ms) } => {
+            check_span("a ttl", 1, ms)
+        }
+        Step::Close { grace_ms: Some(ms) } => check_span("a grace", 0, ms),
+        Step::MoveSlot { start_ms: at, .. } | Step::ExtendSlot { end_ms: at, .. } => {
+            check_span("the time from now to a slot's start or end", 0, at.0.saturating_sub(now.0))
+        }
+        _ => Ok(()),
+    }
 }
 
 fn check_promises(rules: &BTreeMap<String, String>, roster: &Roster) -> Result<()> {

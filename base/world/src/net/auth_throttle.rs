@@ -44,6 +44,11 @@ impl AuthThrottle {
         allowed
     }
 
+    /// Returns true if a source may not try now; counts nothing.
+    pub fn is_held_up(&self, source: Source, uptime: Duration) -> bool {
+        self.forgiven_at.get(&source).is_some_and(|at| uptime + self.burst <= *at)
+    }
+
     /// Takes back what an attempt counted that was no failure.
     pub fn succeeded(&mut self, source: Source) {
         if let Some(forgiven_at) = self.forgiven_at.get_mut(&source) {

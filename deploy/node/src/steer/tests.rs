@@ -291,3 +291,18 @@ fn a_restored_event_issues_nothing_of_slots_that_began_and_opens_what_could_be_o
     check(240, 290, [200, 400], [340, 450]);
     check(260, 1_000, [200, 300], [250, 1_050]);
 }
+
+#[test]
+fn every_time_has_a_least_and_a_most() {
+    let (slot, never) = (|| "t".to_owned(), u64::MAX);
+    for step in [
+        set("quota_per_s=5", Some(never)),
+        Step::Pause { ttl_ms: Some(0) },
+        Step::Close { grace_ms: Some(never) },
+        Step::MoveSlot { slot: slot(), start_ms: UnixMs(never) },
+        Step::ExtendSlot { slot: slot(), end_ms: UnixMs(never) },
+    ] {
+        let refusal = taken(&event(EventState::Open, None), step, 150).expect_err("out of bounds");
+        assert!(refusal.kind == ErrorKind::Invalid && refusal.message.contains("3650 days"), "{refusal}");
+    }
+}
