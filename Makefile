@@ -51,8 +51,7 @@ mutants: setup
 	@$(SIM) mutants
 
 fuzz: setup
-	@$(BUILD_SIM)
-	@deploy/setup/fuzz.sh $(SIM) $(FUZZ_SECONDS)
+	@deploy/setup/fuzz.sh $(FUZZ_SECONDS)
 
 test: setup
 	@deploy/setup/test.sh

@@ -1,11 +1,13 @@
-//! The edge port: histories, tickets and session tokens that users bring, and what they send on long links.
+//! The edge port: requests over HTTP and long links, and the histories, tickets and session tokens in them.
 
 #![no_main]
 
 use std::sync::LazyLock;
 
+use access::edge::plain_length;
 use access::ticket_history::HistorySealer;
 use access_client::link::{pb, take_message};
+use access_client::wire::{OpenRequest, ShakeRequest, ticket_of};
 use libfuzzer_sys::fuzz_target;
 use ticket::countersign::Countersigner;
 use ticket::id::{BuildId, UserId};
@@ -15,6 +17,7 @@ use ticket::seal::Unsealer;
 use ticket::sessions::{SessionKey, SessionRecord};
 use ticket::sign::SigningKey;
 use world::UnixMs;
+use world::net::Taken;
 
 const USER: UserId = UserId(1);
 const BUILD: BuildId = BuildId([1; 16]);
@@ -36,6 +39,15 @@ fuzz_target!(|body: &[u8]| {
     let _ = TICKETS.open(USER, body);
     let _ = COUNTERSIGNED.read(&String::from_utf8_lossy(body));
     let _ = SESSIONS.read(&String::from_utf8_lossy(body), "gala", UnixMs(0));
+    let _ = serde_json::from_slice::<ShakeRequest>(body);
+    let _ = serde_json::from_slice::<OpenRequest>(body).map(|request| ticket_of(&request.ticket));
+    if let Ok(length) = plain_length(body) {
+        // Where a request ends depends neither on what follows it nor on the pieces in which it arrives.
+        assert_eq!(plain_length(&body[..length]).ok(), Some(length));
+        for cut in [length / 2, length - 1] {
+            assert!(matches!(plain_length(&body[..cut]), Err(Taken::Incomplete(_))), "{cut} of {length}");
+        }
+    }
     let mut rest = body;
     while let Ok(Some(pb::Request { .. })) = take_message(&mut rest) {}
     if let Ok(opening) = Opening::decode(body) {

@@ -1,26 +1,47 @@
 //! The peers port: commands that members forward for etcd's clients, writes to the data groups, and
-//! commands of the queue. What the port takes applies.
+//! commands of the queue. What the port takes applies, and no call of the KV's or the queue's services panics. Raft's
+//! messages are only read: a voter that lies is outside what Raft promises.
 
 #![no_main]
+
+mod port;
+
+use std::sync::{Arc, LazyLock};
 
 use kvsvr::machine::control::ControlMachine;
 use kvsvr::machine::data::DataMachine;
 use kvsvr::testing::forwarded;
+use kvsvr::testing::trio::lone_server;
 use kvsvr::wire::native::{DataCommand, WriteRequest};
 use libfuzzer_sys::fuzz_target;
 use payment::books::BOOKS;
 use prost::Message;
 use queue::machine::QueueMachine;
+use queue::partition::PartitionConfig;
+use queue::service::Service;
+use queue::testing::LocalQueue;
 use replica::codec::store;
 use replica::machine::Machine;
-use replica::testing::LocalMachine;
+use replica::testing::{LocalMachine, read_as_any_message};
+use tonic::service::Routes;
+use world::UnixMs;
+use world::clock::ManualClock;
 use world::mux::Calls;
 
+static METHODS: LazyLock<Vec<String>> = LazyLock::new(|| port::methods(&["kvsvr/proto", "queue/proto"]));
+
 fuzz_target!(|body: &[u8]| {
+    let calls = Calls::decode(body).unwrap_or_default().calls;
+    port::call(&calls, &METHODS, || {
+        let clock = Arc::new(ManualClock::at(UnixMs(1)));
+        let queue = LocalQueue::with_config(1, clock.clone(), PartitionConfig::default());
+        Service::add_to(lone_server(clock).peer_routes(Routes::default()), queue.partitions().to_vec())
+    });
     let mut control = LocalMachine::new(ControlMachine);
     let mut data = LocalMachine::new(DataMachine { procedure: BOOKS, group: 0, groups: 1 });
     let mut queue = LocalMachine::new(QueueMachine::new());
-    for call in Calls::decode(body).unwrap_or_default().calls {
+    for call in calls {
+        read_as_any_message(&call.body);
         if let Some(command) = forwarded(call.body.clone()) {
             control.apply(&command).expect("a forwarded command applies");
         }

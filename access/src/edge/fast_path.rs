@@ -66,6 +66,11 @@ impl FastPath for PlainCalls {
     }
 }
 
+/// Returns the bytes that the fast path takes for the request that `input` begins with, or why it takes none.
+pub fn plain_length(input: &[u8]) -> Result<usize, Taken> {
+    parse(input).map(|request| request.length)
+}
+
 /// Reads the plain request that `input` begins with, or says why there is none.
 fn parse(input: &[u8]) -> Result<Request<'_>, Taken> {
     let mut headers = [EMPTY_HEADER; HEADERS_MAX];

@@ -44,7 +44,7 @@ use tokio::sync::Semaphore;
 use world::net::{AuthThrottle, Source};
 use world::{Clock, UnixMs};
 
-pub use self::fast_path::fast_path;
+pub use self::fast_path::{fast_path, plain_length};
 use crate::deployed::SharedKey;
 use crate::node::AccessNode;
 use crate::opener::{OpenRefusal as Refusal, OpenedPacket, Opener, PacketList};

@@ -13,8 +13,8 @@ use tokio::task::JoinSet;
 use tonic::body::Body;
 use tonic::codegen::{Service, http};
 use tonic::transport::Channel;
-use world::Clock;
 use world::net::{Limits, TcpNet, incoming};
+use world::{Clock, NodeId};
 
 use crate::etcd::{Identity, MemberInfo};
 use crate::machine::control::ControlMachine;
@@ -60,22 +60,7 @@ impl Trio {
         let data = Local::new(DataMachine { procedure: WITNESS, group: 0, groups: 1 });
         let (mut servers, mut tasks) = (Vec::new(), JoinSet::new());
         for (node, (peers, etcd)) in nodes().into_iter().zip(listeners) {
-            let control = shared.member(node);
-            let server = KvServer::new(
-                Identity { cluster_id: 0xC1, node },
-                members.clone(),
-                Arc::new(TcpNet),
-                Arc::clone(&clock),
-                KvGroups {
-                    system: control.clone(),
-                    record_rights: |_, _| Ok(()),
-                    control,
-                    data: vec![data.member(node)],
-                    data_rights: |_, _| Ok(()),
-                },
-                Arc::new(|| 4_096),
-                Quota::new(0),
-            );
+            let server = server(node, members.clone(), Arc::clone(&clock), (&shared, &data));
             let routes = server.peer_routes(tonic::service::Routes::default());
             tasks.spawn(serve(peers, routes.prepare()));
             tasks.spawn(serve(etcd, server.etcd_port()));
@@ -95,6 +80,32 @@ impl Trio {
     pub fn end_streams(&self) {
         self.servers.iter().for_each(KvServer::end_streams);
     }
+}
+
+fn server(
+    node: NodeId,
+    members: Vec<MemberInfo>,
+    clock: Arc<dyn Clock>,
+    (control, data): (&Arc<Local<ControlMachine>>, &Arc<Local<DataMachine>>),
+) -> KvServer {
+    let control = control.member(node);
+    let groups = KvGroups {
+        system: control.clone(),
+        record_rights: |_, _| Ok(()),
+        control,
+        data: vec![data.member(node)],
+        data_rights: |_, _| Ok(()),
+    };
+    let identity = Identity { cluster_id: 0xC1, node };
+    KvServer::new(identity, members, Arc::new(TcpNet), clock, groups, Arc::new(|| 4_096), Quota::new(0))
+}
+
+/// Returns the services of a member that leads and listens nowhere.
+pub fn lone_server(clock: Arc<dyn Clock>) -> KvServer {
+    let data = Local::new(DataMachine { procedure: WITNESS, group: 0, groups: 1 });
+    let (node, nowhere) = (nodes()[0], || "127.0.0.1:1".to_owned());
+    let member = MemberInfo { node, peer_address: nowhere(), etcd_address: nowhere(), scheme: "http" };
+    server(node, vec![member], clock, (&Local::new(ControlMachine), &data))
 }
 
 async fn listen() -> TcpListener {

@@ -4,7 +4,6 @@
 //! would not begin as the first did. The other commands start `child` for each seed.
 
 mod children;
-mod corpus;
 mod drills;
 mod hooks;
 mod many;
@@ -66,12 +65,6 @@ enum Command {
         #[command(flatten)]
         what: Deviations,
     },
-    /// Write the first inputs of fuzzing (`make fuzz`)
-    #[command(hide = true)]
-    Corpus {
-        /// Directory with a folder for each target
-        dir: PathBuf,
-    },
     /// Run a real node, in real time, with a known mistake switched on
     #[command(hide = true)]
     Zone {
@@ -118,7 +111,6 @@ fn main() -> ExitCode {
         Command::Shrink(args) => shrink::run(&args),
         Command::Drill(args) => drills::run(args),
         Command::Child { seed, trace, scratch, what } => child(seed, trace.as_deref(), scratch, &what),
-        Command::Corpus { dir } => corpus::run(&dir),
         Command::Zone { mutant, cluster, node } => zone(mutant, &cluster, node),
     };
     match done {
