@@ -11,7 +11,8 @@
 //! kept by their content, not by their partition: only their sum is compared.
 //!
 //! Limits: who acks openings and writes down as many unreadable messages is found by their number alone, as with any other
-//! forgeries.
+//! forgeries. Memory grows by a digest of 16 bytes for each `not_claimed` rejection; only who holds the key of proofs can
+//! cause many.
 
 use std::collections::BTreeSet;
 
@@ -51,7 +52,16 @@ pub(super) async fn settled(
     };
     // Claims change between two deliveries, so an opening may leave both: evidence that it was not claimed, and a row.
     let mut unclaimed = BTreeSet::new();
-    let said = |row: &Row| (row.packet, Row { state: RowState::Pending, ..row.clone() }.encode());
+    let said = |row: &Row| {
+        let pending = Row { state: RowState::Pending, ..row.clone() }.encode();
+        let mut digest = [0; 16];
+        blake3::Hasher::new()
+            .update(&row.packet.to_bytes())
+            .update(&pending)
+            .finalize_xof()
+            .fill(&mut digest);
+        digest
+    };
     // What cannot be read was a finding before.
     each(kv, keyspace::REJECTED.to_vec(), |key, value| {
         let Some((packet, user)) = keyspace::parse_rejected(key) else { return };

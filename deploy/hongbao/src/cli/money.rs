@@ -183,9 +183,9 @@ pub(super) fn report(command: ReportCommand, format: Format) -> Result<()> {
     print(format, &verified(&file, &key)?, |report| {
         let [event, build, complete] = ["event", "build", "complete"].map(|field| &report[field]);
         let mismatches = &report["totals"]["mismatches"];
-        format!(
-            "signed and unaltered: event {event}, build {build}, complete {complete}, {mismatches} mismatches"
-        )
+        let missing = report["missing_journals"].as_array().map_or(0, Vec::len);
+        let found = format!("{mismatches} mismatches, {missing} journals missing");
+        format!("signed and unaltered: event {event}, build {build}, complete {complete}, {found}")
     })
 }
 
