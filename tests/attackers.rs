@@ -306,7 +306,7 @@ fn secret(file: &Path) -> Vec<u8> {
         let der = BASE64_STANDARD.decode(lines.collect::<String>()).expect("base64");
         // An octet string of 32 bytes.
         let at = der.windows(2).position(|head| head == [4, 32]).expect("a private key");
-        return der[at + 2..].to_vec();
+        return der[at + 2..][..32].to_vec();
     }
     // The third word of a key file, or digits alone.
     let digits = text.split_whitespace().nth(2).unwrap_or(text.trim());
@@ -340,7 +340,8 @@ fn no_secret_is_written_down(scene: &Scene, winners: &[Winner]) {
     // Files of the store may go meanwhile.
     let keys = run(&mut find).out;
     assert!(keys.lines().count() > 20, "{keys}");
-    let mut secrets: Vec<String> = keys.lines().flat_map(|key| spellings(&secret(Path::new(key)))).collect();
+    let keys: Vec<Vec<u8>> = keys.lines().map(|key| secret(Path::new(key))).collect();
+    let mut secrets: Vec<String> = keys.iter().flat_map(|key| key.chunks(32)).flat_map(spellings).collect();
     secrets.extend(winners.iter().flat_map(|winner| [winner.token.clone(), winner.ticket.clone()]));
     fs::write(&patterns, secrets.join("\n")).expect("written");
 

@@ -1,12 +1,12 @@
 //! A process that stands still for seconds and goes on, whether it led or not, gives no lock away
-//! that another client holds.
+//! that another client holds, answers no read with what was before, and skips nothing in a watch.
 //!
-//! Not here: reads, watches and leases through such a pause (`promises`).
+//! Not here: leases through such a pause, and pauses by chance (`promises`).
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use etcd_client::{Client, Error, LockOptions};
+use etcd_client::{Client, Error, LockOptions, WatchOptions};
 use tests::{DevCluster, NODES};
 use tokio::time::{sleep, timeout};
 
@@ -55,7 +55,7 @@ async fn unlock(client: &Client, key: Vec<u8>) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_process_that_stood_still_gives_no_held_lock_away() {
+async fn a_process_that_stood_still_gives_no_held_lock_away_and_tells_nothing_old() {
     // A connection that asks whether its server is there would not outlive the pause.
     let cluster = DevCluster::plain();
     // One of them leads.
@@ -68,6 +68,29 @@ async fn a_process_that_stood_still_gives_no_held_lock_away() {
         let held = lock(&here, holds).await;
         cluster.signal(node, "STOP");
         sleep(STANDS_STILL).await;
+        let put = |mut client: Client| async move { client.put("key", *node, None).await };
+        let revision = answered("a put", &here, put).await.header().expect("a header").revision();
+        let read = async {
+            let get = |mut client: Client| async move { client.get("key", None).await };
+            assert_eq!(
+                answered("a read", &there, get).await.kvs().first().map(|pair| pair.value()),
+                Some(node.as_bytes())
+            );
+        };
+        // For that member the revision has not come yet.
+        let watch = async {
+            let watch = |mut client: Client| async move {
+                let mut told =
+                    client.watch("key", Some(WatchOptions::new().with_start_revision(revision))).await?;
+                while let Some(response) = told.message().await? {
+                    if let Some(event) = response.events().first() {
+                        return Ok(event.kv().map(|pair| pair.mod_revision()));
+                    }
+                }
+                Ok(None)
+            };
+            assert_eq!(answered("a watch", &there, watch).await, Some(revision));
+        };
         // The question waits for the process when it goes on, before it hears of what it has missed.
         let released = AtomicBool::new(false);
         let second = async {
@@ -82,6 +105,6 @@ async fn a_process_that_stood_still_gives_no_held_lock_away() {
             released.store(true, Ordering::SeqCst);
             unlock(&here, held).await;
         };
-        tokio::join!(second, first);
+        tokio::join!(second, read, watch, first);
     }
 }

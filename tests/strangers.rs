@@ -1,33 +1,45 @@
 //! Strangers at a node's ports and on its machine: what they hold is taken back, what they may not
 //! see is closed to them, and everybody else is served meanwhile.
 //!
-//! Not here: half messages (`base/world/src/net/serve_test.rs`), and unread answers, watches, leases
-//! and streams of requests, whose budgets are filled in `kvsvr/tests/services/budgets.rs`.
+//! Not here: the exact size of each budget, and answers that nobody reads (`base/world/src/net/serve_test.rs`,
+//! `kvsvr/tests/services/budgets.rs`).
 
+use std::convert::Infallible;
 use std::fs::{self, Permissions};
 use std::io::{ErrorKind, Read, Write};
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::Command;
+use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
+use etcd_client::{Client, WatchOptions};
+use futures_util::{StreamExt, stream};
+use http_body_util::StreamBody;
+use hyper::body::Frame;
+use kvsvr::limits::LEASES_MAX;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-use tests::{DevCluster, Ran, hongbao, path, program, run};
+use tests::{DevCluster, NODES, Ran, eventually, hongbao, path, program, run, within};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpSocket, TcpStream};
+use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
+use tonic::body::Body;
+use tonic::codegen::{Service, http};
+use tonic::transport::Channel;
 
 const CLOSED_WITHIN: Duration = Duration::from_secs(10);
 /// Connections that one address holds at each port: more than five times its share.
 const HELD: usize = 2_000;
 const RECOVERED_WITHIN: Duration = Duration::from_secs(2);
-/// Mebibytes that a node keeps for the callers of a port: requests and answers.
-const KEPT_MIB_MAX: u64 = 1_024;
+/// Mebibytes that the etcd port keeps for one address.
+const SHARE_MIB: usize = 256;
 /// Files that a node with the least limit has left for its callers.
 const CALLERS_FILES_MAX: usize = 1_408;
 const STRANGER: &str = "127.0.0.2:0";
-const OTHERS: &str = "127.0.0.1:0";
+const OTHERS: &str = "127.0.0.3:0";
 
 /// Sends and reads until the node closes the connection; answers what came.
 fn until_closed(address: &str, what: &str, sent: &[u8]) -> String {
@@ -87,9 +99,9 @@ fn what_a_stranger_holds_is_taken_back_and_what_he_may_not_see_is_closed() {
     assert!(log.contains("others had access"), "{log}");
 }
 
-/// Runs the program with a limit of open files.
+/// Runs the program with a hard limit of open files, and a soft one that no node could live with.
 fn limited(files: u32, words: &[&str]) -> Ran {
-    let script = format!("ulimit -n {files} && exec \"$0\" \"$@\"");
+    let script = format!("ulimit -n {files} && ulimit -Sn 500 && exec \"$0\" \"$@\"");
     run(Command::new("sh").args(["-c", &script]).arg(program()).args(words))
 }
 
@@ -148,12 +160,12 @@ async fn others_wait(cluster: &DevCluster) -> Duration {
 
 /// Sends this on each of a stranger's connections, which close when the answer is dropped.
 async fn flood(cluster: &DevCluster, ports: &[&str], connections: usize, sent: &str) -> JoinSet<()> {
-    let mut held = JoinSet::new();
+    let (mut held, sent) = (JoinSet::new(), Arc::<str>::from(sent));
     for port in ports {
         let address = cluster.field("a1", port);
         for _ in 0..connections {
             let mut stream = connect(STRANGER, &address).await.expect("the node listens");
-            let sent = sent.to_owned();
+            let sent = Arc::clone(&sent);
             held.spawn(async move {
                 // The node may end it at any time.
                 let _ = stream.write_all(sent.as_bytes()).await;
@@ -172,48 +184,198 @@ fn in_use(cluster: &DevCluster) -> (u64, usize) {
     (kib >> 10, fs::read_dir(process.join("fd")).expect("its files").count())
 }
 
-#[test]
-fn who_sends_five_times_his_share_of_anything_holds_up_nobody_else() {
+/// A node before a flood.
+struct Quiet {
+    wait: Duration,
+    memory_mib: u64,
+    files: usize,
+}
+
+impl Quiet {
+    async fn of(cluster: &DevCluster) -> Quiet {
+        let wait = others_wait(cluster).await;
+        let (memory_mib, files) = in_use(cluster);
+        Quiet { wait, memory_mib, files }
+    }
+
+    /// Insists that others are served as before, and that the node has grown by less than `more_mib`.
+    async fn check(&self, cluster: &DevCluster, kind: &str, more_mib: usize) {
+        // What is refused at once costs its moment of processor time.
+        sleep(Duration::from_millis(500)).await;
+        let Quiet { wait, memory_mib, files } = Quiet::of(cluster).await;
+        let (more, before) = (memory_mib.saturating_sub(self.memory_mib), self.wait);
+        println!("{kind}: p99 {wait:?} after {before:?}, {more} MiB more, {files} files");
+        // Milliseconds are noise on a machine that runs other tests.
+        assert!(wait < 3 * before.max(Duration::from_millis(50)), "{kind}: {wait:?} instead of {before:?}");
+        assert!(more < more_mib as u64, "{kind}: {more} MiB more");
+        assert!(files <= self.files + CALLERS_FILES_MAX, "{kind}: {files} files after {}", self.files);
+    }
+}
+
+/// Starts a cluster whose nodes may open the fewest files that will do.
+fn tight_cluster() -> DevCluster {
     let limit = getrlimit(Resource::Nofile);
     setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit }).expect("up to the hard limit");
     let mut cluster = DevCluster::plain();
-    let dir = cluster.dir().to_owned();
-    hongbao(&["dev", "down", "--dir", &dir]).expect(0);
-    cluster.status = limited(4_096, &["dev", "up", "--dir", &dir, "-o", "json"]).expect(0).json();
-    let runtime = tokio::runtime::Runtime::new().expect("a runtime");
-    runtime.block_on(async {
-        let quiet = others_wait(&cluster).await;
-        let (memory, files) = in_use(&cluster);
-        // Five times what one address may have, or more, of each kind.
-        let head = |line: &str| format!("{line} HTTP/1.1\r\nhost: x\r\nauthorization: Bearer x\r\n");
-        let shakes = (head("POST /v1/shake") + "content-length: 0\r\n\r\n").repeat(500);
-        let zones = (head("GET /v1/zones") + "\r\n").repeat(500);
-        let floods: [(&str, &[&str], usize, String); 4] = [
-            ("connections", &["edge", "etcd", "admin", "peers"], HELD, String::new()),
-            ("half heads", &["edge", "etcd"], HELD, head("GET /")),
-            ("bad sessions", &["edge"], 10, shakes),
-            ("bad tokens", &["admin"], 10, zones),
-        ];
-        for (kind, ports, connections, sent) in floods {
-            let held = flood(&cluster, ports, connections, &sent).await;
-            // What is refused at once costs its moment of processor time.
-            sleep(Duration::from_millis(500)).await;
-            let crowded = others_wait(&cluster).await;
-            let (more_memory, more_files) = in_use(&cluster);
-            // Milliseconds are noise on a machine that runs other tests.
-            let most = 3 * quiet.max(Duration::from_millis(50));
-            assert!(crowded < most, "{kind}: {crowded:?} instead of {quiet:?}");
-            assert!(more_memory < memory + KEPT_MIB_MAX, "{kind}: {more_memory} MiB after {memory}");
-            assert!(more_files <= files + CALLERS_FILES_MAX, "{kind}: {more_files} files after {files}");
-            drop(held);
-            let left = Instant::now();
-            for page in PAGES {
-                while ask(STRANGER, &cluster, page).await.is_none() {
-                    assert!(left.elapsed() < RECOVERED_WITHIN, "{kind}: {page:?} does not come to him again");
-                    sleep(Duration::from_millis(20)).await;
-                }
+    cluster.run("dev down").expect(0);
+    cluster.status = limited(4_096, &["dev", "up", "--dir", cluster.dir(), "-o", "json"]).expect(0).json();
+    cluster
+}
+
+/// Returns the sum of a node's figures whose line has all these words.
+fn figure(cluster: &DevCluster, place: (&str, &str), words: &[&str]) -> u64 {
+    let page = cluster.ask(place, "GET /metrics", &[], "").body;
+    let lines = page.lines().filter(|line| words.iter().all(|word| line.contains(word)));
+    lines.filter_map(|line| line.rsplit(' ').next()?.parse::<u64>().ok()).sum()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn who_sends_five_times_his_share_of_anything_holds_up_nobody_else() {
+    let cluster = tight_cluster();
+    // Five times what one address may have, or more, of each kind.
+    let head = |line: &str| format!("{line} HTTP/1.1\r\nhost: x\r\nauthorization: Bearer x\r\n");
+    let shakes = (head("POST /v1/shake") + "content-length: 0\r\n\r\n").repeat(500);
+    let zones = (head("GET /v1/zones") + "\r\n").repeat(500);
+    // Only the body of who has a session is read at all.
+    let session = cluster.run("token issue --user 1").expect(0).out;
+    let half_body = head("POST /v1/shake").replace("Bearer x", &format!("Bearer {}", session.trim()))
+        + "content-length: 200\r\n\r\nhalf";
+    let all = ["edge", "link", "etcd", "admin", "peers"];
+    let floods: [(&str, &[&str], usize, String); 5] = [
+        ("connections", &all, HELD, String::new()),
+        ("half heads", &all, HELD, head("GET /")),
+        ("half bodies", &["edge"], HELD, half_body),
+        ("bad sessions", &["edge"], 10, shakes),
+        ("bad tokens", &["admin"], 10, zones),
+    ];
+    for (kind, ports, connections, sent) in floods {
+        let quiet = Quiet::of(&cluster).await;
+        let held = flood(&cluster, ports, connections, &sent).await;
+        quiet.check(&cluster, kind, 64).await;
+        drop(held);
+        let left = Instant::now();
+        for page in PAGES {
+            while ask(STRANGER, &cluster, page).await.is_none() {
+                assert!(left.elapsed() < RECOVERED_WITHIN, "{kind}: {page:?} does not come to him again");
+                sleep(Duration::from_millis(20)).await;
             }
         }
-    });
+    }
+    let quiet = Quiet::of(&cluster).await;
+    let held = flood_with_half_messages(&cluster).await;
+    // A buffer grows by doubling.
+    quiet.check(&cluster, "half messages", 2 * SHARE_MIB).await;
+    drop(held);
     cluster.etcdctl("a1", "put still here").expect(0);
+}
+
+/// Begins puts of two mebibytes and leaves out their ends, five times the share; returns the calls that were not refused.
+async fn flood_with_half_messages(cluster: &DevCluster) -> JoinSet<()> {
+    let url = format!("http://{}", cluster.field("a1", "etcd"));
+    let channel = Channel::from_shared(url.clone()).expect("a URL").connect_lazy();
+    let half = Bytes::from([&[0, 0, 0x1f, 0, 0][..], &vec![0; 2_000_000]].concat());
+    let mut calls = JoinSet::new();
+    for _ in 0..=5 * (SHARE_MIB << 20) / half.len() {
+        let (mut channel, (sent, is_sent)) = (channel.clone(), oneshot::channel::<()>());
+        let frame = stream::iter([Ok::<_, Infallible>(Frame::data(half.clone()))]);
+        let rest = stream::once(async move { drop(sent) }).flat_map(|()| stream::pending());
+        let request = http::Request::post(format!("{url}/etcdserverpb.KV/Put"));
+        let request = request.header("content-type", "application/grpc");
+        let request = request.body(Body::new(StreamBody::new(frame.chain(rest)))).expect("a request");
+        calls.spawn(async move {
+            std::future::poll_fn(|context| channel.poll_ready(context)).await.expect("a connection");
+            drop(channel.call(request).await);
+        });
+        let _dropped = is_sent.await;
+    }
+    let refused =
+        || (figure(cluster, ("a1", "admin"), &["refusals_total", "etcd", "memory"]) > 0).then_some(());
+    tokio::task::block_in_place(|| eventually("his share is full", refused));
+    calls
+}
+
+/// Asks for watches of a mebibyte each, five times the share; returns the stream, which holds those that were taken.
+async fn flood_with_watches(client: &mut Client) -> etcd_client::WatchStream {
+    let mut watches = client.watch("k", None).await.expect("a watch");
+    let mut taken = 0;
+    for number in 0..=5 * SHARE_MIB {
+        let response = watches.message().await.expect("the stream goes on").expect("an answer");
+        taken += usize::from(!response.canceled());
+        let key = [&number.to_be_bytes()[..], &vec![b'k'; 1 << 20]].concat();
+        watches.watch(key, Some(WatchOptions::new())).await.expect("sent");
+    }
+    assert!((SHARE_MIB - 2..=SHARE_MIB).contains(&taken), "{taken} watches were taken");
+    watches
+}
+
+/// Asks for five times the share of leases; returns some that were granted.
+async fn flood_with_leases(client: &Client) -> Vec<i64> {
+    const CALLERS: usize = 256;
+    let callers = (0..CALLERS).map(|_| {
+        let mut client = client.clone();
+        async move {
+            let mut granted = Vec::new();
+            for _ in 0..5 * LEASES_MAX / 2 / CALLERS {
+                granted.extend(client.lease_grant(3_600, None).await.map(|lease| lease.id()));
+            }
+            granted
+        }
+    });
+    let mut granted = callers.collect::<JoinSet<_>>().join_all().await.concat();
+    // Those that are under way when the last one is granted come on top.
+    assert!((LEASES_MAX / 2..=LEASES_MAX / 2 + CALLERS).contains(&granted.len()), "{}", granted.len());
+    granted.split_off(LEASES_MAX / 2 - 1)
+}
+
+/// Returns whether a member says in its metrics that it has a leader.
+fn has_leader(cluster: &DevCluster, node: &str) -> bool {
+    figure(cluster, (node, "etcd"), &["etcd_server_has_leader"]) == 1
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn five_times_the_share_of_watches_and_leases_holds_up_nobody_and_costs_no_leader() {
+    let cluster = tight_cluster();
+    let connect = async || Client::connect([cluster.field("a1", "etcd")], None).await.expect("a connection");
+    let (quiet, mut client) = (Quiet::of(&cluster).await, connect().await);
+    let held = flood_with_watches(&mut client).await;
+    quiet.check(&cluster, "watches", SHARE_MIB + 64).await;
+    drop((held, client));
+    let (left, mut client) = (Instant::now(), connect().await);
+    let mut is_taken = async || {
+        let mut watch = client.watch(vec![b'k'; 1 << 20], None).await.expect("a stream");
+        !watch.message().await.expect("it goes on").expect("an answer").canceled()
+    };
+    while !is_taken().await {
+        assert!(left.elapsed() < RECOVERED_WITHIN, "he gets no watch again");
+    }
+
+    let (quiet, flooding) = (Quiet::of(&cluster).await, client.clone());
+    let flood = tokio::spawn(async move { flood_with_leases(&flooding).await });
+    while !flood.is_finished() {
+        assert!(NODES.iter().all(|node| has_leader(&cluster, node)), "load is no loss of the leader");
+        sleep(Duration::from_millis(500)).await;
+    }
+    quiet.check(&cluster, "leases", SHARE_MIB).await;
+    let refusal = client.lease_grant(60, None).await.expect_err("he has his share").to_string();
+    assert!(refusal.contains("too many requests"), "{refusal}");
+    for lease in flood.await.expect("his share was granted") {
+        client.lease_revoke(lease).await.expect("revoked");
+    }
+    client.lease_grant(60, None).await.expect("there is room at once");
+}
+
+#[test]
+fn a_member_whose_peers_are_gone_names_no_leader_until_one_is_back() {
+    let mut cluster = DevCluster::plain();
+    let is_leader =
+        |cluster: &DevCluster, node| figure(cluster, (node, "etcd"), &["etcd_server_is_leader"]) == 1;
+    let leader = *NODES.iter().find(|node| is_leader(&cluster, node)).expect("one of them leads");
+    NODES.iter().filter(|node| **node != leader).for_each(|node| cluster.kill(node));
+    let is_lost = || (!has_leader(&cluster, leader) && !is_leader(&cluster, leader)).then_some(());
+    within(Duration::from_secs(5), "it says that nobody leads", is_lost);
+    let status = cluster.etcdctl(leader, "endpoint status -w json").json();
+    assert_eq!(status[0]["Status"]["leader"].as_u64().unwrap_or_default(), 0, "{status}");
+    assert_eq!(status[0]["Status"]["errors"][0], "etcdserver: no leader");
+    cluster.up_again();
+    within(RECOVERED_WITHIN, "it names a leader again", || has_leader(&cluster, leader).then_some(()));
 }

@@ -29,7 +29,7 @@ use tonic::{Status, Streaming};
 
 /// Calls that wait to be sent. Beyond them a call is refused at once.
 pub const CALLS_QUEUED_MAX: usize = 4_096;
-/// Calls of one stream that are sent and not yet answered. Beyond them calls wait.
+/// Calls of one stream that are sent and not yet answered. Beyond them calls wait; one message with more ends the stream.
 pub const CALLS_IN_FLIGHT_MAX: usize = 4_096;
 /// Bytes of bodies after which a message takes no further one.
 pub const MESSAGE_BYTES: usize = 256 * 1024;
@@ -268,7 +268,7 @@ where
     };
     Box::pin(stream::unfold(arrivals, |mut arrivals| async move {
         let message = arrivals.next().await?;
-        Some((Ok(message), arrivals))
+        Some((message, arrivals))
     }))
 }
 
@@ -287,16 +287,20 @@ where
     H: Fn(Bytes) -> F,
     F: Future<Output = Result<Bytes, Refusal>> + Send + 'static,
 {
-    async fn next(&mut self) -> Option<Answers> {
+    async fn next(&mut self) -> Option<Result<Answers, Status>> {
         let mut stopping = self.stopping.clone();
         loop {
             let room = self.in_flight.len() < CALLS_IN_FLIGHT_MAX;
             tokio::select! {
                 biased;
                 Some(first) = self.in_flight.next(), if !self.in_flight.is_empty() => {
-                    return Some(Answers { answers: self.gather(first), closing: false });
+                    return Some(Ok(Answers { answers: self.gather(first), closing: false }));
                 }
                 message = self.requests.message(), if self.open && room => match message {
+                    Ok(Some(message)) if CALLS_IN_FLIGHT_MAX < message.calls.len() => {
+                        let most = format!("a message has at most {CALLS_IN_FLIGHT_MAX} calls");
+                        return Some(Err(Status::resource_exhausted(most)));
+                    }
                     Ok(Some(message)) => self.take(message),
                     // Broken or ended: what is under way goes on, heard or not.
                     Ok(None) | Err(_) => self.open = false,
@@ -304,7 +308,7 @@ where
                 // An error means that the server is gone.
                 _ = stopping.wait_for(|stop| *stop), if self.open && self.closing.is_none() => {
                     self.closing = Some(Instant::now() + CLOSING_PATIENCE);
-                    return Some(Answers { answers: Vec::new(), closing: true });
+                    return Some(Ok(Answers { answers: Vec::new(), closing: true }));
                 }
                 () = sleep_until(self.closing.unwrap_or_else(Instant::now)),
                     if self.open && self.closing.is_some() => self.open = false,

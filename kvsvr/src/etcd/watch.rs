@@ -227,7 +227,7 @@ where
         if !registered {
             return Ok(refused(newest, "etcdserver: too many requests"));
         }
-        let created = self.session.create(request, newest);
+        let created = self.session.create(request, span.clone(), newest);
         if let (Some(span), Err(_)) = (&span, &created) {
             self.subscription.unregister(span);
         }

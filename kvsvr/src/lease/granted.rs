@@ -8,8 +8,9 @@ use world::net::Source;
 
 use crate::limits::LEASES_MAX;
 
-/// Leases that are looked at, whether they have ended, when there is no room for another.
-const LOOKED_AT_MAX: usize = 256;
+/// Leases that are looked at, whether they have ended, when there is no room for another. Few: a refusal must cost less
+/// than a grant.
+const LOOKED_AT_MAX: usize = 16;
 
 #[derive(Debug, Default)]
 pub(crate) struct Granted {

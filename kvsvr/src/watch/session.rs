@@ -81,17 +81,17 @@ impl Session {
         Session { seen, response_bytes_max, ..Session::default() }
     }
 
-    /// Creates a watch; `newest` is the store's revision now. Returns the response, as an error if there is
-    /// no watch.
+    /// Creates a watch; `newest` is the store's revision now. `span` is the request's, whose bytes the hub shares: the
+    /// caller's budget counts them once. Returns the response, as an error if there is no watch.
     pub fn create(
         &mut self,
         request: &WatchCreateRequest,
+        span: Option<Span>,
         newest: i64,
     ) -> Result<WatchResponse, WatchResponse> {
         if request.start_revision < 0 {
             return Err(refused(newest, Refusal::Compacted.text()));
         }
-        let span = Span::of_watch(&request.key, &request.range_end);
         let span = span.ok_or_else(|| refused(newest, "mvcc: watcher range is empty"))?;
         let id = match request.watch_id {
             0 => self.choose_id(),

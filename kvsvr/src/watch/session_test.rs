@@ -164,7 +164,7 @@ impl World {
     }
 
     fn create(&mut self, request: WatchCreateRequest) {
-        let created = self.session.create(&request, self.newest);
+        let created = create(&mut self.session, &request, self.newest);
         let span = Span::of_watch(&request.key, &request.range_end);
         assert_eq!(created.is_ok(), span.is_some());
         let (Some(span), Ok(response)) = (span, created) else { return };
@@ -225,6 +225,14 @@ proptest! {
     }
 }
 
+fn create(
+    session: &mut Session,
+    request: &WatchCreateRequest,
+    newest: i64,
+) -> Result<WatchResponse, WatchResponse> {
+    session.create(request, Span::of_watch(&request.key, &request.range_end), newest)
+}
+
 fn everything() -> WatchCreateRequest {
     WatchCreateRequest { range_end: Bytes::from_static(b"\0"), ..WatchCreateRequest::default() }
 }
@@ -232,7 +240,7 @@ fn everything() -> WatchCreateRequest {
 #[test]
 fn progress_is_told_however_often_it_is_asked_for_while_others_write() {
     let mut session = Session::new(1, 1 << 20);
-    assert!(session.create(&everything(), 1).is_ok());
+    assert!(create(&mut session, &everything(), 1).is_ok());
     let mut told = Vec::new();
     for seen in 2..=6 {
         // The store is ahead of the stream at every question.
@@ -255,7 +263,7 @@ fn a_large_response_comes_in_parts_where_that_was_allowed() {
     let page = Page::new(events, 2);
     let check = |fragment: bool, bytes_max: usize, expected: &[usize]| {
         let mut session = Session::new(1, bytes_max);
-        assert!(session.create(&WatchCreateRequest { fragment, ..everything() }, 1).is_ok());
+        assert!(create(&mut session, &WatchCreateRequest { fragment, ..everything() }, 1).is_ok());
         let told = session.deliver(&page, &mut |_| Ok(None)).expect("told");
         let sizes: Vec<usize> = told.iter().map(|part| part.events.len()).collect();
         assert_eq!(sizes, expected);
@@ -281,7 +289,7 @@ fn a_pair_before_that_cannot_be_read_is_an_error_and_not_left_out() {
     let check = |start_revision: i64, seen: i64| {
         let mut session = Session::new(seen, 1 << 20);
         let request = WatchCreateRequest { start_revision, prev_kv: true, ..everything() };
-        assert!(session.create(&request, seen).is_ok());
+        assert!(create(&mut session, &request, seen).is_ok());
         let pair = KeyValue { key: "k".into(), mod_revision: 5, ..KeyValue::default() };
         let page = Page::new(vec![Event { pair, tombstone: true }], 5);
         let rotten = &mut |_: &Change| Err(EngineError::Corrupt("a block".to_owned()));

@@ -10,8 +10,10 @@ use hyper_util::rt::{TokioExecutor, TokioIo};
 use kvsvr::limits::{ANSWER_PATIENCE, WATCH_BYTES};
 use kvsvr::wire::lock::LockRequest;
 use kvsvr::wire::lock::lock_client::LockClient;
+use kvsvr::wire::native::control_hop_client::ControlHopClient;
 use tokio::net::TcpSocket;
 use tonic::codegen::http::{Request, Response};
+use world::mux::{CALLS_IN_FLIGHT_MAX, Call, Calls};
 
 use super::*;
 
@@ -140,6 +142,23 @@ async fn watches_beyond_a_callers_share_are_refused_until_others_end() {
     assert!(next(&mut told).await.canceled);
     ask.send(create(400)).await.expect("the stream goes on");
     assert!(!next(&mut told).await.canceled, "a watch that ended makes room");
+}
+
+#[tokio::test]
+async fn a_member_forwards_no_more_calls_in_one_message_than_may_be_under_way() {
+    let (trio, _) = trio().await;
+    let peer = Channel::from_shared(format!("http://{}", trio.members[0].peer_address)).expect("a URL");
+    let mut peer = ControlHopClient::new(peer.connect_lazy());
+    let mut forward = async |calls: usize| {
+        let message = Calls { calls: vec![Call::default(); calls] };
+        peer.forward(tokio_stream::once(message)).await?.into_inner().message().await
+    };
+    forward(CALLS_IN_FLIGHT_MAX).await.expect("answers");
+    refused(
+        forward(CALLS_IN_FLIGHT_MAX + 1).await,
+        Code::ResourceExhausted,
+        "a message has at most 4096 calls",
+    );
 }
 
 #[tokio::test]

@@ -170,7 +170,13 @@ async fn there_is_nothing_to_downgrade_to_and_members_are_changed_elsewhere() {
         let request = DowngradeRequest { action, version: version.to_owned() };
         refused(MaintenanceClient::new(channel.clone()).downgrade(request).await, code, text);
     }
-    let added = cluster_client::ClusterClient::new(channel).member_add(MemberAddRequest::default()).await;
-    let refusal = added.expect_err("it is refused");
-    assert!(refusal.message().contains("hongbao kv member replace NODE"), "{refusal}");
+    let mut cluster = cluster_client::ClusterClient::new(channel);
+    for changed in [
+        cluster.member_add(MemberAddRequest::default()).await.map(drop),
+        cluster.member_remove(MemberRemoveRequest { id: id(1) }).await.map(drop),
+        cluster.member_promote(MemberPromoteRequest { id: id(1) }).await.map(drop),
+    ] {
+        let refusal = changed.expect_err("it is refused");
+        assert!(refusal.message().contains("hongbao kv member replace NODE"), "{refusal}");
+    }
 }

@@ -40,14 +40,14 @@ async fn questions_before_the_first_revision_wait(questions: usize) {
     assert!(next(&mut told).await.created);
 
     let before = taken();
-    for _ in 0..20 {
+    for _ in 0..50 {
         sleep(Duration::from_millis(100)).await;
         let asked = Instant::now();
         assert_eq!(get(&other, "k").await, None);
         assert!(asked.elapsed() < Duration::from_millis(100), "a read waits for {:?}", asked.elapsed());
     }
     let taken = taken() - before;
-    assert!(taken < Duration::from_millis(200), "{taken:?} of processor time in two seconds");
+    assert!(taken < Duration::from_millis(200), "{taken:?} of processor time in five seconds");
 
     while put(&other, "other", "x", 0).await.expect("written") < 100 {}
     assert_eq!(put(&other, "k", "v", 0).await.expect("written"), 101);

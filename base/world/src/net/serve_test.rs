@@ -322,6 +322,21 @@ const AUTHORITIES: [&[u8]; 10] = [
 const CODED_AUTHORITY: &[u8] = b"\x2a\x49\x22\xc5\xaa\x4a\xce\x6a\x92\x8b\x8c\x30\x0f\x24\x00\x00\
     \x16\x9c\x00\x00\xc0\x44\xea\xe0\x5c\x0b\x86\xe0\x99\x75\xff";
 
+#[expect(dead_code, unreachable_pub, reason = "of HPACK's tables only the codes are needed")]
+mod hpack {
+    include!("../../../h2/src/hpack/huffman/table.rs");
+}
+
+/// Writes a value in HPACK's Huffman code (RFC 7541, 5.2).
+fn coded(value: &[u8]) -> Vec<u8> {
+    let bits = value.iter().map(|byte| usize::from(*byte)).flat_map(|byte| {
+        (0..hpack::ENCODE_CODE_LENGTHS[byte]).rev().map(move |bit| hpack::ENCODE_CODES[byte] >> bit & 1 == 1)
+    });
+    let padded =
+        |bits: &[bool]| (0..8).fold(0, |byte, at| byte << 1 | u8::from(bits.get(at) != Some(&false)));
+    bits.collect::<Vec<_>>().chunks(8).map(padded).collect()
+}
+
 /// Counts the calls answered with status 200 over one HTTP/2 connection, each with such a field in its head.
 async fn answered(server: &Server, fields: &[&[u8]]) -> usize {
     let mut sent = [PREFACE, b"\0\0\0\x04\0\0\0\0\0"].concat();
@@ -359,8 +374,9 @@ async fn a_call_is_served_whatever_its_authority() {
         let bytes = *blake3::hash(&number.to_be_bytes()).as_bytes();
         bytes[1..][..usize::from(bytes[0] % 31)].to_vec()
     });
-    let plain = AUTHORITIES.map(<[u8]>::to_vec).into_iter().chain(random).map(|value| (0, value));
-    for (flag, value) in plain.chain([(0x80, CODED_AUTHORITY.to_vec())]) {
+    assert_eq!(coded(AUTHORITIES[9]), CODED_AUTHORITY);
+    let values = AUTHORITIES.map(<[u8]>::to_vec).into_iter().chain(random);
+    for (flag, value) in values.flat_map(|value| [(0x80, coded(&value)), (0, value)]) {
         let length = flag | u8::try_from(value.len()).expect("below 127");
         let literal = |name: u8| [&[name, length], &value[..]].concat();
         // Left out of the table; put into it and taken from there.
