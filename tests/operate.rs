@@ -161,6 +161,12 @@ fn what_must_not_begin_books_nothing() {
     for build in [&gala, &trial] {
         cluster.types("deploy push --build BUILD", build).expect(0);
     }
+    check(
+        "deploy activate --build BUILD --start-in 1 --slot 18446744073709551615 --yes",
+        &gala,
+        2,
+        "31622400",
+    );
     check("deploy activate --build BUILD --yes", &gala, 7, "over already: slot rain");
     check("deploy activate --build BUILD --start-in 1 --yes", &trial, 7, "made with --seed");
     check("deploy activate --build BUILD --start-in 1 --yes --event other", &gala, 7, "not other");

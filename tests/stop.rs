@@ -6,7 +6,7 @@ use std::process::{Child, Command, Output, Stdio};
 use std::time::Duration;
 
 use etcd_client::{Client, LeaseKeepAliveStream, LeaseKeeper, WatchStream};
-use tests::{DevCluster, NODES, free_base_port, path, program};
+use tests::{Background, DevCluster, NODES, eventually, free_base_port, operate, path, program, run};
 use tokio::runtime::Runtime;
 use tokio::time::{Instant, sleep};
 
@@ -93,4 +93,18 @@ fn two_commands_start_a_cluster_one_after_the_other_and_down_leaves_no_node() {
     assert!(ended.iter().any(waits), "{ended:?}");
     cluster.run("dev down").expect(0);
     assert_eq!(nodes_of(cluster.dir()), 0);
+}
+
+#[test]
+fn a_demo_that_is_told_to_stop_leaves_no_node() {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let (home, cluster) = (dir.path().join("demo"), dir.path().join("demo/cluster"));
+    let mut demo = Background::start(Command::new(program()).args(["demo", "--dir", path(&home)]));
+    let status = || operate(path(&cluster), "dev status -o json").out;
+    eventually("its nodes serve", || {
+        (status().matches("\"serving\": true").count() == NODES.len()).then_some(())
+    });
+    run(Command::new("kill").args(["-TERM", &demo.0.id().to_string()])).expect(0);
+    assert_eq!(demo.0.wait().expect("our child").code(), Some(1));
+    assert!(!status().contains("\"serving\": true"), "{}", status());
 }

@@ -55,7 +55,7 @@ pub async fn activate(admin: &AdminContext, request: &ActivateRequest) -> Result
             return Err(OpError::new(ErrorKind::Conflict, message));
         }
     };
-    check_slots(record)?;
+    check_slots(record, now)?;
     check_not_past(request, now)?;
     let manifest = check_build(admin, request)?;
     let record = &with_rules(record, &manifest.slots, &manifest.windows, now)?;
@@ -134,11 +134,13 @@ fn check_same(record: &EventRecord, known: &EventRecord) -> Result<()> {
     })
 }
 
-fn check_slots(record: &EventRecord) -> Result<()> {
+fn check_slots(record: &EventRecord, now: UnixMs) -> Result<()> {
     let is_open = record.state == EventState::Open && record.opens_until_ms.is_none();
     let begins = is_open && !record.slots.is_empty();
     ErrorKind::Invalid.unless(begins, || "an event begins open and with slots".to_owned())?;
     for slot in &record.slots {
+        let ahead_ms = slot.end_ms.0.saturating_sub(now.0);
+        steer::check_span(&format!("the time from now to the end of slot {}", slot.id), 0, ahead_ms)?;
         let in_order = slot.start_ms < slot.end_ms;
         ErrorKind::Invalid.unless(in_order, || format!("slot {} ends before it starts", slot.id))?;
     }
@@ -200,6 +202,14 @@ mod tests {
     use serde_json::{from_value, json};
 
     use super::*;
+
+    #[test]
+    fn no_slot_ends_at_the_end_of_time() {
+        let mut record = steer::tests::event(EventState::Open, None);
+        check_slots(&record, UnixMs(0)).expect("slots that can be");
+        record.slots[1].end_ms = UnixMs(u64::MAX);
+        assert!(check_slots(&record, UnixMs(0)).expect_err("too far").message.contains("3650 days"));
+    }
 
     #[test]
     fn what_is_planned_for_a_part_of_a_slot_holds_in_that_part_whenever_the_slot_runs() {

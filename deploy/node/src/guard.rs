@@ -229,9 +229,11 @@ impl Guard {
         // Digests are compared, so that the time taken says nothing about the token.
         let given = given.and_then(|value| value.strip_prefix("Bearer ")).map(|it| Digest::of(it.as_bytes()));
         let is_held_up = given.is_some() && self.wrong.lock().is_held_up(from, self.clock.uptime());
-        ErrorKind::Denied.unless(!is_held_up, || {
+        ErrorKind::Unavailable.unless(!is_held_up || certified.is_some(), || {
             format!("too many wrong tokens came from {from}: end what sends them, and repeat in a second")
         })?;
+        // A certificate counts all the same: a stale script on the operators' machine must not keep them from `pause`.
+        let given = given.filter(|_| !is_held_up);
         let unnamed = |name: &str| Some((name.to_owned(), Treasurer));
         let found = match (&self.token, given) {
             (None, _) => certified.or_else(|| unnamed(ANYBODY)),
@@ -250,8 +252,8 @@ impl Guard {
             }
         };
         let Some((name, role)) = found else {
-            if self.wrong.lock().begin(from, self.clock.uptime()) {
-                tracing::warn!(source = %from, "a request without a valid token was refused");
+            if given.is_some() && self.wrong.lock().begin(from, self.clock.uptime()) {
+                tracing::warn!(source = %from, "a request with a wrong token was refused");
             }
             let message = "the admin token is missing, wrong or expired: see admin_token_file in cluster.toml, or set \
                            HONGBAO_TOKEN_FILE to the file with yours";

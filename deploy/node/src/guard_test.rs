@@ -52,12 +52,13 @@ impl Scene {
         }
         let (method, path) = call.split_once(' ').expect("method and path");
         let request = axum::http::Request::builder().method(method).uri(path);
-        // The certificate of a person, who needs no token; or that of a node, where the cluster's lies.
+        // The certificate of a person or a node, with the cluster's token, as commands send it.
         let request = match who.strip_prefix("certified ") {
             Some(role) => match role.parse() {
                 Ok(role) => {
                     let name = "zoe".to_owned();
-                    request.extension(PeerIdentity::known(Subject::Person { name, role }))
+                    let request = request.extension(PeerIdentity::known(Subject::Person { name, role }));
+                    request.header("authorization", format!("Bearer {ADMIN}"))
                 }
                 Err(_) => {
                     let (node, role) = (self.guard.node, role.parse::<NodeRole>().expect("a role"));
@@ -67,6 +68,7 @@ impl Scene {
                         .header("authorization", format!("Bearer {ADMIN}"))
                 }
             },
+            None if who.is_empty() => request,
             None => request.header("authorization", format!("Bearer {who}")),
         };
         let request = request.body(Body::from(body.to_string())).expect("a request");
@@ -204,11 +206,13 @@ async fn a_token_expires_and_an_address_that_guesses_has_to_wait() {
     assert_eq!(scene.send("eve", "GET /v1/zones", Value::Null).await.0, 200);
     scene.clock.advance(Duration::from_secs(9 * 86_400));
     assert_eq!(scene.send("eve", "GET /v1/zones", Value::Null).await.0, 403);
-    for guess in 0..WRONG_TOKENS_MAX {
+    // The expired one was the first.
+    for guess in 1..WRONG_TOKENS_MAX {
+        assert_eq!(scene.add("", "eve", "viewer").await.0, 403, "no token is no guess");
         assert_eq!(scene.add(&guess.to_string(), "eve", "viewer").await.0, 403);
     }
     assert!(scene.add(ADMIN, "eve", "viewer").await.1.contains("too many wrong tokens"));
-    assert_eq!(scene.add("certified treasurer", "vic", "viewer").await.0, 200, "it sends no token");
+    assert_eq!(scene.add("certified treasurer", "vic", "viewer").await.0, 200, "it needs no token");
     scene.clock.advance(WRONG_TOKEN_EVERY);
     assert_eq!(scene.add(ADMIN, "eve", "viewer").await.0, 200);
 }

@@ -82,16 +82,21 @@ fn guards() -> impl TypedValueParser<Value = Accept> {
     })
 }
 
+/// Reads seconds, up to a year's.
+fn seconds(least: u64) -> clap::builder::RangedU64ValueParser {
+    clap::value_parser!(u64).range(least..=366 * 86_400)
+}
+
 #[derive(Clone, Copy, Debug, Args)]
 pub struct Times {
     /// Start the first slot this many seconds from now, instead of as planned
-    #[arg(long, value_name = "SECONDS")]
+    #[arg(long, value_name = "SECONDS", value_parser = seconds(0))]
     start_in: Option<u64>,
     /// With --start-in: length of each slot in seconds
-    #[arg(long, value_name = "SECONDS", default_value_t = 60, requires = "start_in")]
+    #[arg(long, value_name = "SECONDS", default_value_t = 60, requires = "start_in", value_parser = seconds(1))]
     slot: u64,
     /// With --start-in: pause between slots in seconds
-    #[arg(long, value_name = "SECONDS", default_value_t = 10, requires = "start_in")]
+    #[arg(long, value_name = "SECONDS", default_value_t = 10, requires = "start_in", value_parser = seconds(0))]
     gap: u64,
 }
 

@@ -1,6 +1,6 @@
 //! Directory, free ports and inputs of an event that a command plays by itself, and how everything is cleared away.
 //!
-//! Invariant: no process of the event outlives the command, however it ends.
+//! Invariant: no process of the event outlives the command, unless that is killed.
 
 use std::fs;
 use std::net::TcpListener;
@@ -8,6 +8,7 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use admin::error::{Context, ErrorKind, OpError, Result};
+use tokio::signal::unix::{SignalKind, signal};
 
 use crate::dev::{self, party};
 
@@ -56,11 +57,16 @@ impl Workspace {
         self.keep.store(true, Ordering::SeqCst);
     }
 
-    /// Waits for `work` or an interrupt, and clears everything away; data and logs of what failed are kept.
+    /// Waits for `work`, SIGINT or SIGTERM, and clears everything away; data and logs of what failed are kept.
     pub async fn host<T>(&self, work: impl Future<Output = Result<T>>) -> Result<T> {
+        let listen = |kind| signal(kind).context(ErrorKind::Other, "listening for signals");
+        let (mut interrupt, mut terminate) =
+            (listen(SignalKind::interrupt())?, listen(SignalKind::terminate())?);
+        let interrupted = || Err(OpError::new(ErrorKind::Other, "interrupted; the cluster was stopped"));
         let done = tokio::select! {
             done = work => done,
-            _ = tokio::signal::ctrl_c() => Err(OpError::new(ErrorKind::Other, "interrupted; the cluster was stopped")),
+            _ = interrupt.recv() => interrupted(),
+            _ = terminate.recv() => interrupted(),
         };
         if done.is_err() {
             self.keep_for_inspection();
