@@ -235,7 +235,8 @@ async fn who_sends_five_times_his_share_of_anything_holds_up_nobody_else() {
     // Five times what one address may have, or more, of each kind.
     let head = |line: &str| format!("{line} HTTP/1.1\r\nhost: x\r\nauthorization: Bearer x\r\n");
     let shakes = (head("POST /v1/shake") + "content-length: 0\r\n\r\n").repeat(500);
-    let zones = (head("GET /v1/zones") + "\r\n").repeat(500);
+    let guess = |number| head("GET /v1/zones").replace("Bearer x", &format!("Bearer {number}")) + "\r\n";
+    let zones: String = (0..500).map(guess).collect();
     // Only the body of who has a session is read at all.
     let session = cluster.run("token issue --user 1").expect(0).out;
     let half_body = head("POST /v1/shake").replace("Bearer x", &format!("Bearer {}", session.trim()))

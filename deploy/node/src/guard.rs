@@ -6,6 +6,7 @@
 //! Invariants: a call without a row reaches no endpoint. A caller is judged by the head before a byte of the body is read. No command acts before its entry
 //! stands. It ends although its caller has gone, so that its outcome is known.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -36,10 +37,11 @@ use crate::journal;
 use crate::people::{self, ADMIN, ANYBODY, People};
 use crate::rights::{self, SHIP_JOURNAL, TELL_SHARES};
 
-/// Wrong tokens that one address may send at once. Then none of its tokens is looked at.
+/// Different wrong tokens that one address may send at once. Then none of its tokens is looked at.
 const WRONG_TOKENS_MAX: u32 = 50;
 /// Time after which it may send another one.
 const WRONG_TOKEN_EVERY: Duration = Duration::from_secs(1);
+const WRONG_TOKENS_KEPT: usize = 16;
 /// Time for which people are known before they are read again.
 const KNOWN_FOR: Duration = Duration::from_secs(1);
 const READ_WITHIN: Duration = Duration::from_secs(1);
@@ -109,6 +111,7 @@ pub(super) struct Guard {
     worth: Worth,
     known: tokio::sync::Mutex<Known>,
     wrong: Mutex<AuthThrottle>,
+    last_wrong: Mutex<VecDeque<Digest>>,
 }
 
 pub(super) type Worth = Box<dyn Fn(BuildId) -> Result<String> + Send + Sync>;
@@ -165,7 +168,8 @@ impl Guard {
         let wrong = Mutex::new(AuthThrottle::new(WRONG_TOKENS_MAX, WRONG_TOKEN_EVERY));
         // Without tokens nobody can be told from anybody else.
         let takes_two = treasurers > 1 && token.is_some();
-        Arc::new(Guard { node, kv, clock, token, takes_two, worth, known: Default::default(), wrong })
+        let (known, last_wrong) = Default::default();
+        Arc::new(Guard { node, kv, clock, token, takes_two, worth, known, wrong, last_wrong })
     }
 
     /// Has `work` done for a request, if its caller may make it.
@@ -229,11 +233,9 @@ impl Guard {
         // Digests are compared, so that the time taken says nothing about the token.
         let given = given.and_then(|value| value.strip_prefix("Bearer ")).map(|it| Digest::of(it.as_bytes()));
         let is_held_up = given.is_some() && self.wrong.lock().is_held_up(from, self.clock.uptime());
-        ErrorKind::Unavailable.unless(!is_held_up || certified.is_some(), || {
+        ErrorKind::Unavailable.unless(!is_held_up, || {
             format!("too many wrong tokens came from {from}: end what sends them, and repeat in a second")
         })?;
-        // A certificate counts all the same: a stale script on the operators' machine must not keep them from `pause`.
-        let given = given.filter(|_| !is_held_up);
         let unnamed = |name: &str| Some((name.to_owned(), Treasurer));
         let found = match (&self.token, given) {
             (None, _) => certified.or_else(|| unnamed(ANYBODY)),
@@ -252,8 +254,8 @@ impl Guard {
             }
         };
         let Some((name, role)) = found else {
-            if given.is_some() && self.wrong.lock().begin(from, self.clock.uptime()) {
-                tracing::warn!(source = %from, "a request with a wrong token was refused");
+            if let Some(given) = given {
+                self.count_guess(given, from);
             }
             let message = "the admin token is missing, wrong or expired: see admin_token_file in cluster.toml, or set \
                            HONGBAO_TOKEN_FILE to the file with yours";
@@ -266,6 +268,20 @@ impl Guard {
             && (head.method.is_safe()
                 || !self.people().await.is_ok_and(|people| people::treasurers(&people) < 2));
         Ok(Caller { name, role: if is_operator { Operator } else { role }, from })
+    }
+
+    /// Counts a wrong token, unless it came a short while ago: a script that repeats an expired one guesses nothing, and
+    /// must not keep the operators on its machine from `pause`.
+    fn count_guess(&self, token: Digest, from: Source) {
+        let mut last = self.last_wrong.lock();
+        if last.contains(&token) {
+            return;
+        }
+        last.truncate(WRONG_TOKENS_KEPT - 1);
+        last.push_front(token);
+        if self.wrong.lock().begin(from, self.clock.uptime()) {
+            tracing::warn!(source = %from, "a request with a wrong token was refused");
+        }
     }
 
     /// Returns everybody who is known. When KvSvr does not answer, the last ones stay.

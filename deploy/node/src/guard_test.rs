@@ -52,13 +52,12 @@ impl Scene {
         }
         let (method, path) = call.split_once(' ').expect("method and path");
         let request = axum::http::Request::builder().method(method).uri(path);
-        // The certificate of a person or a node, with the cluster's token, as commands send it.
+        // The certificate of a person, who needs no token; or that of a node, where the cluster's lies.
         let request = match who.strip_prefix("certified ") {
             Some(role) => match role.parse() {
                 Ok(role) => {
                     let name = "zoe".to_owned();
-                    let request = request.extension(PeerIdentity::known(Subject::Person { name, role }));
-                    request.header("authorization", format!("Bearer {ADMIN}"))
+                    request.extension(PeerIdentity::known(Subject::Person { name, role }))
                 }
                 Err(_) => {
                     let (node, role) = (self.guard.node, role.parse::<NodeRole>().expect("a role"));
@@ -208,7 +207,9 @@ async fn a_token_expires_and_an_address_that_guesses_has_to_wait() {
     assert_eq!(scene.send("eve", "GET /v1/zones", Value::Null).await.0, 403);
     // The expired one was the first.
     for guess in 1..WRONG_TOKENS_MAX {
-        assert_eq!(scene.add("", "eve", "viewer").await.0, 403, "no token is no guess");
+        for same in ["", &(guess - 1).max(1).to_string()] {
+            assert_eq!(scene.add(same, "eve", "viewer").await.0, 403, "that is no new guess");
+        }
         assert_eq!(scene.add(&guess.to_string(), "eve", "viewer").await.0, 403);
     }
     assert!(scene.add(ADMIN, "eve", "viewer").await.1.contains("too many wrong tokens"));
