@@ -217,6 +217,11 @@ impl View for SimEngine {
 }
 
 impl Engine for SimEngine {
+    // As RocksDB's does: a node ends also after a failed write that no group waited for (seed 360224).
+    fn check(&self) -> Result<(), EngineError> {
+        self.failed.lock().clone().map_or(Ok(()), Err)
+    }
+
     fn write(&self, batch: Batch) -> Result<(), EngineError> {
         self.run(|state| self.stage(state, batch))
     }
