@@ -33,6 +33,14 @@ const CLAIMS_PER_S: u64 = 150;
 /// Shortest time whose release a node may hold: in short slots users take a lead's worth before the next claim is
 /// written. The oracle of I14 allows each process two leads.
 const STOCK_MS_MIN: u64 = 2 * LEAD_MS_MIN;
+/// Round trips whose release a node may hold. One claim is under way at a time, and brings half of the stock: so the
+/// node can hand out twice the release, and catch up.
+const STOCK_ROUND_TRIPS: u64 = 4;
+/// Longest round trip that a node makes up for with larger claims: that of a calm node (I14).
+const ROUND_TRIP_MS_MAX: u64 = 500;
+/// Round trips whose demand a node holds at least. It claims when half is left, and users come unevenly: with the mean
+/// demand of one round trip left, it would run dry before every other answer.
+const DEMAND_ROUND_TRIPS: u64 = 6;
 /// Part of its stock that a process may claim first, as a divisor: a node in a crash loop burns this much each time.
 const FIRST_CLAIM_DIVISOR: u64 = 8;
 
@@ -80,12 +88,28 @@ pub fn holdings(roster: &Roster, node: NodeId) -> BTreeMap<SlotNo, SlotFiles> {
     slots
 }
 
-/// Returns how far ahead of demand a node claims in this slot: 1 % of it, within bounds.
-pub fn lead_ms(window: &SlotWindow, homes: u64) -> u64 {
+/// Times that the store took to answer the last two claims.
+#[derive(Clone, Copy, Default)]
+pub struct RoundTrips([u64; 2]);
+
+impl RoundTrips {
+    pub fn add(&mut self, took_ms: u64) {
+        self.0 = [self.0[1], took_ms];
+    }
+
+    /// Returns the time to allow for the next claim. One slow answer, as in an election, does not count.
+    fn expected_ms(self) -> u64 {
+        self.0[0].min(self.0[1]).min(ROUND_TRIP_MS_MAX)
+    }
+}
+
+/// Returns how far ahead of demand a node claims in this slot: 1 % of it, within bounds. It is at least two round trips,
+/// so that holders take their turns a round trip apart, and no range is returned for a pause that ends before that is done.
+pub fn lead_ms(window: &SlotWindow, homes: u64, round_trips: RoundTrips) -> u64 {
     let hundredth = window.end_ms.0.saturating_sub(window.start_ms.0) / 100;
     // Each node claims about twice a lead.
     let by_load = (2 * homes * 1_000).div_ceil(CLAIMS_PER_S);
-    hundredth.clamp(LEAD_MS_MIN, LEAD_MS_MAX).max(by_load)
+    hundredth.clamp(LEAD_MS_MIN, LEAD_MS_MAX).max(by_load).max(2 * round_trips.expected_ms())
 }
 
 pub struct Situation<'a> {
@@ -95,6 +119,7 @@ pub struct Situation<'a> {
     /// Files whose copy on this node cannot be used.
     pub faulty: &'a BTreeSet<FileNo>,
     pub lead_ms: u64,
+    pub round_trips: RoundTrips,
     /// Packets that users will ask this node for within a lead, if they go on as they do; 0 when nobody asks.
     pub demand: u32,
     /// Records on the shelf that are due and not issued.
@@ -154,13 +179,15 @@ fn most(situation: &Situation<'_>) -> u64 {
         return u64::from(u32::MAX);
     }
     let (start, end) = (situation.pace.start, situation.pace.end);
-    let stock_ms = situation.lead_ms.max(STOCK_MS_MIN);
+    let round_trip_ms = situation.round_trips.expected_ms();
+    let stock_ms = situation.lead_ms.max(STOCK_MS_MIN).max(STOCK_ROUND_TRIPS * round_trip_ms);
     let stock = u128::from(situation.files.records) * u128::from(stock_ms) / u128::from(end.0 - start.0);
     let stock = u64::try_from(stock).unwrap_or(u64::MAX).max(1);
     let first = (stock / FIRST_CLAIM_DIVISOR).max(1);
     let grown = first.saturating_mul(1 << situation.claims_made.min(32));
     // Nobody asks after the slot's end, which may have passed.
     let asked_ms = stock_ms.min(end.0.saturating_sub(situation.now.0));
+    let asked_ms = asked_ms * stock_ms.max(DEMAND_ROUND_TRIPS * round_trip_ms) / stock_ms;
     let demand = u64::from(situation.demand);
     let demand = (demand * asked_ms / situation.lead_ms).max(demand.min(1));
     demand.min(grown).min(stock.saturating_sub(u64::from(situation.ahead)).max(1))
@@ -170,8 +197,10 @@ fn end_of_claim(situation: &Situation<'_>, file: &HeldFile, from: u32, most: u64
     if armed(Mutant::ClaimAllDue) {
         return file.entry.count;
     }
-    // Others' records are claimed when they are late, never ahead.
-    let ahead_ms = if file.place == 0 { situation.lead_ms } else { 0 };
+    // Others' records are claimed when they are late. A node that serves all zones' users comes back to a sequence
+    // only after a claim from each, so it takes what falls due until then.
+    let comeback_ms = file.entry.holders.len() as u64 * situation.round_trips.expected_ms();
+    let ahead_ms = comeback_ms.max(if file.place == 0 { situation.lead_ms } else { 0 });
     let horizon = UnixMs(situation.now.0.saturating_add(ahead_ms));
     let due = situation.pace.share(horizon).of(file.sequence).saturating_sub(file.offset);
     let size = u32::try_from(most - u64::from(situation.ready).min(most - 1)).unwrap_or(u32::MAX);

@@ -96,6 +96,8 @@ pub async fn give_back(
 pub struct Returns {
     path: PathBuf,
     waiting: Vec<ReturnedRange>,
+    /// Number of the first ones that an earlier process left.
+    inherited: usize,
     is_saved: bool,
 }
 
@@ -115,7 +117,7 @@ impl Returns {
             tracing::warn!(path = %path.display(), %error, "ranges of the last run are not given back");
             Vec::new()
         });
-        Returns { path, is_saved: !waiting.is_empty(), waiting }
+        Returns { path, is_saved: !waiting.is_empty(), inherited: waiting.len(), waiting }
     }
 
     /// Adds a range whose records from `first` on were not issued.
@@ -137,14 +139,21 @@ impl Returns {
         {
             let place = ClaimPlace { slot, file, from, generation };
             match give_back(kv, (build, place), &ReturnRecord { format: FORMAT, first, at_ms }).await {
-                Ok(()) => {}
-                Err(error @ (KvError::Unknown(_) | KvError::Unavailable(_))) => {
-                    return Err(format!("ranges are not given back yet: {error}"));
+                Ok(()) => {
+                    self.waiting.remove(0);
+                    self.inherited = self.inherited.saturating_sub(1);
                 }
-                // It would be refused for ever, and keep the node from claiming.
-                Err(error) => tracing::error!(%slot, %file, first, %error, "the rest of a claim is skipped"),
+                // A copied disk names another node's claims: that is refused for ever, and would keep this node from
+                // claiming. The later ones go as well, so that all of them count as skipped.
+                Err(error)
+                    if 0 < self.inherited
+                        && !matches!(error, KvError::Unknown(_) | KvError::Unavailable(_)) =>
+                {
+                    tracing::error!(%slot, %file, first, %error, "ranges of the last run are skipped");
+                    self.waiting.drain(..std::mem::take(&mut self.inherited));
+                }
+                Err(error) => return Err(format!("ranges are not given back yet: {error}")),
             }
-            self.waiting.remove(0);
         }
         // Tried once: this runs at every turn of the driver.
         if std::mem::take(&mut self.is_saved)
@@ -204,5 +213,24 @@ mod tests {
         let pair = kv.get(place.return_key(build).as_bytes()).await.expect("get").expect("written");
         assert_eq!(&pair.value[..], br#"{"format":1,"first":35,"at_ms":7}"#);
         assert!(Returns::load(&RealDisk, dir.path()).is_empty(), "the file is gone");
+    }
+
+    #[tokio::test]
+    async fn a_refused_return_waits_unless_it_came_with_the_disk() {
+        let (dir, kv) = (tempfile::tempdir().expect("tempdir"), LocalKv::new(1));
+        let build = BuildId([1; 16]);
+        let place = |from| ClaimPlace { slot: SlotNo(1), file: FileNo(2), from, generation: 0 };
+        let mut returns = Returns::load(&RealDisk, dir.path());
+        returns.add(build, place(0), 5, UnixMs(7));
+        returns.add(build, place(10), 15, UnixMs(7));
+        kv.faults.set(Some(Fault::Denied));
+        returns.write(&kv, &RealDisk).await.expect_err("a revoked certificate is renewed");
+        returns.save(&RealDisk).expect("save");
+
+        let mut again = Returns::load(&RealDisk, dir.path());
+        assert_eq!(again.waiting.len(), 2);
+        again.add(build, place(20), 25, UnixMs(8));
+        again.write(&kv, &RealDisk).await.expect_err("its own one waits");
+        assert_eq!(again.waiting.iter().map(|range| range.from).collect::<Vec<_>>(), [20]);
     }
 }

@@ -39,7 +39,7 @@ use world::mutant::{Mutant, armed};
 use world::{Clock, UnixMs};
 
 use self::look::{Look, keep_looking};
-use crate::claim::{ClaimIntent, HeldFile, SlotFiles, holdings};
+use crate::claim::{ClaimIntent, HeldFile, RoundTrips, SlotFiles, holdings};
 use crate::claimer::Returns;
 use crate::deployed::{NodeConfig, load_build};
 use crate::exposures::{self, Exposures};
@@ -114,6 +114,7 @@ pub struct Driver {
     serving: Option<Serving>,
     progress: SlotProgress,
     pending: Option<Pending>,
+    round_trips: RoundTrips,
     faults: BTreeMap<FileNo, String>,
     faults_at: Instant,
 }
@@ -151,6 +152,7 @@ impl Driver {
             serving: None,
             progress: SlotProgress::default(),
             pending: None,
+            round_trips: RoundTrips::default(),
             faults: BTreeMap::new(),
             faults_at: Instant::now(),
         }

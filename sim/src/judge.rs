@@ -47,7 +47,8 @@ pub fn judge(stage: &Stage, knobs: &Knobs, ending: &Ending, outages: &Outages) -
         verdicts.extend(knobs.flow.map(|flow| flowed(stage, &evidence, closing, flow)));
         let event = stage.shared.event.lock();
         let windows = event.as_ref().filter(|_| !knobs.steered).map_or(&[][..], |event| &event.slots);
-        verdicts.push(skipped::check(&closing.slots, windows, &evidence.control, &evidence.issues));
+        let seen = (&evidence.issues[..], &evidence.conditions.probes[..]);
+        verdicts.push(skipped::check(&closing.slots, windows, &evidence.control, seen));
         verdicts.extend(knobs.steered.then(|| rules::check(&evidence).or_nothing_to_see()));
     }
     let Evidence { kv, etcd, queue, .. } = &*evidence;

@@ -58,6 +58,7 @@ impl Scene {
             claims: &self.claims,
             faulty: &self.faulty,
             lead_ms: LEAD_MS,
+            round_trips: RoundTrips::default(),
             demand: self.demand,
             ready: self.ready,
             ahead: self.ahead,
@@ -159,8 +160,8 @@ struct Held {
 }
 
 /// Plays a slot with three homes whose users all ask a1, one every 12 ms but for the time `away`; a claim takes
-/// 75 ms. Returns the packets that are left at the end, and the most that a1 held.
-fn play(slot_ms: u64, per_home: u32, away: std::ops::Range<u64>) -> (u32, u32) {
+/// `claim_ms`. Returns the packets that are left at the end, and the most that a1 held.
+fn play(slot_ms: u64, per_home: u32, away: std::ops::Range<u64>, claim_ms: u64) -> (u32, u32) {
     let homes: [&[&str]; 3] = [&["a1", "b1", "c1"], &["b1", "c1", "a1"], &["c1", "a1", "b1"]];
     let (roster, event) = (
         roster(&homes.map(|holders| (0u16, holders, per_home))),
@@ -168,7 +169,7 @@ fn play(slot_ms: u64, per_home: u32, away: std::ops::Range<u64>) -> (u32, u32) {
     );
     let pace = Pace::new(&event, &event.slots[0]);
     let files = &holdings(&roster, node("a1"))[&SlotNo(0)];
-    let lead_ms = lead_ms(&event.slots[0], files.homes);
+    let mut round_trips = RoundTrips::default();
     let mut claims = SlotClaims::new(SlotNo(0), roster.files.iter().map(|entry| (entry.no, entry.count)));
     let (mut meter, mut shakes, mut claims_made, mut look_at_ms) = (Meter::default(), 0, 0, START);
     let (mut shelf, mut sent): (Vec<Held>, Option<(FreeRange, u64)>) = (Vec::new(), None);
@@ -177,6 +178,7 @@ fn play(slot_ms: u64, per_home: u32, away: std::ops::Range<u64>) -> (u32, u32) {
         let due = pace.share(UnixMs(now_ms)).of(per_home);
         if let Some((FreeRange { place, to }, _)) = sent.take_if(|(_, written_ms)| *written_ms <= now_ms) {
             claims.claim(place, &taken("a1", to));
+            round_trips.add(claim_ms);
             shelf.push(Held { place, next: place.from, to });
             (claims_made, look_at_ms) = (claims_made + 1, now_ms);
         }
@@ -192,6 +194,7 @@ fn play(slot_ms: u64, per_home: u32, away: std::ops::Range<u64>) -> (u32, u32) {
         if sent.is_some() || now_ms < look_at_ms {
             continue;
         }
+        let lead_ms = lead_ms(&event.slots[0], files.homes, round_trips);
         look_at_ms = now_ms + lead_ms / 4;
         let demand = meter.read(now_ms, shakes, lead_ms);
         if demand == 0 {
@@ -202,11 +205,20 @@ fn play(slot_ms: u64, per_home: u32, away: std::ops::Range<u64>) -> (u32, u32) {
             continue;
         }
         let ready: u32 = shelf.iter().map(|held| held.to.min(due).saturating_sub(held.next)).sum();
-        let (faulty, now) = (&BTreeSet::new(), UnixMs(now_ms));
-        let (pace, claims, ahead) = (&pace, &claims, held - ready);
-        let decision =
-            next(&Situation { files, pace, claims, faulty, lead_ms, demand, ready, ahead, claims_made, now });
-        sent = decision.target.map(|target| (target, now_ms + 75));
+        let decision = next(&Situation {
+            files,
+            pace: &pace,
+            claims: &claims,
+            faulty: &BTreeSet::new(),
+            lead_ms,
+            round_trips,
+            demand,
+            ready,
+            ahead: held - ready,
+            claims_made,
+            now: UnixMs(now_ms),
+        });
+        sent = decision.target.map(|target| (target, now_ms + claim_ms));
     }
     (left, held_max)
 }
@@ -214,18 +226,34 @@ fn play(slot_ms: u64, per_home: u32, away: std::ops::Range<u64>) -> (u32, u32) {
 #[test]
 fn a_crowd_that_comes_back_late_takes_what_is_due_and_a_lost_node_keeps_little() {
     // Of 180 packets 1 % may be left, and what is released in 400 ms be held.
-    let (left, held) = play(10_000, 60, 6_500..8_500);
+    let (left, held) = play(10_000, 60, 6_500..8_500, 75);
     assert!(left <= 1 && held <= 7, "{left} left, {held} held");
     // Of 1,200 packets 1 % each.
-    let (left, held) = play(60_000, 400, 30_000..40_000);
+    let (left, held) = play(60_000, 400, 30_000..40_000, 75);
     assert!(left <= 12 && held <= 12, "{left} left, {held} held");
+}
+
+#[test]
+fn a_slow_store_is_made_up_for_with_larger_claims() {
+    // Of 300 packets in 10 s, 2 % may be left, and the release of four round trips be held.
+    for claim_ms in [250, 350, 500] {
+        let (left, held) = play(10_000, 100, 0..0, claim_ms);
+        let most = 4 * claim_ms * 300 / 10_000;
+        assert!(left <= 6 && u64::from(held) <= most, "claims of {claim_ms} ms: {left} left, {held} held");
+    }
+    let expected = |times| RoundTrips(times).expected_ms();
+    assert_eq!([[9, 900], [900, 9], [300, 400], [900, 900]].map(expected), [9, 9, 300, 500]);
 }
 
 #[test]
 fn the_lead_is_a_hundredth_of_the_slot_within_bounds() {
     let lead = |slot_ms: u64, homes: u64| {
         let (start_ms, end_ms) = (UnixMs(7), UnixMs(7 + slot_ms));
-        lead_ms(&SlotWindow { slot: SlotNo(0), id: String::new(), start_ms, end_ms }, homes)
+        lead_ms(
+            &SlotWindow { slot: SlotNo(0), id: String::new(), start_ms, end_ms },
+            homes,
+            RoundTrips::default(),
+        )
     };
     let leads = [lead(7_000, 3), lead(60_000, 3), lead(1_800_000, 3), lead(1_800_000, 600)];
     assert_eq!(leads, [200, 600, 2_000, 8_000]);

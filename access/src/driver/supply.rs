@@ -93,7 +93,7 @@ impl Driver {
         if self.progress.slot != window.slot {
             self.progress = SlotProgress { slot: window.slot, ..SlotProgress::default() };
         }
-        let (now, lead_ms) = (self.clock.now(), lead_ms(&window, files.homes));
+        let (now, lead_ms) = (self.clock.now(), lead_ms(&window, files.homes, self.round_trips));
         let uptime_ms = u64::try_from(self.clock.uptime().as_millis()).unwrap_or(u64::MAX);
         let demand = self.progress.meter.read(uptime_ms, self.issuer.eligible(), lead_ms);
         let Some(pace) = serving.snapshot.terms.paces.get(&window.slot) else { return nothing };
@@ -104,6 +104,7 @@ impl Driver {
             claims,
             faulty: &self.faults.keys().copied().collect::<BTreeSet<FileNo>>(),
             lead_ms,
+            round_trips: self.round_trips,
             demand,
             ready: self.state.shelf.iter().map(|range| range.ready(share)).sum(),
             ahead: self.state.shelf.iter().map(|range| range.ahead(share)).sum(),
@@ -145,7 +146,12 @@ impl Driver {
         let Some(pending) = &mut self.pending else { return Ok(()) };
         let slot = pending.intent.place.slot;
         let is_in_doubt = std::mem::replace(&mut pending.is_in_doubt, true);
+        let sent_at = self.clock.uptime();
         let outcome = claim(&*self.kv, &pending.intent, is_in_doubt).await;
+        if let ClaimOutcome::Mine(_) | ClaimOutcome::Theirs(_) = outcome {
+            let took = self.clock.uptime().saturating_sub(sent_at);
+            self.round_trips.add(u64::try_from(took.as_millis()).unwrap_or(u64::MAX));
+        }
         self.issuer.counters.claimed(&outcome);
         if let ClaimOutcome::Unknown(reason) = outcome {
             if armed(Mutant::RequestedLength) {

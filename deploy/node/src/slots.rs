@@ -3,9 +3,9 @@
 //! ```text
 //!   free ............................ left
 //!   claimed by a process
-//!     that answers .................. held: left       the rest: given
-//!     whose node does not answer .... held: frozen     "held" by its last claim, which says how much its
-//!     that has ended ................ held: skipped     process had not issued then
+//!     that answers .................. issued: given    the rest: left
+//!     whose node does not answer .... held: frozen     the rest: given; its last claim says how much
+//!     that has ended ................ held: skipped     the process had not issued then
 //! ```
 //! Invariant: what a process may not have issued is never called given.
 
@@ -21,14 +21,14 @@ use ticket::id::SlotNo;
 use ticket::manifest::Roster;
 use world::NodeId;
 
-/// Processes that answer, by node, with what they hold unissued in each slot.
+/// Processes that answer, by node, with what they have issued in each slot.
 pub(crate) type Answering = BTreeMap<NodeId, (u32, BTreeMap<SlotNo, u64>)>;
 
 pub fn answering(reports: &BTreeMap<NodeId, Option<NodeReport>>) -> Answering {
     let process = |(node, report): (&NodeId, &Option<NodeReport>)| {
         let report = report.as_ref()?;
-        let held = report.slots.iter().map(|(slot, figures)| (*slot, figures.held)).collect();
-        Some((*node, (report.boot_epoch?, held)))
+        let issued = report.slots.iter().map(|(slot, figures)| (*slot, figures.issued)).collect();
+        Some((*node, (report.boot_epoch?, issued)))
     };
     reports.iter().filter_map(process).collect()
 }
@@ -95,8 +95,9 @@ fn count(
         let open = last.get(&owner).filter(|(_, place, _)| !returned.contains(place));
         let at_most = open.map_or(0, |(_, _, held)| u64::from(*held));
         let (held, place) = match answering.get(&owner.node) {
-            Some((boot_epoch, held)) if *boot_epoch == owner.boot_epoch => {
-                (held.get(&slot).copied().unwrap_or(0), &mut figures.left)
+            // Its report may be older than its claims, and some of its returns may wait.
+            Some((boot_epoch, issued)) if *boot_epoch == owner.boot_epoch => {
+                (records.saturating_sub(issued.get(&slot).copied().unwrap_or(0)), &mut figures.left)
             }
             None if last_boots.get(&owner.node) == Some(&owner.boot_epoch) => (at_most, &mut figures.frozen),
             _ => (at_most, &mut figures.skipped),
@@ -173,8 +174,8 @@ mod tests {
         }
 
         async fn zone(&self, name: &str, answering: &[(&str, u32, u64)]) -> [u64; 4] {
-            let process = |(name, epoch, held): &(&str, u32, u64)| {
-                (node(name), (*epoch, BTreeMap::from([(SlotNo(0), *held)])))
+            let process = |(name, epoch, issued): &(&str, u32, u64)| {
+                (node(name), (*epoch, BTreeMap::from([(SlotNo(0), *issued)])))
             };
             let answering = answering.iter().map(process).collect();
             let slots = report(&self.0, &roster(), &answering).await.expect("figures");
@@ -191,7 +192,12 @@ mod tests {
         store.boot("a1", 1).await;
         store.claim("a1", 1, (0, 0, 30), 30).await;
         store.claim("a1", 1, (0, 30, 50), 22).await;
-        assert_eq!(store.zone("a", &[("a1", 1, 7)]).await, [43, 57, 0, 0]);
+        assert_eq!(store.zone("a", &[("a1", 1, 43)]).await, [43, 57, 0, 0]);
+        assert_eq!(
+            store.zone("a", &[("a1", 1, 28)]).await,
+            [28, 72, 0, 0],
+            "a report before the second claim"
+        );
         assert_eq!(store.zone("a", &[]).await, [28, 50, 22, 0]);
         store.boot("a1", 2).await;
         assert_eq!(store.zone("a", &[("a1", 2, 0)]).await, [28, 50, 0, 22]);

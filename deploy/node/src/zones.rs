@@ -129,22 +129,7 @@ pub async fn read_zones(kv: &dyn Kv) -> Result<BTreeMap<ZoneId, Versioned<ZoneRe
 
 /// Asks all nodes for their reports at once; `None` if one does not answer. Without a vote none serves.
 pub(crate) async fn ask_nodes(admin: &AdminContext) -> BTreeMap<NodeId, Option<NodeReport>> {
-    let mut nodes = ask(admin, |_| true).await;
-    if nodes.values().any(Option::is_none) {
-        // The others answered long before the wait was over, and have claimed and issued since.
-        let again = ask(admin, |node| nodes[&node].is_some()).await;
-        nodes.extend(again);
-    }
-    votes::check(&admin.cluster.voters(), nodes.values_mut().flatten().collect());
-    nodes
-}
-
-async fn ask(
-    admin: &AdminContext,
-    is_asked: impl Fn(NodeId) -> bool,
-) -> BTreeMap<NodeId, Option<NodeReport>> {
-    let asked: Vec<_> = admin.cluster.nodes.iter().filter(|node| is_asked(node.id)).collect();
-    let asks = asked.into_iter().map(|node| async move {
+    let asks = admin.cluster.nodes.iter().map(|node| async move {
         if node.id == admin.node {
             return (node.id, Some(admin.report()));
         }
@@ -152,7 +137,9 @@ async fn ask(
         let ask = admin_call::<NodeReport>(&mut client, Method::GET, "/v1/status", Bytes::new(), ASK_WITHIN);
         (node.id, tokio::time::timeout(ASK_WITHIN, ask).await.ok().and_then(Result::ok))
     });
-    futures_util::future::join_all(asks).await.into_iter().collect()
+    let mut nodes: BTreeMap<_, _> = futures_util::future::join_all(asks).await.into_iter().collect();
+    votes::check(&admin.cluster.voters(), nodes.values_mut().flatten().collect());
+    nodes
 }
 
 /// Writes the zone's record, unless a zone's record has changed since the decision. Answers the one that

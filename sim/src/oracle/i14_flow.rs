@@ -11,17 +11,18 @@
 //! - more often than not for `W`, while packets are owed;
 //! - for `W` without a pause of a second, while more packets leave elsewhere than others can have held before.
 //!
-//! A node may hold two leads and makes one claim at a time, so it keeps up with the release only if a claim takes less than
-//! a lead. The last two rules and the slot's end ask for that; the first holds for any calm node.
+//! The first rule and the slot's end hold for any calm node. The other two are asked of brisk ones: a node far from the
+//! leader loses races for the same records to one near it.
 //!
-//! And a calm node gives out nothing before a slot or after it, whatever its own wall clock shows. Claims
-//! are not looked at: who holds what is no excuse.
+//! And a calm node gives out nothing before a slot or after it, whatever its own wall clock shows. Who holds what is an
+//! excuse for two leads at most, or for four round trips of slow claims.
 //!
 //! Limits: slots under 10 s, and changes of the event's rules.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use access::pacing::release_ms;
+use hongbao::demo::judge::i2_claims::ControlWrite;
 use ticket::manifest::FileEntry;
 use ticket::rules::Rules;
 use world::{NodeId, ZoneId};
@@ -172,6 +173,8 @@ struct Slot {
     epochs_ms: Vec<u64>,
     /// Packets that one boot epoch may hold.
     bound: u64,
+    /// Packets beyond that which boot epochs held because their claims were slow; SKIP judges whether they were.
+    for_slow_claims: u64,
     lead_ms: u64,
 }
 
@@ -188,9 +191,13 @@ impl Slot {
         epochs_ms.sort_unstable();
         let from_ms = window.start_ms.max(running.since_ms);
         let left_ms = window.end_ms.saturating_sub(from_ms);
+        let two_leads = |lead_ms: u64| (2 * lead_ms * all.total()).div_ceil(length_ms).max(1);
+        let (bound, slow_bound) = (two_leads(lead_ms), two_leads(lead_ms.max(2 * PROBE_WITHIN_MS)));
+        let most_held = most_held(&evidence.run.control, window.slot);
         Slot {
             running,
-            bound: (2 * lead_ms * all.total()).div_ceil(length_ms).max(1),
+            bound,
+            for_slow_claims: most_held.values().map(|held| (*held).clamp(bound, slow_bound) - bound).sum(),
             held: nodes.iter().map(held).collect(),
             all,
             from_ms,
@@ -214,7 +221,7 @@ impl Slot {
 
     /// Returns the packets that boot epochs may hold without having issued them.
     fn allowance(&self, at_ms: u64) -> u64 {
-        self.epochs_ms.partition_point(|from_ms| *from_ms <= at_ms) as u64 * self.bound
+        self.epochs_ms.partition_point(|from_ms| *from_ms <= at_ms) as u64 * self.bound + self.for_slow_claims
     }
 
     /// Finds runs of shakes that should have won; returns the number of shakes while packets were owed.
@@ -290,13 +297,13 @@ impl Slot {
         findings.violation(Some(first), what);
     }
 
-    /// Judges what is left when the slot ends, if users in brisk zones could have taken it.
+    /// Judges what is left when the slot ends, if users in calm zones could have taken it.
     fn judge_end(&self, nodes: &[NodeId], seen: &Seen<'_>, findings: &mut Findings) {
         let Running { window: Window { slot, end_ms, .. }, since_ms, until_ms } = self.running;
         if until_ms < end_ms {
             return;
         }
-        let troubled = |node: &&NodeId| !seen.brisk.lasted(**node, end_ms - WITHIN_MS, end_ms);
+        let troubled = |node: &&NodeId| !seen.calm.lasted(**node, end_ms - WITHIN_MS, end_ms);
         let troubled: BTreeSet<ZoneId> = nodes.iter().filter(troubled).map(|node| node.zone()).collect();
         let released_ms = self.finish_ms.max(since_ms + WITHIN_MS);
         let lost = |visit: &&Visit| {
@@ -317,6 +324,20 @@ impl Slot {
             findings.violation(None, what);
         }
     }
+}
+
+/// Returns the most packets of a slot that each process held, by its claims.
+fn most_held(control: &[(i64, ControlWrite)], slot: u16) -> BTreeMap<(NodeId, u32), u64> {
+    let mut most = BTreeMap::new();
+    for (_, write) in control {
+        if let ControlWrite::Claim { place, node, boot, held, .. } = write
+            && place.slot.0 == slot
+        {
+            let most = most.entry((*node, *boot)).or_insert(0);
+            *most = u64::from(*held).max(*most);
+        }
+    }
+    most
 }
 
 /// Returns the times at which those boot epochs of a node appeared that may have claimed in a slot:

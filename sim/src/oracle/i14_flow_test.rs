@@ -171,11 +171,13 @@ fn a_zone_that_sits_on_packets_while_all_users_are_elsewhere_is_seen() {
 }
 
 #[test]
-fn where_a_claim_takes_longer_than_a_lead_a_node_owes_packets_but_no_rate() {
+fn where_a_claim_takes_longer_than_a_lead_a_node_owes_packets_and_the_end_but_no_rate() {
     let slow = |probe_ms, gives| Play { asked: &["a1"], gives, probe_ms, ..Play::default() };
     let now_and_then: Gives = |_, at_ms| if at_ms % 500 == 0 { &[1] } else { &[0] };
     slow(200, now_and_then).check_wrong(&[AT_A1, " times did, though "]);
     slow(201, now_and_then).check_right();
+    let verdict = Play { length_ms: 10_000, asked: &NODES, ..slow(500, |_, _| &[0, 1]) }.verdict();
+    assert!(verdict.violations.iter().any(|it| it.what.contains("slot 0 ended at")), "{verdict:?}");
     slow(500, NOTHING).check_wrong(&[AT_A1]);
 }
 

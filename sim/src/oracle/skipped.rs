@@ -7,19 +7,34 @@ use std::collections::BTreeMap;
 use admin::api::SlotFigures;
 use hongbao::demo::judge::i2_claims::{self, ControlWrite};
 use ticket::control::SlotWindow;
+use world::NodeId;
 
+use super::i14_calm::{PROBE_WITHIN_MS, ProbeWrite};
 use super::{Findings, Verdict};
+use crate::env::time::EPOCH_MS;
 use crate::history::access::Issue;
 
 /// Shortest time whose release a process may keep: one claim in a short slot.
 const CLAIM_MS: u64 = 400;
+/// Time of a probe write that leaves no doubt that claims take less than a quarter of that.
+const QUICK_MS: u64 = 80;
+
+/// Returns the time whose release a node may keep: four round trips of its claims, unless probes show them quick.
+fn claim_ms(probes: &[ProbeWrite], node: NodeId, window: &SlotWindow) -> u64 {
+    let within = |probe: &&ProbeWrite| {
+        window.start_ms.0 <= EPOCH_MS + probe.answered_ms && EPOCH_MS + probe.asked_ms <= window.end_ms.0
+    };
+    let mut own = probes.iter().filter(|probe| probe.node == node).filter(within).peekable();
+    let is_quick = own.peek().is_some() && own.all(|probe| probe.answered_ms <= probe.asked_ms + QUICK_MS);
+    if is_quick { CLAIM_MS } else { 4 * PROBE_WITHIN_MS }
+}
 
 /// Compares the figures of `slot list` with what really left. `windows` are the slots that ran as planned.
 pub fn check(
     slots: &[SlotFigures],
     windows: &[SlotWindow],
     control: &[(i64, ControlWrite)],
-    issues: &[Issue],
+    (issues, probes): (&[Issue], &[ProbeWrite]),
 ) -> Verdict {
     let mut findings = Findings::new("SKIP", "what a lost process keeps is little, and never called given");
     // I2 says what is wrong with them.
@@ -36,7 +51,6 @@ pub fn check(
             });
         }
         let Some(window) = windows.iter().find(|window| window.slot == *slot) else { continue };
-        let most = (planned / 100).max(planned * CLAIM_MS / (window.end_ms.0 - window.start_ms.0)).max(1);
         let mut claimed = BTreeMap::new();
         for (place, claim) in claims.iter().filter(|(place, _)| place.slot == *slot) {
             *claimed.entry((claim.node, claim.boot)).or_insert(0) += u64::from(claim.to - place.from);
@@ -44,6 +58,8 @@ pub fn check(
         for ((node, boot), claimed) in claimed {
             let issued = issues().filter(|issue| (issue.node, issue.boot) == (node, boot.into())).count();
             let kept = claimed.saturating_sub(issued as u64);
+            let of_claim = planned * claim_ms(probes, node, window) / (window.end_ms.0 - window.start_ms.0);
+            let most = (planned / 100).max(of_claim).max(1);
             findings.must(kept <= most, None, || {
                 format!("start {boot} of {node} kept {kept} of the {planned} packets of slot {slot}, {most} at most")
             });
@@ -68,19 +84,23 @@ mod tests {
     fn a_large_claim_that_is_lost_and_a_wrong_figure_are_noticed() {
         let (slot, a1) = (SlotNo(0), node("a1"));
         let id = "only".to_owned();
-        let window = SlotWindow { slot, id, start_ms: UnixMs(0), end_ms: UnixMs(60_000) };
+        let window = SlotWindow { slot, id, start_ms: UnixMs(EPOCH_MS), end_ms: UnixMs(EPOCH_MS + 60_000) };
         let issues = vec![issue("a1", Moment { number: 0, at_ms: 0 }); 5];
-        for (to, given, skipped, expected) in [
-            (15, 3, 12, None),
-            (16, 3, 13, Some("start 1 of a1 kept 11 of the 1000 packets of slot 0, 10 at most")),
-            (15, 6, 9, Some("zone a issued 5 of slot 0: said were 6, and perhaps 9 more")),
-            (15, 3, 1, Some("zone a issued 5 of slot 0: said were 3, and perhaps 1 more")),
+        for (probe_ms, to, given, skipped, expected) in [
+            (80, 15, 3, 12, None),
+            (81, 38, 3, 35, None),
+            (81, 39, 3, 36, Some("start 1 of a1 kept 34 of the 1000 packets of slot 0, 33 at most")),
+            (80, 16, 3, 13, Some("start 1 of a1 kept 11 of the 1000 packets of slot 0, 10 at most")),
+            (9, 15, 6, 9, Some("zone a issued 5 of slot 0: said were 6, and perhaps 9 more")),
+            (9, 15, 3, 1, Some("zone a issued 5 of slot 0: said were 3, and perhaps 1 more")),
         ] {
             let place = ClaimPlace { slot, file: FileNo(0), from: 0, generation: 0 };
-            let control = [(1, ControlWrite::Claim { place, node: a1, boot: 1, zone_epoch: 0, to })];
+            let control =
+                [(1, ControlWrite::Claim { place, node: a1, boot: 1, zone_epoch: 0, to, held: to })];
+            let probes = [ProbeWrite { node: a1, asked_ms: 0, answered_ms: probe_ms, revision: Some(2) }];
             let all = Figures { given, skipped, ..Figures::default() };
             let slots = [SlotFigures { slot, planned: 1_000, all, zones: [(a1.zone(), all)].into() }];
-            expect(&check(&slots, std::slice::from_ref(&window), &control, &issues), expected);
+            expect(&check(&slots, std::slice::from_ref(&window), &control, (&issues, &probes)), expected);
         }
     }
 }

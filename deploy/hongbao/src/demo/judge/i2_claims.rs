@@ -24,8 +24,8 @@ use super::{Findings, Issue, RecordPlace, Verdict};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ControlWrite {
-    /// Records from the place up to `to` were claimed.
-    Claim { place: ClaimPlace, node: NodeId, boot: u32, zone_epoch: u64, to: u32 },
+    /// Records from the place up to `to` were claimed, by a process that then held `held`.
+    Claim { place: ClaimPlace, node: NodeId, boot: u32, zone_epoch: u64, to: u32, held: u32 },
     /// Of the claim at the place, records from `first` on were returned.
     Return { place: ClaimPlace, first: u32 },
     /// A claim or return was removed.
@@ -54,8 +54,8 @@ impl ControlWrite {
                 (_, None) => ControlWrite::Deleted { place },
                 (ClaimKind::Claim, Some(value)) => {
                     let claim: ClaimRecord = decode(&key, value).context(ErrorKind::Other, reading())?;
-                    let ClaimRecord { node, boot_epoch, zone_epoch, to, .. } = claim;
-                    ControlWrite::Claim { place, node, boot: boot_epoch, zone_epoch: zone_epoch.0, to }
+                    let ClaimRecord { node, boot_epoch, zone_epoch, to, held, .. } = claim;
+                    ControlWrite::Claim { place, node, boot: boot_epoch, zone_epoch: zone_epoch.0, to, held }
                 }
                 (ClaimKind::Return, Some(value)) => {
                     let returned: ReturnRecord = decode(&key, value).context(ErrorKind::Other, reading())?;
@@ -110,7 +110,7 @@ pub fn follow(writes: &[(i64, ControlWrite)], findings: &mut Findings) -> Claims
         });
         before = before.max(*revision);
         match write {
-            ControlWrite::Claim { place, node, boot, zone_epoch, to } => {
+            ControlWrite::Claim { place, node, boot, zone_epoch, to, .. } => {
                 let (active, epoch) = zones.get(&node.zone()).copied().unwrap_or((true, 0));
                 let (zone, what) = (node.zone(), say(place));
                 findings.must(active, None, || {
@@ -220,7 +220,7 @@ mod tests {
 
     fn claim(node: &str, boot: u32, (from, to): (u32, u32), generation: u16) -> ControlWrite {
         let node = node.parse().expect("a node");
-        ControlWrite::Claim { place: place(from, generation), node, boot, zone_epoch: 0, to }
+        ControlWrite::Claim { place: place(from, generation), node, boot, zone_epoch: 0, to, held: to - from }
     }
 
     fn zone(zone: &str, active: bool, epoch: u64) -> ControlWrite {
