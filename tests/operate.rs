@@ -314,7 +314,7 @@ fn an_event_is_paused_closed_opened_again_and_ended_and_the_next_one_follows() {
     steer(&cluster, &build);
     plan_outcomes(&cluster, &build);
 
-    for bench in ["kv", "batch", "queue"] {
+    for bench in ["kv", "batch", "queue", "shake", "link", "shake --use-up other"] {
         cluster.types(&format!("bench {bench}"), &build).says(7, &["event gala is open"]);
     }
 
@@ -473,7 +473,7 @@ fn a_benchmark_counts_packets_and_nothing_else() {
     cluster.types("rules set finish_percent=1 pace_percent=10000 --yes", &build).expect(0);
     std::thread::sleep(Duration::from_secs(1));
     let beside = cluster.field("b1", "edge");
-    let line = format!("bench shake --connections 4 --rounds 1 --against {beside}");
+    let line = format!("bench shake --use-up gala --connections 4 --rounds 1 --against {beside}");
     let compared = cluster.json(&line);
     // Each user may have one packet, and gets it again at the node that has issued it.
     for side in ["ours", "peer"] {

@@ -96,7 +96,7 @@ say "|---|---|---|---|---|"
 printf '{"peer": "nginx", "cores": %s, "runs": [' "$(nproc)"
 first=yes
 for n in $connections; do
-  $client "$program" bench shake "${at[@]}" --connections "$n" --seconds "$seconds" --rounds "$rounds" --pids "$pid" \
+  $client "$program" bench shake "${at[@]}" --use-up shakes --connections "$n" --seconds "$seconds" --rounds "$rounds" --pids "$pid" \
     --against "127.0.0.1:$port" --against-pids "$peer" -o json >"$work/run.json"
   [ "$first" = yes ] || printf ','
   first=no
@@ -138,8 +138,8 @@ pop() {
 }
 "$program" slot extend only "${at[@]}" --by $((rounds * (4 * seconds + 15)))s --yes >&2
 for _ in $(seq "$rounds"); do
-  $client "$program" bench link "${at[@]}" --connections 50 --seconds "$seconds" -o json >"$work/link.json"
-  $client "$program" bench shake "${at[@]}" --connections 50 --seconds "$seconds" --rounds 1 --pids "$pid" \
+  $client "$program" bench link "${at[@]}" --use-up shakes --connections 50 --seconds "$seconds" -o json >"$work/link.json"
+  $client "$program" bench shake "${at[@]}" --use-up shakes --connections 50 --seconds "$seconds" --rounds 1 --pids "$pid" \
     --against "127.0.0.1:$port" --against-pids "$peer" -o json >"$work/run.json"
   # Ours with 1 and 16 shakes under way on each link, nginx, Redis with 1 and 16 pops.
   echo "$(values server_us_per_op "$work/link.json" | paste -sd ' ')" \

@@ -27,6 +27,7 @@ use tokio::time::{sleep, timeout};
 use world::NodeId;
 use world::net::{Connection, Tls};
 
+use super::check_use_up;
 use super::load::{LoadArgs, Measured, closed_loop, with_server_time};
 use crate::cli::connection::DIR_VARIABLE;
 use crate::cli::token::Login;
@@ -48,6 +49,9 @@ pub struct LinkArgs {
     /// Directory of a dev cluster
     #[arg(long, env = DIR_VARIABLE, default_value = "hongbao-dev")]
     dir: PathBuf,
+    /// Id of the cluster's event, whose packets may be given away
+    #[arg(long, value_name = "EVENT")]
+    use_up: Option<String>,
     /// Node to measure
     #[arg(long, default_value = "a1")]
     node: NodeId,
@@ -63,6 +67,7 @@ pub async fn run(args: LinkArgs, format: Format) -> Result<()> {
     let dev = DevDir::load(&args.dir)?;
     let pid = dev.running(args.node);
     let pid = pid.context(ErrorKind::Unavailable, format_args!("{} does not run", args.node))?;
+    check_use_up(&args.dir, args.use_up.as_deref()).await?;
     let cluster = dev.cluster()?;
     let address = cluster.node(args.node)?.link.clone();
     let missing = "it has no port for long links: give it one as `link` in cluster.toml";

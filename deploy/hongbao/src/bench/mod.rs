@@ -8,8 +8,8 @@
 //!   memory of links, and `shake` any other web server.
 //!
 //! Invariant: an operation counts only when it was answered with success within the measured time; errors are
-//! counted beside, never mixed in. No cluster that has an event is measured but by `link` and `shake`: its users would
-//! feel it, and settlers would find messages that are no openings.
+//! counted beside, never mixed in. No cluster that has an event is measured: its users would feel it, and settlers would
+//! find messages that are no openings. Only `link` and `shake` use up a dev cluster's, if it is named.
 
 pub(crate) mod capacity;
 mod kv;
@@ -19,12 +19,13 @@ mod overload;
 mod shake;
 mod stage;
 
+use std::path::Path;
 use std::sync::Arc;
 
 use access::records::{self, Versioned};
 use admin::clients;
 use admin::connection::Connected;
-use admin::error::{ErrorKind, OpError, Result};
+use admin::error::{ErrorKind, Result};
 use bytes::Bytes;
 use clap::{Args, Subcommand, ValueEnum};
 use kvsvr::api::{DataOp, Kv, Unit, UnitOutcome};
@@ -51,7 +52,7 @@ pub enum BenchCommand {
     Overload(overload::OverloadArgs),
     /// Hold long links to a node of a dev cluster, and shake over some of them
     Link(link::LinkArgs),
-    /// Win packets of a dev cluster's event, which is used up by it
+    /// Win packets of a dev cluster's event, which --use-up has to name
     Shake(shake::ShakeArgs),
 }
 
@@ -104,16 +105,30 @@ pub async fn run(command: BenchCommand, format: Format) -> Result<()> {
     }
 }
 
-/// Refuses a cluster that has an event, whatever its state: an ended one's books are still there.
 async fn connect(target: &Target) -> Result<Connected> {
     let connected = target.connect()?;
-    let kv = clients::kv(&connected.cluster, &connected.net, connected.near().await);
-    let Some(Versioned { record, .. }) = records::event(&kv).await? else { return Ok(connected) };
-    let (event, state) = (record.event, record.state.name());
     let cure = "measure a cluster without one: `hongbao dev up --dir bench --base-port 17000`";
-    let message =
-        format!("event {event} is {state} on this cluster, and a benchmark would disturb it; {cure}");
-    Err(OpError::new(ErrorKind::Refused, message))
+    refuse_event(&connected, None, |_| cure.to_owned()).await?;
+    Ok(connected)
+}
+
+/// Refuses a dev cluster that has another event than the one that may be used up.
+async fn check_use_up(dir: &Path, use_up: Option<&str>) -> Result<()> {
+    let connected = Target { dir: Some(dir.to_owned()), cluster: None }.connect()?;
+    refuse_event(&connected, use_up, |event| format!("to give its packets away, add --use-up {event}")).await
+}
+
+/// Refuses a cluster that has an event, whatever its state: an ended one's books are still there.
+async fn refuse_event(connected: &Connected, but: Option<&str>, cure: impl Fn(&str) -> String) -> Result<()> {
+    let kv = clients::kv(&connected.cluster, &connected.net, connected.near().await);
+    let Some(Versioned { record, .. }) = records::event(&kv).await? else { return Ok(()) };
+    let (event, state) = (record.event, record.state.name());
+    ErrorKind::Refused.unless(but == Some(&event), || {
+        format!(
+            "event {event} is {state} on this cluster, and a benchmark would disturb it; {}",
+            cure(&event)
+        )
+    })
 }
 
 async fn batch(args: BatchArgs, format: Format) -> Result<()> {

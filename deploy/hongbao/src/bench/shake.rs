@@ -18,6 +18,7 @@ use tokio::sync::Mutex;
 use tokio::time::{sleep, timeout};
 use world::net::{Connection, Net, TcpNet, TlsNet};
 
+use super::check_use_up;
 use super::load::{LoadArgs, Measured, Sides, closed_loop, run_id, with_server_time};
 use crate::cli::connection::DIR_VARIABLE;
 use crate::cli::token::Login;
@@ -34,6 +35,9 @@ pub struct ShakeArgs {
     /// Directory of the dev cluster; its first node is asked
     #[arg(long, env = DIR_VARIABLE)]
     dir: PathBuf,
+    /// Id of the cluster's event, whose packets may be given away
+    #[arg(long, value_name = "EVENT")]
+    use_up: Option<String>,
     /// Connections, each with a user of its own
     #[arg(long, default_value_t = 200, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     connections: u32,
@@ -92,9 +96,10 @@ impl User {
     }
 }
 
-/// Exit code 3 when the directory holds no dev cluster, 6 when its event gives no packets.
+/// Exit code 3 when the directory holds no dev cluster, 6 when its event gives no packets, 7 when that is not named.
 pub async fn run(args: ShakeArgs, format: Format) -> Result<()> {
     let dev = DevDir::load(&args.dir)?;
+    check_use_up(&args.dir, args.use_up.as_deref()).await?;
     let cluster = dev.cluster()?;
     // The other side may speak no TLS.
     let net = &*TlsNet::over(Arc::new(TcpNet), cluster.tls(PERSON, true)?);
