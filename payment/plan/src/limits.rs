@@ -26,8 +26,8 @@ pub(crate) const OPEN_GRACE_MINUTES_MAX: u64 = 90 * 24 * 60;
 pub const NAME_BYTES_MAX: usize = 200;
 pub(crate) const ID_BYTES_MAX: usize = 64;
 pub(crate) const ZONES: u8 = 3;
-/// Entries of the instant set that are sorted in memory at once (16 bytes each).
-pub(crate) const INSTANT_CHUNK_MAX: u64 = 8 << 20;
+/// Entries of the instant set that are sorted in memory at once (16 bytes each), while the parts allow it.
+pub(crate) const INSTANT_CHUNK_MAX: u64 = 1 << 16;
 
 const _: () = assert!(FILE_RECORDS_DEFAULT <= FILE_RECORDS_MAX);
 const _: () = assert!(FILE_RECORDS_MAX <= ticket::limits::FILE_RECORDS_MAX);

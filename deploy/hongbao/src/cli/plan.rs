@@ -79,7 +79,7 @@ pub(crate) struct CapacityArgs {
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..=10_000_000_000))]
     users: u64,
     /// Time between two shakes of a user
-    #[arg(long, default_value = "1s", value_parser = duration)]
+    #[arg(long, default_value = "1s", value_parser = interval)]
     every: Duration,
     /// Output of `bench capacity -o json` on a machine like the nodes' (this one is measured if not given)
     #[arg(long)]
@@ -121,6 +121,11 @@ pub async fn run(command: PlanCommand, format: Format) -> Result<()> {
         }
         PlanCommand::Capacity(args) => print(format, &propose(args).await?, show_proposal),
     }
+}
+
+fn interval(text: &str) -> std::result::Result<Duration, String> {
+    let bounds = Duration::from_millis(1)..=Duration::from_secs(3_600);
+    Some(duration(text)?).filter(|every| bounds.contains(every)).ok_or_else(|| "write 1ms to 1h".to_owned())
 }
 
 async fn propose(args: CapacityArgs) -> Result<Proposal> {
