@@ -10,27 +10,50 @@ use crate::{Background, Ran, eventually, free_base_port, path, run, run_with_inp
 /// A real etcd that ends with the test.
 pub struct Etcd {
     pub endpoint: String,
-    _process: Background,
+    process: Background,
     _dir: tempfile::TempDir,
 }
 
 impl Etcd {
     /// Starts a server on free ports, with more options.
     pub fn start(words: &[&str]) -> Etcd {
-        let dir = tempfile::tempdir().expect("a directory");
-        let port = free_base_port();
-        let (endpoint, peer) = (format!("127.0.0.1:{port}"), format!("http://127.0.0.1:{}", port + 1));
-        let client = format!("http://{endpoint}");
-        let mut command = Command::new("etcd");
-        command
-            .args(["--data-dir", path(dir.path()), "--log-level", "error"])
-            .args(["--listen-client-urls", &client, "--advertise-client-urls", &client])
-            .args(["--listen-peer-urls", &peer, "--initial-advertise-peer-urls", &peer])
-            .args(["--initial-cluster", &format!("default={peer}")])
-            .args(words);
-        let etcd = Etcd { endpoint, _process: Background::start(&mut command), _dir: dir };
-        eventually("etcd listens", || TcpStream::connect(&etcd.endpoint).ok());
-        etcd
+        Etcd::cluster("etcd", 1, words).remove(0)
+    }
+
+    /// Starts the members of a cluster of this program.
+    pub fn cluster(program: &str, members: u16, words: &[&str]) -> Vec<Etcd> {
+        let base = free_base_port();
+        let peer = |member: u16| format!("http://127.0.0.1:{}", base + 2 * member + 1);
+        let all: Vec<String> = (0..members).map(|member| format!("e{member}={}", peer(member))).collect();
+        let start = |member: u16| {
+            let dir = tempfile::tempdir().expect("a directory");
+            let (endpoint, peer) = (format!("127.0.0.1:{}", base + 2 * member), peer(member));
+            let client = format!("http://{endpoint}");
+            let mut command = Command::new(program);
+            command
+                .args([
+                    "--name",
+                    &format!("e{member}"),
+                    "--data-dir",
+                    path(dir.path()),
+                    "--log-level",
+                    "error",
+                ])
+                .args(["--listen-client-urls", &client, "--advertise-client-urls", &client])
+                .args(["--listen-peer-urls", &peer, "--initial-advertise-peer-urls", &peer])
+                .args(["--initial-cluster", &all.join(",")])
+                .args(words);
+            Etcd { endpoint, process: Background::start(&mut command), _dir: dir }
+        };
+        let started: Vec<Etcd> = (0..members).map(start).collect();
+        for etcd in &started {
+            eventually("etcd listens", || TcpStream::connect(&etcd.endpoint).ok());
+        }
+        started
+    }
+
+    pub fn kill(&mut self) {
+        self.process.0.kill().expect("it runs");
     }
 }
 

@@ -11,6 +11,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::Command;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -30,6 +31,8 @@ use tonic::body::Body;
 use tonic::codegen::{Service, http};
 use tonic::transport::Channel;
 
+use crate::drain::write;
+
 const CLOSED_WITHIN: Duration = Duration::from_secs(10);
 /// Connections that one address holds at each port: more than five times its share.
 const HELD: usize = 2_000;
@@ -38,6 +41,10 @@ const RECOVERED_WITHIN: Duration = Duration::from_secs(2);
 const SHARE_MIB: usize = 256;
 /// Files that a node with the least limit has left for its callers.
 const CALLERS_FILES_MAX: usize = 1_408;
+/// Pause between two bad tokens on a connection: ten connections send a thousand a second.
+const SEND_EVERY: Duration = Duration::from_millis(10);
+/// Times that others' wait is measured before a flood is blamed: noise passes, and what a flood does stays.
+const ROUNDS_MAX: usize = 10;
 const STRANGER: &str = "127.0.0.2:0";
 const OTHERS: &str = "127.0.0.3:0";
 
@@ -88,13 +95,14 @@ fn what_a_stranger_holds_is_taken_back_and_what_he_may_not_see_is_closed() {
 
     let data = cluster.data_dir("a1");
     assert_eq!(open_to_others(&data), "");
-    assert_eq!(open_to_others(&Path::new(cluster.dir()).join("secrets")), "");
-    for opened in [&data, &data.join("member.json")] {
+    let secrets = Path::new(cluster.dir()).join("secrets");
+    assert_eq!(open_to_others(&secrets), "");
+    for opened in [&data, &data.join("member.json"), &secrets.join("admin.token")] {
         fs::set_permissions(opened, Permissions::from_mode(0o755)).expect("opened");
     }
     cluster.kill("a1");
     cluster.up_again();
-    assert_eq!(open_to_others(&data), "");
+    assert_eq!(open_to_others(&data) + &open_to_others(&secrets), "");
     let log = fs::read_to_string(data.join("log")).expect("a log");
     assert!(log.contains("others had access"), "{log}");
 }
@@ -129,10 +137,19 @@ async fn connect(own: &str, address: &str) -> std::io::Result<TcpStream> {
 }
 
 /// The time that a page takes on a connection of its own; `None` if it is not served.
-async fn ask(own: &str, cluster: &DevCluster, (port, page, told): (&str, &str, &str)) -> Option<Duration> {
+async fn ask(own: &str, cluster: &DevCluster, page: (&str, &str, &str)) -> Option<Duration> {
+    ask_with(own, cluster, page, "").await
+}
+
+async fn ask_with(
+    own: &str,
+    cluster: &DevCluster,
+    (port, page, told): (&str, &str, &str),
+    headers: &str,
+) -> Option<Duration> {
     let since = Instant::now();
     let mut stream = connect(own, &cluster.field("a1", port)).await.ok()?;
-    let request = format!("GET {page} HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n");
+    let request = format!("GET {page} HTTP/1.1\r\nhost: x\r\n{headers}connection: close\r\n\r\n");
     stream.write_all(request.as_bytes()).await.ok()?;
     let mut answer = String::new();
     stream.read_to_string(&mut answer).await.ok()?;
@@ -158,17 +175,21 @@ async fn others_wait(cluster: &DevCluster) -> Duration {
     taken[taken.len() * 99 / 100]
 }
 
-/// Sends this on each of a stranger's connections, which close when the answer is dropped.
-async fn flood(cluster: &DevCluster, ports: &[&str], connections: usize, sent: &str) -> JoinSet<()> {
-    let (mut held, sent) = (JoinSet::new(), Arc::<str>::from(sent));
+/// Sends these texts on each of a stranger's connections, one every `SEND_EVERY`. They close when the answer is dropped.
+async fn flood(cluster: &DevCluster, ports: &[&str], connections: usize, sent: Vec<String>) -> JoinSet<()> {
+    let (mut held, sent) = (JoinSet::new(), Arc::new(sent));
     for port in ports {
         let address = cluster.field("a1", port);
         for _ in 0..connections {
             let mut stream = connect(STRANGER, &address).await.expect("the node listens");
             let sent = Arc::clone(&sent);
             held.spawn(async move {
-                // The node may end it at any time.
-                let _ = stream.write_all(sent.as_bytes()).await;
+                for text in sent.iter() {
+                    // The node may end it at any time.
+                    let _ = stream.write_all(text.as_bytes()).await;
+                    sleep(SEND_EVERY).await;
+                    let _ = stream.try_read(&mut vec![0; 4_096]);
+                }
                 std::future::pending().await
             });
         }
@@ -200,13 +221,13 @@ impl Quiet {
 
     /// Insists that others are served as before, and that the node has grown by less than `more_mib`.
     async fn check(&self, cluster: &DevCluster, kind: &str, more_mib: usize) {
-        // What is refused at once costs its moment of processor time.
-        sleep(Duration::from_millis(500)).await;
-        let Quiet { wait, memory_mib, files } = Quiet::of(cluster).await;
-        let (more, before) = (memory_mib.saturating_sub(self.memory_mib), self.wait);
-        println!("{kind}: p99 {wait:?} after {before:?}, {more} MiB more, {files} files");
-        // Milliseconds are noise on a machine that runs other tests.
-        assert!(wait < 3 * before.max(Duration::from_millis(50)), "{kind}: {wait:?} instead of {before:?}");
+        let Quiet { mut wait, memory_mib, files } = Quiet::of(cluster).await;
+        let (more, before, mut rounds) = (memory_mib.saturating_sub(self.memory_mib), self.wait, 1);
+        while 3 * before <= wait {
+            assert!(rounds < ROUNDS_MAX, "{kind}: {wait:?} instead of {before:?}");
+            (wait, rounds) = (others_wait(cluster).await, rounds + 1);
+        }
+        println!("{kind}: p99 {wait:?} after {before:?} in round {rounds}, {more} MiB more, {files} files");
         assert!(more < more_mib as u64, "{kind}: {more} MiB more");
         assert!(files <= self.files + CALLERS_FILES_MAX, "{kind}: {files} files after {}", self.files);
     }
@@ -234,24 +255,35 @@ async fn who_sends_five_times_his_share_of_anything_holds_up_nobody_else() {
     let cluster = tight_cluster();
     // Five times what one address may have, or more, of each kind.
     let head = |line: &str| format!("{line} HTTP/1.1\r\nhost: x\r\nauthorization: Bearer x\r\n");
-    let shakes = (head("POST /v1/shake") + "content-length: 0\r\n\r\n").repeat(500);
+    let shakes = vec![head("POST /v1/shake") + "content-length: 0\r\n\r\n"; 3_000];
     let guess = |number| head("GET /v1/zones").replace("Bearer x", &format!("Bearer {number}")) + "\r\n";
-    let zones: String = (0..500).map(guess).collect();
+    let zones = (0..3_000).map(guess).collect();
     // Only the body of who has a session is read at all.
     let session = cluster.run("token issue --user 1").expect(0).out;
     let half_body = head("POST /v1/shake").replace("Bearer x", &format!("Bearer {}", session.trim()))
         + "content-length: 200\r\n\r\nhalf";
     let all = ["edge", "link", "etcd", "admin", "peers"];
-    let floods: [(&str, &[&str], usize, String); 5] = [
-        ("connections", &all, HELD, String::new()),
-        ("half heads", &all, HELD, head("GET /")),
-        ("half bodies", &["edge"], HELD, half_body),
+    let floods: [(&str, &[&str], usize, Vec<String>); 5] = [
+        ("connections", &all, HELD, Vec::new()),
+        ("half heads", &all, HELD, vec![head("GET /")]),
+        ("half bodies", &["edge"], HELD, vec![half_body]),
         ("bad sessions", &["edge"], 10, shakes),
         ("bad tokens", &["admin"], 10, zones),
     ];
     for (kind, ports, connections, sent) in floods {
         let quiet = Quiet::of(&cluster).await;
-        let held = flood(&cluster, ports, connections, &sent).await;
+        let held = flood(&cluster, ports, connections, sent).await;
+        if kind == "bad tokens" {
+            // All connections send the same ones: 300 different tokens, and 50 may be wrong.
+            sleep(300 * SEND_EVERY).await;
+            let guessed = ("admin", "/v1/zones", "too many wrong tokens");
+            let mut answers = Vec::new();
+            // Once a second another one is looked at.
+            for _ in 0..2 {
+                answers.push(ask_with(STRANGER, &cluster, guessed, "authorization: Bearer y\r\n").await);
+            }
+            assert!(answers.iter().any(Option::is_some), "he may go on guessing");
+        }
         quiet.check(&cluster, kind, 64).await;
         drop(held);
         let left = Instant::now();
@@ -352,10 +384,14 @@ async fn five_times_the_share_of_watches_and_leases_holds_up_nobody_and_costs_no
 
     let (quiet, flooding) = (Quiet::of(&cluster).await, client.clone());
     let flood = tokio::spawn(async move { flood_with_leases(&flooding).await });
-    while !flood.is_finished() {
+    let (since, stop) = (Instant::now(), Arc::new(AtomicBool::new(false)));
+    let writers: JoinSet<_> = (0..16).map(|_| write(client.clone(), Arc::clone(&stop))).collect();
+    while !flood.is_finished() || since.elapsed() < Duration::from_secs(60) {
         assert!(NODES.iter().all(|node| has_leader(&cluster, node)), "load is no loss of the leader");
         sleep(Duration::from_millis(500)).await;
     }
+    stop.store(true, Ordering::SeqCst);
+    writers.join_all().await;
     quiet.check(&cluster, "leases", SHARE_MIB).await;
     let refusal = client.lease_grant(60, None).await.expect_err("he has his share").to_string();
     assert!(refusal.contains("too many requests"), "{refusal}");

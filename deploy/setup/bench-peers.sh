@@ -4,9 +4,6 @@
 # ROUNDS, SECONDS_EACH and CLIENTS may be set.
 set -euo pipefail
 program=$1
-# The newest etcd in Debian's suites, for amd64. It is unpacked and run as it is, never installed.
-release=3.5.30-2
-sha256=11a4f7e350c5020b83edff5160a6063d4e56ac9cd014d21ce8916378bf96de79
 rounds=${ROUNDS:-3}
 seconds=${SECONDS_EACH:-5}
 clients=${CLIENTS:-"1 64 256 1000"}
@@ -22,18 +19,7 @@ cleanup() {
 }
 trap cleanup EXIT
 
-unpacked="${XDG_CACHE_HOME:-$HOME/.cache}/hongbao/etcd-$release"
-etcd=$unpacked/usr/bin/etcd
-if [ ! -x "$etcd" ]; then
-  # It lies beside the release of this machine's own suite, on the mirror that this machine uses.
-  installed=$(apt-get download --print-uris etcd-server | cut -d "'" -f 2)
-  /usr/lib/apt/apt-helper -o APT::Sandbox::User=root download-file \
-    "${installed%/*}/etcd-server_${release}_amd64.deb" "$work/etcd.deb" "SHA256:$sha256" >&2 ||
-    { say "if Debian has replaced etcd $release: name the newer one and its checksum in $0"; exit 1; }
-  mkdir -p "$unpacked.partial"
-  dpkg-deb -x "$work/etcd.deb" "$unpacked.partial"
-  mv "$unpacked.partial" "$unpacked"
-fi
+etcd=$("$(dirname "$0")/etcd.sh")
 
 # Three members of etcd, as a default installation would run them, on ports of their own.
 base=23790

@@ -15,6 +15,7 @@ needs=(
   "protobuf-compiler  the build of a client crate that tests use     command -v protoc"
   "libprotobuf-dev    definitions that build includes                 compgen -G /usr/include/google/protobuf/descriptor.proto"
   "iproute2       tests that cut zones off in network namespaces      command -v ip"
+  "faketime       the test of a node whose wall clock is wrong        command -v faketime"
   "tini           the gate: collects orphaned processes as any init   command -v tini"
   "$@"
 )

@@ -34,12 +34,13 @@ mod tasks;
 pub mod timekeeper;
 pub mod zones;
 
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::sync::Arc;
 
 use admin::config::{Cluster, Node};
 use admin::error::{Context, ErrorKind, Result};
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use rustix::process::{Resource, Rlimit, geteuid, getrlimit, setrlimit};
 use tokio::signal::unix::{SignalKind, signal};
 use world::NodeId;
 use world::clock::SystemClock;
@@ -109,13 +110,16 @@ fn check_roles(node: &Node, certified: Option<Subject>) -> Result<()> {
     })
 }
 
-/// Takes away what others may do with a node's data and secrets. A secret's group keeps its rights: operators
-/// may need the file, or root own it and the service only read it.
+/// Takes away what others may do with a node's data and secrets. A secret that belongs to somebody else, as to
+/// root, keeps the rights of its group: the service reads it by them.
 fn protect(cluster: &Cluster, node: &Node) {
     let secrets = [&cluster.admin_token_file, &cluster.history_key_file, &cluster.tls_dir];
     let secrets = secrets.into_iter().flatten();
-    let secrets = secrets.map(|path| (path, OF_STRANGERS, "chmod o="));
-    for (path, rights, cure) in secrets.chain([(&node.data_dir, OF_OTHERS, "chmod -R go=")]) {
+    for path in secrets.chain([&node.data_dir]) {
+        let is_lent =
+            path != &node.data_dir && path.metadata().is_ok_and(|it| it.uid() != geteuid().as_raw());
+        let (rights, cure) =
+            if is_lent { (OF_STRANGERS, "chmod -R o=") } else { (OF_OTHERS, "chmod -R go=") };
         let path_shown = path.display();
         match make_private(path, rights) {
             Ok(0) => {}

@@ -1,0 +1,110 @@
+//! What probes, alerts and callers without rights see: three members of ours beside three of etcd 3.5.
+//!
+//! The etcd that Debian installs is too old for this: it has no `/readyz`, and lets anybody compact. Where the newer one
+//! cannot be had the test says so, and still holds our answers against those that it gave.
+
+use std::process::Command;
+use std::time::Duration;
+
+use etcd_client::{Client, WatchOptions};
+use tests::etcd::{Etcd, etcdctl};
+use tests::{DevCluster, NODES, ask, eventually, here, run, within};
+use tokio::time::timeout;
+
+/// Answers of etcd 3.5.30.
+const EXPECTED: &str = include_str!("etcd_compare/newest.txt");
+const PAGES: [&str; 6] = [
+    "/livez",
+    "/readyz",
+    "/readyz?exclude=linearizable_read",
+    "/readyz/serializable_read",
+    "/readyz/nonsense",
+    "/nonsense",
+];
+
+fn line(endpoint: &str, line: &str) -> tests::Ran {
+    etcdctl(endpoint, &line.split(' ').collect::<Vec<_>>())
+}
+
+fn pages(endpoint: &str, when: &str) -> Vec<String> {
+    let status = |page| ask(None, endpoint, &format!("GET {page}"), &[], "").status;
+    PAGES.map(|page| format!("{when}: {page}: {}", status(page))).to_vec()
+}
+
+/// Returns what the metrics say of `has_leader` and `is_leader`.
+fn leadership(endpoint: &str) -> [bool; 2] {
+    let page = ask(None, endpoint, "GET /metrics", &[], "").body;
+    ["etcd_server_has_leader 1", "etcd_server_is_leader 1"].map(|set| page.lines().any(|line| line == set))
+}
+
+/// Asks for the progress of a watch whose revision has not come, and then lets it come.
+#[tokio::main(flavor = "current_thread")]
+async fn watch_ahead(endpoint: &str) -> Vec<String> {
+    let mut client = Client::connect([endpoint], None).await.expect("a connection");
+    let newest = client.put("other", "v", None).await.expect("put").header().expect("a header").revision();
+    let options = WatchOptions::new().with_start_revision(newest + 100);
+    let mut watch = client.watch("k", Some(options)).await.expect("a watch");
+    assert!(watch.message().await.expect("it goes on").expect("an answer").created());
+    for _ in 0..64 {
+        watch.request_progress().await.expect("sent");
+    }
+    let is_silent = timeout(Duration::from_secs(1), watch.message()).await.is_err();
+    for _ in 0..100 {
+        client.put("k", "v", None).await.expect("others are served");
+    }
+    let first = watch.message().await.expect("it goes on").expect("an answer");
+    let ahead = first.events().iter().filter_map(|event| Some(event.kv()?.mod_revision() - newest));
+    vec![format!("watch ahead: silent {is_silent}, then events {:?}", ahead.collect::<Vec<_>>())]
+}
+
+fn rights(endpoint: &str) -> Vec<String> {
+    for step in
+        ["user add root:r", "role add root", "user grant-role root root", "user add ann:a", "auth enable"]
+    {
+        line(endpoint, step).expect(0);
+    }
+    let mut told = Vec::new();
+    for (who, user) in [("a stranger", ""), ("without roles", " --user=ann:a"), ("root", " --user=root:r")] {
+        for call in ["member list", "alarm list", "lease list", "endpoint status", "compaction 2", "defrag"] {
+            let is_served = line(endpoint, &format!("{call}{user}")).code == 0;
+            told.push(format!("{who}: {call}: {}", if is_served { "served" } else { "refused" }));
+        }
+    }
+    line(endpoint, "auth disable --user=root:r").expect(0);
+    told
+}
+
+/// Plays everything at the leader, whose followers are killed at the end.
+fn observe(endpoints: &[String], mut kill: impl FnMut(usize)) -> String {
+    let leader = eventually("one leads", || endpoints.iter().position(|at| leadership(at) == [true; 2]));
+    let at = &*endpoints[leader];
+    let mut told = [pages(at, "with a quorum"), watch_ahead(at), rights(at)].concat();
+    (0..endpoints.len()).filter(|member| *member != leader).for_each(&mut kill);
+    within(Duration::from_secs(5), "it says that nobody leads", || {
+        (leadership(at) == [false; 2]).then_some(())
+    });
+    let status = &line(at, "endpoint status -w json").json()[0]["Status"];
+    told.push(format!(
+        "alone: leader {}, errors {}",
+        status["leader"].as_u64().unwrap_or(0),
+        status["errors"]
+    ));
+    told.extend(pages(at, "alone"));
+    told.join("\n") + "\n"
+}
+
+#[test]
+fn pages_watches_rights_and_a_lost_quorum_look_as_at_etcd() {
+    let newest = run(&mut Command::new(here().join("../deploy/setup/etcd.sh")));
+    if newest.code == 0 {
+        let mut members = Etcd::cluster(newest.out.trim(), 3, &[]);
+        let endpoints: Vec<String> = members.iter().map(|member| member.endpoint.clone()).collect();
+        let told = observe(&endpoints, |member| members[member].kill());
+        assert!(told == EXPECTED, "etcd has answered:\n{told}");
+    } else {
+        eprintln!("LEFT OUT: etcd 3.5 is not here\n{}", newest.err);
+    }
+    let cluster = DevCluster::plain();
+    let told = observe(&cluster.endpoints(), |member| cluster.kill(NODES[member]));
+    assert!(told == EXPECTED, "we have answered:\n{told}");
+}
