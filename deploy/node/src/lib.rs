@@ -35,7 +35,7 @@ pub mod timekeeper;
 pub mod zones;
 
 use std::os::unix::fs::MetadataExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use admin::config::{Cluster, Node};
@@ -115,13 +115,21 @@ fn check_roles(node: &Node, certified: Option<Subject>) -> Result<()> {
 fn protect(cluster: &Cluster, node: &Node) {
     let secrets = [&cluster.admin_token_file, &cluster.history_key_file, &cluster.tls_dir];
     let secrets = secrets.into_iter().flatten();
-    for path in secrets.chain([&node.data_dir]) {
-        let is_lent =
-            path != &node.data_dir && path.metadata().is_ok_and(|it| it.uid() != geteuid().as_raw());
-        let (rights, cure) =
-            if is_lent { (OF_STRANGERS, "chmod -R o=") } else { (OF_OTHERS, "chmod -R go=") };
+    let is_own = |path: &PathBuf| path.metadata().is_ok_and(|it| it.uid() == geteuid().as_raw());
+    let mut wide = vec![(node.data_dir.clone(), OF_OTHERS, "chmod -R go=")];
+    for secret in secrets {
+        let inside: Vec<PathBuf> =
+            secret.read_dir().into_iter().flatten().flatten().map(|it| it.path()).collect();
+        if is_own(secret) && inside.iter().all(is_own) {
+            wide.push((secret.clone(), OF_OTHERS, "chmod -R go="));
+        } else {
+            wide.push((secret.clone(), OF_STRANGERS, "chmod -R o="));
+            wide.extend(inside.into_iter().filter(is_own).map(|own| (own, OF_OTHERS, "chmod go=")));
+        }
+    }
+    for (path, rights, cure) in wide {
         let path_shown = path.display();
-        match make_private(path, rights) {
+        match make_private(&path, rights) {
             Ok(0) => {}
             Ok(count) => {
                 tracing::warn!(path = %path_shown, count, "others had access to these files; now they have not")
