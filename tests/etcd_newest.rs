@@ -1,7 +1,7 @@
 //! What probes, alerts and callers without rights see: three members of ours beside three of etcd 3.5.
 //!
 //! The etcd that Debian installs is too old for this: it has no `/readyz`, and lets anybody compact. Where the newer one
-//! cannot be had the test says so, and still holds our answers against those that it gave.
+//! cannot be had our answers are held against those that it gave, and `--no-capture` shows why.
 
 use std::process::Command;
 use std::time::Duration;

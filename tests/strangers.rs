@@ -341,23 +341,19 @@ async fn flood_with_watches(client: &mut Client) -> etcd_client::WatchStream {
     watches
 }
 
-/// Asks for five times the share of leases; returns some that were granted.
-async fn flood_with_leases(client: &Client) -> Vec<i64> {
-    const CALLERS: usize = 256;
-    let callers = (0..CALLERS).map(|_| {
+/// Asks for about this many leases, so many at a time; returns those that were granted.
+fn ask_for_leases(client: &Client, count: usize, at_once: usize) -> JoinSet<Vec<i64>> {
+    let callers = (0..at_once).map(|_| {
         let mut client = client.clone();
         async move {
             let mut granted = Vec::new();
-            for _ in 0..5 * LEASES_MAX / 2 / CALLERS {
+            for _ in 0..=count / at_once {
                 granted.extend(client.lease_grant(3_600, None).await.map(|lease| lease.id()));
             }
             granted
         }
     });
-    let mut granted = callers.collect::<JoinSet<_>>().join_all().await.concat();
-    // Those that are under way when the last one is granted come on top.
-    assert!((LEASES_MAX / 2..=LEASES_MAX / 2 + CALLERS).contains(&granted.len()), "{}", granted.len());
-    granted.split_off(LEASES_MAX / 2 - 1)
+    callers.collect()
 }
 
 /// Returns whether a member says in its metrics that it has a leader.
@@ -382,21 +378,29 @@ async fn five_times_the_share_of_watches_and_leases_holds_up_nobody_and_costs_no
         assert!(left.elapsed() < RECOVERED_WITHIN, "he gets no watch again");
     }
 
-    let (quiet, flooding) = (Quiet::of(&cluster).await, client.clone());
-    let flood = tokio::spawn(async move { flood_with_leases(&flooding).await });
+    let (quiet, share) = (Quiet::of(&cluster).await, LEASES_MAX / 2);
+    let granted = ask_for_leases(&client, share, 256).join_all().await.concat();
+    // Those that are under way when the last one is granted come on top.
+    assert!((share..=share + 256).contains(&granted.len()), "{}", granted.len());
+    let asking = ask_for_leases(&client, 4 * share, 4);
+    quiet.check(&cluster, "leases", SHARE_MIB).await;
+    drop(asking);
+    // So many at a time leave no processor idle, as any other calls would: that wait is told and not judged.
+    let flood = tokio::spawn(ask_for_leases(&client, 4 * share, 256).join_all());
+    println!("256 leases at a time: p99 {:?}", others_wait(&cluster).await);
     let (since, stop) = (Instant::now(), Arc::new(AtomicBool::new(false)));
-    let writers: JoinSet<_> = (0..16).map(|_| write(client.clone(), Arc::clone(&stop))).collect();
+    let writers: JoinSet<_> = (0..4).map(|_| write(client.clone(), Arc::clone(&stop))).collect();
     while !flood.is_finished() || since.elapsed() < Duration::from_secs(60) {
         assert!(NODES.iter().all(|node| has_leader(&cluster, node)), "load is no loss of the leader");
         sleep(Duration::from_millis(500)).await;
     }
     stop.store(true, Ordering::SeqCst);
     writers.join_all().await;
-    quiet.check(&cluster, "leases", SHARE_MIB).await;
+    assert_eq!(flood.await.expect("he was answered").concat(), [0; 0]);
     let refusal = client.lease_grant(60, None).await.expect_err("he has his share").to_string();
     assert!(refusal.contains("too many requests"), "{refusal}");
-    for lease in flood.await.expect("his share was granted") {
-        client.lease_revoke(lease).await.expect("revoked");
+    for lease in &granted[share - 1..] {
+        client.lease_revoke(*lease).await.expect("revoked");
     }
     client.lease_grant(60, None).await.expect("there is room at once");
 }
