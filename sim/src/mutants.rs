@@ -34,7 +34,8 @@ fn preset(mutant: Mutant) -> Preset {
         M::UnknownIsSuccess => (QUEUE, &[(C::Partition, 6), (C::Crash, 6)], as_drawn),
         M::DedupSkipped | M::LeaseNotFenced | M::DeadLetterDropped => (QUEUE, &[], as_drawn),
         M::AckBeforeRow | M::BootEpochReused | M::InsertOverwrites => (EVENT, &[(C::Crash, 6)], as_drawn),
-        M::RequestedLength => (EVENT, &[(C::Partition, 6), (C::Crash, 6)], as_drawn),
+        // A claim has to arrive, and its answer not.
+        M::RequestedLength => (EVENT, &[(C::OneWay, 6), (C::Hold, 6)], Knobs::lengthen_slots),
         M::ClaimAllDue => (EVENT, &[], Knobs::lengthen_slots),
         M::ClaimOverwrites => (EVENT, &[(C::Zombie, 2), (C::Partition, 6)], as_drawn),
         M::ClaimNotFenced => {
