@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use rand::RngExt;
 use replica::engine::sim::Faults;
+use replica::identity;
 use ticket::manifest::FileEntry;
 use world::NodeId;
 
@@ -54,6 +55,11 @@ impl Nemesis {
         let [one, other] = victims else { return false };
         for site in victims {
             self.stop(stage, site, Some(0));
+            // An empty disk belongs to the node that starts on it first: its own will refuse it.
+            let is_empty = site.disk().content(&Path::new(DATA_DIR).join(identity::FILE_NAME)).is_none();
+            if is_empty && !self.swapped.contains(&site.id) {
+                self.harmed.insert(site.id);
+            }
         }
         one.exchange(other);
         for site in victims {

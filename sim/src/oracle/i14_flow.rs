@@ -316,8 +316,8 @@ impl Slot {
         let total = self.all.total();
         let left = total.saturating_sub(self.all.issued_by(end_ms));
         let may_be_left = total / LEFT_ONE_IN + self.allowance(end_ms);
-        // Had those who lost won instead, no more would be left than may be.
-        if may_be_left < left && left <= may_be_left + lost {
+        // Had those who lost won instead, no more would be left than may be. A claim under way explains one or two.
+        if u64::from(LOST_MAX) <= lost && may_be_left < left && left <= may_be_left + lost {
             let what = format!(
                 "slot {slot} ended at {end_ms} ms with {left} of {total} packets left, {may_be_left} at most, though {lost} shakes at calm nodes won nothing after the last release"
             );
