@@ -382,21 +382,18 @@ async fn five_times_the_share_of_watches_and_leases_holds_up_nobody_and_costs_no
     let granted = ask_for_leases(&client, share, 256).join_all().await.concat();
     // Those that are under way when the last one is granted come on top.
     assert!((share..=share + 256).contains(&granted.len()), "{}", granted.len());
-    let asking = ask_for_leases(&client, 4 * share, 4);
+    let asking = ask_for_leases(&client, 4 * share, 256);
+    sleep(Duration::from_millis(500)).await;
     quiet.check(&cluster, "leases", SHARE_MIB).await;
-    drop(asking);
-    // So many at a time leave no processor idle, as any other calls would: that wait is told and not judged.
-    let flood = tokio::spawn(ask_for_leases(&client, 4 * share, 256).join_all());
-    println!("256 leases at a time: p99 {:?}", others_wait(&cluster).await);
     let (since, stop) = (Instant::now(), Arc::new(AtomicBool::new(false)));
-    let writers: JoinSet<_> = (0..4).map(|_| write(client.clone(), Arc::clone(&stop))).collect();
-    while !flood.is_finished() || since.elapsed() < Duration::from_secs(60) {
+    let writers: JoinSet<_> = (0..16).map(|_| write(client.clone(), Arc::clone(&stop))).collect();
+    while since.elapsed() < Duration::from_secs(60) {
         assert!(NODES.iter().all(|node| has_leader(&cluster, node)), "load is no loss of the leader");
         sleep(Duration::from_millis(500)).await;
     }
     stop.store(true, Ordering::SeqCst);
     writers.join_all().await;
-    assert_eq!(flood.await.expect("he was answered").concat(), [0; 0]);
+    drop(asking);
     let refusal = client.lease_grant(60, None).await.expect_err("he has his share").to_string();
     assert!(refusal.contains("too many requests"), "{refusal}");
     for lease in &granted[share - 1..] {

@@ -87,7 +87,9 @@ impl lease_server::Lease for Endpoint {
 
     async fn lease_grant(&self, request: Request<LeaseGrantRequest>) -> Answer<LeaseGrantResponse> {
         let source: Option<Source> = request.extensions().get().copied();
-        if source.is_some_and(|source| !self.lease_manager.has_room(source)) {
+        if let Some(source) = source
+            && !self.lease_manager.has_room(source).await
+        {
             return Err(CallError::Overloaded("too many leases are in force".to_owned()).status());
         }
         let granted: Answer<LeaseGrantResponse> = execute!(self, request, LeaseGrant);

@@ -33,7 +33,7 @@ use world::{Clock, NodeId};
 use self::granted::Granted;
 use self::lessor::{Lessor, Ms, Renewal, Term};
 use crate::control_port::ControlPort;
-use crate::limits::{LEASE_EXPIRIES_PER_TICK, LEASE_TICK, RETRY_PAUSE};
+use crate::limits::{LEASE_EXPIRIES_PER_TICK, LEASE_REFUSAL_EVERY, LEASE_TICK, RETRY_PAUSE};
 use crate::machine::control::{self, lease};
 use crate::outcome::CallError;
 use crate::wire::*;
@@ -45,6 +45,8 @@ pub struct LeaseManager {
     clock: Arc<dyn Clock>,
     lessor: Mutex<Lessor>,
     pub(crate) granted: Mutex<Granted>,
+    /// Held by the one caller whose refusal is next.
+    refusing: tokio::sync::Mutex<()>,
     /// Renewals since this node started.
     pub(crate) renewed: AtomicU64,
     /// Leases that ended since then because their time was up.
@@ -55,9 +57,9 @@ impl LeaseManager {
     /// A manager over the node's member of the control group. It ends leases only while
     /// [`LeaseManager::run`] runs.
     pub fn new(port: ControlPort, node: NodeId, clock: Arc<dyn Clock>) -> Arc<LeaseManager> {
-        let (lessor, granted) = (Mutex::default(), Mutex::default());
+        let (lessor, granted, refusing) = Default::default();
         let (renewed, expired) = (AtomicU64::new(0), AtomicU64::new(0));
-        Arc::new(LeaseManager { port, node, clock, lessor, granted, renewed, expired })
+        Arc::new(LeaseManager { port, node, clock, lessor, granted, refusing, renewed, expired })
     }
 
     /// Looks after leases for ever.
@@ -138,10 +140,16 @@ impl LeaseManager {
             .read(|view| Ok::<_, EngineError>((lease::granted_after(view, grant)?, lease::last_grant(view)?)))
     }
 
-    /// Decides whether a caller may ask this node for one more lease.
-    pub(crate) fn has_room(&self, source: Source) -> bool {
+    /// Decides whether a caller may ask this node for one more lease. Refusals take turns, so that one who asks again at
+    /// once keeps no processor busy.
+    pub(crate) async fn has_room(&self, source: Source) -> bool {
         let is_in_force = |id| !matches!(self.port.read(|view| lease::get(view, id)), Ok(None));
-        self.granted.lock().has_room(source, is_in_force)
+        let has_room = self.granted.lock().has_room(source, is_in_force);
+        if !has_room {
+            let _turn = self.refusing.lock().await;
+            tokio::time::sleep(LEASE_REFUSAL_EVERY).await;
+        }
+        has_room
     }
 
     /// Lets go of what this node knows of a lease that was revoked. Without this its deadline would
