@@ -54,8 +54,8 @@ fn an_event_survives_the_loss_of_a_zone() {
     assert!(number(&report, "/writable_again_ms") < 3_000);
     assert!(number(&report, "/claims/taken_over") > 0, "the other zones hand out the lost zone's files");
     for slot in report["slots"].as_array().expect("a list") {
-        // The release of 2 s, in a slot of 20 s: the crowd leaves few processors, so that claims may be slow.
-        let claim = number(slot, "/planned") / 10;
+        // The release of 0.4 s, in a slot of 20 s.
+        let claim = number(slot, "/planned") / 50;
         assert!(number(slot, "/skipped") <= claim, "a lost zone keeps one claim at most: {slot}");
     }
 }
