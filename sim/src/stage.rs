@@ -220,15 +220,16 @@ struct Setup {
 }
 
 impl Setup {
-    /// Adds a node's host; with probe writes if an oracle has to know when it was calm.
+    /// Adds a node's host; it is probed all the time if an oracle has to know when it was calm.
     fn add_node(self: &Arc<Self>, sim: &mut turmoil::Sim<'static>, site: &Arc<Site>) {
         let (setup, runs) = (Arc::clone(self), Arc::clone(site));
         sim.host(site.name(), move || {
             let (setup, site) = (Arc::clone(&setup), Arc::clone(&runs));
             async move {
-                if setup.knobs.flow.is_some() || setup.knobs.steered {
+                if setup.knobs.scenario == Scenario::Event {
+                    let always = setup.knobs.flow.is_some() || setup.knobs.steered;
                     let shared = Arc::clone(&setup.shared);
-                    spawn(Box::pin(probe::run(Arc::clone(&site), setup.kv_near(site.id), shared)));
+                    spawn(Box::pin(probe::run(Arc::clone(&site), setup.kv_near(site.id), shared, always)));
                 }
                 site.run().await
             }

@@ -16,12 +16,20 @@ use crate::env::time;
 use crate::oracle::i14_calm::{PROBE_EVERY_MS, PROBE_WITHIN_MS, ProbeWrite};
 use crate::run_state::RunState;
 
-pub async fn run(site: Arc<Site>, kv: Arc<dyn Kv>, shared: Arc<RunState>) {
+/// Returns whether a slot runs now, going by the plan.
+fn is_in_slot(shared: &RunState) -> bool {
+    let (event, now_ms) = (shared.event.lock(), time::EPOCH_MS + time::elapsed_ms());
+    let mut slots = event.iter().flat_map(|event| &event.slots);
+    slots.any(|slot| (slot.start_ms.0..slot.end_ms.0).contains(&now_ms))
+}
+
+/// Probes while slots run; `always` between them as well.
+pub async fn run(site: Arc<Site>, kv: Arc<dyn Kv>, shared: Arc<RunState>, always: bool) {
     let key = format!("probe/{}", site.id);
     while !shared.going_home() {
         let next = Instant::now() + Duration::from_millis(PROBE_EVERY_MS);
         // A node that is still starting claims nothing.
-        if site.groups().is_some() {
+        if site.groups().is_some() && (always || is_in_slot(&shared)) {
             let asked_ms = time::elapsed_ms();
             let answer = timeout(Duration::from_millis(PROBE_WITHIN_MS), kv.put(key.as_bytes(), b"")).await;
             let revision = answer.ok().and_then(Result::ok);

@@ -19,14 +19,15 @@ const CLAIM_MS: u64 = 400;
 /// Time of a probe write that leaves no doubt that claims take less than a quarter of that.
 const QUICK_MS: u64 = 80;
 
-/// Returns the time whose release a node may keep: four round trips of its claims, unless probes show them quick.
+/// Returns the time whose release a node may keep: four round trips of its claims, if probes show them slow.
+/// One slow answer, as in an election, is no reason to claim more.
 fn claim_ms(probes: &[ProbeWrite], node: NodeId, window: &SlotWindow) -> u64 {
     let within = |probe: &&ProbeWrite| {
         window.start_ms.0 <= EPOCH_MS + probe.answered_ms && EPOCH_MS + probe.asked_ms <= window.end_ms.0
     };
-    let mut own = probes.iter().filter(|probe| probe.node == node).filter(within).peekable();
-    let is_quick = own.peek().is_some() && own.all(|probe| probe.answered_ms <= probe.asked_ms + QUICK_MS);
-    if is_quick { CLAIM_MS } else { 4 * PROBE_WITHIN_MS }
+    let own = probes.iter().filter(|probe| probe.node == node).filter(within);
+    let slow = own.filter(|probe| probe.asked_ms + QUICK_MS < probe.answered_ms).count();
+    if slow < 2 { CLAIM_MS } else { 4 * PROBE_WITHIN_MS }
 }
 
 /// Compares the figures of `slot list` with what really left. `windows` are the slots that ran as planned.
@@ -97,7 +98,8 @@ mod tests {
             let place = ClaimPlace { slot, file: FileNo(0), from: 0, generation: 0 };
             let control =
                 [(1, ControlWrite::Claim { place, node: a1, boot: 1, zone_epoch: 0, to, held: to })];
-            let probes = [ProbeWrite { node: a1, asked_ms: 0, answered_ms: probe_ms, revision: Some(2) }];
+            let probe = |answered_ms| ProbeWrite { node: a1, asked_ms: 0, answered_ms, revision: Some(2) };
+            let probes = [probe(PROBE_WITHIN_MS), probe(probe_ms)];
             let all = Figures { given, skipped, ..Figures::default() };
             let slots = [SlotFigures { slot, planned: 1_000, all, zones: [(a1.zone(), all)].into() }];
             expect(&check(&slots, std::slice::from_ref(&window), &control, (&issues, &probes)), expected);
