@@ -152,7 +152,10 @@ impl Returns {
                     tracing::error!(%slot, %file, first, %error, "ranges of the last run are skipped");
                     self.waiting.drain(..std::mem::take(&mut self.inherited));
                 }
-                Err(error) => return Err(format!("ranges are not given back yet: {error}")),
+                Err(error) => {
+                    let cure = "if the store goes on refusing, restart this node, which skips them";
+                    return Err(format!("ranges are not given back yet: {error}; {cure}"));
+                }
             }
         }
         // Tried once: this runs at every turn of the driver.
