@@ -75,7 +75,9 @@ pub async fn run(cluster_file: &Path, id: NodeId, insecure: bool) -> Result<()> 
         let cure = "name a file that holds one as admin_token_file in cluster.toml, or start with --insecure";
         format!("there is no admin token, so that {why}: {cure}")
     })?;
-    protect(&cluster, cluster.node(id)?);
+    let secrets = [&cluster.admin_token_file, &cluster.history_key_file, &cluster.tls_dir];
+    let is_own = |path: &Path| path.metadata().is_ok_and(|it| it.uid() == geteuid().as_raw());
+    protect(&cluster.node(id)?.data_dir, secrets.into_iter().flatten(), is_own);
     let environment = Environment {
         clock: Arc::new(SystemClock::new()),
         net: TlsNet::over(Arc::new(TcpNet), tls.clone()),
@@ -112,11 +114,9 @@ fn check_roles(node: &Node, certified: Option<Subject>) -> Result<()> {
 
 /// Takes away what others may do with a node's data and secrets. A secret that belongs to somebody else, as to
 /// root, keeps the rights of its group: the service reads it by them.
-fn protect(cluster: &Cluster, node: &Node) {
-    let secrets = [&cluster.admin_token_file, &cluster.history_key_file, &cluster.tls_dir];
-    let secrets = secrets.into_iter().flatten();
-    let is_own = |path: &PathBuf| path.metadata().is_ok_and(|it| it.uid() == geteuid().as_raw());
-    let mut wide = vec![(node.data_dir.clone(), OF_OTHERS, "chmod -R go=")];
+fn protect<'a>(data_dir: &Path, secrets: impl Iterator<Item = &'a PathBuf>, is_own: impl Fn(&Path) -> bool) {
+    let is_own = |path: &PathBuf| is_own(path);
+    let mut wide = vec![(data_dir.to_owned(), OF_OTHERS, "chmod -R go=")];
     for secret in secrets {
         let inside: Vec<PathBuf> =
             secret.read_dir().into_iter().flatten().flatten().map(|it| it.path()).collect();
@@ -149,4 +149,24 @@ pub fn raise_descriptors() -> u64 {
     // Where this fails the old limit stays, and is judged next.
     let _ = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit });
     getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs::{self, Permissions};
+    use std::os::unix::fs::PermissionsExt;
+
+    use super::*;
+
+    #[test]
+    fn a_secret_of_another_owner_keeps_only_the_rights_of_its_group() {
+        let dir = tempfile::tempdir().expect("a folder");
+        let paths = ["tls", "tls/own.key", "tls/roots.key", "token"].map(|name| dir.path().join(name));
+        fs::create_dir(&paths[0]).expect("made");
+        paths[1..].iter().for_each(|file| fs::write(file, "").expect("written"));
+        paths.iter().for_each(|it| fs::set_permissions(it, Permissions::from_mode(0o755)).expect("opened"));
+        protect(&dir.path().join("data"), [&paths[0], &paths[3]].into_iter(), |path| path != paths[2]);
+        let modes = paths.map(|path| path.metadata().expect("there").mode() & 0o777);
+        assert_eq!(modes, [0o750, 0o700, 0o750, 0o700]);
+    }
 }
