@@ -19,7 +19,7 @@ use etcd_client::{Client, WatchOptions};
 use futures_util::{StreamExt, stream};
 use http_body_util::StreamBody;
 use hyper::body::Frame;
-use kvsvr::limits::LEASES_MAX;
+use kvsvr::limits::{LEASES_MAX, LEASES_UNPACED};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tests::{DevCluster, NODES, Ran, eventually, hongbao, path, program, run, within};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -225,6 +225,7 @@ impl Quiet {
         let (more, before, mut rounds) = (memory_mib.saturating_sub(self.memory_mib), self.wait, 1);
         while 3 * before <= wait {
             assert!(rounds < ROUNDS_MAX, "{kind}: {wait:?} instead of {before:?}");
+            sleep(Duration::from_millis(200)).await;
             (wait, rounds) = (others_wait(cluster).await, rounds + 1);
         }
         println!("{kind}: p99 {wait:?} after {before:?} in round {rounds}, {more} MiB more, {files} files");
@@ -379,12 +380,11 @@ async fn five_times_the_share_of_watches_and_leases_holds_up_nobody_and_costs_no
     }
 
     let (quiet, share) = (Quiet::of(&cluster).await, LEASES_MAX / 2);
-    let granted = ask_for_leases(&client, share, 256).join_all().await.concat();
-    // Those that are under way when the last one is granted come on top.
-    assert!((share..=share + 256).contains(&granted.len()), "{}", granted.len());
-    let asking = ask_for_leases(&client, 4 * share, 256);
+    let mut granted = ask_for_leases(&client, LEASES_UNPACED, 256).join_all().await.concat();
+    let granting = tokio::spawn(ask_for_leases(&client, share - granted.len(), 256).join_all());
     sleep(Duration::from_millis(500)).await;
-    quiet.check(&cluster, "leases", SHARE_MIB).await;
+    quiet.check(&cluster, "granted leases", SHARE_MIB).await;
+    assert!(!granting.is_finished(), "others were measured after his flood");
     let (since, stop) = (Instant::now(), Arc::new(AtomicBool::new(false)));
     let writers: JoinSet<_> = (0..16).map(|_| write(client.clone(), Arc::clone(&stop))).collect();
     while since.elapsed() < Duration::from_secs(60) {
@@ -393,6 +393,12 @@ async fn five_times_the_share_of_watches_and_leases_holds_up_nobody_and_costs_no
     }
     stop.store(true, Ordering::SeqCst);
     writers.join_all().await;
+    granted.extend(granting.await.expect("he was answered").concat());
+    // Those that are under way when the last one is granted come on top.
+    assert!((share..=share + 256).contains(&granted.len()), "{}", granted.len());
+    let asking = ask_for_leases(&client, 4 * share, 256);
+    sleep(Duration::from_millis(500)).await;
+    quiet.check(&cluster, "refused leases", SHARE_MIB).await;
     drop(asking);
     let refusal = client.lease_grant(60, None).await.expect_err("he has his share").to_string();
     assert!(refusal.contains("too many requests"), "{refusal}");

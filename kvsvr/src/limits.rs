@@ -27,8 +27,10 @@ pub const ANSWER_BYTES_MAX: usize = 64 * 1024 * 1024;
 pub const ANSWER_PATIENCE: Duration = Duration::from_secs(2);
 /// Leases in force that callers asked of one node; half of them for one address.
 pub const LEASES_MAX: usize = 262_144;
-/// Least time between two refusals of a lease beyond that.
-pub(crate) const LEASE_REFUSAL_EVERY: Duration = Duration::from_millis(1);
+/// Leases that one address may hold before its requests for more take turns.
+pub const LEASES_UNPACED: usize = 8_192;
+/// Time between two such turns. At 2,000 grants a second, others waited five times as long as on a quiet node of two cores.
+pub(crate) const LEASE_TURN_EVERY: Duration = Duration::from_millis(2);
 /// Snapshots that one node sends at once. Each has a thread for as long as its reader takes.
 pub const SNAPSHOTS_MAX: usize = 8;
 /// Memory of a watch beside its keys.

@@ -6,7 +6,8 @@ use std::collections::BTreeMap;
 
 use world::net::Source;
 
-use crate::limits::LEASES_MAX;
+use super::turns::Turns;
+use crate::limits::{LEASES_MAX, LEASES_UNPACED};
 
 /// Leases that are looked at, whether they have ended, when there is no room for another. Few: a refusal must cost less
 /// than a grant.
@@ -15,7 +16,9 @@ const LOOKED_AT_MAX: usize = 16;
 #[derive(Debug, Default)]
 pub(crate) struct Granted {
     leases: BTreeMap<i64, Source>,
-    of_source: BTreeMap<Source, usize>,
+    of_source: BTreeMap<Source, (usize, Turns)>,
+    // Of those who hold no lease and find the node full.
+    common: Turns,
     // Where the next look begins.
     look_from: i64,
 }
@@ -33,8 +36,15 @@ impl Granted {
         !self.is_full(source)
     }
 
+    /// Returns the line in which a source waits for another lease; `None` if he holds few and there is room.
+    pub(crate) fn turns(&self, source: Source) -> Option<Turns> {
+        let (own, turns) =
+            self.of_source.get(&source).map_or((0, &self.common), |(own, turns)| (*own, turns));
+        (LEASES_UNPACED <= own || self.is_full(source)).then(|| turns.clone())
+    }
+
     fn is_full(&self, source: Source) -> bool {
-        let own = self.of_source.get(&source).copied().unwrap_or_default();
+        let own = self.of_source.get(&source).map_or(0, |(own, _)| *own);
         own >= LEASES_MAX / 2 || self.leases.len() >= LEASES_MAX
     }
 
@@ -42,13 +52,13 @@ impl Granted {
         // An id that was used before: its first lease has ended.
         self.remove(id);
         self.leases.insert(id, source);
-        *self.of_source.entry(source).or_default() += 1;
+        self.of_source.entry(source).or_default().0 += 1;
     }
 
     /// Takes out a lease that has ended, if it is here.
     pub fn remove(&mut self, id: i64) {
         let Some(source) = self.leases.remove(&id) else { return };
-        let left = self.of_source.get_mut(&source).expect("every source of a lease is counted");
+        let (left, _) = self.of_source.get_mut(&source).expect("every source of a lease is counted");
         *left -= 1;
         if *left == 0 {
             self.of_source.remove(&source);
@@ -60,13 +70,37 @@ impl Granted {
 mod tests {
     use std::net::SocketAddr;
 
+    use tokio::task::JoinSet;
+    use tokio::time::Instant;
+
     use super::*;
+    use crate::limits::LEASE_TURN_EVERY;
+
+    fn sources() -> [Source; 2] {
+        ["192.0.2.1:1", "192.0.2.2:1"].map(|peer| peer.parse::<SocketAddr>().expect("an address").into())
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn who_holds_many_leases_waits_in_a_line_of_his_own() {
+        let ([greedy, other], mut granted) = (sources(), Granted::default());
+        for id in 0..LEASES_UNPACED as i64 {
+            assert!(granted.turns(greedy).is_none());
+            granted.add(id, greedy);
+            granted.add(-1 - id, other);
+        }
+        let (since, line) = (Instant::now(), granted.turns(greedy).expect("he holds many"));
+        let waiting: JoinSet<_> =
+            vec![line; 501].into_iter().map(|it| async move { it.wait().await }).collect();
+        tokio::time::sleep(LEASE_TURN_EVERY).await;
+        granted.turns(other).expect("so does he").wait().await;
+        assert!(since.elapsed().as_millis() < 5, "the other one waits behind him");
+        waiting.join_all().await;
+        assert!((1_000..1_005).contains(&since.elapsed().as_millis()), "{:?}", since.elapsed());
+    }
 
     #[test]
     fn who_has_half_of_all_leases_waits_until_some_have_ended() {
-        let [greedy, other] = ["192.0.2.1:1", "192.0.2.2:1"]
-            .map(|peer| Source::from(peer.parse::<SocketAddr>().expect("an address")));
-        let mut granted = Granted::default();
+        let ([greedy, other], mut granted) = (sources(), Granted::default());
         let half = LEASES_MAX as i64 / 2;
         (0..half).for_each(|id| granted.add(id, greedy));
         assert!(!granted.has_room(greedy, |_| true));

@@ -19,6 +19,7 @@ mod lessor;
 mod lessor_test;
 #[cfg(test)]
 mod manager_test;
+mod turns;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -33,7 +34,7 @@ use world::{Clock, NodeId};
 use self::granted::Granted;
 use self::lessor::{Lessor, Ms, Renewal, Term};
 use crate::control_port::ControlPort;
-use crate::limits::{LEASE_EXPIRIES_PER_TICK, LEASE_REFUSAL_EVERY, LEASE_TICK, RETRY_PAUSE};
+use crate::limits::{LEASE_EXPIRIES_PER_TICK, LEASE_TICK, RETRY_PAUSE};
 use crate::machine::control::{self, lease};
 use crate::outcome::CallError;
 use crate::wire::*;
@@ -45,8 +46,6 @@ pub struct LeaseManager {
     clock: Arc<dyn Clock>,
     lessor: Mutex<Lessor>,
     pub(crate) granted: Mutex<Granted>,
-    /// Held by the one caller whose refusal is next.
-    refusing: tokio::sync::Mutex<()>,
     /// Renewals since this node started.
     pub(crate) renewed: AtomicU64,
     /// Leases that ended since then because their time was up.
@@ -57,9 +56,9 @@ impl LeaseManager {
     /// A manager over the node's member of the control group. It ends leases only while
     /// [`LeaseManager::run`] runs.
     pub fn new(port: ControlPort, node: NodeId, clock: Arc<dyn Clock>) -> Arc<LeaseManager> {
-        let (lessor, granted, refusing) = Default::default();
+        let (lessor, granted) = Default::default();
         let (renewed, expired) = (AtomicU64::new(0), AtomicU64::new(0));
-        Arc::new(LeaseManager { port, node, clock, lessor, granted, refusing, renewed, expired })
+        Arc::new(LeaseManager { port, node, clock, lessor, granted, renewed, expired })
     }
 
     /// Looks after leases for ever.
@@ -140,16 +139,15 @@ impl LeaseManager {
             .read(|view| Ok::<_, EngineError>((lease::granted_after(view, grant)?, lease::last_grant(view)?)))
     }
 
-    /// Decides whether a caller may ask this node for one more lease. Refusals take turns, so that one who asks again at
-    /// once keeps no processor busy.
+    /// Decides whether a caller may ask this node for one more lease. Who holds many or is refused waits for his
+    /// turn, so that he keeps no processor busy.
     pub(crate) async fn has_room(&self, source: Source) -> bool {
-        let is_in_force = |id| !matches!(self.port.read(|view| lease::get(view, id)), Ok(None));
-        let has_room = self.granted.lock().has_room(source, is_in_force);
-        if !has_room {
-            let _turn = self.refusing.lock().await;
-            tokio::time::sleep(LEASE_REFUSAL_EVERY).await;
+        let turns = self.granted.lock().turns(source);
+        if let Some(turns) = turns {
+            turns.wait().await;
         }
-        has_room
+        let is_in_force = |id| !matches!(self.port.read(|view| lease::get(view, id)), Ok(None));
+        self.granted.lock().has_room(source, is_in_force)
     }
 
     /// Lets go of what this node knows of a lease that was revoked. Without this its deadline would
