@@ -252,7 +252,7 @@ fn not_over<'a>(event: &'a mut EventRecord, id: &str, now: UnixMs) -> Result<&'a
     let window = &mut event.slots[index];
     ErrorKind::Refused.unless(now < window.end_ms, || {
         let since = local_time(window.end_ms, &event.timezone);
-        format!("slot {id} has been over since {since}; `hongbao slot move {id}` lets out what is left of it")
+        format!("slot {id} has been over since {since}; if it was missed, use `hongbao slot move {id}`")
     })?;
     Ok(window)
 }

@@ -20,7 +20,7 @@ pub enum SlotCommand {
     /// Show when each slot runs, and packets given, left, frozen and skipped by slot and zone
     ///
     /// Frozen packets are held by a node that does not answer, and may still be won there; skipped ones were lost
-    /// with a process that ended. Like those left, they go back to the sponsors.
+    /// with a process that ended. Both are upper bounds: some were won after the process last claimed.
     List(Target),
     /// Start a slot that is to come at another time; it stays as long as it is
     ///

@@ -92,7 +92,7 @@ fn sentence(outcome: &ZoneOutcome, verb: &str, dry_run: bool) -> String {
     }
     let frozen = grouped(*frozen_packets);
     format!(
-        "{text}; packets it has claimed stay with it: {frozen} at most, refunded if they are never issued"
+        "{text}; nodes of it that answer hand out what they hold; silent ones keep about {frozen} packets, refunded if never issued"
     )
 }
 
