@@ -9,7 +9,7 @@ use world::net::Source;
 use super::turns::Turns;
 use crate::limits::{LEASES_MAX, LEASES_UNPACED};
 
-/// Leases that are looked at, whether they have ended, when there is no room for another. Few: a refusal must cost less
+/// Leases that are looked at, whether they have ended, in each turn that a source waits for. Few: a refusal must cost less
 /// than a grant.
 const LOOKED_AT_MAX: usize = 16;
 
@@ -26,7 +26,8 @@ pub(crate) struct Granted {
 impl Granted {
     /// Decides whether a source may have one more lease.
     pub(crate) fn has_room(&mut self, source: Source, is_in_force: impl Fn(i64) -> bool) -> bool {
-        if self.is_full(source) {
+        // Leases that have expired count until they are looked at, and would keep him waiting.
+        if self.turns(source).is_some() {
             let next = self.leases.range(self.look_from..).map(|(id, _)| *id);
             let next: Vec<i64> = next.take(LOOKED_AT_MAX).collect();
             // Behind the last one from the beginning again.
@@ -96,6 +97,8 @@ mod tests {
         assert!(since.elapsed().as_millis() < 5, "the other one waits behind him");
         waiting.join_all().await;
         assert!((1_000..1_005).contains(&since.elapsed().as_millis()), "{:?}", since.elapsed());
+        assert!(granted.has_room(greedy, |_| false));
+        assert!(granted.turns(greedy).is_none(), "leases that have expired keep him waiting");
     }
 
     #[test]
