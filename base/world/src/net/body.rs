@@ -9,7 +9,7 @@
 
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -17,7 +17,7 @@ use http::HeaderMap;
 use http_body_util::BodyExt;
 use hyper::body::{Body, Frame, Incoming, SizeHint};
 use tokio::runtime::Handle;
-use tokio::time::{Instant, Sleep, sleep, timeout};
+use tokio::time::{Instant, Sleep, sleep, sleep_until, timeout};
 use tonic::Status;
 use tonic::codegen::StdError;
 
@@ -129,6 +129,15 @@ pub(super) struct Answer {
     pub(super) body: tonic::body::Body,
     pub(super) kept: Option<Arc<MemoryReservation>>,
     pub(super) call: Call,
+    /// End of the time that the client has given its call.
+    pub(super) deadline: Option<Instant>,
+    /// Runs from the first time that the answer waits: most never do.
+    pub(super) timer: Option<Pin<Box<Sleep>>>,
+}
+
+/// Returns the status of a call whose own deadline has passed, in the words of etcd's servers.
+pub(super) fn exceeded() -> Status {
+    Status::deadline_exceeded("context deadline exceeded")
 }
 
 impl Body for Answer {
@@ -140,6 +149,14 @@ impl Body for Answer {
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
         let polled = Pin::new(&mut self.body).poll_frame(context);
+        if let (Poll::Pending, Some(deadline)) = (&polled, self.deadline) {
+            ready!(self.timer.get_or_insert_with(|| Box::pin(sleep_until(deadline))).as_mut().poll(context));
+            self.body = tonic::body::Body::empty();
+            let mut trailers = HeaderMap::new();
+            return Poll::Ready(Some(
+                exceeded().add_header(&mut trailers).map(|()| Frame::trailers(trailers)),
+            ));
+        }
         let hold = |bytes| self.call.0.caller.hold(bytes, self.kept.as_ref());
         polled.map_ok(|frame| frame.map_data(hold))
     }

@@ -83,7 +83,11 @@ pub(super) struct Activity {
     calls: AtomicU32,
     /// Millisecond since which there is none, shifted by one bit; the lowest is set while a head is awaited.
     waiting: AtomicU64,
+    /// Millisecond since which the rest of a frame of HTTP/2 is awaited, whatever calls are under way; or [`NEVER`].
+    frame_began_ms: AtomicU64,
 }
+
+const NEVER: u64 = u64::MAX;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Patience {
@@ -96,7 +100,11 @@ pub(super) enum Patience {
 
 impl Activity {
     pub fn new(now_ms: u64) -> Activity {
-        Activity { calls: AtomicU32::new(0), waiting: AtomicU64::new(now_ms << 1 | 1) }
+        Activity {
+            calls: AtomicU32::new(0),
+            waiting: AtomicU64::new(now_ms << 1 | 1),
+            frame_began_ms: NEVER.into(),
+        }
     }
 
     pub fn call_began(&self) {
@@ -126,6 +134,11 @@ impl Activity {
         }
     }
 
+    /// Notes since when the rest of a frame is awaited; `None` between frames.
+    pub(super) fn frame_began(&self, at_ms: Option<u64>) {
+        self.frame_began_ms.store(at_ms.unwrap_or(NEVER), Ordering::Release);
+    }
+
     /// Reads `waiting`; `None` while a call is under way. A call that ends writes it before it is
     /// counted out, so it is read after the count: otherwise a long call that just ended would look
     /// like a long idleness.
@@ -137,20 +150,19 @@ impl Activity {
         self.waiting().map(|waiting| waiting >> 1)
     }
 
+    /// Returns the millisecond at which a head or a frame that has begun is late.
     pub fn head_due_ms(&self, limits: &Limits) -> Option<u64> {
-        let awaited = self.waiting().filter(|waiting| waiting & 1 == 1)?;
-        Some((awaited >> 1) + limits.request_timeout_ms)
+        let head_ms = self.waiting().filter(|waiting| waiting & 1 == 1).map_or(NEVER, |waiting| waiting >> 1);
+        let began_ms = head_ms.min(self.frame_began_ms.load(Ordering::Acquire));
+        (began_ms != NEVER).then(|| began_ms + limits.request_timeout_ms)
     }
 
     pub fn patience(&self, limits: &Limits, now_ms: u64) -> Patience {
-        let Some(waiting) = self.waiting() else {
-            return Patience::Until(now_ms + limits.idle_timeout_ms);
+        let idle_ms = self.idle_since_ms().unwrap_or(now_ms) + limits.idle_timeout_ms;
+        let (until_ms, over) = match self.head_due_ms(limits) {
+            Some(due_ms) if due_ms <= idle_ms => (due_ms, Patience::Late),
+            _ => (idle_ms, Patience::Idle),
         };
-        let (timeout_ms, over) = match waiting & 1 {
-            0 => (limits.idle_timeout_ms, Patience::Idle),
-            _ => (limits.request_timeout_ms, Patience::Late),
-        };
-        let until_ms = (waiting >> 1) + timeout_ms;
         if now_ms < until_ms { Patience::Until(until_ms) } else { over }
     }
 }

@@ -278,21 +278,71 @@ async fn accept(
 
 /// Listens to the bytes of a connection, to tell when a head begins.
 pub(super) struct ReadObserver {
-    pub watch: Arc<Watch>,
+    watch: Arc<Watch>,
     /// Bytes of HTTP/2's preface that came; `None` if the connection began with anything else.
-    pub preface: Option<usize>,
+    preface: Option<usize>,
+    frames: Frames,
 }
 
 impl ReadObserver {
+    pub fn new(watch: &Arc<Watch>, preface: Option<usize>) -> ReadObserver {
+        ReadObserver { watch: Arc::clone(watch), preface, frames: Frames::default() }
+    }
+
     pub fn observe(&mut self, bytes: &[u8]) {
-        let Some(seen) = self.preface else {
-            return self.watch.activity.head_began(self.watch.listener.now_ms());
-        };
+        let Watch { activity, listener, .. } = &*self.watch;
+        let Some(seen) = self.preface else { return activity.head_began(listener.now_ms()) };
         let expected = &PREFACE[seen..];
         let compared = expected.len().min(bytes.len());
         self.preface = (expected[..compared] == bytes[..compared]).then_some(seen + compared);
-        if compared > 0 && self.preface == Some(PREFACE.len()) {
-            self.watch.activity.greeted(self.watch.listener.now_ms());
+        if self.preface != Some(PREFACE.len()) {
+            return;
+        }
+        if compared > 0 {
+            activity.greeted(listener.now_ms());
+        }
+        let was_owed = self.frames.is_owed();
+        let has_ended = self.frames.arrived(&bytes[compared..]);
+        match self.frames.is_owed() {
+            true if has_ended || !was_owed => activity.frame_began(Some(listener.now_ms())),
+            false if was_owed => activity.frame_began(None),
+            _ => {}
+        }
+    }
+}
+
+/// Place in a stream of HTTP/2's frames (RFC 9113, 4.1). A frame of any kind has the time of a head.
+#[derive(Default)]
+struct Frames {
+    head: [u8; 9],
+    head_bytes: u8,
+    payload_left: u32,
+    /// True while a request's head goes on in another frame.
+    continues: bool,
+}
+
+impl Frames {
+    fn is_owed(&self) -> bool {
+        self.head_bytes > 0 || self.payload_left > 0 || self.continues
+    }
+
+    /// Returns true if these bytes passed a place at which nothing is owed.
+    fn arrived(&mut self, mut bytes: &[u8]) -> bool {
+        const HEADERS: u8 = 1;
+        const CONTINUATION: u8 = 9;
+        const END_HEADERS: u8 = 4;
+        let mut has_ended = false;
+        loop {
+            let skipped = bytes.len().min(self.payload_left as usize);
+            self.payload_left -= skipped as u32;
+            has_ended |= !self.is_owed();
+            let Some((byte, rest)) = bytes[skipped..].split_first() else { return has_ended };
+            self.head[usize::from(self.head_bytes)] = *byte;
+            (self.head_bytes, bytes) = ((self.head_bytes + 1) % 9, rest);
+            if let (0, [high, middle, low, kind, flags, ..]) = (self.head_bytes, self.head) {
+                self.payload_left = u32::from_be_bytes([0, high, middle, low]);
+                self.continues = matches!(kind, HEADERS | CONTINUATION) && flags & END_HEADERS == 0;
+            }
         }
     }
 }

@@ -97,7 +97,17 @@ impl Caller {
         fair_share::add(&own.calls, &common.used.calls, 1, common.limits.calls)
     }
 
-    pub(super) fn call_refused(&self) {
+    /// Counts a call that came inside a stream, until the answer is dropped; `None` if the caller has too many.
+    pub fn begin_inner_call(&self) -> Option<impl Send + use<>> {
+        let (may_go_on, call) = (self.call_began(), InnerCall(self.clone()));
+        if !may_go_on {
+            self.call_refused();
+        }
+        may_go_on.then_some(call)
+    }
+
+    /// Counts a call that was refused at a cap.
+    pub fn call_refused(&self) {
         self.0.common.refusals.count(Reason::Calls);
     }
 
@@ -117,6 +127,15 @@ impl Caller {
             }
         };
         Bytes::from_owner(Held { frame, _kept: kept })
+    }
+}
+
+/// A call under way that shares its stream with others.
+struct InnerCall(Caller);
+
+impl Drop for InnerCall {
+    fn drop(&mut self) {
+        self.0.call_ended();
     }
 }
 

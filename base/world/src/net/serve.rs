@@ -23,18 +23,19 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
 use hyper_util::server::graceful::GracefulConnection;
+use tokio::io::AsyncReadExt;
 use tokio::task::JoinSet;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::{Service, StdError};
 use tower::ServiceExt;
 
-use super::body::{Answer, TimedBody, call_deadline};
+use super::body::{Answer, TimedBody, call_deadline, exceeded};
 use super::connections::Limits;
 use super::fair_share::RefusalCounters;
 use super::fast_path::{self, FastPath};
-use super::listener::{Call, ConnectionPermit, Listener, ReadObserver, Watch};
+use super::listener::{Call, ConnectionPermit, Listener, PREFACE, ReadObserver, Watch};
 use super::tls::Security;
 use super::{Connection, Incoming};
 
@@ -122,7 +123,7 @@ pub async fn serve_streams<F: Future<Output = ()> + Send + 'static>(
     stopped: impl Future<Output = ()>,
 ) {
     let drive = move |mut connection: Connection, permit: ConnectionPermit| {
-        connection.observer = Some(ReadObserver { watch: Arc::clone(&permit.watch), preface: None });
+        connection.observer = Some(ReadObserver::new(&permit.watch, None));
         drive(connection, permit)
     };
     accept(incoming, drive, Listener::new(port), stopped).await;
@@ -203,7 +204,7 @@ async fn drive(
     handler: Arc<Handler>,
 ) {
     let watch = Arc::clone(&permit.watch);
-    let mut observer = ReadObserver { watch: Arc::clone(&watch), preface: Some(0) };
+    let mut observer = ReadObserver::new(&watch, Some(0));
     // The first byte was read already where it tells TLS from plain connections.
     observer.observe(&connection.unread);
     connection.observer = Some(observer);
@@ -224,7 +225,23 @@ async fn drive(
             return;
         }
     }
+    tokio::select! {
+        biased;
+        () = gather_preface(&mut connection) => {}
+        _ = permit.dismissed() => return,
+    }
     finish(pin!(http.serve_connection(TokioIo::new(connection), calls).into_owned()), &permit).await;
+}
+
+/// Reads ahead until HTTP/2's preface is whole, or is none. hyper-util 0.1.22 answers 400 to a part of it
+/// (findings/hyper-util-split-preface.sh).
+async fn gather_preface(connection: &mut Connection) {
+    let mut read = Vec::with_capacity(PREFACE.len());
+    while read.len() < PREFACE.len() && PREFACE.starts_with(&read) {
+        // hyper finds the end, too.
+        let Ok(1..) = connection.read_buf(&mut read).await else { break };
+    }
+    connection.put_back(&read);
 }
 
 /// Drives general HTTP to its end, or until its connection is dismissed. Returns true if it ended well by itself.
@@ -262,7 +279,7 @@ fn answer(
     let headers = request.headers();
     let is_grpc =
         headers.get(CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"));
-    let deadline = call_deadline(headers);
+    let deadline = call_deadline(headers).map(|left| Instant::now() + left);
     let kept = watch.caller.reserve_parts();
     let request_timeout = Duration::from_millis(watch.listener.limits.request_timeout_ms);
     let timed = |body: Arriving| Body::new(TimedBody::new(body, is_grpc, kept, request_timeout));
@@ -275,14 +292,11 @@ fn answer(
     };
     async move {
         let mut response = match deadline {
-            // In the words of etcd's servers.
-            Some(deadline) => timeout(deadline, answered)
-                .await
-                .unwrap_or_else(|_| Status::deadline_exceeded("context deadline exceeded").into_http()),
+            Some(deadline) => timeout_at(deadline, answered).await.unwrap_or_else(|_| exceeded().into_http()),
             None => answered.await,
         };
         let kept = response.extensions_mut().remove();
-        Ok(response.map(|body| Answer { body, kept, call }))
+        Ok(response.map(|body| Answer { body, kept, call, deadline, timer: None }))
     }
 }
 

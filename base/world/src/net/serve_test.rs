@@ -14,7 +14,6 @@ use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
 use super::*;
-use crate::net::listener::PREFACE;
 use crate::net::{Source, Taken, incoming};
 
 const LIMITS: Limits =
@@ -139,6 +138,27 @@ async fn who_does_not_bring_a_whole_head_in_time_is_closed() {
         assert!(Duration::from_millis(LIMITS.request_timeout_ms - 50) < taken, "{taken:?}");
     }
     assert_eq!(server.refused("late"), 4);
+}
+
+#[tokio::test]
+async fn a_head_of_http2_has_the_same_time() {
+    let server = &Server::start(LIMITS).await;
+    let greeting = [PREFACE, b"\0\0\0\x04\0\0\0\0\0"].concat();
+    let kinds: [&[u8]; 3] = [
+        // Half of the fields; fields that are never continued; a whole call, and a part of a frame's head.
+        b"\0\0\x03\x01\x05\0\0\0\x01\x83",
+        b"\0\0\x01\x01\x01\0\0\0\x01\x83",
+        b"\0\0\x03\x01\x05\0\0\0\x01\x83\x86\x84\0\0",
+    ];
+    for (late, sent) in (1..).zip(kinds) {
+        until_closed(server.connect().await, &[&greeting, sent].concat()).await;
+        assert_eq!(server.refused("late"), late);
+    }
+    let mut stream = server.connect().await;
+    stream.write_all(&greeting[..30]).await.expect("half of SETTINGS");
+    sleep(Duration::from_millis(20)).await;
+    until_closed(stream, &greeting[30..]).await;
+    assert_eq!(server.refused("late"), 3, "who has sent the rest is idle");
 }
 
 /// TCP keeps no boundaries. hyper-util 0.1.22 answers "400 Bad Request" to the first part.
