@@ -52,6 +52,14 @@ pub struct NodeStatus {
     pub counters: CounterReadings,
 }
 
+impl NodeStatus {
+    /// Returns true if the store has been silent for longer than elections take.
+    pub fn is_cut_off(&self) -> bool {
+        const VIEW_AGE_MS_MAX: u64 = 5_000;
+        self.view_age_ms.is_some_and(|age_ms| VIEW_AGE_MS_MAX < age_ms)
+    }
+}
+
 #[derive(Clone, Default)]
 pub(crate) struct StatusSnapshot {
     pub boot_epoch: Option<u32>,

@@ -77,6 +77,13 @@ groups:
           summary: '{{ $labels.instance }} has a fault: "panicked" in its log says where'
           runbook: docs/operating/metrics.md#the-node
 
+      - alert: EtcdServiceRestarts
+        expr: increase(hongbao_control_restarts_total[10m]) > 0
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $labels.instance }} had to restart its service for etcd's clients: its log says why"
+          runbook: docs/operating/metrics.md#the-node
+
       - alert: NodeIsDown
         expr: up{job="hongbao"} == 0
         for: 1m

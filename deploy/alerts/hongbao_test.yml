@@ -20,6 +20,7 @@ tests:
       - { series: 'hongbao_queue_messages{state="dead"}', values: '12345678x40' }
       - { series: 'hongbao_settled_openings_total{outcome="forged"}', values: '0x30 1x10' }
       - { series: 'hongbao_panics_total{instance="a1"}', values: '0x30 1x10' }
+      - { series: 'hongbao_control_restarts_total{instance="a1"}', values: '0x30 1x10' }
       - { series: 'up{job="hongbao",instance="c1"}', values: '0x40' }
       - { series: 'hongbao_serving{instance="a1"}', values: '0x40' }
       - { series: 'hongbao_groups_without_vote{instance="a1"}', values: '1x40' }
@@ -40,6 +41,7 @@ tests:
           - { labels: '{alertname="DeadLetters"}', value: 1 }
           - { labels: '{alertname="ForgedOpenings"}', value: 1 }
           - { labels: '{alertname="Panics"}', value: 1 }
+          - { labels: '{alertname="EtcdServiceRestarts"}', value: 1 }
           - { labels: '{alertname="NodeIsDown"}', value: 1 }
           - { labels: '{alertname="NodeDoesNotServe"}', value: 1 }
           - { labels: '{alertname="QuorumIsLost"}', value: 1 }

@@ -2,7 +2,9 @@
 # Runs every test: with nextest where it is installed, with cargo's own runner elsewhere.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
-deploy/setup/system.sh "chromium  the test of the page on which people shake  command -v chromium"
+deploy/setup/system.sh "chromium  the test of the page on which people shake  command -v chromium" \
+  "openssl  the test of what auditors run  command -v openssl" \
+  "python3-cryptography  the same  compgen -G /usr/lib/python3/dist-packages/cryptography"
 if cargo nextest --version >/dev/null 2>&1; then
   cargo nextest run --locked --workspace "$@"
   # nextest leaves out examples in documents. For one package alone, libraries would be compiled again.

@@ -83,6 +83,11 @@ impl ControlMember {
         }
     }
 
+    /// Returns how often the member was started again because it had stopped.
+    pub fn restarts(&self) -> u64 {
+        self.restarts.load(Ordering::Relaxed)
+    }
+
     async fn begin(&self) -> Result<(), HostError> {
         match self.host.add_group(self.id, ControlMachine, &self.voters, self.first_leader).await {
             Ok(member) => *self.member.write() = Some(member),
@@ -195,10 +200,6 @@ impl Member for ControlMember {
             Some(member) => member.transfer_leader(to).await,
             None => Err(TransferError::NotLeader { hint: None }),
         }
-    }
-
-    fn restarts(&self) -> u64 {
-        self.restarts.load(Ordering::Relaxed)
     }
 }
 

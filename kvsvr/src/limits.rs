@@ -26,11 +26,13 @@ pub const ANSWER_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// Longest wait of an answer for memory that slow readers hold.
 pub const ANSWER_PATIENCE: Duration = Duration::from_secs(2);
 /// Leases in force that callers asked of one node; half of them for one address.
-pub const LEASES_MAX: usize = 262_144;
-/// Leases that one address may hold before its requests for more take turns.
-pub const LEASES_UNPACED: usize = 8_192;
-/// Time between two such turns. At 2,000 grants a second, others waited five times as long as on a quiet node of two cores.
-pub(crate) const LEASE_TURN_EVERY: Duration = Duration::from_millis(2);
+pub const LEASES_MAX: usize = 131_072;
+/// Leases that one address may hold before its requests for more take turns. So many are granted in 50 ms.
+pub(crate) const LEASES_UNPACED: usize = 1_024;
+/// Time between two such turns, and the requests of one. They share an entry and a sync. At 500 grants a second others
+/// waited three to four times as long as on a quiet node of two cores.
+pub(crate) const LEASE_TURN_EVERY: Duration = Duration::from_millis(128);
+pub(crate) const LEASES_A_TURN: u32 = 32;
 /// Snapshots that one node sends at once. Each has a thread for as long as its reader takes.
 pub const SNAPSHOTS_MAX: usize = 8;
 /// Memory of a watch beside its keys.

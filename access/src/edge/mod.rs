@@ -11,6 +11,7 @@ mod admission;
 mod fast_path;
 mod page;
 mod resources;
+mod routes;
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -22,18 +23,15 @@ use access_client::wire::{
     self, ErrorBody, ErrorDetail, OpenRequest, SESSION_TOKEN, ShakeRequest, UNKNOWN, ticket_of,
 };
 use axum::extract::rejection::{BytesRejection, QueryRejection};
-use axum::extract::{DefaultBodyLimit, FromRequestParts, Query, State};
+use axum::extract::{FromRequestParts, Query, State};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use axum::routing::{get, post};
-use axum::{Json, Router, middleware};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use quick_cache::sync::Cache;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use serde_json::json;
 use ticket::countersign::{Countersigner, without_countersignature};
 use ticket::digest::Digest;
 use ticket::id::{PacketId, UserId};
@@ -45,12 +43,13 @@ use world::net::{AuthThrottle, Source};
 use world::{Clock, UnixMs};
 
 pub use self::fast_path::{fast_path, plain_length};
+pub use self::routes::router;
 use crate::deployed::SharedKey;
 use crate::node::AccessNode;
 use crate::opener::{OpenRefusal as Refusal, OpenedPacket, Opener, PacketList};
 use crate::status::StatusSnapshot;
 
-use admission::{Admission, admitted, keep_level};
+use admission::{Admission, keep_level};
 
 /// Sessions whose signatures are not checked again.
 const SESSIONS_KEPT_MAX: usize = 131_072;
@@ -377,22 +376,6 @@ fn check(session: &Session, known: &StatusSnapshot, now: UnixMs) -> Result<(), R
 
 type Body = Result<Bytes, BytesRejection>;
 
-pub fn router(edge: Arc<Edge>) -> Router {
-    Router::new()
-        .route("/v1/shake", post(shake).options(preflight))
-        .route("/v1/open", post(open).options(preflight))
-        .route("/v1/packets", get(packets).options(preflight))
-        .route("/v1/resources/manifest", get(resources::manifest).options(preflight))
-        .route("/v1/resources/{digest}", get(resources::object))
-        .route("/healthz", get(health))
-        .merge(page::routes())
-        .layer(DefaultBodyLimit::max(BODY_LEN_MAX))
-        .with_state(Arc::clone(&edge))
-        .fallback(|| async { NOT_FOUND })
-        .method_not_allowed_fallback(|| async { METHOD_NOT_ALLOWED })
-        .layer(middleware::from_fn_with_state(edge, admitted))
-}
-
 /// User whose session a request carries, and the countersigned token if the signature had to be checked. Found by the
 /// head: without a session no body is read.
 struct Caller(UserId, Option<String>);
@@ -432,29 +415,6 @@ async fn packets(
         Err(error) => Err(bad_request(format!("The query is not valid: {error}."))),
     };
     ([(header::CACHE_CONTROL, "no-store")], answer(renewed, listed)).into_response()
-}
-
-/// Allows pages of any origin to call: sessions are bearer tokens, which browsers never add by themselves.
-async fn preflight() -> impl IntoResponse {
-    let allowed = [
-        (header::ACCESS_CONTROL_ALLOW_ORIGIN, "*"),
-        (header::ACCESS_CONTROL_ALLOW_METHODS, "POST"),
-        (header::ACCESS_CONTROL_ALLOW_HEADERS, "authorization, content-type, if-none-match"),
-        (header::ACCESS_CONTROL_MAX_AGE, "86400"),
-    ];
-    (StatusCode::NO_CONTENT, allowed)
-}
-
-async fn health(State(edge): State<Arc<Edge>>) -> Response {
-    let status = edge.node.status();
-    let (code, text) = match status.boot_epoch {
-        _ if status.superseded => (StatusCode::SERVICE_UNAVAILABLE, "superseded"),
-        _ if status.stopping => (StatusCode::SERVICE_UNAVAILABLE, "stopping"),
-        _ if status.failed_over => (StatusCode::SERVICE_UNAVAILABLE, "failed over"),
-        None if status.issues || !status.knows_sessions => (StatusCode::SERVICE_UNAVAILABLE, "starting"),
-        _ => (StatusCode::OK, "ok"),
-    };
-    (code, Json(json!({ "status": text }))).into_response()
 }
 
 fn read_body(body: Body) -> Result<Bytes, Refusal> {

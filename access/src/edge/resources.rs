@@ -56,6 +56,7 @@ pub(super) async fn object(
     let tag = tag(&digest);
     let head = [
         (header::ACCESS_CONTROL_ALLOW_ORIGIN, "*"),
+        (header::ACCESS_CONTROL_EXPOSE_HEADERS, "etag, content-range"),
         (header::ACCEPT_RANGES, "bytes"),
         (header::CACHE_CONTROL, "public, max-age=31536000, immutable"),
         // Apps know the type by the name. A browser must not run sponsors' pages where the sessions are.
@@ -68,7 +69,7 @@ pub(super) async fn object(
     }
     let Some(part) = part(&asked, &tag, size) else {
         let whole = [(header::CONTENT_RANGE, format!("bytes */{size}"))];
-        return Ok((StatusCode::RANGE_NOT_SATISFIABLE, whole).into_response());
+        return Ok((StatusCode::RANGE_NOT_SATISFIABLE, [head[0].clone()], whole).into_response());
     };
     if LINE_MAX < edge.line() {
         return Err(OVERLOADED);

@@ -12,11 +12,13 @@ use std::sync::atomic::AtomicBool;
 use ::http::{Request, StatusCode, header};
 use access_client::wire::Shaken;
 use async_trait::async_trait;
+use axum::Router;
 use axum::body::{Body, to_bytes};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use kvsvr::api::Kv;
-use serde_json::Value;
+use kvsvr::testing::Fault;
+use serde_json::{Value, json};
 use ticket::control::{EventRecord, SESSIONS_KEY, ZoneState, encode};
 use ticket::id::BatchId;
 use ticket::manifest::PageEntry;
@@ -26,6 +28,7 @@ use ticket::sign::SigningKey;
 use tokio::sync::Notify;
 use tower::ServiceExt;
 
+use super::routes::{calls, health};
 use super::*;
 use crate::opener::ListedPacket;
 use crate::testkit::{BUILD, Deployment, SLOT_MS, START, eventually, set_zone};
@@ -328,6 +331,32 @@ async fn load_balancers_send_no_users_to_a_zone_that_is_failed_over() {
 }
 
 #[tokio::test]
+async fn load_balancers_send_no_users_to_a_node_that_is_cut_off() {
+    let Scene { edge, deployment, .. } = Scene::new(|_| {}).await;
+    let probe = async || health(State(Arc::clone(&edge))).await.status();
+    deployment.kv.faults.set(Some(Fault::Unavailable));
+    eventually("it notices", || !edge.node.status().problems.is_empty()).await;
+    assert_eq!(probe().await, 200, "it may be an election");
+    deployment.clock.advance(Duration::from_secs(6));
+    assert_eq!(probe().await, 503);
+    deployment.kv.faults.set(None);
+    eventually("it has read the store again", || !edge.node.status().is_cut_off()).await;
+    assert_eq!(probe().await, 200);
+}
+
+#[tokio::test]
+async fn every_call_wants_a_session_but_probes_and_files() {
+    const OPEN: [&str; 2] = ["/v1/resources/{digest}", "/healthz"];
+    let scene = Scene::new(|_| {}).await;
+    for (path, _) in calls() {
+        for method in ["GET", "POST", "PUT", "DELETE"] {
+            let (status, ..) = ask(&scene.router, (method, path), &[], b"").await;
+            assert!(status == 405 || (status == 401) != OPEN.contains(&path), "{method} {path}: {status}");
+        }
+    }
+}
+
+#[tokio::test]
 async fn a_node_that_only_opens_gets_users_and_is_degraded_like_the_others() {
     let Scene { opener, deployment, .. } = Scene::new(|_| {}).await;
     let node = deployment.start_as("a1", deployment.kv.faults.clone(), false);
@@ -347,14 +376,14 @@ async fn a_page_of_another_origin_may_call_and_read_the_answer() {
         let headers = [("authorization", token), ("origin", "https://spring.example")];
         ask(&scene.router, (method, path), &headers, b"").await
     };
-    for path in ["/v1/shake", "/v1/open"] {
+    for (path, _) in calls() {
         let preflight = send("OPTIONS", path, "").await;
         let (status, headers, _) = &preflight;
         assert_eq!(*status, StatusCode::NO_CONTENT);
         assert_eq!(headers[header::ACCESS_CONTROL_ALLOW_METHODS], "POST");
         assert_eq!(
             headers[header::ACCESS_CONTROL_ALLOW_HEADERS],
-            "authorization, content-type, if-none-match"
+            "authorization, content-type, if-none-match, range, if-range"
         );
         let (served, refused) = (send("POST", path, &scene.token(USER)).await, send("POST", path, "").await);
         for (status, headers, _) in [&preflight, &served, &refused] {

@@ -57,11 +57,6 @@ pub trait Member: Send + Sync + 'static {
     async fn snapshot(&self) -> Result<(), ReadError>;
 
     async fn transfer_leader(&self, to: NodeId) -> Result<(), TransferError>;
-
-    /// Number of times this member was started again because it had stopped.
-    fn restarts(&self) -> u64 {
-        0
-    }
 }
 
 /// A member whose machine is an `M`.

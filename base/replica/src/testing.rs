@@ -367,12 +367,17 @@ pub fn nodes() -> [NodeId; 3] {
 
 /// Starts a host of node a1 on disks in memory, for groups without another member. Needs a runtime.
 pub fn lone_host() -> Arc<Host> {
-    lone_host_pausing(Arc::new(|| Box::pin(std::future::ready(()))))
+    lone_host_on(SimEngine::open(&SimDisk::new()))
+}
+
+/// Starts such a host with its state in this engine.
+pub fn lone_host_on(state: Arc<SimEngine>) -> Arc<Host> {
+    lone_host_pausing(state, Arc::new(|| Box::pin(std::future::ready(()))))
 }
 
 /// Starts such a host whose log awaits `pause` before each sync.
-pub(crate) fn lone_host_pausing(pause: Pause) -> Arc<Host> {
-    let (log, state) = (SimEngine::open(&SimDisk::new()), SimEngine::open(&SimDisk::new()));
+pub(crate) fn lone_host_pausing(state: Arc<SimEngine>, pause: Pause) -> Arc<Host> {
+    let log = SimEngine::open(&SimDisk::new());
     let log_writer = LogWriter::start_task(log.clone(), pause);
     let member = MemberId { node: nodes()[0], disk: DiskNo::new(1).expect("48 bits, not 0") };
     let identity = Identity { cluster: "test".to_owned(), member, starts: 1 };

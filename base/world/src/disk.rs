@@ -18,9 +18,7 @@ use std::path::{Path, PathBuf};
 /// Suffix of a file that is being written. After a crash it may be deleted.
 pub const PARTIAL_SUFFIX: &str = ".partial";
 /// Rights of all users but a file's owner.
-pub const OF_OTHERS: u32 = 0o077;
-/// Rights of all users but a file's owner and its group.
-pub const OF_STRANGERS: u32 = 0o007;
+const OF_OTHERS: u32 = 0o077;
 
 /// A file that is loaded: read at positions.
 pub trait Opened: Send + Sync {
@@ -166,19 +164,19 @@ pub fn publish_with(path: &Path, write: impl FnOnce(&mut File) -> io::Result<()>
     draft.publish()
 }
 
-/// Takes these `rights` away from a file or all of a directory. Returns how many entries had any.
-pub fn make_private(path: &Path, rights: u32) -> io::Result<u64> {
+/// Takes the rights of all but the owner away from a file or all of a directory. Returns how many entries had any.
+pub fn make_private(path: &Path) -> io::Result<u64> {
     let metadata = fs::metadata(path)?;
     let mode = metadata.permissions().mode();
     let mut narrowed = 0;
-    if mode & rights != 0 {
-        fs::set_permissions(path, fs::Permissions::from_mode(mode & !rights))?;
+    if mode & OF_OTHERS != 0 {
+        fs::set_permissions(path, fs::Permissions::from_mode(mode & !OF_OTHERS))?;
         narrowed += 1;
     }
     if metadata.is_dir() {
         let entries = match fs::read_dir(path) {
             // Nobody gets past it: `lost+found` at the top of a file system is root's alone.
-            Err(error) if error.kind() == io::ErrorKind::PermissionDenied && mode & rights == 0 => {
+            Err(error) if error.kind() == io::ErrorKind::PermissionDenied && mode & OF_OTHERS == 0 => {
                 return Ok(narrowed);
             }
             entries => entries?,
@@ -187,7 +185,7 @@ pub fn make_private(path: &Path, rights: u32) -> io::Result<u64> {
             let entry = entry?;
             // A link leads to what others may share on purpose.
             if !entry.file_type()?.is_symlink() {
-                narrowed += make_private(&entry.path(), rights)?;
+                narrowed += make_private(&entry.path())?;
             }
         }
     }
@@ -322,10 +320,8 @@ mod tests {
         open_to_all(&file);
         open_to_all(&shared);
         std::os::unix::fs::symlink(&shared, dir.path().join("link")).expect("linked");
-        assert_eq!(make_private(&file, OF_STRANGERS).expect("narrowed"), 1);
-        assert_eq!(mode(&file), 0o660, "its group keeps what it had");
-        assert_eq!(make_private(dir.path(), OF_OTHERS).expect("narrowed"), 3);
-        assert_eq!(make_private(dir.path(), OF_OTHERS).expect("narrowed"), 0);
+        assert_eq!(make_private(dir.path()).expect("narrowed"), 3);
+        assert_eq!(make_private(dir.path()).expect("narrowed"), 0);
         assert_eq!((mode(&dir.path().join("log")), mode(&file), mode(&shared)), (0o700, 0o600, 0o666));
     }
 
@@ -338,7 +334,7 @@ mod tests {
         fs::set_permissions(&closed, fs::Permissions::from_mode(0o000)).expect("closed");
         let file = dir.path().join("log");
         open_to_all(&file);
-        let narrowed = make_private(dir.path(), OF_OTHERS);
+        let narrowed = make_private(dir.path());
         fs::set_permissions(&closed, fs::Permissions::from_mode(0o700)).expect("so that it can be removed");
         assert!(narrowed.expect("the rest is narrowed") > 0);
         assert_eq!(mode(&file), 0o600);

@@ -146,8 +146,8 @@ pub struct ZoneOutcome {
     pub epoch: Epoch,
     /// False when it was so already, or for a dry run.
     pub changed: bool,
-    /// Most packets of the running slot that the zone's silent nodes hold; 0 if the store does not say.
-    pub frozen_packets: u64,
+    /// Most packets of the running slot that the zone's silent nodes hold; `None` if the store does not say.
+    pub frozen_packets: Option<u64>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]

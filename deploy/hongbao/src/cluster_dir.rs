@@ -35,7 +35,7 @@ use world::disk::{Disk, RealDisk, publish_with};
 use world::{NodeId, rng};
 
 const CLUSTER_FILE: &str = "cluster.toml";
-const SECRETS: &str = "secrets";
+pub(crate) const SECRETS: &str = "secrets";
 const ADMIN_TOKEN: &str = "secrets/admin.token";
 const HISTORY_KEY: &str = "secrets/history.key";
 const CERTIFICATES: &str = "tls";

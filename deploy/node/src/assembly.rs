@@ -157,6 +157,7 @@ impl Running {
             journals: Arc::clone(&journals),
             resources: Arc::new(resources),
             host: Arc::clone(&host),
+            control: groups.as_ref().map(|groups| Arc::clone(&groups.control)),
             partitions: groups.as_ref().map(|groups| groups.partitions.clone()).unwrap_or_default(),
             access: Arc::clone(&access),
             payments: Arc::clone(&payments),
@@ -188,8 +189,7 @@ impl Running {
             tasks.run((Arc::clone(&kv), zone), |(kv, (key, record))| register(kv, key, record));
             tasks.run((kv, settings.sessions), |(kv, record)| register(kv, SESSIONS_KEY.to_owned(), record));
         }
-        let kv = groups.map(|groups| groups.kv);
-        Ok(Running { host, access, payments, kv, writer, services, failures })
+        Ok(Running { host, access, payments, kv: groups.map(|groups| groups.kv), writer, services, failures })
     }
 
     /// The groups on this node; what an operator's tools, and a simulator, look at and push.
@@ -429,5 +429,27 @@ impl Services {
         }
         tasks.serve(ports.admin, admin, limits.admin);
         (Services { peers, users, tasks }, failures)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use replica::engine::Engine;
+    use replica::engine::sim::{Faults, SimDisk, SimEngine};
+    use replica::testing::lone_host_on;
+
+    use super::*;
+
+    /// RocksDB 11.8.1 can stay in recovery after a soft error of its background work.
+    #[tokio::test(start_paused = true)]
+    async fn an_engine_that_has_failed_ends_the_node_although_no_group_has_noticed() {
+        let disk = SimDisk::new();
+        let state = SimEngine::open(&disk);
+        let host = lone_host_on(state.clone());
+        let ended = || tokio::time::timeout(10 * LOOK_AT_STORAGE_EVERY, stopped_member(&host));
+        ended().await.expect_err("all is well");
+        disk.set_faults(Faults { fail_next_sync: true, ..Faults::default() });
+        state.flush().expect_err("the disk fails");
+        assert!(ended().await.expect("it ends").contains("input/output error"));
     }
 }

@@ -5,7 +5,9 @@ use std::sync::Arc;
 use access::node::AccessNode;
 use admin::config::Cluster;
 use admin::error::{Context, ErrorKind, OpError, Result};
+use axum::body::{Body, Bytes, to_bytes};
 use kvsvr::api::Kv;
+use kvsvr::control_member::ControlMember;
 use queue::partition::Partition;
 use replica::host::Host;
 use serde::de::DeserializeOwned;
@@ -23,8 +25,16 @@ use crate::payments::Payments;
 use crate::resources::ResourceStore;
 use crate::store::TicketStore;
 
-/// The largest request, a roster: some 200 bytes a file.
-pub(super) const REQUEST_BYTES_MAX: usize = 64 << 20;
+/// Reads the body of a command. `Invalid` if it is longer than its route allows.
+pub(super) async fn receive(words: &[&str], body: Body) -> Result<Bytes> {
+    let mebibytes_max = match words {
+        // Lists of all files or keys, some 200 bytes each.
+        ["builds", _, "roster" | "keys"] | ["resources", "manifest"] => 64,
+        _ => 1,
+    };
+    let what = format!("receiving the request, of at most {mebibytes_max} MiB");
+    to_bytes(body, mebibytes_max << 20).await.context(ErrorKind::Invalid, what)
+}
 
 pub struct AdminContext {
     pub node: NodeId,
@@ -36,6 +46,8 @@ pub struct AdminContext {
     pub journals: Arc<JournalStore>,
     pub resources: Arc<ResourceStore>,
     pub host: Arc<Host>,
+    /// Only with copies of the groups.
+    pub control: Option<Arc<ControlMember>>,
     pub partitions: Vec<Arc<Partition>>,
     pub access: Arc<AccessNode>,
     pub payments: Arc<Payments>,

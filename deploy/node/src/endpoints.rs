@@ -28,7 +28,7 @@ use world::blocking::off_the_scheduler;
 use world::metrics::CONTENT_TYPE;
 
 use crate::arrival::Arrival;
-use crate::context::{AdminContext, REQUEST_BYTES_MAX, parse_json};
+use crate::context::{AdminContext, parse_json, receive};
 use crate::dead_letters::redrive;
 use crate::guard::{Call, Guard, unknown, words};
 use crate::{activate, event, journal, members, people, resources, sessions, slot_keys, snapshot, zones};
@@ -75,7 +75,7 @@ async fn answer(admin: Arc<AdminContext>, Call { method, path, body, by }: Call)
         }
         (_, words) if method.is_safe() => Box::pin(read(&admin, words)).await,
         call => {
-            let body = to_bytes(body, REQUEST_BYTES_MAX).await.context(ErrorKind::Invalid, "receiving it")?;
+            let body = receive(call.1, body).await?;
             Box::pin(change(&admin, call, &body, &by)).await
         }
     }

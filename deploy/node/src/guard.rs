@@ -16,7 +16,7 @@ use admin::error::{Context, ErrorKind, OpError, Result};
 use admin::journal::{Command, End, Note, Outcome, noted};
 use admin::keys::names;
 use admin::people::{MoneyRequest, MoneyStep, PersonRequest};
-use axum::body::{Body, Bytes, to_bytes};
+use axum::body::{Body, Bytes};
 use axum::extract::Request;
 use axum::http::Method;
 use axum::http::request::Parts;
@@ -32,7 +32,7 @@ use world::subject::PersonRole::{Operator, Treasurer, Viewer};
 use world::subject::{PersonRole, Subject};
 use world::{Clock, NodeId};
 
-use crate::context::{REQUEST_BYTES_MAX, parse_json};
+use crate::context::{parse_json, receive};
 use crate::journal;
 use crate::people::{self, ADMIN, ANYBODY, People};
 use crate::rights::{self, SHIP_JOURNAL, TELL_SHARES};
@@ -201,8 +201,7 @@ impl Guard {
         if !matches!(right, Some(Right::Command(_))) {
             return work(Call { method, path, body, by: caller.name }).await;
         }
-        let body = to_bytes(body, REQUEST_BYTES_MAX).await;
-        let body = body.context(ErrorKind::Invalid, "receiving the request")?;
+        let body = receive(&words, body).await?;
         let deed = self.deed(&method, &words, &body).await?;
         caller.check(if deed.is_some() { Treasurer } else { role })?;
         let deed = deed.filter(|_| self.takes_two);

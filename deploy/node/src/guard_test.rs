@@ -21,7 +21,7 @@ struct Scene {
 }
 
 async fn work(kv: Arc<LocalKv>, Call { path, body, by, .. }: Call) -> Result<Response> {
-    let body = to_bytes(body, REQUEST_BYTES_MAX).await.expect("a body");
+    let body = receive(&words(&path), body).await.expect("a body");
     match &*words(&path) {
         ["people"] => {
             people::put(&*kv, &parse_json(&body)?, NOW).await?;
@@ -216,4 +216,12 @@ async fn a_token_expires_and_an_address_that_guesses_has_to_wait() {
     assert_eq!(scene.add("certified treasurer", "vic", "viewer").await.0, 200, "it needs no token");
     scene.clock.advance(WRONG_TOKEN_EVERY);
     assert_eq!(scene.add(ADMIN, "eve", "viewer").await.0, 200);
+}
+
+#[tokio::test]
+async fn only_lists_of_files_and_keys_may_be_long() {
+    let (scene, long) = (Scene::new(), json!({ "reason": "", "more": "x".repeat(1 << 20) }));
+    let (status, why) = scene.send(ADMIN, "POST /v1/rebalance", long.clone()).await;
+    assert!(status == 400 && why.contains("at most 1 MiB"), "{status}: {why}");
+    assert_eq!(scene.send(ADMIN, "PUT /v1/resources/manifest", long).await.0, 200);
 }

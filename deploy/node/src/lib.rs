@@ -34,17 +34,16 @@ mod tasks;
 pub mod timekeeper;
 pub mod zones;
 
-use std::os::unix::fs::MetadataExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
 use admin::config::{Cluster, Node};
 use admin::error::{Context, ErrorKind, Result};
-use rustix::process::{Resource, Rlimit, geteuid, getrlimit, setrlimit};
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::signal::unix::{SignalKind, signal};
 use world::NodeId;
 use world::clock::SystemClock;
-use world::disk::{OF_OTHERS, OF_STRANGERS, RealDisk, make_private};
+use world::disk::{RealDisk, make_private};
 use world::net::{TcpNet, TlsNet};
 use world::subject::{NodeRole, Subject};
 
@@ -76,8 +75,7 @@ pub async fn run(cluster_file: &Path, id: NodeId, insecure: bool) -> Result<()> 
         format!("there is no admin token, so that {why}: {cure}")
     })?;
     let secrets = [&cluster.admin_token_file, &cluster.history_key_file, &cluster.tls_dir];
-    let is_own = |path: &Path| path.metadata().is_ok_and(|it| it.uid() == geteuid().as_raw());
-    protect(&cluster.node(id)?.data_dir, secrets.into_iter().flatten(), is_own);
+    secrets.into_iter().flatten().chain([&cluster.node(id)?.data_dir]).try_for_each(|path| protect(path))?;
     let environment = Environment {
         clock: Arc::new(SystemClock::new()),
         net: TlsNet::over(Arc::new(TcpNet), tls.clone()),
@@ -112,35 +110,23 @@ fn check_roles(node: &Node, certified: Option<Subject>) -> Result<()> {
     })
 }
 
-/// Takes away what others may do with a node's data and secrets. A secret that belongs to somebody else, as to
-/// root, keeps the rights of its group: the service reads it by them.
-fn protect<'a>(data_dir: &Path, secrets: impl Iterator<Item = &'a PathBuf>, is_own: impl Fn(&Path) -> bool) {
-    let is_own = |path: &PathBuf| is_own(path);
-    let mut wide = vec![(data_dir.to_owned(), OF_OTHERS, "chmod -R go=")];
-    for secret in secrets {
-        let inside: Vec<PathBuf> =
-            secret.read_dir().into_iter().flatten().flatten().map(|it| it.path()).collect();
-        if is_own(secret) && inside.iter().all(is_own) {
-            wide.push((secret.clone(), OF_OTHERS, "chmod -R go="));
-        } else {
-            wide.push((secret.clone(), OF_STRANGERS, "chmod -R o="));
-            wide.extend(inside.into_iter().filter(is_own).map(|own| (own, OF_OTHERS, "chmod go=")));
+/// Takes away what others may do with a node's data or secrets. `Denied` if that is not possible.
+pub fn protect(path: &Path) -> Result<()> {
+    let shown = path.display();
+    match make_private(path) {
+        Ok(0) => {}
+        Ok(count) => {
+            tracing::warn!(path = %shown, count, "others had access to these files; now they have not")
+        }
+        // A node that starts for the first time has no data.
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
+        Err(error) => {
+            let cure = "give it to the node's user (`chown -R`), and run `chmod -R go=` on it";
+            return Err(error)
+                .context(ErrorKind::Denied, format!("others may have access to {shown}: {cure}"));
         }
     }
-    for (path, rights, cure) in wide {
-        let path_shown = path.display();
-        match make_private(&path, rights) {
-            Ok(0) => {}
-            Ok(count) => {
-                tracing::warn!(path = %path_shown, count, "others had access to these files; now they have not")
-            }
-            // A node that starts for the first time has no data.
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
-            Err(error) => {
-                tracing::warn!(path = %path_shown, %error, "others may have access: run `{cure}` on it")
-            }
-        }
-    }
+    Ok(())
 }
 
 /// Raises the number of files that this process may open as far as the system lets it; returns it.
@@ -153,20 +139,12 @@ pub fn raise_descriptors() -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use std::fs::{self, Permissions};
-    use std::os::unix::fs::PermissionsExt;
-
     use super::*;
 
     #[test]
-    fn a_secret_of_another_owner_keeps_only_the_rights_of_its_group() {
-        let dir = tempfile::tempdir().expect("a folder");
-        let paths = ["tls", "tls/own.key", "tls/roots.key", "token"].map(|name| dir.path().join(name));
-        fs::create_dir(&paths[0]).expect("made");
-        paths[1..].iter().for_each(|file| fs::write(file, "").expect("written"));
-        paths.iter().for_each(|it| fs::set_permissions(it, Permissions::from_mode(0o755)).expect("opened"));
-        protect(&dir.path().join("data"), [&paths[0], &paths[3]].into_iter(), |path| path != paths[2]);
-        let modes = paths.map(|path| path.metadata().expect("there").mode() & 0o777);
-        assert_eq!(modes, [0o750, 0o700, 0o750, 0o700]);
+    fn a_node_does_not_start_with_a_secret_that_it_cannot_narrow() {
+        // Everybody reads it, and not even root changes that.
+        let refused = protect(Path::new("/proc/self/status")).expect_err("it stays open");
+        assert!(refused.kind == ErrorKind::Denied && refused.message.contains("chmod -R go="), "{refused}");
     }
 }

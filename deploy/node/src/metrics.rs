@@ -86,6 +86,12 @@ impl AdminContext {
         let leases_refused: u64 = self.partitions.iter().map(|partition| partition.leases_refused()).sum();
         page.figure("hongbao_serving", "This node serves in all its roles.", u8::from(report.serving));
         page.figure("hongbao_panics_total", "Crashes within this node.", PANICS.load(Ordering::Relaxed));
+        let restarts = self.control.as_ref().map_or(0, |control| control.restarts());
+        page.figure(
+            "hongbao_control_restarts_total",
+            "Restarts of the service for etcd's clients.",
+            restarts,
+        );
         page.figure("hongbao_groups_without_vote", "Raft groups that lack the vote of this disk.", voteless);
         page.figure("hongbao_wall_clock_ahead_seconds", "Lead over the nearest other zone.", ahead);
         let expires = self.tls.iter().map(|tls| {

@@ -365,7 +365,7 @@ mod tests {
 
     use futures_util::FutureExt;
     use kvsvr::client::{Client, ClientConfig};
-    use kvsvr::testing::{Fault, LocalKv};
+    use kvsvr::testing::{Fault, Injector, LocalKv};
     use queue::api::{Enqueued, NewMessage};
     use queue::testing::LocalQueue;
     use ticket::keys::ProofMaster;
@@ -402,21 +402,38 @@ mod tests {
         Payments::new(Arc::new(kv), Arc::new(queue), Arc::new(SystemClock::new()), store)
     }
 
-    #[tokio::test]
-    async fn a_node_that_may_not_settle_waits_for_the_right() {
-        let (payments, build, clock) = (without_leaders(), BuildId([1; 16]), Arc::new(SystemClock::new()));
+    /// Returns a settler for which a message waits, and whose KV fails as it is told.
+    async fn settler(faults: &Injector) -> Arc<Settler> {
+        let (build, clock) = (BuildId([1; 16]), Arc::new(SystemClock::new()));
         let (kv, queue) = (LocalKv::new(1), LocalQueue::new(1, Arc::<SystemClock>::clone(&clock)));
         let [route, key, dedup_id] = ["user", "packet", "id"].map(Into::into);
         let message = NewMessage { route, key, dedup_id, ..NewMessage::default() };
         assert_eq!(queue.enqueue(vec![message]).await, [Ok(Enqueued::New)]);
-        kv.faults.set(Some(Fault::Denied));
         let keys = watch::channel(Arc::new(OpenKeyring::locked(build, 1, KeyList::all(1)))).1;
         let watches = EventWatches { event: watch::channel(None).1, keys };
         let proofs = Proofs::new(ProofMaster::from_bytes([1; 32]), "gala", build);
-        let settler = Settler::new(Arc::new(kv), Arc::new(queue), watches, proofs, clock);
+        Arc::new(Settler::new(Arc::new(kv.through(faults.clone())), Arc::new(queue), watches, proofs, clock))
+    }
+
+    #[tokio::test]
+    async fn a_node_that_may_not_settle_waits_for_the_right() {
+        let (payments, faults) = (without_leaders(), Injector::default());
+        faults.set(Some(Fault::Denied));
+        let settler = settler(&faults).await;
         settler.run(std::future::ready(())).await;
-        payments.settler.store(Some(Arc::new(settler)));
+        payments.settler.store(Some(settler));
         assert_eq!(payments.waits_for(), Some(RIGHT));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_settler_begins_anew_after_a_panic() {
+        let (payments, faults, mut settling) = (without_leaders(), Injector::default(), None);
+        faults.panic_once();
+        payments.settler.store(Some(settler(&faults).await));
+        payments.settle(&mut settling, true);
+        tokio::time::sleep(Duration::from_secs(120)).await;
+        assert!(0 < faults.calls(), "the call that panics is not counted, and no other one came");
+        assert!(settling.is_some_and(|(_, task)| !task.is_finished()));
     }
 
     #[tokio::test]

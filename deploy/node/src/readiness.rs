@@ -10,9 +10,6 @@ use world::subject::NodeRole::{Opener, Settler};
 use crate::certificates;
 use crate::context::AdminContext;
 
-/// A view of the control KV older than this means that the node is cut off.
-const VIEW_AGE_MS_MAX: u64 = 5_000;
-
 impl AdminContext {
     pub fn report(&self) -> NodeReport {
         let group = |status: GroupStatus| GroupReport {
@@ -76,7 +73,7 @@ fn waiting_for(
     }
     match access.view_age_ms {
         None => return Some("a first look at KvSvr".to_owned()),
-        Some(age_ms) if age_ms > VIEW_AGE_MS_MAX => return Some(format!("KvSvr, silent for {age_ms} ms")),
+        Some(age_ms) if access.is_cut_off() => return Some(format!("KvSvr, silent for {age_ms} ms")),
         Some(_) if !access.knows_sessions => return Some("the first session key".to_owned()),
         Some(_) => {}
     }

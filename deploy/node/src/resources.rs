@@ -285,6 +285,10 @@ mod tests {
         };
         let published = send(0, &ResourceStep::Publish(signed(7, &["a"])), 1).await.expect("published");
         assert_eq!(send(published.revision, &roll_out(8, 5), 2).await.err(), Some(ErrorKind::NotFound));
+        let endless =
+            RolloutStep { version: 7, percent: 5, spread_ms: Some(u64::MAX), node_bytes_per_s: None };
+        let endless = send(published.revision, &ResourceStep::Rollout(endless), 2).await;
+        assert_eq!(endless.err(), Some(ErrorKind::Invalid));
         let first = send(published.revision, &roll_out(7, 5), 2).await.expect("rolled out");
         let again = send(published.revision, &roll_out(7, 5), 3).await.expect("the same");
         assert_eq!((again.revision, &again.record), (first.revision, &first.record));

@@ -95,14 +95,14 @@ pub async fn operate(
     })
 }
 
-/// Packets of the running slot that only the zone's silent nodes could issue; 0 without KvSvr.
-async fn frozen(admin: &AdminContext, view: &View, answering: &Answering, zone: ZoneId) -> u64 {
-    let (Some(event), Some(roster)) = (&view.event, &view.roster) else { return 0 };
-    let Some(running) = event.running(admin.clock.now()) else { return 0 };
+/// Packets of the running slot that only the zone's silent nodes could issue; `None` without KvSvr.
+async fn frozen(admin: &AdminContext, view: &View, answering: &Answering, zone: ZoneId) -> Option<u64> {
+    let (Some(event), Some(roster)) = (&view.event, &view.roster) else { return Some(0) };
+    let Some(running) = event.running(admin.clock.now()) else { return Some(0) };
     let read = slots::report(&*admin.kv, roster, answering);
-    let Ok(Ok(slots)) = tokio::time::timeout(READ_WITHIN, read).await else { return 0 };
+    let slots = tokio::time::timeout(READ_WITHIN, read).await.ok()?.ok()?;
     let figures = slots.iter().find(|slot| slot.slot == running.slot).and_then(|slot| slot.zones.get(&zone));
-    figures.map_or(0, |figures| figures.frozen)
+    Some(figures.map_or(0, |figures| figures.frozen))
 }
 
 async fn gather(admin: &AdminContext) -> Result<(View, Answering)> {

@@ -35,7 +35,7 @@ const FAILED_LOGINS_MAX: u32 = 50;
 /// Time after which another one may.
 const FAILED_LOGIN_EVERY: Duration = Duration::from_secs(1);
 /// Rounds of bcrypt, as a power of two; etcd's default.
-const BCRYPT_COST: u32 = 10;
+const BCRYPT_COST: u32 = if cfg!(fuzzing) { 4 } else { 10 };
 
 #[derive(Clone)]
 pub(crate) struct Authenticator {

@@ -115,10 +115,7 @@ async fn version() -> Response {
 }
 
 async fn measured(State(endpoint): State<Endpoint>) -> Response {
-    match endpoint.figures() {
-        Ok(text) => ([(header::CONTENT_TYPE, CONTENT_TYPE)], text).into_response(),
-        Err(error) => (StatusCode::INTERNAL_SERVER_ERROR, error.to_string()).into_response(),
-    }
+    ([(header::CONTENT_TYPE, CONTENT_TYPE)], endpoint.figures()).into_response()
 }
 
 const WATCH_PAUSE: Duration = Duration::from_millis(250);

@@ -90,7 +90,7 @@ impl lease_server::Lease for Endpoint {
         if let Some(source) = source
             && !self.lease_manager.has_room(source).await
         {
-            return Err(CallError::Overloaded("too many leases are in force".to_owned()).status());
+            return Err(at_cap(&request, "too many leases are in force"));
         }
         let granted: Answer<LeaseGrantResponse> = execute!(self, request, LeaseGrant);
         if let (Some(source), Ok(response)) = (source, &granted) {

@@ -14,6 +14,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use futures_util::TryStreamExt;
 use futures_util::future::FutureExt;
 use parking_lot::Mutex;
 use prost::Message;
@@ -293,14 +294,22 @@ impl control_hop_server::ControlHop for Endpoint {
 
     async fn forward(&self, request: Request<Streaming<Calls>>) -> Answer<AnswerStream> {
         let (port, leases) = (self.port.clone(), Arc::clone(&self.lease_manager));
+        let caller: Option<Caller> = request.extensions().get().cloned();
+        let counted = caller.clone();
         let answers = mux::serve(request.into_inner(), self.stopping.clone(), move |body| {
+            let call = counted.as_ref().map(Caller::begin_inner_call);
             let reply = execute_here(port.clone(), Arc::clone(&leases), body);
             async move {
+                let full = || mux_refusal(&CallError::Overloaded("too many calls".to_owned()).status());
+                let _call = call.map(|call| call.ok_or_else(full)).transpose()?;
                 let reply = reply.await.map_err(|error| mux_refusal(&error.status()))?;
                 Ok(ControlReply { reply: Some(reply) }.encode_to_vec().into())
             }
         });
-        Ok(Response::new(answers))
+        // A stream ends in an error only at its own cap.
+        Ok(Response::new(Box::pin(
+            answers.inspect_err(move |_| caller.iter().for_each(Caller::call_refused)),
+        )))
     }
 
     async fn renew(&self, request: Request<LeaseKeepAliveRequest>) -> Answer<LeaseKeepAliveResponse> {

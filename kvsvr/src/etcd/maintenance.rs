@@ -101,10 +101,9 @@ impl maintenance_server::Maintenance for Endpoint {
         Ok(Response::new(response))
     }
 
-    async fn snapshot(&self, _: Request<SnapshotRequest>) -> Answer<Self::SnapshotStream> {
+    async fn snapshot(&self, request: Request<SnapshotRequest>) -> Answer<Self::SnapshotStream> {
         let place = Arc::clone(&self.snapshots).try_acquire_owned();
-        let place =
-            place.map_err(|_| CallError::Overloaded("snapshots are being read".to_owned()).status())?;
+        let place = place.map_err(|_| at_cap(&request, "snapshots are being read"))?;
         let group = Arc::clone(&self.port.group);
         let (pieces, waiting) = mpsc::channel(SNAPSHOT_PIECES_WAITING_MAX);
         tokio::task::spawn_blocking(move || {

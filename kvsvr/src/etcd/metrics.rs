@@ -86,17 +86,18 @@ impl Endpoint {
     }
 
     /// Returns all figures, as Prometheus reads them.
-    pub(super) fn figures(&self) -> Result<String, CallError> {
+    pub(super) fn figures(&self) -> String {
         let mut page = Page::default();
         self.write_server(&mut page);
-        self.write_store(&mut page)?;
+        // While the member is started again its state cannot be read, and the alert needs `has_leader`.
+        let _ = self.write_store(&mut page);
         let [renewed, expired] = [&self.lease_manager.renewed, &self.lease_manager.expired]
             .map(|count| count.load(Ordering::Relaxed));
         page.figure("etcd_debugging_lease_renewed_total", "Renewals by this member.", renewed);
         page.figure("etcd_debugging_server_lease_expired_total", "Leases ended by this member.", expired);
         page.figure("hongbao_kv_leases", "Leases whose time this member keeps.", self.lease_manager.kept());
         self.metrics.write(&mut page);
-        Ok(page.into_text())
+        page.into_text()
     }
 
     fn write_server(&self, page: &mut Page) {
@@ -113,7 +114,6 @@ impl Endpoint {
         page.figure("etcd_server_proposals_applied_total", "Last applied log index.", applied_index);
         page.figure("etcd_server_proposals_pending", "Committed and not yet applied.", pending);
         page.figure("hongbao_kv_raft_term", "The term of the control group.", term);
-        page.figure("hongbao_kv_restarts_total", "Restarts of this member by itself.", group.restarts());
         page.figure("hongbao_kv_voters", "Members with a vote.", members.voters.len());
         let id = format!("{:x}", member_id(node));
         page.by("server_id", "etcd_server_id", "This member.", [(id, 1)]);

@@ -116,3 +116,9 @@ fn leader_wanted(metadata: &MetadataMap) -> bool {
 pub fn member_id(node: NodeId) -> u64 {
     u64::from(node.as_u16())
 }
+
+/// Refuses a call at a cap, and counts that among its port's refusals.
+fn at_cap<T>(request: &Request<T>, why: &str) -> Status {
+    request.extensions().get().into_iter().for_each(world::net::Caller::call_refused);
+    CallError::Overloaded(why.to_owned()).status()
+}

@@ -9,7 +9,7 @@ use world::net::Source;
 use super::turns::Turns;
 use crate::limits::{LEASES_MAX, LEASES_UNPACED};
 
-/// Leases that are looked at, whether they have ended, in each turn that a source waits for. Few: a refusal must cost less
+/// Leases that are looked at, whether they have ended, for each request that waits for a turn. Few: a refusal must cost less
 /// than a grant.
 const LOOKED_AT_MAX: usize = 16;
 
@@ -75,7 +75,6 @@ mod tests {
     use tokio::time::Instant;
 
     use super::*;
-    use crate::limits::LEASE_TURN_EVERY;
 
     fn sources() -> [Source; 2] {
         ["192.0.2.1:1", "192.0.2.2:1"].map(|peer| peer.parse::<SocketAddr>().expect("an address").into())
@@ -91,12 +90,12 @@ mod tests {
         }
         let (since, line) = (Instant::now(), granted.turns(greedy).expect("he holds many"));
         let waiting: JoinSet<_> =
-            vec![line; 501].into_iter().map(|it| async move { it.wait().await }).collect();
-        tokio::time::sleep(LEASE_TURN_EVERY).await;
+            vec![line; 257].into_iter().map(|it| async move { it.wait().await }).collect();
+        tokio::time::sleep(std::time::Duration::from_millis(2)).await;
         granted.turns(other).expect("so does he").wait().await;
         assert!(since.elapsed().as_millis() < 5, "the other one waits behind him");
         waiting.join_all().await;
-        assert!((1_000..1_005).contains(&since.elapsed().as_millis()), "{:?}", since.elapsed());
+        assert!((1_024..1_030).contains(&since.elapsed().as_millis()), "{:?}", since.elapsed());
         assert!(granted.has_room(greedy, |_| false));
         assert!(granted.turns(greedy).is_none(), "leases that have expired keep him waiting");
     }

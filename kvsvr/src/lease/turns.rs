@@ -1,22 +1,33 @@
 //! Paces requests for leases, so that who asks for very many keeps no processor busy.
 //!
-//! Invariant: a request that is given up takes no turn, and turns that nobody took are not saved up.
+//! Invariant: a request that is given up takes no place, and turns that nobody took are not saved up.
 
 use std::sync::Arc;
 
 use tokio::time::{Interval, MissedTickBehavior, interval};
 
-use crate::limits::LEASE_TURN_EVERY;
+use crate::limits::{LEASE_TURN_EVERY, LEASES_A_TURN};
 
-/// Line of requests that pass one by one.
+/// Line of requests that pass in groups.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Turns(Arc<tokio::sync::Mutex<Option<Interval>>>);
+pub(crate) struct Turns(Arc<tokio::sync::Mutex<Line>>);
+
+#[derive(Debug, Default)]
+struct Line {
+    turns: Option<Interval>,
+    /// Requests that may still pass in the last turn.
+    places: u32,
+}
 
 impl Turns {
     pub(crate) async fn wait(&self) {
-        let mut turns = self.0.lock().await;
-        let turns = turns.get_or_insert_with(|| interval(LEASE_TURN_EVERY));
-        turns.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        turns.tick().await;
+        let Line { turns, places } = &mut *self.0.lock().await;
+        if *places == 0 {
+            let turns = turns.get_or_insert_with(|| interval(LEASE_TURN_EVERY));
+            turns.set_missed_tick_behavior(MissedTickBehavior::Delay);
+            turns.tick().await;
+            *places = LEASES_A_TURN;
+        }
+        *places -= 1;
     }
 }

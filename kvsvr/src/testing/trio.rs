@@ -122,6 +122,6 @@ where
     S: Clone + Send + Sync + 'static,
     S::Future: Send,
 {
-    let limits = Limits { memory_bytes: 64 << 20, ..Limits::for_programs("test") };
+    let limits = Limits { calls: 4_096, memory_bytes: 64 << 20, ..Limits::for_programs("test") };
     world::net::serve(incoming(listener), service, limits, std::future::pending()).await;
 }

@@ -6,7 +6,11 @@ use std::fmt::Debug;
 
 use futures_util::future::join_all;
 use kvsvr::wire::authpb::{Permission, UserAddOptions};
+use kvsvr::wire::election::election_client::ElectionClient;
+use kvsvr::wire::election::{CampaignRequest, LeaderRequest, ProclaimRequest, ResignRequest};
 use kvsvr::wire::etcdserverpb::auth_client::AuthClient;
+use kvsvr::wire::lock::lock_client::LockClient;
+use kvsvr::wire::lock::{LockRequest, UnlockRequest};
 
 use super::*;
 
@@ -154,6 +158,28 @@ async fn transactions_leases_watches_and_alarms_are_no_way_round() {
 
     let raise = AlarmRequest { action: AlarmAction::Activate as i32, member_id: 1, alarm: 1 };
     denied(MaintenanceClient::new(ann.channel.clone()).alarm(by(&ann.token, raise)).await);
+}
+
+#[tokio::test]
+async fn locks_and_elections_take_the_rights_to_their_keys() {
+    let (_trio, channel) = trio_and_channel(1).await;
+    let root = guarded(channel.clone()).await;
+    let (ann, root) = (&root.as_user("ann", "a").await.token, &root.token);
+    let (mut locks, mut elections) = (LockClient::new(channel.clone()), ElectionClient::new(channel));
+    let lock = |name: &'static str| LockRequest { name: name.into(), lease: 0 };
+    locks.lock(by(ann, lock("b"))).await.expect("she may");
+    denied(locks.lock(by(ann, lock("x"))).await);
+    let key = locks.lock(by(root, lock("x"))).await.expect("root may").into_inner().key;
+    denied(locks.unlock(by(ann, UnlockRequest { key })).await);
+
+    let campaign = || CampaignRequest { name: "y".into(), ..CampaignRequest::default() };
+    denied(elections.campaign(by(ann, campaign())).await);
+    let leader = elections.campaign(by(root, campaign())).await.expect("root may").into_inner().leader;
+    denied(elections.proclaim(by(ann, ProclaimRequest { leader: leader.clone(), value: "v".into() })).await);
+    denied(elections.resign(by(ann, ResignRequest { leader })).await);
+    let election = || by(ann, LeaderRequest { name: "y".into() });
+    denied(elections.leader(election()).await);
+    denied(async { elections.observe(election()).await?.into_inner().message().await }.await);
 }
 
 #[tokio::test]

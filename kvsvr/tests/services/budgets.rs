@@ -1,7 +1,7 @@
 //! Callers who want more than their share of a node's memory: they are told so, and others are served.
 //! And calls that gRPC libraries do not make, or end by themselves before the server does.
 //!
-//! The members' ports keep 64 MiB here, half of it for one address.
+//! The members' ports keep 64 MiB and take 4,096 calls here, half of that for one address.
 
 use futures_util::future::join_all;
 use hyper::body::Incoming;
@@ -13,7 +13,7 @@ use kvsvr::wire::lock::lock_client::LockClient;
 use kvsvr::wire::native::control_hop_client::ControlHopClient;
 use tokio::net::TcpSocket;
 use tonic::codegen::http::{Request, Response};
-use world::mux::{CALLS_IN_FLIGHT_MAX, Call, Calls};
+use world::mux::{Answer, CALLS_IN_FLIGHT_MAX, Call, Calls, Outcome};
 
 use super::*;
 
@@ -145,15 +145,23 @@ async fn watches_beyond_a_callers_share_are_refused_until_others_end() {
 }
 
 #[tokio::test]
-async fn a_member_forwards_no_more_calls_in_one_message_than_may_be_under_way() {
+async fn a_member_forwards_no_more_calls_than_may_be_under_way() {
     let (trio, _) = trio().await;
     let peer = Channel::from_shared(format!("http://{}", trio.members[0].peer_address)).expect("a URL");
     let mut peer = ControlHopClient::new(peer.connect_lazy());
     let mut forward = async |calls: usize| {
         let message = Calls { calls: vec![Call::default(); calls] };
-        peer.forward(tokio_stream::once(message)).await?.into_inner().message().await
+        let mut told = peer.forward(tokio_stream::once(message)).await?.into_inner();
+        let is_full = |answer: &&Answer| matches!(&answer.outcome, Some(Outcome::Refusal(it)) if it.code == Code::ResourceExhausted as i32 && it.not_done);
+        let mut full = 0;
+        while let Some(message) = told.message().await? {
+            full += message.answers.iter().filter(is_full).count();
+        }
+        Ok::<_, Status>(full)
     };
-    forward(CALLS_IN_FLIGHT_MAX).await.expect("answers");
+    // The stream is a call of his, too.
+    assert_eq!(forward(CALLS_IN_FLIGHT_MAX).await.expect("answers"), CALLS_IN_FLIGHT_MAX - 2_047);
+    assert_eq!(forward(2_000).await.expect("answers"), 0, "calls that have ended make room");
     refused(
         forward(CALLS_IN_FLIGHT_MAX + 1).await,
         Code::ResourceExhausted,
@@ -176,6 +184,19 @@ async fn a_lock_wait_ends_with_its_calls_deadline_and_leaves_nothing_behind() {
         KvClient::new(channel.clone()).range(all).await.expect("it is read").into_inner().count == 1
     };
     eventually("its key is deleted", left).await;
+}
+
+#[tokio::test]
+async fn a_stream_ends_with_its_calls_deadline() {
+    let (_trio, channel) = trio_and_channel(0).await;
+    let watch = watched(WatchCreateRequest { key: "k".into(), ..WatchCreateRequest::default() });
+    let mut asks = tonic::Request::new(tokio_stream::once(watch).chain(tokio_stream::pending()));
+    // tonic's client heeds it only until the answer begins.
+    asks.set_timeout(Duration::from_secs(1));
+    let mut told = WatchClient::new(channel).watch(asks).await.expect("a stream").into_inner();
+    assert!(next(&mut told).await.created);
+    let end = timeout(LONG, told.message()).await.expect("it ends");
+    refused(end, Code::DeadlineExceeded, "context deadline exceeded");
 }
 
 #[tokio::test]

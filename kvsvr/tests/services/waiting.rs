@@ -27,7 +27,7 @@ fn taken() -> Duration {
     Duration::from_nanos(taken_ns.expect("a number"))
 }
 
-async fn questions_before_the_first_revision_wait(questions: usize) {
+async fn questions_before_the_first_revision_wait(questions: usize, leaves: bool) {
     let (trio, _) = trio().await;
     let other = trio.channel(0).await;
     let watch = WatchCreateRequest { key: "k".into(), start_revision: 101, ..WatchCreateRequest::default() };
@@ -38,6 +38,8 @@ async fn questions_before_the_first_revision_wait(questions: usize) {
     let told = WatchClient::new(trio.channel(0).await).watch(asks).await;
     let mut told = told.expect("a stream").into_inner();
     assert!(next(&mut told).await.created);
+    sleep(Duration::from_millis(50)).await;
+    let told = (!leaves).then_some(told);
 
     let before = taken();
     for _ in 0..50 {
@@ -49,6 +51,7 @@ async fn questions_before_the_first_revision_wait(questions: usize) {
     let taken = taken() - before;
     assert!(taken < Duration::from_millis(200), "{taken:?} of processor time in five seconds");
 
+    let Some(mut told) = told else { return };
     while put(&other, "other", "x", 0).await.expect("written") < 100 {}
     assert_eq!(put(&other, "k", "v", 0).await.expect("written"), 101);
     assert_eq!(next(&mut told).await.events.len(), 1, "the event comes first");
@@ -59,8 +62,8 @@ async fn questions_before_the_first_revision_wait(questions: usize) {
 
 #[test]
 fn questions_for_progress_wait_until_the_watch_has_begun_and_have_one_answer() {
-    for questions in [1, 64] {
-        on_one_thread(move || questions_before_the_first_revision_wait(questions));
+    for (questions, leaves) in [(1, false), (64, false), (1, true)] {
+        on_one_thread(move || questions_before_the_first_revision_wait(questions, leaves));
     }
 }
 

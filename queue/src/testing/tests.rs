@@ -368,6 +368,9 @@ async fn times_out_of_bounds_are_refused_and_the_bounds_are_named() {
     check(lease(LEASE, endless).await, "the wait is 18446744073709551615 ms; 0 to 30000 are allowed");
     let waited = queue.partitions()[0].await_ready(Source::default(), endless).await;
     assert_eq!(tonic::Status::from(waited.expect_err("it is too long")).code(), tonic::Code::InvalidArgument);
+    let paused =
+        queue.partitions()[0].pause(&PauseRequest { partition: 0, name: 1, pause_ms: u64::MAX }).await;
+    assert!(paused.is_err_and(|error| error.to_string().contains("0 to 5000 are allowed")));
     let found = take(&queue, 1).await;
     let nacked = queue.nack(found[0].receipt.clone(), endless, NackCause::Message, "late").await;
     check(nacked, "the delay is 18446744073709551615 ms; 0 to 31622400000 are allowed");

@@ -3,7 +3,7 @@
 //! Invariant: a request is recorded before it leaves. None changes what another client looks at: written
 //! keys are their own, and no message is taken from the queue.
 //!
-//! Not here: bytes that do not decode, and callers that take more than their share (`tests/strangers.rs`).
+//! Not here: bytes that do not decode, and callers that take more than their share (`tests/floods.rs`).
 
 use std::sync::Arc;
 use std::time::Duration;

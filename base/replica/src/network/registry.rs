@@ -231,6 +231,7 @@ mod tests {
     use tokio::time::timeout;
 
     use super::*;
+    use crate::engine::sim::{SimDisk, SimEngine};
     use crate::member_id::member;
     use crate::state::SnapshotData;
     use crate::testing::{Sums, lone_host, lone_host_pausing};
@@ -241,10 +242,13 @@ mod tests {
     async fn a_snapshot_that_is_skipped_is_acknowledged_when_the_log_that_covers_it_is_durable() {
         let disk = Arc::new(tokio::sync::Mutex::new(()));
         let syncs = Arc::clone(&disk);
-        let host = lone_host_pausing(Arc::new(move || {
-            let syncs = Arc::clone(&syncs);
-            Box::pin(async move { drop(syncs.lock().await) })
-        }));
+        let host = lone_host_pausing(
+            SimEngine::open(&SimDisk::new()),
+            Arc::new(move || {
+                let syncs = Arc::clone(&syncs);
+                Box::pin(async move { drop(syncs.lock().await) })
+            }),
+        );
         let leader = member("b1", 1);
         let voters = [(host.node(), "127.0.0.1:1".to_owned()), (leader.node, "127.0.0.1:2".to_owned())];
         let group =

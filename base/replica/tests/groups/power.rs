@@ -247,6 +247,37 @@ fn no_acknowledged_write_is_lost_when_all_nodes_lose_power_at_once() {
     assert!(taken > 20, "the cuts took only {taken} batches: they prove nothing");
 }
 
+/// `initialize()` of openraft 0.10.0-alpha.37 returns before the first entry is durable.
+#[test]
+fn a_group_forms_whenever_the_power_fails_while_it_is_formed() {
+    let mut taken = 0;
+    for after_ms in 0..60 {
+        let (chance, ledger) = (chance(after_ms), Mutex::default());
+        let machines = NODES.map(|name| Machine::new(name, Faults::default()));
+        let start = async || {
+            let net = MemNet::default();
+            let mut running = Vec::new();
+            // The founder last: it asks at once.
+            for machine in machines.iter().rev() {
+                running.push(machine.start(&net, &chance, &NODES).await.expect("what is left opens"));
+            }
+            running.into_iter().unzip::<_, _, Vec<_>, Vec<_>>()
+        };
+        let is_begun = runtime().block_on(async {
+            let (_hosts, groups) = start().await;
+            sleep(Duration::from_millis(after_ms)).await;
+            groups[2].members().voters.len() == NODES.len()
+        });
+        machines.iter().for_each(|machine| machine.cut(&chance));
+        taken += if is_begun { machines[0].log.usage().lost_batches } else { 0 };
+        runtime().block_on(async {
+            let (_hosts, groups) = start().await;
+            heal(&groups, &ledger, &format!("cut after {after_ms} ms")).await;
+        });
+    }
+    assert!(taken > 0, "no cut took anything of a founder that had begun");
+}
+
 /// The check itself is checked: disks that lie about syncing are found out.
 #[test]
 fn disks_that_only_pretend_to_sync_lose_acknowledged_writes_and_this_test_sees_it() {

@@ -186,8 +186,9 @@ pub(super) async fn standing(connected: &Connected, event: &EventRecord) -> Resu
         yuan(u64::try_from(of_kind.map(|(_, balance)| i128::from(balance)).sum::<i128>()).unwrap_or(0))
     };
     let [credited, waiting, left] = [AccountKind::Payable, AccountKind::Held, AccountKind::Escrow].map(sum);
-    let money =
-        format!("{credited} yuan are credited, {waiting} yuan wait for crediting, {left} yuan were not won");
+    let money = format!(
+        "{credited} yuan are credited, {waiting} yuan wait for crediting, {left} yuan are in packets that nobody has opened"
+    );
     let (event, state) = (&event.event, event.state_at(report.now_ms).name());
     Ok(format!("event {event} is {state}: {} packets were issued; {money}", grouped(issued)))
 }

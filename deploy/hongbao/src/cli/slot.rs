@@ -8,7 +8,7 @@ use admin::error::Result;
 use clap::Subcommand;
 use node::steer::index_of;
 use serde_json::json;
-use ticket::control::EventRecord;
+use ticket::control::{EventRecord, EventState};
 
 use super::connection::Target;
 use super::event::{duration, moment};
@@ -91,6 +91,7 @@ async fn list(target: &Target, format: Format) -> Result<()> {
         let figures = report.slots.iter().find(|figures| figures.slot == window.slot);
         let Some(figures) = figures else { continue };
         let state = match (now < window.start_ms, now < window.end_ms) {
+            _ if event.state == EventState::Ended => "over",
             (true, _) => "to come",
             (false, true) => "running",
             (false, false) => "over",

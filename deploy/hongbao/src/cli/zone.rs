@@ -90,9 +90,10 @@ fn sentence(outcome: &ZoneOutcome, verb: &str, dry_run: bool) -> String {
     if verb != "failover" {
         return text;
     }
-    let frozen = grouped(*frozen_packets);
+    let frozen = frozen_packets
+        .map_or_else(|| "an unknown number of".to_owned(), |it| format!("about {}", grouped(it)));
     format!(
-        "{text}; nodes of it that answer hand out what they hold; silent ones keep about {frozen} packets, refunded if never issued"
+        "{text}; nodes of it that answer hand out what they hold; silent ones keep {frozen} packets, refunded if never issued"
     )
 }
 

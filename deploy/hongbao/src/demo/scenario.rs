@@ -193,7 +193,8 @@ async fn lose_zone(demo: &Demo<'_>) -> Result<(ZoneId, UnixMs)> {
     tokio::time::sleep(OPERATOR_REACTS_AFTER).await;
     let ZoneOutcome { epoch, frozen_packets, .. } =
         admin::zone::request(&demo.connected, zone, "failover", because("the demo killed it")).await?;
-    let claimed = format!("{} packets that it had claimed stay with it at most", grouped(frozen_packets));
+    let most = frozen_packets.map_or_else(|| "the".to_owned(), grouped);
+    let claimed = format!("{most} packets that it had claimed stay with it at most");
     demo.timeline.note(format!("zone {zone} failed over, epoch {epoch}: {claimed}"));
     Ok((zone, killed_at))
 }

@@ -35,6 +35,7 @@ use world::net::Net;
 use world::{NodeId, ZoneId};
 
 use crate::cli::connection::DIR_VARIABLE;
+use crate::cluster_dir::SECRETS;
 use crate::output::{Format, print, table};
 use layout::DevDir;
 
@@ -132,6 +133,8 @@ pub async fn up(dir: &Path, base_port: Option<u16>, insecure: bool) -> Result<De
     let _lock = process::lock(dir)?;
     let dev = DevDir::create(dir, base_port, insecure)?;
     let cluster = dev.cluster()?;
+    // With the signing keys, which no node reads.
+    node::protect(&dir.join(SECRETS))?;
     if cluster.tls_dir.is_none() {
         eprintln!(
             "hongbao: this cluster has no TLS (--insecure): anyone who reaches its ports can do everything"

@@ -1,0 +1,65 @@
+//! Paths of the edge, with the answers to browsers' preflights and load balancers' probes.
+//!
+//! Invariant: every call is a row of [`calls`], and wants a session unless its test names it as open.
+
+use std::sync::Arc;
+
+use axum::extract::{DefaultBodyLimit, State};
+use axum::http::{StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use axum::routing::{MethodRouter, get, post};
+use axum::{Json, Router, middleware};
+use serde_json::json;
+
+use super::admission::admitted;
+use super::{BODY_LEN_MAX, Edge, METHOD_NOT_ALLOWED, NOT_FOUND, open, packets, page, resources, shake};
+
+pub(super) fn calls() -> Vec<(&'static str, MethodRouter<Arc<Edge>>)> {
+    vec![
+        ("/v1/shake", post(shake)),
+        ("/v1/open", post(open)),
+        ("/v1/packets", get(packets)),
+        ("/v1/resources/manifest", get(resources::manifest)),
+        ("/v1/resources/{digest}", get(resources::object)),
+        ("/healthz", get(health)),
+    ]
+}
+
+pub fn router(edge: Arc<Edge>) -> Router {
+    calls()
+        .into_iter()
+        .fold(page::routes(), |router, (path, call)| router.route(path, call.options(preflight)))
+        .layer(DefaultBodyLimit::max(BODY_LEN_MAX))
+        .with_state(Arc::clone(&edge))
+        .fallback(|| async { NOT_FOUND })
+        .method_not_allowed_fallback(|| async { METHOD_NOT_ALLOWED })
+        .layer(middleware::from_fn_with_state(edge, admitted))
+}
+
+/// Allows pages of any origin to call: sessions are bearer tokens, which browsers never add by themselves.
+async fn preflight() -> impl IntoResponse {
+    let allowed = [
+        (header::ACCESS_CONTROL_ALLOW_ORIGIN, "*"),
+        (header::ACCESS_CONTROL_ALLOW_METHODS, "POST"),
+        (header::ACCESS_CONTROL_ALLOW_HEADERS, "authorization, content-type, if-none-match, range, if-range"),
+        (header::ACCESS_CONTROL_MAX_AGE, "86400"),
+    ];
+    (StatusCode::NO_CONTENT, allowed)
+}
+
+pub(super) async fn health(State(edge): State<Arc<Edge>>) -> Response {
+    let status = edge.node.status();
+    let (code, text) = match status.boot_epoch {
+        _ if status.superseded => (StatusCode::SERVICE_UNAVAILABLE, "superseded"),
+        _ if status.stopping => (StatusCode::SERVICE_UNAVAILABLE, "stopping"),
+        _ if status.failed_over => (StatusCode::SERVICE_UNAVAILABLE, "failed over"),
+        // No packet can be claimed or opened here.
+        _ if status.is_cut_off() => (StatusCode::SERVICE_UNAVAILABLE, "cut off"),
+        None if status.issues && status.knows_sessions && status.event.is_none() => {
+            (StatusCode::SERVICE_UNAVAILABLE, "no event")
+        }
+        None if status.issues || !status.knows_sessions => (StatusCode::SERVICE_UNAVAILABLE, "starting"),
+        _ => (StatusCode::OK, "ok"),
+    };
+    (code, Json(json!({ "status": text }))).into_response()
+}
