@@ -1,13 +1,11 @@
 //! What `docs/audit` shows to auditors works on a build of today: Python and OpenSSL check it
 //! without our program.
-//!
-//! Where one of them is not installed the test says so and checks nothing.
 
 use std::path::Path;
 use std::process::Command;
 
 use tests::event::small_build;
-use tests::{has, run};
+use tests::run;
 
 /// Alters a bit of a file, and puts it back when `check` is done.
 fn altered(file: &Path, at: usize, check: impl FnOnce()) {
@@ -21,13 +19,10 @@ fn altered(file: &Path, at: usize, check: impl FnOnce()) {
 
 #[test]
 fn python_opens_every_packet_and_finds_what_was_altered() {
-    if !has("python3 -c 'import cryptography'") {
-        return;
-    }
     let dir = tempfile::tempdir().expect("tempdir");
     let build = small_build(dir.path(), "gala", &[]);
     let script = tests::here().join("../docs/audit/check_build.py");
-    let check = || run(Command::new("python3").arg(&script).arg(&build));
+    let check = || run(Command::new("/usr/bin/python3").arg(&script).arg(&build));
     assert_eq!(check().expect(0).out, "3000 packets worth 6000.00 yuan: signed, genuine, as ordered\n");
     let budget = std::fs::read_to_string(build.join("budget.csv")).expect("readable");
     let money = budget.find("6000.00").expect("the order's money");
@@ -42,16 +37,14 @@ fn python_opens_every_packet_and_finds_what_was_altered() {
 
 #[test]
 fn openssl_verifies_the_signature_as_the_page_says() {
-    if !has("openssl version && basenc --version") {
-        return;
-    }
     let dir = tempfile::tempdir().expect("tempdir");
     let build = small_build(dir.path(), "gala", &[]);
     let page = std::fs::read_to_string(tests::here().join("../docs/audit/README.md")).expect("the page");
-    let commands = page.split("```").find_map(|part| part.strip_prefix("sh\n")).expect("commands");
+    let commands: String = page.split("```").filter_map(|part| part.strip_prefix("sh\n")).collect();
+    assert!(commands.contains("-verify") && commands.contains("-pubout"), "{commands}");
     let follow = || {
         let mut shell = Command::new("sh");
-        run(shell.args(["-e", "-c", commands]).env("BUILD", &build).current_dir(dir.path()))
+        run(shell.args(["-e", "-c", &commands]).env("BUILD", &build).current_dir(dir.path()))
     };
     follow().expect(0);
     altered(&build.join("manifest.json"), 20, || assert_ne!(follow().code, 0));

@@ -3,12 +3,13 @@
 //! The etcd that Debian installs is too old for this: it has no `/readyz`, and lets anybody compact. Where the newer one
 //! cannot be had our answers are held against those that it gave, and `--no-capture` shows why.
 
+use std::collections::BTreeSet;
 use std::process::Command;
 use std::time::Duration;
 
 use etcd_client::{Client, WatchOptions};
 use tests::etcd::{Etcd, etcdctl};
-use tests::{DevCluster, NODES, ask, eventually, here, run, within};
+use tests::{DevCluster, NODES, ask, eventually, here, run, run_with_input, within};
 use tokio::time::timeout;
 
 /// Answers of etcd 3.5.30.
@@ -57,6 +58,33 @@ async fn watch_ahead(endpoint: &str) -> Vec<String> {
     vec![format!("watch ahead: silent {is_silent}, then events {:?}", ahead.collect::<Vec<_>>())]
 }
 
+/// Calls a method with content types and authorities that libraries do not agree on.
+fn odd_calls(endpoint: &str) -> Vec<String> {
+    let kinds = ["application/grpc", "application/grpc+proto", "application/grpc-web", "application/grpcweb"];
+    let kinds = kinds.map(|kind| [format!("content-type: {kind}"), "host: localhost".to_owned()]);
+    let hosts = ["::1", "/run/etcd.sock", "10.0.0.1:2379,10.0.0.2:2379", "http://127.0.0.1:2379"];
+    let hosts = hosts.map(|host| [kinds[0][0].clone(), format!("host: {host}")]);
+    let call = |[kind, host]: &[String; 2]| {
+        let mut curl = Command::new("curl");
+        curl.args([
+            "--silent",
+            "--include",
+            "--noproxy",
+            "*",
+            "--http2-prior-knowledge",
+            "--data-binary",
+            "@-",
+        ]);
+        curl.args(["--header", kind, "--header", host, "--header", "te: trailers"]);
+        curl.arg(format!("http://{endpoint}/etcdserverpb.Lease/LeaseLeases"));
+        let answer = run_with_input(&mut curl, "\0\0\0\0\0").out;
+        let (status, is_served) =
+            (answer.split(' ').nth(1).unwrap_or("none"), answer.contains("grpc-status: 0"));
+        format!("{kind}, {host}: {status}, served {is_served}")
+    };
+    kinds.iter().chain(&hosts).map(call).collect()
+}
+
 fn rights(endpoint: &str) -> Vec<String> {
     for step in
         ["user add root:r", "role add root", "user grant-role root root", "user add ann:a", "auth enable"]
@@ -78,7 +106,12 @@ fn rights(endpoint: &str) -> Vec<String> {
 fn observe(endpoints: &[String], mut kill: impl FnMut(usize)) -> String {
     let leader = eventually("one leads", || endpoints.iter().position(|at| leadership(at) == [true; 2]));
     let at = &*endpoints[leader];
-    let mut told = [pages(at, "with a quorum"), watch_ahead(at), rights(at)].concat();
+    let mut told = [pages(at, "with a quorum"), watch_ahead(at), odd_calls(at), rights(at)].concat();
+    for page in ["/livez?verbose", "/readyz?verbose"] {
+        let body = ask(None, at, &format!("GET {page}"), &[], "").body;
+        // etcd's come in any order.
+        told.push(format!("{page}: {:?}", body.lines().collect::<BTreeSet<_>>()));
+    }
     (0..endpoints.len()).filter(|member| *member != leader).for_each(&mut kill);
     within(Duration::from_secs(5), "it says that nobody leads", || {
         (leadership(at) == [false; 2]).then_some(())

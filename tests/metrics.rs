@@ -4,6 +4,9 @@
 use std::collections::BTreeSet;
 use std::process::Command;
 
+use replica::engine::rocks::{Memory, Mode, RocksEngine};
+use replica::engine::{Batch, Engine};
+use replica::identity::STATE_DIR;
 use tests::{DevCluster, NODES, eventually, here, run_with_input};
 
 const ALERTS: &str = "../deploy/alerts";
@@ -63,6 +66,37 @@ fn metrics_have_rules_and_a_page_follow_an_event_and_tell_failures_of_the_system
     let of_a1 = |metric| total(&[metrics(&cluster, "a1")], metric);
     assert_eq!(of_a1(failures), 1.0);
     eventually("the node that is left serves no more", || (of_a1("hongbao_serving") == 0.0).then_some(()));
+}
+
+#[test]
+fn a_control_group_that_stops_everywhere_is_counted_and_the_money_goes_on() {
+    let mut cluster = DevCluster::up();
+    cluster.run("dev down").expect(0);
+    for node in NODES {
+        let state =
+            RocksEngine::open(&cluster.data_dir(node).join(STATE_DIR), Mode::State, Memory::default());
+        let state = state.expect("nobody holds it");
+        // Group 0, its first generation, the key `bad`: a record too short for its head.
+        let rot = Batch::with(|batch| batch.put(&b"\0\0\0\0\0\0\0\x01kbad"[..], "x"));
+        state.write(rot).and_then(|()| state.flush()).expect("written");
+    }
+    cluster.up_again();
+    cluster.begin(&cluster.build("gala", &[]), 600);
+    assert_ne!(cluster.etcdctl("a1", "put bad v").code, 0);
+    let pages = || NODES.map(|node| metrics(&cluster, node));
+    eventually("members begin anew", || {
+        (3.0 <= total(&pages(), "hongbao_control_restarts_total")).then_some(())
+    });
+    for (user, node) in (1..).zip(NODES) {
+        eventually("etcd's alert fires", || {
+            let page = cluster.ask((node, "etcd"), "GET /metrics", &[], "");
+            assert_eq!(page.status, 200, "{page:?}");
+            page.body.contains("\netcd_server_has_leader 0\n").then_some(())
+        });
+        let user = cluster.user(user);
+        assert_eq!(cluster.open(node, &user, &cluster.ticket(node, &user)).0, 200);
+    }
+    eventually("all is settled", || (total(&pages(), "hongbao_settled_openings_total") == 3.0).then_some(()));
 }
 
 /// Names of ours in a text, without the endings of a histogram's series.

@@ -12,6 +12,7 @@ mod etcd_newest;
 mod etcd_python;
 mod event_faults;
 mod failover;
+mod floods;
 mod large_commands;
 mod machines;
 mod members;

@@ -1,5 +1,6 @@
 //! A snapshot of the keys of etcd's clients, and a new cluster that begins with it.
 
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 use serde_json::Value;
@@ -22,6 +23,7 @@ fn a_restored_cluster_holds_what_was_saved_goes_on_from_there_and_is_another_clu
     old.etcdctl("c1", "lease grant 600").expect(0);
     let saved = old.json(&format!("kv snapshot save {}", path(&file)));
     assert_eq!(saved["revision"], 53, "{saved}");
+    assert_eq!(file.metadata().expect("it is there").mode() & 0o777, 0o600);
     old.etcdctl("a1", "put k/later x").expect(0);
 
     let into = tempfile::tempdir().expect("a directory");

@@ -1,17 +1,20 @@
 //! A process that stands still for seconds and goes on, whether it led or not, gives no lock away
-//! that another client holds, answers no read with what was before, and skips nothing in a watch.
+//! that another client holds, answers no read with what was before, and skips nothing in a watch. A lease
+//! that is kept alive elsewhere outlives the pause, and one that is not ends.
 //!
-//! Not here: leases through such a pause, and pauses by chance (`promises`).
+//! Not here: pauses by chance (`promises`).
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use etcd_client::{Client, Error, LockOptions, WatchOptions};
+use etcd_client::{Client, Error, LockOptions, PutOptions, WatchOptions};
 use tests::{DevCluster, NODES};
 use tokio::time::{sleep, timeout};
 
 /// Time of all leases, seconds: nobody needs to keep them alive.
 const LEASE_S: i64 = 120;
+/// Time of a lease that is shorter than the pause.
+const SHORT_LEASE_S: i64 = 3;
 const STANDS_STILL: Duration = Duration::from_secs(5);
 const ANSWER_WITHIN: Duration = Duration::from_secs(5);
 const AGAIN_AFTER: Duration = Duration::from_millis(50);
@@ -54,6 +57,27 @@ async fn unlock(client: &Client, key: Vec<u8>) {
     answered("an unlock", client, unlock).await;
 }
 
+/// Puts a key that ends with a short lease, and returns that.
+async fn put_for_a_while(client: &Client, key: &str) -> i64 {
+    let put = |mut client: Client| async move {
+        let lease = client.lease_grant(SHORT_LEASE_S, None).await?.id();
+        client.put(key, "", Some(PutOptions::new().with_lease(lease))).await.map(|_| lease)
+    };
+    answered("a key with a lease", client, put).await
+}
+
+async fn keep_alive(mut client: Client, lease: i64) {
+    loop {
+        // Each call renews it once.
+        drop(timeout(Duration::from_secs(1), client.lease_keep_alive(lease)).await);
+        sleep(4 * AGAIN_AFTER).await;
+    }
+}
+
+async fn is_there(client: &Client, key: &str) -> bool {
+    answered("a read", client, |mut client| async move { client.get(key, None).await }).await.count() == 1
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_process_that_stood_still_gives_no_held_lock_away_and_tells_nothing_old() {
     // A connection that asks whether its server is there would not outlive the pause.
@@ -66,6 +90,8 @@ async fn a_process_that_stood_still_gives_no_held_lock_away_and_tells_nothing_ol
         let holds = answered("a lease", &here, grant).await.id();
         let waits = answered("a lease", &here, grant).await.id();
         let held = lock(&here, holds).await;
+        let keeping = tokio::spawn(keep_alive(here.clone(), put_for_a_while(&here, "kept").await));
+        put_for_a_while(&here, "left").await;
         cluster.signal(node, "STOP");
         sleep(STANDS_STILL).await;
         let put = |mut client: Client| async move { client.put("key", *node, None).await };
@@ -106,5 +132,8 @@ async fn a_process_that_stood_still_gives_no_held_lock_away_and_tells_nothing_ol
             unlock(&here, held).await;
         };
         tokio::join!(second, read, watch, first);
+        assert!(is_there(&there, "kept").await, "a lease that was kept alive has ended");
+        assert!(!is_there(&there, "left").await, "a lease has outlived twice its time");
+        keeping.abort();
     }
 }

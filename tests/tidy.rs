@@ -234,6 +234,16 @@ fn nodes_do_not_link_the_planner() {
     assert!(!linked.contains("hongbao"), "node links {linked:?}: the command line stands above it");
 }
 
+/// A node that sent the operators' token would hand it to whoever has broken into another one.
+#[test]
+fn nodes_call_each_other_without_a_token() {
+    let sources = files(".rs");
+    let ours = sources.iter().filter(|(path, _)| path.starts_with("deploy/node/src/"));
+    let made = ours.flat_map(|(_, text)| text.split("Connected::").skip(1));
+    let made: BTreeSet<_> = made.filter_map(|call| call.split('(').next()).collect();
+    assert_eq!(made, BTreeSet::from(["without_token"]));
+}
+
 #[test]
 fn documents_point_at_files_that_exist() {
     let mut findings = Vec::new();

@@ -26,7 +26,7 @@ static METHODS: LazyLock<Vec<String>> =
 
 fuzz_target!(|body: &[u8]| {
     let calls = Calls::decode(body).unwrap_or_default().calls;
-    port::call(&calls, &METHODS, || {
+    port::call(&calls, &METHODS, async || {
         let server = lone_server(Arc::new(ManualClock::at(UnixMs(1))));
         tokio::spawn(server.clone().run());
         server.etcd_port()

@@ -1,6 +1,6 @@
 //! The peers port: commands that members forward for etcd's clients, writes to the data groups, and
 //! commands of the queue. What the port takes applies, and no call of the KV's or the queue's services panics. Raft's
-//! messages are only read: a voter that lies is outside what Raft promises.
+//! messages are only read here; `slow.rs` serves them.
 
 #![no_main]
 
@@ -32,7 +32,7 @@ static METHODS: LazyLock<Vec<String>> = LazyLock::new(|| port::methods(&["kvsvr/
 
 fuzz_target!(|body: &[u8]| {
     let calls = Calls::decode(body).unwrap_or_default().calls;
-    port::call(&calls, &METHODS, || {
+    port::call(&calls, &METHODS, async || {
         let clock = Arc::new(ManualClock::at(UnixMs(1)));
         let queue = LocalQueue::with_config(1, clock.clone(), PartitionConfig::default());
         Service::add_to(lone_server(clock).peer_routes(Routes::default()), queue.partitions().to_vec())

@@ -15,8 +15,8 @@ use world::mux::Call;
 /// Least id of a call that goes to a service. Inputs without one are a hundred times faster.
 const FIRST_ID: u64 = 128;
 const CALLS_MAX: usize = 32;
-/// Methods that hash a password, for a second.
-const SLOW: [&str; 3] = ["/Authenticate", "/UserAdd", "/UserChangePassword"];
+/// Methods that hash a password. They have a target of their own.
+pub const SLOW: [&str; 3] = ["/Authenticate", "/UserAdd", "/UserChangePassword"];
 
 /// Returns the paths of the methods in these folders of the project.
 pub fn methods(folders: &[&str]) -> Vec<String> {
@@ -27,7 +27,7 @@ pub fn methods(folders: &[&str]) -> Vec<String> {
 
 /// Makes calls one after the other; the id chooses the method, and neighbours with one id are messages of one stream.
 /// Streams stay open, and all answers are read. A panic in any task is a finding.
-pub fn call<S>(calls: &[Call], methods: &[String], start: impl FnOnce() -> S)
+pub fn call<S>(calls: &[Call], methods: &[String], start: impl AsyncFnOnce() -> S)
 where
     S: Service<http::Request<Body>, Response = http::Response<Body>, Error = Infallible>,
     S::Future: Send + 'static,
@@ -38,7 +38,7 @@ where
     }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().start_paused(true).build();
     runtime.expect("a runtime").block_on(async {
-        let mut port = start();
+        let mut port = start().await;
         for messages in calls.chunk_by(|one, other| one.id == other.id) {
             let path = &methods[((messages[0].id - FIRST_ID) % methods.len() as u64) as usize];
             let frames: Vec<_> = messages.iter().map(|call| frame(&call.body)).collect();
