@@ -27,7 +27,7 @@ use super::wire::{
     vote_response_from_pb,
 };
 use crate::codec::{CodecError, pb};
-use crate::limits::{APPEND_ANSWER_DEADLINE, APPEND_WINDOW_BYTES, APPEND_WINDOW_FRAMES};
+use crate::limits::{APPEND_ANSWER_DEADLINE, APPEND_WINDOW_BYTES, APPEND_WINDOW_FRAMES, LINK_RETRY_PAUSE};
 use crate::member_id::MemberId;
 use crate::state::{SnapshotData, StateSnapshot};
 use crate::types::{
@@ -74,7 +74,11 @@ impl RaftNetworkFactory<TypeConfig> for Factory {
 }
 
 impl Client {
-    fn link(&self) -> Rpc<&Arc<Link>> {
+    async fn link(&self) -> Rpc<&Arc<Link>> {
+        if self.link.is_err() {
+            // As after a failed dial: openraft 0.10.0-alpha.37 would ask again at once.
+            tokio::time::sleep(LINK_RETRY_PAUSE).await;
+        }
         self.link.as_ref().map_err(unreachable)
     }
 
@@ -83,7 +87,7 @@ impl Client {
     where
         F: Future<Output = Result<Response<A>, Status>>,
     {
-        let link = self.link()?;
+        let link = self.link().await?;
         let mut request = Request::new(body);
         request.set_timeout(ttl);
         let answer = timeout(ttl, send(link.control.clone(), request)).await;
@@ -110,7 +114,7 @@ impl RaftNetworkV2<TypeConfig> for Client {
 
     async fn append_entries(&mut self, request: AppendRequest, option: RPCOption) -> Rpc<AppendResponse> {
         let message = pb::BeatRequest { group: self.group.0, request: Some(append_to_pb(&request)) };
-        let answer = self.link()?.beats().call(message.encode_to_vec().into(), option.hard_ttl()).await;
+        let answer = self.link().await?.beats().call(message.encode_to_vec().into(), option.hard_ttl()).await;
         let reply = pb::BeatReply::decode(answer.map_err(unreachable)?).map_err(unreachable)?;
         beat_from_pb(reply).map_err(malformed)
     }
@@ -127,7 +131,7 @@ impl RaftNetworkV2<TypeConfig> for Client {
             return stream_append_sequential(self, input, option);
         }
         Box::pin(async move {
-            let channel = self.link()?.open_session().await.map_err(unreachable)?;
+            let channel = self.link().await?.open_session().await.map_err(unreachable)?;
             Ok(run(self.group, channel, input).boxed())
         })
     }
@@ -160,7 +164,7 @@ impl RaftNetworkV2<TypeConfig> for Client {
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         _option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
-        let link = Arc::clone(self.link().map_err(StreamingError::from)?);
+        let link = Arc::clone(self.link().await.map_err(StreamingError::from)?);
         let send = snapshot::send(&link, self.group, vote, snapshot);
         tokio::select! {
             biased;
@@ -288,6 +292,14 @@ impl Window {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_member_to_which_there_can_be_no_link_is_tried_after_a_pause() {
+        let (client, since) =
+            (Client { group: GroupId(1), beats: false, link: Err(String::new()) }, Instant::now());
+        assert!(client.link().await.is_err());
+        assert_eq!(since.elapsed(), LINK_RETRY_PAUSE);
+    }
 
     #[tokio::test]
     async fn the_window_closes_at_its_frames_and_at_its_bytes() {
