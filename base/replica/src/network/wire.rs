@@ -43,7 +43,9 @@ pub(super) fn append_from_pb(request: pb::AppendRequest) -> Result<AppendRequest
         entries: request.entries.into_iter().map(entry_from_pb).collect::<Result<_, _>>()?,
         leader_commit: log_id(request.commit.as_ref())?,
     };
-    check_leader(&request.vote, check_order(&request)?)?;
+    let last = check_order(&request)?;
+    check_leader(&request.vote, last)?;
+    check_commit(request.leader_commit, last)?;
     Ok(request)
 }
 
@@ -66,6 +68,17 @@ fn check_order(request: &AppendRequest) -> Result<Option<LogId>, CodecError> {
         last = Some(id);
     }
     Ok(last)
+}
+
+/// Checks that what is committed can be in one log with the last entry sent. Raft applies up to the lesser of the two,
+/// and compares their leaders first.
+fn check_commit(commit: Option<LogId>, last: Option<LogId>) -> Result<(), CodecError> {
+    match commit.zip(last) {
+        Some((commit, last)) if commit.cmp(&last) != commit.index.cmp(&last.index) => {
+            Err(CodecError::Impossible(format!("{commit} and {last} in one log")))
+        }
+        _ => Ok(()),
+    }
 }
 
 /// Checks that a leader sends it, and that no later one wrote any of it.
@@ -198,6 +211,19 @@ mod tests {
 
     fn log_id(index: u64) -> LogId {
         LogId::new(LeaderId::new(3, 258), index)
+    }
+
+    #[test]
+    fn an_earlier_leader_has_committed_nothing_behind_a_later_ones_entry() {
+        let is_taken = |term, index| {
+            let vote = Vote { leader_id: LeaderId::new(4, 258), committed: true };
+            let leader_commit = Some(LogId::new(LeaderId::new(term, 258), index));
+            let request =
+                AppendRequest { vote, prev_log_id: Some(log_id(5)), entries: Vec::new(), leader_commit };
+            append_from_pb(append_to_pb(&request)).is_ok()
+        };
+        assert!(is_taken(2, 4) && is_taken(3, 4) && is_taken(3, 5) && is_taken(3, 9) && is_taken(4, 6));
+        assert!(!is_taken(2, 5) && !is_taken(2, 9) && !is_taken(4, 5) && !is_taken(4, 1));
     }
 
     #[test]
