@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Measures today's release build beside that of commit 2656e7c0; see callers.md.
 
-Usage: beside_old_build.py OLD NEW CLUSTERS. Needs wrk and etcdctl, and the ports 7000 to 7130.
+Usage: beside_old_build.py OLD NEW CLUSTERS. Needs wrk and curl, and the ports 7000 to 7130.
 """
 import http.client, json, random, statistics, subprocess, sys, tempfile, time
 from pathlib import Path
@@ -35,7 +35,7 @@ function done(run) print(one:get("good"), run.requests, run.duration) end
 
 
 def run(*words):
-    ran = subprocess.run([*map(str, words)], capture_output=True, text=True)
+    ran = subprocess.run([*map(str, words)], capture_output=True, text=True, errors="replace")
     assert ran.returncode == 0, (words, ran.stderr)
     return ran.stdout
 
@@ -62,8 +62,14 @@ class Side:
         self.cli("deploy", "activate", "--build", self.build, "--start-in", 1, "--slot", 200, *yes)
         rules = {"quota_per_s": 10**9, "user_interval_ms": 0}
         if self.is_old:
-            rules = json.dumps({"format": 1, "finish_permille": 10, **rules})
-            run("etcdctl", "--endpoints", self.nodes[0]["etcd"], "put", "hongbao/rules", rules)
+            # That build has no command for it: a transaction with one put, at the peers port.
+            field = lambda number, value: bytes([number << 3 | 2, len(value)]) + value
+            rules = json.dumps({"format": 1, "finish_permille": 10, **rules}).encode()
+            txn = field(2, field(2, field(1, b"hongbao/rules") + field(2, rules)))
+            (self.work / "txn").write_bytes(bytes([0, 0, 0, 0, len(txn)]) + txn)
+            curl = ("curl", "-si", "--noproxy", "*", "--http2-prior-knowledge", "-H", "content-type: application/grpc")
+            urls = (f"http://{node['peers']}/hongbao.kvsvr.v1.DataKv/ControlTxn" for node in self.nodes)
+            assert any("grpc-status: 0" in run(*curl, "--data-binary", f"@{self.work}/txn", url) for url in urls)
         else:
             self.cli("rules", "set", "finish_percent=1", *(f"{k}={v}" for k, v in rules.items()), "--yes")
         self.tokens = [self.cli("token", "issue", "--user", user + 1).strip() for user in range(USERS)]
