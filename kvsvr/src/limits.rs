@@ -27,7 +27,7 @@ pub const ANSWER_BYTES_MAX: usize = 64 * 1024 * 1024;
 pub const ANSWER_PATIENCE: Duration = Duration::from_secs(2);
 /// Leases in force that callers asked of one node; half of them for one address.
 pub const LEASES_MAX: usize = 131_072;
-/// Leases that one address may hold before its requests for more take turns. So many are granted in 50 ms.
+/// Leases that one address may hold before its requests for more take turns.
 pub(crate) const LEASES_UNPACED: usize = 1_024;
 /// Time between two such turns, and the requests of one. They share an entry and a sync. At 500 grants a second others
 /// waited three to four times as long as on a quiet node of two cores.
