@@ -43,8 +43,12 @@ pub fn judge(stage: &Stage, knobs: &Knobs, ending: &Ending, outages: &Outages) -
     let evidence = stage.shared.evidence();
     verdicts.push(converged(stage, &evidence, knobs, ending));
     if let (Scenario::Event, Some(closing)) = (knobs.scenario, &evidence.closing) {
-        verdicts.extend(money(stage, &evidence, closing));
-        verdicts.extend(knobs.flow.map(|flow| flowed(stage, &evidence, closing, flow)));
+        let flow = knobs.flow.map(|flow| flowed(stage, &evidence, closing, flow));
+        // Faults can keep every user from every packet; it takes I14 to know that none asked at a calm node.
+        let had_no_chance =
+            evidence.issues.is_empty() && flow.as_ref().is_some_and(|flow| flow.held && flow.checked == 0);
+        let excused = |verdict: Verdict| if had_no_chance { verdict.or_nothing_to_see() } else { verdict };
+        verdicts.extend(money(stage, &evidence, closing).into_iter().map(excused).chain(flow));
         let event = stage.shared.event.lock();
         let windows = event.as_ref().filter(|_| !knobs.steered).map_or(&[][..], |event| &event.slots);
         let seen = (&evidence.issues[..], &evidence.conditions.probes[..]);

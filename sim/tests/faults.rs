@@ -64,6 +64,8 @@ const FAULTS: &[(&str, Effects)] = &[
     // Found by seeds 330962 and 330582: claims waited for reads, and were decided by what was known long before.
     ("run --seed 4 --i14 --schedule far-zone.json", &[("latency", 1)]),
     ("run --seed 6 --i14 --schedule slow-store.json", &[("latency", 2)]),
+    // No quorum, and then the only zone with users is failed over: no packet leaves, and none had to.
+    ("run --seed 383688", &[("lose-disk", 1), ("full-disk", 1)]),
     // With claims of the usual size a slow store left a seventh of these slots: users everywhere, and in one zone.
     ("run --seed 28 --i14 --schedule slow-store.json", &[("latency", 2)]),
     ("run --seed 63 --i14 --schedule slow-store.json", &[("latency", 2)]),
