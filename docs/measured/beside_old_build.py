@@ -3,7 +3,7 @@
 
 Usage: beside_old_build.py OLD NEW CLUSTERS. Needs wrk and curl, and the ports 7000 to 7130.
 """
-import http.client, json, random, statistics, subprocess, sys, tempfile, time
+import http.client, json, random, signal, statistics, subprocess, sys, tempfile, time
 from pathlib import Path
 
 PAIRS = {"put": 4, "get": 8, "enqueue": 4, "shake": 4, "open": 4}
@@ -120,7 +120,9 @@ class Side:
 
 OLD, NEW, CLUSTERS = sys.argv[1:]
 found = {op: [] for op in PAIRS}
-for _ in range(int(CLUSTERS)):
+# So that the nodes are ended, too.
+signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
+for cluster in range(int(CLUSTERS)):
     with tempfile.TemporaryDirectory() as work:
         sides = []
         try:
@@ -128,6 +130,9 @@ for _ in range(int(CLUSTERS)):
             sides.append(Side(NEW, Path(work, "new"), False))
             for op, pairs in PAIRS.items():
                 if op == "shake":
+                    # These take most of the time, and differ by far more than their noise.
+                    if cluster % 6:
+                        break
                     for side in sides:
                         side.begin()
                     time.sleep(3)
