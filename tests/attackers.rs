@@ -43,6 +43,7 @@ use ticket::open::{OpenKeyring, Packet};
 use ticket::opening::Opening;
 use ticket::proof::PROOF_LEN;
 use ticket::seal::{Issue, Unsealer};
+use tonic::Code;
 use tonic::metadata::MetadataValue;
 use world::disk::RealDisk;
 use world::net::{Net, TcpNet, Tls, TlsNet};
@@ -263,10 +264,14 @@ impl Scene {
             for (key, member) in [("x-hongbao-from", from), ("x-hongbao-to", to)] {
                 metadata.insert(key, format!("{member:016x}").parse().expect("hex digits are ASCII"));
             }
-            let channel = world::net::channel(&intruder.net, &self.cluster.field("c1", "peers"));
-            let answer = PeerClient::new(channel.expect("an address")).vote(request).await;
-            let refusal = answer.expect_err("nobody votes for him");
+            let at = |port| {
+                let channel = world::net::channel(&intruder.net, &self.cluster.field("c1", port));
+                PeerClient::new(channel.expect("an address"))
+            };
+            let refusal = at("raft").vote(request).await.expect_err("nobody votes for him");
             assert!(refusal.message().contains("the certificate is that of b2"), "{refusal}");
+            let refusal = at("peers").vote(VoteRequest::default()).await.expect_err("Raft is not there");
+            assert!([Code::Unimplemented, Code::PermissionDenied].contains(&refusal.code()), "{refusal}");
         }
     }
 

@@ -52,14 +52,14 @@ fn what_is_asked_wrongly_is_answered_with_the_cure_and_an_empty_variable_counts_
 #[test]
 fn a_node_listens_at_one_address_and_is_called_by_another() {
     let mut cluster = DevCluster::up();
-    let ports = ["peers", "edge", "admin", "etcd"].map(|field| {
+    let ports = ["raft", "peers", "edge", "admin", "etcd"].map(|field| {
         let address = cluster.field("a1", field);
         address.strip_prefix("127.0.0.1:").and_then(|port| port.parse::<u16>().ok()).expect("a port")
     });
     let listening = || ports.map(|port| TcpStream::connect(("127.0.0.2", port)).is_ok());
-    assert_eq!(listening(), [false; 4]);
+    assert_eq!(listening(), [false; 5]);
     cluster.reconfigure("data_dir = \"a1\"", "data_dir = \"a1\"\nlisten = \"0.0.0.0\"");
-    assert_eq!(listening(), [true; 4]);
+    assert_eq!(listening(), [true; 5]);
     let members = cluster.etcdctl("b1", "member list").expect(0).out;
     assert!(members.contains(&cluster.field("a1", "etcd")) && !members.contains("0.0.0.0"), "{members}");
 }
@@ -99,7 +99,7 @@ fn a_packet_is_won_opened_and_credited_by_nodes_that_play_a_part_each() {
     let init = format!("cluster init --treasurers 1 {}", nodes.join(" "));
     operate(path(dir.path()), &init).expect(0);
     let cluster = DevCluster::up_in(dir, &[]);
-    for (node, port) in [("a1", "peers"), ("a2", "link")] {
+    for (node, port) in [("a1", "raft"), ("a1", "peers"), ("a2", "link")] {
         assert!(TcpStream::connect(cluster.field(node, port)).is_err(), "{node} does not need {port}");
     }
     let build = cluster.build("gala", &[]);

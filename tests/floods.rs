@@ -65,13 +65,14 @@ impl Probe {
     }
 
     /// Returns one for each port. There is no event, so that the edge has nothing to seal.
-    fn all(cluster: &DevCluster) -> [Probe; 5] {
+    fn all(cluster: &DevCluster) -> [Probe; 6] {
         let session = session(cluster);
         [
             Probe::page("edge", "/healthz", "", "no event"),
             Probe::page("etcd", "/version", "", "etcdserver"),
             Probe::page("admin", "/v1/health", "", "serving"),
             Probe::page("peers", "/", "", "grpc-status"),
+            Probe::page("raft", "/", "", "grpc-status"),
             // The id 1, and the tag of a welcome.
             Probe { port: "link", request: hello(&session), told: "\x08\x01\x22" },
         ]
@@ -154,7 +155,7 @@ fn in_use(cluster: &DevCluster) -> (u64, usize) {
 
 /// A node before a flood.
 struct Quiet {
-    probes: [Probe; 5],
+    probes: [Probe; 6],
     wait: Duration,
     memory_mib: u64,
     files: usize,
@@ -207,7 +208,7 @@ async fn who_sends_five_times_his_share_of_anything_holds_up_nobody_else() {
     let (session, token) = (session(&cluster), Path::new(cluster.dir()).join("secrets/admin.token"));
     let token = fs::read_to_string(token).expect("readable");
     let half_body = |line, token| vec![(by(line, token) + "content-length: 200\r\n\r\nhalf").into()];
-    let all = ["edge", "link", "etcd", "admin", "peers"];
+    let all = ["edge", "link", "etcd", "admin", "peers", "raft"];
     let floods = [
         ("connections", &all[..], HELD, Vec::new()),
         ("half heads", &all, HELD, vec![head("GET /").into()]),

@@ -49,7 +49,9 @@ fn what_a_stranger_holds_is_taken_back_and_what_he_may_not_see_is_closed() {
         ("an idle connection", b"GET /health HTTP/1.1\r\nhost: x\r\n\r\n"),
     ];
     std::thread::scope(|scope| {
-        for address in ["peers", "edge", "link", "admin", "etcd"].map(|port| cluster.field("a1", port)) {
+        for address in
+            ["raft", "peers", "edge", "link", "admin", "etcd"].map(|port| cluster.field("a1", port))
+        {
             for (what, sent) in held {
                 let address = address.clone();
                 scope.spawn(move || until_closed(&address, what, sent));

@@ -62,9 +62,9 @@ impl Site {
 
     /// Tries the ports for members of a node; they agree.
     fn lets_in(&self, net: &Arc<dyn Net>) -> bool {
-        let ports = ["peers", "admin", "etcd"].map(|port| self.cluster.field("a1", port));
+        let ports = ["raft", "peers", "admin", "etcd"].map(|port| self.cluster.field("a1", port));
         let found = ports.map(|address| self.runtime.block_on(is_let_in(net, &address)));
-        assert!(found.iter().all(|one| *one == found[0]), "peers, admin, etcd: {found:?}");
+        assert!(found.iter().all(|one| *one == found[0]), "raft, peers, admin, etcd: {found:?}");
         found[0]
     }
 
@@ -161,7 +161,7 @@ fn an_authority_takes_over_from_another_without_a_failed_request() {
     for name in ["ca.crt", "person.crt", "person.key"] {
         fs::copy(site.file("tls").join(name), old.path().join(name)).expect("copied");
     }
-    let ports = ["peers", "admin", "etcd", "edge"];
+    let ports = ["raft", "peers", "admin", "etcd", "edge"];
     let addresses = NODES.iter().flat_map(|node| ports.map(|port| site.cluster.field(node, port))).collect();
     let stop = Arc::new(AtomicBool::new(false));
     // People write no records.

@@ -203,6 +203,7 @@ fn configure(dir: &Path) -> Vec<Addresses> {
             address
         };
         moved("admin");
+        moved("raft");
         addresses.push(Addresses { etcd: moved("etcd"), peers: moved("peers"), edge: moved("edge") });
     }
     fs::write(&file, toml::to_string(&cluster).expect("TOML")).expect("written");

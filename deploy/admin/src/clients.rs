@@ -22,7 +22,8 @@ pub fn queue(cluster: &Cluster, net: &Arc<dyn Net>, near: Option<NodeId>) -> Res
 
 /// The members of all groups, one a zone; `near` first, because most calls can be served there.
 fn endpoints(cluster: &Cluster, near: Option<NodeId>) -> Vec<(NodeId, String)> {
-    let mut endpoints = cluster.voters();
+    let voters = cluster.nodes.iter().filter(|node| cluster.is_voter(node.id));
+    let mut endpoints: Vec<(NodeId, String)> = voters.map(|node| (node.id, node.peers.clone())).collect();
     let zone = near.map(NodeId::zone);
     endpoints.sort_by_key(|(node, _)| (Some(*node) != near, Some(node.zone()) != zone, *node));
     endpoints

@@ -114,7 +114,9 @@ pub struct Node {
     /// IP address to listen at, with the ports of the addresses below: `0.0.0.0` for all.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub listen: Option<IpAddr>,
-    /// Consensus, native KV and queue: for the other nodes.
+    /// Consensus: for the other voters.
+    pub raft: String,
+    /// Native KV and queue: for the other nodes.
     pub peers: String,
     /// Shake and open: for users.
     pub edge: String,
@@ -143,7 +145,7 @@ impl Node {
     }
 
     pub fn addresses(&self) -> impl Iterator<Item = &String> {
-        [&self.peers, &self.edge, &self.admin, &self.etcd].into_iter().chain(&self.link)
+        [&self.raft, &self.peers, &self.edge, &self.admin, &self.etcd].into_iter().chain(&self.link)
     }
 
     /// Returns the names and IP addresses by which it is called, those on its own machine among them.
@@ -195,9 +197,16 @@ impl Default for Listeners {
 
 /// Says what is wrong with the file, and what to do about a key that nothing reads.
 fn unreadable(path: &Path, error: &toml::de::Error) -> OpError {
-    let is_unknown = error.message().starts_with("unknown field `");
-    let cure = "\nnothing reads this key: delete the line, or correct its name";
-    let (error, cure) = (error.to_string(), if is_unknown { cure } else { "" });
+    let cure = match error.message() {
+        "missing field `raft`" => {
+            "\nRaft has a port of its own: give each node one, like raft = \"HOST:7005\""
+        }
+        unknown if unknown.starts_with("unknown field `") => {
+            "\nnothing reads this key: delete the line, or correct its name"
+        }
+        _ => "",
+    };
+    let error = error.to_string();
     OpError::new(ErrorKind::Invalid, format!("{}: {}{cure}", path.display(), error.trim_end()))
 }
 
@@ -353,14 +362,15 @@ impl Cluster {
         [SYSTEM_GROUP, CONTROL_GROUP].into_iter().chain(data).chain(partitions).collect()
     }
 
-    /// The nodes that hold a copy of every group: the first of each zone with this role, one voter a zone.
+    /// The nodes that hold a copy of every group: the first of each zone with this role, one voter a zone. Each
+    /// with its address for Raft.
     pub fn voters(&self) -> Vec<(NodeId, String)> {
         let first = |zone| {
             let may = self.nodes.iter().filter(|node| node.id.zone() == zone && node.plays(NodeRole::Voter));
             may.min_by_key(|node| node.id)
         };
         let voters = self.zones().into_iter().filter_map(first);
-        voters.map(|node| (node.id, node.peers.clone())).collect()
+        voters.map(|node| (node.id, node.raft.clone())).collect()
     }
 
     pub fn is_voter(&self, node: NodeId) -> bool {
@@ -378,7 +388,7 @@ mod tests {
         let mut text = format!("name = \"t\"\nsession_public_key = \"{}\"\n{extra}\n", key.trim_end());
         for (at, id) in ["a1", "b1", "c1"].iter().enumerate() {
             text.push_str(&format!(
-                "[[node]]\nid = \"{id}\"\ndata_dir = \"{id}\"\npeers = \"h:{p}0\"\nedge = \"h:{p}1\"\nadmin = \"h:{p}3\"\netcd = \"h:{p}4\"\n",
+                "[[node]]\nid = \"{id}\"\ndata_dir = \"{id}\"\npeers = \"h:{p}0\"\nedge = \"h:{p}1\"\nadmin = \"h:{p}3\"\netcd = \"h:{p}4\"\nraft = \"h:{p}5\"\n",
                 p = 700 + at
             ));
         }
@@ -410,7 +420,9 @@ mod tests {
             [("a1", "h:1", "listed twice"), ("d1", "h:1", "exactly 3"), ("a2", "h", "host:port")]
         {
             let others = "data_dir = \"x\"\nedge = \"h:2\"\nadmin = \"h:3\"\netcd = \"h:4\"";
-            check(&format!("[[node]]\nid = \"{id}\"\npeers = \"{peers}\"\n{others}"), expected);
+            let node = format!("[[node]]\nid = \"{id}\"\npeers = \"{peers}\"\n{others}");
+            check(&node, "Raft has a port of its own");
+            check(&format!("{node}\nraft = \"h:5\""), expected);
         }
     }
 
@@ -419,7 +431,7 @@ mod tests {
         let mut cluster: Cluster = toml::from_str(&text("")).expect("a cluster");
         let mut other = cluster.nodes[0].clone();
         (other.id, other.peers, other.edge) = ("a2".parse().expect("a node"), "g:1".into(), "g:2".into());
-        (other.admin, other.etcd) = ("g:3".into(), "g:4".into());
+        (other.admin, other.etcd, other.raft) = ("g:3".into(), "g:4".into(), "g:5".into());
         cluster.nodes.push(other);
         cluster.nodes[0].roles = BTreeSet::from([NodeRole::Access]);
         assert_eq!(cluster.validate(), Ok(()));

@@ -47,19 +47,19 @@ pub(crate) struct ClusterDir {
     dir: PathBuf,
 }
 
-/// Describes a node that is called at `host`, with its ports for peers, edge, link, admin and etcd. It listens at
-/// that address or, if `host` is a name, at all of its machine: on Debian a machine's own name leads to its loopback
+/// Describes a node that is called at `host`, with its ports for peers, edge, link, admin, etcd and Raft. It
+/// listens at that address or, if `host` is a name, at all of its machine: on Debian a machine's own name leads to its loopback
 /// interface.
-pub(crate) fn node(id: NodeId, host: &str, ports: [u16; 5]) -> Node {
+pub(crate) fn node(id: NodeId, host: &str, ports: [u16; 6]) -> Node {
     let ip: Option<IpAddr> = host.parse().ok();
     let address = |port| match ip {
         Some(ip) => SocketAddr::new(ip, port).to_string(),
         None => format!("{host}:{port}"),
     };
-    let [peers, edge, link, admin, etcd] = ports.map(address);
+    let [peers, edge, link, admin, etcd, raft] = ports.map(address);
     let listen = if ip.is_none() { Some(Ipv4Addr::UNSPECIFIED.into()) } else { None };
     let (data_dir, link) = (PathBuf::from(id.to_string()), Some(link));
-    Node { id, roles: all_roles(), data_dir, listen, peers, edge, link, admin, etcd }
+    Node { id, roles: all_roles(), data_dir, listen, raft, peers, edge, link, admin, etcd }
 }
 
 impl ClusterDir {
@@ -215,7 +215,7 @@ mod tests {
 
     use super::*;
 
-    const PORTS: [u16; 5] = [7000, 7001, 7002, 7003, 2379];
+    const PORTS: [u16; 6] = [7000, 7001, 7002, 7003, 2379, 7005];
 
     fn id(text: &str) -> NodeId {
         text.parse().expect("a node")

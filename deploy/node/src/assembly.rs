@@ -1,7 +1,7 @@
 //! A node's roles, assembled: replica host, KV, queue, access, payment roles, listeners.
 //!
 //! ```text
-//!   voter              copies of the groups; ports for peers and etcd's clients; only the first one of a zone
+//!   voter              copies of the groups; ports for Raft, peers and etcd's clients; only the first one of a zone
 //!   access, opener     edge; with both also long links
 //!   settler            takes openings from the queue
 //!   control            first records of its zone
@@ -39,6 +39,7 @@ use replica::member::Member;
 use serde::Serialize;
 use ticket::control::{self, FORMAT, SESSIONS_KEY, ZoneRecord, ZoneState};
 use tokio::sync::{mpsc, watch};
+use tonic::service::Routes;
 use world::background::{persist, stop_of};
 use world::disk::Disk;
 use world::net::{Incoming, Net, Port, Tls};
@@ -358,15 +359,15 @@ async fn stopped_member(host: &Host) -> String {
     }
 }
 
-fn peer_routes(host: &Host, groups: &Groups) -> tonic::service::Routes {
-    let routes = groups.kv.peer_routes(host.peer_routes());
+fn peer_routes(groups: &Groups) -> Routes {
+    let routes = groups.kv.peer_routes(Routes::default());
     queue::service::Service::add_to(routes, groups.partitions.clone()).prepare()
 }
 
 /// Ports that a node has bound, by its roles.
 struct Ports {
-    /// For the other nodes, and for etcd's clients.
-    members: Option<[Incoming; 2]>,
+    /// For the other voters, the other nodes, and etcd's clients.
+    members: Option<[Incoming; 3]>,
     edge: Option<Incoming>,
     link: Option<Incoming>,
     admin: Incoming,
@@ -376,7 +377,10 @@ impl Ports {
     async fn bind(net: &dyn Net, node: &Node, has_groups: bool) -> Result<Ports> {
         let (issues, opens) = (node.plays(NodeRole::Access), node.plays(NodeRole::Opener));
         let members = match has_groups {
-            true => Some([listen(net, node, &node.peers).await?, listen(net, node, &node.etcd).await?]),
+            true => {
+                let at = |address| listen(net, node, address);
+                Some([at(&node.raft).await?, at(&node.peers).await?, at(&node.etcd).await?])
+            }
             false => None,
         };
         let edge = if node.has_users() { Some(listen(net, node, &node.edge).await?) } else { None };
@@ -412,8 +416,9 @@ impl Services {
     ) -> (Services, mpsc::Receiver<OpError>) {
         let (fail, failures) = mpsc::channel(8);
         let [mut peers, mut users, mut tasks] = [(); 3].map(|()| Tasks::new(fail.clone()));
-        if let (Some(groups), Some([to_peers, to_etcd])) = (groups, ports.members) {
-            peers.serve(to_peers, Checked(peer_routes(host, groups)), limits.peers);
+        if let (Some(groups), Some([to_raft, to_peers, to_etcd])) = (groups, ports.members) {
+            peers.serve(to_raft, Checked(host.peer_routes().prepare()), limits.raft);
+            peers.serve(to_peers, Checked(peer_routes(groups)), limits.peers);
             tasks.serve(to_etcd, groups.kv.etcd_port(), limits.etcd);
             tasks.run(groups.kv.clone(), KvServer::run);
             let arguments = (Arc::clone(host), Arc::clone(&groups.control), fail);

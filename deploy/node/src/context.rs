@@ -52,7 +52,7 @@ pub struct AdminContext {
     pub access: Arc<AccessNode>,
     pub payments: Arc<Payments>,
     pub drained: watch::Sender<bool>,
-    pub refusals: [(&'static str, Arc<RefusalCounters>); 5],
+    pub refusals: [(&'static str, Arc<RefusalCounters>); 6],
     pub tls: Option<Arc<Tls>>,
 }
 

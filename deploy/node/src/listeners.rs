@@ -1,5 +1,5 @@
-//! How a node's file descriptors are shared out: storage and the node's own work first, then peers, then the
-//! ports that others reach.
+//! How a node's file descriptors are shared out: storage, the node's own work and Raft first, then the ports that
+//! others reach.
 //!
 //! Invariant: callers of one port take nothing from another one, nor from storage; and one address takes at
 //! most half of what a port has.
@@ -16,14 +16,18 @@ pub const DESCRIPTORS_MIN: u64 = 4_096;
 const STORAGE: u64 = 2 * OPEN_FILES_MAX as u64 + 128;
 /// For connections to other nodes, ticket files, logs and the runtime.
 const OWN_WORK: u64 = 512;
+/// For the other two voters, which need a few each, however large the cluster and its crowd are.
+const RAFT: usize = 128;
+const RESERVED: u64 = STORAGE + OWN_WORK + RAFT as u64;
 /// Connections beyond which a port would need more memory than descriptors. Long links, which need least, have twice
 /// as many.
 const CONNECTIONS_MAX: u64 = 65_536;
 
-const _: () = assert!(STORAGE + OWN_WORK + 1_024 <= DESCRIPTORS_MIN, "the least leaves room for callers");
+const _: () = assert!(RESERVED + 1_024 <= DESCRIPTORS_MIN, "the least leaves room for callers");
 
 #[derive(Debug)]
 pub(super) struct Listeners {
+    pub raft: Port,
     pub peers: Port,
     pub edge: Port,
     pub link: Port,
@@ -38,10 +42,11 @@ impl Listeners {
             let cure = "raise LimitNOFILE of the service, or the hard limit of the shell (`ulimit -Hn`)";
             format!("this process may open {descriptors} files and a node needs {DESCRIPTORS_MIN}: {cure}")
         })?;
-        let left = descriptors - STORAGE - OWN_WORK;
-        let port = |limits: Limits, sixteenths: u64, connections_max: u64| {
-            let connections = (left / 16 * sixteenths).min(connections_max);
-            let connections = usize::try_from(connections).expect("at most 131,072");
+        let share = |sixteenths: u64, connections_max: u64| {
+            let connections = ((descriptors - RESERVED) / 16 * sixteenths).min(connections_max);
+            usize::try_from(connections).expect("at most 131,072")
+        };
+        let port = |limits: Limits, connections: usize| {
             Port::from(Limits {
                 connections,
                 connections_per_source: connections / 2,
@@ -51,18 +56,22 @@ impl Listeners {
             })
         };
         Ok(Listeners {
-            peers: port(Limits::for_programs("peers"), 2, CONNECTIONS_MAX),
-            edge: Port { busy: access::edge::busy, ..port(Limits::for_people("edge"), 4, CONNECTIONS_MAX) },
-            link: port(Limits::for_people("link"), 4, 2 * CONNECTIONS_MAX),
-            etcd: port(Limits::for_programs("etcd"), 5, CONNECTIONS_MAX),
-            admin: port(Limits::for_people("admin"), 1, CONNECTIONS_MAX),
+            raft: port(Limits::for_programs("raft"), RAFT),
+            peers: port(Limits::for_programs("peers"), share(2, CONNECTIONS_MAX)),
+            edge: Port {
+                busy: access::edge::busy,
+                ..port(Limits::for_people("edge"), share(4, CONNECTIONS_MAX))
+            },
+            link: port(Limits::for_people("link"), share(4, 2 * CONNECTIONS_MAX)),
+            etcd: port(Limits::for_programs("etcd"), share(5, CONNECTIONS_MAX)),
+            admin: port(Limits::for_people("admin"), share(1, CONNECTIONS_MAX)),
         })
     }
 
     /// Has all ports show certificates, and those that are not for users ask for them.
     pub(crate) fn secure(mut self, tls: Option<&Arc<Tls>>) -> Listeners {
         let Some(tls) = tls else { return self };
-        for port in [&mut self.peers, &mut self.etcd, &mut self.admin] {
+        for port in [&mut self.raft, &mut self.peers, &mut self.etcd, &mut self.admin] {
             port.security = Security::Members(Arc::clone(tls));
         }
         for port in [&mut self.edge, &mut self.link] {
@@ -71,8 +80,8 @@ impl Listeners {
         self
     }
 
-    pub fn refusals(&self) -> [(&'static str, Arc<RefusalCounters>); 5] {
-        [&self.peers, &self.edge, &self.link, &self.etcd, &self.admin]
+    pub fn refusals(&self) -> [(&'static str, Arc<RefusalCounters>); 6] {
+        [&self.raft, &self.peers, &self.edge, &self.link, &self.etcd, &self.admin]
             .map(|port| (port.limits.name, Arc::clone(&port.refusals)))
     }
 }
@@ -92,8 +101,8 @@ mod tests {
         let config = config::Listeners::default();
         for descriptors in [DESCRIPTORS_MIN, 20_000, 524_288, u64::MAX] {
             let ports = Listeners::new(descriptors, &config).expect("enough");
-            let ports =
-                [ports.peers, ports.edge, ports.link, ports.etcd, ports.admin].map(|port| port.limits);
+            let ports = [ports.raft, ports.peers, ports.edge, ports.link, ports.etcd, ports.admin]
+                .map(|port| port.limits);
             let used: usize = ports.iter().map(|limits| limits.connections).sum();
             assert!(used as u64 + STORAGE + OWN_WORK <= descriptors, "{descriptors}");
             assert!(ports.iter().all(|limits| limits.connections >= 64), "{ports:?}");

@@ -71,7 +71,7 @@ pub async fn change(host: &Host, node: &Node, request: &MemberRequest) -> Result
     let wrong = format!("{:?} is not a disk: expected 12 hex digits", request.disk);
     let new =
         MemberId { node: node.id, disk: DiskNo::parse(&request.disk).context(ErrorKind::Invalid, wrong)? };
-    let steps = host.replace(new, &node.peers, request.dry_run).await;
+    let steps = host.replace(new, &node.raft, request.dry_run).await;
     let steps = steps.map_err(|reason| OpError::new(ErrorKind::Refused, reason))?;
     let groups: Vec<GroupStep> = steps.into_iter().map(|(group, step)| told(group, step)).collect();
     for group in groups.iter().filter(|group| !request.dry_run && !matches!(&*group.step, "wait" | "done")) {

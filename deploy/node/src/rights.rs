@@ -2,7 +2,7 @@
 //! records.
 //!
 //! ```text
-//!   call of the peers port ---> Checked ------> its service
+//!   ports raft and peers   ---> Checked ------> its service
 //!                                                 |-- a transaction --> check_records: each record that it writes
 //!                                                 '-- a write --------> check_commands: each command of the books
 //!   admin port, of a node  ---> guard.rs ---> its endpoint
@@ -142,7 +142,7 @@ pub(super) fn check_caller(path: &str, request: &Extensions) -> Result<(), Strin
     caller.map_or(Ok(()), |caller| check(path, "", &caller.subject))
 }
 
-/// Services of the peers port, for those who may call them.
+/// Services of a port between nodes, for those who may call them.
 #[derive(Clone)]
 pub(super) struct Checked(pub Routes);
 

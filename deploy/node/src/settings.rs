@@ -86,7 +86,7 @@ mod tests {
             [("a1", "[[node]]", 7_000), ("b1", "[[node]] # b", 7_010), ("c1", "[[node]] # c", 7_020)]
         {
             plain.push_str(&format!("\n{header}\nid = \"{id}\"\ndata_dir = \"{id}\""));
-            let ports = ["peers", "edge", "admin", "etcd"].into_iter().zip(first..);
+            let ports = ["peers", "edge", "admin", "etcd", "raft"].into_iter().zip(first..);
             plain.extend(ports.map(|(name, port)| format!("\n{name} = \"localhost:{port}\"")));
         }
         let (mut section, mut text) = ("", String::new());

@@ -281,7 +281,8 @@ mod tests {
 
     #[test]
     fn a_restored_cluster_takes_up_no_boot_epoch_and_no_slot_of_the_old_one() {
-        let addresses = json!({ "peers": "h:1", "edge": "h:2", "admin": "h:3", "etcd": "h:4" });
+        let addresses =
+            json!({ "peers": "h:1", "edge": "h:2", "admin": "h:3", "etcd": "h:4", "raft": "h:5" });
         let node = |id: &str| {
             let mut node = addresses.clone();
             (node["id"], node["data_dir"]) = (json!(id), json!(id));

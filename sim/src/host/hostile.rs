@@ -79,8 +79,9 @@ struct Ports {
     /// Cluster id that Raft calls carry.
     cluster: String,
     etcd: Channel,
+    raft: Channel,
     peers: Channel,
-    /// Peers port of b1, in whose name the client speaks with the certificate of a1.
+    /// Raft's port of b1, in whose name the client speaks with the certificate of a1.
     victim: Channel,
     edge: HttpClient,
     admin: HttpClient,
@@ -126,15 +127,16 @@ impl Ports {
             node: node.id,
             cluster: cluster.disk_mark().to_owned(),
             etcd: channel(&node.etcd)?,
+            raft: channel(&node.raft)?,
             peers: channel(&node.peers)?,
-            victim: channel(&cluster.nodes[1].peers)?,
+            victim: channel(&cluster.nodes[1].raft)?,
             edge: HttpClient::new(Arc::clone(&net), &node.edge),
             admin: client_of(Arc::clone(&net), node),
         })
     }
 
     async fn send(&mut self, request: Request) -> Result<(), Status> {
-        let (etcd, peers) = (self.etcd.clone(), self.peers.clone());
+        let [etcd, raft, peers] = [&self.etcd, &self.raft, &self.peers].map(Channel::clone);
         match request {
             Request::Range(request) => KvClient::new(etcd).range(request).await.map(drop),
             Request::Put(request) => KvClient::new(etcd).put(request).await.map(drop),
@@ -150,15 +152,15 @@ impl Ports {
             Request::Ack(request) => ack(peers, request).await,
             Request::Redrive(request) => QueueClient::new(peers).redrive(request).await.map(drop),
             Request::Vote(request) => {
-                let request = to_this_disk(peers.clone(), &self.cluster, request, sender()).await?;
-                PeerClient::new(peers).vote(request).await.map(drop)
+                let request = to_this_disk(raft.clone(), &self.cluster, request, sender()).await?;
+                PeerClient::new(raft).vote(request).await.map(drop)
             }
-            Request::Beat(request) => beat(peers, &self.cluster, request, sender()).await,
+            Request::Beat(request) => beat(raft, &self.cluster, request, sender()).await,
             Request::BeatOfAnother { term } => {
                 let node = member_at(self.victim.clone(), &self.cluster).await?;
                 let vote = Some(raft_pb::Vote { term, node, committed: true });
                 let request = Some(raft_pb::AppendRequest { vote, ..raft_pb::AppendRequest::default() });
-                beat(peers, &self.cluster, raft_pb::BeatRequest { group: 0, request }, node).await
+                beat(raft, &self.cluster, raft_pb::BeatRequest { group: 0, request }, node).await
             }
             Request::DeepJsonToEdge => deep_json(&mut self.edge, Method::POST, "/v1/open").await,
             Request::DeepJsonToAdmin => deep_json(&mut self.admin, Method::PUT, "/v1/event").await,
@@ -167,26 +169,26 @@ impl Ports {
 }
 
 /// Asks for the member behind a port.
-async fn member_at(peers: Channel, cluster: &str) -> Result<u64, Status> {
+async fn member_at(raft: Channel, cluster: &str) -> Result<u64, Status> {
     let question = stamped(cluster, raft_pb::MeetRequest { group: 0, found: false }, sender(), None);
-    Ok(PeerClient::new(peers).meet(question).await?.into_inner().member)
+    Ok(PeerClient::new(raft).meet(question).await?.into_inner().member)
 }
 
 /// Addresses a message to the member behind the port.
 async fn to_this_disk<T>(
-    peers: Channel,
+    raft: Channel,
     cluster: &str,
     message: T,
     from: u64,
 ) -> Result<tonic::Request<T>, Status> {
-    let to = member_at(peers, cluster).await?;
+    let to = member_at(raft, cluster).await?;
     Ok(stamped(cluster, message, from, Some(to)))
 }
 
-async fn beat(peers: Channel, cluster: &str, request: raft_pb::BeatRequest, from: u64) -> Result<(), Status> {
+async fn beat(raft: Channel, cluster: &str, request: raft_pb::BeatRequest, from: u64) -> Result<(), Status> {
     let call = one_call(request.encode_to_vec());
-    let request = to_this_disk(peers.clone(), cluster, call, from).await?;
-    only_answer(PeerClient::new(peers).beats(request).await?.into_inner()).await.map(drop)
+    let request = to_this_disk(raft.clone(), cluster, call, from).await?;
+    only_answer(PeerClient::new(raft).beats(request).await?.into_inner()).await.map(drop)
 }
 
 /// Adds the metadata that members add.

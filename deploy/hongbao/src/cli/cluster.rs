@@ -15,8 +15,8 @@ use super::connection::DIR_VARIABLE;
 use crate::cluster_dir::{self, ClusterDir};
 use crate::output::{Format, print};
 
-/// Ports for peers, edge, link, admin and etcd.
-const PORTS: [u16; 5] = [7000, 7001, 7002, 7003, 2379];
+/// Ports for peers, edge, link, admin, etcd and Raft.
+const PORTS: [u16; 6] = [7000, 7001, 7002, 7003, 2379, 7005];
 
 #[derive(Debug, Subcommand)]
 pub(super) enum ClusterCommand {

@@ -129,7 +129,7 @@ fn fresh_nodes(base_port: u16) -> Result<Vec<Node>> {
         let first = base_port.checked_add(at * PORTS_PER_NODE);
         let first = first.filter(|port| *port <= u16::MAX - PORTS_PER_NODE);
         let first = first.context(ErrorKind::Invalid, format_args!("--base-port {base_port} is too high"))?;
-        let ports = [0, 1, 2, 3, 4].map(|port| first + port);
+        let ports = [0, 1, 2, 3, 4, 5].map(|port| first + port);
         nodes.push(cluster_dir::node(name.parse().expect("a node name"), "127.0.0.1", ports));
     }
     Ok(nodes)
