@@ -131,7 +131,7 @@ fn settle(cluster: &DevCluster, build: &Path, opened: &[Opened]) {
         let report = serde_json::from_str::<Value>(&ran.out).ok()?["report"].take();
         (report["complete"] == true && report["totals"]["mismatches"] == 0).then_some(())
     });
-    // The journals were on the disks.
+    // The end of the journals was on the disks.
     let accept = "--accept incomplete --reason restored";
     cluster.run(&format!("reconcile run --credit {accept} --build {build}")).expect(0);
     cluster.run(&format!("refund run --build {build} --yes")).expect(0);
@@ -159,6 +159,11 @@ fn after_all_disks_are_lost_a_new_cluster_has_everybodys_packets_and_the_event_g
     }
 
     let new = restore(&old, &file, &build);
+    let report = within(PATIENCE, "the books match the journals", || {
+        let ran = new.types("reconcile run --build BUILD -o json", &build);
+        (ran.code == 0).then(|| ran.json()["report"].take())
+    });
+    assert_eq!(report["unjournalled"]["count"], 0, "the snapshot has the entry of each of its packets");
     let first = opened[0].0.user;
     within(PATIENCE, "users see their packets", || crowd.listed(first).filter(|listed| !listed.is_empty()));
     let mut lost = 0;

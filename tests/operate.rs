@@ -401,7 +401,7 @@ fn the_journal_of_a_dead_node_is_compared_and_a_part_that_nobody_has_is_missed()
         let tickets = ["b1", "c1"].map(|node| cluster.data_dir(node).join("tickets"));
         tickets.iter().map(|builds| part(&find(builds, &Path::is_dir)?, number)).collect()
     };
-    for (user, number) in [(1, 0), (2, 1)] {
+    for (user, number) in [(1, 1), (2, 2)] {
         let token = cluster.user(user);
         let ticket = cluster.ticket("a1", &token);
         eventually("it is opened", || (cluster.open("b1", &token, &ticket).0 == 200).then_some(()));
@@ -414,8 +414,8 @@ fn the_journal_of_a_dead_node_is_compared_and_a_part_that_nobody_has_is_missed()
     });
     assert_eq!(compared["report"]["unjournalled"]["count"], 0);
 
-    let own = part(&build, 0).expect("it was collected");
-    for file in copies(0).expect("they are there").into_iter().chain([own]) {
+    let own = part(&build, 1).expect("it was collected");
+    for file in copies(1).expect("they are there").into_iter().chain([own]) {
         std::fs::remove_file(file).expect("removed");
     }
     cluster.types("reconcile run --build BUILD", &build).says(6, &["parts of the journals of a1"]);

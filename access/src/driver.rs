@@ -285,7 +285,8 @@ impl Driver {
         (self.state.issued, self.faults) = (BTreeMap::new(), BTreeMap::new());
         assert!(0 < boot_epoch, "sealing without a boot epoch");
         let sealed_as = if armed(Mutant::BootEpochReused) { 1 } else { boot_epoch };
-        let journal = Arc::new(Journal::new(event.build, issuer, signer));
+        let begin = || Journal::begin(event.build, issuer, signer, &*self.disk, &self.config.data_dir);
+        let journal = Arc::new(off_the_scheduler(begin));
         let exposures = Arc::new(Exposures::new(node, &roster));
         let users = Arc::new(UserStates::new(self.config.users_max));
         let restored = off_the_scheduler(|| users.restore(&*self.disk, &self.config.own_dir(), event.build));

@@ -10,9 +10,9 @@
 //! because the disk takes nothing or more records leave than it can write. Those are counted.
 //!
 //! Invariants: the entry is there before the ticket leaves; a process keeps one journal of each build, and the key that signs
-//! it is in no file.
+//! it is in no file. A journal begins with an empty chunk, so that one which is gone is told from one that ends early.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -40,12 +40,25 @@ pub struct Journal {
     issuer: Owner,
     key: SigningKey,
     lost: AtomicU64,
+    /// Number of the first chunk with entries.
+    first: u32,
 }
 
 impl Journal {
-    /// Begins the journal of a process, whose key is registered already.
-    pub fn new(build: BuildId, issuer: Owner, key: SigningKey) -> Journal {
-        Journal { build, issuer, key, lost: AtomicU64::new(0) }
+    /// Begins the journal of a process, whose key is registered already. Waits for the disk.
+    pub fn begin(
+        build: BuildId,
+        issuer: Owner,
+        key: SigningKey,
+        disk: &dyn Disk,
+        data_dir: &Path,
+    ) -> Journal {
+        let name = ChunkName { issuer, number: 0 };
+        let begun =
+            publish_chunk(disk, &build_dir(data_dir, build), name, &seal_chunk(build, name, &[], &key));
+        // Packets go out all the same, and their entries wait for the disk.
+        let begun = begun.inspect_err(|error| tracing::warn!(%name, %error, "the journal has not begun"));
+        Journal { build, issuer, key, lost: AtomicU64::new(0), first: u32::from(begun.is_ok()) }
     }
 
     /// Adds an entry to those of its user's shard, or counts it as lost if too many wait there.
@@ -65,7 +78,7 @@ pub async fn keep(
     count_lost: impl Fn(u64),
 ) {
     let dir = build_dir(&data_dir, journal.build);
-    let (mut chunk, mut number, mut written_at) = (Vec::new(), 0, Instant::now());
+    let (mut chunk, mut number, mut written_at) = (Vec::new(), journal.first, Instant::now());
     let mut is_over = false;
     loop {
         if !is_over {
@@ -110,7 +123,6 @@ pub async fn keep(
 mod tests {
     use std::collections::BTreeSet;
     use std::ops::Range;
-    use std::path::Path;
 
     use ticket::id::{FileNo, UserId};
     use ticket::journal::{held_chunks, open_chunk};
@@ -123,9 +135,9 @@ mod tests {
         JournalEntry { file: FileNo(1), index, user: UserId(u64::from(index) * 7) }
     }
 
-    fn journal() -> (Arc<Journal>, Arc<UserStates>) {
+    fn journal(dir: &Path) -> (Arc<Journal>, Arc<UserStates>) {
         let issuer = Owner { node: node("a1"), boot_epoch: 3 };
-        let journal = Journal::new(BUILD, issuer, SigningKey::from_bytes([7; 32]));
+        let journal = Journal::begin(BUILD, issuer, SigningKey::from_bytes([7; 32]), &RealDisk, dir);
         (Arc::new(journal), Arc::new(UserStates::new(1)))
     }
 
@@ -152,7 +164,10 @@ mod tests {
 
     #[tokio::test]
     async fn every_entry_is_written_within_a_second_and_the_rest_when_nothing_issues_any_more() {
-        let (dir, journal) = (tempfile::tempdir().expect("tempdir"), journal());
+        let dir = tempfile::tempdir().expect("tempdir");
+        let journal = journal(dir.path());
+        let begun = held_chunks(&RealDisk, &build_dir(dir.path(), BUILD)).expect("listed");
+        assert_eq!((begun.len(), written(dir.path()).len()), (1, 0), "it is there before the first packet");
         let place = (Arc::new(RealDisk) as Arc<dyn Disk>, dir.path().to_owned());
         let kept = tokio::spawn(keep(journal.clone(), place, |lost| assert_eq!(lost, 0)));
         add(&journal, 0..500);
@@ -165,7 +180,8 @@ mod tests {
 
     #[test]
     fn a_shake_never_waits_for_room_and_what_has_none_is_counted() {
-        let journal = journal();
+        let dir = tempfile::tempdir().expect("tempdir");
+        let journal = journal(dir.path());
         let all = 2 * u32::try_from(CHUNK_ENTRIES_MAX).expect("small");
         add(&journal, 0..all);
         let (mut chunk, (journal, users)) = (vec![entry(0)], journal);

@@ -18,12 +18,17 @@ use kvsvr::testing::{Fault, Injector, LocalKv};
 use proptest::prelude::*;
 use queue::api::{Delivery, Enqueued, NackCause, NewMessage, Queue, QueueError, Stats};
 use queue::testing::LocalQueue;
-use ticket::control::{EVENT_KEY, EventRecord, EventState, encode, key_list_key};
+use ticket::claims::Owner;
+use ticket::control::{
+    EVENT_KEY, EventRecord, EventState, FORMAT, IssuerRecord, encode, issuer_key, key_list_key,
+};
 use ticket::id::{PacketId, UserId};
+use ticket::journal::{ChunkName, JournalEntry, publish_chunk, seal_chunk};
 use ticket::keys::KeyList;
 use ticket::money::Fen;
 use ticket::open::OpenKeyring;
 use ticket::opening::Opening;
+use ticket::sign::SigningKey;
 use tokio::sync::watch;
 use world::UnixMs;
 use world::clock::ManualClock;
@@ -58,7 +63,23 @@ impl Scene {
         crate::fund::fund(&scene.kv, &scene.test.manifest).await.expect("funded");
         scene.test.preload(&scene.kv).await.expect("preloaded");
         scene.test.claim(&scene.kv).await;
+        scene.journal(("a1", 0), &[]).await;
         scene
+    }
+
+    /// Writes a chunk of a node's journal: these packets went to these users. Node a1 has claimed all.
+    pub async fn journal(&self, (node, number): (&str, u32), issues: &[(u64, usize)]) {
+        let (build, key) = (self.test.build, SigningKey::from_bytes([3; 32]));
+        let issuer = Owner { node: node.parse().expect("a node"), boot_epoch: 1 };
+        let record = IssuerRecord { format: FORMAT, key: key.verifying_key() };
+        self.kv.put(issuer_key(build, issuer).as_bytes(), &encode(&record)).await.expect("registered");
+        let entry = |(user, packet): &(u64, usize)| {
+            let Opening { file, index, .. } = self.test.packets[*packet];
+            JournalEntry { file, index, user: UserId(*user) }
+        };
+        let (name, entries) = (ChunkName { issuer, number }, issues.iter().map(entry).collect::<Vec<_>>());
+        let bytes = seal_chunk(build, name, &entries, &key);
+        publish_chunk(&RealDisk, self.test.dir.path(), name, &bytes).expect("published");
     }
 
     pub fn sources(&self, faults: Injector) -> Sources {

@@ -45,10 +45,12 @@ fn snapshot(now: UnixMs) -> IssuerSnapshot {
         ranges: vec![Arc::new(ShelfRange::new(place, RECORDS, &file, records))],
         last_share: Arc::default(),
         sealer: Arc::new(NodeSealer::new(key.expect("a key"), node, 1, EVENT, BUILD)),
-        journal: Arc::new(Journal::new(
+        journal: Arc::new(Journal::begin(
             BUILD,
             Owner { node, boot_epoch: 1 },
             SigningKey::from_bytes([1; 32]),
+            &RealDisk,
+            deployment.dir("a1"),
         )),
         histories: Arc::new(HistorySealer::new(&[7; 32], EVENT, BUILD)),
         event: Arc::new(event),

@@ -7,7 +7,7 @@
 //!    24    2  node        u16
 //!    26    4  boot epoch  u32  of the process
 //!    30    4  number      u32  of this chunk in the process's journal, from 0
-//!    34    4  count       u32  entries, at least one
+//!    34    4  count       u32  entries; none in the chunk by which a journal begins
 //!    38  16n  entries          file u32 | index u32 | user u64
 //!         32  digest           BLAKE3 of everything before it
 //!         64  signature        Ed25519 over the digest, by the key in the process's `IssuerRecord`
@@ -108,7 +108,7 @@ fn head(build: BuildId, name: ChunkName, count: usize) -> [u8; HEAD_LEN] {
 
 /// Returns the bytes of a chunk. `key` is the one that its process registered.
 pub fn seal_chunk(build: BuildId, name: ChunkName, entries: &[JournalEntry], key: &SigningKey) -> Vec<u8> {
-    assert!((1..=CHUNK_ENTRIES_MAX).contains(&entries.len()), "{} entries make no chunk", entries.len());
+    assert!(entries.len() <= CHUNK_ENTRIES_MAX, "{} entries make no chunk", entries.len());
     let mut bytes = head(build, name, entries.len()).to_vec();
     bytes.reserve_exact(entries.len() * ENTRY_LEN + DIGEST_LEN + SIGNATURE_LEN);
     for entry in entries {
@@ -135,7 +135,7 @@ pub fn open_chunk(
     let (content, digest) = content.split_last_chunk::<DIGEST_LEN>().ok_or_else(cut)?;
     let (found, body) = content.split_first_chunk::<HEAD_LEN>().ok_or_else(cut)?;
     let (entries, rest) = body.as_chunks::<ENTRY_LEN>();
-    if !rest.is_empty() || !(1..=CHUNK_ENTRIES_MAX).contains(&entries.len()) {
+    if !rest.is_empty() || CHUNK_ENTRIES_MAX < entries.len() {
         return Err(cut());
     }
     if *found != head(build, name, entries.len()) {

@@ -15,6 +15,7 @@ pub mod error;
 pub mod event;
 pub mod failover;
 pub mod http;
+pub mod issues;
 pub mod journal;
 pub mod keys;
 pub mod membership;

@@ -3,7 +3,6 @@
 //! Invariant: only the build directory that the active event names moves money; nothing is refunded while an
 //! open may still be acknowledged, the queue holds openings, or packets are pending.
 
-use std::collections::BTreeSet;
 use std::error::Error;
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,7 +21,7 @@ use queue::api::Queue;
 use ticket::claims::Owner;
 use ticket::control::{self, EventRecord, EventState, FORMAT, InstantRecord};
 use ticket::id::PacketId;
-use ticket::journal::{ChunkName, JournalEntry, held_chunks, open_chunk, publish_chunk};
+use ticket::journal::{JournalEntry, held_chunks, publish_chunk};
 use ticket::manifest::Manifest;
 use ticket::money::Fen;
 use tokio::time::Instant;
@@ -35,6 +34,7 @@ use crate::connection::{Connected, REPORT_WITHIN};
 use crate::distribute::BuildDir;
 use crate::error::{Context, ErrorKind, OpError, Result};
 use crate::http::json_body;
+use crate::issues::Chunks;
 use crate::people::{MoneyRequest, MoneyStep};
 use crate::{clients, event};
 
@@ -130,29 +130,12 @@ impl Money {
 
     /// Copies to the build directory what it lacks of the journals. What no node has is missing in the report.
     async fn collect_journals(&self, connected: &Connected) -> Result<()> {
-        let (build, dir) = (self.manifest().build, &self.build.path);
-        let (disk, nodes) = (&*self.build.disk, &connected.cluster.nodes);
-        let keys = journals::issuers(&*self.sources.kv, build).await?;
-        let mut held = held_chunks(disk, dir).context(ErrorKind::Other, "listing the journals")?;
-        let path = format!("/v1/builds/{build}/journals");
-        let lists = connected.ask_all::<BTreeSet<ChunkName>>(nodes, &path, REPORT_WITHIN).await;
-        for (node, (_, listed)) in nodes.iter().zip(lists) {
-            for name in listed.unwrap_or_default() {
-                if held.contains(&name) {
-                    continue;
-                }
-                let copied = async {
-                    let bytes = connected.read_file(node, &format!("{path}/{name}")).await?;
-                    let key =
-                        keys.get(&name.issuer).context(ErrorKind::Unverified, "nobody may have signed it")?;
-                    open_chunk(build, name, &bytes, key).context(ErrorKind::Unverified, "checking it")?;
-                    publish_chunk(disk, dir, name, &bytes).context(ErrorKind::Other, "writing it")
-                };
-                if let Err(failure) = copied.await {
-                    tracing::warn!(%name, node = %node.id, %failure, "a part of a journal was not copied");
-                    continue;
-                }
-                held.insert(name);
+        let (disk, dir) = (&*self.build.disk, &self.build.path);
+        let held = held_chunks(disk, dir).context(ErrorKind::Other, "listing the journals")?;
+        let mut chunks = Chunks::list(connected, &*self.sources.kv, self.manifest().build, held).await?;
+        while let Some((name, bytes)) = chunks.fetch().await {
+            if let Err(error) = publish_chunk(disk, dir, name, &bytes) {
+                tracing::warn!(%name, %error, "a part of a journal cannot be written to the build directory");
             }
         }
         Ok(())

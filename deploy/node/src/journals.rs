@@ -85,7 +85,9 @@ impl JournalStore {
             Some(room) => *room,
             None => self.store.roster(build)?.files.iter().map(|file| u64::from(file.count)).sum(),
         };
-        let room = room.checked_sub(entries.len() as u64).context(
+        // Only the first chunk may be empty for nothing: there would be no end of them.
+        let taken = entries.len().max(usize::from(0 < name.number));
+        let room = room.checked_sub(taken as u64).context(
             ErrorKind::Refused,
             format_args!("{name}: its process says that it issued more records than the build has"),
         )?;
@@ -192,7 +194,7 @@ mod tests {
         assert_eq!(take(0, 1, &key), Ok(()));
         assert_eq!(take(0, 1, &other), Ok(()), "it is there already");
         assert_eq!(take(1, 1, &key), Ok(()));
-        assert_eq!(take(2, 1, &key), Err(ErrorKind::Refused));
+        assert_eq!([1, 0].map(|count| take(2, count, &key)), [Err(ErrorKind::Refused); 2]);
         assert_eq!(journals.held(BUILD).expect("listed"), BTreeSet::from([name(0), name(1)]));
 
         let (take, key) = (&take, &key);

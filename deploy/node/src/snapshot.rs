@@ -1,8 +1,10 @@
 //! All groups of a cluster as one file, taken while it runs, and what a cluster made of it begins with.
 //!
 //! ```text
-//!   list, group, group, ...      each as `kvsvr::snapshot` writes a group
+//!   list, group, ..., chunk, ..., end     each as `kvsvr::snapshot` writes a group
 //!   list     group u32 -> its clock u64, in the order in which the groups follow
+//!   chunk    "<build>/<name>" -> a chunk of a journal of issue
+//!   end      no pair. What a node gives ends with the groups: no node has all journals
 //! ```
 //! Groups are pinned one after another, while money moves between them. An opening goes through the queue into
 //! the books, so the queue is pinned first, and delivers nothing until the books are pinned as well.
@@ -12,9 +14,10 @@
 //! process of it has the number of one of the old one's.
 
 use std::collections::BTreeMap;
-use std::io::{self, Read};
+use std::io::{self, BufRead, BufReader, Read};
 use std::time::Duration;
 
+use access::deployed::build_dir;
 use access::records::{self, put};
 use admin::clients;
 use admin::config::{CONTROL_GROUP, Cluster, QUEUE_GROUPS_FROM, SYSTEM_GROUP, group_name};
@@ -42,10 +45,13 @@ use serde::de::DeserializeOwned;
 use ticket::control::{
     BOOT_PREFIX, BootRecord, EVENT_KEY, EventRecord, FORMAT, boot_key, decode, key_list_key,
 };
+use ticket::id::BuildId;
+use ticket::journal::{ChunkName, publish_chunk};
 use ticket::keys::KeyList;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
+use world::disk::{Disk, RealDisk};
 use world::subject::PersonRole;
 use world::{GroupId, UnixMs, rng};
 
@@ -145,6 +151,47 @@ fn write(groups: &[(GroupId, PinnedState)], sink: Sink<'_>) -> Result<(), Engine
     Ok(())
 }
 
+/// Returns what follows the groups for a chunk of a journal or, for `None`, at the end.
+pub fn journal_part(chunk: Option<(BuildId, ChunkName, &[u8])>) -> Bytes {
+    let mut part = Vec::new();
+    let mut sink = |piece: Bytes| {
+        part.extend_from_slice(&piece);
+        true
+    };
+    let written = snapshot::write(0, &mut sink, |visit: Visit<'_>| {
+        let _ = chunk.map(|(build, name, bytes)| visit(format!("{build}/{name}").as_bytes(), bytes));
+        Ok(())
+    });
+    written.expect("no engine is read");
+    part.into()
+}
+
+/// Reads what follows the groups, and hands on each chunk whose digest is right.
+fn read_journals(
+    mut source: impl BufRead,
+    mut take: impl FnMut(BuildId, ChunkName, &[u8]) -> io::Result<()>,
+) -> io::Result<()> {
+    if source.fill_buf()?.is_empty() {
+        return Ok(());
+    }
+    let mut parts = Reader::new(source);
+    loop {
+        parts.begin()?;
+        let pairs = parts.by_ref().collect::<io::Result<Vec<_>>>()?;
+        if pairs.is_empty() {
+            return parts.end();
+        }
+        for (key, bytes) in pairs {
+            let key = String::from_utf8_lossy(&key);
+            let place =
+                key.split_once('/').and_then(|(build, name)| build.parse().ok().zip(name.parse().ok()));
+            let wrong = || io::Error::new(io::ErrorKind::InvalidData, "more follows than journals of issue");
+            let (build, name) = place.ok_or_else(wrong)?;
+            take(build, name, &bytes)?;
+        }
+    }
+}
+
 /// Content of a snapshot whose digests are right.
 #[derive(Debug, Serialize)]
 pub struct Contents {
@@ -153,6 +200,8 @@ pub struct Contents {
     pub groups: BTreeMap<String, u64>,
     pub data_groups: u32,
     pub partitions: u32,
+    /// Chunks of journals of issue.
+    pub journal_chunks: u64,
 }
 
 struct Snapshot<R> {
@@ -183,7 +232,8 @@ impl<R: Read> Snapshot<R> {
 
 /// Reads a snapshot to its end. The error says what is wrong with it.
 pub fn verify(source: &mut dyn Read) -> io::Result<Contents> {
-    let mut snapshot = Snapshot::open(source)?;
+    let mut source = BufReader::new(source);
+    let mut snapshot = Snapshot::open(&mut source)?;
     let (saved_ms, mut groups) = (snapshot.saved(), BTreeMap::new());
     let (mut data_groups, mut partitions) = (0, 0);
     for (group, _) in &snapshot.groups {
@@ -196,18 +246,22 @@ pub fn verify(source: &mut dyn Read) -> io::Result<Contents> {
             GroupId(_) => data_groups += 1,
         }
     }
-    snapshot.pairs.end()?;
-    Ok(Contents { saved_ms, groups, data_groups, partitions })
+    let mut journal_chunks = 0;
+    read_journals(source, |_, _, _| {
+        journal_chunks += 1;
+        Ok(())
+    })?;
+    Ok(Contents { saved_ms, groups, data_groups, partitions, journal_chunks })
 }
 
-/// Puts all groups on one new disk. `now` has to be the same for all disks of the new cluster.
+/// Puts all groups on one new disk, and the journals on all. `now` has to be the same for all disks of the new cluster.
 pub async fn restore(
-    source: impl Read,
+    mut source: impl BufRead,
     cluster: &Cluster,
     (engines, voters): (&Engines, &[(MemberId, String)]),
     now: UnixMs,
 ) -> io::Result<()> {
-    let mut snapshot = Snapshot::open(source)?;
+    let mut snapshot = Snapshot::open(&mut source)?;
     let saved = snapshot.saved();
     let now = now.max(saved);
     let keep = |_: &mut Txn<'_>| Ok(());
@@ -222,7 +276,12 @@ pub async fn restore(
             data => disk.put(engines, data_machine(cluster, data), pairs, &keep).await?,
         }
     }
-    Ok(())
+    read_journals(source, |build, name, bytes| {
+        let voters = cluster.nodes.iter().filter(|node| cluster.is_voter(node.id));
+        let dirs = voters.map(|node| build_dir(&node.data_dir, build));
+        let mut lacking = dirs.filter(|dir| !RealDisk.exists(&name.path_in(dir)));
+        lacking.try_for_each(|dir| publish_chunk(&RealDisk, &dir, name, bytes))
+    })
 }
 
 /// Changes the cluster's own records for what may have happened after the snapshot was `saved`.
@@ -278,6 +337,23 @@ mod tests {
 
     use super::*;
     use crate::steer::tests::event;
+
+    #[test]
+    fn journals_are_read_back_whole_or_not_at_all() {
+        let chunk = (BuildId([7; 16]), "a1-3-0.hbj".parse().expect("a name"), &b"entries"[..]);
+        let [part, end] = [Some(chunk), None].map(journal_part);
+        let count = |parts: &[&Bytes]| {
+            let (bytes, mut count) = (parts.iter().flat_map(|part| part.to_vec()).collect::<Vec<u8>>(), 0);
+            let read = read_journals(&bytes[..], |build, name, bytes| {
+                assert_eq!((build, name, bytes), chunk);
+                count += 1;
+                Ok(())
+            });
+            read.ok().map(|()| count)
+        };
+        assert_eq!([count(&[]), count(&[&end]), count(&[&part, &part, &end])], [0, 0, 2].map(Some));
+        assert_eq!([count(&[&part]), count(&[&end, &part])], [None, None]);
+    }
 
     #[test]
     fn a_restored_cluster_takes_up_no_boot_epoch_and_no_slot_of_the_old_one() {

@@ -6,6 +6,7 @@
 //!   no journal has it, and nobody had claimed it ........ a difference
 //!                      and a process had ................ unjournalled: a process that is killed loses a second
 //!                                        over seconds ... its journal is missing: the report is incomplete
+//!                                        without a chunk  the same: every journal has one before the first packet
 //! ```
 //! The journals lie in the build directory, where they were collected from all nodes. A restored cluster has lost
 //! journals and claims: in slots that had begun by then, what nobody had claimed counts as unjournalled.
@@ -192,8 +193,12 @@ impl<'a> Journals<'a> {
         if let Some(what) = self.contradiction {
             auditor.finding(Finding::Unreadable { what });
         }
-        let long = |(first, last): &(UnixMs, UnixMs)| LOST_MS_MAX < last.0 - first.0;
-        self.missing.extend(self.unjournalled.iter().filter(|(_, span)| long(span)).map(|(owner, _)| *owner));
+        let begun: BTreeSet<Owner> = self.chunks.iter().map(|name| name.issuer).collect();
+        for (owner, (first, last)) in &self.unjournalled {
+            if !begun.contains(owner) || LOST_MS_MAX < last.0 - first.0 {
+                self.missing.insert(*owner);
+            }
+        }
         let name = |Owner { node, boot_epoch }: &Owner| format!("{node} (start {boot_epoch})");
         auditor.report.missing_journals = self.missing.iter().map(name).collect();
     }

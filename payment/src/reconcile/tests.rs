@@ -4,17 +4,13 @@
 use kvsvr::api::{ControlOp, Kv};
 use kvsvr::testing::{Fault, Injector, LocalKv};
 use proptest::prelude::*;
-use ticket::claims::Owner;
-use ticket::control::{ClaimPlace, EventState, FORMAT, IssuerRecord, encode, issuer_key, key_list_key};
+use ticket::control::{ClaimPlace, EventState, encode, key_list_key};
 use ticket::id::{BuildId, FileNo, KeyId, PacketId, SlotNo, UserId};
-use ticket::journal::{ChunkName, JournalEntry, publish_chunk, seal_chunk};
 use ticket::keys::KeyList;
 use ticket::money::Fen;
 use ticket::opening::Opening;
 use ticket::proof::PROOF_LEN;
-use ticket::sign::SigningKey;
 use world::UnixMs;
-use world::disk::RealDisk;
 
 use super::credit::{CreditError, Credited, credit_through};
 use super::plan::{Difference, Tally};
@@ -285,26 +281,11 @@ async fn forged_and_repeated_messages_are_listed_with_their_reasons() {
     assert_eq!((report.unread_messages, report.mismatches.get("queue")), (1, Some(&1)));
 }
 
-/// Writes a chunk of a node's journal: these packets went to these users. Node a1 has claimed all.
-async fn journal(scene: &Scene, (node, number): (&str, u32), issues: &[(u64, usize)]) {
-    let (build, key) = (scene.test.build, SigningKey::from_bytes([3; 32]));
-    let issuer = Owner { node: node.parse().expect("a node"), boot_epoch: 1 };
-    let record = IssuerRecord { format: FORMAT, key: key.verifying_key() };
-    scene.kv.put(issuer_key(build, issuer).as_bytes(), &encode(&record)).await.expect("registered");
-    let entry = |(user, packet): &(u64, usize)| {
-        let Opening { file, index, .. } = scene.test.packets[*packet];
-        JournalEntry { file, index, user: UserId(*user) }
-    };
-    let (name, entries) = (ChunkName { issuer, number }, issues.iter().map(entry).collect::<Vec<_>>());
-    let bytes = seal_chunk(build, name, &entries, &key);
-    publish_chunk(&RealDisk, scene.test.dir.path(), name, &bytes).expect("published");
-}
-
 #[tokio::test(start_paused = true)]
 async fn a_packet_that_was_issued_to_another_user_is_found_and_never_credited() {
     let (scene, _) = Scene::settled(&[(1, 1), (2, 6)]).await;
     assert_eq!(scene.clean_report("the node was killed").await.unjournalled.count, 2);
-    journal(&scene, ("a1", 0), &[(1, 1), (9, 6)]).await;
+    scene.journal(("a1", 1), &[(1, 1), (9, 6)]).await;
     let report = scene.report().await;
     let expected = |finding: &Finding| {
         matches!(finding, Finding::Row { user: UserId(2), difference: Difference::OtherUser, .. })
@@ -324,7 +305,7 @@ async fn of_a_node_whose_keys_leaked_only_what_its_journal_says_is_credited() {
     scene.enqueue(&scene.test.openings(&[(1, 0), (2, 5)])).await;
     let settler = scene.settler_with(Injector::default(), scene.test.keyring(keys.clone()));
     assert_eq!(settler.settle_once().await, Ok((2, 2)));
-    journal(&scene, ("a1", 0), &[(1, 0)]).await;
+    scene.journal(("a1", 1), &[(1, 0)]).await;
     assert_eq!(scene.report().await.totals.pending, 2);
     let credited = scene.credit(Injector::default(), &keys).await.expect("no faults here");
     assert_eq!((credited.count, credited.rejected), (1, 1));
@@ -333,7 +314,7 @@ async fn of_a_node_whose_keys_leaked_only_what_its_journal_says_is_credited() {
 #[tokio::test(start_paused = true)]
 async fn a_journal_takes_nothing_from_the_users_of_other_nodes() {
     let (scene, _) = Scene::settled(&[(1, 1), (2, 6)]).await;
-    journal(&scene, ("b1", 0), &[(9, 1), (9, 6)]).await;
+    scene.journal(("b1", 0), &[(9, 1), (9, 6)]).await;
     let report = scene.report().await;
     assert_eq!((report.totals.mismatches, report.missing_journals), (0, vec!["b1 (start 1)".to_owned()]));
     assert_eq!(scene.credit_all().await.count, 2);
@@ -342,7 +323,7 @@ async fn a_journal_takes_nothing_from_the_users_of_other_nodes() {
 #[tokio::test(start_paused = true)]
 async fn packets_that_nobody_had_claimed_or_that_were_issued_twice_are_found() {
     let (scene, _) = Scene::settled(&[(1, 1), (3, 9)]).await;
-    journal(&scene, ("a1", 0), &[(5, 1), (1, 1), (3, 10)]).await;
+    scene.journal(("a1", 1), &[(5, 1), (1, 1), (3, 10)]).await;
     let place = ClaimPlace { slot: SlotNo(0), file: FileNo(1), from: 0, generation: 0 };
     let key = place.key(scene.test.build).into_bytes();
     scene.kv.txn(Vec::new(), vec![ControlOp::Delete(key.into())]).await.expect("deleted");
@@ -364,22 +345,22 @@ async fn what_a_node_claimed_and_gave_to_nobody_is_counted_to_the_fen() {
     let (scene, _) = Scene::settled(&[(1, 1), (2, 6)]).await;
     let report = scene.clean_report("the node was killed").await;
     assert_eq!(report.skipped, Tally { count: 30, fen: report.totals.unissued_fen });
-    journal(&scene, ("a1", 0), &[(1, 1), (2, 6), (3, 9)]).await;
+    scene.journal(("a1", 1), &[(1, 1), (2, 6), (3, 9)]).await;
     assert_eq!(scene.clean_report("one was issued and not opened").await.skipped.count, 29);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_report_without_all_journals_is_not_clean() {
     let (scene, _) = Scene::settled(&[(1, 1), (2, 6)]).await;
-    journal(&scene, ("a1", 1), &[(1, 1)]).await;
+    scene.journal(("a1", 2), &[(1, 1)]).await;
     let report = scene.report().await;
     assert_eq!(
         (report.missing_journals.clone(), report.totals.mismatches),
         (vec!["a1 (start 1)".to_owned()], 0)
     );
     assert!(report.complete && !report.clean());
-    journal(&scene, ("a1", 0), &[(2, 6)]).await;
-    scene.clean_report("the first chunk is there").await;
+    scene.journal(("a1", 1), &[(2, 6)]).await;
+    scene.clean_report("the chunk before it is there").await;
     // A killed process loses a second of its journal, not ten.
     for (packet, issued_ms) in [(9, 1_000), (17, 11_000)] {
         let row = Row::of(&scene.test.opening(4, packet), RowState::Pending);
@@ -387,6 +368,14 @@ async fn a_report_without_all_journals_is_not_clean() {
     }
     let report = scene.report().await;
     assert_eq!((report.missing_journals.len(), report.unjournalled.count), (1, 2), "{:?}", report.findings);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_journal_that_is_gone_is_missing_however_few_packets_it_had() {
+    let (scene, _) = Scene::settled(&[(1, 1)]).await;
+    scene.clean_report("the node was killed").await;
+    std::fs::remove_dir_all(scene.test.dir.path().join("journals")).expect("removed");
+    assert_eq!(scene.report().await.missing_journals, ["a1 (start 1)"]);
 }
 
 /// Seed 331220: its range was returned between two deliveries.

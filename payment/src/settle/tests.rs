@@ -121,7 +121,9 @@ async fn a_restored_cluster_pays_what_nobody_had_claimed_in_a_slot_that_had_begu
         let reason = stored.rejections[&(opening.packet, opening.user)].reason;
         assert_eq!(reason, Reason::NotClaimed, "{}", opening.packet);
     }
-    assert_eq!(scene.clean_report("no journal is left").await.unjournalled.count, 1);
+    let report = scene.report().await;
+    assert_eq!((report.totals.mismatches, report.unjournalled.count), (0, 1), "{:?}", report.findings);
+    assert_eq!(report.missing_journals.len(), 1, "the process that issued it is forgotten");
 }
 
 #[tokio::test(start_paused = true)]

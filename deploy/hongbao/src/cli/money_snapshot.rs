@@ -3,10 +3,17 @@
 //!
 //! Invariant: as in `snapshot`. Besides, a restored event issues nothing until somebody resumes it.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
+use access::records;
+use admin::clients;
 use admin::config::Cluster;
+use admin::connection::Connected;
 use admin::error::{ErrorKind, OpError, Result};
+use admin::issues::Chunks;
+use bytes::Bytes;
 use clap::Subcommand;
 use node::snapshot::{self, Contents};
 use replica::host::Engines;
@@ -20,6 +27,9 @@ use super::connection::Target;
 use super::snapshot::{Made, NewCluster, PIECES_WAITING_MAX, START, failed, length, open, receive};
 use crate::output::{Format, grouped, print, table};
 
+/// Time after which the entry of a packet that has left is in a chunk.
+const JOURNALLED_AFTER: Duration = Duration::from_millis(1_500);
+
 #[derive(Debug, Subcommand)]
 pub(super) enum MoneyCommand {
     /// Everything that a cluster keeps as one file, and a new cluster made of it
@@ -29,7 +39,7 @@ pub(super) enum MoneyCommand {
 
 #[derive(Debug, Subcommand)]
 pub(super) enum MoneySnapshotCommand {
-    /// Write books, queue, claims, the event and the keys of etcd's clients into a file; the event goes on
+    /// Write books, queue, claims, journals, the event and the keys of etcd's clients into a file; the event goes on
     Save {
         /// Path of the snapshot; a file that is there is replaced
         file: PathBuf,
@@ -71,7 +81,8 @@ pub(super) async fn run(MoneyCommand::Snapshot(command): MoneyCommand, format: F
         let groups = contents.groups.iter().map(|(group, pairs)| [group.clone(), grouped(*pairs)]);
         let rows = table(&["group", "pairs"], groups);
         let (saved, bytes) = (format.time(contents.saved_ms, ""), grouped(bytes));
-        format!("{rows}\n{}: as of {saved}, {bytes} bytes, digests right", file.display())
+        let journals = format!("{} chunks of journals", grouped(contents.journal_chunks));
+        format!("{rows}\n{}: as of {saved}, {journals}, {bytes} bytes, digests right", file.display())
     })
 }
 
@@ -84,7 +95,10 @@ async fn save(file: &Path, target: &Target) -> Result<Contents> {
     let mut refusals = Vec::new();
     for (id, _) in connected.cluster.voters() {
         let (pieces, arriving) = mpsc::channel(PIECES_WAITING_MAX);
-        let sent = connected.download(connected.cluster.node(id)?, "/v1/snapshot", pieces);
+        let sent = async {
+            connected.download(connected.cluster.node(id)?, "/v1/snapshot", pieces.clone()).await?;
+            send_journals(&connected, pieces).await.map_err(OpError::of_read)
+        };
         match tokio::join!(sent, receive(file, arriving, snapshot::verify)) {
             (Ok(()), received) => return received,
             (Err(error), _) if error.is_transient() => refusals.push(error.of(id).message),
@@ -92,6 +106,22 @@ async fn save(file: &Path, target: &Target) -> Result<Contents> {
         }
     }
     Err(OpError::new(ErrorKind::Unavailable, format!("no node gave a snapshot:\n{}", refusals.join("\n"))))
+}
+
+/// Sends the active event's journals of issue, as far as the nodes that answer have them.
+async fn send_journals(connected: &Connected, pieces: mpsc::Sender<Bytes>) -> Result<()> {
+    let kv = clients::kv(&connected.cluster, &connected.net, connected.near().await);
+    if let Some(event) = records::event(&kv).await? {
+        let build = event.record.build;
+        tokio::time::sleep(JOURNALLED_AFTER).await;
+        let mut chunks = Chunks::list(connected, &kv, build, BTreeSet::new()).await?;
+        while let Some((name, bytes)) = chunks.fetch().await
+            && pieces.send(snapshot::journal_part(Some((build, name, &bytes)))).await.is_ok()
+        {}
+    }
+    // A receiver that has given up says why.
+    let _ = pieces.send(snapshot::journal_part(None)).await;
+    Ok(())
 }
 
 async fn restore(file: &Path, new: &NewCluster, format: Format) -> Result<()> {

@@ -1,0 +1,78 @@
+//! Journals of issue, fetched from whichever nodes hold them.
+//!
+//! Invariant: a chunk is handed on once, and only as its process has signed it.
+//!
+//! Not here: the journal of commands (`journal.rs`).
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use bytes::Bytes;
+use kvsvr::api::Kv;
+use payment::reconcile::journals::issuers;
+use ticket::claims::Owner;
+use ticket::id::BuildId;
+use ticket::journal::{ChunkName, open_chunk};
+use ticket::sign::VerifyingKey;
+
+use crate::config::Node;
+use crate::connection::{Connected, REPORT_WITHIN};
+use crate::error::{Context, ErrorKind, Result};
+
+/// Chunks of one build that are still to be fetched.
+pub struct Chunks<'a> {
+    connected: &'a Connected,
+    build: BuildId,
+    keys: BTreeMap<Owner, VerifyingKey>,
+    held: BTreeSet<ChunkName>,
+    copies: VecDeque<(&'a Node, ChunkName)>,
+}
+
+impl<'a> Chunks<'a> {
+    /// Asks all nodes what they have beyond the chunks that are `held`. Those that do not answer are left out.
+    pub async fn list(
+        connected: &'a Connected,
+        kv: &dyn Kv,
+        build: BuildId,
+        held: BTreeSet<ChunkName>,
+    ) -> Result<Chunks<'a>> {
+        let (keys, nodes) = (issuers(kv, build).await?, &connected.cluster.nodes);
+        let path = format!("/v1/builds/{build}/journals");
+        let lists = connected.ask_all::<BTreeSet<ChunkName>>(nodes, &path, REPORT_WITHIN).await;
+        let mut copies = VecDeque::new();
+        for (node, (_, listed)) in nodes.iter().zip(lists) {
+            copies.extend(listed.unwrap_or_default().difference(&held).map(|name| (node, *name)));
+        }
+        Ok(Chunks { connected, build, keys, held, copies })
+    }
+
+    /// Returns the next chunk of which some node has a sound copy.
+    pub async fn fetch(&mut self) -> Option<(ChunkName, Bytes)> {
+        while let Some((node, name)) = self.copies.pop_front() {
+            if self.held.contains(&name) {
+                continue;
+            }
+            match self.read(node, name).await {
+                Ok(bytes) => {
+                    self.held.insert(name);
+                    return Some((name, bytes));
+                }
+                Err(failure) => {
+                    tracing::warn!(%name, node = %node.id, %failure, "a part of a journal was not copied");
+                    // A node that stands still would be waited for once a chunk.
+                    if failure.is_transient() {
+                        self.copies.retain(|(holder, _)| holder.id != node.id);
+                    }
+                }
+            }
+        }
+        None
+    }
+
+    async fn read(&self, node: &Node, name: ChunkName) -> Result<Bytes> {
+        let key = self.keys.get(&name.issuer).context(ErrorKind::Unverified, "nobody may have signed it")?;
+        let path = format!("/v1/builds/{}/journals/{name}", self.build);
+        let bytes = self.connected.read_file(node, &path).await?;
+        open_chunk(self.build, name, &bytes, key).context(ErrorKind::Unverified, "checking it")?;
+        Ok(bytes)
+    }
+}
