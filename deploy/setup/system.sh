@@ -16,6 +16,10 @@ needs=(
   "libprotobuf-dev    definitions that build includes                 compgen -G /usr/include/google/protobuf/descriptor.proto"
   "iproute2       tests that cut zones off in network namespaces      command -v ip"
   "faketime       the test of a node whose wall clock is wrong        command -v faketime"
+  "age            the test of wrapped keys                           command -v age"
+  "softhsm2       the same, with a PKCS#11 token                      command -v softhsm2-util"
+  "opensc         pkcs11-tool, which speaks to it                     command -v pkcs11-tool"
+  "openssl        encrypts for that token                             command -v openssl"
   "tini           the gate: collects orphaned processes as any init   command -v tini"
   "$@"
 )

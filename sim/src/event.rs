@@ -79,7 +79,7 @@ impl Minted {
         let (mut secrets, roles) = (BTreeMap::new(), all_roles());
         for node in nodes {
             let own = at(&node.to_string());
-            built.install_secrets(*node, &roles, &own)?;
+            built.install_secrets(*node, &roles, &own, None)?;
             secrets.insert(*node, read_tree(&own)?);
         }
         let mut chance = stream(seed, Purpose::Secrets, 0);

@@ -181,6 +181,8 @@ fn cluster(knobs: &Knobs, nodes: &[NodeId], minted: &Minted) -> Cluster {
         link: Some(format!("{id}:7002")),
         admin: format!("{id}:7003"),
         etcd: format!("{id}:2379"),
+        wrap_command: None,
+        unwrap_command: None,
     };
     Cluster {
         id: None,

@@ -22,6 +22,7 @@
 
 #[cfg(feature = "open")]
 pub mod slots;
+pub mod wrap;
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -75,7 +76,8 @@ pub struct KeyTextError(Cow<'static, str>);
 
 impl KeyTextError {
     const FORMAT: KeyTextError = KeyTextError(Cow::Borrowed(
-        "it is not a key file of this program: expected one line that starts with \"hongbao-key-1\"",
+        "it is not a key file of this program: expected one line that starts with \"hongbao-key-1\". If it is \
+         wrapped, name the command that unwraps it: in HONGBAO_UNWRAP, or as a node's unwrap_command",
     ));
     pub(crate) const DAMAGED: KeyTextError =
         KeyTextError(Cow::Borrowed("the key in it is damaged: copy the file again from where it was made"));
@@ -127,13 +129,17 @@ pub(crate) fn load_key<T>(
     parse: impl FnOnce(&str) -> Result<T, KeyTextError>,
 ) -> Result<T, FileError> {
     let bytes = Zeroizing::new(disk.read(path).map_err(|cause| FileError::new(path, cause))?);
+    let bytes = wrap::unwrapped(&bytes).map_err(|cause| FileError::new(path, cause))?;
     let text = std::str::from_utf8(&bytes).map_err(|_| KeyTextError::FORMAT);
     text.and_then(parse).map_err(|cause| FileError::new(path, cause))
 }
 
-/// Gives a key its file, whose text the key's own `to_text` and `parse` write and read.
+/// Gives a key its file, whose text the key's own `to_text` and `parse` write and read. `$command` wraps it.
 macro_rules! key_file {
     ($key:ident) => {
+        crate::keys::key_file!($key, crate::keys::wrap::own_command());
+    };
+    ($key:ident, $command:expr) => {
         impl $key {
             pub fn load(
                 disk: &dyn world::disk::Disk,
@@ -144,7 +150,8 @@ macro_rules! key_file {
 
             /// Publishes the key file, readable by its owner only.
             pub fn publish(&self, path: &std::path::Path) -> std::io::Result<()> {
-                world::disk::Disk::publish(&world::disk::RealDisk, path, self.to_text().as_bytes())
+                let file = crate::keys::wrap::wrapped($command.as_deref(), &self.to_text())?;
+                world::disk::Disk::publish(&world::disk::RealDisk, path, &file)
             }
         }
     };

@@ -133,7 +133,7 @@ impl VerifyingKey {
     }
 }
 
-key_file!(VerifyingKey);
+key_file!(VerifyingKey, None::<String>);
 
 impl fmt::Display for VerifyingKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -77,6 +77,23 @@ pub struct TlsReport {
     pub takes_plain: bool,
 }
 
+/// A node's machine, as `hongbao doctor` judges it.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct MachineReport {
+    /// Version of the program that runs.
+    pub version: String,
+    /// [`Cluster::digest`](crate::config::Cluster::digest) of the file with which it has started.
+    pub cluster: Digest,
+    /// Files and connections that it may have open.
+    pub descriptors: u64,
+    pub disk_bytes: u64,
+    pub disk_free_bytes: u64,
+    /// Median time to make a small file durable, with its folder.
+    pub sync_us: u64,
+    /// Keys of builds that lie on its disk unwrapped.
+    pub plain_keys: usize,
+}
+
 /// Certificates that nobody shall believe any more. The time of each is set by the node that is asked.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]

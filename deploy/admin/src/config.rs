@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
+use ticket::digest::Digest;
 use ticket::sign::VerifyingKey;
 use world::disk::{Disk, RealDisk};
 use world::net::{IDLE_TIMEOUT_MS, Net, TcpNet, Tls, TlsNet};
@@ -127,6 +128,12 @@ pub struct Node {
     pub admin: String,
     /// The etcd v3 API: for programs.
     pub etcd: String,
+    /// Shell command by which `deploy keys` encrypts this node's keys of a build, from standard input to standard output.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub wrap_command: Option<String>,
+    /// Shell command by which the node decrypts them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unwrap_command: Option<String>,
 }
 
 impl Node {
@@ -254,6 +261,12 @@ impl Cluster {
             if !ids.insert(node.id) {
                 return Err(format!("node {}: listed twice; give each machine its own id", node.id));
             }
+            if node.wrap_command.is_some() != node.unwrap_command.is_some() {
+                return Err(format!(
+                    "node {}: give both wrap_command and unwrap_command, or neither",
+                    node.id
+                ));
+            }
             for address in node.addresses() {
                 let parts = address.rsplit_once(':');
                 if parts.is_none_or(|(host, port)| host.is_empty() || port.parse::<u16>().is_err()) {
@@ -300,6 +313,14 @@ impl Cluster {
             true => Err("name: leave the slash out: in session tokens the event stands behind it".to_owned()),
             false => Ok(()),
         }
+    }
+
+    /// Returns the digest of all that has to be the same on every machine: everything but paths.
+    pub fn digest(&self) -> Digest {
+        let mut same =
+            Cluster { tls_dir: None, admin_token_file: None, history_key_file: None, ..self.clone() };
+        same.nodes.iter_mut().for_each(|node| node.data_dir.clear());
+        Digest::of(&ticket::control::encode(&same))
     }
 
     pub fn disk_mark(&self) -> &str {

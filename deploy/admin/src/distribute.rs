@@ -17,6 +17,7 @@ use ticket::control::{EventRecord, EventState, FORMAT, SlotWindow};
 use ticket::digest::Digest;
 use ticket::id::FileNo;
 use ticket::keys::slots::ZONES;
+use ticket::keys::wrap::wrapped;
 use ticket::keys::{BuildSecret, ProofMaster, SealMaster};
 use ticket::manifest::{Manifest, Roster, load_signed, signature_path};
 use ticket::sign::VerifyingKey;
@@ -76,8 +77,14 @@ impl BuildDir {
     }
 
     /// Gives a node what its roles need of this build's secrets, and takes away what they do not. Its disk has to be this
-    /// machine's.
-    pub fn install_secrets(&self, node: NodeId, roles: &BTreeSet<NodeRole>, data_dir: &Path) -> Result<()> {
+    /// machine's. Keys are wrapped by `wrap_command`, if there is one.
+    pub fn install_secrets(
+        &self,
+        node: NodeId,
+        roles: &BTreeSet<NodeRole>,
+        data_dir: &Path,
+        wrap_command: Option<&str>,
+    ) -> Result<()> {
         let (disk, build, zone) = (&*self.disk, self.manifest.build, node.zone());
         let doing = |what: &str| format!("installing {what} of build {build} on {node}");
         let plays = |role: NodeRole| roles.contains(&role);
@@ -93,6 +100,9 @@ impl BuildDir {
         let proofs = ProofMaster::load(disk, &keys.join("proof.key"));
         let proofs = proofs.context(ErrorKind::Denied, doing("proof.key"))?;
 
+        let wrap = |text: &str| wrapped(wrap_command, text).context(ErrorKind::Other, doing("a key"));
+        let own_key =
+            plays(NodeRole::Access).then(|| wrap(&seals.node_key(&proofs, node).to_text())).transpose()?;
         let mut files = Vec::new();
         if opens || settles {
             let data_keys = self.manifest.keys_by_slot();
@@ -101,7 +111,7 @@ impl BuildDir {
             let secrets = (opens.then_some(&seals), settles.then_some(&proofs));
             files.push(("slots.keys", secret.seal_slots(build, secrets, &data_keys)));
             let zone_key = secret.zone_key(build, zone.index()).to_text();
-            files.push(("zone.key", zone_key.as_bytes().to_vec()));
+            files.push(("zone.key", wrap(&zone_key)?.to_vec()));
         }
         if opens || settles || plays(NodeRole::Control) {
             for name in ["manifest.json", "manifest.json.sig"] {
@@ -119,8 +129,8 @@ impl BuildDir {
         let former = disk.list(&folder).context(ErrorKind::Other, doing("the folder"))?;
         let mut unneeded: Vec<PathBuf> = former.iter().map(|name| folder.join(name)).collect();
         unneeded.retain(|path| files.iter().all(|(name, _)| folder.join(name) != *path));
-        if plays(NodeRole::Access) {
-            seals.node_key(&proofs, node).publish(&own).context(ErrorKind::Other, doing("its own key"))?;
+        if let Some(key) = own_key {
+            disk.publish(&own, &key).context(ErrorKind::Other, doing("its own key"))?;
         } else if disk.exists(&own) {
             unneeded.push(own);
         }

@@ -19,6 +19,7 @@ use rcgen::{
 };
 use ticket::control::{REVOKED_KEY, Revocation, RevokedRecord};
 use ticket::digest::Digest;
+use ticket::keys::wrap;
 use world::clock::SystemClock;
 use world::disk::{Disk, RealDisk};
 use world::net::Certificate;
@@ -75,11 +76,16 @@ impl Authority {
     pub fn open(dir: &Path) -> Result<Authority, OpError> {
         let read = |name: &str| {
             let path = dir.join(name);
-            let text = std::fs::read_to_string(&path);
-            text.context(ErrorKind::NotFound, format_args!("reading {} of the authority", path.display()))
+            let bytes = std::fs::read(&path);
+            bytes.context(ErrorKind::NotFound, format_args!("reading {} of the authority", path.display()))
         };
-        let (believed, key) = (read("ca.crt")?, read("ca.key")?);
         let doing = || format!("the authority in {}", dir.display());
+        let believed = String::from_utf8_lossy(&read("ca.crt")?).into_owned();
+        let key = wrap::unwrapped(&read("ca.key")?).context(ErrorKind::Denied, doing())?;
+        ErrorKind::Invalid.unless(wrap::is_plain(&key), || {
+            format!("{}: ca.key is not in PEM; if it is wrapped, name a command in HONGBAO_UNWRAP", doing())
+        })?;
+        let key = String::from_utf8_lossy(&key);
         let key = KeyPair::from_pem(&key).context(ErrorKind::Invalid, doing())?;
         let all = Certificate::read_all(believed.as_bytes()).context(ErrorKind::Invalid, doing())?;
         let own = all.into_iter().find(|certificate| is_of(certificate, &key));
@@ -111,9 +117,11 @@ impl Authority {
         let key = KeyPair::generate_for(KEYS).context(ErrorKind::Other, doing)?;
         let certificate = params.self_signed(&key).context(ErrorKind::Other, doing)?;
         let believed = format!("{}{before}", certificate.pem());
+        let file = wrap::wrapped(wrap::own_command().as_deref(), &key.serialize_pem());
+        let file = file.context(ErrorKind::Other, doing)?;
         // The certificate first: what others do not believe yet issues nothing.
         write(&dir.join("ca.crt"), &believed)?;
-        write(&dir.join("ca.key"), &key.serialize_pem())?;
+        RealDisk.publish(&dir.join("ca.key"), &file).context(ErrorKind::Other, "writing ca.key")?;
         let issuer = Issuer::new(params, key);
         Ok(Authority { dir: dir.to_owned(), cluster: cluster.to_owned(), believed, issuer })
     }

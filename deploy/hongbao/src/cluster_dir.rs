@@ -59,7 +59,21 @@ pub(crate) fn node(id: NodeId, host: &str, ports: [u16; 6]) -> Node {
     let [peers, edge, link, admin, etcd, raft] = ports.map(address);
     let listen = if ip.is_none() { Some(Ipv4Addr::UNSPECIFIED.into()) } else { None };
     let (data_dir, link) = (PathBuf::from(id.to_string()), Some(link));
-    Node { id, roles: all_roles(), data_dir, listen, raft, peers, edge, link, admin, etcd }
+    let (wrap_command, unwrap_command) = (None, None);
+    Node {
+        id,
+        roles: all_roles(),
+        data_dir,
+        listen,
+        raft,
+        peers,
+        edge,
+        link,
+        admin,
+        etcd,
+        wrap_command,
+        unwrap_command,
+    }
 }
 
 impl ClusterDir {

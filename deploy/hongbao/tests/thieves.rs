@@ -96,7 +96,7 @@ impl Event {
     fn steal(&self, name: &str, roles: &[NodeRole]) -> TempDir {
         let copy = tempfile::tempdir().expect("tempdir");
         let roles = roles.iter().copied().collect();
-        self.build.install_secrets(node(name), &roles, copy.path()).expect("installed");
+        self.build.install_secrets(node(name), &roles, copy.path(), None).expect("installed");
         copy
     }
 

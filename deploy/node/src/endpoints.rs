@@ -31,7 +31,9 @@ use crate::arrival::Arrival;
 use crate::context::{AdminContext, parse_json, receive};
 use crate::dead_letters::redrive;
 use crate::guard::{Call, Guard, unknown, words};
-use crate::{activate, event, journal, members, people, resources, sessions, slot_keys, snapshot, zones};
+use crate::{
+    activate, event, journal, machine, members, people, resources, sessions, slot_keys, snapshot, zones,
+};
 
 struct Refusal(OpError);
 
@@ -93,6 +95,7 @@ async fn read(admin: &AdminContext, words: &[&str]) -> Result<Response> {
             Ok(([(header::CONTENT_TYPE, CONTENT_TYPE)], admin.metrics().await).into_response())
         }
         ["status"] => json(admin.report()),
+        ["machine"] => local(|| machine::report(admin)),
         ["time"] => json(admin.clock.readings()),
         ["zones"] => json(zones::zones(admin).await?),
         ["members"] => json(members::report(&admin.host)),

@@ -74,7 +74,7 @@ const ROWS: &[(Right, &str, &[&str])] = &[
         "GET",
         &["builds/*/roster", "builds/*/keys", "journal/*", "people", "approvals"],
     ),
-    (Right::Unrecorded(Viewer), "GET", &["resources", "resources/held", "resources/verified"]),
+    (Right::Unrecorded(Viewer), "GET", &["machine", "resources", "resources/held", "resources/verified"]),
     // These name users, or hold all that there is.
     (Right::Unrecorded(Operator), "GET", &["builds/*/journals/*", "snapshot"]),
     (Right::Unrecorded(Operator), "PUT", &["builds/*/files/*", "resources/files/*"]),

@@ -77,7 +77,7 @@ pub(super) struct SlotLocks {
 
 impl SlotLocks {
     pub fn load(store: &TicketStore, build: BuildId) -> Result<SlotLocks> {
-        let (sealed, zone) = (store.sealed_slots(build)?, store.zone_key(build)?);
+        let (sealed, zone) = (store.sealed_slots(build)?, off_the_scheduler(|| store.zone_key(build))?);
         Ok(SlotLocks { sealed, zone, opened: BTreeSet::new(), turn: 0 })
     }
 

@@ -19,14 +19,16 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use access::deployed::build_dir;
+use access::deployed::{build_dir, seal_key_path};
 use admin::distribute::load_manifest;
 use admin::error::{Context, ErrorKind, Result};
 use parking_lot::Mutex;
 use ticket::digest::Digest;
 use ticket::file::TicketFile;
 use ticket::id::{BuildId, FileNo};
+use ticket::keys::NodeSealKey;
 use ticket::keys::slots::{SealedSlots, ZoneKey};
+use ticket::keys::wrap::is_plain;
 use ticket::manifest::{FileEntry, Manifest, Roster, load_signed, signature_path};
 use ticket::sign::VerifyingKey;
 use world::NodeId;
@@ -107,6 +109,34 @@ impl TicketStore {
         ZoneKey::load(&*self.disk, &path).context(ErrorKind::Denied, "reading the zone's key")
     }
 
+    /// Returns for this node's own key and for its zone's whether it is wrapped; `None` for one that is not here.
+    fn wrapped_keys(&self, build: BuildId) -> [Option<bool>; 2] {
+        let paths =
+            [seal_key_path(&self.data_dir, build, self.node), self.secrets_dir(build).join("zone.key")];
+        paths.map(|path| self.disk.read(&path).ok().map(|file| !is_plain(&file)))
+    }
+
+    /// Counts the keys of all builds that a copy of this disk would show.
+    pub(crate) fn plain_keys(&self) -> usize {
+        let builds = self.disk.list(&self.data_dir.join("secrets")).unwrap_or_default();
+        let keys =
+            builds.iter().filter_map(|name| name.parse().ok()).flat_map(|build| self.wrapped_keys(build));
+        keys.filter(|is_wrapped| *is_wrapped == Some(false)).count()
+    }
+
+    /// Unwraps the keys of a build now, so that nobody learns at its first slot that they cannot be.
+    fn unwrap_keys(&self, build: BuildId) -> Result<()> {
+        let [own, zone] = self.wrapped_keys(build);
+        if own == Some(true) {
+            let key = NodeSealKey::load(&*self.disk, &seal_key_path(&self.data_dir, build, self.node));
+            key.context(ErrorKind::Denied, "reading the node's key")?;
+        }
+        if zone == Some(true) {
+            self.zone_key(build)?;
+        }
+        Ok(())
+    }
+
     /// Takes a pushed roster, and returns the files that this node lacks. When it is not genuine, what was there before
     /// stays.
     pub(crate) fn put_roster(
@@ -120,6 +150,7 @@ impl TicketStore {
         let domain = <Roster as ticket::manifest::Signed>::DOMAIN;
         let verified = trusted.verify(domain, bytes, &parsed);
         verified.context(ErrorKind::Unverified, "checking the roster's signature")?;
+        self.unwrap_keys(build)?;
         let dir = self.tickets_dir(build);
         let path = dir.join("roster.json");
         let made = self.disk.create_dir_all(&dir.join("files"));
@@ -260,7 +291,8 @@ impl TicketStore {
                 "run `hongbao deploy keys`, and bring another machine its new `hongbao cluster bundle`";
             format!("{} has no secrets of build {build}: {cure}", self.node)
         })?;
-        VerifyingKey::load(&*self.disk, &path).context(ErrorKind::Denied, "reading sign.pub")
+        let doing = "reading sign.pub, which `hongbao deploy keys` and the node's bundle bring";
+        VerifyingKey::load(&*self.disk, &path).context(ErrorKind::Denied, doing)
     }
 }
 

@@ -149,7 +149,7 @@ fn install_keys(place: &Place, only: Option<NodeId>, format: Format) -> Result<(
     let (connected, build) = place.open()?;
     let (mut installed, mut refused) = (Vec::new(), Vec::new());
     for node in connected.cluster.nodes.iter().filter(|known| only.is_none_or(|node| node == known.id)) {
-        match build.install_secrets(node.id, &node.roles, &node.data_dir) {
+        match build.install_secrets(node.id, &node.roles, &node.data_dir, node.wrap_command.as_deref()) {
             Ok(()) => installed.push(node.id),
             Err(failure) => refused.push((node.id, failure)),
         }

@@ -7,6 +7,7 @@ mod audit;
 mod cluster;
 pub(crate) mod connection;
 mod deploy;
+mod doctor;
 mod drill;
 mod event;
 mod key;
@@ -109,6 +110,8 @@ enum Command {
     Resume(event::Change),
     /// Show what each node leads and issues, and what it waits for
     Status(connection::Target),
+    /// Check before an event that machines, certificates, files and people will last through it
+    Doctor(doctor::Doctor),
     /// Look after the queue between opening and settlement
     #[command(subcommand)]
     Queue(queue::QueueCommand),
@@ -272,6 +275,7 @@ async fn run(cli: Cli) -> Result<()> {
         Command::Switch(command) => rules::switch(command, format).await,
         Command::Degrade(command) => rules::degrade(command, format).await,
         Command::Status(target) => status::run(&target, format).await,
+        Command::Doctor(args) => Box::pin(doctor::run(args, format)).await,
         Command::Kv(command) => Box::pin(kv::run(command, format)).await,
         Command::Queue(command) => Box::pin(queue::run(command, format)).await,
         Command::Zone(command) => zone::run(command, format).await,

@@ -13,7 +13,7 @@ use crate::output::{Format, grouped, print, table};
 type Answer = Result<NodeReport>;
 
 /// Days before its end from which a certificate is warned of.
-const WARN_DAYS: u64 = 30;
+pub(super) const WARN_DAYS: u64 = 30;
 
 /// Shows every node. Exit code 10 when one does not serve.
 pub async fn run(target: &Target, format: Format) -> Result<()> {
@@ -34,7 +34,7 @@ pub async fn run(target: &Target, format: Format) -> Result<()> {
     })
 }
 
-fn problem(answer: &Answer) -> Option<&String> {
+pub(super) fn problem(answer: &Answer) -> Option<&String> {
     answer.as_ref().map_or_else(|error| Some(&error.message), |report| report.waiting_for.as_ref())
 }
 
@@ -62,18 +62,23 @@ fn show(answers: &[(NodeId, Answer)], now: UnixMs) -> String {
 
 /// Names what operators have to end by themselves, and a wrong clock.
 fn warnings(report: &NodeReport, now: UnixMs) -> Vec<String> {
-    let zone = report.node.zone();
-    let failed = || format!("it claims no packets until `hongbao zone restore {zone}`");
-    let drained = || format!("it settles nothing until `hongbao zone undrain {zone}`");
-    let [failed, drained] = [report.failed_over.then(failed), report.drained.then(drained)];
-    [failed, drained, timekeeper::warning(report.wall_ahead_ms), certificate_warning(report.tls, now)]
+    [zone_warning(report), timekeeper::warning(report.wall_ahead_ms), certificate_warning(report.tls, now)]
         .into_iter()
         .flatten()
         .collect()
 }
 
+/// Says what operators have done to a node's zone and not ended.
+pub(super) fn zone_warning(report: &NodeReport) -> Option<String> {
+    let zone = report.node.zone();
+    let failed = || format!("it claims no packets until `hongbao zone restore {zone}`");
+    let drained = || format!("it settles nothing until `hongbao zone undrain {zone}`");
+    let both = [report.failed_over.then(failed), report.drained.then(drained)];
+    both.into_iter().flatten().reduce(|failed, drained| format!("{failed}, and {drained}"))
+}
+
 /// Says what is wrong with a node's certificates, with the cure; `None` if they are right.
-fn certificate_warning(tls: Option<TlsReport>, now: UnixMs) -> Option<String> {
+pub(super) fn certificate_warning(tls: Option<TlsReport>, now: UnixMs) -> Option<String> {
     let Some(TlsReport { expires_ms, takes_plain, .. }) = tls else {
         return Some(
             "it speaks no TLS (--insecure): anyone who reaches its ports can do everything".to_owned(),

@@ -104,7 +104,7 @@ pub(crate) async fn play(
     note: &dyn Fn(String),
 ) -> Result<EventRecord> {
     for node in &connected.cluster.nodes {
-        build.install_secrets(node.id, &node.roles, &node.data_dir)?;
+        build.install_secrets(node.id, &node.roles, &node.data_dir, node.wrap_command.as_deref())?;
     }
     let copies: usize = build.push(connected).await?.iter().map(|node| node.verified).sum();
     let files = build.roster.files.len();

@@ -1,0 +1,332 @@
+//! `hongbao doctor`: what would go wrong in an event, found while there is time to mend it.
+//!
+//! Invariant: it changes nothing, and a check that could not be made has failed.
+//!
+//! Not here: how the nodes are at this moment (`status`).
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use admin::api::{KeysReport, MachineReport, NodeReport};
+use admin::config::PERSON;
+use admin::connection::Connected;
+use admin::distribute::BuildDir;
+use admin::error::{ErrorKind, Result};
+use admin::people::Person;
+use admin::pki::PersonRole;
+use admin::{clients, copies, journal, keys};
+use clap::Args;
+use node::timekeeper;
+use queue::api::Queue;
+use serde::Serialize;
+use serde_json::json;
+use ticket::digest::Digest;
+use ticket::manifest::Roster;
+use world::clock::SystemClock;
+use world::disk::RealDisk;
+use world::{Clock, NodeId, UnixMs};
+
+use super::connection::Target;
+use super::status::{WARN_DAYS, certificate_warning, problem, zone_warning};
+use crate::output::{Format, columns, grouped, print};
+
+/// Time in which a node has timed its disk.
+const MEASURED_WITHIN: Duration = Duration::from_secs(5);
+/// With fewer, the edge takes less than 4,000 connections.
+const DESCRIPTORS_MIN: u64 = 18_816;
+/// Room below which an event's rows and journals may not fit.
+const FREE_BYTES_MIN: u64 = 1 << 30;
+const FREE_PERCENT_MIN: u64 = 10;
+/// Two syncs of the 10 ms that etcd's makers allow for one.
+const SYNC_US_MAX: u64 = 20_000;
+const SOON: Duration = Duration::from_secs(WARN_DAYS * 86_400);
+
+#[derive(Debug, Args)]
+pub(super) struct Doctor {
+    #[command(flatten)]
+    target: Target,
+    /// Directory of the build whose files have to be there [default: the build of the active event]
+    #[arg(long)]
+    build: Option<PathBuf>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+enum Verdict {
+    Ok,
+    /// An event can run, but not as well as it should.
+    Warn,
+    Fail,
+}
+
+#[derive(Debug, Serialize)]
+struct Line {
+    check: &'static str,
+    verdict: Verdict,
+    detail: String,
+}
+
+/// Verdict, with what is wrong and its cure.
+type Finding = (Verdict, String);
+
+#[derive(Debug, Default)]
+struct Checks(Vec<Line>);
+
+impl Checks {
+    /// Adds a line for each finding or, if there is none, one that says what is `sound`.
+    fn add(&mut self, check: &'static str, sound: &str, found: impl IntoIterator<Item = Finding>) {
+        let mut found: Vec<Finding> = found.into_iter().collect();
+        if found.is_empty() {
+            found.push((Verdict::Ok, sound.to_owned()));
+        }
+        self.0.extend(found.into_iter().map(|(verdict, detail)| Line { check, verdict, detail }));
+    }
+
+    /// The same for a check that has to ask the cluster.
+    fn add_asked(&mut self, check: &'static str, sound: &str, found: Result<Vec<Finding>>) {
+        self.add(check, sound, found.unwrap_or_else(|failure| vec![(Verdict::Fail, failure.message)]));
+    }
+}
+
+/// Returns what `judge` has against each node.
+fn of_nodes<T>(nodes: &[(NodeId, T)], judge: impl Fn(&T) -> Option<Finding>) -> Vec<Finding> {
+    let named =
+        |(node, it): &(NodeId, T)| judge(it).map(|(verdict, what)| (verdict, format!("{node}: {what}")));
+    nodes.iter().filter_map(named).collect()
+}
+
+fn warning(what: String) -> Finding {
+    (Verdict::Warn, what)
+}
+
+fn answered<T>(answers: Vec<(NodeId, Result<T>)>) -> Vec<(NodeId, T)> {
+    answers.into_iter().filter_map(|(node, answer)| Some((node, answer.ok()?))).collect()
+}
+
+/// Exit code 10 when a check fails; warnings leave it 0.
+pub(super) async fn run(Doctor { target, build }: Doctor, format: Format) -> Result<()> {
+    let (connected, mut checks) = (target.connect()?, Checks::default());
+    let build = build.map(|dir| BuildDir::load(Arc::new(RealDisk), &dir)).transpose()?;
+    let (cluster, now) = (&connected.cluster, SystemClock::new().now());
+    let answers = connected.reports(&cluster.nodes).await;
+    checks.add("nodes", "all serve", of_nodes(&answers, |it| Some((Verdict::Fail, problem(it)?.clone()))));
+    let reports = answered(answers);
+    if !reports.is_empty() {
+        let own = cluster.tls(PERSON, false)?.map(|tls| tls.expires());
+        check_reports(&mut checks, &reports, own, now);
+        let mut nodes = cluster.nodes.clone();
+        nodes.retain(|node| reports.iter().any(|(id, _)| *id == node.id));
+        let machines = connected.ask_all(&nodes, "/v1/machine", MEASURED_WITHIN).await;
+        check_machines(&mut checks, machines, cluster.digest());
+    }
+    // The rest takes a quorum, and each would wait for it in vain.
+    if reports.iter().any(|(_, report)| report.groups.iter().any(|group| group.leader.is_some())) {
+        check_event(&mut checks, &connected, build.map(|build| build.roster)).await;
+        check_records(&mut checks, &connected, now).await;
+    }
+    let failed = checks.0.iter().filter(|line| line.verdict == Verdict::Fail);
+    let mut failed: Vec<&str> = failed.map(|line| line.check).collect();
+    failed.dedup();
+    let shown = json!({ "cluster": cluster.name, "ready": failed.is_empty(), "checks": checks.0 });
+    print(format, &shown, |shown| columns(&["check", "verdict", "detail"], &shown["checks"]))?;
+    ErrorKind::Unhealthy
+        .unless(failed.is_empty(), || format!("not ready for an event: {}", failed.join(", ")))
+}
+
+/// Judges what nodes say of themselves, and the end of the caller's `own` certificate.
+fn check_reports(checks: &mut Checks, reports: &[(NodeId, NodeReport)], own: Option<UnixMs>, now: UnixMs) {
+    checks.add(
+        "zones",
+        "none is failed over or drained",
+        of_nodes(reports, |it| zone_warning(it).map(warning)),
+    );
+    checks.add(
+        "clocks",
+        "they agree",
+        of_nodes(reports, |it| timekeeper::warning(it.wall_ahead_ms).map(warning)),
+    );
+    let mut found = of_nodes(reports, |it| certificate_warning(it.tls, now).map(warning));
+    let left = own.map(|end| end.since(now)).filter(|left| *left < SOON);
+    let days = left.map(|left| left.as_secs() / 86_400);
+    found.extend(
+        days.map(|days| warning(format!("yours ends in {days} days: `hongbao tls issue` makes a new one"))),
+    );
+    checks.add("certificates", &format!("none ends within {WARN_DAYS} days"), found);
+}
+
+/// Judges the nodes' machines. `cluster` is the digest of the file on this one.
+fn check_machines(checks: &mut Checks, answers: Vec<(NodeId, Result<MachineReport>)>, cluster: Digest) {
+    let unmeasured = of_nodes(&answers, |it| Some((Verdict::Fail, it.as_ref().err()?.message.clone())));
+    let machines = answered(answers);
+    checks.0.extend(unmeasured.into_iter().map(|(verdict, detail)| Line {
+        check: "machines",
+        verdict,
+        detail,
+    }));
+    let least = |figure: fn(&MachineReport) -> u64| machines.iter().map(|(_, it)| figure(it)).min();
+    let (Some(free), Some(descriptors)) = (least(|it| it.disk_free_bytes), least(|it| it.descriptors)) else {
+        return;
+    };
+    let mut warn = |check, sound: &str, judge: &dyn Fn(&MachineReport) -> Option<String>| {
+        checks.add(check, sound, of_nodes(&machines, |it| judge(it).map(warning)));
+    };
+    let version = env!("CARGO_PKG_VERSION");
+    warn("versions", &format!("all run {version}"), &|it| {
+        (it.version != version)
+            .then(|| format!("it runs {}, and this is {version}: end the upgrade", it.version))
+    });
+    warn("cluster.toml", "all have started with this one", &|it| {
+        let cure = "bring it its bundle, and restart it";
+        (it.cluster != cluster).then(|| format!("it has started with other settings than those here: {cure}"))
+    });
+    warn("open files", &format!("{} or more", grouped(descriptors)), &|it| {
+        let what =
+            || format!("it may open {}, too few for a crowd: raise LimitNOFILE", grouped(it.descriptors));
+        (it.descriptors < DESCRIPTORS_MIN).then(what)
+    });
+    warn("wrapping", "no node has a key of a build as it is", &|it| {
+        let cure = "give it a wrap_command, and repeat `hongbao deploy keys`";
+        (0 < it.plain_keys).then(|| format!("keys lie unwrapped on its disk: {cure}"))
+    });
+    let in_ms = |sync_us: u64| format!("{:.1} ms", sync_us as f64 / 1_000.0);
+    let slowest = machines.iter().map(|(_, it)| it.sync_us).max().unwrap_or_default();
+    warn("disk speed", &format!("a file is durable in {} or less", in_ms(slowest)), &|it| {
+        let cure = "opens wait for this disk; give the node a faster one of its own";
+        (SYNC_US_MAX < it.sync_us).then(|| format!("a file is durable in {}: {cure}", in_ms(it.sync_us)))
+    });
+    checks.add(
+        "disk space",
+        &format!("{} MiB or more are free", grouped(free >> 20)),
+        of_nodes(&machines, space),
+    );
+}
+
+fn space(machine: &MachineReport) -> Option<Finding> {
+    let MachineReport { disk_bytes: all, disk_free_bytes: free, .. } = *machine;
+    let what =
+        format!("{} of {} MiB are free: a full disk ends the node", grouped(free >> 20), grouped(all >> 20));
+    if free < FREE_BYTES_MIN {
+        return Some((Verdict::Fail, what));
+    }
+    (free < all / 100 * FREE_PERCENT_MIN).then(|| warning(what))
+}
+
+/// Checks the files of a build, by default the active one's, and the keys of the active one.
+async fn check_event(checks: &mut Checks, connected: &Connected, named: Option<Roster>) {
+    let active = match connected.event().await {
+        Ok(report) => report.event.map(|event| event.build),
+        Err(failure) => return checks.add_asked("event", "", Err(failure)),
+    };
+    let roster = match (named, active) {
+        (Some(roster), _) => Ok(roster),
+        (None, Some(build)) => connected.get(&format!("/v1/builds/{build}/roster")).await,
+        (None, None) => {
+            return checks.add("files", "", [warning("no event is active: name a --build".to_owned())]);
+        }
+    };
+    let files = async {
+        let roster = roster?;
+        Ok(copies::judge(&copies::ask(connected, &roster).await, &roster)?.into_iter().map(warning).collect())
+    };
+    checks.add_asked("files", "each is verified in all zones", files.await);
+    let Some(build) = active else { return };
+    let revoked = connected.get(&format!("/v1/builds/{build}/keys")).await.map(|list: KeysReport| {
+        let revoked = Some(keys::names(&list.revoked, &list.nodes)).filter(|names| !names.is_empty());
+        Vec::from_iter(revoked.map(|names| warning(format!("revoked: {names}; see `hongbao key list`"))))
+    });
+    checks.add_asked("keys", "none is revoked", revoked);
+}
+
+async fn check_records(checks: &mut Checks, connected: &Connected, now: UnixMs) {
+    let dead = async {
+        let queue = clients::queue(&connected.cluster, &connected.net, connected.near().await)?;
+        let dead = queue.stats().await?.dead;
+        let what = || warning(format!("dead letters: {}; see `hongbao queue peek --dead`", grouped(dead)));
+        Ok(Vec::from_iter((0 < dead).then(what)))
+    };
+    checks.add_asked("queue", "it has no dead letters", dead.await);
+    let chain = journal::read(connected).await.and_then(|held| journal::join(Vec::new(), held));
+    checks.add_asked("journal", "no command was altered or removed", chain.map(|_| Vec::new()));
+    if connected.cluster.treasurers > 1 {
+        let people = connected.get("/v1/people").await.map(|people| Vec::from_iter(treasurers(&people, now)));
+        checks.add_asked("treasurers", &format!("two have tokens for {WARN_DAYS} days or more"), people);
+    }
+}
+
+/// Judges whether two treasurers can agree: one alone cannot even renew the other's token.
+fn treasurers(people: &BTreeMap<String, Person>, now: UnixMs) -> Option<Finding> {
+    let has_two = |at: UnixMs| {
+        people.values().filter(|it| it.role == PersonRole::Treasurer && at < it.expires_ms).nth(1).is_some()
+    };
+    if !has_two(now) {
+        let what = "fewer than two have a token, and an event takes two: `hongbao person add`";
+        return Some((Verdict::Fail, what.to_owned()));
+    }
+    let what =
+        || format!("in {WARN_DAYS} days fewer than two have a token: renew them, `hongbao person add`");
+    (!has_two(now.plus(SOON))).then(|| warning(what()))
+}
+
+#[cfg(test)]
+mod tests {
+    use admin::error::OpError;
+
+    use super::*;
+
+    fn found(change: impl FnOnce(&mut MachineReport)) -> Vec<(&'static str, Verdict)> {
+        let (cluster, mut checks) = (Digest::of(b"ours"), Checks::default());
+        let mut machine = MachineReport {
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            cluster,
+            descriptors: DESCRIPTORS_MIN,
+            disk_bytes: 100 << 30,
+            disk_free_bytes: 10 << 30,
+            sync_us: SYNC_US_MAX,
+            plain_keys: 0,
+        };
+        change(&mut machine);
+        check_machines(&mut checks, vec![("a1".parse().expect("a node"), Ok(machine))], cluster);
+        checks
+            .0
+            .iter()
+            .filter(|line| line.verdict != Verdict::Ok)
+            .map(|line| (line.check, line.verdict))
+            .collect()
+    }
+
+    #[test]
+    fn each_flaw_of_a_machine_is_found_by_its_check_alone() {
+        assert_eq!(found(|_| {}), []);
+        assert_eq!(found(|it| it.version.push('1')), [("versions", Verdict::Warn)]);
+        assert_eq!(found(|it| it.cluster = Digest::of(b"")), [("cluster.toml", Verdict::Warn)]);
+        assert_eq!(found(|it| it.descriptors -= 1), [("open files", Verdict::Warn)]);
+        assert_eq!(found(|it| it.plain_keys = 1), [("wrapping", Verdict::Warn)]);
+        assert_eq!(found(|it| it.sync_us += 1), [("disk speed", Verdict::Warn)]);
+        assert_eq!(found(|it| it.disk_free_bytes = 9 << 30), [("disk space", Verdict::Warn)]);
+        assert_eq!(found(|it| it.disk_free_bytes = 1 << 20), [("disk space", Verdict::Fail)]);
+    }
+
+    #[test]
+    fn what_was_not_measured_is_not_sound() {
+        let (mut checks, full) = (Checks::default(), OpError::new(ErrorKind::Other, "no space left"));
+        check_machines(&mut checks, vec![("a1".parse().expect("a node"), Err(full))], Digest::of(b""));
+        assert!(checks.0.len() == 1 && checks.0[0].verdict == Verdict::Fail, "{checks:?}");
+    }
+
+    #[test]
+    fn two_treasurers_need_tokens_that_outlast_a_month() {
+        let check = |people: &[(PersonRole, u64)]| {
+            let person = |&(role, days): &(PersonRole, u64)| {
+                let expires_ms = UnixMs(days * 86_400_000);
+                (days.to_string(), Person { format: 1, role, token: Digest::of(b""), expires_ms })
+            };
+            treasurers(&people.iter().map(person).collect(), UnixMs(1)).map(|(verdict, _)| verdict)
+        };
+        let (treasurer, operator) = (PersonRole::Treasurer, PersonRole::Operator);
+        assert_eq!(check(&[(treasurer, 90), (treasurer, 31), (treasurer, 0)]), None);
+        assert_eq!(check(&[(treasurer, 90), (treasurer, 29)]), Some(Verdict::Warn));
+        assert_eq!(check(&[(treasurer, 90), (treasurer, 0), (operator, 91)]), Some(Verdict::Fail));
+    }
+}

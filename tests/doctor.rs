@@ -1,0 +1,63 @@
+//! The day before an event: `hongbao doctor` names what operators have forgotten, and says so when all is well.
+
+use std::fs;
+use std::path::Path;
+
+use tests::{DevCluster, eventually, path};
+
+/// Returns the checks that are not passed, each as `verdict check: detail`. Disks and limits are this machine's own.
+fn complaints(cluster: &DevCluster, more: &str, code: i32) -> Vec<String> {
+    let told = cluster.run(&format!("doctor{more} -o json")).expect(code).json();
+    assert_eq!(told["ready"], code == 0);
+    let lines = told["checks"].as_array().expect("checks").iter();
+    let lines =
+        lines.map(|line| ["verdict", "check", "detail"].map(|field| line[field].as_str().expect("text")));
+    let is_ours = |check: &str| !check.starts_with("disk") && check != "open files";
+    let lines = lines.filter(|[verdict, check, _]| *verdict != "ok" && is_ours(check));
+    lines.map(|[verdict, check, detail]| format!("{verdict} {check}: {detail}")).collect()
+}
+
+fn check(found: &[String], beginnings: &[&str]) {
+    for beginning in beginnings {
+        assert!(found.iter().any(|line| line.starts_with(beginning)), "no {beginning:?} in {found:#?}");
+    }
+}
+
+#[test]
+fn the_doctor_finds_what_was_forgotten_before_an_event() {
+    let cluster = DevCluster::up();
+    assert_eq!(complaints(&cluster, "", 0), ["warn files: no event is active: name a --build"]);
+    let build = cluster.build("gala", &[]);
+    check(&complaints(&cluster, &format!(" --build {}", path(&build)), 10), &["fail files"]);
+    cluster.begin(&build, 600);
+    let found = complaints(&cluster, "", 0);
+    assert!(found.len() == 3 && found.iter().all(|line| line.starts_with("warn wrapping")), "{found:#?}");
+
+    for line in ["tls issue --days 10", "zone drain b", "key revoke 2 --yes"] {
+        cluster.run(line).expect(0);
+    }
+    eventually("a1 shows its new certificate", || {
+        cluster.run("status").out.contains("a1: its first certificate ends in 9 days").then_some(())
+    });
+    let page = cluster.ask(("a1", "admin"), "GET /metrics", &[], "").body;
+    let left = page.lines().find_map(|line| line.strip_prefix("hongbao_certificate_expires_seconds"));
+    let left: f64 = left.and_then(|rest| rest.rsplit(' ').next()?.parse().ok()).expect("a figure");
+    assert!((9.9..=10.0).contains(&(left / 86_400.0)), "{left} s");
+
+    let file = Path::new(cluster.dir()).join("cluster.toml");
+    let text = fs::read_to_string(&file).expect("readable");
+    fs::write(&file, text.replace("treasurers = 1", "treasurers = 2")).expect("written");
+    cluster.kill("c1");
+    let forgotten = [
+        "fail nodes: c1",
+        "warn zones: b1: it settles nothing until `hongbao zone undrain b`",
+        "warn certificates: a1: its first certificate ends in 9 days",
+        "warn certificates: yours ends in 9 days",
+        "warn cluster.toml: a1",
+        "warn keys: revoked: 2",
+        "fail treasurers",
+    ];
+    eventually("the others have leaders", || (cluster.run("queue stats").code == 0).then_some(()));
+    check(&complaints(&cluster, "", 10), &forgotten);
+    cluster.run("doctor").says(10, &["not ready for an event: nodes"]);
+}
