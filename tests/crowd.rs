@@ -14,7 +14,7 @@ use tests::event::{ORDER, build};
 use tests::{DevCluster, NODES, eventually, within};
 use tokio::task::JoinSet;
 use world::clock::SystemClock;
-use world::net::{Answer, HttpError, Net, TcpNet};
+use world::net::{Answer, HttpError};
 
 const USERS: u64 = 120;
 const PACKETS_PER_USER: u32 = 3;
@@ -86,12 +86,13 @@ async fn all<F: Future<Output = Phone> + Send + 'static>(
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn lost_answers_cost_no_packet_and_forgotten_histories_take_back_no_open() {
-    let cluster = DevCluster::plain();
+    let cluster = DevCluster::up();
     let build = build(Path::new(cluster.dir()), "gala", ORDER, PACKETS_PER_USER, &["rain"], &[]);
     cluster.begin(&build, 600);
     cluster.run("rules set finish_percent=1 pace_percent=10000 --yes").expect(0);
     let login = Login::of_dev(Path::new(cluster.dir())).expect("the cluster's session key");
-    let (net, edges): (Arc<dyn Net>, _) = (Arc::new(TcpNet), NODES.map(|node| cluster.field(node, "edge")));
+    let net = crate::tls::net(&cluster.tls_dir().expect("certificates"), admin::config::PERSON);
+    let edges = NODES.map(|node| cluster.field(node, "edge"));
     let phone = |user: u64| {
         // Not the same answer for all users of a node.
         let lossy = Lossy { connections: Connections::new(&net, &edges), answers: user / 3 };

@@ -219,7 +219,9 @@ fn steer(cluster: &DevCluster, build: &Path) {
             (outcome("a1") == "packet").then_some(())
         });
     }
-    cluster.types("rules set pace_percent=70 --expect-version 0 --yes", build).says(4, &["rules history"]);
+    cluster
+        .types("rules set pace_percent=70 --expect-version 0 --yes", build)
+        .says(4, &["rules history", "not 0"]);
     cluster.types("rules set pace=70 --yes", build).says(2, &["did you mean pace_percent"]);
     cluster.types("slot extend rain --by 5m", build).says(2, &["would change", "slot rain"]);
 
@@ -255,6 +257,7 @@ fn steer(cluster: &DevCluster, build: &Path) {
     cluster.types("slot extend rain --by 5m --yes", build).expect(0);
     assert!(before < end(), "{before}");
     let history = cluster.types("rules history -o json", build).expect(0).json();
+    assert!(history[0]["changes"].to_string().contains("version: 0 -> 1"), "{history}");
     assert_eq!((&history[0]["reason"], history.as_array().map(Vec::len)), (&json!("slower"), Some(5)));
 }
 

@@ -66,6 +66,15 @@ fn an_event_takes_two_treasurers_and_its_journal_cannot_be_altered() {
     office.types("ada", &activate).expect(0);
 
     office.types("eve", "pace 50% --reason rain --yes").expect(0);
+    let worth = office.types("eve", "key revoke 1 --dry-run").says(0, &["yuan for"]).out;
+    office.types("eve", "key list").says(0, &["revoked: none"]);
+    office.types("eve", "key revoke 1 --yes").expect(0);
+    office.types("eve", "key activate 1 --yes").expect(5);
+    let worth = worth.trim().rsplit(": ").next().expect("packets and yuan");
+    assert!(!worth.contains("3000 packets"), "one key has {worth}");
+    office.approve("bob", &office.types("ada", "key activate 1 --yes").says(7, &[worth]));
+    office.types("ada", "key activate 1 --yes").says(0, &["revoked: none"]);
+
     let close = "deploy close --grace 0 --yes --event gala";
     office.types("eve", close).expect(5);
     office.approve("ada", &office.types("bob", close).expect(7));
@@ -77,6 +86,8 @@ fn an_event_takes_two_treasurers_and_its_journal_cannot_be_altered() {
 
     let found = office.types("eve", "audit search refunded -o json").expect(0).json();
     assert_eq!((&found[0]["by"], &found[0]["outcome"]), (&json!("ada"), &json!("done")), "{found}");
+    let found = office.types("eve", "audit search books -o json").expect(0).json();
+    assert_eq!(found[0]["by"], "operator", "the name in the certificate: {found}");
     let history = office.types("eve", "rules history -o json").expect(0).json();
     assert_eq!((&history[0]["by"], &history[0]["reason"]), (&json!("eve"), &json!("rain")), "{history}");
     check_export(&office, &Path::new(office.0.dir()).join("export"));

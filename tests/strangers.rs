@@ -78,6 +78,7 @@ fn what_a_stranger_holds_is_taken_back_and_what_he_may_not_see_is_closed() {
     assert_eq!(open_to_others(&data) + &open_to_others(&secrets), "");
     let log = fs::read_to_string(data.join("log")).expect("a log");
     assert!(log.contains("others had access"), "{log}");
+    assert_eq!(log.matches("started with --insecure").count(), 3, "it says so at every start: {log}");
 }
 
 /// Runs the program with a hard limit of open files, a soft one that no node could live with, and no umask.

@@ -2,6 +2,8 @@
 //! others with our certificates.
 
 use std::fs;
+use std::io::{Read, Write};
+use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
@@ -27,7 +29,7 @@ const REFUSED_WITHIN: Duration = Duration::from_millis(300);
 const SERVES_WITHIN: Duration = Duration::from_secs(30);
 
 /// Returns the network of the holder of these files.
-fn net(folder: &Path, name: &str) -> Arc<dyn Net> {
+pub fn net(folder: &Path, name: &str) -> Arc<dyn Net> {
     let tls = Tls::load(Arc::new(RealDisk), folder, name, "dev", false).expect("sound files");
     TlsNet::over(Arc::new(TcpNet), Some(tls))
 }
@@ -101,6 +103,12 @@ fn ports_for_members_let_in_holders_of_a_good_certificate_and_nobody_else() {
     assert!(curl("edge", "https", "/"), "users need no certificate");
     assert!(!curl("admin", "https", "/v1/health"), "without a certificate");
     assert!(!curl("admin", "http", "/v1/health") && !curl("edge", "http", "/"), "without TLS");
+
+    // The first byte of a handshake. A head would have 10 s, an idle connection minutes.
+    let mut begun = TcpStream::connect(site.cluster.field("a1", "edge")).expect("the node listens");
+    begun.set_read_timeout(Some(Duration::from_secs(8))).expect("a timeout");
+    begun.write_all(&[22]).expect("sent");
+    assert_eq!(begun.read(&mut [0]).expect("a handshake has 5 s"), 0);
 }
 
 #[test]

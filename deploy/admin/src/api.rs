@@ -2,6 +2,7 @@
 //! endpoints, and `guard.rs` of crate `node` says who may call them.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 
 use access::records::Versioned;
 use access::status::SlotStatus;
@@ -9,6 +10,8 @@ use serde::{Deserialize, Serialize};
 use ticket::control::{EventRecord, Revocation};
 use ticket::digest::Digest;
 use ticket::id::{BuildId, FileNo, KeyId, SlotNo, UserId};
+use ticket::manifest::Manifest;
+use ticket::money::{self, Fen};
 use ticket::resources::ResourceRecord;
 use ticket::sessions::{SessionKey, SessionRecord};
 use ticket::sign::Signature;
@@ -236,6 +239,32 @@ pub struct KeysReport {
     /// Revision of the list in KvSvr, as it was read.
     #[serde(default)]
     pub revision: i64,
+    /// Packets under the data keys that a request names, if the node has the manifest.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub named: Option<Stake>,
+}
+
+/// Packets that a command is about.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Stake {
+    pub packets: u64,
+    pub fen: Fen,
+}
+
+impl Stake {
+    /// Sums up the packets of a build: those under these data keys, or all.
+    pub fn of(manifest: &Manifest, keys: Option<&BTreeSet<KeyId>>) -> Stake {
+        let named = || manifest.keys.iter().filter(|entry| keys.is_none_or(|keys| keys.contains(&entry.key)));
+        let fen =
+            money::sum(named().map(|entry| entry.amount_fen)).expect("a manifest was checked to add up");
+        Stake { packets: named().map(|entry| entry.count).sum(), fen }
+    }
+}
+
+impl fmt::Display for Stake {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} yuan for {} packets", self.fen, self.packets)
+    }
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -249,6 +278,8 @@ pub struct KeysRequest {
     pub revision: Option<i64>,
     #[serde(default)]
     pub reason: String,
+    #[serde(default)]
+    pub dry_run: bool,
 }
 
 pub type SessionsReport = Versioned<SessionRecord>;
@@ -334,7 +365,7 @@ pub struct ActivateRequest {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub enum Step {
-    /// Issue nothing for this long, or until `Resume`.
+    /// Issue nothing for this long, or until `Resume`; a longer pause that is in force stays.
     Pause { ttl_ms: Option<u64> },
     /// Issue packets again.
     Resume,

@@ -60,7 +60,7 @@ pub async fn change(kv: &dyn Kv, build: BuildId, verb: Verb, request: &KeysReque
             return Err(OpError::new(ErrorKind::Invalid, message));
         }
         let changed = apply(&list, verb, request);
-        if changed == list {
+        if changed == list || request.dry_run {
             return Ok(report(build, &Versioned { record: list, revision }, false));
         }
         if request.revision.is_some_and(|seen| seen != revision) {
@@ -102,7 +102,7 @@ fn report(build: BuildId, standing: &Versioned<KeyList>, changed: bool) -> KeysR
     let Versioned { record: list, revision } = standing;
     let usable = list.whitelist.difference(&list.blacklist).count();
     let (revoked, nodes) = (list.blacklist.clone(), list.nodes.clone());
-    KeysReport { build, usable, revoked, nodes, changed, revision: *revision }
+    KeysReport { build, usable, revoked, nodes, changed, revision: *revision, named: None }
 }
 
 #[cfg(test)]

@@ -21,7 +21,6 @@ use admin::config::{CONTROL_GROUP, Cluster, Node, QUEUE_GROUPS_FROM, SYSTEM_GROU
 use admin::connection::Connected;
 use admin::error::{Context, ErrorKind, OpError, Result};
 use admin::http::client_of;
-use axum::Router;
 use futures_util::future::BoxFuture;
 use kvsvr::api::Kv;
 use kvsvr::control_member::ControlMember;
@@ -48,6 +47,7 @@ use world::{Clock, Epoch, GroupId, NodeId, rng};
 
 use crate::certificates;
 use crate::context::AdminContext;
+use crate::direct_writes::{DirectWrites, Journalled};
 use crate::endpoints;
 use crate::journals::{self, JournalStore};
 use crate::listeners::Listeners;
@@ -168,8 +168,8 @@ impl Running {
         });
 
         let limits = settings.listeners.secure(environment.tls.as_ref());
-        let admin = endpoints::router(context, admin_token);
-        let (mut services, failures) = Services::open(ports, limits, (&host, groups.as_ref()), &edge, admin);
+        let admin = (context, admin_token);
+        let (mut services, failures) = Services::open(ports, limits, groups.as_ref(), &edge, admin);
         let tasks = &mut services.tasks;
         let connected = Connected::without_token(cluster.clone(), Arc::clone(&environment.net));
         let others = Arc::new(Neighbours { node: id, connected });
@@ -410,15 +410,17 @@ impl Services {
     fn open(
         ports: Ports,
         limits: Listeners,
-        (host, groups): (&Arc<Host>, Option<&Groups>),
+        groups: Option<&Groups>,
         edge: &Arc<Edge>,
-        admin: Router,
+        (admin, token): (Arc<AdminContext>, Option<String>),
     ) -> (Services, mpsc::Receiver<OpError>) {
         let (fail, failures) = mpsc::channel(8);
         let [mut peers, mut users, mut tasks] = [(); 3].map(|()| Tasks::new(fail.clone()));
         if let (Some(groups), Some([to_raft, to_peers, to_etcd])) = (groups, ports.members) {
+            let (host, writes) =
+                (&admin.host, DirectWrites::new(admin.node, Arc::clone(&admin.kv), admin.clock.clone()));
             peers.serve(to_raft, Checked(host.peer_routes().prepare()), limits.raft);
-            peers.serve(to_peers, Checked(peer_routes(groups)), limits.peers);
+            peers.serve(to_peers, Journalled(Checked(peer_routes(groups)), writes), limits.peers);
             tasks.serve(to_etcd, groups.kv.etcd_port(), limits.etcd);
             tasks.run(groups.kv.clone(), KvServer::run);
             let arguments = (Arc::clone(host), Arc::clone(&groups.control), fail);
@@ -432,7 +434,7 @@ impl Services {
             let edge = Arc::clone(edge);
             users.spawn(|stopped| access::link::serve(edge, to_link, limits.link, stop_of(stopped)));
         }
-        tasks.serve(ports.admin, admin, limits.admin);
+        tasks.serve(ports.admin, endpoints::router(admin, token), limits.admin);
         (Services { peers, users, tasks }, failures)
     }
 }

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use admin::api::{Health, NodeReport, SignedManifest};
+use admin::api::{Health, KeysReport, KeysRequest, NodeReport, SignedManifest, Stake};
 use admin::clients;
 use admin::error::{Context, ErrorKind, OpError, Result};
 use admin::keys::{self, Verb};
@@ -20,7 +20,7 @@ use axum::{Json, Router};
 use futures_util::StreamExt;
 use serde::{Deserialize, Serialize};
 use ticket::control::{self, ZoneState};
-use ticket::id::{BuildId, FileNo};
+use ticket::id::FileNo;
 use ticket::journal::{CHUNK_BYTES_MAX, ChunkName};
 use ticket::keys::KeyList;
 use world::Clock;
@@ -47,10 +47,7 @@ impl IntoResponse for Refusal {
 /// All endpoints. `token` is the cluster's own; with `None` nobody needs one.
 pub fn router(admin: Arc<AdminContext>, token: Option<String>) -> Router {
     let (kv, clock, judge) = (Arc::clone(&admin.kv), Arc::clone(&admin.clock), Arc::clone(&admin));
-    let worth = move |build: BuildId| -> Result<String> {
-        let (manifest, ..) = judge.manifest(build)?;
-        Ok(format!("{} yuan for {} packets", manifest.amount_fen, manifest.count))
-    };
+    let worth = move |build, keys: Option<&_>| Ok(Stake::of(&judge.manifest(build)?.0, keys));
     let guard = Guard::new((admin.node, kv, clock), token, admin.cluster.treasurers, Box::new(worth));
     Router::new().fallback(move |request: Request| async move {
         guard.pass(request, |call| answer(admin, call)).await.map_err(Refusal)
@@ -163,7 +160,11 @@ async fn change(
         }
         ("POST", ["builds", build, "keys", verb @ ("revoke" | "activate")]) => {
             let verb = if *verb == "revoke" { Verb::Revoke } else { Verb::Activate };
-            json(keys::change(kv, parse(build)?, verb, &parse_json(body)?).await?)
+            let (build, request): (_, KeysRequest) = (parse(build)?, parse_json(body)?);
+            // A key that has leaked is revoked without it, too.
+            let named =
+                admin.manifest(build).ok().map(|(manifest, ..)| Stake::of(&manifest, Some(&request.keys)));
+            json(KeysReport { named, ..keys::change(kv, build, verb, &request).await? })
         }
         ("PUT", ["event"]) => json(activate::activate(admin, &parse_json(body)?).await?),
         ("POST", ["event"]) => json(event::change(admin, &parse_json(body)?).await?),

@@ -92,7 +92,11 @@ pub async fn take(
         format!("the active event is {}, not {}; nothing was changed", record.event, request.event)
     })?;
     if request.version != record.steering.version {
-        return if was_taken(&record, request) { Ok((record, true)) } else { Err(changed_meanwhile()) };
+        ErrorKind::Conflict.unless(was_taken(&record, request), || {
+            let (has, seen) = (record.steering.version, request.version);
+            format!("{}; it has version {has}, not {seen}", changed_meanwhile().message)
+        })?;
+        return Ok((record, true));
     }
     let roster = roster(record.build)?;
     let claimed_ppb = match &request.step {
@@ -113,7 +117,9 @@ pub async fn take(
     steering.operations.drain(..surplus);
     if records::compare_and_set(kv, control::EVENT_KEY, Some(revision), &next, Vec::new()).await? {
         tracing::warn!(event = %next.event, version = next.steering.version, ?what, "the event was changed");
-        journal::note(what);
+        journal::note(
+            what.into_iter().chain([format!("version: {} -> {}", request.version, next.steering.version)]),
+        );
         return Ok((next, true));
     }
     // Another node may have been a moment faster with the same request.

@@ -6,12 +6,12 @@
 //! Invariants: a call without a row reaches no endpoint. A caller is judged by the head before a byte of the body is read. No command acts before its entry
 //! stands. It ends although its caller has gone, so that its outcome is known.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
 use access::records;
-use admin::api::{ActivateRequest, EventRequest, KeysRequest, Step};
+use admin::api::{ActivateRequest, EventRequest, KeysRequest, Stake, Step};
 use admin::error::{Context, ErrorKind, OpError, Result};
 use admin::journal::{Command, End, Note, Outcome, noted};
 use admin::keys::names;
@@ -26,7 +26,7 @@ use parking_lot::Mutex;
 use serde::Deserialize;
 use ticket::control::EventState;
 use ticket::digest::Digest;
-use ticket::id::BuildId;
+use ticket::id::{BuildId, KeyId};
 use world::net::{AuthThrottle, PeerIdentity, Source};
 use world::subject::PersonRole::{Operator, Treasurer, Viewer};
 use world::subject::{PersonRole, Subject};
@@ -114,7 +114,8 @@ pub(super) struct Guard {
     last_wrong: Mutex<VecDeque<Digest>>,
 }
 
-pub(super) type Worth = Box<dyn Fn(BuildId) -> Result<String> + Send + Sync>;
+/// Returns the packets of a build: those under some data keys, or all.
+pub(super) type Worth = Box<dyn Fn(BuildId, Option<&BTreeSet<KeyId>>) -> Result<Stake> + Send + Sync>;
 
 #[derive(Default)]
 struct Known {
@@ -206,7 +207,8 @@ impl Guard {
         caller.check(if deed.is_some() { Treasurer } else { role })?;
         let deed = deed.filter(|_| self.takes_two);
         let asked: Asked = serde_json::from_slice(&body).unwrap_or_default();
-        let is_trial = asked.dry_run && matches!(words[0], "event" | "zones" | "drain" | "members");
+        let is_trial = asked.dry_run
+            && matches!(words[..], ["event" | "zones" | "drain" | "members", ..] | ["builds", _, "keys", _]);
         let call = Call { method, path, body: Body::from(body.clone()), by: caller.name.clone() };
         if is_trial {
             return work(call).await;
@@ -302,10 +304,14 @@ impl Guard {
 
     /// Returns in words what a command does, if it is one that a second treasurer has to agree to.
     async fn deed(&self, method: &Method, parts: &[&str], body: &[u8]) -> Result<Option<String>> {
+        let worth = |build, keys: Option<&_>| match self.takes_two {
+            true => (self.worth)(build, keys).map(|stake| stake.to_string()),
+            false => Ok(String::new()),
+        };
         let deed = match (method, parts) {
             (&Method::PUT, ["event"]) => {
                 let ActivateRequest { event, accept, .. } = parse_json(body)?;
-                let worth = if self.takes_two { (self.worth)(event.build)? } else { String::new() };
+                let worth = worth(event.build, None)?;
                 let aside =
                     if accept.is_empty() { String::new() } else { format!(", setting aside {accept:?}") };
                 format!("activate event {} of build {}{aside}: {worth}", event.event, event.build)
@@ -325,8 +331,10 @@ impl Guard {
             }
             (&Method::POST, ["builds", build, "keys", "activate"]) => {
                 let KeysRequest { keys, nodes, revision, .. } = parse_json(body)?;
+                let worth = worth(build.parse().context(ErrorKind::Invalid, "the build")?, Some(&keys))?;
+                let worth = if keys.is_empty() { String::new() } else { format!(": {worth}") };
                 let (keys, list) = (names(&keys, &nodes), revision.unwrap_or_default());
-                format!("let revoked keys {keys} of build {build} be used again (list {list})")
+                format!("let revoked keys {keys} of build {build} be used again (list {list}){worth}")
             }
             (&Method::POST, ["money"]) => {
                 let MoneyRequest { build, step, .. } = parse_json(body)?;

@@ -6,6 +6,7 @@ use axum::response::IntoResponse;
 use kvsvr::testing::LocalKv;
 use serde_json::{Value, json};
 use ticket::control::EVENT_KEY;
+use ticket::money::Fen;
 use world::UnixMs;
 use world::clock::ManualClock;
 use world::subject::NodeRole;
@@ -38,7 +39,7 @@ impl Scene {
     /// A cluster that takes two treasurers, and has none yet. The token of each person is the name.
     fn new() -> Scene {
         let (kv, clock) = (Arc::new(LocalKv::new(1)), Arc::new(ManualClock::at(NOW)));
-        let worth: Worth = Box::new(|_| Ok("9.00 yuan for 3 packets".to_owned()));
+        let worth: Worth = Box::new(|_, _| Ok(Stake { packets: 3, fen: Fen::new(900) }));
         let node = "a1".parse().expect("a node");
         let guard = Guard::new((node, kv.clone(), clock.clone()), Some(ADMIN.to_owned()), 2, worth);
         Scene { kv, clock, guard }
@@ -137,6 +138,21 @@ async fn money_takes_two_treasurers_and_no_operator() {
     assert_eq!(written, Ok(true));
     let resume = json!({ "event": "gala", "version": 0, "step": "resume" });
     assert_eq!(scene.send("eve", "POST /v1/event", resume).await.0, 403, "two have closed it");
+}
+
+#[tokio::test]
+async fn a_credit_in_spite_of_findings_takes_a_second_treasurer_and_a_clean_one_does_not() {
+    let scene = Scene::new();
+    assert_eq!(scene.add(ADMIN, "ada", "treasurer").await.0, 200);
+    let credit = async |accept: &[&str]| {
+        let request =
+            json!({ "build": BuildId([7; 16]), "step": { "credit": { "accept": accept } }, "reason": "" });
+        scene.send(ADMIN, "POST /v1/money", request).await
+    };
+    assert_eq!(credit(&[]).await.0, 200);
+    let (status, refusal) = credit(&["row"]).await;
+    assert_eq!((status, scene.approve("ada", &refusal).await), (409, 200), "{refusal}");
+    assert_eq!([credit(&["row", "queue"]).await.0, credit(&["row"]).await.0], [409, 200]);
 }
 
 #[tokio::test]

@@ -9,6 +9,7 @@ pub mod assembly;
 mod certificates;
 mod context;
 pub mod dead_letters;
+mod direct_writes;
 mod endpoints;
 mod event;
 mod guard;

@@ -83,10 +83,7 @@ pub fn after(
             (window.start_ms, window.end_ms) = (window.start_ms.min(now), now);
         }
         Step::Pause { .. } if is_closed => return refused(record, now, "it issues nothing anyway"),
-        Step::Pause { ttl_ms } => {
-            next = in_state(record, EventState::Paused);
-            next.steering.resumes_ms = until(ttl_ms);
-        }
+        Step::Pause { ttl_ms } => next = paused(record, until(ttl_ms), now),
         Step::Resume => next = in_state(record, EventState::Open),
         Step::Close { grace_ms } => next = closed(record, *grace_ms, now),
         Step::End => next = ended(record, now)?,
@@ -214,6 +211,17 @@ fn in_state(record: &EventRecord, state: EventState) -> EventRecord {
     next
 }
 
+/// Returns the event in a pause that lasts `until` then, or longer: whoever paused before may have a reason that this
+/// caller does not know.
+fn paused(record: &EventRecord, until: Option<UnixMs>, now: UnixMs) -> EventRecord {
+    let mut next = in_state(record, EventState::Paused);
+    next.steering.resumes_ms = match record.state_at(now) {
+        EventState::Paused => until.zip(record.steering.resumes_ms).map(|(new, old)| new.max(old)),
+        _ => until,
+    };
+    next
+}
+
 /// Returns the event after it was closed. Without a time of its own, a repeated command changes nothing.
 fn closed(record: &EventRecord, grace_ms: Option<u64>, now: UnixMs) -> EventRecord {
     match record.state {
@@ -235,7 +243,9 @@ fn ended(record: &EventRecord, now: UnixMs) -> Result<EventRecord> {
             let why = format!("its packets can be opened until {until}; refunds begin after that");
             refused(record, now, &why)
         }
-        EventState::Open | EventState::Paused => refused(record, now, "only a closed event is refunded"),
+        EventState::Open | EventState::Paused => {
+            refused(record, now, "only a closed event is refunded; see `hongbao deploy close`")
+        }
     }
 }
 

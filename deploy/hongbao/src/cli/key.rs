@@ -40,6 +40,9 @@ pub struct Operation {
     /// Kept in the journal
     #[arg(long, default_value = "", hide_default_value = true)]
     reason: String,
+    /// Say what lies under the keys, and change nothing
+    #[arg(long)]
+    dry_run: bool,
     /// Do not ask
     #[arg(long)]
     yes: bool,
@@ -84,17 +87,25 @@ async fn operate(operation: Operation, verb: &str, format: Format) -> Result<()>
             Leaked::Node(node) => nodes.insert(connected.cluster.node(node)?.id),
         };
     }
-    if !operation.yes {
-        eprintln!("{verb} keys {}?", names(&keys, &nodes));
+    let path = format!("/v1/builds/{build}/keys");
+    let send = async |request: &KeysRequest| -> Result<KeysReport> {
+        connected.call_any(|_| false, Method::POST, &format!("{path}/{verb}"), json_body(request)?).await
+    };
+    let trial = KeysRequest { keys, nodes, revision: None, reason: operation.reason, dry_run: true };
+    if operation.dry_run || !operation.yes {
+        let report = send(&trial).await.map_err(OpError::of_read)?;
+        let stake = report.named.filter(|_| !trial.keys.is_empty()).map(|stake| format!(": {stake}"));
+        let preview =
+            format!("would {verb} keys {}{}", names(&trial.keys, &trial.nodes), stake.unwrap_or_default());
+        if operation.dry_run {
+            return print(format, &report, |_| preview);
+        }
+        eprintln!("{preview}");
         confirm(&format!("word {verb}"), verb)?;
     }
-    let path = format!("/v1/builds/{build}/keys");
     let seen: KeysReport = connected.get(&path).await?;
-    let request = KeysRequest { keys, nodes, revision: Some(seen.revision), reason: operation.reason };
-    let path = format!("{path}/{verb}");
-    let answer = connected.call_any(|_| false, Method::POST, &path, json_body(&request)?).await;
-    let report: KeysReport =
-        answer.map_err(|error: OpError| error.if_unknown("look at `hongbao key list`, and repeat"))?;
+    let answer = send(&KeysRequest { revision: Some(seen.revision), dry_run: false, ..trial }).await;
+    let report = answer.map_err(|error| error.if_unknown("look at `hongbao key list`, and repeat"))?;
     warn_of_silent(&connected, &event);
     print(format, &report, sentence)
 }

@@ -102,7 +102,7 @@ enum Command {
     Pause {
         #[command(flatten)]
         change: event::Change,
-        /// Go on by itself after this time: 10m
+        /// Go on by itself after this time: 10m. A longer pause that is in force stays
         #[arg(long, value_parser = event::duration)]
         ttl: Option<Duration>,
     },

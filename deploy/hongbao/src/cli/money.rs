@@ -154,12 +154,12 @@ fn show(report: &Report, credited_now: Option<u64>) -> String {
         text.push_str(&format!("\n{} pending packets credited", grouped(credited)));
     }
     let without_issue = [
-        (report.unjournalled, "are in no journal: a node that is killed loses the last second of its own"),
-        (report.skipped, "were claimed and reached nobody: their node was killed, or may issue them yet"),
+        (report.unjournalled, "are in no journal (a node that is killed loses the last second of its own)"),
+        (report.skipped, "nodes have claimed and given to nobody so far"),
     ];
     for (packets, why) in without_issue.into_iter().filter(|(packets, _)| 0 < packets.count) {
         let (count, fen) = (grouped(packets.count), yuan(packets.fen));
-        text.push_str(&format!("\n{count} packets of {fen} yuan {why}"));
+        text.push_str(&format!("\npackets that {why}: {count}, of {fen} yuan"));
     }
     text.extend(incomplete(report).map(|why| format!("\n{why}")));
     text

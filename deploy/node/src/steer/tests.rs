@@ -117,6 +117,21 @@ fn a_change_applies_from_now_on_to_what_is_left() {
 }
 
 #[test]
+fn a_pause_never_shortens_the_one_that_is_in_force() {
+    let check = |first: Option<u64>, second: Option<u64>, resumes_ms: Option<u64>| {
+        let paused =
+            taken(&event(EventState::Open, None), Step::Pause { ttl_ms: first }, 110).expect("possible");
+        let again = taken(&paused, Step::Pause { ttl_ms: second }, 120).expect("possible");
+        assert_eq!(again.steering.resumes_ms, resumes_ms.map(UnixMs), "{first:?}, then {second:?}");
+    };
+    check(None, Some(5), None);
+    check(Some(50), None, None);
+    check(Some(50), Some(5), Some(160));
+    check(Some(50), Some(60), Some(180));
+    check(Some(5), Some(5), Some(125));
+}
+
+#[test]
 fn packets_go_on_at_once_whatever_the_pace_was_and_never_more_than_all() {
     const PACES: [u32; 6] = [1, 20, 99, 100, 101, 5_000];
     for (first, second) in PACES.iter().flat_map(|first| PACES.map(|second| (*first, second))) {
