@@ -65,6 +65,22 @@ fn a_node_listens_at_one_address_and_is_called_by_another() {
 }
 
 #[test]
+fn a_stopped_cluster_goes_on_at_other_addresses_than_its_logs_remember() {
+    let mut cluster = DevCluster::up();
+    cluster.etcdctl("a1", "put kept before").expect(0);
+    cluster.run("dev down").expect(0);
+    let file = std::path::Path::new(cluster.dir()).join("cluster.toml");
+    let text = std::fs::read_to_string(&file).expect("readable");
+    let swapped =
+        text.replace("raft =", "other =").replace("peers =", "raft =").replace("other =", "peers =");
+    std::fs::write(file, swapped).expect("written");
+    cluster.up_again();
+    cluster.etcdctl("b1", "put new after").expect(0);
+    cluster.etcdctl("c1", "get kept").says(0, &["before"]);
+    cluster.run("kv member list -o json").says(0, &[&cluster.field("c1", "raft")]);
+}
+
+#[test]
 fn an_idle_long_link_takes_less_than_8_kib_of_a_node() {
     let measured = DevCluster::plain().json("bench link --connections 2000 --seconds 1");
     let bytes = measured["bytes_per_connection"].as_u64().expect("a number");

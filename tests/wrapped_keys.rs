@@ -19,6 +19,7 @@ $token --read-object --type pubkey --output-file c1.der
 "#;
 
 /// Returns the commands that wrap and unwrap somebody's keys, as `docs/operating/keys.md` has them.
+/// SoftHSM 2.6.1 takes OAEP with SHA-1 only (`findings/softhsm-oaep-sha1-only.sh`).
 fn commands(safe: &Path, owner: &str) -> [String; 2] {
     let at = format!("cd {} &&", path(safe));
     if owner != "c1" {
@@ -61,7 +62,9 @@ fn keys_that_age_or_a_token_wraps_run_an_event_and_a_copy_of_the_disks_shows_non
     let (inputs, build) = (home.path().join("gala"), home.path().join("build"));
     let (inputs, out) = (path(&inputs), path(&build));
     let plan = format!("plan build --scheme A --budget {inputs}.csv --script {inputs}.toml --out {out}");
-    for (wrong, said) in [("cat", "gives no wrapped key"), ("false", "wraps keys failed")] {
+    for (wrong, said) in
+        [("cat", "gives no wrapped key"), ("false", "wraps keys failed"), ("base64", "set both")]
+    {
         types(&[wrong.to_owned(), String::new()], &plan).says(1, &[said]);
         assert!(!build.exists());
     }
@@ -79,6 +82,8 @@ fn keys_that_age_or_a_token_wraps_run_an_event_and_a_copy_of_the_disks_shows_non
         |line: &str| types(&planner, &format!("{line} --dir {}", cluster.dir()).replace("BUILD", out));
     cluster.types("deploy keys --build BUILD", &build).says(5, &["build.key", "HONGBAO_UNWRAP"]);
     cluster.run("tls issue eve --role viewer").says(2, &["ca.key", "HONGBAO_UNWRAP"]);
+    let rotate = format!("tls rotate --dir {}", cluster.dir());
+    types(&[String::new(), planner[1].clone()], &rotate).says(7, &["HONGBAO_WRAP"]);
     plans("tls issue eve --role viewer").expect(0);
     fs::remove_dir_all(Path::new(cluster.dir()).join("people")).expect("she takes it along");
     plans("deploy keys --build BUILD").expect(0);

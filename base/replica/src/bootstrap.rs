@@ -144,7 +144,7 @@ fn judge(
         };
         if peer.member.node != *node {
             return Err(stuck(format!(
-                "{address} should be {node} and answers as {}: correct the peers addresses in cluster.toml",
+                "{address} should be {node} and answers as {}: correct the raft addresses in cluster.toml",
                 peer.member.node
             )));
         }

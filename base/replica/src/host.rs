@@ -115,7 +115,8 @@ impl Host {
 
     /// Starts this node's member of a group and returns at once. When the group is new, its first leader
     /// forms it as soon as every voter is there; every other member waits to hear from a leader. Safe to
-    /// repeat at every start. `voters` matter only when the group is formed: later the log names them.
+    /// repeat at every start. `voters` form the group; later the log names its members, and `voters` only say
+    /// where their nodes are.
     pub async fn add_group(
         &self,
         id: GroupId,
@@ -138,6 +139,7 @@ impl Host {
             if self.registry.get(id).is_some() {
                 return Err(HostError::Duplicate(id));
             }
+            self.links.configure(&voters);
             let refused = |error| refused(id, error);
             let (engine, cache) = (Arc::clone(&self.engines.state), Arc::clone(&self.cache));
             let state = Arc::new(State::open(id, engine, machine, cache).map_err(refused)?);

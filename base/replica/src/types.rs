@@ -10,7 +10,7 @@
 use std::fmt;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-/// A member's peers address.
+/// A member's address for Raft when it joined.
 pub use openraft::BasicNode as Peer;
 use openraft::type_config::alias;
 

@@ -22,7 +22,6 @@
 
 #[cfg(feature = "open")]
 pub mod slots;
-pub mod wrap;
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -129,17 +128,17 @@ pub(crate) fn load_key<T>(
     parse: impl FnOnce(&str) -> Result<T, KeyTextError>,
 ) -> Result<T, FileError> {
     let bytes = Zeroizing::new(disk.read(path).map_err(|cause| FileError::new(path, cause))?);
-    let bytes = wrap::unwrapped(&bytes).map_err(|cause| FileError::new(path, cause))?;
+    let bytes = world::wrap::unwrapped(&bytes).map_err(|cause| FileError::new(path, cause))?;
     let text = std::str::from_utf8(&bytes).map_err(|_| KeyTextError::FORMAT);
     text.and_then(parse).map_err(|cause| FileError::new(path, cause))
 }
 
-/// Gives a key its file, whose text the key's own `to_text` and `parse` write and read. `$command` wraps it.
+/// Gives a key its file, whose text the key's own `to_text` and `parse` write and read. `$file` makes the bytes.
 macro_rules! key_file {
     ($key:ident) => {
-        crate::keys::key_file!($key, crate::keys::wrap::own_command());
+        crate::keys::key_file!($key, world::wrap::wrapped);
     };
-    ($key:ident, $command:expr) => {
+    ($key:ident, $file:expr) => {
         impl $key {
             pub fn load(
                 disk: &dyn world::disk::Disk,
@@ -150,7 +149,7 @@ macro_rules! key_file {
 
             /// Publishes the key file, readable by its owner only.
             pub fn publish(&self, path: &std::path::Path) -> std::io::Result<()> {
-                let file = crate::keys::wrap::wrapped($command.as_deref(), &self.to_text())?;
+                let file = $file(&self.to_text())?;
                 world::disk::Disk::publish(&world::disk::RealDisk, path, &file)
             }
         }

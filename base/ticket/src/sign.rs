@@ -133,7 +133,7 @@ impl VerifyingKey {
     }
 }
 
-key_file!(VerifyingKey, None::<String>);
+key_file!(VerifyingKey, |text| world::wrap::wrapped_by(None, text));
 
 impl fmt::Display for VerifyingKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

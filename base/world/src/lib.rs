@@ -24,6 +24,7 @@ pub mod net;
 pub mod rng;
 pub mod subject;
 pub mod topology;
+pub mod wrap;
 
 pub use clock::{Clock, UnixMs};
 pub use topology::{Epoch, GroupId, NodeId, ZoneId};

@@ -31,7 +31,7 @@ use crate::error::{Context, ErrorKind, OpError, Result};
 use crate::http::{HttpClient, admin_bytes, admin_call, admin_download, client_of, json_body};
 use crate::votes;
 
-const CALL_WITHIN: Duration = Duration::from_secs(15);
+pub(crate) const CALL_WITHIN: Duration = Duration::from_secs(15);
 /// Bytes of a request for which a call may take a millisecond longer.
 const SENT_PER_MS: u64 = 1_000;
 const _: () = assert!(
@@ -127,7 +127,7 @@ impl Connected {
         join_all(nodes.iter().map(ask)).await
     }
 
-    fn client(&self, node: &Node) -> HttpClient {
+    pub(crate) fn client(&self, node: &Node) -> HttpClient {
         let mut client = client_of(Arc::clone(&self.net), node);
         client.set_bearer(self.token.clone());
         client
@@ -164,10 +164,6 @@ impl Connected {
     ) -> Result<T> {
         let within = time_for(&body);
         admin_call(&mut self.client(node), method, path, body, within).await
-    }
-
-    pub(crate) async fn read_file(&self, node: &Node, path: &str) -> Result<Bytes> {
-        admin_bytes(&mut self.client(node), Method::GET, path, Bytes::new(), CALL_WITHIN).await
     }
 
     /// Downloads a long answer of one node; its pieces are sent on as they come.
@@ -212,7 +208,7 @@ impl Connected {
         Box::pin(async move {
             let ask = |node: &'a Node| {
                 let (mut peer, method, body) = (self.client(node), method.clone(), body.clone());
-                async move { (node.id, crate::http::admin_bytes(&mut peer, method, path, body, within).await) }
+                async move { (node.id, admin_bytes(&mut peer, method, path, body, within).await) }
             };
             let mut rest = nodes.into_iter();
             let (mut asked, mut reasons) = (FuturesUnordered::new(), Vec::new());

@@ -17,13 +17,13 @@ use ticket::control::{EventRecord, EventState, FORMAT, SlotWindow};
 use ticket::digest::Digest;
 use ticket::id::FileNo;
 use ticket::keys::slots::ZONES;
-use ticket::keys::wrap::wrapped;
 use ticket::keys::{BuildSecret, ProofMaster, SealMaster};
 use ticket::manifest::{Manifest, Roster, load_signed, signature_path};
 use ticket::sign::VerifyingKey;
 use ticket::steering::Steering;
 use world::disk::Disk;
 use world::subject::NodeRole;
+use world::wrap::wrapped_by;
 use world::{NodeId, UnixMs};
 
 use crate::api::{Accept, ActivateRequest, EventOutcome};
@@ -100,7 +100,7 @@ impl BuildDir {
         let proofs = ProofMaster::load(disk, &keys.join("proof.key"));
         let proofs = proofs.context(ErrorKind::Denied, doing("proof.key"))?;
 
-        let wrap = |text: &str| wrapped(wrap_command, text).context(ErrorKind::Other, doing("a key"));
+        let wrap = |text: &str| wrapped_by(wrap_command, text).context(ErrorKind::Other, doing("a key"));
         let own_key =
             plays(NodeRole::Access).then(|| wrap(&seals.node_key(&proofs, node).to_text())).transpose()?;
         let mut files = Vec::new();

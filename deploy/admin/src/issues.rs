@@ -7,16 +7,19 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
+use http::Method;
 use kvsvr::api::Kv;
 use payment::reconcile::journals::issuers;
 use ticket::claims::Owner;
 use ticket::id::BuildId;
 use ticket::journal::{ChunkName, open_chunk};
 use ticket::sign::VerifyingKey;
+use world::NodeId;
 
 use crate::config::Node;
-use crate::connection::{Connected, REPORT_WITHIN};
+use crate::connection::{CALL_WITHIN, Connected, REPORT_WITHIN};
 use crate::error::{Context, ErrorKind, Result};
+use crate::http::{HttpClient, admin_bytes};
 
 /// Chunks of one build that are still to be fetched.
 pub struct Chunks<'a> {
@@ -25,10 +28,13 @@ pub struct Chunks<'a> {
     keys: BTreeMap<Owner, VerifyingKey>,
     held: BTreeSet<ChunkName>,
     copies: VecDeque<(&'a Node, ChunkName)>,
+    /// Connections, which are kept: an hour has thousands of chunks.
+    clients: BTreeMap<NodeId, HttpClient>,
 }
 
 impl<'a> Chunks<'a> {
-    /// Asks all nodes what they have beyond the chunks that are `held`. Those that do not answer are left out.
+    /// Asks all nodes what they have beyond the chunks that are `held`. Those that do not answer are left out;
+    /// `Unavailable` when none does.
     pub async fn list(
         connected: &'a Connected,
         kv: &dyn Kv,
@@ -38,11 +44,17 @@ impl<'a> Chunks<'a> {
         let (keys, nodes) = (issuers(kv, build).await?, &connected.cluster.nodes);
         let path = format!("/v1/builds/{build}/journals");
         let lists = connected.ask_all::<BTreeSet<ChunkName>>(nodes, &path, REPORT_WITHIN).await;
+        ErrorKind::Unavailable.unless(lists.iter().any(|(_, listed)| listed.is_ok()), || {
+            "no node says which journals it has: repeat the command".to_owned()
+        })?;
         let mut copies = VecDeque::new();
         for (node, (_, listed)) in nodes.iter().zip(lists) {
-            copies.extend(listed.unwrap_or_default().difference(&held).map(|name| (node, *name)));
+            match listed {
+                Ok(listed) => copies.extend(listed.difference(&held).map(|name| (node, *name))),
+                Err(failure) => tracing::warn!(%failure, "journals that {} alone has are left out", node.id),
+            }
         }
-        Ok(Chunks { connected, build, keys, held, copies })
+        Ok(Chunks { connected, build, keys, held, copies, clients: BTreeMap::new() })
     }
 
     /// Returns the next chunk of which some node has a sound copy.
@@ -68,10 +80,11 @@ impl<'a> Chunks<'a> {
         None
     }
 
-    async fn read(&self, node: &Node, name: ChunkName) -> Result<Bytes> {
+    async fn read(&mut self, node: &Node, name: ChunkName) -> Result<Bytes> {
         let key = self.keys.get(&name.issuer).context(ErrorKind::Unverified, "nobody may have signed it")?;
         let path = format!("/v1/builds/{}/journals/{name}", self.build);
-        let bytes = self.connected.read_file(node, &path).await?;
+        let client = self.clients.entry(node.id).or_insert_with(|| self.connected.client(node));
+        let bytes = admin_bytes(client, Method::GET, &path, Bytes::new(), CALL_WITHIN).await?;
         open_chunk(self.build, name, &bytes, key).context(ErrorKind::Unverified, "checking it")?;
         Ok(bytes)
     }

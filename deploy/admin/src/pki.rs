@@ -19,11 +19,11 @@ use rcgen::{
 };
 use ticket::control::{REVOKED_KEY, Revocation, RevokedRecord};
 use ticket::digest::Digest;
-use ticket::keys::wrap;
 use world::clock::SystemClock;
 use world::disk::{Disk, RealDisk};
 use world::net::Certificate;
 use world::subject::is_name;
+use world::wrap;
 use world::{Clock, UnixMs, rng};
 
 pub use world::subject::{NodeRole, PersonRole, Subject};
@@ -117,7 +117,11 @@ impl Authority {
         let key = KeyPair::generate_for(KEYS).context(ErrorKind::Other, doing)?;
         let certificate = params.self_signed(&key).context(ErrorKind::Other, doing)?;
         let believed = format!("{}{before}", certificate.pem());
-        let file = wrap::wrapped(wrap::own_command().as_deref(), &key.serialize_pem());
+        let was_wrapped = std::fs::read(dir.join("ca.key")).is_ok_and(|file| !wrap::is_plain(&file));
+        ErrorKind::Refused.unless(!was_wrapped || wrap::is_wanted(), || {
+            "ca.key is wrapped, and the next one would not be: name a command in HONGBAO_WRAP".to_owned()
+        })?;
+        let file = wrap::wrapped(&key.serialize_pem());
         let file = file.context(ErrorKind::Other, doing)?;
         // The certificate first: what others do not believe yet issues nothing.
         write(&dir.join("ca.crt"), &believed)?;

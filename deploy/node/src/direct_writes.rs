@@ -17,8 +17,8 @@ use admin::journal::{Command, End, Note, Outcome};
 use futures_util::future::{BoxFuture, Either};
 use http::{Request, Response};
 use kvsvr::api::Kv;
+use kvsvr::outcome::CallError;
 use tokio::sync::Mutex;
-use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::Service;
 use world::net::{PeerIdentity, Source};
@@ -98,7 +98,10 @@ impl Service<Request<Body>> for Journalled {
         Either::Left(Box::pin(async move {
             match tokio::time::timeout(WRITTEN_WITHIN, writes.enter(by, from)).await {
                 Ok(Ok(())) => checked.call(request).await,
-                _ => Ok(Status::unavailable("the journal of commands takes no entry").into_http()),
+                _ => {
+                    tracing::warn!("a write to the books is refused: the journal of commands takes no entry");
+                    Ok(CallError::Unavailable(String::new()).status().into_http())
+                }
             }
         }))
     }
@@ -108,8 +111,8 @@ impl Service<Request<Body>> for Journalled {
 mod tests {
     use admin::journal::{HEAD_KEY, acts, check};
     use kvsvr::testing::LocalKv;
-    use tonic::Code;
     use tonic::service::Routes;
+    use tonic::{Code, Status};
     use world::UnixMs;
     use world::clock::ManualClock;
 

@@ -95,9 +95,13 @@ async fn read(admin: &AdminContext, words: &[&str]) -> Result<Response> {
         ["machine"] => local(|| machine::report(admin)),
         ["time"] => json(admin.clock.readings()),
         ["zones"] => json(zones::zones(admin).await?),
-        ["members"] => json(members::report(&admin.host)),
+        ["members"] => json(members::report(&admin.host, &admin.cluster)),
         ["certificates", "revoked"] => json(pki::revoked(kv).await?),
-        ["builds", build] => local(|| admin.store.verified(parse(build)?)),
+        ["builds", build] => local(|| {
+            // Files are worth nothing to a node without its keys.
+            admin.store.unwrap_keys(parse(build)?)?;
+            admin.store.verified(parse(build)?)
+        }),
         ["builds", build, "roster"] => local(|| admin.roster(parse(build)?)),
         ["builds", build, "keys"] => json(keys::show(kv, parse(build)?).await?),
         ["builds", build, "journals"] => local(|| admin.journals.held(parse(build)?)),

@@ -79,7 +79,7 @@ pub async fn run(cluster_file: &Path, id: NodeId, insecure: bool) -> Result<()> 
     let secrets = [&cluster.admin_token_file, &cluster.history_key_file, &cluster.tls_dir];
     secrets.into_iter().flatten().chain([&cluster.node(id)?.data_dir]).try_for_each(|path| protect(path))?;
     if let Some(command) = &cluster.node(id)?.unwrap_command {
-        ticket::keys::wrap::unwrap_by(command);
+        world::wrap::unwrap_by(command);
     }
     let environment = Environment {
         clock: Arc::new(SystemClock::new()),

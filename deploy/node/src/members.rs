@@ -15,7 +15,7 @@ use admin::api::{
     DrainReport, DrainRequest, GroupMembers, GroupMove, GroupStep, MemberReport, MemberRequest,
     MembersReport, StepsReport,
 };
-use admin::config::{Node, group_name};
+use admin::config::{Cluster, Node, group_name};
 use admin::error::{Context, ErrorKind, OpError, Result};
 use admin::journal;
 use replica::change::ChangeError;
@@ -31,7 +31,7 @@ const DRAINED_WITHIN: Duration = Duration::from_secs(10);
 const TRY_AGAIN_AFTER: Duration = Duration::from_millis(100);
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 
-pub fn report(host: &Host) -> MembersReport {
+pub fn report(host: &Host, cluster: &Cluster) -> MembersReport {
     let identity = host.identity();
     let groups = host.status();
     let leads = groups.iter().filter(|group| group.is_leader);
@@ -40,19 +40,19 @@ pub fn report(host: &Host) -> MembersReport {
         disk: identity.member.disk.to_string(),
         starts: identity.starts,
         groups: groups.iter().map(|group| group.group.0).collect(),
-        leads: leads.map(|group| members_of(group, identity.member)).collect(),
+        leads: leads.map(|group| members_of(group, identity.member, cluster)).collect(),
         problems: host.problems(),
     }
 }
 
-fn members_of(group: &GroupStatus, leader: MemberId) -> GroupMembers {
+fn members_of(group: &GroupStatus, leader: MemberId, cluster: &Cluster) -> GroupMembers {
     let members = group.members.iter().map(|member| {
         let held = if member.member == leader { Some(group.last_index) } else { member.matched };
         MemberReport {
             node: member.member.node,
             disk: member.member.disk.to_string(),
             votes: member.votes,
-            address: member.address.clone(),
+            address: cluster.node(member.member.node).map_or(&member.address, |node| &node.raft).clone(),
             alive: member.alive,
             lag: held.map(|held| group.last_index.saturating_sub(held)),
         }

@@ -166,20 +166,20 @@ pub fn journal_part(chunk: Option<(BuildId, ChunkName, &[u8])>) -> Bytes {
     part.into()
 }
 
-/// Reads what follows the groups, and hands on each chunk whose digest is right.
+/// Reads what follows the groups, and hands on each chunk whose digest is right. Returns false if nothing follows.
 fn read_journals(
     mut source: impl BufRead,
     mut take: impl FnMut(BuildId, ChunkName, &[u8]) -> io::Result<()>,
-) -> io::Result<()> {
+) -> io::Result<bool> {
     if source.fill_buf()?.is_empty() {
-        return Ok(());
+        return Ok(false);
     }
     let mut parts = Reader::new(source);
     loop {
         parts.begin()?;
         let pairs = parts.by_ref().collect::<io::Result<Vec<_>>>()?;
         if pairs.is_empty() {
-            return parts.end();
+            return parts.end().map(|()| true);
         }
         for (key, bytes) in pairs {
             let key = String::from_utf8_lossy(&key);
@@ -200,8 +200,8 @@ pub struct Contents {
     pub groups: BTreeMap<String, u64>,
     pub data_groups: u32,
     pub partitions: u32,
-    /// Chunks of journals of issue.
-    pub journal_chunks: u64,
+    /// Chunks of journals of issue; `None` for a file that ends with the groups.
+    pub journal_chunks: Option<u64>,
 }
 
 struct Snapshot<R> {
@@ -247,11 +247,17 @@ pub fn verify(source: &mut dyn Read) -> io::Result<Contents> {
         }
     }
     let mut journal_chunks = 0;
-    read_journals(source, |_, _, _| {
+    let has_journals = read_journals(source, |_, _, _| {
         journal_chunks += 1;
         Ok(())
     })?;
-    Ok(Contents { saved_ms, groups, data_groups, partitions, journal_chunks })
+    Ok(Contents {
+        saved_ms,
+        groups,
+        data_groups,
+        partitions,
+        journal_chunks: has_journals.then_some(journal_chunks),
+    })
 }
 
 /// Puts all groups on one new disk, and the journals on all. `now` has to be the same for all disks of the new cluster.
@@ -281,7 +287,8 @@ pub async fn restore(
         let dirs = voters.map(|node| build_dir(&node.data_dir, build));
         let mut lacking = dirs.filter(|dir| !RealDisk.exists(&name.path_in(dir)));
         lacking.try_for_each(|dir| publish_chunk(&RealDisk, &dir, name, bytes))
-    })
+    })?;
+    Ok(())
 }
 
 /// Changes the cluster's own records for what may have happened after the snapshot was `saved`.
@@ -349,9 +356,12 @@ mod tests {
                 count += 1;
                 Ok(())
             });
-            read.ok().map(|()| count)
+            read.ok().map(|follows| follows.then_some(count))
         };
-        assert_eq!([count(&[]), count(&[&end]), count(&[&part, &part, &end])], [0, 0, 2].map(Some));
+        assert_eq!(
+            [count(&[]), count(&[&end]), count(&[&part, &part, &end])],
+            [None, Some(0), Some(2)].map(Some)
+        );
         assert_eq!([count(&[&part]), count(&[&end, &part])], [None, None]);
     }
 

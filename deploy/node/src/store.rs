@@ -28,11 +28,11 @@ use ticket::file::TicketFile;
 use ticket::id::{BuildId, FileNo};
 use ticket::keys::NodeSealKey;
 use ticket::keys::slots::{SealedSlots, ZoneKey};
-use ticket::keys::wrap::is_plain;
 use ticket::manifest::{FileEntry, Manifest, Roster, load_signed, signature_path};
 use ticket::sign::VerifyingKey;
 use world::NodeId;
 use world::disk::Disk;
+use world::wrap::{self, is_plain};
 
 use crate::arrival::{Arrival, Arrivals};
 
@@ -125,7 +125,7 @@ impl TicketStore {
     }
 
     /// Unwraps the keys of a build now, so that nobody learns at its first slot that they cannot be.
-    fn unwrap_keys(&self, build: BuildId) -> Result<()> {
+    pub(crate) fn unwrap_keys(&self, build: BuildId) -> Result<()> {
         let [own, zone] = self.wrapped_keys(build);
         if own == Some(true) {
             let key = NodeSealKey::load(&*self.disk, &seal_key_path(&self.data_dir, build, self.node));
@@ -150,6 +150,7 @@ impl TicketStore {
         let domain = <Roster as ticket::manifest::Signed>::DOMAIN;
         let verified = trusted.verify(domain, bytes, &parsed);
         verified.context(ErrorKind::Unverified, "checking the roster's signature")?;
+        wrap::forget_failures();
         self.unwrap_keys(build)?;
         let dir = self.tickets_dir(build);
         let path = dir.join("roster.json");

@@ -11,7 +11,7 @@
 //! Invariant: nothing reaches a group that was not sent to this very disk from this very cluster, by the node that the
 //! connection's certificate names. Networks without certificates name nobody.
 //!
-//! Not here: roles. The peers port lets in voters only.
+//! Not here: roles. Raft's port takes the calls of voters only.
 
 use std::sync::Arc;
 
@@ -74,7 +74,7 @@ pub(super) fn admit_anybody(own: &Identity, metadata: &MetadataMap) -> Result<Me
     if cluster.as_ref() != own.cluster.as_bytes() {
         return Err(Status::failed_precondition(format!(
             "{} belongs to cluster {:?}, and the call comes from {from} of cluster {:?}: one of the two has \
-             the wrong peers address in its cluster.toml",
+             the wrong raft address in its cluster.toml",
             own.member,
             own.cluster,
             String::from_utf8_lossy(&cluster)

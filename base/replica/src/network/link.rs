@@ -16,6 +16,7 @@ use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Channel;
 use tonic::{Code, Request, Status, Streaming};
 use world::GroupId;
+use world::NodeId;
 use world::mux::Mux;
 use world::net::{AddressError, Net};
 
@@ -49,17 +50,25 @@ type Target = (String, Option<MemberId>);
 pub(crate) struct Links {
     own: Identity,
     net: Arc<dyn Net>,
+    /// Addresses of nodes by this start's configuration. They go before those that a log remembers.
+    addresses: Mutex<BTreeMap<NodeId, String>>,
     links: Mutex<BTreeMap<Target, Arc<Link>>>,
 }
 
 impl Links {
     pub(crate) fn new(own: Identity, net: Arc<dyn Net>) -> Arc<Links> {
-        Arc::new(Links { own, net, links: Mutex::default() })
+        Arc::new(Links { own, net, addresses: Mutex::default(), links: Mutex::default() })
     }
 
-    /// The link to `member` at `address`; made when it is asked for the first time, connected when used.
+    pub(crate) fn configure(&self, voters: &[(NodeId, String)]) {
+        self.addresses.lock().extend(voters.iter().cloned());
+    }
+
+    /// The link to `member`, at its node's configured address or else at `address`; made when it is asked for the first
+    /// time, connected when used.
     pub(crate) fn to(&self, member: Option<MemberId>, address: &str) -> Result<Arc<Link>, AddressError> {
-        let target = (address.to_owned(), member);
+        let configured = member.and_then(|member| self.addresses.lock().get(&member.node).cloned());
+        let target = (configured.unwrap_or_else(|| address.to_owned()), member);
         let mut links = self.links.lock();
         if let Some(link) = links.get(&target) {
             return Ok(Arc::clone(link));

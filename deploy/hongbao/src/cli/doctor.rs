@@ -1,6 +1,6 @@
 //! `hongbao doctor`: what would go wrong in an event, found while there is time to mend it.
 //!
-//! Invariant: it changes nothing, and a check that could not be made has failed.
+//! Invariant: it changes nothing, and a check to which the cluster gives no answer has failed.
 //!
 //! Not here: how the nodes are at this moment (`status`).
 
@@ -22,6 +22,7 @@ use node::timekeeper;
 use queue::api::Queue;
 use serde::Serialize;
 use serde_json::json;
+use ticket::control::EventState;
 use ticket::digest::Digest;
 use ticket::manifest::Roster;
 use world::clock::SystemClock;
@@ -187,7 +188,7 @@ fn check_machines(checks: &mut Checks, answers: Vec<(NodeId, Result<MachineRepor
         (it.descriptors < DESCRIPTORS_MIN).then(what)
     });
     warn("wrapping", "no node has a key of a build as it is", &|it| {
-        let cure = "give it a wrap_command, and repeat `hongbao deploy keys`";
+        let cure = "restart it with a wrap_command, then repeat `deploy keys` and `deploy push`";
         (0 < it.plain_keys).then(|| format!("keys lie unwrapped on its disk: {cure}"))
     });
     let in_ms = |sync_us: u64| format!("{:.1} ms", sync_us as f64 / 1_000.0);
@@ -216,7 +217,7 @@ fn space(machine: &MachineReport) -> Option<Finding> {
 /// Checks the files of a build, by default the active one's, and the keys of the active one.
 async fn check_event(checks: &mut Checks, connected: &Connected, named: Option<Roster>) {
     let active = match connected.event().await {
-        Ok(report) => report.event.map(|event| event.build),
+        Ok(report) => report.event.filter(|event| event.state != EventState::Ended).map(|event| event.build),
         Err(failure) => return checks.add_asked("event", "", Err(failure)),
     };
     let roster = match (named, active) {

@@ -4,6 +4,7 @@
 //! Invariant: as in `snapshot`. Besides, a restored event issues nothing until somebody resumes it.
 
 use std::collections::BTreeSet;
+use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -81,13 +82,20 @@ pub(super) async fn run(MoneyCommand::Snapshot(command): MoneyCommand, format: F
         let groups = contents.groups.iter().map(|(group, pairs)| [group.clone(), grouped(*pairs)]);
         let rows = table(&["group", "pairs"], groups);
         let (saved, bytes) = (format.time(contents.saved_ms, ""), grouped(bytes));
-        let journals = format!("{} chunks of journals", grouped(contents.journal_chunks));
+        let journals = contents.journal_chunks.map(|count| format!("{} chunks of journals", grouped(count)));
+        let journals = journals.unwrap_or_else(|| "WITHOUT journals".to_owned());
         format!("{rows}\n{}: as of {saved}, {journals}, {bytes} bytes, digests right", file.display())
     })
 }
 
 fn verify(file: &Path) -> Result<Contents> {
     snapshot::verify(&mut open(file)?).map_err(|error| failed(file, &error))
+}
+
+/// Reads a new snapshot. One that broke off before its journals must not take the place of the last one.
+fn whole(source: &mut dyn Read) -> io::Result<Contents> {
+    let contents = Some(snapshot::verify(source)?).filter(|contents| contents.journal_chunks.is_some());
+    contents.ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "the snapshot is cut off"))
 }
 
 async fn save(file: &Path, target: &Target) -> Result<Contents> {
@@ -99,7 +107,7 @@ async fn save(file: &Path, target: &Target) -> Result<Contents> {
             connected.download(connected.cluster.node(id)?, "/v1/snapshot", pieces.clone()).await?;
             send_journals(&connected, pieces).await.map_err(OpError::of_read)
         };
-        match tokio::join!(sent, receive(file, arriving, snapshot::verify)) {
+        match tokio::join!(sent, receive(file, arriving, whole)) {
             (Ok(()), received) => return received,
             (Err(error), _) if error.is_transient() => refusals.push(error.of(id).message),
             (Err(error), _) => return Err(error),

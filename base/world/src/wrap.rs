@@ -1,0 +1,178 @@
+//! Key files that only their owner's command opens: one of age, of a KMS, of a PKCS#11 token (ADR 0064).
+//!
+//! ```text
+//!   a key's text --> sh -c WRAP --> the file --> sh -c UNWRAP --> the text, in memory from then on
+//! ```
+//! The file is what the command wrote and nothing more, so its owner opens it without this program, too. People name
+//! their commands in the environment; those of a node stand in `cluster.toml`.
+//!
+//! Invariant: a key that is to be wrapped reaches no file as it is, and no key stands in a command line or an error.
+//!
+//! Not here: simulated machines, whose keys are plain.
+
+use std::collections::BTreeMap;
+use std::io::{self, Write};
+use std::process::{Command, Stdio};
+use std::sync::LazyLock;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use zeroize::Zeroizing;
+
+use crate::Clock;
+use crate::clock::SystemClock;
+
+const WRAP_VARIABLE: &str = "HONGBAO_WRAP";
+const UNWRAP_VARIABLE: &str = "HONGBAO_UNWRAP";
+/// Less than a pipe holds, so that it is written before the answer is read.
+const WRAPPED_BYTES_MAX: usize = 16 << 10;
+/// Seconds that a node's command may take. People may need longer for a passphrase.
+const NODE_SECONDS_MAX: &str = "10";
+/// Pauses after a command has failed; each is twice the one before.
+const PAUSE_MIN: Duration = Duration::from_secs(2);
+const PAUSE_MAX: Duration = Duration::from_secs(60);
+
+type Text = Zeroizing<Vec<u8>>;
+
+static PROCESS: LazyLock<Unwrapper> = LazyLock::new(Unwrapper::default);
+static CLOCK: LazyLock<SystemClock> = LazyLock::new(SystemClock::new);
+
+#[derive(Default)]
+struct Unwrapper {
+    node_command: Mutex<Option<String>>,
+    /// Keys by their files' bytes: a token is touched once, and a KMS may be away when a slot begins.
+    known: Mutex<BTreeMap<Vec<u8>, Text>>,
+    /// Last failure for each file. Held while the command runs: one runs at a time.
+    failures: Mutex<BTreeMap<Vec<u8>, Failure>>,
+}
+
+struct Failure {
+    uptime: Duration,
+    pause: Duration,
+    reason: String,
+}
+
+impl Unwrapper {
+    fn open(&self, command: &mut Command, file: &[u8], clock: &dyn Clock) -> io::Result<Text> {
+        let known = || self.known.lock().get(file).cloned();
+        if let Some(text) = known() {
+            return Ok(text);
+        }
+        let mut failures = self.failures.lock();
+        if let Some(text) = known() {
+            return Ok(text);
+        }
+        let last = failures.get(file);
+        if let Some(last) = last.filter(|last| clock.uptime() < last.uptime + last.pause) {
+            return Err(io::Error::other(last.reason.clone()));
+        }
+        let pause = last.map_or(PAUSE_MIN, |last| (2 * last.pause).min(PAUSE_MAX));
+        let reason = match run("unwraps", command, file) {
+            Ok(text) if is_plain(&text) => {
+                self.known.lock().insert(file.to_vec(), text.clone());
+                return Ok(text);
+            }
+            Ok(_) => "the command that unwraps keys gives no key on its standard output".to_owned(),
+            Err(error) => error.to_string(),
+        };
+        failures.insert(file.to_vec(), Failure { uptime: clock.uptime(), pause, reason: reason.clone() });
+        Err(io::Error::other(reason))
+    }
+}
+
+/// Has this process, which is a node, unwrap its keys by `command`.
+pub fn unwrap_by(command: &str) {
+    *PROCESS.node_command.lock() = Some(command.to_owned());
+}
+
+/// Ends the pauses after failures: somebody may have mended the command.
+pub fn forget_failures() {
+    PROCESS.failures.lock().clear();
+}
+
+fn variable(name: &str) -> Option<String> {
+    std::env::var(name).ok().filter(|command| !command.is_empty())
+}
+
+/// Returns true if the person who runs this program wants keys wrapped.
+pub fn is_wanted() -> bool {
+    variable(WRAP_VARIABLE).is_some()
+}
+
+/// Returns true for a file that shows its key: one of ours, or one in PEM.
+pub fn is_plain(file: &[u8]) -> bool {
+    [&b"hongbao-key-"[..], b" KEY-----"].iter().any(|mark| file.windows(mark.len()).any(|part| part == *mark))
+}
+
+/// Returns the file for another's key: what `command` makes of its text, or without one the text.
+pub fn wrapped_by(command: Option<&str>, text: &str) -> io::Result<Text> {
+    let Some(command) = command else { return Ok(Zeroizing::new(text.as_bytes().to_vec())) };
+    let file = run("wraps", Command::new("sh").args(["-c", command]), text.as_bytes())?;
+    if is_plain(&file) || !(1..=WRAPPED_BYTES_MAX).contains(&file.len()) {
+        let cure = "it has to read standard input, encrypt it, and write standard output";
+        return Err(io::Error::other(format!("the command that wraps keys gives no wrapped key: {cure}")));
+    }
+    Ok(file)
+}
+
+/// Returns the file for a key of the person who runs this program. Fails unless that person can open it again.
+pub fn wrapped(text: &str) -> io::Result<Text> {
+    let file = wrapped_by(variable(WRAP_VARIABLE).as_deref(), text)?;
+    if *unwrapped(&file)? != text.as_bytes() {
+        let what = format!("{UNWRAP_VARIABLE} does not give back what {WRAP_VARIABLE} wraps: set both");
+        return Err(io::Error::other(what));
+    }
+    Ok(file)
+}
+
+/// Returns the text of a key file. One that is plain, or for which no command is named, stays as it is.
+pub fn unwrapped(file: &[u8]) -> io::Result<Text> {
+    let of_node = PROCESS.node_command.lock().clone();
+    let command = of_node.clone().or_else(|| variable(UNWRAP_VARIABLE));
+    let Some(command) = command.filter(|_| !is_plain(file) && file.len() <= WRAPPED_BYTES_MAX) else {
+        return Ok(Zeroizing::new(file.to_vec()));
+    };
+    let mut shell = Command::new(if of_node.is_some() { "timeout" } else { "sh" });
+    if of_node.is_some() {
+        shell.args(["--signal=KILL", NODE_SECONDS_MAX, "sh"]);
+    }
+    PROCESS.open(shell.args(["-c", &command]), file, &*CLOCK)
+}
+
+/// Runs a command on `input`. Its complaints go where ours go; its words, which may hold a PIN, go nowhere.
+fn run(does: &str, command: &mut Command, input: &[u8]) -> io::Result<Text> {
+    let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
+    // A command that does not read has failed, which its end says better.
+    let _ = child.stdin.take().map(|mut stdin| stdin.write_all(input));
+    let ended = child.wait_with_output()?;
+    let (status, output) = (ended.status, Zeroizing::new(ended.stdout));
+    if status.success() {
+        return Ok(output);
+    }
+    Err(io::Error::other(format!("the command that {does} keys failed ({status}): see what it has said")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::UnixMs;
+    use crate::clock::ManualClock;
+
+    #[test]
+    fn a_command_that_fails_is_run_ever_more_rarely_and_one_that_works_once() {
+        let (dir, clock) = (tempfile::tempdir().expect("tempdir"), ManualClock::at(UnixMs(0)));
+        let unwrapper = Unwrapper::default();
+        let runs_in = |seconds: u32| {
+            for _ in 0..seconds {
+                let mut command = Command::new("sh");
+                command.args(["-c", "echo >> runs; cat key 2> /dev/null"]).current_dir(dir.path());
+                drop(unwrapper.open(&mut command, b"wrapped", &clock));
+                clock.advance(Duration::from_secs(1));
+            }
+            std::fs::read(dir.path().join("runs")).expect("it has run").len()
+        };
+        assert_eq!(runs_in(62), 5, "after 0, 2, 6, 14 and 30 seconds");
+        std::fs::write(dir.path().join("key"), "hongbao-key-1").expect("written");
+        assert_eq!(runs_in(600), 6);
+    }
+}
