@@ -91,7 +91,7 @@ fn two_nodes_a_zone() -> DevCluster {
         for (_, value) in second.as_table_mut().expect("a node").iter_mut() {
             let text = value.as_str().expect("names and addresses");
             let other = match text.rsplit_once(':') {
-                Some((host, port)) => format!("{host}:{}", port.parse::<u16>().expect("a port") + 5),
+                Some((_, port)) => format!("127.0.0.2:{port}"),
                 None => text.replace('1', "2"),
             };
             *value = other.into();
