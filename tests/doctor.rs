@@ -33,7 +33,7 @@ fn the_doctor_finds_what_was_forgotten_before_an_event() {
     let found = complaints(&cluster, "", 0);
     assert!(found.len() == 3 && found.iter().all(|line| line.starts_with("warn wrapping")), "{found:#?}");
 
-    for line in ["tls issue --days 10", "zone drain b", "key revoke 2 --yes"] {
+    for line in ["tls issue --days 10", "zone drain b", "key revoke 2 --yes", "pause --yes --event gala"] {
         cluster.run(line).expect(0);
     }
     eventually("a1 shows its new certificate", || {
@@ -54,6 +54,7 @@ fn the_doctor_finds_what_was_forgotten_before_an_event() {
         "warn certificates: a1: its first certificate ends in 9 days",
         "warn certificates: yours ends in 9 days",
         "warn cluster.toml: a1",
+        "warn event: gala is paused",
         "warn keys: revoked: 2",
         "fail treasurers",
     ];

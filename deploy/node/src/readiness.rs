@@ -29,6 +29,13 @@ impl AdminContext {
         let opens = self.cluster.node(self.node).is_ok_and(|node| node.plays(Opener) || node.plays(Settler));
         let keys = self.payments.waits_for().filter(|_| opens).map(str::to_owned);
         let waiting_for = waiting_for(&groups, &problems, &access, !verified.is_empty()).or(keys);
+        // While the command runs, the access role asks KvSvr nothing.
+        let unwraps = self.cluster.node(self.node).is_ok_and(|node| node.unwrap_command.is_some());
+        let may_hang = unwraps && access.boot_epoch.is_none() && groups.iter().all(|it| it.leader.is_some());
+        let waiting_for = waiting_for.map(|what| match may_hang {
+            true => format!("{what}; or for its unwrap_command: see its log"),
+            false => what,
+        });
         let mut report = NodeReport {
             node: self.node,
             member: self.host.identity().member.to_string(),

@@ -127,12 +127,14 @@ impl TicketStore {
     /// Unwraps the keys of a build now, so that nobody learns at its first slot that they cannot be.
     pub(crate) fn unwrap_keys(&self, build: BuildId) -> Result<()> {
         let [own, zone] = self.wrapped_keys(build);
+        let cure = "if they are wrapped for another, repeat `hongbao deploy keys`";
+        let doing = format!("running its unwrap_command, which has 10 s and writes to its log ({cure})");
         if own == Some(true) {
             let key = NodeSealKey::load(&*self.disk, &seal_key_path(&self.data_dir, build, self.node));
-            key.context(ErrorKind::Denied, "reading the node's key")?;
+            key.context(ErrorKind::Denied, &doing)?;
         }
         if zone == Some(true) {
-            self.zone_key(build)?;
+            self.zone_key(build).context(ErrorKind::Denied, &doing)?;
         }
         Ok(())
     }

@@ -163,6 +163,11 @@ fn install_keys(place: &Place, only: Option<NodeId>, format: Format) -> Result<(
     for (node, failure) in refused {
         eprintln!("hongbao: {node} has no secrets of this build: {failure}; repeat with --node {node}");
     }
+    if connected.cluster.nodes.iter().any(|node| node.wrap_command.is_some()) {
+        eprintln!(
+            "hongbao: only the nodes can open their keys: when they have them, try that by `deploy push`"
+        );
+    }
     let shown = serde_json::json!({ "installed": installed });
     print(format, &shown, |_| format!("installed on {} nodes", installed.len()))
 }

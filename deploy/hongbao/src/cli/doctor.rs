@@ -102,6 +102,11 @@ fn warning(what: String) -> Finding {
     (Verdict::Warn, what)
 }
 
+fn idle(answer: &Result<NodeReport>) -> Option<Finding> {
+    let waits = if answer.is_ok() { "it waits for " } else { "" };
+    Some((Verdict::Fail, format!("{waits}{}", problem(answer)?)))
+}
+
 fn answered<T>(answers: Vec<(NodeId, Result<T>)>) -> Vec<(NodeId, T)> {
     answers.into_iter().filter_map(|(node, answer)| Some((node, answer.ok()?))).collect()
 }
@@ -112,7 +117,7 @@ pub(super) async fn run(Doctor { target, build }: Doctor, format: Format) -> Res
     let build = build.map(|dir| BuildDir::load(Arc::new(RealDisk), &dir)).transpose()?;
     let (cluster, now) = (&connected.cluster, SystemClock::new().now());
     let answers = connected.reports(&cluster.nodes).await;
-    checks.add("nodes", "all serve", of_nodes(&answers, |it| Some((Verdict::Fail, problem(it)?.clone()))));
+    checks.add("nodes", "all serve", of_nodes(&answers, idle));
     let reports = answered(answers);
     if !reports.is_empty() {
         let own = cluster.tls(PERSON, false)?.map(|tls| tls.expires());
@@ -217,7 +222,19 @@ fn space(machine: &MachineReport) -> Option<Finding> {
 /// Checks the files of a build, by default the active one's, and the keys of the active one.
 async fn check_event(checks: &mut Checks, connected: &Connected, named: Option<Roster>) {
     let active = match connected.event().await {
-        Ok(report) => report.event.filter(|event| event.state != EventState::Ended).map(|event| event.build),
+        Ok(report) => {
+            let event = report.event.filter(|event| event.state != EventState::Ended);
+            if let Some(event) = &event {
+                let state = event.state_at(report.now_ms);
+                let what = || warning(format!("{} is {}: see `hongbao resume`", event.event, state.name()));
+                checks.add(
+                    "event",
+                    &format!("{} is open", event.event),
+                    (state != EventState::Open).then(what),
+                );
+            }
+            event.map(|event| event.build)
+        }
         Err(failure) => return checks.add_asked("event", "", Err(failure)),
     };
     let roster = match (named, active) {

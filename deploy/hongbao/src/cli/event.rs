@@ -142,7 +142,11 @@ pub async fn run(change: Change, step: Step, format: Format) -> Result<()> {
     };
     let built = build.as_ref().map(|build| build.manifest.event.as_str());
     change.consent.check(&event.event, built, preview).await?;
+    let has_ttl = matches!(request.step, Step::Pause { ttl_ms: Some(_) });
     let outcome = admin::event::change(&connected, request).await?;
+    if has_ttl && !outcome.changed {
+        eprintln!("hongbao: --ttl changes nothing: a pause that lasts as long or longer is in force");
+    }
     warn_of_silent(&connected, &outcome.report);
     print(format, &outcome, |outcome| change_sentence(&outcome.report))
 }

@@ -40,7 +40,7 @@ pub struct Operation {
     /// Kept in the journal
     #[arg(long, default_value = "", hide_default_value = true)]
     reason: String,
-    /// Say what lies under the keys, and change nothing
+    /// Say what lies under the data keys, and change nothing
     #[arg(long)]
     dry_run: bool,
     /// Do not ask
@@ -95,8 +95,12 @@ async fn operate(operation: Operation, verb: &str, format: Format) -> Result<()>
     if operation.dry_run || !operation.yes {
         let report = send(&trial).await.map_err(OpError::of_read)?;
         let stake = report.named.filter(|_| !trial.keys.is_empty()).map(|stake| format!(": {stake}"));
-        let preview =
+        let mut preview =
             format!("would {verb} keys {}{}", names(&trial.keys, &trial.nodes), stake.unwrap_or_default());
+        if !trial.nodes.is_empty() {
+            preview +=
+                "\npackets of a revoked node wait for reconcile, which credits those that its journal has";
+        }
         if operation.dry_run {
             return print(format, &report, |_| preview);
         }
