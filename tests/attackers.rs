@@ -271,7 +271,8 @@ impl Scene {
             let refusal = at("raft").vote(request).await.expect_err("nobody votes for him");
             assert!(refusal.message().contains("the certificate is that of b2"), "{refusal}");
             let refusal = at("peers").vote(VoteRequest::default()).await.expect_err("Raft is not there");
-            assert!([Code::Unimplemented, Code::PermissionDenied].contains(&refusal.code()), "{refusal}");
+            let is_no_voter = refusal.message().contains("is for nodes with the role voter");
+            assert!(is_no_voter || refusal.code() == Code::Unimplemented, "{refusal}");
         }
     }
 

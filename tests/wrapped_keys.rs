@@ -105,5 +105,5 @@ fn keys_that_age_or_a_token_wraps_run_an_event_and_a_copy_of_the_disks_shows_non
         (plans("reconcile run --credit --build BUILD").code == 0).then_some(())
     });
     assert_eq!(plain_keys(Path::new(cluster.dir())), "");
-    assert!(!cluster.run("doctor").out.contains("unwrapped"));
+    assert!(cluster.run("doctor").out.contains("no node has a key of a build as it is"));
 }
