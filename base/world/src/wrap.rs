@@ -13,7 +13,7 @@
 use std::collections::BTreeMap;
 use std::io::{self, Write};
 use std::process::{Command, Stdio};
-use std::sync::LazyLock;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -31,6 +31,8 @@ const NODE_SECONDS_MAX: &str = "10";
 /// Pauses after a command has failed; each is twice the one before.
 const PAUSE_MIN: Duration = Duration::from_secs(2);
 const PAUSE_MAX: Duration = Duration::from_secs(60);
+/// Threads that a command which hangs may hold up. Whoever has a certificate can make a node ask for its keys.
+const THREADS_MAX: usize = 8;
 
 type Text = Zeroizing<Vec<u8>>;
 
@@ -42,10 +44,13 @@ struct Unwrapper {
     node_command: Mutex<Option<String>>,
     /// Keys by their files' bytes: a token is touched once, and a KMS may be away when a slot begins.
     known: Mutex<BTreeMap<Vec<u8>, Text>>,
-    /// Last failure for each file. Held while the command runs: one runs at a time.
+    /// Held while the command runs: one runs at a time. It has an owner for each thread that runs it or waits to.
+    turn: Arc<Mutex<()>>,
+    /// Last failure for each file.
     failures: Mutex<BTreeMap<Vec<u8>, Failure>>,
 }
 
+#[derive(Clone)]
 struct Failure {
     uptime: Duration,
     pause: Duration,
@@ -58,12 +63,16 @@ impl Unwrapper {
         if let Some(text) = known() {
             return Ok(text);
         }
-        let mut failures = self.failures.lock();
+        let turn = Arc::clone(&self.turn);
+        if 1 + THREADS_MAX < Arc::strong_count(&turn) {
+            return Err(io::Error::other("the command that unwraps keys has not ended yet: try again"));
+        }
+        let _turn = turn.lock();
         if let Some(text) = known() {
             return Ok(text);
         }
-        let last = failures.get(file);
-        if let Some(last) = last.filter(|last| clock.uptime() < last.uptime + last.pause) {
+        let last = self.failures.lock().get(file).cloned();
+        if let Some(last) = last.as_ref().filter(|last| clock.uptime() < last.uptime + last.pause) {
             return Err(io::Error::other(last.reason.clone()));
         }
         let pause = last.map_or(PAUSE_MIN, |last| (2 * last.pause).min(PAUSE_MAX));
@@ -75,7 +84,9 @@ impl Unwrapper {
             Ok(_) => "the command that unwraps keys gives no key on its standard output".to_owned(),
             Err(error) => error.to_string(),
         };
-        failures.insert(file.to_vec(), Failure { uptime: clock.uptime(), pause, reason: reason.clone() });
+        self.failures
+            .lock()
+            .insert(file.to_vec(), Failure { uptime: clock.uptime(), pause, reason: reason.clone() });
         Err(io::Error::other(reason))
     }
 }
@@ -157,6 +168,22 @@ mod tests {
     use super::*;
     use crate::UnixMs;
     use crate::clock::ManualClock;
+
+    #[test]
+    fn a_command_that_hangs_holds_up_few_threads() {
+        let (unwrapper, clock) = (Unwrapper::default(), ManualClock::at(UnixMs(0)));
+        let open = || unwrapper.open(Command::new("echo").arg("hongbao-key-1"), b"wrapped", &clock);
+        std::thread::scope(|scope| {
+            let hanging = unwrapper.turn.lock();
+            let waiting = [(); THREADS_MAX].map(|()| scope.spawn(open));
+            while Arc::strong_count(&unwrapper.turn) <= THREADS_MAX {
+                std::thread::yield_now();
+            }
+            assert!(open().expect_err("it does not wait").to_string().contains("has not ended yet"));
+            drop(hanging);
+            assert!(waiting.into_iter().all(|thread| thread.join().is_ok_and(|opened| opened.is_ok())));
+        });
+    }
 
     #[test]
     fn a_command_that_fails_is_run_ever_more_rarely_and_one_that_works_once() {
