@@ -26,6 +26,9 @@ use world::disk::{Disk, PARTIAL_SUFFIX};
 
 use crate::arrival::{Arrival, Arrivals};
 
+/// Folder of the files, which the first manifest makes.
+const OBJECTS: &str = "resources/objects";
+
 pub struct ResourceStore {
     disk: Arc<dyn Disk>,
     data_dir: PathBuf,
@@ -63,7 +66,7 @@ impl ResourceStore {
         let manifest = self.check(pushed, &mut record)?;
         let path = manifest_path(&self.data_dir, manifest.version);
         let write = || {
-            self.disk.create_dir_all(&self.data_dir.join("resources/objects"))?;
+            self.disk.create_dir_all(&self.data_dir.join(OBJECTS))?;
             self.disk.publish(&signature_path(&path), format!("{}\n", pushed.signature).as_bytes())?;
             self.disk.publish(&path, pushed.manifest.as_bytes())?;
             self.forget(&record)
@@ -95,8 +98,11 @@ impl ResourceStore {
         Ok(())
     }
 
-    /// Begins to take a file. `Conflict` when it is being pushed already.
+    /// Begins to take a file. `Conflict` when it is being pushed already, `Refused` before any manifest.
     pub(crate) fn receive(&self, digest: Digest) -> Result<Arrival> {
+        ErrorKind::Refused.unless(self.disk.exists(&self.data_dir.join(OBJECTS)), || {
+            format!("this node has no manifest that names file {digest}: push that first")
+        })?;
         let (path, name) = (object_path(&self.data_dir, &digest), format!("file {digest}"));
         self.arrivals.begin(&*self.disk, path, name, (digest, FILE_BYTES_MAX))
     }
@@ -245,7 +251,7 @@ mod tests {
         for version in 3..=5 {
             push(&store, &mut record, version, &["a"]);
         }
-        let objects = RealDisk.list(&dir.path().join("resources/objects")).expect("listed");
+        let objects = RealDisk.list(&dir.path().join(OBJECTS)).expect("listed");
         assert_eq!(objects.len(), 2, "b went with version 1: {objects:?}");
         assert_eq!(store.held(&record, false), BTreeSet::from([2, 3, 4, 5]));
         for (version, name) in [(6, "d"), (7, "a")] {
@@ -258,6 +264,7 @@ mod tests {
     fn a_damaged_file_is_found_and_sent_again() {
         let dir = tempfile::tempdir().expect("tempdir");
         let (store, mut record) = (store(dir.path()), ResourceRecord::default());
+        assert!(store.receive(Digest::of(b"a")).is_err_and(|early| early.kind == ErrorKind::Refused));
         push(&store, &mut record, 1, &["a", "b"]);
         std::fs::write(object_path(dir.path(), &Digest::of(b"b")), "rot").expect("written");
         assert_eq!(store.held(&record, true), BTreeSet::new());
