@@ -43,7 +43,6 @@ use ticket::open::{OpenKeyring, Packet};
 use ticket::opening::Opening;
 use ticket::proof::PROOF_LEN;
 use ticket::seal::{Issue, Unsealer};
-use tonic::Code;
 use tonic::metadata::MetadataValue;
 use world::disk::RealDisk;
 use world::net::{Net, TcpNet, Tls, TlsNet};
@@ -271,8 +270,10 @@ impl Scene {
             let refusal = at("raft").vote(request).await.expect_err("nobody votes for him");
             assert!(refusal.message().contains("the certificate is that of b2"), "{refusal}");
             let refusal = at("peers").vote(VoteRequest::default()).await.expect_err("Raft is not there");
-            let is_no_voter = refusal.message().contains("is for nodes with the role voter");
-            assert!(is_no_voter || refusal.code() == Code::Unimplemented, "{refusal}");
+            assert!(
+                refusal.message().contains("is no call that this version knows at this port"),
+                "{refusal}"
+            );
         }
     }
 

@@ -4,8 +4,10 @@
 //! (`base/replica/src/engine/rocks/wal`).
 
 use std::io::Write;
+use std::path::Path;
+use std::process::Command;
 
-use tests::{DevCluster, NODES, Ran, hongbao, path, run};
+use tests::{Background, DevCluster, NODES, Ran, eventually, hongbao, path, program, run};
 
 #[test]
 fn garbage_at_the_end_of_a_log_is_refused_looked_at_and_trimmed() {
@@ -48,7 +50,7 @@ fn garbage_at_the_end_of_a_log_is_refused_looked_at_and_trimmed() {
 }
 
 #[test]
-fn an_entry_that_is_skipped_on_all_disks_was_never_carried_out() {
+fn an_entry_is_skipped_on_all_members_alike_by_one_command() {
     let mut cluster = DevCluster::up();
     for key in ["good", "bad"] {
         cluster.etcdctl("a1", &format!("put {key} v")).expect(0);
@@ -57,21 +59,51 @@ fn an_entry_that_is_skipped_on_all_disks_was_never_carried_out() {
     cluster.etcdctl("a1", "get bad").says(0, &["bad"]);
     let status = cluster.etcdctl("a1", "endpoint status -w json").expect(0).json();
     let index = status[0]["Status"]["raftAppliedIndex"].to_string();
-    NODES.iter().for_each(|node| cluster.kill(node));
-    let skip = |node: &str, words: &[&str]| {
-        let dir = cluster.data_dir(node);
-        let entry = ["kv", "log", "skip", path(&dir), "0", &index, "--reason", "a test"];
-        hongbao(&[&entry[..], words].concat())
+    cluster.kill("a1");
+    cluster.run(&format!("kv log skip a1 g0 {index} --reason test --yes")).says(4, &["b1 runs"]);
+    NODES[1..].iter().for_each(|node| cluster.kill(node));
+    cluster.run("kv log skip a1 g7 1 --reason test").says(3, &["no group g7"]);
+    let [file, stale] = ["cluster.toml", "stale.toml"].map(|name| Path::new(cluster.dir()).join(name));
+    std::fs::copy(&file, &stale).expect("copied");
+    let skip = |more: &str| cluster.run(&format!("kv log skip a1 0 {index} --reason test{more}"));
+    skip("").says(7, &["would be skipped"]);
+    skip(" --yes").says(0, &["[[skipped]]", "other machines"]);
+    assert_eq!(skip(" --yes -o json").expect(0).json()["changed"], false);
+
+    // c1 has not got the lines. The others refuse it, and go on.
+    let serve = |file: &Path, node: &str| {
+        let mut serve = Command::new(program());
+        serve.args(["serve", "--node", node, "--cluster", path(file)]);
+        serve
     };
-    let mut digests = Vec::new();
-    for node in NODES {
-        if skip(node, &[]).expect(7).err.contains("would be skipped") {
-            digests.push(skip(node, &["--yes", "-o", "json"]).expect(0).json()["digest"].to_string());
-        }
-        skip(node, &["--yes"]).expect(7);
-    }
-    assert!(digests.len() >= 2 && digests.iter().all(|digest| *digest == digests[0]), "{digests:?}");
+    let running = [(&file, "a1"), (&file, "b1"), (&stale, "c1")]
+        .map(|(file, node)| Background::start(&mut serve(file, node)));
+    eventually("a1 refuses c1", || {
+        let said = cluster.run("status -o json");
+        said.out.contains("lacks an entry that the other skips").then_some(())
+    });
+    eventually("the two serve", || (cluster.etcdctl("a1", "put later v").code == 0).then_some(()));
+    cluster.etcdctl("b1", "del later").expect(0);
+    drop(running);
+    run(&mut serve(&stale, "a1")).says(7, &["a skip of entry", "cluster.toml lacks"]);
+
     cluster.up_again();
     let kept = cluster.etcdctl("c1", "get  --prefix --keys-only").expect(0).out;
     assert_eq!(kept.trim(), "good");
+}
+
+#[test]
+fn a_disk_that_has_applied_an_entry_does_not_start_beside_those_that_skip_it() {
+    let cluster = DevCluster::up();
+    cluster.etcdctl("a1", "put bad v").expect(0);
+    cluster.etcdctl("c1", "get bad").says(0, &["bad"]);
+    let status = cluster.etcdctl("c1", "endpoint status -w json").expect(0).json();
+    let index = status[0]["Status"]["raftAppliedIndex"].to_string();
+    cluster.kill("c1");
+    // In good order: their states are on their disks.
+    cluster.run("dev down").expect(0);
+    let skip = |node: &str| cluster.run(&format!("kv log skip {node} 0 {index} --reason test --yes"));
+    skip("a1").says(7, &["was applied here"]);
+    skip("c1").expect(0);
+    run(&mut cluster.serve("a1")).says(7, &["has applied entry", "kv member replace a1"]);
 }

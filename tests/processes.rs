@@ -2,6 +2,7 @@
 
 mod attackers;
 mod audit;
+mod authority;
 mod cluster;
 mod crowd;
 mod damaged_log;

@@ -141,14 +141,3 @@ fn a_member_whose_peers_are_gone_names_no_leader_until_one_is_back() {
     eventually("it names a leader again", || has_leader(&cluster, leader).then_some(()));
     assert!(since.elapsed() < Duration::from_secs(2), "{:?}", since.elapsed());
 }
-
-#[test]
-fn the_edge_serves_a_call_whatever_its_authority() {
-    let cluster = DevCluster::plain();
-    for host in ["::1", "[::1", "/run/edge.sock", "10.0.0.1:7001,10.0.0.2:7001", "#initially=[http://a:1]"] {
-        let (host, url) =
-            (format!("host: {host}"), format!("http://{}/healthz", cluster.field("a1", "edge")));
-        let words = ["--silent", "--noproxy", "*", "--http2-prior-knowledge", "--header", &host, &url];
-        run(Command::new("curl").args(words)).says(0, &["status"]);
-    }
-}

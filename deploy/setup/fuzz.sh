@@ -17,6 +17,10 @@ targets=${*:-$(cargo fuzz list --fuzz-dir tests/fuzz)}
 
 cd tests/fuzz
 tar -xf corpus.tar.xz
+# Files of the nodes of target `node`: in memory a sync costs nothing.
+TMPDIR=$(mktemp -d -p /dev/shm 2>/dev/null || mktemp -d)
+export TMPDIR
+trap 'rm -rf "$TMPDIR"' EXIT
 fuzz() {
   local log=artifacts/$1.log limits=(-timeout=10 -rss_limit_mb=4096 -artifact_prefix="artifacts/$1-")
   mkdir -p artifacts "corpus/$1" "corpus/$1.least"

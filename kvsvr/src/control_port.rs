@@ -14,10 +14,11 @@ use replica::member::{Member, read_long_with, read_with};
 use tokio::time::Instant;
 use tonic::{Response, Status};
 use world::mutant::{Mutant, armed};
-use world::net::{Caller, MemoryReservation, UNCOUNTED_BYTES};
+use world::net::{Caller, MemoryReservation, Pages, SEND_BUFFER_BYTES, UNCOUNTED_BYTES};
 
 use crate::limits::{ANSWER_PATIENCE, CONTROL_REQUEST_BYTES_MAX};
-use crate::machine::control::{self, Fault, check};
+use crate::machine::control::pages::{self, Rest};
+use crate::machine::control::{self, Fault, Fits, check};
 use crate::outcome::CallError;
 use crate::wire::*;
 
@@ -60,14 +61,49 @@ impl ControlPort {
     ) -> Result<RangeResponse, CallError> {
         check::range(request)?;
         self.barrier(request.serializable, readers).await?;
+        let one_key = request.range_end.is_empty();
+        if let Some(page_bytes) = memory.page_bytes.filter(|_| !one_key) {
+            let begin =
+                |view: &dyn View, fits: &Fits<'_>| pages::range(view, (author, request), fits, page_bytes);
+            return self.in_pages(&begin, page_bytes, memory).await;
+        }
         let found = memory.fill(|fits| {
             let read = |view: &dyn View| control::read_range(view, author, request, fits);
-            let one_key = request.range_end.is_empty();
             let found =
                 if one_key { read_with(&*self.group, read) } else { read_long_with(&*self.group, read) };
             found.map_err(CallError::from)
         });
         found.await
+    }
+
+    /// Returns the beginning of an answer, and leaves its pages with `memory`.
+    async fn in_pages<R>(
+        &self,
+        begin: &(impl Fn(&dyn View, &Fits<'_>) -> Result<(R, Rest), Fault> + Sync),
+        page_bytes: usize,
+        memory: &mut AnswerMemory,
+    ) -> Result<R, CallError> {
+        let begun = memory.fill(|fits| {
+            let (beginning, rest) = read_long_with(&*self.group, |view| begin(view, fits))?;
+            // Beside what HTTP/2 takes: the sent part of one page, the rest of another, and one that waits.
+            fits(rest.bytes().min(SEND_BUFFER_BYTES + 3 * rest.page_bytes_max(page_bytes)));
+            Ok((beginning, rest))
+        });
+        let (beginning, mut rest) = begun.await?;
+        let bytes = i32::try_from(rest.bytes()).map_err(|_| {
+            CallError::Invalid(
+                "the answer is longer than the 2 GiB that clients take: ask with a limit".to_owned(),
+            )
+        })?;
+        if 0 < bytes {
+            let group = Arc::clone(&self.group);
+            let next = move || match read_long_with(&*group, |view| rest.next_page(view, page_bytes)) {
+                Ok(page) => (!page.is_empty()).then_some(Ok(page)),
+                Err(fault) => Some(Err(CallError::from(fault).status())),
+            };
+            memory.pages = Some(Pages::new(bytes.cast_unsigned(), std::iter::from_fn(next)));
+        }
+        Ok(beginning)
     }
 
     pub(crate) async fn read_txn(
@@ -79,6 +115,11 @@ impl ControlPort {
     ) -> Result<TxnResponse, CallError> {
         check::txn(request)?;
         self.barrier(check::is_serializable(request), readers).await?;
+        if let Some(page_bytes) = memory.page_bytes {
+            let begin =
+                |view: &dyn View, fits: &Fits<'_>| pages::txn(view, (author, request), fits, page_bytes);
+            return self.in_pages(&begin, page_bytes, memory).await;
+        }
         let found = memory.fill(|fits| {
             let read = |view: &dyn View| control::read_txn(view, author, request, fits);
             read_long_with(&*self.group, read).map_err(CallError::from)
@@ -142,12 +183,27 @@ pub struct AnswerMemory {
     kept: Option<MemoryReservation>,
     wanted: u64,
     lacks: bool,
+    /// `None` if the answer is made whole.
+    page_bytes: Option<usize>,
+    pages: Option<Pages>,
 }
 
 impl AnswerMemory {
     /// Returns memory of this caller, with none of it in use yet.
     pub fn of(caller: Option<&Caller>) -> AnswerMemory {
-        AnswerMemory { kept: caller.map(Caller::reserve), wanted: 0, lacks: false }
+        AnswerMemory {
+            kept: caller.map(Caller::reserve),
+            wanted: 0,
+            lacks: false,
+            page_bytes: None,
+            pages: None,
+        }
+    }
+
+    /// Does the same for an answer that goes to the caller's connection as it is. A long one is only begun: its pages
+    /// follow the response of [`AnswerMemory::respond`].
+    pub(crate) fn in_pages(caller: Option<&Caller>) -> AnswerMemory {
+        AnswerMemory { page_bytes: caller.map(Caller::page_bytes), ..AnswerMemory::of(caller) }
     }
 
     /// Reads an answer, which asks for every part before it keeps it. Waits and reads again if
@@ -176,12 +232,16 @@ impl AnswerMemory {
         }
     }
 
-    /// Makes a response that takes its memory along.
+    /// Makes a response that takes its memory and its pages along.
     pub(crate) fn respond<T>(self, message: T) -> Response<T> {
-        match self.kept {
+        let mut response = match self.kept {
             Some(kept) => kept.respond(message),
             None => Response::new(message),
+        };
+        if let Some(pages) = self.pages {
+            response.extensions_mut().insert(pages);
         }
+        response
     }
 
     /// Takes memory for one more part; after the first that does not fit only adds up how much is wanted.

@@ -119,6 +119,8 @@ pub struct Knobs {
     pub hostile: bool,
     /// True if users shake over long links, but for those of a burst.
     pub linked: bool,
+    /// Size of pages that is small enough for the ranges of a run to have some.
+    pub page_bytes: Option<usize>,
 }
 
 impl Knobs {
@@ -163,6 +165,7 @@ impl Knobs {
             steered: false,
             hostile: false,
             linked: false,
+            page_bytes: None,
         };
         let event = knobs.scenario == Scenario::Event;
         // In some events the slots are known beforehand, so that faults come when files are claimed.
@@ -173,6 +176,7 @@ impl Knobs {
         }
         knobs.hostile = chance.random_ratio(1, 2);
         knobs.linked = chance.random_ratio(1, 4);
+        knobs.page_bytes = pick(chance, &[None, None, Some(1), Some(400)]);
         knobs
     }
 
@@ -224,6 +228,7 @@ impl Knobs {
             steered: false,
             hostile: false,
             linked: false,
+            page_bytes: None,
             ..Knobs::derive(seed)
         }
     }

@@ -197,6 +197,7 @@ fn cluster(knobs: &Knobs, nodes: &[NodeId], minted: &Minted) -> Cluster {
         queue: QueueShape { partitions: knobs.partitions },
         listeners: Listeners::default(),
         nodes: nodes.iter().map(node).collect(),
+        skipped: Vec::new(),
     }
 }
 
@@ -211,7 +212,8 @@ fn tuning(knobs: &Knobs) -> Tuning {
         ..ReplicaConfig::default()
     };
     let high_water_messages = knobs.high_water / u64::from(knobs.partitions);
-    Tuning { replica, partition: PartitionConfig { high_water_messages, ..PartitionConfig::default() } }
+    let partition = PartitionConfig { high_water_messages, ..PartitionConfig::default() };
+    Tuning { replica, partition, page_bytes: knobs.page_bytes }
 }
 
 /// Parts that the hosts have in common, and the clients made from them.

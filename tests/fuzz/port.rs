@@ -57,7 +57,7 @@ where
     });
 }
 
-fn frame(message: &[u8]) -> Result<http_body::Frame<Bytes>, Infallible> {
+pub fn frame(message: &[u8]) -> Result<http_body::Frame<Bytes>, Infallible> {
     let mut frame = vec![0];
     frame.put_u32(message.len() as u32);
     frame.put_slice(message);

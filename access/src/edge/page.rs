@@ -4,10 +4,9 @@
 
 use std::future::ready;
 
-use axum::Router;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use axum::routing::get;
+use axum::routing::{MethodRouter, get};
 
 /// Path, type and content of each file.
 pub(super) const FILES: [(&str, &str, &str); 3] = [
@@ -19,10 +18,10 @@ pub(super) const FILES: [(&str, &str, &str); 3] = [
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src data: blob:; connect-src 'self'; \
                       base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
 
-pub(super) fn routes<S: Clone + Send + Sync + 'static>() -> Router<S> {
-    FILES.into_iter().fold(Router::new(), |router, (path, kind, text)| {
+pub(super) fn routes<S: Clone + Send + Sync + 'static>() -> [(&'static str, MethodRouter<S>); 3] {
+    FILES.map(|(path, kind, text)| {
         let tag = format!("\"{}\"", &blake3::hash(text.as_bytes()).to_hex()[..16]);
-        router.route(path, get(move |headers: HeaderMap| ready(serve(&headers, kind, text, &tag))))
+        (path, get(move |headers: HeaderMap| ready(serve(&headers, kind, text, &tag))))
     })
 }
 

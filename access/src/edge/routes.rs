@@ -1,6 +1,6 @@
 //! Paths of the edge, with the answers to browsers' preflights and load balancers' probes.
 //!
-//! Invariant: every call is a row of [`calls`], and wants a session unless its test names it as open.
+//! Invariant: every route has a row in [`world::rights`], and wants a session if that says so.
 
 use std::sync::Arc;
 
@@ -10,6 +10,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, get, post};
 use axum::{Json, Router, middleware};
 use serde_json::json;
+use world::rights::PortKind;
 
 use super::admission::admitted;
 use super::{BODY_LEN_MAX, Edge, METHOD_NOT_ALLOWED, NOT_FOUND, open, packets, page, resources, shake};
@@ -26,9 +27,14 @@ pub(super) fn calls() -> Vec<(&'static str, MethodRouter<Arc<Edge>>)> {
 }
 
 pub fn router(edge: Arc<Edge>) -> Router {
-    calls()
-        .into_iter()
-        .fold(page::routes(), |router, (path, call)| router.route(path, call.options(preflight)))
+    let calls = calls().into_iter().map(|(path, call)| (path, call.options(preflight)));
+    calls
+        .chain(page::routes())
+        .fold(Router::new(), |router, (path, call)| {
+            let has_row = ["GET", "POST"].iter().any(|method| PortKind::Edge.right(method, path).is_some());
+            assert!(has_row, "say in world::rights who may call {path}");
+            router.route(path, call)
+        })
         .layer(DefaultBodyLimit::max(BODY_LEN_MAX))
         .with_state(Arc::clone(&edge))
         .fallback(|| async { NOT_FOUND })

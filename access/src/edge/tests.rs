@@ -27,6 +27,7 @@ use ticket::sessions::SessionRecord;
 use ticket::sign::SigningKey;
 use tokio::sync::Notify;
 use tower::ServiceExt;
+use world::rights::{PortKind, Right};
 
 use super::routes::{calls, health};
 use super::*;
@@ -345,13 +346,21 @@ async fn load_balancers_send_no_users_to_a_node_that_is_cut_off() {
 }
 
 #[tokio::test]
-async fn every_call_wants_a_session_but_probes_and_files() {
-    const OPEN: [&str; 2] = ["/v1/resources/{digest}", "/healthz"];
+async fn every_call_wants_a_session_if_its_row_says_so() {
     let scene = Scene::new(|_| {}).await;
-    for (path, _) in calls() {
-        for method in ["GET", "POST", "PUT", "DELETE"] {
+    // Those with a row, and those that are served.
+    for path in PortKind::Edge.calls().map(|(_, path)| path).chain(calls().into_iter().map(|(path, _)| path))
+    {
+        for method in ["GET", "HEAD", "POST", "PUT", "DELETE", "OPTIONS"] {
             let (status, ..) = ask(&scene.router, (method, path), &[], b"").await;
-            assert!(status == 405 || (status == 401) != OPEN.contains(&path), "{method} {path}: {status}");
+            let found = match status.as_u16() {
+                405 => None,
+                401 => Some(Right::Session),
+                // No file has that digest.
+                404 if !path.starts_with("/v1/resources/") => None,
+                _ => Some(Right::Anybody),
+            };
+            assert_eq!(found, PortKind::Edge.right(method, path), "{method} {path}: {status}");
         }
     }
 }

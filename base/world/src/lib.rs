@@ -21,6 +21,7 @@ pub mod mutant;
 pub mod mux;
 #[cfg(feature = "net")]
 pub mod net;
+pub mod rights;
 pub mod rng;
 pub mod subject;
 pub mod topology;

@@ -12,6 +12,7 @@ mod http_client;
 pub mod leader;
 mod listener;
 mod memory_budget;
+mod pages;
 mod serve;
 mod tls;
 
@@ -39,6 +40,7 @@ pub use fast_path::{FastPath, Taken};
 pub use http_client::{Answer, HttpClient, HttpError};
 pub use listener::{Call, ConnectionPermit};
 pub use memory_budget::{Caller, MemoryReservation, UNCOUNTED_BYTES};
+pub use pages::{Pages, SEND_BUFFER_BYTES};
 pub use serve::{Port, serve, serve_streams};
 pub use tls::{Certificate, Fingerprint, PeerIdentity, Security, Tls, TlsNet};
 

@@ -1,5 +1,5 @@
 //! Requests and answers of the admin port, as nodes and commands share them. `docs/operating/admin.md` lists its
-//! endpoints, and `guard.rs` of crate `node` says who may call them.
+//! endpoints, and `world::rights` says who may call them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

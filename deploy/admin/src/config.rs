@@ -70,6 +70,19 @@ pub struct Cluster {
     pub listeners: Listeners,
     #[serde(rename = "node")]
     pub nodes: Vec<Node>,
+    /// Written by `hongbao kv log skip`, and kept for good once a node has started with it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub skipped: Vec<Skipped>,
+}
+
+/// Entry of a group's log that no node applies.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Skipped {
+    pub group: u32,
+    pub index: u64,
+    pub digest: Digest,
+    pub reason: String,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

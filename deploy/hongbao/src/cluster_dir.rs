@@ -106,6 +106,7 @@ impl ClusterDir {
             queue: Queue::default(),
             listeners: Listeners::default(),
             nodes,
+            skipped: Vec::new(),
         };
         cluster.validate().context(ErrorKind::Invalid, "describing the cluster")?;
         let text = toml::to_string(&cluster).context(ErrorKind::Other, "describing the cluster")?;

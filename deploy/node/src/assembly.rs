@@ -17,7 +17,7 @@ use access::edge::Edge;
 use access::node::AccessNode;
 use access::records;
 use admin::clients;
-use admin::config::{CONTROL_GROUP, Cluster, Node, QUEUE_GROUPS_FROM, SYSTEM_GROUP, group_name};
+use admin::config::{CONTROL_GROUP, Cluster, Node, QUEUE_GROUPS_FROM, SYSTEM_GROUP, Skipped, group_name};
 use admin::connection::Connected;
 use admin::error::{Context, ErrorKind, OpError, Result};
 use admin::http::client_of;
@@ -34,6 +34,7 @@ use replica::config::ReplicaConfig;
 use replica::host::{Host, HostConfig};
 use replica::identity;
 use replica::log::LogWriter;
+use replica::log::skip::{self, Skip};
 use replica::member::Member;
 use serde::Serialize;
 use ticket::control::{self, FORMAT, SESSIONS_KEY, ZoneRecord, ZoneState};
@@ -42,6 +43,7 @@ use tonic::service::Routes;
 use world::background::{persist, stop_of};
 use world::disk::Disk;
 use world::net::{Incoming, Net, Port, Tls};
+use world::rights::PortKind;
 use world::subject::NodeRole;
 use world::{Clock, Epoch, GroupId, NodeId, rng};
 
@@ -92,6 +94,8 @@ pub struct Environment {
 pub struct Tuning {
     pub replica: ReplicaConfig,
     pub partition: PartitionConfig,
+    /// Size of the pages of long ranges, in place of the ports' own.
+    pub page_bytes: Option<usize>,
 }
 
 pub struct Running {
@@ -167,7 +171,7 @@ impl Running {
             tls: environment.tls.clone(),
         });
 
-        let limits = settings.listeners.secure(environment.tls.as_ref());
+        let limits = settings.listeners.secure(environment.tls.as_ref()).paged(environment.tuning.page_bytes);
         let admin = (context, admin_token);
         let (mut services, failures) = Services::open(ports, limits, groups.as_ref(), &edge, admin);
         let tasks = &mut services.tasks;
@@ -252,6 +256,12 @@ fn start_host(cluster: &Cluster, node: &Node, environment: &Environment) -> Resu
     let writer = engines.log_writer.clone();
     let (log, state) = (&*engines.log, &*engines.state);
     let identity = identity::settle(&*environment.disk, data_dir, cluster.disk_mark(), id, log, state)
+        .context(ErrorKind::Refused, "this node does not start on its data directory")?;
+    let digests: Vec<String> = cluster.skipped.iter().map(|skipped| skipped.digest.to_string()).collect();
+    let skips = cluster.skipped.iter().zip(&digests).map(|(Skipped { group, index, reason, .. }, digest)| {
+        Skip { group: GroupId(*group), index: *index, digest, reason }
+    });
+    let identity = skip::carry_out(&engines, identity, &skips.collect::<Vec<_>>())
         .context(ErrorKind::Refused, "this node does not start on its data directory")?;
     let config = HostConfig { identity, replica: environment.tuning.replica.clone() };
     let host = Host::start(config, Arc::clone(&environment.net), Arc::clone(&environment.clock), engines)
@@ -419,8 +429,12 @@ impl Services {
         if let (Some(groups), Some([to_raft, to_peers, to_etcd])) = (groups, ports.members) {
             let (host, writes) =
                 (&admin.host, DirectWrites::new(admin.node, Arc::clone(&admin.kv), admin.clock.clone()));
-            peers.serve(to_raft, Checked(host.peer_routes().prepare()), limits.raft);
-            peers.serve(to_peers, Journalled(Checked(peer_routes(groups)), writes), limits.peers);
+            peers.serve(to_raft, Checked(PortKind::Raft, host.peer_routes().prepare()), limits.raft);
+            peers.serve(
+                to_peers,
+                Journalled(Checked(PortKind::Peers, peer_routes(groups)), writes),
+                limits.peers,
+            );
             tasks.serve(to_etcd, groups.kv.etcd_port(), limits.etcd);
             tasks.run(groups.kv.clone(), KvServer::run);
             let arguments = (Arc::clone(host), Arc::clone(&groups.control), fail);

@@ -122,7 +122,7 @@ mod tests {
     async fn a_persons_write_has_an_entry_of_that_minute_or_is_not_done() {
         let (kv, clock) = (Arc::new(LocalKv::new(1)), Arc::new(ManualClock::at(UnixMs(1))));
         let writes = DirectWrites::new("a1".parse().expect("a node"), kv.clone(), clock.clone());
-        let mut port = Journalled(Checked(Routes::default()), writes);
+        let mut port = Journalled(Checked(world::rights::PortKind::Peers, Routes::default()), writes);
         let mut write = async |name: &str, role| {
             let caller = PeerIdentity::known(Subject::Person { name: name.to_owned(), role });
             let request = Request::builder().uri(WRITE).extension(caller).body(Body::empty());

@@ -1,7 +1,7 @@
 //! Decides who may do what on the admin port, and has every command leave its entries in the journal.
 //!
 //! ```text
-//!   request -> its row -> identify -> a deed for two treasurers? -> entry -> work -> entry with the outcome
+//!   request -> its row in world::rights -> identify -> a deed for two treasurers? -> entry -> work -> entry with the outcome
 //! ```
 //! Invariants: a call without a row reaches no endpoint. A caller is judged by the head before a byte of the body is read. No command acts before its entry
 //! stands. It ends although its caller has gone, so that its outcome is known.
@@ -28,14 +28,15 @@ use ticket::control::EventState;
 use ticket::digest::Digest;
 use ticket::id::{BuildId, KeyId};
 use world::net::{AuthThrottle, PeerIdentity, Source};
-use world::subject::PersonRole::{Operator, Treasurer, Viewer};
+use world::rights::{PortKind, Right};
+use world::subject::PersonRole::{Operator, Treasurer};
 use world::subject::{PersonRole, Subject};
 use world::{Clock, NodeId};
 
 use crate::context::{parse_json, receive};
 use crate::journal;
 use crate::people::{self, ADMIN, ANYBODY, People};
-use crate::rights::{self, SHIP_JOURNAL, TELL_SHARES};
+use crate::rights;
 
 /// Different wrong tokens that one address may send at once. Then none of its tokens is looked at.
 const WRONG_TOKENS_MAX: u32 = 50;
@@ -50,50 +51,6 @@ const BEGUN_WITHIN: Duration = Duration::from_secs(3);
 /// Characters of a request, an error or a change that an entry keeps.
 const TEXT_MAX: usize = 2_000;
 const CHANGES_MAX: usize = 50;
-
-#[derive(Clone, Copy, Debug)]
-enum Right {
-    /// No token is needed: nodes ask each other how they are.
-    Anybody,
-    /// A node's certificate with the right to this call of `rights.rs`.
-    Node(&'static str),
-    /// The least role. Nothing is written down: it is a read, or a file that a signed document has to name.
-    Unrecorded(PersonRole),
-    /// The least role for a command. A deed takes a treasurer, whatever stands here.
-    Command(PersonRole),
-}
-
-/// All calls of the admin port, by who may make them; `*` is any one word.
-const ROWS: &[(Right, &str, &[&str])] = &[
-    (Right::Anybody, "GET", &["/metrics", "health", "status", "time", "builds/*", "builds/*/journals"]),
-    (Right::Node(SHIP_JOURNAL), "PUT", &["builds/*/journals/*"]),
-    (Right::Node(TELL_SHARES), "GET", &["builds/*/shares/*"]),
-    (Right::Unrecorded(Viewer), "GET", &["zones", "members", "certificates/revoked", "event", "sessions"]),
-    (
-        Right::Unrecorded(Viewer),
-        "GET",
-        &["builds/*/roster", "builds/*/keys", "journal/*", "people", "approvals"],
-    ),
-    (Right::Unrecorded(Viewer), "GET", &["machine", "resources", "resources/held", "resources/verified"]),
-    // These name users, or hold all that there is.
-    (Right::Unrecorded(Operator), "GET", &["builds/*/journals/*", "snapshot"]),
-    (Right::Unrecorded(Operator), "PUT", &["builds/*/files/*", "resources/files/*"]),
-    (Right::Command(Operator), "PUT", &["builds/*/roster", "builds/*/keys", "resources/manifest"]),
-    (Right::Command(Operator), "POST", &["zones/*/failover", "zones/*/restore", "drain", "rebalance"]),
-    (Right::Command(Operator), "POST", &["members/*", "queue/redrive", "certificates/revoked", "event"]),
-    (Right::Command(Operator), "POST", &["builds/*/keys/revoke", "sessions", "resources"]),
-    (Right::Command(Treasurer), "PUT", &["event", "people"]),
-    (Right::Command(Treasurer), "POST", &["builds/*/keys/activate", "money", "approvals/*"]),
-];
-
-fn right(method: &Method, words: &[&str]) -> Option<Right> {
-    let method = if method == Method::HEAD { "GET" } else { method.as_str() };
-    let fits = |path: &&str| {
-        let same = |(part, word): (&str, &&str)| part == "*" || part == *word;
-        path.split('/').count() == words.len() && path.split('/').zip(words).all(same)
-    };
-    ROWS.iter().find(|row| row.1 == method && row.2.iter().any(fits)).map(|row| row.0)
-}
 
 pub(super) fn unknown(words: &[&str]) -> OpError {
     let message = format!("the admin port has no endpoint {} for this method", words.join("/"));
@@ -185,17 +142,19 @@ impl Guard {
         let (head, body) = request.into_parts();
         let (method, path) = (head.method.clone(), head.uri.path().to_owned());
         let words = words(&path);
-        let right = right(&method, &words);
+        let right = PortKind::Admin.right(method.as_str(), &path);
         let role = match right {
             Some(Right::Unrecorded(role) | Right::Command(role)) => role,
-            Some(Right::Anybody | Right::Node(_)) => {
-                if let Some(Right::Node(call)) = right {
-                    let allowed = rights::check_caller(call, &head.extensions);
+            Some(Right::Anybody | Right::Certified(..)) => {
+                if let (Some(Right::Certified(nodes, people)), Some(caller)) =
+                    (right, rights::caller(&head.extensions))
+                {
+                    let allowed = rights::permit((nodes, people), caller, || format!("{method} {path}"));
                     allowed.map_err(|denied| OpError::new(ErrorKind::Denied, denied))?;
                 }
                 return work(Call { method, path, body, by: ANYBODY.to_owned() }).await;
             }
-            None => return Err(unknown(&words)),
+            _ => return Err(unknown(&words)),
         };
         let caller = self.identify(&head).await?;
         caller.check(role)?;

@@ -196,7 +196,7 @@ async fn every_call_that_is_documented_has_a_row_and_a_viewer_changes_nothing() 
     let documented = include_str!("../../../docs/operating/admin.md").lines();
     let documented: Vec<&str> =
         documented.filter_map(|line| line.strip_prefix("| `")?.split('`').next()).collect();
-    assert_eq!(documented.len(), ROWS.iter().map(|row| row.2.len()).sum::<usize>());
+    assert_eq!(documented.len(), PortKind::Admin.calls().count());
     for call in documented {
         let call = call.replace(['{', '}'], "");
         scene.clock.advance(2 * KNOWN_FOR);

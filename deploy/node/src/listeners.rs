@@ -80,6 +80,14 @@ impl Listeners {
         self
     }
 
+    /// Has ranges answered in pages of another size, if one is given.
+    pub(crate) fn paged(mut self, page_bytes: Option<usize>) -> Listeners {
+        for port in [&mut self.peers, &mut self.etcd] {
+            port.limits.page_bytes = page_bytes.unwrap_or(port.limits.page_bytes);
+        }
+        self
+    }
+
     pub fn refusals(&self) -> [(&'static str, Arc<RefusalCounters>); 6] {
         [&self.raft, &self.peers, &self.edge, &self.link, &self.etcd, &self.admin]
             .map(|port| (port.limits.name, Arc::clone(&port.refusals)))

@@ -1,5 +1,5 @@
-//! Rights of certificates: one table of who may make which call between nodes, and write which of the cluster's own
-//! records.
+//! Rights of certificates: to calls between nodes, by the rows of [`world::rights`], and to the records and commands that
+//! these hold.
 //!
 //! ```text
 //!   ports raft and peers   ---> Checked ------> its service
@@ -37,14 +37,11 @@ use tonic::service::Routes;
 use world::NodeId;
 use world::mutant::{Mutant, armed};
 use world::net::PeerIdentity;
-use world::subject::NodeRole::{Access, Control, Opener, Settler, Voter};
-use world::subject::PersonRole::{Operator, Treasurer, Viewer};
+use world::rights::{PortKind, Right};
+use world::subject::NodeRole::{Access, Control, Settler};
+use world::subject::PersonRole::Treasurer;
 use world::subject::{NodeRole, PersonRole, Subject};
 
-/// Calls of the admin port that nodes make: access nodes ship their journals, and openers and settlers of other zones are
-/// told shares of the slots' keys.
-pub(super) const SHIP_JOURNAL: &str = "/admin/ShipJournal";
-pub(super) const TELL_SHARES: &str = "/admin/TellShares";
 const WRITE: &str = "/records/Write";
 const DELETE: &str = "/records/Delete";
 const ISSUER_PREFIX: &str = "hongbao/issuer/";
@@ -53,28 +50,17 @@ const RETURNED: &str = "/returned";
 /// Several times the length of a claim.
 const CLAIM_BYTES_MAX: usize = 1_024;
 
-const PEER: &str = "hongbao.replica.v1.Peer";
-const HOP: &str = "hongbao.kvsvr.v1.ControlHop";
-const KV: &str = "hongbao.kvsvr.v1.DataKv";
-const QUEUE: &str = "hongbao.queue.v1.Queue";
 const RECORDS: &str = "records";
 const BOOKS: &str = "books";
 
-/// Service; calls; beginning of the records that they concern, of which the longest counts; roles of nodes; least role
-/// of people.
+/// Books or records; what is done there; beginning of the records that this concerns, of which the longest counts; roles
+/// of nodes; least role of people.
 type Row = (&'static str, &'static [&'static str], &'static str, &'static [NodeRole], Option<PersonRole>);
 
 const ROWS: &[Row] = &[
-    (PEER, &["Append", "Beats", "Vote", "PreVote", "TransferLeader", "Elect"], "", &[Voter], None),
-    (PEER, &["SnapshotKept", "ReadIndex", "Snapshot", "Meet"], "", &[Voter], None),
-    (HOP, &["Forward", "Renew", "TimeToLive", "Leases"], "", &[Voter], None),
-    (KV, &["BatchGet", "Scan"], "", &[Opener, Settler, Control], Some(Operator)),
-    (KV, &["Write"], "", &[Settler, Control], Some(Treasurer)),
-    // Commands in such a write: the money.
     (BOOKS, &["settle", "defer", "keep"], "", &[Settler], None),
     (BOOKS, &["fund"], "", &[Control], None),
     (BOOKS, &["preload", "finish", "refund"], "", &[], Some(Treasurer)),
-    (KV, &["ControlRange", "ControlWatch", "ControlTxn"], "", NodeRole::ALL, Some(Viewer)),
     (RECORDS, &["Write", "Delete"], "", &[Control], None),
     // Each node writes down what people do there.
     (RECORDS, &["Write", "Delete"], HEAD_KEY, NodeRole::ALL, None),
@@ -86,29 +72,35 @@ const ROWS: &[Row] = &[
     (RECORDS, &["Delete"], BOOT_PREFIX, &[], None),
     (RECORDS, &["Delete"], CLAIM_PREFIX, &[], None),
     (RECORDS, &["Delete"], ISSUER_PREFIX, &[], None),
-    (QUEUE, &["Enqueue"], "", &[Opener], None),
-    (QUEUE, &["Lease", "AwaitReady", "Ack", "Nack"], "", &[Settler], None),
-    (QUEUE, &["Trace"], "", &[Opener], Some(Operator)),
-    (QUEUE, &["Peek"], "", &[Control], Some(Operator)),
-    (QUEUE, &["Stats"], "", &[Control], Some(Viewer)),
-    // People ask the admin port for it, which writes it down.
-    (QUEUE, &["Redrive"], "", &[Control], None),
-    (QUEUE, &["Pause"], "", &[Voter], None),
-    ("admin", &["ShipJournal"], "", &[Access], None),
-    ("admin", &["TellShares"], "", &[Opener, Settler], None),
 ];
 
-fn row(path: &str, record: &str) -> Option<&'static Row> {
-    let (service, call) = path.strip_prefix('/')?.split_once('/')?;
-    let fits = |row: &&Row| row.0 == service && row.1.contains(&call) && record.starts_with(row.2);
-    ROWS.iter().filter(fits).max_by_key(|row| row.2.len())
-}
-
-/// Refuses a call, and the record that it concerns, if any, to a caller who may not make it. The error is for people.
+/// Refuses a command of the books, or a change of a record, to a caller who may not make it. The error is for people.
 fn check(path: &str, record: &str, caller: &Subject) -> Result<(), String> {
-    let Some((.., nodes, people)) = row(path, record) else {
+    let (service, call) = path[1..].split_once('/').unwrap_or_default();
+    let fits = |row: &&Row| row.0 == service && row.1.contains(&call) && record.starts_with(row.2);
+    let Some((.., nodes, people)) = ROWS.iter().filter(fits).max_by_key(|row| row.2.len()) else {
         return Err(format!("{path} is no call that this version knows"));
     };
+    permit((nodes, *people), caller, || {
+        [&path[1..], if record.is_empty() { "" } else { " of " }, record].concat()
+    })
+}
+
+/// Refuses a call at a port between nodes to a caller who may not make it.
+fn check_call(port: PortKind, path: &str, caller: &Subject) -> Result<(), String> {
+    let Some(Right::Certified(nodes, people)) = port.method_right(path) else {
+        return Err(format!("{path} is no call that this version knows at this port"));
+    };
+    // A package says nothing to people.
+    permit((nodes, people), caller, || path.rsplit('.').next().unwrap_or(path).to_owned())
+}
+
+/// Refuses `what` to a caller who has none of these roles. The error names them, and the cure.
+pub(super) fn permit(
+    (nodes, people): (&[NodeRole], Option<PersonRole>),
+    caller: &Subject,
+    what: impl FnOnce() -> String,
+) -> Result<(), String> {
     let may = match caller {
         Subject::Node { .. } => nodes.iter().any(|role| caller.plays(*role)),
         Subject::Person { role, .. } => people.is_some_and(|least| least <= *role),
@@ -130,21 +122,17 @@ fn check(path: &str, record: &str, caller: &Subject) -> Result<(), String> {
         _ => "people do this by commands of `hongbao`, if at all".to_owned(),
     };
     let allowed = if allowed.is_empty() { "nobody".to_owned() } else { allowed.join(" and ") };
-    // A package says nothing to people.
-    let call = path.rsplit(['/', '.']).take(2).collect::<Vec<_>>();
-    let what = [call[1], "/", call[0], if record.is_empty() { "" } else { " of " }, record].concat();
-    Err(format!("{what} is for {allowed}, and the certificate is that of {caller}: {cure}"))
+    Err(format!("{} is for {allowed}, and the certificate is that of {caller}: {cure}", what()))
 }
 
-/// Refuses a call to the caller of a request, if its connection names one who may not make it.
-pub(super) fn check_caller(path: &str, request: &Extensions) -> Result<(), String> {
-    let caller = request.get::<Arc<PeerIdentity>>();
-    caller.map_or(Ok(()), |caller| check(path, "", &caller.subject))
+/// Returns the caller of a request, if its connection names one.
+pub(super) fn caller(request: &Extensions) -> Option<&Subject> {
+    request.get::<Arc<PeerIdentity>>().map(|identity| &identity.subject)
 }
 
 /// Services of a port between nodes, for those who may call them.
 #[derive(Clone)]
-pub(super) struct Checked(pub Routes);
+pub(super) struct Checked(pub PortKind, pub Routes);
 
 impl Service<Request<Body>> for Checked {
     type Response = Response<Body>;
@@ -153,12 +141,14 @@ impl Service<Request<Body>> for Checked {
         Either<Ready<Result<Response<Body>, Infallible>>, <Routes as Service<Request<Body>>>::Future>;
 
     fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
-        Service::<Request<Body>>::poll_ready(&mut self.0, context)
+        Service::<Request<Body>>::poll_ready(&mut self.1, context)
     }
 
     fn call(&mut self, request: Request<Body>) -> Self::Future {
-        match check_caller(request.uri().path(), request.extensions()) {
-            Ok(()) => Either::Right(self.0.call(request)),
+        match caller(request.extensions())
+            .map_or(Ok(()), |caller| check_call(self.0, request.uri().path(), caller))
+        {
+            Ok(()) => Either::Right(self.1.call(request)),
             Err(denied) => Either::Left(ready(Ok(Status::permission_denied(denied).into_http()))),
         }
     }

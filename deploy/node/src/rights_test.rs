@@ -10,6 +10,9 @@ use kvsvr::wire::etcdserverpb::{DeleteRangeRequest, RequestOp};
 use kvsvr::wire::native::Unit;
 use ticket::control::{FORMAT, encode};
 use tonic::Code;
+use world::rights::PortKind::{Peers, Raft};
+use world::subject::NodeRole::{Opener, Voter};
+use world::subject::PersonRole::Operator;
 use world::{Epoch, UnixMs};
 
 use super::*;
@@ -28,14 +31,13 @@ fn person(role: PersonRole) -> Subject {
 #[test]
 fn every_method_has_a_row_and_every_row_a_method() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
-    let folders = ["base/replica/proto", "kvsvr/proto", "queue/proto"];
-    let methods: BTreeSet<String> = folders.iter().flat_map(|folder| methods(&root.join(folder))).collect();
-    let missing: Vec<&String> = methods.iter().filter(|path| row(path, "").is_none()).collect();
-    assert!(missing.is_empty(), "say in rights.rs who may call {missing:?}");
-    for (service, calls, ..) in ROWS.iter().filter(|row| row.0.starts_with("hongbao.")) {
-        for call in *calls {
-            assert!(methods.contains(&format!("/{service}/{call}")), "{service}/{call} is no method");
-        }
+    for (port, folders) in [(Raft, &["base/replica/proto"][..]), (Peers, &["kvsvr/proto", "queue/proto"])] {
+        let methods: BTreeSet<String> =
+            folders.iter().flat_map(|folder| methods(&root.join(folder))).collect();
+        let rows: BTreeSet<String> =
+            port.calls().map(|(service, call)| format!("/{service}/{call}")).collect();
+        assert_eq!(rows, methods, "say in world::rights who may make each call");
+        assert!(rows.iter().all(|path| matches!(port.method_right(path), Some(Right::Certified(..)))));
     }
 }
 
@@ -72,8 +74,9 @@ fn no_role_has_the_rights_of_another_and_a_refusal_names_call_role_and_cure() {
     ];
     for (call, package, allowed) in wanted {
         let path = format!("/{package}.{call}");
+        let port = if call.starts_with("Peer/") { Raft } else { Peers };
         for role in NodeRole::ALL {
-            let checked = check(&path, "", &node("a2", [*role]));
+            let checked = check_call(port, &path, &node("a2", [*role]));
             if allowed.contains(role) {
                 assert_eq!(checked, Ok(()));
                 continue;
@@ -83,9 +86,9 @@ fn no_role_has_the_rights_of_another_and_a_refusal_names_call_role_and_cure() {
                 assert!(refusal.contains(part), "{part:?} is not in {refusal}");
             }
         }
-        let may = check(&path, "", &person(Treasurer)).is_ok();
+        let may = check_call(port, &path, &person(Treasurer)).is_ok();
         assert_eq!(may, call == "DataKv/Write", "{call} of people");
-        assert!(check(&path, "", &person(Operator)).is_err(), "{call} of operators");
+        assert!(check_call(port, &path, &person(Operator)).is_err(), "{call} of operators");
     }
 }
 
@@ -98,7 +101,7 @@ fn a_call_without_the_right_ends_as_denied_and_plain_connections_may_make_all() 
             None => request,
         };
         let request = request.body(Body::empty()).expect("a request");
-        let answer = Checked(Routes::default()).call(request).now_or_never().expect("nobody waits");
+        let answer = Checked(Peers, Routes::default()).call(request).now_or_never().expect("nobody waits");
         let Ok(answer) = answer;
         Status::from_header_map(answer.headers()).map(|status| status.code())
     };

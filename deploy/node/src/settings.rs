@@ -127,7 +127,7 @@ mod tests {
             let refusal = outcome(Some((section, "unheard_of", "1")));
             let (_, keys) = refusal.rsplit_once("expected ").expect("a list of keys");
             let keys = keys.split('`').skip(1).step_by(2);
-            for key in keys.filter(|key| !["kv", "queue", "listeners", "node"].contains(key)) {
+            for key in keys.filter(|key| !["kv", "queue", "listeners", "node", "skipped"].contains(key)) {
                 let mut found = Vec::from(VALUES.map(|value| outcome(Some((section, key, value)))));
                 found.retain(|found| !found.contains("invalid type"));
                 assert!(!found.is_empty() && !found.contains(&plain), "{section} {key} does nothing");

@@ -228,18 +228,17 @@ impl EtcdPort {
     /// Adds the pages to what the port serves. `router` is given gRPC calls of callers who may make
     /// them; they are counted.
     pub(crate) fn new(kv: KvServer<Endpoint>, router: Router, endpoint: Endpoint) -> EtcdPort {
-        let mut own: Router<Endpoint> = Router::new()
-            .route("/health", get(health))
-            .route("/version", get(version))
-            .route("/metrics", get(measured));
+        let pages = [("/health", get(health)), ("/version", get(version)), ("/metrics", get(measured))];
+        let mut pages = Vec::from(pages.map(|(path, page)| (path.to_owned(), page)));
         for (path, checks) in PROBES {
-            own = own.route(path, get(move |endpoint, parameters| probe(endpoint, parameters, checks)));
-            for check in checks {
-                let one = std::slice::from_ref(check);
-                let path = format!("{path}/{check}");
-                own = own.route(&path, get(move |endpoint, parameters| probe(endpoint, parameters, one)));
-            }
+            let page = |checks| get(move |endpoint, parameters| probe(endpoint, parameters, checks));
+            pages.push((path.to_owned(), page(checks)));
+            pages.extend(checks.chunks(1).map(|one| (format!("{path}/{}", one[0]), page(one))));
         }
+        let own = pages.into_iter().fold(Router::<Endpoint>::new(), |own, (path, page)| {
+            assert!(rights::is_page(&path), "say in world::rights who may read {path}");
+            own.route(&path, page)
+        });
         let (metrics, authenticator) = (Arc::clone(&endpoint.metrics), endpoint.authenticator.clone());
         let calls = router.layer(from_fn(move |request: Request, next: Next| {
             let (metrics, authenticator) = (Arc::clone(&metrics), authenticator.clone());
@@ -273,11 +272,12 @@ impl Service<Request<Body>> for EtcdPort {
         Service::<Request<Body>>::poll_ready(&mut self.router, context)
     }
 
-    fn call(&mut self, request: Request<Body>) -> Self::Future {
+    fn call(&mut self, mut request: Request<Body>) -> Self::Future {
         let asked = request.uri().path();
         let Some(path) = PATHS.into_iter().find(|path| *path == asked && is_call(&request)) else {
             return Either::Right(self.router.call(request));
         };
+        request.extensions_mut().insert(kv::Direct);
         Either::Left(Counted { call: self.kv.call(request), path, metrics: Arc::clone(&self.metrics) })
     }
 }

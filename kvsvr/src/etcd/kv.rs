@@ -12,6 +12,10 @@ use crate::control_port::{AnswerMemory, Readers};
 use crate::machine::control::check;
 use crate::wire::authpb::permission::Type;
 
+/// Mark of a call whose answer goes to the connection as it is. Locks, elections and probes read theirs.
+#[derive(Clone, Copy)]
+pub(super) struct Direct;
+
 /// Answers a request that only reads by this method of the port.
 macro_rules! read {
     ($self:ident, $request:ident, $method:ident) => {{
@@ -19,7 +23,10 @@ macro_rules! read {
         $self.check_leader(&metadata)?;
         let author = $self.authenticator.author(&metadata)?;
         let read = || async {
-            let mut memory = AnswerMemory::of(extensions.get());
+            let mut memory = match extensions.get::<Direct>() {
+                Some(Direct) => AnswerMemory::in_pages(extensions.get()),
+                None => AnswerMemory::of(extensions.get()),
+            };
             let found = $self.port.$method(&author, &request, Readers::Anybody, &mut memory).await?;
             Ok::<_, CallError>((found, memory))
         };

@@ -22,13 +22,13 @@ fn methods() -> BTreeSet<String> {
 fn every_method_has_a_row_and_every_row_a_method() {
     let methods = methods();
     let missing: Vec<&String> = methods.iter().filter(|path| right(path).is_none()).collect();
-    assert!(missing.is_empty(), "say in rights.rs who may call {missing:?}");
+    assert!(missing.is_empty(), "say in world::rights who may call {missing:?}");
     // The files of reflection are its library's.
-    for (service, _, rows) in ROWS.iter().filter(|(service, ..)| !service.starts_with("grpc.reflection.")) {
-        for method in *rows {
-            let path = format!("/{service}/{method}");
-            assert!(methods.contains(&path), "{path} is no method");
-        }
+    for (service, method) in
+        Etcd.calls().filter(|(kind, _)| *kind != "GET" && !kind.starts_with("grpc.reflection."))
+    {
+        let path = format!("/{service}/{method}");
+        assert!(methods.contains(&path), "{path} is no method");
     }
 }
 
@@ -78,7 +78,7 @@ async fn callers_without_the_right_are_refused() {
     let (unnamed, denied) = (Refusal::UserEmpty.text(), Refusal::PermissionDenied.text());
     for path in methods() {
         match right(&path).expect("a row") {
-            Open => assert_ne!(refusal(&channel, &path, "").await, unnamed, "{path}"),
+            Anybody => assert_ne!(refusal(&channel, &path, "").await, unnamed, "{path}"),
             row @ (User | Root) => {
                 assert_eq!(refusal(&channel, &path, "").await, unnamed, "{path}");
                 // An empty request for a user or a role is about another one than ann.
@@ -88,6 +88,7 @@ async fn callers_without_the_right_are_refused() {
             }
             // The services' own tests have keys.
             Keys => {}
+            other => panic!("{path}: this port knows no right {other:?}"),
         }
     }
 }

@@ -12,6 +12,7 @@ pub(crate) mod history;
 mod layout;
 pub(crate) mod lease;
 mod mvcc;
+pub(crate) mod pages;
 mod txn;
 
 #[cfg(test)]
@@ -170,7 +171,7 @@ fn perform(txn: &mut Txn<'_>, at: At, author: Option<&Author>, command: &Command
         Command::DeleteRange(request) => {
             Reply::DeleteRange(write(txn, |store| txn::checked_delete_range(store, request))?)
         }
-        Command::Txn(request) => Reply::Txn(write(txn, |store| txn::txn(store, request))?),
+        Command::Txn(request) => Reply::Txn(write(txn, |store| txn::txn(store, request, &mut txn::range))?),
         Command::Compact(request) => {
             history::compact(txn, request.revision)?;
             Reply::Compact(CompactionResponse { header: header(revision(txn)?) })
@@ -207,11 +208,20 @@ pub fn read_range(
     request: &RangeRequest,
     fits: &Fits<'_>,
 ) -> Result<RangeResponse, Fault> {
+    txn::range(&open_for_range(view, author, request)?.within(fits), request)
+}
+
+/// Returns the store, if this author may read this range of it.
+fn open_for_range<'s>(
+    view: &'s dyn View,
+    author: &Author,
+    request: &RangeRequest,
+) -> Result<Mvcc<'s, 's>, Fault> {
     check::range(request)?;
     let gate = Gate::read(view)?;
     Access::through(gate, view, author)?.check_read(&request.key, &request.range_end)?;
     alarm::check_read(gate)?;
-    txn::range(&Mvcc::read_only(view)?.within(fits), request)
+    Ok(Mvcc::read_only(view)?)
 }
 
 /// Answers a transaction that only reads from a view, as far as it fits.
@@ -221,12 +231,21 @@ pub fn read_txn(
     request: &TxnRequest,
     fits: &Fits<'_>,
 ) -> Result<TxnResponse, Fault> {
+    txn::txn(&mut open_for_txn(view, author, request)?.within(fits), request, &mut txn::range)
+}
+
+/// Returns the store, if this author may read all that this transaction names.
+fn open_for_txn<'s>(
+    view: &'s dyn View,
+    author: &Author,
+    request: &TxnRequest,
+) -> Result<Mvcc<'s, 's>, Fault> {
     assert!(check::is_read_only(request), "a transaction that writes goes through the log");
     check::txn(request)?;
     let gate = Gate::read(view)?;
     Access::through(gate, view, author)?.check_txn(request)?;
     alarm::check_read(gate)?;
-    txn::txn(&mut Mvcc::read_only(view)?.within(fits), request)
+    Ok(Mvcc::read_only(view)?)
 }
 
 /// Returns what follows `prefix` in the keys that begin with it.

@@ -65,7 +65,7 @@ fn check_right<T>(request: &Request<T>, rights: Rights<T>) -> Result<(), Status>
 }
 
 fn begin<T>(request: Request<T>) -> (T, AnswerMemory) {
-    let memory = AnswerMemory::of(request.extensions().get());
+    let memory = AnswerMemory::in_pages(request.extensions().get());
     (request.into_inner(), memory)
 }
 

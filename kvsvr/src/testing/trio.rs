@@ -13,7 +13,7 @@ use tokio::task::JoinSet;
 use tonic::body::Body;
 use tonic::codegen::{Service, http};
 use tonic::transport::Channel;
-use world::net::{Limits, TcpNet, incoming};
+use world::net::{Limits, Port, RefusalCounters, TcpNet, incoming};
 use world::{Clock, NodeId};
 
 use crate::etcd::{Identity, MemberInfo};
@@ -40,6 +40,8 @@ pub struct Trio {
     pub data: Arc<Local<DataMachine>>,
     /// Their nodes and addresses; the first is a1.
     pub members: Vec<MemberInfo>,
+    /// Refusals of all their ports.
+    pub refusals: Arc<RefusalCounters>,
     servers: Vec<KvServer>,
     // Ends them when it is dropped.
     _tasks: JoinSet<()>,
@@ -58,16 +60,16 @@ impl Trio {
             listeners.push((peers, etcd));
         }
         let data = Local::new(DataMachine { procedure: WITNESS, group: 0, groups: 1 });
-        let (mut servers, mut tasks) = (Vec::new(), JoinSet::new());
+        let (mut servers, mut tasks, refusals) = (Vec::new(), JoinSet::new(), Arc::default());
         for (node, (peers, etcd)) in nodes().into_iter().zip(listeners) {
             let server = server(node, members.clone(), Arc::clone(&clock), (&shared, &data));
             let routes = server.peer_routes(tonic::service::Routes::default());
-            tasks.spawn(serve(peers, routes.prepare()));
-            tasks.spawn(serve(etcd, server.etcd_port()));
+            tasks.spawn(serve(peers, routes.prepare(), Arc::clone(&refusals)));
+            tasks.spawn(serve(etcd, server.etcd_port(), Arc::clone(&refusals)));
             tasks.spawn(server.clone().run());
             servers.push(server);
         }
-        Trio { shared, data, members, servers, _tasks: tasks }
+        Trio { shared, data, members, refusals, servers, _tasks: tasks }
     }
 
     /// A channel to the etcd port of the member with this number: 0 is a1.
@@ -116,12 +118,18 @@ fn address(listener: &TcpListener) -> String {
     listener.local_addr().expect("it listens").to_string()
 }
 
-async fn serve<S>(listener: TcpListener, service: S)
+async fn serve<S>(listener: TcpListener, service: S, refusals: Arc<RefusalCounters>)
 where
     S: Service<http::Request<Body>, Response = http::Response<Body>, Error = Infallible>,
     S: Clone + Send + Sync + 'static,
     S::Future: Send,
 {
     let limits = Limits { calls: 4_096, memory_bytes: 64 << 20, ..Limits::for_programs("test") };
-    world::net::serve(incoming(listener), service, limits, std::future::pending()).await;
+    world::net::serve(
+        incoming(listener),
+        service,
+        Port { refusals, ..limits.into() },
+        std::future::pending(),
+    )
+    .await;
 }

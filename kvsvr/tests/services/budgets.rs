@@ -4,16 +4,21 @@
 //! The members' ports keep 64 MiB and take 4,096 calls here, half of that for one address.
 
 use futures_util::future::join_all;
+use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use hyper::client::conn::http2::Builder;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use kvsvr::limits::{ANSWER_PATIENCE, WATCH_BYTES};
+use kvsvr::wire::etcdserverpb::range_request::{SortOrder, SortTarget};
+use kvsvr::wire::etcdserverpb::request_op::Request as Op;
 use kvsvr::wire::lock::LockRequest;
 use kvsvr::wire::lock::lock_client::LockClient;
 use kvsvr::wire::native::control_hop_client::ControlHopClient;
+use prost::Message;
 use tokio::net::TcpSocket;
 use tonic::codegen::http::{Request, Response};
 use world::mux::{Answer, CALLS_IN_FLIGHT_MAX, Call, Calls, Outcome};
+use world::net::SEND_BUFFER_BYTES;
 
 use super::*;
 
@@ -23,6 +28,8 @@ const SHARE_BYTES: usize = 32 << 20;
 const WINDOW_BYTES: u32 = 65_535;
 /// Length of a key or value that makes few of them enough.
 const LARGE: usize = 100_000;
+/// Call that reads all below `big/`.
+const RANGE: (&str, &str) = ("/etcdserverpb.KV/Range", "\n\x04big/\x12\x04big0");
 
 /// Posts a message from an address of its own, and reads no more than the head of the answer.
 async fn post(
@@ -57,6 +64,11 @@ async fn ask_and_pause(trio: &Trio, own: &str, (path, message): (&str, &str)) ->
     (answer, refused)
 }
 
+/// Returns the figure of `hongbao_refusals_total` for a reason.
+fn counted(trio: &Trio, reason: &str) -> u64 {
+    trio.refusals.counts().find(|(name, _)| *name == reason).expect("a reason").1
+}
+
 /// Members that store 12 MB.
 async fn trio_with_much() -> (Trio, Channel) {
     let (trio, channel) = trio_and_channel(0).await;
@@ -76,6 +88,7 @@ async fn snapshots_that_nobody_reads_leave_threads_to_others_and_one_that_is_rea
     }
     let text = "etcdserver: too many requests";
     refused(client.snapshot(SnapshotRequest {}).await, Code::ResourceExhausted, text);
+    assert_eq!(counted(&trio, "calls"), 1);
     held.pop();
     let again = async || client.snapshot(SnapshotRequest {}).await.is_ok();
     eventually("who has left makes room", again).await;
@@ -96,19 +109,83 @@ async fn snapshots_that_nobody_reads_leave_threads_to_others_and_one_that_is_rea
 #[tokio::test]
 async fn answers_that_nobody_reads_take_no_more_than_their_callers_share() {
     let (trio, _channel) = trio_with_much().await;
-    let range = ("/etcdserverpb.KV/Range", "\n\x04big/\x12\x04big0");
-    // The same range, and a put of x.
-    let message = "\x12\x0e\n\x0c\n\x04big/\x12\x04big0\x12\x05\x12\x03\n\x01x";
-    let txn = ("/etcdserverpb.KV/Txn", message);
-    for (own, others, read) in [("127.0.0.1:0", "127.0.0.2:0", range), ("127.0.0.3:0", "127.0.0.4:0", txn)] {
-        let held = join_all((0..10).map(|_| ask_and_pause(&trio, own, read))).await;
+    // The same range, and a put of x: what a command answers is made whole.
+    let txn = ("/etcdserverpb.KV/Txn", "\x12\x0e\n\x0c\n\x04big/\x12\x04big0\x12\x05\x12\x03\n\x01x");
+    // A range takes three pages and a send buffer, however long it is.
+    let of_range = (3 * (1_000_000 + (256 << 10)) + SEND_BUFFER_BYTES).next_multiple_of(64 << 10);
+    for (own, others, read, bytes) in
+        [("127.0.0.1:0", "127.0.0.2:0", RANGE, of_range), ("127.0.0.3:0", "127.0.0.4:0", txn, 12_000_000)]
+    {
+        let held = join_all((0..14).map(|_| ask_and_pause(&trio, own, read))).await;
         let served = held.iter().filter(|(_, refused)| !refused).count();
-        assert_eq!(served, SHARE_BYTES / 12_000_000, "{read:?}");
+        assert_eq!(served, SHARE_BYTES / bytes, "{read:?}");
+        assert!((14 - served) as u64 <= counted(&trio, "memory"));
         assert!(!ask_and_pause(&trio, others, read).await.1, "another address has its own share");
         drop(held);
         let again = async || !ask_and_pause(&trio, own, read).await.1;
         eventually("who has left makes room", again).await;
     }
+}
+
+/// Reads an answer to its end. Returns what came of its message, with the prefix, and its status.
+async fn read_on(answer: Response<Incoming>) -> (Vec<u8>, String) {
+    let whole = answer.into_body().collect().await.expect("the stream ends in good order");
+    let status = whole.trailers().expect("a status")["grpc-status"].to_str().expect("a number").to_owned();
+    (whole.to_bytes().into(), status)
+}
+
+#[tokio::test]
+async fn a_range_is_read_as_its_reader_takes_it_and_shows_the_revision_at_which_it_began() {
+    let (trio, channel) = trio_with_much().await;
+    let all = RangeRequest { key: "big/".into(), range_end: "big0".into(), ..RangeRequest::default() };
+    let mut client = KvClient::new(channel.clone()).max_decoding_message_size(usize::MAX);
+    let before = client.range(all).await.expect("readable").into_inner();
+    assert_eq!((before.kvs.len(), before.count), (12, 12));
+    let (early, _) = ask_and_pause(&trio, "127.0.0.1:0", RANGE).await;
+    let (late, _) = ask_and_pause(&trio, "127.0.0.1:0", RANGE).await;
+    for key in ["big/20", "big/205"] {
+        put(&channel, key, "new", 0).await.expect("written");
+    }
+    let last = DeleteRangeRequest { key: "big/21".into(), ..DeleteRangeRequest::default() };
+    let revision =
+        client.delete_range(last).await.expect("deleted").into_inner().header.expect("there").revision;
+    let (message, status) = read_on(early).await;
+    assert!(status == "0" && RangeResponse::decode(&message[5..]).expect("an answer").kvs == before.kvs);
+    // Had the answer been made when it was asked for, this would not concern it.
+    client.compact(CompactionRequest { revision, physical: true }).await.expect("compacted");
+    let (message, status) = read_on(late).await;
+    assert_eq!(status, (Code::OutOfRange as i32).to_string());
+    assert!(message.len() < 4_000_000, "{} bytes were made for a reader who took none", message.len());
+}
+
+#[tokio::test]
+async fn a_range_may_be_longer_than_its_callers_share() {
+    let (_trio, channel) = trio_and_channel(0).await;
+    for number in 0..40 {
+        put(&channel, &format!("big/{number}"), &"v".repeat(1_000_000), 0).await.expect("written");
+    }
+    let mut client = KvClient::new(channel.clone()).max_decoding_message_size(usize::MAX);
+    let all = RangeRequest { key: "big/".into(), range_end: "big0".into(), ..RangeRequest::default() };
+    let newest_first = RangeRequest {
+        sort_order: SortOrder::Descend as i32,
+        sort_target: SortTarget::Mod as i32,
+        ..all.clone()
+    };
+    let success =
+        [all, newest_first].map(|range| RequestOp { request: Some(Op::RequestRange(range)) }).into();
+    let answer =
+        client.txn(TxnRequest { success, ..TxnRequest::default() }).await.expect("readable").into_inner();
+    assert!(answer.responses.len() == 2 && answer.responses.iter().all(|it| SHARE_BYTES < it.encoded_len()));
+}
+
+#[tokio::test]
+async fn a_lock_sees_older_keys_that_are_longer_than_a_page() {
+    let (_trio, channel) = trio_with_much().await;
+    let lease = LeaseClient::new(channel.clone()).lease_grant(LeaseGrantRequest { id: 0, ttl: 60 }).await;
+    let (lease, mut locks) = (lease.expect("granted").into_inner().id, LockClient::new(channel));
+    let locked =
+        timeout(Duration::from_millis(500), locks.lock(LockRequest { name: "big".into(), lease })).await;
+    locked.expect_err("older keys hold the lock");
 }
 
 /// Creates a watch of a key of [`LARGE`] bytes.
@@ -167,6 +244,7 @@ async fn a_member_forwards_no_more_calls_than_may_be_under_way() {
         Code::ResourceExhausted,
         "a message has at most 4096 calls",
     );
+    assert_eq!(counted(&trio, "calls"), (CALLS_IN_FLIGHT_MAX - 2_047 + 1) as u64);
 }
 
 #[tokio::test]

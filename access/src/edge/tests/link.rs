@@ -78,6 +78,27 @@ async fn until_closed(edge: &Arc<Edge>, calls: &[Call], pieces: &[&[u8]]) -> (Ve
 }
 
 #[tokio::test]
+async fn every_request_of_the_protocol_wants_a_session_if_its_row_says_so() {
+    let scene = Scene::new(|_| {}).await;
+    let protocol = include_str!("../../../client/proto/link.proto");
+    let (fields, _) =
+        protocol.split_once("oneof call {").and_then(|(_, rest)| rest.split_once('}')).expect("calls");
+    let fields: Vec<Vec<&str>> = fields.split(';').map(|field| field.split_whitespace().collect()).collect();
+    assert_eq!(fields.len(), PortKind::Link.calls().count() + 1);
+    for field in fields {
+        let [.., name, "=", number] = field[..] else { continue };
+        // A frame with this field, which is empty.
+        let frame = [2, number.parse::<u8>().expect("a number") << 3 | 2, 0];
+        let request: pb::Request = take_message(&mut &frame[..]).expect("a request").expect("a whole one");
+        let call = request.call.expect("a call");
+        let (said, _) = until_closed(&scene.edge, &[call], &[b""]).await;
+        let is_refused = matches!(&said[..], [Said::Error(error)] if error.code == "unauthorized");
+        let found = if is_refused { Right::Session } else { Right::Anybody };
+        assert_eq!(PortKind::Link.right("Request", name), Some(found), "{name}");
+    }
+}
+
+#[tokio::test]
 async fn a_link_serves_what_http_serves_and_no_reply_waits_for_another() {
     let scene = Scene::new(|_| {}).await.in_slot();
     let won = scene.ticket().await;

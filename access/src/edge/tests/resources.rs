@@ -71,6 +71,7 @@ async fn the_manifest_is_signed_and_says_when_to_begin() {
     let record = scene.edge.node.resources();
     let (_, _, begins) = record.version_of(UserId(USER)).expect("a version");
     assert_eq!(text("hongbao-begin-in-ms"), (begins.0 - START.0 + 500).to_string());
+    assert_eq!(text("access-control-expose-headers"), "etag, hongbao-signature, hongbao-begin-in-ms");
     scene.advance(SLOT_MS + 500);
     let (status, headers, body) = get(&scene, path, &[("if-none-match", &text("etag"))]).await;
     assert_eq!((status, &*body), (304, &b""[..]));
@@ -115,6 +116,7 @@ async fn a_download_goes_on_where_it_stopped() {
             "{headers:?}"
         );
         assert_eq!(found["etag"], *tag);
+        assert_eq!(found["access-control-expose-headers"], "etag, content-range", "pages resume by them");
         assert!(found["cache-control"].to_str().expect("text").ends_with("immutable"));
         if want < 300 {
             assert_eq!(found["content-length"], *part.len().to_string());

@@ -10,12 +10,14 @@
 //!                                                   truncated from the back
 //!   kind 5  bootstrap   index 0   pb::BootstrapVote  written once, before the group is formed
 //!   kinds 6 and 7                                   were attachments (docs/adr/0021)
-//!   kind 8  skipped     its own   pb::SkippedEntry  written by an operator (`skip`), kept
+//!   kind 8  skipped     its own   pb::SkippedEntry  of the host, then group and digest; kept
 //! ```
 //!
 //! Invariant: big-endian, so that the order of keys is the order of entries. Numbers are frozen.
 
 use world::GroupId;
+
+use crate::identity::HOST_GROUP;
 
 pub(super) const KEY_LEN: usize = 13;
 
@@ -38,6 +40,10 @@ pub(super) fn single(group: GroupId, kind: Kind) -> [u8; KEY_LEN] {
 
 pub(super) fn entry(group: GroupId, index: u64) -> [u8; KEY_LEN] {
     encode(group, Kind::Entry, index)
+}
+
+pub(super) fn skipped(group: GroupId, index: u64, digest: &str) -> Vec<u8> {
+    [&encode(HOST_GROUP, Kind::Skipped, index)[..], &group.0.to_be_bytes(), digest.as_bytes()].concat()
 }
 
 pub(super) fn entries_end(group: GroupId) -> [u8; KEY_LEN] {
@@ -71,7 +77,10 @@ mod tests {
         assert_eq!(single(group, Kind::Committed)[4], 2);
         assert_eq!(single(group, Kind::Purged)[4], 3);
         assert_eq!(single(group, Kind::BootstrapVote)[4], 5);
-        assert_eq!(encode(group, Kind::Skipped, 0x05), [1, 2, 3, 4, 8, 0, 0, 0, 0, 0, 0, 0, 5]);
+        assert_eq!(
+            skipped(group, 0x05, "0"),
+            [255, 255, 255, 255, 8, 0, 0, 0, 0, 0, 0, 0, 5, 1, 2, 3, 4, 48]
+        );
         assert!(entries_end(group) <= single(group, Kind::BootstrapVote));
         assert!(entry(group, 255) < entry(group, 256));
         assert!(entry(group, u64::MAX) < entries_end(group));

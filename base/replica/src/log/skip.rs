@@ -1,22 +1,26 @@
-//! Skipping one entry of a group's log, on disks whose nodes do not run.
+//! Skipping entries of the groups' logs, on all members alike.
 //!
 //! Applying never fails because of what an entry holds (docs/adr/0029). Should a bug make it fail all the
 //! same, the entry ends every member at every start. This is the way out: a blank entry in its place.
 //!
-//! Invariant: nothing is skipped that was applied on this disk.
+//! Which entries are skipped is part of a cluster's description. Each member carries that out when it starts, and
+//! members whose descriptions differ in it refuse each other's calls.
 //!
-//! Not here: the other members. All must skip the entry before any of them starts, or their states differ.
+//! Invariant: no member runs that has applied an entry which another one that it talks to has skipped.
+
+use std::collections::BTreeMap;
 
 use openraft::EntryPayload;
 use world::GroupId;
 
 use crate::codec::{self, pb};
-use crate::engine::{Batch, EngineError};
+use crate::engine::{Batch, EngineError, scan};
 use crate::host::Engines;
+use crate::identity::{HOST_GROUP, Identity};
 use crate::log::keys::{self, Kind};
 use crate::log::reader;
 use crate::state;
-use crate::types::Entry;
+use crate::types::{Entry, LogId};
 
 /// Summary of an entry, for people to compare between disks.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -24,7 +28,7 @@ pub struct Summary {
     pub id: String,
     pub commands: usize,
     pub bytes: usize,
-    /// BLAKE3 of the commands.
+    /// BLAKE3 of its id and its commands.
     pub digest: String,
 }
 
@@ -37,44 +41,111 @@ pub enum SkipError {
     Engine(#[from] EngineError),
 }
 
+/// An entry to skip.
+#[derive(Clone, Copy, Debug)]
+pub struct Skip<'s> {
+    pub group: GroupId,
+    pub index: u64,
+    /// As its [`Summary`] has it. Another entry at that place was never committed, and stays.
+    pub digest: &'s str,
+    pub reason: &'s str,
+}
+
 /// Returns what an entry holds that may be skipped.
 pub fn look(engines: &Engines, group: GroupId, index: u64) -> Result<Summary, SkipError> {
-    Ok(skippable(engines, group, index)?.1)
-}
-
-/// Puts a blank entry in the place of one with commands, durably, and keeps that one beside the log.
-pub fn skip(engines: &Engines, group: GroupId, index: u64, reason: &str) -> Result<Summary, SkipError> {
-    let (entry, summary) = skippable(engines, group, index)?;
-    let blank = Entry { log_id: entry.log_id, payload: EntryPayload::Blank };
-    let kept = pb::SkippedEntry { entry: Some(codec::entry_to_pb(&entry)), reason: reason.to_owned() };
-    engines.log.write_durable(Batch::with(|batch| {
-        batch.put(keys::entry(group, index).to_vec(), codec::store(&codec::entry_to_pb(&blank)));
-        batch.put(keys::encode(group, Kind::Skipped, index).to_vec(), codec::store(&kept));
-    }))?;
-    Ok(summary)
-}
-
-fn skippable(engines: &Engines, group: GroupId, index: u64) -> Result<(Entry, Summary), SkipError> {
-    let refused = |reason: &str| Err(SkipError::Refused(format!("entry {index} of {group} {reason}")));
-    let Some(stored) = engines.log.get(&keys::entry(group, index))? else {
-        return refused("is not in this log");
-    };
-    let entry = reader::decode(&stored)?;
-    if state::applied_on(&*engines.state, group)?.is_some_and(|applied| applied.index >= index) {
-        return refused("was applied here: skip it on no node; replace the members that have skipped it");
+    let refused = |reason: &str| SkipError::Refused(format!("entry {index} of {group} {reason}"));
+    if is_applied(engines, group, index)? {
+        return Err(refused("was applied here, so it does not end every node"));
     }
+    let entry =
+        read(engines, group, index)?.ok_or_else(|| refused("is not in this log: try another node's"))?;
+    summary(&entry).map_err(refused)
+}
+
+/// Puts blank entries in the place of these, durably, and keeps those beside the log. Safe to repeat at every start.
+/// Returns the identity under which this member meets only those that have skipped the same.
+///
+/// Refuses a disk that has applied one of them, or has skipped another one.
+pub fn carry_out(engines: &Engines, own: Identity, skips: &[Skip<'_>]) -> Result<Identity, SkipError> {
+    let mut skips: BTreeMap<Vec<u8>, &Skip<'_>> =
+        skips.iter().map(|skip| (keys::skipped(skip.group, skip.index, skip.digest), skip)).collect();
+    let mut cluster = own.cluster.clone();
+    for Skip { group, index, digest, .. } in skips.values() {
+        cluster = format!("{cluster}, which skips entry {index} of {group} ({digest})");
+    }
+    let replace = format!("put a new disk in its place with `hongbao kv member replace {}`", own.member.node);
+    let mut unnamed = None;
+    let [from, to] = [0, u64::MAX].map(|index| keys::encode(HOST_GROUP, Kind::Skipped, index));
+    scan(&*engines.log, &from, &to, |key, value| {
+        let kept: pb::SkippedEntry = codec::load(value.to_vec().into())?;
+        if skips.remove(key).is_none() {
+            unnamed =
+                Some(format!("entry {} of {} (digest {})", kept.index, GroupId(kept.group), kept.digest));
+        }
+        Ok(true)
+    })?;
+    if let Some(entry) = unnamed {
+        let cure = format!(
+            "keep it under [[skipped]] on all machines, beside any other; if others have applied it, {replace}"
+        );
+        return Err(SkipError::Refused(format!(
+            "this disk has run with a skip of {entry}, which cluster.toml lacks: {cure}"
+        )));
+    }
+    let mut batch = Batch::new();
+    for (key, &Skip { group, index, digest, reason }) in skips {
+        if is_applied(engines, group, index)? {
+            let take_out = "take it out of the file, and replace only a disk that has skipped it";
+            let what = format!("this disk has applied entry {index} of {group}, which cluster.toml skips");
+            return Err(SkipError::Refused(format!(
+                "{what}: if two other nodes serve with that, {replace}. If not, {take_out}"
+            )));
+        }
+        let entry =
+            read(engines, group, index)?.filter(|entry| summary(entry).is_ok_and(|it| it.digest == digest));
+        if let Some(Entry { log_id, .. }) = entry {
+            let blank = Entry { log_id, payload: EntryPayload::Blank };
+            batch.put(keys::entry(group, index).to_vec(), codec::store(&codec::entry_to_pb(&blank)));
+            tracing::warn!(%group, index, reason, "the entry is skipped");
+        } else {
+            tracing::warn!(%group, index, digest, "nothing is skipped here: the log has no entry with this digest");
+        }
+        let (entry, digest, reason) =
+            (entry.as_ref().map(codec::entry_to_pb), digest.to_owned(), reason.to_owned());
+        batch.put(key, codec::store(&pb::SkippedEntry { entry, reason, group: group.0, index, digest }));
+    }
+    if !batch.is_empty() {
+        engines.log.write_durable(batch)?;
+    }
+    Ok(Identity { cluster, ..own })
+}
+
+fn is_applied(engines: &Engines, group: GroupId, index: u64) -> Result<bool, EngineError> {
+    Ok(state::applied_on(&*engines.state, group)?.is_some_and(|applied| applied.index >= index))
+}
+
+fn read(engines: &Engines, group: GroupId, index: u64) -> Result<Option<Entry>, EngineError> {
+    engines.log.get(&keys::entry(group, index))?.map(|stored| reader::decode(&stored)).transpose()
+}
+
+/// Describes an entry with commands; the error says what else it is.
+fn summary(entry: &Entry) -> Result<Summary, &'static str> {
     let proposal = match &entry.payload {
         EntryPayload::Normal(proposal) => proposal,
-        EntryPayload::Blank => return refused("is blank: it was skipped before, or a leader began with it"),
-        EntryPayload::Membership(_) => return refused("says who the members are"),
+        EntryPayload::Blank => return Err("is blank: it was skipped before, or a leader began with it"),
+        EntryPayload::Membership(_) => return Err("says who the members are, and cannot be skipped"),
     };
-    let summary = Summary {
+    let LogId { leader_id, index } = entry.log_id;
+    let mut digest = blake3::Hasher::new();
+    for number in [leader_id.term, leader_id.node_id, index] {
+        digest.update(&number.to_be_bytes());
+    }
+    Ok(Summary {
         id: entry.log_id.to_string(),
         commands: proposal.commands().count(),
         bytes: proposal.commands.len(),
-        digest: blake3::hash(&proposal.commands).to_hex().to_string(),
-    };
-    Ok((entry, summary))
+        digest: digest.update(&proposal.commands).finalize().to_hex().to_string(),
+    })
 }
 
 #[cfg(test)]
@@ -85,20 +156,46 @@ mod tests {
     use crate::engine::sim::{SimDisk, SimEngine};
     use crate::log::LogWriter;
     use crate::member_id::member;
-    use crate::types::{LeaderId, LogId, Proposal};
+    use crate::types::{LeaderId, Proposal};
 
-    #[tokio::test]
-    async fn what_was_skipped_is_kept_with_the_reason() {
+    const GROUP: GroupId = GroupId(1);
+
+    /// Returns a disk whose log has entry 5 of this term.
+    fn disk(term: u64) -> Engines {
         let (log, state) = (SimEngine::open(&SimDisk::new()), SimEngine::open(&SimDisk::new()));
         let engines = Engines { log_writer: LogWriter::start_at_once(log.clone()), log, state };
-        let (group, log_id) = (GroupId(1), LogId::new(LeaderId::new(1, member("a1", 1).raft_id()), 5));
+        let log_id = LogId::new(LeaderId::new(term, member("a1", 1).raft_id()), 5);
         let payload = EntryPayload::Normal(Proposal::pack(1, [&b"poison"[..]].into_iter()));
-        let entry = codec::entry_to_pb(&Entry { log_id, payload });
-        let put = Batch::with(|batch| batch.put(keys::entry(group, 5).to_vec(), codec::store(&entry)));
-        engines.log.write_durable(put).expect("written");
-        skip(&engines, group, 5, "it ends every start").expect("skipped");
-        let kept = engines.log.get(&keys::encode(group, Kind::Skipped, 5)).expect("read").expect("a record");
+        let entry = codec::store(&codec::entry_to_pb(&Entry { log_id, payload }));
+        engines
+            .log
+            .write_durable(Batch::with(|batch| batch.put(keys::entry(GROUP, 5).to_vec(), entry)))
+            .expect("written");
+        engines
+    }
+
+    #[tokio::test]
+    async fn only_the_entry_that_is_named_is_skipped_and_it_is_kept_with_the_reason() {
+        let own = || Identity { cluster: "gala".to_owned(), member: member("a1", 1), starts: 1 };
+        let (poisoned, other) = (disk(1), disk(2));
+        let entry = read(&poisoned, GROUP, 5).expect("readable");
+        let digest = look(&poisoned, GROUP, 5).expect("it has commands").digest;
+        let skip = Skip { group: GROUP, index: 5, digest: &digest, reason: "it ends every start" };
+        assert_eq!(carry_out(&poisoned, own(), &[]).expect("nothing to do").cluster, "gala");
+        let known_as =
+            [&poisoned, &poisoned, &other].map(|disk| carry_out(disk, own(), &[skip]).expect("done").cluster);
+        assert!(known_as.iter().all(|name| *name == known_as[0] && name != "gala"), "{known_as:?}");
+        assert!(look(&poisoned, GROUP, 5).expect_err("it is gone").to_string().contains("is blank"));
+        let kept = poisoned.log.get(&keys::skipped(GROUP, 5, &digest)).expect("read").expect("a record");
         let kept: pb::SkippedEntry = codec::load(kept).expect("readable");
-        assert_eq!((kept.entry, &*kept.reason), (Some(entry), "it ends every start"));
+        assert_eq!((kept.entry, &*kept.reason), (entry.as_ref().map(codec::entry_to_pb), skip.reason));
+        let second = look(&other, GROUP, 5).expect("that of another leader stays").digest;
+        carry_out(&other, own(), &[skip, Skip { digest: &second, ..skip }])
+            .expect("the wrong one was named first");
+        look(&other, GROUP, 5).expect_err("now it is gone, too");
+        for skips in [&[][..], &[Skip { digest: "00", ..skip }]] {
+            let refusal = carry_out(&other, own(), skips).expect_err("a skip is not taken back").to_string();
+            assert!(refusal.contains("a skip of entry 5 of g1"), "{refusal}");
+        }
     }
 }

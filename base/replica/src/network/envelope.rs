@@ -73,8 +73,8 @@ pub(super) fn admit_anybody(own: &Identity, metadata: &MetadataMap) -> Result<Me
     let cluster = metadata.get_bin(CLUSTER).and_then(|value| value.to_bytes().ok()).unwrap_or_default();
     if cluster.as_ref() != own.cluster.as_bytes() {
         return Err(Status::failed_precondition(format!(
-            "{} belongs to cluster {:?}, and the call comes from {from} of cluster {:?}: one of the two has \
-             the wrong raft address in its cluster.toml",
+            "{} belongs to cluster {:?}, and the call comes from {from} of cluster {:?}: the cluster.toml of one \
+             of the two has a wrong raft address, or lacks an entry that the other skips",
             own.member,
             own.cluster,
             String::from_utf8_lossy(&cluster)

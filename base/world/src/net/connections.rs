@@ -46,6 +46,8 @@ pub struct Limits {
     /// Bytes kept at once of requests that have not arrived whole, and as many of answers that are
     /// not written and for streams; half of them for one [`Source`].
     pub memory_bytes: u64,
+    /// Bytes of an answer that are made at once, where a service makes it in [`Pages`](super::Pages).
+    pub page_bytes: usize,
 }
 
 impl Limits {
@@ -62,6 +64,7 @@ impl Limits {
             window_bytes: 16 << 20,
             calls: 32_768,
             memory_bytes: 512 << 20,
+            page_bytes: 256 << 10,
         }
     }
 

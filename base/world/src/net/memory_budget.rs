@@ -76,7 +76,12 @@ impl Caller {
         self.kept(|usage| &usage.answers)
     }
 
-    /// Does the same for a message that arrives in parts.
+    /// Returns the size of the pages in which its port makes long answers.
+    pub fn page_bytes(&self) -> usize {
+        self.0.common.limits.page_bytes
+    }
+
+    /// Begins to keep a message that arrives in parts.
     pub(super) fn reserve_parts(&self) -> MemoryReservation {
         self.kept(|usage| &usage.parts)
     }

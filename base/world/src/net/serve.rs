@@ -36,6 +36,7 @@ use super::connections::Limits;
 use super::fair_share::RefusalCounters;
 use super::fast_path::{self, FastPath};
 use super::listener::{Call, ConnectionPermit, Listener, PREFACE, ReadObserver, Watch};
+use super::pages::{Pages, SEND_BUFFER_BYTES};
 use super::tls::Security;
 use super::{Connection, Incoming};
 
@@ -190,6 +191,7 @@ fn protocols(limits: &Limits) -> Builder<TokioExecutor> {
         .http2()
         .timer(TokioTimer::new())
         .max_concurrent_streams(STREAMS_PER_CONNECTION_MAX)
+        .max_send_buf_size(SEND_BUFFER_BYTES)
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
         .initial_connection_window_size(limits.window_bytes)
         .keep_alive_interval(limits.ping_interval)
@@ -295,6 +297,9 @@ fn answer(
             Some(deadline) => timeout_at(deadline, answered).await.unwrap_or_else(|_| exceeded().into_http()),
             None => answered.await,
         };
+        if let Some(pages) = response.extensions_mut().remove::<Pages>() {
+            response = response.map(|body| pages.behind(body));
+        }
         let kept = response.extensions_mut().remove();
         Ok(response.map(|body| Answer { body, kept, call, deadline, timer: None }))
     }

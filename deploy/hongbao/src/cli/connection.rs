@@ -41,14 +41,19 @@ impl Target {
 
     /// Reads the cluster's file.
     pub fn cluster(&self) -> Result<Cluster> {
+        Cluster::load(&self.file()?)
+    }
+
+    /// Returns the path of the cluster's file.
+    pub(crate) fn file(&self) -> Result<PathBuf> {
         match self.named(|name| std::env::var_os(name)) {
             (Some(_), Some(_)) => {
                 let cure = "unset one, or give --dir or --cluster";
                 let message = format!("{DIR_VARIABLE} and {CLUSTER_VARIABLE} name two clusters: {cure}");
                 Err(OpError::new(ErrorKind::Invalid, message))
             }
-            (Some(dir), None) => ClusterDir::load(&dir)?.cluster(),
-            (None, Some(file)) => Cluster::load(&file),
+            (Some(dir), None) => Ok(ClusterDir::load(&dir)?.cluster_file()),
+            (None, Some(file)) => Ok(file),
             (None, None) => {
                 let cure = "name its directory with --dir or its file with --cluster";
                 let message = format!("which cluster? {cure}, or set {DIR_VARIABLE} or {CLUSTER_VARIABLE}");

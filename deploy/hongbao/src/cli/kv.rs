@@ -52,7 +52,7 @@ pub enum KvCommand {
 pub async fn run(command: KvCommand, format: Format) -> Result<()> {
     match command {
         KvCommand::Get { prefix, target } => get(&prefix, &target, format).await,
-        KvCommand::Log(command) => log::run(&command, format),
+        KvCommand::Log(command) => log::run(&command, format).await,
         KvCommand::Snapshot(command) => Box::pin(snapshot::run(command, format)).await,
         KvCommand::Member(command) => Box::pin(member::run(command, format)).await,
         KvCommand::Watch { prefix, from, target } => watch(&prefix, from, &target, format).await,

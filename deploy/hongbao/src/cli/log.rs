@@ -3,17 +3,24 @@
 //! Invariant: looking changes nothing; what is cut off or skipped is one record or entry, on the word of an
 //! operator, and a copy of it stays.
 
+use std::collections::BTreeMap;
+use std::fs::OpenOptions;
+use std::io::Write;
+use std::num::ParseIntError;
 use std::path::{Path, PathBuf};
 
-use admin::error::{ErrorKind, OpError, Result};
+use admin::config::{Cluster, Skipped};
+use admin::error::{Context, ErrorKind, OpError, Result};
 use clap::Subcommand;
 use node::storage::{RocksStorage, Storage};
 use replica::engine::rocks::wal::{self, Cut, Damage, Kind, TrimError, WalFile};
 use replica::identity::LOG_DIR;
 use replica::log::skip::{self, SkipError, Summary};
 use serde_json::json;
-use world::GroupId;
+use world::net::{Net, TcpNet};
+use world::{GroupId, NodeId};
 
+use super::connection::Target;
 use crate::output::{Format, print, table};
 
 #[derive(Debug, Subcommand)]
@@ -31,32 +38,39 @@ pub enum LogCommand {
         #[arg(long)]
         yes: bool,
     },
-    /// Skip one entry that ends every node which applies it: on all nodes, before any of them starts
+    /// Have all nodes skip one entry that ends whoever applies it: it is noted in cluster.toml
     Skip {
-        /// The node's data directory; no node may run
-        dir: PathBuf,
-        /// The group's number: 7 where messages say g7
-        group: u32,
+        /// A node on this machine that the entry has ended; no node may run
+        node: NodeId,
+        /// The group, as messages name it: g7
+        #[arg(value_parser = group_of)]
+        group: GroupId,
         /// The entry's index in the log
         index: u64,
-        /// Reason, for the record beside the log
+        /// Reason, for the record in cluster.toml and beside each log
         #[arg(long)]
         reason: String,
-        /// All nodes are stopped, and the entry will be skipped on each of them
+        /// Undo what the entry's callers were told
         #[arg(long)]
         yes: bool,
+        #[command(flatten)]
+        target: Target,
     },
 }
 
-/// Exit code 3 when there is no log, 4 when the node runs (1 when skipping), 8 when the log is damaged.
-pub fn run(command: &LogCommand, format: Format) -> Result<()> {
+/// Exit code 3 when there is no log, 4 when a node runs, 8 when the log is damaged.
+pub async fn run(command: &LogCommand, format: Format) -> Result<()> {
     match command {
         LogCommand::Inspect { dir } => inspect(dir, format),
         LogCommand::Trim { dir, yes } => trim(dir, *yes, format),
-        LogCommand::Skip { dir, group, index, reason, yes } => {
-            skip_entry(dir, (GroupId(*group), *index), reason, *yes, format)
+        LogCommand::Skip { node, group, index, reason, yes, target } => {
+            skip_entry((target, *node), (*group, *index), reason, *yes, format).await
         }
     }
+}
+
+fn group_of(text: &str) -> Result<GroupId, ParseIntError> {
+    text.strip_prefix('g').unwrap_or(text).parse().map(GroupId)
 }
 
 fn log_dir(dir: &Path) -> Result<PathBuf> {
@@ -154,34 +168,80 @@ fn trim(dir: &Path, yes: bool, format: Format) -> Result<()> {
     })
 }
 
-fn skip_entry(
-    dir: &Path,
+async fn skip_entry(
+    (target, node): (&Target, NodeId),
     (group, index): (GroupId, u64),
     reason: &str,
     yes: bool,
     format: Format,
 ) -> Result<()> {
+    let file = target.file()?;
+    let cluster = Cluster::load(&file)?;
+    ErrorKind::NotFound.unless(cluster.groups().contains(&group), || {
+        let groups: Vec<String> = cluster.groups().iter().map(ToString::to_string).collect();
+        format!("there is no group {group}: this cluster has {}", groups.join(", "))
+    })?;
+    check_stopped(&cluster).await?;
+    let found = look(&cluster.node(node)?.data_dir, group, index);
+    // Logs may have different entries at one place, of which one was committed.
+    let is_found =
+        |skipped: &&Skipped| found.as_ref().ok().is_none_or(|it| it.digest == skipped.digest.to_string());
+    let noted = cluster.skipped.iter().filter(|it| (it.group, it.index) == (group.0, index)).rfind(is_found);
+    let skipped = match noted {
+        Some(noted) => noted.clone(),
+        None => {
+            let Summary { id, commands, bytes, digest } = found?;
+            ErrorKind::Refused.unless(yes, || {
+                format!(
+                    "entry {index} of {group} ({id}) with {commands} commands ({bytes} bytes) would be skipped; nothing \
+                     was changed. Add --yes only if the nodes' last words name this very entry: one that they have \
+                     applied is undone for good, and so may be what later ones have answered"
+                )
+            })?;
+            let digest = digest.parse().expect("BLAKE3 has 32 bytes");
+            let skipped = Skipped { group: group.0, index, digest, reason: reason.to_owned() };
+            note(&file, &skipped).context(ErrorKind::Other, format_args!("writing {}", file.display()))?;
+            skipped
+        }
+    };
+    let file = file.display().to_string();
+    print(format, &json!({ "file": file, "skipped": skipped, "changed": noted.is_none() }), |_| {
+        format!(
+            "{file} skips entry {index} of {group}. Put these lines at the end of cluster.toml on the other machines, \
+             too, and start the nodes: those without them are refused, and the others log whether they skip it.\n{}",
+            lines(&skipped).trim_end()
+        )
+    })
+}
+
+/// Refuses while a voter listens: it may apply the entry, and could not start again.
+async fn check_stopped(cluster: &Cluster) -> Result<()> {
+    for (node, address) in cluster.voters() {
+        let is_stopped = TcpNet.connect(&address).await.is_err();
+        ErrorKind::Conflict.unless(is_stopped, || format!("{node} runs: stop all nodes first"))?;
+    }
+    Ok(())
+}
+
+fn look(dir: &Path, group: GroupId, index: u64) -> Result<Summary> {
     log_dir(dir)?;
     let engines = RocksStorage.open(dir)?;
-    let found =
-        if yes { skip::skip(&engines, group, index, reason) } else { skip::look(&engines, group, index) };
+    let found = skip::look(&engines, group, index);
     engines.log_writer.stop();
-    let Summary { id, commands, bytes, digest } = found.map_err(|error| match error {
+    found.map_err(|error| match error {
         SkipError::Refused(reason) => OpError::new(ErrorKind::Refused, reason),
         SkipError::Engine(error) => OpError::new(ErrorKind::Unverified, error.to_string()),
-    })?;
-    ErrorKind::Refused.unless(yes, || {
-        format!(
-            "entry {id} of {group} with {commands} commands ({bytes} bytes, digest {digest}) would be skipped; \
-             nothing was changed. What its callers were told is undone, and nodes that do not skip it differ from \
-             the others. Stop all nodes, compare the digest on each, and add --yes"
-        )
-    })?;
-    let dir = dir.display().to_string();
-    let skipped = json!({
-        "dir": dir, "group": group.0, "entry": id, "commands": commands, "bytes": bytes, "digest": digest,
-    });
-    print(format, &skipped, |_| {
-        format!("{dir}: entry {id} of {group} is skipped, with {commands} commands (digest {digest})")
     })
+}
+
+fn lines(skipped: &Skipped) -> String {
+    let table = toml::to_string(&BTreeMap::from([("skipped", [skipped])]));
+    format!("\n{}", table.expect("numbers of a log and texts are TOML"))
+}
+
+/// Appends to the file, so that its comments and its owner stay.
+fn note(file: &Path, skipped: &Skipped) -> std::io::Result<()> {
+    let mut file = OpenOptions::new().append(true).open(file)?;
+    file.write_all(lines(skipped).as_bytes())?;
+    file.sync_all()
 }

@@ -324,6 +324,8 @@ impl NewCluster {
                 let mut cluster = Cluster::load(&file)?;
                 let number = rng::secret_bytes().context(ErrorKind::Other, "naming the cluster")?;
                 cluster.id = Some(format!("{}-{}", cluster.name, HEXLOWER.encode(&number[..8])));
+                // Its logs are new.
+                cluster.skipped.clear();
                 for node in &mut cluster.nodes {
                     node.data_dir = PathBuf::from(node.id.to_string());
                 }

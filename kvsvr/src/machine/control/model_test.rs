@@ -251,6 +251,7 @@ impl Model {
 fn run(steps: Vec<Step>) {
     let mut machine = LocalMachine::new(ControlMachine);
     let mut model = Model { past: vec![Space::new()], compacted: -1, leases: BTreeMap::new(), grants: 0 };
+    let mut begun = Vec::new();
     for step in steps {
         match step {
             Step::Command(command) => {
@@ -264,7 +265,10 @@ fn run(steps: Vec<Step>) {
             Step::Read(request) => {
                 let found = read_range(machine.view(), &Author::default(), &request, &|_| true);
                 match (found, model.range(&request, None)) {
-                    (Ok(found), Ok(expected)) => assert_eq!(found, expected, "{request:?}"),
+                    (Ok(found), Ok(expected)) => {
+                        assert_eq!(found, expected, "{request:?}");
+                        begun.push(Begun::of(machine.view(), &request, begun.len()));
+                    }
                     (Err(Fault::Refused(found)), Err(expected)) => assert_eq!(found, expected, "{request:?}"),
                     (found, expected) => panic!("{request:?}: {found:?} instead of {expected:?}"),
                 }
@@ -274,10 +278,64 @@ fn run(steps: Vec<Step>) {
             }
         }
     }
+    begun.into_iter().for_each(|read| read.check_rest(machine.view(), model.compacted));
     leases_know_their_keys(&machine, &model);
     the_bytes_are_counted_rightly(&machine);
     every_kept_revision_reads_as_it_was(&mut machine, &model);
     what_is_swept_leaves_only_what_can_be_read(&mut machine, &model);
+}
+
+/// A range that was begun in pages, alone and in a transaction, with the answers that are made at once.
+struct Begun {
+    revision: i64,
+    page_bytes: usize,
+    range: ((RangeResponse, pages::Rest), RangeResponse),
+    txn: ((TxnResponse, pages::Rest), TxnResponse),
+}
+
+impl Begun {
+    fn of(view: &dyn View, request: &RangeRequest, number: usize) -> Begun {
+        let (author, page_bytes, fits) = (Author::default(), [1, 30, 70][number % 3], &|_| true);
+        // In a transaction only 0 stands for the newest revision.
+        let read = Op::RequestRange(RangeRequest { revision: request.revision.max(0), ..request.clone() });
+        let txn = TxnRequest { success: vec![RequestOp { request: Some(read) }; 3], ..TxnRequest::default() };
+        let whole = read_range(view, &author, request, fits).expect("readable");
+        let newest = whole.header.expect("a header").revision;
+        Begun {
+            revision: if request.revision <= 0 { newest } else { request.revision },
+            page_bytes,
+            range: (pages::range(view, (&author, request), fits, page_bytes).expect("readable"), whole),
+            txn: (
+                pages::txn(view, (&author, &txn), fits, page_bytes).expect("readable"),
+                read_txn(view, &author, &txn, fits).expect("readable"),
+            ),
+        }
+    }
+
+    /// Reads the pages from a store that has changed since.
+    fn check_rest(self, view: &dyn View, compacted: i64) {
+        let Begun { revision, page_bytes, range, txn } = self;
+        check_pages(range, (view, page_bytes), revision < compacted);
+        check_pages(txn, (view, page_bytes), revision < compacted);
+    }
+}
+
+fn check_pages<M: Message + Default + PartialEq + std::fmt::Debug>(
+    ((beginning, mut rest), whole): ((M, pages::Rest), M),
+    (view, page_bytes): (&dyn View, usize),
+    is_compacted: bool,
+) {
+    let (mut sent, page_bytes_max) = (beginning.encode_to_vec(), rest.page_bytes_max(page_bytes));
+    let told = sent.len() + rest.bytes();
+    loop {
+        match rest.next_page(view, page_bytes) {
+            Ok(page) if page.is_empty() => break,
+            Ok(page) if page.len() <= page_bytes_max => sent.extend(page),
+            Err(Fault::Refused(Refusal::Compacted)) if is_compacted => return,
+            other => panic!("{other:?}"),
+        }
+    }
+    assert_eq!((sent.len(), M::decode(&sent[..])), (told, Ok(whole)));
 }
 
 fn the_bytes_are_counted_rightly(machine: &LocalMachine<ControlMachine>) {

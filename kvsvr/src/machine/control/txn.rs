@@ -20,13 +20,20 @@ use crate::wire::etcdserverpb::response_op::Response;
 /// Branch that each transaction takes, parents before children, in order.
 type Path = Vec<bool>;
 
+/// Answers range requests: [`range`], or something that leaves the most for later.
+pub(super) type Ranges<'r> = dyn FnMut(&Mvcc<'_, '_>, &RangeRequest) -> Result<RangeResponse, Fault> + 'r;
+
 /// Runs a transaction that has passed `check::txn`.
-pub(super) fn txn(store: &mut Mvcc<'_, '_>, request: &TxnRequest) -> Result<TxnResponse, Fault> {
+pub(super) fn txn(
+    store: &mut Mvcc<'_, '_>,
+    request: &TxnRequest,
+    ranges: &mut Ranges<'_>,
+) -> Result<TxnResponse, Fault> {
     let mut path = Path::new();
     choose(store, request, &mut path)?;
     check(store, request, &mut path.iter().copied(), &mut Room::default())?;
     assert!(store.changes == 0, "nothing is written before every check has passed");
-    let mut response = execute(store, request, &mut path.iter().copied())?;
+    let mut response = execute(store, request, &mut path.iter().copied(), ranges)?;
     response.header = header(store.revision());
     Ok(response)
 }
@@ -146,17 +153,20 @@ fn execute(
     store: &mut Mvcc<'_, '_>,
     request: &TxnRequest,
     path: &mut dyn Iterator<Item = bool>,
+    ranges: &mut Ranges<'_>,
 ) -> Result<TxnResponse, Fault> {
     let succeeded = path.next().expect("the path names a branch for every transaction on it");
     let mut responses = Vec::new();
     for op in branch(request, succeeded) {
         let response = match &op.request {
-            Some(Op::RequestRange(request)) => Some(Response::ResponseRange(range(store, request)?)),
+            Some(Op::RequestRange(request)) => Some(Response::ResponseRange(ranges(store, request)?)),
             Some(Op::RequestPut(request)) => Some(Response::ResponsePut(put(store, request)?)),
             Some(Op::RequestDeleteRange(request)) => {
                 Some(Response::ResponseDeleteRange(delete_range(store, request)?))
             }
-            Some(Op::RequestTxn(nested)) => Some(Response::ResponseTxn(execute(store, nested, path)?)),
+            Some(Op::RequestTxn(nested)) => {
+                Some(Response::ResponseTxn(execute(store, nested, path, ranges)?))
+            }
             None => None,
         };
         responses.push(ResponseOp { response });
@@ -264,6 +274,22 @@ impl Room<'_> {
 }
 
 pub(super) fn range(store: &Mvcc<'_, '_>, request: &RangeRequest) -> Result<RangeResponse, Fault> {
+    range_keeping(store, request, &mut |_| true)
+}
+
+/// Returns true if the answer has another order than that of its keys.
+pub(super) fn is_sorted(request: &RangeRequest) -> bool {
+    let by_key = request.sort_order() != SortOrder::Descend && request.sort_target() == SortTarget::Key;
+    !by_key && !request.range_end.is_empty()
+}
+
+/// Answers a range without the pairs that `keeps` says no to. It sees them in the order of their keys, before they are
+/// sorted and cut to the limit. What this takes of [`Fits`] decides which commands are refused, and must not change.
+pub(super) fn range_keeping(
+    store: &Mvcc<'_, '_>,
+    request: &RangeRequest,
+    keeps: &mut dyn FnMut(&KeyValue) -> bool,
+) -> Result<RangeResponse, Fault> {
     let revision = match request.revision {
         asked if asked > store.revision() => return Err(Refusal::FutureRevision.into()),
         asked if asked <= 0 => store.revision(),
@@ -286,26 +312,29 @@ pub(super) fn range(store: &Mvcc<'_, '_>, request: &RangeRequest) -> Result<Rang
     let sorts_first = order == SortOrder::Descend || order == SortOrder::Ascend && target != SortTarget::Key;
     let whole = sorts_first || [changed, created] != [[0; 2]; 2];
     let keep = limit.filter(|_| !whole).map_or(usize::MAX, |limit| limit.saturating_add(1));
+    let (limit, mut wanted) = (limit.unwrap_or(usize::MAX), 0);
     let sorts_by_value = target == SortTarget::Value;
     let mut found = store.range_at(span, keep, revision, &mut |pair| {
         let within = |revision: i64, [min, max]: [i64; 2]| {
             (max == 0 || revision <= max) && (min == 0 || revision >= min)
         };
-        let wanted = within(pair.mod_revision, changed) && within(pair.create_revision, created);
-        if wanted && request.keys_only && !sorts_by_value {
+        if !within(pair.mod_revision, changed) || !within(pair.create_revision, created) {
+            return false;
+        }
+        wanted += 1;
+        if request.keys_only && !sorts_by_value {
             drop_value(pair);
         }
-        wanted
+        keeps(pair)
     })?;
-    if order == SortOrder::Descend || target != SortTarget::Key {
+    if is_sorted(request) {
         sort(&mut found.pairs, target, order == SortOrder::Descend);
     }
-    let more = limit.is_some_and(|limit| found.pairs.len() > limit);
-    found.pairs.truncate(limit.unwrap_or(usize::MAX));
+    found.pairs.truncate(limit);
     if request.keys_only && sorts_by_value {
         found.pairs.iter_mut().for_each(drop_value);
     }
-    Ok(RangeResponse { header, kvs: found.pairs, more, count: found.count })
+    Ok(RangeResponse { header, kvs: found.pairs, more: limit < wanted, count: found.count })
 }
 
 // Gives back its memory as well, which the key of a past event shares.

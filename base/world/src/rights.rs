@@ -1,0 +1,173 @@
+//! The table of rights: who may make which call, for every port of a node.
+//!
+//! Each port asks it: `rights.rs` and `guard.rs` of crate `node`, `etcd/rights.rs` of `kvsvr`, the edge's router. Their
+//! tests walk the methods of the protocol files and the routes, and fail for one without a row. Rows of the etcd port are
+//! what etcd 3.5.30 does.
+//!
+//! Invariant: a call without a row is not served.
+//!
+//! Not here: what a call may hold: records and commands of the books (`node`), keys of etcd's users (`kvsvr`).
+
+use self::PortKind::{Admin, Edge, Etcd, Link, Peers, Raft};
+use self::Right::{Anybody, Certified, Command, Keys, Root, Session, Unrecorded, User};
+use crate::subject::NodeRole::{Access, Control, Opener, Settler, Voter};
+use crate::subject::PersonRole::{Operator, Treasurer, Viewer};
+use crate::subject::{NodeRole, PersonRole};
+
+/// One of a node's ports. With TLS, all but those for users take only connections with a certificate of the cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PortKind {
+    Raft,
+    Peers,
+    Etcd,
+    Admin,
+    Edge,
+    Link,
+}
+
+/// Proof that a call asks of its caller.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Right {
+    /// None beyond that of the connection.
+    Anybody,
+    /// The session of an event's user.
+    Session,
+    /// While etcd's authentication is on: a user, with any roles or none.
+    User,
+    /// The same, with roles that cover the keys concerned.
+    Keys,
+    /// The same, with the role `root`.
+    Root,
+    /// The certificate of a node with one of these roles, or of a person with this role at least.
+    Certified(&'static [NodeRole], Option<PersonRole>),
+    /// A person with this role at least. Nothing is written down: it is a read, or a file that a signed document has to
+    /// name.
+    Unrecorded(PersonRole),
+    /// The same, with entries in the journal. A deed takes a treasurer, whatever stands here.
+    Command(PersonRole),
+}
+
+const VOTERS: Right = Certified(&[Voter], None);
+const PEER: &str = "hongbao.replica.v1.Peer";
+const KV: &str = "hongbao.kvsvr.v1.DataKv";
+const QUEUE: &str = "hongbao.queue.v1.Queue";
+const AUTH: &str = "etcdserverpb.Auth";
+const MAINTENANCE: &str = "etcdserverpb.Maintenance";
+
+/// Port; right; gRPC's service, HTTP's method or the message; its methods, paths or fields. In a path `*` is any one word.
+/// The first row that fits counts.
+#[rustfmt::skip]
+const ROWS: &[(PortKind, Right, &str, &[&str])] = &[
+    (Raft, VOTERS, PEER, &["Append", "Beats", "Vote", "PreVote", "TransferLeader", "Elect"]),
+    (Raft, VOTERS, PEER, &["SnapshotKept", "ReadIndex", "Snapshot", "Meet"]),
+
+    (Peers, VOTERS, "hongbao.kvsvr.v1.ControlHop", &["Forward", "Renew", "TimeToLive", "Leases"]),
+    (Peers, Certified(&[Opener, Settler, Control], Some(Operator)), KV, &["BatchGet", "Scan"]),
+    (Peers, Certified(&[Settler, Control], Some(Treasurer)), KV, &["Write"]),
+    (Peers, Certified(NodeRole::ALL, Some(Viewer)), KV, &["ControlRange", "ControlWatch", "ControlTxn"]),
+    (Peers, Certified(&[Opener], None), QUEUE, &["Enqueue"]),
+    (Peers, Certified(&[Settler], None), QUEUE, &["Lease", "AwaitReady", "Ack", "Nack"]),
+    (Peers, Certified(&[Opener], Some(Operator)), QUEUE, &["Trace"]),
+    (Peers, Certified(&[Control], Some(Operator)), QUEUE, &["Peek"]),
+    (Peers, Certified(&[Control], Some(Viewer)), QUEUE, &["Stats"]),
+    // People ask the admin port for it, which writes it down.
+    (Peers, Certified(&[Control], None), QUEUE, &["Redrive"]),
+    (Peers, VOTERS, QUEUE, &["Pause"]),
+
+    (Etcd, Keys, "etcdserverpb.KV", &["Range", "Put", "DeleteRange", "Txn"]),
+    (Etcd, Root, "etcdserverpb.KV", &["Compact"]),
+    (Etcd, Keys, "etcdserverpb.Watch", &["Watch"]),
+    (Etcd, User, "etcdserverpb.Lease", &["LeaseGrant", "LeaseLeases"]),
+    (Etcd, Keys, "etcdserverpb.Lease", &["LeaseRevoke", "LeaseKeepAlive", "LeaseTimeToLive"]),
+    (Etcd, User, "etcdserverpb.Cluster", &["MemberList"]),
+    (Etcd, Root, "etcdserverpb.Cluster", &["MemberAdd", "MemberRemove", "MemberUpdate", "MemberPromote"]),
+    // Raising and lowering alarms is for root: the log decides that.
+    (Etcd, User, MAINTENANCE, &["Alarm"]),
+    (Etcd, Root, MAINTENANCE, &["Status", "Defragment", "Hash", "HashKV", "Snapshot", "MoveLeader", "Downgrade"]),
+    (Etcd, Anybody, AUTH, &["Authenticate"]),
+    // Users may look at themselves and at their roles.
+    (Etcd, User, AUTH, &["UserGet", "RoleGet"]),
+    (Etcd, Root, AUTH, &["AuthEnable", "AuthDisable", "AuthStatus", "RoleAdd", "RoleList", "RoleDelete"]),
+    (Etcd, Root, AUTH, &["UserAdd", "UserList", "UserDelete", "UserChangePassword"]),
+    (Etcd, Root, AUTH, &["UserGrantRole", "UserRevokeRole", "RoleGrantPermission", "RoleRevokePermission"]),
+    (Etcd, Keys, "v3lockpb.Lock", &["Lock", "Unlock"]),
+    (Etcd, Keys, "v3electionpb.Election", &["Campaign", "Proclaim", "Leader", "Observe", "Resign"]),
+    (Etcd, Anybody, "grpc.health.v1.Health", &["Check", "Watch"]),
+    (Etcd, Anybody, "grpc.reflection.v1.ServerReflection", &["ServerReflectionInfo"]),
+    (Etcd, Anybody, "grpc.reflection.v1alpha.ServerReflection", &["ServerReflectionInfo"]),
+    (Etcd, Anybody, "GET", &["/health", "/version", "/metrics", "/livez", "/livez/*", "/readyz", "/readyz/*"]),
+
+    // Nodes ask each other how they are.
+    (Admin, Anybody, "GET", &["/metrics", "/v1/health", "/v1/status", "/v1/time"]),
+    (Admin, Anybody, "GET", &["/v1/builds/*", "/v1/builds/*/journals"]),
+    // Access nodes ship their journals; openers and settlers of other zones are told shares of the slots' keys.
+    (Admin, Certified(&[Access], None), "PUT", &["/v1/builds/*/journals/*"]),
+    (Admin, Certified(&[Opener, Settler], None), "GET", &["/v1/builds/*/shares/*"]),
+    (Admin, Unrecorded(Viewer), "GET", &["/v1/zones", "/v1/members", "/v1/machine", "/v1/certificates/revoked"]),
+    (Admin, Unrecorded(Viewer), "GET", &["/v1/event", "/v1/sessions", "/v1/builds/*/roster", "/v1/builds/*/keys"]),
+    (Admin, Unrecorded(Viewer), "GET", &["/v1/journal/*", "/v1/people", "/v1/approvals"]),
+    (Admin, Unrecorded(Viewer), "GET", &["/v1/resources", "/v1/resources/held", "/v1/resources/verified"]),
+    // These name users, or hold all that there is.
+    (Admin, Unrecorded(Operator), "GET", &["/v1/builds/*/journals/*", "/v1/snapshot"]),
+    (Admin, Unrecorded(Operator), "PUT", &["/v1/builds/*/files/*", "/v1/resources/files/*"]),
+    (Admin, Command(Operator), "PUT", &["/v1/builds/*/roster", "/v1/builds/*/keys", "/v1/resources/manifest"]),
+    (Admin, Command(Operator), "POST", &["/v1/zones/*/failover", "/v1/zones/*/restore", "/v1/drain"]),
+    (Admin, Command(Operator), "POST", &["/v1/rebalance", "/v1/members/*", "/v1/queue/redrive"]),
+    (Admin, Command(Operator), "POST", &["/v1/certificates/revoked", "/v1/builds/*/keys/revoke"]),
+    (Admin, Command(Operator), "POST", &["/v1/event", "/v1/sessions", "/v1/resources"]),
+    (Admin, Command(Treasurer), "PUT", &["/v1/event", "/v1/people"]),
+    (Admin, Command(Treasurer), "POST", &["/v1/builds/*/keys/activate", "/v1/money", "/v1/approvals/*"]),
+
+    (Edge, Session, "POST", &["/v1/shake", "/v1/open"]),
+    (Edge, Session, "GET", &["/v1/packets", "/v1/resources/manifest"]),
+    // Only who has the manifest knows a file's digest.
+    (Edge, Anybody, "GET", &["/v1/resources/*", "/healthz", "/", "/page.css", "/page.js"]),
+    (Edge, Anybody, "OPTIONS", &["/v1/shake", "/v1/open", "/v1/packets", "/v1/resources/*", "/healthz"]),
+
+    (Link, Anybody, "Request", &["hello"]),
+    (Link, Session, "Request", &["ping", "shake", "open", "list_packets"]),
+];
+
+impl PortKind {
+    /// Returns what a call asks of its caller, by the last two columns of its row; `None` if there is no such call.
+    pub fn right(self, kind: &str, name: &str) -> Option<Right> {
+        let kind = if kind == "HEAD" { "GET" } else { kind };
+        let fits = |row: &&str| {
+            let (mut parts, mut words) = (row.split('/'), name.split('/'));
+            parts.all(|part| words.next().is_some_and(|word| part == "*" || part == word))
+                && words.next().is_none()
+        };
+        ROWS.iter().find(|row| row.0 == self && row.2 == kind && row.3.iter().any(fits)).map(|row| row.1)
+    }
+
+    /// Does the same for the gRPC method at a path.
+    pub fn method_right(self, path: &str) -> Option<Right> {
+        let (service, method) = path.strip_prefix('/')?.split_once('/')?;
+        self.right(service, method).filter(|_| service.contains('.'))
+    }
+
+    /// Returns the calls of this port, by the last two columns of their rows.
+    pub fn calls(self) -> impl Iterator<Item = (&'static str, &'static str)> {
+        let rows = ROWS.iter().filter(move |row| row.0 == self);
+        rows.flat_map(|(.., kind, names)| names.iter().map(|name| (*kind, *name)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_call_has_one_row_at_one_port() {
+        for (port, right, kind, names) in ROWS {
+            for name in *names {
+                assert_eq!(port.right(kind, name), Some(*right), "an earlier row hides {kind} {name}");
+                assert_eq!(port.right(kind, &format!("{name}/a/b")), None);
+            }
+        }
+        assert_eq!(Raft.method_right("/hongbao.replica.v1.Peer/Vote"), Some(VOTERS));
+        assert_eq!(Peers.method_right("/hongbao.replica.v1.Peer/Vote"), None);
+        assert_eq!(Etcd.method_right("/GET//health"), None, "a page is no method");
+        assert_eq!([Admin.right("HEAD", "/v1/time"), Admin.right("GET", "/v1")], [Some(Anybody), None]);
+    }
+}

@@ -1,0 +1,98 @@
+//! Calls over HTTP/2 whose `:authority` is no address: the edge and the etcd port serve them as with `localhost`.
+
+use std::io::{Read, Write};
+use std::net::TcpStream;
+use std::time::Duration;
+
+use tests::DevCluster;
+
+/// Preface of a client, and its settings.
+const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
+/// Each port with the head of a call that it serves, in HPACK: GET of the page; a Range. Neither changes the table.
+const CALLS: [(&str, &[u8], &[u8]); 2] = [
+    ("edge", b"\x82\x86\x84", b""),
+    ("etcd", b"\x83\x86\x04\x16/etcdserverpb.KV/Range", b"\x0f\x10\x10application/grpc"),
+];
+
+/// Values of `:authority` that clients of gRPC and etcd send.
+const AUTHORITIES: [&[u8]; 10] = [
+    b"",
+    b"::1",
+    b"[::1",
+    b"/run/etcd.sock",
+    b"run%2Fetcd.sock",
+    b"10.0.0.1:2379,10.0.0.2:2379,10.0.0.3:2379",
+    b"http://127.0.0.1:2379",
+    b"https://127.0.0.1:2379",
+    b"#initially=[http://127.0.0.1:2379]",
+    b"etcd-endpoints://0xc000146000/127.0.0.1:2379",
+];
+/// The last of them in HPACK's Huffman code, as Go's clients send it.
+const CODED_AUTHORITY: &[u8] = b"\x2a\x49\x22\xc5\xaa\x4a\xce\x6a\x92\x8b\x8c\x30\x0f\x24\x00\x00\
+    \x16\x9c\x00\x00\xc0\x44\xea\xe0\x5c\x0b\x86\xe0\x99\x75\xff";
+
+#[expect(dead_code, unreachable_pub, reason = "of HPACK's tables only the codes are needed")]
+mod hpack {
+    include!("../base/h2/src/hpack/huffman/table.rs");
+}
+
+/// Writes a value in HPACK's Huffman code (RFC 7541, 5.2).
+fn coded(value: &[u8]) -> Vec<u8> {
+    let bits = value.iter().map(|byte| usize::from(*byte)).flat_map(|byte| {
+        (0..hpack::ENCODE_CODE_LENGTHS[byte]).rev().map(move |bit| hpack::ENCODE_CODES[byte] >> bit & 1 == 1)
+    });
+    let padded =
+        |bits: &[bool]| (0..8).fold(0, |byte, at| byte << 1 | u8::from(bits.get(at) != Some(&false)));
+    bits.collect::<Vec<_>>().chunks(8).map(padded).collect()
+}
+
+/// Counts the calls answered with status 200 over one connection, each with such a field between the two parts of its head.
+fn answered(address: &str, (before, after): (&[u8], &[u8]), fields: &[&[u8]]) -> usize {
+    let mut sent = PREFACE.to_vec();
+    for (stream, field) in (1_u8..).step_by(2).zip(fields) {
+        let head = [before, field, after].concat();
+        sent.extend([0, 0, u8::try_from(head.len()).expect("a short head"), 1, 5, 0, 0, 0, stream]);
+        sent.extend(head);
+    }
+    let mut connection = TcpStream::connect(address).expect("the node listens");
+    connection.set_read_timeout(Some(Duration::from_secs(10))).expect("a timeout");
+    connection.write_all(&sent).expect("the node reads");
+    let (mut good, mut ended) = (0, 0);
+    while ended < fields.len() {
+        let mut head = [0; 9];
+        connection.read_exact(&mut head).expect("a frame");
+        let mut payload = vec![0; usize::from(head[1]) << 8 | usize::from(head[2])];
+        connection.read_exact(&mut payload).expect("its payload");
+        match head[3] {
+            // HEADERS: `:status` 200 comes first, as one byte.
+            1 => (good, ended) = (good + usize::from(payload[0] == 0x88), ended + 1),
+            // RST_STREAM and GOAWAY.
+            3 | 7 => return good,
+            _ => {}
+        }
+    }
+    good
+}
+
+#[test]
+fn a_call_is_served_whatever_its_authority() {
+    let cluster = DevCluster::plain();
+    let random = (0_u32..200).map(|number| {
+        let bytes = ticket::digest::Digest::of(&number.to_be_bytes()).0;
+        bytes[1..][..usize::from(bytes[0] % 31)].to_vec()
+    });
+    assert_eq!(coded(AUTHORITIES[9]), CODED_AUTHORITY);
+    let values: Vec<Vec<u8>> = AUTHORITIES.map(<[u8]>::to_vec).into_iter().chain(random).collect();
+    for (port, before, after) in CALLS {
+        let answered = |fields: &[&[u8]]| answered(&cluster.field("a1", port), (before, after), fields);
+        for (flag, value) in values.iter().flat_map(|value| [(0x80, coded(value)), (0, value.clone())]) {
+            let length = flag | u8::try_from(value.len()).expect("below 127");
+            let literal = |name: u8| [&[name, length], &value[..]].concat();
+            // Left out of the table; put into it and taken from there.
+            let (plain, indexed) = (literal(0x01), literal(0x41));
+            let answers = answered(&[&plain, &plain, &indexed, &[0xbe], b"\x01\x09localhost"]);
+            assert_eq!(answers, 5, "{port}: {:?}", String::from_utf8_lossy(&value));
+        }
+        assert_eq!(answered(&[&[0x81]]), 1, "{port}: the empty one of HPACK's own table");
+    }
+}
