@@ -124,7 +124,7 @@ pub(crate) fn has_leader(cluster: &DevCluster, node: &str) -> bool {
 
 #[test]
 fn a_member_whose_peers_are_gone_names_no_leader_until_one_is_back() {
-    let cluster = DevCluster::plain();
+    let cluster = DevCluster::up();
     let is_leader =
         |cluster: &DevCluster, node| figure(cluster, (node, "etcd"), &["etcd_server_is_leader"]) == 1;
     let leader = *NODES.iter().find(|node| is_leader(&cluster, node)).expect("one of them leads");

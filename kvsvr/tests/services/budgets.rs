@@ -17,6 +17,7 @@ use kvsvr::wire::native::control_hop_client::ControlHopClient;
 use prost::Message;
 use tokio::net::TcpSocket;
 use tonic::codegen::http::{Request, Response};
+use world::codec::SmallCodec;
 use world::mux::{Answer, CALLS_IN_FLIGHT_MAX, Call, Calls, Outcome};
 use world::net::SEND_BUFFER_BYTES;
 
@@ -139,10 +140,15 @@ async fn a_range_is_read_as_its_reader_takes_it_and_shows_the_revision_at_which_
     let (trio, channel) = trio_with_much().await;
     let all = RangeRequest { key: "big/".into(), range_end: "big0".into(), ..RangeRequest::default() };
     let mut client = KvClient::new(channel.clone()).max_decoding_message_size(usize::MAX);
-    let before = client.range(all).await.expect("readable").into_inner();
+    let before = client.range(all.clone()).await.expect("readable").into_inner();
     assert_eq!((before.kvs.len(), before.count), (12, 12));
     let (early, _) = ask_and_pause(&trio, "127.0.0.1:0", RANGE).await;
     let (late, _) = ask_and_pause(&trio, "127.0.0.1:0", RANGE).await;
+    let mut library = tonic::client::Grpc::new(trio.channel(0).await).max_decoding_message_size(usize::MAX);
+    library.ready().await.expect("the member listens");
+    let codec = SmallCodec::<RangeRequest, RangeResponse>::default();
+    let asked = library.server_streaming(tonic::Request::new(all), RANGE.0.parse().expect("a path"), codec);
+    let mut paused = asked.await.expect("an answer begins").into_inner();
     for key in ["big/20", "big/205"] {
         put(&channel, key, "new", 0).await.expect("written");
     }
@@ -156,6 +162,8 @@ async fn a_range_is_read_as_its_reader_takes_it_and_shows_the_revision_at_which_
     let (message, status) = read_on(late).await;
     assert_eq!(status, (Code::OutOfRange as i32).to_string());
     assert!(message.len() < 4_000_000, "{} bytes were made for a reader who took none", message.len());
+    // Tonic 0.14.11 drops the status of a call that ends inside a message (findings/tonic-status-inside-message.sh).
+    assert_eq!(paused.message().await.expect_err("it is not whole").code(), Code::Internal);
 }
 
 #[tokio::test]
