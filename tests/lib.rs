@@ -251,7 +251,9 @@ impl DevCluster {
         let stat = format!("/proc/{}/stat", self.field(node, "pid"));
         eventually("the process has ended", || {
             let running = std::fs::read_to_string(&stat).is_ok_and(|stat| !stat.contains(") Z "));
-            (!running).then_some(())
+            // Its first thread ends before the others, which keep its ports and locks.
+            let threads = std::fs::read_dir(stat.replace("/stat", "/task")).map_or(0, Iterator::count);
+            (!running && threads <= 1).then_some(())
         });
     }
 

@@ -31,7 +31,7 @@ use kvsvr::server::{KvGroups, KvServer};
 use queue::machine::QueueMachine;
 use queue::partition::{Partition, PartitionConfig};
 use replica::config::ReplicaConfig;
-use replica::host::{Host, HostConfig};
+use replica::host::{Engines, Host, HostConfig};
 use replica::identity;
 use replica::log::LogWriter;
 use replica::log::skip::{self, Skip};
@@ -249,11 +249,23 @@ impl Running {
 }
 
 fn start_host(cluster: &Cluster, node: &Node, environment: &Environment) -> Result<(Arc<Host>, LogWriter)> {
-    let (id, data_dir) = (node.id, &node.data_dir);
+    let data_dir = &node.data_dir;
     let made = environment.disk.create_dir_all(data_dir);
     made.context(ErrorKind::Other, format_args!("making {}", data_dir.display()))?;
     let engines = environment.storage.open(data_dir)?;
     let writer = engines.log_writer.clone();
+    match host_on(engines, cluster, node, environment) {
+        Ok(host) => Ok((host, writer)),
+        Err(error) => {
+            // Its thread would close RocksDB while the process exits, which aborts it in place of its exit code.
+            writer.stop();
+            Err(error)
+        }
+    }
+}
+
+fn host_on(engines: Engines, cluster: &Cluster, node: &Node, environment: &Environment) -> Result<Arc<Host>> {
+    let (id, data_dir) = (node.id, &node.data_dir);
     let (log, state) = (&*engines.log, &*engines.state);
     let identity = identity::settle(&*environment.disk, data_dir, cluster.disk_mark(), id, log, state)
         .context(ErrorKind::Refused, "this node does not start on its data directory")?;
@@ -264,9 +276,8 @@ fn start_host(cluster: &Cluster, node: &Node, environment: &Environment) -> Resu
     let identity = skip::carry_out(&engines, identity, &skips.collect::<Vec<_>>())
         .context(ErrorKind::Refused, "this node does not start on its data directory")?;
     let config = HostConfig { identity, replica: environment.tuning.replica.clone() };
-    let host = Host::start(config, Arc::clone(&environment.net), Arc::clone(&environment.clock), engines)
-        .context(ErrorKind::Other, "starting the host")?;
-    Ok((host, writer))
+    Host::start(config, Arc::clone(&environment.net), Arc::clone(&environment.clock), engines)
+        .context(ErrorKind::Other, "starting the host")
 }
 
 /// Joins every group. Leaders are spread: group n is first led by voter n modulo their number.
