@@ -1,10 +1,10 @@
 //! The table of rights: who may make which call, for every port of a node.
 //!
-//! Each port asks it: `rights.rs` and `guard.rs` of crate `node`, `etcd/rights.rs` of `kvsvr`, the edge's router. Their
-//! tests walk the methods of the protocol files and the routes, and fail for one without a row. Rows of the etcd port are
-//! what etcd 3.5.30 does.
+//! Raft's, the peers, the etcd and the admin port ask it for each call. The edge and long links check sessions by
+//! themselves, and their tests compare that with the rows. Rows of the etcd port are what etcd 3.5.30 does.
 //!
-//! Invariant: a call without a row is not served.
+//! Invariant: a method, route or request without a row fails a test; the first four ports do not serve it, and an edge
+//! with such a route does not start.
 //!
 //! Not here: what a call may hold: records and commands of the books (`node`), keys of etcd's users (`kvsvr`).
 

@@ -22,7 +22,7 @@ use crate::log::reader;
 use crate::state;
 use crate::types::{Entry, LogId};
 
-/// Summary of an entry, for people to compare between disks.
+/// Summary of an entry, for the operator who decides to skip it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Summary {
     pub id: String,
