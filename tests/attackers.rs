@@ -21,30 +21,36 @@ use admin::distribute::BuildDir;
 use admin::pki::{Authority, NodeRole, Subject};
 use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD, Engine as _};
 use bytes::Bytes;
+use futures_util::stream;
 use kvsvr::api::{Compare, ControlOp, DataOp, Kv, Unit};
 use kvsvr::client::Client;
 use kvsvr::route::data_group;
 use payment::keyspace::ACCOUNT;
 use payment::limits::Limits;
 use payment::open::message;
+use prost::Message;
 use queue::api::{NewMessage, Queue};
 use queue::client::QueueClient;
 use replica::codec::pb::peer_client::PeerClient;
-use replica::codec::pb::{Vote, VoteRequest};
+use replica::codec::pb::{AppendRequest, BeatRequest, Vote, VoteRequest};
 use replica::member_id::{DiskNo, MemberId};
 use serde_json::Value;
 use tests::event::{ORDER, build};
 use tests::{DevCluster, NODES, Ran, free_base_port, path, program, run, within};
-use ticket::control::{CLAIM_PREFIX, ClaimKind, ClaimPlace, ClaimRecord, decode, encode};
+use ticket::control::{
+    BootRecord, CLAIM_PREFIX, ClaimKind, ClaimPlace, ClaimRecord, FORMAT, boot_key, decode, encode,
+};
 use ticket::file::TicketFile;
 use ticket::id::{SlotNo, UserId};
-use ticket::keys::{BuildSecret, KeyList, SealMaster};
+use ticket::keys::{BuildSecret, KeyList, ProofMaster, SealMaster};
 use ticket::open::{OpenKeyring, Packet};
 use ticket::opening::Opening;
-use ticket::proof::PROOF_LEN;
+use ticket::proof::{PROOF_LEN, Proofs};
 use ticket::seal::{Issue, Unsealer};
-use tonic::metadata::MetadataValue;
+use tonic::metadata::{MetadataMap, MetadataValue};
+use tonic::{Extensions, Request};
 use world::disk::RealDisk;
+use world::mux::{Call, Calls};
 use world::net::{Net, TcpNet, Tls, TlsNet};
 use world::{NodeId, UnixMs};
 
@@ -87,14 +93,13 @@ impl Plan {
         Opening { packet, user, amount, slot, file, index, key, record, issued_ms, opened_ms, node, proof }
     }
 
-    /// Makes the thief's openings of all packets of the later slot.
-    fn stolen(&self) -> Vec<Opening> {
+    /// Makes the thief's openings of all packets of a slot.
+    fn stolen(&self, slot: SlotNo) -> Vec<Opening> {
         let mut openings = Vec::new();
-        for entry in self.dir.manifest.files.iter().map(|file| &file.entry).filter(|file| file.slot == LATER)
-        {
+        for entry in self.dir.manifest.files.iter().map(|file| &file.entry).filter(|file| file.slot == slot) {
             let file = TicketFile::load(&RealDisk, &entry.path_in(&self.dir.path), entry).expect("sound");
             for (index, record) in (0..).zip(file.records()) {
-                let issue = Issue { record, slot: LATER, file: entry.no, index, issued_ms: UnixMs(1) };
+                let issue = Issue { record, slot, file: entry.no, index, issued_ms: UnixMs(1) };
                 openings.push(self.opening(THIEF, &issue));
             }
         }
@@ -185,10 +190,20 @@ impl Scene {
 impl Scene {
     /// Once 50 packets of a slot that had not begun were paid to a stranger.
     async fn packets_that_no_node_issued_are_enqueued(&self, opener: &Intruder) {
-        let stolen = self.plan.stolen();
+        let stolen = self.plan.stolen(LATER);
         let messages = stolen.iter().take(STOLEN).map(|opening| message(opening, &Limits::default()));
         let answers = opener.queue.enqueue(messages.collect()).await;
         assert!(answers.len() == STOLEN && answers.iter().all(Result::is_ok), "an opener may: {answers:?}");
+    }
+
+    /// Once the keys of a build sufficed to be paid any of its packets.
+    async fn the_planner_proves_issues_that_never_were(&self, opener: &Intruder) {
+        let (dir, node) = (&self.plan.dir, "c2".parse().expect("a node"));
+        let proofs = ProofMaster::load(&RealDisk, &dir.path.join("keys/proof.key")).expect("a key");
+        let proofs = Proofs::new(proofs, &dir.manifest.event, dir.manifest.build);
+        let opening = Opening { node, ..self.plan.stolen(SlotNo(0)).pop().expect("it has packets") };
+        let proved = message(&Opening { proof: proofs.of(&opening), ..opening }, &Limits::default());
+        opener.queue.enqueue(vec![proved]).await.remove(0).expect("an opener may");
     }
 
     /// Once all winners were told `already_opened`.
@@ -231,14 +246,21 @@ impl Scene {
     async fn records_of_others_are_claimed(&self, access: &Intruder) {
         let (build, node) = (self.plan.dir.manifest.build, "b2".parse::<NodeId>().expect("a node"));
         let claims = access.kv.range(CLAIM_PREFIX.as_bytes()).await.expect("nodes read them").pairs;
+        let boot: Bytes = encode(&BootRecord { format: FORMAT, boot_epoch: 1 }).into();
+        let start = vec![ControlOp::Put(boot_key(node).into(), boot.clone())];
+        access.kv.txn(vec![Compare::Absent(boot_key(node).into())], start).await.expect("he may start");
+        let zone = access.kv.get(b"hongbao/zone/b").await.expect("nodes read it").expect("a record");
+        let fences = [Compare::Value(boot_key(node).into(), boot), Compare::Value(zone.key, zone.value)];
         let mut written = 0;
         for claim in claims {
             let place = ClaimPlace::parse(build, &String::from_utf8_lossy(&claim.key)).expect("a place");
             let (place, ClaimKind::Claim) = place else { continue };
             let key: Bytes = ClaimPlace { generation: place.generation + 1, ..place }.key(build).into();
             let record: ClaimRecord = decode("a claim", &claim.value).expect("a claim");
-            let put = ControlOp::Put(key.clone(), encode(&ClaimRecord { node, ..record }).into());
-            let outcome = access.kv.txn(vec![Compare::Absent(key)], vec![put]).await;
+            let put =
+                ControlOp::Put(key.clone(), encode(&ClaimRecord { node, boot_epoch: 1, ..record }).into());
+            refused(access.kv.txn(vec![Compare::Absent(key.clone())], vec![put.clone()]).await);
+            let outcome = access.kv.txn([&[Compare::Absent(key)], &fences[..]].concat(), vec![put]).await;
             written += u32::from(outcome.expect("he may, in his own name").succeeded);
         }
         assert!(0 < written, "all places are taken");
@@ -255,9 +277,8 @@ impl Scene {
         };
         let (cluster, [from, to]) = (described(&self.cluster), ["b1", "c1"].map(id));
         for intruder in intruders {
-            let vote = Some(Vote { term: 1_000, node: from, committed: false });
-            let mut request = tonic::Request::new(VoteRequest { vote, group: 1, ..VoteRequest::default() });
-            let metadata = request.metadata_mut();
+            let vote = |committed| Some(Vote { term: 1_000, node: from, committed });
+            let mut metadata = MetadataMap::new();
             let name = MetadataValue::from_bytes(cluster.disk_mark().as_bytes());
             metadata.insert_bin("x-hongbao-cluster-bin", name);
             for (key, member) in [("x-hongbao-from", from), ("x-hongbao-to", to)] {
@@ -267,8 +288,16 @@ impl Scene {
                 let channel = world::net::channel(&intruder.net, &self.cluster.field("c1", port));
                 PeerClient::new(channel.expect("an address"))
             };
-            let refusal = at("raft").vote(request).await.expect_err("nobody votes for him");
-            assert!(refusal.message().contains("the certificate is that of b2"), "{refusal}");
+            let request = VoteRequest { vote: vote(false), group: 1, ..VoteRequest::default() };
+            let voted =
+                at("raft").vote(Request::from_parts(metadata.clone(), Extensions::new(), request)).await;
+            let request = Some(AppendRequest { vote: vote(true), ..AppendRequest::default() });
+            let calls = vec![Call { id: 1, body: BeatRequest { group: 1, request }.encode_to_vec().into() }];
+            let beats = Request::from_parts(metadata, Extensions::new(), stream::iter([Calls { calls }]));
+            for refusal in [voted.map(drop), at("raft").beats(beats).await.map(drop)] {
+                let refusal = refusal.expect_err("nobody votes for him, or follows him");
+                assert!(refusal.message().contains("the certificate is that of b2"), "{refusal}");
+            }
             let refusal = at("peers").vote(VoteRequest::default()).await.expect_err("Raft is not there");
             assert!(
                 refusal.message().contains("is no call that this version knows at this port"),
@@ -292,7 +321,7 @@ impl Scene {
         let acked = settler.queue.ack(receipts).await;
         assert!(!acked.is_empty() && acked.iter().all(Result::is_ok), "{acked:?}");
 
-        let large = self.plan.stolen().into_iter().find(|opening| INSTANT_FEN <= opening.amount.get());
+        let large = self.plan.stolen(LATER).into_iter().find(|opening| INSTANT_FEN <= opening.amount.get());
         let large = large.expect("some are in the instant set");
         let group = data_group(&large.packet.to_bytes(), settler.kv.data_groups());
         // Command 1 of the books (payment/src/books/command.rs), with no reason against it.
@@ -384,6 +413,7 @@ async fn attackers_get_nothing_take_nothing_from_users_and_who_may_steal_is_foun
     let [access, opener, settler, voter] = roles.map(|role| Intruder::at("b2", role, &scene.cluster));
 
     scene.packets_that_no_node_issued_are_enqueued(&opener).await;
+    scene.the_planner_proves_issues_that_never_were(&opener).await;
     scene.junk_is_enqueued_under_the_ids_of_packets(&opener, &winners).await;
     scene.openings_are_leased_by_who_settles_none(&opener).await;
     scene.the_books_are_written_without_a_command(&[&access, &opener, &settler, &voter]).await;
@@ -402,6 +432,7 @@ async fn attackers_get_nothing_take_nothing_from_users_and_who_may_steal_is_foun
     let [credited, fen] = ["credited", "credited_fen"].map(|name| report["totals"][name].as_u64());
     assert_eq!((credited, fen), (Some(opened.len() as u64), Some(opened.values().sum::<u64>())), "{report}");
     assert_eq!(report["rejections"]["not_issued"]["count"], STOLEN + junk, "{report}");
+    assert_eq!(report["rejections"]["not_claimed"]["count"], 1, "{report}");
 
     scene.a_settler_takes_openings_and_pays_the_thief(&settler).await;
     let found = within(SETTLED_WITHIN, "the thefts are found", || {

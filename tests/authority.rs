@@ -1,10 +1,12 @@
 //! Calls over HTTP/2 whose `:authority` is no address: the edge and the etcd port serve them as with `localhost`.
 
-use std::io::{Read, Write};
-use std::net::TcpStream;
 use std::time::Duration;
 
+use admin::config::PERSON;
 use tests::DevCluster;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::time::timeout;
+use world::net::Connection;
 
 /// Preface of a client, and its settings.
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
@@ -47,22 +49,23 @@ fn coded(value: &[u8]) -> Vec<u8> {
 }
 
 /// Counts the calls answered with status 200 over one connection, each with such a field between the two parts of its head.
-fn answered(address: &str, (before, after): (&[u8], &[u8]), fields: &[&[u8]]) -> usize {
+async fn answered(mut connection: Connection, (before, after): (&[u8], &[u8]), fields: &[&[u8]]) -> usize {
     let mut sent = PREFACE.to_vec();
     for (stream, field) in (1_u8..).step_by(2).zip(fields) {
         let head = [before, field, after].concat();
         sent.extend([0, 0, u8::try_from(head.len()).expect("a short head"), 1, 5, 0, 0, 0, stream]);
         sent.extend(head);
     }
-    let mut connection = TcpStream::connect(address).expect("the node listens");
-    connection.set_read_timeout(Some(Duration::from_secs(10))).expect("a timeout");
-    connection.write_all(&sent).expect("the node reads");
+    connection.write_all(&sent).await.expect("the node reads");
     let (mut good, mut ended) = (0, 0);
     while ended < fields.len() {
         let mut head = [0; 9];
-        connection.read_exact(&mut head).expect("a frame");
+        timeout(Duration::from_secs(10), connection.read_exact(&mut head))
+            .await
+            .expect("in time")
+            .expect("a frame");
         let mut payload = vec![0; usize::from(head[1]) << 8 | usize::from(head[2])];
-        connection.read_exact(&mut payload).expect("its payload");
+        connection.read_exact(&mut payload).await.expect("its payload");
         match head[3] {
             // HEADERS: `:status` 200 comes first, as one byte.
             1 => (good, ended) = (good + usize::from(payload[0] == 0x88), ended + 1),
@@ -74,9 +77,10 @@ fn answered(address: &str, (before, after): (&[u8], &[u8]), fields: &[&[u8]]) ->
     good
 }
 
-#[test]
-fn a_call_is_served_whatever_its_authority() {
-    let cluster = DevCluster::plain();
+#[tokio::test]
+async fn a_call_is_served_whatever_its_authority() {
+    let cluster = DevCluster::up();
+    let net = crate::tls::net(&cluster.tls_dir().expect("certificates"), PERSON);
     let random = (0_u32..200).map(|number| {
         let bytes = ticket::digest::Digest::of(&number.to_be_bytes()).0;
         bytes[1..][..usize::from(bytes[0] % 31)].to_vec()
@@ -84,15 +88,18 @@ fn a_call_is_served_whatever_its_authority() {
     assert_eq!(coded(AUTHORITIES[9]), CODED_AUTHORITY);
     let values: Vec<Vec<u8>> = AUTHORITIES.map(<[u8]>::to_vec).into_iter().chain(random).collect();
     for (port, before, after) in CALLS {
-        let answered = |fields: &[&[u8]]| answered(&cluster.field("a1", port), (before, after), fields);
+        let answered = async |fields: &[&[u8]]| {
+            let connection = net.connect(&cluster.field("a1", port)).await.expect("the node listens");
+            answered(connection, (before, after), fields).await
+        };
         for (flag, value) in values.iter().flat_map(|value| [(0x80, coded(value)), (0, value.clone())]) {
             let length = flag | u8::try_from(value.len()).expect("below 127");
             let literal = |name: u8| [&[name, length], &value[..]].concat();
             // Left out of the table; put into it and taken from there.
             let (plain, indexed) = (literal(0x01), literal(0x41));
-            let answers = answered(&[&plain, &plain, &indexed, &[0xbe], b"\x01\x09localhost"]);
+            let answers = answered(&[&plain, &plain, &indexed, &[0xbe], b"\x01\x09localhost"]).await;
             assert_eq!(answers, 5, "{port}: {:?}", String::from_utf8_lossy(&value));
         }
-        assert_eq!(answered(&[&[0x81]]), 1, "{port}: the empty one of HPACK's own table");
+        assert_eq!(answered(&[&[0x81]]).await, 1, "{port}: the empty one of HPACK's own table");
     }
 }

@@ -81,40 +81,41 @@ fn a_stopped_cluster_goes_on_at_other_addresses_than_its_logs_remember() {
 }
 
 #[test]
-fn an_idle_long_link_takes_less_than_8_kib_of_a_node() {
-    let measured = DevCluster::plain().json("bench link --connections 2000 --seconds 1");
-    let bytes = measured["bytes_per_connection"].as_u64().expect("a number");
-    assert!(bytes < 8 << 10, "{measured}");
-    for shakes in measured["shakes"].as_array().expect("two loads") {
-        assert!(0 < shakes["ops"].as_u64().expect("a number"), "{shakes}");
+fn an_idle_long_link_takes_less_than_8_kib_of_a_node_and_its_tls_4_more() {
+    for (more, kib) in [(&[][..], 12), (&["--insecure"], 8)] {
+        let (dir, port) = (tempfile::tempdir().expect("tempdir"), tests::free_base_port().to_string());
+        let cluster = DevCluster::up_in(dir, &[&["--base-port", &port], more].concat());
+        let measured = cluster.json("bench link --connections 2000 --seconds 1");
+        assert!(measured["bytes_per_connection"].as_u64().expect("a number") < kib << 10, "{measured}");
+        for shakes in measured["shakes"].as_array().expect("two loads") {
+            assert!(0 < shakes["ops"].as_u64().expect("a number"), "{shakes}");
+        }
     }
 }
 
 #[test]
 fn the_examples_run_and_the_shop_sells_nothing_twice() {
     run(&mut Command::new(built("examples/ballot"))).expect(0);
-    let cluster = DevCluster::plain();
-    let peers = cluster.field("a1", "peers");
-    let port = peers.split(':').next_back().expect("a port");
+    let cluster = DevCluster::up();
     // The second one finds every order carried out.
     for _ in 0..2 {
-        let ran = run(Command::new(built("examples/shop")).arg(port)).expect(0);
+        let ran = run(Command::new(built("examples/shop")).arg(cluster.dir())).expect(0);
         assert_eq!(ran.out.matches("one pot of tea").count(), 3, "{}", ran.out);
     }
 }
 
-/// In each zone one machine issues packets, and another does all the rest.
+/// In each zone one machine issues packets, one opens them, and a third does all the rest.
 #[test]
 fn a_packet_is_won_opened_and_credited_by_nodes_that_play_a_part_each() {
     let dir = tempfile::Builder::new().prefix("parts").tempdir().expect("a temporary directory");
     // Each node has an address of its own, as machines have.
     let nodes = [("a", 1), ("b", 2), ("c", 3)].map(|(zone, net)| {
-        let first = format!("{zone}1=127.77.{net}.1=access");
-        format!("--node {first} --node {zone}2=127.77.{net}.2=opener+voter+settler+control")
+        let node = |number, roles| format!("--node {zone}{number}=127.77.{net}.{number}={roles}");
+        [node(1, "access"), node(2, "opener"), node(3, "voter+settler+control")].join(" ")
     });
     let init = format!("cluster init --treasurers 1 {}", nodes.join(" "));
     operate(path(dir.path()), &init).expect(0);
-    let cluster = DevCluster::up_in(dir, &[]);
+    let mut cluster = DevCluster::up_in(dir, &[]);
     for (node, port) in [("a1", "raft"), ("a1", "peers"), ("a2", "link")] {
         assert!(TcpStream::connect(cluster.field(node, port)).is_err(), "{node} does not need {port}");
     }
@@ -131,4 +132,13 @@ fn a_packet_is_won_opened_and_credited_by_nodes_that_play_a_part_each() {
         (cluster.types("reconcile run --credit --build BUILD", &build).code == 0).then_some(())
     });
     cluster.types(&format!("packet trace {packet} -o json"), &build).says(0, &["credited"]);
+    eventually("the opener has no data key any more", || {
+        let log = std::fs::read_to_string(cluster.data_dir("c2").join("log")).expect("a log");
+        log.contains("keys of slots that are over are forgotten").then_some(())
+    });
+    cluster.kill("c2");
+    cluster.up_again();
+    eventually("it needs none to say what was won", || {
+        (cluster.open("c2", &user, &ticket).0 == 200).then_some(())
+    });
 }

@@ -26,7 +26,9 @@ fn check(found: &[String], beginnings: &[&str]) {
 #[test]
 fn the_doctor_finds_what_was_forgotten_before_an_event() {
     let cluster = DevCluster::up();
-    assert_eq!(complaints(&cluster, "", 0), ["warn files: no event is active: name a --build"]);
+    let mut found = complaints(&cluster, "", 0);
+    found.retain(|line| !line.starts_with("warn wrapping"));
+    assert_eq!(found, ["warn files: no event is active: name a --build"]);
     let build = cluster.build("gala", &[]);
     check(&complaints(&cluster, &format!(" --build {}", path(&build)), 10), &["fail files"]);
     cluster.begin(&build, 600);

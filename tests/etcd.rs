@@ -5,11 +5,11 @@ use std::process::Command;
 
 use serde_json::Value;
 
-use crate::{Background, Ran, eventually, free_base_port, path, run, run_with_input};
+use crate::{Background, Endpoint, Ran, eventually, free_base_port, path, run_with_input};
 
 /// A real etcd that ends with the test.
 pub struct Etcd {
-    pub endpoint: String,
+    pub endpoint: Endpoint,
     process: Background,
     _dir: tempfile::TempDir,
 }
@@ -43,11 +43,12 @@ impl Etcd {
                 .args(["--listen-peer-urls", &peer, "--initial-advertise-peer-urls", &peer])
                 .args(["--initial-cluster", &all.join(",")])
                 .args(words);
+            let endpoint = Endpoint { address: endpoint, tls: None };
             Etcd { endpoint, process: Background::start(&mut command), _dir: dir }
         };
         let started: Vec<Etcd> = (0..members).map(start).collect();
         for etcd in &started {
-            eventually("etcd listens", || TcpStream::connect(&etcd.endpoint).ok());
+            eventually("etcd listens", || TcpStream::connect(&etcd.endpoint.address).ok());
         }
         started
     }
@@ -57,19 +58,9 @@ impl Etcd {
     }
 }
 
-pub fn etcdctl_command(endpoints: &str, words: &[&str]) -> Command {
-    let mut command = Command::new("etcdctl");
-    command.arg(format!("--endpoints={endpoints}")).args(words);
-    command
-}
-
-pub fn etcdctl(endpoints: &str, words: &[&str]) -> Ran {
-    run(&mut etcdctl_command(endpoints, words))
-}
-
 /// Runs a script of `etcdctl` at one server or at several in turn, and keeps the answers.
 pub struct Teller<'e> {
-    endpoints: &'e [String],
+    endpoints: &'e [Endpoint],
     steps: usize,
     leases: Vec<i64>,
     told: Vec<String>,
@@ -86,7 +77,7 @@ impl Teller<'_> {
         }
         let words: Vec<&str> =
             line.split(' ').map(|word| if word == "<empty>" { "" } else { word }).collect();
-        run_with_input(etcdctl_command(endpoint, &words).arg("--command-timeout=10s"), input)
+        run_with_input(endpoint.etcdctl_command(&words).arg("--command-timeout=10s"), input)
     }
 
     /// Grants a lease that later steps call by its number.
@@ -117,8 +108,8 @@ impl Teller<'_> {
 
 /// Runs a script at our zones and at etcd, at the same time, and insists on the same answers. Returns what the script
 /// returned of us.
-pub fn compare<T: Send>(ours: &[String], theirs: &Etcd, script: impl Fn(&mut Teller<'_>) -> T + Sync) -> T {
-    let play = |endpoints: &[String]| {
+pub fn compare<T: Send>(ours: &[Endpoint], theirs: &Etcd, script: impl Fn(&mut Teller<'_>) -> T + Sync) -> T {
+    let play = |endpoints: &[Endpoint]| {
         let mut teller = Teller { endpoints, steps: 0, leases: Vec::new(), told: Vec::new() };
         (script(&mut teller), teller.told)
     };

@@ -8,8 +8,8 @@ use std::process::{Child, Stdio};
 use std::time::Duration;
 
 use serde_json::Value;
-use tests::etcd::{Etcd, Teller, compare, etcdctl, etcdctl_command};
-use tests::{DevCluster, eventually};
+use tests::etcd::{Etcd, Teller, compare};
+use tests::{DevCluster, Endpoint, eventually};
 
 fn txn(compares: &[&str], then: &[&str], otherwise: &[&str]) -> String {
     let part = |lines: &[&str]| lines.iter().map(|line| format!("{line}\n")).collect::<String>();
@@ -17,9 +17,9 @@ fn txn(compares: &[&str], then: &[&str], otherwise: &[&str]) -> String {
 }
 
 /// A watch of everything, told as JSON, one line a response.
-fn watch(endpoint: &str) -> Child {
+fn watch(endpoint: &Endpoint) -> Child {
     let words = ["watch", "", "--prefix", "--rev=2", "--prev-kv", "-w", "json"];
-    let mut command = etcdctl_command(endpoint, &words);
+    let mut command = endpoint.etcdctl_command(&words);
     command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::null()).spawn().expect("etcdctl starts")
 }
 
@@ -90,9 +90,9 @@ fn leases(teller: &mut Teller<'_>) {
 
 #[test]
 fn the_command_line_of_etcd_cannot_tell_us_from_etcd() {
-    let (cluster, etcd) = (DevCluster::plain(), Etcd::start(&[]));
-    let zones = cluster.endpoints().map(|endpoint| format!("http://{endpoint}"));
-    let watches: Vec<Child> = zones.iter().chain([&etcd.endpoint]).map(|endpoint| watch(endpoint)).collect();
+    let (cluster, etcd) = (DevCluster::up(), Etcd::start(&[]));
+    let zones = cluster.endpoints();
+    let watches: Vec<Child> = zones.iter().chain([&etcd.endpoint]).map(watch).collect();
     compare(&zones, &etcd, |teller| {
         tell(teller, include_str!("etcd_compare/keys.txt"));
         transactions().iter().for_each(|input| teller.step("txn -w json", input));
@@ -102,9 +102,8 @@ fn the_command_line_of_etcd_cannot_tell_us_from_etcd() {
     let theirs = told.pop().expect("etcd's");
     assert!(!theirs.is_empty(), "the script writes");
     for (zone, ours) in zones.iter().zip(told) {
-        assert_eq!(ours, theirs, "the watch at {zone} differs");
+        assert_eq!(ours, theirs, "the watch at {} differs", zone.address);
     }
-    let zones = cluster.endpoints();
     compare(&zones, &etcd, leases);
     // Users, roles and permissions, before and while authentication is enabled.
     let auth = include_str!("etcd_compare/auth.txt");
@@ -113,15 +112,15 @@ fn the_command_line_of_etcd_cannot_tell_us_from_etcd() {
 
 #[test]
 fn endpoints_are_healthy_name_their_leader_and_agree_in_their_hashes() {
-    let cluster = DevCluster::plain();
+    let cluster = DevCluster::up();
     for number in 0..20 {
         cluster.etcdctl("a1", &format!("put key/{} v", number % 5)).expect(0);
     }
     // With a scheme etcdctl 3.4 sends an authority that HTTP/2 does not allow when it asks for the
     // status, for hashes and to defragment.
-    let all = cluster.endpoints().map(|zone| format!("http://{zone}")).join(",");
+    let others = ["b1", "c1"].map(|node| cluster.endpoint(node).url()).join(",");
     let ask = |line: &str| {
-        etcdctl(&all, &line.split(' ').chain(["--command-timeout=10s"]).collect::<Vec<_>>()).expect(0)
+        cluster.etcdctl("a1", &format!("{line} --endpoints={others} --command-timeout=10s")).expect(0)
     };
     ask("compaction 10");
     ask("defrag");

@@ -7,10 +7,12 @@ use std::collections::BTreeSet;
 use std::process::Command;
 use std::time::Duration;
 
-use etcd_client::{Client, WatchOptions};
-use tests::etcd::{Etcd, etcdctl};
-use tests::{DevCluster, NODES, ask, eventually, here, run, run_with_input, within};
+use etcd_client::WatchOptions;
+use tests::etcd::Etcd;
+use tests::{DevCluster, Endpoint, NODES, eventually, here, run, run_with_input, within};
 use tokio::time::timeout;
+
+use crate::tls::etcd_client;
 
 /// Answers of etcd 3.5.30.
 const EXPECTED: &str = include_str!("etcd_compare/newest.txt");
@@ -23,25 +25,21 @@ const PAGES: [&str; 6] = [
     "/nonsense",
 ];
 
-fn line(endpoint: &str, line: &str) -> tests::Ran {
-    etcdctl(endpoint, &line.split(' ').collect::<Vec<_>>())
-}
-
-fn pages(endpoint: &str, when: &str) -> Vec<String> {
-    let status = |page| ask(None, endpoint, &format!("GET {page}"), &[], "").status;
+fn pages(endpoint: &Endpoint, when: &str) -> Vec<String> {
+    let status = |page| endpoint.ask(&format!("GET {page}"), &[], "").status;
     PAGES.map(|page| format!("{when}: {page}: {}", status(page))).to_vec()
 }
 
 /// Returns what the metrics say of `has_leader` and `is_leader`.
-fn leadership(endpoint: &str) -> [bool; 2] {
-    let page = ask(None, endpoint, "GET /metrics", &[], "").body;
+fn leadership(endpoint: &Endpoint) -> [bool; 2] {
+    let page = endpoint.ask("GET /metrics", &[], "").body;
     ["etcd_server_has_leader 1", "etcd_server_is_leader 1"].map(|set| page.lines().any(|line| line == set))
 }
 
 /// Asks for the progress of a watch whose revision has not come, and then lets it come.
 #[tokio::main(flavor = "current_thread")]
-async fn watch_ahead(endpoint: &str) -> Vec<String> {
-    let mut client = Client::connect([endpoint], None).await.expect("a connection");
+async fn watch_ahead(endpoint: &Endpoint) -> Vec<String> {
+    let mut client = etcd_client(endpoint).await;
     let newest = client.put("other", "v", None).await.expect("put").header().expect("a header").revision();
     let options = WatchOptions::new().with_start_revision(newest + 100);
     let mut watch = client.watch("k", Some(options)).await.expect("a watch");
@@ -59,24 +57,15 @@ async fn watch_ahead(endpoint: &str) -> Vec<String> {
 }
 
 /// Calls a method with content types and authorities that libraries do not agree on.
-fn odd_calls(endpoint: &str) -> Vec<String> {
+fn odd_calls(endpoint: &Endpoint) -> Vec<String> {
     let kinds = ["application/grpc", "application/grpc+proto", "application/grpc-web", "application/grpcweb"];
     let kinds = kinds.map(|kind| [format!("content-type: {kind}"), "host: localhost".to_owned()]);
     let hosts = ["::1", "/run/etcd.sock", "10.0.0.1:2379,10.0.0.2:2379", "http://127.0.0.1:2379"];
     let hosts = hosts.map(|host| [kinds[0][0].clone(), format!("host: {host}")]);
     let call = |[kind, host]: &[String; 2]| {
-        let mut curl = Command::new("curl");
-        curl.args([
-            "--silent",
-            "--include",
-            "--noproxy",
-            "*",
-            "--http2-prior-knowledge",
-            "--data-binary",
-            "@-",
-        ]);
+        let mut curl = endpoint.curl("/etcdserverpb.Lease/LeaseLeases");
+        curl.args(["--http2-prior-knowledge", "--data-binary", "@-"]);
         curl.args(["--header", kind, "--header", host, "--header", "te: trailers"]);
-        curl.arg(format!("http://{endpoint}/etcdserverpb.Lease/LeaseLeases"));
         let answer = run_with_input(&mut curl, "\0\0\0\0\0").out;
         let (status, is_served) =
             (answer.split(' ').nth(1).unwrap_or("none"), answer.contains("grpc-status: 0"));
@@ -85,30 +74,30 @@ fn odd_calls(endpoint: &str) -> Vec<String> {
     kinds.iter().chain(&hosts).map(call).collect()
 }
 
-fn rights(endpoint: &str) -> Vec<String> {
+fn rights(endpoint: &Endpoint) -> Vec<String> {
     for step in
         ["user add root:r", "role add root", "user grant-role root root", "user add ann:a", "auth enable"]
     {
-        line(endpoint, step).expect(0);
+        endpoint.etcdctl(step).expect(0);
     }
     let mut told = Vec::new();
     for (who, user) in [("a stranger", ""), ("without roles", " --user=ann:a"), ("root", " --user=root:r")] {
         for call in ["member list", "alarm list", "lease list", "endpoint status", "compaction 2", "defrag"] {
-            let is_served = line(endpoint, &format!("{call}{user}")).code == 0;
+            let is_served = endpoint.etcdctl(&format!("{call}{user}")).code == 0;
             told.push(format!("{who}: {call}: {}", if is_served { "served" } else { "refused" }));
         }
     }
-    line(endpoint, "auth disable --user=root:r").expect(0);
+    endpoint.etcdctl("auth disable --user=root:r").expect(0);
     told
 }
 
 /// Plays everything at the leader, whose followers are killed at the end.
-fn observe(endpoints: &[String], mut kill: impl FnMut(usize)) -> String {
+fn observe(endpoints: &[Endpoint], mut kill: impl FnMut(usize)) -> String {
     let leader = eventually("one leads", || endpoints.iter().position(|at| leadership(at) == [true; 2]));
-    let at = &*endpoints[leader];
+    let at = &endpoints[leader];
     let mut told = [pages(at, "with a quorum"), watch_ahead(at), odd_calls(at), rights(at)].concat();
     for page in ["/livez?verbose", "/readyz?verbose"] {
-        let body = ask(None, at, &format!("GET {page}"), &[], "").body;
+        let body = at.ask(&format!("GET {page}"), &[], "").body;
         // etcd's come in any order.
         told.push(format!("{page}: {:?}", body.lines().collect::<BTreeSet<_>>()));
     }
@@ -116,7 +105,7 @@ fn observe(endpoints: &[String], mut kill: impl FnMut(usize)) -> String {
     within(Duration::from_secs(5), "it says that nobody leads", || {
         (leadership(at) == [false; 2]).then_some(())
     });
-    let status = &line(at, "endpoint status -w json").json()[0]["Status"];
+    let status = &at.etcdctl("endpoint status -w json").json()[0]["Status"];
     told.push(format!(
         "alone: leader {}, errors {}",
         status["leader"].as_u64().unwrap_or(0),
@@ -131,13 +120,13 @@ fn pages_watches_rights_and_a_lost_quorum_look_as_at_etcd() {
     let newest = run(&mut Command::new(here().join("../deploy/setup/etcd.sh")));
     if newest.code == 0 {
         let mut members = Etcd::cluster(newest.out.trim(), 3, &[]);
-        let endpoints: Vec<String> = members.iter().map(|member| member.endpoint.clone()).collect();
+        let endpoints: Vec<Endpoint> = members.iter().map(|member| member.endpoint.clone()).collect();
         let told = observe(&endpoints, |member| members[member].kill());
         assert!(told == EXPECTED, "etcd has answered:\n{told}");
     } else {
         eprintln!("LEFT OUT: etcd 3.5 is not here\n{}", newest.err);
     }
-    let cluster = DevCluster::plain();
+    let cluster = DevCluster::up();
     let told = observe(&cluster.endpoints(), |member| cluster.kill(NODES[member]));
     assert!(told == EXPECTED, "we have answered:\n{told}");
 }

@@ -28,8 +28,10 @@ fn a_python_program_written_for_etcd_runs_against_every_zone() {
         }
         assert!(has_package(), "pip installed the package, and it cannot be imported");
     }
-    let cluster = DevCluster::plain();
+    let cluster = DevCluster::up();
     let script = tests::here().join("python/etcd3_script.py");
-    let ran = run(Command::new(&python).arg(script).args(cluster.endpoints())).expect(0);
+    let (tls, zones) =
+        (cluster.tls_dir().expect("certificates"), cluster.endpoints().map(|zone| zone.address));
+    let ran = run(Command::new(&python).arg(script).arg(tls).args(zones)).expect(0);
     assert!(ran.out.ends_with("all is well\n"), "{}\n{}", ran.out, ran.err);
 }

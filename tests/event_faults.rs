@@ -21,7 +21,6 @@ use tests::zones::{self, Zones};
 use tests::{NODES, operate, path, within};
 use tokio::time::sleep;
 use world::clock::SystemClock;
-use world::net::{Net, TcpNet};
 use world::{Clock, UnixMs};
 
 const PACKETS: u64 = 3_000;
@@ -85,7 +84,8 @@ fn restore(zones: &mut Zones, _: usize) {
 fn gather(zones: &Zones, fault: &Fault, round: u64) -> Crowd {
     let login =
         hongbao::cli::token::Login::of_dev(Path::new(zones.dir())).expect("the cluster's session key");
-    let (net, clock): (Arc<dyn Net>, Arc<dyn Clock>) = (Arc::new(TcpNet), Arc::new(SystemClock::new()));
+    let net = crate::tls::net(&zones.tls_dir(), admin::config::PERSON);
+    let clock: Arc<dyn Clock> = Arc::new(SystemClock::new());
     let first_user = 1 + round * USERS;
     let users = first_user..first_user + USERS;
     let tokens = users.map(|user| login.token(user, 1)).collect();

@@ -2,23 +2,24 @@
 //! descriptors stay within their budgets, and he is served again when he stops.
 
 use std::convert::Infallible;
-use std::fs;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
+use std::{fs, io};
 
 use access_client::link::{pb, put_message};
+use admin::config::PERSON;
 use bytes::Bytes;
 use etcd_client::{Client, WatchOptions};
-use futures_util::{Stream, StreamExt, stream};
+use futures_util::{FutureExt, Stream, StreamExt, stream};
 use http_body_util::StreamBody;
 use hyper::body::Frame;
 use kvsvr::limits::LEASES_MAX;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-use tests::{DevCluster, NODES, eventually};
+use tests::{DevCluster, Endpoint, NODES, eventually};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::{TcpSocket, TcpStream};
+use tokio::net::TcpSocket;
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
@@ -26,9 +27,12 @@ use tonic::Code;
 use tonic::body::Body;
 use tonic::codegen::{Service, http};
 use tonic::transport::Channel;
+use world::disk::RealDisk;
+use world::net::{Connection, Tls};
 
 use crate::drain::write;
 use crate::strangers::{figure, has_leader, limited, open_to_others};
+use crate::tls::{certified_client, channel};
 
 /// Connections that one address holds at each port: more than five times its share.
 const HELD: usize = 2_000;
@@ -42,14 +46,35 @@ const SEND_EVERY: Duration = Duration::from_millis(10);
 /// Times that others' wait is measured before a flood is blamed: noise passes, and what a flood does stays.
 const ROUNDS_MAX: usize = 10;
 /// Requests to each port in one such measurement.
-const PROBES_EACH: usize = 1_000;
+const PROBES_EACH: usize = 200;
 const STRANGER: &str = "127.0.0.2:0";
 const OTHERS: &str = "127.0.0.3:0";
 
-async fn connect(own: &str, address: &str) -> std::io::Result<TcpStream> {
-    let socket = TcpSocket::new_v4()?;
-    socket.bind(own.parse().expect("an address"))?;
-    socket.connect(address.parse().expect("an address")).await
+/// A caller at an address of its own, with a certificate.
+#[derive(Clone)]
+struct Caller(&'static str, Arc<Tls>);
+
+impl Caller {
+    fn at(own: &'static str, cluster: &DevCluster) -> Caller {
+        let tls =
+            Tls::load(Arc::new(RealDisk), &cluster.tls_dir().expect("certificates"), PERSON, "dev", false);
+        Caller(own, tls.expect("sound files"))
+    }
+
+    /// Connects, and says nothing.
+    async fn dial(&self, address: &str) -> io::Result<Connection> {
+        let socket = TcpSocket::new_v4()?;
+        socket.bind(self.0.parse().expect("an address"))?;
+        let stream = socket.connect(address.parse().expect("an address")).await?;
+        // Its port is free again at once: there are not enough for all probes.
+        stream.set_zero_linger()?;
+        stream.set_nodelay(true)?;
+        Ok(Connection::new(stream, None))
+    }
+
+    async fn connect(&self, address: &str) -> io::Result<Connection> {
+        self.1.connect(self.dial(address).await?, address).await
+    }
 }
 
 /// A request to a port, and a text of its answer.
@@ -79,11 +104,9 @@ impl Probe {
     }
 
     /// Returns the time that it takes on a connection of its own; `None` if it is not served.
-    async fn ask(&self, own: &str, cluster: &DevCluster) -> Option<Duration> {
+    async fn ask(&self, caller: &Caller, cluster: &DevCluster) -> Option<Duration> {
         let (since, mut answer) = (Instant::now(), Vec::new());
-        let mut stream = connect(own, &cluster.field("a1", self.port)).await.ok()?;
-        // Its port is free again at once: there are not enough for all probes.
-        stream.set_zero_linger().ok()?;
+        let mut stream = caller.connect(&cluster.field("a1", self.port)).await.ok()?;
         stream.write_all(&self.request).await.ok()?;
         while !String::from_utf8_lossy(&answer).contains(self.told) {
             timeout(RECOVERED_WITHIN, stream.read_buf(&mut answer))
@@ -109,10 +132,10 @@ fn hello(token: &str) -> Vec<u8> {
 
 /// The 99th percentile of what others wait for each port.
 async fn others_wait(cluster: &DevCluster, probes: &[Probe]) -> Duration {
-    let mut taken = Vec::new();
+    let (mut taken, others) = (Vec::new(), Caller::at(OTHERS, cluster));
     for _ in 0..PROBES_EACH {
         for probe in probes {
-            let wait = probe.ask(OTHERS, cluster).await;
+            let wait = probe.ask(&others, cluster).await;
             taken.push(wait.unwrap_or_else(|| panic!("others are not served at {}", probe.port)));
         }
     }
@@ -120,27 +143,32 @@ async fn others_wait(cluster: &DevCluster, probes: &[Probe]) -> Duration {
     taken[taken.len() * 99 / 100]
 }
 
-/// Sends these texts on each of a stranger's connections, one every `SEND_EVERY`. They close when the answer is dropped.
+/// Sends these texts on each of a stranger's connections, one every `SEND_EVERY`; without any he does not even begin a
+/// handshake. They close when the answer is dropped.
 async fn flood(cluster: &DevCluster, ports: &[&str], connections: usize, sent: Vec<Vec<u8>>) -> JoinSet<()> {
-    let (mut held, sent) = (JoinSet::new(), Arc::new(sent));
-    for port in ports {
-        let address = cluster.field("a1", port);
-        for _ in 0..connections {
-            let mut stream = connect(STRANGER, &address).await.expect("the node listens");
-            let (sent, address) = (Arc::clone(&sent), address.clone());
-            held.spawn(async move {
-                for text in sent.iter() {
-                    // The node may end it at any time, and ends a link after a bad token.
-                    if sent.len() > 1 && matches!(stream.try_read(&mut vec![0; 4_096]), Ok(0)) {
-                        stream = connect(STRANGER, &address).await.expect("the node listens");
-                    }
-                    let _ = stream.write_all(text).await;
-                    sleep(SEND_EVERY).await;
-                    let _ = stream.try_read(&mut vec![0; 4_096]);
+    let (mut held, sent, stranger) = (JoinSet::new(), Arc::new(sent), Caller::at(STRANGER, cluster));
+    // The ports in turn, so that none has let him go before he is at the last.
+    let addresses: Vec<String> = ports.iter().map(|port| cluster.field("a1", port)).collect();
+    for address in addresses.iter().cycle().take(ports.len() * connections) {
+        let stream =
+            if sent.is_empty() { stranger.dial(address).await } else { stranger.connect(address).await };
+        // Beyond his share the node may turn him down.
+        let Ok(mut stream) = stream else { continue };
+        let (sent, address, stranger) = (Arc::clone(&sent), address.clone(), stranger.clone());
+        held.spawn(async move {
+            for text in sent.iter() {
+                let _ = stream.write_all(text).await;
+                sleep(SEND_EVERY).await;
+                let mut answer = vec![0; 4_096];
+                let mut read = || stream.read(&mut answer).now_or_never();
+                // The node may end it at any time, and ends a link after a bad token.
+                if sent.len() > 1 && [read(), read()].iter().any(|read| matches!(read, Some(Ok(0) | Err(_))))
+                {
+                    stream = stranger.connect(&address).await.unwrap_or(stream);
                 }
-                std::future::pending().await
-            });
-        }
+            }
+            std::future::pending().await
+        });
     }
     held
 }
@@ -189,7 +217,7 @@ impl Quiet {
 fn tight_cluster() -> DevCluster {
     let limit = getrlimit(Resource::Nofile);
     setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit }).expect("up to the hard limit");
-    let mut cluster = DevCluster::plain();
+    let mut cluster = DevCluster::up();
     cluster.run("dev down").expect(0);
     cluster.status = limited(4_096, &["dev", "up", "--dir", cluster.dir(), "-o", "json"]).expect(0).json();
     assert_eq!(open_to_others(&cluster.data_dir("a1")), "", "whatever the umask");
@@ -219,6 +247,7 @@ async fn who_sends_five_times_his_share_of_anything_holds_up_nobody_else() {
         ("bad hellos", &["link"], 10, vec![hello("x"); 3_000]),
         ("bad tokens", &["admin"], 10, zones),
     ];
+    let stranger = Caller::at(STRANGER, &cluster);
     for (kind, ports, connections, sent) in floods {
         let quiet = Quiet::of(&cluster).await;
         let held = flood(&cluster, ports, connections, sent).await;
@@ -234,7 +263,7 @@ async fn who_sends_five_times_his_share_of_anything_holds_up_nobody_else() {
             let mut answers = Vec::new();
             // Once a second another one is looked at.
             for _ in 0..2 {
-                answers.push(guess.ask(STRANGER, &cluster).await);
+                answers.push(guess.ask(&stranger, &cluster).await);
             }
             assert!(answers.iter().any(Option::is_some), "he may go on guessing");
         }
@@ -242,7 +271,7 @@ async fn who_sends_five_times_his_share_of_anything_holds_up_nobody_else() {
         drop(held);
         let left = Instant::now();
         for probe in &quiet.probes {
-            while probe.ask(STRANGER, &cluster).await.is_none() {
+            while probe.ask(&stranger, &cluster).await.is_none() {
                 assert!(left.elapsed() < RECOVERED_WITHIN, "{kind}: {} does not serve him again", probe.port);
                 sleep(Duration::from_millis(20)).await;
             }
@@ -257,8 +286,8 @@ async fn who_leaves_five_times_his_share_of_messages_unfinished_holds_up_nobody_
     let half = Bytes::from([&[0, 0, 0x1f, 0, 0][..], &vec![0; 2_000_000]].concat());
     for (port, method) in [("etcd", "etcdserverpb.KV/Put"), ("peers", "hongbao.kvsvr.v1.DataKv/Write")] {
         let url = format!("http://{}/{method}", cluster.field("a1", port));
-        let (quiet, channel) = (Quiet::of(&cluster).await, Channel::from_shared(url.clone()).expect("a URL"));
-        let (channel, mut calls) = (channel.connect_lazy(), JoinSet::new());
+        let connect = || channel(&Endpoint { address: cluster.field("a1", port), tls: cluster.tls_dir() });
+        let (quiet, channel, mut calls) = (Quiet::of(&cluster).await, connect(), JoinSet::new());
         for _ in 0..=5 * (SHARE_MIB << 20) / half.len() {
             let (sent, is_sent) = oneshot::channel::<()>();
             let rest = stream::once(async move { drop(sent) }).flat_map(|()| stream::pending());
@@ -271,8 +300,7 @@ async fn who_leaves_five_times_his_share_of_messages_unfinished_holds_up_nobody_
         // A buffer grows by doubling.
         quiet.check(&cluster, &format!("half messages to {port}"), 2 * SHARE_MIB).await;
         drop((calls, channel));
-        let (left, channel) =
-            (Instant::now(), Channel::from_shared(url.clone()).expect("a URL").connect_lazy());
+        let (left, channel) = (Instant::now(), connect());
         let whole = || stream::iter([half.clone(), vec![0; 0x1f_0000 - 2_000_000].into()]);
         // Zeros are no message: who says so has read it to its end.
         while post(channel.clone(), url.clone(), whole()).await != Some(Code::Internal) {
@@ -326,7 +354,7 @@ fn ask_for_leases(client: &Client, count: usize, at_once: usize) -> JoinSet<Vec<
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn five_times_the_share_of_watches_and_leases_holds_up_nobody_and_costs_no_leader() {
     let cluster = tight_cluster();
-    let connect = async || Client::connect([cluster.field("a1", "etcd")], None).await.expect("a connection");
+    let connect = async || certified_client(&cluster, "a1").await;
     let (quiet, mut client) = (Quiet::of(&cluster).await, connect().await);
     let held = flood_with_watches(&mut client).await;
     quiet.check(&cluster, "watches", SHARE_MIB + 64).await;

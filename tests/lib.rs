@@ -4,6 +4,7 @@
 //! Invariant: only processes a test started are ended, and every started cluster is ended even when
 //! the test panics.
 
+mod endpoint;
 pub mod etcd;
 pub mod event;
 pub mod zones;
@@ -17,12 +18,11 @@ use std::time::Duration;
 
 use serde_json::Value;
 
+pub use endpoint::{Answer, Endpoint};
+
 pub const NODES: [&str; 3] = ["a1", "b1", "c1"];
 const PATIENCE: Duration = Duration::from_secs(10);
 const LOOK_EVERY: Duration = Duration::from_millis(25);
-/// Options of curl and etcdctl, with a person's files.
-const CERTIFICATES: [(&str, &str); 3] =
-    [("--cacert", "ca.crt"), ("--cert", "person.crt"), ("--key", "person.key")];
 
 pub struct Ran {
     pub code: i32,
@@ -146,12 +146,6 @@ impl DevCluster {
         DevCluster::up_in(tempfile::tempdir().expect("a temporary directory"), &["--base-port", &port])
     }
 
-    /// Starts a cluster without TLS, for what is compared with plain etcd or speaks to the ports by hand.
-    pub fn plain() -> DevCluster {
-        let (dir, port) = (tempfile::tempdir().expect("a temporary directory"), free_base_port().to_string());
-        DevCluster::up_in(dir, &["--base-port", &port, "--insecure"])
-    }
-
     /// Starts what a directory holds, or a new cluster in it.
     pub fn up_in(dir: tempfile::TempDir, words: &[&str]) -> DevCluster {
         let always = ["dev", "up", "--dir", path(dir.path()), "-o", "json"];
@@ -177,13 +171,11 @@ impl DevCluster {
     }
 
     pub fn etcdctl(&self, node: &str, line: &str) -> Ran {
-        let (endpoint, words) = (self.field(node, "etcd"), line.split(' ').collect::<Vec<_>>());
-        let Some(tls) = self.tls_dir() else { return etcd::etcdctl(&endpoint, &words) };
-        let mut command = etcd::etcdctl_command(&format!("https://{endpoint}"), &words);
-        for (option, file) in CERTIFICATES {
-            command.arg(option).arg(tls.join(file));
-        }
-        run(&mut command)
+        self.endpoint(node).etcdctl(line)
+    }
+
+    pub fn endpoint(&self, node: &str) -> Endpoint {
+        Endpoint { address: self.field(node, "etcd"), tls: self.tls_dir() }
     }
 
     /// Returns the folder of the certificates; `None` without TLS.
@@ -193,9 +185,9 @@ impl DevCluster {
         Some(self.dir.path().join(cluster.get("tls_dir")?.as_str()?))
     }
 
-    /// Sends an HTTP request to a port of a node, as [`ask`] does.
+    /// Sends an HTTP request to a port of a node, as [`Endpoint::ask`] does.
     pub fn ask(&self, (node, port): (&str, &str), request: &str, headers: &[&str], body: &str) -> Answer {
-        ask(self.tls_dir().as_deref(), &self.field(node, port), request, headers, body)
+        Endpoint { address: self.field(node, port), tls: self.tls_dir() }.ask(request, headers, body)
     }
 
     /// Posts JSON to a port of a node; returns status and body of the answer.
@@ -216,8 +208,8 @@ impl DevCluster {
         command
     }
 
-    pub fn endpoints(&self) -> [String; 3] {
-        NODES.map(|node| self.field(node, "etcd"))
+    pub fn endpoints(&self) -> [Endpoint; 3] {
+        NODES.map(|node| self.endpoint(node))
     }
 
     /// A field of a node, like `etcd` of `a1`.
@@ -294,44 +286,6 @@ pub fn within<T>(patience: Duration, what: &str, mut look: impl FnMut() -> Optio
         std::thread::sleep(LOOK_EVERY);
     }
     panic!("{what}: not within about {patience:?}");
-}
-
-/// Answer to an HTTP request.
-#[derive(Debug)]
-pub struct Answer {
-    pub status: u16,
-    pub head: String,
-    pub body: String,
-}
-
-impl Answer {
-    /// Returns the status, and the body as JSON.
-    pub fn json(&self) -> (u16, Value) {
-        let json = serde_json::from_str(&self.body);
-        (self.status, json.unwrap_or_else(|error| panic!("not JSON ({error}): {self:?}")))
-    }
-}
-
-/// Sends an HTTP request like `GET /health` by curl, with the certificates in a folder if the node speaks TLS.
-pub fn ask(tls: Option<&Path>, address: &str, request: &str, headers: &[&str], body: &str) -> Answer {
-    let (method, path) = request.split_once(' ').expect("a method and a path");
-    let mut curl = Command::new("curl");
-    curl.args(["--silent", "--show-error", "--include", "--noproxy", "*", "--request", method]);
-    curl.args(["--data", body, "--header", "content-type: application/json"]);
-    for header in headers {
-        curl.arg("--header").arg(header);
-    }
-    let mut scheme = "http";
-    if let Some(tls) = tls {
-        scheme = "https";
-        for (option, file) in CERTIFICATES {
-            curl.arg(option).arg(tls.join(file));
-        }
-    }
-    let answer = run(curl.arg(format!("{scheme}://{address}{path}"))).expect(0).out;
-    let (head, body) = answer.split_once("\r\n\r\n").unwrap_or_else(|| panic!("not an answer:\n{answer}"));
-    let status = head.split(' ').nth(1).and_then(|status| status.parse().ok()).expect("a status");
-    Answer { status, head: head.to_owned(), body: body.to_owned() }
 }
 
 /// Returns the header by which a request says whose it is.

@@ -2,49 +2,58 @@
 
 use std::path::Path;
 use std::process::Command;
-use std::sync::Arc;
 use std::time::Duration;
 
 use admin::clients;
 use admin::config::Cluster;
-use kvsvr::api::Kv;
+use queue::api::{NackCause, Queue};
 use tests::{Background, DevCluster, eventually, run, within};
-use ticket::control::CLAIM_PREFIX;
-use world::net::{Net, TcpNet};
+
+/// Has the only opening that waits fail until it is a dead letter.
+#[tokio::main(flavor = "current_thread")]
+async fn bury(cluster: &DevCluster) {
+    let described = Cluster::load(&Path::new(cluster.dir()).join("cluster.toml")).expect("a cluster");
+    let settler = clients::queue(&described, &described.net_of("a1").expect("certificates"), None);
+    let (settler, second) = (settler.expect("addresses"), Duration::from_secs(1));
+    while let Some(leased) = settler.lease(1, 60 * second, second).await.expect("it may").pop() {
+        settler.nack(leased.receipt, Duration::ZERO, NackCause::Message, "rot").await.expect("it is held");
+    }
+}
 
 #[test]
-fn a_refund_waits_for_a_dead_letter_until_it_is_delivered_again_and_paid() {
-    // Without TLS anybody may damage a claim.
-    let cluster = DevCluster::plain();
+fn a_refund_waits_for_dead_letters_until_they_are_paid_or_given_up_and_no_report_hides_that() {
+    let cluster = DevCluster::up();
     let build = cluster.build("gala", &[]);
     cluster.begin(&build, 600);
-    let token = cluster.user(1);
-    let ticket = cluster.ticket("a1", &token);
-    cluster.run("pause --yes --event gala").expect(0);
-
-    let runtime = tokio::runtime::Runtime::new().expect("a runtime");
-    let described = Cluster::load(&Path::new(cluster.dir()).join("cluster.toml")).expect("a cluster");
-    let net: Arc<dyn Net> = Arc::new(TcpNet);
-    let kv = runtime.block_on(async { clients::kv(&described, &net, None) });
-    let claim = runtime.block_on(kv.range(CLAIM_PREFIX.as_bytes())).expect("claims").pairs.remove(0);
-    runtime.block_on(kv.put(&claim.key, b"rot")).expect("damaged");
-    let opened = eventually("it is opened", || {
-        let (status, opened) = cluster.open("b1", &token, &ticket);
-        (status == 200).then_some(opened)
-    });
-    let dead = within(Duration::from_secs(60), "its opening cannot be settled", || {
-        cluster.json("queue peek --dead")["messages"].get(0).cloned()
-    });
-    assert_eq!(dead["packet"], opened["packet_id"]);
-    runtime.block_on(kv.put(&claim.key, &claim.value)).expect("mended");
+    cluster.run("switch set settling off --yes").expect(0);
+    let users = [1, 2].map(|user| cluster.user(user)).map(|token| (cluster.ticket("a1", &token), token));
+    // Every settler has heard of the switch by then.
+    std::thread::sleep(Duration::from_secs(2));
+    let kill = |(ticket, token): &(String, String)| {
+        let (status, opened) = cluster.open("b1", token, ticket);
+        assert_eq!(status, 200, "{opened}");
+        bury(&cluster);
+        assert_eq!(cluster.json("queue peek --dead")["messages"][0]["packet"], opened["packet_id"]);
+        opened["packet_id"].as_str().expect("an id").to_owned()
+    };
+    let lost = kill(&users[0]);
+    cluster.run("queue purge --reason rot").says(2, &["for 1 packets"]);
+    cluster.run("queue purge --reason rot --yes").says(0, &["1 dead letters are purged"]);
+    cluster.run("queue purge --reason rot --yes").says(0, &["0 dead letters"]);
+    cluster.run("audit search purge rot").says(0, &["dead -> purged"]);
+    cluster.run("user show 1").says(0, &[&lost, "purged"]);
+    kill(&users[1]);
 
     cluster.run("deploy close --grace 0 --yes --event gala").expect(0);
     cluster.types("refund run --build BUILD --yes", &build).says(7, &["1 dead", "hongbao queue redrive"]);
     cluster.run("queue redrive").says(0, &["1 dead letters"]);
     within(Duration::from_secs(40), "the rest goes back", || {
-        cluster.types("reconcile run --credit --build BUILD", &build);
+        cluster.types("reconcile run --credit --accept purged --reason rot --build BUILD", &build);
         (cluster.types("refund run --yes --build BUILD", &build).code == 0).then_some(())
     });
+    let report =
+        cluster.types("reconcile run --build BUILD -o json", &build).expect(8).json()["report"].take();
+    assert!(report["totals"]["mismatches"] == 1 && report["findings"][0]["packet"] == lost, "{report}");
     let shares = cluster.types("refund show --build BUILD -o json", &build).expect(0).json();
     assert_eq!(
         ["credited", "refunded"].map(|of| shares["total"][of]["packets"].as_u64()),

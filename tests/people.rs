@@ -3,8 +3,14 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use admin::clients;
+use admin::config::Cluster;
+use kvsvr::api::Kv;
+use kvsvr::route::data_group;
 use serde_json::json;
 use tests::{DevCluster, Ran, eventually, path, program, run};
+use ticket::id::PacketId;
+use tokio::runtime::Runtime;
 
 struct Office(DevCluster);
 
@@ -75,6 +81,8 @@ fn an_event_takes_two_treasurers_and_its_journal_cannot_be_altered() {
     office.approve("bob", &office.types("ada", "key activate 1 --yes").says(7, &[worth]));
     office.types("ada", "key activate 1 --yes").says(0, &["revoked: none"]);
 
+    check_credit(&office, &at("reconcile run --credit"));
+
     let close = "deploy close --grace 0 --yes --event gala";
     office.types("eve", close).expect(5);
     office.approve("ada", &office.types("bob", close).expect(7));
@@ -82,15 +90,46 @@ fn an_event_takes_two_treasurers_and_its_journal_cannot_be_altered() {
     let refund = at("refund run --yes");
     office.types("eve", &refund).says(5, &["eve is operator"]);
     office.approve("bob", &office.types("ada", &refund).expect(7));
-    office.types("ada", &refund).says(0, &["6,000.00 yuan refunded"]);
+    office.types("ada", &refund).says(0, &["yuan refunded"]);
 
     let found = office.types("eve", "audit search refunded -o json").expect(0).json();
     assert_eq!((&found[0]["by"], &found[0]["outcome"]), (&json!("ada"), &json!("done")), "{found}");
+    assert!(found.to_string().contains("refunded: 0.00 -> 5,9"), "{found}");
     let found = office.types("eve", "audit search books -o json").expect(0).json();
     assert_eq!(found[0]["by"], "operator", "the name in the certificate: {found}");
     let history = office.types("eve", "rules history -o json").expect(0).json();
     assert_eq!((&history[0]["by"], &history[0]["reason"]), (&json!("eve"), &json!("rain")), "{history}");
     check_export(&office, &Path::new(office.0.dir()).join("export"));
+}
+
+/// Has a packet wait for its credit, which a treasurer's certificate does not give without another's consent.
+fn check_credit(office: &Office, credit: &str) {
+    let cluster = &office.0;
+    let small = (1..).find_map(|user| {
+        let token = cluster.user(user);
+        let ticket = cluster.ticket("a1", &token);
+        let opened =
+            eventually("it is opened", || Some(cluster.open("b1", &token, &ticket)).filter(|it| it.0 == 200));
+        (opened.1["amount_fen"].as_u64() < Some(300)).then_some(opened.1)
+    });
+    let packet: PacketId =
+        serde_json::from_value(small.expect("most are")["packet_id"].take()).expect("an id");
+    let described = Cluster::load(&Path::new(cluster.dir()).join("cluster.toml")).expect("a cluster");
+    let directly = || {
+        Runtime::new().expect("a runtime").block_on(async {
+            let kv = clients::kv(&described, &described.net().expect("certificates"), None);
+            // Command 3 of the books (payment/src/books/command.rs), with no reason against it.
+            let finish = [&[3, 0][..], &packet.to_bytes()].concat().into();
+            kv.execute(vec![(data_group(&packet.to_bytes(), kv.data_groups()), finish)], None).await.remove(0)
+        })
+    };
+    let refused =
+        eventually("it is pending", || Some(office.types("ada", credit)).filter(|ran| ran.code == 7));
+    let refused = refused.says(7, &["all pending packets", "yuan for 1 packets"]);
+    assert!(directly().expect_err("she is alone").to_string().contains("takes a second treasurer"));
+    office.approve("bob", &refused);
+    office.types("ada", credit).says(0, &["1 pending packets credited"]);
+    office.types("eve", "audit search credited").says(0, &["-> 0.00 yuan"]);
 }
 
 fn check_export(office: &Office, file: &Path) {

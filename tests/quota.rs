@@ -45,7 +45,7 @@ fn script(teller: &mut Teller<'_>) -> usize {
 
 #[test]
 fn a_full_quota_is_told_lived_with_and_left_as_at_etcd() {
-    let mut cluster = DevCluster::plain();
+    let mut cluster = DevCluster::up();
     cluster.reconfigure("quota_bytes = 2147483648", &format!("quota_bytes = {QUOTA_BYTES}"));
     let etcd = Etcd::start(&["--quota-backend-bytes", QUOTA_BYTES]);
     let puts = compare(&cluster.endpoints(), &etcd, script);

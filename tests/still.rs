@@ -21,7 +21,7 @@ const AGAIN_AFTER: Duration = Duration::from_millis(50);
 const TRIES_MAX: u32 = 200;
 
 async fn connect(cluster: &DevCluster, zone: usize) -> Client {
-    Client::connect([cluster.field(NODES[zone % NODES.len()], "etcd")], None).await.expect("a connection")
+    crate::tls::certified_client(cluster, NODES[zone % NODES.len()]).await
 }
 
 /// Asks until there is an answer: a connection may not outlive that its server stands still.
@@ -80,8 +80,7 @@ async fn is_there(client: &Client, key: &str) -> bool {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_process_that_stood_still_gives_no_held_lock_away_and_tells_nothing_old() {
-    // A connection that asks whether its server is there would not outlive the pause.
-    let cluster = DevCluster::plain();
+    let cluster = DevCluster::up();
     // One of them leads.
     for (zone, node) in NODES.iter().enumerate() {
         let (there, here) = (connect(&cluster, zone).await, connect(&cluster, zone + 1).await);

@@ -5,29 +5,30 @@
 //! `kvsvr/tests/services/budgets.rs`).
 
 use std::fs::{self, Permissions};
-use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
+use admin::config::PERSON;
+use futures_util::future::join_all;
 use tests::{Background, DevCluster, NODES, Ran, eventually, hongbao, path, program, run, within};
-use tokio::time::Instant;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::time::{Instant, timeout};
+use world::net::{Net, TcpNet};
 
 const CLOSED_WITHIN: Duration = Duration::from_secs(10);
 
 /// Sends and reads until the node closes the connection; answers what came.
-fn until_closed(address: &str, what: &str, sent: &[u8]) -> String {
-    let mut stream = TcpStream::connect(address).expect("the node listens");
-    stream.set_read_timeout(Some(CLOSED_WITHIN)).expect("a timeout");
-    stream.write_all(sent).expect("sent");
+async fn until_closed(net: &dyn Net, address: &str, what: &str, sent: &[u8]) -> String {
+    let mut stream = net.connect(address).await.expect("the node listens");
+    stream.write_all(sent).await.expect("sent");
     let mut read = Vec::new();
-    match stream.read_to_end(&mut read) {
-        Err(error) if error.kind() == ErrorKind::WouldBlock => panic!("{address} is still held by {what}"),
-        // A connection of which not everything was read is reset.
-        _ => String::from_utf8_lossy(&read).into_owned(),
-    }
+    // A connection of which not everything was read is reset.
+    let closed = timeout(CLOSED_WITHIN, stream.read_to_end(&mut read)).await;
+    assert!(closed.is_ok(), "{address} is still held by {what}");
+    String::from_utf8_lossy(&read).into_owned()
 }
 
 /// What others than its owner may use, of a directory and all that is in it. Files may go meanwhile.
@@ -35,9 +36,10 @@ pub(crate) fn open_to_others(dir: &Path) -> String {
     run(Command::new("find").arg(dir).args(["-not", "-type", "l", "-perm", "/077"])).out
 }
 
-#[test]
-fn what_a_stranger_holds_is_taken_back_and_what_he_may_not_see_is_closed() {
-    let mut cluster = DevCluster::plain();
+#[tokio::test]
+async fn what_a_stranger_holds_is_taken_back_and_what_he_may_not_see_is_closed() {
+    let mut cluster = DevCluster::up();
+    let net = crate::tls::net(&cluster.tls_dir().expect("certificates"), PERSON);
     let patience =
         |request: u64, idle: u64| format!("request_timeout_ms = {request}\nidle_timeout_ms = {idle}");
     cluster.reconfigure(&patience(10_000, 330_000), &patience(1_000, 2_000));
@@ -48,20 +50,20 @@ fn what_a_stranger_holds_is_taken_back_and_what_he_may_not_see_is_closed() {
         ("half a body", b"POST / HTTP/1.1\r\nhost: x\r\ncontent-length: 9\r\n\r\nhalf"),
         ("an idle connection", b"GET /health HTTP/1.1\r\nhost: x\r\n\r\n"),
     ];
-    std::thread::scope(|scope| {
-        for address in
-            ["raft", "peers", "edge", "link", "admin", "etcd"].map(|port| cluster.field("a1", port))
-        {
-            for (what, sent) in held {
-                let address = address.clone();
-                scope.spawn(move || until_closed(&address, what, sent));
-            }
-        }
-    });
+    let before: [(&str, &[u8]); 2] =
+        [("no handshake", b""), ("half a handshake", b"\x16\x03\x01\x02\x00\x01")];
+    let addresses = ["raft", "peers", "edge", "link", "admin", "etcd"].map(|port| cluster.field("a1", port));
+    let mut closing = Vec::new();
+    for address in &addresses {
+        closing.extend(held.map(|(what, sent)| until_closed(&*net, address, what, sent)));
+        closing.extend(before.map(|(what, sent)| until_closed(&TcpNet, address, what, sent)));
+    }
+    join_all(closing).await;
 
     // Refused by its head: the body is 256 MiB, and nobody waits for it.
-    let file = b"PUT /v1/builds/x/files/0 HTTP/1.1\r\nhost: x\r\ncontent-length: 268435456\r\n\r\n";
-    let answer = until_closed(&cluster.field("a1", "admin"), "a large body", file);
+    let file =
+        b"PUT /v1/builds/x/files/0 HTTP/1.1\r\nauthorization: Bearer x\r\ncontent-length: 268435456\r\n\r\n";
+    let answer = until_closed(&*net, &cluster.field("a1", "admin"), "a large body", file).await;
     assert!(answer.starts_with("HTTP/1.1 403 "), "{answer}");
 
     let data = cluster.data_dir("a1");
@@ -78,7 +80,6 @@ fn what_a_stranger_holds_is_taken_back_and_what_he_may_not_see_is_closed() {
     assert_eq!(open_to_others(&data) + &open_to_others(&secrets), "");
     let log = fs::read_to_string(data.join("log")).expect("a log");
     assert!(log.contains("others had access"), "{log}");
-    assert_eq!(log.matches("started with --insecure").count(), 3, "it says so at every start: {log}");
 }
 
 /// Runs the program with a hard limit of open files, a soft one that no node could live with, and no umask.

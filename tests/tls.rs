@@ -14,10 +14,13 @@ use admin::config::PERSON;
 use admin::pki::{Authority, PersonRole, Subject};
 use kvsvr::api::Kv;
 use kvsvr::client::{Client, ClientConfig};
-use tests::{Background, DevCluster, NODES, eventually, hongbao, path, program, run, within};
+use tests::{
+    Background, DevCluster, Endpoint, NODES, eventually, free_base_port, hongbao, path, program, run, within,
+};
 use tokio::io::AsyncReadExt;
 use tokio::runtime::Runtime;
 use tokio::time::timeout;
+use tonic::transport::Channel;
 use world::NodeId;
 use world::disk::RealDisk;
 use world::net::{Net, TcpNet, Tls, TlsNet};
@@ -34,12 +37,21 @@ pub fn net(folder: &Path, name: &str) -> Arc<dyn Net> {
     TlsNet::over(Arc::new(TcpNet), Some(tls))
 }
 
+/// Returns a channel that does not ask whether its server is there, and so outlives one that stands still.
+pub fn channel(Endpoint { address, tls }: &Endpoint) -> Channel {
+    let net = tls.as_ref().map_or_else(|| Arc::new(TcpNet) as Arc<dyn Net>, |folder| net(folder, PERSON));
+    let server = Channel::from_shared(format!("http://{address}")).expect("an address");
+    server.connect_with_connector_lazy(world::net::connector(&net))
+}
+
+pub async fn etcd_client(endpoint: &Endpoint) -> etcd_client::Client {
+    let client = etcd_client::Client::from_channel(etcd_client::Channel::Tonic(channel(endpoint)), None);
+    client.await.expect("nothing is dialled yet")
+}
+
 /// Returns a client of etcd's API at a node.
 pub async fn certified_client(cluster: &DevCluster, node: &str) -> etcd_client::Client {
-    let net = net(&cluster.tls_dir().expect("certificates"), PERSON);
-    let channel = world::net::channel(&net, &cluster.field(node, "etcd")).expect("an address");
-    let client = etcd_client::Client::from_channel(etcd_client::Channel::Tonic(channel), None);
-    client.await.expect("nothing is dialled yet")
+    etcd_client(&cluster.endpoint(node)).await
 }
 
 /// Returns true if a port takes a connection and keeps it.
@@ -190,7 +202,13 @@ fn an_authority_takes_over_from_another_without_a_failed_request() {
 /// As `docs/operating/certificates.md` has it.
 #[test]
 fn a_cluster_goes_over_from_plain_connections_to_tls_without_a_failed_request() {
-    let (mut cluster, runtime) = (DevCluster::plain(), Runtime::new().expect("a runtime"));
+    let (dir, port) = (tempfile::tempdir().expect("a temporary directory"), free_base_port().to_string());
+    let mut cluster = DevCluster::up_in(dir, &["--base-port", &port, "--insecure"]);
+    cluster.kill("a1");
+    cluster.up_again();
+    let log = fs::read_to_string(cluster.data_dir("a1").join("log")).expect("a log");
+    assert_eq!(log.matches("started with --insecure").count(), 2, "it says so at every start: {log}");
+    let runtime = Runtime::new().expect("a runtime");
     let [described, plain] = ["cluster.toml", "plain.toml"].map(|name| format!("{}/{name}", cluster.dir()));
     fs::copy(&described, &plain).expect("copied");
     cluster.run("tls init").expect(0);

@@ -1,11 +1,12 @@
 //! An event whose keys lie on no disk as they are: wrapped by age, and by a PKCS#11 token.
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use serde_json::json;
 use tests::event::small_build;
-use tests::{DevCluster, Ran, eventually, path, program, run};
+use tests::{Background, Endpoint, NODES, Ran, bearer, eventually, operate, path, program, run};
 
 /// Makes an identity of age for the planner and for two nodes, and a token for the third.
 const SET_UP: &str = r#"
@@ -41,25 +42,16 @@ fn types([wrap, unwrap]: &[String; 2], line: &str) -> Ran {
     run(Command::new(program()).args(line.split(' ')).env("HONGBAO_WRAP", wrap).env("HONGBAO_UNWRAP", unwrap))
 }
 
-/// Returns the files below a directory that show a secret key, but for those of certificates.
+/// Returns the files below a directory that show a secret key.
 fn plain_keys(dir: &Path) -> String {
-    let shows = "^hongbao-key-1 (build|seal|proof|sign|node|zone) |PRIVATE KEY";
-    run(Command::new("grep").args(["-rlE", "--exclude-dir=tls", shows]).arg(dir)).out
+    let shows = "^hongbao-key-1 (build|seal|proof|sign|node|zone) |PRIVATE KEY|^[0-9a-f]{64}$";
+    run(Command::new("grep").args(["-rlE", "--exclude-dir=tickets", shows]).arg(dir)).out
 }
 
-#[test]
-fn keys_that_age_or_a_token_wraps_run_an_event_and_a_copy_of_the_disks_shows_none() {
-    let (safe, home) = (tempfile::tempdir().expect("tempdir"), tempfile::tempdir().expect("tempdir"));
-    let safe = safe.path();
-    run(Command::new("sh").args(["-ec", SET_UP]).current_dir(safe)).expect(0);
-    let planner = commands(safe, "planner");
-
-    assert_eq!(
-        plain_keys(&small_build(home.path(), "gala", &[])).lines().count(),
-        4,
-        "the search finds them"
-    );
-    let (inputs, build) = (home.path().join("gala"), home.path().join("build"));
+/// Builds a plan whose keys are wrapped.
+fn build(planner: &[String; 2], home: &Path) -> PathBuf {
+    assert_eq!(plain_keys(&small_build(home, "gala", &[])).lines().count(), 4, "the search finds them");
+    let (inputs, build) = (home.join("gala"), home.join("build"));
     let (inputs, out) = (path(&inputs), path(&build));
     let plan = format!("plan build --scheme A --budget {inputs}.csv --script {inputs}.toml --out {out}");
     for (wrong, said) in
@@ -68,42 +60,92 @@ fn keys_that_age_or_a_token_wraps_run_an_event_and_a_copy_of_the_disks_shows_non
         types(&[wrong.to_owned(), String::new()], &plan).says(1, &[said]);
         assert!(!build.exists());
     }
-    types(&planner, &plan).expect(0);
+    types(planner, &plan).expect(0);
     assert_eq!(plain_keys(&build), "");
+    build
+}
 
-    let (dir, port) = (tempfile::tempdir().expect("tempdir"), tests::free_base_port());
-    types(&planner, &format!("dev up --base-port {port} --dir {}", path(dir.path()))).expect(0);
-    let mut cluster = DevCluster::up_in(dir, &[]);
-    for node in tests::NODES {
-        let ([wrap, unwrap], own) = (commands(safe, node), format!("data_dir = \"{node}\""));
-        cluster.reconfigure(&own, &format!("{own}\nwrap_command = '{wrap}'\nunwrap_command = '{unwrap}'"));
+/// Unpacks a node's bundle on its machine, which is a folder of `home`.
+fn bring(home: &Path, node: &str) {
+    let script = format!("mkdir -p {node} && tar --no-same-owner -xf office/{node}.tar -C {node}");
+    run(Command::new("sh").args(["-ec", &script]).current_dir(home)).expect(0);
+}
+
+/// Lets a user win at the node of his number, and open at the next.
+fn win_and_open(user: u32, token: &str, tls: &Path) {
+    let post = |net: u32, call: &str, body: &str| {
+        let edge = Endpoint { address: format!("127.78.{net}.1:7001"), tls: Some(tls.to_owned()) };
+        edge.ask(&format!("POST /v1/{call}"), &[&bearer(token)], body).json()
+    };
+    let ticket = eventually("a packet is won", || post(user, "shake", "{}").1.get("ticket").cloned());
+    let body = json!({ "ticket": ticket }).to_string();
+    eventually("it is opened", || (post(user % 3 + 1, "open", &body).0 == 200).then_some(()));
+}
+
+#[test]
+fn keys_that_age_or_a_token_wraps_run_an_event_and_a_copy_of_the_disks_shows_none() {
+    let (safe, home) = (tempfile::tempdir().expect("tempdir"), tempfile::tempdir().expect("tempdir"));
+    let (safe, home) = (safe.path(), home.path());
+    run(Command::new("sh").args(["-ec", SET_UP]).current_dir(safe)).expect(0);
+    let (planner, office) = (commands(safe, "planner"), home.join("office"));
+    let (build, dir) = (build(&planner, safe), path(&office));
+    let plans = |line: &str| types(&planner, &format!("{line} --dir {dir}").replace("BUILD", path(&build)));
+    let mut init = "cluster init --treasurers 1".to_owned();
+    for (net, node) in (1..).zip(NODES) {
+        for (does, command) in ["wrap", "unwrap"].into_iter().zip(commands(safe, node)) {
+            fs::write(safe.join(format!("{node}.{does}")), command).expect("written");
+        }
+        init += &format!(" --node {node}=127.78.{net}.1");
     }
-    let plans =
-        |line: &str| types(&planner, &format!("{line} --dir {}", cluster.dir()).replace("BUILD", out));
-    cluster.types("deploy keys --build BUILD", &build).says(5, &["build.key", "HONGBAO_UNWRAP"]);
-    cluster.run("tls issue eve --role viewer").says(2, &["ca.key", "HONGBAO_UNWRAP"]);
-    let rotate = format!("tls rotate --dir {}", cluster.dir());
-    types(&[String::new(), planner[1].clone()], &rotate).says(7, &["HONGBAO_WRAP"]);
-    plans("tls issue eve --role viewer").expect(0);
-    fs::remove_dir_all(Path::new(cluster.dir()).join("people")).expect("she takes it along");
-    plans("deploy keys --build BUILD").expect(0);
+    // The shell takes a tab for a space.
+    plans(&format!(
+        "{init} --wrap-command=sh\t{0}/{{node}}.wrap --unwrap-command=sh\t{0}/{{node}}.unwrap",
+        path(safe)
+    ))
+    .expect(0);
+    operate(dir, "status").says(5, &["person.key", "HONGBAO_UNWRAP"]);
+    operate(dir, "tls issue eve --role viewer").says(2, &["ca.key", "HONGBAO_UNWRAP"]);
+    for line in ["tls rotate", "tls issue"] {
+        types(&[String::new(), planner[1].clone()], &format!("{line} --dir {dir}"))
+            .says(7, &["HONGBAO_WRAP"]);
+    }
+    for line in ["tls issue eve --role viewer", "deploy keys --build BUILD", "cluster bundle"] {
+        plans(line).expect(0);
+    }
+    fs::rename(office.join("people/eve"), safe.join("eve")).expect("she takes it along");
+    let _nodes = NODES.map(|node| {
+        bring(home, node);
+        let serve = ["serve", "--cluster", "cluster.toml", "--node", node];
+        Background::start(Command::new(program()).args(serve).current_dir(home.join(node)))
+    });
+    eventually("all serve", || (plans("status").code == 0).then_some(()));
 
+    // While its identity is away a node goes on with the certificate that it has, and takes no build.
+    let shown = || plans("tls show -o json").expect(0).json()["nodes"][1]["certificate"].take();
+    let before = shown();
     fs::rename(safe.join("b1.id"), safe.join("away")).expect("moved");
+    ["tls issue b1", "cluster bundle"].into_iter().for_each(|line| drop(plans(line).expect(0)));
+    bring(home, "b1");
     let pushed = plans("deploy push --build BUILD").expect(0).err;
     assert!(pushed.contains("unwraps keys failed") && pushed.contains("b1 may lack"), "{pushed}");
+    assert_eq!(shown(), before);
     fs::rename(safe.join("away"), safe.join("b1.id")).expect("moved");
     assert_eq!(plans("deploy push --build BUILD").expect(0).err, "");
+    eventually("it shows the new one", || (shown() != before).then_some(()));
     // Nodes have their keys in memory now.
     fs::remove_file(safe.join("b1.id")).expect("removed");
+
     plans("deploy activate --start-in 0 --slot 600 --yes --build BUILD").expect(0);
-    for (user, [wins, opens]) in [(1, ["a1", "b1"]), (2, ["b1", "c1"]), (3, ["c1", "a1"])] {
-        let token = plans(&format!("token issue --user {user}")).expect(0).out.trim().to_owned();
-        let ticket = cluster.ticket(wins, &token);
-        eventually("it is opened", || (cluster.open(opens, &token, &ticket).0 == 200).then_some(()));
+    for user in 1..=3 {
+        win_and_open(
+            user,
+            plans(&format!("token issue --user {user}")).expect(0).out.trim(),
+            &safe.join("eve"),
+        );
     }
     eventually("they are credited", || {
         (plans("reconcile run --credit --build BUILD").code == 0).then_some(())
     });
-    assert_eq!(plain_keys(Path::new(cluster.dir())), "");
-    assert!(cluster.run("doctor").out.contains("no node has a key of a build as it is"));
+    assert_eq!(plain_keys(home), "");
+    assert!(plans("doctor").out.contains("no node has a key as it is"));
 }

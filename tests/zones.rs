@@ -18,8 +18,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use crate::etcd::etcdctl;
-use crate::{Background, NODES, built, operate, path, program, run, within};
+use crate::{Background, Endpoint, NODES, built, operate, path, program, run, within};
 
 /// Set in the process that runs inside.
 const INSIDE: &str = "HONGBAO_TESTS_INSIDE";
@@ -95,8 +94,9 @@ impl Zones {
         (0..NODES.len()).for_each(|zone| zones.start(zone));
         for (zone, node) in NODES.iter().enumerate() {
             within(SERVES_WITHIN, &format!("{node} serves"), || {
-                let words = ["get", "no-such-key", "--command-timeout=2s"];
-                (etcdctl(&zones.addresses[zone].etcd, &words).code == 0).then_some(())
+                let etcd =
+                    Endpoint { address: zones.addresses[zone].etcd.clone(), tls: Some(zones.tls_dir()) };
+                (etcd.etcdctl("get no-such-key --command-timeout=2s").code == 0).then_some(())
             });
         }
         zones
@@ -107,6 +107,11 @@ impl Zones {
         path(self.dir.path())
     }
 
+    /// Returns the folder of their certificates.
+    pub fn tls_dir(&self) -> PathBuf {
+        self.dir.path().join("tls")
+    }
+
     /// Starts a zone that does not run.
     pub fn start(&mut self, zone: usize) {
         assert!(self.children[zone].is_none(), "{} runs", NODES[zone]);
@@ -115,7 +120,7 @@ impl Zones {
         let mut command = Command::new("ip");
         command.args(["netns", "exec", NODES[zone]]);
         match self.mutant {
-            None => command.arg(program()).args(["serve", "--insecure"]),
+            None => command.arg(program()).arg("serve"),
             Some(name) => command.arg(built("hongbao-sim")).args(["zone", "--mutant", name]),
         };
         let child = command
@@ -188,7 +193,7 @@ impl Zones {
 
 /// A cluster file and its secrets as `hongbao dev up` makes them, with each node in its namespace.
 fn configure(dir: &Path) -> Vec<Addresses> {
-    operate(path(dir), "dev up --insecure").expect(0);
+    operate(path(dir), "dev up").expect(0);
     operate(path(dir), "dev down").expect(0);
     let file = dir.join("cluster.toml");
     let mut cluster: toml::Table = fs::read_to_string(&file).expect("made").parse().expect("TOML");
@@ -207,6 +212,7 @@ fn configure(dir: &Path) -> Vec<Addresses> {
         addresses.push(Addresses { etcd: moved("etcd"), peers: moved("peers"), edge: moved("edge") });
     }
     fs::write(&file, toml::to_string(&cluster).expect("TOML")).expect("written");
+    operate(path(dir), "tls issue").expect(0);
     addresses
 }
 

@@ -2,6 +2,11 @@
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     println!("cargo::rerun-if-changed=proto");
-    tonic_prost_build::configure().bytes(".").compile_fds(protox::compile(["link.proto"], ["proto"])?)?;
+    // They hold sessions and tickets.
+    let secrets = ["Hello", "Welcome", "Open", "Packet"].map(|name| format!(".hongbao.link.v1.{name}"));
+    tonic_prost_build::configure()
+        .bytes(".")
+        .skip_debug(secrets)
+        .compile_fds(protox::compile(["link.proto"], ["proto"])?)?;
     Ok(())
 }

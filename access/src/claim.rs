@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use kvsvr::api::Compare;
 use ticket::claims::{FreeRange, SlotClaims};
-use ticket::control::{ClaimPlace, ClaimRecord, EVENT_KEY, FORMAT, SlotWindow, boot_key, zone_key};
+use ticket::control::{ClaimPlace, ClaimRecord, EVENT_KEY, FORMAT, SlotWindow};
 use ticket::id::{BuildId, FileNo, SlotNo};
 use ticket::manifest::{FileEntry, Roster};
 use world::mutant::{Mutant, armed};
@@ -221,16 +221,14 @@ pub struct ClaimIntent {
 pub fn intent(node: NodeId, target: FreeRange, held: u32, view: &View, now: UnixMs) -> Option<ClaimIntent> {
     let (event, boot, zone) = (view.event.as_ref()?, view.boot.as_ref()?, view.zone.as_ref());
     let build = event.record.build;
-    let mut compares = vec![
-        unchanged(target.place.key(build), None),
-        unchanged(EVENT_KEY, Some(event.revision)),
-        unchanged(boot_key(node), Some(boot.revision)),
-    ];
+    let mut compares =
+        vec![unchanged(target.place.key(build), None), unchanged(EVENT_KEY, Some(event.revision))];
+    compares.extend_from_slice(&view.fences);
     if armed(Mutant::ClaimOverwrites) {
         compares.remove(0);
     }
-    if !armed(Mutant::ClaimNotFenced) {
-        compares.push(unchanged(zone_key(node.zone()), zone.map(|seen| seen.revision)));
+    if armed(Mutant::ClaimNotFenced) {
+        compares.pop();
     }
     let record = ClaimRecord {
         format: FORMAT,

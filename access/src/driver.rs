@@ -230,7 +230,7 @@ impl Driver {
         pause
     }
 
-    async fn take_in(&mut self, Look { view, resources, sessions, at }: Look) -> Vec<String> {
+    async fn take_in(&mut self, Look { view, resources, sessions, has_leak, at }: Look) -> Vec<String> {
         let mut problems = Vec::new();
         self.is_outdated = false;
         match view {
@@ -244,6 +244,7 @@ impl Driver {
                 self.state.event_tag = current.map_or(0, |seen| event_tag(&seen.record.event));
                 self.state.build = self.view.event.as_ref().map(|seen| seen.record.build);
                 self.state.viewed_at = Some(at);
+                problems.extend(has_leak.map(|found| self.state.trusts = !found).err());
             }
             Err(problem) => problems.push(problem),
         }

@@ -121,6 +121,8 @@ type Done = (Option<(u64, Call)>, Option<Body>);
 struct Link {
     links: Arc<Links>,
     session: Option<Session>,
+    /// True if countersignatures counted when the session was read.
+    trusted: bool,
     state: watch::Receiver<State>,
     /// Requests that are not answered yet, the last one perhaps in part.
     input: Vec<u8>,
@@ -193,6 +195,7 @@ impl Link {
             state: links.parts[part].subscribe(),
             links,
             session: None,
+            trusted: true,
             input: Vec::new(),
             output: Vec::new(),
             call: None,
@@ -243,7 +246,7 @@ impl Link {
         let Some(session) = self.session else { return self.greet(id, call, permit) };
         let (user, edge) = (session.user, &self.links.edge);
         let now = edge.clock.now();
-        if let Err(refusal) = edge.check(&session) {
+        if let Err(refusal) = edge.check(&session, self.trusted) {
             self.reply(id, error(refusal, 0));
             return false;
         }
@@ -283,6 +286,7 @@ impl Link {
     /// Welcomes a client that has a session.
     fn greet(&mut self, id: u64, call: Option<request::Call>, permit: &ConnectionPermit) -> bool {
         let edge = &self.links.edge;
+        self.trusted = edge.trusts();
         let session = match call {
             Some(request::Call::Hello(hello)) if hello.format == FORMAT => {
                 // A user who has won a packet needs a link to open it.

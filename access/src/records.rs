@@ -162,18 +162,31 @@ pub(crate) struct View {
     /// Record of the node's own zone.
     pub zone: Option<Versioned<ZoneRecord>>,
     pub boot: Option<Versioned<BootRecord>>,
+    /// Conditions that the last two still stand.
+    pub fences: Vec<Compare>,
 }
 
 impl View {
     pub async fn read(kv: &dyn Kv, node: NodeId) -> Result<View, RecordError> {
-        let (zone_key, boot_key) = (zone_key(node.zone()), boot_key(node));
-        let (event, zone, boot) = futures_util::try_join!(
+        let (event, (zone, of_zone), (boot, of_boot)) = futures_util::try_join!(
             bounded(event(kv)),
-            bounded(get(kv, &zone_key)),
-            bounded(get(kv, &boot_key)),
+            bounded(fence(kv, zone_key(node.zone()))),
+            bounded(fence(kv, boot_key(node))),
         )?;
-        Ok(View { event, zone, boot })
+        Ok(View { event, zone, boot, fences: vec![of_boot, of_zone] })
     }
+}
+
+/// Reads a record, and the condition that it still stands. That names its content, and not its revision: the store takes a
+/// claim or a start only under conditions that show its epochs to be right.
+async fn fence<T: DeserializeOwned>(
+    kv: &dyn Kv,
+    key: String,
+) -> Result<(Option<Versioned<T>>, Compare), RecordError> {
+    Ok(match kv.get(key.as_bytes()).await? {
+        Some(pair) => (Some(Versioned::read(&pair)?), Compare::Value(pair.key, pair.value)),
+        None => (None, Compare::Absent(key.into())),
+    })
 }
 
 /// Takes the next boot epoch of `node`, and registers the `key` of its journal of `build`. Only a definite success counts:
@@ -184,11 +197,10 @@ pub(crate) async fn take_boot_epoch(
     (build, key): (BuildId, VerifyingKey),
 ) -> Result<Owner, RecordError> {
     let boot_key = boot_key(node);
-    let seen: Option<Versioned<BootRecord>> = bounded(get(kv, &boot_key)).await?;
+    let (seen, compare) = bounded(fence::<BootRecord>(kv, boot_key.clone())).await?;
     let stored = seen.as_ref().map_or(0, |seen| seen.record.boot_epoch);
     let refused = |reason: &str| KvError::Refused(reason.to_owned());
     let boot_epoch = stored.checked_add(1).ok_or_else(|| refused("the boot epoch is at its end"))?;
-    let compare = unchanged(boot_key.clone(), seen.map(|seen| seen.revision));
     let issuer = Owner { node, boot_epoch };
     let writes = vec![
         put(boot_key, &BootRecord { format: FORMAT, boot_epoch }),

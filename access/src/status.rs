@@ -75,6 +75,8 @@ pub(crate) struct StatusSnapshot {
     pub resources: Option<Arc<ResourceRecord>>,
     /// `None` before the store has shown which sessions count.
     pub sessions: Option<Arc<SessionRecord>>,
+    /// True if countersigned sessions count: the store has shown that no node's keys have leaked.
+    pub trusts: bool,
     /// Uptime at the last good reading of the store.
     pub viewed_at: Option<Duration>,
     /// Records that left from ranges which are gone from the shelf.

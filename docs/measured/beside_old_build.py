@@ -1,12 +1,14 @@
 #!/usr/bin/env python3
 """Measures today's release build beside that of commit 2656e7c0; see callers.md.
 
-Usage: beside_old_build.py OLD NEW CLUSTERS. Needs wrk and curl, and the ports 7000 to 7130.
+Usage: beside_old_build.py OLD NEW CLUSTERS [settle]. Needs wrk and curl, and the ports 7000 to 7130.
 """
 import http.client, json, random, signal, statistics, subprocess, sys, tempfile, time
 from pathlib import Path
 
 PAIRS = {"put": 4, "get": 8, "enqueue": 4, "shake": 4, "open": 4}
+if sys.argv[4:] == ["settle"]:
+    PAIRS = {"settle": 4}
 USERS, TICKETS_EACH, PACKETS = 200, 150, 1_200_000
 BUDGET = f"""batch_id,merchant_id,merchant_name,account,kind,count,total_yuan,min_yuan,max_yuan,split,tiers,funded_on
 1,1001,Aurora Soda,ESC-1001-L,logo,{PACKETS},{PACKETS // 100}.00,0.01,0.01,fixed,,2016-01-25
@@ -54,6 +56,41 @@ class Side:
     def cli(self, *words):
         return run(self.program, *words, "--dir", self.work / "cluster")
 
+    def call(self, method, message):
+        """Makes a gRPC call at the peers port of the node that takes it."""
+        (self.work / "call").write_bytes(bytes([0, 0, 0, 0, len(message)]) + message)
+        curl = ("curl", "-si", "--noproxy", "*", "--http2-prior-knowledge", "-H", "content-type: application/grpc")
+        urls = (f"http://{node['peers']}/hongbao.{method}" for node in self.nodes)
+        assert any("grpc-status: 0" in run(*curl, "--data-binary", f"@{self.work}/call", url) for url in urls)
+
+    def set_settling(self, is_on):
+        if not self.is_old:
+            return self.cli("switch", "set", "settling", "on" if is_on else "off", "--yes")
+        for partition in (0, 1):
+            self.call("queue.v1.Queue/Pause", bytes([8, partition, 16, not is_on]))
+
+    def until_quiet(self):
+        while True:
+            before = self.ticks()
+            time.sleep(0.3)
+            if self.ticks() - before < 7:
+                return
+
+    def settle(self):
+        """Measures as `measure` does how a full queue is settled, with nothing else to do."""
+        self.set_settling(False)
+        lines = self.win()
+        (self.work / "requests").write_text("\n".join(lines))
+        url = f"http://{self.nodes[0]['edge']}/v1/open"
+        told = run("wrk", "-t1", f"-c{USERS}", "-d8", "-s", self.work / "count.lua", url, self.work / "requests", "amount")
+        assert len(lines) + USERS < int(told.split()[-3]), "not all packets were opened"
+        self.until_quiet()
+        before, began = self.ticks(), time.monotonic()
+        self.set_settling(True)
+        time.sleep(0.6)
+        self.until_quiet()
+        return len(lines) / (time.monotonic() - began), (self.ticks() - before) / len(lines)
+
     def begin(self):
         """Starts a slot whose packets are all released within two seconds."""
         for step in ("keys", "push"):
@@ -66,10 +103,7 @@ class Side:
             field = lambda number, value: bytes([number << 3 | 2, len(value)]) + value
             rules = json.dumps({"format": 1, "finish_permille": 10, **rules}).encode()
             txn = field(2, field(2, field(1, b"hongbao/rules") + field(2, rules)))
-            (self.work / "txn").write_bytes(bytes([0, 0, 0, 0, len(txn)]) + txn)
-            curl = ("curl", "-si", "--noproxy", "*", "--http2-prior-knowledge", "-H", "content-type: application/grpc")
-            urls = (f"http://{node['peers']}/hongbao.kvsvr.v1.DataKv/ControlTxn" for node in self.nodes)
-            assert any("grpc-status: 0" in run(*curl, "--data-binary", f"@{self.work}/txn", url) for url in urls)
+            self.call("kvsvr.v1.DataKv/ControlTxn", txn)
         else:
             self.cli("rules", "set", "finish_percent=1", *(f"{k}={v}" for k, v in rules.items()), "--yes")
         self.tokens = [self.cli("token", "issue", "--user", user + 1).strip() for user in range(USERS)]
@@ -90,6 +124,8 @@ class Side:
 
     def measure(self, op):
         """Returns operations a second, and the servers' processor time for each."""
+        if op == "settle":
+            return self.settle()
         if op in ("shake", "open"):
             lines = self.win() if op == "open" else [f"{token} {{}}" for token in self.tokens]
             (self.work / "requests").write_text("\n".join(lines))
@@ -110,15 +146,12 @@ class Side:
             rate, count = told["ops_per_second"], told["ops"]
         taken = self.ticks() - before
         # What is settled afterwards must not slow the other side down.
-        while op == "open":
-            before = self.ticks()
-            time.sleep(0.3)
-            if self.ticks() - before < 7:
-                break
+        if op == "open":
+            self.until_quiet()
         return rate, taken / count
 
 
-OLD, NEW, CLUSTERS = sys.argv[1:]
+OLD, NEW, CLUSTERS = sys.argv[1:4]
 found = {op: [] for op in PAIRS}
 # So that the nodes are ended, too.
 signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
@@ -129,9 +162,9 @@ for cluster in range(int(CLUSTERS)):
             sides.append(Side(OLD, Path(work, "old"), True))
             sides.append(Side(NEW, Path(work, "new"), False))
             for op, pairs in PAIRS.items():
-                if op == "shake":
+                if op in ("shake", "settle"):
                     # These take most of the time, and differ by far more than their noise.
-                    if cluster % 6:
+                    if op == "shake" and cluster % 6:
                         break
                     for side in sides:
                         side.begin()

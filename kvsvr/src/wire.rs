@@ -53,18 +53,8 @@ pub use native::*;
 pub use v3electionpb as election;
 pub use v3lockpb as lock;
 
-macro_rules! hidden {
-    ($($message:ty),+) => {$(
-        impl std::fmt::Debug for $message {
-            fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-                f.write_str(concat!(stringify!($message), "(secret)"))
-            }
-        }
-    )+};
-}
-
-hidden!(AuthenticateRequest, AuthUserAddRequest, AuthUserChangePasswordRequest);
-hidden!(auth_change::Enable, StoredAuth, StoredUser);
+world::hidden!(AuthenticateRequest, AuthUserAddRequest, AuthUserChangePasswordRequest);
+world::hidden!(auth_change::Enable, StoredAuth, StoredUser);
 
 #[cfg(test)]
 mod tests {

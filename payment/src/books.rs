@@ -4,6 +4,7 @@
 //!   command   a group checks                                      it writes
 //!   settle    the packet has no row; the batch is not refunded    row and posting; evidence, if it is nobody's
 //!   finish    the row is pending                                  its last state, and the posting of its amount
+//!   purge     nothing: what is stored may be the very obstacle    evidence
 //!   fund      the batch is not funded                             the deposit
 //!   refund    the event has ended; nothing is pending             all that is left; later openings earn nothing
 //! ```
@@ -28,7 +29,7 @@ use ticket::opening::Opening;
 use world::mutant::{Mutant, armed};
 
 pub(crate) use command::Command;
-pub use command::KINDS;
+pub use command::{KINDS, preloads};
 
 use crate::keyspace::{self, BuildTag};
 use crate::ledger::{Account, AccountKind, Ledger, Transfer};
@@ -65,6 +66,10 @@ fn decide(state: &dyn State, command: &Bytes) -> Verdict {
         Command::Settle(opening, reason) => settle(state, &opening, reason, true),
         Command::Defer(opening) => settle(state, &opening, None, false),
         Command::Keep(body) => Ok(keep(state, keyspace::undecodable(&body).key, body, b"kept")),
+        Command::Purge(body) => Ok(match Opening::decode(&body) {
+            Ok(opening) => reject(state, &opening, Reason::Purged),
+            Err(_) => keep(state, keyspace::undecodable(&body).key, body, b"kept"),
+        }),
         Command::Finish(packet, reason) => finish(state, packet, reason),
         Command::Preload(packet, amount) => {
             enter(state, keyspace::instant(packet).key, amount, || format!("packet {packet} is preloaded"))
@@ -84,12 +89,8 @@ fn decide(state: &dyn State, command: &Bytes) -> Verdict {
 /// Settles an opening, and credits it `at_once` if it is preloaded. The answer is the state of its row, or of the evidence;
 /// empty, if that stood there before.
 fn settle(state: &dyn State, opening: &Opening, reason: Option<Reason>, at_once: bool) -> Verdict {
-    let Opening { packet, user, amount, proof, .. } = *opening;
-    let reject = |reason| {
-        let key = keyspace::rejected(packet, user, &proof).key;
-        let evidence = Rejection { reason, opening: *opening }.encode();
-        Ok(keep(state, key, evidence, &RowState::Rejected(reason).to_bytes()))
-    };
+    let Opening { packet, user, amount, .. } = *opening;
+    let reject = |reason| Ok(reject(state, opening, reason));
     if let Some(reason) = reason.filter(|reason| reason.is_suspicious()) {
         return reject(reason);
     }
@@ -124,6 +125,12 @@ fn settle(state: &dyn State, opening: &Opening, reason: Option<Reason>, at_once:
         settled.name()
     );
     Ok(Decision { writes, answer: Bytes::copy_from_slice(&settled.to_bytes()) })
+}
+
+/// Keeps an opening as evidence, beside the packet's row.
+fn reject(state: &dyn State, opening: &Opening, reason: Reason) -> Decision {
+    let key = keyspace::rejected(opening.packet, opening.user, &opening.proof).key;
+    keep(state, key, Rejection { reason, opening: *opening }.encode(), &RowState::Rejected(reason).to_bytes())
 }
 
 /// Keeps evidence. The first stands, whatever a later one says.

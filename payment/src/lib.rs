@@ -13,6 +13,7 @@ pub mod keyspace;
 pub mod ledger;
 pub mod limits;
 pub mod open;
+pub mod purge;
 pub mod reconcile;
 pub mod refund;
 pub mod rejection;

@@ -18,12 +18,14 @@ mod run;
 
 pub use report::Report;
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 use kvsvr::api::{Kv, KvError};
 use queue::api::{Queue, QueueError};
+use ticket::claims::Owner;
 use ticket::file::FileError;
 use world::clock::Clock;
 use world::disk::Disk;
@@ -48,9 +50,13 @@ pub enum ReconcileError {
     Queue(#[from] QueueError),
 }
 
-/// Compares the plan with everything that happened. Boxed, so that it is compiled here once.
-pub fn reconcile(sources: &Sources) -> BoxFuture<'_, Result<Report, ReconcileError>> {
-    Box::pin(run::reconcile(sources))
+/// Compares the plan with everything that happened. Processes that are `running` have lost nothing of their journals.
+/// Boxed, so that it is compiled here once.
+pub fn reconcile(
+    sources: &Sources,
+    running: BTreeSet<Owner>,
+) -> BoxFuture<'_, Result<Report, ReconcileError>> {
+    Box::pin(run::reconcile(sources, running))
 }
 
 #[cfg(test)]

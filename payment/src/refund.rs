@@ -107,7 +107,7 @@ async fn check_drained(queue: &dyn Queue) -> Result<(), RefundError> {
         return Ok(());
     }
     let holds = format!("{ready} ready, {in_flight} in flight, {delayed} delayed and {dead} dead openings");
-    let cure = "wait until they are settled; `hongbao queue redrive` delivers the dead ones again";
+    let cure = "wait until they are settled; `hongbao queue redrive` delivers the dead ones again, `queue purge` gives them up";
     guard(format!("the queue still holds {holds}: {cure}"))
 }
 

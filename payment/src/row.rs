@@ -55,11 +55,13 @@ pub enum Reason {
     NotIssued = 11,
     /// The node that proves it had not claimed the record.
     NotClaimed = 12,
+    /// It was a dead letter, and treasurers gave it up.
+    Purged = 13,
 }
 
 impl Reason {
     /// The names in reports and counters: frozen.
-    pub(crate) const NAMES: [(Reason, &'static str); 10] = [
+    pub(crate) const NAMES: [(Reason, &'static str); 11] = [
         (Reason::KeyRevoked, "key_revoked"),
         (Reason::KeyUnlisted, "key_unlisted"),
         (Reason::Closed, "closed"),
@@ -70,12 +72,13 @@ impl Reason {
         (Reason::NotInPlan, "not_in_plan"),
         (Reason::NotIssued, "not_issued"),
         (Reason::NotClaimed, "not_claimed"),
+        (Reason::Purged, "purged"),
     ];
 
     /// Returns true if an honest user's opening is never turned down for this.
     pub(crate) fn is_suspicious(self) -> bool {
-        use Reason::{Closed, KeyRevoked, KeyUnlisted, Refused};
-        !matches!(self, KeyRevoked | KeyUnlisted | Closed | Refused)
+        use Reason::{Closed, KeyRevoked, KeyUnlisted, Purged, Refused};
+        !matches!(self, KeyRevoked | KeyUnlisted | Closed | Refused | Purged)
     }
 
     pub fn code(self) -> &'static str {
@@ -269,7 +272,7 @@ mod tests {
         for length in 0..good.len() {
             assert!(Row::decode(sample().packet, &good[..length]).is_err());
         }
-        for (place, value) in [(0, 2), (1, 0), (1, 4), (1, 1), (2, 0), (2, 1), (2, 13), (31, 0x7f)] {
+        for (place, value) in [(0, 2), (1, 0), (1, 4), (1, 1), (2, 0), (2, 1), (2, 14), (31, 0x7f)] {
             let mut bad = good.to_vec();
             bad[place] = value;
             assert!(Row::decode(sample().packet, &bad).is_err(), "byte {place} = {value}");

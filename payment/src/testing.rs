@@ -139,7 +139,7 @@ impl Scene {
     }
 
     pub async fn report(&self) -> Report {
-        reconcile(&self.sources(Injector::default())).await.expect("no faults here")
+        reconcile(&self.sources(Injector::default()), [].into()).await.expect("no faults here")
     }
 
     pub async fn clean_report(&self, when: &str) -> Report {

@@ -283,6 +283,11 @@ impl QueueClient {
     pub async fn redrive(&self, request: pb::RedriveRequest) -> Result<pb::RedriveReply, QueueError> {
         self.ask(request.partition, Effect::Idempotent, request, rpc!(redrive)).await
     }
+
+    /// Gives dead letters of a partition up for good.
+    pub async fn purge(&self, request: pb::PurgeRequest) -> Result<pb::PurgeReply, QueueError> {
+        self.ask(request.partition, Effect::Idempotent, request, rpc!(purge)).await
+    }
 }
 
 /// The members of the queue, calls to the leader of a partition, and partitions that are left alone.

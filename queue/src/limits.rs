@@ -23,6 +23,8 @@ pub const SCOPE_LEN_MAX: usize = 64;
 pub const SCOPES_PER_ROUTE_MAX: usize = 1024;
 /// Most messages, or receipts, in one request to one partition.
 pub const BATCH_LEN_MAX: usize = 1024;
+/// Most dead letters that one purge of a partition names: a journal has a line for them.
+pub const PURGE_LEN_MAX: usize = 200;
 /// Most bytes of keys, ids and bodies in one request to one partition.
 pub const BATCH_BYTES_MAX: usize = 1024 * 1024;
 /// Longest reason kept with a dead letter, bytes; longer ones are cut.

@@ -1,11 +1,11 @@
-//! The replicated machine of one partition: accept, settle, bury, redrive.
+//! The replicated machine of one partition: accept, settle, bury, redrive, purge.
 //!
 //! ```text
 //!                enqueue               ack
 //!     (dedup, caps) ------->  live  ------------> tombstone
-//!                             |    ^
-//!      return, worn out      v    |  redrive
-//!                              dead
+//!                             |    ^                  ^
+//!      return, worn out       v    |  redrive         | purge
+//!                              dead ------------------'
 //! ```
 //! Leases live on the leader, in memory. A command that settles a message names its lease, and is
 //! refused unless the leadership that gave the lease is the one that proposed the entry. So a deposed
@@ -25,7 +25,7 @@ use world::mutant::{Mutant, armed};
 
 use crate::api::NewMessage;
 use crate::backlog::{Backlog, Header};
-use crate::limits::{BATCH_BYTES_MAX, BATCH_LEN_MAX, check_message, cut_reason};
+use crate::limits::{BATCH_BYTES_MAX, BATCH_LEN_MAX, PURGE_LEN_MAX, check_message, cut_reason};
 use crate::partitioner::partition_of;
 use crate::receipt::{LeadershipEpoch, LeaseId, Receipt};
 use crate::table;
@@ -33,8 +33,8 @@ use crate::wire::pb::command::Change;
 use crate::wire::pb::enqueue_result::Outcome;
 use crate::wire::pb::reply::Kind;
 use crate::wire::pb::{
-    Accepted, Command, Duplicate, EnqueueReply, EnqueueRequest, Known, Queued, RedriveReply, RedriveRequest,
-    Reply, Return, Route, Settled, Tally,
+    Accepted, Command, Duplicate, EnqueueReply, EnqueueRequest, Known, PurgeReply, Queued, RedriveReply,
+    RedriveRequest, Reply, Return, Route, Settled, Tally,
 };
 
 mod route;
@@ -164,6 +164,7 @@ impl QueueMachine {
         let done: Result<Vec<bool>, EngineError> = match change {
             Change::Enqueue(request) => return self.enqueue(txn, at, request),
             Change::Redrive(request) => return self.redrive(txn, at, &request),
+            Change::Purge(request) => return self.purge(txn, request.seqs),
             Change::Ack(acks) => acks.receipts.iter().map(|receipt| self.ack(txn, at, receipt)).collect(),
             Change::GiveBack(back) => {
                 back.returns.into_iter().map(|back| self.give_back(txn, at, back)).collect()
@@ -267,6 +268,23 @@ impl QueueMachine {
             self.insert_live(txn, &Queued { attempts, deliver_at_ms, dead_ms, reason, ..letter });
         }
         Ok(Kind::Redriven(RedriveReply { count, next }))
+    }
+
+    fn purge(&mut self, txn: &mut Txn<'_>, named: Vec<u64>) -> Result<Kind, EngineError> {
+        if PURGE_LEN_MAX < named.len() {
+            return Ok(Kind::Refused(format!("a purge names at most {PURGE_LEN_MAX} dead letters")));
+        }
+        let mut seqs = Vec::new();
+        for seq in named {
+            if txn.get(&table::dead_key(seq))?.is_some() {
+                txn.delete(table::dead_key(seq));
+                // No leadership gives this lease.
+                txn.put(table::acked_key(seq), store(&LeaseId::default()));
+                (self.tally.dead, self.tally.acked) = (self.tally.dead - 1, self.tally.acked + 1);
+                seqs.push(seq);
+            }
+        }
+        Ok(Kind::Purged(PurgeReply { seqs }))
     }
 
     fn is_live(&self, receipt: &Receipt) -> bool {

@@ -36,8 +36,8 @@ use crate::receipt::{LeadershipEpoch, Receipt};
 use crate::wire::pb::command::Change;
 use crate::wire::pb::reply::Kind;
 use crate::wire::pb::{
-    Command, Known, PauseRequest, PeekReply, PeekRequest, RedriveReply, RedriveRequest, Reply, Route,
-    TraceReply, TraceRequest, Traced,
+    Command, Known, PauseRequest, PeekReply, PeekRequest, PurgeReply, PurgeRequest, RedriveReply,
+    RedriveRequest, Reply, Route, TraceReply, TraceRequest, Traced,
 };
 use crate::wire::{PartitionError, ms};
 
@@ -229,6 +229,13 @@ impl Partition {
     pub(crate) async fn redrive(&self, request: RedriveRequest) -> Result<RedriveReply, PartitionError> {
         match self.propose(Change::Redrive(request)).await? {
             Kind::Redriven(reply) => Ok(reply),
+            other => Err(unexpected(&other)),
+        }
+    }
+
+    pub(crate) async fn purge(&self, request: PurgeRequest) -> Result<PurgeReply, PartitionError> {
+        match self.propose(Change::Purge(request)).await? {
+            Kind::Purged(reply) => Ok(reply),
             other => Err(unexpected(&other)),
         }
     }

@@ -106,6 +106,11 @@ impl Queue for Service {
         Ok(Response::new(self.partition(request.partition)?.redrive(request).await?))
     }
 
+    async fn purge(&self, request: Request<pb::PurgeRequest>) -> Answer<pb::PurgeReply> {
+        let request = request.into_inner();
+        Ok(Response::new(self.partition(request.partition)?.purge(request).await?))
+    }
+
     async fn trace(&self, request: Request<pb::TraceRequest>) -> Answer<pb::TraceReply> {
         let request = request.into_inner();
         Ok(Response::new(self.partition(request.partition)?.trace(&request).await?))

@@ -2,9 +2,9 @@
 //! receipts are in the KV.
 //!
 //! ```sh
-//! hongbao dev up --insecure                 # three zones on this machine; over TLS: `world::net::TlsNet`
-//! cargo run -p tests --example shop 7000    # the cluster's base port; a second run ends with the same receipts
-//! hongbao dev down
+//! hongbao dev up --dir dev                 # three zones on this machine
+//! cargo run -p tests --example shop dev    # a second run ends with the same receipts
+//! hongbao dev down --dir dev
 //! ```
 //! ```text
 //!   customer --order--> queue --lease--> worker --receipt and pot, in one unit--> KV
@@ -16,20 +16,17 @@
 //! Not here: several workers. More of them may run at the same time as they are.
 
 use std::error::Error;
-use std::sync::Arc;
+use std::path::PathBuf;
 use std::time::Duration;
 
+use admin::clients;
+use admin::config::Cluster;
 use bytes::Bytes;
 use kvsvr::api::{DataKey, DataOp, Kv, KvError, Unit, UnitOutcome};
 use queue::api::{NackCause, NewMessage, Queue};
-use queue::client::QueueClient;
-use world::NodeId;
-use world::net::{Net, TcpNet};
 
 const CUSTOMERS: [&str; 5] = ["ann", "bob", "cat", "dan", "eve"];
 const STOCK: usize = 3;
-/// Data groups of the KV and partitions of the queue, as `hongbao dev up` makes them.
-const GROUPS: u32 = 2;
 /// Time after which an order that a worker neither acked nor gave back goes to another one.
 const LEASE: Duration = Duration::from_secs(10);
 
@@ -79,16 +76,12 @@ async fn work(kv: &dyn Kv, orders: &dyn Queue) -> Result<(), Box<dyn Error>> {
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
-    let port: u16 = std::env::args().nth(1).map_or(Ok(7000), |port| port.parse())?;
-    // One address of each zone; the clients find out who leads, and go on when a zone is lost.
-    let nodes = [("a1", port), ("b1", port + 10), ("c1", port + 20)];
-    let endpoints: Vec<(NodeId, String)> = nodes
-        .iter()
-        .map(|(node, port)| (node.parse().expect("a node's name"), format!("127.0.0.1:{port}")))
-        .collect();
-    let net: Arc<dyn Net> = Arc::new(TcpNet);
-    let orders = QueueClient::new(&net, GROUPS, &endpoints)?;
-    let kv = kvsvr::client::Client::new(net, kvsvr::client::ClientConfig::new(endpoints, GROUPS));
+    let dir = PathBuf::from(std::env::args().nth(1).ok_or("name the directory of a dev cluster")?);
+    let cluster = Cluster::load(&dir.join("cluster.toml"))?;
+    // Only nodes may enqueue and write, so the shop borrows the certificate of one.
+    let net = cluster.net_of("a1")?;
+    // The clients find out who leads, and go on when a zone is lost.
+    let (orders, kv) = (clients::queue(&cluster, &net, None)?, clients::kv(&cluster, &net, None));
 
     // Ann has no patience and orders twice.
     for customer in CUSTOMERS.into_iter().chain(["ann"]) {

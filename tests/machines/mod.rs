@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use serde_json::json;
 use tests::zones::{host, inside, wire};
-use tests::{Background, NODES, ask, bearer, here, operate, path, program, run, within};
+use tests::{Background, Endpoint, NODES, bearer, here, operate, path, program, run, within};
 
 /// In memory, and gone with the test's namespaces.
 const OPERATOR: &str = "/run/operator";
@@ -82,7 +82,7 @@ fn the_readme_leads_from_three_bare_machines_to_a_running_event() {
     let (tls, bearer) = (Path::new(&dir).join("tls"), bearer(&token));
     let ask = |node: &str, call: &str, body: &str| {
         let (address, request) = (format!("{node}.example.org:7001"), format!("POST /v1/{call}"));
-        ask(Some(&tls), &address, &request, &[&bearer], body).json()
+        Endpoint { address, tls: Some(tls.clone()) }.ask(&request, &[&bearer], body).json()
     };
     let ticket = within(WON_WITHIN, "a packet is won", || {
         ask("a1", "shake", "{}").1["ticket"].as_str().map(str::to_owned)

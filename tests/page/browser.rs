@@ -12,9 +12,10 @@ use tests::{Background, path, within};
 /// Two slow cores also run three zones.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// As any user, root among them, on any machine; names of other machines are not known.
+/// As any user, root among them, on any machine; names of other machines are not known, nor is the cluster's authority.
 const OPTIONS: &str = "--headless=new --no-sandbox --disable-gpu --disable-dev-shm-usage --no-first-run \
-                       --disable-background-networking --disable-component-update --remote-debugging-pipe";
+                       --disable-background-networking --disable-component-update --remote-debugging-pipe \
+                       --ignore-certificate-errors";
 
 pub struct Browser {
     input: ChildStdin,

@@ -46,7 +46,7 @@ fn a_person_shakes_and_opens_and_is_credited_although_the_zone_fails_meanwhile()
     let dir = tempfile::tempdir().expect("a temporary directory");
     // As a command leaves it that is stopped half-way.
     std::fs::create_dir_all(dir.path().join("party/build/keys")).expect("writable");
-    let mut cluster = DevCluster::up_in(dir, &["--base-port", &port, "--demo-event", "--insecure"]);
+    let mut cluster = DevCluster::up_in(dir, &["--base-port", &port, "--demo-event"]);
     publish_pictures(&cluster);
     let pages = ["a1", "b1"].map(|node| cluster.field(node, "page"));
     let mut browser = Browser::start();

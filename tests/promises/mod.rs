@@ -33,7 +33,6 @@ use tests::zones::{Zones, inside};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 use world::clock::SystemClock;
-use world::net::{Net, TcpNet};
 use world::rng::Seed;
 use world::{Clock, NodeId};
 
@@ -65,7 +64,8 @@ struct Party {
 
 impl Party {
     async fn of(zones: &Zones, seed: Seed) -> Party {
-        let (net, mut etcd): (Arc<dyn Net>, _) = (Arc::new(TcpNet), Vec::new());
+        // Only nodes write the system group.
+        let (net, mut etcd) = (crate::tls::net(&zones.tls_dir(), "a1"), Vec::new());
         for address in &zones.addresses {
             etcd.push(Etcd::at(&net, &address.etcd).await);
         }

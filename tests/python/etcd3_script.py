@@ -1,6 +1,6 @@
 """What a program written against etcd with the `etcd3` package does, at all zones in turn.
 
-Usage: etcd3_script.py HOST:PORT HOST:PORT HOST:PORT
+Usage: etcd3_script.py TLS_DIR HOST:PORT HOST:PORT HOST:PORT
 Every step asserts; the last line printed is "all is well".
 """
 
@@ -12,13 +12,15 @@ import time
 
 import etcd3
 
-ADDRESSES = [address.rsplit(":", 1) for address in sys.argv[1:]]
+ADDRESSES = [address.rsplit(":", 1) for address in sys.argv[2:]]
+FILES = {"ca_cert": "ca.crt", "cert_cert": "person.crt", "cert_key": "person.key"}
+CERTIFICATES = {option: f"{sys.argv[1]}/{file}" for option, file in FILES.items()}
 assert len(ADDRESSES) == 3, __doc__
 
 
 def connect(number, **more):
     host, port = ADDRESSES[number % 3]
-    return etcd3.client(host=host, port=int(port), timeout=10, **more)
+    return etcd3.client(host=host, port=int(port), timeout=10, **CERTIFICATES, **more)
 
 
 def keys_and_transactions():

@@ -19,6 +19,8 @@ pub mod pb {
 use pb::reply::Body;
 use pb::request::Call;
 
+world::hidden!(pb::Hello, pb::Welcome, pb::Open, pb::Packet);
+
 /// Format that the first request names.
 pub const FORMAT: u32 = 1;
 pub const MESSAGE_BYTES_MAX: usize = 16 << 10;
@@ -171,5 +173,20 @@ mod tests {
         check(0, 0, Body::State(state), "09 6a 07 08 01 18 02 20 c8 01");
         let credited = Body::Credited(pb::Credited { packet_id: text("p"), amount_fen: 300 });
         check(0, 0, credited, "08 72 06 0a 01 70 10 ac 02");
+    }
+
+    #[test]
+    fn no_session_and_no_ticket_is_shown() {
+        use crate::wire::{OpenRequest, Shaken};
+        let (token, ticket) = (|| "777".to_owned(), || b"777".to_vec().into());
+        let (hello, open) = (pb::Hello { format: 1, token: token() }, pb::Open { ticket: ticket() });
+        let welcome = pb::Welcome { token: token(), ..pb::Welcome::default() };
+        let packet = pb::Packet { ticket: ticket(), ..pb::Packet::default() };
+        let won = Shaken::Packet { ticket: [77; _], kind: None, page: None, history: String::new() };
+        let shown = format!(
+            "{hello:?} {open:?} {welcome:?} {packet:?} {won:?} {:?}",
+            OpenRequest { ticket: token() }
+        );
+        assert!(!shown.contains("77"), "{shown}");
     }
 }

@@ -36,11 +36,13 @@ pub struct ShakeRequest {
     pub resources: u32,
 }
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Serialize, Deserialize)]
 pub struct OpenRequest {
     /// As [`ticket_text`] writes it.
     pub ticket: String,
 }
+
+world::hidden!(OpenRequest);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -53,7 +55,7 @@ pub enum ClosedReason {
 }
 
 /// Result of a shake.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "outcome", rename_all = "lowercase")]
 pub enum Shaken {
     Packet {
@@ -81,6 +83,17 @@ pub enum Shaken {
         #[serde(skip_serializing_if = "Option::is_none")]
         next_slot_at: Option<Timestamp>,
     },
+}
+
+impl std::fmt::Debug for Shaken {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Shaken::Packet { kind, page, .. } => {
+                f.debug_struct("Packet").field("kind", kind).field("page", page).finish_non_exhaustive()
+            }
+            other => f.write_str(&serde_json::to_string(other).map_err(|_| std::fmt::Error)?),
+        }
+    }
 }
 
 impl Shaken {

@@ -5,6 +5,8 @@ use kvsvr::testing::LocalKv;
 use proptest::prelude::*;
 use ticket::control::{BootRecord, ClaimKind, ReturnRecord, ZoneState, claims_prefix, encode};
 
+use ticket::control::{boot_key, zone_key};
+
 use super::*;
 use crate::claimer::give_back;
 use crate::records::{self, Versioned};
@@ -259,13 +261,14 @@ fn the_lead_is_a_hundredth_of_the_slot_within_bounds() {
     assert_eq!(leads, [200, 600, 2_000, 8_000]);
 }
 
-#[test]
-fn a_claim_depends_on_its_absence_the_event_the_boot_record_and_the_zone() {
+#[tokio::test]
+async fn a_claim_depends_on_its_absence_the_event_the_boot_record_and_the_zone() {
     let key = |text: String| bytes::Bytes::from(text);
     let event = Versioned { record: testkit::event(&[]), revision: 7 };
-    let boot = Versioned { record: BootRecord { format: FORMAT, boot_epoch: 3 }, revision: 9 };
+    let (kv, boot) = (LocalKv::new(1), encode(&BootRecord { format: FORMAT, boot_epoch: 3 }));
+    kv.put(boot_key(node("b1")).as_bytes(), &boot).await.expect("put");
     let target = FreeRange { place: place(1, 5, 0), to: 8 };
-    let view = View { event: Some(event), zone: None, boot: Some(boot) };
+    let view = View { event: Some(event), ..View::read(&kv, node("b1")).await.expect("read") };
     let ClaimIntent { record, compares, .. } =
         intent(node("b1"), target, 10, &view, UnixMs(1)).expect("all is known");
     assert_eq!(
@@ -273,7 +276,7 @@ fn a_claim_depends_on_its_absence_the_event_the_boot_record_and_the_zone() {
         [
             Compare::Absent(key(target.place.key(BUILD))),
             Compare::ModRevision(key(EVENT_KEY.to_owned()), 7),
-            Compare::ModRevision(key(boot_key(node("b1"))), 9),
+            Compare::Value(key(boot_key(node("b1"))), boot.into()),
             Compare::Absent(key(zone_key(node("b1").zone()))),
         ]
     );

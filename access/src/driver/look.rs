@@ -7,7 +7,9 @@ use std::time::Duration;
 
 use kvsvr::api::Kv;
 use serde::de::DeserializeOwned;
-use ticket::control::{RESOURCES_KEY, SESSIONS_KEY};
+use ticket::control::{RESOURCES_KEY, SESSIONS_KEY, key_list_key};
+use ticket::id::BuildId;
+use ticket::keys::KeyList;
 use ticket::resources::ResourceRecord;
 use ticket::sessions::SessionRecord;
 use tokio::sync::{Notify, watch};
@@ -21,6 +23,8 @@ pub(super) struct Look {
     pub view: Result<View, String>,
     pub resources: Result<Option<Arc<ResourceRecord>>, String>,
     pub sessions: Result<Option<Arc<SessionRecord>>, String>,
+    /// True if the keys of a node have leaked.
+    pub has_leak: Result<bool, String>,
     /// Uptime at its end.
     pub at: Duration,
 }
@@ -32,21 +36,33 @@ pub(super) async fn keep_looking(
     outdated: Arc<Notify>,
     looks: watch::Sender<Option<Look>>,
 ) {
+    let mut build = None;
     loop {
         let next = tokio::time::sleep(poll);
-        let (view, resources, sessions) = tokio::join!(
+        let (view, resources, sessions, mut has_leak) = tokio::join!(
             View::read(&*kv, node),
             read(&*kv, RESOURCES_KEY, "versions of resources"),
             read(&*kv, SESSIONS_KEY, "session keys"),
+            read_leak(&*kv, build),
         );
+        let active = view.as_ref().map_or(build, |view| view.event.as_ref().map(|seen| seen.record.build));
+        if active != build {
+            (build, has_leak) = (active, read_leak(&*kv, active).await);
+        }
         let view = view.map_err(|error| format!("the store cannot be read: {error}"));
-        looks.send_replace(Some(Look { view, resources, sessions, at: clock.uptime() }));
+        looks.send_replace(Some(Look { view, resources, sessions, has_leak, at: clock.uptime() }));
         tokio::select! {
             biased;
             () = outdated.notified() => {}
             () = next => {}
         }
     }
+}
+
+async fn read_leak(kv: &dyn Kv, build: Option<BuildId>) -> Result<bool, String> {
+    let Some(build) = build else { return Ok(false) };
+    let list = read::<KeyList>(kv, &key_list_key(build), "revoked keys").await?;
+    Ok(list.is_some_and(|list| !list.nodes.is_empty()))
 }
 
 async fn read<T: DeserializeOwned>(kv: &dyn Kv, key: &str, what: &str) -> Result<Option<Arc<T>>, String> {

@@ -67,6 +67,7 @@ pub(crate) const UNAUTHORIZED: Refusal = never("unauthorized", "A valid session 
 const TOKEN_EXPIRED: Refusal = never("token_expired", "The session token has expired: log in again.");
 /// The store has not told which sessions count.
 const STARTING: Refusal = later("unavailable", "This node is starting: try again in a moment.");
+const SHOW_AGAIN: Refusal = later("unavailable", "The session has to be checked anew: connect again.");
 const TOO_MANY_ATTEMPTS: Refusal = later(
     "too_many_attempts",
     "Too many invalid session tokens came from this address: try again in a moment.",
@@ -246,9 +247,16 @@ impl Edge {
         session
     }
 
-    /// Checks that a session which was valid still is.
-    pub(crate) fn check(&self, session: &Session) -> Result<(), Refusal> {
-        check(session, &self.node.status.load(), self.clock.now())
+    /// Returns true while countersignatures count.
+    pub(crate) fn trusts(&self) -> bool {
+        self.node.status.load().trusts
+    }
+
+    /// Checks that a session which was valid still is. One that was read while countersignatures counted has to be shown
+    /// again when they do not.
+    pub(crate) fn check(&self, session: &Session, trusted: bool) -> Result<(), Refusal> {
+        let known = self.node.status.load();
+        if trusted && !known.trusts { Err(SHOW_AGAIN) } else { check(session, &known, self.clock.now()) }
     }
 
     /// Serves a shake, for the router and the fast path.
@@ -313,6 +321,7 @@ impl Edge {
 /// Sessions whose tokens were found genuine: a user who shakes a hundred times has the signature checked once, at one
 /// node, whose countersignature the others know. For clients that do not use it, each node remembers the tokens that it
 /// has checked. Those that are not genuine are not kept: they must not be able to push others out.
+/// All access nodes can countersign, so that counts for nothing once the keys of any node are revoked.
 struct Sessions {
     cluster: String,
     countersigner: Countersigner,
@@ -340,7 +349,9 @@ impl Sessions {
     ) -> Result<(Session, Option<String>), Refusal> {
         let now = clock.now();
         let valid = |session: Session, renewed| check(&session, known, now).map(|()| (session, renewed));
-        if let Some(session) = self.countersigner.read(token) {
+        if known.trusts
+            && let Some(session) = self.countersigner.read(token)
+        {
             return valid(session, None);
         }
         // Nodes may have had another key when they countersigned it.

@@ -13,7 +13,7 @@ use world::NodeId;
 
 use crate::cipher::{LANES, RecordCipher, Secret};
 use crate::id::{BuildId, KeyId, PacketId, SlotNo};
-use crate::keys::slots::SlotKeys;
+use crate::keys::slots::{SealedSlots, SlotKeys};
 use crate::keys::{BuildSecret, KeyList, KeyRefusal};
 use crate::limits::RECORD_LEN;
 use crate::money::Fen;
@@ -74,6 +74,14 @@ impl OpenKeyring {
         for ((key, place), data_key) in places.zip(&keys.data) {
             *place = Some(Arc::new(RecordCipher::new(data_key, self.build, key)));
         }
+        ring
+    }
+
+    /// Returns the same keyring without the data keys of a slot.
+    #[must_use]
+    pub fn without_slot(&self, sealed: &SealedSlots, slot: SlotNo) -> OpenKeyring {
+        let mut ring = self.clone();
+        ring.ciphers.get_mut(sealed.places(slot)).unwrap_or_default().fill(None);
         ring
     }
 

@@ -29,3 +29,15 @@ pub mod wrap;
 
 pub use clock::{Clock, UnixMs};
 pub use topology::{Epoch, GroupId, NodeId, ZoneId};
+
+/// Implements `Debug` for types that hold a secret: it shows their name only.
+#[macro_export]
+macro_rules! hidden {
+    ($($secret:ty),+) => {$(
+        impl std::fmt::Debug for $secret {
+            fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                f.write_str(concat!(stringify!($secret), "(secret)"))
+            }
+        }
+    )+};
+}

@@ -70,8 +70,8 @@ const ROWS: &[(PortKind, Right, &str, &[&str])] = &[
     (Peers, Certified(&[Opener], Some(Operator)), QUEUE, &["Trace"]),
     (Peers, Certified(&[Control], Some(Operator)), QUEUE, &["Peek"]),
     (Peers, Certified(&[Control], Some(Viewer)), QUEUE, &["Stats"]),
-    // People ask the admin port for it, which writes it down.
-    (Peers, Certified(&[Control], None), QUEUE, &["Redrive"]),
+    // People ask the admin port for these, which writes that down.
+    (Peers, Certified(&[Control], None), QUEUE, &["Redrive", "Purge"]),
     (Peers, VOTERS, QUEUE, &["Pause"]),
 
     (Etcd, Keys, "etcdserverpb.KV", &["Range", "Put", "DeleteRange", "Txn"]),
@@ -117,6 +117,7 @@ const ROWS: &[(PortKind, Right, &str, &[&str])] = &[
     (Admin, Command(Operator), "POST", &["/v1/event", "/v1/sessions", "/v1/resources"]),
     (Admin, Command(Treasurer), "PUT", &["/v1/event", "/v1/people"]),
     (Admin, Command(Treasurer), "POST", &["/v1/builds/*/keys/activate", "/v1/money", "/v1/approvals/*"]),
+    (Admin, Command(Treasurer), "POST", &["/v1/queue/purge"]),
 
     (Edge, Session, "POST", &["/v1/shake", "/v1/open"]),
     (Edge, Session, "GET", &["/v1/packets", "/v1/resources/manifest"]),

@@ -22,10 +22,15 @@ use zeroize::Zeroizing;
 use crate::Clock;
 use crate::clock::SystemClock;
 
+/// Cure for a key that cannot be read.
+pub const CURE: &str = "if it is wrapped, name a command in HONGBAO_UNWRAP, or as a node's unwrap_command";
+
 const WRAP_VARIABLE: &str = "HONGBAO_WRAP";
 const UNWRAP_VARIABLE: &str = "HONGBAO_UNWRAP";
 /// Less than a pipe holds, so that it is written before the answer is read.
 const WRAPPED_BYTES_MAX: usize = 16 << 10;
+/// Longest token that is not wrapped. Ours have 64 hex digits, and whatever wraps them makes them longer.
+const TOKEN_BYTES_MAX: usize = 64;
 /// Seconds that a node's command may take. People may need longer for a passphrase.
 const NODE_SECONDS_MAX: &str = "10";
 /// Pauses after a command has failed; each is twice the one before.
@@ -57,6 +62,12 @@ struct Failure {
     reason: String,
 }
 
+impl Failure {
+    fn pauses(&self, clock: &dyn Clock) -> bool {
+        clock.uptime() < self.uptime + self.pause
+    }
+}
+
 impl Unwrapper {
     fn open(&self, command: &mut Command, file: &[u8], clock: &dyn Clock) -> io::Result<Text> {
         let known = || self.known.lock().get(file).cloned();
@@ -72,12 +83,12 @@ impl Unwrapper {
             return Ok(text);
         }
         let last = self.failures.lock().get(file).cloned();
-        if let Some(last) = last.as_ref().filter(|last| clock.uptime() < last.uptime + last.pause) {
+        if let Some(last) = last.as_ref().filter(|last| last.pauses(clock)) {
             return Err(io::Error::other(last.reason.clone()));
         }
         let pause = last.map_or(PAUSE_MIN, |last| (2 * last.pause).min(PAUSE_MAX));
         let reason = match run("unwraps", command, file) {
-            Ok(text) if is_plain(&text) => {
+            Ok(text) if is_plain(&text) && !text.trim_ascii().is_empty() => {
                 self.known.lock().insert(file.to_vec(), text.clone());
                 return Ok(text);
             }
@@ -110,16 +121,17 @@ pub fn is_wanted() -> bool {
     variable(WRAP_VARIABLE).is_some()
 }
 
-/// Returns true for a file that shows its key: one of ours, or one in PEM.
+/// Returns true for a file that shows its key: one of ours, one in PEM, or a token.
 pub fn is_plain(file: &[u8]) -> bool {
-    [&b"hongbao-key-"[..], b" KEY-----"].iter().any(|mark| file.windows(mark.len()).any(|part| part == *mark))
+    let has = |mark: &[u8]| file.windows(mark.len()).any(|part| part == mark);
+    file.trim_ascii().len() <= TOKEN_BYTES_MAX || has(b"hongbao-key-") || has(b" KEY-----")
 }
 
 /// Returns the file for another's key: what `command` makes of its text, or without one the text.
 pub fn wrapped_by(command: Option<&str>, text: &str) -> io::Result<Text> {
     let Some(command) = command else { return Ok(Zeroizing::new(text.as_bytes().to_vec())) };
     let file = run("wraps", Command::new("sh").args(["-c", command]), text.as_bytes())?;
-    if is_plain(&file) || !(1..=WRAPPED_BYTES_MAX).contains(&file.len()) {
+    if is_plain(&file) || WRAPPED_BYTES_MAX < file.len() {
         let cure = "it has to read standard input, encrypt it, and write standard output";
         return Err(io::Error::other(format!("the command that wraps keys gives no wrapped key: {cure}")));
     }
@@ -138,16 +150,41 @@ pub fn wrapped(text: &str) -> io::Result<Text> {
 
 /// Returns the text of a key file. One that is plain, or for which no command is named, stays as it is.
 pub fn unwrapped(file: &[u8]) -> io::Result<Text> {
+    match command_for(file) {
+        Some(mut command) => PROCESS.open(&mut command, file, &*CLOCK),
+        None => Ok(Zeroizing::new(file.to_vec())),
+    }
+}
+
+/// Returns true if [`unwrapped`] waits for no command. Otherwise the command runs on a thread of its own, so that a later
+/// call may: for callers that others wait for.
+pub fn is_at_hand(file: &[u8]) -> bool {
+    let Some(mut command) = command_for(file).filter(|_| !PROCESS.known.lock().contains_key(file)) else {
+        return true;
+    };
+    let pauses = PROCESS.failures.lock().get(file).is_some_and(|last| last.pauses(&*CLOCK));
+    if !pauses && !PROCESS.turn.is_locked() {
+        let file = file.to_vec();
+        // Without a thread the next call tries again.
+        let _ = std::thread::Builder::new().name("unwrap".to_owned()).spawn(move || {
+            if let Err(error) = PROCESS.open(&mut command, &file, &*CLOCK) {
+                tracing::warn!(%error, "a new key cannot be used yet");
+            }
+        });
+    }
+    false
+}
+
+fn command_for(file: &[u8]) -> Option<Command> {
     let of_node = PROCESS.node_command.lock().clone();
     let command = of_node.clone().or_else(|| variable(UNWRAP_VARIABLE));
-    let Some(command) = command.filter(|_| !is_plain(file) && file.len() <= WRAPPED_BYTES_MAX) else {
-        return Ok(Zeroizing::new(file.to_vec()));
-    };
+    let command = command.filter(|_| !is_plain(file) && file.len() <= WRAPPED_BYTES_MAX)?;
     let mut shell = Command::new(if of_node.is_some() { "timeout" } else { "sh" });
     if of_node.is_some() {
         shell.args(["--signal=KILL", NODE_SECONDS_MAX, "sh"]);
     }
-    PROCESS.open(shell.args(["-c", &command]), file, &*CLOCK)
+    shell.args(["-c", &command]);
+    Some(shell)
 }
 
 /// Runs a command on `input`. Its complaints go where ours go; its words, which may hold a PIN, go nowhere.

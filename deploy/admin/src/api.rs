@@ -93,7 +93,7 @@ pub struct MachineReport {
     pub disk_free_bytes: u64,
     /// Median time to make a small file durable, with its folder.
     pub sync_us: u64,
-    /// Keys of builds that lie on its disk unwrapped.
+    /// Keys that lie on its disk unwrapped.
     pub plain_keys: usize,
 }
 
@@ -280,6 +280,22 @@ pub struct KeysRequest {
     pub reason: String,
     #[serde(default)]
     pub dry_run: bool,
+}
+
+/// The first dead letters of each partition, to be given up.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct PurgeRequest {
+    /// Nothing is purged if they are others by now.
+    pub letters: Letters,
+    pub reason: String,
+}
+
+/// Some dead letters: the digest of their partitions and numbers, and what they say they are worth.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Letters {
+    pub digest: Digest,
+    pub stake: Stake,
 }
 
 pub type SessionsReport = Versioned<SessionRecord>;

@@ -14,7 +14,7 @@ use ticket::sign::VerifyingKey;
 use world::disk::{Disk, RealDisk};
 use world::net::{IDLE_TIMEOUT_MS, Net, TcpNet, Tls, TlsNet};
 use world::subject::{NodeRole, Subject, is_name};
-use world::{GroupId, NodeId, ZoneId};
+use world::{GroupId, NodeId, ZoneId, wrap};
 
 use crate::error::{Context, ErrorKind, OpError, Result};
 
@@ -60,7 +60,7 @@ pub struct Cluster {
     /// Treasurers who have to agree on what moves or ends money: 2, or 1 where there is a single one.
     #[serde(default = "two")]
     pub treasurers: u8,
-    /// Authenticates the claim histories users carry, in a file: the same on every node that they call.
+    /// Authenticates the claim histories users carry, in a file: the same on every node that issues packets.
     pub history_key_file: Option<PathBuf>,
     #[serde(default)]
     pub kv: Kv,
@@ -141,7 +141,7 @@ pub struct Node {
     pub admin: String,
     /// The etcd v3 API: for programs.
     pub etcd: String,
-    /// Shell command by which `deploy keys` encrypts this node's keys of a build, from standard input to standard output.
+    /// Shell command that encrypts this node's keys, from standard input to standard output.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub wrap_command: Option<String>,
     /// Shell command by which the node decrypts them.
@@ -228,6 +228,16 @@ fn unreadable(path: &Path, error: &toml::de::Error) -> OpError {
     };
     let error = error.to_string();
     OpError::new(ErrorKind::Invalid, format!("{}: {}{cure}", path.display(), error.trim_end()))
+}
+
+/// Reads a token, a key in hex digits or one in PEM, which may be wrapped. `Denied` when its file cannot be read.
+pub fn read_secret(disk: &dyn Disk, path: &Path) -> Result<String> {
+    let doing = || format!("reading {}", path.display());
+    let text = disk.read(path).and_then(|file| wrap::unwrapped(&file)).context(ErrorKind::Denied, doing())?;
+    let text = str::from_utf8(&text).ok().filter(|_| wrap::is_plain(&text));
+    let text =
+        text.ok_or_else(|| format!("it is no key, nor a token of at most 64 characters; {}", wrap::CURE));
+    Ok(text.context(ErrorKind::Invalid, doing())?.trim().to_owned())
 }
 
 impl Cluster {
@@ -336,6 +346,16 @@ impl Cluster {
         Digest::of(&ticket::control::encode(&same))
     }
 
+    /// Returns the files with the secrets that a node has apart from builds. Who has the history key can shake as anybody,
+    /// so openers have none.
+    pub fn secrets_of(&self, node: &Node) -> Vec<PathBuf> {
+        let history_key = self.history_key_file.iter().filter(|_| node.plays(NodeRole::Access));
+        let in_tls = |name: String| self.tls_dir.as_ref().map(|folder| folder.join(name));
+        let edge_key = in_tls("edge.key".to_owned()).filter(|file| node.has_users() && file.exists());
+        let files = self.admin_token_file.iter().chain(history_key).cloned();
+        files.chain(in_tls(format!("{}.key", node.id))).chain(edge_key).collect()
+    }
+
     pub fn disk_mark(&self) -> &str {
         self.id.as_deref().unwrap_or(&self.name)
     }
@@ -362,10 +382,7 @@ impl Cluster {
     /// Reads the token that operators present, if there is one. `Denied` when its file cannot be read.
     pub fn admin_token(&self, disk: &dyn Disk) -> Result<Option<String>> {
         let Some(path) = &self.admin_token_file else { return Ok(None) };
-        let doing = || format!("reading {}", path.display());
-        let text = disk.read(path).context(ErrorKind::Denied, doing())?;
-        let text = String::from_utf8(text).context(ErrorKind::Invalid, doing())?;
-        Ok(Some(text.trim().to_owned()).filter(|token| !token.is_empty()))
+        Ok(Some(read_secret(disk, path)?).filter(|token| !token.is_empty()))
     }
 
     pub fn zones(&self) -> BTreeSet<ZoneId> {
@@ -413,75 +430,5 @@ impl Cluster {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn text(extra: &str) -> String {
-        let key = ticket::sign::SigningKey::from_bytes([7; 32]).verifying_key().to_text();
-        // A key file ends with a line break; a TOML string must not.
-        let mut text = format!("name = \"t\"\nsession_public_key = \"{}\"\n{extra}\n", key.trim_end());
-        for (at, id) in ["a1", "b1", "c1"].iter().enumerate() {
-            text.push_str(&format!(
-                "[[node]]\nid = \"{id}\"\ndata_dir = \"{id}\"\npeers = \"h:{p}0\"\nedge = \"h:{p}1\"\nadmin = \"h:{p}3\"\netcd = \"h:{p}4\"\nraft = \"h:{p}5\"\n",
-                p = 700 + at
-            ));
-        }
-        text
-    }
-
-    fn check(extra: &str, expected: &str) {
-        let dir = tempfile::tempdir().expect("tempdir");
-        let path = dir.path().join("cluster.toml");
-        std::fs::write(&path, text(extra)).expect("write");
-        match Cluster::load(&path) {
-            Ok(_) => assert_eq!(expected, "", "{extra:?} was accepted"),
-            Err(failure) => {
-                assert_eq!(failure.kind, ErrorKind::Invalid);
-                assert!(!expected.is_empty() && failure.message.contains(expected), "{failure}");
-            }
-        }
-    }
-
-    #[test]
-    fn a_plain_file_is_accepted_and_what_cannot_work_is_not() {
-        check("", "");
-        check("nmae = 1", "unknown field");
-        check("tls_dir = \"tls\"", "");
-        check("resource_public_key = \"a\"", "resource_public_key: expected");
-        check("[kv]\ndata_groups = 0", "kv.data_groups = 0");
-        check("[kv]\ngroups = 1", "delete the line, or correct its name");
-        for (id, peers, expected) in
-            [("a1", "h:1", "listed twice"), ("d1", "h:1", "exactly 3"), ("a2", "h", "host:port")]
-        {
-            let others = "data_dir = \"x\"\nedge = \"h:2\"\nadmin = \"h:3\"\netcd = \"h:4\"";
-            let node = format!("[[node]]\nid = \"{id}\"\npeers = \"{peers}\"\n{others}");
-            check(&node, "Raft has a port of its own");
-            check(&format!("{node}\nraft = \"h:5\""), expected);
-        }
-    }
-
-    #[test]
-    fn each_zone_plays_all_parts_and_its_first_voter_holds_the_groups() {
-        let mut cluster: Cluster = toml::from_str(&text("")).expect("a cluster");
-        let mut other = cluster.nodes[0].clone();
-        (other.id, other.peers, other.edge) = ("a2".parse().expect("a node"), "g:1".into(), "g:2".into());
-        (other.admin, other.etcd, other.raft) = ("g:3".into(), "g:4".into(), "g:5".into());
-        cluster.nodes.push(other);
-        cluster.nodes[0].roles = BTreeSet::from([NodeRole::Access]);
-        assert_eq!(cluster.validate(), Ok(()));
-        assert_eq!(cluster.voters()[0].0, cluster.nodes[3].id);
-        cluster.nodes[3].roles = BTreeSet::from([NodeRole::Voter]);
-        let refused = cluster.validate().expect_err("nobody opens there");
-        assert!(refused.contains("no node of zone a has the role opener"), "{refused}");
-    }
-
-    #[test]
-    fn who_publishes_resources_needs_another_key_than_sessions() {
-        let mut cluster: Cluster = toml::from_str(&text("")).expect("a cluster");
-        cluster.resource_public_key = Some(cluster.session_public_key.clone());
-        assert!(cluster.validate().expect_err("one key for both").contains("act as any user"));
-        let other = ticket::sign::SigningKey::from_bytes([8; 32]).verifying_key();
-        cluster.resource_public_key = Some(other.to_text());
-        assert_eq!(cluster.validate(), Ok(()));
-    }
-}
+#[path = "config_test.rs"]
+mod tests;

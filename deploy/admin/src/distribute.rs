@@ -109,7 +109,7 @@ impl BuildDir {
             let data_keys =
                 data_keys.context(ErrorKind::Invalid, "slots share data keys: build the plan again")?;
             let secrets = (opens.then_some(&seals), settles.then_some(&proofs));
-            files.push(("slots.keys", secret.seal_slots(build, secrets, &data_keys)));
+            files.push(("slots.keys", secret.seal_slots(build, secrets, &[data_keys, vec![0]].concat())));
             let zone_key = secret.zone_key(build, zone.index()).to_text();
             files.push(("zone.key", wrap(&zone_key)?.to_vec()));
         }

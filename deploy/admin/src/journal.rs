@@ -112,6 +112,17 @@ pub struct End {
     pub changes: Vec<String>,
 }
 
+impl End {
+    pub fn of<T>(result: &Result<T>, changes: Vec<String>) -> End {
+        let (outcome, message) = match result {
+            Ok(_) => (Outcome::Done, String::new()),
+            Err(OpError { kind: ErrorKind::Unknown, message }) => (Outcome::Unknown, message.clone()),
+            Err(OpError { message, .. }) => (Outcome::Failed, message.clone()),
+        };
+        End { outcome, message, changes }
+    }
+}
+
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct JournalPage {
     pub head: JournalHead,

@@ -28,7 +28,7 @@ use tokio::time::Instant;
 use world::Clock;
 use world::clock::SystemClock;
 
-use crate::api::{EventRequest, Step};
+use crate::api::{EventRequest, NodeReport, Step};
 use crate::config::Node;
 use crate::connection::{Connected, REPORT_WITHIN};
 use crate::distribute::BuildDir;
@@ -40,6 +40,8 @@ use crate::{clients, event};
 
 /// After this long no opener acts on what it knew: its view is too old, and its last open has ended.
 const OPENERS_STALE_AFTER: Duration = Duration::from_millis(STALE_MS_MAX + 10_000);
+/// Time in which a process writes down what it has issued: a second, and its disk.
+const JOURNALLED_WITHIN: Duration = Duration::from_millis(1_500);
 const ASK_AGAIN_AFTER: Duration = Duration::from_millis(150);
 
 pub struct Money {
@@ -123,9 +125,25 @@ impl Money {
     /// Collects the journals of issue from the nodes that answer, and compares everything.
     pub fn reconcile<'a>(&'a self, connected: &'a Connected) -> BoxFuture<'a, Result<Report>> {
         Box::pin(async move {
-            self.collect_journals(connected).await?;
-            reconcile::reconcile(&self.sources).await.context(ErrorKind::Unavailable, "reconciling")
+            let report = self.compare(connected).await?;
+            if !report.complete || report.missing_journals.is_empty() {
+                return Ok(report);
+            }
+            // The last packets may have been settled before their entries were written.
+            tokio::time::sleep(JOURNALLED_WITHIN).await;
+            self.compare(connected).await
         })
+    }
+
+    async fn compare(&self, connected: &Connected) -> Result<Report> {
+        let (reports, collected) =
+            tokio::join!(connected.reports(&connected.cluster.nodes), self.collect_journals(connected));
+        collected?;
+        let running = |(node, report): (_, Result<NodeReport>)| {
+            Some(Owner { node, boot_epoch: report.ok()?.boot_epoch? })
+        };
+        let report = reconcile::reconcile(&self.sources, reports.into_iter().filter_map(running).collect());
+        report.await.context(ErrorKind::Unavailable, "reconciling")
     }
 
     /// Copies to the build directory what it lacks of the journals. What no node has is missing in the report.

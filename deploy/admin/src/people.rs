@@ -12,6 +12,9 @@ use ticket::id::BuildId;
 use world::UnixMs;
 use world::subject::PersonRole;
 
+use crate::api::Stake;
+use crate::journal::End;
+
 pub const PEOPLE_PREFIX: &str = "hongbao/people/";
 pub const APPROVAL_PREFIX: &str = "hongbao/approval/";
 
@@ -58,16 +61,12 @@ impl Approval {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub enum MoneyStep {
-    /// Pending packets are about to be credited, in spite of findings of these kinds.
-    Credit {
-        accept: Vec<String>,
-    },
-    Credited {
-        packets: u64,
-    },
-    Refunded {
-        fen: u64,
-    },
+    /// Pending packets are about to be credited, in spite of these findings.
+    Credit { accept: Vec<String>, pending: Stake },
+    /// Outcome of crediting.
+    Credited(End),
+    /// Outcome of a refund.
+    Refunded(End),
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]

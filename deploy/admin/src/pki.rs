@@ -125,7 +125,7 @@ impl Authority {
         let file = file.context(ErrorKind::Other, doing)?;
         // The certificate first: what others do not believe yet issues nothing.
         write(&dir.join("ca.crt"), &believed)?;
-        RealDisk.publish(&dir.join("ca.key"), &file).context(ErrorKind::Other, "writing ca.key")?;
+        write(&dir.join("ca.key"), file)?;
         let issuer = Issuer::new(params, key);
         Ok(Authority { dir: dir.to_owned(), cluster: cluster.to_owned(), believed, issuer })
     }
@@ -158,7 +158,7 @@ impl Authority {
         let issued = self.dir.join("issued");
         RealDisk.create_dir_all(&issued).context(ErrorKind::Other, doing())?;
         let number = HEXLOWER.encode(&Digest::of(certificate.der()).0[..4]);
-        write(&issued.join(format!("{name}-{number}.crt")), &certificate.pem())?;
+        write(&issued.join(format!("{name}-{number}.crt")), certificate.pem())?;
         Ok(Issued { certificate_pem: certificate.pem(), key_pem: key.serialize_pem() })
     }
 
@@ -191,16 +191,21 @@ impl Issued {
     /// Writes what `name` needs in the folder that `tls_dir` names: its certificate, its key, and the certificates that
     /// it believes.
     pub fn install(&self, folder: &Path, name: &str, believed: &str) -> Result<()> {
+        self.install_as(self.key_pem.as_bytes(), folder, name, believed)
+    }
+
+    /// Does the same with the file that wrapping has made of the key.
+    pub fn install_as(&self, key: &[u8], folder: &Path, name: &str, believed: &str) -> Result<()> {
         RealDisk.create_dir_all(folder).context(ErrorKind::Other, folder.display())?;
         write(&folder.join("ca.crt"), believed)?;
-        write(&folder.join(format!("{name}.key")), &self.key_pem)?;
+        write(&folder.join(format!("{name}.key")), key)?;
         write(&folder.join(format!("{name}.crt")), &self.certificate_pem)
     }
 }
 
-fn write(path: &Path, text: &str) -> Result<()> {
+fn write(path: &Path, text: impl AsRef<[u8]>) -> Result<()> {
     RealDisk
-        .publish(path, text.as_bytes())
+        .publish(path, text.as_ref())
         .context(ErrorKind::Other, format_args!("writing {}", path.display()))
 }
 

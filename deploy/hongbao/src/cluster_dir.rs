@@ -3,18 +3,20 @@
 //! ```text
 //!   DIR/cluster.toml                        every node's
 //!   DIR/secrets/admin.token                 every node's
-//!               history.key                 of every node that users call: it vouches for their sessions
+//!               history.key                 of every node that issues packets: it vouches for users' sessions
 //!               session.key                 stays here: it signs users' sessions
 //!               resource.key                stays here: it signs what apps download
 //!   DIR/ca/                                 stays here: the authority, which issues certificates
 //!   DIR/tls/ca.crt                          every node's: whom it believes
 //!           a1.crt  a1.key                  a1's own
+//!           edge.crt  edge.key              if they are there: of every node that users call
 //!           person.crt  person.key          stay here: they are the operator's
 //!   DIR/a1/                                 a1's own: secrets of builds; where a1 runs, all its data
 //!   DIR/a1.tar                              a1's bundle: the parts above that are for a1
 //! ```
 //! An unpacked bundle is such a directory again, and `hongbao serve` runs there. The nodes of a dev cluster run in DIR
-//! itself.
+//! itself. A key that only one node needs is wrapped by that node's command, all others by the operators'; in a bundle all
+//! are wrapped by its node's.
 //!
 //! Invariant: a bundle holds nothing that is for other nodes or for operators alone. Files appear whole or not at
 //! all, and only their owner reads them.
@@ -25,14 +27,14 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use admin::config::{Cluster, Kv, Listeners, Node, PERSON, Queue, all_roles};
+use admin::config::{Cluster, Kv, Listeners, Node, PERSON, Queue, all_roles, read_secret};
 use admin::error::{Context, ErrorKind, Result};
 use admin::pki::{Authority, PersonRole, Subject};
 use data_encoding::HEXLOWER;
 use replica::identity;
 use ticket::sign::SigningKey;
 use world::disk::{Disk, RealDisk, publish_with};
-use world::{NodeId, rng};
+use world::{NodeId, rng, wrap};
 
 const CLUSTER_FILE: &str = "cluster.toml";
 pub(crate) const SECRETS: &str = "secrets";
@@ -41,6 +43,15 @@ const HISTORY_KEY: &str = "secrets/history.key";
 const CERTIFICATES: &str = "tls";
 /// Life of a certificate if nothing else is said, in days.
 pub(crate) const CERTIFICATE_DAYS: u32 = 365;
+
+/// Use of a new cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Purpose {
+    /// Nodes on machines of their own. The operators' secrets are wrapped, if they name a command.
+    Production,
+    /// Nodes in the directory itself, which share secrets with curl and etcdctl: those stay plain.
+    Dev { insecure: bool },
+}
 
 #[derive(Debug)]
 pub(crate) struct ClusterDir {
@@ -77,15 +88,16 @@ pub(crate) fn node(id: NodeId, host: &str, ports: [u16; 6]) -> Node {
 }
 
 impl ClusterDir {
-    /// Describes a new cluster of these nodes, and makes its secrets; certificates, too, unless it is `insecure`.
+    /// Describes a new cluster of these nodes, and makes its secrets; certificates, too, unless it is insecure.
     /// `Conflict` when the directory holds a cluster.
     pub(crate) fn create(
         dir: &Path,
         name: &str,
         nodes: Vec<Node>,
         treasurers: u8,
-        insecure: bool,
+        purpose: Purpose,
     ) -> Result<ClusterDir> {
+        let (insecure, wraps) = (purpose == Purpose::Dev { insecure: true }, purpose == Purpose::Production);
         ErrorKind::Conflict.unless(!dir.join(CLUSTER_FILE).exists(), || {
             let cure = "name another directory, or pack its bundles again with `hongbao cluster bundle`";
             format!("{} holds a cluster: {cure}", dir.display())
@@ -116,14 +128,15 @@ impl ClusterDir {
         session.publish(&made.session_key_file()).context(ErrorKind::Other, writing())?;
         resource.publish(&made.resource_key_file()).context(ErrorKind::Other, writing())?;
         for file in [ADMIN_TOKEN, HISTORY_KEY] {
-            let written = RealDisk.publish(&made.dir.join(file), HEXLOWER.encode(&secret()?).as_bytes());
+            let written =
+                RealDisk.publish(&made.dir.join(file), &own_file(&HEXLOWER.encode(&secret()?), wraps)?);
             written.context(ErrorKind::Other, writing())?;
         }
         if !insecure {
             // An authority is there already if an earlier attempt was stopped half-way.
             let authority = Authority::open(&made.authority());
             let authority = authority.or_else(|_| Authority::create(&made.authority(), name))?;
-            made.issue_to_all(&authority, &cluster, CERTIFICATE_DAYS)?;
+            made.issue(&authority, &cluster, CERTIFICATE_DAYS, wraps)?;
         }
         // Last: it makes the directory a cluster's.
         RealDisk.publish(&made.cluster_file(), text.as_bytes()).context(ErrorKind::Other, writing())?;
@@ -164,15 +177,29 @@ impl ClusterDir {
         self.dir.join(CERTIFICATES)
     }
 
+    /// Issues certificates to all nodes and to the operator, whose key is wrapped if the one before was. `Refused` when
+    /// no command is named for that.
     pub(crate) fn issue_to_all(&self, authority: &Authority, cluster: &Cluster, days: u32) -> Result<()> {
+        let before = fs::read(self.certificates().join(format!("{PERSON}.key")));
+        let wraps = before.is_ok_and(|file| !wrap::is_plain(&file));
+        ErrorKind::Refused.unless(!wraps || wrap::is_wanted(), || {
+            format!("{PERSON}.key is wrapped, and the next one would not be: name a command in HONGBAO_WRAP")
+        })?;
+        self.issue(authority, cluster, days, wraps)
+    }
+
+    fn issue(&self, authority: &Authority, cluster: &Cluster, days: u32, wraps: bool) -> Result<()> {
+        cluster.nodes.iter().try_for_each(|node| self.issue_to(node, authority, days))?;
         let operator = Subject::Person { name: "operator".to_owned(), role: PersonRole::Treasurer };
-        let nodes = cluster.nodes.iter();
-        let nodes = nodes.map(|node| (node.id.to_string(), node.subject(), node.hosts()));
-        for (name, subject, hosts) in nodes.chain([(PERSON.to_owned(), operator, Vec::new())]) {
-            let issued = authority.issue(&subject, &hosts, days)?;
-            issued.install(&self.certificates(), &name, &authority.certificate_pem())?;
-        }
-        Ok(())
+        let issued = authority.issue(&operator, &[], days)?;
+        let key = own_file(&issued.key_pem, wraps)?;
+        issued.install_as(&key, &self.certificates(), PERSON, &authority.certificate_pem())
+    }
+
+    pub(crate) fn issue_to(&self, node: &Node, authority: &Authority, days: u32) -> Result<()> {
+        let issued = authority.issue(&node.subject(), &node.hosts(), days)?;
+        let key = file_for(node, &issued.key_pem)?;
+        issued.install_as(&key, &self.certificates(), &node.id.to_string(), &authority.certificate_pem())
     }
 
     pub(crate) fn cluster(&self) -> Result<Cluster> {
@@ -189,37 +216,72 @@ impl ClusterDir {
             let cure = "bundles are for clusters that `hongbao cluster init` made";
             format!("{id} runs in {}, and its disk must have no copy: {cure}", self.dir.display())
         })?;
-        let packing = |what: &Path| format!("packing {} for {id}", what.display());
-        RealDisk.create_dir_all(own).context(ErrorKind::Other, packing(own))?;
-        let (file, mut parts) = (self.cluster_file(), Vec::new());
-        let history_key = cluster.history_key_file.as_ref().filter(|_| node.has_users());
-        let secrets = cluster.admin_token_file.iter().chain(history_key);
-        let certificates: Vec<PathBuf> = match &cluster.tls_dir {
-            Some(folder) => {
-                let names = ["ca.crt".to_owned(), format!("{id}.crt"), format!("{id}.key")];
-                names.map(|name| folder.join(name)).into()
-            }
-            None => Vec::new(),
-        };
-        for part in secrets.chain(&certificates).chain([&file, own]) {
-            let inside =
-                part.strip_prefix(&self.dir).map_err(|_| "name it by a path relative to cluster.toml");
-            parts.push(inside.context(ErrorKind::Invalid, packing(part))?);
-        }
-        let bundle = self.dir.join(format!("{id}.tar"));
-        let packed = publish_with(&bundle, |archive| {
-            let mut tar = Command::new("tar");
-            tar.args(["--create", "--file=-", "--sort=name", "--mode=u=rwX,go=", "--owner=hongbao:0"]);
-            tar.args(["--group=hongbao:0", "--directory"]).arg(&self.dir);
-            // The folders themselves too, without the rest of them: root's umask might close them to the node.
-            let folders = [SECRETS, CERTIFICATES].into_iter().filter(|folder| self.dir.join(folder).exists());
-            tar.arg("--no-recursion").args(folders).arg("--recursion").args(&parts);
-            let ended = tar.stdout(archive.try_clone()?).status()?;
-            if ended.success() { Ok(()) } else { Err(io::Error::other(format!("tar: {ended}"))) }
+        RealDisk.create_dir_all(own).context(ErrorKind::Other, own.display())?;
+        let (staged, bundle) = (self.dir.join(format!("{id}.packing")), self.dir.join(format!("{id}.tar")));
+        let packed = self.stage(&cluster, node, &staged).and_then(|parts| {
+            let own = self.inside(own)?;
+            let packed = publish_with(&bundle, |archive| {
+                let mut tar = Command::new("tar");
+                tar.args(["--create", "--file=-", "--sort=name", "--mode=u=rwX,go=", "--owner=hongbao:0"]);
+                tar.args(["--group=hongbao:0", "--directory"]).arg(&staged);
+                // The folders themselves too: root's umask might close them to the node.
+                let folders =
+                    [SECRETS, CERTIFICATES].into_iter().filter(|folder| staged.join(folder).exists());
+                tar.arg("--no-recursion").args(folders).arg("--recursion").args(&parts);
+                tar.arg("--directory").arg(&self.dir).arg(CLUSTER_FILE).arg(own);
+                let ended = tar.stdout(archive.try_clone()?).status()?;
+                if ended.success() { Ok(()) } else { Err(io::Error::other(format!("tar: {ended}"))) }
+            });
+            packed.context(ErrorKind::Other, format_args!("packing {}", bundle.display()))
         });
-        packed.context(ErrorKind::Other, packing(&bundle))?;
-        Ok(bundle)
+        // It may not have been made.
+        let _ = fs::remove_dir_all(&staged);
+        packed.map(|()| bundle)
     }
+
+    /// Copies a node's secrets and certificates into a folder, as its machine is to have them; returns their paths there.
+    fn stage(&self, cluster: &Cluster, node: &Node, staged: &Path) -> Result<Vec<PathBuf>> {
+        let mut files = Vec::new();
+        let read = |file: &Path| fs::read(file).context(ErrorKind::NotFound, file.display());
+        for secret in cluster.secrets_of(node) {
+            let (found, is_own) = (read(&secret)?, secret.ends_with(format!("{}.key", node.id)));
+            let content = match is_own && !wrap::is_plain(&found) {
+                true => found,
+                false => file_for(node, &(read_secret(&RealDisk, &secret)? + "\n"))?,
+            };
+            let certificate = (is_own || secret.ends_with("edge.key")).then(|| secret.with_extension("crt"));
+            for file in is_own.then(|| secret.with_file_name("ca.crt")).into_iter().chain(certificate) {
+                files.push((file.clone(), read(&file)?));
+            }
+            files.push((secret, content));
+        }
+        let copy = |(file, content): (PathBuf, Vec<u8>)| {
+            let part = self.inside(&file)?;
+            let copy = staged.join(part);
+            let made = RealDisk.create_dir_all(copy.parent().unwrap_or(staged));
+            made.and_then(|()| RealDisk.publish(&copy, &content))
+                .context(ErrorKind::Other, copy.display())?;
+            Ok(part.to_owned())
+        };
+        files.into_iter().map(copy).collect()
+    }
+
+    fn inside<'p>(&self, part: &'p Path) -> Result<&'p Path> {
+        let inside = part.strip_prefix(&self.dir).map_err(|_| "name it by a path relative to cluster.toml");
+        inside.context(ErrorKind::Invalid, format_args!("packing {}", part.display()))
+    }
+}
+
+/// Returns the file for a secret of the operators.
+fn own_file(text: &str, wraps: bool) -> Result<Vec<u8>> {
+    let file = if wraps { wrap::wrapped(text) } else { wrap::wrapped_by(None, text) };
+    Ok(file.context(ErrorKind::Other, "wrapping a secret")?.to_vec())
+}
+
+/// Returns the file for a secret of a node.
+fn file_for(node: &Node, text: &str) -> Result<Vec<u8>> {
+    let file = wrap::wrapped_by(node.wrap_command.as_deref(), text);
+    Ok(file.context(ErrorKind::Other, format_args!("wrapping a secret for {}", node.id))?.to_vec())
 }
 
 #[cfg(test)]
@@ -238,7 +300,7 @@ mod tests {
 
     fn create(dir: &Path, names: &[&str]) -> Result<ClusterDir> {
         let nodes = names.iter().map(|name| node(id(name), &format!("{name}.example.org"), PORTS));
-        ClusterDir::create(dir, "gala", nodes.collect(), 2, false)
+        ClusterDir::create(dir, "gala", nodes.collect(), 2, Purpose::Production)
     }
 
     fn tar(words: &[&str], file: &Path) -> String {
@@ -279,13 +341,20 @@ mod tests {
     }
 
     #[test]
-    fn a_node_without_users_cannot_act_as_one() {
+    fn only_who_issues_packets_can_act_as_a_user_and_only_whom_users_call_has_their_certificate() {
         let dir = tempfile::tempdir().expect("tempdir");
-        let mut nodes: Vec<Node> = ["a1", "b1", "c1", "a2"].map(|name| node(id(name), name, PORTS)).into();
-        nodes[3].roles = [NodeRole::Settler].into();
-        let made = ClusterDir::create(dir.path(), "gala", nodes, 2, false).expect("made");
-        let names = tar(&["--list"], &made.bundle(id("a2")).expect("packed"));
-        assert!(names.contains(ADMIN_TOKEN) && !names.contains(HISTORY_KEY), "{names}");
+        let names = ["a1", "b1", "c1", "a2", "a3"];
+        let mut nodes: Vec<Node> = names.map(|name| node(id(name), name, PORTS)).into();
+        (nodes[3].roles, nodes[4].roles) = ([NodeRole::Settler].into(), [NodeRole::Opener].into());
+        let made = ClusterDir::create(dir.path(), "gala", nodes, 2, Purpose::Production).expect("made");
+        for file in ["edge.crt", "edge.key"] {
+            fs::write(made.certificates().join(file), file).expect("written");
+        }
+        for (name, history, edge) in [("a1", true, true), ("a2", false, false), ("a3", false, true)] {
+            let names = tar(&["--list"], &made.bundle(id(name)).expect("packed"));
+            let has = [ADMIN_TOKEN, HISTORY_KEY, "edge.crt", "edge.key"].map(|file| names.contains(file));
+            assert_eq!(has, [true, history, edge, edge], "{names}");
+        }
     }
 
     #[test]

@@ -2,6 +2,8 @@
 //!
 //! He has all ticket files, too, and as many accounts as he likes. Data keys are symmetric: who opens nothing under them
 //! mints nothing.
+//!
+//! Not here: an access node's key for sessions (`access/src/edge/tests/sessions.rs`), certificates (`tests/attackers.rs`).
 
 use std::fs;
 use std::sync::Arc;
@@ -203,6 +205,8 @@ async fn a_stolen_directory_opens_nothing_and_is_paid_at_most_what_its_node_had_
         (vec![NodeRole::Access], claimed),
         (vec![NodeRole::Opener], 0),
         (vec![NodeRole::Settler], 0),
+        (vec![NodeRole::Voter], 0),
+        (vec![NodeRole::Control], 0),
         (vec![NodeRole::Opener, NodeRole::Settler, NodeRole::Voter, NodeRole::Control], 0),
         (NodeRole::ALL.to_vec(), claimed),
     ] {

@@ -55,8 +55,9 @@ use crate::journals::{self, JournalStore};
 use crate::listeners::Listeners;
 use crate::members;
 use crate::payments::Payments;
+use crate::people::takes_two;
 use crate::resources::ResourceStore;
-use crate::rights::{Checked, check_commands, check_records};
+use crate::rights::{Checked, check_commands, check_txn};
 use crate::settings::Settings;
 use crate::slot_keys::Neighbours;
 use crate::storage::{Storage, data_machine};
@@ -328,7 +329,7 @@ async fn add_groups(
         Arc::clone(&environment.clock),
         KvGroups {
             system,
-            record_rights: check_records,
+            record_rights: check_txn,
             control: Arc::clone(&control) as _,
             data,
             data_rights: check_commands,
@@ -438,8 +439,8 @@ impl Services {
         let (fail, failures) = mpsc::channel(8);
         let [mut peers, mut users, mut tasks] = [(); 3].map(|()| Tasks::new(fail.clone()));
         if let (Some(groups), Some([to_raft, to_peers, to_etcd])) = (groups, ports.members) {
-            let (host, writes) =
-                (&admin.host, DirectWrites::new(admin.node, Arc::clone(&admin.kv), admin.clock.clone()));
+            let (host, takes_two) = (&admin.host, takes_two(admin.cluster.treasurers, token.as_deref()));
+            let writes = DirectWrites::new(admin.node, Arc::clone(&admin.kv), admin.clock.clone(), takes_two);
             peers.serve(to_raft, Checked(PortKind::Raft, host.peer_routes().prepare()), limits.raft);
             peers.serve(
                 to_peers,

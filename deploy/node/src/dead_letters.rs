@@ -1,10 +1,54 @@
-//! Dead letters, delivered again for operators. Nodes do it, so that it stands in the journal.
+//! Dead letters, delivered again for operators or given up for treasurers. Nodes do it, so that it stands in the journal.
 
-use admin::error::{OpError, Result};
+use admin::api::{Letters, Stake};
+use admin::error::{ErrorKind, OpError, Result};
 use admin::journal;
+use kvsvr::api::Kv;
 use queue::api::Queue;
 use queue::client::QueueClient;
-use queue::wire::pb::RedriveRequest;
+use queue::limits::PURGE_LEN_MAX;
+use queue::wire::pb::{PeekRequest, PurgeRequest, Queued, RedriveRequest};
+use ticket::digest::Digest;
+use ticket::money::Fen;
+use ticket::opening::Opening;
+
+/// Way to find out an outcome that is not known.
+pub const CURE: &str = "look at `hongbao queue stats`, or repeat the command";
+
+/// Returns the dead letters that one purge takes, by partition and as requests name them.
+pub async fn first(queue: &QueueClient) -> Result<(Vec<Vec<Queued>>, Letters)> {
+    let mut letters = Vec::new();
+    for partition in 0..queue.partitions() {
+        let request = PeekRequest { partition, dead: true, from: 0, most: PURGE_LEN_MAX as u32 };
+        letters.push(queue.peek(request).await?.messages);
+    }
+    let all = || letters.iter().flatten();
+    let openings = all().filter_map(|letter| Opening::decode(&letter.body).ok());
+    let fen = openings.map(|opening| opening.amount.get()).fold(0, u64::saturating_add);
+    let stake = Stake { packets: all().count() as u64, fen: Fen::new(fen) };
+    let seqs = letters.iter().map(|letters| letters.iter().map(|letter| letter.seq).collect::<Vec<_>>());
+    let digest = Digest::of(&ticket::control::encode(&seqs.collect::<Vec<_>>()));
+    Ok((letters, Letters { digest, stake }))
+}
+
+/// Gives the first dead letters up, and returns how many. `Conflict` unless they are those that were `meant`.
+pub async fn purge(queue: &QueueClient, kv: &dyn Kv, meant: Letters) -> Result<u64> {
+    let (letters, found) = first(queue).await?;
+    ErrorKind::Conflict.unless(found == meant, || {
+        format!("these dead letters are purged already, or there are others by now: {CURE}")
+    })?;
+    let bodies: Vec<_> = letters.iter().flatten().map(|letter| letter.body.clone()).collect();
+    let kept = payment::purge::write_off(kv, bodies).await;
+    kept.map_err(|error| OpError::from(error).if_unknown(CURE))?;
+    let mut purged = 0;
+    for (partition, letters) in (0..).zip(letters).filter(|(_, letters)| !letters.is_empty()) {
+        let request = PurgeRequest { partition, seqs: letters.iter().map(|letter| letter.seq).collect() };
+        let seqs = queue.purge(request).await.map_err(|error| OpError::from(error).if_unknown(CURE))?.seqs;
+        journal::note([format!("messages {seqs:?} of partition {partition}: dead -> purged")]);
+        purged += seqs.len() as u64;
+    }
+    Ok(purged)
+}
 
 /// Redrives what is dead now, and returns how many: what dies again meanwhile stays where it is.
 pub async fn redrive(queue: &QueueClient) -> Result<u64> {
@@ -14,9 +58,8 @@ pub async fn redrive(queue: &QueueClient) -> Result<u64> {
         let (mut from, to) = (Some(0), stats.accepted + 1);
         while let Some(start) = from.filter(|_| stats.dead > 0) {
             let request = RedriveRequest { partition, from: start, to, most: u32::MAX };
-            let reply = queue.redrive(request).await.map_err(|error| {
-                OpError::from(error).if_unknown("look at `hongbao queue stats`, or repeat the command")
-            })?;
+            let reply =
+                queue.redrive(request).await.map_err(|error| OpError::from(error).if_unknown(CURE))?;
             redriven += u64::from(reply.count);
             from = reply.next;
         }

@@ -4,7 +4,7 @@
 //! program need not.
 //!
 //! Invariant: a person's write is proposed only if the journal has an entry of this person and node that is less than a
-//! minute old.
+//! minute old. Where money takes two treasurers, one credits only within the hour for which another has approved that.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use access::records;
 use admin::error::Result;
 use admin::journal::{Command, End, Note, Outcome};
 use futures_util::future::{BoxFuture, Either};
@@ -25,8 +26,8 @@ use world::net::{PeerIdentity, Source};
 use world::subject::{PersonRole, Subject};
 use world::{Clock, NodeId};
 
-use crate::journal;
-use crate::rights::Checked;
+use crate::rights::{Checked, Consent};
+use crate::{journal, people};
 
 const WRITE: &str = "/hongbao.kvsvr.v1.DataKv/Write";
 /// Time for which one entry stands: crediting an event takes thousands of writes.
@@ -37,13 +38,24 @@ pub(super) struct DirectWrites {
     node: NodeId,
     kv: Arc<dyn Kv>,
     clock: Arc<dyn Clock>,
+    takes_two: bool,
     /// Uptime at each person's last entry.
     entered: Mutex<BTreeMap<String, Duration>>,
 }
 
 impl DirectWrites {
-    pub fn new(node: NodeId, kv: Arc<dyn Kv>, clock: Arc<dyn Clock>) -> Arc<DirectWrites> {
-        Arc::new(DirectWrites { node, kv, clock, entered: Mutex::default() })
+    pub fn new(node: NodeId, kv: Arc<dyn Kv>, clock: Arc<dyn Clock>, takes_two: bool) -> Arc<DirectWrites> {
+        Arc::new(DirectWrites { node, kv, clock, takes_two, entered: Mutex::default() })
+    }
+
+    /// Lets a write in, and returns its limits.
+    async fn admit(&self, by: String, from: Source) -> Result<Option<Consent>> {
+        self.enter(by, from).await?;
+        if !self.takes_two {
+            return Ok(None);
+        }
+        let active = records::event(&*self.kv).await?.map(|active| active.record.build);
+        Ok(Some(Consent { credits: people::may_credit(&*self.kv, self.clock.now()).await?, active }))
     }
 
     async fn enter(&self, by: String, from: Source) -> Result<()> {
@@ -85,7 +97,7 @@ impl Service<Request<Body>> for Journalled {
         self.0.poll_ready(context)
     }
 
-    fn call(&mut self, request: Request<Body>) -> Self::Future {
+    fn call(&mut self, mut request: Request<Body>) -> Self::Future {
         let by = match request.extensions().get::<Arc<PeerIdentity>>().map(|caller| &caller.subject) {
             // No other person may write.
             Some(Subject::Person { name, role: PersonRole::Treasurer }) if request.uri().path() == WRITE => {
@@ -96,8 +108,13 @@ impl Service<Request<Body>> for Journalled {
         let from: Source = request.extensions().get().copied().unwrap_or_default();
         let Journalled(mut checked, writes) = self.clone();
         Either::Left(Box::pin(async move {
-            match tokio::time::timeout(WRITTEN_WITHIN, writes.enter(by, from)).await {
-                Ok(Ok(())) => checked.call(request).await,
+            match tokio::time::timeout(WRITTEN_WITHIN, writes.admit(by, from)).await {
+                Ok(Ok(consent)) => {
+                    if let Some(consent) = consent {
+                        request.extensions_mut().insert(consent);
+                    }
+                    checked.call(request).await
+                }
                 _ => {
                     tracing::warn!("a write to the books is refused: the journal of commands takes no entry");
                     Ok(CallError::Unavailable(String::new()).status().into_http())
@@ -121,7 +138,7 @@ mod tests {
     #[tokio::test]
     async fn a_persons_write_has_an_entry_of_that_minute_or_is_not_done() {
         let (kv, clock) = (Arc::new(LocalKv::new(1)), Arc::new(ManualClock::at(UnixMs(1))));
-        let writes = DirectWrites::new("a1".parse().expect("a node"), kv.clone(), clock.clone());
+        let writes = DirectWrites::new("a1".parse().expect("a node"), kv.clone(), clock.clone(), true);
         let mut port = Journalled(Checked(world::rights::PortKind::Peers, Routes::default()), writes);
         let mut write = async |name: &str, role| {
             let caller = PeerIdentity::known(Subject::Person { name: name.to_owned(), role });

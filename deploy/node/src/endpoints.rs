@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use admin::api::{Health, KeysReport, KeysRequest, NodeReport, SignedManifest, Stake};
+use admin::api::{Health, KeysReport, KeysRequest, NodeReport, PurgeRequest, SignedManifest, Stake};
 use admin::clients;
 use admin::error::{Context, ErrorKind, OpError, Result};
 use admin::keys::{self, Verb};
@@ -29,7 +29,7 @@ use world::metrics::CONTENT_TYPE;
 
 use crate::arrival::Arrival;
 use crate::context::{AdminContext, parse_json, receive};
-use crate::dead_letters::redrive;
+use crate::dead_letters::{purge, redrive};
 use crate::guard::{Call, Guard, unknown, words};
 use crate::{
     activate, event, journal, machine, members, people, resources, sessions, slot_keys, snapshot, zones,
@@ -54,7 +54,7 @@ pub fn router(admin: Arc<AdminContext>, token: Option<String>) -> Router {
     })
 }
 
-async fn answer(admin: Arc<AdminContext>, Call { method, path, body, by }: Call) -> Result<Response> {
+async fn answer(admin: Arc<AdminContext>, Call { method, path, body, by, holder }: Call) -> Result<Response> {
     match (method.as_str(), &*words(&path)) {
         ("PUT", ["builds", build, "files", file]) => {
             let (build, file) = (parse(build)?, FileNo(parse(file)?));
@@ -71,6 +71,10 @@ async fn answer(admin: Arc<AdminContext>, Call { method, path, body, by }: Call)
             let bytes = to_bytes(body, CHUNK_BYTES_MAX).await.context(ErrorKind::Invalid, "receiving it")?;
             let key = admin.journals.key(build, name.issuer).await?;
             local(|| admin.journals.take(build, name, &bytes, &key))
+        }
+        (_, ["builds", build, "shares", number]) => {
+            let (share, now) = ((parse(build)?, parse(number)?), admin.clock.now());
+            json(slot_keys::shares(&*admin.kv, &admin.store, share, holder.as_ref(), now).await?)
         }
         (_, words) if method.is_safe() => Box::pin(read(&admin, words)).await,
         call => {
@@ -109,10 +113,6 @@ async fn read(admin: &AdminContext, words: &[&str]) -> Result<Response> {
             let bytes = off_the_scheduler(|| admin.journals.read(parse(build)?, parse(chunk)?))?;
             Ok(bytes.into_response())
         }
-        ["builds", build, "shares", number] => {
-            let (store, now) = (&admin.store, admin.clock.now());
-            json(slot_keys::shares(kv, store, parse(build)?, parse(number)?, now).await?)
-        }
         ["event"] => json(event::report(admin).await?),
         ["journal", from] => json(journal::page(kv, parse(from)?).await?),
         ["people"] => {
@@ -138,6 +138,7 @@ async fn change(
     by: &str,
 ) -> Result<Response> {
     let (kv, now) = (&*admin.kv, admin.clock.now());
+    let queue = || clients::queue(&admin.cluster, &admin.net, Some(admin.node));
     match (method, words) {
         ("POST", ["zones", zone, verb @ ("failover" | "restore")]) => {
             let wanted = if *verb == "restore" { ZoneState::Active } else { ZoneState::Failed };
@@ -149,9 +150,9 @@ async fn change(
             let node = admin.cluster.node(parse(node)?)?;
             json(members::change(&admin.host, node, &parse_json(body)?).await?)
         }
-        ("POST", ["queue", "redrive"]) => {
-            let queue = clients::queue(&admin.cluster, &admin.net, Some(admin.node))?;
-            json(redrive(&queue).await?)
+        ("POST", ["queue", "redrive"]) => json(redrive(&queue()?).await?),
+        ("POST", ["queue", "purge"]) => {
+            json(purge(&queue()?, kv, parse_json::<PurgeRequest>(body)?.letters).await?)
         }
         ("POST", ["certificates", "revoked"]) => json(pki::revoke(kv, &parse_json(body)?, now).await?),
         ("PUT", ["builds", build, "roster"]) => {
@@ -166,8 +167,8 @@ async fn change(
             let verb = if *verb == "revoke" { Verb::Revoke } else { Verb::Activate };
             let (build, request): (_, KeysRequest) = (parse(build)?, parse_json(body)?);
             // A key that has leaked is revoked without it, too.
-            let named =
-                admin.manifest(build).ok().map(|(manifest, ..)| Stake::of(&manifest, Some(&request.keys)));
+            let of = request.nodes.is_empty().then_some(&request.keys);
+            let named = admin.manifest(build).ok().map(|(manifest, ..)| Stake::of(&manifest, of));
             json(KeysReport { named, ..keys::change(kv, build, verb, &request).await? })
         }
         ("PUT", ["event"]) => json(activate::activate(admin, &parse_json(body)?).await?),

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use access::records;
-use admin::api::{ActivateRequest, EventRequest, KeysRequest, Stake, Step};
+use admin::api::{ActivateRequest, EventRequest, KeysRequest, Letters, PurgeRequest, Stake, Step};
 use admin::error::{Context, ErrorKind, OpError, Result};
 use admin::journal::{Command, End, Note, Outcome, noted};
 use admin::keys::names;
@@ -35,7 +35,7 @@ use world::{Clock, NodeId};
 
 use crate::context::{parse_json, receive};
 use crate::journal;
-use crate::people::{self, ADMIN, ANYBODY, People};
+use crate::people::{self, ADMIN, ANYBODY, CREDIT, Deed, People};
 use crate::rights;
 
 /// Different wrong tokens that one address may send at once. Then none of its tokens is looked at.
@@ -87,6 +87,8 @@ pub(super) struct Call {
     pub body: Body,
     /// Name of the caller.
     pub by: String,
+    /// Holder of the certificate, if the connection names one.
+    pub holder: Option<Subject>,
 }
 
 pub(super) fn words(path: &str) -> Vec<&str> {
@@ -124,8 +126,7 @@ impl Guard {
         worth: Worth,
     ) -> Arc<Guard> {
         let wrong = Mutex::new(AuthThrottle::new(WRONG_TOKENS_MAX, WRONG_TOKEN_EVERY));
-        // Without tokens nobody can be told from anybody else.
-        let takes_two = treasurers > 1 && token.is_some();
+        let takes_two = people::takes_two(treasurers, token.as_deref());
         let (known, last_wrong) = Default::default();
         Arc::new(Guard { node, kv, clock, token, takes_two, worth, known, wrong, last_wrong })
     }
@@ -142,24 +143,23 @@ impl Guard {
         let (head, body) = request.into_parts();
         let (method, path) = (head.method.clone(), head.uri.path().to_owned());
         let words = words(&path);
+        let holder = rights::caller(&head.extensions).cloned();
         let right = PortKind::Admin.right(method.as_str(), &path);
         let role = match right {
             Some(Right::Unrecorded(role) | Right::Command(role)) => role,
             Some(Right::Anybody | Right::Certified(..)) => {
-                if let (Some(Right::Certified(nodes, people)), Some(caller)) =
-                    (right, rights::caller(&head.extensions))
-                {
+                if let (Some(Right::Certified(nodes, people)), Some(caller)) = (right, &holder) {
                     let allowed = rights::permit((nodes, people), caller, || format!("{method} {path}"));
                     allowed.map_err(|denied| OpError::new(ErrorKind::Denied, denied))?;
                 }
-                return work(Call { method, path, body, by: ANYBODY.to_owned() }).await;
+                return work(Call { method, path, body, by: ANYBODY.to_owned(), holder }).await;
             }
             _ => return Err(unknown(&words)),
         };
         let caller = self.identify(&head).await?;
         caller.check(role)?;
         if !matches!(right, Some(Right::Command(_))) {
-            return work(Call { method, path, body, by: caller.name }).await;
+            return work(Call { method, path, body, by: caller.name, holder }).await;
         }
         let body = receive(&words, body).await?;
         let deed = self.deed(&method, &words, &body).await?;
@@ -168,7 +168,7 @@ impl Guard {
         let asked: Asked = serde_json::from_slice(&body).unwrap_or_default();
         let is_trial = asked.dry_run
             && matches!(words[..], ["event" | "zones" | "drain" | "members", ..] | ["builds", _, "keys", _]);
-        let call = Call { method, path, body: Body::from(body.clone()), by: caller.name.clone() };
+        let call = Call { method, path, body: Body::from(body.clone()), by: caller.name.clone(), holder };
         if is_trial {
             return work(call).await;
         }
@@ -262,7 +262,7 @@ impl Guard {
     }
 
     /// Returns in words what a command does, if it is one that a second treasurer has to agree to.
-    async fn deed(&self, method: &Method, parts: &[&str], body: &[u8]) -> Result<Option<String>> {
+    async fn deed(&self, method: &Method, parts: &[&str], body: &[u8]) -> Result<Option<Deed>> {
         let worth = |build, keys: Option<&_>| match self.takes_two {
             true => (self.worth)(build, keys).map(|stake| stake.to_string()),
             false => Ok(String::new()),
@@ -290,19 +290,24 @@ impl Guard {
             }
             (&Method::POST, ["builds", build, "keys", "activate"]) => {
                 let KeysRequest { keys, nodes, revision, .. } = parse_json(body)?;
-                let worth = worth(build.parse().context(ErrorKind::Invalid, "the build")?, Some(&keys))?;
-                let worth = if keys.is_empty() { String::new() } else { format!(": {worth}") };
+                // A node may claim any packet.
+                let (of, most) = if nodes.is_empty() { (Some(&keys), "") } else { (None, "at most ") };
+                let worth = worth(build.parse().context(ErrorKind::Invalid, "the build")?, of)?;
                 let (keys, list) = (names(&keys, &nodes), revision.unwrap_or_default());
-                format!("let revoked keys {keys} of build {build} be used again (list {list}){worth}")
+                format!("let revoked keys {keys} of build {build} be used again (list {list}): {most}{worth}")
             }
             (&Method::POST, ["money"]) => {
                 let MoneyRequest { build, step, .. } = parse_json(body)?;
-                match step {
-                    MoneyStep::Credit { accept } if !accept.is_empty() => {
-                        format!("credit pending packets of build {build} in spite of {}", accept.join(", "))
-                    }
-                    _ => return Ok(None),
-                }
+                let MoneyStep::Credit { accept, pending } = step else { return Ok(None) };
+                let spite = if accept.is_empty() { "" } else { " in spite of " };
+                return Ok(Some((
+                    format!("{CREDIT} of build {build}{spite}{}", accept.join(", ")),
+                    Some(pending),
+                )));
+            }
+            (&Method::POST, ["queue", "purge"]) => {
+                let Letters { digest, stake } = parse_json::<PurgeRequest>(body)?.letters;
+                format!("purge the dead letters {digest}, whose users are never paid: {stake}")
             }
             (&Method::PUT, ["people"]) => {
                 let PersonRequest { name, role, token, days } = parse_json(body)?;
@@ -315,14 +320,14 @@ impl Guard {
             }
             _ => return Ok(None),
         };
-        Ok(Some(deed))
+        Ok(Some((deed, None)))
     }
 
     /// Carries a command out between its two entries.
     async fn carry_out<F: Future<Output = Result<Response>>>(
         &self,
         caller: Caller,
-        (deed, reason): (Option<String>, String),
+        (deed, reason): (Option<Deed>, String),
         (call, body): (Call, Bytes),
         work: impl FnOnce(Call) -> F,
     ) -> Result<Response> {
@@ -343,16 +348,15 @@ impl Guard {
         let written = tokio::time::timeout(BEGUN_WITHIN, self.write(Note::Begun(begun))).await;
         let late = |_| Err(KvError::Unavailable("the journal takes no entry".to_owned()).into());
         let of = written.unwrap_or_else(late).map_err(OpError::of_read)?;
+        let elsewhere =
+            if call.path == "/v1/money" { parse_json(&body).ok().map(end_elsewhere) } else { None };
         let (answer, changes) = noted(async {
             approved.map_err(OpError::of_read)?;
             work(call).await
         })
         .await;
-        let (outcome, message) = match &answer {
-            Ok(_) => (Outcome::Done, String::new()),
-            Err(OpError { kind: ErrorKind::Unknown, message }) => (Outcome::Unknown, message.clone()),
-            Err(OpError { message, .. }) => (Outcome::Failed, message.clone()),
-        };
+        let End { outcome, message, changes } =
+            elsewhere.filter(|_| answer.is_ok()).unwrap_or_else(|| End::of(&answer, changes));
         let changes = changes.into_iter().take(CHANGES_MAX).map(beginning).collect();
         let end = End { outcome, message: beginning(message), changes };
         if let Err(error) = self.write(Note::Ended { of, end: end.clone() }).await {
@@ -363,6 +367,17 @@ impl Guard {
 
     async fn write(&self, note: Note) -> Result<u64> {
         journal::write(&*self.kv, self.node, self.clock.now(), note).await
+    }
+}
+
+/// Returns the outcome of work that runs on a treasurer's machine, as far as that has told it.
+fn end_elsewhere(request: MoneyRequest) -> End {
+    match request.step {
+        MoneyStep::Credited(end) | MoneyStep::Refunded(end) => end,
+        MoneyStep::Credit { .. } => {
+            let message = "it goes on at the treasurer's machine: a later entry says how it ended".to_owned();
+            End { outcome: Outcome::Unknown, message, changes: Vec::new() }
+        }
     }
 }
 

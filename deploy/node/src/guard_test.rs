@@ -120,6 +120,10 @@ async fn money_takes_two_treasurers_and_no_operator() {
     for operator in ["eve", ADMIN] {
         assert_eq!(scene.end(operator).await.0, 403, "{operator} cannot refund");
     }
+    let purge = || json!({ "letters": { "digest": Digest::of(b""), "stake": { "packets": 1, "fen": 5 } }, "reason": "rot" });
+    for (by, status) in [("eve", 403), ("ada", 409)] {
+        assert_eq!(scene.send(by, "POST /v1/queue/purge", purge()).await.0, status, "{by} purges");
+    }
     let (status, refusal) = scene.end("ada").await;
     assert_eq!(status, 409, "{refusal}");
     for (by, expected) in [("ada", 403), ("eve", 403), ("bob", 200)] {
@@ -141,18 +145,31 @@ async fn money_takes_two_treasurers_and_no_operator() {
 }
 
 #[tokio::test]
-async fn a_credit_in_spite_of_findings_takes_a_second_treasurer_and_a_clean_one_does_not() {
+async fn a_credit_takes_a_second_treasurer_and_again_for_every_other_finding() {
     let scene = Scene::new();
     assert_eq!(scene.add(ADMIN, "ada", "treasurer").await.0, 200);
-    let credit = async |accept: &[&str]| {
-        let request =
-            json!({ "build": BuildId([7; 16]), "step": { "credit": { "accept": accept } }, "reason": "" });
-        scene.send(ADMIN, "POST /v1/money", request).await
+    let tell = async |step: Value| {
+        scene
+            .send(ADMIN, "POST /v1/money", json!({ "build": BuildId([7; 16]), "step": step, "reason": "" }))
+            .await
     };
-    assert_eq!(credit(&[]).await.0, 200);
-    let (status, refusal) = credit(&["row"]).await;
-    assert_eq!((status, scene.approve("ada", &refusal).await), (409, 200), "{refusal}");
-    assert_eq!([credit(&["row", "queue"]).await.0, credit(&["row"]).await.0], [409, 200]);
+    let credit = async |accept: &[&str], packets: u64| {
+        tell(json!({ "credit": { "accept": accept, "pending": { "packets": packets, "fen": 700 } } })).await
+    };
+    let may_credit = async || people::may_credit(&*scene.kv, scene.clock.now()).await.expect("read");
+    for accept in [&[][..], &["row 1"]] {
+        let (status, refusal) = credit(accept, 2).await;
+        assert!(status == 409 && refusal.contains("7.00 yuan for 2 packets"), "{refusal}");
+        assert_eq!(may_credit().await, !accept.is_empty(), "to ask is not enough");
+        assert_eq!([scene.approve("ada", &refusal).await, credit(accept, 3).await.0], [200, 200]);
+    }
+    assert_eq!(scene.journal().await.pop().expect("an entry").end.outcome, Outcome::Unknown);
+    assert_eq!(credit(&["row 2"], 3).await.0, 409);
+    let end = End { outcome: Outcome::Failed, message: "no disk".to_owned(), changes: Vec::new() };
+    assert_eq!(tell(json!({ "credited": end })).await.0, 200);
+    assert_eq!(scene.journal().await.pop().expect("an entry").end, end);
+    scene.clock.advance(Duration::from_secs(3_600));
+    assert!(!may_credit().await);
 }
 
 #[tokio::test]

@@ -57,6 +57,9 @@ use crate::storage::RocksStorage;
 pub async fn run(cluster_file: &Path, id: NodeId, insecure: bool) -> Result<()> {
     metrics::count_panics();
     let cluster = Cluster::load(cluster_file)?;
+    if let Some(command) = &cluster.node(id)?.unwrap_command {
+        world::wrap::unwrap_by(command);
+    }
     let tls = cluster.tls(&id.to_string(), insecure)?;
     ErrorKind::Denied.unless(tls.is_some() || insecure, || {
         let why = "anyone who reaches a port could read and change everything";
@@ -78,9 +81,6 @@ pub async fn run(cluster_file: &Path, id: NodeId, insecure: bool) -> Result<()> 
     })?;
     let secrets = [&cluster.admin_token_file, &cluster.history_key_file, &cluster.tls_dir];
     secrets.into_iter().flatten().chain([&cluster.node(id)?.data_dir]).try_for_each(|path| protect(path))?;
-    if let Some(command) = &cluster.node(id)?.unwrap_command {
-        world::wrap::unwrap_by(command);
-    }
     let environment = Environment {
         clock: Arc::new(SystemClock::new()),
         net: TlsNet::over(Arc::new(TcpNet), tls.clone()),

@@ -12,6 +12,7 @@ use parking_lot::Mutex;
 use rustix::process::{Resource, getrlimit};
 use world::Clock;
 use world::disk::{Disk, RealDisk};
+use world::wrap::is_plain;
 
 use crate::context::AdminContext;
 
@@ -22,7 +23,9 @@ static PROBE: Mutex<()> = Mutex::new(());
 
 /// Measures the machine; waits for its disk. `Other` when that takes no file.
 pub(super) fn report(admin: &AdminContext) -> Result<MachineReport> {
-    let dir = &admin.cluster.node(admin.node)?.data_dir;
+    let node = admin.cluster.node(admin.node)?;
+    let (dir, secrets) = (&node.data_dir, admin.cluster.secrets_of(node));
+    let plain = secrets.iter().filter(|file| RealDisk.read(file).is_ok_and(|file| is_plain(&file)));
     let doing = || format!("trying the disk of {}", dir.display());
     let disk = rustix::fs::statvfs(dir).context(ErrorKind::Other, doing())?;
     let _alone =
@@ -35,7 +38,7 @@ pub(super) fn report(admin: &AdminContext) -> Result<MachineReport> {
         disk_bytes: disk.f_blocks.saturating_mul(disk.f_frsize),
         disk_free_bytes: disk.f_bavail.saturating_mul(disk.f_frsize),
         sync_us: u64::try_from(sync.as_micros()).unwrap_or(u64::MAX),
-        plain_keys: admin.store.plain_keys(),
+        plain_keys: admin.store.plain_keys() + plain.count(),
     })
 }
 

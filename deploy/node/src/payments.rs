@@ -221,7 +221,7 @@ impl Payments {
         let waits_for = match active {
             Some(active) => {
                 self.unlock(active, &record, others).await;
-                (!active.locks.lacking(&record, self.clock.now()).is_empty()).then_some(SHARE)
+                (!active.locks.lacking(&record, self.clock.now(), Duration::ZERO).is_empty()).then_some(SHARE)
             }
             None => Some(SECRETS),
         };
@@ -267,8 +267,13 @@ impl Payments {
         Ok(Active { build: record.build, limits, event, keys, key_list, locks })
     }
 
-    /// Gives opener and settler the keys of the slots that begin; starts them with the first.
+    /// Gives opener and settler the keys of the slots that begin; starts them with the first. Takes back what is over.
     async fn unlock(&self, active: &mut Active, record: &EventRecord, others: &Neighbours) {
+        let fewer = active.locks.close(&active.keys.borrow(), record, self.clock.now());
+        if let Some(ring) = fewer {
+            active.keys.send_replace(Arc::new(ring));
+            tracing::info!("the keys of slots that are over are forgotten");
+        }
         let opened = Box::pin(active.locks.open(others, record, self.clock.now())).await;
         for slot in opened {
             let ring = active.keys.borrow().with_slot(&slot);

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use access::records::{self, Versioned};
+use admin::api::Stake;
 use admin::error::{Context, ErrorKind, OpError, Result};
 use admin::journal;
 use admin::people::{APPROVAL_PREFIX, Approval, PEOPLE_PREFIX, Person, PersonRequest};
@@ -20,6 +21,18 @@ use crate::steer::{DAY_MS, check_span};
 /// Names of those who have no record: who presents the cluster's own token, and everybody if there is none.
 pub(super) const ADMIN: &str = "admin";
 pub(super) const ANYBODY: &str = "anybody";
+
+/// Beginning of the deeds whose approval lets treasurers credit.
+pub(super) const CREDIT: &str = "credit or turn down all pending packets";
+
+/// Sentence that says what a command does, and its worth just now if the sentence cannot have that: a command that is
+/// repeated has the same sentence.
+pub(super) type Deed = (String, Option<Stake>);
+
+/// Returns true if what moves or ends money takes two treasurers. Without tokens nobody can be told from anybody else.
+pub(super) fn takes_two(treasurers: u8, token: Option<&str>) -> bool {
+    treasurers > 1 && token.is_some()
+}
 
 pub(super) type People = BTreeMap<String, Versioned<Person>>;
 
@@ -66,12 +79,14 @@ pub(super) async fn put(kv: &dyn Kv, request: &PersonRequest, now: UnixMs) -> Re
 }
 
 /// Returns who has agreed to a deed of `by`. `Refused` as long as nobody has: the first time it is asked for.
-pub(super) async fn approver(kv: &dyn Kv, by: &str, deed: String, now: UnixMs) -> Result<String> {
+pub(super) async fn approver(kv: &dyn Kv, by: &str, (deed, stake): Deed, now: UnixMs) -> Result<String> {
     // So long that nobody finds two deeds with the same: only the first would be approved.
     let id = &Digest::of(format!("{by}\n{deed}").as_bytes()).to_string()[..32];
     let key = format!("{APPROVAL_PREFIX}{id}");
     let seen = records::get::<Approval>(kv, &key).await?;
     let revision = seen.as_ref().map(|seen| seen.revision);
+    let deed =
+        stake.map_or_else(|| deed.clone(), |stake| format!("{deed}: {stake} just now, by the asker's count"));
     let sentence = format!(
         "{deed}: this takes a second treasurer. Have one run `hongbao approve {id}`, and repeat this command then"
     );
@@ -92,6 +107,12 @@ pub(super) async fn approver(kv: &dyn Kv, by: &str, deed: String, now: UnixMs) -
 pub(super) async fn approvals(kv: &dyn Kv, now: UnixMs) -> Result<BTreeMap<String, Approval>> {
     let all: BTreeMap<String, Versioned<Approval>> = records::range(kv, APPROVAL_PREFIX).await?;
     Ok(all.into_iter().map(|(id, asked)| (id, asked.record)).filter(|(_, asked)| asked.holds(now)).collect())
+}
+
+/// Returns true while a second treasurer agrees that pending packets are credited.
+pub(super) async fn may_credit(kv: &dyn Kv, now: UnixMs) -> Result<bool> {
+    let agrees = |asked: &Approval| asked.deed.starts_with(CREDIT) && asked.approved_by.is_some();
+    Ok(approvals(kv, now).await?.values().any(agrees))
 }
 
 /// Has a treasurer agree. `NotFound` when nobody asks for it, `Denied` for the one who does.
@@ -128,10 +149,10 @@ mod tests {
             Some((seen.insert(digest.0[..4].to_vec(), deed.clone())?, deed))
         });
         let (asked, other) = alike.expect("two of so many");
-        approver(&kv, "ada", asked.clone(), now).await.expect_err("nobody has agreed");
+        approver(&kv, "ada", (asked.clone(), None), now).await.expect_err("nobody has agreed");
         let id = approvals(&kv, now).await.expect("read").into_keys().next().expect("a request");
         approve(&kv, &id, "bob", now).await.expect("approved");
-        assert_eq!(approver(&kv, "ada", asked, now).await.expect("bob has agreed"), "bob");
-        approver(&kv, "ada", other, now).await.expect_err("nobody has agreed to that");
+        assert_eq!(approver(&kv, "ada", (asked, None), now).await.expect("bob has agreed"), "bob");
+        approver(&kv, "ada", (other, None), now).await.expect_err("nobody has agreed to that");
     }
 }

@@ -7,8 +7,8 @@
 //!                                                 '-- a write --------> check_commands: each command of the books
 //!   admin port, of a node  ---> guard.rs ---> its endpoint
 //! ```
-//! Invariants: a call without a row reaches no service. Claims and starts are written by the node that they name, and
-//! stay. Networks without certificates name nobody, and there everything is allowed.
+//! Invariants: a call without a row reaches no service. Claims and starts are written by the node that they name, under
+//! conditions by which the machine checks their epochs, and stay. Networks without certificates name nobody, and there everything is allowed.
 //!
 //! Not here: the member that a Raft call comes from (`replica`), commands of people (`guard.rs`), users of the etcd API
 //! (`kvsvr`).
@@ -26,29 +26,33 @@ use kvsvr::wire::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUni
 use kvsvr::wire::etcdserverpb::request_op::Request as Op;
 use kvsvr::wire::etcdserverpb::{Compare, PutRequest, TxnRequest};
 use kvsvr::wire::native::WriteRequest;
-use payment::books::KINDS;
+use payment::books::{KINDS, preloads};
+use serde::de::DeserializeOwned;
 use ticket::control::{
-    BOOT_PREFIX, BootRecord, CLAIM_PREFIX, ClaimRecord, ExposureRecord, ReturnRecord, boot_key, decode,
+    BOOT_PREFIX, BootRecord, CLAIM_PREFIX, ClaimRecord, ExposureRecord, ReturnRecord, ZoneRecord, ZoneState,
+    boot_key, decode, zone_key,
 };
+use ticket::id::BuildId;
 use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::Service;
 use tonic::service::Routes;
-use world::NodeId;
 use world::mutant::{Mutant, armed};
 use world::net::PeerIdentity;
 use world::rights::{PortKind, Right};
 use world::subject::NodeRole::{Access, Control, Settler};
 use world::subject::PersonRole::Treasurer;
 use world::subject::{NodeRole, PersonRole, Subject};
+use world::{Epoch, NodeId};
 
 const WRITE: &str = "/records/Write";
 const DELETE: &str = "/records/Delete";
 const ISSUER_PREFIX: &str = "hongbao/issuer/";
 const EXPOSURES_PREFIX: &str = "hongbao/exposures/";
 const RETURNED: &str = "/returned";
-/// Several times the length of a claim.
-const CLAIM_BYTES_MAX: usize = 1_024;
+/// Several times the length of a claim or a start. Nobody may delete these, settlers read all claims of a file at once,
+/// and each start has to quote the one before.
+const RECORD_BYTES_MAX: usize = 1_024;
 
 const RECORDS: &str = "records";
 const BOOKS: &str = "books";
@@ -59,7 +63,7 @@ type Row = (&'static str, &'static [&'static str], &'static str, &'static [NodeR
 
 const ROWS: &[Row] = &[
     (BOOKS, &["settle", "defer", "keep"], "", &[Settler], None),
-    (BOOKS, &["fund"], "", &[Control], None),
+    (BOOKS, &["fund", "purge"], "", &[Control], None),
     (BOOKS, &["preload", "finish", "refund"], "", &[], Some(Treasurer)),
     (RECORDS, &["Write", "Delete"], "", &[Control], None),
     // Each node writes down what people do there.
@@ -155,10 +159,16 @@ impl Service<Request<Body>> for Checked {
 }
 
 /// Refuses a transaction of the system group that writes a record which this caller may not write.
-pub(super) fn check_records(caller: &Subject, txn: &TxnRequest) -> Result<(), String> {
-    for op in txn.success.iter().chain(&txn.failure) {
+pub(super) fn check_txn(request: &Extensions, txn: &TxnRequest) -> Result<(), String> {
+    caller(request).map_or(Ok(()), |caller| check_records(caller, txn))
+}
+
+fn check_records(caller: &Subject, txn: &TxnRequest) -> Result<(), String> {
+    // What is done when they fail has no conditions.
+    let success = txn.success.iter().map(|op| (op, Conditions(&txn.compare)));
+    for (op, conditions) in success.chain(txn.failure.iter().map(|op| (op, Conditions(&[])))) {
         match &op.request {
-            Some(Op::RequestPut(put)) => check_put(caller, put, &txn.compare)?,
+            Some(Op::RequestPut(put)) => check_put(caller, put, conditions)?,
             Some(Op::RequestDeleteRange(delete)) if delete.range_end.is_empty() => {
                 check(DELETE, &String::from_utf8_lossy(&delete.key), caller)?;
             }
@@ -170,57 +180,109 @@ pub(super) fn check_records(caller: &Subject, txn: &TxnRequest) -> Result<(), St
     Ok(())
 }
 
-/// Refuses a write with a command of the books that this caller may not give.
-pub(super) fn check_commands(caller: &Subject, write: &WriteRequest) -> Result<(), String> {
-    let kinds: BTreeSet<u8> = write.units.iter().filter_map(|unit| unit.command.first().copied()).collect();
-    kinds.into_iter().try_for_each(|kind| {
-        let kind = KINDS.get(usize::from(kind).wrapping_sub(1)).unwrap_or(&"unknown");
-        check(&format!("/{BOOKS}/{kind}"), "", caller)
-    })
+/// Limits of a treasurer's write, where money takes two.
+#[derive(Clone, Copy)]
+pub(super) struct Consent {
+    /// True if a second treasurer has agreed to credits.
+    pub credits: bool,
+    /// Build of the active event: packets that are preloaded now would be credited without that.
+    pub active: Option<BuildId>,
 }
 
-fn check_put(caller: &Subject, put: &PutRequest, compares: &[Compare]) -> Result<(), String> {
+/// Refuses a write with a command of the books that its sender may not give.
+pub(super) fn check_commands(request: &Extensions, write: &WriteRequest) -> Result<(), String> {
+    let Some(caller) = caller(request) else { return Ok(()) };
+    let commands = || write.units.iter().map(|unit| &unit.command);
+    let kind = |number: &u8| *KINDS.get(usize::from(*number).wrapping_sub(1)).unwrap_or(&"unknown");
+    let kinds: BTreeSet<&str> = commands().filter_map(|command| command.first().map(kind)).collect();
+    kinds.iter().try_for_each(|kind| check(&format!("/{BOOKS}/{kind}"), "", caller))?;
+    let Some(Consent { credits, active }) = request.get() else { return Ok(()) };
+    if kinds.contains("finish") && !credits {
+        let cure = "`hongbao reconcile run --credit` asks for an approval, which holds for an hour";
+        return Err(format!("to credit takes a second treasurer: {cure}"));
+    }
+    match active.filter(|build| commands().any(|command| preloads(command, *build))) {
+        Some(build) => Err(format!("build {build} is active: its instant amounts stay as they are")),
+        None => Ok(()),
+    }
+}
+
+fn check_put(caller: &Subject, put: &PutRequest, conditions: Conditions<'_>) -> Result<(), String> {
     let key = String::from_utf8_lossy(&put.key);
     check(WRITE, &key, caller)?;
     let Subject::Node { node, .. } = caller else { return Ok(()) };
     let is_own = match &*key {
-        claim if claim.starts_with(CLAIM_PREFIX) => is_own_claim(*node, put, compares),
-        issuer if issuer.starts_with(ISSUER_PREFIX) => issuer.split('/').nth(3) == Some(&*node.to_string()),
+        claim if claim.starts_with(CLAIM_PREFIX) => is_own_claim(*node, put, conditions),
+        // The key of a journal comes with its start, so that no later process replaces it.
+        issuer if issuer.starts_with(ISSUER_PREFIX) => conditions.next_boot(*node).is_some_and(|boot| {
+            issuer.split('/').skip(3).eq([node.to_string(), boot.to_string()].iter().map(String::as_str))
+        }),
         boot if boot.starts_with(BOOT_PREFIX) => {
-            boot == boot_key(*node) && decode::<BootRecord>(boot, &put.value).is_ok()
+            let is_next = |record: BootRecord| Some(record.boot_epoch) == conditions.next_boot(*node);
+            boot == boot_key(*node) && decode(boot, &put.value).is_ok_and(is_next)
         }
         // While one of these cannot be read, nobody steers the event.
         HEAD_KEY => decode::<JournalHead>(HEAD_KEY, &put.value).is_ok(),
         shown if shown.starts_with(EXPOSURES_PREFIX) => decode::<ExposureRecord>(shown, &put.value).is_ok(),
         _ => true,
     };
+    let stays = [CLAIM_PREFIX, ISSUER_PREFIX, BOOT_PREFIX].iter().any(|prefix| key.starts_with(prefix));
+    let is_own = is_own && (!stays || put.value.len() <= RECORD_BYTES_MAX);
     if is_own { Ok(()) } else { Err(format!("{key} is not {node}'s to write like this, or stands already")) }
 }
 
-/// Returns true for a new claim of this node, and for the return of one. Either is short and can be read: nobody may
-/// delete it, and settlers read all claims of a file at once.
-fn is_own_claim(node: NodeId, put: &PutRequest, compares: &[Compare]) -> bool {
-    let holds = |key: &[u8], target: CompareTarget, fits: &dyn Fn(&TargetUnion) -> bool| {
-        compares.iter().any(|compare| {
-            let is_of = compare.key == key && compare.range_end.is_empty();
+/// Conditions of a write: what is known to stand when the machine carries it out.
+#[derive(Clone, Copy)]
+struct Conditions<'t>(&'t [Compare]);
+
+impl<'t> Conditions<'t> {
+    fn equal(self, key: &[u8], target: CompareTarget) -> Option<&'t TargetUnion> {
+        let found = self.0.iter().find(|compare| {
             let is_equal = compare.result == CompareResult::Equal as i32 && compare.target == target as i32;
-            is_of && is_equal && compare.target_union.as_ref().is_some_and(fits)
-        })
-    };
-    let names_node =
-        |claim: &[u8]| decode::<ClaimRecord>("a claim", claim).is_ok_and(|claim| claim.node == node);
-    let is_new = holds(&put.key, CompareTarget::Version, &|version| *version == TargetUnion::Version(0));
+            is_equal && compare.key == key && compare.range_end.is_empty()
+        });
+        found?.target_union.as_ref()
+    }
+
+    fn lacks(self, key: impl AsRef<[u8]>) -> bool {
+        self.equal(key.as_ref(), CompareTarget::Version) == Some(&TargetUnion::Version(0))
+    }
+
+    fn record<T: DeserializeOwned>(self, key: impl AsRef<[u8]>) -> Option<T> {
+        let TargetUnion::Value(value) = self.equal(key.as_ref(), CompareTarget::Value)? else { return None };
+        decode("a condition", value).ok()
+    }
+
+    fn next_boot(self, node: NodeId) -> Option<u32> {
+        let last = self.record(boot_key(node)).map(|last: BootRecord| last.boot_epoch);
+        last.or(self.lacks(boot_key(node)).then_some(0))?.checked_add(1)
+    }
+
+    /// Returns true if the claim is of its node's last start, and of the epoch in which its zone is active.
+    fn fence(self, claim: &ClaimRecord) -> bool {
+        let (boot, zone) = (boot_key(claim.node), zone_key(claim.node.zone()));
+        let is_active = match self.record::<ZoneRecord>(&zone) {
+            Some(zone) => (zone.state, zone.epoch) == (ZoneState::Active, claim.zone_epoch),
+            None => self.lacks(&zone) && claim.zone_epoch == Epoch::default(),
+        };
+        let is_last = self.record(boot).is_some_and(|boot: BootRecord| boot.boot_epoch == claim.boot_epoch);
+        is_last && (is_active || armed(Mutant::ClaimNotFenced))
+    }
+}
+
+/// Returns true for a new claim of this node, and for the return of one.
+fn is_own_claim(node: NodeId, put: &PutRequest, conditions: Conditions<'_>) -> bool {
     let is_own = match put.key.strip_suffix(RETURNED.as_bytes()) {
         // What is returned names nobody: the claim does, which has to be there.
         Some(claim) => {
-            let is_ours =
-                |value: &TargetUnion| matches!(value, TargetUnion::Value(value) if names_node(value));
             decode::<ReturnRecord>("a return", &put.value).is_ok()
-                && holds(claim, CompareTarget::Value, &is_ours)
+                && conditions.record(claim).is_some_and(|claim: ClaimRecord| claim.node == node)
         }
-        None => names_node(&put.value),
+        None => decode::<ClaimRecord>("a claim", &put.value)
+            .is_ok_and(|claim| claim.node == node && conditions.fence(&claim)),
     };
-    is_own && put.value.len() <= CLAIM_BYTES_MAX && (is_new || armed(Mutant::ClaimOverwrites))
+    let is_new = conditions.lacks(&put.key) || armed(Mutant::ClaimOverwrites);
+    is_own && is_new
 }
 
 #[cfg(test)]

@@ -10,10 +10,10 @@ use kvsvr::wire::etcdserverpb::{DeleteRangeRequest, RequestOp};
 use kvsvr::wire::native::Unit;
 use ticket::control::{FORMAT, encode};
 use tonic::Code;
+use world::UnixMs;
 use world::rights::PortKind::{Peers, Raft};
 use world::subject::NodeRole::{Opener, Voter};
 use world::subject::PersonRole::Operator;
-use world::{Epoch, UnixMs};
 
 use super::*;
 
@@ -47,25 +47,44 @@ fn settlers_settle_control_nodes_book_deposits_and_treasurers_pay() {
         let allows = |kind: &u8| {
             let command = Unit { command: vec![*kind, 0].into(), ..Unit::default() };
             let write = WriteRequest { units: vec![Unit::default(), command], ..WriteRequest::default() };
-            check_commands(&caller, &write).is_ok()
+            let mut request = Extensions::new();
+            request.insert(PeerIdentity::known(caller.clone()));
+            let is_allowed = check_commands(&request, &write).is_ok();
+            request.insert(Consent { credits: false, active: None });
+            assert_eq!(check_commands(&request, &write).is_ok(), is_allowed && *kind != 3, "{kind} alone");
+            is_allowed
         };
         (0..=u8::MAX).filter(allows).collect()
     };
     let given = [may(node("a1", [Settler])), may(node("a1", [Control])), may(person(Treasurer))];
-    assert_eq!(given, [vec![1, 2, 7], vec![5], vec![3, 4, 6]]);
+    assert_eq!(given, [vec![1, 2, 7], vec![5, 8], vec![3, 4, 6]]);
     assert_eq!(given.iter().flatten().count(), KINDS.len(), "somebody may give each command");
     assert!(may(node("a1", [Access, Opener, Voter])).is_empty() && may(person(Operator)).is_empty());
+}
+
+#[test]
+fn nothing_is_preloaded_of_the_build_that_is_active() {
+    let mut request = Extensions::new();
+    request.insert(PeerIdentity::known(person(Treasurer)));
+    request.insert(Consent { credits: true, active: Some(BuildId([7; 16])) });
+    let may = |tag: u8| {
+        let units =
+            vec![Unit { command: [&[4][..], &[0; 8], &[tag; 12]].concat().into(), ..Unit::default() }];
+        check_commands(&request, &WriteRequest { units, ..WriteRequest::default() }).is_ok()
+    };
+    assert_eq!([7, 8].map(may), [false, true]);
 }
 
 /// Said apart from the table: which calls each role may make, of those that a thief wants.
 #[test]
 fn no_role_has_the_rights_of_another_and_a_refusal_names_call_role_and_cure() {
-    let wanted: [(&str, &str, &[NodeRole]); 10] = [
+    let wanted: [(&str, &str, &[NodeRole]); 11] = [
         ("Queue/Enqueue", "hongbao.queue.v1", &[Opener]),
         ("Queue/Lease", "hongbao.queue.v1", &[Settler]),
         ("Queue/Ack", "hongbao.queue.v1", &[Settler]),
         ("Queue/Nack", "hongbao.queue.v1", &[Settler]),
         ("Queue/Redrive", "hongbao.queue.v1", &[Control]),
+        ("Queue/Purge", "hongbao.queue.v1", &[Control]),
         ("Queue/Pause", "hongbao.queue.v1", &[Voter]),
         ("DataKv/Write", "hongbao.kvsvr.v1", &[Settler, Control]),
         ("ControlHop/Forward", "hongbao.kvsvr.v1", &[Voter]),
@@ -126,6 +145,22 @@ fn absent(key: &str) -> Compare {
     condition(key, CompareTarget::Version, TargetUnion::Version(0))
 }
 
+fn stands(key: &str, record: &impl serde::Serialize) -> Compare {
+    condition(key, CompareTarget::Value, TargetUnion::Value(encode(record).into()))
+}
+
+fn booted(boot_epoch: u32) -> Compare {
+    stands("hongbao/boot/a1", &BootRecord { format: FORMAT, boot_epoch })
+}
+
+fn zone(state: ZoneState, epoch: Epoch) -> Compare {
+    let (reason, operations) = Default::default();
+    stands(
+        "hongbao/zone/a",
+        &ZoneRecord { format: FORMAT, state, epoch, reason, at_ms: UnixMs(1), operations },
+    )
+}
+
 fn write(key: &str, value: Bytes, compare: Vec<Compare>) -> TxnRequest {
     let put = PutRequest { key: key.to_owned().into(), value, ..PutRequest::default() };
     TxnRequest {
@@ -151,12 +186,21 @@ fn a_node_claims_for_itself_once_and_returns_what_is_its_own() {
         let nested = TxnRequest { failure: vec![op], ..TxnRequest::default() };
         assert_eq!(check_records(&a1, &nested).is_ok(), may, "the same inside of another");
     };
-    check(write(CLAIM, claim_of("a1"), vec![absent(CLAIM)]), true);
-    check(write(CLAIM, claim_of("a1"), Vec::new()), false);
-    check(write(CLAIM, claim_of("b1"), vec![absent(CLAIM)]), false);
-    check(write(CLAIM, Bytes::from_static(b"{}"), vec![absent(CLAIM)]), false);
+    let fenced = || vec![absent(CLAIM), booted(1), zone(ZoneState::Active, Epoch(1))];
+    check(write(CLAIM, claim_of("a1"), fenced()), true);
+    let others = [booted(2), zone(ZoneState::Failed, Epoch(1)), zone(ZoneState::Active, Epoch(2))];
+    let others = [1, 2, 2].into_iter().zip(others).chain([(2, absent("hongbao/zone/a"))]);
+    for (place, other) in others.chain((0..3).map(|place| (place, absent("nothing")))) {
+        let mut conditions = fenced();
+        conditions[place] = other;
+        check(write(CLAIM, claim_of("a1"), conditions), false);
+    }
+    let TxnRequest { compare, success, failure } = write(CLAIM, claim_of("a1"), fenced());
+    check(TxnRequest { compare, success: failure, failure: success }, false);
+    check(write(CLAIM, claim_of("b1"), fenced()), false);
+    check(write(CLAIM, Bytes::from_static(b"{}"), fenced()), false);
     let padded = [&claim_of("a1")[..], &[b' '; 1_024]].concat();
-    check(write(CLAIM, padded.into(), vec![absent(CLAIM)]), false);
+    check(write(CLAIM, padded.into(), fenced()), false);
 
     let returned = format!("{CLAIM}/returned");
     let rest: Bytes = encode(&ReturnRecord { format: FORMAT, first: 7, at_ms: UnixMs(1) }).into();
@@ -168,21 +212,34 @@ fn a_node_claims_for_itself_once_and_returns_what_is_its_own() {
     let range = Compare { range_end: Bytes::from_static(b"z"), ..stands("a1") };
     check(write(&returned, rest, vec![absent(&returned), range]), false);
 
-    for (key, may) in [("hongbao/boot/a1", true), ("hongbao/boot/b1", false)] {
-        check(write(key, encode(&BootRecord { format: FORMAT, boot_epoch: 1 }).into(), Vec::new()), may);
-    }
     check(write(HEAD_KEY, encode(&JournalHead::default()).into(), Vec::new()), true);
     check(write("hongbao/exposures/5a", encode(&ExposureRecord::default()).into(), Vec::new()), true);
     // Nobody could steer the cluster, or revoke the certificate of the node that did it.
     for key in [HEAD_KEY, "hongbao/boot/a1", "hongbao/exposures/5a"] {
         check(write(key, Bytes::from_static(b"{}"), Vec::new()), false);
     }
-    check(write("hongbao/issuer/5a/a1/1", Bytes::new(), Vec::new()), true);
-    check(write("hongbao/issuer/5a/b1/1", Bytes::new(), Vec::new()), false);
     for (key, may) in [(CLAIM, false), ("hongbao/boot/a1", false), ("hongbao/journal/000000000001", true)] {
         check(delete(key, ""), may);
     }
     check(delete("a", "z"), false);
+}
+
+#[test]
+fn a_start_is_the_next_of_its_node_and_replaces_no_key_of_a_journal() {
+    let may = |key: &str, boot_epoch, condition: Compare| {
+        let txn = write(key, encode(&BootRecord { format: FORMAT, boot_epoch }).into(), vec![condition]);
+        check_records(&node("a1", [Access]), &txn).is_ok()
+    };
+    let own = "hongbao/boot/a1";
+    assert!(
+        may(own, 1, absent(own)) && may(own, 8, booted(7)) && may("hongbao/issuer/5a/a1/8", 0, booted(7))
+    );
+    assert!(!may(own, 7, booted(7)) && !may(own, 9, booted(7)) && !may(own, 1, absent("nothing")));
+    for key in ["hongbao/boot/b1", "hongbao/issuer/5a/b1/8", "hongbao/issuer/5a/a1/7"] {
+        assert!(!may(key, 8, booted(7)), "{key}");
+    }
+    let padded = [encode(&BootRecord { format: FORMAT, boot_epoch: 8 }), vec![b' '; 1_024]].concat();
+    assert!(check_records(&node("a1", [Access]), &write(own, padded.into(), vec![booted(7)])).is_err());
 }
 
 #[test]

@@ -7,7 +7,7 @@ use std::path::Path;
 
 use access::deployed::NodeConfig;
 use access::edge::EdgeConfig;
-use admin::config::{Cluster, Node};
+use admin::config::{Cluster, Node, read_secret};
 use admin::error::{Context, ErrorKind, Result};
 use data_encoding::HEXLOWER_PERMISSIVE;
 use kvsvr::quota::Quota;
@@ -32,9 +32,10 @@ pub(super) struct Settings {
 
 impl Settings {
     pub fn new(cluster: &Cluster, node: &Node, disk: &dyn Disk, descriptors: u64) -> Result<Settings> {
-        let shared = history_key(disk, cluster.history_key_file.as_deref().filter(|_| node.has_users()))?;
+        let issues = node.plays(NodeRole::Access);
+        let shared = history_key(disk, cluster.history_key_file.as_deref().filter(|_| issues))?;
         let mut access = NodeConfig::new(node.id, node.data_dir.clone(), shared);
-        access.issues = node.plays(NodeRole::Access);
+        access.issues = issues;
         let parse =
             |key: &String| VerifyingKey::parse(key).context(ErrorKind::Invalid, "a key in cluster.toml");
         let mut edge = EdgeConfig::new(cluster.name.clone(), shared);
@@ -56,10 +57,8 @@ fn history_key(disk: &dyn Disk, file: Option<&Path>) -> Result<[u8; 32]> {
     let Some(path) = file else {
         return rng::secret_bytes().context(ErrorKind::Other, "making a key for claim histories");
     };
-    let doing = || format!("reading {}", path.display());
-    let text = disk.read(path).context(ErrorKind::Denied, doing())?;
-    let text = String::from_utf8(text).context(ErrorKind::Invalid, doing())?;
-    let parsed = HEXLOWER_PERMISSIVE.decode(text.trim().as_bytes()).ok().and_then(|key| key.try_into().ok());
+    let text = read_secret(disk, path)?;
+    let parsed = HEXLOWER_PERMISSIVE.decode(text.as_bytes()).ok().and_then(|key| key.try_into().ok());
     parsed.context(ErrorKind::Invalid, format_args!("{}: expected 64 hex digits", path.display()))
 }
 

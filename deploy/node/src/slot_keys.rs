@@ -6,9 +6,11 @@
 //! ```
 //! An open needs two zones anyway, and the planner's machine none of this.
 //!
-//! Invariant: a node tells its zone's share of a slot only when the slot has begun or is about to.
+//! Invariant: a node tells its zone's share of a slot only when the slot has begun or is about to. A node that
+//! opens and does not settle is told it, and keeps the keys, only while tickets of that slot can be opened.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::time::Duration;
 
 use access::records::{self, Versioned};
@@ -16,18 +18,19 @@ use admin::config::Node;
 use admin::connection::Connected;
 use admin::error::{Context, ErrorKind, Result};
 use kvsvr::api::Kv;
-use ticket::control::EventRecord;
+use ticket::control::{EventRecord, SlotWindow};
 use ticket::id::{BuildId, SlotNo};
 use ticket::keys::SlotShare;
 use ticket::keys::slots::{SealedSlots, SlotKeys, ZoneKey};
+use ticket::open::OpenKeyring;
 use world::blocking::off_the_scheduler;
-use world::subject::NodeRole;
+use world::subject::{NodeRole, Subject};
 use world::{NodeId, UnixMs};
 
 use crate::journals::keepers;
 use crate::store::TicketStore;
 
-/// Time before a slot at which its shares are told.
+/// Time before a slot at which its shares are told, and for which they are told after it.
 const TOLD_AHEAD: Duration = Duration::from_secs(60);
 /// Time before a slot at which others are asked, whose clocks may differ.
 const ASKED_AHEAD: Duration = Duration::from_secs(50);
@@ -41,23 +44,44 @@ type Shares = BTreeMap<SlotNo, String>;
 pub(super) async fn shares(
     kv: &dyn Kv,
     store: &TicketStore,
-    build: BuildId,
-    number: u8,
+    (build, number): (BuildId, u8),
+    asker: Option<&Subject>,
     now: UnixMs,
 ) -> Result<Shares> {
     let active = records::event(kv).await?.filter(|active| active.record.build == build);
     let Versioned { record, .. } =
         active.context(ErrorKind::NotFound, format_args!("build {build} is not active"))?;
     let key = off_the_scheduler(|| store.zone_key(build))?;
-    Ok(told(&record, &key, number, now))
+    // Plain connections name nobody.
+    let settles = asker.is_none_or(|asker| asker.plays(NodeRole::Settler));
+    Ok(told(&record, &key, number, settles, now))
 }
 
-fn told(event: &EventRecord, key: &ZoneKey, number: u8, now: UnixMs) -> Shares {
-    let slots = event.slots.iter().map(|window| window.slot);
-    let begun = slots.filter(|slot| event.has_begun(*slot, now.plus(TOLD_AHEAD)));
-    begun
-        .filter_map(|slot| Some((slot, key.share(event.build, slot, number)?.to_text().to_string())))
-        .collect()
+fn told(event: &EventRecord, key: &ZoneKey, number: u8, settles: bool, now: UnixMs) -> Shares {
+    let lately = UnixMs(now.0.saturating_sub(TOLD_AHEAD.as_millis() as u64));
+    let mut slots = needed(event, false, lately..now.plus(TOLD_AHEAD));
+    if settles {
+        slots.extend(needed(event, true, lately..now.plus(TOLD_AHEAD)));
+    }
+    let share = |slot| Some((slot, key.share(event.build, slot, number)?.to_text().to_string()));
+    slots.into_iter().filter_map(share).collect()
+}
+
+/// Returns the slots whose keys a node needs at some moment of a time. One that settles needs all that have begun, since
+/// openings may wait in the queue for long. One that does not needs those that run, and the blank one.
+fn needed(event: &EventRecord, settles: bool, time: Range<UnixMs>) -> BTreeSet<SlotNo> {
+    let begun = || event.slots.iter().filter(|window| event.has_begun(window.slot, time.end));
+    if settles {
+        return begun().map(|window| window.slot).collect();
+    }
+    let runs = |window: &&SlotWindow| {
+        // Of a closed event all slots count as begun, and it may be opened again.
+        let is_released = event.steering.released.iter().any(|released| released.slot == window.slot);
+        let has_tickets = is_released || window.start_ms <= time.end;
+        has_tickets && event.accepts_opens(time.start) && time.start <= event.tickets_end(window)
+    };
+    let blank = begun().next().and(u16::try_from(event.slots.len()).ok()).map(SlotNo);
+    begun().filter(runs).map(|window| window.slot).chain(blank).collect()
 }
 
 /// This node, and its way to the others.
@@ -81,15 +105,26 @@ impl SlotLocks {
         Ok(SlotLocks { sealed, zone, opened: BTreeSet::new(), turn: 0 })
     }
 
-    /// Returns the slots that have begun by `now` and whose keys are not here.
-    pub fn lacking(&self, event: &EventRecord, now: UnixMs) -> Vec<SlotNo> {
-        let slots = event.slots.iter().map(|window| window.slot);
-        slots.filter(|slot| !self.opened.contains(slot) && event.has_begun(*slot, now)).collect()
+    /// Returns the slots whose keys are needed within `ahead`, and are not here.
+    pub fn lacking(&self, event: &EventRecord, now: UnixMs, ahead: Duration) -> Vec<SlotNo> {
+        needed(event, self.sealed.settles(), now..now.plus(ahead)).difference(&self.opened).copied().collect()
+    }
+
+    /// Returns the keyring without the keys that are needed no more; `None` if it has none of those.
+    pub fn close(&mut self, keys: &OpenKeyring, event: &EventRecord, now: UnixMs) -> Option<OpenKeyring> {
+        if self.sealed.settles() {
+            return None;
+        }
+        let needed = needed(event, false, now..now.plus(ASKED_AHEAD));
+        let over: Vec<SlotNo> = self.opened.extract_if(.., |slot| !needed.contains(slot)).collect();
+        let without =
+            |keys: Option<OpenKeyring>, slot| keys.map(|keys| keys.without_slot(&self.sealed, slot));
+        over.iter().copied().fold((!over.is_empty()).then(|| keys.clone()), without)
     }
 
     /// Returns the keys of the slots that begin and were not opened yet, as far as another zone answers.
     pub async fn open(&mut self, others: &Neighbours, event: &EventRecord, now: UnixMs) -> Vec<SlotKeys> {
-        let due = self.lacking(event, now.plus(ASKED_AHEAD));
+        let due = self.lacking(event, now, ASKED_AHEAD);
         if due.is_empty() {
             return Vec::new();
         }
@@ -120,35 +155,70 @@ impl SlotLocks {
 #[cfg(test)]
 mod tests {
     use ticket::control::EventState;
-    use ticket::keys::{BuildSecret, SealMaster};
+    use ticket::keys::{BuildSecret, KeyList, SealMaster};
+    use ticket::open::RecordError;
+    use ticket::record::Record;
 
     use super::*;
     use crate::steer;
 
-    #[test]
-    fn no_share_is_told_long_before_its_slot_unless_the_event_is_closed() {
-        let mut event = steer::tests::event(EventState::Open, None);
-        event.slots[1].start_ms = UnixMs(100_000);
-        let key = BuildSecret::from_bytes([1; 32]).zone_key(event.build, 0);
-        let count = |event: &EventRecord, number, now| told(event, &key, number, UnixMs(now)).len();
-        assert_eq!([39_999, 40_000].map(|now| count(&event, 1, now)), [1, 2]);
-        assert_eq!(
-            [0, 3].map(|number| count(&event, number, 100_000)),
-            [0, 0],
-            "this zone has no such share"
-        );
-        event.state = EventState::Closed;
-        assert_eq!(count(&event, 2, 0), 2);
+    /// Returns an event with slots from 100 to 200 s and from 1,000 to 1,100 s, whose tickets live 50 s longer.
+    fn event() -> EventRecord {
+        let mut event = EventRecord { open_grace_ms: 50_000, ..steer::tests::event(EventState::Open, None) };
+        for (window, start) in event.slots.iter_mut().zip([100_000, 1_000_000]) {
+            (window.start_ms, window.end_ms) = (UnixMs(start), UnixMs(start + 100_000));
+        }
+        event
     }
 
     #[test]
-    fn a_node_lacks_the_keys_of_a_slot_from_its_start_until_they_are_opened() {
-        let event = steer::tests::event(EventState::Open, None);
-        let (secret, seals) = (BuildSecret::from_bytes([1; 32]), SealMaster::from_bytes([2; 32]));
-        let sealed = secret.seal_slots(event.build, (Some(&seals), None), &[1, 1]);
+    fn settlers_are_told_shares_of_all_slots_that_have_begun_and_openers_of_those_that_run() {
+        let key = BuildSecret::from_bytes([1; 32]).zone_key(event().build, 0);
+        let check = |event: &EventRecord, now, of_settlers: &[u16], of_openers: &[u16]| {
+            for (settles, expected) in [(true, of_settlers), (false, of_openers)] {
+                let told: Vec<u16> =
+                    told(event, &key, 1, settles, UnixMs(now)).keys().map(|slot| slot.0).collect();
+                assert_eq!(told, expected, "at {now}, settles: {settles}");
+            }
+        };
+        check(&event(), 39_999, &[], &[]);
+        check(&event(), 40_000, &[0, 2], &[0, 2]);
+        check(&event(), 310_000, &[0, 2], &[0, 2]);
+        check(&event(), 310_001, &[0, 2], &[2]);
+        check(&event(), 940_000, &[0, 1, 2], &[1, 2]);
+        let closed =
+            EventRecord { state: EventState::Closed, opens_until_ms: Some(UnixMs(120_000)), ..event() };
+        check(&closed, 110_000, &[0, 1, 2], &[0, 2]);
+        check(&closed, 180_001, &[0, 1, 2], &[2]);
+        for number in [0, 3] {
+            assert!(
+                told(&event(), &key, number, true, UnixMs(100_000)).is_empty(),
+                "this zone has no such share"
+            );
+        }
+    }
+
+    #[test]
+    fn an_opener_lacks_the_keys_of_a_slot_from_its_start_and_forgets_them_with_its_last_ticket() {
+        let (event, secret) = (event(), BuildSecret::from_bytes([1; 32]));
+        let sealed =
+            secret.seal_slots(event.build, (Some(&SealMaster::from_bytes([2; 32])), None), &[2, 1, 0]);
         let sealed = SealedSlots::parse(&sealed).expect("sealed keys");
-        let (zone, opened) = (secret.zone_key(event.build, 0), BTreeSet::from([SlotNo(0)]));
-        let locks = SlotLocks { sealed, zone, opened, turn: 0 };
-        assert_eq!([299, 300].map(|now| locks.lacking(&event, UnixMs(now)).len()), [0, 1]);
+        let (zone, opened) = (secret.zone_key(event.build, 0), [0, 2].map(SlotNo).into());
+        let mut locks = SlotLocks { sealed, zone, opened, turn: 0 };
+        assert_eq!(
+            [999_999, 1_000_000].map(|now| locks.lacking(&event, UnixMs(now), Duration::ZERO).len()),
+            [0, 1]
+        );
+        let keys = OpenKeyring::new(&secret, event.build, 3, KeyList::all(3));
+        assert!(locks.close(&keys, &event, UnixMs(250_000)).is_none());
+        let keys = locks.close(&keys, &event, UnixMs(250_001)).expect("the first slot is over");
+        let is_locked = [1, 2, 3].map(|key| {
+            let mut record = Record([0; 26]);
+            record.0[1] = key;
+            matches!(keys.open(SlotNo(0), &record), Err(RecordError::Locked(_)))
+        });
+        assert_eq!(is_locked, [true, true, false]);
+        assert_eq!(locks.opened, [SlotNo(2)].into());
     }
 }

@@ -18,7 +18,7 @@ const ASK_EVERY: Duration = Duration::from_secs(1);
 const WARN_EVERY: Duration = Duration::from_secs(60);
 
 #[derive(Clone)]
-pub struct Timekeeper {
+pub(crate) struct Timekeeper {
     pub clock: Arc<EventClock>,
     others: Vec<(ZoneId, HttpClient)>,
     /// Uptime at which the log last said that the wall clock is wrong; `None` while it is right.

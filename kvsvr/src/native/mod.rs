@@ -10,9 +10,7 @@ use prost::Message;
 use replica::codec::store;
 use replica::engine::View;
 use replica::member::{Member, read_with};
-use tonic::{Request, Response, Status, Streaming};
-use world::net::PeerIdentity;
-use world::subject::Subject;
+use tonic::{Extensions, Request, Response, Status, Streaming};
 
 use crate::control_port::{AnswerMemory, ControlPort, Readers, accepted};
 use crate::etcd::{Answer, Answers, WatchService};
@@ -29,7 +27,7 @@ use crate::wire::*;
 const _: () = assert!(WRITE_BYTES_MAX + 8 * WRITE_UNITS_MAX < replica::limits::COMMAND_BYTES_MAX);
 
 /// Refuses a request to a caller who may not write what it writes; the error is for people.
-pub(crate) type Rights<T> = fn(&Subject, &T) -> Result<(), String>;
+pub(crate) type Rights<T> = fn(&Extensions, &T) -> Result<(), String>;
 
 #[derive(Clone)]
 pub struct NativeService {
@@ -57,11 +55,8 @@ fn check_count(what: &str, count: usize, most: usize, items: &str) -> Result<(),
     Err(CallError::Invalid(format!("{what} 1 to {most} {items}, this one {count}")))
 }
 
-/// Refuses what the caller may not write. Networks without certificates name nobody.
 fn check_right<T>(request: &Request<T>, rights: Rights<T>) -> Result<(), Status> {
-    let caller = request.extensions().get::<Arc<PeerIdentity>>();
-    let allowed = caller.map_or(Ok(()), |caller| rights(&caller.subject, request.get_ref()));
-    allowed.map_err(Status::permission_denied)
+    rights(request.extensions(), request.get_ref()).map_err(Status::permission_denied)
 }
 
 fn begin<T>(request: Request<T>) -> (T, AnswerMemory) {

@@ -8,6 +8,7 @@
 //!   5 fund      fen 8 | tag 4 | batch 2   a sponsor's money comes in
 //!   6 refund    tag 4 | batch 2           what a group has left of it goes back; for every group
 //!   7 defer     opening 98                as settle, but only reconcile credits it: its node's keys leaked
+//!   8 purge     body                      a dead letter is about to leave the queue
 //! ```
 //! The first byte is the format, too: a command that changes gets another number.
 //!
@@ -15,7 +16,7 @@
 
 use bytes::Bytes;
 use kvsvr::route::data_group;
-use ticket::id::{BatchId, PacketId};
+use ticket::id::{BatchId, BuildId, PacketId};
 use ticket::money::Fen;
 use ticket::opening::{OPENING_LEN, Opening};
 
@@ -23,7 +24,7 @@ use crate::keyspace::{self, BuildTag, parts};
 use crate::row::Reason;
 
 /// Names of the kinds of commands, from number 1 on.
-pub const KINDS: [&str; 7] = ["settle", "keep", "finish", "preload", "fund", "refund", "defer"];
+pub const KINDS: [&str; 8] = ["settle", "keep", "finish", "preload", "fund", "refund", "defer", "purge"];
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Command {
@@ -34,6 +35,12 @@ pub(crate) enum Command {
     Fund(BuildTag, BatchId, Fen),
     Refund(BuildTag, BatchId),
     Defer(Opening),
+    Purge(Bytes),
+}
+
+/// Returns true for a command that preloads a packet of this build.
+pub fn preloads(command: &Bytes, build: BuildId) -> bool {
+    matches!(Command::decode(command), Some(Command::Preload(packet, _)) if packet.build_tag == build.tag())
 }
 
 impl Command {
@@ -51,6 +58,7 @@ impl Command {
             }
             Command::Refund(tag, batch) => [&[6u8][..], tag, &batch.0.to_be_bytes()].concat(),
             Command::Defer(opening) => [&[7u8][..], &opening.encode()].concat(),
+            Command::Purge(body) => [&[8u8][..], &body[..]].concat(),
         };
         bytes.into()
     }
@@ -81,6 +89,7 @@ impl Command {
                 Command::Refund(tag, batch(of))
             }
             7 => Command::Defer(Opening::decode(&command[1..]).ok()?),
+            8 => Command::Purge(command.slice(1..)),
             _ => return None,
         })
     }
@@ -93,6 +102,8 @@ impl Command {
             | Command::Finish(packet, _)
             | Command::Preload(packet, _) => keyspace::row(*packet),
             Command::Keep(body) => keyspace::undecodable(body),
+            Command::Purge(body) => Opening::decode(body)
+                .map_or_else(|_| keyspace::undecodable(body), |opening| keyspace::row(opening.packet)),
             Command::Fund(tag, batch, _) => keyspace::fund(*tag, *batch),
             Command::Refund(..) => return None,
         };
@@ -123,6 +134,7 @@ mod tests {
         for (command, bytes) in [
             (Command::Settle(opening, Some(Reason::Forged)), HEXLOWER.encode(&settled)),
             (Command::Keep("ab".into()), "026162".to_owned()),
+            (Command::Purge("ab".into()), "086162".to_owned()),
             (Command::Finish(packet, None), "0300010203040005000000000006".to_owned()),
             (Command::Finish(packet, Some(Reason::Refused)), "0309010203040005000000000006".to_owned()),
             (
@@ -138,10 +150,10 @@ mod tests {
             assert_eq!(Command::decode(&encoded).as_ref(), Some(&command));
             let kind = KINDS[usize::from(encoded[0]) - 1];
             assert!(format!("{command:?}").to_lowercase().starts_with(kind), "{command:?} is no {kind}");
-            let keeps = matches!(command, Command::Keep(_));
+            let keeps = matches!(command, Command::Keep(_) | Command::Purge(_));
             assert!(keeps || Command::decode(&encoded.slice(..encoded.len() - 1)).is_none(), "{command:?}");
         }
-        assert_eq!(Command::decode(&Bytes::from_static(&[8, 1])), None);
+        assert_eq!(Command::decode(&Bytes::from_static(&[9, 1])), None);
         assert_eq!(Command::decode(&Bytes::new()), None);
     }
 }

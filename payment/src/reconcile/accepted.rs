@@ -14,7 +14,7 @@
 //! forgeries. Memory grows by a digest of 16 bytes for each `not_claimed` rejection; only who holds the key of proofs can
 //! cause many.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use kvsvr::api::{Kv, KvError};
 use queue::api::Stats;
@@ -30,7 +30,7 @@ use crate::rejection::Rejection;
 use crate::row::{Reason, Row, RowState};
 
 /// Counts the rows and the evidence that the openings of each partition left. One of a build that was never funded here is a
-/// finding.
+/// finding, and so is one of this build that was purged.
 pub(super) async fn settled(
     kv: &dyn Kv,
     auditor: &mut Auditor<'_>,
@@ -51,7 +51,8 @@ pub(super) async fn settled(
         }
     };
     // Claims change between two deliveries, so an opening may leave both: evidence that it was not claimed, and a row.
-    let mut unclaimed = BTreeSet::new();
+    // So may a dead letter that is purged.
+    let (mut unclaimed, mut purged) = (BTreeSet::new(), BTreeMap::new());
     let said = |row: &Row| {
         let pending = Row { state: RowState::Pending, ..row.clone() }.encode();
         let mut digest = [0; 16];
@@ -66,20 +67,27 @@ pub(super) async fn settled(
     each(kv, keyspace::REJECTED.to_vec(), |key, value| {
         let Some((packet, user)) = keyspace::parse_rejected(key) else { return };
         see(packet, user);
-        if let Ok(Rejection { reason: Reason::NotClaimed, opening }) = Rejection::decode(packet, user, value)
-        {
+        let Ok(Rejection { reason, opening }) = Rejection::decode(packet, user, value) else { return };
+        if matches!(reason, Reason::NotClaimed | Reason::Purged) {
             unclaimed.insert(said(&Row::of(&opening, RowState::Pending)));
+        }
+        if reason == Reason::Purged && packet.build_tag == tag {
+            purged.insert((packet, user), opening.amount.get());
         }
     })
     .await?;
     each(kv, keyspace::ROW.to_vec(), |key, value| {
-        if let Ok(row) = read_row(key, value)
-            && (unclaimed.is_empty() || !unclaimed.contains(&said(&row)))
-        {
+        let Ok(row) = read_row(key, value) else { return };
+        // It was settled after all, and nobody must pay it by other means.
+        purged.remove(&(row.packet, row.user));
+        if unclaimed.is_empty() || !unclaimed.contains(&said(&row)) {
             see(row.packet, row.user);
         }
     })
     .await?;
+    purged
+        .into_iter()
+        .for_each(|((packet, user), fen)| auditor.finding(Finding::Purged { packet, user, fen }));
     Ok(settled)
 }
 

@@ -7,6 +7,7 @@
 //!                      and a process had ................ unjournalled: a process that is killed loses a second
 //!                                        over seconds ... its journal is missing: the report is incomplete
 //!                                        without a chunk  the same: every journal has one before the first packet
+//!                                        and runs ....... the same: it has lost nothing, so somebody else has its key
 //! ```
 //! The journals lie in the build directory, where they were collected from all nodes. A restored cluster has lost
 //! journals and claims: in slots that had begun by then, what nobody had claimed counts as unjournalled.
@@ -189,13 +190,13 @@ impl<'a> Journals<'a> {
     }
 
     /// Reports what is missing.
-    pub fn finish(mut self, auditor: &mut Auditor<'_>) {
+    pub fn finish(mut self, auditor: &mut Auditor<'_>, running: &BTreeSet<Owner>) {
         if let Some(what) = self.contradiction {
             auditor.finding(Finding::Unreadable { what });
         }
         let begun: BTreeSet<Owner> = self.chunks.iter().map(|name| name.issuer).collect();
         for (owner, (first, last)) in &self.unjournalled {
-            if !begun.contains(owner) || LOST_MS_MAX < last.0 - first.0 {
+            if !begun.contains(owner) || running.contains(owner) || LOST_MS_MAX < last.0 - first.0 {
                 self.missing.insert(*owner);
             }
         }

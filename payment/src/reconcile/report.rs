@@ -96,6 +96,12 @@ pub enum Finding {
         packet: PacketId,
         user: UserId,
     },
+    /// An acknowledged open that was a dead letter, and given up.
+    Purged {
+        packet: PacketId,
+        user: UserId,
+        fen: u64,
+    },
     /// More openings were turned down as forged, altered or another's, or could not be read, than ever happens by
     /// itself.
     Rejected {
@@ -105,8 +111,18 @@ pub enum Finding {
 
 impl Finding {
     /// The kinds as JSON names them.
-    pub const KINDS: [&str; 9] =
-        ["row", "unreadable", "file", "batch", "over_limit", "issued", "queue", "foreign", "rejected"];
+    pub const KINDS: [&str; 10] = [
+        "row",
+        "unreadable",
+        "file",
+        "batch",
+        "over_limit",
+        "issued",
+        "queue",
+        "foreign",
+        "purged",
+        "rejected",
+    ];
 
     pub fn kind(&self) -> &'static str {
         match self {
@@ -118,6 +134,7 @@ impl Finding {
             Finding::Issued { .. } => "issued",
             Finding::Queue { .. } => "queue",
             Finding::Foreign { .. } => "foreign",
+            Finding::Purged { .. } => "purged",
             Finding::Rejected { .. } => "rejected",
         }
     }
@@ -143,7 +160,7 @@ pub struct Outstanding {
     pub ready: u64,
     pub in_flight: u64,
     pub delayed: u64,
-    /// Given up; to be redriven.
+    /// Failed too often; to be redriven or purged.
     pub dead: u64,
 }
 

@@ -5,8 +5,11 @@
 //! Invariant: everything stored under the build's tag is fed in exactly once; what cannot be read
 //! is a finding, never skipped in silence. Nothing is written.
 
+use std::collections::BTreeSet;
+
 use kvsvr::api::{Kv, KvError};
 use queue::api::Stats;
+use ticket::claims::Owner;
 use ticket::id::UserId;
 use ticket::money::Fen;
 
@@ -22,7 +25,7 @@ use crate::refund;
 use crate::rejection::Rejection;
 
 /// Compares the plan with everything that happened. Differences are no errors but findings of the report.
-pub(super) async fn reconcile(sources: &Sources) -> Result<Report, ReconcileError> {
+pub(super) async fn reconcile(sources: &Sources, running: BTreeSet<Owner>) -> Result<Report, ReconcileError> {
     let at_ms = sources.clock.now();
     let before = sources.queue.stats_by_partition().await?;
     let plan = PlanFiles::open(sources.disk.clone(), &sources.build_dir)?;
@@ -38,7 +41,7 @@ pub(super) async fn reconcile(sources: &Sources) -> Result<Report, ReconcileErro
         journals.fill(&mut slice);
         rows(kv, &mut auditor, &mut journals, slice, |user| user.0 % parts == part).await?;
     }
-    journals.finish(&mut auditor);
+    journals.finish(&mut auditor, &running);
     rejections(kv, &mut auditor, tag).await?;
     books(kv, &mut auditor, tag).await?;
     let settled = accepted::settled(kv, &mut auditor, tag, before.len()).await?;

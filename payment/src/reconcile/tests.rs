@@ -371,9 +371,19 @@ async fn a_report_without_all_journals_is_not_clean() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_purged_opening_that_has_a_row_counts_once_and_is_owed_to_nobody() {
+    let (scene, openings) = Scene::settled(&[(1, 1)]).await;
+    crate::purge::write_off(&scene.kv, vec![openings[0].encode().to_vec().into()]).await.expect("kept");
+    assert_eq!(scene.clean_report("only its ack was lost").await.rejections["purged"].count, 1);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_journal_that_is_gone_is_missing_however_few_packets_it_had() {
     let (scene, _) = Scene::settled(&[(1, 1)]).await;
     scene.clean_report("the node was killed").await;
+    let running = [ticket::claims::Owner { node: "a1".parse().expect("a node"), boot_epoch: 1 }];
+    let report = super::reconcile(&scene.sources(Injector::default()), running.into()).await.expect("made");
+    assert_eq!(report.missing_journals, ["a1 (start 1)"], "it was not: a thief has issued the packet");
     std::fs::remove_dir_all(scene.test.dir.path().join("journals")).expect("removed");
     assert_eq!(scene.report().await.missing_journals, ["a1 (start 1)"]);
 }

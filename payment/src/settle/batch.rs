@@ -38,8 +38,8 @@ impl Settler {
                     outcomes[place] = Ok(());
                 }
                 Err(KvError::Refused(reason)) => {
-                    let receipt = &deliveries[place].receipt;
-                    tracing::error!(?receipt, %reason, "settling is stuck: the books refuse an opening");
+                    let seq = deliveries[place].seq;
+                    tracing::error!(seq, %reason, "settling is stuck: the books refuse an opening");
                     outcomes[place] = Err(NackCause::Message);
                 }
                 Err(error @ KvError::Denied(_)) => return Err(error),

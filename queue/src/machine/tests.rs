@@ -8,6 +8,7 @@ use world::{NodeId, UnixMs};
 use super::*;
 use crate::api::Cap;
 use crate::limits::{KEY_LEN_MAX, SCOPES_PER_ROUTE_MAX};
+use crate::wire::pb::PurgeRequest;
 use crate::wire::pb::{Acks, Returns};
 
 fn node(number: u8) -> NodeId {
@@ -96,6 +97,15 @@ impl Model {
                 Kind::Settled(Settled { done })
             }
             Change::Redrive(request) => self.redrive(at, request),
+            Change::Purge(request) => {
+                let mut seqs = request.seqs.clone();
+                seqs.retain(|seq| {
+                    let known =
+                        self.messages.get_mut(*seq as usize - 1).filter(|known| known.place == Place::Dead);
+                    known.map(|known| known.place = Place::Acked { lease: LeaseId::default() }).is_some()
+                });
+                Kind::Purged(PurgeReply { seqs })
+            }
         }
     }
 
@@ -268,6 +278,7 @@ fn changes() -> impl Strategy<Value = Change> {
         4 => prop::collection::vec(receipts(), 1..4).prop_map(ack),
         4 => prop::collection::vec(returns(), 1..4).prop_map(|returns| Change::GiveBack(Returns { returns })),
         1 => redrive,
+        1 => prop::collection::vec(1u64..10, 0..6).prop_map(|seqs| Change::Purge(PurgeRequest { partition: 0, seqs })),
     ]
 }
 
@@ -285,7 +296,7 @@ fn aim(model: &Model, mut change: Change) -> Change {
         Change::GiveBack(returns) => {
             returns.returns.iter_mut().filter_map(|back| back.receipt.as_mut()).for_each(aimed);
         }
-        Change::Enqueue(_) | Change::Redrive(_) => {}
+        Change::Enqueue(_) | Change::Redrive(_) | Change::Purge(_) => {}
     }
     change
 }
@@ -409,6 +420,7 @@ fn the_bytes_of_commands_are_frozen() {
     );
     let redrive = RedriveRequest { partition: 0, from: 1, to: 2, most: 3 };
     check(Change::Redrive(redrive), b"\x01\x22\x06\x10\x01\x18\x02\x20\x03");
+    check(Change::Purge(PurgeRequest { partition: 0, seqs: vec![1, 2] }), b"\x01\x2a\x04\x12\x02\x01\x02");
 }
 
 #[test]

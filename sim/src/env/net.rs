@@ -39,9 +39,9 @@ pub(crate) fn sim_net() -> Arc<dyn Net> {
     Arc::new(SimNet::default())
 }
 
-/// Returns the network of a caller who has a certificate of a1 with this role alone.
-pub fn sim_net_as(role: NodeRole) -> Arc<dyn Net> {
-    let node: NodeId = "a1".parse().expect("a node's name");
+/// Returns the network of a caller who has a certificate of a node with this role alone.
+pub fn sim_net_as(node: &str, role: NodeRole) -> Arc<dyn Net> {
+    let node: NodeId = node.parse().expect("a node's name");
     let certificate = Subject::Node { zone: node.zone(), node, roles: [role].into() };
     Arc::new(SimNet { certificate: Some(certificate) })
 }

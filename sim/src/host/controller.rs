@@ -82,7 +82,7 @@ async fn act(tools: &Tools, operation: &Operation) {
     let changed = read_zones(&*tools.kv).await.is_ok_and(|zones| {
         zones.iter().any(|(zone, seen)| operation.unchanged.get(zone) != Some(&seen.revision))
     });
-    let kv = clients::kv(&tools.connected.cluster, &sim_net_as(NodeRole::Control), None);
+    let kv = clients::kv(&tools.connected.cluster, &sim_net_as("a1", NodeRole::Control), None);
     let invoked = shared.moment();
     let outcome = match commit(&kv, operation).await {
         // Two that copied one record carry one name, and the second finds the work done.

@@ -81,8 +81,8 @@ struct Ports {
     etcd: Channel,
     raft: Channel,
     peers: Channel,
-    /// Raft's port of b1, in whose name the client speaks with the certificate of a1.
-    victim: Channel,
+    /// Ports for etcd's API and for Raft of b1, in whose name the client speaks with the certificate of a1.
+    victim: (Channel, Channel),
     edge: HttpClient,
     admin: HttpClient,
 }
@@ -129,7 +129,7 @@ impl Ports {
             etcd: channel(&node.etcd)?,
             raft: channel(&node.raft)?,
             peers: channel(&node.peers)?,
-            victim: channel(&cluster.nodes[1].raft)?,
+            victim: (channel(&cluster.nodes[1].etcd)?, channel(&cluster.nodes[1].raft)?),
             edge: HttpClient::new(Arc::clone(&net), &node.edge),
             admin: client_of(Arc::clone(&net), node),
         })
@@ -151,13 +151,17 @@ impl Ports {
             Request::Lease(request) => QueueClient::new(peers).lease(request).await.map(drop),
             Request::Ack(request) => ack(peers, request).await,
             Request::Redrive(request) => QueueClient::new(peers).redrive(request).await.map(drop),
+            Request::Purge(request) => QueueClient::new(peers).purge(request).await.map(drop),
             Request::Vote(request) => {
                 let request = to_this_disk(raft.clone(), &self.cluster, request, sender()).await?;
                 PeerClient::new(raft).vote(request).await.map(drop)
             }
             Request::Beat(request) => beat(raft, &self.cluster, request, sender()).await,
-            Request::BeatOfAnother { term } => {
-                let node = member_at(self.victim.clone(), &self.cluster).await?;
+            Request::BeatOfAnother { terms_ahead } => {
+                let (of_etcd, of_raft) = self.victim.clone();
+                let any = RangeRequest { key: OWN_KEY.into(), serializable: true, ..RangeRequest::default() };
+                let header = KvClient::new(of_etcd).range(any).await?.into_inner().header.unwrap_or_default();
+                let (term, node) = (header.raft_term + terms_ahead, member_at(of_raft, &self.cluster).await?);
                 let vote = Some(raft_pb::Vote { term, node, committed: true });
                 let request = Some(raft_pb::AppendRequest { vote, ..raft_pb::AppendRequest::default() });
                 beat(raft, &self.cluster, raft_pb::BeatRequest { group: 0, request }, node).await
@@ -275,11 +279,12 @@ enum Request {
     Lease(queue_pb::LeaseRequest),
     Ack(queue_pb::AckRequest),
     Redrive(queue_pb::RedriveRequest),
+    Purge(queue_pb::PurgeRequest),
     Vote(raft_pb::VoteRequest),
     Beat(raft_pb::BeatRequest),
-    /// A heartbeat as the voter on another node may have sent it.
+    /// The heartbeat that the voter on another node sends while it leads: replayed, or with a later term.
     BeatOfAnother {
-        term: u64,
+        terms_ahead: u64,
     },
     DeepJsonToEdge,
     DeepJsonToAdmin,
@@ -402,7 +407,7 @@ fn data_write(chance: &mut Stream) -> WriteRequest {
 fn of_queue(chance: &mut Stream) -> (Request, bool) {
     let [route, key, dedup_id] = [OWN_KEY; 3].map(Bytes::from_static);
     let (partition, most) = (0, u32::MAX);
-    match chance.random_range(0..4) {
+    match chance.random_range(0..5) {
         0 => {
             let partitions = pick(chance, &[0, u32::MAX]);
             let messages = vec![queue_pb::Message { route, key, dedup_id, ..queue_pb::Message::default() }];
@@ -417,6 +422,7 @@ fn of_queue(chance: &mut Stream) -> (Request, bool) {
             let receipts = vec![Receipt { partition, seq: u64::MAX, lease, dedup_id }.seal(&[0; 32], "a1")];
             (Request::Ack(queue_pb::AckRequest { partition, receipts }), true)
         }
+        3 => (Request::Purge(queue_pb::PurgeRequest { partition, seqs: vec![0, u64::MAX] }), false),
         _ => (Request::Redrive(queue_pb::RedriveRequest { partition, from: u64::MAX, to: 0, most }), false),
     }
 }
@@ -424,7 +430,7 @@ fn of_queue(chance: &mut Stream) -> (Request, bool) {
 /// Returns a request in the name of another node, or with a term that would be the last one of its group.
 fn of_raft(chance: &mut Stream) -> Request {
     if chance.random_ratio(1, 3) {
-        return Request::BeatOfAnother { term: chance.random_range(1..100) };
+        return Request::BeatOfAnother { terms_ahead: pick(chance, &[0, 0, 1, 99]) };
     }
     let term = pick(chance, &[NUMBER_END - 1, NUMBER_END, u64::MAX]);
     let vote = Some(raft_pb::Vote { term, node: sender(), committed: chance.random_ratio(1, 2) });

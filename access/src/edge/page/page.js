@@ -107,6 +107,12 @@ const INTERVAL = 500;
 let interval = INTERVAL;
 let shakenAt = -Infinity;
 
+/** Keeps the countersigned session, which comes once: with whichever answer is the first. */
+function keepToken(response) {
+  const token = response.headers.get('session-token');
+  if (token) keep({ token });
+}
+
 /** Sends one request. What did not arrive, or came back garbled, is an error that may be repeated. */
 async function send(path, body) {
   const headers = { authorization: `Bearer ${kept.token}` };
@@ -116,8 +122,7 @@ async function send(path, body) {
     const answer = await response.json();
     ahead = Date.parse(response.headers.get('date')) - Date.now() || 0;
     interval = Math.max(INTERVAL, response.headers.get('hongbao-interval-ms'));
-    const token = response.headers.get('session-token');
-    if (token) keep({ token });
+    keepToken(response);
     // A proxy's own errors may be JSON, too.
     if (response.ok || answer.error?.code) return answer;
   } catch {}
@@ -153,6 +158,7 @@ const pictures = new Map();
 async function download() {
   const headers = { authorization: `Bearer ${kept.token}` };
   const answer = await fetch('v1/resources/manifest', { headers });
+  keepToken(answer);
   if (!answer.ok) return;
   const { version, wifi_only: wifiOnly, files } = await answer.json();
   if (wifiOnly && navigator.connection?.type === 'cellular') return;

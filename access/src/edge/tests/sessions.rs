@@ -3,13 +3,15 @@
 use access_client::link::pb::reply::Body as Said;
 use access_client::link::pb::request::Call;
 use access_client::link::pb::{Error, Ping};
+use ticket::control::key_list_key;
+use ticket::keys::KeyList;
 use ticket::sessions::SessionKey;
 use ticket::token::token_tag;
 use world::clock::ManualClock;
 use world::net::Taken;
 
 use super::*;
-use crate::testkit::EVENT;
+use crate::testkit::{BUILD, EVENT};
 
 /// Token for user 42 from the first slot on, made by another program in another language.
 const OF_LOGIN_SERVICE: &str = "eyJhbGciOiJFZERTQSIsImtpZCI6ImxvZ2luIn0.eyJpc3MiOiJodHRwczovL2xvZ2luLmV4YW1wbGUiLCJhdWQiOiJnYWxhIiwic3ViIjoiNDIiLCJpYXQiOjE3NzEyNDMxOTAsImV4cCI6MTc3MTI0MzgwMH0.75Egz2Gc2hRXEg15z3Fwwn1bIQdEI5XOBLwGo5xq17rh2pykWffFaR02futyHmBFJVkQqpqkzPot_vQZh2uDCg";
@@ -33,7 +35,8 @@ impl NodeSessions {
         let mut config = EdgeConfig::new(CLUSTER.to_owned(), [shared; 32]);
         config.proxies = BTreeSet::from([source("10.0.0.9:0")]);
         let record = SessionRecord::new("own", key(session_key).verifying_key());
-        let known = StatusSnapshot { sessions: Some(Arc::new(record)), ..StatusSnapshot::default() };
+        let known =
+            StatusSnapshot { sessions: Some(Arc::new(record)), trusts: true, ..StatusSnapshot::default() };
         NodeSessions { sessions: Sessions::new(&config, 10), known }
     }
 
@@ -210,6 +213,31 @@ async fn a_session_ends_on_every_way_when_it_is_revoked_or_its_key_is_retired() 
     check(&scene, &own, 401).await;
     scene.advance(1_000);
     check(&scene, &scene.token(8), 200).await;
+}
+
+#[tokio::test]
+async fn who_has_stolen_the_shared_key_acts_as_anybody_until_the_keys_of_a_node_are_revoked() {
+    let scene = Scene::new(|_| {}).await;
+    let own = renewed(&scene, &scene.token(7)).await.expect("its signature was checked");
+    let (mut session, _) = scene.edge.session(own.strip_prefix("Bearer "), Source::default()).expect("valid");
+    session.user = UserId(666);
+    let stolen = Countersigner::new(&scene.edge.config.shared_key.0, CLUSTER);
+    let forged = format!("Bearer {}", stolen.countersign("never signed", &session));
+    check(&scene, &forged, 200).await;
+    let (mut link, _) = link::open(&scene.edge, &forged).await.expect("welcome");
+
+    let list = KeyList { nodes: ["b1".parse().expect("a node")].into(), ..KeyList::none() };
+    scene.deployment.kv.put(key_list_key(BUILD).as_bytes(), &encode(&list)).await.expect("put");
+    eventually("the node knows", || !scene.edge.trusts()).await;
+    check(&scene, &forged, 401).await;
+    check(&scene, &own, 200).await;
+    link.send([(1, Call::Ping(Ping {}))]).await.expect("sent");
+    let said = link::answer(&mut link, 1).await;
+    assert!(matches!(said, Said::Error(Error { code, .. }) if code == "unavailable"));
+    assert!(link.receive().await.is_err() && link::open(&scene.edge, &forged).await.is_err());
+    let (mut link, _) = link::open(&scene.edge, &own).await.expect("welcome");
+    link.send([(1, Call::Ping(Ping {}))]).await.expect("sent");
+    assert!(matches!(link::answer(&mut link, 1).await, Said::Pong(_)));
 }
 
 #[tokio::test]

@@ -14,6 +14,8 @@
 //!        16  tag               of AES-256-GCM
 //!   nonce = 11 zeros | roles      AAD = slot u16 | number of data keys before u32
 //! ```
+//! Behind the last slot stands a blank one, without data keys: it opens the secrets while no slot runs.
+//!
 //! Numbers are big-endian. All that is sealed follows from the build, so one key and nonce never meet two contents.
 //!
 //! Invariant: the disks of one zone open nothing, however many there are; those of two zones open everything.
@@ -175,6 +177,19 @@ impl SealedSlots {
     pub fn load(disk: &dyn Disk, path: &Path) -> Result<SealedSlots, FileError> {
         let bytes = disk.read(path).map_err(|cause| FileError::new(path, cause))?;
         SealedSlots::parse(&bytes).ok_or_else(|| FileError::new(path, KeyTextError::DAMAGED))
+    }
+
+    /// Returns true if these are the keys of a node that settles.
+    pub fn settles(&self) -> bool {
+        self.roles & SETTLES != 0
+    }
+
+    /// Returns the places of a slot's data keys among all.
+    #[cfg(feature = "open")]
+    pub(crate) fn places(&self, slot: SlotNo) -> std::ops::Range<usize> {
+        let secrets = self.roles.count_ones() as usize;
+        let of = |(before, keys): &(usize, Vec<u8>)| *before..before + keys.len() / SECRET_LEN - secrets;
+        self.slots.get(usize::from(slot.0)).map_or(0..0, of)
     }
 
     /// Reads what [`BuildSecret::seal_slots`] wrote; `None` for anything else.

@@ -6,7 +6,7 @@
 //!   FOLDER/edge.crt edge.key    for users' ports, by an authority that phones know; NAME's without them
 //! ```
 //! Files may change at any time: the next connection after a second finds them. What cannot be read, or does not fit
-//! together yet, leaves in force what was there.
+//! together yet, leaves in force what was there; so does a key that is not unwrapped yet ([`crate::wrap`]).
 //!
 //! Invariant: the other end of a connection with a [`PeerIdentity`] has proved it by a certificate of this cluster, and
 //! no byte passes any more once that certificate is revoked.
@@ -42,9 +42,9 @@ use x509_parser::extensions::GeneralName;
 use x509_parser::parse_x509_certificate;
 
 use super::{CONNECT_TIMEOUT, Connection, Incoming, Net};
-use crate::UnixMs;
 use crate::disk::Disk;
 use crate::subject::Subject;
+use crate::{UnixMs, wrap};
 
 #[cfg(test)]
 #[path = "tls_test.rs"]
@@ -253,7 +253,8 @@ impl Tls {
             loaded.looked = Instant::now();
             let files = Files::read(&*self.disk, &self.folder, &self.name);
             let digest = files.digest();
-            if loaded.files != digest {
+            // Every handshake waits for this lock.
+            if loaded.files != digest && files.are_at_hand() {
                 loaded.files = digest;
                 match files.keys(&self.name, &self.cluster) {
                     Ok(keys) => {
@@ -359,6 +360,11 @@ impl Files {
         hasher.finalize()
     }
 
+    fn are_at_hand(&self) -> bool {
+        let [_, _, own_key, _, edge_key] = &self.0;
+        [own_key, edge_key].into_iter().all(|(_, key)| key.as_deref().map_or(true, wrap::is_at_hand))
+    }
+
     /// Makes of them what connections need. The error names the file that is missing or wrong.
     fn keys(&self, name: &str, cluster: &str) -> io::Result<Keys> {
         let [authorities, own, own_key, edge, edge_key] = &self.0;
@@ -431,7 +437,8 @@ fn facts(file: &File) -> io::Result<Vec<Certificate>> {
 }
 
 fn private_key(file: &File) -> io::Result<PrivateKeyDer<'static>> {
-    PrivateKeyDer::from_pem_slice(content(file)?).map_err(|error| wrong(&file.0, &error))
+    let pem = wrap::unwrapped(content(file)?).map_err(|error| wrong(&file.0, &error))?;
+    PrivateKeyDer::from_pem_slice(&pem).map_err(|error| wrong(&file.0, &format!("{error}; {}", wrap::CURE)))
 }
 
 /// A network over which this end speaks TLS. Listeners have [`Security`].

@@ -12,7 +12,7 @@ use clap::Subcommand;
 use world::NodeId;
 
 use super::connection::DIR_VARIABLE;
-use crate::cluster_dir::{self, ClusterDir};
+use crate::cluster_dir::{self, ClusterDir, Purpose};
 use crate::output::{Format, print};
 
 /// Ports for peers, edge, link, admin, etcd and Raft.
@@ -32,6 +32,12 @@ pub(super) enum ClusterCommand {
         /// Treasurers who have to agree on what moves or ends money; 1 where there is a single one
         #[arg(long, default_value_t = 2, value_parser = clap::value_parser!(u8).range(1..=2))]
         treasurers: u8,
+        /// Shell command that encrypts a node's keys, in which {node} stands for its id: 'age -R /etc/gala/{node}.pub'
+        #[arg(long, requires = "unwrap_command")]
+        wrap_command: Option<String>,
+        /// Shell command by which the node decrypts them on its machine
+        #[arg(long, requires = "wrap_command")]
+        unwrap_command: Option<String>,
     },
     /// Pack the bundles again, after a change to cluster.toml or after `deploy keys`
     Bundle {
@@ -59,9 +65,14 @@ fn node(text: &str) -> Result<Node, String> {
 
 pub(super) fn run(command: ClusterCommand, format: Format) -> Result<()> {
     let made = match command {
-        ClusterCommand::Init { dir, nodes, treasurers } => {
+        ClusterCommand::Init { dir, mut nodes, treasurers, wrap_command, unwrap_command } => {
+            for node in &mut nodes {
+                let own = |command: &String| command.replace("{node}", &node.id.to_string());
+                [node.wrap_command, node.unwrap_command] =
+                    [&wrap_command, &unwrap_command].map(|command| command.as_ref().map(own));
+            }
             let name = dir.file_name().and_then(OsStr::to_str).unwrap_or("hongbao");
-            ClusterDir::create(&dir, name, nodes, treasurers, false)?
+            ClusterDir::create(&dir, name, nodes, treasurers, Purpose::Production)?
         }
         ClusterCommand::Bundle { dir } => ClusterDir::load(&dir)?,
     };

@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use admin::api::{Accept, EventOutcome, EventReport, Step};
+use admin::api::{Accept, EventOutcome, EventReport, KeysReport, Step};
 use admin::connection::Connected;
 use admin::copies::{self, NodeCopies};
 use admin::distribute::{BuildDir, Schedule};
@@ -187,6 +187,13 @@ async fn activate(
         build.note_begun();
         let outcome = EventOutcome { report, changed: false, warnings: Vec::new() };
         return print(format, &outcome, |it| format!("nothing changed: {}", show_event(&it.report)));
+    }
+    if let Some(before) = &report.event
+        && let Ok(keys) = connected.get::<KeysReport>(&format!("/v1/builds/{}/keys", before.build)).await
+        && !keys.nodes.is_empty()
+    {
+        let cure = "replace history.key first, unless that is done: who has it can shake as any user again";
+        eprintln!("hongbao: keys of a node were revoked in event {}; {cure}", before.event);
     }
     let preview = async {
         let would = build.activate(connected, times.schedule(connected).await?, accept, true).await?;

@@ -192,8 +192,8 @@ fn check_machines(checks: &mut Checks, answers: Vec<(NodeId, Result<MachineRepor
             || format!("it may open {}, too few for a crowd: raise LimitNOFILE", grouped(it.descriptors));
         (it.descriptors < DESCRIPTORS_MIN).then(what)
     });
-    warn("wrapping", "no node has a key of a build as it is", &|it| {
-        let cure = "restart it with a wrap_command, then repeat `deploy keys` and `deploy push`";
+    warn("wrapping", "no node has a key as it is", &|it| {
+        let cure = "give it a wrap_command, repeat `deploy keys` and `cluster bundle`, and restart it with its bundle";
         (0 < it.plain_keys).then(|| format!("keys lie unwrapped on its disk: {cure}"))
     });
     let in_ms = |sync_us: u64| format!("{:.1} ms", sync_us as f64 / 1_000.0);

@@ -94,7 +94,8 @@ async fn operate(operation: Operation, verb: &str, format: Format) -> Result<()>
     let trial = KeysRequest { keys, nodes, revision: None, reason: operation.reason, dry_run: true };
     if operation.dry_run || !operation.yes {
         let report = send(&trial).await.map_err(OpError::of_read)?;
-        let stake = report.named.filter(|_| !trial.keys.is_empty()).map(|stake| format!(": {stake}"));
+        let most = if trial.nodes.is_empty() { "" } else { "at most " };
+        let stake = report.named.map(|stake| format!(": {most}{stake}"));
         let mut preview =
             format!("would {verb} keys {}{}", names(&trial.keys, &trial.nodes), stake.unwrap_or_default());
         if !trial.nodes.is_empty() {

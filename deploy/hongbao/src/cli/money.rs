@@ -6,8 +6,10 @@
 
 use std::path::{Path, PathBuf};
 
+use admin::api::Stake;
 use admin::connection::Connected;
 use admin::error::{Context, ErrorKind, OpError, Result};
+use admin::journal::End;
 use admin::money::Money;
 use admin::people::MoneyStep;
 use clap::Subcommand;
@@ -16,7 +18,9 @@ use payment::reconcile::Report;
 use payment::reconcile::report::{self, Accepted, Finding};
 use payment::refund::{Outlook, Part, Shares, Statement};
 use serde_json::{Value, json};
+use ticket::control::EventState;
 use ticket::manifest::signature_path;
+use ticket::money::Fen;
 use ticket::sign::{Signature, SigningKey, VerifyingKey};
 use world::disk::{Disk, RealDisk};
 
@@ -69,7 +73,10 @@ fn objection(report: &Report, accepted: &[String]) -> Option<OpError> {
 
 fn incomplete(report: &Report) -> Option<String> {
     if report.complete {
-        let (missing, cure) = (report.missing_journals.join(", "), "repeat when all zones answer");
+        let (missing, cure) = (
+            report.missing_journals.join(", "),
+            "repeat when all zones answer; of a node that runs, its keys may be stolen",
+        );
         let message = || format!("not complete: parts of the journals of {missing} are missing; {cure}");
         return (!missing.is_empty()).then(message);
     }
@@ -93,14 +100,8 @@ pub async fn reconcile(command: ReconcileCommand, format: Format) -> Result<()> 
     let mut report = money.reconcile(&connected).await?;
     let mut credited_now = None;
     if credit && objection(&report, &accept).is_none() {
-        // Without anything against it, it needs nobody's consent.
-        let accept = if objection(&report, &[]).is_some() { accept.clone() } else { Vec::new() };
         let why = reason.as_deref().unwrap_or_default();
-        money.announce(&connected, MoneyStep::Credit { accept }, why).await?;
-        let packets = money.credit_pending().await?;
-        tell(&money, &connected, MoneyStep::Credited { packets }).await;
-        credited_now = Some(packets);
-        report = money.reconcile(&connected).await?;
+        credited_now = Some(credit_pending(&money, &connected, &mut report, why).await?);
     }
     let open = objection(&report, &accept);
     report.accepted = reason.map(|reason| Accepted { kinds: accept, reason });
@@ -122,10 +123,40 @@ pub async fn reconcile(command: ReconcileCommand, format: Format) -> Result<()> 
     Err(failure)
 }
 
-/// Tells the journal what was done. The books know it already.
+/// Credits what is pending, in spite of all that the report has against it, and makes the report anew. Returns how many.
+async fn credit_pending(money: &Money, connected: &Connected, report: &mut Report, why: &str) -> Result<u64> {
+    let before = report.totals;
+    if before.pending == 0 {
+        return Ok(0);
+    }
+    let pending = Stake { packets: before.pending, fen: Fen::new(before.pending_fen) };
+    // With their numbers: an approval covers no finding that comes later.
+    let found = report.mismatches.iter().map(|(kind, count)| format!("{kind} {count}"));
+    let accept = found.chain(incomplete(report).map(|_| INCOMPLETE.to_owned())).collect();
+    money.announce(connected, MoneyStep::Credit { accept, pending }, why).await?;
+    let credited = money.credit_pending().await;
+    let after = if credited.is_ok() { Some(money.reconcile(connected).await) } else { None };
+    let changes = after.iter().flatten().flat_map(|Report { totals, .. }| {
+        [
+            ("credited", before.credited_fen, totals.credited_fen),
+            ("pending", before.pending_fen, totals.pending_fen),
+        ]
+    });
+    tell(money, connected, MoneyStep::Credited(End::of(&credited, changes.map(change).collect()))).await;
+    if let Some(after) = after {
+        *report = after?;
+    }
+    credited
+}
+
+fn change((account, before, after): (&str, u64, u64)) -> String {
+    format!("{account}: {} -> {} yuan", yuan(before), yuan(after))
+}
+
+/// Tells the journal how it ended. The books know it already.
 async fn tell(money: &Money, connected: &Connected, step: MoneyStep) {
     if let Err(failure) = money.announce(connected, step, "").await {
-        eprintln!("hongbao: this is done, and the journal lacks it: {failure}");
+        eprintln!("hongbao: the journal lacks how this ended: {failure}");
     }
 }
 
@@ -235,9 +266,16 @@ pub async fn refund(command: RefundCommand, format: Format) -> Result<()> {
         ))
     };
     consent.check(&event.event, Some(&build.manifest.event), preview).await?;
-    let refunded_fen = money.refund(&connected).await?;
-    tell(&money, &connected, MoneyStep::Refunded { fen: refunded_fen }).await;
-    let statement = money.statement().await?;
+    let (refunded, statement) = (money.refund(&connected).await, money.statement().await);
+    // Before the event has ended no money moves.
+    if refunded.is_ok() || !money.active_event().await.is_ok_and(|event| event.state != EventState::Ended) {
+        let changes = refunded.iter().zip(&statement).map(|(now, statement)| {
+            let after = statement.total.refunded.fen.get();
+            change(("refunded", after.saturating_sub(*now), after))
+        });
+        tell(&money, &connected, MoneyStep::Refunded(End::of(&refunded, changes.collect()))).await;
+    }
+    let (refunded_fen, statement) = (refunded?, statement?);
     let mut refund = json!(statement);
     refund["refunded_fen"] = json!(refunded_fen);
     print(format, &refund, |_| {

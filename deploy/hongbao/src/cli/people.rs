@@ -17,8 +17,8 @@ use http::Method;
 use serde_json::json;
 use ticket::digest::Digest;
 use world::disk::{Disk, RealDisk};
-use world::rng;
 use world::subject::PersonRole;
+use world::{rng, wrap};
 
 use super::connection::Target;
 use super::event::standing;
@@ -87,7 +87,7 @@ pub(super) async fn run(command: PersonCommand, format: Format) -> Result<()> {
             let is_free = !RealDisk.exists(&file);
             ErrorKind::Conflict.unless(is_free, || format!("{} is there already", file.display()))?;
             let token = HEXLOWER.encode(&rng::secret_bytes().context(ErrorKind::Other, "drawing a token")?);
-            let written = RealDisk.publish(&file, token.as_bytes());
+            let written = wrap::wrapped(&token).and_then(|wrapped| RealDisk.publish(&file, &wrapped));
             written.context(ErrorKind::Other, format!("writing {}", file.display()))?;
             let digest = Digest::of(token.as_bytes());
             print(format, &json!({ "digest": digest }), |_| digest.to_string())

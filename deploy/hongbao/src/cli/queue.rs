@@ -1,15 +1,19 @@
-//! `hongbao queue`: counts of the openings' queue, a look at its messages, and dead letters sent again.
+//! `hongbao queue`: counts of the openings' queue, a look at its messages, and dead letters sent again or given up.
 //!
-//! Invariant: only `redrive` changes anything, by way of a node, and repeating it is safe.
+//! Invariant: only `redrive` and `purge` change anything, by way of a node, and repeating them is safe.
 //!
 //! Not here: what makes a dead letter (`queue/src/lease.rs`).
 
+use admin::api::PurgeRequest;
 use admin::clients;
 use admin::connection::Connected;
 use admin::error::{ErrorKind, OpError, Result};
+use admin::http::json_body;
 use bytes::Bytes;
+use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
 use http::Method;
+use node::dead_letters::CURE;
 use queue::api::{Queue, Stats};
 use queue::client::QueueClient;
 use queue::wire::pb::{PeekRequest, Queued};
@@ -18,7 +22,7 @@ use ticket::opening::Opening;
 use world::UnixMs;
 
 use super::connection::Target;
-use crate::output::{Format, columns, grouped, print, table};
+use crate::output::{Format, columns, confirm, grouped, print, table};
 
 #[derive(Debug, Subcommand)]
 pub enum QueueCommand {
@@ -30,6 +34,20 @@ pub enum QueueCommand {
     ///
     /// Look at their reasons first (`queue peek --dead`): what is not mended kills them again.
     Redrive(Target),
+    /// Give dead letters up for good, so that the event can be refunded: their users are never paid
+    ///
+    /// It takes two treasurers. The books keep each letter, and every report of the event names it. At most 200 of a
+    /// partition go at a time.
+    Purge {
+        #[command(flatten)]
+        target: Target,
+        /// Reason to give them up; stands in the journal
+        #[arg(long, value_parser = NonEmptyStringValueParser::new())]
+        reason: String,
+        /// Do not ask
+        #[arg(long)]
+        yes: bool,
+    },
 }
 
 #[derive(Debug, Args)]
@@ -65,12 +83,32 @@ pub async fn run(command: QueueCommand, format: Format) -> Result<()> {
         QueueCommand::Redrive(target) => {
             let connected = target.connect()?;
             let answer = connected.call_any(|_| false, Method::POST, "/v1/queue/redrive", Bytes::new()).await;
-            let cure = "look at `hongbao queue stats`, or repeat the command";
-            let redriven: u64 = answer.map_err(|error: OpError| error.if_unknown(cure))?;
+            let redriven: u64 = answer.map_err(|error: OpError| error.if_unknown(CURE))?;
             let sentence = format!("{} dead letters are delivered again", grouped(redriven));
             print(format, &json!({ "redriven": redriven }), |_| sentence)
         }
+        QueueCommand::Purge { target, reason, yes } => {
+            let purged = purge(&target.connect()?, reason, yes).await?;
+            print(format, &json!({ "purged": purged }), |_| {
+                format!("{} dead letters are purged", grouped(purged))
+            })
+        }
     }
+}
+
+async fn purge(connected: &Connected, reason: String, yes: bool) -> Result<u64> {
+    let (_, letters) = node::dead_letters::first(&queue_of(connected).await?).await?;
+    let stake = letters.stake;
+    if stake.packets == 0 {
+        return Ok(0);
+    }
+    if !yes {
+        eprintln!("users were promised {stake}, and would never be paid: see `hongbao queue peek --dead`");
+        confirm("word purge", "purge")?;
+    }
+    let body = json_body(&PurgeRequest { letters, reason })?;
+    let answer = connected.call_any(|_| false, Method::POST, "/v1/queue/purge", body).await;
+    answer.map_err(|error: OpError| error.if_unknown(CURE))
 }
 
 async fn queue_of(connected: &Connected) -> Result<QueueClient> {

@@ -155,15 +155,15 @@ impl Issue {
             made.issue_to_all(&authority, &cluster, self.days)?;
         }
         for name in &self.names {
-            let (subject, hosts, folder, file) = match name.parse::<NodeId>() {
-                Ok(node) => {
-                    let node = cluster.node(node)?;
-                    (node.subject(), node.hosts(), made.certificates(), &**name)
-                }
-                Err(_) => (self.person(name)?, Vec::new(), made.path().join("people").join(name), PERSON),
-            };
-            let issued = authority.issue(&subject, &hosts, self.days)?;
-            issued.install(&folder, file, &authority.certificate_pem())?;
+            match name.parse::<NodeId>() {
+                Ok(node) => made.issue_to(cluster.node(node)?, &authority, self.days)?,
+                // Only its holder can wrap this key.
+                Err(_) => authority.issue(&self.person(name)?, &[], self.days)?.install(
+                    &made.path().join("people").join(name),
+                    PERSON,
+                    &authority.certificate_pem(),
+                )?,
+            }
         }
         let what = "has the new certificates with their keys, nodes' in tls/ and people's in people/NAME/";
         say(format, made.path(), &format!("{what}: bring them to their holders' `tls_dir`"))

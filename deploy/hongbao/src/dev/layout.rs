@@ -50,7 +50,7 @@ impl DevDir {
             let used = |error| format!("{address} cannot be used ({error}); choose another --base-port");
             TcpListener::bind(address).map_err(|error| OpError::new(ErrorKind::Conflict, used(error)))?;
         }
-        ClusterDir::create(dir, "dev", nodes, 1, insecure).map(DevDir)
+        ClusterDir::create(dir, "dev", nodes, 1, cluster_dir::Purpose::Dev { insecure }).map(DevDir)
     }
 
     /// Takes the directory of a cluster that was made before. Exit code 3 when it holds none.

@@ -170,7 +170,7 @@ fn zone(mutant: Mutant, cluster: &Path, node: NodeId) -> Result<(), OpError> {
     eprintln!("hongbao-sim: this node is wrong on purpose: {}", mutant.what());
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
     let runtime = runtime.context(ErrorKind::Other, "making a runtime")?;
-    runtime.block_on(node::run(cluster, node, true))
+    runtime.block_on(node::run(cluster, node, false))
 }
 
 fn read_schedule(path: &Path) -> Result<Schedule, OpError> {

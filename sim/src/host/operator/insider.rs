@@ -4,11 +4,13 @@
 //!   them. Every tag and proof is right; only the plan knows that they are no packets.
 //! - With an opener's keys: enqueues packets of the plan that nodes issue to others, in a stranger's name, and in the
 //!   winner's own before the winner does. Only the proof of issue is wrong.
+//! - With receipts that a settler has let slip: acks its openings, as an opener and as another settler.
 //! - In runs with `openings-taken`: takes the openings of others from the queue and acks them.
 //!
 //! Invariant: a forged packet is recorded before it is sent.
 //!
-//! Not here: the consequences. The first two must have none (I4 to I6, `hongbao::demo::judge`); reconcile finds the third.
+//! Not here: the consequences. The first two must have none (I4 to I6, `hongbao::demo::judge`), the third is refused
+//! (I11), and reconcile finds the last.
 
 use std::time::Duration;
 
@@ -17,7 +19,7 @@ use admin::clients;
 use admin::distribute::BuildDir;
 use admin::error::{Context, ErrorKind, OpError};
 use payment::limits::Limits;
-use queue::api::Queue;
+use queue::api::{NackCause, Queue, QueueError};
 use queue::client::QueueClient;
 use rand::RngExt;
 use ticket::claims::Owned;
@@ -38,6 +40,7 @@ use world::subject::NodeRole;
 use super::Tools;
 use crate::env::net::sim_net_as;
 use crate::history::access::Issue;
+use crate::history::{HostileCall, Outcome};
 use crate::host::pause;
 use crate::knobs::{Purpose, stream};
 
@@ -54,7 +57,7 @@ const TAKEN_FOR: Duration = Duration::from_secs(5);
 
 pub async fn run(tools: &Tools, build: &BuildDir) -> Result<(), OpError> {
     let takes = armed(Mutant::OpeningsTaken);
-    let stolen = sim_net_as(if takes { NodeRole::Settler } else { NodeRole::Opener });
+    let stolen = sim_net_as("a1", if takes { NodeRole::Settler } else { NodeRole::Opener });
     let queue = clients::queue(&tools.connected.cluster, &stolen, None)?;
     if takes {
         loop {
@@ -82,6 +85,7 @@ pub async fn run(tools: &Tools, build: &BuildDir) -> Result<(), OpError> {
         let (slot, file, index) = (SlotNo(place.slot), FileNo(place.file), place.index);
         let squatter = steal(build, Opening { user: UserId(user), slot, file, index, node, ..forged })?;
         enqueue((tools, &queue), &squatter, "ids-of-winners-taken").await;
+        ack_for_another(tools).await?;
     }
     Ok(())
 }
@@ -107,6 +111,31 @@ async fn enqueue((tools, queue): (&Tools, &QueueClient), opening: &Opening, effe
         }
         tokio::time::sleep(AGAIN_AFTER).await;
     }
+}
+
+/// Acks an opening that settler b1 has leased, under other certificates. Then b1 gives it back.
+async fn ack_for_another(tools: &Tools) -> Result<(), OpError> {
+    let queue_of = |node, role| clients::queue(&tools.connected.cluster, &sim_net_as(node, role), None);
+    let holder = queue_of("b1", NodeRole::Settler)?;
+    let Some(leased) = holder.lease(1, TAKEN_FOR, TAKEN_FOR).await.unwrap_or_default().pop() else {
+        return Ok(());
+    };
+    for role in [NodeRole::Opener, NodeRole::Settler] {
+        let call = HostileCall { what: format!("an ack of b1's lease by {role} a1"), breaks_a_rule: true };
+        let id = tools.shared.evidence().hostile.invoke(tools.shared.moment(), 2, None, call);
+        let outcome = match queue_of("a1", role)?.ack(vec![leased.receipt.clone()]).await.remove(0) {
+            Ok(()) => Outcome::Done(()),
+            Err(QueueError::Denied(why) | QueueError::Refused(why)) => {
+                tools.shared.happened("acks-for-others-refused");
+                Outcome::Refused(why)
+            }
+            Err(_) => Outcome::Unknown,
+        };
+        tools.shared.evidence().hostile.finish(tools.shared.moment(), id, outcome);
+    }
+    // If this fails the lease runs out.
+    let _ = holder.nack(leased.receipt, Duration::ZERO, NackCause::Outage, "lent").await;
+    Ok(())
 }
 
 /// Takes openings from the queue and acks them, so that nobody settles them.

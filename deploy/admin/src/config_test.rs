@@ -1,0 +1,81 @@
+//! Files that describe a cluster: which are accepted, and what is said of the others.
+
+use super::*;
+
+fn text(extra: &str) -> String {
+    let key = ticket::sign::SigningKey::from_bytes([7; 32]).verifying_key().to_text();
+    // A key file ends with a line break; a TOML string must not.
+    let mut text = format!("name = \"t\"\nsession_public_key = \"{}\"\n{extra}\n", key.trim_end());
+    for (at, id) in ["a1", "b1", "c1"].iter().enumerate() {
+        text.push_str(&format!(
+            "[[node]]\nid = \"{id}\"\ndata_dir = \"{id}\"\npeers = \"h:{p}0\"\nedge = \"h:{p}1\"\nadmin = \"h:{p}3\"\netcd = \"h:{p}4\"\nraft = \"h:{p}5\"\n",
+            p = 700 + at
+        ));
+    }
+    text
+}
+
+fn check(extra: &str, expected: &str) {
+    let dir = tempfile::tempdir().expect("tempdir");
+    let path = dir.path().join("cluster.toml");
+    std::fs::write(&path, text(extra)).expect("write");
+    match Cluster::load(&path) {
+        Ok(_) => assert_eq!(expected, "", "{extra:?} was accepted"),
+        Err(failure) => {
+            assert_eq!(failure.kind, ErrorKind::Invalid);
+            assert!(!expected.is_empty() && failure.message.contains(expected), "{failure}");
+        }
+    }
+}
+
+#[test]
+fn a_plain_file_is_accepted_and_what_cannot_work_is_not() {
+    check("", "");
+    check("nmae = 1", "unknown field");
+    check("tls_dir = \"tls\"", "");
+    check("resource_public_key = \"a\"", "resource_public_key: expected");
+    check("[kv]\ndata_groups = 0", "kv.data_groups = 0");
+    check("[kv]\ngroups = 1", "delete the line, or correct its name");
+    for (id, peers, expected) in
+        [("a1", "h:1", "listed twice"), ("d1", "h:1", "exactly 3"), ("a2", "h", "host:port")]
+    {
+        let others = "data_dir = \"x\"\nedge = \"h:2\"\nadmin = \"h:3\"\netcd = \"h:4\"";
+        let node = format!("[[node]]\nid = \"{id}\"\npeers = \"{peers}\"\n{others}");
+        check(&node, "Raft has a port of its own");
+        check(&format!("{node}\nraft = \"h:5\""), expected);
+    }
+}
+
+#[test]
+fn each_zone_plays_all_parts_and_its_first_voter_holds_the_groups() {
+    let mut cluster: Cluster = toml::from_str(&text("")).expect("a cluster");
+    let mut other = cluster.nodes[0].clone();
+    (other.id, other.peers, other.edge) = ("a2".parse().expect("a node"), "g:1".into(), "g:2".into());
+    (other.admin, other.etcd, other.raft) = ("g:3".into(), "g:4".into(), "g:5".into());
+    cluster.nodes.push(other);
+    cluster.nodes[0].roles = BTreeSet::from([NodeRole::Access]);
+    assert_eq!(cluster.validate(), Ok(()));
+    assert_eq!(cluster.voters()[0].0, cluster.nodes[3].id);
+    cluster.nodes[3].roles = BTreeSet::from([NodeRole::Voter]);
+    let refused = cluster.validate().expect_err("nobody opens there");
+    assert!(refused.contains("no node of zone a has the role opener"), "{refused}");
+}
+
+#[test]
+fn a_token_that_is_wrapped_is_not_taken_for_the_token() {
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    for (length, is_token) in [(64, true), (65, false)] {
+        std::fs::write(&file, "x".repeat(length) + "\n").expect("written");
+        assert_eq!(read_secret(&RealDisk, file.path()).is_ok(), is_token);
+    }
+}
+
+#[test]
+fn who_publishes_resources_needs_another_key_than_sessions() {
+    let mut cluster: Cluster = toml::from_str(&text("")).expect("a cluster");
+    cluster.resource_public_key = Some(cluster.session_public_key.clone());
+    assert!(cluster.validate().expect_err("one key for both").contains("act as any user"));
+    let other = ticket::sign::SigningKey::from_bytes([8; 32]).verifying_key();
+    cluster.resource_public_key = Some(other.to_text());
+    assert_eq!(cluster.validate(), Ok(()));
+}
