@@ -2,15 +2,18 @@
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::Arc;
 
 use admin::clients;
 use admin::config::Cluster;
-use kvsvr::api::Kv;
+use admin::distribute::BuildDir;
+use bytes::Bytes;
+use kvsvr::api::{Kv, KvError};
 use kvsvr::route::data_group;
 use serde_json::json;
 use tests::{DevCluster, Ran, eventually, path, program, run};
-use ticket::id::PacketId;
-use tokio::runtime::Runtime;
+use ticket::id::{BatchId, PacketId};
+use world::disk::RealDisk;
 
 struct Office(DevCluster);
 
@@ -81,6 +84,9 @@ fn an_event_takes_two_treasurers_and_its_journal_cannot_be_altered() {
     office.approve("bob", &office.types("ada", "key activate 1 --yes").says(7, &[worth]));
     office.types("ada", "key activate 1 --yes").says(0, &["revoked: none"]);
 
+    let add = at("session keys add own --yes").replace("--build ", "") + "/keys/sign.pub";
+    office.types("eve", &add).says(5, &["eve is operator"]);
+    office.types("ada", &add).says(7, &["act as any user"]);
     check_credit(&office, &at("reconcile run --credit"));
 
     let close = "deploy close --grace 0 --yes --event gala";
@@ -102,6 +108,20 @@ fn an_event_takes_two_treasurers_and_its_journal_cannot_be_altered() {
     check_export(&office, &Path::new(office.0.dir()).join("export"));
 }
 
+/// Beginning of the command that preloads a packet with one fen.
+const PRELOAD: &[u8] = &[4, 0, 0, 0, 0, 0, 0, 0, 1];
+
+/// Gives the books a command about a packet (payment/src/books/command.rs), with a treasurer's certificate.
+#[tokio::main(flavor = "current_thread")]
+async fn directly(cluster: &DevCluster, command: &[u8], packet: PacketId) -> Result<Bytes, KvError> {
+    let described = Cluster::load(&Path::new(cluster.dir()).join("cluster.toml")).expect("a cluster");
+    let (kv, id) =
+        (clients::kv(&described, &described.net().expect("certificates"), None), packet.to_bytes());
+    kv.execute(vec![(data_group(&id, kv.data_groups()), [command, &id].concat().into())], None)
+        .await
+        .remove(0)
+}
+
 /// Has a packet wait for its credit, which a treasurer's certificate does not give without another's consent.
 fn check_credit(office: &Office, credit: &str) {
     let cluster = &office.0;
@@ -114,22 +134,37 @@ fn check_credit(office: &Office, credit: &str) {
     });
     let packet: PacketId =
         serde_json::from_value(small.expect("most are")["packet_id"].take()).expect("an id");
-    let described = Cluster::load(&Path::new(cluster.dir()).join("cluster.toml")).expect("a cluster");
-    let directly = || {
-        Runtime::new().expect("a runtime").block_on(async {
-            let kv = clients::kv(&described, &described.net().expect("certificates"), None);
-            // Command 3 of the books (payment/src/books/command.rs), with no reason against it.
-            let finish = [&[3, 0][..], &packet.to_bytes()].concat().into();
-            kv.execute(vec![(data_group(&packet.to_bytes(), kv.data_groups()), finish)], None).await.remove(0)
-        })
-    };
     let refused =
         eventually("it is pending", || Some(office.types("ada", credit)).filter(|ran| ran.code == 7));
     let refused = refused.says(7, &["all pending packets", "yuan for 1 packets"]);
-    assert!(directly().expect_err("she is alone").to_string().contains("takes a second treasurer"));
+    assert!(
+        directly(cluster, &[3, 0], packet)
+            .expect_err("she is alone")
+            .to_string()
+            .contains("takes a second treasurer")
+    );
+    assert!(
+        directly(cluster, PRELOAD, packet).expect_err("too late").to_string().contains("stay as they are")
+    );
     office.approve("bob", &refused);
     office.types("ada", credit).says(0, &["1 pending packets credited"]);
     office.types("eve", "audit search credited").says(0, &["-> 0.00 yuan"]);
+}
+
+#[test]
+fn a_build_with_other_instant_amounts_than_its_plan_is_not_activated() {
+    let mut cluster = DevCluster::up();
+    let build = cluster.build("gala", &[]);
+    for line in ["deploy keys --build BUILD", "deploy push --build BUILD"] {
+        cluster.types(line, &build).expect(0);
+    }
+    let build_tag = BuildDir::load(Arc::new(RealDisk), &build).expect("a build").manifest.build.tag();
+    directly(&cluster, PRELOAD, PacketId { build_tag, batch: BatchId(1), serial: 1 })
+        .expect("a single treasurer may");
+    cluster.reconfigure("treasurers = 1", "treasurers = 2");
+    cluster
+        .types("deploy activate --start-in 5 --slot 600 --build BUILD", &build)
+        .says(8, &["instant packets"]);
 }
 
 fn check_export(office: &Office, file: &Path) {

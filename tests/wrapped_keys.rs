@@ -71,6 +71,12 @@ fn bring(home: &Path, node: &str) {
     run(Command::new("sh").args(["-ec", &script]).current_dir(home)).expect(0);
 }
 
+fn serve(home: &Path, node: &str) -> Command {
+    let mut command = Command::new(program());
+    command.args(["serve", "--cluster", "cluster.toml", "--node", node]).current_dir(home.join(node));
+    command
+}
+
 /// Lets a user win at the node of his number, and open at the next.
 fn win_and_open(user: u32, token: &str, tls: &Path) {
     let post = |net: u32, call: &str, body: &str| {
@@ -115,8 +121,7 @@ fn keys_that_age_or_a_token_wraps_run_an_event_and_a_copy_of_the_disks_shows_non
     fs::rename(office.join("people/eve"), safe.join("eve")).expect("she takes it along");
     let _nodes = NODES.map(|node| {
         bring(home, node);
-        let serve = ["serve", "--cluster", "cluster.toml", "--node", node];
-        Background::start(Command::new(program()).args(serve).current_dir(home.join(node)))
+        Background::start(&mut serve(home, node))
     });
     eventually("all serve", || (plans("status").code == 0).then_some(()));
 
@@ -128,7 +133,10 @@ fn keys_that_age_or_a_token_wraps_run_an_event_and_a_copy_of_the_disks_shows_non
     bring(home, "b1");
     let pushed = plans("deploy push --build BUILD").expect(0).err;
     assert!(pushed.contains("unwraps keys failed") && pushed.contains("b1 may lack"), "{pushed}");
+    eventually("it says so", || plans("status").out.contains("b1: its new certificates").then_some(()));
     assert_eq!(shown(), before);
+    // systemd starts it again after this code.
+    run(&mut serve(home, "b1")).says(6, &["b1.key", "unwraps keys failed"]);
     fs::rename(safe.join("away"), safe.join("b1.id")).expect("moved");
     assert_eq!(plans("deploy push --build BUILD").expect(0).err, "");
     eventually("it shows the new one", || (shown() != before).then_some(()));

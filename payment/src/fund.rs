@@ -50,7 +50,11 @@ pub async fn preload(
             block.into_iter().map(|(packet, amount)| Command::Preload(packet, amount)).collect();
         bulk::execute(kv, &commands, None).await?;
     }
-    // An entry that the plan does not have would be money for nothing.
+    check_preloaded(kv, manifest).await
+}
+
+/// Checks number and sum of the preloaded packets: one that the plan does not have would be credited unseen.
+pub async fn check_preloaded(kv: &dyn Kv, manifest: &Manifest) -> Result<(), FundError> {
     let (mut found, mut found_fen) = (0u64, 0u64);
     bulk::each(kv, keyspace::of_build(keyspace::INSTANT, manifest.build.tag()), |_, value| {
         found += 1;

@@ -12,6 +12,7 @@
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};
+use std::os::unix::process::ExitStatusExt;
 use std::process::{Command, Stdio};
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
@@ -24,6 +25,9 @@ use crate::clock::SystemClock;
 
 /// Cure for a key that cannot be read.
 pub const CURE: &str = "if it is wrapped, name a command in HONGBAO_UNWRAP, or as a node's unwrap_command";
+
+/// Kind of the errors of a command that unwraps: its KMS may be back in a moment.
+pub const FAILED: io::ErrorKind = io::ErrorKind::ResourceBusy;
 
 const WRAP_VARIABLE: &str = "HONGBAO_WRAP";
 const UNWRAP_VARIABLE: &str = "HONGBAO_UNWRAP";
@@ -76,7 +80,7 @@ impl Unwrapper {
         }
         let turn = Arc::clone(&self.turn);
         if 1 + THREADS_MAX < Arc::strong_count(&turn) {
-            return Err(io::Error::other("the command that unwraps keys has not ended yet: try again"));
+            return Err(io::Error::new(FAILED, "the command that unwraps keys has not ended yet: try again"));
         }
         let _turn = turn.lock();
         if let Some(text) = known() {
@@ -84,7 +88,7 @@ impl Unwrapper {
         }
         let last = self.failures.lock().get(file).cloned();
         if let Some(last) = last.as_ref().filter(|last| last.pauses(clock)) {
-            return Err(io::Error::other(last.reason.clone()));
+            return Err(io::Error::new(FAILED, last.reason.clone()));
         }
         let pause = last.map_or(PAUSE_MIN, |last| (2 * last.pause).min(PAUSE_MAX));
         let reason = match run("unwraps", command, file) {
@@ -98,7 +102,7 @@ impl Unwrapper {
         self.failures
             .lock()
             .insert(file.to_vec(), Failure { uptime: clock.uptime(), pause, reason: reason.clone() });
-        Err(io::Error::other(reason))
+        Err(io::Error::new(FAILED, reason))
     }
 }
 
@@ -158,7 +162,7 @@ pub fn unwrapped(file: &[u8]) -> io::Result<Text> {
 
 /// Returns true if [`unwrapped`] waits for no command. Otherwise the command runs on a thread of its own, so that a later
 /// call may: for callers that others wait for.
-pub fn is_at_hand(file: &[u8]) -> bool {
+pub(crate) fn is_at_hand(file: &[u8]) -> bool {
     let Some(mut command) = command_for(file).filter(|_| !PROCESS.known.lock().contains_key(file)) else {
         return true;
     };
@@ -197,7 +201,11 @@ fn run(does: &str, command: &mut Command, input: &[u8]) -> io::Result<Text> {
     if status.success() {
         return Ok(output);
     }
-    Err(io::Error::other(format!("the command that {does} keys failed ({status}): see what it has said")))
+    let why = match status.signal() {
+        Some(9) => format!("it was killed, as a node's is after {NODE_SECONDS_MAX} s without an answer"),
+        _ => "see what it has said".to_owned(),
+    };
+    Err(io::Error::other(format!("the command that {does} keys failed ({status}): {why}")))
 }
 
 #[cfg(test)]

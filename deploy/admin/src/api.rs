@@ -78,6 +78,9 @@ pub struct TlsReport {
     pub expires_ms: UnixMs,
     /// True if it takes connections without TLS as well.
     pub takes_plain: bool,
+    /// True if it has other files than those that it uses.
+    #[serde(default)]
+    pub is_behind: bool,
 }
 
 /// A node's machine, as `hongbao doctor` judges it.

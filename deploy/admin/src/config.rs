@@ -230,10 +230,20 @@ fn unreadable(path: &Path, error: &toml::de::Error) -> OpError {
     OpError::new(ErrorKind::Invalid, format!("{}: {}{cure}", path.display(), error.trim_end()))
 }
 
+/// Tells a key that cannot be unwrapped just now from one that is wrong: only for the first is a node started again.
+fn kind_of<T>(read: &std::io::Result<T>) -> ErrorKind {
+    match read {
+        Err(error) if error.kind() == wrap::FAILED => ErrorKind::Unavailable,
+        _ => ErrorKind::Denied,
+    }
+}
+
 /// Reads a token, a key in hex digits or one in PEM, which may be wrapped. `Denied` when its file cannot be read.
 pub fn read_secret(disk: &dyn Disk, path: &Path) -> Result<String> {
     let doing = || format!("reading {}", path.display());
-    let text = disk.read(path).and_then(|file| wrap::unwrapped(&file)).context(ErrorKind::Denied, doing())?;
+    let text = disk.read(path).and_then(|file| wrap::unwrapped(&file));
+    let kind = kind_of(&text);
+    let text = text.context(kind, doing())?;
     let text = str::from_utf8(&text).ok().filter(|_| wrap::is_plain(&text));
     let text =
         text.ok_or_else(|| format!("it is no key, nor a token of at most 64 characters; {}", wrap::CURE));
@@ -365,8 +375,9 @@ impl Cluster {
     pub fn tls(&self, name: &str, plain_too: bool) -> Result<Option<Arc<Tls>>> {
         let Some(folder) = &self.tls_dir else { return Ok(None) };
         let tls = Tls::load(Arc::new(RealDisk), folder, name, &self.name, plain_too);
-        let cure = "`hongbao tls issue` makes certificates";
-        Ok(Some(tls.context(ErrorKind::Denied, format_args!("loading certificates ({cure})"))?))
+        let kind = kind_of(&tls);
+        let cure = if kind == ErrorKind::Denied { " (`hongbao tls issue` makes certificates)" } else { "" };
+        Ok(Some(tls.context(kind, format_args!("loading certificates{cure}"))?))
     }
 
     /// Returns the network in which commands reach the nodes.

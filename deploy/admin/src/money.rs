@@ -207,6 +207,13 @@ impl Money {
         let mut ended = self.active_event().await?;
         if ended.state != EventState::Ended {
             self.outlook().await?;
+            // Before a second treasurer is asked: his approval would hold for later.
+            ErrorKind::Refused.unless(ended.state == EventState::Closed, || {
+                let (event, state) = (&ended.event, ended.state.name());
+                format!(
+                    "event {event} is {state}: only a closed event is refunded; see `hongbao deploy close`"
+                )
+            })?;
             let changed = event::change(connected, EventRequest::new(&ended, Step::End)).await?.report.event;
             ended = changed.context(ErrorKind::NotFound, "no event is active")?;
         }

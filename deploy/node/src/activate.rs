@@ -17,6 +17,7 @@ use admin::connection::Connected;
 use admin::error::{ErrorKind, OpError, Result};
 use admin::{copies, journal, keys};
 use kvsvr::api::Kv;
+use payment::fund::{FundError, check_preloaded};
 use payment::{fund, refund};
 use ticket::control::{self, EventRecord, EventState, InstantRecord};
 use ticket::keys::KeyList;
@@ -59,7 +60,7 @@ pub async fn activate(admin: &AdminContext, request: &ActivateRequest) -> Result
     check_not_past(request, now)?;
     let manifest = check_build(admin, request)?;
     let record = &with_rules(record, &manifest.slots, &manifest.windows, now)?;
-    check_money(kv, &manifest).await?;
+    check_money(kv, &manifest, admin.cluster.treasurers).await?;
     let roster = admin.roster(record.build)?;
     let connected = Connected::without_token(admin.cluster.clone(), admin.net.clone());
     let warnings = copies::judge(&copies::ask(&connected, &roster).await, &roster)?;
@@ -184,7 +185,7 @@ fn check_build(admin: &AdminContext, request: &ActivateRequest) -> Result<Manife
 }
 
 /// Checks that the build's money has not gone back, and that its instant amounts are there.
-async fn check_money(kv: &dyn Kv, manifest: &Manifest) -> Result<()> {
+async fn check_money(kv: &dyn Kv, manifest: &Manifest, treasurers: u8) -> Result<()> {
     let is_over = refund::unpaid(kv, manifest).await? == 0;
     ErrorKind::Refused.unless(!is_over, || {
         let build = manifest.build;
@@ -194,7 +195,16 @@ async fn check_money(kv: &dyn Kv, manifest: &Manifest) -> Result<()> {
     let is_loaded = found.is_some_and(|found| found.record.digest == manifest.instant.digest);
     ErrorKind::Refused.unless(is_loaded, || {
         "the build's instant amounts are not loaded: repeat `hongbao deploy push`".to_owned()
-    })
+    })?;
+    // The record is one treasurer's word.
+    match if treasurers > 1 { check_preloaded(kv, manifest).await } else { Ok(()) } {
+        Err(FundError::Differs(how)) => Err(OpError::new(
+            ErrorKind::Unverified,
+            format!("{how}: see `hongbao audit search books`, and build the plan again"),
+        )),
+        Err(FundError::Kv(error)) => Err(OpError::from(error).of_read()),
+        Ok(()) => Ok(()),
+    }
 }
 
 #[cfg(test)]

@@ -14,7 +14,8 @@ use world::net::Tls;
 
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
-/// Keeps the list of revoked certificates up to date. Does not return.
+/// Keeps the list of revoked certificates up to date, and has new files read although nobody connects. Does not
+/// return.
 pub(super) async fn follow_revoked(kv: Arc<dyn Kv>, tls: Option<Arc<Tls>>) {
     let Some(tls) = tls else { return std::future::pending().await };
     loop {
@@ -22,6 +23,7 @@ pub(super) async fn follow_revoked(kv: Arc<dyn Kv>, tls: Option<Arc<Tls>>) {
             Ok(list) => tls.revoke(list.certificates.keys().map(|certificate| certificate.0).collect()),
             Err(error) => tracing::debug!(%error, "the list of revoked certificates stays as it is"),
         }
+        tls.is_behind();
         tokio::time::sleep(LOOK_EVERY).await;
     }
 }
@@ -31,5 +33,6 @@ pub(super) fn report(tls: &Tls) -> TlsReport {
         certificate: Digest(tls.certificate().fingerprint()),
         expires_ms: tls.expires(),
         takes_plain: tls.takes_plain(),
+        is_behind: tls.is_behind(),
     }
 }

@@ -12,7 +12,6 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use access::records;
 use admin::error::Result;
 use admin::journal::{Command, End, Note, Outcome};
 use futures_util::future::{BoxFuture, Either};
@@ -26,7 +25,7 @@ use world::net::{PeerIdentity, Source};
 use world::subject::{PersonRole, Subject};
 use world::{Clock, NodeId};
 
-use crate::rights::{Checked, Consent};
+use crate::rights::{Checked, Consent, INSTANT_PREFIX};
 use crate::{journal, people};
 
 const WRITE: &str = "/hongbao.kvsvr.v1.DataKv/Write";
@@ -54,8 +53,14 @@ impl DirectWrites {
         if !self.takes_two {
             return Ok(None);
         }
-        let active = records::event(&*self.kv).await?.map(|active| active.record.build);
-        Ok(Some(Consent { credits: people::may_credit(&*self.kv, self.clock.now()).await?, active }))
+        // By the keys alone: a treasurer writes the values.
+        let loaded = self.kv.range(INSTANT_PREFIX.as_bytes()).await?.pairs.into_iter();
+        let loaded =
+            loaded.filter_map(|pair| str::from_utf8(&pair.key[INSTANT_PREFIX.len()..]).ok()?.parse().ok());
+        Ok(Some(Consent {
+            credits: people::may_credit(&*self.kv, self.clock.now()).await?,
+            loaded: loaded.collect(),
+        }))
     }
 
     async fn enter(&self, by: String, from: Source) -> Result<()> {

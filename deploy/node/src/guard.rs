@@ -11,7 +11,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use access::records;
-use admin::api::{ActivateRequest, EventRequest, KeysRequest, Letters, PurgeRequest, Stake, Step};
+use admin::api::{
+    ActivateRequest, EventRequest, KeysRequest, Letters, PurgeRequest, SessionsRequest, Stake, Step,
+};
 use admin::error::{Context, ErrorKind, OpError, Result};
 use admin::journal::{Command, End, Note, Outcome, noted};
 use admin::keys::names;
@@ -24,7 +26,7 @@ use axum::response::Response;
 use kvsvr::api::{Kv, KvError};
 use parking_lot::Mutex;
 use serde::Deserialize;
-use ticket::control::EventState;
+use ticket::control::{EventState, encode};
 use ticket::digest::Digest;
 use ticket::id::{BuildId, KeyId};
 use world::net::{AuthThrottle, PeerIdentity, Source};
@@ -309,6 +311,13 @@ impl Guard {
                 let Letters { digest, stake } = parse_json::<PurgeRequest>(body)?.letters;
                 format!("purge the dead letters {digest}, whose users are never paid: {stake}")
             }
+            // Who signs sessions wins as many packets as he likes.
+            (&Method::POST, ["sessions"]) => match parse_json(body)? {
+                SessionsRequest::Add { id, key, .. } => {
+                    format!("let key {id} act as any user: {}", String::from_utf8_lossy(&encode(&key)))
+                }
+                _ => return Ok(None),
+            },
             (&Method::PUT, ["people"]) => {
                 let PersonRequest { name, role, token, days } = parse_json(body)?;
                 // The first treasurer has no other one to ask. This node may not know yet that there is one.

@@ -148,10 +148,10 @@ async fn money_takes_two_treasurers_and_no_operator() {
 async fn a_credit_takes_a_second_treasurer_and_again_for_every_other_finding() {
     let scene = Scene::new();
     assert_eq!(scene.add(ADMIN, "ada", "treasurer").await.0, 200);
+    let event = crate::steer::tests::event(EventState::Open, None);
+    assert_eq!(records::compare_and_set(&*scene.kv, EVENT_KEY, None, &event, Vec::new()).await, Ok(true));
     let tell = async |step: Value| {
-        scene
-            .send(ADMIN, "POST /v1/money", json!({ "build": BuildId([7; 16]), "step": step, "reason": "" }))
-            .await
+        scene.send(ADMIN, "POST /v1/money", json!({ "build": event.build, "step": step, "reason": "" })).await
     };
     let credit = async |accept: &[&str], packets: u64| {
         tell(json!({ "credit": { "accept": accept, "pending": { "packets": packets, "fen": 700 } } })).await

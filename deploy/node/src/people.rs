@@ -109,9 +109,11 @@ pub(super) async fn approvals(kv: &dyn Kv, now: UnixMs) -> Result<BTreeMap<Strin
     Ok(all.into_iter().map(|(id, asked)| (id, asked.record)).filter(|(_, asked)| asked.holds(now)).collect())
 }
 
-/// Returns true while a second treasurer agrees that pending packets are credited.
+/// Returns true while a second treasurer agrees that pending packets of the active build are credited.
 pub(super) async fn may_credit(kv: &dyn Kv, now: UnixMs) -> Result<bool> {
-    let agrees = |asked: &Approval| asked.deed.starts_with(CREDIT) && asked.approved_by.is_some();
+    let Some(active) = records::event(kv).await? else { return Ok(false) };
+    let deed = format!("{CREDIT} of build {}", active.record.build);
+    let agrees = |asked: &Approval| asked.deed.starts_with(&deed) && asked.approved_by.is_some();
     Ok(approvals(kv, now).await?.values().any(agrees))
 }
 

@@ -49,6 +49,7 @@ const WRITE: &str = "/records/Write";
 const DELETE: &str = "/records/Delete";
 const ISSUER_PREFIX: &str = "hongbao/issuer/";
 const EXPOSURES_PREFIX: &str = "hongbao/exposures/";
+pub(super) const INSTANT_PREFIX: &str = "hongbao/instant/";
 const RETURNED: &str = "/returned";
 /// Several times the length of a claim or a start. Nobody may delete these, settlers read all claims of a file at once,
 /// and each start has to quote the one before.
@@ -69,7 +70,7 @@ const ROWS: &[Row] = &[
     // Each node writes down what people do there.
     (RECORDS, &["Write", "Delete"], HEAD_KEY, NodeRole::ALL, None),
     (RECORDS, &["Write"], EXPOSURES_PREFIX, &[Access], None),
-    (RECORDS, &["Write"], "hongbao/instant/", &[], Some(Treasurer)),
+    (RECORDS, &["Write"], INSTANT_PREFIX, &[], Some(Treasurer)),
     (RECORDS, &["Write"], BOOT_PREFIX, &[Access], None),
     (RECORDS, &["Write"], CLAIM_PREFIX, &[Access], None),
     (RECORDS, &["Write"], ISSUER_PREFIX, &[Access], None),
@@ -181,12 +182,12 @@ fn check_records(caller: &Subject, txn: &TxnRequest) -> Result<(), String> {
 }
 
 /// Limits of a treasurer's write, where money takes two.
-#[derive(Clone, Copy)]
+#[derive(Clone)]
 pub(super) struct Consent {
     /// True if a second treasurer has agreed to credits.
     pub credits: bool,
-    /// Build of the active event: packets that are preloaded now would be credited without that.
-    pub active: Option<BuildId>,
+    /// Builds whose instant amounts are loaded: further ones would be credited without that.
+    pub loaded: Vec<BuildId>,
 }
 
 /// Refuses a write with a command of the books that its sender may not give.
@@ -196,13 +197,13 @@ pub(super) fn check_commands(request: &Extensions, write: &WriteRequest) -> Resu
     let kind = |number: &u8| *KINDS.get(usize::from(*number).wrapping_sub(1)).unwrap_or(&"unknown");
     let kinds: BTreeSet<&str> = commands().filter_map(|command| command.first().map(kind)).collect();
     kinds.iter().try_for_each(|kind| check(&format!("/{BOOKS}/{kind}"), "", caller))?;
-    let Some(Consent { credits, active }) = request.get() else { return Ok(()) };
+    let Some(Consent { credits, loaded }) = request.get() else { return Ok(()) };
     if kinds.contains("finish") && !credits {
         let cure = "`hongbao reconcile run --credit` asks for an approval, which holds for an hour";
         return Err(format!("to credit takes a second treasurer: {cure}"));
     }
-    match active.filter(|build| commands().any(|command| preloads(command, *build))) {
-        Some(build) => Err(format!("build {build} is active: its instant amounts stay as they are")),
+    match loaded.iter().find(|build| commands().any(|command| preloads(command, **build))) {
+        Some(build) => Err(format!("the instant amounts of build {build} are loaded, and stay as they are")),
         None => Ok(()),
     }
 }

@@ -141,6 +141,8 @@ struct Loaded {
     looked: Instant,
     /// Digest of the files when they were last looked at.
     files: blake3::Hash,
+    /// True while other files lie there than those in force.
+    is_behind: bool,
     keys: Arc<Keys>,
 }
 
@@ -222,7 +224,8 @@ impl Tls {
     ) -> io::Result<Arc<Tls>> {
         let files = Files::read(&*disk, folder, name);
         let keys = Arc::new(files.keys(name, cluster)?);
-        let loaded = Mutex::new(Loaded { looked: Instant::now(), files: files.digest(), keys });
+        let loaded =
+            Mutex::new(Loaded { looked: Instant::now(), files: files.digest(), is_behind: false, keys });
         let (folder, name, cluster) = (folder.to_owned(), name.to_owned(), cluster.to_owned());
         Ok(Arc::new(Tls { disk, folder, name, cluster, plain_too, loaded, revoked: Revoked::default() }))
     }
@@ -235,6 +238,12 @@ impl Tls {
     /// Returns the moment at which the first of the certificates here ends that others have to believe.
     pub fn expires(&self) -> UnixMs {
         self.keys().expires
+    }
+
+    /// Looks at the files, and returns true if they are not those in force.
+    pub fn is_behind(&self) -> bool {
+        self.keys();
+        self.loaded.lock().is_behind
     }
 
     /// Returns true if connections without TLS are taken and made, too.
@@ -253,12 +262,16 @@ impl Tls {
             loaded.looked = Instant::now();
             let files = Files::read(&*self.disk, &self.folder, &self.name);
             let digest = files.digest();
-            // Every handshake waits for this lock.
-            if loaded.files != digest && files.are_at_hand() {
+            if loaded.files != digest {
+                // Every handshake waits for this lock. Until the keys are unwrapped the files count as new.
+                (loaded.files, loaded.is_behind) = (blake3::Hash::from_bytes([0; 32]), true);
+                if !files.are_at_hand() {
+                    return Arc::clone(&loaded.keys);
+                }
                 loaded.files = digest;
                 match files.keys(&self.name, &self.cluster) {
                     Ok(keys) => {
-                        loaded.keys = Arc::new(keys);
+                        (loaded.keys, loaded.is_behind) = (Arc::new(keys), false);
                         tracing::info!(name = %self.name, "the certificates have changed");
                     }
                     Err(error) => tracing::warn!(%error, "the certificates before stay in force"),
@@ -429,7 +442,11 @@ fn wrong(path: &Path, error: &dyn fmt::Display) -> io::Error {
 }
 
 fn content((path, bytes): &File) -> io::Result<&[u8]> {
-    bytes.as_deref().map_err(|error| io::Error::new(error.kind(), format!("{}: {error}", path.display())))
+    bytes.as_deref().map_err(|error| of_file(path, error))
+}
+
+fn of_file(path: &Path, error: &io::Error) -> io::Error {
+    io::Error::new(error.kind(), format!("{}: {error}", path.display()))
 }
 
 fn facts(file: &File) -> io::Result<Vec<Certificate>> {
@@ -437,7 +454,7 @@ fn facts(file: &File) -> io::Result<Vec<Certificate>> {
 }
 
 fn private_key(file: &File) -> io::Result<PrivateKeyDer<'static>> {
-    let pem = wrap::unwrapped(content(file)?).map_err(|error| wrong(&file.0, &error))?;
+    let pem = wrap::unwrapped(content(file)?).map_err(|error| of_file(&file.0, &error))?;
     PrivateKeyDer::from_pem_slice(&pem).map_err(|error| wrong(&file.0, &format!("{error}; {}", wrap::CURE)))
 }
 

@@ -79,11 +79,17 @@ pub(super) fn zone_warning(report: &NodeReport) -> Option<String> {
 
 /// Says what is wrong with a node's certificates, with the cure; `None` if they are right.
 pub(super) fn certificate_warning(tls: Option<TlsReport>, now: UnixMs) -> Option<String> {
-    let Some(TlsReport { expires_ms, takes_plain, .. }) = tls else {
+    let Some(TlsReport { expires_ms, takes_plain, is_behind, .. }) = tls else {
         return Some(
             "it speaks no TLS (--insecure): anyone who reaches its ports can do everything".to_owned(),
         );
     };
+    if is_behind {
+        return Some(
+            "its new certificates are not in use; if that lasts it cannot start again: see its log"
+                .to_owned(),
+        );
+    }
     let days = expires_ms.since(now).as_secs() / 86_400;
     if days < WARN_DAYS {
         let cure = "`hongbao tls issue` makes new ones, which it takes without a restart";
@@ -105,6 +111,7 @@ mod tests {
                 certificate: Digest([1; 32]),
                 expires_ms: UnixMs(days * 86_400_000),
                 takes_plain,
+                is_behind: false,
             });
             let warning = certificate_warning(tls, UnixMs(86_400_000));
             assert_eq!(warning.is_some(), expected.is_some(), "{warning:?}");
