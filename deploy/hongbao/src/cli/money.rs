@@ -126,7 +126,8 @@ pub async fn reconcile(command: ReconcileCommand, format: Format) -> Result<()> 
 /// Credits what is pending, in spite of all that the report has against it, and makes the report anew. Returns how many.
 async fn credit_pending(money: &Money, connected: &Connected, report: &mut Report, why: &str) -> Result<u64> {
     let before = report.totals;
-    if before.pending == 0 {
+    // Nobody is asked to approve of nothing. What is wrong with the build is still told.
+    if before.pending == 0 && before.mismatches == 0 {
         return Ok(0);
     }
     let pending = Stake { packets: before.pending, fen: Fen::new(before.pending_fen) };
