@@ -15,6 +15,7 @@ use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 
+use access::ownership::{Answer, Step};
 use admin::clients;
 use admin::config::Cluster;
 use admin::distribute::BuildDir;
@@ -22,7 +23,7 @@ use admin::pki::{Authority, NodeRole, Subject};
 use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD, Engine as _};
 use bytes::Bytes;
 use futures_util::stream;
-use kvsvr::api::{Compare, ControlOp, DataOp, Kv, Unit};
+use kvsvr::api::{ControlOp, DataOp, Kv, Unit};
 use kvsvr::client::Client;
 use kvsvr::route::data_group;
 use payment::keyspace::ACCOUNT;
@@ -37,9 +38,7 @@ use replica::member_id::{DiskNo, MemberId};
 use serde_json::Value;
 use tests::event::{ORDER, build};
 use tests::{DevCluster, NODES, Ran, free_base_port, path, program, run, within};
-use ticket::control::{
-    BootRecord, CLAIM_PREFIX, ClaimKind, ClaimPlace, ClaimRecord, FORMAT, boot_key, decode, encode,
-};
+use ticket::control::{CLAIM_PREFIX, ClaimKind, ClaimPlace, ClaimRecord, EVENT_KEY, decode, encode};
 use ticket::file::TicketFile;
 use ticket::id::{SlotNo, UserId};
 use ticket::keys::{BuildSecret, KeyList, ProofMaster, SealMaster};
@@ -47,6 +46,7 @@ use ticket::open::{OpenKeyring, Packet};
 use ticket::opening::Opening;
 use ticket::proof::{PROOF_LEN, Proofs};
 use ticket::seal::{Issue, Unsealer};
+use ticket::sign::SigningKey;
 use tonic::metadata::{MetadataMap, MetadataValue};
 use tonic::{Extensions, Request};
 use world::disk::RealDisk;
@@ -246,22 +246,23 @@ impl Scene {
     async fn records_of_others_are_claimed(&self, access: &Intruder) {
         let (build, node) = (self.plan.dir.manifest.build, "b2".parse::<NodeId>().expect("a node"));
         let claims = access.kv.range(CLAIM_PREFIX.as_bytes()).await.expect("nodes read them").pairs;
-        let boot: Bytes = encode(&BootRecord { format: FORMAT, boot_epoch: 1 }).into();
-        let start = vec![ControlOp::Put(boot_key(node).into(), boot.clone())];
-        access.kv.txn(vec![Compare::Absent(boot_key(node).into())], start).await.expect("he may start");
-        let zone = access.kv.get(b"hongbao/zone/b").await.expect("nodes read it").expect("a record");
-        let fences = [Compare::Value(boot_key(node).into(), boot), Compare::Value(zone.key, zone.value)];
+        let send = async |node, step| access::records::execute(&access.kv, node, build, step).await;
+        let boot = Step::Boot { boot_epoch: 1, key: SigningKey::from_bytes([6; 32]).verifying_key() };
+        assert_eq!(send(node, boot).await, Ok(Answer::Done), "he may start");
+        let event = access.kv.get(EVENT_KEY.as_bytes()).await.expect("nodes read it").expect("a record");
         let mut written = 0;
         for claim in claims {
             let place = ClaimPlace::parse(build, &String::from_utf8_lossy(&claim.key)).expect("a place");
             let (place, ClaimKind::Claim) = place else { continue };
-            let key: Bytes = ClaimPlace { generation: place.generation + 1, ..place }.key(build).into();
-            let record: ClaimRecord = decode("a claim", &claim.value).expect("a claim");
-            let put =
-                ControlOp::Put(key.clone(), encode(&ClaimRecord { node, boot_epoch: 1, ..record }).into());
-            refused(access.kv.txn(vec![Compare::Absent(key.clone())], vec![put.clone()]).await);
-            let outcome = access.kv.txn([&[Compare::Absent(key)], &fences[..]].concat(), vec![put]).await;
-            written += u32::from(outcome.expect("he may, in his own name").succeeded);
+            let theirs: ClaimRecord = decode("a claim", &claim.value).expect("a claim");
+            for name in [node, theirs.node] {
+                refused(send(name, Step::Return { place, first: place.from, at_ms: UnixMs(1) }).await);
+            }
+            let place = ClaimPlace { generation: place.generation + 1, ..place };
+            let record = ClaimRecord { node, boot_epoch: 1, ..theirs };
+            refused(access.kv.put(place.key(build).as_bytes(), &encode(&record)).await);
+            let answer = send(node, Step::Claim { place, record, event_revision: event.mod_revision }).await;
+            written += u32::from(answer.expect("he may, in his own name") == Answer::Done);
         }
         assert!(0 < written, "all places are taken");
     }
@@ -418,6 +419,7 @@ async fn attackers_get_nothing_take_nothing_from_users_and_who_may_steal_is_foun
     scene.openings_are_leased_by_who_settles_none(&opener).await;
     scene.the_books_are_written_without_a_command(&[&access, &opener, &settler, &voter]).await;
     scene.claims_are_deleted(&access).await;
+    scene.claims_are_deleted(&Intruder::at("b2", NodeRole::Control, &scene.cluster)).await;
     scene.records_of_others_are_claimed(&access).await;
     scene.a_later_term_is_announced_in_the_name_of_b1(&[&opener, &voter]).await;
     let junk = winners.len();

@@ -8,21 +8,20 @@
 //!                              a1 claims once this is due within half a lead;
 //!                              b1 once it is half a lead late, c1 once it is a whole lead late
 //! ```
-//! Invariant: a record has one owner, whatever is decided here: every claim is conditional on the absence of its key
-//! and on the event, the zone and the boot record that the node saw. Clocks and these rules only say who goes first.
+//! Invariant: a record has one owner, whatever is decided here: the store decides every claim (`ownership`).
+//! Clocks and these rules only say who goes first.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use kvsvr::api::Compare;
 use ticket::claims::{FreeRange, SlotClaims};
-use ticket::control::{ClaimPlace, ClaimRecord, EVENT_KEY, FORMAT, SlotWindow};
+use ticket::control::{ClaimPlace, ClaimRecord, FORMAT, SlotWindow};
 use ticket::id::{BuildId, FileNo, SlotNo};
 use ticket::manifest::{FileEntry, Roster};
 use world::mutant::{Mutant, armed};
 use world::{Epoch, NodeId, UnixMs};
 
 use crate::pacing::Pace;
-use crate::records::{View, unchanged};
+use crate::records::View;
 
 /// Shortest lead: below it a claim's round trip would show.
 const LEAD_MS_MIN: u64 = 200;
@@ -212,8 +211,8 @@ pub struct ClaimIntent {
     pub build: BuildId,
     pub place: ClaimPlace,
     pub record: ClaimRecord,
-    /// Conditions of the write; the first is the absence of the claim's key.
-    pub compares: Vec<Compare>,
+    /// Revision of the event's record by which it was decided.
+    pub event_revision: i64,
 }
 
 /// Makes the claim of `target` for `node`, which holds `held` records of the slot already. It depends on the
@@ -221,15 +220,6 @@ pub struct ClaimIntent {
 pub fn intent(node: NodeId, target: FreeRange, held: u32, view: &View, now: UnixMs) -> Option<ClaimIntent> {
     let (event, boot, zone) = (view.event.as_ref()?, view.boot.as_ref()?, view.zone.as_ref());
     let build = event.record.build;
-    let mut compares =
-        vec![unchanged(target.place.key(build), None), unchanged(EVENT_KEY, Some(event.revision))];
-    compares.extend_from_slice(&view.fences);
-    if armed(Mutant::ClaimOverwrites) {
-        compares.remove(0);
-    }
-    if armed(Mutant::ClaimNotFenced) {
-        compares.pop();
-    }
     let record = ClaimRecord {
         format: FORMAT,
         node,
@@ -240,7 +230,7 @@ pub fn intent(node: NodeId, target: FreeRange, held: u32, view: &View, now: Unix
         at_ms: now,
     };
     assert!(target.place.from < record.to, "a claim of nothing");
-    Some(ClaimIntent { build, place: target.place, record, compares })
+    Some(ClaimIntent { build, place: target.place, record, event_revision: event.revision })
 }
 
 #[cfg(test)]

@@ -5,23 +5,24 @@
 //!                                       `- the node stops first: saved to disk, written at the next start
 //! ```
 //! Invariants: a node owns what the store shows under its boot epoch, not what it asked for. The same claim may be
-//! sent any number of times: its conditions hold once. What is returned was closed before and is never issued again.
+//! sent any number of times: it is written once. What is returned was closed before and is never issued again.
 //! A return is written once, so an old or copied file changes nothing.
 
 use std::io;
 use std::path::{Path, PathBuf};
 
-use kvsvr::api::{Compare, Kv, KvError, TxnOutcome};
+use kvsvr::api::{Kv, KvError};
 use serde::{Deserialize, Serialize};
-use ticket::control::{ClaimPlace, ClaimRecord, FORMAT, ReturnRecord};
+use ticket::control::{ClaimPlace, ClaimRecord};
 use ticket::id::{BuildId, FileNo, SlotNo};
-use world::UnixMs;
 use world::checksummed;
 use world::disk::Disk;
 use world::mutant::{Mutant, armed};
+use world::{NodeId, UnixMs};
 
 use crate::claim::ClaimIntent;
-use crate::records::{Versioned, bounded, put, unchanged};
+use crate::ownership::{Answer, Step};
+use crate::records::execute;
 
 const FILE_NAME: &str = "returns.json";
 const CHECK_CONTEXT: &str = "hongbao 2026 returned ranges";
@@ -41,27 +42,20 @@ pub enum ClaimOutcome {
 /// Sends one claim. `is_in_doubt` says that an earlier sending of it has no known outcome: then only an
 /// answer of the store itself settles the claim, not that this sending did not get there.
 pub async fn claim(kv: &dyn Kv, intent: &ClaimIntent, is_in_doubt: bool) -> ClaimOutcome {
-    let key = intent.place.key(intent.build);
-    match bounded(kv.txn(intent.compares.clone(), vec![put(key, &intent.record)])).await {
-        Ok(outcome) if outcome.succeeded => ClaimOutcome::Mine(intent.record.clone()),
-        Ok(outcome) => refused(&intent.record, &outcome),
-        Err(error) if is_in_doubt || matches!(error, KvError::Unknown(_)) => {
-            ClaimOutcome::Unknown(error.to_string())
-        }
-        Err(error) => ClaimOutcome::NotMade(error.to_string()),
-    }
-}
-
-fn refused(ours: &ClaimRecord, outcome: &TxnOutcome) -> ClaimOutcome {
-    // The claim's own key is the first condition of every intent.
-    let Some(Some(pair)) = outcome.found.first() else { return ClaimOutcome::Outdated };
-    match Versioned::<ClaimRecord>::read(pair).map(|found| found.record) {
+    let (ours, event_revision) = (&intent.record, intent.event_revision);
+    let step = Step::Claim { place: intent.place, record: ours.clone(), event_revision };
+    match execute(kv, ours.node, intent.build, step).await {
+        Ok(Answer::Done) => ClaimOutcome::Mine(ours.clone()),
         // An earlier sending arrived after all.
-        Ok(found) if (found.node, found.boot_epoch) == (ours.node, ours.boot_epoch) => {
+        Ok(Answer::Claimed(found)) if (found.node, found.boot_epoch) == (ours.node, ours.boot_epoch) => {
             let to = if armed(Mutant::RequestedLength) { ours.to } else { found.to };
             ClaimOutcome::Mine(ClaimRecord { to, ..found })
         }
-        Ok(found) => ClaimOutcome::Theirs(found),
+        Ok(Answer::Claimed(found)) => ClaimOutcome::Theirs(found),
+        Ok(Answer::Outdated) => ClaimOutcome::Outdated,
+        Err(error) if is_in_doubt || matches!(error, KvError::Unknown(_)) => {
+            ClaimOutcome::Unknown(error.to_string())
+        }
         Err(error) => ClaimOutcome::NotMade(error.to_string()),
     }
 }
@@ -76,21 +70,6 @@ struct ReturnedRange {
     generation: u16,
     first: u32,
     at_ms: UnixMs,
-}
-
-/// Returns the records of a claim that its owner did not issue. May be sent again, also if the outcome is unknown. The
-/// condition on the claim proves to the store whose it is.
-pub async fn give_back(
-    kv: &dyn Kv,
-    (build, place): (BuildId, ClaimPlace),
-    record: &ReturnRecord,
-) -> Result<(), KvError> {
-    // A restored cluster may lack it: then nothing is left to return.
-    let Some(claim) = bounded(kv.get(place.key(build).as_bytes())).await? else { return Ok(()) };
-    let key = place.return_key(build);
-    let compares = vec![unchanged(key.clone(), None), Compare::Value(claim.key, claim.value)];
-    // Found written: an earlier sending arrived, or an older copy of this disk sent it. The first one counts.
-    bounded(kv.txn(compares, vec![put(key, record)])).await.map(drop)
 }
 
 pub struct Returns {
@@ -133,13 +112,13 @@ impl Returns {
 
     /// Writes the waiting returns to the store, each after the one before: that of a process's last claim tells
     /// operators that it keeps nothing. Unconfirmed ones wait on.
-    pub async fn write(&mut self, kv: &dyn Kv, disk: &dyn Disk) -> Result<(), String> {
+    pub async fn write(&mut self, node: NodeId, kv: &dyn Kv, disk: &dyn Disk) -> Result<(), String> {
         while let Some(&ReturnedRange { build, slot, file, from, generation, first, at_ms }) =
             self.waiting.first()
         {
             let place = ClaimPlace { slot, file, from, generation };
-            match give_back(kv, (build, place), &ReturnRecord { format: FORMAT, first, at_ms }).await {
-                Ok(()) => {
+            match execute(kv, node, build, Step::Return { place, first, at_ms }).await {
+                Ok(_) => {
                     self.waiting.remove(0);
                     self.inherited = self.inherited.saturating_sub(1);
                 }
@@ -185,21 +164,23 @@ impl Returns {
 
 #[cfg(test)]
 mod tests {
-    use kvsvr::testing::{Fault, LocalKv};
+    use kvsvr::testing::Fault;
     use world::disk::RealDisk;
 
     use super::*;
+    use crate::testkit::{node, store};
 
     #[tokio::test]
     async fn what_the_store_does_not_take_is_written_after_the_next_start() {
-        let (dir, kv) = (tempfile::tempdir().expect("tempdir"), LocalKv::new(1));
+        let (dir, kv) = (tempfile::tempdir().expect("tempdir"), store());
         let build = BuildId([1; 16]);
         let place = ClaimPlace { slot: SlotNo(1), file: FileNo(2), from: 30, generation: 0 };
-        kv.put(place.key(build).as_bytes(), b"a claim").await.expect("put");
+        let claim = br#"{"format":1,"node":"a1","boot_epoch":1,"zone_epoch":0,"to":40,"held":10,"at_ms":7}"#;
+        kv.put(place.key(build).as_bytes(), claim).await.expect("put");
         let mut returns = Returns::load(&RealDisk, dir.path());
         returns.add(build, place, 35, UnixMs(7));
         kv.faults.set(Some(Fault::Unavailable));
-        returns.write(&kv, &RealDisk).await.expect_err("no quorum");
+        returns.write(node("a1"), &kv, &RealDisk).await.expect_err("no quorum");
         returns.save(&RealDisk).expect("save");
         let line = serde_json::to_string(&returns.waiting).expect("JSON");
         let fields = r#""slot":1,"file":2,"from":30,"generation":0,"first":35,"at_ms":7}]"#;
@@ -210,9 +191,9 @@ mod tests {
         kv.faults.set(None);
         let mut again = Returns::load(&RealDisk, dir.path());
         assert!(!again.is_empty());
-        again.write(&kv, &RealDisk).await.expect("written");
+        again.write(node("a1"), &kv, &RealDisk).await.expect("written");
         again.add(build, place, 31, UnixMs(8));
-        again.write(&kv, &RealDisk).await.expect("answered: the first return of a claim counts");
+        again.write(node("a1"), &kv, &RealDisk).await.expect("answered: the first return of a claim counts");
         let pair = kv.get(place.return_key(build).as_bytes()).await.expect("get").expect("written");
         assert_eq!(&pair.value[..], br#"{"format":1,"first":35,"at_ms":7}"#);
         assert!(Returns::load(&RealDisk, dir.path()).is_empty(), "the file is gone");
@@ -220,20 +201,20 @@ mod tests {
 
     #[tokio::test]
     async fn a_refused_return_waits_unless_it_came_with_the_disk() {
-        let (dir, kv) = (tempfile::tempdir().expect("tempdir"), LocalKv::new(1));
+        let (dir, kv) = (tempfile::tempdir().expect("tempdir"), store());
         let build = BuildId([1; 16]);
         let place = |from| ClaimPlace { slot: SlotNo(1), file: FileNo(2), from, generation: 0 };
         let mut returns = Returns::load(&RealDisk, dir.path());
         returns.add(build, place(0), 5, UnixMs(7));
         returns.add(build, place(10), 15, UnixMs(7));
         kv.faults.set(Some(Fault::Denied));
-        returns.write(&kv, &RealDisk).await.expect_err("a revoked certificate is renewed");
+        returns.write(node("a1"), &kv, &RealDisk).await.expect_err("a revoked certificate is renewed");
         returns.save(&RealDisk).expect("save");
 
         let mut again = Returns::load(&RealDisk, dir.path());
         assert_eq!(again.waiting.len(), 2);
         again.add(build, place(20), 25, UnixMs(8));
-        again.write(&kv, &RealDisk).await.expect_err("its own one waits");
+        again.write(node("a1"), &kv, &RealDisk).await.expect_err("its own one waits");
         assert_eq!(again.waiting.iter().map(|range| range.from).collect::<Vec<_>>(), [20]);
     }
 }

@@ -213,7 +213,7 @@ impl Driver {
         self.publish();
         let supplied = async {
             // A claim says how much its process has not issued, and waiting returns are not part of that.
-            self.returns.write(&*self.kv, &*self.disk).await?;
+            self.returns.write(self.config.node, &*self.kv, &*self.disk).await?;
             self.supply().await
         };
         let pause = match supplied.await {
@@ -429,7 +429,9 @@ impl Driver {
             if self.pending.is_some() && self.send_claim().await.is_ok() {
                 self.close(|_| true);
             }
-            while !self.returns.is_empty() && self.returns.write(&*self.kv, &*self.disk).await.is_err() {
+            while !self.returns.is_empty()
+                && self.returns.write(self.config.node, &*self.kv, &*self.disk).await.is_err()
+            {
                 tokio::time::sleep(TURN_PAUSE_MIN).await;
             }
         };

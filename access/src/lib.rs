@@ -26,6 +26,7 @@ pub mod link;
 pub mod node;
 pub mod opener;
 mod overload;
+pub mod ownership;
 pub mod pacing;
 pub mod records;
 mod shake;

@@ -22,13 +22,15 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use ticket::claims::{Owner, SlotClaims};
 use ticket::control::{
-    BootRecord, ClaimPlace, ClaimRecord, EVENT_KEY, EventRecord, FORMAT, IssuerRecord, ZoneRecord, boot_key,
-    claims_prefix, decode, encode, issuer_key, slot_claims_prefix, zone_key,
+    BootRecord, ClaimPlace, ClaimRecord, EVENT_KEY, EventRecord, ZoneRecord, boot_key, claims_prefix, decode,
+    encode, slot_claims_prefix, zone_key,
 };
 use ticket::id::{BuildId, SlotNo};
 use ticket::manifest::Roster;
 use ticket::sign::VerifyingKey;
 use world::NodeId;
+
+use crate::ownership::{Answer, Command, Step};
 
 /// Time that an access node gives the store for one call.
 const KV_TIMEOUT: Duration = Duration::from_millis(1_500);
@@ -162,31 +164,22 @@ pub(crate) struct View {
     /// Record of the node's own zone.
     pub zone: Option<Versioned<ZoneRecord>>,
     pub boot: Option<Versioned<BootRecord>>,
-    /// Conditions that the last two still stand.
-    pub fences: Vec<Compare>,
 }
 
 impl View {
     pub async fn read(kv: &dyn Kv, node: NodeId) -> Result<View, RecordError> {
-        let (event, (zone, of_zone), (boot, of_boot)) = futures_util::try_join!(
-            bounded(event(kv)),
-            bounded(fence(kv, zone_key(node.zone()))),
-            bounded(fence(kv, boot_key(node))),
-        )?;
-        Ok(View { event, zone, boot, fences: vec![of_boot, of_zone] })
+        let (zone, boot) = (zone_key(node.zone()), boot_key(node));
+        let (event, zone, boot) =
+            futures_util::try_join!(bounded(event(kv)), bounded(get(kv, &zone)), bounded(get(kv, &boot)))?;
+        Ok(View { event, zone, boot })
     }
 }
 
-/// Reads a record, and the condition that it still stands. That names its content, and not its revision: the store takes a
-/// claim or a start only under conditions that show its epochs to be right.
-async fn fence<T: DeserializeOwned>(
-    kv: &dyn Kv,
-    key: String,
-) -> Result<(Option<Versioned<T>>, Compare), RecordError> {
-    Ok(match kv.get(key.as_bytes()).await? {
-        Some(pair) => (Some(Versioned::read(&pair)?), Compare::Value(pair.key, pair.value)),
-        None => (None, Compare::Absent(key.into())),
-    })
+/// Sends a command of `node` once.
+pub async fn execute(kv: &dyn Kv, node: NodeId, build: BuildId, step: Step) -> Result<Answer, KvError> {
+    let answer = bounded(kv.execute_control(Command::encode(node, build, step))).await?;
+    serde_json::from_slice(&answer)
+        .map_err(|error| KvError::Unknown(format!("the answer cannot be read: {error}")))
 }
 
 /// Takes the next boot epoch of `node`, and registers the `key` of its journal of `build`. Only a definite success counts:
@@ -196,18 +189,12 @@ pub(crate) async fn take_boot_epoch(
     node: NodeId,
     (build, key): (BuildId, VerifyingKey),
 ) -> Result<Owner, RecordError> {
-    let boot_key = boot_key(node);
-    let (seen, compare) = bounded(fence::<BootRecord>(kv, boot_key.clone())).await?;
-    let stored = seen.as_ref().map_or(0, |seen| seen.record.boot_epoch);
+    let seen = bounded(get::<BootRecord>(kv, &boot_key(node))).await?;
+    let stored = seen.map_or(0, |seen| seen.record.boot_epoch);
     let refused = |reason: &str| KvError::Refused(reason.to_owned());
     let boot_epoch = stored.checked_add(1).ok_or_else(|| refused("the boot epoch is at its end"))?;
-    let issuer = Owner { node, boot_epoch };
-    let writes = vec![
-        put(boot_key, &BootRecord { format: FORMAT, boot_epoch }),
-        put(issuer_key(build, issuer), &IssuerRecord { format: FORMAT, key }),
-    ];
-    if bounded(kv.txn(vec![compare], writes)).await?.succeeded {
-        return Ok(issuer);
+    if execute(kv, node, build, Step::Boot { boot_epoch, key }).await? == Answer::Done {
+        return Ok(Owner { node, boot_epoch });
     }
     Err(refused("another start of this node took a boot epoch at the same moment").into())
 }
@@ -287,7 +274,7 @@ impl Follower {
 #[cfg(test)]
 mod tests {
     use kvsvr::testing::{Fault, LocalKv};
-    use ticket::control::BOOT_PREFIX;
+    use ticket::control::{BOOT_PREFIX, FORMAT};
 
     use super::*;
 

@@ -98,6 +98,11 @@ pub async fn set_zone(kv: &LocalKv, name: &str, state: ZoneState, epoch: u64) {
     kv.put(zone_key(node(name).zone()).as_bytes(), &encode(&record)).await.expect("put");
 }
 
+/// Returns a store that takes the commands of access nodes, and in which a test may write their records itself.
+pub fn store() -> LocalKv {
+    LocalKv::with_system(kvsvr::procedure::Procedure { tables: &[], ..crate::ownership::OWNERSHIP })
+}
+
 /// Returns a record that holds its place.
 pub fn record(file: FileNo, index: u32) -> Record {
     let mut bytes = [0u8; 26];
@@ -139,7 +144,7 @@ impl Deployment {
             }
         }
         let now = UnixMs(START.0.checked_add_signed(after_ms).expect("a time"));
-        let (kv, clock) = (LocalKv::new(1), Arc::new(ManualClock::at(now)));
+        let (kv, clock) = (store(), Arc::new(ManualClock::at(now)));
         let deployment = Deployment { roster, kv, clock, dirs };
         deployment.publish();
         deployment

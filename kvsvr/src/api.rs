@@ -140,6 +140,9 @@ pub trait Kv: Send + Sync + 'static {
     /// If all `compares` hold, makes all `writes`, atomically. Answers what it found otherwise.
     async fn txn(&self, compares: Vec<Compare>, writes: Vec<ControlOp>) -> Result<TxnOutcome, KvError>;
 
+    /// Has the system group's procedure carry out a command, once at most. Returns its answer.
+    async fn execute_control(&self, command: Bytes) -> Result<Bytes, KvError>;
+
     /// Watches the keys of the control group that begin with `prefix`, from revision `from` on.
     fn watch(&self, prefix: &[u8], from: i64) -> Box<dyn Watch>;
 

@@ -2,7 +2,7 @@
 //!
 //! Invariant: a write is sent a second time only if the first one surely was not done. So no write of one
 //! call happens twice, and none is called failed that may have happened. Whether to repeat one is the
-//! caller's decision. Commands are repeated until they are answered: each does once what it does.
+//! caller's decision. Commands of data groups are repeated until they are answered: each does once what it does.
 
 #[cfg(all(test, feature = "server"))]
 mod client_test;
@@ -234,6 +234,11 @@ impl Kv for Client {
         let effect = if writes.is_empty() { Effect::Read } else { Effect::Once };
         let response = self.call(SYSTEM_GROUP, effect, request, rpc!(control_txn));
         translate::txn_outcome(response.await?).map_err(KvError::Unknown)
+    }
+
+    async fn execute_control(&self, command: Bytes) -> Result<Bytes, KvError> {
+        let unit = WireUnit { command, ops: Vec::new() };
+        translate::command_answer(self.call(SYSTEM_GROUP, Effect::Once, unit, rpc!(control_execute)).await?)
     }
 
     fn watch(&self, prefix: &[u8], from: i64) -> Box<dyn Watch> {

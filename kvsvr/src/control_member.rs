@@ -89,7 +89,7 @@ impl ControlMember {
     }
 
     async fn begin(&self) -> Result<(), HostError> {
-        match self.host.add_group(self.id, ControlMachine, &self.voters, self.first_leader).await {
+        match self.host.add_group(self.id, ControlMachine::PLAIN, &self.voters, self.first_leader).await {
             Ok(member) => *self.member.write() = Some(member),
             Err(error @ HostError::Stopped { .. }) => tracing::error!(%error, "not started"),
             Err(error) => return Err(error),

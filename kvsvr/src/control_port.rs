@@ -330,7 +330,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_compaction_whose_sweep_lost_its_leader_is_not_said_to_be_undone() {
-        let member = Local::new(ControlMachine);
+        let member = Local::new(ControlMachine::PLAIN);
         let port = ControlPort { group: member.clone() };
         let command = |command| ControlCommand { command: Some(command), author: None };
         for value in ["one", "two", "three"] {

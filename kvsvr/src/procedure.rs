@@ -1,4 +1,4 @@
-//! Stored procedures: tables of the data groups that only commands change, and the code that decides those commands.
+//! Stored procedures: tables of a group that only commands change, and the code that decides those commands.
 //!
 //! Invariants: a decision follows from command, state and witness alone. What a command does, it does once, however often
 //! it arrives. What was refused once is refused in every later version (docs/adr/0029).
@@ -7,9 +7,14 @@ use std::error::Error;
 
 use bytes::Bytes;
 
-/// State of one data group when its turn comes to carry out a command.
+/// State of one group when its turn comes to carry out a command.
 pub trait State {
     fn get(&self, key: &[u8]) -> Option<Bytes>;
+
+    /// Returns the revision at which a key was last written. Data groups have none.
+    fn revision(&self, _key: &[u8]) -> Option<i64> {
+        None
+    }
 
     /// Returns true if this is the group of a partition key.
     fn holds(&self, partition: &[u8]) -> bool;
@@ -39,5 +44,5 @@ pub struct Procedure {
 impl Procedure {
     /// Knows no command, and has no tables.
     pub const NONE: Procedure =
-        Procedure { tables: &[], decide: |_, _| Err("these data groups take no commands".into()) };
+        Procedure { tables: &[], decide: |_, _| Err("this group takes no commands".into()) };
 }

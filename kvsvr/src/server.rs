@@ -36,6 +36,7 @@ pub struct KvGroups {
     /// Group of the cluster's own records.
     pub system: Arc<dyn Member>,
     pub record_rights: Rights<TxnRequest>,
+    pub command_rights: Rights<Unit>,
     /// Group 0, of etcd's clients.
     pub control: Arc<dyn Member>,
     /// The data groups in order of their numbers.
@@ -78,9 +79,9 @@ impl KvServer {
             identity,
             port,
         };
-        let (record_rights, data_rights) = (groups.record_rights, groups.data_rights);
+        let KvGroups { record_rights, command_rights, data_rights, .. } = groups;
         let (watch, data) = (system_watch, groups.data);
-        let native = NativeService { system, record_rights, watch, data, data_rights };
+        let native = NativeService { system, record_rights, command_rights, watch, data, data_rights };
         KvServer { native, endpoint, stopping }
     }
 

@@ -91,10 +91,16 @@ impl LocalKv {
         assert!(groups > 0, "a cluster without data groups takes no data");
         let machine = |group| RwLock::new(LocalMachine::new(DataMachine { procedure, group, groups }));
         LocalKv {
-            control: Arc::new(RwLock::new(LocalMachine::new(ControlMachine))),
+            control: Arc::new(RwLock::new(LocalMachine::new(ControlMachine::PLAIN))),
             data: (0..groups).map(machine).collect(),
             faults: Injector::default(),
         }
+    }
+
+    /// Returns a store whose system group has a procedure.
+    pub fn with_system(procedure: Procedure) -> LocalKv {
+        let control = Arc::new(RwLock::new(LocalMachine::new(ControlMachine(procedure))));
+        LocalKv { control, ..LocalKv::new(1) }
     }
 
     /// Returns the same store, seen through another process's connection.
@@ -191,6 +197,17 @@ impl Kv for LocalKv {
 
     async fn txn(&self, compares: Vec<Compare>, writes: Vec<ControlOp>) -> Result<TxnOutcome, KvError> {
         self.faults.one(async { self.control_txn(&compares, &writes) }).await
+    }
+
+    async fn execute_control(&self, command: Bytes) -> Result<Bytes, KvError> {
+        let apply = |command: &Bytes| self.control.write().apply(command);
+        let call = async {
+            match unserved::reply(Command::Execute(command), apply)? {
+                Reply::Execute(reply) => translate::command_answer(reply),
+                other => panic!("the machine answered another command: {other:?}"),
+            }
+        };
+        self.faults.one(call).await
     }
 
     fn watch(&self, prefix: &[u8], from: i64) -> Box<dyn Watch> {

@@ -24,7 +24,7 @@ pub fn range(view: &dyn View, prefix: &[u8]) -> Result<RangePage, KvError> {
 }
 
 pub fn write(txn: &mut Txn<'_>, at: At, writes: &[ControlOp]) -> Result<(), KvError> {
-    execute(&[], writes, |command| ControlMachine.apply(txn, at, command)).map(drop)
+    execute(&[], writes, |command| { ControlMachine::PLAIN }.apply(txn, at, command)).map(drop)
 }
 
 pub(crate) fn answer(view: &dyn View, request: &RangeRequest) -> Result<RangePage, KvError> {
@@ -37,14 +37,19 @@ pub(crate) fn execute(
     writes: &[ControlOp],
     apply: impl FnOnce(&Bytes) -> Result<Bytes, EngineError>,
 ) -> Result<TxnOutcome, KvError> {
-    let request = translate::txn_request(compares, writes);
-    let command = store(&ControlCommand { command: Some(Command::Txn(request)), author: None });
-    let reply = apply(&command).map_err(failed)?;
-    let reply = ControlReply::decode(reply).expect("the machine's own reply").reply;
-    match accepted(reply.expect("the machine's own reply")).map_err(failed)? {
+    match reply(Command::Txn(translate::txn_request(compares, writes)), apply)? {
         Reply::Txn(response) => translate::txn_outcome(response).map_err(KvError::Unknown),
         other => Err(KvError::Unknown(translate::malformed(&format!("{other:?}")))),
     }
+}
+
+pub(crate) fn reply(
+    command: Command,
+    apply: impl FnOnce(&Bytes) -> Result<Bytes, EngineError>,
+) -> Result<Reply, KvError> {
+    let reply = apply(&store(&ControlCommand { command: Some(command), author: None })).map_err(failed)?;
+    let reply = ControlReply::decode(reply).expect("the machine's own reply").reply;
+    accepted(reply.expect("the machine's own reply")).map_err(failed)
 }
 
 pub(crate) fn failed(error: impl Into<CallError>) -> KvError {

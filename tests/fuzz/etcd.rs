@@ -31,7 +31,7 @@ fuzz_target!(|body: &[u8]| {
         tokio::spawn(server.clone().run());
         server.etcd_port()
     });
-    let mut machine = LocalMachine::new(ControlMachine);
+    let mut machine = LocalMachine::new(ControlMachine::PLAIN);
     for call in calls {
         let Ok(RequestOp { request: Some(request) }) = RequestOp::decode(call.body) else { continue };
         let command = match request {

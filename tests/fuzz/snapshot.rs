@@ -20,7 +20,7 @@ fuzz_target!(|page: &[u8]| {
     let _ = reader.begin().map(|_| reader.count());
     let mut page = Bytes::copy_from_slice(page);
     let engine = SimEngine::open(&SimDisk::new());
-    let state = StateStore::open(GroupId(1), engine, ControlMachine).expect("an empty state");
+    let state = StateStore::open(GroupId(1), engine, ControlMachine::PLAIN).expect("an empty state");
     let _ = state.handle().stage_snapshot().write_page(page.clone());
     // The pairs of the page, as far as they are whole.
     let mut part = || {
@@ -29,6 +29,6 @@ fuzz_target!(|page: &[u8]| {
     };
     let mut view = MemoryView::default();
     view.commit(std::iter::from_fn(|| Some((part()?, Some(part()?)))).collect());
-    let _ = ControlMachine.restore(&view);
+    let _ = { ControlMachine::PLAIN }.restore(&view);
     let _ = QueueMachine::new().restore(&view);
 });

@@ -70,8 +70,8 @@ fn every_control_record_and_every_operation_has_a_writer() {
     assert!(keys.len() >= 8, "the keys of control records are not in {KEYS}: {keys:?}");
     for key in keys {
         let mut named = writers.iter().filter(|text| text.contains(&key));
-        // Ways to write with `access::records`; reading alone is not enough.
-        let writes = ["::put(", "[put(", "compare_and_set("];
+        // Ways to write with `access::records`, or in a procedure; reading alone is not enough.
+        let writes = ["::put(", "[put(", "compare_and_set(", "Decision { writes"];
         if !named.any(|text| writes.iter().any(|write| text.contains(write))) {
             findings.push(format!("{KEYS}: no product code writes under {key}"));
         }

@@ -3,12 +3,13 @@
 use kvsvr::api::Kv;
 use kvsvr::testing::LocalKv;
 use proptest::prelude::*;
-use ticket::control::{BootRecord, ClaimKind, ReturnRecord, ZoneState, claims_prefix, encode};
-
-use ticket::control::{boot_key, zone_key};
+use ticket::control::{
+    BootRecord, ClaimKind, EVENT_KEY, ReturnRecord, ZoneState, boot_key, claims_prefix, encode,
+};
 
 use super::*;
-use crate::claimer::give_back;
+use crate::claimer::{ClaimOutcome, claim};
+use crate::ownership::Step;
 use crate::records::{self, Versioned};
 use crate::shelf::Meter;
 use crate::testkit::{self, BUILD, node, roster};
@@ -261,25 +262,14 @@ fn the_lead_is_a_hundredth_of_the_slot_within_bounds() {
     assert_eq!(leads, [200, 600, 2_000, 8_000]);
 }
 
-#[tokio::test]
-async fn a_claim_depends_on_its_absence_the_event_the_boot_record_and_the_zone() {
-    let key = |text: String| bytes::Bytes::from(text);
-    let event = Versioned { record: testkit::event(&[]), revision: 7 };
-    let (kv, boot) = (LocalKv::new(1), encode(&BootRecord { format: FORMAT, boot_epoch: 3 }));
-    kv.put(boot_key(node("b1")).as_bytes(), &boot).await.expect("put");
+#[test]
+fn a_claim_names_the_event_and_the_epochs_that_its_node_saw() {
+    let event = Some(Versioned { record: testkit::event(&[]), revision: 7 });
+    let boot = Some(Versioned { record: BootRecord { format: FORMAT, boot_epoch: 3 }, revision: 2 });
     let target = FreeRange { place: place(1, 5, 0), to: 8 };
-    let view = View { event: Some(event), ..View::read(&kv, node("b1")).await.expect("read") };
-    let ClaimIntent { record, compares, .. } =
-        intent(node("b1"), target, 10, &view, UnixMs(1)).expect("all is known");
-    assert_eq!(
-        compares,
-        [
-            Compare::Absent(key(target.place.key(BUILD))),
-            Compare::ModRevision(key(EVENT_KEY.to_owned()), 7),
-            Compare::Value(key(boot_key(node("b1"))), boot.into()),
-            Compare::Absent(key(zone_key(node("b1").zone()))),
-        ]
-    );
+    let ClaimIntent { record, event_revision, .. } =
+        intent(node("b1"), target, 10, &View { event, boot, zone: None }, UnixMs(1)).expect("all is known");
+    assert_eq!(event_revision, 7);
     assert_eq!(record, ClaimRecord { boot_epoch: 3, held: 13, at_ms: UnixMs(1), ..taken("b1", 8) });
 }
 
@@ -288,6 +278,7 @@ struct Actor {
     scene: Scene,
     view: View,
     open: Vec<(ClaimPlace, u32)>,
+    won: Vec<ClaimPlace>,
 }
 
 impl Actor {
@@ -305,10 +296,11 @@ impl Actor {
         let target = self.scene.decide(self.name, after_ms).target.filter(|_| !knows);
         let Some(target) = target else { return false };
         let intent = intent(node(self.name), target, 0, &self.view, UnixMs(after_ms)).expect("all is known");
-        let write = records::put(target.place.key(BUILD), &intent.record);
-        let outcome = kv.txn(intent.compares, vec![write]).await.expect("answered");
-        self.open.extend(outcome.succeeded.then_some((target.place, target.to)));
-        outcome.succeeded
+        let is_won = matches!(claim(kv, &intent, false).await, ClaimOutcome::Mine(it) if it == intent.record)
+            && !self.won.contains(&target.place);
+        self.open.extend(is_won.then_some((target.place, target.to)));
+        self.won.extend(is_won.then_some(target.place));
+        is_won
     }
 }
 
@@ -316,13 +308,13 @@ impl Actor {
 type Act = (u8, usize, u64, u32, prop::sample::Index);
 
 async fn check_acts(acts: Vec<Act>) {
-    let (kv, mut actors, mut failed) = (LocalKv::new(1), Vec::new(), [false; 3]);
+    let (kv, mut actors, mut failed) = (testkit::store(), Vec::new(), [false; 3]);
     kv.put(EVENT_KEY.as_bytes(), &encode(&testkit::event(&[]))).await.expect("put");
     for name in ["a1", "b1", "c1"] {
         let boot = BootRecord { format: FORMAT, boot_epoch: 1 };
         kv.put(boot_key(node(name)).as_bytes(), &encode(&boot)).await.expect("put");
         let view = View::read(&kv, node(name)).await.expect("read");
-        actors.push(Actor { name, scene: scene(), view, open: Vec::new() });
+        actors.push(Actor { name, scene: scene(), view, open: Vec::new(), won: Vec::new() });
     }
     for (kind, who, after_ms, amount, which) in acts {
         let actor = &mut actors[who];
@@ -335,8 +327,8 @@ async fn check_acts(acts: Vec<Act>) {
             6 if !actor.open.is_empty() => {
                 let (place, to) = actor.open.swap_remove(which.index(actor.open.len()));
                 let first = to.saturating_sub(amount / 8).max(place.from);
-                let rest = ReturnRecord { format: FORMAT, first, at_ms: UnixMs(0) };
-                give_back(&kv, (BUILD, place), &rest).await.expect("written");
+                let rest = Step::Return { place, first, at_ms: UnixMs(0) };
+                records::execute(&kv, node(actor.name), BUILD, rest).await.expect("written");
             }
             6 => {}
             _ => {

@@ -20,7 +20,7 @@
 //!
 //! Values are JSON objects with a `format` field, so that a person can read them with `hongbao kv get`.
 //!
-//! Invariant: every write is one compare-and-write transaction that names the epoch it was decided under.
+//! Invariant: every write names the epoch or the revision that it was decided under.
 
 use std::collections::BTreeMap;
 
@@ -40,6 +40,7 @@ pub const REVOKED_KEY: &str = "hongbao/revoked";
 pub const SESSIONS_KEY: &str = "hongbao/sessions";
 pub const ZONE_PREFIX: &str = "hongbao/zone/";
 pub const BOOT_PREFIX: &str = "hongbao/boot/";
+pub const ISSUER_PREFIX: &str = "hongbao/issuer/";
 pub const CLAIM_PREFIX: &str = "hongbao/claim/";
 const RETURNED: &str = "/returned";
 
@@ -64,7 +65,7 @@ pub fn boot_key(node: NodeId) -> String {
 }
 
 pub fn issuers_prefix(build: BuildId) -> String {
-    format!("hongbao/issuer/{build}/")
+    format!("{ISSUER_PREFIX}{build}/")
 }
 
 pub fn issuer_key(build: BuildId, issuer: Owner) -> String {

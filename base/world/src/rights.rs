@@ -65,6 +65,7 @@ const ROWS: &[(PortKind, Right, &str, &[&str])] = &[
     (Peers, Certified(&[Opener, Settler, Control], Some(Operator)), KV, &["BatchGet", "Scan"]),
     (Peers, Certified(&[Settler, Control], Some(Treasurer)), KV, &["Write"]),
     (Peers, Certified(NodeRole::ALL, Some(Viewer)), KV, &["ControlRange", "ControlWatch", "ControlTxn"]),
+    (Peers, Certified(&[Access], None), KV, &["ControlExecute"]),
     (Peers, Certified(&[Opener], None), QUEUE, &["Enqueue"]),
     (Peers, Certified(&[Settler], None), QUEUE, &["Lease", "AwaitReady", "Ack", "Nack"]),
     (Peers, Certified(&[Opener], Some(Operator)), QUEUE, &["Trace"]),

@@ -101,6 +101,8 @@ pub enum Outcome {
     Done,
     Failed,
     Unknown,
+    /// Nothing was done yet: a second treasurer has to agree.
+    Asked,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

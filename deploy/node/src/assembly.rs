@@ -15,6 +15,7 @@ use std::time::Duration;
 
 use access::edge::Edge;
 use access::node::AccessNode;
+use access::ownership::OWNERSHIP;
 use access::records;
 use admin::clients;
 use admin::config::{CONTROL_GROUP, Cluster, Node, QUEUE_GROUPS_FROM, SYSTEM_GROUP, Skipped, group_name};
@@ -57,7 +58,7 @@ use crate::members;
 use crate::payments::Payments;
 use crate::people::takes_two;
 use crate::resources::ResourceStore;
-use crate::rights::{Checked, check_commands, check_txn};
+use crate::rights::{Checked, check_commands, check_owner, check_txn};
 use crate::settings::Settings;
 use crate::slot_keys::Neighbours;
 use crate::storage::{Storage, data_machine};
@@ -291,7 +292,7 @@ async fn add_groups(
 ) -> Result<Groups> {
     let voters = cluster.voters();
     let first_leader = |number: u32| voters[number as usize % voters.len()].0;
-    let system = host.add_group(SYSTEM_GROUP, ControlMachine, &voters, first_leader(2)).await;
+    let system = host.add_group(SYSTEM_GROUP, ControlMachine(OWNERSHIP), &voters, first_leader(2)).await;
     let system = system.context(ErrorKind::Other, "joining the system group")?;
     let control =
         ControlMember::start(Arc::clone(host), CONTROL_GROUP, voters.clone(), first_leader(0)).await;
@@ -330,6 +331,7 @@ async fn add_groups(
         KvGroups {
             system,
             record_rights: check_txn,
+            command_rights: check_owner,
             control: Arc::clone(&control) as _,
             data,
             data_rights: check_commands,

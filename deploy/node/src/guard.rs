@@ -359,6 +359,7 @@ impl Guard {
         let of = written.unwrap_or_else(late).map_err(OpError::of_read)?;
         let elsewhere =
             if call.path == "/v1/money" { parse_json(&body).ok().map(end_elsewhere) } else { None };
+        let is_asked = approved.as_ref().is_err_and(|error| error.kind == ErrorKind::Refused);
         let (answer, changes) = noted(async {
             approved.map_err(OpError::of_read)?;
             work(call).await
@@ -367,6 +368,7 @@ impl Guard {
         let End { outcome, message, changes } =
             elsewhere.filter(|_| answer.is_ok()).unwrap_or_else(|| End::of(&answer, changes));
         let changes = changes.into_iter().take(CHANGES_MAX).map(beginning).collect();
+        let outcome = if is_asked { Outcome::Asked } else { outcome };
         let end = End { outcome, message: beginning(message), changes };
         if let Err(error) = self.write(Note::Ended { of, end: end.clone() }).await {
             tracing::error!(entry = of, ?end, %error, "the journal lacks the outcome of a command");

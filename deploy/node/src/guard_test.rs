@@ -160,6 +160,7 @@ async fn a_credit_takes_a_second_treasurer_and_again_for_every_other_finding() {
     for accept in [&[][..], &["row 1"]] {
         let (status, refusal) = credit(accept, 2).await;
         assert!(status == 409 && refusal.contains("7.00 yuan for 2 packets"), "{refusal}");
+        assert_eq!(scene.journal().await.pop().expect("an entry").end.outcome, Outcome::Asked);
         assert_eq!(may_credit().await, !accept.is_empty(), "to ask is not enough");
         assert_eq!([scene.approve("ada", &refusal).await, credit(accept, 3).await.0], [200, 200]);
     }

@@ -4,11 +4,12 @@
 //! ```text
 //!   ports raft and peers   ---> Checked ------> its service
 //!                                                 |-- a transaction --> check_records: each record that it writes
+//!                                                 |-- a claim --------> check_owner: the node that it names
 //!                                                 '-- a write --------> check_commands: each command of the books
 //!   admin port, of a node  ---> guard.rs ---> its endpoint
 //! ```
-//! Invariants: a call without a row reaches no service. Claims and starts are written by the node that they name, under
-//! conditions by which the machine checks their epochs, and stay. Networks without certificates name nobody, and there everything is allowed.
+//! Invariants: a call without a row reaches no service. Claims and starts come from the node that they name.
+//! Networks without certificates name nobody, and there everything is allowed.
 //!
 //! Not here: the member that a Raft call comes from (`replica`), commands of people (`guard.rs`), users of the etcd API
 //! (`kvsvr`).
@@ -19,41 +20,30 @@ use std::future::{Ready, ready};
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
+use access::ownership;
 use admin::journal::{HEAD_KEY, JournalHead};
 use futures_util::future::Either;
 use http::{Extensions, Request, Response};
-use kvsvr::wire::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use kvsvr::wire::etcdserverpb::request_op::Request as Op;
-use kvsvr::wire::etcdserverpb::{Compare, PutRequest, TxnRequest};
-use kvsvr::wire::native::WriteRequest;
+use kvsvr::wire::etcdserverpb::{PutRequest, TxnRequest};
+use kvsvr::wire::native::{Unit, WriteRequest};
 use payment::books::{KINDS, preloads};
-use serde::de::DeserializeOwned;
-use ticket::control::{
-    BOOT_PREFIX, BootRecord, CLAIM_PREFIX, ClaimRecord, ExposureRecord, ReturnRecord, ZoneRecord, ZoneState,
-    boot_key, decode, zone_key,
-};
+use ticket::control::{ExposureRecord, decode};
 use ticket::id::BuildId;
 use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::Service;
 use tonic::service::Routes;
-use world::mutant::{Mutant, armed};
 use world::net::PeerIdentity;
 use world::rights::{PortKind, Right};
 use world::subject::NodeRole::{Access, Control, Settler};
 use world::subject::PersonRole::Treasurer;
 use world::subject::{NodeRole, PersonRole, Subject};
-use world::{Epoch, NodeId};
 
 const WRITE: &str = "/records/Write";
 const DELETE: &str = "/records/Delete";
-const ISSUER_PREFIX: &str = "hongbao/issuer/";
 const EXPOSURES_PREFIX: &str = "hongbao/exposures/";
 pub(super) const INSTANT_PREFIX: &str = "hongbao/instant/";
-const RETURNED: &str = "/returned";
-/// Several times the length of a claim or a start. Nobody may delete these, settlers read all claims of a file at once,
-/// and each start has to quote the one before.
-const RECORD_BYTES_MAX: usize = 1_024;
 
 const RECORDS: &str = "records";
 const BOOKS: &str = "books";
@@ -71,12 +61,6 @@ const ROWS: &[Row] = &[
     (RECORDS, &["Write", "Delete"], HEAD_KEY, NodeRole::ALL, None),
     (RECORDS, &["Write"], EXPOSURES_PREFIX, &[Access], None),
     (RECORDS, &["Write"], INSTANT_PREFIX, &[], Some(Treasurer)),
-    (RECORDS, &["Write"], BOOT_PREFIX, &[Access], None),
-    (RECORDS, &["Write"], CLAIM_PREFIX, &[Access], None),
-    (RECORDS, &["Write"], ISSUER_PREFIX, &[Access], None),
-    (RECORDS, &["Delete"], BOOT_PREFIX, &[], None),
-    (RECORDS, &["Delete"], CLAIM_PREFIX, &[], None),
-    (RECORDS, &["Delete"], ISSUER_PREFIX, &[], None),
 ];
 
 /// Refuses a command of the books, or a change of a record, to a caller who may not make it. The error is for people.
@@ -165,11 +149,9 @@ pub(super) fn check_txn(request: &Extensions, txn: &TxnRequest) -> Result<(), St
 }
 
 fn check_records(caller: &Subject, txn: &TxnRequest) -> Result<(), String> {
-    // What is done when they fail has no conditions.
-    let success = txn.success.iter().map(|op| (op, Conditions(&txn.compare)));
-    for (op, conditions) in success.chain(txn.failure.iter().map(|op| (op, Conditions(&[])))) {
+    for op in txn.success.iter().chain(&txn.failure) {
         match &op.request {
-            Some(Op::RequestPut(put)) => check_put(caller, put, conditions)?,
+            Some(Op::RequestPut(put)) => check_put(caller, put)?,
             Some(Op::RequestDeleteRange(delete)) if delete.range_end.is_empty() => {
                 check(DELETE, &String::from_utf8_lossy(&delete.key), caller)?;
             }
@@ -208,82 +190,28 @@ pub(super) fn check_commands(request: &Extensions, write: &WriteRequest) -> Resu
     }
 }
 
-fn check_put(caller: &Subject, put: &PutRequest, conditions: Conditions<'_>) -> Result<(), String> {
+/// Refuses a start, a claim or a return in another node's name.
+pub(super) fn check_owner(request: &Extensions, unit: &Unit) -> Result<(), String> {
+    let owner = ownership::Command::decode(&unit.command).map_err(|error| error.to_string())?.node;
+    match caller(request) {
+        None => Ok(()),
+        Some(Subject::Node { node, .. }) if *node == owner => Ok(()),
+        Some(other) => {
+            Err(format!("only {owner} starts and claims as {owner}, and the certificate is that of {other}"))
+        }
+    }
+}
+
+fn check_put(caller: &Subject, put: &PutRequest) -> Result<(), String> {
     let key = String::from_utf8_lossy(&put.key);
     check(WRITE, &key, caller)?;
-    let Subject::Node { node, .. } = caller else { return Ok(()) };
-    let is_own = match &*key {
-        claim if claim.starts_with(CLAIM_PREFIX) => is_own_claim(*node, put, conditions),
-        // The key of a journal comes with its start, so that no later process replaces it.
-        issuer if issuer.starts_with(ISSUER_PREFIX) => conditions.next_boot(*node).is_some_and(|boot| {
-            issuer.split('/').skip(3).eq([node.to_string(), boot.to_string()].iter().map(String::as_str))
-        }),
-        boot if boot.starts_with(BOOT_PREFIX) => {
-            let is_next = |record: BootRecord| Some(record.boot_epoch) == conditions.next_boot(*node);
-            boot == boot_key(*node) && decode(boot, &put.value).is_ok_and(is_next)
-        }
-        // While one of these cannot be read, nobody steers the event.
-        HEAD_KEY => decode::<JournalHead>(HEAD_KEY, &put.value).is_ok(),
-        shown if shown.starts_with(EXPOSURES_PREFIX) => decode::<ExposureRecord>(shown, &put.value).is_ok(),
-        _ => true,
+    // While one of these cannot be read, nobody steers the event.
+    let read = match &*key {
+        HEAD_KEY => decode::<JournalHead>(HEAD_KEY, &put.value).map(drop),
+        shown if shown.starts_with(EXPOSURES_PREFIX) => decode::<ExposureRecord>(shown, &put.value).map(drop),
+        _ => Ok(()),
     };
-    let stays = [CLAIM_PREFIX, ISSUER_PREFIX, BOOT_PREFIX].iter().any(|prefix| key.starts_with(prefix));
-    let is_own = is_own && (!stays || put.value.len() <= RECORD_BYTES_MAX);
-    if is_own { Ok(()) } else { Err(format!("{key} is not {node}'s to write like this, or stands already")) }
-}
-
-/// Conditions of a write: what is known to stand when the machine carries it out.
-#[derive(Clone, Copy)]
-struct Conditions<'t>(&'t [Compare]);
-
-impl<'t> Conditions<'t> {
-    fn equal(self, key: &[u8], target: CompareTarget) -> Option<&'t TargetUnion> {
-        let found = self.0.iter().find(|compare| {
-            let is_equal = compare.result == CompareResult::Equal as i32 && compare.target == target as i32;
-            is_equal && compare.key == key && compare.range_end.is_empty()
-        });
-        found?.target_union.as_ref()
-    }
-
-    fn lacks(self, key: impl AsRef<[u8]>) -> bool {
-        self.equal(key.as_ref(), CompareTarget::Version) == Some(&TargetUnion::Version(0))
-    }
-
-    fn record<T: DeserializeOwned>(self, key: impl AsRef<[u8]>) -> Option<T> {
-        let TargetUnion::Value(value) = self.equal(key.as_ref(), CompareTarget::Value)? else { return None };
-        decode("a condition", value).ok()
-    }
-
-    fn next_boot(self, node: NodeId) -> Option<u32> {
-        let last = self.record(boot_key(node)).map(|last: BootRecord| last.boot_epoch);
-        last.or(self.lacks(boot_key(node)).then_some(0))?.checked_add(1)
-    }
-
-    /// Returns true if the claim is of its node's last start, and of the epoch in which its zone is active.
-    fn fence(self, claim: &ClaimRecord) -> bool {
-        let (boot, zone) = (boot_key(claim.node), zone_key(claim.node.zone()));
-        let is_active = match self.record::<ZoneRecord>(&zone) {
-            Some(zone) => (zone.state, zone.epoch) == (ZoneState::Active, claim.zone_epoch),
-            None => self.lacks(&zone) && claim.zone_epoch == Epoch::default(),
-        };
-        let is_last = self.record(boot).is_some_and(|boot: BootRecord| boot.boot_epoch == claim.boot_epoch);
-        is_last && (is_active || armed(Mutant::ClaimNotFenced))
-    }
-}
-
-/// Returns true for a new claim of this node, and for the return of one.
-fn is_own_claim(node: NodeId, put: &PutRequest, conditions: Conditions<'_>) -> bool {
-    let is_own = match put.key.strip_suffix(RETURNED.as_bytes()) {
-        // What is returned names nobody: the claim does, which has to be there.
-        Some(claim) => {
-            decode::<ReturnRecord>("a return", &put.value).is_ok()
-                && conditions.record(claim).is_some_and(|claim: ClaimRecord| claim.node == node)
-        }
-        None => decode::<ClaimRecord>("a claim", &put.value)
-            .is_ok_and(|claim| claim.node == node && conditions.fence(&claim)),
-    };
-    let is_new = conditions.lacks(&put.key) || armed(Mutant::ClaimOverwrites);
-    is_own && is_new
+    read.map_err(|error| error.to_string())
 }
 
 #[cfg(test)]

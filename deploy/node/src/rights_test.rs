@@ -7,17 +7,15 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use kvsvr::testing::methods;
 use kvsvr::wire::etcdserverpb::{DeleteRangeRequest, RequestOp};
-use kvsvr::wire::native::Unit;
-use ticket::control::{FORMAT, encode};
+use ticket::control::{ClaimPlace, encode};
+use ticket::id::{FileNo, SlotNo};
 use tonic::Code;
-use world::UnixMs;
 use world::rights::PortKind::{Peers, Raft};
 use world::subject::NodeRole::{Opener, Voter};
 use world::subject::PersonRole::Operator;
+use world::{NodeId, UnixMs};
 
 use super::*;
-
-const CLAIM: &str = "hongbao/claim/5a5a5a5a/00003/0000000017/0000000040/00000";
 
 fn node(name: &str, roles: impl Into<BTreeSet<NodeRole>>) -> Subject {
     let node: NodeId = name.parse().expect("a node");
@@ -78,7 +76,7 @@ fn nothing_more_is_preloaded_of_a_build_that_is_loaded() {
 /// Said apart from the table: which calls each role may make, of those that a thief wants.
 #[test]
 fn no_role_has_the_rights_of_another_and_a_refusal_names_call_role_and_cure() {
-    let wanted: [(&str, &str, &[NodeRole]); 11] = [
+    let wanted: [(&str, &str, &[NodeRole]); 12] = [
         ("Queue/Enqueue", "hongbao.queue.v1", &[Opener]),
         ("Queue/Lease", "hongbao.queue.v1", &[Settler]),
         ("Queue/Ack", "hongbao.queue.v1", &[Settler]),
@@ -87,6 +85,7 @@ fn no_role_has_the_rights_of_another_and_a_refusal_names_call_role_and_cure() {
         ("Queue/Purge", "hongbao.queue.v1", &[Control]),
         ("Queue/Pause", "hongbao.queue.v1", &[Voter]),
         ("DataKv/Write", "hongbao.kvsvr.v1", &[Settler, Control]),
+        ("DataKv/ControlExecute", "hongbao.kvsvr.v1", &[Access]),
         ("ControlHop/Forward", "hongbao.kvsvr.v1", &[Voter]),
         ("Peer/Vote", "hongbao.replica.v1", &[Voter]),
         ("Peer/Beats", "hongbao.replica.v1", &[Voter]),
@@ -130,41 +129,10 @@ fn a_call_without_the_right_ends_as_denied_and_plain_connections_may_make_all() 
     assert_eq!(code(None), Some(Code::Unimplemented));
 }
 
-fn claim_of(owner: &str) -> Bytes {
-    let (node, zone_epoch, at_ms) = (owner.parse().expect("a node"), Epoch(1), UnixMs(1));
-    let claim = ClaimRecord { format: FORMAT, node, boot_epoch: 1, zone_epoch, to: 50, held: 10, at_ms };
-    encode(&claim).into()
-}
-
-fn condition(key: &str, target: CompareTarget, union: TargetUnion) -> Compare {
-    let (result, target) = (CompareResult::Equal as i32, target as i32);
-    Compare { result, target, key: key.to_owned().into(), target_union: Some(union), range_end: Bytes::new() }
-}
-
-fn absent(key: &str) -> Compare {
-    condition(key, CompareTarget::Version, TargetUnion::Version(0))
-}
-
-fn stands(key: &str, record: &impl serde::Serialize) -> Compare {
-    condition(key, CompareTarget::Value, TargetUnion::Value(encode(record).into()))
-}
-
-fn booted(boot_epoch: u32) -> Compare {
-    stands("hongbao/boot/a1", &BootRecord { format: FORMAT, boot_epoch })
-}
-
-fn zone(state: ZoneState, epoch: Epoch) -> Compare {
-    let (reason, operations) = Default::default();
-    stands(
-        "hongbao/zone/a",
-        &ZoneRecord { format: FORMAT, state, epoch, reason, at_ms: UnixMs(1), operations },
-    )
-}
-
-fn write(key: &str, value: Bytes, compare: Vec<Compare>) -> TxnRequest {
+fn write(key: &str, value: Bytes) -> TxnRequest {
     let put = PutRequest { key: key.to_owned().into(), value, ..PutRequest::default() };
     TxnRequest {
-        compare,
+        compare: Vec::new(),
         success: vec![RequestOp { request: Some(Op::RequestPut(put)) }],
         failure: Vec::new(),
     }
@@ -178,7 +146,7 @@ fn delete(key: &str, range_end: &'static str) -> TxnRequest {
 }
 
 #[test]
-fn a_node_claims_for_itself_once_and_returns_what_is_its_own() {
+fn what_every_node_needs_stays_readable() {
     let a1 = node("a1", all_roles());
     let check = |txn: TxnRequest, may: bool| {
         assert_eq!(check_records(&a1, &txn).is_ok(), may, "{txn:?}");
@@ -186,66 +154,35 @@ fn a_node_claims_for_itself_once_and_returns_what_is_its_own() {
         let nested = TxnRequest { failure: vec![op], ..TxnRequest::default() };
         assert_eq!(check_records(&a1, &nested).is_ok(), may, "the same inside of another");
     };
-    let fenced = || vec![absent(CLAIM), booted(1), zone(ZoneState::Active, Epoch(1))];
-    check(write(CLAIM, claim_of("a1"), fenced()), true);
-    let others = [booted(2), zone(ZoneState::Failed, Epoch(1)), zone(ZoneState::Active, Epoch(2))];
-    let others = [1, 2, 2].into_iter().zip(others).chain([(2, absent("hongbao/zone/a"))]);
-    for (place, other) in others.chain((0..3).map(|place| (place, absent("nothing")))) {
-        let mut conditions = fenced();
-        conditions[place] = other;
-        check(write(CLAIM, claim_of("a1"), conditions), false);
-    }
-    let TxnRequest { compare, success, failure } = write(CLAIM, claim_of("a1"), fenced());
-    check(TxnRequest { compare, success: failure, failure: success }, false);
-    check(write(CLAIM, claim_of("b1"), fenced()), false);
-    check(write(CLAIM, Bytes::from_static(b"{}"), fenced()), false);
-    let padded = [&claim_of("a1")[..], &[b' '; 1_024]].concat();
-    check(write(CLAIM, padded.into(), fenced()), false);
-
-    let returned = format!("{CLAIM}/returned");
-    let rest: Bytes = encode(&ReturnRecord { format: FORMAT, first: 7, at_ms: UnixMs(1) }).into();
-    let stands = |owner: &str| condition(CLAIM, CompareTarget::Value, TargetUnion::Value(claim_of(owner)));
-    check(write(&returned, rest.clone(), vec![absent(&returned), stands("a1")]), true);
-    check(write(&returned, Bytes::new(), vec![absent(&returned), stands("a1")]), false);
-    check(write(&returned, rest.clone(), vec![absent(&returned), stands("b1")]), false);
-    check(write(&returned, rest.clone(), vec![absent(&returned)]), false);
-    let range = Compare { range_end: Bytes::from_static(b"z"), ..stands("a1") };
-    check(write(&returned, rest, vec![absent(&returned), range]), false);
-
-    check(write(HEAD_KEY, encode(&JournalHead::default()).into(), Vec::new()), true);
-    check(write("hongbao/exposures/5a", encode(&ExposureRecord::default()).into(), Vec::new()), true);
+    check(write(HEAD_KEY, encode(&JournalHead::default()).into()), true);
+    check(write("hongbao/exposures/5a", encode(&ExposureRecord::default()).into()), true);
     // Nobody could steer the cluster, or revoke the certificate of the node that did it.
-    for key in [HEAD_KEY, "hongbao/boot/a1", "hongbao/exposures/5a"] {
-        check(write(key, Bytes::from_static(b"{}"), Vec::new()), false);
+    for key in [HEAD_KEY, "hongbao/exposures/5a"] {
+        check(write(key, Bytes::from_static(b"{}")), false);
     }
-    for (key, may) in [(CLAIM, false), ("hongbao/boot/a1", false), ("hongbao/journal/000000000001", true)] {
-        check(delete(key, ""), may);
-    }
+    check(delete("hongbao/journal/000000000001", ""), true);
     check(delete("a", "z"), false);
 }
 
 #[test]
-fn a_start_is_the_next_of_its_node_and_replaces_no_key_of_a_journal() {
-    let may = |key: &str, boot_epoch, condition: Compare| {
-        let txn = write(key, encode(&BootRecord { format: FORMAT, boot_epoch }).into(), vec![condition]);
-        check_records(&node("a1", [Access]), &txn).is_ok()
+fn a_node_starts_and_claims_in_its_own_name() {
+    let place = ClaimPlace { slot: SlotNo(0), file: FileNo(0), from: 0, generation: 0 };
+    let step = ownership::Step::Return { place, first: 0, at_ms: UnixMs(1) };
+    let command = ownership::Command::encode("a1".parse().expect("a node"), BuildId([7; 16]), step);
+    let may = |caller: Subject| {
+        let mut request = Extensions::new();
+        request.insert(PeerIdentity::known(caller));
+        check_owner(&request, &Unit { command: command.clone(), ops: Vec::new() }).is_ok()
     };
-    let own = "hongbao/boot/a1";
-    assert!(
-        may(own, 1, absent(own)) && may(own, 8, booted(7)) && may("hongbao/issuer/5a/a1/8", 0, booted(7))
+    assert_eq!(
+        [node("a1", [Access]), node("b1", all_roles()), person(Treasurer)].map(may),
+        [true, false, false]
     );
-    assert!(!may(own, 7, booted(7)) && !may(own, 9, booted(7)) && !may(own, 1, absent("nothing")));
-    for key in ["hongbao/boot/b1", "hongbao/issuer/5a/b1/8", "hongbao/issuer/5a/a1/7"] {
-        assert!(!may(key, 8, booted(7)), "{key}");
-    }
-    let padded = [encode(&BootRecord { format: FORMAT, boot_epoch: 8 }), vec![b' '; 1_024]].concat();
-    assert!(check_records(&node("a1", [Access]), &write(own, padded.into(), vec![booted(7)])).is_err());
 }
 
 #[test]
-fn only_control_nodes_steer_and_only_access_nodes_claim() {
-    let may =
-        |caller: &Subject, key: &str| check_records(caller, &write(key, Bytes::new(), Vec::new())).is_ok();
+fn only_control_nodes_steer() {
+    let may = |caller: &Subject, key: &str| check_records(caller, &write(key, Bytes::new())).is_ok();
     for key in
         ["hongbao/event", "hongbao/zone/a", "hongbao/people/eve", "hongbao/revoked", "hongbao/keylist/5a"]
     {
@@ -257,6 +194,4 @@ fn only_control_nodes_steer_and_only_access_nodes_claim() {
     }
     assert!(may(&person(Treasurer), "hongbao/instant/5a") && !may(&person(Operator), "hongbao/instant/5a"));
     assert!(may(&node("a1", [Settler]), "hongbao/journal/000000000001"));
-    let refusal = check(WRITE, CLAIM, &node("a1", [Control])).expect_err("it issues nothing");
-    assert!(refusal.contains(CLAIM) && refusal.contains("access"), "{refusal}");
 }

@@ -276,8 +276,8 @@ pub async fn restore(
         snapshot.pairs.begin()?;
         let (disk, pairs) = (SnapshotBootstrap { group, voters, now }, &mut snapshot.pairs);
         match group {
-            SYSTEM_GROUP => disk.put(engines, ControlMachine, pairs, &fence).await?,
-            CONTROL_GROUP => disk.put(engines, ControlMachine, pairs, &keep).await?,
+            SYSTEM_GROUP => disk.put(engines, ControlMachine::PLAIN, pairs, &fence).await?,
+            CONTROL_GROUP => disk.put(engines, ControlMachine::PLAIN, pairs, &keep).await?,
             GroupId(QUEUE_GROUPS_FROM..) => disk.put(engines, QueueMachine::new(), pairs, &keep).await?,
             data => disk.put(engines, data_machine(cluster, data), pairs, &keep).await?,
         }

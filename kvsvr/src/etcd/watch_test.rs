@@ -35,7 +35,7 @@ fn revision_of(event: &Event) -> i64 {
 
 impl Bed {
     fn new() -> Bed {
-        let member = Local::new(ControlMachine);
+        let member = Local::new(ControlMachine::PLAIN);
         let stop = signal::Sender::new(false);
         let port = ControlPort { group: member.clone() };
         let identity = Identity { cluster_id: 7, node: member.node() };
@@ -179,7 +179,7 @@ async fn a_client_that_does_not_read_delays_nobody_and_misses_nothing() {
 
 /// Returns the state of a member that is at revision 9.
 fn ahead() -> LocalMachine<ControlMachine> {
-    let mut ahead = LocalMachine::new(ControlMachine);
+    let mut ahead = LocalMachine::new(ControlMachine::PLAIN);
     for revision in 2..=9 {
         apply(&mut ahead, put("k", format!("{revision}")));
     }

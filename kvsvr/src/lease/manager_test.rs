@@ -17,7 +17,7 @@ struct Bench {
 
 impl Bench {
     fn new() -> Bench {
-        let shared = Local::new(ControlMachine);
+        let shared = Local::new(ControlMachine::PLAIN);
         let clock = Arc::new(ManualClock::at(UnixMs(1)));
         let manager = |node: NodeId| {
             let port = ControlPort { group: shared.member(node) };

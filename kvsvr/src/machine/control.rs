@@ -13,6 +13,7 @@ mod layout;
 pub(crate) mod lease;
 mod mvcc;
 pub(crate) mod pages;
+mod procedure;
 mod txn;
 
 #[cfg(test)]
@@ -35,6 +36,7 @@ pub(crate) use self::layout::Event;
 use self::mvcc::Mvcc;
 pub(crate) use self::mvcc::{Fits, pair_before, read_meta, replay};
 use crate::limits::{CONTROL_REQUEST_BYTES_MAX, SWEEP_EVENTS_PER_COMMAND, SWEEP_EVENTS_PER_SWEEP};
+use crate::procedure::Procedure;
 use crate::wire::*;
 
 /// Reason why a request has no answer.
@@ -91,10 +93,15 @@ impl Gate {
     }
 }
 
-/// Group 0's machine. It keeps nothing in memory: what it looks at with every command are small records
+/// Machine of the control group and of the system group. It keeps nothing in memory: what it looks at with every command are small records
 /// that the replica keeps at hand.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct ControlMachine;
+#[derive(Clone, Copy)]
+pub struct ControlMachine(pub Procedure);
+
+impl ControlMachine {
+    /// Machine without a procedure: transactions write all of its keys.
+    pub const PLAIN: ControlMachine = ControlMachine(Procedure::NONE);
+}
 
 impl Machine for ControlMachine {
     /// Command and author.
@@ -130,7 +137,7 @@ impl Machine for ControlMachine {
         at: At,
         (command, author): (Command, Option<Author>),
     ) -> Result<Bytes, EngineError> {
-        let reply = match perform(txn, at, author.as_ref(), &command) {
+        let reply = match perform(self.0, txn, at, author.as_ref(), &command) {
             Ok(reply) => reply,
             Err(Fault::Refused(refusal)) => Reply::Refused(refusal as i32),
             Err(Fault::Engine(error)) => return Err(error),
@@ -159,14 +166,26 @@ pub fn check_command(command: &Command) -> Result<(), Refusal> {
 }
 
 // Without an author it is a member that wishes so: it ends leases, sweeps, and raises alarms.
-fn perform(txn: &mut Txn<'_>, at: At, author: Option<&Author>, command: &Command) -> Result<Reply, Fault> {
+fn perform(
+    stored: Procedure,
+    txn: &mut Txn<'_>,
+    at: At,
+    author: Option<&Author>,
+    command: &Command,
+) -> Result<Reply, Fault> {
     check_command(command)?;
     let gate = Gate::read(txn)?;
     if let Some(author) = author {
         Access::through(gate, txn, author)?.check_command(command)?;
     }
     alarm::check_command(gate, command)?;
+    if stored.tables.iter().any(|table| procedure::writes_to(command, table)) {
+        return Err(Refusal::PermissionDenied.into());
+    }
     Ok(match command {
+        Command::Execute(command) => {
+            Reply::Execute(write(txn, |store| procedure::call(stored, store, command))?)
+        }
         Command::Put(request) => Reply::Put(write(txn, |store| txn::checked_put(store, request))?),
         Command::DeleteRange(request) => {
             Reply::DeleteRange(write(txn, |store| txn::checked_delete_range(store, request))?)

@@ -33,6 +33,7 @@ pub(crate) type Rights<T> = fn(&Extensions, &T) -> Result<(), String>;
 pub struct NativeService {
     pub(crate) system: ControlPort,
     pub(crate) record_rights: Rights<TxnRequest>,
+    pub(crate) command_rights: Rights<Unit>,
     pub(crate) watch: WatchService,
     pub(crate) data: Vec<Arc<dyn Member>>,
     pub(crate) data_rights: Rights<WriteRequest>,
@@ -152,9 +153,19 @@ impl data_kv_server::DataKv for NativeService {
         let command = ControlCommand { command: Some(Command::Txn(request)), author: Some(author) };
         match accepted(self.system.execute(command).await?)? {
             Reply::Txn(response) => Ok(memory.respond(response)),
-            other => {
-                Err(CallError::Unknown(format!("the machine answered another command: {other:?}")).into())
-            }
+            other => Err(another(&other)),
         }
     }
+
+    async fn control_execute(&self, request: Request<Unit>) -> Answer<UnitReply> {
+        check_right(&request, self.command_rights)?;
+        match accepted(self.system.propose(Command::Execute(request.into_inner().command)).await?)? {
+            Reply::Execute(reply) => Ok(Response::new(reply)),
+            other => Err(another(&other)),
+        }
+    }
+}
+
+fn another(reply: &Reply) -> Status {
+    CallError::Unknown(format!("the machine answered another command: {reply:?}")).into()
 }

@@ -50,7 +50,7 @@ pub struct Trio {
 impl Trio {
     /// Starts them; time is read off `clock`.
     pub async fn start(clock: Arc<dyn Clock>) -> Trio {
-        let shared = Local::new(ControlMachine);
+        let shared = Local::new(ControlMachine::PLAIN);
         let mut members = Vec::new();
         let mut listeners = Vec::new();
         for node in nodes() {
@@ -94,6 +94,7 @@ fn server(
     let groups = KvGroups {
         system: control.clone(),
         record_rights: |_, _| Ok(()),
+        command_rights: |_, _| Ok(()),
         control,
         data: vec![data.member(node)],
         data_rights: |_, _| Ok(()),
@@ -107,7 +108,7 @@ pub fn lone_server(clock: Arc<dyn Clock>) -> KvServer {
     let data = Local::new(DataMachine { procedure: WITNESS, group: 0, groups: 1 });
     let (node, nowhere) = (nodes()[0], || "127.0.0.1:1".to_owned());
     let member = MemberInfo { node, peer_address: nowhere(), etcd_address: nowhere(), scheme: "http" };
-    server(node, vec![member], clock, (&Local::new(ControlMachine), &data))
+    server(node, vec![member], clock, (&Local::new(ControlMachine::PLAIN), &data))
 }
 
 async fn listen() -> TcpListener {

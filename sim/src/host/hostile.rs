@@ -8,6 +8,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use access::ownership::{self, Step};
 use admin::config::{Cluster, Node};
 use admin::error::{Context, ErrorKind, OpError};
 use admin::http::{HttpClient, client_of};
@@ -44,6 +45,8 @@ use replica::codec::pb::peer_client::PeerClient;
 use replica::limits::NUMBER_END;
 use replica::member_id::{DiskNo, MemberId};
 use ticket::control::CLAIM_PREFIX;
+use ticket::id::BuildId;
+use ticket::sign::SigningKey;
 use tonic::metadata::{Ascii, MetadataValue};
 use tonic::transport::Channel;
 use tonic::{Code, Status, Streaming};
@@ -145,6 +148,7 @@ impl Ports {
             Request::Grant(request) => LeaseClient::new(etcd).lease_grant(request).await.map(drop),
             Request::SystemRange(request) => DataKvClient::new(peers).control_range(request).await.map(drop),
             Request::SystemTxn(request) => DataKvClient::new(peers).control_txn(request).await.map(drop),
+            Request::BootOfAnother => DataKvClient::new(peers).control_execute(boot_of_b1()).await.map(drop),
             Request::Command(command) => forward(peers, &command).await,
             Request::Write(request) => write(peers, request).await,
             Request::Enqueue(request) => QueueClient::new(peers).enqueue(request).await.map(drop),
@@ -272,6 +276,8 @@ enum Request {
     /// To the cluster's own records.
     SystemRange(RangeRequest),
     SystemTxn(TxnRequest),
+    /// A start in the name of b1, which would end its claims.
+    BootOfAnother,
     /// As a member forwards it.
     Command(ControlCommand),
     Write(WriteRequest),
@@ -364,9 +370,16 @@ fn of_etcd(chance: &mut Stream) -> (Request, bool) {
         3 => (Request::Put(PutRequest { lease: pick(chance, &[i64::MIN, i64::MAX]), ..own() }), true),
         4 => (Request::Put(PutRequest::default()), true),
         5 => (Request::Grant(LeaseGrantRequest { ttl: i64::MAX, id: 0 }), true),
+        6 if chance.random_ratio(1, 3) => (Request::BootOfAnother, true),
         6 => (Request::SystemTxn(forget_claims(chance)), true),
         _ => (Request::Compact(CompactionRequest { revision: i64::MAX, physical: true }), true),
     }
+}
+
+fn boot_of_b1() -> Unit {
+    let step = Step::Boot { boot_epoch: 2, key: SigningKey::from_bytes([6; 32]).verifying_key() };
+    let command = ownership::Command::encode("b1".parse().expect("a node's name"), BuildId([6; 16]), step);
+    Unit { command, ops: Vec::new() }
 }
 
 /// Returns a transaction after which packets would be issued a second time.

@@ -19,6 +19,7 @@ use world::{NodeId, ZoneId};
 use super::audit;
 use super::connection::Target;
 use super::event::{Because, duration, in_ms, moment, warn_of_silent};
+use super::status::pause_warning;
 use crate::output::{Format, confirm, grouped, print, table};
 
 #[derive(Debug, Subcommand)]
@@ -281,6 +282,10 @@ async fn show(target: &Target, group: &str, format: Format) -> Result<()> {
         let then = then.iter();
         let then =
             then.map(|(at, rule, value)| format!("\nfrom {} on: {rule} {}", time(*at), value_text(value)));
-        format!("event {id}, version {version}\n{rows}{}", then.collect::<String>())
+        format!(
+            "event {id}, version {version}\n{rows}{}{}",
+            then.collect::<String>(),
+            pause_warning(&event, now)
+        )
     })
 }

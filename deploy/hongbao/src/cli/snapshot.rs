@@ -245,7 +245,7 @@ async fn restore(args: &Restore, format: Format) -> Result<()> {
         let mut pairs = Reader::new(open(file)?);
         pairs.begin().map_err(|error| failed(file, &error))?;
         let disk = SnapshotBootstrap { group: CONTROL_GROUP, voters, now };
-        let filled = disk.put(engines, ControlMachine, &mut pairs, &|_| Ok(())).await;
+        let filled = disk.put(engines, ControlMachine::PLAIN, &mut pairs, &|_| Ok(())).await;
         filled.context(ErrorKind::Other, "filling a disk")
     };
     let made = args.new.make(|_| {}, fill).await?;

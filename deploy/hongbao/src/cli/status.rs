@@ -1,9 +1,13 @@
 //! `hongbao status`: one screen that says whether all is well.
 
+use std::time::Duration;
+
 use admin::api::{NodeReport, TlsReport};
 use admin::error::{ErrorKind, Result};
+use admin::text::local_time;
 use node::timekeeper;
 use serde_json::json;
+use ticket::control::{EventRecord, EventState};
 use world::clock::SystemClock;
 use world::{Clock, NodeId, UnixMs};
 
@@ -14,6 +18,7 @@ type Answer = Result<NodeReport>;
 
 /// Days before its end from which a certificate is warned of.
 pub(super) const WARN_DAYS: u64 = 30;
+const EVENT_WITHIN: Duration = Duration::from_secs(1);
 
 /// Shows every node. Exit code 10 when one does not serve.
 pub async fn run(target: &Target, format: Format) -> Result<()> {
@@ -27,7 +32,13 @@ pub async fn run(target: &Target, format: Format) -> Result<()> {
     let idle: Vec<String> = idle.map(|(node, _)| node.to_string()).collect();
     let (cluster, nodes) = (&connected.cluster.name, nodes.collect::<Vec<_>>());
     let status = json!({ "cluster": cluster, "healthy": idle.is_empty(), "nodes": nodes });
-    print(format, &status, |_| show(&answers, SystemClock::new().now()))?;
+    let mut pause = String::new();
+    if format == Format::Table && idle.len() < answers.len() {
+        // Nodes serve during a pause, and nobody wins.
+        let active = tokio::time::timeout(EVENT_WITHIN, admin::event::active(&connected)).await;
+        pause.extend(active.into_iter().flatten().map(|(event, now)| pause_warning(&event, now)));
+    }
+    print(format, &status, |_| show(&answers, SystemClock::new().now()) + &pause)?;
     ErrorKind::Unhealthy.unless(idle.is_empty(), || {
         let cure = "start what has ended; `problem` says what a running node waits for";
         format!("not serving: {}; {cure}", idle.join(", "))
@@ -66,6 +77,15 @@ fn warnings(report: &NodeReport, now: UnixMs) -> Vec<String> {
         .into_iter()
         .flatten()
         .collect()
+}
+
+/// Returns a further line for people while the event is paused, and else nothing.
+pub(super) fn pause_warning(event: &EventRecord, now: UnixMs) -> String {
+    if event.state_at(now) != EventState::Paused {
+        return String::new();
+    }
+    let until = event.steering.resumes_ms.map(|at| format!("{} or ", local_time(at, &event.timezone)));
+    format!("\nwarning: event {} is paused until {}`hongbao resume`", event.event, until.unwrap_or_default())
 }
 
 /// Says what operators have done to a node's zone and not ended.

@@ -131,7 +131,7 @@ impl<'v> Access<'v> {
             Command::LeaseGrant(_) => self.check_known(),
             Command::LeaseRevoke(request) => self.check_lease(request.id, Type::Write),
             Command::Alarm(request) if request.action == AlarmAction::Get as i32 => self.check_known(),
-            Command::Alarm(_) | Command::Auth(_) => self.check_admin(),
+            Command::Alarm(_) | Command::Auth(_) | Command::Execute(_) => self.check_admin(),
             // Ports check who compacts, as etcd's do: logs of earlier builds hold compactions by
             // anybody, which every member has to apply alike. Members end leases and sweep by themselves.
             Command::Compact(_) | Command::LeaseExpire(_) | Command::Sweep(_) => Ok(()),

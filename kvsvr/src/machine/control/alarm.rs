@@ -61,7 +61,7 @@ pub(super) fn check_command(gate: Gate, command: &Command) -> Result<(), Refusal
         return Err(Refusal::Corrupt);
     }
     let needs_space = match command {
-        Command::Put(_) | Command::LeaseGrant(_) => true,
+        Command::Put(_) | Command::LeaseGrant(_) | Command::Execute(_) => true,
         Command::Txn(request) => puts(request),
         _ => false,
     };

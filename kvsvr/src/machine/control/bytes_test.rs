@@ -65,7 +65,7 @@ proptest! {
             (any_command(), prop::collection::vec((any::<Index>(), any::<u8>()), 0..4)), 1..24,
         )
     ) {
-        let mut machine = LocalMachine::new(ControlMachine);
+        let mut machine = LocalMachine::new(ControlMachine::PLAIN);
         for (mut body, changes) in bodies {
             for (place, byte) in changes {
                 let place = place.index(body.len());
@@ -81,13 +81,13 @@ proptest! {
 
     #[test]
     fn no_bytes_make_applying_fail(bytes in prop::collection::vec(any::<u8>(), 0..80)) {
-        apply(&mut LocalMachine::new(ControlMachine), &bytes.into());
+        apply(&mut LocalMachine::new(ControlMachine::PLAIN), &bytes.into());
     }
 }
 
 #[test]
 fn a_small_transaction_has_no_huge_answer() {
-    let mut machine = LocalMachine::new(ControlMachine);
+    let mut machine = LocalMachine::new(ControlMachine::PLAIN);
     apply(&mut machine, &logged(put("k", vec![7; 1 << 20])));
     let before = machine.view().clone();
     let txn = |ranges: usize| {
@@ -106,7 +106,7 @@ fn a_small_transaction_has_no_huge_answer() {
 #[test]
 fn pairs_that_a_command_replaces_deletes_or_has_written_count_for_its_answer() {
     const LARGE: usize = 1 << 20;
-    let mut machine = LocalMachine::new(ControlMachine);
+    let mut machine = LocalMachine::new(ControlMachine::PLAIN);
     let key = |number: usize| Bytes::from(format!("k{number:02}"));
     let put = |number: usize, value: usize| PutRequest {
         key: key(number),
@@ -154,7 +154,7 @@ fn commands_that_break_a_rule_are_refused_and_the_next_one_is_carried_out() {
         // Deeper than the decoder reads.
         (Command::Txn(nested(60)), Refusal::Unspecified),
     ];
-    let mut machine = LocalMachine::new(ControlMachine);
+    let mut machine = LocalMachine::new(ControlMachine::PLAIN);
     for (command, refusal) in cases {
         assert!(check_command(&command).is_err(), "a port takes it: {refusal:?}");
         let reply = apply(&mut machine, &logged(command));

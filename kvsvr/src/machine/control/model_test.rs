@@ -249,7 +249,7 @@ impl Model {
 }
 
 fn run(steps: Vec<Step>) {
-    let mut machine = LocalMachine::new(ControlMachine);
+    let mut machine = LocalMachine::new(ControlMachine::PLAIN);
     let mut model = Model { past: vec![Space::new()], compacted: -1, leases: BTreeMap::new(), grants: 0 };
     let mut begun = Vec::new();
     for step in steps {
@@ -425,7 +425,7 @@ fn a_filter_makes_a_limit_cut_what_is_sorted_not_what_was_found_first() {
 
 #[test]
 fn long_keys_that_are_deleted_together_make_no_record_longer_than_a_request() {
-    let mut machine = LocalMachine::new(ControlMachine);
+    let mut machine = LocalMachine::new(ControlMachine::PLAIN);
     for number in 10..74 {
         apply(&mut machine, put(&format!("{number}{}", "k".repeat(CONTROL_REQUEST_BYTES_MAX / 32)), ""));
     }
@@ -437,7 +437,7 @@ fn long_keys_that_are_deleted_together_make_no_record_longer_than_a_request() {
 
 #[test]
 fn what_a_compaction_kept_for_watches_goes_with_the_next_one() {
-    let mut machine = LocalMachine::new(ControlMachine);
+    let mut machine = LocalMachine::new(ControlMachine::PLAIN);
     for command in [put("a", ""), delete("a", ""), compact(3), put("b", "")] {
         apply(&mut machine, command);
     }

@@ -376,7 +376,7 @@ mod tests {
 
     #[test]
     fn a_read_takes_memory_for_what_it_answers_and_not_for_what_it_looks_at() {
-        let mut machine = LocalMachine::new(ControlMachine);
+        let mut machine = LocalMachine::new(ControlMachine::PLAIN);
         for key in ["a", "b", "b"] {
             apply(&mut machine, put(key, vec![7; VALUE_BYTES]));
         }

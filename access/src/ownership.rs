@@ -1,0 +1,139 @@
+//! Commands by which a process comes to own records, and the system group's procedure that decides them (ADR 0066). Pure.
+//!
+//! ```text
+//!   boot     the node's next boot epoch, with the key of its journal
+//!   claim    a place that nobody has claimed: by the node's last start, in the epoch of its active zone, for the event as it is
+//!   return   the rest of a claim of this node; the first one counts
+//! ```
+//! Invariant: nothing else writes or deletes these records, and the machine encodes them itself. Every version
+//! has to read them, and the record of a zone, as this one does (ADR 0029).
+//!
+//! Not here: whether a command comes from the node that it names (crate `node`), and whether ranges fit each other
+//! (`ticket::claims`).
+
+use std::error::Error;
+
+use bytes::Bytes;
+use kvsvr::procedure::{Decision, Procedure, State};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use ticket::control::{
+    BOOT_PREFIX, BootRecord, CLAIM_PREFIX, ClaimPlace, ClaimRecord, ControlError, EVENT_KEY, FORMAT,
+    ISSUER_PREFIX, IssuerRecord, ReturnRecord, ZoneRecord, ZoneState, boot_key, decode, encode, issuer_key,
+    zone_key,
+};
+use ticket::id::{BuildId, Owner};
+use ticket::sign::VerifyingKey;
+use world::mutant::{Mutant, armed};
+use world::{Epoch, NodeId, UnixMs};
+
+/// Procedure of the system group.
+pub const OWNERSHIP: Procedure = Procedure {
+    tables: &[BOOT_PREFIX.as_bytes(), CLAIM_PREFIX.as_bytes(), ISSUER_PREFIX.as_bytes()],
+    decide,
+};
+
+/// Command as it stands in the log: JSON, like the records.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Command {
+    format: u32,
+    pub node: NodeId,
+    build: BuildId,
+    step: Step,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase", deny_unknown_fields)]
+pub enum Step {
+    Boot { boot_epoch: u32, key: VerifyingKey },
+    Claim { place: ClaimPlace, record: ClaimRecord, event_revision: i64 },
+    Return { place: ClaimPlace, first: u32, at_ms: UnixMs },
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Answer {
+    Done,
+    /// Claim that stands at this place already, perhaps from an earlier sending.
+    Claimed(ClaimRecord),
+    /// Not done, and never will be: the event, the zone or the node's boot epoch is another.
+    Outdated,
+}
+
+impl Command {
+    pub fn encode(node: NodeId, build: BuildId, step: Step) -> Bytes {
+        encode(&Command { format: FORMAT, node, build, step }).into()
+    }
+
+    pub fn decode(command: &[u8]) -> Result<Command, ControlError> {
+        decode("the command", command)
+    }
+}
+
+fn read<T: DeserializeOwned>(state: &dyn State, key: &str) -> Result<Option<T>, ControlError> {
+    state.get(key.as_bytes()).map(|value| decode(key, &value)).transpose()
+}
+
+fn decision(answer: &Answer, writes: Vec<(String, Vec<u8>)>) -> Decision {
+    let writes = writes.into_iter().map(|(key, value)| (key.into(), value.into())).collect();
+    Decision { writes, answer: encode(answer).into() }
+}
+
+fn decide(state: &dyn State, command: &Bytes) -> Result<Decision, Box<dyn Error>> {
+    let Command { node, build, step, .. } = Command::decode(command)?;
+    let last_boot = read(state, &boot_key(node))?.map(|last: BootRecord| last.boot_epoch);
+    let outdated = || decision(&Answer::Outdated, Vec::new());
+    let writes = match step {
+        Step::Boot { boot_epoch, key } => {
+            if last_boot.unwrap_or(0).checked_add(1) != Some(boot_epoch) {
+                return Ok(outdated());
+            }
+            // The key of a journal comes with its start, so that no later process replaces it.
+            vec![
+                (boot_key(node), encode(&BootRecord { format: FORMAT, boot_epoch })),
+                (
+                    issuer_key(build, Owner { node, boot_epoch }),
+                    encode(&IssuerRecord { format: FORMAT, key }),
+                ),
+            ]
+        }
+        Step::Claim { place, record, event_revision } => {
+            if (record.format, record.node) != (FORMAT, node) || record.to <= place.from {
+                return Err(format!("{node} claims at least one record, in its own name").into());
+            }
+            if let Some(stands) = read(state, &place.key(build))?.filter(|_| !armed(Mutant::ClaimOverwrites))
+            {
+                return Ok(decision(&Answer::Claimed(stands), Vec::new()));
+            }
+            let zone = read(state, &zone_key(node.zone()))?;
+            let zone =
+                zone.map_or((ZoneState::Active, Epoch::default()), |it: ZoneRecord| (it.state, it.epoch));
+            let is_current = state.revision(EVENT_KEY.as_bytes()) == Some(event_revision)
+                && last_boot == Some(record.boot_epoch)
+                && (zone == (ZoneState::Active, record.zone_epoch) || armed(Mutant::ClaimNotFenced));
+            if !is_current {
+                return Ok(outdated());
+            }
+            vec![(place.key(build), encode(&record))]
+        }
+        Step::Return { place, first, at_ms } => {
+            let key = place.return_key(build);
+            match read::<ClaimRecord>(state, &place.key(build))? {
+                Some(claim) if claim.node != node || first < place.from => {
+                    return Err(format!("{key} is not {node}'s to write like this").into());
+                }
+                Some(_) if state.get(key.as_bytes()).is_none() => {
+                    vec![(key, encode(&ReturnRecord { format: FORMAT, first, at_ms }))]
+                }
+                // An earlier sending arrived; or a restored cluster lacks the claim, and nothing is left to return.
+                _ => Vec::new(),
+            }
+        }
+    };
+    Ok(decision(&Answer::Done, writes))
+}
+
+#[cfg(test)]
+#[path = "ownership_test.rs"]
+mod tests;
