@@ -1,14 +1,16 @@
 #!/usr/bin/env python3
 """Measures today's release build beside that of commit 2656e7c0; see callers.md.
 
-Usage: beside_old_build.py OLD NEW CLUSTERS [settle]. Needs wrk and curl, and the ports 7000 to 7130.
+Usage: beside_old_build.py OLD NEW CLUSTERS [settle|edge]. Needs curl, and the ports 7000 to 7130.
 """
-import http.client, json, random, signal, statistics, subprocess, sys, tempfile, time
+import collections, json, random, re, select, signal, socket, statistics, subprocess, sys, tempfile, time
 from pathlib import Path
 
-PAIRS = {"put": 4, "get": 8, "enqueue": 4, "shake": 4, "open": 4}
+PAIRS, SLOT_S = {"put": 4, "get": 8, "enqueue": 4, "shake": 4, "open": 4}, 200
 if sys.argv[4:] == ["settle"]:
-    PAIRS = {"settle": 4}
+    PAIRS, SLOT_S = {"settle": 2}, 600
+if sys.argv[4:] == ["edge"]:
+    PAIRS = {"shake": 4, "open": 4}
 USERS, TICKETS_EACH, PACKETS = 200, 150, 1_200_000
 BUDGET = f"""batch_id,merchant_id,merchant_name,account,kind,count,total_yuan,min_yuan,max_yuan,split,tiers,funded_on
 1,1001,Aurora Soda,ESC-1001-L,logo,{PACKETS},{PACKETS // 100}.00,0.01,0.01,fixed,,2016-01-25
@@ -18,22 +20,7 @@ seal = { key_budget_yuan = "250000.00" }
 slot = [{ id = "only", start = "2016-02-07T20:00:00", end = "2016-02-07T21:00:00" }]
 scheme = [{ id = "A", share = { logo = { only = 100 } } }]
 """
-# Sends the lines of a file in turn, and counts the answers that have a word.
-LUA = r"""
-local all, at, word = {}, 0
-good = 0
-function init(args)
-  word = args[2]
-  for line in io.lines(args[1]) do
-    local token, body = line:match("(%S+) (.*)")
-    all[#all + 1] = wrk.format("POST", nil, { authorization = "Bearer " .. token }, body)
-  end
-end
-function request() at = at + 1; return all[at % #all + 1] end
-function response(_, _, body) if body:find(word, 1, true) then good = good + 1 end end
-function setup(thread) one = thread end
-function done(run) print(one:get("good"), run.requests, run.duration) end
-"""
+HISTORY, TICKET = (re.compile(b'"%s":"[^"]*"' % name) for name in (b"history", b"ticket"))
 
 
 def run(*words):
@@ -46,7 +33,7 @@ class Side:
     def __init__(self, program, work, is_old):
         self.program, self.work, self.is_old, self.build = program, work, is_old, work / "build"
         work.mkdir()
-        for name, text in (("budget.csv", BUDGET), ("script.toml", SCRIPT), ("count.lua", LUA)):
+        for name, text in (("budget.csv", BUDGET), ("script.toml", SCRIPT)):
             (work / name).write_text(text)
         inputs = ("--budget", work / "budget.csv", "--script", work / "script.toml", "--scheme", "A")
         run(program, "plan", "build", *inputs, "--out", self.build)
@@ -57,11 +44,22 @@ class Side:
         return run(self.program, *words, "--dir", self.work / "cluster")
 
     def call(self, method, message):
-        """Makes a gRPC call at the peers port of the node that takes it."""
+        """Makes a gRPC call at the peers port of the node that takes it, and returns the answer."""
         (self.work / "call").write_bytes(bytes([0, 0, 0, 0, len(message)]) + message)
-        curl = ("curl", "-si", "--noproxy", "*", "--http2-prior-knowledge", "-H", "content-type: application/grpc")
+        curl = ("curl", "-sD-", "--noproxy", "*", "--http2-prior-knowledge", "-H", "content-type: application/grpc")
+        files = ("--data-binary", f"@{self.work}/call", "-o", self.work / "answer")
         urls = (f"http://{node['peers']}/hongbao.{method}" for node in self.nodes)
-        assert any("grpc-status: 0" in run(*curl, "--data-binary", f"@{self.work}/call", url) for url in urls)
+        assert any("grpc-status: 0" in run(*curl, *files, url) for url in urls), f"no node of {self.program} answers"
+        return (self.work / "answer").read_bytes()[5:]
+
+    def queue(self):
+        """Returns the messages that were accepted, and those that were acked. The old build has no command for it."""
+        counts = collections.Counter()
+        for partition in (0, 1):
+            varints = re.findall(b"[\x80-\xff]*[\x00-\x7f]", self.call("queue.v1.Queue/Stats", bytes([8, partition])))
+            numbers = [sum((byte & 127) << 7 * at for at, byte in enumerate(varint)) for varint in varints]
+            counts.update({tag >> 3: count for tag, count in zip(numbers[::2], numbers[1::2])})
+        return counts[7 if self.is_old else 6], counts[5]
 
     def set_settling(self, is_on):
         if not self.is_old:
@@ -69,34 +67,33 @@ class Side:
         for partition in (0, 1):
             self.call("queue.v1.Queue/Pause", bytes([8, partition, 16, not is_on]))
 
-    def until_quiet(self):
-        while True:
-            before = self.ticks()
-            time.sleep(0.3)
-            if self.ticks() - before < 7:
+    def until_settled(self):
+        """Waits for an empty queue, and checks that it has had each opened packet once."""
+        for _ in range(1200):
+            accepted, acked = self.queue()
+            if acked == accepted:
+                assert accepted - self.enqueued == self.opened, (accepted, self.enqueued, self.opened)
                 return
+            time.sleep(0.1)
+        raise TimeoutError(f"{acked} of {accepted} are settled")
 
     def settle(self):
         """Measures as `measure` does how a full queue is settled, with nothing else to do."""
         self.set_settling(False)
-        lines = self.win()
-        (self.work / "requests").write_text("\n".join(lines))
-        url = f"http://{self.nodes[0]['edge']}/v1/open"
-        told = run("wrk", "-t1", f"-c{USERS}", "-d8", "-s", self.work / "count.lua", url, self.work / "requests", "amount")
-        assert len(lines) + USERS < int(told.split()[-3]), "not all packets were opened"
-        self.until_quiet()
+        time.sleep(1)
+        count, _ = self.open(self.win(TICKETS_EACH, 60)[0], 60)
+        assert count == USERS * TICKETS_EACH, f"only {count} packets were opened"
         before, began = self.ticks(), time.monotonic()
         self.set_settling(True)
-        time.sleep(0.6)
-        self.until_quiet()
-        return len(lines) / (time.monotonic() - began), (self.ticks() - before) / len(lines)
+        self.until_settled()
+        return count / (time.monotonic() - began), (self.ticks() - before) / count
 
     def begin(self):
-        """Starts a slot whose packets are all released within two seconds."""
+        """Starts a slot whose packets are all released within its first hundredth."""
         for step in ("keys", "push"):
             self.cli("deploy", step, "--build", self.build)
         yes = () if self.is_old else ("--yes",)
-        self.cli("deploy", "activate", "--build", self.build, "--start-in", 1, "--slot", 200, *yes)
+        self.cli("deploy", "activate", "--build", self.build, "--start-in", 1, "--slot", SLOT_S, *yes)
         rules = {"quota_per_s": 10**9, "user_interval_ms": 0}
         if self.is_old:
             # That build has no command for it: a transaction with one put, at the peers port.
@@ -107,16 +104,60 @@ class Side:
         else:
             self.cli("rules", "set", "finish_percent=1", *(f"{k}={v}" for k, v in rules.items()), "--yes")
         self.tokens = [self.cli("token", "issue", "--user", user + 1).strip() for user in range(USERS)]
+        self.histories, self.opened = [b"{}"] * USERS, 0
+        self.enqueued = self.queue()[0]
 
-    def win(self):
-        """Returns requests that open packets, more than a second takes."""
-        edge, won = http.client.HTTPConnection(self.nodes[0]["edge"]), []
-        while len(won) < USERS * TICKETS_EACH:
-            token = self.tokens[len(won) % USERS]
-            edge.request("POST", "/v1/shake", b"", {"authorization": f"Bearer {token}"})
-            if ticket := json.load(edge.getresponse()).get("ticket"):
-                won.append(f"{token} {json.dumps({'ticket': ticket})}")
-        return won
+    def crowd(self, call, seconds, body_after):
+        """Has each user send one request after another. `body_after(user, answer)` is the next body, or None for no
+        more. Returns the seconds that it took."""
+        host, port = self.nodes[0]["edge"].split(":")
+        head = f"POST /v1/{call} HTTP/1.1\r\nhost: x\r\nauthorization: Bearer %s\r\ncontent-length: %%d\r\n\r\n%%s"
+        links = [(socket.create_connection((host, int(port))), (head % token).encode()) for token in self.tokens]
+        users, waiting = {link.fileno(): user for user, (link, _) in enumerate(links)}, USERS
+        with select.epoll() as ready:
+            for link, _ in links:
+                ready.register(link, select.EPOLLIN)
+            began, answers = time.monotonic(), [(user, b"") for user in range(USERS)]
+            while True:
+                is_over = began + seconds < time.monotonic()
+                for user, answer in answers:
+                    body, (link, request) = body_after(user, answer), links[user]
+                    if body is None or is_over:
+                        waiting -= 1
+                    else:
+                        link.send(request % (len(body), body))
+                if not waiting:
+                    return time.monotonic() - began
+                answers = [(users[number], links[users[number]][0].recv(4096)) for number, _ in ready.poll(20)]
+                assert answers and all(answer.endswith(b"}") for _, answer in answers), answers
+
+    def win(self, each, seconds):
+        """Returns each user's tickets, and the seconds. Without the history today's build repeats the last ticket."""
+        won = [[] for _ in range(USERS)]
+
+        def body_after(user, answer):
+            if ticket := TICKET.search(answer):
+                won[user].append(ticket[0])
+                self.histories[user] = b"{%s}" % HISTORY.search(answer)[0]
+            return self.histories[user] if len(won[user]) < each else None
+
+        took = self.crowd("shake", seconds, body_after)
+        assert all(len(set(tickets)) == len(tickets) for tickets in won), "a ticket came twice"
+        return won, took
+
+    def open(self, won, seconds):
+        """Returns how many of these tickets were opened, and the seconds."""
+        before = sum(map(len, won))
+
+        def body_after(user, answer):
+            if b"amount" in answer:
+                won[user].pop()
+            return b"{%s}" % won[user][-1] if won[user] else None
+
+        took = self.crowd("open", seconds, body_after)
+        count = before - sum(map(len, won))
+        self.opened += count
+        return count, took
 
     def ticks(self):
         stats = (Path(f"/proc/{node['pid']}/stat").read_text().split() for node in self.nodes)
@@ -126,15 +167,16 @@ class Side:
         """Returns operations a second, and the servers' processor time for each."""
         if op == "settle":
             return self.settle()
-        if op in ("shake", "open"):
-            lines = self.win() if op == "open" else [f"{token} {{}}" for token in self.tokens]
-            (self.work / "requests").write_text("\n".join(lines))
-            url, word = f"http://{self.nodes[0]['edge']}/v1/{op}", "amount" if op == "open" else "ticket"
+        if op == "shake":
             before = self.ticks()
-            told = run("wrk", "-t1", f"-c{USERS}", "-d1", "-s", self.work / "count.lua", url, self.work / "requests", word)
-            count, sent, micros = map(float, told.split()[-3:])
-            assert op == "shake" or sent < len(lines), "packets were opened twice"
-            rate = count * 1e6 / micros
+            won, took = self.win(PACKETS, 1)
+            count = sum(map(len, won))
+            rate = count / took
+        elif op == "open":
+            won, _ = self.win(TICKETS_EACH, 60)
+            before = self.ticks()
+            count, took = self.open(won, 1)
+            rate = count / took
         else:
             endpoints, before = ",".join(node["etcd"] for node in self.nodes), self.ticks()
             if op == "enqueue":
@@ -147,7 +189,7 @@ class Side:
         taken = self.ticks() - before
         # What is settled afterwards must not slow the other side down.
         if op == "open":
-            self.until_quiet()
+            self.until_settled()
         return rate, taken / count
 
 
@@ -164,16 +206,17 @@ for cluster in range(int(CLUSTERS)):
             for op, pairs in PAIRS.items():
                 if op in ("shake", "settle"):
                     # These take most of the time, and differ by far more than their noise.
-                    if op == "shake" and cluster % 6:
+                    if op == "shake" and "put" in PAIRS and cluster % 6:
                         break
                     for side in sides:
                         side.begin()
-                    time.sleep(3)
+                    time.sleep(1 + SLOT_S / 100)
                 for pair in range(pairs):
                     # Each side is first in half of the pairs.
                     order = -1 if pair % 2 else 1
                     old, new = [side.measure(op) for side in sides[::order]][::order]
                     found[op].append((new[0] / old[0], new[1] / old[1], new[0], old[0]))
+                    print(op, *(f"{figure:.2f}" for figure in found[op][-1]), file=sys.stderr)
         finally:
             for side in sides:
                 side.cli("dev", "down")
