@@ -29,7 +29,7 @@ use bytes::Bytes;
 use futures_util::Stream;
 use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::{TcpListener, TcpSocket, TcpStream, lookup_host};
 use tonic::codegen::Service;
 use tonic::transport::{Channel, Endpoint};
 
@@ -48,6 +48,9 @@ pub use tls::{Certificate, Fingerprint, PeerIdentity, Security, Tls, TlsNet};
 const KEEPALIVE_INTERVAL: Duration = Duration::from_millis(500);
 /// Time within which a ping has to be answered, or the connection is given up.
 const KEEPALIVE_TIMEOUT: Duration = Duration::from_millis(1_500);
+/// Connections that may wait to be accepted, if `net.core.somaxconn` allows as many. One more has to repeat its SYN
+/// after a second.
+const BACKLOG: u32 = 4_096;
 /// Time that dialling may take.
 pub const CONNECT_TIMEOUT: Duration = Duration::from_millis(1_000);
 
@@ -205,10 +208,21 @@ pub fn incoming(listener: TcpListener) -> Incoming {
     }))
 }
 
+fn bind(address: SocketAddr) -> io::Result<TcpListener> {
+    let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+    socket.set_reuseaddr(true)?;
+    socket.bind(address)?;
+    socket.listen(BACKLOG)
+}
+
 #[async_trait]
 impl Net for TcpNet {
     async fn listen(&self, address: &str) -> io::Result<Incoming> {
-        Ok(incoming(TcpListener::bind(address).await?))
+        let mut bound = Err(io::Error::new(io::ErrorKind::InvalidInput, "the name has no address"));
+        for address in lookup_host(address).await? {
+            bound = bound.or_else(|_| bind(address));
+        }
+        bound.map(incoming)
     }
 
     async fn connect(&self, address: &str) -> io::Result<Connection> {
@@ -260,6 +274,16 @@ pub fn connector(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// `TcpListener::bind` of tokio 1.55 lets 128 wait, by mio 1.2.5; before mio 1.1.0 they were 1,024 (its changelog).
+    #[tokio::test]
+    async fn a_crowd_connects_while_the_node_accepts_nobody() {
+        let listener = bind((Ipv4Addr::LOCALHOST, 0).into()).expect("a port");
+        let (address, mut crowd) = (listener.local_addr().expect("bound").to_string(), Vec::new());
+        for _ in 0..500 {
+            crowd.push(TcpNet.connect(&address).await.expect("it waits to be accepted"));
+        }
+    }
 
     #[test]
     fn a_source_is_an_ipv4_address_or_a_network_of_ipv6() {
