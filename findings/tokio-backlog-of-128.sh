@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# tokio 1.55.0: how many connections may wait at `TcpListener::bind` depends on the version of mio below it.
+# tokio 1.55.0: `TcpListener::bind` lets only 128 connections wait, a number that mio chooses.
 #
-# Expected: the same tokio listens alike after `cargo update`; for years it let 1,024 connections wait.
+# Expected: a server runtime lets a burst of some hundred wait. mio's changelog has a change of this at 1.1.0.
 # Seen: with mio 1.2.5 it lets 128 wait, whatever net.core.somaxconn allows. The next client's SYN is dropped and
 # repeated after a second, so a burst of users who connect while the server is busy sees timeouts, and the server sees
 # nothing. `TcpSocket::listen` takes a number of one's own.

@@ -5,7 +5,7 @@
 //!   claim    a place that nobody has claimed: by the node's last start, in the epoch of its active zone, for the event as it is
 //!   return   the rest of a claim of this node; the first one counts
 //! ```
-//! Invariant: nothing else writes or deletes these records, and the machine encodes them itself. Every version
+//! Invariant: in a running group nothing else changes these records, and the machine encodes them. Every version
 //! has to read them, and the record of a zone, as this one does (ADR 0029).
 //!
 //! Not here: whether a command comes from the node that it names (crate `node`), and whether ranges fit each other

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Measures today's release build beside that of commit 2656e7c0; see callers.md.
+"""Measures today's release build beside that of commit 2656e7c0; see callers.md and tls.md.
 
 Usage: beside_old_build.py OLD NEW CLUSTERS [settle|edge]. Needs curl, and the ports 7000 to 7130.
 """

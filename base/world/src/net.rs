@@ -275,11 +275,12 @@ pub fn connector(
 mod tests {
     use super::*;
 
-    /// `TcpListener::bind` of tokio 1.55 lets 128 wait, by mio 1.2.5; before mio 1.1.0 they were 1,024 (its changelog).
+    /// `TcpListener::bind` of tokio 1.55 lets 128 wait, by mio 1.2.5, whose changelog has the change at 1.1.0.
     #[tokio::test]
     async fn a_crowd_connects_while_the_node_accepts_nobody() {
-        let listener = bind((Ipv4Addr::LOCALHOST, 0).into()).expect("a port");
-        let (address, mut crowd) = (listener.local_addr().expect("bound").to_string(), Vec::new());
+        let free = std::net::TcpListener::bind("127.0.0.1:0").and_then(|taken| taken.local_addr());
+        let (address, mut crowd) = (free.expect("a port").to_string(), Vec::new());
+        let _listener = TcpNet.listen(&address).await.expect("it is free");
         for _ in 0..500 {
             crowd.push(TcpNet.connect(&address).await.expect("it waits to be accepted"));
         }
