@@ -73,7 +73,7 @@ pub trait Machine: Send + Sync + 'static {
 }
 
 /// Keys from which on a range is deleted as one. Every read looks at those that are not compacted, so they must be few.
-const RANGE_KEYS_MIN: usize = 10_000;
+pub const RANGE_KEYS_MIN: usize = 10_000;
 
 /// Writes over a [`View`]: reads see them, the view does not change.
 pub struct Txn<'a> {
@@ -94,12 +94,14 @@ impl<'a> Txn<'a> {
         self.writes.insert(key.into(), None);
     }
 
-    /// Deletes `keys`, which must be all that there are from `from` to before `to`. Very many cost the engine one range.
-    pub fn delete_all(&mut self, from: Bytes, to: Bytes, keys: impl ExactSizeIterator<Item = Bytes>) {
-        if keys.len() >= RANGE_KEYS_MIN {
-            self.writes.emptied.push((from, to));
+    /// Deletes all keys with `from <= key < to`, at a cost that does not grow with them. For [`RANGE_KEYS_MIN`] or more.
+    pub fn delete_range(&mut self, from: Bytes, to: Bytes) {
+        if to <= from {
+            return;
         }
-        keys.for_each(|key| self.delete(key));
+        let written: Vec<Bytes> = self.writes.range(&from, &to, false).map(|(key, _)| key.clone()).collect();
+        written.into_iter().for_each(|key| self.delete(key));
+        self.writes.emptied.push((from, to));
     }
 
     pub(crate) fn into_writes(self) -> Staged {
@@ -111,6 +113,7 @@ impl View for Txn<'_> {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
         match self.writes.get(key) {
             Some(written) => Ok(written.clone()),
+            None if self.writes.is_emptied(key) => Ok(None),
             None => self.base.get(key),
         }
     }
@@ -140,7 +143,8 @@ impl View for Txn<'_> {
                     return flow;
                 }
             }
-            let flow = visit(key, value);
+            let flow =
+                if self.writes.is_emptied(key) { ControlFlow::Continue(()) } else { visit(key, value) };
             stopped = flow.is_break();
             flow
         })?;
@@ -177,6 +181,10 @@ impl Staged {
         } else {
             self.late.insert(key, value);
         }
+    }
+
+    fn is_emptied(&self, key: &[u8]) -> bool {
+        self.emptied.iter().any(|(from, to)| **from <= *key && *key < **to)
     }
 
     fn get(&self, key: &[u8]) -> Option<&Option<Bytes>> {

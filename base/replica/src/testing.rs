@@ -27,7 +27,7 @@ use crate::error::{ProposeError, ReadError, TransferError};
 use crate::host::{Engines, Host, HostConfig};
 use crate::identity::Identity;
 use crate::log::{LogWriter, Pause};
-use crate::machine::{At, Machine, Txn};
+use crate::machine::{At, Machine, Staged, Txn};
 use crate::member::{Member, MemberOf};
 use crate::member_id::{DiskNo, MemberId};
 use crate::members::{self, MemberError};
@@ -45,6 +45,13 @@ impl MemoryView {
                 None => self.0.remove(&key),
             };
         }
+    }
+
+    pub(crate) fn commit_staged(&mut self, writes: Staged) {
+        for (from, to) in &writes.emptied {
+            self.0.retain(|key, _| key < from || to <= key);
+        }
+        self.commit(writes.into_sorted().collect());
     }
 
     /// Copies all pairs of a view that can be read.
@@ -66,8 +73,7 @@ impl MemoryView {
     ) -> Result<Bytes, EngineError> {
         let mut txn = Txn::new(&*self);
         let reply = machine.apply(&mut txn, at, command)?;
-        let writes = txn.into_writes().into_sorted().collect();
-        self.commit(writes);
+        self.commit_staged(txn.into_writes());
         Ok(reply)
     }
 

@@ -32,14 +32,17 @@ proptest! {
     #[test]
     fn a_transaction_reads_like_a_map_that_was_changed(
         base in prop::collection::btree_map(key(), prop::collection::vec(any::<u8>(), 1), 0..12),
-        steps in prop::collection::vec((key(), prop::option::of(any::<u8>())), 0..24),
+        steps in prop::collection::vec((key(), prop::option::of(any::<u8>()), prop::option::weighted(0.1, key())), 0..24),
         from in key(), to in key(), reverse in any::<bool>(), limit in 1usize..9,
     ) {
         let view = view_of(&base);
         let mut txn = Txn::new(&view);
         let mut model = base.clone();
-        for (key, value) in steps {
-            if let Some(value) = value {
+        for (key, value, end) in steps {
+            if let Some(end) = end {
+                model.retain(|kept, _| *kept < key || end <= *kept);
+                txn.delete_range(key.into(), end.into());
+            } else if let Some(value) = value {
                 txn.put(key.clone(), vec![value]);
                 model.insert(key, vec![value]);
             } else {
@@ -55,10 +58,10 @@ proptest! {
         prop_assert_eq!(txn.get(&from), expected.get(&from));
 
         // Applying the writes to the base gives what the transaction showed.
-        let writes: Vec<_> = txn.into_writes().into_sorted().collect();
-        prop_assert!(writes.is_sorted_by(|one, other| one.0 < other.0));
+        let writes = txn.into_writes();
+        prop_assert!(writes.range(&[], &[], false).is_sorted_by(|one, other| one.0 < other.0));
         let mut applied = view;
-        applied.commit(writes.into_iter().collect());
+        applied.commit_staged(writes);
         prop_assert_eq!(applied, expected);
     }
 

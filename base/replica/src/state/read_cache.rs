@@ -2,11 +2,11 @@
 //!
 //! A pair is kept because it was read, never because it was written. All groups of a node share the memory.
 //!
-//! Invariant: what is kept of a generation in force is what the engine holds: both change under the lock.
+//! Invariant: what this epoch keeps of a generation in force is what the engine holds: both change under the lock.
 //!
 //! Not here: scans, and views pinned at an earlier moment; they go to the engine.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use bytes::Bytes;
 use quick_cache::Weighter;
@@ -26,14 +26,19 @@ const PAIRS_EXPECTED: usize = 1024;
 #[derive(Clone, Copy, Debug, Default)]
 struct Bytewise;
 
-impl Weighter<Bytes, Option<Bytes>> for Bytewise {
-    fn weight(&self, key: &Bytes, value: &Option<Bytes>) -> u64 {
+/// A value or the lack of one, and the epoch in which it was kept.
+type Kept = (Option<Bytes>, u64);
+
+impl Weighter<Bytes, Kept> for Bytewise {
+    fn weight(&self, key: &Bytes, (value, _): &Kept) -> u64 {
         PAIR_BYTES + key.len() as u64 + value.as_ref().map_or(0, |value| value.len() as u64)
     }
 }
 
 pub(crate) struct ReadCache {
-    pairs: Cache<Bytes, Option<Bytes>, Bytewise>,
+    pairs: Cache<Bytes, Kept, Bytewise>,
+    /// Pairs of earlier epochs count as gone, and make room when it is needed: to remove them all takes a tenth of a second.
+    epoch: AtomicU64,
     /// Kinds of keys of which one was ever kept. Of the others none is looked for when a batch is written.
     kinds: [AtomicBool; 256],
 }
@@ -47,7 +52,7 @@ impl Default for ReadCache {
 impl ReadCache {
     fn new(bytes_max: u64) -> ReadCache {
         let pairs = Cache::with_weighter(PAIRS_EXPECTED, bytes_max, Bytewise);
-        ReadCache { pairs, kinds: std::array::from_fn(|_| AtomicBool::new(false)) }
+        ReadCache { pairs, epoch: AtomicU64::new(0), kinds: std::array::from_fn(|_| AtomicBool::new(false)) }
     }
 
     /// Brings the cached pairs up to date. Call it before the engine writes the batch, under the same lock.
@@ -59,13 +64,14 @@ impl ReadCache {
                 Op::Put(key, _) | Op::Delete(key) if large => drop(self.pairs.remove(key)),
                 Op::Put(key, value) => self.change(key, Some(value)),
                 Op::Delete(key) => self.change(key, None),
-                Op::DeleteRange(from, to) => self.pairs.retain(|key, _| key < from || to <= key),
+                // Rare, and of very many keys.
+                Op::DeleteRange(..) => return self.clear(),
             }
         }
     }
 
     pub(super) fn clear(&self) {
-        self.pairs.clear();
+        self.epoch.fetch_add(1, Ordering::AcqRel);
     }
 
     fn change(&self, key: &Bytes, value: Option<&Bytes>) {
@@ -77,7 +83,8 @@ impl ReadCache {
     // Copies: a value may be a piece of a large command, which must not stay for its sake.
     fn keep(&self, key: &[u8], value: Option<&Bytes>) {
         self.kinds[kind(key)].store(true, Ordering::Relaxed);
-        self.pairs.insert(Bytes::copy_from_slice(key), value.map(|value| Bytes::copy_from_slice(value)));
+        let kept = (value.map(|value| Bytes::copy_from_slice(value)), self.epoch.load(Ordering::Acquire));
+        self.pairs.insert(Bytes::copy_from_slice(key), kept);
     }
 }
 
@@ -101,7 +108,9 @@ impl<'a> CachedView<'a> {
 
 impl View for CachedView<'_> {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
-        if let Some(kept) = self.cache.pairs.get(key) {
+        if let Some((kept, epoch)) = self.cache.pairs.get(key)
+            && epoch == self.cache.epoch.load(Ordering::Acquire)
+        {
             return Ok(kept);
         }
         let found = self.engine.get(key)?;

@@ -335,7 +335,7 @@ fn very_many_keys_are_deleted_as_one_range_and_what_is_written_later_stays() {
     let view = PrefixView::new(&*engine, prefix.clone());
     let mut txn = Txn::new(&view);
     txn.put(number(5), "before");
-    txn.delete_all(number(1), number(10_001), (1..10_001).map(number));
+    txn.delete_range(number(1), number(10_001));
     txn.put(number(7), "later");
     let batch = encode_writes(&prefix, txn.into_writes());
     assert_eq!(batch.ops().len(), 2, "one range and one pair");

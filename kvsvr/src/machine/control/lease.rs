@@ -15,6 +15,7 @@
 //! Not here: time. The leader decides when a lease ends ([`crate::lease`]), and that counts only in its term.
 
 use bytes::Buf;
+use replica::machine::RANGE_KEYS_MIN;
 
 use super::*;
 use crate::limits::{LEASE_TTL_MAX_S, LEASE_TTL_MIN_S};
@@ -154,9 +155,12 @@ pub(super) fn expire(txn: &mut Txn<'_>, at: At, expire: &LeaseExpire) -> Result<
 // Answers the revision after.
 fn end(txn: &mut Txn<'_>, id: i64, lease: Lease) -> Result<i64, EngineError> {
     let keys = keys(txn, id)?;
+    if RANGE_KEYS_MIN <= keys.len() {
+        let list = attachment_key(id, &[]);
+        txn.delete_range(list.clone(), prefix_end(&list));
+    }
     let mut store = Mvcc::writing(txn)?;
-    let deleted = store.delete_keys(&keys)?;
-    assert!(deleted.iter().all(|pair| pair.lease == id), "a key hangs on the lease it names");
+    store.delete_leased(&keys, id)?;
     let revision = store.revision();
     store.finish();
     txn.delete(lease_key(id));
@@ -166,7 +170,42 @@ fn end(txn: &mut Txn<'_>, id: i64, lease: Lease) -> Result<i64, EngineError> {
 
 #[cfg(test)]
 mod tests {
+    use replica::testing::LocalMachine;
+
     use super::*;
+    use crate::testing::commands::{apply, delete, put};
+
+    #[test]
+    fn very_many_keys_go_at_one_revision_and_keys_between_them_stay() {
+        let (many, key) = (2 * RANGE_KEYS_MIN + 1, |number: usize| format!("k{number:05}"));
+        let revoke = Command::LeaseRevoke(LeaseRevokeRequest { id: 7 });
+        for (command, between) in [(revoke.clone(), "l"), (revoke, "k00005+"), (delete("k", "l"), "l")] {
+            let mut machine = LocalMachine::new(ControlMachine::PLAIN);
+            apply(&mut machine, Command::LeaseGrant(LeaseGrantRequest { id: 7, ttl: 60 }));
+            apply(&mut machine, put(between, "v"));
+            for key in (0..many).map(key) {
+                apply(
+                    &mut machine,
+                    Command::Put(PutRequest { key: key.into(), lease: 7, ..Default::default() }),
+                );
+            }
+            let before = revision(machine.view()).expect("readable");
+            apply(&mut machine, command);
+            let (view, all) = (machine.view(), mvcc::Span::From(&[]));
+            let store = Mvcc::read_only(view).expect("readable");
+            let count = |at| store.range_at(all, 0, at, &mut |_| true).expect("readable").count as usize;
+            assert_eq!([before, before + 1].map(count), [many + 1, 1], "{between}");
+            assert_eq!(keys(view, 7), Ok(Vec::new()));
+            let (events, _) = replay(view, before + 1, usize::MAX).expect("readable").expect("kept");
+            assert!(events.iter().map(|event| event.pair.key.clone()).eq((0..many).map(key)));
+            let mut bytes = 0;
+            let counted = scan(view, &[], &[], |key, value| {
+                bytes += if b"krv".contains(&key[0]) { key.len() + value.len() } else { 0 };
+                Ok(true)
+            });
+            assert_eq!(counted.map(|()| bytes as u64), Ok(store.meta.bytes));
+        }
+    }
 
     #[test]
     fn stored_leases_have_these_bytes() {

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
 use replica::engine::is_empty;
+use replica::machine::RANGE_KEYS_MIN;
 
 use super::layout::{self, Event, Latest, Meta, Place};
 use super::*;
@@ -301,51 +302,86 @@ impl<'s, 'b> Mvcc<'s, 'b> {
         Ok(())
     }
 
-    /// Deletes the live keys of a span. Returns the pairs as they were; those of a range have values only
-    /// if `with_values`, for these may be most of the store.
-    pub(super) fn delete_range(
-        &mut self,
-        span: Span<'_>,
-        with_values: bool,
-    ) -> Result<Vec<KeyValue>, EngineError> {
-        let (mut dead, mut removed): (Vec<Latest>, u64) = (Vec::new(), 0);
-        if let Span::One(key) = span {
-            dead.extend(self.latest(key)?);
-            removed = dead.iter().map(Latest::bytes).sum();
-        } else {
-            self.scan(present(span), |key, value| {
-                removed += (key.len() + value.len()) as u64;
-                dead.push(layout::decode_latest(key, value, |at| {
-                    if with_values { Bytes::copy_from_slice(&value[at..]) } else { Bytes::new() }
-                })?);
-                Ok(())
-            })?;
-        }
-        self.removed += removed;
-        self.bury(&dead);
-        let keys = dead.iter().map(|dead| layout::latest_key(&dead.pair.key));
-        match span {
-            Span::One(_) => keys.for_each(|key| self.txn().delete(key)),
-            _ => {
-                let (from, to) = present(span);
-                self.txn().delete_all(from, to, keys);
+    /// Deletes the live keys of a span. Returns their number, and if `with_pairs` the pairs as they were.
+    pub(super) fn delete_range(&mut self, span: Span<'_>, with_pairs: bool) -> Result<Found, EngineError> {
+        let mut found = Found::default();
+        let mut note = |dead: Vec<Latest>| {
+            found.count += dead.len() as i64;
+            if with_pairs {
+                found.pairs.extend(dead.into_iter().map(|dead| dead.pair));
             }
+        };
+        if let Span::One(key) = span {
+            let dead = Vec::from_iter(self.latest(key)?);
+            self.removed += dead.iter().map(Latest::bytes).sum::<u64>();
+            self.delete_each(&dead);
+            note(dead);
+            return Ok(found);
         }
-        Ok(dead.into_iter().map(|dead| dead.pair).collect())
+        let (from, to) = present(span);
+        let mut dead = self.take_page(&from, &to, with_pairs)?;
+        if dead.len() < RANGE_KEYS_MIN {
+            self.delete_each(&dead);
+            note(dead);
+            return Ok(found);
+        }
+        // Page by page: fresh memory for all of them would cost as much as the work.
+        while let Some(last) = dead.last() {
+            let next = [&layout::latest_key(&last.pair.key)[..], &[0]].concat();
+            self.bury(&dead);
+            note(std::mem::replace(&mut dead, self.take_page(&next, &to, with_pairs)?));
+        }
+        self.txn().delete_range(from, to);
+        Ok(found)
     }
 
-    /// Deletes live keys, each of which there is. Returns the pairs as they were, without values.
-    pub(super) fn delete_keys(&mut self, keys: &[Bytes]) -> Result<Vec<KeyValue>, EngineError> {
+    // Returns the first live pairs between two stored keys, and counts their bytes as removed.
+    fn take_page(&mut self, from: &[u8], to: &[u8], with_values: bool) -> Result<Vec<Latest>, EngineError> {
+        let (mut dead, mut removed) = (Vec::new(), 0);
+        super::scan(self.view(), from, to, |key, value| {
+            removed += (key.len() + value.len()) as u64;
+            let wanted = |at| if with_values { Bytes::copy_from_slice(&value[at..]) } else { Bytes::new() };
+            dead.push(layout::decode_latest(key, value, wanted)?);
+            Ok(dead.len() < RANGE_KEYS_MIN)
+        })?;
+        self.removed += removed;
+        Ok(dead)
+    }
+
+    /// Deletes the keys of a lease, which are live and in order.
+    pub(super) fn delete_leased(&mut self, keys: &[Bytes], lease: i64) -> Result<(), EngineError> {
+        if let [first, .., last] = keys
+            && RANGE_KEYS_MIN <= keys.len()
+        {
+            // So many mostly share a prefix. With no other key among them they go as a range, in a third of the time.
+            let end = [&last[..], &[0]].concat();
+            let (span, mut expected, mut are_alone) = (Span::Between(first, &end), keys.iter(), true);
+            let (from, to) = present(span);
+            super::scan(self.view(), &from, &to, |stored_key, _| {
+                are_alone = expected.next().is_some_and(|key| stored_key[1..] == key[..]);
+                Ok(are_alone)
+            })?;
+            if are_alone {
+                let count = self.delete_range(span, false)?.count;
+                assert!(count == keys.len() as i64, "{count} keys went with a lease of {}", keys.len());
+                return Ok(());
+            }
+        }
         let mut dead = Vec::with_capacity(keys.len());
         for key in keys {
             let mut latest = self.latest(key)?.expect("only live keys are named");
+            assert!(latest.pair.lease == lease, "a key hangs on the lease it names");
             self.removed += latest.bytes();
             latest.pair.value = Bytes::new();
             dead.push(latest);
         }
-        self.bury(&dead);
-        keys.iter().for_each(|key| self.txn().delete(layout::latest_key(key)));
-        Ok(dead.into_iter().map(|dead| dead.pair).collect())
+        self.delete_each(&dead);
+        Ok(())
+    }
+
+    fn delete_each(&mut self, dead: &[Latest]) {
+        self.bury(dead);
+        dead.iter().for_each(|dead| self.txn().delete(layout::latest_key(&dead.pair.key)));
     }
 
     // Notes in history that these pairs are deleted.

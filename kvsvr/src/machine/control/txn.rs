@@ -88,13 +88,12 @@ fn delete_range(
 ) -> Result<DeleteRangeResponse, EngineError> {
     let span = Span::new(&request.key, &request.range_end);
     let deleted = if armed(Mutant::DeleteForgotten) {
-        store.range(span, usize::MAX, &mut |_| true)?.pairs
+        store.range(span, usize::MAX, &mut |_| true)?
     } else {
         store.delete_range(span, request.prev_kv)?
     };
-    let count = deleted.len() as i64;
-    let prev_kvs = if request.prev_kv { deleted } else { Vec::new() };
-    Ok(DeleteRangeResponse { header: header(store.revision()), deleted: count, prev_kvs })
+    let prev_kvs = if request.prev_kv { deleted.pairs } else { Vec::new() };
+    Ok(DeleteRangeResponse { header: header(store.revision()), deleted: deleted.count, prev_kvs })
 }
 
 fn branch(request: &TxnRequest, holds: bool) -> &[RequestOp] {
