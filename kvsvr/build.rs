@@ -18,8 +18,9 @@ const FILES: [&str; 9] = [
 ];
 
 /// Messages with passwords or keys, which nothing may show: `src/wire.rs` hides them.
-const SECRETS: [&str; 6] = [
+const SECRETS: [&str; 7] = [
     ".etcdserverpb.AuthenticateRequest",
+    ".etcdserverpb.AuthenticateResponse",
     ".etcdserverpb.AuthUserAddRequest",
     ".etcdserverpb.AuthUserChangePasswordRequest",
     ".hongbao.kvsvr.v1.AuthChange.Enable",

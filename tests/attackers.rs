@@ -4,6 +4,8 @@
 //! Invariant: users get what they won, to the fen, and nobody else gets anything; what a role may do by itself leaves a
 //! trace that reconcile finds.
 //!
+//! Each had its way before connections had identities and packets had proofs (`docs/measured/tls.md`).
+//!
 //! Not here: all that a role may not do (`deploy/node/src/rights_test.rs`), stolen disks
 //! (`deploy/hongbao/tests/thieves.rs`), crowds (`strangers`).
 
@@ -150,10 +152,11 @@ struct Winner {
 struct Scene {
     cluster: DevCluster,
     plan: Plan,
+    winners: Vec<Winner>,
 }
 
 impl Scene {
-    /// Begins an event of two slots on nodes that log all that they can.
+    /// Begins an event of two slots on nodes that log all that they can; twelve users win.
     fn begin() -> Scene {
         let (dir, port) = (tempfile::tempdir().expect("tempdir"), free_base_port().to_string());
         let words = ["dev", "up", "--dir", path(dir.path()), "--base-port", &port];
@@ -163,7 +166,33 @@ impl Scene {
         let build = build(Path::new(cluster.dir()), "gala", ORDER, 1, &["rain", "storm"], &[]);
         cluster.begin(&build, 600);
         cluster.run("rules set finish_percent=1 pace_percent=10000 --yes").expect(0);
-        Scene { plan: Plan::read(&build), cluster }
+        let scene = Scene { plan: Plan::read(&build), cluster, winners: Vec::new() };
+        Scene { winners: (1..=12).map(|user| scene.win(user)).collect(), ..scene }
+    }
+
+    fn intruder(&self, role: NodeRole) -> Intruder {
+        Intruder::at("b2", role, &self.cluster)
+    }
+
+    /// Checks that those who won before an attack, and twelve after it, are paid, and that these forgeries are listed.
+    fn users_get_what_they_won(&self, rejected: &[(&str, usize)]) {
+        let later: Vec<Winner> = (101..=112).map(|user| self.win(user)).collect();
+        let opened: BTreeMap<String, u64> =
+            self.winners.iter().chain(&later).map(|winner| self.open(winner)).collect();
+        assert_eq!(opened.len(), self.winners.len() + later.len(), "a packet went to two users");
+        let report: Value = within(SETTLED_WITHIN, "plan, journals, queue and books agree", || {
+            let ran = self.reconcile(" -o json");
+            (ran.code == 0).then(|| ran.json()["report"].take())
+        });
+        let [credited, fen] = ["credited", "credited_fen"].map(|name| report["totals"][name].as_u64());
+        assert_eq!(
+            (credited, fen),
+            (Some(opened.len() as u64), Some(opened.values().sum::<u64>())),
+            "{report}"
+        );
+        for (reason, count) in rejected {
+            assert_eq!(report["rejections"][reason]["count"], *count, "{report}");
+        }
     }
 
     fn win(&self, user: u64) -> Winner {
@@ -186,153 +215,193 @@ impl Scene {
     }
 }
 
-/// The attacks. Each had its way before connections had identities and packets had proofs.
-impl Scene {
-    /// Once 50 packets of a slot that had not begun were paid to a stranger.
-    async fn packets_that_no_node_issued_are_enqueued(&self, opener: &Intruder) {
-        let stolen = self.plan.stolen(LATER);
-        let messages = stolen.iter().take(STOLEN).map(|opening| message(opening, &Limits::default()));
-        let answers = opener.queue.enqueue(messages.collect()).await;
-        assert!(answers.len() == STOLEN && answers.iter().all(Result::is_ok), "an opener may: {answers:?}");
-    }
+/// Once 50 packets of a slot that had not begun were paid to a stranger.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn packets_that_no_node_issued_are_enqueued() {
+    let scene = Scene::begin();
+    let opener = scene.intruder(NodeRole::Opener);
+    let stolen = scene.plan.stolen(LATER);
+    let messages = stolen.iter().take(STOLEN).map(|opening| message(opening, &Limits::default()));
+    let answers = opener.queue.enqueue(messages.collect()).await;
+    assert!(answers.len() == STOLEN && answers.iter().all(Result::is_ok), "an opener may: {answers:?}");
+    scene.users_get_what_they_won(&[("not_issued", STOLEN)]);
+}
 
-    /// Once the keys of a build sufficed to be paid any of its packets.
-    async fn the_planner_proves_issues_that_never_were(&self, opener: &Intruder) {
-        let (dir, node) = (&self.plan.dir, "c2".parse().expect("a node"));
-        let proofs = ProofMaster::load(&RealDisk, &dir.path.join("keys/proof.key")).expect("a key");
-        let proofs = Proofs::new(proofs, &dir.manifest.event, dir.manifest.build);
-        let opening = Opening { node, ..self.plan.stolen(SlotNo(0)).pop().expect("it has packets") };
-        let proved = message(&Opening { proof: proofs.of(&opening), ..opening }, &Limits::default());
-        opener.queue.enqueue(vec![proved]).await.remove(0).expect("an opener may");
-    }
+/// Once the keys of a build sufficed to be paid any of its packets.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_planner_proves_issues_that_never_were() {
+    let scene = Scene::begin();
+    let opener = scene.intruder(NodeRole::Opener);
+    let (dir, node) = (&scene.plan.dir, "c2".parse().expect("a node"));
+    let proofs = ProofMaster::load(&RealDisk, &dir.path.join("keys/proof.key")).expect("a key");
+    let proofs = Proofs::new(proofs, &dir.manifest.event, dir.manifest.build);
+    let opening = Opening { node, ..scene.plan.stolen(SlotNo(0)).pop().expect("it has packets") };
+    let proved = message(&Opening { proof: proofs.of(&opening), ..opening }, &Limits::default());
+    opener.queue.enqueue(vec![proved]).await.remove(0).expect("an opener may");
+    scene.users_get_what_they_won(&[("not_claimed", 1)]);
+}
 
-    /// Once all winners were told `already_opened`.
-    async fn junk_is_enqueued_under_the_ids_of_packets(&self, opener: &Intruder, winners: &[Winner]) {
-        let junk = |Winner { user, ticket, .. }: &Winner| {
-            let (user, sealed) = (UserId(*user), BASE64_URL_SAFE_NO_PAD.decode(ticket).expect("base64url"));
-            let (issue, ..) = self.plan.seals.open(user, &sealed).expect("the user's ticket");
-            let opening = self.plan.opening(user, &issue);
-            let id = Bytes::copy_from_slice(&opening.packet.to_bytes());
-            NewMessage { key: id.clone(), dedup_id: id, ..message(&opening, &Limits::default()) }
-        };
-        let answers = opener.queue.enqueue(winners.iter().map(junk).collect()).await;
-        assert!(answers.iter().all(Result::is_ok), "an opener may: {answers:?}");
-    }
+/// Once all winners were told `already_opened`.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn junk_is_enqueued_under_the_ids_of_packets() {
+    let scene = Scene::begin();
+    let (opener, winners) = (scene.intruder(NodeRole::Opener), &scene.winners);
+    let junk = |Winner { user, ticket, .. }: &Winner| {
+        let (user, sealed) = (UserId(*user), BASE64_URL_SAFE_NO_PAD.decode(ticket).expect("base64url"));
+        let (issue, ..) = scene.plan.seals.open(user, &sealed).expect("the user's ticket");
+        let opening = scene.plan.opening(user, &issue);
+        let id = Bytes::copy_from_slice(&opening.packet.to_bytes());
+        NewMessage { key: id.clone(), dedup_id: id, ..message(&opening, &Limits::default()) }
+    };
+    let answers = opener.queue.enqueue(winners.iter().map(junk).collect()).await;
+    assert!(answers.iter().all(Result::is_ok), "an opener may: {answers:?}");
+    scene.users_get_what_they_won(&[("not_issued", winners.len())]);
+}
 
-    /// Once 14 of 14 acknowledged opens vanished.
-    async fn openings_are_leased_by_who_settles_none(&self, opener: &Intruder) {
-        refused(opener.queue.lease(100, LEASE, Duration::ZERO).await);
-    }
+/// Once 14 of 14 acknowledged opens vanished.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn openings_are_leased_by_who_settles_none() {
+    let scene = Scene::begin();
+    let opener = scene.intruder(NodeRole::Opener);
+    refused(opener.queue.lease(100, LEASE, Duration::ZERO).await);
+    scene.users_get_what_they_won(&[]);
+}
 
-    /// Once a forged mark had 24 acknowledged opens turned down. Today the accounts say that a batch is refunded.
-    async fn the_books_are_written_without_a_command(&self, intruders: &[&Intruder]) {
-        for intruder in intruders {
-            let (partition, key) = (Bytes::from_static(b"x"), [ACCOUNT, b"forged"].concat().into());
-            let ops = vec![DataOp::Put { key, value: Bytes::from_static(b"refunded") }];
-            refused(intruder.kv.write(vec![Unit { partition, ops }]).await.remove(0));
-        }
+/// Once a forged mark had 24 acknowledged opens turned down. Today the accounts say that a batch is refunded.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_books_are_written_without_a_command() {
+    let scene = Scene::begin();
+    let intruders = [NodeRole::Access, NodeRole::Opener, NodeRole::Settler, NodeRole::Voter]
+        .map(|role| scene.intruder(role));
+    for intruder in intruders {
+        let (partition, key) = (Bytes::from_static(b"x"), [ACCOUNT, b"forged"].concat().into());
+        let ops = vec![DataOp::Put { key, value: Bytes::from_static(b"refunded") }];
+        refused(intruder.kv.write(vec![Unit { partition, ops }]).await.remove(0));
     }
+    scene.users_get_what_they_won(&[]);
+}
 
-    /// Once 27 of 90 packets went to two users.
-    async fn claims_are_deleted(&self, access: &Intruder) {
+/// Once 27 of 90 packets went to two users.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn claims_are_deleted() {
+    let scene = Scene::begin();
+
+    for access in [NodeRole::Access, NodeRole::Control].map(|role| scene.intruder(role)) {
         let claims = access.kv.range(CLAIM_PREFIX.as_bytes()).await.expect("nodes read them").pairs;
         assert!(!claims.is_empty(), "packets are issued, and nobody has claimed them");
         for claim in claims {
             refused(access.kv.txn(Vec::new(), vec![ControlOp::Delete(claim.key)]).await);
         }
     }
+    scene.users_get_what_they_won(&[]);
+}
 
-    /// Once claims that contradict each other kept all openings of a file from being settled.
-    async fn records_of_others_are_claimed(&self, access: &Intruder) {
-        let (build, node) = (self.plan.dir.manifest.build, "b2".parse::<NodeId>().expect("a node"));
-        let claims = access.kv.range(CLAIM_PREFIX.as_bytes()).await.expect("nodes read them").pairs;
-        let send = async |node, step| access::records::execute(&access.kv, node, build, step).await;
-        let boot = Step::Boot { boot_epoch: 1, key: SigningKey::from_bytes([6; 32]).verifying_key() };
-        assert_eq!(send(node, boot).await, Ok(Answer::Done), "he may start");
-        let event = access.kv.get(EVENT_KEY.as_bytes()).await.expect("nodes read it").expect("a record");
-        let mut written = 0;
-        for claim in claims {
-            let place = ClaimPlace::parse(build, &String::from_utf8_lossy(&claim.key)).expect("a place");
-            let (place, ClaimKind::Claim) = place else { continue };
-            let theirs: ClaimRecord = decode("a claim", &claim.value).expect("a claim");
-            for name in [node, theirs.node] {
-                refused(send(name, Step::Return { place, first: place.from, at_ms: UnixMs(1) }).await);
-            }
-            let place = ClaimPlace { generation: place.generation + 1, ..place };
-            let record = ClaimRecord { node, boot_epoch: 1, ..theirs };
-            refused(access.kv.put(place.key(build).as_bytes(), &encode(&record)).await);
-            let answer = send(node, Step::Claim { place, record, event_revision: event.mod_revision }).await;
-            written += u32::from(answer.expect("he may, in his own name") == Answer::Done);
+/// Once claims that contradict each other kept all openings of a file from being settled.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn records_of_others_are_claimed() {
+    let scene = Scene::begin();
+    let access = scene.intruder(NodeRole::Access);
+    let (build, node) = (scene.plan.dir.manifest.build, "b2".parse::<NodeId>().expect("a node"));
+    let claims = access.kv.range(CLAIM_PREFIX.as_bytes()).await.expect("nodes read them").pairs;
+    let send = async |node, step| access::records::execute(&access.kv, node, build, step).await;
+    let boot = Step::Boot { boot_epoch: 1, key: SigningKey::from_bytes([6; 32]).verifying_key() };
+    assert_eq!(send(node, boot).await, Ok(Answer::Done), "he may start");
+    let event = access.kv.get(EVENT_KEY.as_bytes()).await.expect("nodes read it").expect("a record");
+    let mut written = 0;
+    for claim in claims {
+        let place = ClaimPlace::parse(build, &String::from_utf8_lossy(&claim.key)).expect("a place");
+        let (place, ClaimKind::Claim) = place else { continue };
+        let theirs: ClaimRecord = decode("a claim", &claim.value).expect("a claim");
+        for name in [node, theirs.node] {
+            refused(send(name, Step::Return { place, first: place.from, at_ms: UnixMs(1) }).await);
         }
-        assert!(0 < written, "all places are taken");
+        let place = ClaimPlace { generation: place.generation + 1, ..place };
+        let record = ClaimRecord { node, boot_epoch: 1, ..theirs };
+        refused(access.kv.put(place.key(build).as_bytes(), &encode(&record)).await);
+        let answer = send(node, Step::Claim { place, record, event_revision: event.mod_revision }).await;
+        written += u32::from(answer.expect("he may, in his own name") == Answer::Done);
     }
+    assert!(0 < written, "all places are taken");
+    scene.users_get_what_they_won(&[]);
+}
 
-    /// Once a stranger's word deposed every leader.
-    async fn a_later_term_is_announced_in_the_name_of_b1(&self, intruders: &[&Intruder]) {
-        let members = self.cluster.json("kv member list");
-        let id = |name: &str| {
-            let mut nodes = members["nodes"].as_array().expect("nodes").iter();
-            let disk = nodes.find(|node| node["node"] == name).expect("it answers")["disk"].as_str();
-            let disk = DiskNo::parse(disk.expect("text")).expect("a disk");
-            MemberId { node: name.parse().expect("a node"), disk }.raft_id()
+/// Once a stranger's word deposed every leader.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_later_term_is_announced_in_the_name_of_b1() {
+    let scene = Scene::begin();
+    let intruders = [NodeRole::Opener, NodeRole::Voter].map(|role| scene.intruder(role));
+    let members = scene.cluster.json("kv member list");
+    let id = |name: &str| {
+        let mut nodes = members["nodes"].as_array().expect("nodes").iter();
+        let disk = nodes.find(|node| node["node"] == name).expect("it answers")["disk"].as_str();
+        let disk = DiskNo::parse(disk.expect("text")).expect("a disk");
+        MemberId { node: name.parse().expect("a node"), disk }.raft_id()
+    };
+    let (cluster, [from, to]) = (described(&scene.cluster), ["b1", "c1"].map(id));
+    for intruder in intruders {
+        let vote = |committed| Some(Vote { term: 1_000, node: from, committed });
+        let mut metadata = MetadataMap::new();
+        let name = MetadataValue::from_bytes(cluster.disk_mark().as_bytes());
+        metadata.insert_bin("x-hongbao-cluster-bin", name);
+        for (key, member) in [("x-hongbao-from", from), ("x-hongbao-to", to)] {
+            metadata.insert(key, format!("{member:016x}").parse().expect("hex digits are ASCII"));
+        }
+        let at = |port| {
+            let channel = world::net::channel(&intruder.net, &scene.cluster.field("c1", port));
+            PeerClient::new(channel.expect("an address"))
         };
-        let (cluster, [from, to]) = (described(&self.cluster), ["b1", "c1"].map(id));
-        for intruder in intruders {
-            let vote = |committed| Some(Vote { term: 1_000, node: from, committed });
-            let mut metadata = MetadataMap::new();
-            let name = MetadataValue::from_bytes(cluster.disk_mark().as_bytes());
-            metadata.insert_bin("x-hongbao-cluster-bin", name);
-            for (key, member) in [("x-hongbao-from", from), ("x-hongbao-to", to)] {
-                metadata.insert(key, format!("{member:016x}").parse().expect("hex digits are ASCII"));
-            }
-            let at = |port| {
-                let channel = world::net::channel(&intruder.net, &self.cluster.field("c1", port));
-                PeerClient::new(channel.expect("an address"))
-            };
-            let request = VoteRequest { vote: vote(false), group: 1, ..VoteRequest::default() };
-            let voted =
-                at("raft").vote(Request::from_parts(metadata.clone(), Extensions::new(), request)).await;
-            let request = Some(AppendRequest { vote: vote(true), ..AppendRequest::default() });
-            let calls = vec![Call { id: 1, body: BeatRequest { group: 1, request }.encode_to_vec().into() }];
-            let beats = Request::from_parts(metadata, Extensions::new(), stream::iter([Calls { calls }]));
-            for refusal in [voted.map(drop), at("raft").beats(beats).await.map(drop)] {
-                let refusal = refusal.expect_err("nobody votes for him, or follows him");
-                assert!(refusal.message().contains("the certificate is that of b2"), "{refusal}");
-            }
-            let refusal = at("peers").vote(VoteRequest::default()).await.expect_err("Raft is not there");
-            assert!(
-                refusal.message().contains("is no call that this version knows at this port"),
-                "{refusal}"
-            );
+        let request = VoteRequest { vote: vote(false), group: 1, ..VoteRequest::default() };
+        let voted = at("raft").vote(Request::from_parts(metadata.clone(), Extensions::new(), request)).await;
+        let request = Some(AppendRequest { vote: vote(true), ..AppendRequest::default() });
+        let calls = vec![Call { id: 1, body: BeatRequest { group: 1, request }.encode_to_vec().into() }];
+        let beats = Request::from_parts(metadata, Extensions::new(), stream::iter([Calls { calls }]));
+        for refusal in [voted.map(drop), at("raft").beats(beats).await.map(drop)] {
+            let refusal = refusal.expect_err("nobody votes for him, or follows him");
+            assert!(refusal.message().contains("the certificate is that of b2"), "{refusal}");
         }
+        let refusal = at("peers").vote(VoteRequest::default()).await.expect_err("Raft is not there");
+        assert!(refusal.message().contains("is no call that this version knows at this port"), "{refusal}");
     }
+    scene.users_get_what_they_won(&[]);
+}
 
-    /// A settler may settle: what he steals is credited if it is in the instant set, and found.
-    async fn a_settler_takes_openings_and_pays_the_thief(&self, settler: &Intruder) {
-        self.cluster.run("switch set settling off --yes").expect(0);
-        tokio::time::sleep(SWITCHED_WITHIN).await;
-        for user in 201..=203 {
-            self.open(&self.win(user));
-        }
-        let leased = settler.queue.lease(10, LEASE, Duration::from_secs(5)).await.expect("he may");
-        let receipts: Vec<_> = leased.into_iter().map(|delivery| delivery.receipt).collect();
-        let other = Intruder::at("c2", NodeRole::Settler, &self.cluster);
-        let refusal = other.queue.ack(receipts.clone()).await.remove(0).expect_err("another's openings");
-        assert!(refusal.to_string().contains("not this consumer's"), "{refusal}");
-        let acked = settler.queue.ack(receipts).await;
-        assert!(!acked.is_empty() && acked.iter().all(Result::is_ok), "{acked:?}");
-
-        let large = self.plan.stolen(LATER).into_iter().find(|opening| INSTANT_FEN <= opening.amount.get());
-        let large = large.expect("some are in the instant set");
-        let group = data_group(&large.packet.to_bytes(), settler.kv.data_groups());
-        // Command 1 of the books (payment/src/books/command.rs), with no reason against it.
-        let settle = [&[1u8, 0][..], &large.encode()[..]].concat();
-        settler.kv.execute(vec![(group, settle.into())], None).await.remove(0).expect("he may");
-        let credit = vec![(group, Bytes::from_static(b"\x03\x00"))];
-        let refusal = settler.kv.execute(credit, None).await.remove(0).expect_err("treasurers credit");
-        assert!(refusal.to_string().contains("books/finish is for people"), "{refusal}");
-        self.cluster.run("switch set settling on --yes").expect(0);
+/// A settler may settle: what he steals is credited if it is in the instant set, and found.
+async fn steal_as_a_settler(scene: &Scene) {
+    let settler = scene.intruder(NodeRole::Settler);
+    scene.cluster.run("switch set settling off --yes").expect(0);
+    tokio::time::sleep(SWITCHED_WITHIN).await;
+    for user in 201..=203 {
+        scene.open(&scene.win(user));
     }
+    let leased = settler.queue.lease(10, LEASE, Duration::from_secs(5)).await.expect("he may");
+    let receipts: Vec<_> = leased.into_iter().map(|delivery| delivery.receipt).collect();
+    let other = Intruder::at("c2", NodeRole::Settler, &scene.cluster);
+    let refusal = other.queue.ack(receipts.clone()).await.remove(0).expect_err("another's openings");
+    assert!(refusal.to_string().contains("not this consumer's"), "{refusal}");
+    let acked = settler.queue.ack(receipts).await;
+    assert!(!acked.is_empty() && acked.iter().all(Result::is_ok), "{acked:?}");
+
+    let large = scene.plan.stolen(LATER).into_iter().find(|opening| INSTANT_FEN <= opening.amount.get());
+    let large = large.expect("some are in the instant set");
+    let group = data_group(&large.packet.to_bytes(), settler.kv.data_groups());
+    // Command 1 of the books (payment/src/books/command.rs), with no reason against it.
+    let settle = [&[1u8, 0][..], &large.encode()[..]].concat();
+    settler.kv.execute(vec![(group, settle.into())], None).await.remove(0).expect("he may");
+    let credit = vec![(group, Bytes::from_static(b"\x03\x00"))];
+    let refusal = settler.kv.execute(credit, None).await.remove(0).expect_err("treasurers credit");
+    assert!(refusal.to_string().contains("books/finish is for people"), "{refusal}");
+    scene.cluster.run("switch set settling on --yes").expect(0);
+    let found = within(SETTLED_WITHIN, "the thefts are found", || {
+        Some(scene.reconcile("")).filter(|ran| ran.code == 8 && ran.err.contains("row"))
+    });
+    found.says(8, &["queue", "row 1", "nothing was credited"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_settler_takes_openings_and_pays_the_thief() {
+    let scene = Scene::begin();
+    scene.users_get_what_they_won(&[]);
+    steal_as_a_settler(&scene).await;
 }
 
 /// Returns the secret in a key file or a token.
@@ -369,7 +438,11 @@ fn found(patterns: &Path, places: &[&Path]) -> String {
 }
 
 /// Looks for every key, and for what users hold, in the logs, in reports, and in what commands say.
-fn no_secret_is_written_down(scene: &Scene, winners: &[Winner]) {
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_secret_is_written_down() {
+    let scene = Scene::begin();
+    scene.users_get_what_they_won(&[]);
+    steal_as_a_settler(&scene).await;
     let (cluster, home) = (&scene.cluster, tempfile::tempdir().expect("tempdir"));
     let [patterns, said] = ["patterns", "said"].map(|name| home.path().join(name));
     let mut find = Command::new("find");
@@ -379,7 +452,7 @@ fn no_secret_is_written_down(scene: &Scene, winners: &[Winner]) {
     assert!(keys.lines().count() > 20, "{keys}");
     let keys: Vec<Vec<u8>> = keys.lines().map(|key| secret(Path::new(key))).collect();
     let mut secrets: Vec<String> = keys.iter().flat_map(|key| key.chunks(32)).flat_map(spellings).collect();
-    secrets.extend(winners.iter().flat_map(|winner| [winner.token.clone(), winner.ticket.clone()]));
+    secrets.extend(scene.winners.iter().flat_map(|winner| [winner.token.clone(), winner.ticket.clone()]));
     fs::write(&patterns, secrets.join("\n")).expect("written");
 
     fs::create_dir(&said).expect("a folder");
@@ -404,42 +477,4 @@ fn no_secret_is_written_down(scene: &Scene, winners: &[Winner]) {
             "{node} may leave its memory on a disk: {core}"
         );
     }
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn attackers_get_nothing_take_nothing_from_users_and_who_may_steal_is_found() {
-    let scene = Scene::begin();
-    let mut winners: Vec<Winner> = (1..=12).map(|user| scene.win(user)).collect();
-    let roles = [NodeRole::Access, NodeRole::Opener, NodeRole::Settler, NodeRole::Voter];
-    let [access, opener, settler, voter] = roles.map(|role| Intruder::at("b2", role, &scene.cluster));
-
-    scene.packets_that_no_node_issued_are_enqueued(&opener).await;
-    scene.the_planner_proves_issues_that_never_were(&opener).await;
-    scene.junk_is_enqueued_under_the_ids_of_packets(&opener, &winners).await;
-    scene.openings_are_leased_by_who_settles_none(&opener).await;
-    scene.the_books_are_written_without_a_command(&[&access, &opener, &settler, &voter]).await;
-    scene.claims_are_deleted(&access).await;
-    scene.claims_are_deleted(&Intruder::at("b2", NodeRole::Control, &scene.cluster)).await;
-    scene.records_of_others_are_claimed(&access).await;
-    scene.a_later_term_is_announced_in_the_name_of_b1(&[&opener, &voter]).await;
-    let junk = winners.len();
-    winners.extend((101..=112).map(|user| scene.win(user)));
-
-    let opened: BTreeMap<String, u64> = winners.iter().map(|winner| scene.open(winner)).collect();
-    assert_eq!(opened.len(), winners.len(), "a packet went to two users");
-    let report: Value = within(SETTLED_WITHIN, "plan, journals, queue and books agree", || {
-        let ran = scene.reconcile(" -o json");
-        (ran.code == 0).then(|| ran.json()["report"].take())
-    });
-    let [credited, fen] = ["credited", "credited_fen"].map(|name| report["totals"][name].as_u64());
-    assert_eq!((credited, fen), (Some(opened.len() as u64), Some(opened.values().sum::<u64>())), "{report}");
-    assert_eq!(report["rejections"]["not_issued"]["count"], STOLEN + junk, "{report}");
-    assert_eq!(report["rejections"]["not_claimed"]["count"], 1, "{report}");
-
-    scene.a_settler_takes_openings_and_pays_the_thief(&settler).await;
-    let found = within(SETTLED_WITHIN, "the thefts are found", || {
-        Some(scene.reconcile("")).filter(|ran| ran.code == 8 && ran.err.contains("row"))
-    });
-    found.says(8, &["queue", "row 1", "nothing was credited"]);
-    no_secret_is_written_down(&scene, &winners);
 }

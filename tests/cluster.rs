@@ -127,15 +127,28 @@ fn a_packet_is_won_opened_and_credited_by_nodes_that_play_a_part_each() {
         let (_, opened) = cluster.open("c2", &user, &ticket);
         opened["packet_id"].as_str().map(str::to_owned)
     });
-    cluster.types("deploy close --grace 0 --yes --event gala", &build).expect(0);
-    within(Duration::from_secs(20), "it is credited", || {
-        (cluster.types("reconcile run --credit --build BUILD", &build).code == 0).then_some(())
-    });
-    cluster.types(&format!("packet trace {packet} -o json"), &build).says(0, &["credited"]);
+    let latecomer = cluster.user(8);
+    let kept = cluster.ticket("b1", &latecomer);
+    cluster.types("deploy close --grace 10m --yes --event gala", &build).expect(0);
     eventually("the opener has no data key any more", || {
         let log = std::fs::read_to_string(cluster.data_dir("c2").join("log")).expect("a log");
         log.contains("keys of slots that are over are forgotten").then_some(())
     });
+    // The settler that it would ask first.
+    cluster.kill("c3");
+    let late = eventually("another settler tells it the amount", || {
+        let (_, opened) = cluster.open("c2", &latecomer, &kept);
+        opened["packet_id"].as_str().map(str::to_owned)
+    });
+    cluster.up_again();
+    cluster.types("deploy close --grace 0 --yes --event gala", &build).expect(0);
+    for packet in [packet, late] {
+        within(Duration::from_secs(30), "it is credited", || {
+            let is_clean = cluster.types("reconcile run --credit --build BUILD", &build).code == 0;
+            let trace = cluster.types(&format!("packet trace {packet} -o json"), &build);
+            (is_clean && trace.out.contains("credited")).then_some(())
+        });
+    }
     cluster.kill("c2");
     cluster.up_again();
     eventually("it needs none to say what was won", || {

@@ -9,7 +9,7 @@ use std::time::Duration;
 use hongbao::cli::token::Login;
 use serde_json::Value;
 use tests::event::{ORDER, build};
-use tests::{DevCluster, NODES, bearer, hongbao, path, within};
+use tests::{DevCluster, NODES, bearer, free_base_port, hongbao, path, within};
 use world::Clock;
 use world::clock::SystemClock;
 
@@ -122,6 +122,21 @@ fn restore(old: &DevCluster, file: &Path, build: &Path) -> DevCluster {
     new
 }
 
+/// Plays "Rehearse it" of `docs/operating/backup.md`. Returns the packets in the copy's books.
+fn rehearse(file: &Path, build: &Path) -> usize {
+    let (into, port) = (tempfile::tempdir().expect("a directory"), free_base_port().to_string());
+    let words =
+        ["money", "snapshot", "restore", path(file), "--dir", path(into.path()), "--base-port", &port];
+    hongbao(&words).expect(0);
+    let copy = DevCluster::up_in(into, &[]);
+    copy.types("deploy keys --build BUILD", build).expect(0);
+    let totals = within(PATIENCE, "the copy's books are right", || {
+        let ran = copy.types("reconcile run --build BUILD -o json", build);
+        (ran.code == 0).then(|| ran.json()["report"]["totals"].take())
+    });
+    ["pending", "credited"].map(|state| totals[state].as_u64().expect("a count") as usize).iter().sum()
+}
+
 /// Closes the event, credits and refunds: the books say what users were told, to the fen.
 fn settle(cluster: &DevCluster, build: &Path, opened: &[Opened]) {
     let build = path(build);
@@ -153,6 +168,8 @@ fn after_all_disks_are_lost_a_new_cluster_has_everybodys_packets_and_the_event_g
     let crowd = Crowd { cluster: &old, login };
     let opened = save_under_load(&crowd, &file);
     check_file(&file, home.path());
+    let rehearsed = rehearse(&file, &build);
+    old.run("status").expect(0);
     for node in NODES {
         old.kill(node);
         std::fs::remove_dir_all(old.data_dir(node)).expect("a disk is lost");
@@ -179,6 +196,7 @@ fn after_all_disks_are_lost_a_new_cluster_has_everybodys_packets_and_the_event_g
         }
     }
     assert!(0 < lost && lost < opened.len(), "{lost} of {} opens were lost", opened.len());
+    assert_eq!(rehearsed, opened.len() - lost, "the rehearsal had what the restored cluster has");
 
     new.run("resume --yes --event gala").expect(0);
     std::thread::sleep(Duration::from_secs(1));

@@ -147,7 +147,9 @@ fn check_credit(office: &Office, credit: &str) {
         directly(cluster, PRELOAD, packet).expect_err("too late").to_string().contains("stay as they are")
     );
     office.approve("bob", &refused);
-    office.types("ada", credit).says(0, &["1 pending packets credited"]);
+    office.types("ada", &format!("{credit} --reason payday")).says(0, &["1 pending packets credited"]);
+    office.types("ada", "queue redrive --reason 修好/100%").expect(0);
+    office.types("eve", "audit tail").says(0, &["payday", "修好/100%"]);
     office.types("eve", "audit search credited").says(0, &["-> 0.00 yuan"]);
 }
 

@@ -7,13 +7,17 @@ use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use admin::config::PERSON;
 use admin::pki::{Authority, PersonRole, Subject};
+use hongbao::cli::token::Login;
+use hyper::Method;
 use kvsvr::api::Kv;
 use kvsvr::client::{Client, ClientConfig};
+use kvsvr::wire::etcdserverpb::PutRequest;
+use kvsvr::wire::etcdserverpb::kv_client::KvClient;
+use serde_json::{Value, json};
 use tests::{
     Background, DevCluster, Endpoint, NODES, eventually, free_base_port, hongbao, path, program, run, within,
 };
@@ -23,7 +27,7 @@ use tokio::time::timeout;
 use tonic::transport::Channel;
 use world::NodeId;
 use world::disk::RealDisk;
-use world::net::{Net, TcpNet, Tls, TlsNet};
+use world::net::{HttpClient, Net, TcpNet, Tls, TlsNet};
 
 /// Time after which everybody has read changed files.
 const READ_AGAIN: Duration = Duration::from_millis(1_500);
@@ -147,27 +151,63 @@ fn a_revoked_certificate_is_worth_nothing_and_one_in_use_is_not_revoked_by_mista
     assert!(shown.contains("people/eve") && shown.contains("stolen"), "{shown}");
 }
 
-/// Writes, and connects to these addresses, until told to stop; returns how often, and what failed.
-async fn load(
+/// Node that users, operators and etcd's clients are sent to, by its place; `None` stops them. Locked while they are there.
+type Door = Arc<tokio::sync::Mutex<Option<usize>>>;
+
+/// Has a user shake and open, asks the admin port, and writes by etcd's API. Returns true if a packet was opened.
+async fn visit(net: &Arc<dyn Net>, [edge, admin, etcd]: &[String; 3], token: String) -> Result<bool, String> {
+    let ask = async |address: &str, method, path, body: Value| {
+        let mut client = HttpClient::new(Arc::clone(net), address);
+        client.set_bearer(Some(token.clone()));
+        let answer = client.send(method, path, body.to_string().into(), SERVES_WITHIN).await;
+        let answer = answer.map_err(|error| format!("{path}: {error}"))?;
+        let body = serde_json::from_slice::<Value>(&answer.body).ok().filter(|_| answer.status.is_success());
+        body.ok_or_else(|| format!("{path}: {:?}", answer.body))
+    };
+    ask(admin, Method::GET, "/v1/status", json!({})).await?;
+    let put = PutRequest { key: "load".into(), ..PutRequest::default() };
+    let mut kv = KvClient::new(world::net::channel(net, etcd).expect("an address"));
+    kv.put(put).await.map_err(|status| format!("etcd: {status}"))?;
+    let shaken = ask(edge, Method::POST, "/v1/shake", json!({})).await?;
+    let Some(ticket) = shaken.get("ticket") else { return Ok(false) };
+    ask(edge, Method::POST, "/v1/open", json!({ "ticket": ticket })).await.map(|_| true)
+}
+
+/// Starts to write, to visit the door, and to connect to these addresses. Returns the door, and the check that nothing failed.
+fn load(
+    runtime: &Runtime,
+    cluster: &DevCluster,
     net: Arc<dyn Net>,
-    endpoints: Vec<(NodeId, String)>,
     addresses: Vec<String>,
-    stop: Arc<AtomicBool>,
-) -> (u32, Vec<String>) {
-    let (mut rounds, mut failures) = (0_u32, Vec::new());
-    let kv = Client::new(Arc::clone(&net), ClientConfig::new(endpoints, 2));
-    while !stop.load(Ordering::Relaxed) {
-        rounds += 1;
-        if let Err(error) = kv.put(b"test/load", &rounds.to_be_bytes()).await {
-            failures.push(error.to_string());
-        }
-        for address in &addresses {
-            if let Err(error) = net.connect(address).await {
-                failures.push(format!("{address}: {error}"));
+) -> (Door, impl FnOnce(&Runtime) + use<>) {
+    let kv = Client::new(Arc::clone(&net), ClientConfig::new(endpoints(cluster), 2));
+    let ports = NODES.map(|node| ["edge", "admin", "etcd"].map(|port| cluster.field(node, port)));
+    let (login, door) = (Login::of_dev(Path::new(cluster.dir())).expect("a key"), Door::new(Some(1).into()));
+    let (seen, shut) = (Arc::clone(&door), Arc::clone(&door));
+    let loaded = runtime.spawn(async move {
+        let (mut rounds, mut opened, mut failures) = (0_u64, 0, Vec::new());
+        loop {
+            let door = seen.lock().await;
+            let Some(at) = *door else { return (opened, failures) };
+            rounds += 1;
+            let visited = visit(&net, &ports[at], login.token(rounds, 1)).await;
+            drop(door);
+            opened += u32::from(visited == Ok(true));
+            failures.extend(visited.err());
+            failures.extend(
+                kv.put(b"test/load", &rounds.to_be_bytes()).await.err().map(|error| error.to_string()),
+            );
+            for address in &addresses {
+                failures.extend(net.connect(address).await.err().map(|error| format!("{address}: {error}")));
             }
         }
-    }
-    (rounds, failures)
+    });
+    let check = move |runtime: &Runtime| {
+        *shut.blocking_lock() = None;
+        let (opened, failures) = runtime.block_on(loaded).expect("it ends");
+        assert!(failures.is_empty() && 10 < opened, "{opened} packets were opened: {failures:?}");
+    };
+    (door, check)
 }
 
 fn endpoints(cluster: &DevCluster) -> Vec<(NodeId, String)> {
@@ -183,18 +223,14 @@ fn an_authority_takes_over_from_another_without_a_failed_request() {
     }
     let ports = ["raft", "peers", "admin", "etcd", "edge"];
     let addresses = NODES.iter().flat_map(|node| ports.map(|port| site.cluster.field(node, port))).collect();
-    let stop = Arc::new(AtomicBool::new(false));
+    site.cluster.begin(&site.cluster.build("gala", &[]), 60);
     // People write no records.
-    let net_of_a1 = net(&site.file("tls"), "a1");
-    let loaded = load(net_of_a1, endpoints(&site.cluster), addresses, Arc::clone(&stop));
-    let loaded = site.runtime.spawn(loaded);
+    let (_, check) = load(&site.runtime, &site.cluster, net(&site.file("tls"), "a1"), addresses);
     for line in ["tls rotate", "tls issue", "tls rotate --finish"] {
         site.cluster.run(line).expect(0);
         std::thread::sleep(READ_AGAIN);
     }
-    stop.store(true, Ordering::Relaxed);
-    let (rounds, failures) = site.runtime.block_on(loaded).expect("it ends");
-    assert!(failures.is_empty() && 20 < rounds, "{} of {rounds} rounds: {failures:?}", failures.len());
+    check(&site.runtime);
     assert!(!site.lets_in(&net(old.path(), PERSON)), "the old authority's certificates are worth nothing");
     site.cluster.run("status").expect(0);
 }
@@ -208,6 +244,7 @@ fn a_cluster_goes_over_from_plain_connections_to_tls_without_a_failed_request() 
     cluster.up_again();
     let log = fs::read_to_string(cluster.data_dir("a1").join("log")).expect("a log");
     assert_eq!(log.matches("started with --insecure").count(), 2, "it says so at every start: {log}");
+    cluster.begin(&cluster.build("gala", &[]), 180);
     let runtime = Runtime::new().expect("a runtime");
     let [described, plain] = ["cluster.toml", "plain.toml"].map(|name| format!("{}/{name}", cluster.dir()));
     fs::copy(&described, &plain).expect("copied");
@@ -217,12 +254,12 @@ fn a_cluster_goes_over_from_plain_connections_to_tls_without_a_failed_request() 
 
     let tls = Tls::load(Arc::new(RealDisk), &Path::new(cluster.dir()).join("tls"), "a1", "dev", true);
     let net = TlsNet::over(Arc::new(TcpNet), Some(tls.expect("sound files")));
-    let stop = Arc::new(AtomicBool::new(false));
-    let loaded = runtime.spawn(load(net, endpoints(&cluster), Vec::new(), Arc::clone(&stop)));
+    let (door, check) = load(&runtime, &cluster, net, Vec::new());
     let mut nodes = Vec::new();
     for (file, takes_plain) in [(&plain, true), (&described, false)] {
         for (at, node) in NODES.iter().enumerate() {
-            hongbao(&["zone", "drain", &node[..1], "--cluster", file]).expect(0);
+            *door.blocking_lock() = Some((at + 2) % NODES.len());
+            hongbao(&["zone", "drain", &node[..1], "--yes", "--cluster", file]).expect(0);
             cluster.end(node, "TERM");
             let started = Background::start(cluster.serve(node).args(takes_plain.then_some("--insecure")));
             cluster.status["nodes"][at]["pid"] = started.0.id().into();
@@ -232,9 +269,7 @@ fn a_cluster_goes_over_from_plain_connections_to_tls_without_a_failed_request() 
             });
         }
     }
-    stop.store(true, Ordering::Relaxed);
-    let (rounds, failures) = runtime.block_on(loaded).expect("it ends");
-    assert!(failures.is_empty() && 20 < rounds, "{} of {rounds} rounds: {failures:?}", failures.len());
+    check(&runtime);
     let status = cluster.run("status").expect(0).out;
     assert!(!status.contains("--insecure"), "{status}");
     hongbao(&["status", "--cluster", &plain]).expect(10);

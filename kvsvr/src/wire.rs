@@ -54,19 +54,21 @@ pub use v3electionpb as election;
 pub use v3lockpb as lock;
 
 world::hidden!(AuthenticateRequest, AuthUserAddRequest, AuthUserChangePasswordRequest);
-world::hidden!(auth_change::Enable, StoredAuth, StoredUser);
+world::hidden!(AuthenticateResponse, auth_change::Enable, StoredAuth, StoredUser);
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn passwords_are_not_shown() {
+    fn passwords_tokens_and_seeds_are_not_shown() {
         let (name, password) = ("ann".to_owned(), "in clear".to_owned());
         let asked = AuthenticateRequest { name: name.clone(), password: password.clone() };
         let added = AuthUserAddRequest { name, password, ..AuthUserAddRequest::default() };
         let change = AuthChange { change: Some(auth_change::Change::UserAdd(added)) };
-        let shown = format!("{asked:?} {:?}", Command::Auth(change));
+        let answer = AuthenticateResponse { header: None, token: "in clear".to_owned() };
+        let shown = format!("{asked:?} {answer:?} {:?}", Command::Auth(change));
+        assert_eq!(format!("{:?}", world::rng::Seed::from_number(7)), "Seed(secret)");
         assert!(shown.contains("UserAdd") && !shown.contains("clear"), "{shown}");
     }
 }

@@ -7,7 +7,7 @@
 //!   rejected/  packet 12 | user 8 | proof 12    packet 12        Rejection       an opening that got no row
 //!   acct/      tag 4 | batch 2 | kind 1         of the posting   fen i64         sub-account, one per group
 //!   fund/      tag 4 | batch 2                  tag 4 | batch 2  fen u64         the sponsor's money came in
-//!   unread/    digest 16                        digest 16        body            a message that is no opening
+//!   unread/    digest 16                        digest 16        see `unread`    a message that is no opening
 //! ```
 //! `tag` begins every packet id, too, so two events share nothing.
 //!
@@ -86,6 +86,11 @@ pub fn fund(tag: BuildTag, batch: BatchId) -> DataKey {
 /// Returns the key of a message that is no opening, named by the first 16 bytes of its BLAKE3.
 pub(crate) fn undecodable(body: &[u8]) -> DataKey {
     key(UNDECODABLE, &blake3::hash(body).as_bytes()[..16], &[])
+}
+
+/// Returns what is kept of a message that is no opening: partition u32 | seq u64 | body. It is never an opening either.
+pub(crate) fn unread(partition: u32, seq: u64, body: &[u8]) -> Bytes {
+    [&partition.to_be_bytes()[..], &seq.to_be_bytes(), body].concat().into()
 }
 
 /// Returns the key of a sub-account, within the group of the posting that names it.

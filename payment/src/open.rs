@@ -4,6 +4,9 @@
 //! open is never taken back for a limit. The same open again gets the same answer from any opener: from
 //! the queue's memory of its id or, once it is settled, from the books, also when its time is over.
 //!
+//! An opener that does not settle has no data keys of slots that are over: a settler tells it what such a packet is
+//! worth ([`LateOpen`]).
+//!
 //! Invariant: `Ok` means the opening is durable on two zones under this user's name.
 
 pub mod decide;
@@ -17,11 +20,12 @@ use queue::api::{Cap, NewMessage, Queue};
 use ticket::control::EventRecord;
 use ticket::id::{PacketId, UserId};
 use ticket::money::Fen;
-use ticket::open::{OpenKeyring, Packet};
+use ticket::open::{OpenKeyring, RecordError};
 use ticket::opening::Opening;
 use ticket::proof::{PROOF_LEN, Proof};
+use ticket::record::AMOUNT_FEN_MAX;
 use ticket::seal::{Issue, Unsealer};
-use tokio::sync::watch;
+use tokio::sync::{mpsc, oneshot, watch};
 use world::mutant::{Mutant, armed};
 use world::{NodeId, UnixMs};
 
@@ -49,11 +53,20 @@ pub struct EventWatches {
 /// Greatest age of the event view with which packets are opened.
 pub const STALE_MS_MAX: u64 = 30_000;
 
+/// An open whose data key the opener does not have.
+pub struct LateOpen {
+    /// The opening, whose amount means nothing yet.
+    pub opening: Opening,
+    /// Receiver of a settler's [`amount_of`](crate::settle::Settler::amount_of); dropped if none knows it.
+    pub amount: oneshot::Sender<Fen>,
+}
+
 pub struct PacketOpener {
     queue: Arc<dyn Queue>,
     kv: Arc<dyn Kv>,
     unsealer: Unsealer,
     watches: EventWatches,
+    late: Option<mpsc::Sender<LateOpen>>,
 }
 
 impl PacketOpener {
@@ -64,7 +77,13 @@ impl PacketOpener {
         unsealer: Unsealer,
         watches: EventWatches,
     ) -> PacketOpener {
-        PacketOpener { queue, kv, unsealer, watches }
+        PacketOpener { queue, kv, unsealer, watches, late: None }
+    }
+
+    /// Returns the same opener, which sends opens here whose data key it lacks. Users whose open finds no room try again.
+    #[must_use]
+    pub fn asking(self, late: Option<mpsc::Sender<LateOpen>>) -> PacketOpener {
+        PacketOpener { late, ..self }
     }
 
     /// Opens `sealed` for `user`. Repeating is safe, whatever the answer was. `time` is the date
@@ -74,7 +93,7 @@ impl PacketOpener {
         let view = self.watches.event.borrow().clone();
         let view = decide::current(view.as_deref(), keys.build(), STALE_MS_MAX, time)?;
         let issued = self.unsealer.open(user, sealed).map_err(|_| Code::BadTicket)?;
-        let opening = match verify(&view.event, &keys, user, &issued, time.0) {
+        let opening = match self.verify(&view.event, &keys, user, &issued, time.0).await {
             Ok(opening) => opening,
             Err(code) if code == Code::BadTicket || code.retryable() => return Err(code),
             // It may have been opened in time.
@@ -96,6 +115,54 @@ impl PacketOpener {
             Answer::Waits(_) => Ok(Opened { packet, amount: opening.amount, again: true }),
             // Settled without a row, it was evidence of a forgery.
             Answer::Settled => self.ask_books(user, packet).await?.ok_or(Code::AlreadyOpened),
+        }
+    }
+
+    async fn verify(
+        &self,
+        event: &EventRecord,
+        keys: &OpenKeyring,
+        user: UserId,
+        &(issue, node, proof): &(Issue, NodeId, Proof),
+        opened_ms: UnixMs,
+    ) -> Result<Opening, Code> {
+        let Issue { record, slot, file, index, issued_ms } = issue;
+        decide::window(event, slot, opened_ms)?;
+        let (packet, key, amount) = (record.packet_id(keys.build()), record.key_id(), Fen::new(1));
+        let opening = Opening {
+            packet,
+            user,
+            amount,
+            slot,
+            file,
+            index,
+            key,
+            record,
+            issued_ms,
+            opened_ms,
+            node,
+            proof,
+        };
+        let amount = match keys.open(slot, &record) {
+            Ok(opened) => {
+                assert!(opened.id == packet, "the keyring opened another packet");
+                assert!(opened.key == key, "the keyring used another key");
+                opened.amount
+            }
+            Err(RecordError::Locked(_)) => self.ask_settlers(opening).await?,
+            Err(error) => return Err(decide::record_code(&error)),
+        };
+        Ok(Opening { amount, ..opening })
+    }
+
+    async fn ask_settlers(&self, opening: Opening) -> Result<Fen, Code> {
+        let (amount, told) = oneshot::channel();
+        let late = self.late.as_ref().ok_or(Code::Unavailable)?;
+        late.try_send(LateOpen { opening, amount }).map_err(|_| Code::Unavailable)?;
+        match told.await.map(Fen::get) {
+            Ok(0) => Err(Code::BadTicket),
+            Ok(fen @ 1..=AMOUNT_FEN_MAX) => Ok(Fen::new(fen)),
+            _ => Err(Code::Unavailable),
         }
     }
 
@@ -128,23 +195,6 @@ impl PacketOpener {
         decide::booked(&row, user)?;
         Ok(Some(Opened { packet, amount: row.amount, again: true }))
     }
-}
-
-fn verify(
-    event: &EventRecord,
-    keys: &OpenKeyring,
-    user: UserId,
-    &(issue, node, proof): &(Issue, NodeId, Proof),
-    now: UnixMs,
-) -> Result<Opening, Code> {
-    let Issue { record, slot, file, index, issued_ms } = issue;
-    decide::window(event, slot, now)?;
-    let opened = keys.open(slot, &record).map_err(|error| decide::record_code(&error))?;
-    let Packet { id: packet, key, amount, .. } = opened;
-    assert!(packet == record.packet_id(keys.build()), "the keyring opened another packet");
-    assert!(key == record.key_id(), "the keyring used another key");
-    let opened_ms = now;
-    Ok(Opening { packet, user, amount, slot, file, index, key, record, issued_ms, opened_ms, node, proof })
 }
 
 pub fn message(opening: &Opening, limits: &Limits) -> NewMessage {

@@ -30,6 +30,8 @@ use kvsvr::api::{Kv, KvError};
 use kvsvr::limits::{CALL_DEADLINE, DATA_VALUE_BYTES_MAX};
 use queue::api::{NackCause, Queue, QueueError};
 use ticket::id::{BatchId, BuildId};
+use ticket::money::Fen;
+use ticket::opening::Opening;
 use ticket::proof::Proofs;
 use tokio::sync::Mutex;
 use world::Clock;
@@ -42,7 +44,7 @@ use crate::row::Reason;
 use claims::Claims;
 
 // A body that is no opening is kept as evidence, whatever its size.
-const _: () = assert!(queue::limits::BODY_LEN_MAX <= DATA_VALUE_BYTES_MAX);
+const _: () = assert!(4 + 8 + queue::limits::BODY_LEN_MAX <= DATA_VALUE_BYTES_MAX);
 
 const BATCH_MAX: usize = 256;
 /// Length of a lease: users whose openings a settler held when its zone died wait this long for their money.
@@ -119,6 +121,10 @@ impl Settler {
         }
     }
 
+    pub fn build(&self) -> BuildId {
+        self.build
+    }
+
     pub fn counters(&self) -> &Counters {
         &self.counters
     }
@@ -135,6 +141,13 @@ impl Settler {
     /// Returns true if the queue or the KV refused it the last batch, as a caller without the right to settle.
     pub fn is_denied(&self) -> bool {
         self.denied.load(Ordering::Relaxed)
+    }
+
+    /// Returns what the packet of an opening is worth, whatever amount that names: nothing unless a node has issued it like
+    /// this, so that an opener learns no more than its users show it. `None` before its slot, and while the data key is not here, or not in use.
+    pub fn amount_of(&self, opening: &Opening) -> Option<Fen> {
+        check::amount(&self.watches.keys.borrow(), &self.proofs, opening)
+            .filter(|_| self.has_begun(opening.slot))
     }
 
     /// Settles batches until `stop` resolves; finishes the batch it has begun.

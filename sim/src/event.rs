@@ -11,7 +11,6 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use ::plan::{self, BuildOptions, Placement, Watch};
-use admin::config::all_roles;
 use admin::distribute::BuildDir;
 use admin::error::{Context, ErrorKind, OpError};
 use data_encoding::HEXLOWER;
@@ -76,10 +75,10 @@ impl Minted {
         let watch = Watch { clock: &clock, progress: &|_| {}, stop: &|| false };
         plan::build(&options, watch).map_err(|e| OpError::new(ErrorKind::Invalid, e.to_string()))?;
         let built = BuildDir::load(Arc::new(RealDisk), &at("build"))?;
-        let (mut secrets, roles) = (BTreeMap::new(), all_roles());
+        let mut secrets = BTreeMap::new();
         for node in nodes {
             let own = at(&node.to_string());
-            built.install_secrets(*node, &roles, &own, None)?;
+            built.install_secrets(*node, &knobs.roles(*node), &own, None)?;
             secrets.insert(*node, read_tree(&own)?);
         }
         let mut chance = stream(seed, Purpose::Secrets, 0);

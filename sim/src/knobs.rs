@@ -2,9 +2,13 @@
 //!
 //! Invariant: the same seed gives the same knobs. A new knob is drawn last, so that it changes no other.
 
+use std::collections::BTreeSet;
+
+use admin::config::all_roles;
 use rand::RngExt;
-use world::ZoneId;
 use world::rng::{Seed, Stream};
+use world::subject::NodeRole;
+use world::{NodeId, ZoneId};
 
 use crate::drill::{Setting, Slots};
 use crate::env::backend::EngineKind;
@@ -121,6 +125,8 @@ pub struct Knobs {
     pub linked: bool,
     /// Size of pages that is small enough for the ranges of a run to have some.
     pub page_bytes: Option<usize>,
+    /// True if the nodes of zone c do not settle: they open packets of slots that are over with the others' help.
+    pub c_only_opens: bool,
 }
 
 impl Knobs {
@@ -166,6 +172,7 @@ impl Knobs {
             hostile: false,
             linked: false,
             page_bytes: None,
+            c_only_opens: false,
         };
         let event = knobs.scenario == Scenario::Event;
         // In some events the slots are known beforehand, so that faults come when files are claimed.
@@ -177,7 +184,13 @@ impl Knobs {
         knobs.hostile = chance.random_ratio(1, 2);
         knobs.linked = chance.random_ratio(1, 4);
         knobs.page_bytes = pick(chance, &[None, None, Some(1), Some(400)]);
+        knobs.c_only_opens = chance.random_ratio(1, 4);
         knobs
+    }
+
+    pub(crate) fn roles(&self, node: NodeId) -> BTreeSet<NodeRole> {
+        let settles = !self.c_only_opens || ZoneId::from_index(2) != Some(node.zone());
+        all_roles().into_iter().filter(|role| settles || *role != NodeRole::Settler).collect()
     }
 
     /// Makes the run an event whose slots I14 can judge, unless it is one, in the time that other runs take
@@ -229,6 +242,7 @@ impl Knobs {
             hostile: false,
             linked: false,
             page_bytes: None,
+            c_only_opens: false,
             ..Knobs::derive(seed)
         }
     }

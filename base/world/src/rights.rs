@@ -104,6 +104,7 @@ const ROWS: &[(PortKind, Right, &str, &[&str])] = &[
     // Access nodes ship their journals; openers and settlers of other zones are told shares of the slots' keys.
     (Admin, Certified(&[Access], None), "PUT", &["/v1/builds/*/journals/*"]),
     (Admin, Certified(&[Opener, Settler], None), "GET", &["/v1/builds/*/shares/*"]),
+    (Admin, Certified(&[Opener], None), "POST", &["/v1/builds/*/amounts"]),
     (Admin, Unrecorded(Viewer), "GET", &["/v1/zones", "/v1/members", "/v1/machine", "/v1/certificates/revoked"]),
     (Admin, Unrecorded(Viewer), "GET", &["/v1/event", "/v1/sessions", "/v1/builds/*/roster", "/v1/builds/*/keys"]),
     (Admin, Unrecorded(Viewer), "GET", &["/v1/journal/*", "/v1/people", "/v1/approvals"]),

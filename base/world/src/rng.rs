@@ -9,9 +9,11 @@ use rand_chacha::ChaCha8Rng;
 /// The generator used everywhere: fast, portable, seekable.
 pub type Stream = ChaCha8Rng;
 
-/// Origin of a family of random streams.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+/// Origin of a family of random streams. The keys of a build follow from one.
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub struct Seed(pub [u8; 32]);
+
+crate::hidden!(Seed);
 
 #[derive(Debug, thiserror::Error)]
 #[error("the operating system gave no randomness: {0}")]

@@ -14,6 +14,7 @@ use futures_util::future::{BoxFuture, join_all};
 use futures_util::stream::FuturesUnordered;
 use http::Method;
 use parking_lot::Mutex;
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use ticket::resources::FILE_BYTES_MAX;
@@ -52,6 +53,8 @@ pub struct Connected {
     pub cluster: Cluster,
     pub net: Arc<dyn Net>,
     token: Option<String>,
+    /// Query of every command: its reason, for requests that have no field for one.
+    query: String,
     /// Nodes that did not answer when last asked; they are asked last.
     silent: Mutex<BTreeSet<NodeId>>,
 }
@@ -63,7 +66,14 @@ impl Connected {
 
     /// The same for calls that need no token, as nodes make them: an operator's rights are no node's.
     pub fn without_token(cluster: Cluster, net: Arc<dyn Net>) -> Connected {
-        Connected { cluster, net, token: None, silent: Mutex::default() }
+        Connected { cluster, net, token: None, query: String::new(), silent: Mutex::default() }
+    }
+
+    /// Returns the same, whose commands have this reason in the journal.
+    #[must_use]
+    pub fn because(self, reason: Option<&str>) -> Connected {
+        let query = reason.map(|reason| format!("?reason={}", utf8_percent_encode(reason, NON_ALPHANUMERIC)));
+        Connected { query: query.unwrap_or_default(), ..self }
     }
 
     /// Has a node carry out a command that has a name of its own, so that it can be sent again, to any node,
@@ -163,7 +173,7 @@ impl Connected {
         body: Bytes,
     ) -> Result<T> {
         let within = time_for(&body);
-        admin_call(&mut self.client(node), method, path, body, within).await
+        admin_call(&mut self.client(node), method, &[path, &self.query].concat(), body, within).await
     }
 
     /// Downloads a long answer of one node; its pieces are sent on as they come.
@@ -206,6 +216,7 @@ impl Connected {
         nodes.sort_by_key(|node| (silent.contains(&node.id), after(node.id), node.id));
         let within = time_for(&body);
         Box::pin(async move {
+            let path = &*[path, &self.query].concat();
             let ask = |node: &'a Node| {
                 let (mut peer, method, body) = (self.client(node), method.clone(), body.clone());
                 async move { (node.id, admin_bytes(&mut peer, method, path, body, within).await) }

@@ -17,7 +17,8 @@ use kvsvr::testing::LocalKv;
 use payment::books::BOOKS;
 use payment::fund::fund;
 use payment::keyspace::{self, ROW};
-use payment::open::decide::EventView;
+use payment::limits::Limits;
+use payment::open::decide::{Code, EventView};
 use payment::open::{EventWatches, PacketOpener};
 use payment::row::{Row, RowState};
 use payment::settle::Settler;
@@ -27,7 +28,7 @@ use queue::testing::LocalQueue;
 use tempfile::TempDir;
 use ticket::control::{ClaimPlace, ClaimRecord, FORMAT, encode};
 use ticket::file::TicketFile;
-use ticket::id::{SlotNo, UserId};
+use ticket::id::{FileNo, SlotNo, UserId};
 use ticket::keys::slots::{SealedSlots, ZONES, ZoneKey};
 use ticket::keys::{BuildSecret, KeyList, NodeSealKey, ProofMaster, SealMaster};
 use ticket::open::OpenKeyring;
@@ -143,9 +144,21 @@ impl Event {
     /// Returns the fen that the thief of a1's directory is credited while the first slot runs. He seals every packet to an
     /// account of his, and opens it at honest nodes.
     async fn paid(&self, stolen: &TempDir, keys: KeyList) -> u64 {
+        let claims = [(self.claimed()[0].file, CLAIMED)];
+        self.credited(stolen, keys, &claims, (1..).map(UserId)).await.iter().sum()
+    }
+
+    /// Returns the amounts that these accounts are credited, if a1 has claimed so many records of these files of the first slot.
+    async fn credited(
+        &self,
+        stolen: &TempDir,
+        keys: KeyList,
+        claims: &[(FileNo, u32)],
+        accounts: impl Iterator<Item = UserId>,
+    ) -> Vec<u64> {
         let (manifest, a1) = (&self.build.manifest, node("a1"));
         let own = seal_key_path(stolen.path(), manifest.build, a1);
-        let Ok(own) = NodeSealKey::load(&RealDisk, &own) else { return 0 };
+        let Ok(own) = NodeSealKey::load(&RealDisk, &own) else { return Vec::new() };
         let event = self.build.event(Schedule::AsPlanned);
         let clock: Arc<dyn Clock> =
             Arc::new(ManualClock::at(event.slots[0].start_ms.plus(Duration::from_secs(1))));
@@ -154,29 +167,25 @@ impl Event {
         fund(&*kv, manifest).await.expect("funded");
         let money = Money::new(kv.clone(), queue.clone(), &self.build, &clock);
         hongbao::instant::load(&money, &self.build).await.expect("loaded");
-        let Issue { slot, file, .. } = self.claimed()[0];
-        let claim = ClaimRecord {
-            format: FORMAT,
-            node: a1,
-            boot_epoch: 1,
-            zone_epoch: Epoch(1),
-            to: CLAIMED,
-            held: CLAIMED,
-            at_ms: clock.now(),
-        };
-        let place = ClaimPlace { slot, file, from: 0, generation: 0 }.key(manifest.build);
-        kv.put(place.as_bytes(), &encode(&claim)).await.expect("claimed");
+        for &(file, to) in claims {
+            let (zone_epoch, at_ms) = (Epoch(1), clock.now());
+            let claim =
+                ClaimRecord { format: FORMAT, node: a1, boot_epoch: 1, zone_epoch, to, held: to, at_ms };
+            let place = ClaimPlace { slot: SlotNo(0), file, from: 0, generation: 0 }.key(manifest.build);
+            kv.put(place.as_bytes(), &encode(&claim)).await.expect("claimed");
+        }
 
-        let view = EventView { event, limits: Arc::default(), confirmed: clock.uptime() };
+        let view = EventView { event, limits: Arc::new(Limits::of(manifest)), confirmed: clock.uptime() };
         let event = watch::Sender::new(Some(Arc::new(view)));
         let keys = watch::Sender::new(Arc::new(self.keys.with_list(keys)));
         let watches = EventWatches { event: event.subscribe(), keys: keys.subscribe() };
         let unsealer = Unsealer::new(self.seals.clone(), &manifest.event, manifest.build);
         let opener = PacketOpener::new(queue.clone(), kv.clone(), unsealer, watches.clone());
         let sealer = NodeSealer::new(own, a1, 7, &manifest.event, manifest.build);
-        for (user, packet) in (1..).map(UserId).zip(&self.packets) {
+        for (user, packet) in accounts.zip(&self.packets) {
             let ticket = sealer.seal(user, packet).expect("sealed");
-            opener.open(user, &ticket, clock.read()).await.expect("acknowledged");
+            let opened = opener.open(user, &ticket, clock.read()).await;
+            assert!(matches!(opened, Ok(_) | Err(Code::LimitReached)), "{opened:?}");
         }
         let proofs = Proofs::new(self.proofs.clone(), &manifest.event, manifest.build);
         let settler = Settler::new(kv.clone(), queue.clone(), watches, proofs, Arc::clone(&clock));
@@ -191,7 +200,7 @@ impl Event {
             let packet = keyspace::parse_packet(ROW, &key).expect("a row's key");
             Row::decode(packet, &value).expect("a row")
         });
-        rows.filter(|row| row.state == RowState::Credited).map(|row| row.amount.get()).sum()
+        rows.filter(|row| row.state == RowState::Credited).map(|row| row.amount.get()).collect()
     }
 }
 
@@ -224,4 +233,18 @@ async fn a_stolen_directory_opens_nothing_and_is_paid_at_most_what_its_node_had_
     assert_eq!(event.opened(&[&stolen, &neighbour]), 0, "a whole zone");
     let other = event.steal("b1", &[NodeRole::Opener]);
     assert_eq!(event.opened(&[&stolen, &other]), budget, "two zones have everything");
+}
+
+#[tokio::test]
+async fn a_node_that_is_taken_over_is_paid_the_slot_that_runs_if_it_has_the_accounts() {
+    let event = Event::new();
+    let (manifest, stolen) = (&event.build.manifest, event.steal("a1", &[NodeRole::Access]));
+    let files = manifest.files.iter().map(|file| &file.entry).filter(|file| file.slot == SlotNo(0));
+    let (claims, all): (Vec<_>, _) =
+        (files.map(|file| (file.no, file.count)).collect(), KeyList::all(manifest.key_count));
+    let slot = worth(&event.keys, event.packets.iter().filter(|packet| packet.slot == SlotNo(0)));
+    let many = event.credited(&stolen, all.clone(), &claims, (1..).map(UserId)).await;
+    assert!(many.iter().sum::<u64>() == slot && slot < manifest.amount_fen.get(), "{many:?} of {slot} fen");
+    let one = event.credited(&stolen, all, &claims, std::iter::repeat(UserId(1))).await;
+    assert!(one.len() == manifest.claims_per_user_max as usize && one.len() < many.len(), "{one:?}");
 }

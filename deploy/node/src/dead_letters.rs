@@ -37,8 +37,10 @@ pub async fn purge(queue: &QueueClient, kv: &dyn Kv, meant: Letters) -> Result<u
     ErrorKind::Conflict.unless(found == meant, || {
         format!("these dead letters are purged already, or there are others by now: {CURE}")
     })?;
-    let bodies: Vec<_> = letters.iter().flatten().map(|letter| letter.body.clone()).collect();
-    let kept = payment::purge::write_off(kv, bodies).await;
+    let all = (0..).zip(&letters).flat_map(|(partition, letters)| {
+        letters.iter().map(move |letter| (partition, letter.seq, letter.body.clone()))
+    });
+    let kept = payment::purge::write_off(kv, all.collect()).await;
     kept.map_err(|error| OpError::from(error).if_unknown(CURE))?;
     let mut purged = 0;
     for (partition, letters) in (0..).zip(letters).filter(|(_, letters)| !letters.is_empty()) {

@@ -80,8 +80,9 @@ impl DirectWrites {
         };
         let write = |note| journal::write(&*self.kv, self.node, self.clock.now(), note);
         let of = write(Note::Begun(command)).await?;
-        let message = format!("the holder of this certificate writes at {} for a minute", self.node);
-        write(Note::Ended { of, end: End { outcome: Outcome::Done, message, changes: Vec::new() } }).await?;
+        let message = format!("the holder of this certificate may try at {} for a minute", self.node);
+        write(Note::Ended { of, end: End { outcome: Outcome::Unknown, message, changes: Vec::new() } })
+            .await?;
         entered.insert(by, now);
         Ok(())
     }

@@ -32,7 +32,8 @@ use crate::context::{AdminContext, parse_json, receive};
 use crate::dead_letters::{purge, redrive};
 use crate::guard::{Call, Guard, unknown, words};
 use crate::{
-    activate, event, journal, machine, members, people, resources, sessions, slot_keys, snapshot, zones,
+    activate, event, journal, late_opens, machine, members, people, resources, sessions, slot_keys, snapshot,
+    zones,
 };
 
 struct Refusal(OpError);
@@ -158,6 +159,12 @@ async fn change(
         ("PUT", ["builds", build, "roster"]) => {
             let PushedRoster { roster, signature } = parse_json(body)?;
             local(|| admin.store.put_roster(parse(build)?, roster.as_bytes(), &signature))
+        }
+        ("POST", ["builds", build, "amounts"]) => {
+            let build = parse(build)?;
+            let settler = admin.payments.settler().filter(|settler| settler.build() == build);
+            let settler = settler.context(ErrorKind::Unavailable, "this node does not settle that build")?;
+            json(late_opens::amounts(&settler, &parse_json::<Vec<String>>(body)?)?)
         }
         ("PUT", ["builds", build, "keys"]) => {
             let list = control::decode::<KeyList>("the key list", body);

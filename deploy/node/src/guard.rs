@@ -25,6 +25,7 @@ use axum::http::request::Parts;
 use axum::response::Response;
 use kvsvr::api::{Kv, KvError};
 use parking_lot::Mutex;
+use percent_encoding::percent_decode_str;
 use serde::Deserialize;
 use ticket::control::{EventState, encode};
 use ticket::digest::Digest;
@@ -167,7 +168,10 @@ impl Guard {
         let deed = self.deed(&method, &words, &body).await?;
         caller.check(if deed.is_some() { Treasurer } else { role })?;
         let deed = deed.filter(|_| self.takes_two);
-        let asked: Asked = serde_json::from_slice(&body).unwrap_or_default();
+        let mut asked: Asked = serde_json::from_slice(&body).unwrap_or_default();
+        if let Some(reason) = head.uri.query().and_then(|query| query.strip_prefix("reason=")) {
+            asked.reason = percent_decode_str(reason).decode_utf8_lossy().into_owned();
+        }
         let is_trial = asked.dry_run
             && matches!(words[..], ["event" | "zones" | "drain" | "members", ..] | ["builds", _, "keys", _]);
         let call = Call { method, path, body: Body::from(body.clone()), by: caller.name.clone(), holder };

@@ -189,6 +189,8 @@ async fn a_certificate_names_its_holder_who_is_no_treasurer_once_there_are_two()
     for (who, status) in [("opener", 200), ("settler", 200), ("access", 403), ("treasurer", 403)] {
         let who = format!("certified {who}");
         assert_eq!(scene.send(&who, "GET /v1/builds/b/shares/0", Value::Null).await.0, status, "{who}");
+        let status = if who.ends_with("opener") { 200 } else { 403 };
+        assert_eq!(scene.send(&who, "POST /v1/builds/b/amounts", Value::Null).await.0, status, "{who}");
     }
 }
 
@@ -221,7 +223,10 @@ async fn every_call_that_is_documented_has_a_row_and_a_viewer_changes_nothing() 
         let is_private = call.ends_with("journals/c") || call.ends_with("snapshot");
         let expected = if call.starts_with("GET") && !is_private { 200 } else { 403 };
         // Without certificates nothing tells nodes from people.
-        if call.starts_with("PUT /v1/builds/b/journals") || call.contains("shares") {
+        if call.starts_with("PUT /v1/builds/b/journals")
+            || call.contains("shares")
+            || call.ends_with("amounts")
+        {
             assert_eq!(scene.send("certified viewer", &call, Value::Null).await.0, 403, "{call}");
         } else if call != "GET /v1/people" {
             assert_eq!(scene.send("vic", &call, Value::Null).await.0, expected, "{call}");

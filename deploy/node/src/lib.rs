@@ -15,6 +15,7 @@ mod event;
 mod guard;
 mod journal;
 mod journals;
+mod late_opens;
 pub mod listeners;
 mod machine;
 mod members;

@@ -37,6 +37,7 @@ use world::background::{persist, stop_of};
 use world::metrics::Histogram;
 use world::{Clock, UnixMs};
 
+use crate::late_opens;
 use crate::slot_keys::{Neighbours, SlotLocks};
 use crate::store::TicketStore;
 
@@ -83,6 +84,18 @@ struct Active {
     keys: watch::Sender<Arc<OpenKeyring>>,
     key_list: KeyList,
     locks: SlotLocks,
+}
+
+impl Active {
+    /// Takes back the keys of slots that are over, by the event as it was last seen.
+    fn forget(&mut self, now: UnixMs) {
+        let Some(view) = self.event.borrow().clone() else { return };
+        let fewer = self.locks.close(&self.keys.borrow(), &view.event, now);
+        if let Some(ring) = fewer {
+            self.keys.send_replace(Arc::new(ring));
+            tracing::info!("the keys of slots that are over are forgotten");
+        }
+    }
 }
 
 /// A settler at work, and how to stop it.
@@ -159,6 +172,8 @@ impl Payments {
                         tracing::warn!(%failure, "the payment roles cannot be brought up to date")
                     }
                 }
+                // Also while KvSvr does not answer.
+                active.iter_mut().for_each(|active| active.forget(self.clock.now()));
                 let settles = is_due && !*drained.borrow() && !self.paused.load(Ordering::Relaxed);
                 self.settle(&mut settling, settles);
                 tokio::time::sleep(LOOK_EVERY).await;
@@ -221,7 +236,7 @@ impl Payments {
         let waits_for = match active {
             Some(active) => {
                 self.unlock(active, &record, others).await;
-                (!active.locks.lacking(&record, self.clock.now(), Duration::ZERO).is_empty()).then_some(SHARE)
+                active.locks.waits(&record, self.clock.now()).then_some(SHARE)
             }
             None => Some(SECRETS),
         };
@@ -267,13 +282,8 @@ impl Payments {
         Ok(Active { build: record.build, limits, event, keys, key_list, locks })
     }
 
-    /// Gives opener and settler the keys of the slots that begin; starts them with the first. Takes back what is over.
+    /// Gives opener and settler the keys of the slots that begin; starts them with the first.
     async fn unlock(&self, active: &mut Active, record: &EventRecord, others: &Neighbours) {
-        let fewer = active.locks.close(&active.keys.borrow(), record, self.clock.now());
-        if let Some(ring) = fewer {
-            active.keys.send_replace(Arc::new(ring));
-            tracing::info!("the keys of slots that are over are forgotten");
-        }
         let opened = Box::pin(active.locks.open(others, record, self.clock.now())).await;
         for slot in opened {
             let ring = active.keys.borrow().with_slot(&slot);
@@ -284,7 +294,8 @@ impl Payments {
                 && self.opener.load().is_none()
             {
                 let unsealer = Unsealer::new(seals, &record.event, record.build);
-                let opener = PacketOpener::new(queue(), kv(), unsealer, watches());
+                let late = slot.proofs.is_none().then(|| late_opens::start(others, record.build));
+                let opener = PacketOpener::new(queue(), kv(), unsealer, watches()).asking(late);
                 self.opener.store(Some(Arc::new(opener)));
                 tracing::info!(build = %record.build, "opening packets");
             }

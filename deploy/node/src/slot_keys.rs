@@ -7,7 +7,8 @@
 //! An open needs two zones anyway, and the planner's machine none of this.
 //!
 //! Invariant: a node tells its zone's share of a slot only when the slot has begun or is about to. A node that
-//! opens and does not settle is told it, and keeps the keys, only while tickets of that slot can be opened.
+//! opens and does not settle is told it, and keeps the keys, only while that slot runs; for later opens it asks a
+//! settler (`late_opens`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -18,7 +19,7 @@ use admin::config::Node;
 use admin::connection::Connected;
 use admin::error::{Context, ErrorKind, Result};
 use kvsvr::api::Kv;
-use ticket::control::{EventRecord, SlotWindow};
+use ticket::control::{EventRecord, EventState, SlotWindow};
 use ticket::id::{BuildId, SlotNo};
 use ticket::keys::SlotShare;
 use ticket::keys::slots::{SealedSlots, SlotKeys, ZoneKey};
@@ -30,10 +31,10 @@ use world::{NodeId, UnixMs};
 use crate::journals::keepers;
 use crate::store::TicketStore;
 
-/// Time before a slot at which its shares are told, and for which they are told after it.
-const TOLD_AHEAD: Duration = Duration::from_secs(60);
-/// Time before a slot at which others are asked, whose clocks may differ.
-const ASKED_AHEAD: Duration = Duration::from_secs(50);
+/// Times before a slot at which a node that settles asks for its shares, and at which it is told them: clocks differ.
+const SETTLERS_AHEAD: (Duration, Duration) = (Duration::from_secs(50), Duration::from_secs(60));
+/// The same for a node that only opens. If its keys are late, settlers tell it the amounts.
+const OPENERS_AHEAD: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(2));
 const ANSWERED_WITHIN: Duration = Duration::from_secs(1);
 
 /// Shares as their key texts.
@@ -58,11 +59,9 @@ pub(super) async fn shares(
 }
 
 fn told(event: &EventRecord, key: &ZoneKey, number: u8, settles: bool, now: UnixMs) -> Shares {
-    let lately = UnixMs(now.0.saturating_sub(TOLD_AHEAD.as_millis() as u64));
-    let mut slots = needed(event, false, lately..now.plus(TOLD_AHEAD));
-    if settles {
-        slots.extend(needed(event, true, lately..now.plus(TOLD_AHEAD)));
-    }
+    let until = now.plus(if settles { SETTLERS_AHEAD.1 } else { OPENERS_AHEAD.1 });
+    let mut slots = needed(event, false, now..until);
+    slots.extend(needed(event, settles, now..until));
     let share = |slot| Some((slot, key.share(event.build, slot, number)?.to_text().to_string()));
     slots.into_iter().filter_map(share).collect()
 }
@@ -74,13 +73,12 @@ fn needed(event: &EventRecord, settles: bool, time: Range<UnixMs>) -> BTreeSet<S
     if settles {
         return begun().map(|window| window.slot).collect();
     }
-    let runs = |window: &&SlotWindow| {
-        // Of a closed event all slots count as begun, and it may be opened again.
-        let is_released = event.steering.released.iter().any(|released| released.slot == window.slot);
-        let has_tickets = is_released || window.start_ms <= time.end;
-        has_tickets && event.accepts_opens(time.start) && time.start <= event.tickets_end(window)
-    };
-    let blank = begun().next().and(u16::try_from(event.slots.len()).ok()).map(SlotNo);
+    // Of a closed event all slots count as begun, and it may be opened again.
+    let goes_on = matches!(event.state, EventState::Open | EventState::Paused);
+    let runs = |window: &&SlotWindow| goes_on && window.start_ms <= time.end && time.start < window.end_ms;
+    // It has no data keys, and without it no ticket is read: it comes early.
+    let is_near = |window: &&SlotWindow| event.has_begun(window.slot, time.end.plus(SETTLERS_AHEAD.0));
+    let blank = event.slots.iter().find(is_near).and(u16::try_from(event.slots.len()).ok()).map(SlotNo);
     begun().filter(runs).map(|window| window.slot).chain(blank).collect()
 }
 
@@ -106,8 +104,14 @@ impl SlotLocks {
     }
 
     /// Returns the slots whose keys are needed within `ahead`, and are not here.
-    pub fn lacking(&self, event: &EventRecord, now: UnixMs, ahead: Duration) -> Vec<SlotNo> {
+    fn lacking(&self, event: &EventRecord, now: UnixMs, ahead: Duration) -> Vec<SlotNo> {
         needed(event, self.sealed.settles(), now..now.plus(ahead)).difference(&self.opened).copied().collect()
+    }
+
+    /// Returns true if packets are out whose keys this node should have, and has not.
+    pub fn waits(&self, event: &EventRecord, now: UnixMs) -> bool {
+        let has_begun = event.slots.iter().any(|window| event.has_begun(window.slot, now));
+        has_begun && !self.lacking(event, now, Duration::ZERO).is_empty()
     }
 
     /// Returns the keyring without the keys that are needed no more; `None` if it has none of those.
@@ -115,7 +119,7 @@ impl SlotLocks {
         if self.sealed.settles() {
             return None;
         }
-        let needed = needed(event, false, now..now.plus(ASKED_AHEAD));
+        let needed = needed(event, false, now..now.plus(OPENERS_AHEAD.0));
         let over: Vec<SlotNo> = self.opened.extract_if(.., |slot| !needed.contains(slot)).collect();
         let without =
             |keys: Option<OpenKeyring>, slot| keys.map(|keys| keys.without_slot(&self.sealed, slot));
@@ -124,7 +128,8 @@ impl SlotLocks {
 
     /// Returns the keys of the slots that begin and were not opened yet, as far as another zone answers.
     pub async fn open(&mut self, others: &Neighbours, event: &EventRecord, now: UnixMs) -> Vec<SlotKeys> {
-        let due = self.lacking(event, now, ASKED_AHEAD);
+        let (ahead, _) = if self.sealed.settles() { SETTLERS_AHEAD } else { OPENERS_AHEAD };
+        let due = self.lacking(event, now, ahead);
         if due.is_empty() {
             return Vec::new();
         }
@@ -154,7 +159,6 @@ impl SlotLocks {
 
 #[cfg(test)]
 mod tests {
-    use ticket::control::EventState;
     use ticket::keys::{BuildSecret, KeyList, SealMaster};
     use ticket::open::RecordError;
     use ticket::record::Record;
@@ -181,15 +185,16 @@ mod tests {
                 assert_eq!(told, expected, "at {now}, settles: {settles}");
             }
         };
-        check(&event(), 39_999, &[], &[]);
-        check(&event(), 40_000, &[0, 2], &[0, 2]);
-        check(&event(), 310_000, &[0, 2], &[0, 2]);
-        check(&event(), 310_001, &[0, 2], &[2]);
-        check(&event(), 940_000, &[0, 1, 2], &[1, 2]);
+        check(&event(), 39_999, &[2], &[]);
+        check(&event(), 40_000, &[0, 2], &[]);
+        check(&event(), 97_999, &[0, 2], &[2]);
+        check(&event(), 98_000, &[0, 2], &[0, 2]);
+        check(&event(), 199_999, &[0, 2], &[0, 2]);
+        check(&event(), 200_000, &[0, 2], &[2]);
+        check(&event(), 998_000, &[0, 1, 2], &[1, 2]);
         let closed =
             EventRecord { state: EventState::Closed, opens_until_ms: Some(UnixMs(120_000)), ..event() };
-        check(&closed, 110_000, &[0, 1, 2], &[0, 2]);
-        check(&closed, 180_001, &[0, 1, 2], &[2]);
+        check(&closed, 110_000, &[0, 1, 2], &[2]);
         for number in [0, 3] {
             assert!(
                 told(&event(), &key, number, true, UnixMs(100_000)).is_empty(),
@@ -199,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn an_opener_lacks_the_keys_of_a_slot_from_its_start_and_forgets_them_with_its_last_ticket() {
+    fn an_opener_lacks_the_keys_of_a_slot_from_its_start_and_forgets_them_at_its_end() {
         let (event, secret) = (event(), BuildSecret::from_bytes([1; 32]));
         let sealed =
             secret.seal_slots(event.build, (Some(&SealMaster::from_bytes([2; 32])), None), &[2, 1, 0]);
@@ -211,8 +216,8 @@ mod tests {
             [0, 1]
         );
         let keys = OpenKeyring::new(&secret, event.build, 3, KeyList::all(3));
-        assert!(locks.close(&keys, &event, UnixMs(250_000)).is_none());
-        let keys = locks.close(&keys, &event, UnixMs(250_001)).expect("the first slot is over");
+        assert!(locks.close(&keys, &event, UnixMs(199_999)).is_none());
+        let keys = locks.close(&keys, &event, UnixMs(200_000)).expect("the first slot is over");
         let is_locked = [1, 2, 3].map(|key| {
             let mut record = Record([0; 26]);
             record.0[1] = key;

@@ -115,7 +115,6 @@ pub(super) fn record_code(error: &RecordError) -> Code {
     match error {
         RecordError::Revoked(_) => Code::KeyRevoked,
         RecordError::NotWhitelisted(_) => Code::KeyUnlisted,
-        RecordError::Locked(_) => Code::Unavailable,
         _ => Code::BadTicket,
     }
 }

@@ -118,6 +118,29 @@ async fn revoked_and_unlisted_keys_are_refused_as_soon_as_the_list_changes() {
 }
 
 #[tokio::test]
+async fn an_opener_without_the_data_key_takes_the_amount_from_a_settler() {
+    let (setting, (late, mut asked)) = (Setting::new(), mpsc::channel(1));
+    let locked = OpenKeyring::locked(setting.test.build, KEY_COUNT, KeyList::all(KEY_COUNT));
+    setting.keys.send_replace(Arc::new(locked));
+    let setting = Setting { opener: setting.opener.asking(Some(late)), ..setting };
+    let (ticket, opening) = (setting.test.ticket(1, 5), setting.test.opening(1, 5));
+    for (told, expected) in [
+        (None, Err(Code::Unavailable)),
+        (Some(0), Err(Code::BadTicket)),
+        (Some(AMOUNT_FEN_MAX + 1), Err(Code::Unavailable)),
+        (Some(opening.amount.get()), Ok(false)),
+    ] {
+        let settler = async {
+            let open: LateOpen = asked.recv().await.expect("it asks");
+            told.map(|fen| open.amount.send(Fen::new(fen)))
+        };
+        tokio::join!(setting.check(1, &ticket, NOW, expected), settler);
+    }
+    let deliveries = setting.queue.lease(9, LEASE, Duration::ZERO).await.expect("leased");
+    assert_eq!(deliveries.iter().map(|one| Opening::decode(&one.body)).collect::<Vec<_>>(), [Ok(opening)]);
+}
+
+#[tokio::test]
 async fn a_closed_unknown_stale_or_other_event_opens_nothing() {
     let setting = Setting::new();
     let ticket = setting.test.ticket(1, 0);

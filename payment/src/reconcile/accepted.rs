@@ -7,12 +7,10 @@
 //! Nothing has to stand still for it: a row is written before its opening is acked, and after it was accepted. At rest both
 //! sides are the same.
 //!
-//! Counted are the rows and evidence of all events, as the queue's own counts are of all. Messages that are no openings are
-//! kept by their content, not by their partition: only their sum is compared.
+//! Counted are the rows and evidence of all events, as the queue's own counts are of all.
 //!
-//! Limits: who acks openings and writes down as many unreadable messages is found by their number alone, as with any other
-//! forgeries. Memory grows by a digest of 16 bytes for each `not_claimed` rejection; only who holds the key of proofs can
-//! cause many.
+//! Limits: who acks openings and writes down as much evidence for their partition is found by the number of forgeries alone.
+//! Memory grows by a digest of 16 bytes for each `not_claimed` rejection; only who holds the key of proofs can cause many.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -85,6 +83,11 @@ pub(super) async fn settled(
         }
     })
     .await?;
+    each(kv, keyspace::UNDECODABLE.to_vec(), |_, kept| {
+        let partition = kept.first_chunk().map_or(0, |partition| u32::from_be_bytes(*partition));
+        settled[(partition % count) as usize] += 1;
+    })
+    .await?;
     purged
         .into_iter()
         .for_each(|((packet, user), fen)| auditor.finding(Finding::Purged { packet, user, fen }));
@@ -93,11 +96,9 @@ pub(super) async fn settled(
 
 /// Compares the counts from before and after the rows were read.
 pub(super) fn compare(auditor: &mut Auditor<'_>, before: &[Stats], after: &[Stats], settled: &[u64]) {
-    let lost = before.iter().zip(settled).map(|(stats, settled)| stats.acked.saturating_sub(*settled));
-    let is_explained = lost.sum::<u64>() <= auditor.report.unread_messages;
     for (partition, ((before, after), settled)) in (0..).zip(before.iter().zip(after).zip(settled)) {
         let (least, most, settled) = (before.acked, after.accepted, *settled);
-        if most < settled || (settled < least && !is_explained) {
+        if most < settled || settled < least {
             auditor.finding(Finding::Queue { partition, least, most, settled });
         }
     }

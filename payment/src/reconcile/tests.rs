@@ -274,11 +274,11 @@ async fn forged_and_repeated_messages_are_listed_with_their_reasons() {
     assert_eq!(report.rejections["duplicate"].count, 1);
     assert_eq!(report.unread_messages, 1);
     assert_eq!(report.rejection_list.len(), 2);
-    // The same evidence twice is kept once: then a message is without a trace.
     scene.queue.force(b"junk", b"what is this");
     scene.drain().await;
-    let report = scene.report().await;
-    assert_eq!((report.unread_messages, report.mismatches.get("queue")), (1, Some(&1)));
+    assert_eq!(scene.clean_report("the same junk again").await.unread_messages, 2);
+    crate::purge::write_off(&scene.kv, vec![(0, 99, "never in the queue".into())]).await.expect("kept");
+    assert_eq!(scene.report().await.mismatches.get("queue"), Some(&1));
 }
 
 #[tokio::test(start_paused = true)]
@@ -373,7 +373,9 @@ async fn a_report_without_all_journals_is_not_clean() {
 #[tokio::test(start_paused = true)]
 async fn a_purged_opening_that_has_a_row_counts_once_and_is_owed_to_nobody() {
     let (scene, openings) = Scene::settled(&[(1, 1)]).await;
-    crate::purge::write_off(&scene.kv, vec![openings[0].encode().to_vec().into()]).await.expect("kept");
+    crate::purge::write_off(&scene.kv, vec![(0, 1, openings[0].encode().to_vec().into())])
+        .await
+        .expect("kept");
     assert_eq!(scene.clean_report("only its ack was lost").await.rejections["purged"].count, 1);
 }
 

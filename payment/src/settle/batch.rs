@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering;
 
 use kvsvr::api::KvError;
 use queue::api::{Delivery, NackCause};
+use queue::receipt::Receipt;
 use ticket::id::SlotNo;
 use ticket::opening::Opening;
 use world::event_time::AGREE_WITHIN;
@@ -14,6 +15,7 @@ use super::Settler;
 use super::check::{check, is_issued};
 use super::claims::Claims;
 use crate::books::Command;
+use crate::keyspace;
 use crate::row::{Reason, RowState, StoredError};
 
 /// `Ok` for a message that is settled, or the cause to give it back. It is the message itself if something stored stands
@@ -69,7 +71,11 @@ impl Settler {
         let mut commands = Vec::new();
         for (place, (delivery, judged)) in deliveries.iter().zip(judged).enumerate() {
             let command = match judged {
-                None => Ok(Some(Command::Keep(delivery.body.clone()))),
+                None => {
+                    let partition =
+                        Receipt::from_opaque(&delivery.receipt).map_or(0, |receipt| receipt.partition);
+                    Ok(Some(Command::Keep(keyspace::unread(partition, delivery.seq, &delivery.body))))
+                }
                 // Its data key is not here yet.
                 Some((_, Err(_))) => Ok(None),
                 Some((opening, Ok(reason))) => self.command(&claims, opening, reason),
@@ -102,7 +108,7 @@ impl Settler {
     }
 
     /// Returns true if packets of `slot` may be out by now, whichever clock is right.
-    fn has_begun(&self, slot: SlotNo) -> bool {
+    pub(super) fn has_begun(&self, slot: SlotNo) -> bool {
         let now = self.clock.now().plus(AGREE_WITHIN);
         self.watches.event.borrow().as_ref().is_some_and(|view| view.event.has_begun(slot, now))
     }

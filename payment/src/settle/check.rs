@@ -3,6 +3,7 @@
 //! Invariant: the queue is not trusted to hold only what the opener put there.
 
 use ticket::digest::equal;
+use ticket::money::Fen;
 use ticket::open::{OpenKeyring, RecordError};
 use ticket::opening::Opening;
 use ticket::proof::Proofs;
@@ -35,6 +36,17 @@ pub(super) fn check(
     assert!(packet.id == opening.packet, "the keyring and the record agree on the packet");
     // The plan mints no packet of nothing.
     Ok((packet.amount != opening.amount || packet.amount.is_zero()).then_some(Reason::Altered))
+}
+
+pub(super) fn amount(keys: &OpenKeyring, proofs: &Proofs, opening: &Opening) -> Option<Fen> {
+    if !equal(&proofs.of(opening), &opening.proof) {
+        return Some(Fen::new(0));
+    }
+    match keys.open(opening.slot, &opening.record) {
+        Ok(packet) => Some(packet.amount),
+        Err(RecordError::Locked(_) | RecordError::Revoked(_) | RecordError::NotWhitelisted(_)) => None,
+        Err(_) => Some(Fen::new(0)),
+    }
 }
 
 /// Returns true if an access node issued the opening like this.

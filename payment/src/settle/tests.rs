@@ -62,6 +62,19 @@ async fn an_opening_waits_in_the_queue_until_its_data_key_is_here() {
     assert_eq!(scene.audit(&openings).state(&scene.test, 1), Some(RowState::Pending));
 }
 
+#[tokio::test]
+async fn openers_are_told_the_amounts_of_packets_that_were_issued_and_of_no_others() {
+    let scene = Scene { clock: Arc::new(ManualClock::at(NOW)), ..Scene::new().await };
+    let settler = scene.settler_with(Injector::default(), scene.test.all_keys());
+    let (issued, nothing) = (scene.test.opening(1, 1), Some(Fen::new(0)));
+    assert_eq!(settler.amount_of(&Opening { amount: Fen::new(1), ..issued }), Some(issued.amount));
+    assert_eq!(settler.amount_of(&scene.test.stolen(77, 1)), nothing);
+    assert_eq!(settler.amount_of(&scene.test.opening(1, 20)), None, "its slot has not begun");
+    assert_eq!(settler.amount_of(&Opening { record: scene.test.opening(1, 2).record, ..issued }), nothing);
+    let locked = OpenKeyring::locked(scene.test.build, KEY_COUNT, KeyList::all(KEY_COUNT));
+    assert_eq!(scene.settler_with(Injector::default(), Arc::new(locked)).amount_of(&issued), None);
+}
+
 /// Somebody has all keys of an opener, and the ticket files of the second slot, which has not begun.
 #[tokio::test(start_paused = true)]
 async fn an_openers_keys_pay_nothing_that_no_node_issued() {

@@ -7,6 +7,7 @@
 //!
 //! Not here: cryptography; latency, partitions and holds, which are set on the simulation itself.
 
+use std::collections::BTreeSet;
 use std::future::ready;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -41,9 +42,11 @@ pub(crate) fn sim_net() -> Arc<dyn Net> {
 
 /// Returns the network of a caller who has a certificate of a node with this role alone.
 pub fn sim_net_as(node: &str, role: NodeRole) -> Arc<dyn Net> {
-    let node: NodeId = node.parse().expect("a node's name");
-    let certificate = Subject::Node { zone: node.zone(), node, roles: [role].into() };
-    Arc::new(SimNet { certificate: Some(certificate) })
+    sim_net_of(node.parse().expect("a node's name"), [role].into())
+}
+
+pub(crate) fn sim_net_of(node: NodeId, roles: BTreeSet<NodeRole>) -> Arc<dyn Net> {
+    Arc::new(SimNet { certificate: Some(Subject::Node { zone: node.zone(), node, roles }) })
 }
 
 #[async_trait]

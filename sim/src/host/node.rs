@@ -18,7 +18,7 @@ use world::{GroupId, NodeId};
 use crate::env::backend::EngineBackend;
 use crate::env::clock::SimClock;
 use crate::env::disk::SimDisk;
-use crate::env::net::sim_net;
+use crate::env::net::sim_net_of;
 use crate::env::storage::SimStorage;
 use crate::event::Minted;
 use crate::run_state::RunState;
@@ -175,7 +175,7 @@ impl Site {
         });
         let environment = Environment {
             clock: Arc::new(self.clock.clone()),
-            net: sim_net(),
+            net: sim_net_of(self.id, self.cluster.node(self.id).expect("it is described").roles.clone()),
             tls: None,
             disk: Arc::new(disk.mount()),
             storage: Arc::new(storage),

@@ -2,12 +2,14 @@
 
 use std::convert::Infallible;
 use std::future::pending;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use http::{Method, Request, Response};
+use parking_lot::Mutex;
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, SanType, date_time_ymd};
 use tempfile::TempDir;
-use tokio::io::AsyncWriteExt;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tonic::body::Body;
 
@@ -104,6 +106,42 @@ async fn only_holders_of_a_certificate_of_this_cluster_are_served_and_the_servic
     let elsewhere = "hongbao://party/b/b1?roles=voter";
     ask_by(net(&ours, &ours, "party", elsewhere, 4_000)).await.expect_err("of another cluster");
     ask_by(net(&ours, &ours, CLUSTER, node, 2_000)).await.expect_err("expired");
+}
+
+/// Passes one connection on, notes what the server sends, and flips a bit of that once it `alters`.
+async fn tap(listener: TcpListener, server: String, seen: Arc<Mutex<Vec<u8>>>, alters: Arc<AtomicBool>) {
+    let (mut client, _) = listener.accept().await.expect("a client");
+    let mut server = TcpStream::connect(server).await.expect("it listens");
+    let ((mut asks, mut to_client), (mut answers, mut to_server)) = (client.split(), server.split());
+    let back = async {
+        let mut bytes = [0; 4_096];
+        while let Ok(length @ 1..) = answers.read(&mut bytes).await {
+            seen.lock().extend(&bytes[..length]);
+            // Before the 16 bytes of a tag and the one that names the record's kind.
+            bytes[length.saturating_sub(18)] ^= u8::from(alters.load(Ordering::SeqCst));
+            to_client.write_all(&bytes[..length]).await?;
+        }
+        io::Result::Ok(())
+    };
+    let _ = tokio::join!(tokio::io::copy(&mut asks, &mut to_server), back);
+}
+
+#[tokio::test]
+async fn who_sits_between_two_zones_reads_nothing_and_what_he_alters_is_not_believed() {
+    let (ours, dir) = (Authority::new("ours"), tempfile::tempdir().expect("tempdir"));
+    ours.issue(&dir, "a1", "hongbao://gala/a/a1?roles=voter", 4_000);
+    let tls = load(&dir, "a1", CLUSTER, false).expect("sound files");
+    let server = start(Security::Members(tls), Limits::for_programs("test")).await;
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+    let net = net(&ours, &ours, CLUSTER, "hongbao://gala/people/annabel?role=viewer", 4_000);
+    let mut client = HttpClient::new(net, &listener.local_addr().expect("its address").to_string());
+    let (seen, alters) = (Arc::default(), Arc::default());
+    tokio::spawn(tap(listener, server, Arc::clone(&seen), Arc::clone(&alters)));
+    assert_eq!(ask(&mut client).await.expect("served"), "annabel (viewer)");
+    let seen = String::from_utf8_lossy(&seen.lock()).into_owned();
+    assert!(100 < seen.len() && !seen.contains("annabel") && !seen.contains("HTTP"), "{seen:?}");
+    alters.store(true, Ordering::SeqCst);
+    ask(&mut client).await.expect_err("an altered answer");
 }
 
 #[tokio::test]

@@ -90,6 +90,19 @@ impl Target {
 }
 
 #[derive(Debug, Args)]
+pub struct Why {
+    /// Reason for the command; stands in the journal
+    #[arg(long)]
+    reason: Option<String>,
+}
+
+impl Why {
+    pub fn give(&self, connected: Connected) -> Connected {
+        connected.because(self.reason.as_deref())
+    }
+}
+
+#[derive(Debug, Args)]
 pub struct Place {
     #[command(flatten)]
     target: Target,

@@ -22,7 +22,7 @@ use ticket::manifest::{Manifest, Roster};
 use world::disk::RealDisk;
 use world::{NodeId, ZoneId};
 
-use super::connection::{Place, Target};
+use super::connection::{Place, Target, Why};
 use super::event::{self, Change, Consent, duration, in_ms};
 use crate::instant;
 use crate::output::{Format, grouped, print, table, yuan};
@@ -40,7 +40,12 @@ pub enum DeployCommand {
     },
     /// Bring every file to its home node and to the other zones, verify it there, and load the instant
     /// amounts
-    Push(Place),
+    Push {
+        #[command(flatten)]
+        place: Place,
+        #[command(flatten)]
+        why: Why,
+    },
     /// Make the build the active event, after everything was checked
     Activate {
         #[command(flatten)]
@@ -52,6 +57,8 @@ pub enum DeployCommand {
         accept: Vec<Accept>,
         #[command(flatten)]
         consent: Consent,
+        #[command(flatten)]
+        why: Why,
     },
     /// Issue nothing more; what was issued can still be opened for a while
     Close {
@@ -116,16 +123,17 @@ impl Times {
 pub async fn run(command: DeployCommand, format: Format) -> Result<()> {
     match command {
         DeployCommand::Keys { place, node } => install_keys(&place, node, format),
-        DeployCommand::Push(place) => {
+        DeployCommand::Push { place, why } => {
             let (connected, build) = place.open()?;
+            let connected = why.give(connected);
             let pushed = build.push(&connected).await?;
             show_copies(&build.roster, &pushed, format)?;
             instant::load(&Money::connect(&connected, &build).await?, &build).await.map(drop)
         }
-        DeployCommand::Activate { place, times, accept, consent } => {
+        DeployCommand::Activate { place, times, accept, consent, why } => {
             let (connected, build) = place.open()?;
             let accept = accept.into_iter().collect();
-            activate(&connected, &build, times, &accept, &consent, format).await
+            activate(&why.give(connected), &build, times, &accept, &consent, format).await
         }
         DeployCommand::Close { change, grace } => {
             event::run(change, Step::Close { grace_ms: grace.map(in_ms) }, format).await

@@ -24,7 +24,7 @@ use ticket::money::Fen;
 use ticket::sign::{Signature, SigningKey, VerifyingKey};
 use world::disk::{Disk, RealDisk};
 
-use super::connection::Place;
+use super::connection::{Place, Why};
 use super::event::Consent;
 use crate::output::{Format, grouped, print, table, yuan};
 
@@ -46,8 +46,8 @@ pub enum ReconcileCommand {
         /// Go on in spite of findings of this kind; the report says so
         #[arg(long, value_name = "KIND", requires = "reason", value_parser = kinds())]
         accept: Vec<String>,
-        /// Reason to accept them
-        #[arg(long, requires = "accept", value_parser = NonEmptyStringValueParser::new())]
+        /// Reason to credit, or to accept findings; stands in the journal
+        #[arg(long, value_parser = NonEmptyStringValueParser::new())]
         reason: Option<String>,
         /// Write the signed report to this file (and its signature beside it)
         #[arg(long)]
@@ -104,7 +104,7 @@ pub async fn reconcile(command: ReconcileCommand, format: Format) -> Result<()> 
         credited_now = Some(credit_pending(&money, &connected, &mut report, why).await?);
     }
     let open = objection(&report, &accept);
-    report.accepted = reason.map(|reason| Accepted { kinds: accept, reason });
+    report.accepted = reason.filter(|_| !accept.is_empty()).map(|reason| Accepted { kinds: accept, reason });
     if let Some(file) = file {
         let key = SigningKey::load(&RealDisk, &build.path.join("keys/sign.key"));
         let key = key.context(ErrorKind::Denied, "reading sign.key")?;
@@ -241,6 +241,8 @@ pub enum RefundCommand {
         place: Place,
         #[command(flatten)]
         consent: Consent,
+        #[command(flatten)]
+        why: Why,
     },
     /// Show what each sponsor funded, what users were credited, and what went back
     Show(Place),
@@ -251,9 +253,10 @@ pub async fn refund(command: RefundCommand, format: Format) -> Result<()> {
     let (RefundCommand::Run { place, .. } | RefundCommand::Show(place)) = &command;
     let (connected, build) = place.open()?;
     let money = Money::connect(&connected, &build).await?;
-    let RefundCommand::Run { consent, .. } = command else {
+    let RefundCommand::Run { consent, why, .. } = command else {
         return print(format, &money.statement().await?, show_statement);
     };
+    let connected = why.give(connected);
     let event = money.active_event().await?;
     let preview = async {
         let Outlook { fen, packets, batches } = money.outlook().await?;

@@ -20,7 +20,7 @@ use world::disk::{Disk, RealDisk};
 use world::subject::PersonRole;
 use world::{rng, wrap};
 
-use super::connection::Target;
+use super::connection::{Target, Why};
 use super::event::standing;
 use crate::output::{Format, confirm, print, table};
 
@@ -48,6 +48,8 @@ pub(super) enum PersonCommand {
         days: u32,
         #[command(flatten)]
         target: Target,
+        #[command(flatten)]
+        why: Why,
     },
     /// Let a person's token expire now
     Revoke {
@@ -55,6 +57,8 @@ pub(super) enum PersonCommand {
         name: String,
         #[command(flatten)]
         target: Target,
+        #[command(flatten)]
+        why: Why,
     },
 }
 
@@ -64,6 +68,8 @@ pub(super) struct Approve {
     id: String,
     #[command(flatten)]
     target: Target,
+    #[command(flatten)]
+    why: Why,
     /// Do not ask
     #[arg(long)]
     yes: bool,
@@ -92,11 +98,11 @@ pub(super) async fn run(command: PersonCommand, format: Format) -> Result<()> {
             let digest = Digest::of(token.as_bytes());
             print(format, &json!({ "digest": digest }), |_| digest.to_string())
         }
-        PersonCommand::Add { name, role, digest, days, target } => {
-            put(&target.connect()?, PersonRequest { name, role, token: digest, days }, format).await
+        PersonCommand::Add { name, role, digest, days, target, why } => {
+            put(&why.give(target.connect()?), PersonRequest { name, role, token: digest, days }, format).await
         }
-        PersonCommand::Revoke { name, target } => {
-            let connected = target.connect()?;
+        PersonCommand::Revoke { name, target, why } => {
+            let connected = why.give(target.connect()?);
             let person = people(&connected).await?.remove(&name);
             let Person { role, token, .. } =
                 person.context(ErrorKind::NotFound, format_args!("nobody is called {name}"))?;
@@ -134,8 +140,8 @@ pub(super) async fn approvals(target: &Target, format: Format) -> Result<()> {
 }
 
 /// Agrees to another treasurer's request. Exit code 3 when there is none, 5 for one's own.
-pub(super) async fn approve(Approve { id, target, yes }: Approve, format: Format) -> Result<()> {
-    let connected = target.connect()?;
+pub(super) async fn approve(Approve { id, target, why, yes }: Approve, format: Format) -> Result<()> {
+    let connected = why.give(target.connect()?);
     if !yes {
         let mut asked: BTreeMap<String, Approval> = connected.get("/v1/approvals").await?;
         let asked = asked.remove(&id);

@@ -21,7 +21,7 @@ use serde_json::{Value, json};
 use ticket::opening::Opening;
 use world::UnixMs;
 
-use super::connection::Target;
+use super::connection::{Target, Why};
 use crate::output::{Format, columns, confirm, grouped, print, table};
 
 #[derive(Debug, Subcommand)]
@@ -33,7 +33,12 @@ pub enum QueueCommand {
     /// Deliver all dead letters again
     ///
     /// Look at their reasons first (`queue peek --dead`): what is not mended kills them again.
-    Redrive(Target),
+    Redrive {
+        #[command(flatten)]
+        target: Target,
+        #[command(flatten)]
+        why: Why,
+    },
     /// Give dead letters up for good, so that the event can be refunded: their users are never paid
     ///
     /// It takes two treasurers. The books keep each letter, and every report of the event names it. At most 200 of a
@@ -80,8 +85,8 @@ pub async fn run(command: QueueCommand, format: Format) -> Result<()> {
             let time = |at_ms| format.time(UnixMs(at_ms), &timezone);
             print(format, &peek(&queue, &args, time).await?, show_messages)
         }
-        QueueCommand::Redrive(target) => {
-            let connected = target.connect()?;
+        QueueCommand::Redrive { target, why } => {
+            let connected = why.give(target.connect()?);
             let answer = connected.call_any(|_| false, Method::POST, "/v1/queue/redrive", Bytes::new()).await;
             let redriven: u64 = answer.map_err(|error: OpError| error.if_unknown(CURE))?;
             let sentence = format!("{} dead letters are delivered again", grouped(redriven));

@@ -16,7 +16,7 @@ use serde_json::json;
 use ticket::control::FORMAT;
 use ticket::resources::ResourceManifest;
 
-use super::connection::Target;
+use super::connection::{Target, Why};
 use super::event::{duration, in_ms};
 use crate::cluster_dir::ClusterDir;
 use crate::output::{Format, grouped, print, table};
@@ -46,6 +46,8 @@ pub(super) enum ResourceCommand {
         key: Option<PathBuf>,
         #[command(flatten)]
         target: Target,
+        #[command(flatten)]
+        why: Why,
     },
     /// Show the versions, who gets them, and which nodes have them
     Status(Target),
@@ -64,6 +66,8 @@ pub(super) enum ResourceCommand {
         node_mbit: Option<u64>,
         #[command(flatten)]
         target: Target,
+        #[command(flatten)]
+        why: Why,
     },
     /// Have all nodes read all files again. Exit code 8 when one lacks any, or does not answer
     Verify(Target),
@@ -73,11 +77,12 @@ pub(super) enum ResourceCommand {
 /// fewer than two zones have all files.
 pub(super) async fn run(command: ResourceCommand, format: Format) -> Result<()> {
     match command {
-        ResourceCommand::Publish { folder, version, wifi_only, min_app_version, key, target } => {
+        ResourceCommand::Publish { folder, version, wifi_only, min_app_version, key, target, why } => {
             let key = target.signing_key(key, ClusterDir::resource_key_file)?;
             let files = Vec::new();
             let manifest = ResourceManifest { format: FORMAT, version, wifi_only, min_app_version, files };
-            let published = ResourceDir::load(&folder, manifest, &key)?.publish(&target.connect()?).await?;
+            let published =
+                ResourceDir::load(&folder, manifest, &key)?.publish(&why.give(target.connect()?)).await?;
             for (node, reason) in &published.lacking {
                 eprintln!("hongbao: {node} may lack files: {reason}; repeat the command when it is back");
             }
@@ -88,8 +93,8 @@ pub(super) async fn run(command: ResourceCommand, format: Format) -> Result<()> 
                 format!("version {version}: {files} files with {bytes} bytes on {nodes} nodes; {next}")
             })
         }
-        ResourceCommand::Rollout { version, percent, spread, node_mbit, target } => {
-            let connected = target.connect()?;
+        ResourceCommand::Rollout { version, percent, spread, node_mbit, target, why } => {
+            let connected = why.give(target.connect()?);
             let seen: ResourcesReport = connected.get("/v1/resources").await?;
             let (spread_ms, node_bytes_per_s) = (spread.map(in_ms), node_mbit.map(|mbit| mbit * MBIT_BYTES));
             let step = RolloutStep { version, percent, spread_ms, node_bytes_per_s };

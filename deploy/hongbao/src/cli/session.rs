@@ -17,10 +17,13 @@ use ticket::sign::VerifyingKey;
 use ticket::token::token_tag;
 use world::disk::RealDisk;
 
-use super::connection::Target;
+use super::connection::{Target, Why};
 use crate::output::{Format, confirm, print, table};
 
-#[derive(Debug, Subcommand)]
+// It holds users' tokens.
+world::hidden!(SessionCommand);
+
+#[derive(Subcommand)]
 pub(super) enum SessionCommand {
     /// Keys that vouch for sessions
     #[command(subcommand)]
@@ -67,9 +70,17 @@ pub(super) enum KeysCommand {
 pub(super) struct Operation {
     #[command(flatten)]
     target: Target,
+    #[command(flatten)]
+    why: Why,
     /// Do not ask
     #[arg(long)]
     yes: bool,
+}
+
+impl Operation {
+    fn connect(&self) -> Result<Connected> {
+        Ok(self.why.give(self.target.connect()?))
+    }
 }
 
 /// Exit code 3 when there is no such key, 4 when its name or the key itself is taken, 7 when it is the last one.
@@ -81,14 +92,14 @@ pub(super) async fn run(command: SessionCommand, format: Format) -> Result<()> {
         }
         SessionCommand::Keys(KeysCommand::Add { id, file, issuer, operation }) => {
             let key = VerifyingKey::load(&RealDisk, &file).context(ErrorKind::Invalid, "reading the key")?;
-            let connected = operation.target.connect()?;
+            let connected = operation.connect()?;
             let SessionsReport { revision, .. } = current(&connected).await?;
             let question = format!("the holder of the private half of {id} will be able to act as any user");
             let request = SessionsRequest::Add { id, key: SessionKey { key, issuer }, revision };
             change(&connected, operation.yes, (&question, "add"), &request, format).await
         }
         SessionCommand::Keys(KeysCommand::Retire { id, operation }) => {
-            let connected = operation.target.connect()?;
+            let connected = operation.connect()?;
             let keys = current(&connected).await?.record.keys;
             ErrorKind::NotFound.unless(keys.contains_key(&id), || {
                 let known: Vec<&str> = keys.keys().map(String::as_str).collect();
@@ -102,7 +113,7 @@ pub(super) async fn run(command: SessionCommand, format: Format) -> Result<()> {
             let question = format!("{} users and {} tokens will be logged out", users.len(), tokens.len());
             let tokens = tokens.iter().map(|token| token_tag(without_countersignature(token))).collect();
             let request = SessionsRequest::Revoke { users: users.into_iter().map(UserId).collect(), tokens };
-            change(&operation.target.connect()?, operation.yes, (&question, "revoke"), &request, format).await
+            change(&operation.connect()?, operation.yes, (&question, "revoke"), &request, format).await
         }
     }
 }

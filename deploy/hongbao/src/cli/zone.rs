@@ -124,6 +124,9 @@ pub struct Drain {
     /// Only say what would move
     #[arg(long)]
     dry_run: bool,
+    /// Taken as by `zone failover`, for scripts: this command does not ask
+    #[arg(long = "yes")]
+    _yes: bool,
 }
 
 /// Exit code 3 when there is no such zone, 6 when one of its nodes cannot be reached or a group cannot move,

@@ -5,11 +5,12 @@
 //! - With an opener's keys: enqueues packets of the plan that nodes issue to others, in a stranger's name, and in the
 //!   winner's own before the winner does. Only the proof of issue is wrong.
 //! - With receipts that a settler has let slip: acks its openings, as an opener and as another settler.
+//! - With a treasurer's certificate: closes the books of a batch by a refund, under an end of the event that he has forged.
 //! - In runs with `openings-taken`: takes the openings of others from the queue and acks them.
 //!
 //! Invariant: a forged packet is recorded before it is sent.
 //!
-//! Not here: the consequences. The first two must have none (I4 to I6, `hongbao::demo::judge`), the third is refused
+//! Not here: the consequences. The first two must have none (I4 to I6, `hongbao::demo::judge`), the next two are refused
 //! (I11), and reconcile finds the last.
 
 use std::time::Duration;
@@ -18,12 +19,13 @@ use access::records::slot_claims;
 use admin::clients;
 use admin::distribute::BuildDir;
 use admin::error::{Context, ErrorKind, OpError};
+use kvsvr::api::KvError;
 use payment::limits::Limits;
 use queue::api::{NackCause, Queue, QueueError};
 use queue::client::QueueClient;
 use rand::RngExt;
 use ticket::claims::Owned;
-use ticket::control::ClaimPlace;
+use ticket::control::{ClaimPlace, EventRecord, EventState, encode};
 use ticket::file::TicketFile;
 use ticket::id::{FileNo, KeyId, SlotNo, UserId};
 use ticket::keys::{BuildSecret, KeyList, ProofMaster};
@@ -50,6 +52,8 @@ const USERS_FROM: u64 = 1_000_000;
 const THIEVES_AFTER: u64 = 1_000;
 /// First serial of forged packets; no planner assigns it.
 const SERIALS_FROM: u64 = 1 << 40;
+/// Key among the few that treasurers may write.
+const FORGED_KEY: &str = "hongbao/instant/forged";
 const AGAIN_AFTER: Duration = Duration::from_millis(500);
 const TRIES: u32 = 60;
 const TAKEN_AT_ONCE: usize = 8;
@@ -86,6 +90,7 @@ pub async fn run(tools: &Tools, build: &BuildDir) -> Result<(), OpError> {
         let squatter = steal(build, Opening { user: UserId(user), slot, file, index, node, ..forged })?;
         enqueue((tools, &queue), &squatter, "ids-of-winners-taken").await;
         ack_for_another(tools).await?;
+        forge_the_end(tools, build).await;
     }
     Ok(())
 }
@@ -136,6 +141,32 @@ async fn ack_for_another(tools: &Tools) -> Result<(), OpError> {
     // If this fails the lease runs out.
     let _ = holder.nack(leased.receipt, Duration::ZERO, NackCause::Outage, "lent").await;
     Ok(())
+}
+
+/// Sends a refund, after which nothing of its batch would be paid, with a witness that says that the event has ended.
+async fn forge_the_end(tools: &Tools, build: &BuildDir) {
+    let Some(event) = tools.shared.event.lock().clone() else { return };
+    let ended = encode(&EventRecord { state: EventState::Ended, ..event });
+    if tools.kv.put(FORGED_KEY.as_bytes(), &ended).await.is_err() {
+        return;
+    }
+    // Command 6 of the books.
+    let refund =
+        [&[6][..], &build.manifest.build.tag(), &build.manifest.batches[0].batch.0.to_be_bytes()].concat();
+    for witness in [None, Some(FORGED_KEY)] {
+        let call =
+            HostileCall { what: format!("a refund with the witness {witness:?}"), breaks_a_rule: true };
+        let id = tools.shared.evidence().hostile.invoke(tools.shared.moment(), 2, None, call);
+        let outcome = match tools.kv.execute(vec![(0, refund.clone().into())], witness).await.remove(0) {
+            Ok(_) => Outcome::Done(()),
+            Err(KvError::Refused(why)) => {
+                tools.shared.happened("forged-ends-refused");
+                Outcome::Refused(why)
+            }
+            Err(_) => Outcome::Unknown,
+        };
+        tools.shared.evidence().hostile.finish(tools.shared.moment(), id, outcome);
+    }
 }
 
 /// Takes openings from the queue and acks them, so that nobody settles them.
