@@ -4,7 +4,7 @@
 //!
 //! Invariant: every byte follows from the seed; nothing of the temporary directory's name is left.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -22,6 +22,7 @@ use ticket::sign::SigningKey;
 use world::clock::ManualClock;
 use world::disk::{Disk, RealDisk};
 use world::rng::Seed;
+use world::subject::NodeRole;
 use world::{NodeId, UnixMs};
 
 use crate::env::disk::SimDisk;
@@ -40,6 +41,8 @@ pub(crate) type Tree = Vec<(PathBuf, Vec<u8>)>;
 
 /// Minted event: files in memory, by their path below a folder without a name.
 pub struct Minted {
+    /// Roles for which each node has secrets and a certificate.
+    pub(crate) roles: BTreeMap<NodeId, BTreeSet<NodeRole>>,
     pub build: Tree,
     secrets: BTreeMap<NodeId, Tree>,
     pub history_key: Tree,
@@ -85,7 +88,8 @@ impl Minted {
         let history_key = HEXLOWER.encode(&chance.random::<[u8; 32]>()).into_bytes();
         let history_key = vec![(PathBuf::from(HISTORY_KEY), history_key)];
         let session_key = SigningKey::from_bytes(chance.random());
-        Ok(Minted { build: read_tree(&at("build"))?, secrets, history_key, session_key })
+        let roles = nodes.iter().map(|node| (*node, knobs.roles(*node))).collect();
+        Ok(Minted { roles, build: read_tree(&at("build"))?, secrets, history_key, session_key })
     }
 
     /// Returns a file of the build by its path in the build's folder.

@@ -125,7 +125,8 @@ pub struct Knobs {
     pub linked: bool,
     /// Size of pages that is small enough for the ranges of a run to have some.
     pub page_bytes: Option<usize>,
-    /// True if the nodes of zone c do not settle: they open packets of slots that are over with the others' help.
+    /// True if the node of zone c has no secrets and no certificate to settle: it opens packets of slots that are over with the
+    /// others' help. The cluster's file still names the role, since every zone needs it.
     pub c_only_opens: bool,
 }
 

@@ -10,7 +10,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use admin::clients;
 use admin::config::{CONTROL_GROUP, QUEUE_GROUPS_FROM, SYSTEM_GROUP};
-use admin::config::{Cluster, Kv as KvShape, Listeners, Node, Queue as QueueShape};
+use admin::config::{Cluster, Kv as KvShape, Listeners, Node, Queue as QueueShape, all_roles};
 use admin::connection::Connected;
 use admin::distribute::BuildDir;
 use admin::error::{Context, ErrorKind, OpError};
@@ -172,7 +172,7 @@ fn simulation(seed: u64, knobs: &Knobs) -> turmoil::Sim<'static> {
 fn cluster(knobs: &Knobs, nodes: &[NodeId], minted: &Minted) -> Cluster {
     let node = |id: &NodeId| Node {
         id: *id,
-        roles: knobs.roles(*id),
+        roles: all_roles(),
         data_dir: PathBuf::from(DATA_DIR),
         listen: None,
         raft: format!("{id}:7005"),

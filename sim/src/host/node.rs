@@ -175,7 +175,7 @@ impl Site {
         });
         let environment = Environment {
             clock: Arc::new(self.clock.clone()),
-            net: sim_net_of(self.id, self.cluster.node(self.id).expect("it is described").roles.clone()),
+            net: sim_net_of(self.id, self.secrets[0].roles[&self.id].clone()),
             tls: None,
             disk: Arc::new(disk.mount()),
             storage: Arc::new(storage),
