@@ -148,6 +148,7 @@ fn check_credit(office: &Office, credit: &str) {
     );
     office.approve("bob", &refused);
     office.types("ada", &format!("{credit} --reason payday")).says(0, &["1 pending packets credited"]);
+    office.types("ada", &format!("queue redrive --reason {}", "y".repeat(501))).says(2, &["at most 500"]);
     office.types("ada", "queue redrive --reason 修好/100%").expect(0);
     office.types("eve", "audit tail").says(0, &["payday", "修好/100%"]);
     office.types("eve", "audit search credited").says(0, &["-> 0.00 yuan"]);

@@ -68,12 +68,21 @@ pub fn table<R: IntoIterator<Item: ToString>>(heads: &[&str], rows: impl IntoIte
     table.set_header(heads);
     for row in rows {
         table.add_row(row.into_iter().map(|cell| {
-            let text = cell.to_string();
+            let text = printable(&cell.to_string());
             let alignment = if is_number(&text) { CellAlignment::Right } else { CellAlignment::Left };
             Cell::new(text).set_alignment(alignment)
         }));
     }
     table.to_string()
+}
+
+/// Spells out what would steer a terminal: who gives a reason must not rewrite the screen of who reads the journal.
+pub fn printable(text: &str) -> String {
+    let spell = |sign: char| match sign.is_control() && sign != '\n' {
+        true => sign.escape_default().to_string(),
+        false => sign.to_string(),
+    };
+    text.chars().map(spell).collect()
 }
 
 /// Lays a list of objects out below the names of their fields: `head=field` where people need another name. Fen are shown
@@ -146,6 +155,12 @@ mod tests {
         assert_eq!(yuan(5), "0.05");
         assert!(["7", "-1", "1,508.00", "12 ms"].into_iter().all(is_number));
         assert!(!["", "-", "a1", "2016-02-07", "3 users complained"].into_iter().any(is_number));
+    }
+
+    #[test]
+    fn no_cell_steers_the_terminal() {
+        let shown = table(&["reason"], [["red \x1b[31m\r"]]);
+        assert!(shown.contains(r"red \u{1b}[31m\r") && !shown.contains(['\x1b', '\r']), "{shown}");
     }
 
     #[test]

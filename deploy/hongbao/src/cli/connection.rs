@@ -18,6 +18,8 @@ use crate::cluster_dir::ClusterDir;
 pub(crate) const DIR_VARIABLE: &str = "HONGBAO_DIR";
 const CLUSTER_VARIABLE: &str = "HONGBAO_CLUSTER";
 const TOKEN_VARIABLE: &str = "HONGBAO_TOKEN_FILE";
+/// Length of a reason that fits the head of a request, whatever its characters.
+const REASON_CHARS_MAX: usize = 500;
 
 #[derive(Clone, Debug, Args)]
 pub struct Target {
@@ -92,8 +94,13 @@ impl Target {
 #[derive(Debug, Args)]
 pub struct Why {
     /// Reason for the command; stands in the journal
-    #[arg(long)]
+    #[arg(long, value_parser = reason)]
     reason: Option<String>,
+}
+
+fn reason(text: &str) -> Result<String, String> {
+    let is_short = text.chars().count() <= REASON_CHARS_MAX;
+    is_short.then(|| text.to_owned()).ok_or_else(|| format!("write at most {REASON_CHARS_MAX} characters"))
 }
 
 impl Why {

@@ -22,7 +22,7 @@ use world::{rng, wrap};
 
 use super::connection::{Target, Why};
 use super::event::standing;
-use crate::output::{Format, confirm, print, table};
+use crate::output::{Format, confirm, print, printable, table};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum PersonCommand {
@@ -147,7 +147,7 @@ pub(super) async fn approve(Approve { id, target, why, yes }: Approve, format: F
         let asked = asked.remove(&id);
         let Approval { deed, asked_by, .. } =
             asked.context(ErrorKind::NotFound, format_args!("nobody asks for approval {id}"))?;
-        eprintln!("{asked_by} is about to {deed}");
+        eprintln!("{asked_by} is about to {}", printable(&deed));
         if let Ok((event, _)) = admin::event::active(&connected).await {
             eprintln!("{}", standing(&connected, &event).await?);
         }
