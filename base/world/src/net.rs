@@ -155,6 +155,10 @@ impl AsyncWrite for Connection {
         cx: &mut Context<'_>,
         slices: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
+        // TLS writes each record like this, and `send` is a cheaper system call than `writev`.
+        if let [only] = slices {
+            return self.poll_write(cx, only);
+        }
         self.check_peer()?;
         Pin::new(&mut *self.inner).poll_write_vectored(cx, slices)
     }

@@ -27,7 +27,7 @@ use async_trait::async_trait;
 use parking_lot::{Mutex, RwLock};
 use rustls::client::Resumption;
 use rustls::crypto::CryptoProvider;
-use rustls::crypto::ring::kx_group;
+use rustls::crypto::ring::{cipher_suite, kx_group};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::server::danger::ClientCertVerifier;
@@ -434,7 +434,13 @@ impl Files {
 fn provider() -> Arc<CryptoProvider> {
     // Servers of rustls 0.23.49 prefer P-384 to what the client has ready: one more round trip, and 3 ms of a processor.
     let kx_groups = vec![kx_group::X25519, kx_group::SECP256R1];
-    Arc::new(CryptoProvider { kx_groups, ..rustls::crypto::ring::default_provider() })
+    // In the order of browsers. X25519 is no stronger than AES-128, which has ten rounds instead of fourteen.
+    let cipher_suites = vec![
+        cipher_suite::TLS13_AES_128_GCM_SHA256,
+        cipher_suite::TLS13_AES_256_GCM_SHA384,
+        cipher_suite::TLS13_CHACHA20_POLY1305_SHA256,
+    ];
+    Arc::new(CryptoProvider { kx_groups, cipher_suites, ..rustls::crypto::ring::default_provider() })
 }
 
 fn wrong(path: &Path, error: &dyn fmt::Display) -> io::Error {
