@@ -16,7 +16,7 @@ x-node: &node
     dockerfile_inline: |
       FROM debian:13-slim
       COPY hongbao.deb /
-      RUN apt-get update && apt-get install -y /hongbao.deb && rm -r /hongbao.deb /var/lib/apt/lists/*
+      RUN apt-get update && apt-get install -y /hongbao.deb && rm -r /hongbao.deb /etc/hongbao /var/lib/apt/lists/*
   # Root unpacks the bundle for the user hongbao, as which the node runs.
   command:
     - sh

@@ -24,7 +24,7 @@ Package: hongbao
 Version: $version$commit
 Architecture: $(dpkg --print-architecture)
 Maintainer: hongbao <root@localhost>
-Depends: libc6 (>= ${libc%%-*}), libstdc++6, libgcc-s1, passwd
+Depends: libc6 (>= ${libc%%-*}), libstdc++6, libgcc-s1, passwd, age
 Section: net
 Priority: optional
 Description: red packets for a crowd, through the loss of any one zone

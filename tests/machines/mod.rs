@@ -90,6 +90,9 @@ fn the_readme_leads_from_three_bare_machines_to_a_running_event() {
     let (status, opened) = ask("c1", "open", &json!({ "ticket": ticket }).to_string());
     assert_eq!(status, 200, "{opened}");
 
+    let doctor = operate(&dir, "doctor").out;
+    assert!(doctor.contains("no node has a key as it is"), "{doctor}");
+
     // Out of habit, with HONGBAO_DIR set.
     operate(&dir, "dev up").says(7, &["systemctl start hongbao@a1"]);
 }
