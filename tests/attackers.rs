@@ -278,6 +278,14 @@ async fn the_books_are_written_without_a_command() {
         let ops = vec![DataOp::Put { key, value: Bytes::from_static(b"refunded") }];
         refused(intruder.kv.write(vec![Unit { partition, ops }]).await.remove(0));
     }
+    // Nor does a control node end an event that is open.
+    let (kv, node) = (scene.intruder(NodeRole::Control).kv, "b2".parse().expect("a node"));
+    let mut event = access::records::event(&kv).await.expect("nodes read it").expect("it is active");
+    event.record.state = ticket::control::EventState::Ended;
+    event.record.steering.version += 1;
+    refused(kv.put(EVENT_KEY.as_bytes(), &encode(&event.record)).await);
+    let end = (access::lifecycle::Change::End, UnixMs(u64::MAX));
+    refused(access::records::change_event(&kv, node, end, Some(event.revision), &event.record).await);
     scene.users_get_what_they_won(&[]);
 }
 
@@ -386,7 +394,8 @@ async fn steal_as_a_settler(scene: &Scene) {
     let group = data_group(&large.packet.to_bytes(), settler.kv.data_groups());
     // Command 1 of the books (payment/src/books/command.rs), with no reason against it.
     let settle = [&[1u8, 0][..], &large.encode()[..]].concat();
-    settler.kv.execute(vec![(group, settle.into())], None).await.remove(0).expect("he may");
+    let keys = ticket::control::key_list_key(scene.plan.dir.manifest.build);
+    settler.kv.execute(vec![(group, settle.into())], Some(&keys)).await.remove(0).expect("he may");
     let credit = vec![(group, Bytes::from_static(b"\x03\x00"))];
     let refusal = settler.kv.execute(credit, None).await.remove(0).expect_err("treasurers credit");
     assert!(refusal.to_string().contains("books/finish is for people"), "{refusal}");

@@ -11,7 +11,7 @@ use tests::{Background, DevCluster, eventually, run, within};
 
 /// Has the only opening that waits fail until it is a dead letter.
 #[tokio::main(flavor = "current_thread")]
-async fn bury(cluster: &DevCluster) {
+pub async fn bury(cluster: &DevCluster) {
     let described = Cluster::load(&Path::new(cluster.dir()).join("cluster.toml")).expect("a cluster");
     let settler = clients::queue(&described, &described.net_of("a1").expect("certificates"), None);
     let (settler, second) = (settler.expect("addresses"), Duration::from_secs(1));
@@ -40,7 +40,8 @@ fn a_refund_waits_for_dead_letters_until_they_are_paid_or_given_up_and_no_report
     cluster.run("queue purge --reason rot").says(2, &["for 1 packets"]);
     cluster.run("queue purge --reason rot --yes").says(0, &["1 dead letters are purged"]);
     cluster.run("queue purge --reason rot --yes").says(0, &["0 dead letters"]);
-    cluster.run("audit search purge rot").says(0, &["dead -> purged"]);
+    cluster.run("audit search purge rot").says(0, &["dead -> written off"]);
+    cluster.run("audit search purge partition").says(0, &["dead -> purged"]);
     cluster.run("user show 1").says(0, &[&lost, "purged"]);
     kill(&users[1]);
 

@@ -186,3 +186,22 @@ fn check_export(office: &Office, file: &Path) {
         office.types("eve", &line("export")).expect(8);
     }
 }
+
+#[test]
+fn a_purge_takes_two_treasurers() {
+    let mut office = Office(DevCluster::up());
+    office.0.begin(&office.0.build("gala", &[]), 600);
+    office.0.run("switch set settling off --yes").expect(0);
+    office.0.reconfigure("treasurers = 1", "treasurers = 2");
+    office.add(None, "ada", "treasurer", None);
+    office.add(None, "bob", "treasurer", Some("ada"));
+    let token = office.0.user(1);
+    let ticket = office.0.ticket("a1", &token);
+    eventually("it is opened", || (office.0.open("b1", &token, &ticket).0 == 200).then_some(()));
+    crate::mending::bury(&office.0);
+
+    let purge = "queue purge --reason rot --yes";
+    office.approve("bob", &office.types("ada", purge).expect(7));
+    office.types("ada", purge).says(0, &["1 dead letters are purged"]);
+    office.types("bob", "audit search purge partition").says(0, &["of the approval", "dead -> purged"]);
+}

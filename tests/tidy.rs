@@ -64,6 +64,7 @@ const PURE: &[&str] = &[
     "access/src/shake.rs",
     "access/src/pacing.rs",
     "access/src/claim.rs",
+    "access/src/lifecycle.rs",
     "access/src/ownership.rs",
     "access/src/overload.rs",
     "access/client/src/decide.rs",

@@ -281,11 +281,13 @@ fn etcdctl_and_curl_use_the_certificates_that_dev_env_names_and_users_shake_and_
     let (dir, admin) = (site.cluster.dir(), site.cluster.field("b1", "admin"));
     let script = format!(
         "eval \"$({} dev env --dir {dir})\" && etcdctl put greeting hello && etcdctl get greeting \
-         && curl --silent --fail https://{admin}/v1/health && type grpcurl",
+         && curl --silent --fail https://{admin}/v1/health \
+         && ! curl --silent --tls-max 1.2 https://{admin}/v1/health \
+         && ln -s /bin/echo {dir}/grpcurl && PATH={dir} grpcurl list",
         path(&program())
     );
     run(Command::new("sh").args(["-c", &script]))
-        .says(0, &["OK\ngreeting\nhello", "\"serving\":true", "grpcurl"]);
+        .says(0, &["OK\ngreeting\nhello", "\"serving\":true", "-cacert /", " -cert /", " -key /"]);
 
     site.cluster.begin(&site.cluster.build("safe", &[]), 600);
     let token = site.cluster.user(7);

@@ -1,9 +1,10 @@
-//! Commands by which a process comes to own records, and the system group's procedure that decides them (ADR 0066). Pure.
+//! Commands that say who may issue which records, and the system group's procedure that decides them (ADR 0066). Pure.
 //!
 //! ```text
 //!   boot     the node's next boot epoch, with the key of its journal
 //!   claim    a place that nobody has claimed: by the node's last start, in the epoch of its active zone, for the event as it is
 //!   return   the rest of a claim of this node; the first one counts
+//!   event    activate, steer, close or end, by the rules of `lifecycle`, if the record is still the one that was seen
 //! ```
 //! Invariant: in a running group nothing else changes these records, and the machine encodes them. Every version
 //! has to read them, and the record of a zone, as this one does (ADR 0029).
@@ -27,9 +28,16 @@ use ticket::sign::VerifyingKey;
 use world::mutant::{Mutant, armed};
 use world::{Epoch, NodeId, UnixMs};
 
+use crate::lifecycle::{self, Change};
+
 /// Procedure of the system group.
 pub const OWNERSHIP: Procedure = Procedure {
-    tables: &[BOOT_PREFIX.as_bytes(), CLAIM_PREFIX.as_bytes(), ISSUER_PREFIX.as_bytes()],
+    tables: &[
+        BOOT_PREFIX.as_bytes(),
+        CLAIM_PREFIX.as_bytes(),
+        ISSUER_PREFIX.as_bytes(),
+        EVENT_KEY.as_bytes(),
+    ],
     decide,
 };
 
@@ -40,7 +48,7 @@ pub struct Command {
     format: u32,
     pub node: NodeId,
     build: BuildId,
-    step: Step,
+    pub step: Step,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -49,6 +57,8 @@ pub enum Step {
     Boot { boot_epoch: u32, key: VerifyingKey },
     Claim { place: ClaimPlace, record: ClaimRecord, event_revision: i64 },
     Return { place: ClaimPlace, first: u32, at_ms: UnixMs },
+    // The record is stored as it is sent: a member of an earlier version would drop fields.
+    Event { change: Change, revision: Option<i64>, record: String, at_ms: UnixMs },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -130,6 +140,15 @@ fn decide(state: &dyn State, command: &Bytes) -> Result<Decision, Box<dyn Error>
                 _ => Vec::new(),
             }
         }
+        Step::Event { change, revision, record, at_ms } => match state.get(EVENT_KEY.as_bytes()) {
+            // An earlier sending arrived.
+            Some(stands) if stands == record => Vec::new(),
+            _ if state.revision(EVENT_KEY.as_bytes()) != revision => return Ok(outdated()),
+            before => {
+                lifecycle::check(change, (before.as_deref(), record.as_bytes()), build, at_ms)?;
+                vec![(EVENT_KEY.to_owned(), record.into_bytes())]
+            }
+        },
     };
     Ok(decision(&Answer::Done, writes))
 }

@@ -6,7 +6,7 @@ use ticket::id::{FileNo, SlotNo};
 use ticket::sign::SigningKey;
 
 use super::*;
-use crate::records::execute;
+use crate::records::{self, execute};
 use crate::testkit::{BUILD, node, set_zone};
 
 const PLACE: ClaimPlace = ClaimPlace { slot: SlotNo(1), file: FileNo(2), from: 30, generation: 0 };
@@ -28,7 +28,9 @@ async fn a_node_claims_once_in_the_epochs_that_stand_and_returns_what_is_its_own
         assert_eq!(send("a1", boot(boot_epoch)).await == Ok(Answer::Done), is_next, "{boot_epoch}");
     }
     assert_eq!(kv.range(ISSUER_PREFIX.as_bytes()).await.expect("read").pairs.len(), 2);
-    let event_revision = kv.put(EVENT_KEY.as_bytes(), b"an event").await.expect("put");
+    let (begin, event) = ((Change::Activate, UnixMs(0)), crate::testkit::event(&[]));
+    assert_eq!(records::change_event(&kv, node("a1"), begin, None, &event).await, Ok(true));
+    let event_revision = records::event(&kv).await.expect("read").expect("active").revision;
     let claim = |record| Step::Claim { place: PLACE, record, event_revision };
     set_zone(&kv, "a1", ZoneState::Failed, 4).await;
     assert_eq!(send("a1", claim(record())).await, Ok(Answer::Outdated));
@@ -78,4 +80,7 @@ fn the_format_is_frozen() {
     check(step, &format!(r#"{{"claim":{{{place},{claim},"event_revision":9}}}}"#));
     let step = Step::Return { place: PLACE, first: 35, at_ms: UnixMs(7) };
     check(step, &format!(r#"{{"return":{{{place},"first":35,"at_ms":7}}}}"#));
+    let step =
+        Step::Event { change: Change::Close, revision: Some(9), record: "{}".into(), at_ms: UnixMs(7) };
+    check(step, r#"{"event":{"change":"close","revision":9,"record":"{}","at_ms":7}}"#);
 }

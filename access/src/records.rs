@@ -28,8 +28,9 @@ use ticket::control::{
 use ticket::id::{BuildId, SlotNo};
 use ticket::manifest::Roster;
 use ticket::sign::VerifyingKey;
-use world::NodeId;
+use world::{NodeId, UnixMs};
 
+use crate::lifecycle::Change;
 use crate::ownership::{Answer, Command, Step};
 
 /// Time that an access node gives the store for one call.
@@ -135,9 +136,27 @@ pub async fn compare_and_set<T: Serialize>(
 /// sending was done, [`KvError::Unknown`] that one may have been.
 pub async fn write(kv: &dyn Kv, compares: Vec<Compare>, ops: Vec<ControlOp>) -> Result<TxnOutcome, KvError> {
     assert!(!compares.is_empty(), "a write without a condition may not be sent again");
+    resend(|| kv.txn(compares.clone(), ops.clone())).await
+}
+
+/// Has the system group change the event, if its record is still the one of `revision`; as [`write()`] sends it. Returns true
+/// if `record` stands there now.
+pub async fn change_event(
+    kv: &dyn Kv,
+    node: NodeId,
+    (change, at_ms): (Change, UnixMs),
+    revision: Option<i64>,
+    record: &EventRecord,
+) -> Result<bool, KvError> {
+    let json = String::from_utf8(encode(record)).expect("JSON is text");
+    let step = Step::Event { change, revision, record: json, at_ms };
+    Ok(resend(|| execute(kv, node, record.build, step.clone())).await? == Answer::Done)
+}
+
+async fn resend<T, F: Future<Output = Result<T, KvError>>>(send: impl Fn() -> F) -> Result<T, KvError> {
     let mut failure = KvError::Unavailable("the write was never sent".to_owned());
     for _ in 0..WRITES_MAX {
-        let error = match tokio::time::timeout(WRITE_WITHIN, kv.txn(compares.clone(), ops.clone())).await {
+        let error = match tokio::time::timeout(WRITE_WITHIN, send()).await {
             Ok(Err(error @ (KvError::Unavailable(_) | KvError::Unknown(_)))) => error,
             Ok(known) => return known,
             Err(_) => KvError::Unknown(format!("no answer within {WRITE_WITHIN:?}")),

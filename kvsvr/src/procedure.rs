@@ -3,6 +3,8 @@
 //! Invariants: a decision follows from command, state and witness alone. What a command does, it does once, however often
 //! it arrives. What was refused once is refused in every later version (docs/adr/0029).
 
+use std::any::Any;
+use std::cell::OnceCell;
 use std::error::Error;
 
 use bytes::Bytes;
@@ -19,9 +21,28 @@ pub trait State {
     /// Returns true if this is the group of a partition key.
     fn holds(&self, partition: &[u8]) -> bool;
 
-    /// Returns the record of the system group under `key`, if it was named with the command. A server has read it then,
-    /// after the command had arrived.
-    fn witness(&self, key: &str) -> Option<Bytes>;
+    /// Returns the record of the system group that was named with the command, if one was and it exists.
+    fn witness(&self) -> Option<&Witness> {
+        None
+    }
+}
+
+/// Record of the system group in an entry of a data group. A server has read it, after the commands had arrived.
+pub struct Witness {
+    pub key: Bytes,
+    pub value: Bytes,
+    decoded: OnceCell<Box<dyn Any>>,
+}
+
+impl Witness {
+    pub fn new(key: Bytes, value: Bytes) -> Witness {
+        Witness { key, value, decoded: OnceCell::new() }
+    }
+
+    /// Returns what `decode` makes of it, once for all commands of the entry. `None` if it was decoded as another type.
+    pub fn decoded<T: 'static>(&self, decode: fn(&Witness) -> T) -> Option<&T> {
+        self.decoded.get_or_init(|| Box::new(decode(self))).downcast_ref()
+    }
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

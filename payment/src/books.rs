@@ -2,7 +2,9 @@
 //!
 //! ```text
 //!   command   a group checks                                      it writes
-//!   settle    the packet has no row; the batch is not refunded    row and posting; evidence, if it is nobody's
+//!   settle    the packet has no row; the opening fits its record  row and posting; evidence, if it is nobody's
+//!             and what is preloaded; its key may be used; the
+//!             batch is not refunded
 //!   finish    the row is pending                                  its last state, and the posting of its amount
 //!   purge     nothing: what is stored may be the very obstacle    evidence
 //!   fund      the batch is not funded                             the deposit
@@ -10,22 +12,25 @@
 //! ```
 //! Nothing else writes these tables, so no client can make money, move it twice, or take a row from its owner.
 //!
-//! Not here, because no group sees it: openings that are genuine (`settle`), rows that are in the plan (`reconcile`), and
-//! who may send what.
+//! Not here, because it takes secrets that no voter holds: openings that are genuine (`settle`), and rows that are in the
+//! plan (`reconcile`). Nor who may send what.
 //!
 //! Invariant: the accounts of each group add up to zero. A row is written once, and leaves `Pending` once.
 
 mod command;
 
+use std::collections::BTreeSet;
 use std::error::Error;
 
 use bytes::Bytes;
-use kvsvr::procedure::{Decision, Procedure, State};
+use kvsvr::procedure::{Decision, Procedure, State, Witness};
 use serde::Deserialize;
-use ticket::control::{EVENT_KEY, EventState};
-use ticket::id::{BatchId, BuildId, PacketId};
+use ticket::control::{EVENT_KEY, EventState, KEY_LIST_PREFIX};
+use ticket::id::{BatchId, BuildId, KeyId, PacketId};
+use ticket::keys::KeyList;
 use ticket::money::Fen;
 use ticket::opening::Opening;
+use world::NodeId;
 use world::mutant::{Mutant, armed};
 
 pub(crate) use command::Command;
@@ -57,14 +62,22 @@ struct EventPart {
     state: EventState,
 }
 
+/// Part of the key list that settling depends on. It may not grow either.
+#[derive(Deserialize)]
+struct KeysPart {
+    whitelist: BTreeSet<KeyId>,
+    blacklist: BTreeSet<KeyId>,
+    #[serde(default)]
+    nodes: BTreeSet<NodeId>,
+}
+
 fn decide(state: &dyn State, command: &Bytes) -> Verdict {
     let command = Command::decode(command).ok_or("this is no command of the books")?;
     if command.partition().is_some_and(|partition| !state.holds(&partition)) {
         return Err("another data group keeps this part of the books".into());
     }
     match command {
-        Command::Settle(opening, reason) => settle(state, &opening, reason, true),
-        Command::Defer(opening) => settle(state, &opening, None, false),
+        Command::Settle(opening, reason) => settle(state, &opening, reason),
         Command::Keep(body) => Ok(keep(state, keyspace::undecodable(&body).key, body, b"kept")),
         Command::Purge(body) => Ok(match Opening::decode(&body) {
             Ok(opening) => reject(state, &opening, Reason::Purged),
@@ -86,9 +99,22 @@ fn decide(state: &dyn State, command: &Bytes) -> Verdict {
     }
 }
 
-/// Settles an opening, and credits it `at_once` if it is preloaded. The answer is the state of its row, or of the evidence;
-/// empty, if that stood there before.
-fn settle(state: &dyn State, opening: &Opening, reason: Option<Reason>, at_once: bool) -> Verdict {
+/// Returns the key list of a build, which has to be the witness: the one that a settler knows may be older.
+fn key_list(state: &dyn State, tag: BuildTag) -> Verdict<&KeyList> {
+    let read = |witness: &Witness| -> Option<(BuildId, KeyList)> {
+        let build = str::from_utf8(&witness.key).ok()?.strip_prefix(KEY_LIST_PREFIX)?.parse().ok()?;
+        let KeysPart { whitelist, blacklist, nodes } = serde_json::from_slice(&witness.value).ok()?;
+        Some((build, KeyList { whitelist, blacklist, nodes, ..KeyList::none() }))
+    };
+    match state.witness().and_then(|witness| witness.decoded(read)) {
+        Some(Some((build, keys))) if build.tag() == tag => Ok(keys),
+        _ => Err("the key list of its build was not named, or cannot be read: see `hongbao key list`".into()),
+    }
+}
+
+/// Settles an opening. One that is preloaded is credited at once, unless the keys of its node have leaked. The answer is
+/// the state of its row, or of the evidence; empty, if that stood there before.
+fn settle(state: &dyn State, opening: &Opening, reason: Option<Reason>) -> Verdict {
     let Opening { packet, user, amount, .. } = *opening;
     let reject = |reason| Ok(reject(state, opening, reason));
     if let Some(reason) = reason.filter(|reason| reason.is_suspicious()) {
@@ -101,15 +127,17 @@ fn settle(state: &dyn State, opening: &Opening, reason: Option<Reason>, at_once:
     let no_amount = || StoredError::new("instant amount", packet, "wrong length");
     let planned = state.get(&keyspace::instant(packet).key);
     let planned = planned.map(|bytes| keyspace::parse_fen(&bytes).ok_or_else(no_amount)).transpose()?;
-    // The plan gave this packet another amount: somebody minted it anew with the build's keys.
+    let keys = key_list(state, packet.build_tag)?;
+    // If the plan gave this packet another amount, somebody minted it anew with the build's keys.
     if planned.is_some_and(|planned| planned != amount.get()) {
         return reject(Reason::Altered);
     }
     let refunded = Account { tag: packet.build_tag, batch: packet.batch, kind: AccountKind::Refunded };
     let is_closed = balance(state, refunded)?.is_some();
+    let reason = reason.or(keys.check(opening.key).err().map(Reason::from));
     let settled = match reason.or(is_closed.then_some(Reason::Closed)) {
         Some(reason) => RowState::Rejected(reason),
-        None if planned.is_some() && at_once => RowState::Credited,
+        None if planned.is_some() && !keys.nodes.contains(&opening.node) => RowState::Credited,
         None => RowState::Pending,
     };
     let row = Row::of(opening, settled);
@@ -172,8 +200,8 @@ fn enter(state: &dyn State, key: Bytes, amount: Fen, what: impl FnOnce() -> Stri
 
 /// Gives back what this group has left of a batch. From then on nothing of it earns money here.
 fn refund(state: &dyn State, tag: BuildTag, batch: BatchId) -> Verdict {
-    let event = state.witness(EVENT_KEY).ok_or("no event is active")?;
-    let EventPart { build, state: event } = serde_json::from_slice(&event)?;
+    let event = state.witness().filter(|witness| witness.key == EVENT_KEY).ok_or("no event is active")?;
+    let EventPart { build, state: event } = serde_json::from_slice(&event.value)?;
     if build.tag() != tag {
         return Err(format!("the active event runs build {build}: name the one that was activated").into());
     }

@@ -28,6 +28,7 @@
 use bytes::Bytes;
 use serde::Serialize;
 use ticket::id::{FileNo, KeyId, PacketId, SlotNo, UserId};
+use ticket::keys::KeyRefusal;
 use ticket::money::Fen;
 use ticket::opening::Opening;
 use world::{NodeId, UnixMs};
@@ -57,6 +58,15 @@ pub enum Reason {
     NotClaimed = 12,
     /// It was a dead letter, and treasurers gave it up.
     Purged = 13,
+}
+
+impl From<KeyRefusal> for Reason {
+    fn from(refusal: KeyRefusal) -> Reason {
+        match refusal {
+            KeyRefusal::Revoked => Reason::KeyRevoked,
+            KeyRefusal::NotWhitelisted => Reason::KeyUnlisted,
+        }
+    }
 }
 
 impl Reason {

@@ -35,7 +35,7 @@ use world::clock::ManualClock;
 use world::disk::RealDisk;
 
 use self::build::TestBuild;
-use crate::books::BOOKS;
+use crate::books::{BOOKS, Command};
 use crate::keyspace;
 use crate::ledger::backend::EmbeddedLedger;
 use crate::ledger::{Account, AccountKind, Ledger, Transfer};
@@ -43,6 +43,7 @@ use crate::limits::Limits;
 use crate::open::decide::EventView;
 use crate::open::{EventWatches, message, route_of};
 use crate::reconcile::credit::{CreditError, Credited, credit_through};
+use crate::reconcile::report::Verdict;
 use crate::reconcile::{Report, Sources, reconcile};
 use crate::refund::{RefundError, refund};
 use crate::rejection::Rejection;
@@ -63,6 +64,7 @@ impl Scene {
         crate::fund::fund(&scene.kv, &scene.test.manifest).await.expect("funded");
         scene.test.preload(&scene.kv).await.expect("preloaded");
         scene.test.claim(&scene.kv).await;
+        scene.set_keys(&scene.keys()).await;
         scene.journal(("a1", 0), &[]).await;
         scene
     }
@@ -142,10 +144,17 @@ impl Scene {
         reconcile(&self.sources(Injector::default()), [].into()).await.expect("no faults here")
     }
 
+    /// Returns a report that is clean, but for the entries that few tests write to a journal.
     pub async fn clean_report(&self, when: &str) -> Report {
         let report = self.report().await;
-        assert!(report.clean(), "{when}: {:?}", report.findings);
+        let verdict = Report { unjournalled: Default::default(), ..report.clone() }.judge();
+        assert_eq!(verdict, Verdict::Clean, "{when}: {:?}", report.findings);
         report
+    }
+
+    /// Has the books carry out commands, as a settler would.
+    pub(crate) async fn settle(&self, commands: &[Command]) -> Result<(), kvsvr::api::KvError> {
+        crate::bulk::execute(&self.kv, commands, Some(&key_list_key(self.test.build))).await
     }
 
     pub async fn credit(&self, faults: Injector, keys: &KeyList) -> Result<Credited, CreditError> {

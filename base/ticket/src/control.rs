@@ -38,6 +38,7 @@ pub const EVENT_KEY: &str = "hongbao/event";
 pub const RESOURCES_KEY: &str = "hongbao/resources";
 pub const REVOKED_KEY: &str = "hongbao/revoked";
 pub const SESSIONS_KEY: &str = "hongbao/sessions";
+pub const KEY_LIST_PREFIX: &str = "hongbao/keylist/";
 pub const ZONE_PREFIX: &str = "hongbao/zone/";
 pub const BOOT_PREFIX: &str = "hongbao/boot/";
 pub const ISSUER_PREFIX: &str = "hongbao/issuer/";
@@ -45,7 +46,7 @@ pub const CLAIM_PREFIX: &str = "hongbao/claim/";
 const RETURNED: &str = "/returned";
 
 pub fn key_list_key(build: BuildId) -> String {
-    format!("hongbao/keylist/{build}")
+    format!("{KEY_LIST_PREFIX}{build}")
 }
 
 pub fn instant_key(build: BuildId) -> String {

@@ -9,8 +9,6 @@
 
 use std::sync::Arc;
 
-use world::NodeId;
-
 use crate::cipher::{LANES, RecordCipher, Secret};
 use crate::id::{BuildId, KeyId, PacketId, SlotNo};
 use crate::keys::slots::{SealedSlots, SlotKeys};
@@ -89,11 +87,6 @@ impl OpenKeyring {
     #[must_use]
     pub fn with_list(&self, list: KeyList) -> OpenKeyring {
         OpenKeyring { list, ..self.clone() }
-    }
-
-    /// Returns true if somebody else may have the keys of `node`, and prove packets to be issued as it does.
-    pub fn doubts(&self, node: NodeId) -> bool {
-        self.list.nodes.contains(&node)
     }
 
     pub fn build(&self) -> BuildId {

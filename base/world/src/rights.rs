@@ -65,14 +65,15 @@ const ROWS: &[(PortKind, Right, &str, &[&str])] = &[
     (Peers, Certified(&[Opener, Settler, Control], Some(Operator)), KV, &["BatchGet", "Scan"]),
     (Peers, Certified(&[Settler, Control], Some(Treasurer)), KV, &["Write"]),
     (Peers, Certified(NodeRole::ALL, Some(Viewer)), KV, &["ControlRange", "ControlWatch", "ControlTxn"]),
-    (Peers, Certified(&[Access], None), KV, &["ControlExecute"]),
+    (Peers, Certified(&[Access, Control], None), KV, &["ControlExecute"]),
     (Peers, Certified(&[Opener], None), QUEUE, &["Enqueue"]),
     (Peers, Certified(&[Settler], None), QUEUE, &["Lease", "AwaitReady", "Ack", "Nack"]),
     (Peers, Certified(&[Opener], Some(Operator)), QUEUE, &["Trace"]),
     (Peers, Certified(&[Control], Some(Operator)), QUEUE, &["Peek"]),
     (Peers, Certified(&[Control], Some(Viewer)), QUEUE, &["Stats"]),
-    // People ask the admin port for these, which writes that down.
-    (Peers, Certified(&[Control], None), QUEUE, &["Redrive", "Purge"]),
+    // People ask the admin port for this, which writes that down.
+    (Peers, Certified(&[Control], None), QUEUE, &["Redrive"]),
+    (Peers, Certified(&[], Some(Treasurer)), QUEUE, &["Purge"]),
     (Peers, VOTERS, QUEUE, &["Pause"]),
 
     (Etcd, Keys, "etcdserverpb.KV", &["Range", "Put", "DeleteRange", "Txn"]),

@@ -26,7 +26,7 @@ use plan::{BuildOptions, Placement, Watch};
 use queue::api::Queue;
 use queue::testing::LocalQueue;
 use tempfile::TempDir;
-use ticket::control::{ClaimPlace, ClaimRecord, FORMAT, encode};
+use ticket::control::{ClaimPlace, ClaimRecord, FORMAT, encode, key_list_key};
 use ticket::file::TicketFile;
 use ticket::id::{FileNo, SlotNo, UserId};
 use ticket::keys::slots::{SealedSlots, ZONES, ZoneKey};
@@ -175,6 +175,7 @@ impl Event {
             kv.put(place.as_bytes(), &encode(&claim)).await.expect("claimed");
         }
 
+        kv.put(key_list_key(manifest.build).as_bytes(), &encode(&keys)).await.expect("listed");
         let view = EventView { event, limits: Arc::new(Limits::of(manifest)), confirmed: clock.uptime() };
         let event = watch::Sender::new(Some(Arc::new(view)));
         let keys = watch::Sender::new(Arc::new(self.keys.with_list(keys)));

@@ -11,6 +11,7 @@
 
 use std::time::Duration;
 
+use access::lifecycle::Change;
 use access::records::{self, Versioned};
 use admin::api::{Accept, ActivateRequest, EventOutcome};
 use admin::connection::Connected;
@@ -69,7 +70,7 @@ pub async fn activate(admin: &AdminContext, request: &ActivateRequest) -> Result
         funded.map_err(|error| OpError::repeatable("booking the sponsors' money", &error))?;
         // The first key list comes from the build; from then on it is changed in KvSvr only.
         keys::install(kv, record.build, &KeyList::all(manifest.key_count)).await?;
-        if !records::compare_and_set(kv, control::EVENT_KEY, revision, record, Vec::new()).await?
+        if !records::change_event(kv, admin.node, (Change::Activate, now), revision, record).await?
             && records::event(kv).await?.is_none_or(|active| active.record.build != record.build)
         {
             return Err(event::changed_meanwhile());

@@ -1,4 +1,6 @@
-//! Dead letters, delivered again for operators or given up for treasurers. Nodes do it, so that it stands in the journal.
+//! Dead letters, delivered again for operators or written off for treasurers. Nodes do it, so that it stands in the journal.
+//!
+//! Not here: the purge itself, which takes a treasurer's certificate (`direct_writes.rs`).
 
 use admin::api::{Letters, Stake};
 use admin::error::{ErrorKind, OpError, Result};
@@ -7,7 +9,7 @@ use kvsvr::api::Kv;
 use queue::api::Queue;
 use queue::client::QueueClient;
 use queue::limits::PURGE_LEN_MAX;
-use queue::wire::pb::{PeekRequest, PurgeRequest, Queued, RedriveRequest};
+use queue::wire::pb::{PeekRequest, Queued, RedriveRequest};
 use ticket::digest::Digest;
 use ticket::money::Fen;
 use ticket::opening::Opening;
@@ -31,8 +33,8 @@ pub async fn first(queue: &QueueClient) -> Result<(Vec<Vec<Queued>>, Letters)> {
     Ok((letters, Letters { digest, stake }))
 }
 
-/// Gives the first dead letters up, and returns how many. `Conflict` unless they are those that were `meant`.
-pub async fn purge(queue: &QueueClient, kv: &dyn Kv, meant: Letters) -> Result<u64> {
+/// Has the books keep the first dead letters as evidence, and returns how many. `Conflict` unless they were `meant`.
+pub async fn write_off(queue: &QueueClient, kv: &dyn Kv, meant: Letters) -> Result<u64> {
     let (letters, found) = first(queue).await?;
     ErrorKind::Conflict.unless(found == meant, || {
         format!("these dead letters are purged already, or there are others by now: {CURE}")
@@ -42,14 +44,8 @@ pub async fn purge(queue: &QueueClient, kv: &dyn Kv, meant: Letters) -> Result<u
     });
     let kept = payment::purge::write_off(kv, all.collect()).await;
     kept.map_err(|error| OpError::from(error).if_unknown(CURE))?;
-    let mut purged = 0;
-    for (partition, letters) in (0..).zip(letters).filter(|(_, letters)| !letters.is_empty()) {
-        let request = PurgeRequest { partition, seqs: letters.iter().map(|letter| letter.seq).collect() };
-        let seqs = queue.purge(request).await.map_err(|error| OpError::from(error).if_unknown(CURE))?.seqs;
-        journal::note([format!("messages {seqs:?} of partition {partition}: dead -> purged")]);
-        purged += seqs.len() as u64;
-    }
-    Ok(purged)
+    journal::note([format!("{}: dead -> written off", found.stake)]);
+    Ok(found.stake.packets)
 }
 
 /// Redrives what is dead now, and returns how many: what dies again meanwhile stays where it is.

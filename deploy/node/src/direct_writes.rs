@@ -1,26 +1,32 @@
-//! People's writes to the data groups, in the journal of commands: they pass the peers port, and no guard.
+//! People's writes to the data groups and purges of the queue, in the journal of commands: they pass the peers port, and no guard.
 //!
-//! Treasurers preload, credit and refund from their own machines, and `hongbao` announces that at the admin port. Another
-//! program need not.
+//! Treasurers preload, credit, refund and purge from their own machines, and `hongbao` announces that at the admin port.
+//! Another program need not.
 //!
-//! Invariant: a person's write is proposed only if the journal has an entry of this person and node that is less than a
-//! minute old. Where money takes two treasurers, one credits only within the hour for which another has approved that.
+//! Invariants: a person's write is proposed only if the journal has an entry of this person and node that is less than a
+//! minute old; a purge, only after an entry that names its messages. Where money takes two treasurers, one credits or purges
+//! only within the hour for which another has approved that.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
+use std::future::ready;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use admin::error::Result;
+use admin::error::{Context as _, ErrorKind, Result};
 use admin::journal::{Command, End, Note, Outcome};
 use futures_util::future::{BoxFuture, Either};
 use http::{Request, Response};
+use http_body_util::{BodyExt, Full};
 use kvsvr::api::Kv;
 use kvsvr::outcome::CallError;
+use prost::Message;
+use queue::wire::pb::{PurgeReply, PurgeRequest};
 use tokio::sync::Mutex;
 use tonic::body::Body;
 use tonic::codegen::Service;
+use tonic::{Code, Status};
 use world::net::{PeerIdentity, Source};
 use world::subject::{PersonRole, Subject};
 use world::{Clock, NodeId};
@@ -29,6 +35,10 @@ use crate::rights::{Checked, Consent, INSTANT_PREFIX};
 use crate::{journal, people};
 
 const WRITE: &str = "/hongbao.kvsvr.v1.DataKv/Write";
+const PURGE: &str = "/hongbao.queue.v1.Queue/Purge";
+const PURGE_BYTES_MAX: usize = 4 << 10;
+/// Codes by which the queue says that it has done nothing.
+const REFUSALS: [Code; 3] = [Code::FailedPrecondition, Code::InvalidArgument, Code::Unavailable];
 /// Time for which one entry stands: crediting an event takes thousands of writes.
 const ENTRY_FOR: Duration = Duration::from_secs(60);
 const WRITTEN_WITHIN: Duration = Duration::from_secs(3);
@@ -69,23 +79,74 @@ impl DirectWrites {
         if entered.contains_key(&by) {
             return Ok(());
         }
-        let command = Command {
-            by: by.clone(),
-            role: PersonRole::Treasurer,
-            from: from.to_string(),
-            call: "write to the books".to_owned(),
-            request: String::new(),
-            reason: String::new(),
-            approved_by: None,
-        };
-        let write = |note| journal::write(&*self.kv, self.node, self.clock.now(), note);
-        let of = write(Note::Begun(command)).await?;
+        let of = self.write(Note::Begun(command(by.clone(), from, "write to the books"))).await?;
         let message = format!("the holder of this certificate may try at {} for a minute", self.node);
-        write(Note::Ended { of, end: End { outcome: Outcome::Unknown, message, changes: Vec::new() } })
+        self.write(Note::Ended { of, end: End { outcome: Outcome::Unknown, message, changes: Vec::new() } })
             .await?;
         entered.insert(by, now);
         Ok(())
     }
+
+    /// Passes a purge on, between its two entries.
+    async fn purge(
+        &self,
+        mut entry: Command,
+        request: Request<Body>,
+        mut port: Checked,
+    ) -> Result<Response<Body>> {
+        let (head, body) = request.into_parts();
+        let body =
+            axum::body::to_bytes(axum::body::Body::new(body), PURGE_BYTES_MAX).await.unwrap_or_default();
+        let PurgeRequest { partition, seqs } =
+            message(&body).context(ErrorKind::Invalid, "this is no purge")?;
+        entry.request = format!("messages {seqs:?} of partition {partition}");
+        let agreed = people::agreed(&*self.kv, people::PURGE, self.clock.now()).await?;
+        ErrorKind::Denied.unless(!self.takes_two || agreed.is_some(), || {
+            "to purge takes a second treasurer: `hongbao queue purge` asks for an approval".to_owned()
+        })?;
+        // Not `approved_by`: nothing says that these are the letters which were approved.
+        entry.reason =
+            agreed.map(|it| format!("within the hour of the approval to {}", it.deed)).unwrap_or_default();
+        let of = self.write(Note::Begun(entry)).await?;
+        let Ok(answer) = port.call(Request::from_parts(head, Body::new(Full::new(body)))).await;
+        let (head, body) = answer.into_parts();
+        let collected = body.collect().await.context(ErrorKind::Unknown, "the queue's answer")?;
+        let (trailers, body) = (collected.trailers().cloned(), collected.to_bytes());
+        let end = match (message(&body), Status::from_header_map(&head.headers)) {
+            (Some(PurgeReply { seqs }), _) => {
+                End::of(&Ok(()), vec![format!("messages {seqs:?}: dead -> purged")])
+            }
+            (None, status) => {
+                let status = status.unwrap_or_else(|| Status::unknown("the queue's answer cannot be read"));
+                let outcome =
+                    if REFUSALS.contains(&status.code()) { Outcome::Failed } else { Outcome::Unknown };
+                End { outcome, message: status.message().to_owned(), changes: Vec::new() }
+            }
+        };
+        if let Err(error) = self.write(Note::Ended { of, end: end.clone() }).await {
+            tracing::error!(entry = of, ?end, %error, "the journal lacks the outcome of a purge");
+        }
+        let body = match trailers {
+            Some(trailers) => Body::new(Full::new(body).with_trailers(ready(Some(Ok(trailers))))),
+            None => Body::empty(),
+        };
+        Ok(Response::from_parts(head, body))
+    }
+
+    async fn write(&self, note: Note) -> Result<u64> {
+        journal::write(&*self.kv, self.node, self.clock.now(), note).await
+    }
+}
+
+/// Decodes a body of gRPC with one message that is not compressed.
+fn message<T: Message + Default>(body: &[u8]) -> Option<T> {
+    T::decode(body.get(5..).filter(|rest| body[..5] == (rest.len() as u64).to_be_bytes()[3..])?).ok()
+}
+
+fn command(by: String, from: Source, call: &str) -> Command {
+    let (request, reason, approved_by) = Default::default();
+    let (role, from, call) = (PersonRole::Treasurer, from.to_string(), call.to_owned());
+    Command { by, role, from, call, request, reason, approved_by }
 }
 
 /// Services of the peers port.
@@ -106,7 +167,9 @@ impl Service<Request<Body>> for Journalled {
     fn call(&mut self, mut request: Request<Body>) -> Self::Future {
         let by = match request.extensions().get::<Arc<PeerIdentity>>().map(|caller| &caller.subject) {
             // No other person may write.
-            Some(Subject::Person { name, role: PersonRole::Treasurer }) if request.uri().path() == WRITE => {
+            Some(Subject::Person { name, role: PersonRole::Treasurer })
+                if [WRITE, PURGE].contains(&request.uri().path()) =>
+            {
                 name.clone()
             }
             _ => return Either::Right(self.0.call(request)),
@@ -114,6 +177,18 @@ impl Service<Request<Body>> for Journalled {
         let from: Source = request.extensions().get().copied().unwrap_or_default();
         let Journalled(mut checked, writes) = self.clone();
         Either::Left(Box::pin(async move {
+            if request.uri().path() == PURGE {
+                // It ends although its caller has gone, so that its outcome is known.
+                let entry = command(by, from, "purge dead letters");
+                let purged = tokio::spawn(async move { writes.purge(entry, request, checked).await }).await;
+                let purged = purged.context(ErrorKind::Unknown, "the purge ended in a panic").flatten();
+                return Ok(purged.unwrap_or_else(|error| match error.kind {
+                    ErrorKind::Denied | ErrorKind::Invalid => {
+                        Status::permission_denied(error.message).into_http()
+                    }
+                    _ => Status::unavailable(error.message).into_http(),
+                }));
+            }
             match tokio::time::timeout(WRITTEN_WITHIN, writes.admit(by, from)).await {
                 Ok(Ok(consent)) => {
                     if let Some(consent) = consent {
@@ -135,9 +210,9 @@ mod tests {
     use admin::journal::{HEAD_KEY, acts, check};
     use kvsvr::testing::LocalKv;
     use tonic::service::Routes;
-    use tonic::{Code, Status};
     use world::UnixMs;
     use world::clock::ManualClock;
+    use world::subject::NodeRole;
 
     use super::*;
 
@@ -167,5 +242,38 @@ mod tests {
         );
         kv.put(HEAD_KEY.as_bytes(), b"rot").await.expect("damaged");
         assert_eq!(write("ada", PersonRole::Treasurer).await, Code::Unavailable);
+    }
+
+    #[tokio::test]
+    async fn a_purge_takes_a_treasurer_an_approval_and_an_entry_that_names_its_messages() {
+        let (kv, clock) = (Arc::new(LocalKv::new(1)), Arc::new(ManualClock::at(UnixMs(1))));
+        let node = "a1".parse().expect("a node");
+        let writes = DirectWrites::new(node, kv.clone(), clock.clone(), true);
+        let mut port = Journalled(Checked(world::rights::PortKind::Peers, Routes::default()), writes);
+        let message = PurgeRequest { partition: 3, seqs: vec![7, 9] }.encode_to_vec();
+        let mut purge = async |caller: Subject| {
+            let body = axum::body::Body::from([&[0, 0, 0, 0, message.len() as u8], &message[..]].concat());
+            let request = Request::builder().uri(PURGE).extension(PeerIdentity::known(caller));
+            let Ok(answer) = port.call(request.body(Body::new(body)).expect("a request")).await;
+            Status::from_header_map(answer.headers()).expect("a status").code()
+        };
+        let ada = |role| Subject::Person { name: "ada".to_owned(), role };
+        people::approver(&*kv, "ada", (people::PURGE.to_owned(), None), UnixMs(1)).await.expect_err("asked");
+        assert_eq!(purge(ada(PersonRole::Treasurer)).await, Code::PermissionDenied);
+        let id = people::approvals(&*kv, UnixMs(1)).await.expect("read").into_keys().next().expect("one");
+        people::approve(&*kv, &id, "bob", UnixMs(1)).await.expect("approved");
+        let roles = NodeRole::ALL.iter().copied().collect();
+        for other in [ada(PersonRole::Operator), Subject::Node { node, zone: node.zone(), roles }] {
+            assert_eq!(purge(other).await, Code::PermissionDenied);
+        }
+        assert_eq!(purge(ada(PersonRole::Treasurer)).await, Code::Unimplemented);
+        let acts = acts(check(&journal::page(&*kv, 0).await.expect("read").entries).expect("sound"));
+        let told: Vec<_> = acts
+            .iter()
+            .map(|it| (&*it.command.request, it.command.reason.ends_with(people::PURGE)))
+            .collect();
+        assert_eq!(told, [("messages [7, 9] of partition 3", true)]);
+        clock.advance(Duration::from_secs(3_601));
+        assert_eq!(purge(ada(PersonRole::Treasurer)).await, Code::PermissionDenied);
     }
 }

@@ -26,10 +26,11 @@ use ticket::keys::KeyList;
 use world::Clock;
 use world::blocking::off_the_scheduler;
 use world::metrics::CONTENT_TYPE;
+use world::subject::PersonRole::Treasurer;
 
 use crate::arrival::Arrival;
 use crate::context::{AdminContext, parse_json, receive};
-use crate::dead_letters::{purge, redrive};
+use crate::dead_letters::{redrive, write_off};
 use crate::guard::{Call, Guard, unknown, words};
 use crate::{
     activate, event, journal, late_opens, machine, members, people, resources, sessions, slot_keys, snapshot,
@@ -80,6 +81,11 @@ async fn answer(admin: Arc<AdminContext>, Call { method, path, body, by, holder 
         (_, words) if method.is_safe() => Box::pin(read(&admin, words)).await,
         call => {
             let body = receive(call.1, body).await?;
+            // Letters that are written off and then stay in the queue could be paid twice: by hand, and after a redrive.
+            if let (["queue", "purge"], Some(holder)) = (call.1, &holder) {
+                let allowed = crate::rights::permit((&[], Some(Treasurer)), holder, || "a purge".to_owned());
+                allowed.map_err(|denied| OpError::new(ErrorKind::Denied, denied))?;
+            }
             Box::pin(change(&admin, call, &body, &by)).await
         }
     }
@@ -153,7 +159,7 @@ async fn change(
         }
         ("POST", ["queue", "redrive"]) => json(redrive(&queue()?).await?),
         ("POST", ["queue", "purge"]) => {
-            json(purge(&queue()?, kv, parse_json::<PurgeRequest>(body)?.letters).await?)
+            json(write_off(&queue()?, kv, parse_json::<PurgeRequest>(body)?.letters).await?)
         }
         ("POST", ["certificates", "revoked"]) => json(pki::revoke(kv, &parse_json(body)?, now).await?),
         ("PUT", ["builds", build, "roster"]) => {

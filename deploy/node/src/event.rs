@@ -3,6 +3,7 @@
 //! Invariant: every change is conditional on what was read, names the event that is meant, and leaves the name
 //! of its command.
 
+use access::lifecycle::Change;
 use access::records::{self, Versioned};
 use admin::api::{EventOutcome, EventReport, EventRequest, PageFigures, Step};
 use admin::error::{Context, ErrorKind, OpError, Result};
@@ -12,7 +13,7 @@ use ticket::control::{self, EventRecord, ExposureRecord};
 use ticket::id::BuildId;
 use ticket::manifest::{ConsolationEntry, Roster};
 use ticket::rules::Rules;
-use world::{Clock, UnixMs};
+use world::{Clock, NodeId, UnixMs};
 
 use crate::context::AdminContext;
 use crate::{slots, steer, zones};
@@ -72,7 +73,8 @@ pub async fn change(admin: &AdminContext, request: &EventRequest) -> Result<Even
             place.parse().map_or(Ok(()), |node| admin.cluster.node(node).map(drop))?;
         }
     }
-    let (event, changed) = take(&*admin.kv, request, |build| admin.roster(build), admin.clock.now()).await?;
+    let (event, changed) =
+        take(&*admin.kv, admin.node, request, |build| admin.roster(build), admin.clock.now()).await?;
     let report = report_after(admin, event, changed).await?;
     Ok(EventOutcome { report, changed, warnings: Vec::new() })
 }
@@ -82,6 +84,7 @@ pub async fn change(admin: &AdminContext, request: &EventRequest) -> Result<Even
 /// when it was changed meanwhile, `Refused` when another event is meant or the step is not possible now.
 pub async fn take(
     kv: &dyn Kv,
+    node: NodeId,
     request: &EventRequest,
     roster: impl FnOnce(BuildId) -> Result<Roster>,
     now: UnixMs,
@@ -115,7 +118,12 @@ pub async fn take(
     steering.operations.push(request.operation.clone());
     let surplus = steering.operations.len().saturating_sub(OPERATIONS_KEPT);
     steering.operations.drain(..surplus);
-    if records::compare_and_set(kv, control::EVENT_KEY, Some(revision), &next, Vec::new()).await? {
+    let change = match request.step {
+        Step::Close { .. } => Change::Close,
+        Step::End => Change::End,
+        _ => Change::Steer,
+    };
+    if records::change_event(kv, node, (change, now), Some(revision), &next).await? {
         tracing::warn!(event = %next.event, version = next.steering.version, ?what, "the event was changed");
         journal::note(
             what.into_iter().chain([format!("version: {} -> {}", request.version, next.steering.version)]),
@@ -154,14 +162,14 @@ mod tests {
     /// `pause` was sent to a node that stood still and then carried out by another; `resume` followed.
     #[tokio::test]
     async fn a_request_that_arrives_after_later_ones_changes_nothing() {
-        let kv = LocalKv::new(1);
+        let (kv, node) = (LocalKv::with_system(access::ownership::OWNERSHIP), "a1".parse().expect("a node"));
         let record = event(EventState::Open, None);
-        let written = records::compare_and_set(&kv, control::EVENT_KEY, None, &record, Vec::new()).await;
+        let written = records::change_event(&kv, node, (Change::Activate, UnixMs(0)), None, &record).await;
         assert_eq!(written, Ok(true));
         let send = async |step, version, operation: &str| {
             let request =
                 EventRequest { version, operation: operation.to_owned(), ..EventRequest::new(&record, step) };
-            take(&kv, &request, |_| Ok(roster()), UnixMs(120)).await.map(|(event, _)| event.state)
+            take(&kv, node, &request, |_| Ok(roster()), UnixMs(120)).await.map(|(event, _)| event.state)
         };
         let pause = Step::Pause { ttl_ms: None };
         for _ in 0..2 {

@@ -38,7 +38,7 @@ use world::{Clock, NodeId};
 
 use crate::context::{parse_json, receive};
 use crate::journal;
-use crate::people::{self, ADMIN, ANYBODY, CREDIT, Deed, People};
+use crate::people::{self, ADMIN, ANYBODY, CREDIT, Deed, PURGE, People};
 use crate::rights;
 
 /// Different wrong tokens that one address may send at once. Then none of its tokens is looked at.
@@ -313,7 +313,7 @@ impl Guard {
             }
             (&Method::POST, ["queue", "purge"]) => {
                 let Letters { digest, stake } = parse_json::<PurgeRequest>(body)?.letters;
-                format!("purge the dead letters {digest}, whose users are never paid: {stake}")
+                format!("{PURGE} {digest}, whose users are never paid: {stake}")
             }
             // Who signs sessions wins as many packets as he likes.
             (&Method::POST, ["sessions"]) => match parse_json(body)? {

@@ -24,6 +24,8 @@ pub(super) const ANYBODY: &str = "anybody";
 
 /// Beginning of the deeds whose approval lets treasurers credit.
 pub(super) const CREDIT: &str = "credit or turn down all pending packets";
+/// The same for a purge.
+pub(super) const PURGE: &str = "purge the dead letters";
 
 /// Sentence that says what a command does, and its worth just now if the sentence cannot have that: a command that is
 /// repeated has the same sentence.
@@ -112,9 +114,13 @@ pub(super) async fn approvals(kv: &dyn Kv, now: UnixMs) -> Result<BTreeMap<Strin
 /// Returns true while a second treasurer agrees that pending packets of the active build are credited.
 pub(super) async fn may_credit(kv: &dyn Kv, now: UnixMs) -> Result<bool> {
     let Some(active) = records::event(kv).await? else { return Ok(false) };
-    let deed = format!("{CREDIT} of build {}", active.record.build);
-    let agrees = |asked: &Approval| asked.deed.starts_with(&deed) && asked.approved_by.is_some();
-    Ok(approvals(kv, now).await?.values().any(agrees))
+    Ok(agreed(kv, &format!("{CREDIT} of build {}", active.record.build), now).await?.is_some())
+}
+
+/// Returns the latest request that a second treasurer agrees to, of a deed that begins like this.
+pub(super) async fn agreed(kv: &dyn Kv, deed: &str, now: UnixMs) -> Result<Option<Approval>> {
+    let asked = approvals(kv, now).await?.into_values();
+    Ok(asked.filter(|it| it.deed.starts_with(deed) && it.approved_by.is_some()).max_by_key(|it| it.asked_ms))
 }
 
 /// Has a treasurer agree. `NotFound` when nobody asks for it, `Denied` for the one who does.

@@ -4,11 +4,11 @@
 //! ```text
 //!   ports raft and peers   ---> Checked ------> its service
 //!                                                 |-- a transaction --> check_records: each record that it writes
-//!                                                 |-- a claim --------> check_owner: the node that it names
+//!                                                 |-- a command ------> check_owner: the node that it names
 //!                                                 '-- a write --------> check_commands: each command of the books
 //!   admin port, of a node  ---> guard.rs ---> its endpoint
 //! ```
-//! Invariants: a call without a row reaches no service. Claims and starts come from the node that they name.
+//! Invariants: a call without a row reaches no service. The system group's commands come from the node that they name.
 //! Networks without certificates name nobody, and there everything is allowed.
 //!
 //! Not here: the member that a Raft call comes from (`replica`), commands of people (`guard.rs`), users of the etcd API
@@ -53,7 +53,7 @@ const BOOKS: &str = "books";
 type Row = (&'static str, &'static [&'static str], &'static str, &'static [NodeRole], Option<PersonRole>);
 
 const ROWS: &[Row] = &[
-    (BOOKS, &["settle", "defer", "keep"], "", &[Settler], None),
+    (BOOKS, &["settle", "keep"], "", &[Settler], None),
     (BOOKS, &["fund", "purge"], "", &[Control], None),
     (BOOKS, &["preload", "finish", "refund"], "", &[], Some(Treasurer)),
     (RECORDS, &["Write", "Delete"], "", &[Control], None),
@@ -176,7 +176,7 @@ pub(super) struct Consent {
 pub(super) fn check_commands(request: &Extensions, write: &WriteRequest) -> Result<(), String> {
     let Some(caller) = caller(request) else { return Ok(()) };
     let commands = || write.units.iter().map(|unit| &unit.command);
-    let kind = |number: &u8| *KINDS.get(usize::from(*number).wrapping_sub(1)).unwrap_or(&"unknown");
+    let kind = |number: &u8| KINDS.iter().find(|kind| kind.0 == *number).map_or("unknown", |kind| kind.1);
     let kinds: BTreeSet<&str> = commands().filter_map(|command| command.first().map(kind)).collect();
     kinds.iter().try_for_each(|kind| check(&format!("/{BOOKS}/{kind}"), "", caller))?;
     let Some(Consent { credits, loaded }) = request.get() else { return Ok(()) };
@@ -190,12 +190,19 @@ pub(super) fn check_commands(request: &Extensions, write: &WriteRequest) -> Resu
     }
 }
 
-/// Refuses a start, a claim or a return in another node's name.
+/// Refuses a command of the system group in another node's name, or from a node without the role for it.
 pub(super) fn check_owner(request: &Extensions, unit: &Unit) -> Result<(), String> {
-    let owner = ownership::Command::decode(&unit.command).map_err(|error| error.to_string())?.node;
+    let command = ownership::Command::decode(&unit.command).map_err(|error| error.to_string())?;
+    let (role, what) = match command.step {
+        ownership::Step::Event { .. } => (Control, "a change of the event"),
+        _ => (Access, "a start, a claim or a return"),
+    };
+    let owner = command.node;
     match caller(request) {
         None => Ok(()),
-        Some(Subject::Node { node, .. }) if *node == owner => Ok(()),
+        Some(own @ Subject::Node { node, .. }) if *node == owner => {
+            permit((&[role], None), own, || what.to_owned())
+        }
         Some(other) => {
             Err(format!("only {owner} starts and claims as {owner}, and the certificate is that of {other}"))
         }

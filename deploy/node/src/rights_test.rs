@@ -55,7 +55,7 @@ fn settlers_settle_control_nodes_book_deposits_and_treasurers_pay() {
         (0..=u8::MAX).filter(allows).collect()
     };
     let given = [may(node("a1", [Settler])), may(node("a1", [Control])), may(person(Treasurer))];
-    assert_eq!(given, [vec![1, 2, 7], vec![5, 8], vec![3, 4, 6]]);
+    assert_eq!(given, [vec![1, 2], vec![5, 8], vec![3, 4, 6]]);
     assert_eq!(given.iter().flatten().count(), KINDS.len(), "somebody may give each command");
     assert!(may(node("a1", [Access, Opener, Voter])).is_empty() && may(person(Operator)).is_empty());
 }
@@ -76,16 +76,15 @@ fn nothing_more_is_preloaded_of_a_build_that_is_loaded() {
 /// Said apart from the table: which calls each role may make, of those that a thief wants.
 #[test]
 fn no_role_has_the_rights_of_another_and_a_refusal_names_call_role_and_cure() {
-    let wanted: [(&str, &str, &[NodeRole]); 12] = [
+    let wanted: [(&str, &str, &[NodeRole]); 11] = [
         ("Queue/Enqueue", "hongbao.queue.v1", &[Opener]),
         ("Queue/Lease", "hongbao.queue.v1", &[Settler]),
         ("Queue/Ack", "hongbao.queue.v1", &[Settler]),
         ("Queue/Nack", "hongbao.queue.v1", &[Settler]),
         ("Queue/Redrive", "hongbao.queue.v1", &[Control]),
-        ("Queue/Purge", "hongbao.queue.v1", &[Control]),
         ("Queue/Pause", "hongbao.queue.v1", &[Voter]),
         ("DataKv/Write", "hongbao.kvsvr.v1", &[Settler, Control]),
-        ("DataKv/ControlExecute", "hongbao.kvsvr.v1", &[Access]),
+        ("DataKv/ControlExecute", "hongbao.kvsvr.v1", &[Access, Control]),
         ("ControlHop/Forward", "hongbao.kvsvr.v1", &[Voter]),
         ("Peer/Vote", "hongbao.replica.v1", &[Voter]),
         ("Peer/Beats", "hongbao.replica.v1", &[Voter]),
@@ -165,18 +164,23 @@ fn what_every_node_needs_stays_readable() {
 }
 
 #[test]
-fn a_node_starts_and_claims_in_its_own_name() {
-    let place = ClaimPlace { slot: SlotNo(0), file: FileNo(0), from: 0, generation: 0 };
-    let step = ownership::Step::Return { place, first: 0, at_ms: UnixMs(1) };
-    let command = ownership::Command::encode("a1".parse().expect("a node"), BuildId([7; 16]), step);
-    let may = |caller: Subject| {
-        let mut request = Extensions::new();
-        request.insert(PeerIdentity::known(caller));
-        check_owner(&request, &Unit { command: command.clone(), ops: Vec::new() }).is_ok()
+fn access_nodes_claim_and_control_nodes_close_in_their_own_names() {
+    let may = |step: ownership::Step| {
+        let command = ownership::Command::encode("a1".parse().expect("a node"), BuildId([7; 16]), step);
+        [node("a1", [Access]), node("a1", [Control]), node("b1", all_roles()), person(Treasurer)].map(
+            |caller| {
+                let mut request = Extensions::new();
+                request.insert(PeerIdentity::known(caller));
+                check_owner(&request, &Unit { command: command.clone(), ops: Vec::new() }).is_ok()
+            },
+        )
     };
+    let (place, at_ms) = (ClaimPlace { slot: SlotNo(0), file: FileNo(0), from: 0, generation: 0 }, UnixMs(1));
+    assert_eq!(may(ownership::Step::Return { place, first: 0, at_ms }), [true, false, false, false]);
+    let (change, record) = (access::lifecycle::Change::Close, String::new());
     assert_eq!(
-        [node("a1", [Access]), node("b1", all_roles()), person(Treasurer)].map(may),
-        [true, false, false]
+        may(ownership::Step::Event { change, revision: None, record, at_ms }),
+        [false, true, false, false]
     );
 }
 

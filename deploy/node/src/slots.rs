@@ -213,14 +213,15 @@ mod tests {
 
     #[tokio::test]
     async fn a_missed_slot_runs_again_without_what_was_claimed() {
-        let store = Store(LocalKv::new(1));
+        let procedure = kvsvr::procedure::Procedure { tables: &[], ..access::ownership::OWNERSHIP };
+        let store = Store(LocalKv::with_system(procedure));
         store.claim("a1", 1, (0, 0, 50), 50).await;
         store.give_back((0, 0, 40)).await;
         let event = steer::tests::event(EventState::Open, None);
         store.put(EVENT_KEY.to_owned(), encode(&event)).await;
         let request =
             EventRequest::new(&event, Step::MoveSlot { slot: "s".to_owned(), start_ms: UnixMs(500) });
-        let taken = event::take(&store.0, &request, |_| Ok(roster()), UnixMs(450)).await;
+        let taken = event::take(&store.0, node("a1"), &request, |_| Ok(roster()), UnixMs(450)).await;
         let released = Released { slot: SlotNo(0), at_ms: UnixMs(450), share_ppb: 200_000_000 };
         assert_eq!(taken.expect("moved").0.steering.released, [released]);
     }

@@ -21,9 +21,8 @@ use world::mutant::{Mutant, armed};
 use crate::limits::{
     DATA_KEY_BYTES_MAX, DATA_VALUE_BYTES_MAX, SCAN_PAGE_BYTES_MAX, SCAN_PAIRS_MAX, UNIT_OPS_MAX,
 };
-use crate::procedure::{Decision, Procedure, State};
+use crate::procedure::{Decision, Procedure, State, Witness};
 use crate::route::data_group;
-use crate::wire::KeyValue;
 use crate::wire::native::op::{InsertIfAbsent, Op as Kind, Put};
 use crate::wire::native::unit_reply::{Conflict, Done, Outcome};
 use crate::wire::native::{DataCommand, Op, UnitReply, WriteResponse};
@@ -67,11 +66,12 @@ impl Machine for DataMachine {
 
     fn carry_out(&mut self, txn: &mut Txn<'_>, _at: At, command: DataCommand) -> Result<Bytes, EngineError> {
         let mut replies = Vec::with_capacity(command.units.len());
+        let witness = command.witness.map(|pair| Witness::new(pair.key, pair.value));
         for unit in &command.units {
             let outcome = if unit.command.is_empty() {
                 self.operate(txn, &unit.ops)?
             } else if unit.ops.is_empty() {
-                self.call(txn, &unit.command, command.witness.as_ref())?
+                self.call(txn, &unit.command, witness.as_ref())?
             } else {
                 Outcome::Refused("a unit holds operations or a command, not both".to_owned())
             };
@@ -123,7 +123,7 @@ pub(crate) fn stored(key: &[u8]) -> Bytes {
 struct Seen<'s> {
     machine: &'s DataMachine,
     view: &'s dyn View,
-    witness: Option<&'s KeyValue>,
+    witness: Option<&'s Witness>,
     failure: Cell<Option<EngineError>>,
 }
 
@@ -139,8 +139,8 @@ impl State for Seen<'_> {
         data_group(partition, self.machine.groups) == self.machine.group
     }
 
-    fn witness(&self, key: &str) -> Option<Bytes> {
-        self.witness.filter(|pair| pair.key == key.as_bytes()).map(|pair| pair.value.clone())
+    fn witness(&self) -> Option<&Witness> {
+        self.witness
     }
 }
 
@@ -150,7 +150,7 @@ impl DataMachine {
         &self,
         txn: &mut Txn<'_>,
         command: &Bytes,
-        witness: Option<&KeyValue>,
+        witness: Option<&Witness>,
     ) -> Result<Outcome, EngineError> {
         let seen = Seen { machine: self, view: &*txn, witness, failure: Cell::new(None) };
         let decided = (self.procedure.decide)(&seen, command);

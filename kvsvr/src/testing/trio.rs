@@ -27,7 +27,7 @@ use crate::server::{KvGroups, KvServer};
 const WITNESS: Procedure = Procedure {
     tables: &[],
     decide: |state, key| {
-        let answer = state.witness(std::str::from_utf8(key)?).ok_or("no witness")?;
+        let answer = state.witness().filter(|witness| witness.key == key).ok_or("no witness")?.value.clone();
         Ok(Decision { writes: Vec::new(), answer })
     },
 };

@@ -7,10 +7,9 @@
 //!   4 preload   fen 8 | packet 12         the packet is credited as it settles
 //!   5 fund      fen 8 | tag 4 | batch 2   a sponsor's money comes in
 //!   6 refund    tag 4 | batch 2           what a group has left of it goes back; for every group
-//!   7 defer     opening 98                as settle, but only reconcile credits it: its node's keys leaked
 //!   8 purge     body                      a dead letter is about to leave the queue
 //! ```
-//! The first byte is the format, too: a command that changes gets another number.
+//! The first byte is the format, too: a command that changes gets another number. Logs may hold a former 7.
 //!
 //! Invariant: a command reads back as it was written, or not at all.
 
@@ -23,8 +22,9 @@ use ticket::opening::{OPENING_LEN, Opening};
 use crate::keyspace::{self, BuildTag, parts};
 use crate::row::Reason;
 
-/// Names of the kinds of commands, from number 1 on.
-pub const KINDS: [&str; 8] = ["settle", "keep", "finish", "preload", "fund", "refund", "defer", "purge"];
+/// Numbers and names of the kinds of commands.
+pub const KINDS: [(u8, &str); 7] =
+    [(1, "settle"), (2, "keep"), (3, "finish"), (4, "preload"), (5, "fund"), (6, "refund"), (8, "purge")];
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Command {
@@ -34,7 +34,6 @@ pub(crate) enum Command {
     Preload(PacketId, Fen),
     Fund(BuildTag, BatchId, Fen),
     Refund(BuildTag, BatchId),
-    Defer(Opening),
     Purge(Bytes),
 }
 
@@ -57,7 +56,6 @@ impl Command {
                 [&[5u8][..], &amount.get().to_be_bytes(), tag, &batch.0.to_be_bytes()].concat()
             }
             Command::Refund(tag, batch) => [&[6u8][..], tag, &batch.0.to_be_bytes()].concat(),
-            Command::Defer(opening) => [&[7u8][..], &opening.encode()].concat(),
             Command::Purge(body) => [&[8u8][..], &body[..]].concat(),
         };
         bytes.into()
@@ -88,7 +86,6 @@ impl Command {
                 let (tag, of) = parts::<4, 2>(&[6], command)?;
                 Command::Refund(tag, batch(of))
             }
-            7 => Command::Defer(Opening::decode(&command[1..]).ok()?),
             8 => Command::Purge(command.slice(1..)),
             _ => return None,
         })
@@ -98,7 +95,6 @@ impl Command {
     pub fn partition(&self) -> Option<Bytes> {
         let place = match self {
             Command::Settle(Opening { packet, .. }, _)
-            | Command::Defer(Opening { packet, .. })
             | Command::Finish(packet, _)
             | Command::Preload(packet, _) => keyspace::row(*packet),
             Command::Keep(body) => keyspace::undecodable(body),
@@ -143,12 +139,11 @@ mod tests {
             ),
             (Command::Fund(tag, batch, Fen::new(258)), "050000000000000102010203040005".to_owned()),
             (Command::Refund(tag, batch), "06010203040005".to_owned()),
-            (Command::Defer(opening), format!("07{}", HEXLOWER.encode(&opening.encode()))),
         ] {
             let encoded = command.encode();
             assert_eq!(HEXLOWER.encode(&encoded), bytes);
             assert_eq!(Command::decode(&encoded).as_ref(), Some(&command));
-            let kind = KINDS[usize::from(encoded[0]) - 1];
+            let (_, kind) = KINDS.into_iter().find(|(number, _)| *number == encoded[0]).expect("a kind");
             assert!(format!("{command:?}").to_lowercase().starts_with(kind), "{command:?} is no {kind}");
             let keeps = matches!(command, Command::Keep(_) | Command::Purge(_));
             assert!(keeps || Command::decode(&encoded.slice(..encoded.len() - 1)).is_none(), "{command:?}");

@@ -80,6 +80,24 @@ async fn nothing_is_refunded_before_the_event_has_ended_nor_while_a_packet_is_pe
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_revoked_key_pays_nothing_whatever_list_a_settler_knows_or_names() {
+    let scene = Scene::new().await;
+    let (opening, mut keys) = (scene.test.opening(1, 0), scene.keys());
+    let of_another = ticket::control::key_list_key(BuildId([0xee; 16]));
+    scene.kv.put(of_another.as_bytes(), &ticket::control::encode(&keys)).await.expect("written");
+    keys.blacklist.insert(opening.key);
+    scene.set_keys(&keys).await;
+    for witness in [None, Some(of_another.as_str())] {
+        let error = bulk::execute(&scene.kv, &[Command::Settle(opening, None)], witness).await;
+        assert!(error.expect_err("not its list").to_string().contains("key list"));
+    }
+    // Settlers of the scene believe that all keys may be used.
+    scene.enqueue(&[opening]).await;
+    scene.drain().await;
+    assert_eq!(rows(&scene.kv)[&opening.packet].state, RowState::Rejected(Reason::KeyRevoked));
+}
+
 fn rows(kv: &LocalKv) -> BTreeMap<PacketId, Row> {
     let row = |(key, value): (Bytes, Bytes)| {
         let packet = keyspace::parse_packet(keyspace::ROW, &key).expect("a row's key");
@@ -92,8 +110,7 @@ fn command(test: &TestBuild, (kind, packet, number): (u8, usize, u64)) -> Comman
     let (PacketId { build_tag, batch, .. }, amount) = (test.packets[packet].packet, Fen::new(100 + number));
     let reason = [None, Some(Reason::KeyRevoked), Some(Reason::Forged)][number as usize];
     match kind {
-        0..=2 => Command::Settle(test.opening(number, packet), reason),
-        3 => Command::Defer(test.opening(number, packet)),
+        0..=3 => Command::Settle(test.opening(number, packet), reason),
         4 | 5 => Command::Finish(test.packets[packet].packet, reason),
         6 => Command::Preload(test.packets[packet].packet, test.packets[packet].amount),
         7 => Command::Fund(build_tag, batch, amount),
@@ -115,7 +132,10 @@ proptest! {
             let (test, kv) = (TestBuild::new(), LocalKv::with(BOOKS, 3));
             let ended = ticket::control::encode(&test.event(EventState::Ended));
             kv.put(EVENT_KEY.as_bytes(), &ended).await.expect("written");
+            let keys = ticket::control::key_list_key(test.build);
+            kv.put(keys.as_bytes(), &ticket::control::encode(&KeyList::all(2))).await.expect("written");
             for (drawn, change) in sent {
+                let witness = Some(if drawn.0 <= 3 { keys.as_str() } else { EVENT_KEY });
                 let calls = command(&test, drawn).calls(3).map(|(group, bytes)| {
                     let mut bytes = bytes.to_vec();
                     if let Some((place, byte)) = &change {
@@ -125,10 +145,10 @@ proptest! {
                     (group, Bytes::from(bytes))
                 });
                 let calls: Vec<_> = calls.collect();
-                kv.execute(calls.clone(), Some(EVENT_KEY)).await;
+                kv.execute(calls.clone(), witness).await;
                 check_ledger(&kv, &rows(&kv));
                 let once = kv.all(b"");
-                kv.execute(calls, Some(EVENT_KEY)).await;
+                kv.execute(calls, witness).await;
                 assert_eq!(kv.all(b""), once, "{drawn:?} does more when it arrives again");
             }
         });

@@ -181,7 +181,8 @@ impl<'a> Auditor<'a> {
             pending: sum(|line| line.pending.count),
             ..self.report.totals
         };
-        Report { complete, outstanding, totals, batches, ..self.report }
+        let report = Report { complete, outstanding, totals, batches, ..self.report };
+        Report { verdict: report.judge(), ..report }
     }
 
     fn check_batch(&mut self, line: &mut BatchLine, complete: bool) {

@@ -19,7 +19,7 @@ use serde::Serialize;
 use ticket::control::{ControlError, decode, key_list_key};
 use ticket::file::FileError;
 use ticket::id::BuildId;
-use ticket::keys::{KeyList, KeyRefusal};
+use ticket::keys::KeyList;
 use ticket::money::Fen;
 use world::mutant::{Mutant, armed};
 
@@ -121,10 +121,7 @@ fn objection(row: &Row, slice: &PlanSlice, keys: &KeyList) -> Option<Reason> {
         _ => {}
     }
     // The plan has the row under this very key.
-    keys.check(row.key).err().map(|refusal| match refusal {
-        KeyRefusal::Revoked => Reason::KeyRevoked,
-        KeyRefusal::NotWhitelisted => Reason::KeyUnlisted,
-    })
+    keys.check(row.key).err().map(Reason::from)
 }
 
 /// Turns down what no journal has and nobody had claimed: it was written past the queue.

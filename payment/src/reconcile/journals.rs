@@ -4,8 +4,8 @@
 //!   a journal gives the row's record to its user ........ as it should be
 //!                                    to another user .... a difference, and never credited
 //!   no journal has it, and nobody had claimed it ........ a difference
-//!                      and a process had ................ unjournalled: a process that is killed loses a second
-//!                                        over seconds ... its journal is missing: the report is incomplete
+//!                      and a process had ................ unjournalled, as after a kill: the report is incomplete
+//!                                        over seconds ... its journal is missing, too
 //!                                        without a chunk  the same: every journal has one before the first packet
 //!                                        and runs ....... the same: it has lost nothing, so somebody else has its key
 //! ```

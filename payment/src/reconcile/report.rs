@@ -170,9 +170,21 @@ impl Outstanding {
     }
 }
 
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Verdict {
+    /// Every row was compared with every source, and all agree.
+    Clean,
+    /// Nothing differs, but openings were under way, or journals lack something.
+    #[default]
+    Incomplete,
+    Mismatched,
+}
+
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Report {
     pub format: u32,
+    pub verdict: Verdict,
     pub event: String,
     pub build: BuildId,
     pub scheme: String,
@@ -188,8 +200,7 @@ pub struct Report {
     pub rejections: BTreeMap<&'static str, Tally>,
     pub rejection_list: Vec<RejectionLine>,
     pub unread_messages: u64,
-    /// Packets whose issue is in no journal, because its process was killed within a second after it. They rest on
-    /// their tickets.
+    /// Packets whose issue is in no journal: its process was killed within a second after it, or a thief has its key.
     pub unjournalled: Tally,
     /// Packets that a process had claimed and that nobody got: lost with it, or still to be issued if it runs.
     pub skipped: Tally,
@@ -203,8 +214,13 @@ pub struct Report {
 }
 
 impl Report {
-    pub fn clean(&self) -> bool {
-        self.complete && self.totals.mismatches == 0 && self.missing_journals.is_empty()
+    pub(crate) fn judge(&self) -> Verdict {
+        let has_all = self.complete && self.missing_journals.is_empty() && self.unjournalled.count == 0;
+        match self.totals.mismatches {
+            0 if has_all => Verdict::Clean,
+            0 => Verdict::Incomplete,
+            _ => Verdict::Mismatched,
+        }
     }
 
     pub fn signed(&self, key: &SigningKey) -> (Vec<u8>, Signature) {

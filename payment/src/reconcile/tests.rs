@@ -14,7 +14,7 @@ use world::UnixMs;
 
 use super::credit::{CreditError, Credited, credit_through};
 use super::plan::{Difference, Tally};
-use super::report::Finding;
+use super::report::{Finding, Verdict};
 use crate::books::Command;
 use crate::bulk;
 use crate::keyspace;
@@ -35,7 +35,7 @@ async fn an_event_that_only_was_funded_is_all_unissued() {
     assert_eq!(report.totals.packets, 32);
     // Without its deposits it is not in order, although nobody opened anything.
     let never_funded = Scene { kv: LocalKv::new(3), ..scene };
-    assert!(!never_funded.report().await.clean());
+    assert_eq!(never_funded.report().await.verdict, Verdict::Mismatched);
 }
 
 #[tokio::test(start_paused = true)]
@@ -62,7 +62,7 @@ async fn insert(scene: &Scene, row: &Row) {
     let (record, proof) = (scene.test.counterfeit(key.0, slot, packet, amount.get()), [0; PROOF_LEN]);
     let opening =
         Opening { packet, user, amount, slot, file, index, key, record, issued_ms, opened_ms, node, proof };
-    bulk::execute(&scene.kv, &[Command::Settle(opening, None)], None).await.expect("a row like any other");
+    scene.settle(&[Command::Settle(opening, None)]).await.expect("a row like any other");
     // The queue has seen a message of it, too.
     scene.queue.force(&route_of(row.packet.build_tag, row.user), b"acked without being settled");
     scene.queue.swallow().await;
@@ -130,7 +130,7 @@ async fn crediting_interrupted_at_any_call_is_finished_to_the_fen() {
             let due = if revoked { 0 } else { opened - before };
             let first = scene.credit(faults, &keys).await;
             let between = scene.report().await;
-            assert!(between.clean() || !revoked, "{when}: {:?}", between.findings);
+            assert!(between.totals.mismatches == 0 || !revoked, "{when}: {:?}", between.findings);
             let again = scene.credit(Injector::default(), &keys).await.expect("healthy again");
             if let Ok(first) = first {
                 assert_eq!(first.fen.get() + again.fen.get(), due, "{when}");
@@ -204,7 +204,7 @@ async fn damaged(key: &[u8], change: fn(&[u8]) -> Option<Vec<u8>>) -> Vec<Findin
     let (_, value) = scene.kv.all(key).into_iter().next().expect("it is there");
     assert!(scene.kv.tamper(key, change(&value).as_deref()));
     let report = scene.report().await;
-    assert!(report.totals.mismatches >= 1 && !report.clean());
+    assert!(report.verdict == Verdict::Mismatched);
     report.findings
 }
 
@@ -239,7 +239,8 @@ async fn every_kind_of_damage_in_the_books_is_found() {
 async fn users_with_more_packets_than_were_ever_allowed_are_found() {
     let (scene, _) = Scene::settled(&MIXED).await;
     let most = scene.test.manifest.claims_per_user_max;
-    assert!(scene.report().await.clean() && most == 2, "user 1 has as many as allowed");
+    scene.clean_report("user 1 has as many as allowed").await;
+    assert_eq!(most, 2);
     // Past the opener, as an insider would.
     scene.force(&scene.test.opening(1, 12));
     scene.drain().await;
@@ -303,8 +304,8 @@ async fn of_a_node_whose_keys_leaked_only_what_its_journal_says_is_credited() {
     keys.nodes.insert("a1".parse().expect("a node"));
     // Both are large, and would be credited at once.
     scene.enqueue(&scene.test.openings(&[(1, 0), (2, 5)])).await;
-    let settler = scene.settler_with(Injector::default(), scene.test.keyring(keys.clone()));
-    assert_eq!(settler.settle_once().await, Ok((2, 2)));
+    scene.set_keys(&keys).await;
+    scene.drain().await;
     scene.journal(("a1", 1), &[(1, 0)]).await;
     assert_eq!(scene.report().await.totals.pending, 2);
     let credited = scene.credit(Injector::default(), &keys).await.expect("no faults here");
@@ -358,9 +359,12 @@ async fn a_report_without_all_journals_is_not_clean() {
         (report.missing_journals.clone(), report.totals.mismatches),
         (vec!["a1 (start 1)".to_owned()], 0)
     );
-    assert!(report.complete && !report.clean());
-    scene.journal(("a1", 1), &[(2, 6)]).await;
-    scene.clean_report("the chunk before it is there").await;
+    assert!(report.complete && report.verdict == Verdict::Incomplete);
+    scene.journal(("a1", 1), &[]).await;
+    let report = scene.clean_report("the chunk before it is there").await;
+    assert_eq!((report.verdict, report.unjournalled.count), (Verdict::Incomplete, 1), "its end is lost");
+    scene.journal(("a1", 3), &[(2, 6)]).await;
+    assert_eq!(scene.report().await.verdict, Verdict::Clean);
     // A killed process loses a second of its journal, not ten.
     for (packet, issued_ms) in [(9, 1_000), (17, 11_000)] {
         let row = Row::of(&scene.test.opening(4, packet), RowState::Pending);

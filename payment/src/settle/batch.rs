@@ -7,6 +7,7 @@ use std::sync::atomic::Ordering;
 use kvsvr::api::KvError;
 use queue::api::{Delivery, NackCause};
 use queue::receipt::Receipt;
+use ticket::control::key_list_key;
 use ticket::id::SlotNo;
 use ticket::opening::Opening;
 use world::event_time::AGREE_WITHIN;
@@ -30,7 +31,7 @@ impl Settler {
         let groups = self.kv.data_groups();
         let calls: Vec<_> = commands.iter().flat_map(|(_, command)| command.calls(groups)).collect();
         assert!(calls.len() == commands.len(), "{} calls for {} openings", calls.len(), commands.len());
-        let answers = self.kv.execute(calls, None).await;
+        let answers = self.kv.execute(calls, Some(&key_list_key(self.build))).await;
         assert!(answers.len() == commands.len(), "the KV answers every command");
         let mut is_answered = true;
         for ((place, command), answer) in commands.into_iter().zip(answers) {
@@ -100,11 +101,8 @@ impl Settler {
         reason: Option<Reason>,
     ) -> Result<Option<Command>, StoredError> {
         let reason = claims.check(&opening, reason)?;
-        if is_issued(reason) && !self.has_begun(opening.slot) {
-            return Ok(None);
-        }
-        let defers = reason.is_none() && self.watches.keys.borrow().doubts(opening.node);
-        Ok(Some(if defers { Command::Defer(opening) } else { Command::Settle(opening, reason) }))
+        let waits = is_issued(reason) && !self.has_begun(opening.slot);
+        Ok((!waits).then_some(Command::Settle(opening, reason)))
     }
 
     /// Returns true if packets of `slot` may be out by now, whichever clock is right.
@@ -118,7 +116,7 @@ impl Settler {
         if answer.is_empty() {
             return self.counters.count("again");
         }
-        let (Command::Settle(opening, _) | Command::Defer(opening)) = command else {
+        let Command::Settle(opening, _) = command else {
             tracing::error!("a message of the queue is no opening; kept as evidence");
             return self.counters.count("unread");
         };

@@ -435,7 +435,7 @@ fn of_queue(chance: &mut Stream) -> (Request, bool) {
             let receipts = vec![Receipt { partition, seq: u64::MAX, lease, dedup_id }.seal(&[0; 32], "a1")];
             (Request::Ack(queue_pb::AckRequest { partition, receipts }), true)
         }
-        3 => (Request::Purge(queue_pb::PurgeRequest { partition, seqs: vec![0, u64::MAX] }), false),
+        3 => (Request::Purge(queue_pb::PurgeRequest { partition, seqs: vec![0, u64::MAX] }), true),
         _ => (Request::Redrive(queue_pb::RedriveRequest { partition, from: u64::MAX, to: 0, most }), false),
     }
 }

@@ -30,6 +30,8 @@ use crate::output::{Format, grouped, print, table, yuan};
 
 /// Accepts a report that was made while openings moved, or without all journals.
 const INCOMPLETE: &str = "incomplete";
+/// Accepts less: that journals lack the last seconds of processes that have ended.
+const UNJOURNALLED: &str = "unjournalled";
 
 #[derive(Debug, Subcommand)]
 pub enum ReconcileCommand {
@@ -56,7 +58,7 @@ pub enum ReconcileCommand {
 }
 
 fn kinds() -> PossibleValuesParser {
-    PossibleValuesParser::new(Finding::KINDS.into_iter().chain([INCOMPLETE]))
+    PossibleValuesParser::new(Finding::KINDS.into_iter().chain([INCOMPLETE, UNJOURNALLED]))
 }
 
 fn objection(report: &Report, accepted: &[String]) -> Option<OpError> {
@@ -67,8 +69,17 @@ fn objection(report: &Report, accepted: &[String]) -> Option<OpError> {
         let message = format!("mismatches that were not accepted: {}; see the findings", open.join(", "));
         return Some(OpError::new(ErrorKind::Unverified, message));
     }
-    let message = incomplete(report).filter(|_| !accepts(INCOMPLETE))?;
+    let message = incomplete(report).or_else(|| unjournalled(report).filter(|_| !accepts(UNJOURNALLED)));
+    let message = message.filter(|_| !accepts(INCOMPLETE))?;
     Some(OpError::new(ErrorKind::Unavailable, message))
+}
+
+fn unjournalled(report: &Report) -> Option<String> {
+    let (count, fen) = (grouped(report.unjournalled.count), yuan(report.unjournalled.fen));
+    let why = "a node that is killed loses the last second of its own";
+    let cure = "if one was, and nobody has stolen its disk, say `--accept unjournalled --reason WHY`";
+    let message = || format!("not complete: {count} packets of {fen} yuan are in no journal ({why}); {cure}");
+    (0 < report.unjournalled.count).then(message)
 }
 
 fn incomplete(report: &Report) -> Option<String> {
@@ -90,7 +101,7 @@ fn incomplete(report: &Report) -> Option<String> {
     })
 }
 
-/// Runs `reconcile run`. Exit code 8 when something does not match, 6 when openings are still in the queue, 7
+/// Runs `reconcile run`. Exit code 8 when something does not match, 6 when the report is incomplete, 7
 /// when another event is active, unless an earlier one is meant.
 pub async fn reconcile(command: ReconcileCommand, format: Format) -> Result<()> {
     let ReconcileCommand::Run { place, credit, earlier, accept, reason, report: file } = command;
@@ -132,7 +143,8 @@ async fn credit_pending(money: &Money, connected: &Connected, report: &mut Repor
     }
     let pending = Stake { packets: before.pending, fen: Fen::new(before.pending_fen) };
     // With their numbers: an approval covers no finding that comes later.
-    let found = report.mismatches.iter().map(|(kind, count)| format!("{kind} {count}"));
+    let found = report.mismatches.clone().into_iter().chain([(UNJOURNALLED, report.unjournalled.count)]);
+    let found = found.filter(|(_, count)| 0 < *count).map(|(kind, count)| format!("{kind} {count}"));
     let accept = found.chain(incomplete(report).map(|_| INCOMPLETE.to_owned())).collect();
     money.announce(connected, MoneyStep::Credit { accept, pending }, why).await?;
     let credited = money.credit_pending().await;
@@ -185,15 +197,12 @@ fn show(report: &Report, credited_now: Option<u64>) -> String {
     if let Some(credited) = credited_now {
         text.push_str(&format!("\n{} pending packets credited", grouped(credited)));
     }
-    let without_issue = [
-        (report.unjournalled, "are in no journal (a node that is killed loses the last second of its own)"),
-        (report.skipped, "nodes have claimed and given to nobody so far"),
-    ];
-    for (packets, why) in without_issue.into_iter().filter(|(packets, _)| 0 < packets.count) {
-        let (count, fen) = (grouped(packets.count), yuan(packets.fen));
-        text.push_str(&format!("\npackets that {why}: {count}, of {fen} yuan"));
+    if 0 < report.skipped.count {
+        let (count, fen) = (grouped(report.skipped.count), yuan(report.skipped.fen));
+        let what = "packets that nodes have claimed and given to nobody so far";
+        text.push_str(&format!("\n{what}: {count}, of {fen} yuan"));
     }
-    text.extend(incomplete(report).map(|why| format!("\n{why}")));
+    text.extend(incomplete(report).or_else(|| unjournalled(report)).map(|why| format!("\n{why}")));
     text
 }
 
@@ -213,11 +222,11 @@ pub(super) enum ReportCommand {
 pub(super) fn report(command: ReportCommand, format: Format) -> Result<()> {
     let ReportCommand::Verify { file, key } = command;
     print(format, &verified(&file, &key)?, |report| {
-        let [event, build, complete] = ["event", "build", "complete"].map(|field| &report[field]);
+        let [event, build, verdict] = ["event", "build", "verdict"].map(|field| &report[field]);
         let mismatches = &report["totals"]["mismatches"];
         let missing = report["missing_journals"].as_array().map_or(0, Vec::len);
         let found = format!("{mismatches} mismatches, {missing} journals missing");
-        format!("signed and unaltered: event {event}, build {build}, complete {complete}, {found}")
+        format!("signed and unaltered: event {event}, build {build}, verdict {verdict}, {found}")
     })
 }
 
@@ -346,6 +355,12 @@ mod tests {
         let lost = || Report { missing_journals: vec!["b1 (start 2)".to_owned()], ..report(&[], true) };
         check(lost(), &[], Some((ErrorKind::Unavailable, "b1 (start 2)")));
         check(lost(), &["incomplete"], None);
+        check(lost(), &["unjournalled"], Some((ErrorKind::Unavailable, "b1 (start 2)")));
+        let mut killed = report(&[], true);
+        (killed.unjournalled.count, killed.unjournalled.fen) = (3, 120);
+        check(killed.clone(), &[], Some((ErrorKind::Unavailable, "3 packets of 1.20 yuan")));
+        check(killed.clone(), &["unjournalled"], None);
+        check(killed, &["incomplete"], None);
         let both = [("over_limit", 2_000), ("row", 1)];
         check(report(&both, true), &[], Some((ErrorKind::Unverified, "over_limit 2,000, row 1")));
         check(report(&both, true), &["over_limit"], Some((ErrorKind::Unverified, "accepted: row 1")));

@@ -1,6 +1,6 @@
 //! `hongbao queue`: counts of the openings' queue, a look at its messages, and dead letters sent again or given up.
 //!
-//! Invariant: only `redrive` and `purge` change anything, by way of a node, and repeating them is safe.
+//! Invariant: only `redrive` and `purge` change anything, both stand in the journal, and repeating them is safe.
 //!
 //! Not here: what makes a dead letter (`queue/src/lease.rs`).
 
@@ -16,7 +16,7 @@ use http::Method;
 use node::dead_letters::CURE;
 use queue::api::{Queue, Stats};
 use queue::client::QueueClient;
-use queue::wire::pb::{PeekRequest, Queued};
+use queue::wire::pb::{self, PeekRequest, Queued};
 use serde_json::{Value, json};
 use ticket::opening::Opening;
 use world::UnixMs;
@@ -102,7 +102,8 @@ pub async fn run(command: QueueCommand, format: Format) -> Result<()> {
 }
 
 async fn purge(connected: &Connected, reason: String, yes: bool) -> Result<u64> {
-    let (_, letters) = node::dead_letters::first(&queue_of(connected).await?).await?;
+    let queue = queue_of(connected).await?;
+    let (dead, letters) = node::dead_letters::first(&queue).await?;
     let stake = letters.stake;
     if stake.packets == 0 {
         return Ok(0);
@@ -113,7 +114,14 @@ async fn purge(connected: &Connected, reason: String, yes: bool) -> Result<u64> 
     }
     let body = json_body(&PurgeRequest { letters, reason })?;
     let answer = connected.call_any(|_| false, Method::POST, "/v1/queue/purge", body).await;
-    answer.map_err(|error: OpError| error.if_unknown(CURE))
+    let _: u64 = answer.map_err(|error: OpError| error.if_unknown(CURE))?;
+    let mut purged = 0;
+    for (partition, dead) in (0..).zip(dead).filter(|(_, dead)| !dead.is_empty()) {
+        let request = pb::PurgeRequest { partition, seqs: dead.iter().map(|letter| letter.seq).collect() };
+        let reply = queue.purge(request).await.map_err(|error| OpError::from(error).if_unknown(CURE))?;
+        purged += reply.seqs.len() as u64;
+    }
+    Ok(purged)
 }
 
 async fn queue_of(connected: &Connected) -> Result<QueueClient> {

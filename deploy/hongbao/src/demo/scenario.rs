@@ -264,6 +264,10 @@ async fn settle_up(demo: Demo<'_>, money: &Money, crowd: (Memory, Vec<Trace>), l
     let mismatches = before.totals.mismatches;
     demo.timeline
         .note(format!("reconciled: {credited} yuan credited, {pending} pending, {mismatches} mismatches"));
+    if 0 < before.unjournalled.count {
+        let lost = grouped(before.unjournalled.count);
+        demo.timeline.note(format!("incomplete: the lost zone's journal lacks {lost} packets; accepted"));
+    }
     let credited = money.credit_pending().await?;
     demo.timeline.note(format!("{} pending packets match the plan and are credited", grouped(credited)));
     // Everybody has gone home, so nothing is left to be opened.

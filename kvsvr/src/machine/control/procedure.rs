@@ -35,10 +35,6 @@ impl State for Seen<'_, '_, '_> {
     fn holds(&self, _partition: &[u8]) -> bool {
         true
     }
-
-    fn witness(&self, key: &str) -> Option<Bytes> {
-        self.get(key.as_bytes())
-    }
 }
 
 /// Has the procedure carry out a command.
