@@ -101,7 +101,8 @@ pub async fn unpaid(kv: &dyn Kv, manifest: &Manifest) -> Result<usize, KvError> 
     Ok(due.filter(|batch| found.refunded(tag, batch.batch).is_none()).count())
 }
 
-async fn check_drained(queue: &dyn Queue) -> Result<(), RefundError> {
+/// Checks that no opening waits for its money.
+pub async fn check_drained(queue: &dyn Queue) -> Result<(), RefundError> {
     let Stats { ready, in_flight, delayed, dead, .. } = queue.stats().await?;
     if (ready, in_flight, delayed, dead) == (0, 0, 0, 0) {
         return Ok(());

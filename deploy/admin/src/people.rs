@@ -46,6 +46,9 @@ pub struct Approval {
     pub format: u32,
     /// Sentence that says what is to be done. A command that would do anything else is not covered.
     pub deed: String,
+    /// The asker's `--reason`, when he first asked.
+    #[serde(default)]
+    pub reason: String,
     pub asked_by: String,
     pub asked_ms: UnixMs,
     pub approved_by: Option<String>,

@@ -442,7 +442,8 @@ impl Services {
         let [mut peers, mut users, mut tasks] = [(); 3].map(|()| Tasks::new(fail.clone()));
         if let (Some(groups), Some([to_raft, to_peers, to_etcd])) = (groups, ports.members) {
             let (host, takes_two) = (&admin.host, takes_two(admin.cluster.treasurers, token.as_deref()));
-            let writes = DirectWrites::new(admin.node, Arc::clone(&admin.kv), admin.clock.clone(), takes_two);
+            let stores = (Arc::clone(&admin.kv), admin.payments.queue.clone() as _);
+            let writes = DirectWrites::new(admin.node, stores, admin.clock.clone(), takes_two);
             peers.serve(to_raft, Checked(PortKind::Raft, host.peer_routes().prepare()), limits.raft);
             peers.serve(
                 to_peers,

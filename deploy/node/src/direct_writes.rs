@@ -5,7 +5,7 @@
 //!
 //! Invariants: a person's write is proposed only if the journal has an entry of this person and node that is less than a
 //! minute old; a purge, only after an entry that names its messages. Where money takes two treasurers, one credits or purges
-//! only within the hour for which another has approved that.
+//! only within the hour for which another has approved that. Nobody refunds while the queue holds an opening.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -14,6 +14,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use access::records;
 use admin::error::{Context as _, ErrorKind, Result};
 use admin::journal::{Command, End, Note, Outcome};
 use futures_util::future::{BoxFuture, Either};
@@ -21,8 +22,11 @@ use http::{Request, Response};
 use http_body_util::{BodyExt, Full};
 use kvsvr::api::Kv;
 use kvsvr::outcome::CallError;
+use payment::refund::{RefundError, check_drained};
 use prost::Message;
+use queue::api::Queue;
 use queue::wire::pb::{PurgeReply, PurgeRequest};
+use ticket::control::EventState;
 use tokio::sync::Mutex;
 use tonic::body::Body;
 use tonic::codegen::Service;
@@ -46,6 +50,7 @@ const WRITTEN_WITHIN: Duration = Duration::from_secs(3);
 pub(super) struct DirectWrites {
     node: NodeId,
     kv: Arc<dyn Kv>,
+    queue: Arc<dyn Queue>,
     clock: Arc<dyn Clock>,
     takes_two: bool,
     /// Uptime at each person's last entry.
@@ -53,24 +58,40 @@ pub(super) struct DirectWrites {
 }
 
 impl DirectWrites {
-    pub fn new(node: NodeId, kv: Arc<dyn Kv>, clock: Arc<dyn Clock>, takes_two: bool) -> Arc<DirectWrites> {
-        Arc::new(DirectWrites { node, kv, clock, takes_two, entered: Mutex::default() })
+    pub fn new(
+        node: NodeId,
+        (kv, queue): (Arc<dyn Kv>, Arc<dyn Queue>),
+        clock: Arc<dyn Clock>,
+        takes_two: bool,
+    ) -> Arc<DirectWrites> {
+        Arc::new(DirectWrites { node, kv, queue, clock, takes_two, entered: Mutex::default() })
     }
 
     /// Lets a write in, and returns its limits.
-    async fn admit(&self, by: String, from: Source) -> Result<Option<Consent>> {
+    async fn admit(&self, by: String, from: Source) -> Result<Consent> {
         self.enter(by, from).await?;
+        let no_refund = self.no_refund().await?;
         if !self.takes_two {
-            return Ok(None);
+            return Ok(Consent { credits: true, no_refund, loaded: Vec::new() });
         }
         // By the keys alone: a treasurer writes the values.
         let loaded = self.kv.range(INSTANT_PREFIX.as_bytes()).await?.pairs.into_iter();
         let loaded =
             loaded.filter_map(|pair| str::from_utf8(&pair.key[INSTANT_PREFIX.len()..]).ok()?.parse().ok());
-        Ok(Some(Consent {
-            credits: people::may_credit(&*self.kv, self.clock.now()).await?,
-            loaded: loaded.collect(),
-        }))
+        let credits = people::may_credit(&*self.kv, self.clock.now()).await?;
+        Ok(Consent { credits, no_refund, loaded: loaded.collect() })
+    }
+
+    /// Says why a refund has to wait. It would take the money of what the queue holds, as a purge does.
+    async fn no_refund(&self) -> Result<Option<String>> {
+        // The end comes first: until then the queue fills again.
+        if records::event(&*self.kv).await?.is_none_or(|event| event.record.state != EventState::Ended) {
+            return Ok(Some("the event has not ended: `hongbao refund run` ends it".to_owned()));
+        }
+        match check_drained(&*self.queue).await {
+            Err(RefundError::Queue(error)) => Err(error.into()),
+            checked => Ok(checked.err().map(|why| why.to_string())),
+        }
     }
 
     async fn enter(&self, by: String, from: Source) -> Result<()> {
@@ -191,13 +212,13 @@ impl Service<Request<Body>> for Journalled {
             }
             match tokio::time::timeout(WRITTEN_WITHIN, writes.admit(by, from)).await {
                 Ok(Ok(consent)) => {
-                    if let Some(consent) = consent {
-                        request.extensions_mut().insert(consent);
-                    }
+                    request.extensions_mut().insert(consent);
                     checked.call(request).await
                 }
                 _ => {
-                    tracing::warn!("a write to the books is refused: the journal of commands takes no entry");
+                    tracing::warn!(
+                        "a write to the books is refused: the system group or the queue is silent"
+                    );
                     Ok(CallError::Unavailable(String::new()).status().into_http())
                 }
             }
@@ -209,6 +230,9 @@ impl Service<Request<Body>> for Journalled {
 mod tests {
     use admin::journal::{HEAD_KEY, acts, check};
     use kvsvr::testing::LocalKv;
+    use queue::api::NewMessage;
+    use queue::testing::LocalQueue;
+    use ticket::control::EVENT_KEY;
     use tonic::service::Routes;
     use world::UnixMs;
     use world::clock::ManualClock;
@@ -216,10 +240,29 @@ mod tests {
 
     use super::*;
 
+    fn scene() -> (Arc<LocalKv>, Arc<ManualClock>, Arc<DirectWrites>) {
+        let (kv, clock) = (Arc::new(LocalKv::new(1)), Arc::new(ManualClock::at(UnixMs(1))));
+        let (node, queue) = ("a1".parse().expect("a node"), Arc::new(LocalQueue::new(1, clock.clone())));
+        (kv.clone(), clock.clone(), DirectWrites::new(node, (kv, queue), clock, true))
+    }
+
+    #[tokio::test]
+    async fn a_refund_waits_for_the_end_and_for_every_opening_in_the_queue() {
+        let (kv, _, writes) = scene();
+        let why = async || writes.admit("ada".to_owned(), Source::default()).await.expect("let in").no_refund;
+        assert!(why().await.is_some_and(|why| why.contains("not ended")));
+        let ended = crate::steer::tests::event(EventState::Ended, Some(1));
+        assert_eq!(records::compare_and_set(&*kv, EVENT_KEY, None, &ended, Vec::new()).await, Ok(true));
+        assert_eq!(why().await, None);
+        let [route, key, dedup_id] = ["user", "packet", "id"].map(Into::into);
+        let message = NewMessage { route, key, dedup_id, ..NewMessage::default() };
+        assert!(writes.queue.enqueue(vec![message]).await[0].is_ok());
+        assert!(why().await.is_some_and(|why| why.contains("holds 1 ready")));
+    }
+
     #[tokio::test]
     async fn a_persons_write_has_an_entry_of_that_minute_or_is_not_done() {
-        let (kv, clock) = (Arc::new(LocalKv::new(1)), Arc::new(ManualClock::at(UnixMs(1))));
-        let writes = DirectWrites::new("a1".parse().expect("a node"), kv.clone(), clock.clone(), true);
+        let (kv, clock, writes) = scene();
         let mut port = Journalled(Checked(world::rights::PortKind::Peers, Routes::default()), writes);
         let mut write = async |name: &str, role| {
             let caller = PeerIdentity::known(Subject::Person { name: name.to_owned(), role });
@@ -246,9 +289,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_purge_takes_a_treasurer_an_approval_and_an_entry_that_names_its_messages() {
-        let (kv, clock) = (Arc::new(LocalKv::new(1)), Arc::new(ManualClock::at(UnixMs(1))));
-        let node = "a1".parse().expect("a node");
-        let writes = DirectWrites::new(node, kv.clone(), clock.clone(), true);
+        let (kv, clock, writes) = scene();
+        let node = writes.node;
         let mut port = Journalled(Checked(world::rights::PortKind::Peers, Routes::default()), writes);
         let message = PurgeRequest { partition: 3, seqs: vec![7, 9] }.encode_to_vec();
         let mut purge = async |caller: Subject| {
@@ -258,7 +300,9 @@ mod tests {
             Status::from_header_map(answer.headers()).expect("a status").code()
         };
         let ada = |role| Subject::Person { name: "ada".to_owned(), role };
-        people::approver(&*kv, "ada", (people::PURGE.to_owned(), None), UnixMs(1)).await.expect_err("asked");
+        people::approver(&*kv, "ada", (people::PURGE.to_owned(), None), "", UnixMs(1))
+            .await
+            .expect_err("asked");
         assert_eq!(purge(ada(PersonRole::Treasurer)).await, Code::PermissionDenied);
         let id = people::approvals(&*kv, UnixMs(1)).await.expect("read").into_keys().next().expect("one");
         people::approve(&*kv, &id, "bob", UnixMs(1)).await.expect("approved");

@@ -344,8 +344,9 @@ impl Guard {
         (call, body): (Call, Bytes),
         work: impl FnOnce(Call) -> F,
     ) -> Result<Response> {
+        let (reason, now) = (beginning(reason), self.clock.now());
         let approved = match deed {
-            Some(deed) => people::approver(&*self.kv, &caller.name, deed, self.clock.now()).await.map(Some),
+            Some(deed) => people::approver(&*self.kv, &caller.name, deed, &reason, now).await.map(Some),
             None => Ok(None),
         };
         let begun = Command {
@@ -354,7 +355,7 @@ impl Guard {
             from: caller.from.to_string(),
             call: format!("{} {}", call.method, call.path),
             request: String::from_utf8_lossy(&body[..body.len().min(TEXT_MAX)]).into_owned(),
-            reason: beginning(reason),
+            reason,
             approved_by: approved.as_ref().ok().cloned().flatten(),
         };
         // Whatever became of the entry, nothing else has been done.

@@ -124,6 +124,8 @@ async fn money_takes_two_treasurers_and_no_operator() {
     for (by, status) in [("eve", 403), ("ada", 409)] {
         assert_eq!(scene.send(by, "POST /v1/queue/purge", purge()).await.0, status, "{by} purges");
     }
+    let asked = people::approvals(&*scene.kv, scene.clock.now()).await.expect("read");
+    assert!(asked.values().any(|it| it.reason == "rot"), "who is to approve learns why");
     let (status, refusal) = scene.end("ada").await;
     assert_eq!(status, 409, "{refusal}");
     for (by, expected) in [("ada", 403), ("eve", 403), ("bob", 200)] {

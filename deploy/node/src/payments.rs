@@ -56,7 +56,7 @@ const GROUP_LISTS_MAX: usize = LISTS_MAX / 4;
 
 pub struct Payments {
     kv: Arc<dyn Kv>,
-    queue: Arc<QueueClient>,
+    pub(crate) queue: Arc<QueueClient>,
     clock: Arc<dyn Clock>,
     store: Arc<TicketStore>,
     /// The active build, and the sponsor of each of its batches.

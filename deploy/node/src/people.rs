@@ -81,7 +81,13 @@ pub(super) async fn put(kv: &dyn Kv, request: &PersonRequest, now: UnixMs) -> Re
 }
 
 /// Returns who has agreed to a deed of `by`. `Refused` as long as nobody has: the first time it is asked for.
-pub(super) async fn approver(kv: &dyn Kv, by: &str, (deed, stake): Deed, now: UnixMs) -> Result<String> {
+pub(super) async fn approver(
+    kv: &dyn Kv,
+    by: &str,
+    (deed, stake): Deed,
+    reason: &str,
+    now: UnixMs,
+) -> Result<String> {
     // So long that nobody finds two deeds with the same: only the first would be approved.
     let id = &Digest::of(format!("{by}\n{deed}").as_bytes()).to_string()[..32];
     let key = format!("{APPROVAL_PREFIX}{id}");
@@ -96,8 +102,8 @@ pub(super) async fn approver(kv: &dyn Kv, by: &str, (deed, stake): Deed, now: Un
         Some(Approval { approved_by: Some(approver), .. }) => return Ok(approver),
         Some(_) => {}
         None => {
-            let asked =
-                Approval { format: FORMAT, deed, asked_by: by.to_owned(), asked_ms: now, approved_by: None };
+            let (reason, asked_by) = (reason.to_owned(), by.to_owned());
+            let asked = Approval { format: FORMAT, deed, reason, asked_by, asked_ms: now, approved_by: None };
             // If another node was faster, it is asked for all the same.
             records::compare_and_set(kv, &key, revision, &asked, Vec::new()).await?;
         }
@@ -157,10 +163,10 @@ mod tests {
             Some((seen.insert(digest.0[..4].to_vec(), deed.clone())?, deed))
         });
         let (asked, other) = alike.expect("two of so many");
-        approver(&kv, "ada", (asked.clone(), None), now).await.expect_err("nobody has agreed");
+        approver(&kv, "ada", (asked.clone(), None), "", now).await.expect_err("nobody has agreed");
         let id = approvals(&kv, now).await.expect("read").into_keys().next().expect("a request");
         approve(&kv, &id, "bob", now).await.expect("approved");
-        assert_eq!(approver(&kv, "ada", (asked, None), now).await.expect("bob has agreed"), "bob");
-        approver(&kv, "ada", (other, None), now).await.expect_err("nobody has agreed to that");
+        assert_eq!(approver(&kv, "ada", (asked, None), "", now).await.expect("bob has agreed"), "bob");
+        approver(&kv, "ada", (other, None), "", now).await.expect_err("nobody has agreed to that");
     }
 }

@@ -163,11 +163,13 @@ fn check_records(caller: &Subject, txn: &TxnRequest) -> Result<(), String> {
     Ok(())
 }
 
-/// Limits of a treasurer's write, where money takes two.
+/// Limits of a treasurer's write that no data group can see.
 #[derive(Clone)]
 pub(super) struct Consent {
-    /// True if a second treasurer has agreed to credits.
+    /// True if a second treasurer has agreed to credits, or none has to.
     pub credits: bool,
+    /// Reason why nothing may be refunded now.
+    pub no_refund: Option<String>,
     /// Builds whose instant amounts are loaded: further ones would be credited without that.
     pub loaded: Vec<BuildId>,
 }
@@ -179,10 +181,13 @@ pub(super) fn check_commands(request: &Extensions, write: &WriteRequest) -> Resu
     let kind = |number: &u8| KINDS.iter().find(|kind| kind.0 == *number).map_or("unknown", |kind| kind.1);
     let kinds: BTreeSet<&str> = commands().filter_map(|command| command.first().map(kind)).collect();
     kinds.iter().try_for_each(|kind| check(&format!("/{BOOKS}/{kind}"), "", caller))?;
-    let Some(Consent { credits, loaded }) = request.get() else { return Ok(()) };
+    let Some(Consent { credits, no_refund, loaded }) = request.get() else { return Ok(()) };
     if kinds.contains("finish") && !credits {
         let cure = "`hongbao reconcile run --credit` asks for an approval, which holds for an hour";
         return Err(format!("to credit takes a second treasurer: {cure}"));
+    }
+    if let Some(why) = no_refund.as_ref().filter(|_| kinds.contains("refund")) {
+        return Err(why.clone());
     }
     match loaded.iter().find(|build| commands().any(|command| preloads(command, **build))) {
         Some(build) => Err(format!("the instant amounts of build {build} are loaded, and stay as they are")),

@@ -48,8 +48,14 @@ fn settlers_settle_control_nodes_book_deposits_and_treasurers_pay() {
             let mut request = Extensions::new();
             request.insert(PeerIdentity::known(caller.clone()));
             let is_allowed = check_commands(&request, &write).is_ok();
-            request.insert(Consent { credits: false, loaded: Vec::new() });
-            assert_eq!(check_commands(&request, &write).is_ok(), is_allowed && *kind != 3, "{kind} alone");
+            for (credits, no_refund, refused) in [(false, None, 3), (true, Some("too early".to_owned()), 6)] {
+                request.insert(Consent { credits, no_refund, loaded: Vec::new() });
+                assert_eq!(
+                    check_commands(&request, &write).is_ok(),
+                    is_allowed && *kind != refused,
+                    "{kind}"
+                );
+            }
             is_allowed
         };
         (0..=u8::MAX).filter(allows).collect()
@@ -64,7 +70,7 @@ fn settlers_settle_control_nodes_book_deposits_and_treasurers_pay() {
 fn nothing_more_is_preloaded_of_a_build_that_is_loaded() {
     let mut request = Extensions::new();
     request.insert(PeerIdentity::known(person(Treasurer)));
-    request.insert(Consent { credits: true, loaded: vec![BuildId([7; 16])] });
+    request.insert(Consent { credits: true, no_refund: None, loaded: vec![BuildId([7; 16])] });
     let may = |tag: u8| {
         let units =
             vec![Unit { command: [&[4][..], &[0; 8], &[tag; 12]].concat().into(), ..Unit::default() }];

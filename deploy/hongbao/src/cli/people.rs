@@ -131,11 +131,13 @@ pub(super) async fn approvals(target: &Target, format: Format) -> Result<()> {
     let asked: BTreeMap<String, Approval> = connected.get("/v1/approvals").await?;
     let timezone = format.timezone(&connected).await;
     print(format, &asked, |asked| {
-        let rows = asked.iter().map(|(id, Approval { deed, asked_by, asked_ms, approved_by, .. })| {
-            let (time, approver) = (format.time(*asked_ms, &timezone), approved_by.as_deref().unwrap_or(""));
-            [id.as_str(), asked_by, &*time, deed, approver].map(str::to_owned)
-        });
-        table(&["id", "asked by", "at", "for", "approved by"], rows)
+        let rows =
+            asked.iter().map(|(id, Approval { deed, reason, asked_by, asked_ms, approved_by, .. })| {
+                let (time, approver) =
+                    (format.time(*asked_ms, &timezone), approved_by.as_deref().unwrap_or(""));
+                [id.as_str(), asked_by, &*time, deed, reason, approver].map(str::to_owned)
+            });
+        table(&["id", "asked by", "at", "for", "reason", "approved by"], rows)
     })
 }
 
@@ -145,9 +147,13 @@ pub(super) async fn approve(Approve { id, target, why, yes }: Approve, format: F
     if !yes {
         let mut asked: BTreeMap<String, Approval> = connected.get("/v1/approvals").await?;
         let asked = asked.remove(&id);
-        let Approval { deed, asked_by, .. } =
+        let Approval { deed, reason, asked_by, .. } =
             asked.context(ErrorKind::NotFound, format_args!("nobody asks for approval {id}"))?;
         eprintln!("{asked_by} is about to {}", printable(&deed));
+        eprintln!(
+            "reason: {}",
+            if reason.is_empty() { "none is given".to_owned() } else { printable(&reason) }
+        );
         if let Ok((event, _)) = admin::event::active(&connected).await {
             eprintln!("{}", standing(&connected, &event).await?);
         }
