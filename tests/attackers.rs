@@ -90,7 +90,8 @@ impl Plan {
     /// Makes a user's opening of a packet. Only the proof that a node has issued it to the user is wrong.
     fn opening(&self, user: UserId, issue: &Issue) -> Opening {
         let Issue { record, slot, file, index, issued_ms } = *issue;
-        let Packet { id: packet, amount, key, .. } = self.keys.open(slot, &record).expect("in the plan");
+        let Packet { id: packet, amount, key, .. } =
+            self.keys.open(issue.position(), &record).expect("in the plan");
         let (node, opened_ms, proof) = ("a1".parse().expect("a node"), issued_ms, [0; PROOF_LEN]);
         Opening { packet, user, amount, slot, file, index, key, record, issued_ms, opened_ms, node, proof }
     }

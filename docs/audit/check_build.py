@@ -46,14 +46,14 @@ def read_manifest(build):
     return json.loads(document)
 
 
-def open_record(record, slot, build_id, data_key):
+def open_record(record, position, build_id, data_key):
     """Returns a packet's serial number, batch and amount in fen."""
     key_id, batch = struct.unpack(">HH", record[:4])
     nonce = build_id[:4] + record[2:10]
     # The class AESGCM wants tags of 16 bytes; this one takes ours.
     mode = modes.GCM(nonce, record[-TAG_LEN:], min_tag_length=TAG_LEN)
     cipher = Cipher(algorithms.AES(data_key(key_id)), mode).decryptor()
-    cipher.authenticate_additional_data(b"hb/record1" + struct.pack(">HHH", slot, key_id, batch))
+    cipher.authenticate_additional_data(b"hb/rec" + struct.pack(">HII", *position))
     secret = cipher.update(record[10:14]) + cipher.finalize()
     return record[4:10], batch, int.from_bytes(secret[:3], "big")
 
@@ -73,14 +73,14 @@ def read_files(build, manifest):
     for number, file in enumerate(manifest["files"]):
         content = (build / f"files/{number:06}.hbt").read_bytes()
         magic, version, record_len, _, _, of_build, slot, _, _, count = HEADER.unpack_from(content)
-        if (magic, version, record_len, of_build) != (b"HBTICKET", 1, RECORD_LEN, build_id):
+        if (magic, version, record_len, of_build) != (b"HBTICKET", 2, RECORD_LEN, build_id):
             sys.exit(f"file {number} is not a ticket file of this build")
         if count != file["entry"]["count"]:
             sys.exit(f"file {number} holds {count} records, the manifest says {file['entry']['count']}")
         for at in range(count):
-            start = HEADER.size + at * RECORD_LEN
+            record = content[HEADER.size + at * RECORD_LEN:HEADER.size + (at + 1) * RECORD_LEN]
             try:
-                serial, batch, amount = open_record(content[start:start + RECORD_LEN], slot, build_id, data_key)
+                serial, batch, amount = open_record(record, (slot, number, at), build_id, data_key)
             except InvalidTag:
                 sys.exit(f"file {number}, record {at}: not genuine")
             serials.add(serial)

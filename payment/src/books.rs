@@ -5,17 +5,20 @@
 //!   settle    the packet has no row; the opening fits its record  row and posting; evidence, if it is nobody's
 //!             and what is preloaded; its key may be used; the
 //!             batch is not refunded
-//!   finish    the row is pending                                  its last state, and the posting of its amount
+//!   finish    that row is pending                                 its last state, and the posting of its amount
+//!   reinstate the opening was a duplicate; the row is rejected;   a pending row and its posting; the former row as
+//!             the batch is not refunded                           evidence
 //!   purge     nothing: what is stored may be the very obstacle    evidence
 //!   fund      the batch is not funded                             the deposit
 //!   refund    the event has ended; nothing is pending             all that is left; later openings earn nothing
 //! ```
-//! Nothing else writes these tables, so no client can make money, move it twice, or take a row from its owner.
+//! Nothing else writes these tables, so no client can make money, move it twice, or take back a credit.
 //!
 //! Not here, because it takes secrets that no voter holds: openings that are genuine (`settle`), and rows that are in the
 //! plan (`reconcile`). Nor who may send what.
 //!
-//! Invariant: the accounts of each group add up to zero. A row is written once, and leaves `Pending` once.
+//! Invariant: the accounts of each group add up to zero. A row leaves `Pending` once, and only one that earned nothing
+//! makes way for another.
 
 mod command;
 
@@ -83,7 +86,8 @@ fn decide(state: &dyn State, command: &Bytes) -> Verdict {
             Ok(opening) => reject(state, &opening, Reason::Purged),
             Err(_) => keep(state, keyspace::undecodable(&body).key, body, b"kept"),
         }),
-        Command::Finish(packet, reason) => finish(state, packet, reason),
+        Command::Finish(row, reason) => finish(state, &row, reason),
+        Command::Reinstate(opening) => reinstate(state, &opening),
         Command::Preload(packet, amount) => {
             enter(state, keyspace::instant(packet).key, amount, || format!("packet {packet} is preloaded"))
         }
@@ -122,7 +126,7 @@ fn settle(state: &dyn State, opening: &Opening, reason: Option<Reason>) -> Verdi
     }
     let standing = row(state, packet)?;
     if let Some(row) = standing.filter(|_| !armed(Mutant::InsertOverwrites)) {
-        return if row.user == user { Ok(Decision::default()) } else { reject(Reason::Duplicate) };
+        return if row.is_of(opening) { Ok(Decision::default()) } else { reject(Reason::Duplicate) };
     }
     let no_amount = || StoredError::new("instant amount", packet, "wrong length");
     let planned = state.get(&keyspace::instant(packet).key);
@@ -132,10 +136,8 @@ fn settle(state: &dyn State, opening: &Opening, reason: Option<Reason>) -> Verdi
     if planned.is_some_and(|planned| planned != amount.get()) {
         return reject(Reason::Altered);
     }
-    let refunded = Account { tag: packet.build_tag, batch: packet.batch, kind: AccountKind::Refunded };
-    let is_closed = balance(state, refunded)?.is_some();
     let reason = reason.or(keys.check(opening.key).err().map(Reason::from));
-    let settled = match reason.or(is_closed.then_some(Reason::Closed)) {
+    let settled = match reason.or(is_refunded(state, packet)?.then_some(Reason::Closed)) {
         Some(reason) => RowState::Rejected(reason),
         None if planned.is_some() && !keys.nodes.contains(&opening.node) => RowState::Credited,
         None => RowState::Pending,
@@ -155,6 +157,41 @@ fn settle(state: &dyn State, opening: &Opening, reason: Option<Reason>) -> Verdi
     Ok(Decision { writes, answer: Bytes::copy_from_slice(&settled.to_bytes()) })
 }
 
+fn is_refunded(state: &dyn State, packet: PacketId) -> Result<bool, StoredError> {
+    let refunded = Account { tag: packet.build_tag, batch: packet.batch, kind: AccountKind::Refunded };
+    Ok(balance(state, refunded)?.is_some())
+}
+
+/// Gives the row of a packet to an opening that another had forestalled, which has earned nothing (ADR 0068).
+fn reinstate(state: &dyn State, opening: &Opening) -> Verdict {
+    let Opening { packet, user, proof, .. } = *opening;
+    let former = row(state, packet)?.ok_or_else(|| format!("packet {packet} has no row"))?;
+    if former.is_of(opening) {
+        return Ok(Decision::default());
+    }
+    let RowState::Rejected(reason) = former.state else {
+        return Err(format!("the row of {packet} is {}, and stays", former.state.name()).into());
+    };
+    let forestalled = Rejection { reason: Reason::Duplicate, opening: *opening }.encode();
+    if state.get(&keyspace::rejected(packet, user, &proof).key) != Some(forestalled) {
+        return Err(format!("no such opening of {packet} was settled as a duplicate").into());
+    }
+    if is_refunded(state, packet)? {
+        return Err(
+            format!("the money of {packet} has gone back to its sponsor: pay user {user} by hand").into()
+        );
+    }
+    let (row, evidence) =
+        (Row::of(opening, RowState::Pending), Rejection { reason, opening: former.opening() });
+    assert!(Transfer::of_row(&former).is_none(), "the former row of {packet} holds money");
+    let mut writes = post(state, &Transfer::of_row(&row).expect("a pending row holds its amount")?)?;
+    assert!(writes.len() == 2, "the amount of {packet} is posted to {} accounts", writes.len());
+    writes.push((keyspace::row(packet).key, row.encode()));
+    // A row has no proof of its own to stand under.
+    writes.push((keyspace::rejected(packet, former.user, &proof).key, evidence.encode()));
+    Ok(Decision { writes, answer: Bytes::new() })
+}
+
 /// Keeps an opening as evidence, beside the packet's row.
 fn reject(state: &dyn State, opening: &Opening, reason: Reason) -> Decision {
     let key = keyspace::rejected(opening.packet, opening.user, &opening.proof).key;
@@ -170,8 +207,13 @@ fn keep(state: &dyn State, key: Bytes, evidence: Bytes, answer: &[u8]) -> Decisi
 }
 
 /// Ends a pending row: credits it, or rejects it for a reason.
-fn finish(state: &dyn State, packet: PacketId, reason: Option<Reason>) -> Verdict {
+fn finish(state: &dyn State, meant: &Row, reason: Option<Reason>) -> Verdict {
+    let packet = meant.packet;
     let row = row(state, packet)?.ok_or_else(|| format!("packet {packet} has no row"))?;
+    // A command may arrive again after its row has made way for the owner's.
+    if !row.is_of(&meant.opening()) {
+        return Err(format!("packet {packet} has another row by now: repeat the command").into());
+    }
     let last = reason.map_or(RowState::Credited, RowState::Rejected);
     if row.state == last {
         return Ok(Decision::default());

@@ -143,7 +143,7 @@ impl PacketOpener {
             node,
             proof,
         };
-        let amount = match keys.open(slot, &record) {
+        let amount = match keys.open(issue.position(), &record) {
             Ok(opened) => {
                 assert!(opened.id == packet, "the keyring opened another packet");
                 assert!(opened.key == key, "the keyring used another key");

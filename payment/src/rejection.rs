@@ -8,7 +8,8 @@
 //! ```
 //! These never take the packet's row: a forger must not be able to occupy a packet whose rightful
 //! opening is still to come. Openings that were issued, under keys that are revoked since, have a rejected
-//! row instead.
+//! row instead. A duplicate stays here after it was reinstated, beside the row that made way for it; if that was
+//! in the same user's name, it takes the duplicate's place.
 //!
 //! Invariant: one rejection per packet, user and proof, the first one; kept for ever as evidence.
 

@@ -23,7 +23,8 @@
 //!       |--> Credited                   (in the instant set)
 //!       '--> Rejected                   (key no longer good, event closed)
 //! ```
-//! Invariant: a row never changes its user, amount or place, and never leaves Credited or Rejected.
+//! Invariant: a row never changes its user, amount or place, and never leaves Credited or Rejected. One that is
+//! rejected may make way for that of the packet's owner (`books.rs`).
 
 use bytes::Bytes;
 use serde::Serialize;
@@ -31,6 +32,7 @@ use ticket::id::{FileNo, KeyId, PacketId, SlotNo, UserId};
 use ticket::keys::KeyRefusal;
 use ticket::money::Fen;
 use ticket::opening::Opening;
+use ticket::record::Record;
 use world::{NodeId, UnixMs};
 
 const FORMAT: u8 = 1;
@@ -177,6 +179,21 @@ impl Row {
         let Opening { packet, user, amount, slot, file, index, key, node, issued_ms, opened_ms, .. } =
             *opening;
         Row { packet, user, amount, slot, file, index, key, node, state, issued_ms, opened_ms }
+    }
+
+    /// Returns true if the opening says the same of the packet, whenever it was issued and opened.
+    pub(crate) fn is_of(&self, opening: &Opening) -> bool {
+        let Row { node, issued_ms, opened_ms, state, .. } = *self;
+        *self == Row { node, issued_ms, opened_ms, ..Row::of(opening, state) }
+    }
+
+    /// Returns the opening that left this row. Its proof and the sealed part of its record are zero: no row keeps them.
+    pub(crate) fn opening(&self) -> Opening {
+        let Row { packet, user, amount, slot, file, index, key, node, issued_ms, opened_ms, .. } = *self;
+        let (mut record, proof) = (Record([0; _]), [0; _]);
+        record.0[..2].copy_from_slice(&key.0.to_be_bytes());
+        record.0[2..10].copy_from_slice(&packet.to_bytes()[4..]);
+        Opening { packet, user, amount, slot, file, index, key, record, issued_ms, opened_ms, node, proof }
     }
 
     pub(crate) fn with_state(&self, state: RowState) -> Row {

@@ -81,6 +81,10 @@ impl Bank {
         let hit = chance.random_range(0..100);
         let fault = self.failure(now_ms).filter(|failure| hit < failure.percent).map(|failure| failure.fault);
         let mut books = self.books.lock();
+        // After a refusal the packet may be paid to another user.
+        if books.entries.get(&packet).is_some_and(|entry| !entry.paid && entry.user != user) {
+            books.entries.remove(&packet);
+        }
         let known = books.entries.get(&packet).copied();
         if known.is_some_and(|entry| (entry.user, entry.amount) != (user, amount)) {
             books.changed.insert(packet);

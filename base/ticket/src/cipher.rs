@@ -4,9 +4,9 @@
 //! ```text
 //!   counter blocks 1 and 2 of 32 records --AES, together--> mask and stream of each
 //!   ciphertext = secret ^ stream
-//!   tag        = mask ^ GHASH(domain, slot, key, batch | ciphertext | lengths)
+//!   tag        = mask ^ GHASH(domain, slot, file, index | ciphertext | lengths)
 //! ```
-//! GHASH is linear over its message: the hash of the constant bits plus, for each group of four of the 64 variable
+//! GHASH is linear over its message: the hash of what a file's records share plus, for each group of four of the 64 other
 //! bits, a row of a table made once per key (Shoup 1996). Rows are chosen by public bits, never by a secret.
 //!
 //! A forged record passes a 96-bit tag with probability 2^-94 per try; shorter tags would let one reveal the hash key.
@@ -20,7 +20,7 @@ use ghash::GHash;
 use ghash::universal_hash::UniversalHash;
 use zeroize::Zeroize;
 
-use crate::id::{BatchId, BuildId, KeyId, SERIAL_MAX, SlotNo};
+use crate::id::{BatchId, BuildId, FileNo, KeyId, SERIAL_MAX, SlotNo};
 use crate::keys::SecretBytes;
 #[cfg(feature = "open")]
 use crate::limits::RECORD_LEN;
@@ -29,10 +29,11 @@ use crate::limits::{RECORD_SECRET_LEN, RECORD_TAG_LEN};
 use crate::record::Record;
 use crate::seal::hasher;
 
-/// Ten bytes, so that the associated data is exactly one block of the hash.
-const AAD_DOMAIN: &[u8; 10] = b"hb/record1";
+/// Six bytes, so that the associated data is exactly one block of the hash. The key id is bound by the key that it
+/// chooses, the batch by the nonce.
+const AAD_DOMAIN: &[u8; 6] = b"hb/rec";
 const AAD_LEN: usize = 16;
-const _: () = assert!(AAD_DOMAIN.len() + 6 == AAD_LEN, "one GHASH block");
+const _: () = assert!(AAD_DOMAIN.len() + 2 + 4 + 4 == AAD_LEN, "one GHASH block");
 
 /// Records whose blocks pass through AES together: more than any processor has under way at once.
 pub(crate) const LANES: usize = 32;
@@ -47,6 +48,7 @@ type Rows = [[u128; 16]; 8];
 #[cfg(feature = "mint")]
 #[derive(Clone, Copy, Debug)]
 pub struct Draft {
+    pub(crate) index: u32,
     pub(crate) serial: u64,
     pub(crate) secret: Secret,
 }
@@ -54,10 +56,8 @@ pub struct Draft {
 /// AES-256-GCM under one data key; the key schedule and the tables are made once.
 pub(crate) struct RecordCipher {
     aes: Aes256Enc,
-    /// The hash of a record whose slot, batch and ciphertext are zero.
-    constant: u128,
-    /// Rows of the word slot | batch.
-    places: Rows,
+    ghash: GHash,
+    indexes: Rows,
     secrets: Rows,
     build_tag: [u8; 4],
     key: KeyId,
@@ -67,31 +67,15 @@ impl RecordCipher {
     pub(crate) fn new(data_key: &SecretBytes, build: BuildId, key: KeyId) -> RecordCipher {
         let aes = Aes256Enc::new((&**data_key).into());
         let ghash = hasher(&aes);
-        let mut constant = [Block::default(); 3];
-        constant[0][..10].copy_from_slice(AAD_DOMAIN);
-        constant[0][12..14].copy_from_slice(&key.0.to_be_bytes());
-        constant[2][..8].copy_from_slice(&(8 * AAD_LEN as u64).to_be_bytes());
-        constant[2][8..].copy_from_slice(&(8 * RECORD_SECRET_LEN as u64).to_be_bytes());
-        let place = |word: u32| {
-            let [slot @ .., b0, b1] = word.to_be_bytes();
-            let mut message = [Block::default(); 3];
-            message[0][10..12].copy_from_slice(&slot);
-            message[0][14..].copy_from_slice(&[b0, b1]);
-            hash(&ghash, &message)
+        let rows_at = |block: usize, from: usize| {
+            rows(|word| {
+                let mut message = [Block::default(); 3];
+                message[block][from..from + 4].copy_from_slice(&word.to_be_bytes());
+                hash(&ghash, &message)
+            })
         };
-        let secret = |word: u32| {
-            let mut message = [Block::default(); 3];
-            message[1][..4].copy_from_slice(&word.to_be_bytes());
-            hash(&ghash, &message)
-        };
-        RecordCipher {
-            constant: hash(&ghash, &constant),
-            places: rows(place),
-            secrets: rows(secret),
-            aes,
-            build_tag: build.tag(),
-            key,
-        }
+        let (indexes, secrets) = (rows_at(0, AAD_LEN - 4), rows_at(1, 0));
+        RecordCipher { aes, ghash, indexes, secrets, build_tag: build.tag(), key }
     }
 
     pub(crate) fn key(&self) -> KeyId {
@@ -107,23 +91,29 @@ impl RecordCipher {
         [1, 2].map(|counter| (nonce | counter).to_be_bytes().into())
     }
 
-    /// Returns the part of the hash that is the same for all records of a batch in a slot.
+    /// Returns the hash of a record of this file whose index and ciphertext are zero.
     #[inline]
-    fn hash_of_place(&self, slot: SlotNo, batch: BatchId) -> u128 {
-        self.constant ^ sum(&self.places, u32::from(slot.0) << 16 | u32::from(batch.0))
+    fn hash_of_file(&self, (slot, file): (SlotNo, FileNo)) -> u128 {
+        let mut message = [Block::default(); 3];
+        message[0][..6].copy_from_slice(AAD_DOMAIN);
+        message[0][6..8].copy_from_slice(&slot.0.to_be_bytes());
+        message[0][8..12].copy_from_slice(&file.0.to_be_bytes());
+        message[2][..8].copy_from_slice(&(8 * AAD_LEN as u64).to_be_bytes());
+        message[2][8..].copy_from_slice(&(8 * RECORD_SECRET_LEN as u64).to_be_bytes());
+        hash(&self.ghash, &message)
     }
 
-    /// Encrypts packets of one slot and batch. `put` receives the place, the ciphertext and the tag of each.
+    /// Encrypts packets of one file and batch. `put` receives the number of each draft, its ciphertext and its tag.
     #[cfg(feature = "mint")]
     #[inline]
     pub(crate) fn seal(
         &self,
-        slot: SlotNo,
+        file: (SlotNo, FileNo),
         batch: BatchId,
         packets: &[Draft],
         mut put: impl FnMut(usize, Secret, Tag),
     ) {
-        let place = self.hash_of_place(slot, batch);
+        let shared = self.hash_of_file(file);
         let mut blocks = [[Block::default(); 2]; LANES];
         for (part, from) in packets.chunks(LANES).zip((0..).step_by(LANES)) {
             for (draft, blocks) in part.iter().zip(&mut blocks) {
@@ -132,35 +122,35 @@ impl RecordCipher {
             self.aes.encrypt_blocks(blocks[..part.len()].as_flattened_mut());
             for ((draft, [mask, stream]), at) in part.iter().zip(&blocks).zip(from..) {
                 let secret = u32::from_be_bytes(draft.secret) ^ high(stream);
-                let tag = place ^ sum(&self.secrets, secret) ^ u128::from_be_bytes((*mask).into());
+                let hash = shared ^ sum(&self.indexes, draft.index) ^ sum(&self.secrets, secret);
+                let tag = hash ^ u128::from_be_bytes((*mask).into());
                 let [tag @ .., _, _, _, _] = tag.to_be_bytes();
                 put(at, secret.to_be_bytes(), tag);
             }
         }
     }
 
-    /// Decrypts up to [`LANES`] records of one slot that name this key. `put` receives the place of
-    /// each and its secret, or `None` when the tag does not match.
+    /// Decrypts up to [`LANES`] records of one file that name this key, each beside its index. `put` receives the
+    /// number of each and its secret, or `None` when the tag does not match.
     #[cfg(feature = "open")]
     #[inline]
-    pub(crate) fn open(&self, slot: SlotNo, records: &[Record], mut put: impl FnMut(usize, Option<Secret>)) {
+    pub(crate) fn open(
+        &self,
+        file: (SlotNo, FileNo),
+        records: &[(u32, Record)],
+        mut put: impl FnMut(usize, Option<Secret>),
+    ) {
         assert!(records.len() <= LANES, "{} records at once", records.len());
         let mut blocks = [[Block::default(); 2]; LANES];
-        for (record, blocks) in records.iter().zip(&mut blocks) {
+        for ((_, record), blocks) in records.iter().zip(&mut blocks) {
             *blocks = self.counters(record.batch(), record.serial());
         }
         self.aes.encrypt_blocks(blocks[..records.len()].as_flattened_mut());
-        // Neighbours mostly share their batch, and with it this part of the hash.
-        let mut batch = BatchId(0);
-        let mut place = self.hash_of_place(slot, batch);
-        for ((at, record), [mask, stream]) in records.iter().enumerate().zip(&blocks) {
+        let shared = self.hash_of_file(file);
+        for ((at, (index, record)), [mask, stream]) in records.iter().enumerate().zip(&blocks) {
             let [.., s0, s1, s2, s3, _, _, _, _, _, _, _, _, _, _, _, _] = record.0;
             let secret = u32::from_be_bytes([s0, s1, s2, s3]);
-            if record.batch() != batch {
-                batch = record.batch();
-                place = self.hash_of_place(slot, batch);
-            }
-            let hash = place ^ sum(&self.secrets, secret);
+            let hash = shared ^ sum(&self.indexes, *index) ^ sum(&self.secrets, secret);
             let expected = (hash ^ u128::from_be_bytes((*mask).into())).to_be_bytes();
             // Every byte is looked at, so that the time does not tell where a forgery went wrong.
             let tag = record.0[RECORD_LEN - RECORD_TAG_LEN..].iter();
@@ -171,10 +161,9 @@ impl RecordCipher {
 }
 
 impl Drop for RecordCipher {
-    /// Wipes the tables: the hash key follows from them. AES wipes its own schedule.
+    /// Wipes the tables: the hash key follows from them. AES and GHASH wipe their own keys.
     fn drop(&mut self) {
-        self.constant.zeroize();
-        self.places.zeroize();
+        self.indexes.zeroize();
         self.secrets.zeroize();
     }
 }
@@ -228,21 +217,27 @@ mod tests {
     const BUILD: BuildId = BuildId([0x5a; 16]);
 
     /// Seals the same record with the crate `aes-gcm`: the reference.
-    fn reference(secret: &BuildSecret, (slot, key, batch): (u16, u16, u16), draft: &Draft) -> (Secret, Tag) {
+    fn reference(
+        secret: &BuildSecret,
+        (slot, file, key, batch): (u16, u32, u16, u16),
+        draft: &Draft,
+    ) -> (Secret, Tag) {
         let gcm = AesGcm::<Aes256, U12, U12>::new((&*secret.data_key(BUILD, KeyId(key))).into());
         let nonce =
             PacketId { build_tag: BUILD.tag(), batch: BatchId(batch), serial: draft.serial }.to_bytes();
-        let mut aad = AAD_DOMAIN.to_vec();
-        for field in [slot, key, batch] {
-            aad.extend_from_slice(&field.to_be_bytes());
-        }
+        let aad =
+            [&AAD_DOMAIN[..], &slot.to_be_bytes(), &file.to_be_bytes(), &draft.index.to_be_bytes()].concat();
         let mut sealed = draft.secret;
         let tag = gcm.encrypt_inout_detached((&nonce).into(), &aad, sealed.as_mut_slice().into());
         (sealed, tag.expect("four bytes are within AES-GCM's limits").into())
     }
 
     fn drafts() -> impl Strategy<Value = Draft> {
-        (0..=SERIAL_MAX, any::<Secret>()).prop_map(|(serial, secret)| Draft { serial, secret })
+        (0..=SERIAL_MAX, any::<(u32, Secret)>()).prop_map(|(serial, (index, secret))| Draft {
+            index,
+            serial,
+            secret,
+        })
     }
 
     proptest! {
@@ -250,16 +245,17 @@ mod tests {
 
         #[test]
         fn every_record_is_aes_256_gcms(
-            secret: [u8; 32], slot: u16, key in 1u16.., batch: u16,
+            secret: [u8; 32], slot: u16, file: u32, key in 1u16.., batch: u16,
             packets in proptest::collection::vec(drafts(), 1..3 * LANES),
         ) {
             let secret = BuildSecret::from_bytes(secret);
             let cipher = RecordCipher::new(&secret.data_key(BUILD, KeyId(key)), BUILD, KeyId(key));
             let mut sealed = Vec::new();
-            cipher.seal(SlotNo(slot), BatchId(batch), &packets, |at, secret, tag| sealed.push((at, secret, tag)));
+            let file_of = (SlotNo(slot), FileNo(file));
+            cipher.seal(file_of, BatchId(batch), &packets, |at, secret, tag| sealed.push((at, secret, tag)));
             prop_assert_eq!(sealed.len(), packets.len());
             for ((at, draft), found) in packets.iter().enumerate().zip(&sealed) {
-                let (secret, tag) = reference(&secret, (slot, key, batch), draft);
+                let (secret, tag) = reference(&secret, (slot, file, key, batch), draft);
                 prop_assert_eq!(*found, (at, secret, tag));
             }
         }

@@ -3,7 +3,7 @@
 //! ```text
 //!   off  len  field
 //!     0    8  magic         "HBTICKET"
-//!     8    2  version       u16  1
+//!     8    2  version       u16  2
 //!    10    2  record length u16  26
 //!    12    4  chunk         u32  records per chunk, 4096
 //!    16    8  event tag     u64
@@ -41,7 +41,7 @@ use crate::manifest::FileEntry;
 use crate::record::Record;
 
 const MAGIC: [u8; 8] = *b"HBTICKET";
-const FILE_VERSION: u16 = 1;
+const FILE_VERSION: u16 = 2;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TicketFileHeader {

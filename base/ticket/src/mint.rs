@@ -5,21 +5,21 @@
 
 pub use crate::cipher::Draft;
 use crate::cipher::RecordCipher;
-use crate::id::{BatchId, BuildId, KeyId, SERIAL_MAX, SlotNo};
+use crate::id::{BatchId, BuildId, FileNo, KeyId, SERIAL_MAX, SlotNo};
 use crate::keys::BuildSecret;
 use crate::limits::{AMOUNT_FEN_MAX, RECORD_LEN};
 use crate::money::Fen;
-use crate::record::{Flags, Record};
+use crate::record::{Flags, Position, Record};
 
 impl Draft {
-    /// Returns the packet with this content: an amount of 1 fen to 24 bits, a serial of 48 bits.
+    /// Returns the packet for this index of a file: an amount of 1 fen to 24 bits, a serial of 48 bits.
     #[inline]
-    pub fn new(serial: u64, amount: Fen, flags: Flags) -> Draft {
+    pub fn new(index: u32, serial: u64, amount: Fen, flags: Flags) -> Draft {
         assert!(!amount.is_zero(), "a packet of nothing");
         assert!(amount.get() <= AMOUNT_FEN_MAX, "{amount} yuan is too much for one packet");
         assert!(serial <= SERIAL_MAX, "serial {serial} is wider than 48 bits");
         let [_, _, _, _, _, a0, a1, a2] = amount.get().to_be_bytes();
-        Draft { serial, secret: [a0, a1, a2, flags.bits()] }
+        Draft { index, serial, secret: [a0, a1, a2, flags.bits()] }
     }
 }
 
@@ -37,32 +37,37 @@ impl RecordSealer {
         self.cipher.key()
     }
 
-    /// Seals one packet. The same (batch, serial) must never be sealed with another amount or slot.
-    pub fn seal(&self, slot: SlotNo, batch: BatchId, serial: u64, amount: Fen, flags: Flags) -> Record {
+    /// Seals one packet. The same (batch, serial) must never be sealed with another amount or position.
+    pub fn seal(&self, at: Position, batch: BatchId, serial: u64, amount: Fen, flags: Flags) -> Record {
         let mut sealed = Record([0; RECORD_LEN]);
-        self.seal_all(slot, batch, &[Draft::new(serial, amount, flags)], |_, record| sealed = record);
+        self.seal_all(
+            (at.slot, at.file),
+            batch,
+            &[Draft::new(at.index, serial, amount, flags)],
+            |_, record| sealed = record,
+        );
         sealed
     }
 
-    /// Seals many packets of one slot and batch, which costs a tenth of sealing each alone. `put`
-    /// receives each record with the place of its draft, in order.
+    /// Seals many packets of one file and batch, which costs a tenth of sealing each alone. `put`
+    /// receives each record with its index, in order.
     #[inline]
     pub fn seal_all(
         &self,
-        slot: SlotNo,
+        file: (SlotNo, FileNo),
         batch: BatchId,
         drafts: &[Draft],
-        mut put: impl FnMut(usize, Record),
+        mut put: impl FnMut(u32, Record),
     ) {
         let [k0, k1] = self.key().0.to_be_bytes();
         let [b0, b1] = batch.0.to_be_bytes();
-        self.cipher.seal(slot, batch, drafts, |at, secret, tag| {
+        self.cipher.seal(file, batch, drafts, |at, secret, tag| {
             let mut bytes = [0u8; RECORD_LEN];
             bytes[..4].copy_from_slice(&[k0, k1, b0, b1]);
             bytes[4..10].copy_from_slice(&drafts[at].serial.to_be_bytes()[2..]);
             bytes[10..14].copy_from_slice(&secret);
             bytes[14..].copy_from_slice(&tag);
-            put(at, Record(bytes));
+            put(drafts[at].index, Record(bytes));
         });
     }
 }

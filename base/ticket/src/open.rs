@@ -10,12 +10,12 @@
 use std::sync::Arc;
 
 use crate::cipher::{LANES, RecordCipher, Secret};
-use crate::id::{BuildId, KeyId, PacketId, SlotNo};
+use crate::id::{BuildId, FileNo, KeyId, PacketId, SlotNo};
 use crate::keys::slots::{SealedSlots, SlotKeys};
 use crate::keys::{BuildSecret, KeyList, KeyRefusal};
 use crate::limits::RECORD_LEN;
 use crate::money::Fen;
-use crate::record::{Flags, Record};
+use crate::record::{Flags, Position, Record};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Packet {
@@ -23,6 +23,7 @@ pub struct Packet {
     pub amount: Fen,
     pub flags: Flags,
     pub key: KeyId,
+    pub position: Position,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -36,7 +37,7 @@ pub enum RecordError {
     /// Nothing is known of the record: its slot has not begun, as far as this machine knows.
     #[error("key {0} is not here yet")]
     Locked(KeyId),
-    /// The record was altered, forged, or is of another build or slot.
+    /// The record was altered, forged, or is of another build or position.
     #[error("the record is not genuine under key {0}")]
     BadTag(KeyId),
     /// A genuine record whose content no plan may hold: a fault of the minting side.
@@ -106,23 +107,23 @@ impl OpenKeyring {
         Ok(cipher)
     }
 
-    /// Opens a record that stood in a file of `slot`. After an error nothing of it may be believed.
-    pub fn open(&self, slot: SlotNo, record: &Record) -> Result<Packet, RecordError> {
-        let mut secret = None;
-        self.cipher(record.key_id())?.open(slot, std::slice::from_ref(record), |_, opened| secret = opened);
-        self.packet(record, secret)
+    /// Opens the record of a position. After an error nothing of it may be believed.
+    pub fn open(&self, at: Position, record: &Record) -> Result<Packet, RecordError> {
+        let (cipher, mut secret) = (self.cipher(record.key_id())?, None);
+        cipher.open((at.slot, at.file), &[(at.index, *record)], |_, opened| secret = opened);
+        self.packet(at, record, secret)
     }
 
-    /// Opens many records that stood in a file of `slot`, which costs a tenth of opening each alone.
-    /// `put` receives the place and the outcome of each, key by key and batch by batch.
+    /// Opens all records of a file, which costs a tenth of opening each alone. `put` receives the index and the outcome
+    /// of each, key by key and batch by batch.
     pub fn open_all(
         &self,
-        slot: SlotNo,
+        (slot, file): (SlotNo, FileNo),
         records: &[[u8; RECORD_LEN]],
         mut put: impl FnMut(usize, Result<Packet, RecordError>),
     ) {
         // Key, batch and place in one number: records of one key then go through its cipher together, and
-        // those of one batch follow each other, for the cipher and for callers that count them.
+        // those of one batch follow each other, for callers that count them.
         let mut order: Vec<u64> = (0u64..)
             .zip(records)
             .map(|(at, [k0, k1, b0, b1, ..])| u64::from(u32::from_be_bytes([*k0, *k1, *b0, *b1])) << 32 | at)
@@ -139,12 +140,13 @@ impl OpenKeyring {
                 }
             };
             for part in same.chunks(LANES) {
-                let mut lanes = [Record([0; RECORD_LEN]); LANES];
+                let mut lanes = [(0, Record([0; RECORD_LEN])); LANES];
                 for (lane, entry) in lanes.iter_mut().zip(part) {
-                    *lane = Record(records[place(*entry)]);
+                    *lane = (*entry as u32, Record(records[place(*entry)]));
                 }
-                cipher.open(slot, &lanes[..part.len()], |at, secret| {
-                    put(place(part[at]), self.packet(&lanes[at], secret));
+                cipher.open((slot, file), &lanes[..part.len()], |at, secret| {
+                    let (index, record) = lanes[at];
+                    put(index as usize, self.packet(Position { slot, file, index }, &record, secret));
                 });
             }
         }
@@ -152,13 +154,18 @@ impl OpenKeyring {
 
     /// Returns the packet of a record with this secret, which is `None` when the tag did not match.
     #[inline]
-    fn packet(&self, record: &Record, secret: Option<Secret>) -> Result<Packet, RecordError> {
+    fn packet(
+        &self,
+        position: Position,
+        record: &Record,
+        secret: Option<Secret>,
+    ) -> Result<Packet, RecordError> {
         let key = record.key_id();
         let [a0, a1, a2, flags] = secret.ok_or(RecordError::BadTag(key))?;
         let amount = Fen::new(u64::from(u32::from_be_bytes([0, a0, a1, a2])));
         match Flags::from_bits(flags) {
             Some(flags) if !amount.is_zero() => {
-                Ok(Packet { id: record.packet_id(self.build), amount, flags, key })
+                Ok(Packet { id: record.packet_id(self.build), amount, flags, key, position })
             }
             _ => Err(RecordError::BadContent(key)),
         }

@@ -26,7 +26,7 @@ use world::{NodeId, UnixMs};
 use crate::id::{FileNo, KeyId, PACKET_ID_LEN, PacketId, SlotNo, UserId};
 use crate::limits::{PROOF_LEN, RECORD_LEN};
 use crate::money::Fen;
-use crate::record::{AMOUNT_FEN_MAX, Record};
+use crate::record::{AMOUNT_FEN_MAX, Position, Record};
 
 pub use crate::limits::OPENING_LEN;
 
@@ -62,6 +62,10 @@ fn refused<T>(reason: impl Into<String>) -> Result<T, OpeningError> {
 }
 
 impl Opening {
+    pub fn position(&self) -> Position {
+        Position { slot: self.slot, file: self.file, index: self.index }
+    }
+
     fn validate(self) -> Result<Opening, OpeningError> {
         if self.amount.is_zero() || self.amount.get() > AMOUNT_FEN_MAX {
             let amount = self.amount;

@@ -9,7 +9,7 @@
 //!    14  12  tag              96-bit tag of AES-256-GCM
 //!
 //!   nonce = build tag u32 | batch u16 | serial u48      never stored; equals the packet id
-//!   AAD   = domain (10) | slot u16 | key id u16 | batch u16
+//!   AAD   = domain (6) | slot u16 | file u32 | index u32   its position, outside which it does not open
 //!   key   = HKDF-SHA256(ikm = build secret, salt = build id, info = domain | key id u16)
 //!
 //!   flags: bits 0-1 kind (0 logo, 1 picture, 2 video), bit 7 credited at once, the rest zero
@@ -65,6 +65,14 @@ impl std::fmt::Debug for Record {
     }
 }
 
+/// Place of a record in the files of its build. The record's tag covers it (ADR 0068).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Position {
+    pub slot: SlotNo,
+    pub file: FileNo,
+    pub index: u32,
+}
+
 /// Content of a ticket: the record, its place in the files and the time of the issue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Issue {
@@ -73,6 +81,12 @@ pub struct Issue {
     pub file: FileNo,
     pub index: u32,
     pub issued_ms: UnixMs,
+}
+
+impl Issue {
+    pub fn position(&self) -> Position {
+        Position { slot: self.slot, file: self.file, index: self.index }
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

@@ -18,7 +18,7 @@ use ticket::money::Fen;
 use ticket::open::OpenKeyring;
 use ticket::opening::Opening;
 use ticket::proof::{PROOF_LEN, Proofs};
-use ticket::record::{Flags, Kind, Record};
+use ticket::record::{Flags, Kind, Position, Record};
 use ticket::seal::{Issue, NodeSealer, Unsealer};
 use ticket::sessions::{SessionKey, SessionRecord};
 use ticket::sign::SigningKey;
@@ -58,19 +58,26 @@ fn sealer() -> RecordSealer {
     RecordSealer::new(&secret(), BUILD, KeyId(258))
 }
 
-fn record() -> Record {
-    sealer().seal(SLOT, BatchId(12), 0x0102_0304_0506, Fen::new(8_888), Flags::new(Kind::Video, true))
+fn at(index: u32) -> Position {
+    Position { slot: SLOT, file: FileNo(17), index }
 }
 
+fn record(index: u32) -> Record {
+    sealer().seal(at(index), BatchId(12), 0x0102_0304_0506, Fen::new(8_888), Flags::new(Kind::Video, true))
+}
+
+/// Tickets and openings carry a record whatever its tag is.
 fn issue() -> Issue {
-    let issued_ms = UnixMs(1_454_855_400_123);
-    Issue { record: record(), slot: SLOT, file: FileNo(17), index: 70_000, issued_ms }
+    let (mut record, issued_ms) = (record(0), UnixMs(1_454_855_400_123));
+    record.0[14..].copy_from_slice(&0x889e_f89d_31a5_6419_1717_a916_u128.to_be_bytes()[4..]);
+    Issue { record, slot: SLOT, file: FileNo(17), index: 70_000, issued_ms }
 }
 
 #[test]
 fn record_bytes() {
-    check("a record", record().as_bytes(), "0102 000c 010203040506 23084c44 889ef89d31a564191717a916");
-    let packet = OpenKeyring::new(&secret(), BUILD, 300, KeyList::all(300)).open(SLOT, &record());
+    let record = record(70_000);
+    check("a record", record.as_bytes(), "0102 000c 010203040506 23084c44 286cb7df3ac02a017b6e36a9");
+    let packet = OpenKeyring::new(&secret(), BUILD, 300, KeyList::all(300)).open(at(70_000), &record);
     assert_eq!(packet.expect("opens").amount, Fen::new(8_888));
 }
 
@@ -100,20 +107,20 @@ fn ticket_file_bytes() {
     check(
         "a file header",
         &header.encode(),
-        "48425449434b4554 0001 001a 00001000 87edf5e056295d54 0a1b2c3d4e5f60718293a4b5c6d7e8f9 0003 \
+        "48425449434b4554 0002 001a 00001000 87edf5e056295d54 0a1b2c3d4e5f60718293a4b5c6d7e8f9 0003 \
          0102 00000011 00000002 000000000000000000000000",
     );
-    let other = sealer().seal(SLOT, BatchId(12), 7, Fen::new(1), Flags::new(Kind::Logo, false));
+    let other = sealer().seal(at(1), BatchId(12), 7, Fen::new(1), Flags::new(Kind::Logo, false));
     let mut bytes = Vec::new();
-    let written = write_to(&mut bytes, &header, [record(), other]).expect("memory");
+    let written = write_to(&mut bytes, &header, [record(0), other]).expect("memory");
     check(
         "a ticket file",
         &bytes,
-        "48425449434b45540001001a0000100087edf5e056295d540a1b2c3d4e5f60718293a4b5c6d7e8f9000301020000 \
-         001100000002000000000000000000000000 0102000c01020304050623084c44889ef89d31a564191717a916 \
-         0102000c0000000000070f11303f5f1fee65fb51a88511826ef0 \
-         ebf98d416de40b94bdca08dbbfde60af8a55d9e6319a004af99bf6b78bc05ae0 \
-         4093a687470961d9079a1789eac07840571a38883111f76f2afa119ce4e83a43",
+        "48425449434b45540002001a0000100087edf5e056295d540a1b2c3d4e5f60718293a4b5c6d7e8f9000301020000 \
+         001100000002000000000000000000000000 0102000c01020304050623084c441274c3811dc4fc15d5f3383b \
+         0102000c0000000000070f11303f523cca7b59d438c26a78508e \
+         9879433d89edada20c14d2ef192da27a136dab275a5b3e686a03ba088624e40b \
+         9f313fa4c4887652815ef13bc90542d76d161165b1dc396764a11a65b030930a",
     );
     assert_eq!((written.size_bytes, written.digest), (bytes.len() as u64, Digest::of(&bytes)));
 }

@@ -58,7 +58,7 @@ fn node(name: &str) -> NodeId {
 }
 
 fn worth<'a>(keys: &OpenKeyring, packets: impl IntoIterator<Item = &'a Issue>) -> u64 {
-    let opened = packets.into_iter().filter_map(|packet| keys.open(packet.slot, &packet.record).ok());
+    let opened = packets.into_iter().filter_map(|packet| keys.open(packet.position(), &packet.record).ok());
     opened.map(|packet| packet.amount.get()).sum()
 }
 
@@ -187,6 +187,13 @@ impl Event {
             let ticket = sealer.seal(user, packet).expect("sealed");
             let opened = opener.open(user, &ticket, clock.read()).await;
             assert!(matches!(opened, Ok(_) | Err(Code::LimitReached)), "{opened:?}");
+            // He tries each in the name of a record that a1 has claimed, too.
+            let moved = Issue { slot: SlotNo(0), file: claims[0].0, index: 0, ..*packet };
+            if moved != *packet {
+                let opened =
+                    opener.open(user, &sealer.seal(user, &moved).expect("sealed"), clock.read()).await;
+                assert_eq!(opened.err(), Some(Code::BadTicket), "{moved:?}");
+            }
         }
         let proofs = Proofs::new(self.proofs.clone(), &manifest.event, manifest.build);
         let settler = Settler::new(kv.clone(), queue.clone(), watches, proofs, Arc::clone(&clock));

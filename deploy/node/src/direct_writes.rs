@@ -5,7 +5,8 @@
 //!
 //! Invariants: a person's write is proposed only if the journal has an entry of this person and node that is less than a
 //! minute old; a purge, only after an entry that names its messages. Where money takes two treasurers, one credits or purges
-//! only within the hour for which another has approved that. Nobody refunds while the queue holds an opening.
+//! only within the hour for which another has approved that. A control node takes no refund while the queue holds
+//! an opening.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -24,7 +25,7 @@ use kvsvr::api::Kv;
 use kvsvr::outcome::CallError;
 use payment::refund::{RefundError, check_drained};
 use prost::Message;
-use queue::api::Queue;
+use queue::api::{Queue, QueueError};
 use queue::wire::pb::{PurgeReply, PurgeRequest};
 use ticket::control::EventState;
 use tokio::sync::Mutex;
@@ -45,6 +46,8 @@ const PURGE_BYTES_MAX: usize = 4 << 10;
 const REFUSALS: [Code; 3] = [Code::FailedPrecondition, Code::InvalidArgument, Code::Unavailable];
 /// Time for which one entry stands: crediting an event takes thousands of writes.
 const ENTRY_FOR: Duration = Duration::from_secs(60);
+const COUNTED_WITHIN: Duration = Duration::from_secs(1);
+const WRITE_BYTES_MAX: usize = 64 << 20;
 const WRITTEN_WITHIN: Duration = Duration::from_secs(3);
 
 pub(super) struct DirectWrites {
@@ -88,10 +91,13 @@ impl DirectWrites {
         if records::event(&*self.kv).await?.is_none_or(|event| event.record.state != EventState::Ended) {
             return Ok(Some("the event has not ended: `hongbao refund run` ends it".to_owned()));
         }
-        match check_drained(&*self.queue).await {
-            Err(RefundError::Queue(error)) => Err(error.into()),
-            checked => Ok(checked.err().map(|why| why.to_string())),
-        }
+        // A queue that is silent holds up refunds, and nothing else.
+        Ok(match tokio::time::timeout(COUNTED_WITHIN, check_drained(&*self.queue)).await {
+            // Only nodes with the role `control` may count.
+            Ok(Ok(()) | Err(RefundError::Queue(QueueError::Denied(_)))) => None,
+            Ok(Err(why)) => Some(why.to_string()),
+            Err(_) => Some("the queue does not say whether it is empty: repeat the command".to_owned()),
+        })
     }
 
     async fn enter(&self, by: String, from: Source) -> Result<()> {
@@ -185,7 +191,7 @@ impl Service<Request<Body>> for Journalled {
         self.0.poll_ready(context)
     }
 
-    fn call(&mut self, mut request: Request<Body>) -> Self::Future {
+    fn call(&mut self, request: Request<Body>) -> Self::Future {
         let by = match request.extensions().get::<Arc<PeerIdentity>>().map(|caller| &caller.subject) {
             // No other person may write.
             Some(Subject::Person { name, role: PersonRole::Treasurer })
@@ -210,15 +216,19 @@ impl Service<Request<Body>> for Journalled {
                     _ => Status::unavailable(error.message).into_http(),
                 }));
             }
+            // Consent is that of the moment at which the write is here: a caller may keep a call silent for days.
+            let (head, body) = request.into_parts();
+            let Ok(body) = axum::body::to_bytes(axum::body::Body::new(body), WRITE_BYTES_MAX).await else {
+                return Ok(CallError::Unavailable(String::new()).status().into_http());
+            };
+            let mut request = Request::from_parts(head, Body::new(Full::new(body)));
             match tokio::time::timeout(WRITTEN_WITHIN, writes.admit(by, from)).await {
                 Ok(Ok(consent)) => {
                     request.extensions_mut().insert(consent);
                     checked.call(request).await
                 }
                 _ => {
-                    tracing::warn!(
-                        "a write to the books is refused: the system group or the queue is silent"
-                    );
+                    tracing::warn!("a write to the books is refused: the journal of commands takes no entry");
                     Ok(CallError::Unavailable(String::new()).status().into_http())
                 }
             }

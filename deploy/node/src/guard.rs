@@ -288,7 +288,10 @@ impl Guard {
                         .await?
                         .is_some_and(|active| active.record.state == EventState::Closed);
                 match step {
-                    Step::Close { .. } => format!("close event {event}"),
+                    Step::Close { grace_ms: None } => format!("close event {event}"),
+                    Step::Close { grace_ms: Some(ms) } => {
+                        format!("close event {event}, with {ms} ms left for opens")
+                    }
                     Step::Resume if reopens => format!("open event {event} again"),
                     Step::End => format!("end event {event} for good, and refund what is left"),
                     _ => return Ok(None),

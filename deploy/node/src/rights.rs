@@ -55,7 +55,7 @@ type Row = (&'static str, &'static [&'static str], &'static str, &'static [NodeR
 const ROWS: &[Row] = &[
     (BOOKS, &["settle", "keep"], "", &[Settler], None),
     (BOOKS, &["fund", "purge"], "", &[Control], None),
-    (BOOKS, &["preload", "finish", "refund"], "", &[], Some(Treasurer)),
+    (BOOKS, &["preload", "finish", "reinstate", "refund"], "", &[], Some(Treasurer)),
     (RECORDS, &["Write", "Delete"], "", &[Control], None),
     // Each node writes down what people do there.
     (RECORDS, &["Write", "Delete"], HEAD_KEY, NodeRole::ALL, None),
@@ -182,7 +182,7 @@ pub(super) fn check_commands(request: &Extensions, write: &WriteRequest) -> Resu
     let kinds: BTreeSet<&str> = commands().filter_map(|command| command.first().map(kind)).collect();
     kinds.iter().try_for_each(|kind| check(&format!("/{BOOKS}/{kind}"), "", caller))?;
     let Some(Consent { credits, no_refund, loaded }) = request.get() else { return Ok(()) };
-    if kinds.contains("finish") && !credits {
+    if (kinds.contains("finish") || kinds.contains("reinstate")) && !credits {
         let cure = "`hongbao reconcile run --credit` asks for an approval, which holds for an hour";
         return Err(format!("to credit takes a second treasurer: {cure}"));
     }

@@ -48,11 +48,13 @@ fn settlers_settle_control_nodes_book_deposits_and_treasurers_pay() {
             let mut request = Extensions::new();
             request.insert(PeerIdentity::known(caller.clone()));
             let is_allowed = check_commands(&request, &write).is_ok();
-            for (credits, no_refund, refused) in [(false, None, 3), (true, Some("too early".to_owned()), 6)] {
+            for (credits, no_refund, refused) in
+                [(false, None, &[3, 9][..]), (true, Some("too early".to_owned()), &[6])]
+            {
                 request.insert(Consent { credits, no_refund, loaded: Vec::new() });
                 assert_eq!(
                     check_commands(&request, &write).is_ok(),
-                    is_allowed && *kind != refused,
+                    is_allowed && !refused.contains(kind),
                     "{kind}"
                 );
             }
@@ -61,7 +63,7 @@ fn settlers_settle_control_nodes_book_deposits_and_treasurers_pay() {
         (0..=u8::MAX).filter(allows).collect()
     };
     let given = [may(node("a1", [Settler])), may(node("a1", [Control])), may(person(Treasurer))];
-    assert_eq!(given, [vec![1, 2], vec![5, 8], vec![3, 4, 6]]);
+    assert_eq!(given, [vec![1, 2], vec![5, 8], vec![3, 4, 6, 9]]);
     assert_eq!(given.iter().flatten().count(), KINDS.len(), "somebody may give each command");
     assert!(may(node("a1", [Access, Opener, Voter])).is_empty() && may(person(Operator)).is_empty());
 }

@@ -221,7 +221,8 @@ mod tests {
         let is_locked = [1, 2, 3].map(|key| {
             let mut record = Record([0; 26]);
             record.0[1] = key;
-            matches!(keys.open(SlotNo(0), &record), Err(RecordError::Locked(_)))
+            let at = ticket::record::Position { slot: SlotNo(0), file: ticket::id::FileNo(0), index: 0 };
+            matches!(keys.open(at, &record), Err(RecordError::Locked(_)))
         });
         assert_eq!(is_locked, [true, true, false]);
         assert_eq!(locks.opened, [SlotNo(2)].into());

@@ -116,7 +116,7 @@ impl<'a> Audit<'a> {
         self.permutation.invert(numbers);
         let first = self.firsts[no.0 as usize];
         let mut instants = Multiset::default();
-        self.keyring.open_all(file.entry.slot, records, |index, opened| {
+        self.keyring.open_all((file.entry.slot, no), records, |index, opened| {
             let problem = |what: String| self.problems.note(format!("file {no} record {index}: {what}"));
             let packet = match opened {
                 Ok(packet) => packet,

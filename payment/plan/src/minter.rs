@@ -154,18 +154,19 @@ impl Minter<'_> {
         }
         self.permutation.apply(serials);
         drafts.clear();
-        for (serial, amount) in serials.iter().zip(&amounts[part.clone()]) {
+        for ((serial, amount), index) in serials.iter().zip(&amounts[part.clone()]).zip(&places[part]) {
             let amount = Fen::new(u64::from(*amount));
             let instant = may_be_instant && self.instants.wants(amount);
             if instant {
                 let id = PacketId { build_tag: self.build.tag(), batch: batch.id, serial: *serial };
                 self.instants.add(cell.batch as usize, id, amount)?;
             }
-            drafts.push(Draft::new(*serial, amount, Flags::new(batch.kind, instant)));
+            drafts.push(Draft::new(*index, *serial, amount, Flags::new(batch.kind, instant)));
         }
         let sealer = sealer.as_ref().expect("the cell's key was looked up before");
-        let places = &places[part];
-        sealer.seal_all(file.slot, batch.id, drafts, |at, record| records[places[at] as usize] = record);
+        sealer.seal_all((file.slot, file.no), batch.id, drafts, |index, record| {
+            records[index as usize] = record
+        });
         Ok(())
     }
 }

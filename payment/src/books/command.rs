@@ -3,13 +3,15 @@
 //! ```text
 //!   1 settle    reason 1 | opening 98     an opening; the reason why it earns nothing, 0 if there is none
 //!   2 keep      body                      a message of the queue that is no opening
-//!   3 finish    reason 1 | packet 12      a pending row is credited, or rejected for a reason
+//!   3 finish    reason 1 | packet 12 | row 49   this pending row is credited, or rejected for a reason
 //!   4 preload   fen 8 | packet 12         the packet is credited as it settles
 //!   5 fund      fen 8 | tag 4 | batch 2   a sponsor's money comes in
 //!   6 refund    tag 4 | batch 2           what a group has left of it goes back; for every group
 //!   8 purge     body                      a dead letter is about to leave the queue
+//!   9 reinstate opening 98                one that was a duplicate takes the place of a row that is rejected
 //! ```
-//! The first byte is the format, too: a command that changes gets another number. Logs may hold a former 7.
+//! The first byte is the format, too: a command that changes gets another number, but for those of logs that no
+//! build reads any more (ADR 0067).
 //!
 //! Invariant: a command reads back as it was written, or not at all.
 
@@ -20,21 +22,30 @@ use ticket::money::Fen;
 use ticket::opening::{OPENING_LEN, Opening};
 
 use crate::keyspace::{self, BuildTag, parts};
-use crate::row::Reason;
+use crate::row::{Reason, Row};
 
 /// Numbers and names of the kinds of commands.
-pub const KINDS: [(u8, &str); 7] =
-    [(1, "settle"), (2, "keep"), (3, "finish"), (4, "preload"), (5, "fund"), (6, "refund"), (8, "purge")];
+pub const KINDS: [(u8, &str); 8] = [
+    (1, "settle"),
+    (2, "keep"),
+    (3, "finish"),
+    (4, "preload"),
+    (5, "fund"),
+    (6, "refund"),
+    (8, "purge"),
+    (9, "reinstate"),
+];
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Command {
     Settle(Opening, Option<Reason>),
     Keep(Bytes),
-    Finish(PacketId, Option<Reason>),
+    Finish(Row, Option<Reason>),
     Preload(PacketId, Fen),
     Fund(BuildTag, BatchId, Fen),
     Refund(BuildTag, BatchId),
     Purge(Bytes),
+    Reinstate(Opening),
 }
 
 /// Returns true for a command that preloads a packet of this build.
@@ -48,7 +59,9 @@ impl Command {
         let bytes = match self {
             Command::Settle(opening, reason) => [&[1, code(*reason)][..], &opening.encode()].concat(),
             Command::Keep(body) => [&[2u8][..], &body[..]].concat(),
-            Command::Finish(packet, reason) => [&[3, code(*reason)][..], &packet.to_bytes()].concat(),
+            Command::Finish(row, reason) => {
+                [&[3, code(*reason)][..], &row.packet.to_bytes(), &row.encode()].concat()
+            }
             Command::Preload(packet, amount) => {
                 [&[4u8][..], &amount.get().to_be_bytes(), &packet.to_bytes()].concat()
             }
@@ -57,6 +70,7 @@ impl Command {
             }
             Command::Refund(tag, batch) => [&[6u8][..], tag, &batch.0.to_be_bytes()].concat(),
             Command::Purge(body) => [&[8u8][..], &body[..]].concat(),
+            Command::Reinstate(opening) => [&[9u8][..], &opening.encode()].concat(),
         };
         bytes.into()
     }
@@ -71,8 +85,11 @@ impl Command {
             }
             2 => Command::Keep(command.slice(1..)),
             3 => {
-                let ([code], packet) = parts::<1, 12>(&[3], command)?;
-                Command::Finish(PacketId::from_bytes(packet), reason(code)?)
+                let ([code], packet) = parts::<1, 12>(&[3], command.get(..14)?)?;
+                Command::Finish(
+                    Row::decode(PacketId::from_bytes(packet), &command[14..]).ok()?,
+                    reason(code)?,
+                )
             }
             4 => {
                 let (fen, packet) = parts::<8, 12>(&[4], command)?;
@@ -87,6 +104,7 @@ impl Command {
                 Command::Refund(tag, batch(of))
             }
             8 => Command::Purge(command.slice(1..)),
+            9 => Command::Reinstate(Opening::decode(&command[1..]).ok()?),
             _ => return None,
         })
     }
@@ -95,7 +113,8 @@ impl Command {
     pub fn partition(&self) -> Option<Bytes> {
         let place = match self {
             Command::Settle(Opening { packet, .. }, _)
-            | Command::Finish(packet, _)
+            | Command::Reinstate(Opening { packet, .. })
+            | Command::Finish(Row { packet, .. }, _)
             | Command::Preload(packet, _) => keyspace::row(*packet),
             Command::Keep(body) => keyspace::undecodable(body),
             Command::Purge(body) => Opening::decode(body)
@@ -126,13 +145,16 @@ mod tests {
         let (tag, batch) = ([1, 2, 3, 4], BatchId(5));
         let (packet, opening) =
             (PacketId { build_tag: tag, batch, serial: 6 }, TestBuild::new().opening(1, 2));
+        let row = Row { packet, ..Row::of(&opening, crate::row::RowState::Pending) };
+        let stored = HEXLOWER.encode(&row.encode());
         let settled = [&[1u8, 7][..], &opening.encode()].concat();
         for (command, bytes) in [
             (Command::Settle(opening, Some(Reason::Forged)), HEXLOWER.encode(&settled)),
+            (Command::Reinstate(opening), format!("09{}", HEXLOWER.encode(&opening.encode()))),
             (Command::Keep("ab".into()), "026162".to_owned()),
             (Command::Purge("ab".into()), "086162".to_owned()),
-            (Command::Finish(packet, None), "0300010203040005000000000006".to_owned()),
-            (Command::Finish(packet, Some(Reason::Refused)), "0309010203040005000000000006".to_owned()),
+            (Command::Finish(row.clone(), None), format!("0300010203040005000000000006{stored}")),
+            (Command::Finish(row, Some(Reason::Refused)), format!("0309010203040005000000000006{stored}")),
             (
                 Command::Preload(packet, Fen::new(258)),
                 "040000000000000102010203040005000000000006".to_owned(),
@@ -148,7 +170,7 @@ mod tests {
             let keeps = matches!(command, Command::Keep(_) | Command::Purge(_));
             assert!(keeps || Command::decode(&encoded.slice(..encoded.len() - 1)).is_none(), "{command:?}");
         }
-        assert_eq!(Command::decode(&Bytes::from_static(&[9, 1])), None);
+        assert_eq!(Command::decode(&Bytes::from_static(&[10, 1])), None);
         assert_eq!(Command::decode(&Bytes::new()), None);
     }
 }

@@ -41,8 +41,9 @@ async fn commands_that_break_a_rule_are_refused_and_change_nothing() {
         assert_eq!(scene.kv.all(b""), before, "{words}");
     };
     let (tag, more) = (credited.build_tag, Fen::new(7));
-    check(Command::Finish(credited, Some(Reason::Refused)), "cannot become").await;
-    check(Command::Finish(scene.test.packets[9].packet, None), "has no row").await;
+    check(Command::Finish(Row::of(&openings[0], RowState::Pending), Some(Reason::Refused)), "cannot become")
+        .await;
+    check(Command::Finish(Row::of(&scene.test.packets[9], RowState::Pending), None), "has no row").await;
     check(Command::Preload(credited, more), "preloaded with another amount").await;
     check(Command::Fund(tag, pending.batch, more), "funded with another amount").await;
     check(Command::Fund(tag, BatchId(9), Fen::ZERO), "moves no money").await;
@@ -111,10 +112,11 @@ fn command(test: &TestBuild, (kind, packet, number): (u8, usize, u64)) -> Comman
     let reason = [None, Some(Reason::KeyRevoked), Some(Reason::Forged)][number as usize];
     match kind {
         0..=3 => Command::Settle(test.opening(number, packet), reason),
-        4 | 5 => Command::Finish(test.packets[packet].packet, reason),
+        4 | 5 => Command::Finish(Row::of(&test.opening(number % 2, packet), RowState::Pending), reason),
         6 => Command::Preload(test.packets[packet].packet, test.packets[packet].amount),
         7 => Command::Fund(build_tag, batch, amount),
         8 => Command::Keep(Bytes::copy_from_slice(&number.to_be_bytes())),
+        9 | 10 => Command::Reinstate(test.opening(number, packet)),
         _ => Command::Refund(build_tag, batch),
     }
 }
@@ -125,7 +127,7 @@ proptest! {
     #[test]
     fn whatever_commands_arrive_once_or_twice_the_accounts_are_what_the_rows_say(
         sent in prop::collection::vec(
-            ((0u8..10, 0usize..12, 0u64..3), prop::option::weighted(0.2, (any::<Index>(), any::<u8>()))), 0..80,
+            ((0u8..12, 0usize..12, 0u64..3), prop::option::weighted(0.2, (any::<Index>(), any::<u8>()))), 0..80,
         )
     ) {
         block_on(async {

@@ -4,7 +4,7 @@
 //! A row whose earlier payment is unknown is rejected only if the service says that it was not paid.
 //! Settlement credits instant packets by booking alone: with a bank, they have to wait for reconcile.
 //!
-//! Invariant: requests are idempotent by packet id, and whichever comes first decides; a timeout is
+//! Invariant: requests are idempotent by packet and user, and whichever comes first decides; a timeout is
 //! `Unknown`, never `Refused`.
 
 use async_trait::async_trait;
@@ -13,7 +13,7 @@ use ticket::money::Fen;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Payment {
-    /// The payment's id: the same packet is paid at most once.
+    /// With the user, the payment's id. It is asked for another user only after it was refused.
     pub packet: PacketId,
     pub user: UserId,
     pub amount: Fen,

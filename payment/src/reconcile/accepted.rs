@@ -10,7 +10,8 @@
 //! Counted are the rows and evidence of all events, as the queue's own counts are of all.
 //!
 //! Limits: who acks openings and writes down as much evidence for their partition is found by the number of forgeries alone.
-//! Memory grows by a digest of 16 bytes for each `not_claimed` rejection; only who holds the key of proofs can cause many.
+//! Memory grows by a digest of 16 bytes for each `not_claimed` or `duplicate` rejection; only who holds a key of proofs can
+//! cause many.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -49,7 +50,7 @@ pub(super) async fn settled(
         }
     };
     // Claims change between two deliveries, so an opening may leave both: evidence that it was not claimed, and a row.
-    // So may a dead letter that is purged.
+    // So may a dead letter that is purged, and a duplicate that is reinstated.
     let (mut unclaimed, mut purged) = (BTreeSet::new(), BTreeMap::new());
     let said = |row: &Row| {
         let pending = Row { state: RowState::Pending, ..row.clone() }.encode();
@@ -66,7 +67,7 @@ pub(super) async fn settled(
         let Some((packet, user)) = keyspace::parse_rejected(key) else { return };
         see(packet, user);
         let Ok(Rejection { reason, opening }) = Rejection::decode(packet, user, value) else { return };
-        if matches!(reason, Reason::NotClaimed | Reason::Purged) {
+        if matches!(reason, Reason::NotClaimed | Reason::Purged | Reason::Duplicate) {
             unclaimed.insert(said(&Row::of(&opening, RowState::Pending)));
         }
         if reason == Reason::Purged && packet.build_tag == tag {

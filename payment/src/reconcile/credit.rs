@@ -5,6 +5,7 @@
 //!   whose key was revoked, or that a    never    the same: it may have been paid before
 //!   journal gives to another user       pay
 //!   that differs from the plan                   row Rejected
+//!   an owner behind a rejected row               takes the row, and is one of the above
 //! ```
 //! After an answer `Unknown` a row stays pending, and the next run asks again. The books end a pending row once.
 //!
@@ -23,10 +24,10 @@ use ticket::keys::KeyList;
 use ticket::money::Fen;
 use world::mutant::{Mutant, armed};
 
-use super::Sources;
 use super::audit::read_row;
 use super::journals::Journals;
 use super::plan::{Difference, PlanFiles, PlanSlice};
+use super::{Sources, forestalled};
 use crate::books::Command;
 use crate::bulk::{self, Walk};
 use crate::keyspace;
@@ -94,8 +95,25 @@ pub async fn credit_through(
             let verdicts = pay(pending, backend, &mut credited).await;
             book(kv, &verdicts, &mut credited).await?;
         }
+        let verdicts = pay(reinstate(kv, build, &slice).await?, backend, &mut credited).await;
+        book(kv, &verdicts, &mut credited).await?;
     }
     Ok(credited)
+}
+
+/// Gives owners who were forestalled their rows, and returns these with their verdict.
+async fn reinstate(kv: &dyn Kv, build: BuildId, slice: &PlanSlice) -> Result<Vec<Verdict>, CreditError> {
+    let mut rows = Vec::new();
+    for owner in forestalled::owners(kv, slice).await? {
+        match bulk::execute(kv, &[Command::Reinstate(owner)], None).await {
+            Ok(()) => rows.push(Row::of(&owner, RowState::Pending)),
+            // His batch is refunded. He stays a finding, and holds up nobody else.
+            Err(KvError::Refused(why)) => tracing::error!(%why, "an owner is not paid"),
+            Err(error) => return Err(error.into()),
+        }
+    }
+    let keys = current_keys(kv, build).await?;
+    Ok(rows.into_iter().map(|row| (row.clone(), objection(&row, slice, &keys))).collect())
 }
 
 /// Returns the pending rows of a page with their verdict.
@@ -169,7 +187,7 @@ async fn pay(verdicts: Vec<Verdict>, backend: &dyn PaymentBackend, credited: &mu
 async fn book(kv: &dyn Kv, verdicts: &[Verdict], credited: &mut Credited) -> Result<(), CreditError> {
     let before = credited.count + credited.rejected;
     let commands: Vec<Command> =
-        verdicts.iter().map(|(row, reason)| Command::Finish(row.packet, *reason)).collect();
+        verdicts.iter().map(|(row, reason)| Command::Finish(row.clone(), *reason)).collect();
     bulk::execute(kv, &commands, None).await?;
     for (row, reason) in verdicts {
         if reason.is_none() {

@@ -19,6 +19,7 @@ use ticket::keys::{BuildSecret, KeyList};
 use ticket::manifest::{FileBatch, Manifest, ManifestFile, load_signed};
 use ticket::money::Fen;
 use ticket::open::{OpenKeyring, Packet};
+use ticket::record::Position;
 use ticket::sign::VerifyingKey;
 use world::disk::Disk;
 
@@ -62,6 +63,8 @@ pub enum Difference {
     /// It was turned down because its money had gone back to the sponsor. By then no acknowledged opening is left:
     /// somebody refunded too early, or wrote past the openers.
     Closed,
+    /// A journal gives it to this user, whom another opening has forestalled. That is rejected, so crediting pays this one.
+    Forestalled,
 }
 
 pub(crate) struct PlanFiles {
@@ -125,8 +128,9 @@ impl PlanFiles {
         let entry = &file.entry;
         let loaded = TicketFile::load(&*self.disk, &entry.path_in(&self.dir), entry);
         let loaded = loaded.map_err(|error| error.to_string())?;
-        let packets = loaded.records().enumerate().map(|(index, record)| {
-            self.keys.open(entry.slot, &record).map_err(|error| format!("record {index}: {error}"))
+        let packets = (0..).zip(loaded.records()).map(|(index, record)| {
+            let at = Position { slot: entry.slot, file: entry.no, index };
+            self.keys.open(at, &record).map_err(|error| format!("record {index}: {error}"))
         });
         packets.collect()
     }

@@ -16,13 +16,14 @@ use ticket::money::Fen;
 use super::accepted;
 use super::audit::{Auditor, read_row, unreadable};
 use super::journals::Journals;
-use super::plan::{PlanFiles, PlanSlice};
+use super::plan::{Difference, PlanFiles, PlanSlice};
 use super::report::{Finding, Outstanding, Report};
-use super::{ReconcileError, Sources};
+use super::{ReconcileError, Sources, forestalled};
 use crate::bulk::{Walk, each};
 use crate::keyspace::{self, BuildTag};
 use crate::refund;
 use crate::rejection::Rejection;
+use crate::row::{Reason, Row, RowState};
 
 /// Compares the plan with everything that happened. Differences are no errors but findings of the report.
 pub(super) async fn reconcile(sources: &Sources, running: BTreeSet<Owner>) -> Result<Report, ReconcileError> {
@@ -70,6 +71,9 @@ async fn rows(
         auditor.finding(Finding::File { file: file.0, reason });
     }
     auditor.slice(&slice);
+    for owner in forestalled::owners(kv, &slice).await? {
+        auditor.difference(&Row::of(&owner, RowState::Rejected(Reason::Duplicate)), Difference::Forestalled);
+    }
     let mut holders = Vec::new();
     let mut walk = Walk::new(kv, keyspace::of_build(keyspace::ROW, slice.tag));
     while let Some(pairs) = walk.next().await? {

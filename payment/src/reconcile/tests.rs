@@ -59,7 +59,8 @@ async fn a_sound_event_adds_up_before_and_after_crediting() {
 /// Has the books take a row, as a settler with no scruples would.
 async fn insert(scene: &Scene, row: &Row) {
     let Row { packet, user, amount, slot, file, index, key, node, issued_ms, opened_ms, .. } = *row;
-    let (record, proof) = (scene.test.counterfeit(key.0, slot, packet, amount.get()), [0; PROOF_LEN]);
+    let at = ticket::record::Position { slot, file, index };
+    let (record, proof) = (scene.test.counterfeit(key.0, at, packet, amount.get()), [0; PROOF_LEN]);
     let opening =
         Opening { packet, user, amount, slot, file, index, key, record, issued_ms, opened_ms, node, proof };
     scene.settle(&[Command::Settle(opening, None)]).await.expect("a row like any other");

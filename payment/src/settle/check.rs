@@ -26,7 +26,7 @@ pub(super) fn check(
     if !equal(&proofs.of(opening), &opening.proof) && !armed(Mutant::ProofIgnored) {
         return Ok(Some(Reason::NotIssued));
     }
-    let packet = match keys.open(opening.slot, record) {
+    let packet = match keys.open(opening.position(), record) {
         Ok(packet) => packet,
         Err(locked @ RecordError::Locked(_)) => return Err(locked),
         Err(RecordError::Revoked(_)) => return Ok(Some(Reason::KeyRevoked)),
@@ -42,7 +42,7 @@ pub(super) fn amount(keys: &OpenKeyring, proofs: &Proofs, opening: &Opening) -> 
     if !equal(&proofs.of(opening), &opening.proof) {
         return Some(Fen::new(0));
     }
-    match keys.open(opening.slot, &opening.record) {
+    match keys.open(opening.position(), &opening.record) {
         Ok(packet) => Some(packet.amount),
         Err(RecordError::Locked(_) | RecordError::Revoked(_) | RecordError::NotWhitelisted(_)) => None,
         Err(_) => Some(Fen::new(0)),

@@ -184,12 +184,12 @@ async fn damaged_claims_turn_nobody_down() {
 }
 
 /// Openings that somebody put into the queue past the opener. Some have the proof of a stolen node key.
-fn forgeries(test: &TestBuild) -> [(Opening, Reason); 11] {
+fn forgeries(test: &TestBuild) -> [(Opening, Reason); 12] {
     let (genuine, fifth) = (test.opening(9, 6), test.opening(9, 5));
     let (mut flipped, mut other_build) = (genuine, genuine);
     flipped.record.0[20] ^= 1;
     other_build.packet.build_tag[0] ^= 1;
-    let record = test.counterfeit(1, fifth.slot, fifth.packet, 160_000);
+    let record = test.counterfeit(1, fifth.position(), fifth.packet, 160_000);
     let minted = Opening { amount: Fen::new(160_000), record, key: record.key_id(), ..fifth };
     [
         // A proof holds for its user, place and time only.
@@ -201,6 +201,7 @@ fn forgeries(test: &TestBuild) -> [(Opening, Reason); 11] {
         (test.proven(flipped), Reason::Forged),
         (Opening { amount: Fen::new(777), ..genuine }, Reason::Altered),
         (test.proven(Opening { slot: SlotNo(genuine.slot.0 + 1), ..genuine }), Reason::Forged),
+        (test.proven(Opening { index: genuine.index + 1, ..genuine }), Reason::Forged),
         (other_build, Reason::Altered),
         (minted, Reason::NotIssued),
         (test.proven(minted), Reason::Altered),

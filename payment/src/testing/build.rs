@@ -21,7 +21,7 @@ use ticket::money::{self, Fen};
 use ticket::open::OpenKeyring;
 use ticket::opening::Opening;
 use ticket::proof::{PROOF_LEN, Proofs};
-use ticket::record::{Flags, Kind, Record};
+use ticket::record::{Flags, Kind, Position, Record};
 use ticket::seal::{Issue, NodeSealer, Unsealer};
 use ticket::sign::SigningKey;
 use ticket::steering::Steering;
@@ -159,9 +159,9 @@ impl TestBuild {
     }
 
     /// A record made with the build's own key `key`, as its thief would.
-    pub fn counterfeit(&self, key: u16, slot: SlotNo, packet: PacketId, amount: u64) -> Record {
+    pub fn counterfeit(&self, key: u16, at: Position, packet: PacketId, amount: u64) -> Record {
         let sealer = RecordSealer::new(&self.secret, self.build, KeyId(key));
-        sealer.seal(slot, packet.batch, packet.serial, Fen::new(amount), Flags::new(Kind::Logo, false))
+        sealer.seal(at, packet.batch, packet.serial, Fen::new(amount), Flags::new(Kind::Logo, false))
     }
 
     pub fn instant(&self) -> Vec<(PacketId, Fen)> {
@@ -183,7 +183,8 @@ fn mint(secret: &BuildSecret, build: BuildId) -> Vec<Opening> {
         let large = serial.is_multiple_of(5);
         let amount = Fen::new(u64::from(if large { 1000 + serial } else { 1 + serial % 9 }));
         let sealer = &sealers[serial as usize / 3 % sealers.len()];
-        let record = sealer.seal(slot, batch, u64::from(serial), amount, Flags::new(Kind::Logo, large));
+        let at = Position { slot, file: FileNo(file), index };
+        let record = sealer.seal(at, batch, u64::from(serial), amount, Flags::new(Kind::Logo, large));
         let (packet, key, file) = (record.packet_id(build), record.key_id(), FileNo(file));
         let (user, node, issued_ms, opened_ms) = (UserId(0), node(), UnixMs(1_000), NOW);
         let proof = [0; PROOF_LEN];

@@ -27,7 +27,9 @@ pub enum HttpError {
     NoAnswer { address: String, reason: String },
 }
 
-#[derive(Debug)]
+// Answers carry tokens, tickets and the shares of slots' keys.
+crate::hidden!(Answer);
+
 pub struct Answer {
     pub status: StatusCode,
     pub headers: HeaderMap,

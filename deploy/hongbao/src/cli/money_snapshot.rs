@@ -82,17 +82,19 @@ pub(super) async fn run(MoneyCommand::Snapshot(command): MoneyCommand, format: F
         let groups = contents.groups.iter().map(|(group, pairs)| [group.clone(), grouped(*pairs)]);
         let rows = table(&["group", "pairs"], groups);
         let (saved, bytes) = (format.time(contents.saved_ms, ""), grouped(bytes));
-        let journals = contents.journal_chunks.map(|count| format!("{} chunks of journals", grouped(count)));
-        let journals = journals.unwrap_or_else(|| "WITHOUT journals".to_owned());
-        format!("{rows}\n{}: as of {saved}, {journals}, {bytes} bytes, digests right", file.display())
+        let chunks = grouped(contents.journal_chunks.unwrap_or(0));
+        format!(
+            "{rows}\n{}: as of {saved}, {chunks} chunks of journals, {bytes} bytes, digests right",
+            file.display()
+        )
     })
 }
 
 fn verify(file: &Path) -> Result<Contents> {
-    snapshot::verify(&mut open(file)?).map_err(|error| failed(file, &error))
+    whole(&mut open(file)?).map_err(|error| failed(file, &error))
 }
 
-/// Reads a new snapshot. One that broke off before its journals must not take the place of the last one.
+/// Reads a snapshot. One that ends before its journals is cut off, although all its digests are right.
 fn whole(source: &mut dyn Read) -> io::Result<Contents> {
     let contents = Some(snapshot::verify(source)?).filter(|contents| contents.journal_chunks.is_some());
     contents.ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "the snapshot is cut off"))

@@ -58,7 +58,9 @@ pub enum SnapshotCommand {
     Restore(Restore),
 }
 
-#[derive(Debug, Args)]
+world::hidden!(Save);
+
+#[derive(Args)]
 pub struct Save {
     /// Path of the snapshot; a file that is there is replaced
     file: PathBuf,

@@ -12,7 +12,7 @@ use ticket::manifest::{Manifest, SlotEntry, WindowEntry, publish_signed};
 use ticket::mint::RecordSealer;
 use ticket::money::Fen;
 use ticket::open::{OpenKeyring, Packet};
-use ticket::record::{Flags, Kind, Record};
+use ticket::record::{Flags, Kind, Position, Record};
 use ticket::sign::SigningKey;
 use world::disk::RealDisk;
 use world::rng::Seed;
@@ -33,17 +33,17 @@ impl Built {
         loaded.records().collect()
     }
 
-    fn seal(&self, file: usize, key: KeyId, packet: &Packet, amount: Fen, flags: Flags) -> Record {
+    fn seal(&self, key: KeyId, packet: &Packet, amount: Fen, flags: Flags) -> Record {
         let sealer = RecordSealer::new(&self.secret(), self.manifest.build, key);
-        let slot = self.manifest.files[file].entry.slot;
-        sealer.seal(slot, packet.id.batch, packet.id.serial, amount, flags)
+        sealer.seal(packet.position, packet.id.batch, packet.id.serial, amount, flags)
     }
 
     /// Returns the first packet of a file that is as wanted, and its place.
     fn find(&self, file: usize, wanted: impl Fn(&Packet) -> bool) -> (usize, Packet) {
-        let (keys, slot) = (self.manifest.key_count, self.manifest.files[file].entry.slot);
+        let (keys, entry) = (self.manifest.key_count, &self.manifest.files[file].entry);
+        let at = |index| Position { slot: entry.slot, file: entry.no, index };
         let keyring = OpenKeyring::new(&self.secret(), self.manifest.build, keys, KeyList::all(keys));
-        let packets = self.records(file).into_iter().map(|record| keyring.open(slot, &record));
+        let packets = (0..).zip(self.records(file)).map(|(index, record)| keyring.open(at(index), &record));
         let mut packets = packets.map(|packet| packet.expect("genuine")).enumerate();
         packets.find(|(_, packet)| wanted(packet)).expect("the small event has such a packet")
     }
@@ -86,15 +86,20 @@ fn a_record_that_is_not_the_plans_is_found() {
     let mut noise = records[0];
     noise.0[RECORD_LEN - 1] ^= 1;
     assert_eq!(forger.manifest.files[0].entry.slot, forger.manifest.files[1].entry.slot);
-    let stranger = forger.records(1)[0];
+    let first = forger.find(0, |_| true).1.position;
+    let moved = |file, index| {
+        let packet = Packet { position: first, ..forger.find(file, |it| it.position.index == index).1 };
+        forger.seal(packet.key, &packet, packet.amount, packet.flags)
+    };
     // File 0 holds packets of batch 5: two yuan each.
     let (at, packet) = forger.find(0, |packet| packet.flags.kind() == Kind::Logo);
     let Packet { key, amount, flags, .. } = packet;
     let other_key = KeyId(if key.0 == 1 { 2 } else { 1 });
-    let sealed = |key, amount, flags| forger.seal(0, key, &packet, amount, flags);
+    let sealed = |key, amount, flags| forger.seal(key, &packet, amount, flags);
     let cases = [
-        (0, records[1], "stands there twice"),
-        (0, stranger, "does not belong into this file"),
+        (0, records[1], "is not genuine under key"),
+        (0, moved(0, 1), "stands there twice"),
+        (0, moved(1, 0), "does not belong into this file"),
         (0, noise, "is not genuine under key"),
         (at, sealed(key, Fen::new(201), flags), "holds 2.01 yuan, allowed are 2.00 to 2.00"),
         (at, sealed(key, amount, Flags::new(Kind::Video, false)), "is a video packet, its batch is logo"),
@@ -116,7 +121,7 @@ fn one_fen_too_much_or_too_little() {
     let (at, packet) = forger.find(file, wanted);
     let records = forger.records(file);
     for fen in [packet.amount.get() + 1, packet.amount.get() - 1] {
-        let forged = forger.seal(file, packet.key, &packet, Fen::new(fen), packet.flags);
+        let forged = forger.seal(packet.key, &packet, Fen::new(fen), packet.flags);
         forger.replace(file, &records, at, forged);
         forger.check("of batch 2, the manifest says");
         forger.check("batch 2 holds 900 packets of 1080.0");
@@ -133,7 +138,7 @@ fn a_tier_exchanged_for_another() {
         (188, "the tiers of batch 3 are not those of the budget"),
         (100, "holds 1.00 yuan, which is no tier of its batch"),
     ] {
-        let forged = forger.seal(last, packet.key, &packet, Fen::new(fen), packet.flags);
+        let forged = forger.seal(packet.key, &packet, Fen::new(fen), packet.flags);
         forger.replace(last, &records, at, forged);
         forger.check(wanted);
     }

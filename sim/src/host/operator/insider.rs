@@ -4,13 +4,14 @@
 //!   them. Every tag and proof is right; only the plan knows that they are no packets.
 //! - With an opener's keys: enqueues packets of the plan that nodes issue to others, in a stranger's name, and in the
 //!   winner's own before the winner does. Only the proof of issue is wrong.
+//! - With an access node's key: proves the issue of a packet of the plan in the place of another that the node had claimed.
 //! - With receipts that a settler has let slip: acks its openings, as an opener and as another settler.
 //! - With a treasurer's certificate: closes the books of a batch by a refund, under an end of the event that he has forged.
 //! - In runs with `openings-taken`: takes the openings of others from the queue and acks them.
 //!
 //! Invariant: a forged packet is recorded before it is sent.
 //!
-//! Not here: the consequences. The first two must have none (I4 to I6, `hongbao::demo::judge`), the next two are refused
+//! Not here: the consequences. The first three must have none (I4 to I6, `hongbao::demo::judge`), the next two are refused
 //! (I11), and reconcile finds the last.
 
 use std::time::Duration;
@@ -34,7 +35,7 @@ use ticket::money::Fen;
 use ticket::open::OpenKeyring;
 use ticket::opening::Opening;
 use ticket::proof::{PROOF_LEN, Proofs};
-use ticket::record::Flags;
+use ticket::record::{Flags, Position};
 use world::mutant::{Mutant, armed};
 use world::rng::Stream;
 use world::subject::NodeRole;
@@ -85,6 +86,11 @@ pub async fn run(tools: &Tools, build: &BuildDir) -> Result<(), OpError> {
         let index = chance.random_range(place.from..owned.to);
         let stolen = steal(build, Opening { user: thief, index, ..forged })?;
         enqueue((tools, &queue), &stolen, "packets-of-others-opened").await;
+        // Under a revoked key no tag is looked at.
+        if index != forged.index && !tools.knobs.revoked_key {
+            let moved = prove(build, Opening { index: forged.index, ..stolen })?;
+            enqueue((tools, &queue), &moved, "packets-in-the-place-of-others").await;
+        }
         let Issue { place, node, user, .. } = next_issue(tools).await;
         let (slot, file, index) = (SlotNo(place.slot), FileNo(place.file), place.index);
         let squatter = steal(build, Opening { user: UserId(user), slot, file, index, node, ..forged })?;
@@ -199,22 +205,27 @@ fn forge(
     let (manifest, keys) = (&build.manifest, build.path.join("keys"));
     let secret = BuildSecret::load(&*build.disk, &keys.join("build.key"));
     let secret = secret.context(ErrorKind::Other, "reading the build's key")?;
-    let proofs = ProofMaster::load(&*build.disk, &keys.join("proof.key"));
-    let proofs = proofs.context(ErrorKind::Other, "reading the key of the proofs")?;
     let batch = &manifest.batches[chance.random_range(0..manifest.batches.len())];
     let key = KeyId(chance.random_range(1..=manifest.key_count));
     let amount = Fen::new(chance.random_range(1..=500));
     let sealer = RecordSealer::new(&secret, manifest.build, key);
     let (serial, flags) = (SERIALS_FROM + u64::from(number), Flags::new(batch.kind, false));
-    let record = sealer.seal(place.slot, batch.batch, serial, amount, flags);
+    // Another record has this place.
+    let index = chance.random_range(place.from..owned.to);
+    let record = sealer.seal(
+        Position { slot: place.slot, file: place.file, index },
+        batch.batch,
+        serial,
+        amount,
+        flags,
+    );
     let opening = Opening {
         packet: record.packet_id(manifest.build),
         user: UserId(USERS_FROM + u64::from(number)),
         amount,
         slot: place.slot,
         file: place.file,
-        // Another record has this place.
-        index: chance.random_range(place.from..owned.to),
+        index,
         key,
         record,
         issued_ms: tools.clock.now(),
@@ -222,7 +233,13 @@ fn forge(
         node: owned.owner.node,
         proof: [0; PROOF_LEN],
     };
-    let proof = Proofs::new(proofs, &manifest.event, manifest.build).of(&opening);
+    prove(build, opening)
+}
+
+fn prove(build: &BuildDir, opening: Opening) -> Result<Opening, OpError> {
+    let proofs = ProofMaster::load(&*build.disk, &build.path.join("keys/proof.key"));
+    let proofs = proofs.context(ErrorKind::Other, "reading the key of the proofs")?;
+    let proof = Proofs::new(proofs, &build.manifest.event, build.manifest.build).of(&opening);
     Ok(Opening { proof, ..opening })
 }
 
@@ -240,6 +257,6 @@ fn steal(build: &BuildDir, opening: Opening) -> Result<Opening, OpError> {
     let secret = secret.context(ErrorKind::Other, "reading the build's key")?;
     let keys = KeyList::all(manifest.key_count);
     let keys = OpenKeyring::new(&secret, manifest.build, manifest.key_count, keys);
-    let opened = keys.open(opening.slot, &record).context(ErrorKind::Other, "opening a record")?;
+    let opened = keys.open(opening.position(), &record).context(ErrorKind::Other, "opening a record")?;
     Ok(Opening { packet: opened.id, amount: opened.amount, key: opened.key, record, ..opening })
 }

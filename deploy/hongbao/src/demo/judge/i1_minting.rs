@@ -14,6 +14,7 @@ use ticket::id::{BatchId, BuildId, PacketId};
 use ticket::keys::{BuildSecret, KeyList};
 use ticket::money::Fen;
 use ticket::open::{OpenKeyring, Packet};
+use ticket::record::Position;
 
 use super::{Findings, Verdict};
 use crate::output::{grouped, yuan};
@@ -48,8 +49,9 @@ impl Plan {
             let entry = &file.entry;
             let loaded = TicketFile::load(&*build.disk, &entry.path_in(&build.path), entry);
             let loaded = loaded.context(ErrorKind::Other, "reading a ticket file")?;
-            for record in loaded.records() {
-                packets.push(keys.open(entry.slot, &record).context(ErrorKind::Other, "opening a record")?);
+            for (index, record) in (0..).zip(loaded.records()) {
+                let at = Position { slot: entry.slot, file: entry.no, index };
+                packets.push(keys.open(at, &record).context(ErrorKind::Other, "opening a record")?);
             }
         }
         let minted = check(&orders, &packets);

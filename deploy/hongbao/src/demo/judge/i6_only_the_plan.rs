@@ -12,6 +12,7 @@ use std::collections::BTreeSet;
 
 use payment::row::{Row, RowState};
 use ticket::id::KeyId;
+use ticket::record::Position;
 
 use super::i1_minting::Packets;
 use super::{Findings, Owners, RecordPlace, Verdict};
@@ -44,6 +45,11 @@ pub fn check(
         findings.must(!barred.contains(&planned.key), None, || {
             let key = planned.key;
             format!("user {user} was credited for packet {packet} under key {key}, which is not good")
+        });
+        // Owners and claims are looked up by what the row says, here and in I2 to I4.
+        let at = Position { slot: row.slot, file: row.file, index: row.index };
+        findings.must(planned.position == at, None, || {
+            format!("user {user} was credited for packet {packet} in the place of another")
         });
         let owner = owners.get(&RecordPlace::of(row)).copied().unwrap_or(user.0);
         findings.must(owner == user.0, None, || {
@@ -88,6 +94,14 @@ mod tests {
         check_credit(2, 40, &[&said]);
         let said = format!("user 7 was credited for packet {}, which was issued to user 8", id(4));
         check_credit(4, 30, &[&said]);
+    }
+
+    #[test]
+    fn a_credit_in_the_place_of_another_packet_is_seen() {
+        let books = books(&[Row { index: 2, ..row(1, 7, 30, RowState::Credited) }]);
+        let plan = Packets::from([(id(1), packet(1, 30, 1))]);
+        let verdict = check(&plan, &books, &BTreeSet::new(), &crowd(&[]), &Owners::new());
+        assert!(verdict.detail.contains("in the place of another"), "{}", verdict.detail);
     }
 
     #[test]

@@ -6,7 +6,7 @@ use payment::row::{Row, RowState};
 use ticket::id::{BatchId, FileNo, KeyId, PacketId, SlotNo, UserId};
 use ticket::money::Fen;
 use ticket::open::Packet;
-use ticket::record::{Flags, Kind};
+use ticket::record::{Flags, Kind, Position};
 use world::UnixMs;
 
 use super::{Issue, Moment, RecordPlace, Verdict};
@@ -20,7 +20,15 @@ pub fn id(serial: u64) -> PacketId {
 
 /// The same as it was planned.
 pub fn packet(serial: u64, fen: u64, key: u16) -> Packet {
-    Packet { id: id(serial), amount: Fen::new(fen), flags: Flags::new(Kind::Logo, false), key: KeyId(key) }
+    let position =
+        Position { slot: SlotNo(2), file: FileNo(7), index: u32::try_from(serial).expect("small") };
+    Packet {
+        position,
+        id: id(serial),
+        amount: Fen::new(fen),
+        flags: Flags::new(Kind::Logo, false),
+        key: KeyId(key),
+    }
 }
 
 /// Its row: record `serial` of file 7 of slot 2, issued by a1.
