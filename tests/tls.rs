@@ -149,6 +149,18 @@ fn a_revoked_certificate_is_worth_nothing_and_one_in_use_is_not_revoked_by_mista
     assert!(!site.lets_in(&eve));
     let shown = site.cluster.run("tls show").expect(0).out;
     assert!(shown.contains("people/eve") && shown.contains("stolen"), "{shown}");
+
+    // A node that was taken over.
+    let thief = net(&site.file("tls"), "c1");
+    assert!(site.lets_in(&thief));
+    site.cluster.run(&format!("tls revoke {} --reason stolen --yes --force", issued_to("c1"))).expect(0);
+    for admin in ["a1", "b1"].map(|node| site.cluster.field(node, "admin")) {
+        eventually("c1 is shut out", || (!site.runtime.block_on(is_let_in(&thief, &admin))).then_some(()));
+    }
+    assert!(!site.lets_in(&thief));
+    eventually("two zones serve", || {
+        (site.cluster.run("queue redrive --reason test").code == 0).then_some(())
+    });
 }
 
 /// Node that users, operators and etcd's clients are sent to, by its place; `None` stops them. Locked while they are there.
@@ -244,6 +256,7 @@ fn a_cluster_goes_over_from_plain_connections_to_tls_without_a_failed_request() 
     cluster.up_again();
     let log = fs::read_to_string(cluster.data_dir("a1").join("log")).expect("a log");
     assert_eq!(log.matches("started with --insecure").count(), 2, "it says so at every start: {log}");
+    cluster.run("status").says(0, &["--insecure"]);
     cluster.begin(&cluster.build("gala", &[]), 180);
     let runtime = Runtime::new().expect("a runtime");
     let [described, plain] = ["cluster.toml", "plain.toml"].map(|name| format!("{}/{name}", cluster.dir()));

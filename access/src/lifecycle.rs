@@ -111,6 +111,7 @@ mod tests {
     async fn the_machine_lets_an_event_begin_close_and_end_in_this_order_only() {
         let kv = LocalKv::with_system(OWNERSHIP);
         let next = EventRecord { build: BuildId([0xee; 16]), ..event(0, Open, None) };
+        let then = |record| EventRecord { build: next.build, ..record };
         let forged = EventRecord { manifest: Digest::of(b"another"), ..event(1, Open, None) };
         for (change, record, now_ms, is_taken) in [
             (Close, event(1, Closed, Some(50)), 0, false),
@@ -132,7 +133,11 @@ mod tests {
             (Steer, event(4, Open, None), 60, false),
             (Close, event(4, Closed, Some(99)), 60, false),
             (Activate, event(0, Open, None), 60, false),
-            (Activate, next, 60, true),
+            (Activate, next.clone(), 60, true),
+            (Close, then(event(1, Closed, Some(70))), 60, true),
+            (End, then(event(2, Ended, None)), 71, true),
+            // The first one again.
+            (Activate, event(0, Open, None), 80, false),
         ] {
             let seen = records::event(&kv).await.expect("read").map(|seen| seen.revision);
             let send = async |record| {

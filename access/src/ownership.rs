@@ -19,9 +19,9 @@ use kvsvr::procedure::{Decision, Procedure, State};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use ticket::control::{
-    BOOT_PREFIX, BootRecord, CLAIM_PREFIX, ClaimPlace, ClaimRecord, ControlError, EVENT_KEY, FORMAT,
-    ISSUER_PREFIX, IssuerRecord, ReturnRecord, ZoneRecord, ZoneState, boot_key, decode, encode, issuer_key,
-    zone_key,
+    BOOT_PREFIX, BootRecord, CLAIM_PREFIX, ClaimPlace, ClaimRecord, ControlError, ENDED_PREFIX, EVENT_KEY,
+    FORMAT, ISSUER_PREFIX, IssuerRecord, ReturnRecord, ZoneRecord, ZoneState, boot_key, decode, encode,
+    issuer_key, zone_key,
 };
 use ticket::id::{BuildId, Owner};
 use ticket::sign::VerifyingKey;
@@ -37,6 +37,7 @@ pub const OWNERSHIP: Procedure = Procedure {
         CLAIM_PREFIX.as_bytes(),
         ISSUER_PREFIX.as_bytes(),
         EVENT_KEY.as_bytes(),
+        ENDED_PREFIX.as_bytes(),
     ],
     decide,
 };
@@ -85,7 +86,9 @@ fn read<T: DeserializeOwned>(state: &dyn State, key: &str) -> Result<Option<T>, 
     state.get(key.as_bytes()).map(|value| decode(key, &value)).transpose()
 }
 
-fn decision(answer: &Answer, writes: Vec<(String, Vec<u8>)>) -> Decision {
+type Writes = Vec<(String, Vec<u8>)>;
+
+fn decision(answer: &Answer, writes: Writes) -> Decision {
     let writes = writes.into_iter().map(|(key, value)| (key.into(), value.into())).collect();
     Decision { writes, answer: encode(answer).into() }
 }
@@ -144,13 +147,26 @@ fn decide(state: &dyn State, command: &Bytes) -> Result<Decision, Box<dyn Error>
             // An earlier sending arrived.
             Some(stands) if stands == record => Vec::new(),
             _ if state.revision(EVENT_KEY.as_bytes()) != revision => return Ok(outdated()),
-            before => {
-                lifecycle::check(change, (before.as_deref(), record.as_bytes()), build, at_ms)?;
-                vec![(EVENT_KEY.to_owned(), record.into_bytes())]
-            }
+            _ => change_event(state, (change, at_ms), build, record)?,
         },
     };
     Ok(decision(&Answer::Done, writes))
+}
+
+fn change_event(
+    state: &dyn State,
+    (change, at_ms): (Change, UnixMs),
+    build: BuildId,
+    record: String,
+) -> Result<Writes, Box<dyn Error>> {
+    let (before, ended) = (state.get(EVENT_KEY.as_bytes()), format!("{ENDED_PREFIX}{build}"));
+    lifecycle::check(change, (before.as_deref(), record.as_bytes()), build, at_ms)?;
+    if state.get(ended.as_bytes()).is_some() {
+        return Err(format!("the event of build {build} has ended here: build the plan again").into());
+    }
+    let mut writes = vec![(EVENT_KEY.to_owned(), record.into_bytes())];
+    writes.extend((change == Change::End).then_some((ended, Vec::new())));
+    Ok(writes)
 }
 
 #[cfg(test)]

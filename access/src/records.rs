@@ -153,7 +153,8 @@ pub async fn change_event(
     Ok(resend(|| execute(kv, node, record.build, step.clone())).await? == Answer::Done)
 }
 
-async fn resend<T, F: Future<Output = Result<T, KvError>>>(send: impl Fn() -> F) -> Result<T, KvError> {
+/// Sends a write again while its outcome is not known, or the store away. It must do nothing twice.
+pub async fn resend<T, F: Future<Output = Result<T, KvError>>>(send: impl Fn() -> F) -> Result<T, KvError> {
     let mut failure = KvError::Unavailable("the write was never sent".to_owned());
     for _ in 0..WRITES_MAX {
         let error = match tokio::time::timeout(WRITE_WITHIN, send()).await {

@@ -4,6 +4,7 @@ set -euo pipefail
 cd "$(dirname "$0")/../.."
 deploy/setup/system.sh "chromium  the test of the page on which people shake  command -v chromium" \
   "openssl  the test of what auditors run  command -v openssl" \
+  "systemd  systemd-analyze, which rates the unit  command -v systemd-analyze" \
   "python3-cryptography  the same  compgen -G /usr/lib/python3/dist-packages/cryptography"
 if cargo nextest --version >/dev/null 2>&1; then
   cargo nextest run --locked --workspace "$@"

@@ -42,6 +42,7 @@ pub struct KvGroups {
     /// The data groups in order of their numbers.
     pub data: Vec<Arc<dyn Member>>,
     pub data_rights: Rights<WriteRequest>,
+    pub read_rights: Rights<BatchGetRequest>,
 }
 
 impl KvServer {
@@ -79,9 +80,10 @@ impl KvServer {
             identity,
             port,
         };
-        let KvGroups { record_rights, command_rights, data_rights, .. } = groups;
+        let KvGroups { record_rights, command_rights, data_rights, read_rights, .. } = groups;
         let (watch, data) = (system_watch, groups.data);
-        let native = NativeService { system, record_rights, command_rights, watch, data, data_rights };
+        let native =
+            NativeService { system, record_rights, command_rights, watch, data, data_rights, read_rights };
         KvServer { native, endpoint, stopping }
     }
 

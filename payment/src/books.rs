@@ -136,8 +136,14 @@ fn settle(state: &dyn State, opening: &Opening, reason: Option<Reason>) -> Verdi
     if planned.is_some_and(|planned| planned != amount.get()) {
         return reject(Reason::Altered);
     }
-    let reason = reason.or(keys.check(opening.key).err().map(Reason::from));
-    let settled = match reason.or(is_refunded(state, packet)?.then_some(Reason::Closed)) {
+    let refusal = keys.check(opening.key).err().map(Reason::from);
+    // Reconcile does not count such reasons as forgeries. An honest settler's list is behind, and it tries again.
+    if let (Some(reason), None) = (reason, refusal) {
+        return Err(
+            format!("the key of {packet} may be used: it is not turned down as {}", reason.code()).into()
+        );
+    }
+    let settled = match refusal.or(is_refunded(state, packet)?.then_some(Reason::Closed)) {
         Some(reason) => RowState::Rejected(reason),
         None if planned.is_some() && !keys.nodes.contains(&opening.node) => RowState::Credited,
         None => RowState::Pending,

@@ -3,15 +3,15 @@
 //!
 //! Memory is bounded: the rows are streamed past slices of the plan, and past a part of the users with each.
 //!
-//! Invariant: a report that says `complete` saw a drained queue before and after, or a build that had
-//! been refunded, and then, per batch, `plan = credited + pending + refunded + unissued`, where the plan
+//! Invariant: a report that says `complete` saw a drained queue before and after, or an earlier build that
+//! had been refunded, and then, per batch, `plan = credited + pending + refunded + unissued`, where the plan
 //! comes from the files, credited and pending from the rows, and refunded from its account; unissued is
 //! the rest, and must stand in escrow. Every difference is a finding and counted as a mismatch.
 
 mod accepted;
 mod audit;
 pub mod credit;
-mod forestalled;
+pub mod forestalled;
 pub mod journals;
 mod plan;
 pub mod report;

@@ -29,8 +29,8 @@ pub const PURGE_LEN_MAX: usize = 200;
 pub const BATCH_BYTES_MAX: usize = 1024 * 1024;
 /// Longest reason kept with a dead letter, bytes; longer ones are cut.
 pub const REASON_LEN_MAX: usize = 512;
-/// Largest delay, milliseconds: a year. Longer ones are mistakes.
-pub const DELAY_MS_MAX: u64 = 366 * 24 * 3_600_000;
+/// Largest delay, milliseconds: 15 minutes, as in SQS. Nothing removes a message that waits, and refunds wait for it.
+pub const DELAY_MS_MAX: u64 = 15 * 60_000;
 /// Longest lease, milliseconds: twelve hours, as in SQS.
 pub const LEASE_MS_MAX: u64 = 12 * 3_600_000;
 /// Longest wait for a message, milliseconds.

@@ -60,6 +60,8 @@ type Grants = (Vec<Granted>, Result<Vec<Delivery>, EngineError>);
 /// One partition, served while this member leads it.
 pub struct Partition {
     number: u32,
+    /// Partitions of the whole queue.
+    count: u32,
     log: Arc<Log>,
     clock: Arc<dyn Clock>,
     config: PartitionConfig,
@@ -72,16 +74,16 @@ pub struct Partition {
 }
 
 impl Partition {
-    /// Serves partition `number` over its log. `key` is a secret of this process.
+    /// Serves partition `number` of `count` over its log. `key` is a secret of this process.
     pub fn new(
-        number: u32,
+        (number, count): (u32, u32),
         log: Arc<Log>,
         clock: Arc<dyn Clock>,
         config: PartitionConfig,
         key: [u8; 32],
     ) -> Partition {
         let (leases, leases_refused, repeated) = (Mutex::new(None), AtomicU64::new(0), AtomicU64::new(0));
-        Partition { number, log, clock, config, key, leases, leases_refused, repeated }
+        Partition { number, count, log, clock, config, key, leases, leases_refused, repeated }
     }
 
     pub(crate) fn number(&self) -> u32 {

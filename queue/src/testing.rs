@@ -26,7 +26,7 @@ const KEY: [u8; 32] = [7; 32];
 
 pub struct LocalQueue {
     groups: Vec<Arc<Local<QueueMachine>>>,
-    partitions: Vec<Arc<Partition>>,
+    pub(crate) partitions: Vec<Arc<Partition>>,
     turn: AtomicUsize,
 }
 
@@ -44,7 +44,7 @@ impl LocalQueue {
         let groups: Vec<Arc<Local<QueueMachine>>> = (0..partitions).map(group).collect();
         let serve = |(number, group): (u32, &Arc<Local<QueueMachine>>)| {
             let group = Arc::clone(group);
-            Arc::new(Partition::new(number, group, Arc::clone(&clock), config, KEY))
+            Arc::new(Partition::new((number, partitions), group, Arc::clone(&clock), config, KEY))
         };
         let partitions = (0..partitions).zip(&groups).map(serve).collect();
         LocalQueue { groups, partitions, turn: AtomicUsize::new(0) }

@@ -2,6 +2,7 @@
 //!
 //! ```text
 //!   hongbao/event                      EventRecord   the active build, its slots in wall time, state and rules
+//!   hongbao/ended/<build>              its event has ended, and does not begin again; no value
 //!   hongbao/keylist/<build>            KeyList       data keys that may be used, and those that were revoked
 //!   hongbao/instant/<build>            InstantRecord the build's instant amounts are loaded
 //!   hongbao/exposures/<build>          ExposureRecord  how often pages were shown
@@ -38,6 +39,7 @@ pub const EVENT_KEY: &str = "hongbao/event";
 pub const RESOURCES_KEY: &str = "hongbao/resources";
 pub const REVOKED_KEY: &str = "hongbao/revoked";
 pub const SESSIONS_KEY: &str = "hongbao/sessions";
+pub const ENDED_PREFIX: &str = "hongbao/ended/";
 pub const KEY_LIST_PREFIX: &str = "hongbao/keylist/";
 pub const ZONE_PREFIX: &str = "hongbao/zone/";
 pub const BOOT_PREFIX: &str = "hongbao/boot/";
@@ -283,6 +285,9 @@ pub struct Revocation {
     /// Holder of the certificate.
     pub name: String,
     pub reason: String,
+    /// Person who has revoked it.
+    #[serde(default)]
+    pub by: String,
     pub at_ms: UnixMs,
     /// End of the certificate's life: nobody believes it after that anyway.
     pub expires_ms: UnixMs,

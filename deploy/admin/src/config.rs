@@ -435,6 +435,12 @@ impl Cluster {
         voters.map(|node| (node.id, node.raft.clone())).collect()
     }
 
+    /// Returns true if people's tokens are sent to a node. Who has taken one over could collect them: voters and control nodes
+    /// can do more than that anyway, and to the others a certificate says who calls.
+    pub fn shows_tokens_to(&self, node: &Node) -> bool {
+        self.tls_dir.is_none() || node.plays(NodeRole::Control) || self.is_voter(node.id)
+    }
+
     pub fn is_voter(&self, node: NodeId) -> bool {
         self.voters().iter().any(|(voter, _)| *voter == node)
     }

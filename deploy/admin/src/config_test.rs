@@ -62,6 +62,17 @@ fn each_zone_plays_all_parts_and_its_first_voter_holds_the_groups() {
 }
 
 #[test]
+fn tokens_go_to_voters_and_control_nodes_only_where_certificates_name_people() {
+    for (extra, expected) in [("", [true; 3]), ("tls_dir = \"tls\"", [true, true, false])] {
+        let mut cluster: Cluster = toml::from_str(&text(extra)).expect("a cluster");
+        cluster.nodes[0].roles = [NodeRole::Voter].into();
+        cluster.nodes[1].roles = [NodeRole::Control].into();
+        cluster.nodes[2].roles = [NodeRole::Access, NodeRole::Opener, NodeRole::Settler].into();
+        assert_eq!([0, 1, 2].map(|place| cluster.shows_tokens_to(&cluster.nodes[place])), expected);
+    }
+}
+
+#[test]
 fn a_token_that_is_wrapped_is_not_taken_for_the_token() {
     let file = tempfile::NamedTempFile::new().expect("a file");
     for (length, is_token) in [(64, true), (65, false)] {

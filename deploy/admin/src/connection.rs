@@ -139,7 +139,7 @@ impl Connected {
 
     pub(crate) fn client(&self, node: &Node) -> HttpClient {
         let mut client = client_of(Arc::clone(&self.net), node);
-        client.set_bearer(self.token.clone());
+        client.set_bearer(self.token.clone().filter(|_| self.cluster.shows_tokens_to(node)));
         client
     }
 

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   hongbao/journal            JournalHead    number of the next entry, digest of the newest
-//!   hongbao/journal/<number>   JournalEntry   names the digest of the entry before
+//!   hongbao/journal/<place>    JournalEntry   names the digest of the entry before; a ring, in which new ones replace the oldest
 //! ```
 //! A command has two entries: one before it acts, one with its outcome. The outcome of a command without the
 //! second is unknown: its node ended, or it is still under way.
@@ -30,9 +30,12 @@ pub const ENTRIES_KEPT: u64 = 5_000;
 /// Entries that are read at once: those whose keys differ in the last two digits only.
 pub const PAGE: u64 = 100;
 
-/// Returns the key of an entry. Keys sort by number.
+/// Places of the ring. More than a page may not come while a reader goes from page to page.
+pub const STORED_MAX: u64 = ENTRIES_KEPT + PAGE;
+
+/// Returns the key of an entry. Keys of one page sort by number.
 pub fn entry_key(number: u64) -> String {
-    format!("{HEAD_KEY}/{number:012}")
+    format!("{HEAD_KEY}/{:012}", number % STORED_MAX)
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -59,6 +62,7 @@ impl JournalHead {
     }
 }
 
+/// An entry. It may not grow, nor may its parts: the system group's machine encodes it, the same in every version (ADR 0029).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JournalEntry {
     pub format: u32,
@@ -244,7 +248,8 @@ pub fn acts(entries: Vec<JournalEntry>) -> Vec<Act> {
                 acts.insert(number, Act { number, at_ms, node, command, end });
             }
             Note::Ended { of, end } => {
-                if let Some(act) = acts.get_mut(&of) {
+                // No other node knows.
+                if let Some(act) = acts.get_mut(&of).filter(|act| act.node == node) {
                     act.end = end;
                 }
             }

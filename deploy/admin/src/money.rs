@@ -14,7 +14,7 @@ use kvsvr::api::Kv;
 use payment::ledger::backend::{EmbeddedLedger, PaymentBackend};
 use payment::open::STALE_MS_MAX;
 use payment::reconcile::credit::{CreditError, Credited};
-use payment::reconcile::{self, Report, Sources, journals};
+use payment::reconcile::{self, Report, Sources, forestalled, journals};
 use payment::refund::{self, Outlook, RefundError, Statement};
 use payment::{fund, keyspace};
 use queue::api::Queue;
@@ -164,15 +164,20 @@ impl Money {
         journals::issues(&self.sources).await.context(ErrorKind::Unavailable, "reading the journals")
     }
 
-    /// Credits the pending packets that match the plan; answers how many. Repeating it goes on from there.
-    pub async fn credit_pending(&self) -> Result<u64> {
-        Ok(self.credit_through(&EmbeddedLedger).await?.count)
+    /// Credits the pending packets that match the plan, as far as a journal or this report has them; answers how many.
+    /// Repeating it goes on from there.
+    pub async fn credit_pending(&self, report: &Report) -> Result<u64> {
+        Ok(self.credit_through(&EmbeddedLedger, Some(report)).await?.count)
     }
 
     /// The same, through another payment back end; answers what became of them.
-    pub fn credit_through<'a>(&'a self, backend: &'a dyn PaymentBackend) -> BoxFuture<'a, Result<Credited>> {
+    pub fn credit_through<'a>(
+        &'a self,
+        backend: &'a dyn PaymentBackend,
+        report: Option<&'a Report>,
+    ) -> BoxFuture<'a, Result<Credited>> {
         Box::pin(async move {
-            let credited = reconcile::credit::credit_through(&self.sources, backend).await;
+            let credited = reconcile::credit::credit_through(&self.sources, backend, report).await;
             credited.map_err(|error| {
                 if matches!(error, CreditError::Build(_) | CreditError::File { .. }) {
                     return OpError::new(ErrorKind::Unverified, format!("crediting: {error}"));
@@ -207,6 +212,11 @@ impl Money {
         let mut ended = self.active_event().await?;
         if ended.state != EventState::Ended {
             self.outlook().await?;
+            let owners =
+                forestalled::count(&self.sources).await.context(ErrorKind::Unavailable, "reconciling")?;
+            ErrorKind::Refused.unless(owners == 0, || {
+                format!("{owners} packets wait for owners whom a thief had forestalled: `hongbao reconcile run --credit` first")
+            })?;
             // Before a second treasurer is asked: his approval would hold for later.
             ErrorKind::Refused.unless(ended.state == EventState::Closed, || {
                 let (event, state) = (&ended.event, ended.state.name());

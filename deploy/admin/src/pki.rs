@@ -34,8 +34,10 @@ use crate::journal;
 
 const AUTHORITY_DAYS: u32 = 3_650;
 const DAY: Duration = Duration::from_secs(86_400);
-/// Most certificates on the list. Those that have ended leave it.
-const REVOKED_MAX: usize = 1_024;
+/// Most certificates that one person has on the list, so that nobody fills it for others. Those that have ended leave it.
+const REVOKED_MAX: usize = 256;
+/// Characters of a holder's name, and of a reason, that the list keeps.
+const TEXT_MAX: usize = 100;
 /// Attempts while other operators change the list at the same time.
 const ATTEMPTS_MAX: u32 = 8;
 /// Beginning and end of the URI that names a cluster's authority.
@@ -235,18 +237,24 @@ pub async fn revoked(kv: &dyn Kv) -> Result<RevokedRecord> {
 }
 
 /// Revokes certificates, for good. `Conflict` when others keep changing the list.
-pub async fn revoke(kv: &dyn Kv, request: &RevokeRequest, now: UnixMs) -> Result<RevokedRecord> {
+pub async fn revoke(kv: &dyn Kv, request: &RevokeRequest, by: &str, now: UnixMs) -> Result<RevokedRecord> {
+    let short = |text: &str| text.chars().filter(|it| !it.is_control()).take(TEXT_MAX).collect();
     for _ in 0..ATTEMPTS_MAX {
         let found = records::get::<RevokedRecord>(kv, REVOKED_KEY).await?;
         let revision = found.as_ref().map(|found| found.revision);
         let mut record = found.map(|found| found.record).unwrap_or_default();
         record.certificates.retain(|_, revocation| now < revocation.expires_ms);
-        for (certificate, revocation) in &request.certificates {
-            let revocation = || Revocation { at_ms: now, ..revocation.clone() };
-            record.certificates.entry(*certificate).or_insert_with(revocation);
+        for (certificate, Revocation { name, reason, expires_ms, .. }) in &request.certificates {
+            let (name, reason, by, expires_ms) = (short(name), short(reason), by.to_owned(), *expires_ms);
+            let new = Revocation { name, reason, by, at_ms: now, expires_ms };
+            let stands = record.certificates.entry(*certificate).or_insert(new);
+            // Who came first may have named an early end.
+            stands.expires_ms = stands.expires_ms.max(expires_ms);
         }
-        ErrorKind::Refused.unless(record.certificates.len() <= REVOKED_MAX, || {
-            format!("the list holds at most {REVOKED_MAX} certificates: replace the authority (`hongbao tls rotate`)")
+        let own = record.certificates.values().filter(|revocation| revocation.by == by);
+        ErrorKind::Refused.unless(own.count() <= REVOKED_MAX, || {
+            let cure = "have another person do it, or replace the authority (`hongbao tls rotate`)";
+            format!("the list holds at most {REVOKED_MAX} certificates that {by} has revoked: {cure}")
         })?;
         if records::compare_and_set(kv, REVOKED_KEY, revision, &record, Vec::new()).await? {
             let revoked = |one: &Revocation| format!("certificate of {}: believed -> revoked", one.name);
@@ -260,7 +268,6 @@ pub async fn revoke(kv: &dyn Kv, request: &RevokeRequest, now: UnixMs) -> Result
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
     use std::sync::Arc;
 
     use kvsvr::testing::LocalKv;
@@ -312,18 +319,29 @@ mod tests {
         assert!(refused("") && refused("..") && refused("../ca") && refused("安") && !refused("ann"));
     }
 
+    fn request(numbers: std::ops::Range<usize>, expires_ms: u64) -> RevokeRequest {
+        let [name, reason, by] = ["b1", "stolen", ""].map(str::to_owned);
+        let revocation = Revocation { name, reason, by, at_ms: UnixMs(0), expires_ms: UnixMs(expires_ms) };
+        let one = |number: usize| (Digest::of(&number.to_be_bytes()), revocation.clone());
+        RevokeRequest { certificates: numbers.map(one).collect() }
+    }
+
+    #[tokio::test]
+    async fn who_fills_the_list_keeps_nobody_else_from_revoking() {
+        let (kv, more) = (LocalKv::new(1), request(REVOKED_MAX..REVOKED_MAX + 1, 100));
+        revoke(&kv, &request(0..REVOKED_MAX, u64::MAX), "eve", UnixMs(1)).await.expect("her share");
+        revoke(&kv, &more, "eve", UnixMs(1)).await.expect_err("no more");
+        revoke(&kv, &more, "ann", UnixMs(1)).await.expect("revoked");
+    }
+
     #[tokio::test]
     async fn a_revoked_certificate_stays_on_the_list_until_it_ends() {
         let kv = LocalKv::new(1);
-        let request = |digest: u8, expires_ms: u64| {
-            let (name, reason) = ("b1".to_owned(), "stolen".to_owned());
-            let revocation = Revocation { name, reason, at_ms: UnixMs(0), expires_ms: UnixMs(expires_ms) };
-            RevokeRequest { certificates: BTreeMap::from([(Digest([digest; 32]), revocation)]) }
-        };
-        revoke(&kv, &request(1, 100), UnixMs(10)).await.expect("revoked");
-        let both = revoke(&kv, &request(2, 200), UnixMs(20)).await.expect("revoked");
-        assert_eq!(both.certificates.values().map(|one| one.at_ms.0).collect::<Vec<_>>(), [10, 20]);
-        let again = revoke(&kv, &request(2, 200), UnixMs(150)).await.expect("revoked");
+        revoke(&kv, &request(1..2, 100), "ann", UnixMs(10)).await.expect("revoked");
+        revoke(&kv, &request(2..3, 30), "eve", UnixMs(20)).await.expect("for a moment");
+        let both = revoke(&kv, &request(2..3, 200), "ann", UnixMs(25)).await.expect("revoked");
+        assert_eq!(both.certificates.values().map(|one| one.at_ms.0).collect::<Vec<_>>(), [20, 10]);
+        let again = revoke(&kv, &request(0..0, 0), "ann", UnixMs(150)).await.expect("looked at");
         assert_eq!(again.certificates.len(), 1, "the first has ended");
         assert_eq!(revoked(&kv).await.expect("the list"), again);
     }

@@ -15,7 +15,6 @@ use std::time::Duration;
 
 use access::edge::Edge;
 use access::node::AccessNode;
-use access::ownership::OWNERSHIP;
 use access::records;
 use admin::clients;
 use admin::config::{CONTROL_GROUP, Cluster, Node, QUEUE_GROUPS_FROM, SYSTEM_GROUP, Skipped, group_name};
@@ -52,13 +51,14 @@ use crate::certificates;
 use crate::context::AdminContext;
 use crate::direct_writes::{DirectWrites, Journalled};
 use crate::endpoints;
+use crate::journal::SYSTEM;
 use crate::journals::{self, JournalStore};
 use crate::listeners::Listeners;
 use crate::members;
 use crate::payments::Payments;
 use crate::people::takes_two;
 use crate::resources::ResourceStore;
-use crate::rights::{Checked, check_commands, check_owner, check_txn};
+use crate::rights::{Checked, check_commands, check_owner, check_read, check_txn};
 use crate::settings::Settings;
 use crate::slot_keys::Neighbours;
 use crate::storage::{Storage, data_machine};
@@ -292,7 +292,7 @@ async fn add_groups(
 ) -> Result<Groups> {
     let voters = cluster.voters();
     let first_leader = |number: u32| voters[number as usize % voters.len()].0;
-    let system = host.add_group(SYSTEM_GROUP, ControlMachine(OWNERSHIP), &voters, first_leader(2)).await;
+    let system = host.add_group(SYSTEM_GROUP, ControlMachine(SYSTEM), &voters, first_leader(2)).await;
     let system = system.context(ErrorKind::Other, "joining the system group")?;
     let control =
         ControlMember::start(Arc::clone(host), CONTROL_GROUP, voters.clone(), first_leader(0)).await;
@@ -310,7 +310,13 @@ async fn add_groups(
         let group = group.context(ErrorKind::Other, format!("joining queue partition {number}"))?;
         let (clock, config) = (Arc::clone(&environment.clock), environment.tuning.partition);
         let key = rng::secret_bytes().context(ErrorKind::Other, "making a key for receipts")?;
-        partitions.push(Arc::new(Partition::new(number, group, clock, config, key)));
+        partitions.push(Arc::new(Partition::new(
+            (number, cluster.queue.partitions),
+            group,
+            clock,
+            config,
+            key,
+        )));
     }
     let scheme = if environment.tls.is_some() { "https" } else { "http" };
     let members = cluster.nodes.iter().filter(|node| cluster.is_voter(node.id)).map(|node| {
@@ -335,6 +341,7 @@ async fn add_groups(
             control: Arc::clone(&control) as _,
             data,
             data_rights: check_commands,
+            read_rights: check_read,
         },
         Arc::new(move || storage.state_bytes(&data_dir)),
         quota,

@@ -30,7 +30,7 @@ pub(super) async fn follow_revoked(kv: Arc<dyn Kv>, tls: Option<Arc<Tls>>) {
 
 pub(super) fn report(tls: &Tls) -> TlsReport {
     TlsReport {
-        certificate: Digest(tls.certificate().fingerprint()),
+        certificate: Digest(tls.certificate().fingerprint),
         expires_ms: tls.expires(),
         takes_plain: tls.takes_plain(),
         is_behind: tls.is_behind(),

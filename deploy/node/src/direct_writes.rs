@@ -5,7 +5,7 @@
 //!
 //! Invariants: a person's write is proposed only if the journal has an entry of this person and node that is less than a
 //! minute old; a purge, only after an entry that names its messages. Where money takes two treasurers, one credits or purges
-//! only within the hour for which another has approved that. A control node takes no refund while the queue holds
+//! only within the hour for which another has approved that. No node takes a refund while the queue holds
 //! an opening.
 
 use std::collections::BTreeMap;
@@ -23,9 +23,9 @@ use http::{Request, Response};
 use http_body_util::{BodyExt, Full};
 use kvsvr::api::Kv;
 use kvsvr::outcome::CallError;
-use payment::refund::{RefundError, check_drained};
+use payment::refund::check_drained;
 use prost::Message;
-use queue::api::{Queue, QueueError};
+use queue::api::Queue;
 use queue::wire::pb::{PurgeReply, PurgeRequest};
 use ticket::control::EventState;
 use tokio::sync::Mutex;
@@ -93,9 +93,7 @@ impl DirectWrites {
         }
         // A queue that is silent holds up refunds, and nothing else.
         Ok(match tokio::time::timeout(COUNTED_WITHIN, check_drained(&*self.queue)).await {
-            // Only nodes with the role `control` may count.
-            Ok(Ok(()) | Err(RefundError::Queue(QueueError::Denied(_)))) => None,
-            Ok(Err(why)) => Some(why.to_string()),
+            Ok(drained) => drained.err().map(|why| why.to_string()),
             Err(_) => Some("the queue does not say whether it is empty: repeat the command".to_owned()),
         })
     }
@@ -251,7 +249,7 @@ mod tests {
     use super::*;
 
     fn scene() -> (Arc<LocalKv>, Arc<ManualClock>, Arc<DirectWrites>) {
-        let (kv, clock) = (Arc::new(LocalKv::new(1)), Arc::new(ManualClock::at(UnixMs(1))));
+        let (kv, clock) = (Arc::new(journal::tests::unguarded()), Arc::new(ManualClock::at(UnixMs(1))));
         let (node, queue) = ("a1".parse().expect("a node"), Arc::new(LocalQueue::new(1, clock.clone())));
         (kv.clone(), clock.clone(), DirectWrites::new(node, (kv, queue), clock, true))
     }
@@ -295,6 +293,20 @@ mod tests {
         );
         kv.put(HEAD_KEY.as_bytes(), b"rot").await.expect("damaged");
         assert_eq!(write("ada", PersonRole::Treasurer).await, Code::Unavailable);
+    }
+
+    #[tokio::test]
+    async fn a_write_is_judged_when_all_of_it_is_here() {
+        let (kv, _, writes) = scene();
+        let mut port = Journalled(Checked(world::rights::PortKind::Peers, Routes::default()), writes);
+        let caller =
+            PeerIdentity::known(Subject::Person { name: "ada".to_owned(), role: PersonRole::Treasurer });
+        let silent =
+            axum::body::Body::from_stream(futures_util::stream::pending::<Result<Vec<u8>, Infallible>>());
+        let request = Request::builder().uri(WRITE).extension(caller).body(Body::new(silent));
+        let call = port.call(request.expect("a request"));
+        tokio::time::timeout(Duration::from_millis(50), call).await.expect_err("it waits");
+        assert_eq!(journal::page(&*kv, 0).await.expect("read").entries, [""; 0]);
     }
 
     #[tokio::test]

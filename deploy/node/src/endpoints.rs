@@ -161,7 +161,7 @@ async fn change(
         ("POST", ["queue", "purge"]) => {
             json(write_off(&queue()?, kv, parse_json::<PurgeRequest>(body)?.letters).await?)
         }
-        ("POST", ["certificates", "revoked"]) => json(pki::revoke(kv, &parse_json(body)?, now).await?),
+        ("POST", ["certificates", "revoked"]) => json(pki::revoke(kv, &parse_json(body)?, by, now).await?),
         ("PUT", ["builds", build, "roster"]) => {
             let PushedRoster { roster, signature } = parse_json(body)?;
             local(|| admin.store.put_roster(parse(build)?, roster.as_bytes(), &signature))

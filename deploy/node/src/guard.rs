@@ -25,11 +25,14 @@ use axum::http::request::Parts;
 use axum::response::Response;
 use kvsvr::api::{Kv, KvError};
 use parking_lot::Mutex;
+use payment::ledger::AccountKind;
+use payment::refund::accounts;
 use percent_encoding::percent_decode_str;
 use serde::Deserialize;
 use ticket::control::{EventState, encode};
 use ticket::digest::Digest;
 use ticket::id::{BuildId, KeyId};
+use ticket::money::Fen;
 use world::net::{AuthThrottle, PeerIdentity, Source};
 use world::rights::{PortKind, Right};
 use world::subject::PersonRole::{Operator, Treasurer};
@@ -287,7 +290,7 @@ impl Guard {
                     && records::event(&*self.kv)
                         .await?
                         .is_some_and(|active| active.record.state == EventState::Closed);
-                match step {
+                let deed = match step {
                     Step::Close { grace_ms: None } => format!("close event {event}"),
                     Step::Close { grace_ms: Some(ms) } => {
                         format!("close event {event}, with {ms} ms left for opens")
@@ -295,7 +298,10 @@ impl Guard {
                     Step::Resume if reopens => format!("open event {event} again"),
                     Step::End => format!("end event {event} for good, and refund what is left"),
                     _ => return Ok(None),
-                }
+                };
+                // A figure that cannot be had holds up nothing.
+                let standing = tokio::time::timeout(READ_WITHIN, self.standing()).await;
+                return Ok(Some((deed, standing.ok().flatten())));
             }
             (&Method::POST, ["builds", build, "keys", "activate"]) => {
                 let KeysRequest { keys, nodes, revision, .. } = parse_json(body)?;
@@ -309,10 +315,8 @@ impl Guard {
                 let MoneyRequest { build, step, .. } = parse_json(body)?;
                 let MoneyStep::Credit { accept, pending } = step else { return Ok(None) };
                 let spite = if accept.is_empty() { "" } else { " in spite of " };
-                return Ok(Some((
-                    format!("{CREDIT} of build {build}{spite}{}", accept.join(", ")),
-                    Some(pending),
-                )));
+                let deed = format!("{CREDIT} of build {build}{spite}{}", accept.join(", "));
+                return Ok(Some((deed, Some(format!("{pending} just now, by the asker's count")))));
             }
             (&Method::POST, ["queue", "purge"]) => {
                 let Letters { digest, stake } = parse_json::<PurgeRequest>(body)?.letters;
@@ -337,6 +341,19 @@ impl Guard {
             _ => return Ok(None),
         };
         Ok(Some((deed, None)))
+    }
+
+    /// Returns in words what the active event is worth, and what of that is left, for a second treasurer.
+    async fn standing(&self) -> Option<String> {
+        if !self.takes_two {
+            return None;
+        }
+        let build = records::event(&*self.kv).await.ok()??.record.build;
+        let (worth, (books, _)) =
+            ((self.worth)(build, None).ok()?, accounts(&*self.kv, build.tag()).await.ok()?);
+        let mut escrow = books.iter().filter(|(account, _)| account.kind == AccountKind::Escrow);
+        let left = Fen::new(escrow.try_fold(0_i64, |sum, (_, fen)| sum.checked_add(fen))?.try_into().ok()?);
+        Some(format!("of {worth}, {left} yuan are in packets that nobody has opened just now"))
     }
 
     /// Carries a command out between its two entries.

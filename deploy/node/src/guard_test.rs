@@ -6,7 +6,6 @@ use axum::response::IntoResponse;
 use kvsvr::testing::LocalKv;
 use serde_json::{Value, json};
 use ticket::control::EVENT_KEY;
-use ticket::money::Fen;
 use world::UnixMs;
 use world::clock::ManualClock;
 use world::subject::NodeRole;
@@ -38,7 +37,7 @@ async fn work(kv: Arc<LocalKv>, Call { path, body, by, .. }: Call) -> Result<Res
 impl Scene {
     /// A cluster that takes two treasurers, and has none yet. The token of each person is the name.
     fn new() -> Scene {
-        let (kv, clock) = (Arc::new(LocalKv::new(1)), Arc::new(ManualClock::at(NOW)));
+        let (kv, clock) = (Arc::new(journal::tests::unguarded()), Arc::new(ManualClock::at(NOW)));
         let worth: Worth = Box::new(|_, _| Ok(Stake { packets: 3, fen: Fen::new(900) }));
         let node = "a1".parse().expect("a node");
         let guard = Guard::new((node, kv.clone(), clock.clone()), Some(ADMIN.to_owned()), 2, worth);
@@ -144,6 +143,13 @@ async fn money_takes_two_treasurers_and_no_operator() {
     assert_eq!(written, Ok(true));
     let resume = json!({ "event": "gala", "version": 0, "step": "resume" });
     assert_eq!(scene.send("eve", "POST /v1/event", resume).await.0, 403, "two have closed it");
+
+    let close = async |grace_ms: u64| {
+        let request = json!({ "event": "gala", "version": 0, "step": { "close": { "grace_ms": grace_ms } } });
+        scene.send("ada", "POST /v1/event", request).await
+    };
+    assert_eq!(scene.approve("bob", &close(60_000).await.1).await, 200);
+    assert_eq!([close(0).await.0, close(60_000).await.0], [409, 200], "the grace is part of the deed");
 }
 
 #[tokio::test]

@@ -35,14 +35,16 @@ use crate::store::TicketStore;
 
 const SHIP_EVERY: Duration = Duration::from_secs(1);
 const SHIPPED_WITHIN: Duration = Duration::from_secs(5);
+/// Starts of one node during one event whose journals are taken.
+const STARTS_MAX: u64 = 10_000;
 
 pub struct JournalStore {
     node: NodeId,
     store: Arc<TicketStore>,
     disk: Arc<dyn Disk>,
     kv: Arc<dyn Kv>,
-    /// Entries that this run may yet take from a process of another node.
-    room: Mutex<BTreeMap<(BuildId, Owner), u64>>,
+    /// Entries, and first chunks, that this run may yet take from another node.
+    room: Mutex<BTreeMap<(BuildId, NodeId), (u64, u64)>>,
 }
 
 impl JournalStore {
@@ -71,7 +73,7 @@ impl JournalStore {
     }
 
     /// Takes a chunk that another node ships. `Unverified` when the process that it names did not sign it, `Refused`
-    /// when that process says that it issued more than there is.
+    /// when its node says that it issued more than there is.
     pub fn take(&self, build: BuildId, name: ChunkName, bytes: &[u8], key: &VerifyingKey) -> Result<()> {
         let dir = self.store.tickets_dir(build);
         // One chunk after another: those that come at once count together.
@@ -81,19 +83,21 @@ impl JournalStore {
         }
         let entries =
             open_chunk(build, name, bytes, key).context(ErrorKind::Unverified, "taking a journal")?;
-        let room = match rooms.get(&(build, name.issuer)) {
+        let (room, starts) = match rooms.get(&(build, name.issuer.node)) {
             Some(room) => *room,
-            None => self.store.roster(build)?.files.iter().map(|file| u64::from(file.count)).sum(),
+            None => {
+                (self.store.roster(build)?.files.iter().map(|file| u64::from(file.count)).sum(), STARTS_MAX)
+            }
         };
         // Only the first chunk may be empty for nothing: there would be no end of them.
         let taken = entries.len().max(usize::from(0 < name.number));
-        let room = room.checked_sub(taken as u64).context(
+        let room = room.checked_sub(taken as u64).zip(starts.checked_sub(u64::from(name.number == 0))).context(
             ErrorKind::Refused,
-            format_args!("{name}: its process says that it issued more records than the build has"),
+            format_args!("{name}: its node says that it issued more records than the build has, or starts without end"),
         )?;
         publish_chunk(&*self.disk, &dir, name, bytes)
             .context(ErrorKind::Other, format_args!("writing {name}"))?;
-        rooms.insert((build, name.issuer), room);
+        rooms.insert((build, name.issuer.node), room);
         Ok(())
     }
 
@@ -181,7 +185,7 @@ mod tests {
         let journals = JournalStore::new(node, store, Arc::new(RealDisk), Arc::new(LocalKv::new(1)));
         let (key, other) = (SigningKey::from_bytes([1; 32]), SigningKey::from_bytes([2; 32]));
         let name = |number: u32| -> ChunkName {
-            format!("b1-{}-{}.hbj", number / 10, number % 10).parse().expect("a name")
+            format!("b{}-{}-{}.hbj", 1 + number / 100, number / 10, number % 10).parse().expect("a name")
         };
         let take = |number: u32, count: u32, signer: &SigningKey| {
             let entry = |index| JournalEntry { file: FileNo(0), index, user: UserId(7) };
@@ -195,11 +199,12 @@ mod tests {
         assert_eq!(take(0, 1, &other), Ok(()), "it is there already");
         assert_eq!(take(1, 1, &key), Ok(()));
         assert_eq!([1, 0].map(|count| take(2, count, &key)), [Err(ErrorKind::Refused); 2]);
+        assert_eq!(take(10, 1, &key), Err(ErrorKind::Refused), "another start has no more room");
         assert_eq!(journals.held(BUILD).expect("listed"), BTreeSet::from([name(0), name(1)]));
 
         let (take, key) = (&take, &key);
         let taken = std::thread::scope(|scope| {
-            let takers: Vec<_> = (10..18).map(|number| scope.spawn(move || take(number, 1, key))).collect();
+            let takers: Vec<_> = (100..108).map(|number| scope.spawn(move || take(number, 1, key))).collect();
             takers.into_iter().map(|taker| taker.join().expect("it ends")).filter(Result::is_ok).count()
         });
         assert_eq!(taken, 2, "of a process whose chunks come at once");

@@ -13,7 +13,7 @@ mod direct_writes;
 mod endpoints;
 mod event;
 mod guard;
-mod journal;
+pub mod journal;
 mod journals;
 mod late_opens;
 pub mod listeners;

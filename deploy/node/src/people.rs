@@ -6,7 +6,6 @@
 use std::collections::BTreeMap;
 
 use access::records::{self, Versioned};
-use admin::api::Stake;
 use admin::error::{Context, ErrorKind, OpError, Result};
 use admin::journal;
 use admin::people::{APPROVAL_PREFIX, Approval, PEOPLE_PREFIX, Person, PersonRequest};
@@ -29,7 +28,7 @@ pub(super) const PURGE: &str = "purge the dead letters";
 
 /// Sentence that says what a command does, and its worth just now if the sentence cannot have that: a command that is
 /// repeated has the same sentence.
-pub(super) type Deed = (String, Option<Stake>);
+pub(super) type Deed = (String, Option<String>);
 
 /// Returns true if what moves or ends money takes two treasurers. Without tokens nobody can be told from anybody else.
 pub(super) fn takes_two(treasurers: u8, token: Option<&str>) -> bool {
@@ -61,8 +60,9 @@ pub(super) async fn put(kv: &dyn Kv, request: &PersonRequest, now: UnixMs) -> Re
     check_span("a token's life", 0, life_ms)?;
     let people = all(kv).await?;
     let other = people.iter().find(|(other, person)| *other != name && person.record.token == *token);
-    ErrorKind::Invalid
-        .unless(other.is_none(), || "this token is another person's: draw a new one".to_owned())?;
+    ErrorKind::Invalid.unless(other.is_none() || *days == 0, || {
+        "this token is another person's: draw a new one".to_owned()
+    })?;
     let seen = people.get(name);
     let was_treasurer = seen.is_some_and(|seen| seen.record.role == PersonRole::Treasurer);
     ErrorKind::Refused.unless(!was_treasurer || *role == PersonRole::Treasurer, || {
@@ -70,13 +70,20 @@ pub(super) async fn put(kv: &dyn Kv, request: &PersonRequest, now: UnixMs) -> Re
             "{name} is a treasurer and stays one: revoke the token, and choose another name for another role"
         )
     })?;
-    let person = Person { format: FORMAT, role: *role, token: *token, expires_ms: UnixMs(now.0 + life_ms) };
+    let person = match (days, seen) {
+        (0, None) => return Err(OpError::new(ErrorKind::NotFound, format!("nobody is called {name}"))),
+        // This takes no second treasurer, so it gives nothing: no role, and no token that a slower clock still takes.
+        (0, Some(seen)) => {
+            Person { expires_ms: now.min(seen.record.expires_ms), token: Digest([0; 32]), ..seen.record }
+        }
+        _ => Person { format: FORMAT, role: *role, token: *token, expires_ms: UnixMs(now.0 + life_ms) },
+    };
     let (key, revision) = (format!("{PEOPLE_PREFIX}{name}"), seen.map(|seen| seen.revision));
     let written = records::compare_and_set(kv, &key, revision, &person, Vec::new()).await?;
     ErrorKind::Conflict
         .unless(written, || format!("another treasurer has changed {name}: look and repeat"))?;
     let before = seen.map_or_else(|| "unknown".to_owned(), |seen| seen.record.role.to_string());
-    journal::note([format!("{name}: {before} -> {role}, for {days} days")]);
+    journal::note([format!("{name}: {before} -> {}, for {days} days", person.role)]);
     Ok(person)
 }
 
@@ -93,8 +100,7 @@ pub(super) async fn approver(
     let key = format!("{APPROVAL_PREFIX}{id}");
     let seen = records::get::<Approval>(kv, &key).await?;
     let revision = seen.as_ref().map(|seen| seen.revision);
-    let deed =
-        stake.map_or_else(|| deed.clone(), |stake| format!("{deed}: {stake} just now, by the asker's count"));
+    let deed = stake.map_or_else(|| deed.clone(), |stake| format!("{deed}: {stake}"));
     let sentence = format!(
         "{deed}: this takes a second treasurer. Have one run `hongbao approve {id}`, and repeat this command then"
     );
@@ -152,6 +158,16 @@ mod tests {
     use kvsvr::testing::LocalKv;
 
     use super::*;
+
+    #[tokio::test]
+    async fn to_revoke_a_token_gives_nobody_a_role_or_a_token() {
+        let (kv, token) = (LocalKv::new(1), Digest::of(b"eve"));
+        let eve = |role, days| PersonRequest { name: "eve".to_owned(), role, token, days };
+        put(&kv, &eve(PersonRole::Treasurer, 0), UnixMs(5)).await.expect_err("nobody");
+        put(&kv, &eve(PersonRole::Viewer, 1), UnixMs(5)).await.expect("added");
+        let revoked = put(&kv, &eve(PersonRole::Treasurer, 0), UnixMs(9)).await.expect("revoked");
+        assert!(revoked.role == PersonRole::Viewer && revoked.token != token, "{revoked:?}");
+    }
 
     #[tokio::test]
     async fn an_approval_is_for_one_deed_and_for_none_that_was_made_to_look_like_it() {

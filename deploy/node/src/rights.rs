@@ -20,14 +20,14 @@ use std::future::{Ready, ready};
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use access::ownership;
-use admin::journal::{HEAD_KEY, JournalHead};
+use access::ownership::{Command, Step};
 use futures_util::future::Either;
 use http::{Extensions, Request, Response};
 use kvsvr::wire::etcdserverpb::request_op::Request as Op;
 use kvsvr::wire::etcdserverpb::{PutRequest, TxnRequest};
-use kvsvr::wire::native::{Unit, WriteRequest};
+use kvsvr::wire::native::{BatchGetRequest, Unit, WriteRequest};
 use payment::books::{KINDS, preloads};
+use payment::keyspace::{REJECTED, ROW};
 use ticket::control::{ExposureRecord, decode};
 use ticket::id::BuildId;
 use tonic::Status;
@@ -37,8 +37,10 @@ use tonic::service::Routes;
 use world::net::PeerIdentity;
 use world::rights::{PortKind, Right};
 use world::subject::NodeRole::{Access, Control, Settler};
-use world::subject::PersonRole::Treasurer;
+use world::subject::PersonRole::{Operator, Treasurer};
 use world::subject::{NodeRole, PersonRole, Subject};
+
+use crate::journal::Append;
 
 const WRITE: &str = "/records/Write";
 const DELETE: &str = "/records/Delete";
@@ -57,8 +59,6 @@ const ROWS: &[Row] = &[
     (BOOKS, &["fund", "purge"], "", &[Control], None),
     (BOOKS, &["preload", "finish", "reinstate", "refund"], "", &[], Some(Treasurer)),
     (RECORDS, &["Write", "Delete"], "", &[Control], None),
-    // Each node writes down what people do there.
-    (RECORDS, &["Write", "Delete"], HEAD_KEY, NodeRole::ALL, None),
     (RECORDS, &["Write"], EXPOSURES_PREFIX, &[Access], None),
     (RECORDS, &["Write"], INSTANT_PREFIX, &[], Some(Treasurer)),
 ];
@@ -163,6 +163,13 @@ fn check_records(caller: &Subject, txn: &TxnRequest) -> Result<(), String> {
     Ok(())
 }
 
+/// Refuses a read of other tables than those of users' packets to an opener: the books know the large amounts beforehand.
+pub(super) fn check_read(request: &Extensions, read: &BatchGetRequest) -> Result<(), String> {
+    let is_of_packets = read.keys.iter().all(|key| key.starts_with(ROW) || key.starts_with(REJECTED));
+    let Some(caller) = caller(request).filter(|_| !is_of_packets) else { return Ok(()) };
+    permit((&[Settler, Control], Some(Operator)), caller, || "a read of this table".to_owned())
+}
+
 /// Limits of a treasurer's write that no data group can see.
 #[derive(Clone)]
 pub(super) struct Consent {
@@ -197,33 +204,33 @@ pub(super) fn check_commands(request: &Extensions, write: &WriteRequest) -> Resu
 
 /// Refuses a command of the system group in another node's name, or from a node without the role for it.
 pub(super) fn check_owner(request: &Extensions, unit: &Unit) -> Result<(), String> {
-    let command = ownership::Command::decode(&unit.command).map_err(|error| error.to_string())?;
-    let (role, what) = match command.step {
-        ownership::Step::Event { .. } => (Control, "a change of the event"),
-        _ => (Access, "a start, a claim or a return"),
+    let (owner, roles, what) = match Append::decode(&unit.command) {
+        // Each node writes down what people do there.
+        Some(append) => {
+            (append.map_err(|error| error.to_string())?.node, NodeRole::ALL, "an entry of the journal")
+        }
+        None => match Command::decode(&unit.command).map_err(|error| error.to_string())? {
+            Command { node, step: Step::Event { .. }, .. } => (node, &[Control][..], "a change of the event"),
+            Command { node, .. } => (node, &[Access][..], "a start, a claim or a return"),
+        },
     };
-    let owner = command.node;
     match caller(request) {
         None => Ok(()),
         Some(own @ Subject::Node { node, .. }) if *node == owner => {
-            permit((&[role], None), own, || what.to_owned())
+            permit((roles, None), own, || what.to_owned())
         }
-        Some(other) => {
-            Err(format!("only {owner} starts and claims as {owner}, and the certificate is that of {other}"))
-        }
+        Some(other) => Err(format!("only {owner} acts as {owner}, and the certificate is that of {other}")),
     }
 }
 
 fn check_put(caller: &Subject, put: &PutRequest) -> Result<(), String> {
     let key = String::from_utf8_lossy(&put.key);
     check(WRITE, &key, caller)?;
-    // While one of these cannot be read, nobody steers the event.
-    let read = match &*key {
-        HEAD_KEY => decode::<JournalHead>(HEAD_KEY, &put.value).map(drop),
-        shown if shown.starts_with(EXPOSURES_PREFIX) => decode::<ExposureRecord>(shown, &put.value).map(drop),
-        _ => Ok(()),
-    };
-    read.map_err(|error| error.to_string())
+    // While this one cannot be read, nobody steers the event.
+    if key.starts_with(EXPOSURES_PREFIX) {
+        decode::<ExposureRecord>(&key, &put.value).map_err(|error| error.to_string())?;
+    }
+    Ok(())
 }
 
 #[cfg(test)]

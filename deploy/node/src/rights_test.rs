@@ -84,7 +84,7 @@ fn nothing_more_is_preloaded_of_a_build_that_is_loaded() {
 /// Said apart from the table: which calls each role may make, of those that a thief wants.
 #[test]
 fn no_role_has_the_rights_of_another_and_a_refusal_names_call_role_and_cure() {
-    let wanted: [(&str, &str, &[NodeRole]); 11] = [
+    let wanted: [(&str, &str, &[NodeRole]); 10] = [
         ("Queue/Enqueue", "hongbao.queue.v1", &[Opener]),
         ("Queue/Lease", "hongbao.queue.v1", &[Settler]),
         ("Queue/Ack", "hongbao.queue.v1", &[Settler]),
@@ -92,7 +92,6 @@ fn no_role_has_the_rights_of_another_and_a_refusal_names_call_role_and_cure() {
         ("Queue/Redrive", "hongbao.queue.v1", &[Control]),
         ("Queue/Pause", "hongbao.queue.v1", &[Voter]),
         ("DataKv/Write", "hongbao.kvsvr.v1", &[Settler, Control]),
-        ("DataKv/ControlExecute", "hongbao.kvsvr.v1", &[Access, Control]),
         ("ControlHop/Forward", "hongbao.kvsvr.v1", &[Voter]),
         ("Peer/Vote", "hongbao.replica.v1", &[Voter]),
         ("Peer/Beats", "hongbao.replica.v1", &[Voter]),
@@ -161,20 +160,16 @@ fn what_every_node_needs_stays_readable() {
         let nested = TxnRequest { failure: vec![op], ..TxnRequest::default() };
         assert_eq!(check_records(&a1, &nested).is_ok(), may, "the same inside of another");
     };
-    check(write(HEAD_KEY, encode(&JournalHead::default()).into()), true);
     check(write("hongbao/exposures/5a", encode(&ExposureRecord::default()).into()), true);
-    // Nobody could steer the cluster, or revoke the certificate of the node that did it.
-    for key in [HEAD_KEY, "hongbao/exposures/5a"] {
-        check(write(key, Bytes::from_static(b"{}")), false);
-    }
-    check(delete("hongbao/journal/000000000001", ""), true);
+    // Nobody could steer the event.
+    check(write("hongbao/exposures/5a", Bytes::from_static(b"{}")), false);
+    check(delete("hongbao/approval/5a", ""), true);
     check(delete("a", "z"), false);
 }
 
 #[test]
 fn access_nodes_claim_and_control_nodes_close_in_their_own_names() {
-    let may = |step: ownership::Step| {
-        let command = ownership::Command::encode("a1".parse().expect("a node"), BuildId([7; 16]), step);
+    let may_send = |command: Bytes| {
         [node("a1", [Access]), node("a1", [Control]), node("b1", all_roles()), person(Treasurer)].map(
             |caller| {
                 let mut request = Extensions::new();
@@ -183,13 +178,14 @@ fn access_nodes_claim_and_control_nodes_close_in_their_own_names() {
             },
         )
     };
+    let note = r#"{"ended":{"of":0,"end":{"outcome":"done","message":"","changes":[]}}}"#;
+    let entry = format!(r#"j{{"node":"a1","at_ms":1,"seen":0,"note":{note}}}"#);
+    assert_eq!(may_send(entry.into()), [true, true, false, false]);
+    let may = |step| may_send(Command::encode("a1".parse().expect("a node"), BuildId([7; 16]), step));
     let (place, at_ms) = (ClaimPlace { slot: SlotNo(0), file: FileNo(0), from: 0, generation: 0 }, UnixMs(1));
-    assert_eq!(may(ownership::Step::Return { place, first: 0, at_ms }), [true, false, false, false]);
+    assert_eq!(may(Step::Return { place, first: 0, at_ms }), [true, false, false, false]);
     let (change, record) = (access::lifecycle::Change::Close, String::new());
-    assert_eq!(
-        may(ownership::Step::Event { change, revision: None, record, at_ms }),
-        [false, true, false, false]
-    );
+    assert_eq!(may(Step::Event { change, revision: None, record, at_ms }), [false, true, false, false]);
 }
 
 #[test]
@@ -205,5 +201,16 @@ fn only_control_nodes_steer() {
         assert!(!may(&person(Treasurer), key), "{key}: people ask a node, which writes down that they did");
     }
     assert!(may(&person(Treasurer), "hongbao/instant/5a") && !may(&person(Operator), "hongbao/instant/5a"));
-    assert!(may(&node("a1", [Settler]), "hongbao/journal/000000000001"));
+}
+
+#[test]
+fn an_opener_reads_packets_that_it_can_name_and_no_other_table() {
+    let may = |role, key: &'static str| {
+        let mut request = Extensions::new();
+        request.insert(PeerIdentity::known(node("a1", [role])));
+        check_read(&request, &BatchGetRequest { group: 0, keys: vec!["row/1".into(), key.into()] }).is_ok()
+    };
+    assert_eq!(["rejected/1", "instant/1", "acct/1"].map(|key| may(Opener, key)), [true, false, false]);
+    assert!(may(Settler, "fund/1"));
+    check_call(Peers, "/hongbao.kvsvr.v1.DataKv/Scan", &node("a1", [Opener])).expect_err("all rows");
 }

@@ -200,8 +200,8 @@ pub struct Contents {
     pub groups: BTreeMap<String, u64>,
     pub data_groups: u32,
     pub partitions: u32,
-    /// Chunks of journals of issue; `None` for a file that ends with the groups.
-    pub journal_chunks: Option<u64>,
+    /// Chunks of journals of issue.
+    pub journal_chunks: u64,
 }
 
 struct Snapshot<R> {
@@ -251,13 +251,10 @@ pub fn verify(source: &mut dyn Read) -> io::Result<Contents> {
         journal_chunks += 1;
         Ok(())
     })?;
-    Ok(Contents {
-        saved_ms,
-        groups,
-        data_groups,
-        partitions,
-        journal_chunks: has_journals.then_some(journal_chunks),
-    })
+    // All its digests are right, also if it ends before its journals.
+    let contents =
+        has_journals.then_some(Contents { saved_ms, groups, data_groups, partitions, journal_chunks });
+    contents.ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "the snapshot is cut off"))
 }
 
 /// Puts all groups on one new disk, and the journals on all. `now` has to be the same for all disks of the new cluster.

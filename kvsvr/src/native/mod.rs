@@ -26,7 +26,7 @@ use crate::wire::*;
 // One log entry takes a whole write. In a command each unit has a tag and a length besides.
 const _: () = assert!(WRITE_BYTES_MAX + 8 * WRITE_UNITS_MAX < replica::limits::COMMAND_BYTES_MAX);
 
-/// Refuses a request to a caller who may not write what it writes; the error is for people.
+/// Refuses a request to a caller who may not write or read what it names; the error is for people.
 pub(crate) type Rights<T> = fn(&Extensions, &T) -> Result<(), String>;
 
 #[derive(Clone)]
@@ -37,6 +37,7 @@ pub struct NativeService {
     pub(crate) watch: WatchService,
     pub(crate) data: Vec<Arc<dyn Member>>,
     pub(crate) data_rights: Rights<WriteRequest>,
+    pub(crate) read_rights: Rights<BatchGetRequest>,
 }
 
 impl NativeService {
@@ -100,6 +101,7 @@ impl data_kv_server::DataKv for NativeService {
     }
 
     async fn batch_get(&self, request: Request<BatchGetRequest>) -> Answer<BatchGetResponse> {
+        check_right(&request, self.read_rights)?;
         let (BatchGetRequest { group, keys }, mut memory) = begin(request);
         let group = self.group(group)?;
         check_count("a batch holds", keys.len(), BATCH_GET_KEYS_MAX, "keys")?;

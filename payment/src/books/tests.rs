@@ -99,6 +99,18 @@ async fn a_revoked_key_pays_nothing_whatever_list_a_settler_knows_or_names() {
     assert_eq!(rows(&scene.kv)[&opening.packet].state, RowState::Rejected(Reason::KeyRevoked));
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_settler_turns_nobody_down_for_a_reason_that_reconcile_takes_for_harmless() {
+    let scene = Scene::new().await;
+    for (reason, _) in Reason::NAMES.into_iter().filter(|(reason, _)| !reason.is_suspicious()) {
+        scene
+            .settle(&[Command::Settle(scene.test.opening(1, 1), Some(reason))])
+            .await
+            .expect_err(reason.code());
+    }
+    assert_eq!(rows(&scene.kv).len(), 0);
+}
+
 fn rows(kv: &LocalKv) -> BTreeMap<PacketId, Row> {
     let row = |(key, value): (Bytes, Bytes)| {
         let packet = keyspace::parse_packet(keyspace::ROW, &key).expect("a row's key");

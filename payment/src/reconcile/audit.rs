@@ -24,6 +24,8 @@ use crate::row::{Reason, Row, RowState};
 const SUSPICIOUS_MAX: u64 = 100;
 /// In large events one is only listed for this many accepted openings.
 const ACCEPTED_PER_SUSPICIOUS: u64 = 10_000;
+/// Packets that a report names as unconfirmed, in some 25 MB. Further ones wait for the next report.
+const UNCONFIRMED_MAX: usize = 1 << 20;
 
 pub struct Auditor<'a> {
     manifest: &'a Manifest,
@@ -33,6 +35,8 @@ pub struct Auditor<'a> {
     /// Accounts as rows, deposits and refunds demand them, and as they are.
     booked: Ledger,
     found: Ledger,
+    /// Rows that were turned down for a harmless reason, and that plan and journals do not confirm.
+    disguised: u64,
 }
 
 impl<'a> Auditor<'a> {
@@ -56,6 +60,7 @@ impl<'a> Auditor<'a> {
             lines: manifest.batches.iter().map(line).collect(),
             booked: Ledger::default(),
             found: Ledger::default(),
+            disguised: 0,
         }
     }
 
@@ -84,6 +89,13 @@ impl<'a> Auditor<'a> {
     /// Feeds in a row of the slice. Returns true if it is as planned and no journal has its issue.
     pub fn row(&mut self, row: &Row, slice: &PlanSlice) -> bool {
         let (packet, user, fen) = (row.packet, row.user, row.amount.get());
+        let judged = slice.judge(row);
+        if row.state == RowState::Pending
+            && judged != Ok(true)
+            && self.report.unconfirmed.len() < UNCONFIRMED_MAX
+        {
+            self.report.unconfirmed.insert(packet);
+        }
         let line = self.line(packet.batch);
         let tally = match row.state {
             RowState::Credited => &mut line.credited,
@@ -91,8 +103,12 @@ impl<'a> Auditor<'a> {
             RowState::Rejected(reason) => {
                 line.rejected.add(fen);
                 self.rejection(packet, user, row.amount, reason);
-                if reason == Reason::Closed {
-                    self.difference(row, Difference::Closed);
+                match (judged == Ok(true), reason.is_suspicious()) {
+                    _ if reason == Reason::Closed => self.difference(row, Difference::Closed),
+                    (true, true) => self.difference(row, Difference::TurnedDown),
+                    // A settler could book any opening under a key that nobody may use.
+                    (false, false) => self.disguised += 1,
+                    _ => {}
                 }
                 return false;
             }
@@ -101,7 +117,7 @@ impl<'a> Auditor<'a> {
         if let Some(transfer) = Transfer::of_row(row) {
             self.book(format_args!("row of {packet}"), transfer);
         }
-        match slice.judge(row) {
+        match judged {
             Ok(journalled) => !journalled,
             Err(difference) => {
                 self.difference(row, difference);
@@ -207,7 +223,7 @@ impl<'a> Auditor<'a> {
         let suspicious = Reason::NAMES.iter().filter(|(reason, _)| reason.is_suspicious());
         let count: u64 =
             suspicious.filter_map(|(_, name)| Some(self.report.rejections.get(name)?.count)).sum();
-        let count = count.saturating_add(self.report.unread_messages);
+        let count = count.saturating_add(self.report.unread_messages).saturating_add(self.disguised);
         let accepted: u64 = batches.iter().map(|line| line.credited.count + line.pending.count).sum();
         if SUSPICIOUS_MAX.max(accepted / ACCEPTED_PER_SUSPICIOUS) < count {
             self.finding(Finding::Rejected { count });
@@ -281,5 +297,31 @@ mod tests {
             let report = auditor.finish(false, Outstanding::default());
             assert_eq!(report.mismatches.get("rejected"), found, "{count} {reason:?}");
         }
+    }
+
+    #[test]
+    fn a_large_event_bears_one_forgery_in_ten_thousand() {
+        let test = TestBuild::new();
+        let credited = super::super::plan::Tally { count: 200 * ACCEPTED_PER_SUSPICIOUS, fen: 0 };
+        for (count, found) in [(200, 0), (201, 1)] {
+            let mut auditor = Auditor::new(&test.manifest, UnixMs(1));
+            auditor.report.unread_messages = count;
+            auditor.check_rejections(&[BatchLine { credited, ..BatchLine::default() }]);
+            assert_eq!(auditor.report.totals.mismatches, found);
+        }
+    }
+
+    #[tokio::test]
+    async fn what_a_settler_books_under_a_key_that_nobody_may_use_counts_as_forged() {
+        let test = TestBuild::new();
+        let plan =
+            super::super::plan::PlanFiles::open(std::sync::Arc::new(world::disk::RealDisk), test.dir.path());
+        let slice = plan.expect("a plan").load(0..1).await;
+        let row = Row::of(&test.opening(1, 1), RowState::Rejected(Reason::KeyUnlisted));
+        let mut auditor = Auditor::new(&test.manifest, UnixMs(1));
+        for _ in 0..=SUSPICIOUS_MAX {
+            auditor.row(&Row { key: ticket::id::KeyId(999), ..row.clone() }, &slice);
+        }
+        assert_eq!(auditor.finish(false, Outstanding::default()).mismatches.get("rejected"), Some(&1));
     }
 }

@@ -6,6 +6,8 @@
 //!   journal gives to another user       pay
 //!   that differs from the plan                   row Rejected
 //!   an owner behind a rejected row               takes the row, and is one of the above
+//!   that no journal confirms, and that           stays pending
+//!   the report before had not seen
 //! ```
 //! After an answer `Unknown` a row stays pending, and the next run asks again. The books end a pending row once.
 //!
@@ -27,7 +29,7 @@ use world::mutant::{Mutant, armed};
 use super::audit::read_row;
 use super::journals::Journals;
 use super::plan::{Difference, PlanFiles, PlanSlice};
-use super::{Sources, forestalled};
+use super::{Report, Sources, forestalled};
 use crate::books::Command;
 use crate::bulk::{self, Walk};
 use crate::keyspace;
@@ -42,7 +44,7 @@ pub struct Credited {
     /// Pending packets turned down: not in the plan like this, under a key that was revoked after
     /// they were settled, or refused by the back end.
     pub rejected: u64,
-    /// Packets still pending, because the back end's answer is not known.
+    /// Packets still pending, because the back end's answer is not known, or because they wait for the next report.
     pub left: u64,
 }
 
@@ -73,36 +75,61 @@ async fn current_keys(kv: &dyn Kv, build: BuildId) -> Result<KeyList, CreditErro
 /// A pending row, and the reason to reject it; `None` credits it.
 type Verdict = (Row, Option<Reason>);
 
-/// Credits through `backend` what is pending, matches the plan and lies under a key that may be used.
+/// Credits through `backend` what is pending, matches the plan and lies under a key that may be used. Of rows that no journal
+/// confirms it decides about those that `report` has seen; without one, about all.
 pub async fn credit_through(
     sources: &Sources,
     backend: &dyn PaymentBackend,
+    report: Option<&Report>,
 ) -> Result<Credited, CreditError> {
     let plan = PlanFiles::open(sources.disk.clone(), &sources.build_dir)?;
     let (kv, build) = (&*sources.kv, plan.manifest.build);
-    let mut credited = Credited::default();
-    let mut journals = Journals::open(sources, &plan.manifest).await?;
+    let journals = Journals::open(sources, &plan.manifest).await?;
+    let mut run = Run { kv, build, backend, report, journals, credited: Credited::default() };
     for numbers in plan.slices() {
         let mut slice = plan.load(numbers).await;
-        journals.fill(&mut slice);
+        run.journals.fill(&mut slice);
         if let Some((file, reason)) = slice.faults.first() {
             return Err(CreditError::File(format!("file {file}: {reason}")));
         }
         let mut walk = Walk::new(kv, keyspace::of_build(keyspace::ROW, build.tag()));
         while let Some(pairs) = walk.next().await? {
-            let mut pending = judge(&pairs, &slice, &current_keys(kv, build).await?);
-            turn_down_unissued(&mut pending, &slice, &mut journals).await?;
-            let verdicts = pay(pending, backend, &mut credited).await;
-            book(kv, &verdicts, &mut credited).await?;
+            run.finish(pending(&pairs, &slice), &slice).await?;
         }
-        let verdicts = pay(reinstate(kv, build, &slice).await?, backend, &mut credited).await;
-        book(kv, &verdicts, &mut credited).await?;
+        // What a report says of such a packet concerns its former row.
+        let is_known = |row: &Row| report.is_none() || slice.judge(row) == Ok(true);
+        let (known, new): (Vec<Row>, Vec<Row>) = reinstate(kv, &slice).await?.into_iter().partition(is_known);
+        run.credited.left += new.len() as u64;
+        run.finish(known, &slice).await?;
     }
-    Ok(credited)
+    Ok(run.credited)
 }
 
-/// Gives owners who were forestalled their rows, and returns these with their verdict.
-async fn reinstate(kv: &dyn Kv, build: BuildId, slice: &PlanSlice) -> Result<Vec<Verdict>, CreditError> {
+struct Run<'a> {
+    kv: &'a dyn Kv,
+    build: BuildId,
+    backend: &'a dyn PaymentBackend,
+    report: Option<&'a Report>,
+    journals: Journals<'a>,
+    credited: Credited,
+}
+
+impl Run<'_> {
+    /// Pays or turns down pending rows, and books that.
+    async fn finish(&mut self, mut rows: Vec<Row>, slice: &PlanSlice) -> Result<(), CreditError> {
+        let (keys, all) = (current_keys(self.kv, self.build).await?, rows.len());
+        rows.retain(|row| self.report.is_none_or(|report| is_ripe(row, slice, &keys, report)));
+        self.credited.left += (all - rows.len()) as u64;
+        let mut verdicts: Vec<Verdict> =
+            rows.iter().map(|row| (row.clone(), objection(row, slice, &keys))).collect();
+        turn_down_unissued(&mut verdicts, slice, &mut self.journals).await?;
+        let verdicts = pay(verdicts, self.backend, &mut self.credited).await;
+        book(self.kv, &verdicts, &mut self.credited).await
+    }
+}
+
+/// Gives owners who were forestalled their rows, and returns these.
+async fn reinstate(kv: &dyn Kv, slice: &PlanSlice) -> Result<Vec<Row>, CreditError> {
     let mut rows = Vec::new();
     for owner in forestalled::owners(kv, slice).await? {
         match bulk::execute(kv, &[Command::Reinstate(owner)], None).await {
@@ -112,23 +139,32 @@ async fn reinstate(kv: &dyn Kv, build: BuildId, slice: &PlanSlice) -> Result<Vec
             Err(error) => return Err(error.into()),
         }
     }
-    let keys = current_keys(kv, build).await?;
-    Ok(rows.into_iter().map(|row| (row.clone(), objection(&row, slice, &keys))).collect())
+    Ok(rows)
 }
 
-/// Returns the pending rows of a page with their verdict.
-fn judge(pairs: &[(Bytes, Bytes)], slice: &PlanSlice, keys: &KeyList) -> Vec<Verdict> {
-    let judged = |(key, stored): &(Bytes, Bytes)| {
+/// Returns the pending rows of a page that belong to the slice.
+fn pending(pairs: &[(Bytes, Bytes)], slice: &PlanSlice) -> Vec<Row> {
+    let read = |(key, stored): &(Bytes, Bytes)| {
         // A row that is unreadable or worth nothing is a finding of reconcile and no money to move.
         let row = read_row(key, stored).ok().filter(|row| row.state == RowState::Pending)?;
         if Transfer::release(row.packet, row.amount).is_err() || !slice.has(row.file) {
             return None;
         }
         assert!(row.encode() == *stored, "a row reads back as it was written");
-        let reason = objection(&row, slice, keys);
-        Some((row, reason))
+        Some(row)
     };
-    pairs.iter().filter_map(judged).collect()
+    pairs.iter().filter_map(read).collect()
+}
+
+/// Returns true if a row can be decided now, which is for good. One that came after the report may be in a part of a
+/// journal that was not collected yet, or be a thief's of which no treasurer knows.
+fn is_ripe(row: &Row, slice: &PlanSlice, keys: &KeyList, report: &Report) -> bool {
+    match slice.judge(row) {
+        Ok(true) => true,
+        // It would be turned down, and while openings arrive every journal is a second behind them.
+        Ok(false) if keys.nodes.contains(&row.node) && !report.complete => false,
+        _ => report.unconfirmed.contains(&row.packet),
+    }
 }
 
 fn objection(row: &Row, slice: &PlanSlice, keys: &KeyList) -> Option<Reason> {
@@ -203,4 +239,62 @@ async fn book(kv: &dyn Kv, verdicts: &[Verdict], credited: &mut Credited) -> Res
     assert!(booked == verdicts.len() as u64, "{booked} rows are booked of {}", verdicts.len());
     assert!(credited.count <= credited.fen.get(), "{} packets of {} yuan", credited.count, credited.fen);
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::report::Finding;
+    use super::*;
+    use crate::ledger::backend::EmbeddedLedger;
+    use crate::testing::Scene;
+
+    /// Returns how many rows are credited, rejected and left.
+    async fn credit(scene: &Scene, report: &Report) -> [u64; 3] {
+        let credited =
+            credit_through(&scene.sources(Default::default()), &EmbeddedLedger, Some(report)).await;
+        credited.map(|it| [it.count, it.rejected, it.left]).expect("no faults here")
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn what_no_journal_confirms_waits_until_a_report_has_told_of_it() {
+        let (scene, _) = Scene::settled(&[(1, 1)]).await;
+        let report = scene.report().await;
+        // In a journal, in none, and another user's.
+        scene.enqueue(&scene.test.openings(&[(2, 6), (3, 9), (4, 17)])).await;
+        scene.drain().await;
+        scene.journal(("a1", 1), &[(2, 6), (5, 17)]).await;
+        assert_eq!(credit(&scene, &report).await, [2, 0, 2]);
+        assert_eq!(credit(&scene, &scene.report().await).await, [1, 1, 0]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn users_of_a_revoked_node_are_not_turned_down_while_its_journal_is_on_its_way() {
+        let (scene, _) = Scene::settled(&[(1, 1), (2, 6)]).await;
+        scene.set_keys(&KeyList { nodes: ["a1".parse().expect("a node")].into(), ..scene.keys() }).await;
+        scene.enqueue(&scene.test.openings(&[(3, 9)])).await;
+        assert_eq!(credit(&scene, &scene.report().await).await, [0, 0, 2], "the event goes on");
+        scene.drain().await;
+        scene.journal(("a1", 1), &[(1, 1), (3, 9)]).await;
+        assert_eq!(credit(&scene, &scene.report().await).await, [2, 1, 0]);
+        // A part that nobody had when treasurers accepted that.
+        scene.journal(("a1", 2), &[(2, 6)]).await;
+        let findings = scene.report().await.findings;
+        assert!(
+            matches!(findings[..], [Finding::Row { difference: Difference::TurnedDown, .. }]),
+            "{findings:?}"
+        );
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_duplicate_that_no_journal_has_takes_the_row_and_waits_for_the_next_report() {
+        let scene = Scene::new().await;
+        let own = scene.test.opening(1, 1);
+        let other = ticket::opening::Opening { index: own.index + 1, ..scene.test.opening(77, 1) };
+        for opening in [other, own] {
+            scene.settle(&[Command::Settle(opening, None)]).await.expect("settled");
+        }
+        assert_eq!(credit(&scene, &scene.report().await).await, [0, 1, 1]);
+        let report = scene.report().await;
+        assert_eq!((report.unjournalled.count, credit(&scene, &report).await), (1, [1, 0, 0]));
+    }
 }

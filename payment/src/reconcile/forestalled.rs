@@ -1,28 +1,34 @@
 //! Owners whose packet somebody else opened first, with the key of its node: their openings stand as duplicates.
 //!
-//! Invariant: only a journal makes an owner. The row of one never makes way for another.
+//! Invariant: a row makes way only for an opening that fits plan and journals better. So it does so twice at most, and never
+//! if a journal names its user.
+
+use std::cmp::Reverse;
 
 use kvsvr::api::{Kv, KvError};
 use ticket::opening::Opening;
 
-use super::plan::PlanSlice;
+use super::journals::Journals;
+use super::plan::{PlanFiles, PlanSlice};
+use super::{ReconcileError, Sources};
 use crate::bulk::Walk;
-use crate::keyspace;
+use crate::keyspace::{self, BuildTag};
 use crate::rejection::Rejection;
 use crate::row::{Reason, Row, RowState};
 
-/// Returns the openings of a slice's owners in whose way stands a row that is rejected; one for each packet.
-pub(super) async fn owners(kv: &dyn Kv, slice: &PlanSlice) -> Result<Vec<Opening>, KvError> {
-    let is_owners = |row: &Row| slice.judge(row) == Ok(true);
-    let (mut walk, mut owners) =
-        (Walk::new(kv, keyspace::of_build(keyspace::REJECTED, slice.tag)), Vec::new());
+/// Returns the duplicates that are `wanted` and in whose way stands a row that is rejected, each with that row.
+async fn blocked(
+    kv: &dyn Kv,
+    tag: BuildTag,
+    wanted: impl Fn(&Opening) -> bool,
+) -> Result<Vec<(Opening, Row)>, KvError> {
+    let (mut walk, mut blocked) = (Walk::new(kv, keyspace::of_build(keyspace::REJECTED, tag)), Vec::new());
     while let Some(pairs) = walk.next().await? {
         // What cannot be read is a finding elsewhere.
         let duplicates = pairs.iter().filter_map(|(key, value)| {
             let (packet, user) = keyspace::parse_rejected(key)?;
             let Rejection { reason, opening } = Rejection::decode(packet, user, value).ok()?;
-            (reason == Reason::Duplicate && is_owners(&Row::of(&opening, RowState::Pending)))
-                .then_some(opening)
+            (reason == Reason::Duplicate && wanted(&opening)).then_some(opening)
         });
         let duplicates: Vec<Opening> = duplicates.collect();
         if duplicates.is_empty() {
@@ -31,14 +37,38 @@ pub(super) async fn owners(kv: &dyn Kv, slice: &PlanSlice) -> Result<Vec<Opening
         let rows = kv.read(duplicates.iter().map(|opening| keyspace::row(opening.packet)).collect()).await?;
         for (opening, row) in duplicates.into_iter().zip(rows) {
             let row = row.and_then(|bytes| Row::decode(opening.packet, &bytes).ok());
-            if row.is_some_and(|row| !row.state.accepted() && !is_owners(&row)) {
-                owners.push(opening);
-            }
+            blocked.extend(row.filter(|row| !row.state.accepted()).map(|row| (opening, row)));
         }
     }
-    owners.sort_by_key(|opening| opening.packet);
+    Ok(blocked)
+}
+
+/// Returns the openings of a slice that are to take the place of a rejected row; one for each packet.
+pub(super) async fn owners(kv: &dyn Kv, slice: &PlanSlice) -> Result<Vec<Opening>, KvError> {
+    // In this order: it differs, no journal has it, a journal names its user.
+    let fit = |opening: &Opening| slice.judge(&Row::of(opening, RowState::Pending)).ok();
+    let blocked = blocked(kv, slice.tag, |opening| fit(opening).is_some()).await?.into_iter();
+    let better = blocked.filter(|(opening, row)| slice.judge(row).ok() < fit(opening));
+    let mut owners: Vec<Opening> = better.map(|(opening, _)| opening).collect();
+    owners.sort_by_key(|opening| (opening.packet, Reverse(fit(opening))));
     owners.dedup_by_key(|opening| opening.packet);
     Ok(owners)
+}
+
+/// Counts the owners whom crediting would reinstate, by the journals that were collected.
+pub async fn count(sources: &Sources) -> Result<usize, ReconcileError> {
+    let (kv, plan) = (&*sources.kv, PlanFiles::open(sources.disk.clone(), &sources.build_dir)?);
+    // Mostly there is none, and the ticket files need not be read.
+    if blocked(kv, plan.manifest.build.tag(), |_| true).await?.is_empty() {
+        return Ok(0);
+    }
+    let (mut journals, mut count) = (Journals::open(sources, &plan.manifest).await?, 0);
+    for numbers in plan.slices() {
+        let mut slice = plan.load(numbers).await;
+        journals.fill(&mut slice);
+        count += owners(kv, &slice).await?.len();
+    }
+    Ok(count)
 }
 
 #[cfg(test)]
@@ -104,8 +134,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn an_owner_who_comes_after_a_rejected_row_is_a_finding_until_he_is_paid() {
-        // Under a revoked key any record takes a row, also in the owner's own name.
-        for user in [77, 1] {
+        // Under a revoked key any record takes a row, also in the owner's own name. His node may have lost its journal.
+        for (user, journalled) in [(77, &[(1, PACKET)][..]), (1, &[(1, PACKET)]), (77, &[])] {
             let scene = Scene::new().await;
             let own = scene.test.opening(1, PACKET);
             let record = scene.test.counterfeit(3, own.position(), own.packet, 5);
@@ -116,13 +146,14 @@ mod tests {
             let settler = scene.settler_with(Default::default(), scene.test.keyring(keys));
             settler.settle_once().await.expect("settled");
             settle(&scene, own).await;
-            scene.journal(("a1", 1), &[(1, PACKET)]).await;
+            scene.journal(("a1", 1), journalled).await;
             let findings = scene.report().await.findings;
             assert!(
                 matches!(findings[..], [Finding::Row { difference: Difference::Forestalled, .. }]),
                 "{findings:?}"
             );
-            assert_eq!(scene.credit_all().await.count, 1);
+            let waiting = async || count(&scene.sources(Default::default())).await.expect("counted");
+            assert_eq!((waiting().await, scene.credit_all().await.count, waiting().await), (1, 1, 0));
             check_paid(&scene, "reinstated").await;
         }
     }

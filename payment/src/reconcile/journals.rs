@@ -96,6 +96,10 @@ impl<'a> Journals<'a> {
         Ok(journals)
     }
 
+    pub fn is_of_active_build(&self) -> bool {
+        self.event.is_some()
+    }
+
     /// Returns true if another process than `issuer` had claimed the entry's record.
     fn is_foreign(&self, issuer: Owner, entry: &JournalEntry) -> bool {
         let file = self.manifest.files.get(entry.file.0 as usize);

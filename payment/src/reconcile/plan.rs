@@ -63,8 +63,11 @@ pub enum Difference {
     /// It was turned down because its money had gone back to the sponsor. By then no acknowledged opening is left:
     /// somebody refunded too early, or wrote past the openers.
     Closed,
-    /// A journal gives it to this user, whom another opening has forestalled. That is rejected, so crediting pays this one.
+    /// Another opening has forestalled this one, which fits plan and journals better. That is rejected, so crediting
+    /// takes this one.
     Forestalled,
+    /// It was turned down as a forgery, and plan and journal give it to this user. He has to be paid by hand.
+    TurnedDown,
 }
 
 pub(crate) struct PlanFiles {

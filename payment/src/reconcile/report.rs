@@ -3,7 +3,7 @@
 //! Invariant: `mismatches` counts every finding, also those beyond `FINDINGS_MAX`, which bounds
 //! how many are listed; the totals are the sums of the batch lines.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
 use ticket::id::{BatchId, BuildId, PacketId, UserId};
@@ -190,7 +190,7 @@ pub struct Report {
     pub scheme: String,
     pub at_ms: UnixMs,
     /// True if nothing moved: the queue was drained before and after, and accepted nothing between,
-    /// or the build had been refunded. If not, cross-checks of sums were skipped, because they would
+    /// or the build had been refunded and another is active. If not, cross-checks of sums were skipped, because they would
     /// compare different moments.
     pub complete: bool,
     pub outstanding: Outstanding,
@@ -202,6 +202,9 @@ pub struct Report {
     pub unread_messages: u64,
     /// Packets whose issue is in no journal: its process was killed within a second after it, or a thief has its key.
     pub unjournalled: Tally,
+    /// Pending packets that plan and journals do not confirm. Of such, crediting decides about these only: they were told.
+    #[serde(skip)]
+    pub unconfirmed: BTreeSet<PacketId>,
     /// Packets that a process had claimed and that nobody got: lost with it, or still to be issued if it runs.
     pub skipped: Tally,
     /// Processes whose journals are not all there: whom their packets belong to was not compared.

@@ -32,9 +32,9 @@ pub(super) async fn reconcile(sources: &Sources, running: BTreeSet<Owner>) -> Re
     let plan = PlanFiles::open(sources.disk.clone(), &sources.build_dir)?;
     let mut auditor = Auditor::new(&plan.manifest, at_ms);
     let (kv, tag) = (&*sources.kv, plan.manifest.build.tag());
-    // After the refund nothing moves, and what the queue holds is the next event's.
-    let over = refund::unpaid(kv, &plan.manifest).await? == 0;
     let mut journals = Journals::open(sources, &plan.manifest).await?;
+    // After the refund nothing moves, and what the queue holds is the next event's.
+    let over = !journals.is_of_active_build() && refund::unpaid(kv, &plan.manifest).await? == 0;
     let slices = plan.slices();
     let parts = slices.len() as u64;
     for (part, numbers) in (0..).zip(slices) {

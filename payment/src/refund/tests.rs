@@ -64,6 +64,11 @@ async fn a_report_is_complete_over_a_drained_queue_or_after_the_refund() {
     scene.drain().await;
     scene.refund_all().await;
     scene.queue.force(b"junk", b"an opening of the next event");
+    assert!(!scene.report().await.complete, "no other event is active: it is owed to somebody");
+    let next = ticket::id::BuildId([0xee; 16]);
+    scene
+        .set_event(&ticket::control::EventRecord { build: next, ..scene.test.event(EventState::Open) })
+        .await;
     assert_eq!(scene.clean_report("after the refund").await.outstanding.ready, 1);
 }
 

@@ -40,6 +40,15 @@ impl Settler {
                     self.count(&command, &answer);
                     outcomes[place] = Ok(());
                 }
+                // The books know another key list. That is not the message's fault.
+                Err(KvError::Refused(reason))
+                    if matches!(
+                        command,
+                        Command::Settle(_, Some(Reason::KeyRevoked | Reason::KeyUnlisted))
+                    ) =>
+                {
+                    tracing::warn!(%reason, "an opening waits for the current key list");
+                }
                 Err(KvError::Refused(reason)) => {
                     let seq = deliveries[place].seq;
                     tracing::error!(seq, %reason, "settling is stuck: the books refuse an opening");

@@ -44,6 +44,7 @@ async fn keys_are_checked_again_at_settlement() {
     let mut list = KeyList::all(KEY_COUNT);
     list.blacklist.insert(openings[0].key);
     list.whitelist.remove(&openings[1].key);
+    scene.set_keys(&list).await;
     let settler = scene.settler_with(Injector::default(), scene.test.keyring(list));
     settler.settle_once().await.expect("settled");
     let stored = scene.audit(&openings);
@@ -361,6 +362,7 @@ async fn check(opens: &[(u64, usize)], forged: &[usize], lives: &[Vec<(u64, Faul
     for (number, pair) in lives.chunks(2).enumerate() {
         let mut list = KeyList::all(KEY_COUNT);
         list.blacklist.extend(revoked.filter(|_| number == 1).map(KeyId));
+        scene.set_keys(&list).await;
         let keys = scene.test.keyring(list);
         let settlers: Vec<Settler> =
             pair.iter().map(|life| scene.settler_with(Injector::with(life.clone()), keys.clone())).collect();

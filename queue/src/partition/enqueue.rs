@@ -34,6 +34,12 @@ use crate::wire::unavailable;
 impl Partition {
     pub(crate) async fn enqueue(&self, mut request: EnqueueRequest) -> Result<EnqueueReply, PartitionError> {
         check_batch(request.messages.len(), request.messages.iter().map(message_bytes).sum())?;
+        // The machine keeps the first number that it is told, for ever.
+        if request.partitions != self.count {
+            let (known, named) = (self.count, request.partitions);
+            let reason = format!("the queue has {known} partitions, the sender believes {named}");
+            return Err(QueueError::Refused(reason).into());
+        }
         // Begins the leadership epoch, so that it knows the messages that it accepts.
         let epoch = match self.leadership_epoch().await {
             Err(error @ PartitionError::NotLeader { .. }) => return Err(error),
@@ -139,4 +145,26 @@ fn body(view: &dyn View, seq: u64, left_bytes: &mut usize) -> Result<Option<Byte
 
 fn failed(error: QueueError) -> Outcome {
     Outcome::Failure(error.into())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use world::clock::ManualClock;
+
+    use super::*;
+    use crate::testing::LocalQueue;
+
+    #[tokio::test]
+    async fn the_first_sender_does_not_choose_the_number_of_partitions() {
+        let queue = LocalQueue::new(1, Arc::new(ManualClock::at(world::UnixMs(1))));
+        let [route, key, dedup_id] = ["route", "key", "id"].map(Into::into);
+        let messages = vec![NewMessage { route, key, dedup_id, ..NewMessage::default() }];
+        let fits = |count: &u32| crate::partitioner::partition_of(&messages[0].route, *count) == 0;
+        for (partitions, is_taken) in [((2..).find(fits).expect("some number"), false), (1, true)] {
+            let request = EnqueueRequest { partition: 0, messages: messages.clone(), partitions };
+            assert_eq!(queue.partitions[0].enqueue(request).await.is_ok(), is_taken);
+        }
+    }
 }

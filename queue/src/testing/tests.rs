@@ -373,7 +373,7 @@ async fn times_out_of_bounds_are_refused_and_the_bounds_are_named() {
     assert!(paused.is_err_and(|error| error.to_string().contains("0 to 5000 are allowed")));
     let found = take(&queue, 1).await;
     let nacked = queue.nack(found[0].receipt.clone(), endless, NackCause::Message, "late").await;
-    check(nacked, "the delay is 18446744073709551615 ms; 0 to 31622400000 are allowed");
+    check(nacked, "the delay is 18446744073709551615 ms; 0 to 900000 are allowed");
     // Nor does a settling that is dropped before it is done leave its lease pinned.
     drop(queue.ack(vec![found[0].receipt.clone()]));
     assert_eq!(ack(&queue, &found[0]).await, Ok(()), "it is still held");

@@ -30,6 +30,7 @@ use hongbao::demo::judge::i2_claims::ControlWrite;
 use http::Method;
 use kvsvr::api::Kv;
 use node::activate::first_rules;
+use payment::reconcile::Report;
 use queue::api::Queue;
 use rand::RngExt;
 use ticket::control::{self, EventRecord};
@@ -236,7 +237,7 @@ impl Tools {
             if let Ok(stats) = self.queue.stats().await {
                 self.shared.grew_to("backlog-most", stats.ready + stats.in_flight);
             }
-            let once = || tokio::time::timeout(CREDITED_WITHIN, money.credit_through(&BankLine));
+            let once = || tokio::time::timeout(CREDITED_WITHIN, money.credit_through(&BankLine, None));
             let credited = if self.shared.client_faults.bank.reports_twice() {
                 let (one, other) = tokio::join!(once(), once());
                 vec![one, other]
@@ -326,8 +327,8 @@ impl Tools {
     }
 
     /// Credits through the bank; fails while the outcome of any payment is unknown.
-    async fn credit_all(&self, money: &Money) -> Result<(), OpError> {
-        match money.credit_through(&BankLine).await?.left {
+    async fn credit_all(&self, money: &Money, report: &Report) -> Result<(), OpError> {
+        match money.credit_through(&BankLine, Some(report)).await?.left {
             0 => Ok(()),
             left => not_yet(format!("{left} payments are not known yet")),
         }
@@ -344,11 +345,11 @@ impl Tools {
         })
         .await?;
         let before = self.insist("reconcile", async || money.reconcile(&self.connected).await).await?;
-        self.insist("credit", async || self.credit_all(money).await).await?;
+        self.insist("credit", async || self.credit_all(money, &before).await).await?;
         self.insist("the event to be closed", async || self.close().await).await?;
         self.insist("refund", async || money.refund(&self.connected).await).await?;
         // As an operator would who does not know that they were done.
-        self.insist("credit again", async || self.credit_all(money).await).await?;
+        self.insist("credit again", async || self.credit_all(money, &before).await).await?;
         self.insist("refund again", async || money.refund(&self.connected).await).await?;
         let after =
             self.insist("the last reconcile", async || money.reconcile(&self.connected).await).await?;

@@ -161,6 +161,8 @@ pub struct Certificate {
     /// URIs that name its holder.
     pub names: Vec<String>,
     pub expires: UnixMs,
+    /// Digest by which it is revoked: of what is signed, since more than one signature may be right for that.
+    pub fingerprint: Fingerprint,
 }
 
 impl Certificate {
@@ -182,12 +184,8 @@ impl Certificate {
             der: der.to_vec(),
             names: names.filter_map(uri).collect(),
             expires: UnixMs(expires_s.saturating_mul(1_000)),
+            fingerprint: *blake3::hash(parsed.tbs_certificate.as_ref()).as_bytes(),
         })
-    }
-
-    /// Returns the digest by which it is revoked.
-    pub fn fingerprint(&self) -> Fingerprint {
-        *blake3::hash(&self.der).as_bytes()
     }
 
     /// Returns the holder; `None` if it names nobody of this cluster.
@@ -286,7 +284,7 @@ impl Tls {
         let Some(der) = shown.and_then(<[_]>::first) else { return Ok(None) };
         let certificate = Certificate::read(der)?;
         let Some(subject) = certificate.subject(&self.cluster) else { return Ok(None) };
-        let (certificate, revoked) = (certificate.fingerprint(), Arc::clone(&self.revoked));
+        let (certificate, revoked) = (certificate.fingerprint, Arc::clone(&self.revoked));
         let identity = PeerIdentity { subject, certificate, revoked };
         identity.check()?;
         Ok(Some(Arc::new(identity)))

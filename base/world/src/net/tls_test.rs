@@ -152,13 +152,44 @@ async fn a_revoked_certificate_ends_the_connections_that_it_has() {
     }
     let [server, client] = ["a1", "b1"].map(|name| load(&dir, name, CLUSTER, false).expect("sound files"));
     let address = start(Security::Members(Arc::clone(&server)), Limits::for_programs("test")).await;
-    let stolen = client.certificate().fingerprint();
+    let stolen = client.certificate().fingerprint;
     let net = TlsNet::over(Arc::new(TcpNet), Some(client));
     let mut connected = HttpClient::new(Arc::clone(&net), &address);
     assert_eq!(ask(&mut connected).await.expect("served"), "b1");
     server.revoke(BTreeSet::from([stolen]));
     ask(&mut connected).await.expect_err("on the old connection");
     ask(&mut HttpClient::new(net, &address)).await.expect_err("on a new one");
+}
+
+#[test]
+fn a_certificate_is_revoked_whatever_signature_it_has() {
+    let (ours, dir) = (Authority::new("ours"), tempfile::tempdir().expect("tempdir"));
+    let [first, second] = [(); 2].map(|()| {
+        ours.issue(&dir, "a1", "hongbao://gala/a/a1?roles=voter", 4_000);
+        load(&dir, "a1", CLUSTER, false).expect("sound files").certificate()
+    });
+    // Its last byte is the signature's, which is wrong then.
+    let mut der = first.der;
+    *der.last_mut().expect("not empty") ^= 1;
+    assert_eq!(Certificate::read(&der).expect("read").fingerprint, first.fingerprint);
+    assert_ne!(second.fingerprint, first.fingerprint);
+}
+
+#[tokio::test]
+async fn users_are_shown_the_certificate_of_the_edge_and_members_the_nodes() {
+    let (ours, public) = (Authority::new("ours"), Authority::new("public"));
+    let dir = tempfile::tempdir().expect("tempdir");
+    public.issue(&dir, "edge", "https://gala.example.org", 4_000);
+    ours.issue(&dir, "a1", "hongbao://gala/a/a1?roles=voter", 4_000);
+    let tls = load(&dir, "a1", CLUSTER, false).expect("sound files");
+    let ports = [Security::Users(Arc::clone(&tls)), Security::Members(tls)];
+    for (security, [shown, other]) in ports.into_iter().zip([[&public, &ours], [&ours, &public]]) {
+        let address = start(security, Limits::for_programs("test")).await;
+        for (believed, is_served) in [(shown, true), (other, false)] {
+            let net = net(&ours, believed, CLUSTER, "hongbao://gala/b/b1?roles=voter", 4_000);
+            assert_eq!(ask(&mut HttpClient::new(net, &address)).await.is_ok(), is_served);
+        }
+    }
 }
 
 #[tokio::test]

@@ -147,7 +147,7 @@ async fn credit_pending(money: &Money, connected: &Connected, report: &mut Repor
     let found = found.filter(|(_, count)| 0 < *count).map(|(kind, count)| format!("{kind} {count}"));
     let accept = found.chain(incomplete(report).map(|_| INCOMPLETE.to_owned())).collect();
     money.announce(connected, MoneyStep::Credit { accept, pending }, why).await?;
-    let credited = money.credit_pending().await;
+    let credited = money.credit_pending(report).await;
     let after = if credited.is_ok() { Some(money.reconcile(connected).await) } else { None };
     let changes = after.iter().flatten().flat_map(|Report { totals, .. }| {
         [

@@ -4,7 +4,6 @@
 //! Invariant: as in `snapshot`. Besides, a restored event issues nothing until somebody resumes it.
 
 use std::collections::BTreeSet;
-use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -82,7 +81,7 @@ pub(super) async fn run(MoneyCommand::Snapshot(command): MoneyCommand, format: F
         let groups = contents.groups.iter().map(|(group, pairs)| [group.clone(), grouped(*pairs)]);
         let rows = table(&["group", "pairs"], groups);
         let (saved, bytes) = (format.time(contents.saved_ms, ""), grouped(bytes));
-        let chunks = grouped(contents.journal_chunks.unwrap_or(0));
+        let chunks = grouped(contents.journal_chunks);
         format!(
             "{rows}\n{}: as of {saved}, {chunks} chunks of journals, {bytes} bytes, digests right",
             file.display()
@@ -91,13 +90,7 @@ pub(super) async fn run(MoneyCommand::Snapshot(command): MoneyCommand, format: F
 }
 
 fn verify(file: &Path) -> Result<Contents> {
-    whole(&mut open(file)?).map_err(|error| failed(file, &error))
-}
-
-/// Reads a snapshot. One that ends before its journals is cut off, although all its digests are right.
-fn whole(source: &mut dyn Read) -> io::Result<Contents> {
-    let contents = Some(snapshot::verify(source)?).filter(|contents| contents.journal_chunks.is_some());
-    contents.ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "the snapshot is cut off"))
+    snapshot::verify(&mut open(file)?).map_err(|error| failed(file, &error))
 }
 
 async fn save(file: &Path, target: &Target) -> Result<Contents> {
@@ -109,7 +102,7 @@ async fn save(file: &Path, target: &Target) -> Result<Contents> {
             connected.download(connected.cluster.node(id)?, "/v1/snapshot", pieces.clone()).await?;
             send_journals(&connected, pieces).await.map_err(OpError::of_read)
         };
-        match tokio::join!(sent, receive(file, arriving, whole)) {
+        match tokio::join!(sent, receive(file, arriving, snapshot::verify)) {
             (Ok(()), received) => return received,
             (Err(error), _) if error.is_transient() => refusals.push(error.of(id).message),
             (Err(error), _) => return Err(error),

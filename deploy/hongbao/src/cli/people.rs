@@ -121,7 +121,7 @@ async fn put(connected: &Connected, request: PersonRequest, format: Format) -> R
         answer.map_err(|error: OpError| error.if_unknown("look at `hongbao person list`"))?;
     let PersonRequest { name, days, .. } = request;
     print(format, &person, |person| match days {
-        0 => format!("{name} can do nothing any more, within a second"),
+        0 => format!("{name}'s token ends within a second; a certificate takes `hongbao tls revoke`, too"),
         _ => format!("{name} is {} for {days} days, within a second", person.role),
     })
 }

@@ -103,7 +103,7 @@ struct Shown {
 impl From<Certificate> for Shown {
     fn from(certificate: Certificate) -> Shown {
         let (name, expires_ms) = (certificate.names.join(" "), certificate.expires);
-        Shown { name, expires_ms, certificate: Digest(certificate.fingerprint()) }
+        Shown { name, expires_ms, certificate: Digest(certificate.fingerprint) }
     }
 }
 
@@ -193,7 +193,8 @@ impl Revoke {
         let connected = self.target.connect()?;
         let mut certificates = BTreeMap::new();
         for Shown { name, expires_ms, certificate } in read(&self.files)?.into_iter().map(Shown::from) {
-            let revocation = Revocation { name, reason: self.reason.clone(), at_ms: UnixMs(0), expires_ms };
+            let (reason, by) = (self.reason.clone(), String::new());
+            let revocation = Revocation { name, reason, by, at_ms: UnixMs(0), expires_ms };
             certificates.insert(certificate, revocation);
         }
         let reports = connected.reports(&connected.cluster.nodes).await;
@@ -240,8 +241,8 @@ fn rows(shown: &[Shown]) -> String {
 
 fn list(revoked: &RevokedRecord) -> String {
     let line = |revocation: &Revocation| {
-        let Revocation { name, reason, at_ms, .. } = revocation;
-        format!("revoked at {}: {name} ({reason})", local_time(*at_ms, ""))
+        let Revocation { name, reason, by, at_ms, .. } = revocation;
+        format!("revoked at {} by {by}: {name} ({reason})", local_time(*at_ms, ""))
     };
     let lines: Vec<String> = revoked.certificates.values().map(line).collect();
     if lines.is_empty() { "no certificate is revoked".to_owned() } else { lines.join("\n") }

@@ -268,7 +268,7 @@ async fn settle_up(demo: Demo<'_>, money: &Money, crowd: (Memory, Vec<Trace>), l
         let lost = grouped(before.unjournalled.count);
         demo.timeline.note(format!("incomplete: the lost zone's journal lacks {lost} packets; accepted"));
     }
-    let credited = money.credit_pending().await?;
+    let credited = money.credit_pending(&before).await?;
     demo.timeline.note(format!("{} pending packets match the plan and are credited", grouped(credited)));
     // Everybody has gone home, so nothing is left to be opened.
     let (event, _) = admin::event::active(&demo.connected).await?;

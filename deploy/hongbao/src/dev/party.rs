@@ -124,7 +124,7 @@ async fn end(connected: &Connected, build: &BuildDir, event: &EventRecord) -> Re
     let money = Money::connect(connected, build).await?;
     if event.state != EventState::Ended {
         admin::event::change(connected, EventRequest::new(event, Step::Close { grace_ms: Some(0) })).await?;
-        money.credit_pending().await?;
+        money.credit_pending(&money.reconcile(connected).await?).await?;
     }
     money.refund(connected).await.map(drop)
 }
