@@ -206,7 +206,7 @@ async fn junk_under_the_packets_of_winners_takes_nothing_from_them() {
     };
     for packet in 1..8 {
         let forged = [setting.test.stolen(packet as u64, packet), setting.test.packets[packet]];
-        let messages = forged.map(|forged| junk(packet, forged, 3_600_000));
+        let messages = forged.map(|forged| junk(packet, forged, 900_000));
         assert_eq!(setting.queue.enqueue(messages.into()).await, [Ok(Enqueued::New), Ok(Enqueued::New)]);
         setting.check(packet as u64, &setting.test.ticket(packet as u64, packet), NOW, Ok(false)).await;
     }
