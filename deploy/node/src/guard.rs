@@ -299,7 +299,6 @@ impl Guard {
                     Step::End => format!("end event {event} for good, and refund what is left"),
                     _ => return Ok(None),
                 };
-                // A figure that cannot be had holds up nothing.
                 let standing = tokio::time::timeout(READ_WITHIN, self.standing()).await;
                 return Ok(Some((deed, standing.ok().flatten())));
             }
@@ -343,7 +342,8 @@ impl Guard {
         Ok(Some((deed, None)))
     }
 
-    /// Returns in words what the active event is worth, and what of that is left, for a second treasurer.
+    /// Returns in words what the active event is worth, and what of that is left, for a second treasurer. A figure
+    /// that cannot be had holds up nothing.
     async fn standing(&self) -> Option<String> {
         if !self.takes_two {
             return None;
