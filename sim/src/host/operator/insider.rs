@@ -165,7 +165,7 @@ async fn forge_the_end(tools: &Tools, build: &BuildDir) {
         let id = tools.shared.evidence().hostile.invoke(tools.shared.moment(), 2, None, call);
         let outcome = match tools.kv.execute(vec![(0, refund.clone().into())], witness).await.remove(0) {
             Ok(_) => Outcome::Done(()),
-            Err(KvError::Refused(why)) => {
+            Err(KvError::Denied(why) | KvError::Refused(why)) => {
                 tools.shared.happened("forged-ends-refused");
                 Outcome::Refused(why)
             }
