@@ -155,7 +155,7 @@ impl AsyncWrite for Connection {
         cx: &mut Context<'_>,
         slices: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        // TLS writes each record like this, and `send` is a cheaper system call than `writev`.
+        // `send` is a cheaper system call than `writev`.
         if let [only] = slices {
             return self.poll_write(cx, only);
         }

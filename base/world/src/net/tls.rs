@@ -13,34 +13,36 @@
 //!
 //! Not here: rights. Resumption is off, so that every connection shows its certificate.
 
+mod handshake;
+mod records;
+mod stream;
+
 use std::collections::BTreeSet;
 use std::fmt;
-use std::future::poll_fn;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
-use std::pin::Pin;
 use std::sync::Arc;
-use std::task::Poll;
 use std::time::Duration;
 
+use arc_swap::ArcSwap;
 use async_trait::async_trait;
-use parking_lot::{Mutex, RwLock};
-use rustls::client::Resumption;
+use parking_lot::Mutex;
+use rustls::client::{Resumption, UnbufferedClientConnection};
 use rustls::crypto::CryptoProvider;
 use rustls::crypto::ring::{cipher_suite, kx_group};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::server::danger::ClientCertVerifier;
-use rustls::server::{StoresServerSessions, WebPkiClientVerifier};
+use rustls::server::{StoresServerSessions, UnbufferedServerConnection, WebPkiClientVerifier};
 use rustls::version::TLS13;
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
-use tokio::io::{AsyncBufRead, AsyncReadExt};
+use tokio::io::AsyncReadExt;
 use tokio::time::{Instant, timeout};
-use tokio_rustls::client::TlsStream;
-use tokio_rustls::{TlsAcceptor, TlsConnector};
 use x509_parser::extensions::GeneralName;
 use x509_parser::parse_x509_certificate;
 
+use self::handshake::{End, shake_hands};
+use self::stream::TlsStream;
 use super::{CONNECT_TIMEOUT, Connection, Incoming, Net};
 use crate::disk::Disk;
 use crate::subject::Subject;
@@ -60,7 +62,8 @@ const PROTOCOLS: [&[u8]; 2] = [b"h2", b"http/1.1"];
 /// BLAKE3 digest of a certificate.
 pub type Fingerprint = [u8; 32];
 
-type Revoked = Arc<RwLock<BTreeSet<Fingerprint>>>;
+/// Read with every record, on all processors: a lock would have them write to one place.
+type Revoked = Arc<ArcSwap<BTreeSet<Fingerprint>>>;
 
 /// Holder of the certificate at the other end of a connection.
 pub struct PeerIdentity {
@@ -76,7 +79,7 @@ impl PeerIdentity {
     }
 
     pub(super) fn check(&self) -> io::Result<()> {
-        match self.revoked.read().contains(&self.certificate) {
+        match self.revoked.load().contains(&self.certificate) {
             false => Ok(()),
             true => Err(refused(format!("the certificate of {} is revoked", self.subject))),
         }
@@ -116,11 +119,13 @@ impl Security {
         let keys = tls.keys();
         let config = if members_only { &keys.members } else { &keys.users };
         let peer = connection.peer();
-        let stream = Box::pin(TlsAcceptor::from(Arc::clone(config)).accept(connection)).await?;
-        let identity = tls.identify(stream.get_ref().1.peer_certificates())?;
+        let mut end = UnbufferedServerConnection::new(Arc::clone(config)).map_err(io::Error::other)?;
+        shake_hands(&mut end, &mut connection).await?;
+        let identity = tls.identify(end.peer_certificates())?;
         if members_only && identity.is_none() {
             return Err(refused(format!("the certificate names nobody of cluster {}", tls.cluster)));
         }
+        let stream = TlsStream::new(end.into_records()?, connection);
         Ok(Connection { identity, ..Connection::new(stream, peer) })
     }
 }
@@ -251,7 +256,7 @@ impl Tls {
 
     /// Sets the certificates that are not believed any more. Their connections end.
     pub fn revoke(&self, certificates: BTreeSet<Fingerprint>) {
-        *self.revoked.write() = certificates;
+        self.revoked.store(Arc::new(certificates));
     }
 
     fn keys(&self) -> Arc<Keys> {
@@ -291,38 +296,24 @@ impl Tls {
     }
 
     /// Speaks TLS on a fresh connection to `address`, and checks that it leads there.
-    pub async fn connect(&self, connection: Connection, address: &str) -> io::Result<Connection> {
+    pub async fn connect(&self, mut connection: Connection, address: &str) -> io::Result<Connection> {
         let host = address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']);
         let host = ServerName::try_from(host.to_owned())
             .map_err(|_| io::Error::new(ErrorKind::InvalidInput, format!("{host:?} is no host's name")))?;
         let peer = connection.peer();
-        let connector = TlsConnector::from(Arc::clone(&self.keys().client));
+        let config = Arc::clone(&self.keys().client);
         let greeting = Box::pin(async {
-            let mut stream = connector.connect(host, connection).await?;
-            let identity = self.identify(stream.get_ref().1.peer_certificates())?;
+            let mut end = UnbufferedClientConnection::new(config, host).map_err(io::Error::other)?;
+            shake_hands(&mut end, &mut connection).await?;
+            let identity = self.identify(end.peer_certificates())?;
+            let mut stream = TlsStream::new(end.into_records()?, connection);
             if identity.is_some() {
-                accepted(&mut stream).await?;
+                stream.accepted().await?;
             }
             Ok(Connection { identity, ..Connection::new(stream, peer) })
         });
         timeout(CONNECT_TIMEOUT, greeting).await.map_err(|_| io::Error::from(ErrorKind::TimedOut))?
     }
-}
-
-/// Waits until a node has accepted this end's certificate: then it sends a ticket. Without that a request could leave that
-/// nobody reads, and its outcome would be unknown.
-async fn accepted(stream: &mut TlsStream<Connection>) -> io::Result<()> {
-    poll_fn(|context| {
-        let read = Pin::new(&mut *stream).poll_fill_buf(context).map_ok(<[u8]>::len);
-        let is_accepted = 0 < stream.get_ref().1.tls13_tickets_received();
-        match read {
-            Poll::Ready(Ok(0)) => Poll::Ready(Err(ErrorKind::UnexpectedEof.into())),
-            Poll::Pending if !is_accepted => Poll::Pending,
-            Poll::Ready(Err(error)) => Poll::Ready(Err(error)),
-            _ => Poll::Ready(Ok(())),
-        }
-    })
-    .await
 }
 
 /// Has servers send tickets, and resumes nothing.
@@ -411,6 +402,7 @@ impl Files {
             let mut config = config.map_err(|error| wrong(&certificate.0, &error))?;
             config.alpn_protocols = PROTOCOLS.map(<[u8]>::to_vec).into();
             (config.session_storage, config.send_tls13_tickets) = (Arc::new(NoSessions), 1);
+            config.enable_secret_extraction = true;
             io::Result::Ok(Arc::new(config))
         };
         let members = server(verifier, (own, own_key))?;
@@ -419,7 +411,7 @@ impl Files {
         let client = client.with_protocol_versions(&[&TLS13]).expect(known).with_root_certificates(roots);
         let client = client.with_client_auth_cert(chain(content(own)?)?, private_key(own_key)?);
         let mut client = client.map_err(|error| wrong(&own_key.0, &error))?;
-        client.resumption = Resumption::disabled();
+        (client.resumption, client.enable_secret_extraction) = (Resumption::disabled(), true);
         let (own, expires) = (shown[0].clone(), expires.expect("there is a certificate"));
         Ok(Keys { client: Arc::new(client), members, users, own, expires })
     }

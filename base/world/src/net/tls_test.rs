@@ -11,6 +11,7 @@ use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, 
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
+use tokio_rustls::TlsConnector;
 use tonic::body::Body;
 
 use super::*;
@@ -65,6 +66,16 @@ fn net(authority: &Authority, believed: &Authority, cluster: &str, uri: &str, un
     write(&dir, "ca.crt", &believed.pem);
     let tls = load(&dir, name, cluster, false).expect("sound files");
     TlsNet::over(Arc::new(TcpNet), Some(tls))
+}
+
+/// Returns the settings of a client and of a users' port, and the authority that the client believes.
+pub(super) fn configs() -> (Arc<ClientConfig>, Arc<ServerConfig>, RootCertStore) {
+    let (ours, dir) = (Authority::new("ours"), tempfile::tempdir().expect("tempdir"));
+    ours.issue(&dir, "a1", "hongbao://gala/a/a1?roles=voter", 4_000);
+    let (keys, mut roots) =
+        (load(&dir, "a1", CLUSTER, false).expect("sound files").keys(), RootCertStore::empty());
+    roots.add(chain(ours.pem.as_bytes()).expect("PEM").remove(0)).expect("an authority");
+    (Arc::clone(&keys.client), Arc::clone(&keys.users), roots)
 }
 
 /// Serves every admitted caller, and answers who that is.
