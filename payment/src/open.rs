@@ -203,6 +203,15 @@ pub fn message(opening: &Opening, limits: &Limits) -> NewMessage {
     NewMessage { body, caps: limits.caps(packet.batch), ..envelope(*user, *packet, proof) }
 }
 
+/// Refuses a message that holds an opening under other names than its own: the queue would accept that opening more
+/// than once, and never agree with the books again. Other messages become evidence, each for itself.
+pub fn check_envelope(message: &NewMessage) -> Result<(), String> {
+    let Ok(Opening { packet, user, proof, .. }) = Opening::decode(&message.body) else { return Ok(()) };
+    let NewMessage { route, key, dedup_id, .. } = envelope(user, packet, &proof);
+    let is_own = (&route, &key, &dedup_id) == (&message.route, &message.key, &message.dedup_id);
+    is_own.then_some(()).ok_or_else(|| format!("route, key or id is not that of the opening of {packet}"))
+}
+
 /// Returns the route of all openings of `user` in a build.
 pub fn route_of(tag: BuildTag, user: UserId) -> Bytes {
     [&tag[..], &user.0.to_be_bytes()].concat().into()

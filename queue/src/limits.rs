@@ -61,6 +61,9 @@ pub struct PartitionConfig {
     pub high_water_bytes: u64,
     /// The longest a waiting consumer sleeps before it looks again.
     pub recheck_max: Duration,
+    /// The application's own check of a message, which the leader makes before it proposes one. The error says why it
+    /// is refused.
+    pub validate: fn(&NewMessage) -> Result<(), String>,
 }
 
 impl Default for PartitionConfig {
@@ -72,6 +75,7 @@ impl Default for PartitionConfig {
             high_water_messages: 5_000_000,
             high_water_bytes: 1 << 30,
             recheck_max: Duration::from_secs(1),
+            validate: |_| Ok(()),
         }
     }
 }

@@ -28,6 +28,7 @@ use kvsvr::etcd::{Identity, MemberInfo};
 use kvsvr::machine::control::ControlMachine;
 use kvsvr::quota::Quota;
 use kvsvr::server::{KvGroups, KvServer};
+use payment::open::check_envelope;
 use queue::machine::QueueMachine;
 use queue::partition::{Partition, PartitionConfig};
 use replica::config::ReplicaConfig;
@@ -308,15 +309,10 @@ async fn add_groups(
         let id = GroupId(QUEUE_GROUPS_FROM + number);
         let group = host.add_group(id, QueueMachine::new(), &voters, first_leader(number + 1)).await;
         let group = group.context(ErrorKind::Other, format!("joining queue partition {number}"))?;
-        let (clock, config) = (Arc::clone(&environment.clock), environment.tuning.partition);
+        let config = PartitionConfig { validate: check_envelope, ..environment.tuning.partition };
         let key = rng::secret_bytes().context(ErrorKind::Other, "making a key for receipts")?;
-        partitions.push(Arc::new(Partition::new(
-            (number, cluster.queue.partitions),
-            group,
-            clock,
-            config,
-            key,
-        )));
+        let (place, clock) = ((number, cluster.queue.partitions), Arc::clone(&environment.clock));
+        partitions.push(Arc::new(Partition::new(place, group, clock, config, key)));
     }
     let scheme = if environment.tls.is_some() { "https" } else { "http" };
     let members = cluster.nodes.iter().filter(|node| cluster.is_voter(node.id)).map(|node| {

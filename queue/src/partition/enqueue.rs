@@ -82,7 +82,7 @@ impl Partition {
         messages: &[NewMessage],
     ) -> Result<Vec<Option<Outcome>>, EngineError> {
         let outcome = |message: &NewMessage| -> Result<Option<Outcome>, EngineError> {
-            if let Err(reason) = check_message(message) {
+            if let Err(reason) = check_message(message).and_then(|()| (self.config.validate)(message)) {
                 return Ok(Some(failed(QueueError::Refused(reason))));
             }
             if epoch.is_none() {
