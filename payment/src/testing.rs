@@ -159,7 +159,7 @@ impl Scene {
 
     pub async fn credit(&self, faults: Injector, keys: &KeyList) -> Result<Credited, CreditError> {
         self.set_keys(keys).await;
-        credit_through(&self.sources(faults), &EmbeddedLedger, None).await
+        credit_through(&self.sources(faults), &EmbeddedLedger, &self.report().await).await
     }
 
     pub async fn set_keys(&self, keys: &KeyList) {

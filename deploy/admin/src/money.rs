@@ -167,14 +167,14 @@ impl Money {
     /// Credits the pending packets that match the plan, as far as a journal or this report has them; answers how many.
     /// Repeating it goes on from there.
     pub async fn credit_pending(&self, report: &Report) -> Result<u64> {
-        Ok(self.credit_through(&EmbeddedLedger, Some(report)).await?.count)
+        Ok(self.credit_through(&EmbeddedLedger, report).await?.count)
     }
 
     /// The same, through another payment back end; answers what became of them.
     pub fn credit_through<'a>(
         &'a self,
         backend: &'a dyn PaymentBackend,
-        report: Option<&'a Report>,
+        report: &'a Report,
     ) -> BoxFuture<'a, Result<Credited>> {
         Box::pin(async move {
             let credited = reconcile::credit::credit_through(&self.sources, backend, report).await;

@@ -76,11 +76,11 @@ async fn current_keys(kv: &dyn Kv, build: BuildId) -> Result<KeyList, CreditErro
 type Verdict = (Row, Option<Reason>);
 
 /// Credits through `backend` what is pending, matches the plan and lies under a key that may be used. Of rows that no journal
-/// confirms it decides about those that `report` has seen; without one, about all.
+/// confirms it decides about those that `report` has seen.
 pub async fn credit_through(
     sources: &Sources,
     backend: &dyn PaymentBackend,
-    report: Option<&Report>,
+    report: &Report,
 ) -> Result<Credited, CreditError> {
     let plan = PlanFiles::open(sources.disk.clone(), &sources.build_dir)?;
     let (kv, build) = (&*sources.kv, plan.manifest.build);
@@ -97,7 +97,7 @@ pub async fn credit_through(
             run.finish(pending(&pairs, &slice), &slice).await?;
         }
         // What a report says of such a packet concerns its former row.
-        let is_known = |row: &Row| report.is_none() || slice.judge(row) == Ok(true);
+        let is_known = |row: &Row| slice.judge(row) == Ok(true);
         let (known, new): (Vec<Row>, Vec<Row>) = reinstate(kv, &slice).await?.into_iter().partition(is_known);
         run.credited.left += new.len() as u64;
         run.finish(known, &slice).await?;
@@ -109,7 +109,7 @@ struct Run<'a> {
     kv: &'a dyn Kv,
     build: BuildId,
     backend: &'a dyn PaymentBackend,
-    report: Option<&'a Report>,
+    report: &'a Report,
     journals: Journals<'a>,
     credited: Credited,
 }
@@ -118,7 +118,7 @@ impl Run<'_> {
     /// Pays or turns down pending rows, and books that.
     async fn finish(&mut self, mut rows: Vec<Row>, slice: &PlanSlice) -> Result<(), CreditError> {
         let (keys, all) = (current_keys(self.kv, self.build).await?, rows.len());
-        rows.retain(|row| self.report.is_none_or(|report| is_ripe(row, slice, &keys, report)));
+        rows.retain(|row| is_ripe(row, slice, &keys, self.report));
         self.credited.left += (all - rows.len()) as u64;
         let mut verdicts: Vec<Verdict> =
             rows.iter().map(|row| (row.clone(), objection(row, slice, &keys))).collect();
@@ -250,8 +250,7 @@ mod tests {
 
     /// Returns how many rows are credited, rejected and left.
     async fn credit(scene: &Scene, report: &Report) -> [u64; 3] {
-        let credited =
-            credit_through(&scene.sources(Default::default()), &EmbeddedLedger, Some(report)).await;
+        let credited = credit_through(&scene.sources(Default::default()), &EmbeddedLedger, report).await;
         credited.map(|it| [it.count, it.rejected, it.left]).expect("no faults here")
     }
 

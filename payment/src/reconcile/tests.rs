@@ -172,7 +172,7 @@ async fn when_a_key_is_revoked_what_was_paid_is_credited_and_the_rest_turned_dow
         let (sources, bank) = (scene.sources(Injector::default()), SilentBank::default());
         let credit = async |keys: &KeyList| {
             scene.set_keys(keys).await;
-            let credited = credit_through(&sources, &bank, None).await.expect("asked");
+            let credited = credit_through(&sources, &bank, &scene.report().await).await.expect("asked");
             let Credited { count, rejected, left, .. } = credited;
             (count, rejected, left)
         };
@@ -486,7 +486,7 @@ async fn a_key_that_is_revoked_while_crediting_runs_pays_nothing_more() {
     let pending = scene.report().await.totals.pending;
     scene.set_keys(&scene.keys()).await;
     let (sources, bank) = (scene.sources(Injector::default()), SlowBank(scene.kv.clone(), scene.test.build));
-    let credited = credit_through(&sources, &bank, None).await.expect("credited");
+    let credited = credit_through(&sources, &bank, &scene.report().await).await.expect("credited");
     assert_eq!(credited.count + credited.rejected, pending);
     assert!(0 < credited.count && 0 < credited.rejected, "{credited:?} of {pending}");
 }

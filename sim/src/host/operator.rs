@@ -230,14 +230,16 @@ impl Tools {
         std::future::pending().await
     }
 
-    /// Credits what is pending through the bank, again and again; by two workers while it reports twice.
+    /// Reconciles, and credits what is pending through the bank, again and again; by two workers while it reports twice.
     async fn pay_out(&self, money: &Money) {
         loop {
             tokio::time::sleep(CREDIT_EVERY).await;
             if let Ok(stats) = self.queue.stats().await {
                 self.shared.grew_to("backlog-most", stats.ready + stats.in_flight);
             }
-            let once = || tokio::time::timeout(CREDITED_WITHIN, money.credit_through(&BankLine, None));
+            let report = tokio::time::timeout(CREDITED_WITHIN, money.reconcile(&self.connected)).await;
+            let Ok(Ok(report)) = report else { continue };
+            let once = || tokio::time::timeout(CREDITED_WITHIN, money.credit_through(&BankLine, &report));
             let credited = if self.shared.client_faults.bank.reports_twice() {
                 let (one, other) = tokio::join!(once(), once());
                 vec![one, other]
@@ -328,7 +330,7 @@ impl Tools {
 
     /// Credits through the bank; fails while the outcome of any payment is unknown.
     async fn credit_all(&self, money: &Money, report: &Report) -> Result<(), OpError> {
-        match money.credit_through(&BankLine, Some(report)).await?.left {
+        match money.credit_through(&BankLine, report).await?.left {
             0 => Ok(()),
             left => not_yet(format!("{left} payments are not known yet")),
         }

@@ -196,6 +196,10 @@ fn show(report: &Report, credited_now: Option<u64>) -> String {
     }
     if let Some(credited) = credited_now {
         text.push_str(&format!("\n{} pending packets credited", grouped(credited)));
+        if 0 < totals.pending {
+            let why = "they came after the report, or their journal has not arrived: repeat the command";
+            text.push_str(&format!("; {} are left: {why}", grouped(totals.pending)));
+        }
     }
     if 0 < report.skipped.count {
         let (count, fen) = (grouped(report.skipped.count), yuan(report.skipped.fen));
