@@ -1,6 +1,5 @@
 //! Folders of an access node, and the build of an event that was deployed to them.
 
-use std::fmt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -16,11 +15,7 @@ use world::disk::Disk;
 #[derive(Clone, Copy)]
 pub(crate) struct SharedKey(pub [u8; 32]);
 
-impl fmt::Debug for SharedKey {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("SharedKey(secret)")
-    }
-}
+world::hidden!(SharedKey);
 
 #[derive(Clone, Debug)]
 pub struct NodeConfig {

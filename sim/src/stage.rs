@@ -175,6 +175,7 @@ fn cluster(knobs: &Knobs, nodes: &[NodeId], minted: &Minted) -> Cluster {
         roles: all_roles(),
         data_dir: PathBuf::from(DATA_DIR),
         listen: None,
+        listen_ports: Default::default(),
         raft: format!("{id}:7005"),
         peers: format!("{id}:7000"),
         edge: format!("{id}:7001"),

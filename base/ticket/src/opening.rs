@@ -35,7 +35,7 @@ const OPENING_FORMAT: u16 = 2;
 const _: () =
     assert!(2 + PACKET_ID_LEN + 8 + 8 + 2 + 4 + 4 + 2 + RECORD_LEN + 8 + 8 + 2 + PROOF_LEN == OPENING_LEN);
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub struct Opening {
     pub packet: PacketId,
     pub user: UserId,
@@ -51,6 +51,14 @@ pub struct Opening {
     pub opened_ms: UnixMs,
     pub node: NodeId,
     pub proof: [u8; PROOF_LEN],
+}
+
+/// Shows no proof: it names the opening in the queue, where another message could take its place.
+impl std::fmt::Debug for Opening {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let Opening { packet, user, amount, key, node, .. } = self;
+        write!(f, "Opening({packet} for {user}, {amount} yuan, key {key}, {:?}, by {node})", self.position())
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -174,6 +182,11 @@ mod tests {
             let error = Opening::decode(&other).expect_err(expected).to_string();
             assert!(error.contains(expected), "byte {at}: {error}");
         }
+    }
+
+    #[test]
+    fn debug_shows_no_proof() {
+        assert_eq!(format!("{:?}", sample()), format!("{:?}", Opening { proof: [1; PROOF_LEN], ..sample() }));
     }
 
     #[test]

@@ -369,6 +369,8 @@ pub enum Accept {
     Seeded,
     /// Slots that are over already: their packets go back to the sponsors
     PastSlots,
+    /// An access node was revoked in the event before: history.key has been replaced since
+    HistoryKey,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]

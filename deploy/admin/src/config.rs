@@ -3,7 +3,7 @@
 //! Invariant: unknown keys are errors, and a value that cannot work is refused with the line's key,
 //! the value and the cure before anything starts. Secrets are never here, only paths to them.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -125,9 +125,12 @@ pub struct Node {
     pub roles: BTreeSet<NodeRole>,
     /// Everything the node keeps. Relative paths start at the file's folder.
     pub data_dir: PathBuf,
-    /// IP address to listen at, with the ports of the addresses below: `0.0.0.0` for all.
+    /// IP address to listen at: `0.0.0.0` for all.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub listen: Option<IpAddr>,
+    /// Ports to listen at where they are not those of the addresses below, by the names of these: `{ edge = 7001 }`.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub listen_ports: BTreeMap<String, u16>,
     /// Consensus: for the other voters.
     pub raft: String,
     /// Native KV and queue: for the other nodes.
@@ -165,7 +168,12 @@ impl Node {
     }
 
     pub fn addresses(&self) -> impl Iterator<Item = &String> {
-        [&self.raft, &self.peers, &self.edge, &self.admin, &self.etcd].into_iter().chain(&self.link)
+        self.named_addresses().map(|(_, address)| address)
+    }
+
+    fn named_addresses(&self) -> impl Iterator<Item = (&'static str, &String)> {
+        let addresses = [&self.raft, &self.peers, &self.edge, &self.admin, &self.etcd].into_iter();
+        ["raft", "peers", "edge", "admin", "etcd", "link"].into_iter().zip(addresses.chain(&self.link))
     }
 
     /// Returns the names and IP addresses by which it is called, those on its own machine among them.
@@ -175,11 +183,27 @@ impl Node {
         hosts.into_iter().chain(["localhost"]).map(str::to_owned).collect()
     }
 
+    fn check_listen_ports(&self) -> Result<(), String> {
+        for (name, port) in &self.listen_ports {
+            let wrong = |cure| format!("node {}: listen_ports.{name} = {port}: {cure}", self.id);
+            let own = self.named_addresses().find(|(known, _)| known == name);
+            let place = self.listens_at(own.ok_or_else(|| wrong("name one of its addresses, like edge"))?.1);
+            if *port == 0 || 1 < self.addresses().filter(|other| self.listens_at(other) == place).count() {
+                return Err(wrong("name a port from 1 on that none of its other addresses has"));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the place at which it listens for calls to one of its addresses.
     pub fn listens_at(&self, address: &str) -> String {
-        let port = address.rsplit_once(':').and_then(|(_, port)| port.parse().ok());
+        let Some((host, advertised)) = address.rsplit_once(':') else { return address.to_owned() };
+        let name = self.named_addresses().find(|(_, named)| *named == address).map(|(name, _)| name);
+        let port = name.and_then(|name| self.listen_ports.get(name).copied()).or(advertised.parse().ok());
         match (self.listen, port) {
             (Some(ip), Some(port)) => SocketAddr::new(ip, port).to_string(),
-            _ => address.to_owned(),
+            (None, Some(port)) => format!("{host}:{port}"),
+            (_, None) => address.to_owned(),
         }
     }
 }
@@ -300,6 +324,7 @@ impl Cluster {
                     node.id
                 ));
             }
+            node.check_listen_ports()?;
             for address in node.addresses() {
                 let parts = address.rsplit_once(':');
                 if parts.is_none_or(|(host, port)| host.is_empty() || port.parse::<u16>().is_err()) {

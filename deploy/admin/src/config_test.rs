@@ -47,6 +47,19 @@ fn a_plain_file_is_accepted_and_what_cannot_work_is_not() {
 }
 
 #[test]
+fn a_port_to_listen_at_is_named_like_an_address() {
+    let mut cluster: Cluster = toml::from_str(&text("")).expect("a cluster");
+    cluster.nodes[0].listen_ports.insert("edge".to_owned(), 81);
+    let node = &cluster.nodes[0];
+    assert_eq!([&node.edge, &node.admin].map(|address| node.listens_at(address)), ["h:81", "h:7003"]);
+    assert_eq!(cluster.validate(), Ok(()));
+    for (name, port) in [("link", 82), ("edge", 0), ("edge", 7003)] {
+        cluster.nodes[0].listen_ports = [(name.to_owned(), port)].into();
+        assert!(cluster.validate().expect_err(name).contains(&format!("a1: listen_ports.{name} = {port}")));
+    }
+}
+
+#[test]
 fn each_zone_plays_all_parts_and_its_first_voter_holds_the_groups() {
     let mut cluster: Cluster = toml::from_str(&text("")).expect("a cluster");
     let mut other = cluster.nodes[0].clone();
@@ -69,6 +82,31 @@ fn tokens_go_to_voters_and_control_nodes_only_where_certificates_name_people() {
         cluster.nodes[1].roles = [NodeRole::Control].into();
         cluster.nodes[2].roles = [NodeRole::Access, NodeRole::Opener, NodeRole::Settler].into();
         assert_eq!([0, 1, 2].map(|place| cluster.shows_tokens_to(&cluster.nodes[place])), expected);
+    }
+}
+
+#[tokio::test]
+async fn an_access_node_is_shown_no_token() {
+    use tokio::io::AsyncReadExt;
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    std::fs::write(&file, "sesame").expect("written");
+    for (role, is_shown) in [(NodeRole::Control, true), (NodeRole::Access, false)] {
+        let port = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port");
+        let mut cluster: Cluster = toml::from_str(&text("tls_dir = \"tls\"")).expect("a cluster");
+        cluster.admin_token_file = Some(file.path().to_owned());
+        cluster.nodes[0].roles = [role].into();
+        cluster.nodes[0].admin = port.local_addr().expect("an address").to_string();
+        let connected =
+            crate::connection::Connected::to(cluster, Arc::new(TcpNet), &RealDisk).expect("a token");
+        let mut client = connected.client(&connected.cluster.nodes[0]);
+        let asked =
+            client.send(http::Method::GET, "/", Default::default(), std::time::Duration::from_secs(9));
+        let heard = async {
+            let mut head = Vec::with_capacity(1_024);
+            port.accept().await.expect("a caller").0.read_buf(&mut head).await.expect("a request");
+            String::from_utf8(head).expect("text")
+        };
+        assert_eq!(tokio::join!(asked, heard).1.contains("sesame"), is_shown, "{role}");
     }
 }
 

@@ -76,6 +76,7 @@ pub(crate) fn node(id: NodeId, host: &str, ports: [u16; 6]) -> Node {
         roles: all_roles(),
         data_dir,
         listen,
+        listen_ports: Default::default(),
         raft,
         peers,
         edge,

@@ -1,10 +1,11 @@
-//! What a thief gets who has copied a node's data directory: the money in packets that it opens, and what he is paid.
+//! What a thief gets who has copied a node's data directory: the money in packets that it opens, the keys under which it
+//! mints, and what he is paid.
 //!
-//! He has all ticket files, too, and as many accounts as he likes. Data keys are symmetric: who opens nothing under them
-//! mints nothing.
+//! He has all ticket files, too, and as many accounts as he likes.
 //!
 //! Not here: an access node's key for sessions (`access/src/edge/tests/sessions.rs`), certificates (`tests/attackers.rs`).
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::sync::Arc;
 use std::time::Duration;
@@ -31,7 +32,7 @@ use ticket::file::TicketFile;
 use ticket::id::{FileNo, SlotNo, UserId};
 use ticket::keys::slots::{SealedSlots, ZONES, ZoneKey};
 use ticket::keys::{BuildSecret, KeyList, NodeSealKey, ProofMaster, SealMaster};
-use ticket::open::OpenKeyring;
+use ticket::open::{OpenKeyring, RecordError};
 use ticket::proof::Proofs;
 use ticket::seal::{Issue, NodeSealer, Unsealer};
 use tokio::sync::watch;
@@ -103,8 +104,9 @@ impl Event {
         copy
     }
 
-    /// Returns the fen in packets that open with what lies in these directories.
-    fn opened(&self, stolen: &[&TempDir]) -> u64 {
+    /// Returns the fen in packets that open with what lies in these directories, and the number of data keys there: each
+    /// mints, too.
+    fn opened(&self, stolen: &[&TempDir]) -> (u64, usize) {
         let (build, count) = (self.build.manifest.build, self.build.manifest.key_count);
         let (mut zones, mut sealed) = (Vec::new(), Vec::new());
         for folder in stolen.iter().map(|dir| dir.path().join("secrets").join(build.to_string())) {
@@ -131,7 +133,10 @@ impl Event {
                 }
             }
         }
-        worth(&keys, &self.packets)
+        let is_held =
+            |it: &&Issue| !matches!(keys.open(it.position(), &it.record), Err(RecordError::Locked(_)));
+        let held: BTreeSet<_> = self.packets.iter().filter(is_held).map(|it| it.record.key_id()).collect();
+        (worth(&keys, &self.packets), held.len())
     }
 
     fn claimed(&self) -> Vec<Issue> {
@@ -230,7 +235,7 @@ async fn a_stolen_directory_opens_nothing_and_is_paid_at_most_what_its_node_had_
         let stolen = event.steal("a1", &roles);
         assert_eq!(
             (event.opened(&[&stolen]), event.paid(&stolen, all.clone()).await),
-            (0, paid),
+            ((0, 0), paid),
             "{roles:?}"
         );
     }
@@ -238,9 +243,10 @@ async fn a_stolen_directory_opens_nothing_and_is_paid_at_most_what_its_node_had_
     let revoked = KeyList { nodes: [node("a1")].into(), ..all };
     assert_eq!(event.paid(&stolen, revoked).await, 0, "after `hongbao key revoke a1`");
     let neighbour = event.steal("a2", NodeRole::ALL);
-    assert_eq!(event.opened(&[&stolen, &neighbour]), 0, "a whole zone");
+    assert_eq!(event.opened(&[&stolen, &neighbour]), (0, 0), "a whole zone");
     let other = event.steal("b1", &[NodeRole::Opener]);
-    assert_eq!(event.opened(&[&stolen, &other]), budget, "two zones have everything");
+    let keys = usize::from(event.build.manifest.key_count);
+    assert_eq!(event.opened(&[&stolen, &other]), (budget, keys), "two zones have everything");
 }
 
 #[tokio::test]

@@ -1,7 +1,7 @@
 //! Making a build the active event, on whichever node is asked.
 //!
 //! ```text
-//!   another event is not over?  slots?  manifest and signer as installed here?  made with a seed?
+//!   another event is not over, or had a leak?  slots?  manifest and signer as installed here?  made with a seed?
 //!   money gone back?  instant amounts loaded?  two copies of every file?          nothing is changed
 //!     |
 //!     v
@@ -25,7 +25,8 @@ use ticket::keys::KeyList;
 use ticket::manifest::{Manifest, SlotEntry, WindowEntry};
 use ticket::rules::{RuleTimeline, Rules};
 use ticket::steering::{Released, Steering};
-use world::{Clock, UnixMs};
+use world::subject::NodeRole;
+use world::{Clock, NodeId, UnixMs};
 
 use crate::context::AdminContext;
 use crate::{event, steer};
@@ -44,6 +45,7 @@ pub async fn activate(admin: &AdminContext, request: &ActivateRequest) -> Result
         }
         Some(Versioned { record: ended, revision }) if ended.state == EventState::Ended => {
             check_refunded(admin, &ended).await?;
+            check_no_leak(admin, &ended, request).await?;
             (ended.event, Some(revision))
         }
         Some(Versioned { record: active, .. }) => {
@@ -124,6 +126,21 @@ async fn check_refunded(admin: &AdminContext, ended: &EventRecord) -> Result<()>
     ErrorKind::Refused.unless(open == 0, || {
         let cure = "repeat `hongbao refund run` for it first";
         format!("event {event} has ended, and {open} of its orders are not refunded: {cure}")
+    })
+}
+
+/// Nodes distrust the key that they share only during the event in which one of them was revoked.
+async fn check_no_leak(admin: &AdminContext, ended: &EventRecord, request: &ActivateRequest) -> Result<()> {
+    let revoked = keys::show(&*admin.kv, ended.build).await?.nodes;
+    let had_it =
+        |node: &&NodeId| admin.cluster.node(**node).map_or(true, |node| node.plays(NodeRole::Access));
+    let Some(node) = revoked.iter().find(had_it) else { return Ok(()) };
+    ErrorKind::Refused.unless(request.accept.contains(&Accept::HistoryKey), || {
+        let cure = "replace that file at all nodes, restart them, and say --accept history-key";
+        format!(
+            "{node} was revoked in event {}, and who has its history.key can shake as any user: {cure}",
+            ended.event
+        )
     })
 }
 

@@ -392,7 +392,8 @@ impl Guard {
         .await;
         let End { outcome, message, changes } =
             elsewhere.filter(|_| answer.is_ok()).unwrap_or_else(|| End::of(&answer, changes));
-        let changes = changes.into_iter().take(CHANGES_MAX).map(beginning).collect();
+        let mark = (CHANGES_MAX < changes.len()).then(|| journal::LEFT_OUT.to_owned());
+        let changes = changes.into_iter().take(CHANGES_MAX).map(beginning).chain(mark).collect();
         let outcome = if is_asked { Outcome::Asked } else { outcome };
         let end = End { outcome, message: beginning(message), changes };
         if let Err(error) = self.write(Note::Ended { of, end: end.clone() }).await {

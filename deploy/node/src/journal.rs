@@ -28,6 +28,8 @@ const TABLES: [&[u8]; OWNERSHIP.tables.len() + 1] = {
 const APPEND: &[u8] = b"j";
 /// Longest [`Append`]: a page of entries is read at once, also by the machine. It may not change (ADR 0029).
 const APPEND_BYTES_MAX: usize = 32 << 10;
+/// Last change of an entry that has no room for all.
+pub(super) const LEFT_OUT: &str = "more changes are left out";
 
 /// Command that adds an entry.
 #[derive(Serialize, Deserialize)]
@@ -86,8 +88,11 @@ pub(super) async fn write(kv: &dyn Kv, node: NodeId, at_ms: UnixMs, note: Note) 
     // An outcome matters more than its last changes.
     while APPEND_BYTES_MAX < append.encode().len()
         && let Note::Ended { end, .. } = &mut append.note
-        && end.changes.pop().is_some()
-    {}
+        && let [.., last, _] = &mut *end.changes
+    {
+        LEFT_OUT.clone_into(last);
+        end.changes.pop();
+    }
     let command = append.encode();
     let answer = records::resend(|| kv.execute_control(command.clone())).await?;
     serde_json::from_slice(&answer).context(ErrorKind::Unknown, "reading the number of the journal's entry")
@@ -211,5 +216,6 @@ pub(super) mod tests {
         let long = Append { node, at_ms: UnixMs(7), note: Note::Ended { of: 0, end }, seen: 0 };
         kv.execute_control(long.encode()).await.expect_err("too long");
         assert_eq!(write(&kv, node, long.at_ms, long.note).await.expect("written"), 0);
+        assert!(read(&kv).await.1[0].contains(LEFT_OUT));
     }
 }

@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use admin::api::{Accept, EventOutcome, EventReport, KeysReport, Step};
+use admin::api::{Accept, EventOutcome, EventReport, Step};
 use admin::connection::Connected;
 use admin::copies::{self, NodeCopies};
 use admin::distribute::{BuildDir, Schedule};
@@ -81,10 +81,12 @@ pub enum DeployCommand {
 fn guards() -> impl TypedValueParser<Value = Accept> {
     let seeded = "A build made with --seed: its keys follow from the seed. For trials";
     let past_slots = "Slots that are over already: their packets go back to the sponsors";
-    let known =
-        [PossibleValue::new("seeded").help(seeded), PossibleValue::new("past-slots").help(past_slots)];
+    let history_key = "An access node was revoked in the event before: history.key has been replaced since";
+    let known = [("seeded", seeded), ("past-slots", past_slots), ("history-key", history_key)];
+    let known = known.map(|(name, help)| PossibleValue::new(name).help(help));
     PossibleValuesParser::new(known).map(|name| match &*name {
         "seeded" => Accept::Seeded,
+        "history-key" => Accept::HistoryKey,
         _ => Accept::PastSlots,
     })
 }
@@ -195,13 +197,6 @@ async fn activate(
         build.note_begun();
         let outcome = EventOutcome { report, changed: false, warnings: Vec::new() };
         return print(format, &outcome, |it| format!("nothing changed: {}", show_event(&it.report)));
-    }
-    if let Some(before) = &report.event
-        && let Ok(keys) = connected.get::<KeysReport>(&format!("/v1/builds/{}/keys", before.build)).await
-        && !keys.nodes.is_empty()
-    {
-        let cure = "replace history.key first, unless that is done: who has it can shake as any user again";
-        eprintln!("hongbao: keys of a node were revoked in event {}; {cure}", before.event);
     }
     let preview = async {
         let would = build.activate(connected, times.schedule(connected).await?, accept, true).await?;

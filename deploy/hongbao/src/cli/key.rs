@@ -108,10 +108,16 @@ async fn operate(operation: Operation, verb: &str, format: Format) -> Result<()>
         eprintln!("{preview}");
         confirm(&format!("word {verb}"), verb)?;
     }
-    let seen: KeysReport = connected.get(&path).await?;
+    let (seen, named): (KeysReport, _) = (connected.get(&path).await?, trial.nodes.clone());
     let answer = send(&KeysRequest { revision: Some(seen.revision), dry_run: false, ..trial }).await;
     let report = answer.map_err(|error| error.if_unknown("look at `hongbao key list`, and repeat"))?;
     warn_of_silent(&connected, &event);
+    for node in named.iter().filter(|_| verb == "revoke") {
+        let cure = format!("`hongbao tls revoke DIR/ca/issued/{node}-*.crt --reason stolen --force`");
+        eprintln!(
+            "hongbao: who has the certificate of {node} still plays its roles; unless that is done: {cure}"
+        );
+    }
     print(format, &report, sentence)
 }
 

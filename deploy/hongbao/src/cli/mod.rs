@@ -193,6 +193,8 @@ pub fn main() -> ExitCode {
     umask(Mode::from_raw_mode(0o077));
     // Memory holds keys: it is never written to a disk when a process dies. Lowering a limit is always allowed.
     let _ = setrlimit(Resource::Core, Rlimit { current: Some(0), maximum: Some(0) });
+    // Linux ignores that limit where dumps go to a program (core(5)). With this filter they hold no memory.
+    let _ = std::fs::write("/proc/self/coredump_filter", "0");
     let matches = without_empty_variables(Cli::command()).get_matches();
     let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     let filter = match log_filter(std::env::var_os(LOG_VARIABLE), default_log(&cli.command)) {

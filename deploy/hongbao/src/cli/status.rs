@@ -104,18 +104,15 @@ pub(super) fn certificate_warning(tls: Option<TlsReport>, now: UnixMs) -> Option
             "it speaks no TLS (--insecure): anyone who reaches its ports can do everything".to_owned(),
         );
     };
-    if is_behind {
-        return Some(
-            "its new certificates are not in use; if that lasts it cannot start again: see its log"
-                .to_owned(),
-        );
-    }
     let days = expires_ms.since(now).as_secs() / 86_400;
-    if days < WARN_DAYS {
-        let cure = "`hongbao tls issue` makes new ones, which it takes without a restart";
-        return Some(format!("its first certificate ends in {days} days: {cure}"));
-    }
-    takes_plain.then(|| "it also takes connections without TLS (--insecure)".to_owned())
+    let cure = "`hongbao tls issue` makes new ones, which it takes without a restart";
+    let behind = "its new certificates are not in use; if that lasts it cannot start again: see its log";
+    let warnings = [
+        takes_plain.then(|| "it also takes connections without TLS (--insecure)".to_owned()),
+        is_behind.then(|| behind.to_owned()),
+        (days < WARN_DAYS).then(|| format!("its first certificate ends in {days} days: {cure}")),
+    ];
+    warnings.into_iter().flatten().reduce(|first, next| format!("{first}, and {next}"))
 }
 
 #[cfg(test)]
@@ -141,6 +138,6 @@ mod tests {
         check(Some((100, false)), None);
         check(Some((100, true)), Some("also takes connections without TLS"));
         check(Some((11, false)), Some("ends in 10 days"));
-        check(Some((0, true)), Some("ends in 0 days"));
+        check(Some((0, true)), Some("(--insecure), and its first certificate ends in 0 days"));
     }
 }
