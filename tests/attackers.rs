@@ -9,9 +9,10 @@
 //! Not here: all that a role may not do (`deploy/node/src/rights_test.rs`), stolen disks
 //! (`deploy/hongbao/tests/thieves.rs`), crowds (`strangers`).
 
+mod secrets;
+
 use std::collections::BTreeMap;
 use std::fmt::Debug;
-use std::fs;
 use std::path::Path;
 use std::process::Command;
 use std::sync::Arc;
@@ -22,10 +23,10 @@ use admin::clients;
 use admin::config::Cluster;
 use admin::distribute::BuildDir;
 use admin::pki::{Authority, NodeRole, Subject};
-use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD, Engine as _};
+use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
 use bytes::Bytes;
 use futures_util::stream;
-use kvsvr::api::{ControlOp, DataOp, Kv, Unit};
+use kvsvr::api::{ControlOp, DataKey, DataOp, Kv, Unit};
 use kvsvr::client::Client;
 use kvsvr::route::data_group;
 use payment::keyspace::ACCOUNT;
@@ -67,8 +68,6 @@ const LEASE: Duration = Duration::from_secs(30);
 const SETTLED_WITHIN: Duration = Duration::from_secs(30);
 /// Time after which every settler has heard of a switch, and finished what it had.
 const SWITCHED_WITHIN: Duration = Duration::from_secs(2);
-/// Bytes of a secret that are looked for: a multiple of 3, so that base64 writes them alike whatever follows.
-const SOUGHT_BYTES: usize = 15;
 
 /// All that the planner knows.
 struct Plan {
@@ -247,16 +246,37 @@ async fn the_planner_proves_issues_that_never_were() {
 async fn junk_is_enqueued_under_the_ids_of_packets() {
     let scene = Scene::begin();
     let (opener, winners) = (scene.intruder(NodeRole::Opener), &scene.winners);
-    let junk = |Winner { user, ticket, .. }: &Winner| {
+    let guessed = |Winner { user, ticket, .. }: &Winner| {
         let (user, sealed) = (UserId(*user), BASE64_URL_SAFE_NO_PAD.decode(ticket).expect("base64url"));
         let (issue, ..) = scene.plan.seals.open(user, &sealed).expect("the user's ticket");
-        let opening = scene.plan.opening(user, &issue);
-        let id = Bytes::copy_from_slice(&opening.packet.to_bytes());
-        NewMessage { key: id.clone(), dedup_id: id, ..message(&opening, &Limits::default()) }
+        scene.plan.opening(user, &issue)
     };
-    let answers = opener.queue.enqueue(winners.iter().map(junk).collect()).await;
-    assert!(answers.iter().all(Result::is_ok), "an opener may: {answers:?}");
+    for opening in winners.iter().map(guessed) {
+        let id = Bytes::copy_from_slice(&opening.packet.to_bytes());
+        let forged = message(&opening, &Limits::default());
+        let junk = NewMessage { key: id.clone(), dedup_id: id.clone(), body: id, ..forged.clone() };
+        let answers = opener.queue.enqueue(vec![junk, forged]).await;
+        assert!(answers.iter().all(Result::is_ok), "an opener may: {answers:?}");
+    }
     scene.users_get_what_they_won(&[("not_issued", winners.len())]);
+}
+
+/// Each copy would be acked without a trace in the books, and no later report would be clean.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_opening_is_enqueued_again_under_other_names() {
+    let scene = Scene::begin();
+    let (opener, Winner { user, ticket, .. }) = (scene.intruder(NodeRole::Opener), &scene.winners[0]);
+    let (user, sealed) = (UserId(*user), BASE64_URL_SAFE_NO_PAD.decode(ticket).expect("base64url"));
+    let (issue, node, proof) = scene.plan.seals.open(user, &sealed).expect("the user's ticket");
+    let own = message(&Opening { node, proof, ..scene.plan.opening(user, &issue) }, &Limits::default());
+    let other = || Bytes::from_static(b"other");
+    let copies = vec![
+        NewMessage { route: other(), ..own.clone() },
+        NewMessage { key: other(), ..own.clone() },
+        NewMessage { dedup_id: other(), ..own },
+    ];
+    opener.queue.enqueue(copies).await.into_iter().for_each(refused);
+    scene.users_get_what_they_won(&[]);
 }
 
 /// Once 14 of 14 acknowledged opens vanished.
@@ -265,6 +285,8 @@ async fn openings_are_leased_by_who_settles_none() {
     let scene = Scene::begin();
     let opener = scene.intruder(NodeRole::Opener);
     refused(opener.queue.lease(100, LEASE, Duration::ZERO).await);
+    // Nor does he read other tables than those of users' packets.
+    refused(opener.kv.read(vec![DataKey { partition: ACCOUNT.into(), key: ACCOUNT.into() }]).await);
     scene.users_get_what_they_won(&[]);
 }
 
@@ -338,7 +360,8 @@ async fn records_of_others_are_claimed() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_later_term_is_announced_in_the_name_of_b1() {
     let scene = Scene::begin();
-    let intruders = [NodeRole::Opener, NodeRole::Voter].map(|role| scene.intruder(role));
+    // The last one is a member of every group.
+    let intruders = [("b2", NodeRole::Opener), ("b2", NodeRole::Voter), ("a1", NodeRole::Voter)];
     let members = scene.cluster.json("kv member list");
     let id = |name: &str| {
         let mut nodes = members["nodes"].as_array().expect("nodes").iter();
@@ -347,7 +370,8 @@ async fn a_later_term_is_announced_in_the_name_of_b1() {
         MemberId { node: name.parse().expect("a node"), disk }.raft_id()
     };
     let (cluster, [from, to]) = (described(&scene.cluster), ["b1", "c1"].map(id));
-    for intruder in intruders {
+    for (holder, role) in intruders {
+        let intruder = Intruder::at(holder, role, &scene.cluster);
         let vote = |committed| Some(Vote { term: 1_000, node: from, committed });
         let mut metadata = MetadataMap::new();
         let name = MetadataValue::from_bytes(cluster.disk_mark().as_bytes());
@@ -366,7 +390,7 @@ async fn a_later_term_is_announced_in_the_name_of_b1() {
         let beats = Request::from_parts(metadata, Extensions::new(), stream::iter([Calls { calls }]));
         for refusal in [voted.map(drop), at("raft").beats(beats).await.map(drop)] {
             let refusal = refusal.expect_err("nobody votes for him, or follows him");
-            assert!(refusal.message().contains("the certificate is that of b2"), "{refusal}");
+            assert!(refusal.message().contains(&format!("the certificate is that of {holder}")), "{refusal}");
         }
         let refusal = at("peers").vote(VoteRequest::default()).await.expect_err("Raft is not there");
         assert!(refusal.message().contains("is no call that this version knows at this port"), "{refusal}");
@@ -412,79 +436,4 @@ async fn a_settler_takes_openings_and_pays_the_thief() {
     let scene = Scene::begin();
     scene.users_get_what_they_won(&[]);
     steal_as_a_settler(&scene).await;
-}
-
-/// Returns the secret in a key file or a token.
-fn secret(file: &Path) -> Vec<u8> {
-    let text = fs::read_to_string(file).expect("text");
-    if let Some(pem) = text.strip_prefix("-----BEGIN PRIVATE KEY-----\n") {
-        let lines = pem.lines().take_while(|line| !line.starts_with('-'));
-        let der = BASE64_STANDARD.decode(lines.collect::<String>()).expect("base64");
-        // An octet string of 32 bytes.
-        let at = der.windows(2).position(|head| head == [4, 32]).expect("a private key");
-        return der[at + 2..][..32].to_vec();
-    }
-    // The third word of a key file, or digits alone.
-    let digits = text.split_whitespace().nth(2).unwrap_or(text.trim());
-    let byte = |at: usize| u8::from_str_radix(&digits[at..at + 2], 16).expect("hex digits");
-    // Before the secrets, of 32 bytes each, may stand whose they are.
-    (digits.len() % 64..digits.len()).step_by(2).map(byte).collect()
-}
-
-/// Returns the ways in which programs write bytes down.
-fn spellings(secret: &[u8]) -> [String; 6] {
-    let secret = &secret[..SOUGHT_BYTES];
-    let hex: String = secret.iter().map(|byte| format!("{byte:02x}")).collect();
-    let numbers = format!("{secret:?}").trim_matches(['[', ']']).to_owned();
-    let [standard, for_urls] = [BASE64_STANDARD.encode(secret), BASE64_URL_SAFE_NO_PAD.encode(secret)];
-    [hex.to_uppercase(), hex, numbers, standard, for_urls, secret.escape_ascii().to_string()]
-}
-
-/// Returns the files below these places in which one of the patterns stands.
-fn found(patterns: &Path, places: &[&Path]) -> String {
-    let mut grep = Command::new("grep");
-    grep.args(["--recursive", "--text", "--fixed-strings", "--files-with-matches", "--file"]);
-    run(grep.arg(patterns).args(places)).out
-}
-
-/// Looks for every key, and for what users hold, in the logs, in reports, and in what commands say.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn no_secret_is_written_down() {
-    let scene = Scene::begin();
-    scene.users_get_what_they_won(&[]);
-    steal_as_a_settler(&scene).await;
-    let (cluster, home) = (&scene.cluster, tempfile::tempdir().expect("tempdir"));
-    let [patterns, said] = ["patterns", "said"].map(|name| home.path().join(name));
-    let mut find = Command::new("find");
-    find.arg(cluster.dir()).args(["-name", "*.key", "-o", "-name", "*.token"]);
-    // Files of the store may go meanwhile.
-    let keys = run(&mut find).out;
-    assert!(keys.lines().count() > 20, "{keys}");
-    let keys: Vec<Vec<u8>> = keys.lines().map(|key| secret(Path::new(key))).collect();
-    let mut secrets: Vec<String> = keys.iter().flat_map(|key| key.chunks(32)).flat_map(spellings).collect();
-    secrets.extend(scene.winners.iter().flat_map(|winner| [winner.token.clone(), winner.ticket.clone()]));
-    fs::write(&patterns, secrets.join("\n")).expect("written");
-
-    fs::create_dir(&said).expect("a folder");
-    scene.reconcile(&format!(" --report {}", path(&said.join("report")))).expect(8);
-    for line in ["status", "tls show", "key list", "session keys list", "kv get", "audit tail", "person list"]
-    {
-        let ran = cluster.run(&format!("{line} -o json")).expect(0);
-        fs::write(said.join(line), ran.out + &ran.err).expect("written");
-    }
-    let logs = NODES.map(|node| cluster.data_dir(node).join("log"));
-    assert!(logs.iter().all(|log| fs::read_to_string(log).expect("a log").contains("DEBUG")));
-    assert_eq!(found(&patterns, &[&logs[0], &logs[1], &logs[2], &said]), "");
-    let secrets = Path::new(cluster.dir()).join("secrets");
-    assert_eq!(found(&patterns, &[&secrets]).lines().count(), 4, "the search finds what is there");
-
-    for node in NODES {
-        let limits = fs::read_to_string(format!("/proc/{}/limits", cluster.field(node, "pid")));
-        let limits = limits.expect("it runs");
-        let core = limits.lines().find_map(|line| line.strip_prefix("Max core file size")).expect("a limit");
-        assert!(
-            core.split_whitespace().take(2).eq(["0", "0"]),
-            "{node} may leave its memory on a disk: {core}"
-        );
-    }
 }

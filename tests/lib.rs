@@ -94,15 +94,6 @@ pub fn run_with_input(command: &mut Command, input: &str) -> Ran {
     Ran { code: status.code().unwrap_or(-1), out, err }
 }
 
-/// Returns true if this shell command works here, and says so if not.
-pub fn has(command: &str) -> bool {
-    let found = run(Command::new("sh").args(["-c", command])).code == 0;
-    if !found {
-        eprintln!("LEFT OUT: this machine cannot run `{command}`");
-    }
-    found
-}
-
 fn spawn(command: &mut Command) -> Child {
     let started = command.spawn();
     started.unwrap_or_else(|error| panic!("{command:?}: {error}; `make setup` installs what tests start"))

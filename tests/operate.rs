@@ -363,7 +363,7 @@ fn an_event_is_paused_closed_opened_again_and_ended_and_the_next_one_follows() {
     cluster.types("deploy activate --build BUILD --yes", &build).says(0, &["is ended"]);
 
     let next = cluster.build("finale", &[]);
-    cluster.begin(&next, 600);
+    begin_after_a_leak(&cluster, &next);
     assert_eq!(cluster.json("slot list")["event"], "finale");
     let ticket = cluster.ticket("a1", &early);
     eventually("a user at the last event's limit opens a packet of this one", || {
@@ -373,6 +373,17 @@ fn an_event_is_paused_closed_opened_again_and_ended_and_the_next_one_follows() {
     let earlier = cluster.types("reconcile run --earlier --build BUILD -o json", &build).expect(0).json();
     assert_eq!((&earlier["report"]["event"], &earlier["report"]["complete"]), (&json!("gala"), &json!(true)));
     cluster.types("reconcile run --earlier --credit --build BUILD", &build).expect(2);
+}
+
+/// Revokes a node's keys: the next event waits for somebody to say that the key which nodes share is another one.
+fn begin_after_a_leak(cluster: &DevCluster, next: &Path) {
+    cluster.run("key revoke b1 --yes").says(0, &["hongbao tls revoke"]);
+    for line in ["deploy keys --build BUILD", "deploy push --build BUILD"] {
+        cluster.types(line, next).expect(0);
+    }
+    let activate = "deploy activate --build BUILD --start-in 0 --slot 600 --yes";
+    cluster.types(activate, next).says(7, &["b1 was revoked in event gala", "history.key"]);
+    cluster.types(&format!("{activate} --accept history-key"), next).expect(0);
 }
 
 /// Loses a ticket file of the build directory: nothing is credited until it is back.

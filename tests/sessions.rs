@@ -6,7 +6,7 @@
 use std::process::Command;
 use std::time::Duration;
 
-use tests::{DevCluster, NODES, bearer, has, path, program, run};
+use tests::{DevCluster, NODES, bearer, path, program, run};
 
 /// Checks that every node answers a shake with this status, a second after the last change.
 fn check(cluster: &DevCluster, tokens: &[&str], status: u16) {
@@ -26,9 +26,6 @@ fn countersigned(cluster: &DevCluster, token: &str) -> String {
 
 #[test]
 fn a_login_service_in_another_language_logs_users_in_until_its_key_is_retired() {
-    if !has("openssl version && python3 -c 'import cryptography'") {
-        return;
-    }
     let (cluster, dir) = (DevCluster::up(), tempfile::tempdir().expect("tempdir"));
     let page = std::fs::read_to_string(tests::here().join("../docs/operating/api.md")).expect("the page");
     let (_, page) = page.split_once("## Session tokens").expect("its section");

@@ -289,6 +289,25 @@ fn a_cluster_goes_over_from_plain_connections_to_tls_without_a_failed_request() 
 }
 
 #[test]
+fn an_event_runs_on_certificates_that_openssl_has_issued_through_an_intermediate() {
+    let mut cluster = DevCluster::up();
+    cluster.run("dev down").expect(0);
+    let page = fs::read_to_string(tests::here().join("../docs/operating/certificates.md")).expect("the page");
+    let lines = page.split("```sh\n").filter_map(|rest| rest.split("```").next());
+    let lines = lines.filter(|lines| lines.contains("openssl")).collect::<String>();
+    let lines = lines.replace("gala", "dev").replace("DNS:$n.example.org", "IP:127.0.0.1");
+    let folder = cluster.tls_dir().expect("it has certificates");
+    fs::remove_dir_all(&folder).and_then(|()| fs::create_dir(&folder)).expect("emptied");
+    run(Command::new("sh").args(["-ec", &lines]).current_dir(folder)).expect(0);
+    cluster.up_again();
+    cluster.etcdctl("b1", "put greeting hello").expect(0);
+    cluster.begin(&cluster.build("gala", &[]), 600);
+    let token = cluster.user(7);
+    let ticket = cluster.ticket("a1", &token);
+    eventually("it is opened", || (cluster.open("c1", &token, &ticket).0 == 200).then_some(()));
+}
+
+#[test]
 fn etcdctl_and_curl_use_the_certificates_that_dev_env_names_and_users_shake_and_open() {
     let site = Site::up();
     let (dir, admin) = (site.cluster.dir(), site.cluster.field("b1", "admin"));

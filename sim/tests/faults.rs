@@ -66,6 +66,18 @@ const FAULTS: &[(&str, Effects)] = &[
     ("run --seed 6 --i14 --schedule slow-store.json", &[("latency", 2)]),
     // No quorum, and then the only zone with users is failed over: no packet leaves, and none had to.
     ("run --seed 383688", &[("lose-disk", 1), ("full-disk", 1)]),
+    // Every deed of the insider; in a run without faults each of them is answered.
+    (
+        "run --seed 386213 --calm",
+        &[
+            ("packets-made-up", 1),
+            ("packets-of-others-opened", 1),
+            ("packets-in-the-place-of-others", 1),
+            ("ids-of-winners-taken", 1),
+            ("acks-for-others-refused", 2),
+            ("forged-ends-refused", 2),
+        ],
+    ),
     // With claims of the usual size a slow store left a seventh of these slots: users everywhere, and in one zone.
     ("run --seed 28 --i14 --schedule slow-store.json", &[("latency", 2)]),
     ("run --seed 63 --i14 --schedule slow-store.json", &[("latency", 2)]),
