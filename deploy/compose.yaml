@@ -5,7 +5,11 @@
 #   docker compose --file deploy/compose.yaml up --detach
 #   docker compose --file deploy/compose.yaml run --rm operator hongbao status
 #
-# Users of zone a shake at port 7001 of this machine, those of b at 7011, those of c at 7021.
+# HONGBAO_DIR is relative to the checkout. Bundles are unpacked at a start, so after each `hongbao cluster bundle`:
+#
+#   docker compose --file deploy/compose.yaml restart
+#
+# Users of zone a shake at https://localhost:7001 (curl: --cacert gala/tls/ca.crt), those of b at 7011, those of c at 7021.
 name: hongbao
 
 x-node: &node
@@ -27,7 +31,7 @@ x-node: &node
       hongbao serve --cluster /var/lib/hongbao/cluster.toml --node $$HOSTNAME
   restart: unless-stopped
   stop_grace_period: 30s
-  ulimits: { nofile: 524288, core: 0 }
+  ulimits: { core: 0 }
   cap_drop: [ALL]
   cap_add: [CHOWN, DAC_OVERRIDE, FOWNER, SETGID, SETUID]
   security_opt: ["no-new-privileges:true"]
@@ -37,17 +41,17 @@ services:
     <<: *node
     hostname: a1
     ports: ["7001:7001"]
-    volumes: ["../${HONGBAO_DIR:?name the cluster's directory}/a1.tar:/bundle.tar:ro", "a1:/var/lib/hongbao"]
+    volumes: [{ type: bind, source: "../${HONGBAO_DIR:?name the cluster's directory}/a1.tar", target: /bundle.tar, read_only: true }, "a1:/var/lib/hongbao"]
   b1:
     <<: *node
     hostname: b1
     ports: ["7011:7001"]
-    volumes: ["../${HONGBAO_DIR}/b1.tar:/bundle.tar:ro", "b1:/var/lib/hongbao"]
+    volumes: [{ type: bind, source: "../${HONGBAO_DIR}/b1.tar", target: /bundle.tar, read_only: true }, "b1:/var/lib/hongbao"]
   c1:
     <<: *node
     hostname: c1
     ports: ["7021:7001"]
-    volumes: ["../${HONGBAO_DIR}/c1.tar:/bundle.tar:ro", "c1:/var/lib/hongbao"]
+    volumes: [{ type: bind, source: "../${HONGBAO_DIR}/c1.tar", target: /bundle.tar, read_only: true }, "c1:/var/lib/hongbao"]
   # Runs commands in the checkout's folder, where the cluster's directory and builds are.
   operator:
     image: hongbao
