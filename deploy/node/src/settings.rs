@@ -71,7 +71,7 @@ mod tests {
     use crate::listeners::DESCRIPTORS_MIN;
 
     /// Values of every type that a key may have.
-    const VALUES: [&str; 5] = ["\"a255\"", "0", "64", "100", "[\"10.0.0.1\"]"];
+    const VALUES: [&str; 6] = ["{ edge = 7002 }", "\"a255\"", "0", "64", "100", "[\"10.0.0.1\"]"];
 
     /// Writes a plain file with one key set to another value, and says what a node would make of it. Only the
     /// first node has the header `[[node]]` alone.

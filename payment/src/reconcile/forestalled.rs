@@ -153,7 +153,10 @@ mod tests {
                 "{findings:?}"
             );
             let waiting = async || count(&scene.sources(Default::default())).await.expect("counted");
-            assert_eq!((waiting().await, scene.credit_all().await.count, waiting().await), (1, 1, 0));
+            assert_eq!(waiting().await, 1);
+            // Without a journal he waits for the next report.
+            let credited = scene.credit_all().await.count + scene.credit_all().await.count;
+            assert_eq!((credited, waiting().await), (1, 0));
             check_paid(&scene, "reinstated").await;
         }
     }

@@ -232,14 +232,17 @@ impl Tools {
 
     /// Reconciles, and credits what is pending through the bank, again and again; by two workers while it reports twice.
     async fn pay_out(&self, money: &Money) {
+        let mut newest = None;
         loop {
-            tokio::time::sleep(CREDIT_EVERY).await;
+            // As when an approval takes its time, more is pending than the report has seen.
+            let reconciled = tokio::time::timeout(CREDITED_WITHIN, money.reconcile(&self.connected));
+            let (report, ()) = tokio::join!(reconciled, tokio::time::sleep(CREDIT_EVERY));
+            newest = report.ok().and_then(Result::ok).or(newest);
             if let Ok(stats) = self.queue.stats().await {
                 self.shared.grew_to("backlog-most", stats.ready + stats.in_flight);
             }
-            let report = tokio::time::timeout(CREDITED_WITHIN, money.reconcile(&self.connected)).await;
-            let Ok(Ok(report)) = report else { continue };
-            let once = || tokio::time::timeout(CREDITED_WITHIN, money.credit_through(&BankLine, &report));
+            let Some(report) = &newest else { continue };
+            let once = || tokio::time::timeout(CREDITED_WITHIN, money.credit_through(&BankLine, report));
             let credited = if self.shared.client_faults.bank.reports_twice() {
                 let (one, other) = tokio::join!(once(), once());
                 vec![one, other]
