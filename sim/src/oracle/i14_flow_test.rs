@@ -195,7 +195,8 @@ fn packets_left_at_the_end_are_seen_even_if_the_slot_was_too_short_for_them_to_b
 #[test]
 fn packets_may_be_left_that_piled_up_if_they_go_out_at_twice_the_release() {
     let is_blamed = |gives| {
-        let verdict = Play { gives, probes_fail: |_, at_ms| at_ms < 26_000, ..Play::default() }.verdict();
+        let probes_fail = |_: &str, at_ms| (START_MS..26_000).contains(&at_ms);
+        let verdict = Play { gives, probes_fail, ..Play::default() }.verdict();
         verdict.violations.iter().any(|it| it.what.contains("slot 0 ended at"))
     };
     // 17 a second are released, and half of all are left for the last three seconds. Each node that gives adds 20 a second.
