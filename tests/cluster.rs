@@ -85,12 +85,12 @@ fn a_stopped_cluster_goes_on_at_other_addresses_than_its_logs_remember() {
 }
 
 #[test]
-fn an_idle_long_link_takes_less_than_8_kib_of_a_node_and_its_tls_4_more() {
-    for (more, kib) in [(&[][..], 12), (&["--insecure"], 8)] {
+fn an_idle_long_link_takes_less_than_8_kib_of_a_node_also_with_tls() {
+    for more in [&[][..], &["--insecure"]] {
         let (dir, port) = (tempfile::tempdir().expect("tempdir"), tests::free_base_port().to_string());
         let cluster = DevCluster::up_in(dir, &[&["--base-port", &port], more].concat());
         let measured = cluster.json("bench link --connections 2000 --seconds 1");
-        assert!(measured["bytes_per_connection"].as_u64().expect("a number") < kib << 10, "{measured}");
+        assert!(measured["bytes_per_connection"].as_u64().expect("a number") < 8 << 10, "{measured}");
         for shakes in measured["shakes"].as_array().expect("two loads") {
             assert!(0 < shakes["ops"].as_u64().expect("a number"), "{shakes}");
         }
