@@ -78,8 +78,6 @@ const FAULTS: &[(&str, Effects)] = &[
             ("forged-ends-refused", 2),
         ],
     ),
-    // Nobody can shake for most of a slot; then one node catches up as fast as it may, and packets are left.
-    ("run --seed 386268", &[("power-cut", 1)]),
     // With claims of the usual size a slow store left a seventh of these slots: users everywhere, and in one zone.
     ("run --seed 28 --i14 --schedule slow-store.json", &[("latency", 2)]),
     ("run --seed 63 --i14 --schedule slow-store.json", &[("latency", 2)]),

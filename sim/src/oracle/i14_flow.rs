@@ -17,8 +17,7 @@
 //! And a calm node gives out nothing before a slot or after it, whatever its own wall clock shows. Who holds what is an
 //! excuse for two leads at most, or for four round trips of slow claims.
 //!
-//! Limits: slots under 10 s, and changes of the event's rules. What piled up while nobody could shake may outlast the slot:
-//! a node holds so little that it is sure to catch up only at twice the release (`access::claim`).
+//! Limits: slots under 10 s, and changes of the event's rules.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -51,8 +50,6 @@ const LEAD_MS: (u64, u64) = (200, 2_000);
 const TIME_ERROR_MAX_MS: u64 = 1_000;
 /// One packet in this many may be left at the slot's end.
 const LEFT_ONE_IN: u64 = 50;
-/// Multiple of the release at which packets that are overdue have to go out until the slot ends.
-const CATCH_UP: u64 = 2;
 
 pub struct Evidence<'a> {
     pub files: Vec<FileEntry>,
@@ -319,10 +316,6 @@ impl Slot {
         let total = self.all.total();
         let left = total.saturating_sub(self.all.issued_by(end_ms));
         let may_be_left = total / LEFT_ONE_IN + self.allowance(end_ms);
-        let last = self.all.issued_by(end_ms) - self.all.issued_by(end_ms - WITHIN_MS);
-        if CATCH_UP * total * WITHIN_MS <= last * (self.finish_ms - self.from_ms) {
-            return;
-        }
         // Had those who lost won instead, no more would be left than may be. A claim under way explains one or two.
         if u64::from(LOST_MAX) <= lost && may_be_left < left && left <= may_be_left + lost {
             let what = format!(

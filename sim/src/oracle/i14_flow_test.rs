@@ -193,26 +193,6 @@ fn packets_left_at_the_end_are_seen_even_if_the_slot_was_too_short_for_them_to_b
 }
 
 #[test]
-fn packets_may_be_left_that_piled_up_if_they_go_out_at_twice_the_release() {
-    let is_blamed = |gives| {
-        let probes_fail = |_: &str, at_ms| (START_MS..26_000).contains(&at_ms);
-        let verdict = Play { gives, probes_fail, ..Play::default() }.verdict();
-        verdict.violations.iter().any(|it| it.what.contains("slot 0 ended at"))
-    };
-    // 17 a second are released, and half of all are left for the last three seconds. Each node that gives adds 20 a second.
-    fn gives(is_giving: bool, at_ms: u64) -> &'static [u32] {
-        match at_ms {
-            ..20_000 => &[0, 1],
-            20_000..27_000 => &[0],
-            _ if is_giving => &[0, 1, 2],
-            _ => &[],
-        }
-    }
-    assert!(is_blamed(|name, at_ms| gives(name == "a1", at_ms)));
-    assert!(!is_blamed(|name, at_ms| gives(name != "c1", at_ms)));
-}
-
-#[test]
 fn what_each_boot_epoch_may_hold_is_no_violation() {
     let but_a_few: Gives = |_, at_ms| if at_ms < START_MS + 16_900 { &[0, 1, 2] } else { &[0, 1] };
     Play { gives: but_a_few, ..Play::default() }.check_right();
