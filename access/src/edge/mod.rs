@@ -198,7 +198,7 @@ pub struct Edge {
     opens: Semaphore,
     admission: Admission,
     lists: Semaphore,
-    downloads: Arc<Semaphore>,
+    downloads: Mutex<resources::Places>,
     /// Uptime at which the node has sent what was taken of [`resources`] so far.
     sent_at: Mutex<Duration>,
 }
@@ -214,7 +214,7 @@ impl Edge {
         let opens = Semaphore::new(config.opens_max);
         let sessions = Sessions::new(&config, SESSIONS_KEPT_MAX);
         let (admission, lists) = (Admission::default(), Semaphore::new(LISTS_MAX));
-        let (downloads, sent_at) = (Arc::new(Semaphore::new(resources::DOWNLOADS_MAX)), Mutex::default());
+        let (downloads, sent_at) = (Mutex::default(), Mutex::default());
         let edge =
             Edge { config, sessions, node, opener, clock, opens, admission, lists, downloads, sent_at };
         let edge = Arc::new(edge);

@@ -5,13 +5,15 @@
 //! They need no session, since digests cannot be guessed.
 //!
 //! Invariant: a node sends no more bytes a second than the cluster's record allows, piece by piece, and holds one piece
-//! of each download.
+//! of each download. No address but a proxy's has more than its share of the downloads.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::ops::Range;
 use std::path::PathBuf;
 
 use access_client::wire::{BEGIN, SIGNATURE};
+use axum::Extension;
 use axum::body::Body;
 use axum::extract::Path;
 use axum::extract::rejection::PathRejection;
@@ -21,7 +23,6 @@ use http_range_header::{RangeUnsatisfiableError, parse_range_header};
 use ticket::digest::Digest;
 use ticket::manifest::signature_path;
 use ticket::resources::{manifest_path, object_path};
-use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::sleep;
 use world::blocking::off_the_scheduler;
 
@@ -30,6 +31,10 @@ use super::*;
 const PIECE_BYTES: u64 = 64 << 10;
 /// Downloads at once. Who does not read keeps a call under way: other calls must not run out of places.
 pub(super) const DOWNLOADS_MAX: usize = 512;
+/// Downloads at once of one address that is no proxy's.
+pub(super) const DOWNLOADS_PER_SOURCE_MAX: usize = 32;
+/// Time that a client has to take a piece. After it, a new download that finds no free place takes this one's.
+const TAKEN_WITHIN: Duration = Duration::from_secs(10);
 /// Longest time that pieces wait for their turn while new downloads are admitted.
 const LINE_MAX: Duration = Duration::from_secs(2);
 
@@ -48,6 +53,7 @@ pub(super) async fn manifest(
 pub(super) async fn object(
     State(edge): State<Arc<Edge>>,
     digest: Result<Path<Digest>, PathRejection>,
+    source: Option<Extension<Source>>,
     asked: HeaderMap,
 ) -> Result<Response, Refusal> {
     let Path(digest) = digest.map_err(|_| NOT_FOUND)?;
@@ -74,11 +80,13 @@ pub(super) async fn object(
     if LINE_MAX < edge.line() {
         return Err(OVERLOADED);
     }
-    let place = Arc::clone(&edge.downloads).try_acquire_owned().map_err(|_| OVERLOADED)?;
+    let Extension(source) = source.unwrap_or_default();
+    let is_proxy = edge.config.proxies.contains(&source);
+    let place = edge.downloads.lock().take(source, is_proxy, edge.clock.uptime()).ok_or(OVERLOADED)?;
     let length = [(header::CONTENT_LENGTH, part.end - part.start)];
     let range = format!("bytes {}-{}/{size}", part.start, part.end.saturating_sub(1));
     let is_whole = part == (0..size);
-    let download = Download { edge, path, left: part, _place: place };
+    let download = Download { edge, path, left: part, source, place };
     let body = Body::from_stream(try_unfold(download, Download::next));
     Ok(match is_whole {
         true => (head, length, body).into_response(),
@@ -117,11 +125,49 @@ fn part(asked: &HeaderMap, tag: &str, size: u64) -> Option<Range<u64>> {
     }
 }
 
+/// Places of the downloads under way.
+#[derive(Default)]
+pub(super) struct Places {
+    last: u64,
+    /// Uptime until which each download is sure of its place.
+    held_until: BTreeMap<u64, Duration>,
+    /// Downloads of each address. One that has lost its place counts until it ends: its connection holds memory.
+    of_source: BTreeMap<Source, usize>,
+}
+
+impl Places {
+    fn take(&mut self, source: Source, is_proxy: bool, uptime: Duration) -> Option<u64> {
+        if !is_proxy && self.of_source.get(&source) == Some(&DOWNLOADS_PER_SOURCE_MAX) {
+            return None;
+        }
+        if self.held_until.len() == DOWNLOADS_MAX {
+            // A timer in the download would not do: a body that is not read is not polled.
+            let (&stalled, _) = self.held_until.iter().find(|(_, until)| **until <= uptime)?;
+            self.held_until.remove(&stalled);
+        }
+        self.last += 1;
+        self.held_until.insert(self.last, uptime + TAKEN_WITHIN);
+        *self.of_source.entry(source).or_default() += 1;
+        Some(self.last)
+    }
+}
+
 struct Download {
     edge: Arc<Edge>,
     path: PathBuf,
     left: Range<u64>,
-    _place: OwnedSemaphorePermit,
+    source: Source,
+    place: u64,
+}
+
+impl Drop for Download {
+    fn drop(&mut self) {
+        let mut places = self.edge.downloads.lock();
+        places.held_until.remove(&self.place);
+        if let Some(count @ 2..) = places.of_source.remove(&self.source) {
+            places.of_source.insert(self.source, count - 1);
+        }
+    }
 }
 
 impl Download {
@@ -131,7 +177,10 @@ impl Download {
         if length == 0 {
             return Ok(None);
         }
-        sleep(self.edge.take_turn(length)).await;
+        let wait = self.edge.take_turn(length);
+        let until = self.edge.clock.uptime() + wait + TAKEN_WITHIN;
+        *self.edge.downloads.lock().held_until.get_mut(&self.place).ok_or(io::ErrorKind::TimedOut)? = until;
+        sleep(wait).await;
         let mut piece = vec![0; usize::try_from(length).expect("a piece is small")];
         off_the_scheduler(|| {
             self.edge.node.disk.load(&self.path)?.read_exact_at(&mut piece, self.left.start)

@@ -11,6 +11,7 @@ use world::disk::{Disk, RealDisk};
 
 use super::client::Direct;
 use super::*;
+use crate::edge::resources::{DOWNLOADS_MAX, DOWNLOADS_PER_SOURCE_MAX};
 
 const CARD: &[u8] = b"a picture of red envelopes";
 
@@ -154,18 +155,32 @@ async fn a_node_sends_no_more_than_it_may() {
 }
 
 #[tokio::test]
-async fn a_client_that_does_not_read_takes_a_place_from_other_downloads_only() {
-    let scene = Scene::new(|_| {}).await;
+async fn clients_that_do_not_read_hold_only_their_share_of_the_places_and_not_for_long() {
+    let [stranger, proxy, user] =
+        [1, 2, 3].map(|host| Source::from(std::net::SocketAddr::from(([10, 0, 0, host], 1))));
+    let scene = Scene::new(|config| config.proxies = [proxy].into()).await;
     publish(&scene, |_| {}).await;
-    for _ in 1..crate::edge::resources::DOWNLOADS_MAX {
-        scene.edge.downloads.try_acquire().expect("a place").forget();
-    }
     let path = format!("/v1/resources/{}", Digest::of(CARD));
-    let request = Request::builder().uri(&path).body(Body::empty()).expect("a request");
-    let unread = scene.router.clone().oneshot(request).await.expect("infallible");
-    check_refused(scene.send("GET", &path, None, b"").await, 503, "overloaded");
-    drop(unread);
-    assert_eq!(get(&scene, &path, &[]).await.0, 200);
+    // Begins downloads until one is refused, and reads none.
+    let check = async |source: Source, expected: usize| {
+        let mut unread = Vec::new();
+        for begun in 0..=expected {
+            let request = Request::get(&path).extension(source).body(Body::empty()).expect("a request");
+            let answer = scene.router.clone().oneshot(request).await.expect("infallible");
+            assert_eq!(answer.status(), if begun < expected { 200 } else { 503 }, "{begun} of {source}");
+            unread.push(answer.into_body());
+        }
+        unread
+    };
+    let mut stalled = check(stranger, DOWNLOADS_PER_SOURCE_MAX).await;
+    let mut slow = check(proxy, DOWNLOADS_MAX - DOWNLOADS_PER_SOURCE_MAX).await;
+    check(user, 0).await;
+    scene.advance(10_000);
+    check(stranger, 0).await;
+    check(user, DOWNLOADS_PER_SOURCE_MAX).await;
+    to_bytes(stalled.remove(0), CARD.len()).await.expect_err("it has lost its place");
+    assert_eq!(to_bytes(slow.remove(0), CARD.len()).await.expect("its place was not needed"), CARD);
+    check(stranger, 1).await;
 }
 
 #[tokio::test]
