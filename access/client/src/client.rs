@@ -2,8 +2,9 @@
 //!
 //! Invariants: no shake leaves before its user has rested as long as the nodes asked for; a ticket is opened for whom
 //! it was issued to, or the node refuses it, so an open may be repeated anywhere; of downloads only what the cluster's
-//! key has signed is returned.
+//! key has signed is reported as complete.
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -31,6 +32,9 @@ use crate::wire::{
 
 /// Time that a node has for one answer.
 pub(crate) const ANSWER_WITHIN: Duration = Duration::from_secs(3);
+/// Bytes of a file that one request asks for: as many as a node sends in one turn. At a busy node a second turn would
+/// not come within [`ANSWER_WITHIN`].
+const RANGE_BYTES: u64 = 64 << 10;
 /// Has another node asked, since this one's answer is of no use.
 const ELSEWHERE: CallError = CallError::Busy { retry_after: RETRY_AFTER };
 
@@ -43,6 +47,8 @@ pub struct Request<'a> {
     /// JSON; empty for a `GET`.
     pub body: Bytes,
     pub token: &'a str,
+    /// Part of a file, for the header `range`.
+    pub range: Option<Range<u64>>,
 }
 
 /// Way by which requests reach the nodes.
@@ -65,6 +71,7 @@ impl Transport for Connections {
     async fn send(&mut self, request: &Request<'_>) -> Result<Answer, HttpError> {
         let client = &mut self.0[request.node];
         client.set_bearer(Some(request.token.to_owned()));
+        client.range.clone_from(&request.range);
         let method = if request.body.is_empty() { Method::GET } else { Method::POST };
         client.send(method, request.path, request.body.clone(), ANSWER_WITHIN).await
     }
@@ -122,6 +129,9 @@ struct Call<'a> {
     body: Bytes,
     /// Time for which the call is repeated while it is not known if it was done.
     patience: Duration,
+    range: Option<Range<u64>>,
+    /// Number of nodes from the user's nearest to the one that is asked first.
+    skip: usize,
 }
 
 impl Client {
@@ -144,7 +154,7 @@ impl<T: Transport> Client<T> {
             return Err(CallError::Busy { retry_after });
         }
         let body = json(&ShakeRequest { history: session.history.clone(), resources: session.resources });
-        let call = Call { class: Class::Shake, path: "/v1/shake", body, patience: Duration::ZERO };
+        let call = Call { class: Class::Shake, body, ..Call::to("/v1/shake") };
         let shaken = self.call(session, call, read).await;
         let mut rest = session.interval;
         match &shaken {
@@ -167,7 +177,7 @@ impl<T: Transport> Client<T> {
         patience: Duration,
     ) -> Result<OpenedPacket, CallError> {
         let body = json(&OpenRequest { ticket: ticket_text(ticket) });
-        self.call(session, Call { class: Class::Open, path: "/v1/open", body, patience }, read).await
+        self.call(session, Call { class: Class::Open, body, patience, ..Call::to("/v1/open") }, read).await
     }
 
     /// Lists the packets that the user opened, from the newest or from the one behind `after`.
@@ -177,7 +187,7 @@ impl<T: Transport> Client<T> {
         after: Option<PacketId>,
     ) -> Result<PacketList, CallError> {
         let query = after.map(|packet| format!("?after={packet}")).unwrap_or_default();
-        self.call(session, Call::get(&format!("/v1/packets{query}")), read).await
+        self.call(session, Call::to(&format!("/v1/packets{query}")), read).await
     }
 
     /// Returns the manifest of the resources that the user gets, and the time until the user's turn to download them.
@@ -188,24 +198,49 @@ impl<T: Transport> Client<T> {
         session: &mut Session,
         signer: &VerifyingKey,
     ) -> Result<(ResourceManifest, Duration), CallError> {
-        let call = Call::get("/v1/resources/manifest");
+        let call = Call::to("/v1/resources/manifest");
         self.call(session, call, |answer| signed(served(answer)?, signer).ok_or(ELSEWHERE)).await
     }
 
-    /// Downloads a file of a manifest, from the first node that has it sound.
-    pub async fn download(&mut self, session: &mut Session, file: &ResourceFile) -> Result<Bytes, CallError> {
+    /// Downloads the rest of a file of a manifest into `content`, range by range from any node, and checks its digest.
+    /// After [`CallError::Busy`], `content` is an unchecked prefix: pass it again to resume.
+    pub async fn download(
+        &mut self,
+        session: &mut Session,
+        file: &ResourceFile,
+        content: &mut Vec<u8>,
+    ) -> Result<(), CallError> {
         let path = format!("/v1/resources/{}", file.digest);
-        let read = |answer: &Result<Answer, HttpError>| {
-            let content = served(answer).ok().map(|answer| answer.body.clone());
-            content.filter(|content| Digest::of(content) == file.digest).ok_or(ELSEWHERE)
-        };
-        self.call(session, Call::get(&path), read).await
+        // The digest does not tell which node sent damaged bytes, so each node in turn is asked first.
+        for skip in 0..self.nodes.len() {
+            while (content.len() as u64) < file.size_bytes {
+                let start = content.len() as u64;
+                let end = file.size_bytes.min(start + RANGE_BYTES);
+                let read = |answer: &Result<Answer, HttpError>| match served(answer) {
+                    Ok(Answer { body, .. }) if body.len() as u64 == end - start => Ok(body.clone()),
+                    // A proxy may ignore the range.
+                    Ok(Answer { body, .. }) if body.len() as u64 == file.size_bytes => {
+                        Ok(body.slice(content.len()..))
+                    }
+                    Err(busy @ CallError::Busy { .. }) => Err(busy),
+                    _ => Err(ELSEWHERE),
+                };
+                let call = Call { range: Some(start..end), skip, ..Call::to(&path) };
+                let part = self.call(session, call, read).await?;
+                content.extend_from_slice(&part);
+            }
+            if Digest::of(content) == file.digest {
+                return Ok(());
+            }
+            content.clear();
+        }
+        Err(ELSEWHERE)
     }
 
     async fn call<A>(
         &mut self,
         session: &mut Session,
-        Call { class, path, body, patience }: Call<'_>,
+        Call { class, path, body, patience, range, skip }: Call<'_>,
         read: impl Fn(&Result<Answer, HttpError>) -> Result<A, CallError>,
     ) -> Result<A, CallError> {
         let until = self.clock.uptime().saturating_add(patience);
@@ -213,11 +248,12 @@ impl<T: Transport> Client<T> {
         let again = session.unanswered.take_if(|_| class == Class::Shake);
         for round in 0.. {
             let priority = class.priority(session.user, self.clock.now());
-            let mut nodes = order(&self.nodes, session.near, priority, self.clock.uptime());
+            let mut nodes =
+                order(&self.nodes, session.near.wrapping_add(skip), priority, self.clock.uptime());
             nodes.sort_by_key(|node| Some(*node) != again);
             for node in nodes {
                 let (user, body) = (session.user, body.clone());
-                let request = Request { user, node, path, body, token: &session.token };
+                let request = Request { user, node, path, body, token: &session.token, range: range.clone() };
                 let answer = self.transport.send(&request).await;
                 let uptime = self.clock.uptime();
                 self.nodes[node].hear(&answer, uptime);
@@ -246,8 +282,8 @@ impl<T: Transport> Client<T> {
 }
 
 impl Call<'_> {
-    fn get(path: &str) -> Call<'_> {
-        Call { class: Class::Other, path, body: Bytes::new(), patience: Duration::ZERO }
+    fn to(path: &str) -> Call<'_> {
+        Call { class: Class::Other, path, body: Bytes::new(), patience: Duration::ZERO, range: None, skip: 0 }
     }
 }
 
@@ -272,7 +308,7 @@ mod tests {
 
     use super::*;
 
-    /// Nodes that always answer alike, each after a second.
+    /// Nodes that answer by a script, each after a second.
     struct Scripted {
         answers: [&'static str; 3],
         clock: Arc<ManualClock>,
@@ -285,10 +321,19 @@ mod tests {
             self.asked.push(request.node);
             self.clock.advance(Duration::from_secs(1));
             let (address, reason) = (String::new(), String::new());
-            let (status, body) = match self.answers[request.node] {
+            let script = self.answers[request.node];
+            if let (Some(range), "well" | "once" | "damaged") = (request.range.clone(), script) {
+                self.answers[request.node] = if script == "once" { "lost" } else { script };
+                let body = range.map(|at| if script == "damaged" { 0 } else { (at % 251) as u8 }).collect();
+                return Ok(Answer { status: StatusCode::PARTIAL_CONTENT, headers: HeaderMap::new(), body });
+            }
+            let (status, body) = match script {
                 "away" => return Err(HttpError::Unreachable { address, reason }),
                 "lost" => return Err(HttpError::NoAnswer { address, reason }),
                 "busy" => (503, r#"{"error":{"code":"overloaded","message":"","retryable":true}}"#),
+                "full" => {
+                    (503, r#"{"error":{"code":"","message":"","retryable":true,"retry_after_ms":7000}}"#)
+                }
                 "never" => (410, r#"{"error":{"code":"expired","message":"","retryable":false}}"#),
                 _ if request.path == "/v1/shake" => (200, r#"{"outcome":"nothing"}"#),
                 _ => (200, r#"{"status":"opened","packet_id":"0a1b2c3d-12-00000000002a","amount_fen":123}"#),
@@ -298,11 +343,15 @@ mod tests {
         }
     }
 
-    /// Shakes as a user near the first node, or opens a packet; returns the outcome and the nodes that were asked.
-    async fn call(answers: [&'static str; 3], open_for_s: Option<u64>) -> (String, Vec<usize>) {
+    fn scripted(answers: [&'static str; 3]) -> (Client<Scripted>, Session) {
         let clock = Arc::new(ManualClock::default());
         let scripted = Scripted { answers, clock: Arc::clone(&clock), asked: Vec::new() };
-        let (mut client, mut session) = (Client::over(scripted, 3, clock), Session::new(String::new()));
+        (Client::over(scripted, 3, clock), Session::new(String::new()))
+    }
+
+    /// Shakes as a user near the first node, or opens a packet; returns the outcome and the nodes that were asked.
+    async fn call(answers: [&'static str; 3], open_for_s: Option<u64>) -> (String, Vec<usize>) {
+        let (mut client, mut session) = scripted(answers);
         let outcome = match open_for_s.map(Duration::from_secs) {
             None => client.shake(&mut session).await.map(|shaken| shaken.outcome().to_owned()),
             Some(patience) => {
@@ -319,11 +368,27 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn a_download_keeps_its_prefix_across_nodes_and_attempts_unless_it_is_damaged() {
+        let size_bytes = 2 * RANGE_BYTES + 7;
+        let video: Vec<u8> = (0..size_bytes).map(|at| (at % 251) as u8).collect();
+        let file = ResourceFile { name: String::new(), size_bytes, digest: Digest::of(&video) };
+        let mut content = Vec::new();
+        let busy = Err(CallError::Busy { retry_after: Duration::from_secs(7) });
+        for (answers, expected, asked) in [
+            (["once", "once", "full"], busy, &[0, 0, 1, 1, 2, 0][..]),
+            (["never", "well", "well"], Ok(()), &[0, 1]),
+            (["damaged", "well", "well"], Ok(()), &[0, 0, 0, 1, 1, 1]),
+        ] {
+            let (mut client, mut session) = scripted(answers);
+            assert_eq!(client.download(&mut session, &file, &mut content).await, expected);
+            assert_eq!(client.transport.asked, asked, "{answers:?}");
+            assert!(expected.is_err() || std::mem::take(&mut content) == video, "{answers:?}");
+        }
+    }
+
+    #[tokio::test]
     async fn after_a_lost_answer_the_same_node_is_asked_once_more_and_then_another() {
-        let clock = Arc::new(ManualClock::default());
-        let answers = ["lost", "well", "well"];
-        let scripted = Scripted { answers, clock: Arc::clone(&clock), asked: Vec::new() };
-        let (mut client, mut session) = (Client::over(scripted, 3, clock), Session::new(String::new()));
+        let (mut client, mut session) = scripted(["lost", "well", "well"]);
         for expected in [Err(CallError::Unknown), Err(CallError::Unknown), Ok(Shaken::Nothing)] {
             assert_eq!(client.shake(&mut session).await, expected);
         }

@@ -1,6 +1,7 @@
 //! Downloads: who gets which version and when, files in parts, the node's cap, and pages that need files.
 
-use access_client::{CallError, Client, Session};
+use access_client::{CallError, Client, Connections, Session, Transport};
+use futures_util::{StreamExt, stream};
 use kvsvr::api::Kv;
 use ticket::control::{FORMAT, RESOURCES_KEY};
 use ticket::digest::Digest;
@@ -8,6 +9,7 @@ use ticket::manifest::{Signed, encode, publish_signed};
 use ticket::resources::{ResourceFile, ResourceManifest, ResourceRecord, manifest_path, object_path};
 use ticket::sign::Signature;
 use world::disk::{Disk, RealDisk};
+use world::net::{Connection, Limits, Net, Port, TcpNet, serve};
 
 use super::client::Direct;
 use super::*;
@@ -94,13 +96,31 @@ async fn a_client_takes_only_what_is_signed_and_sound() {
         client.resources(&mut session, &publisher().verifying_key()).await.expect("a manifest");
     assert!(Duration::ZERO < begins_in, "the rollout has not begun");
     let file = &manifest.files[0];
-    assert_eq!(client.download(&mut session, file).await.as_deref(), Ok(CARD));
+    let mut content = CARD[..5].to_vec();
+    client.download(&mut session, file, &mut content).await.expect("also if the range is ignored");
+    assert_eq!(content, CARD);
 
     let busy = CallError::Busy { retry_after: Duration::from_secs(1) };
     RealDisk.publish(&object_path(scene.deployment.dir("a1"), &file.digest), b"rot").expect("published");
-    assert_eq!(client.download(&mut session, file).await, Err(busy.clone()));
+    assert_eq!(client.download(&mut session, file, &mut Vec::new()).await, Err(busy.clone()));
     let stranger = SigningKey::from_bytes([5; 32]).verifying_key();
     assert_eq!(client.resources(&mut session, &stranger).await, Err(busy));
+}
+
+#[tokio::test]
+async fn the_range_of_a_clients_request_reaches_the_node() {
+    let scene = Scene::new(|_| {}).await;
+    publish(&scene, |_| {}).await;
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port");
+    let edges = [listener.local_addr().expect("its address").to_string()];
+    let accepted = async move { listener.accept().await.map(|(stream, _)| Connection::new(stream, None)) };
+    let incoming = Box::pin(stream::once(accepted).chain(stream::pending()));
+    let port = Port::from(Limits::for_people("edge"));
+    tokio::spawn(serve(incoming, scene.router.clone(), port, std::future::pending()));
+    let (user, path, body) = (UserId(USER), &format!("/v1/resources/{}", Digest::of(CARD)), Bytes::new());
+    let request = access_client::Request { user, node: 0, path, body, token: "t", range: Some(2..9) };
+    let answer = Connections::new(&(Arc::new(TcpNet) as Arc<dyn Net>), &edges).send(&request).await;
+    assert_eq!(answer.expect("an answer").body, CARD[2..9]);
 }
 
 #[tokio::test]

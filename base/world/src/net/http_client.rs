@@ -4,6 +4,7 @@
 //! only the caller knows if it may be repeated.
 
 use std::error::Error;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -43,6 +44,8 @@ pub struct HttpClient {
     /// Name of the other end in messages.
     name: String,
     bearer: Option<String>,
+    /// Bytes of the content that requests ask for; `None` for all.
+    pub range: Option<Range<u64>>,
     sender: Option<SendRequest<Full<Bytes>>>,
 }
 
@@ -56,7 +59,8 @@ impl Clone for HttpClient {
 
 impl HttpClient {
     pub fn new(net: Arc<dyn Net>, address: &str) -> HttpClient {
-        HttpClient { net, address: address.to_owned(), name: address.to_owned(), bearer: None, sender: None }
+        let (address, name) = (address.to_owned(), address.to_owned());
+        HttpClient { net, address, name, bearer: None, range: None, sender: None }
     }
 
     /// Names the other end in messages.
@@ -133,6 +137,9 @@ impl HttpClient {
         let mut request = Request::builder().method(method).uri(path).header("host", &self.address);
         if let Some(token) = &self.bearer {
             request = request.header("authorization", format!("Bearer {token}"));
+        }
+        if let Some(Range { start, end }) = self.range {
+            request = request.header("range", format!("bytes={start}-{}", end.saturating_sub(1)));
         }
         if !body.is_empty() {
             request = request.header("content-type", "application/json");

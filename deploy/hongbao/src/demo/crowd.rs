@@ -351,7 +351,8 @@ impl Worker {
         }
         let mut files = BTreeMap::new();
         for file in &manifest.files {
-            let content = self.client.download(session, file).await?;
+            let mut content = Vec::new();
+            self.client.download(session, file, &mut content).await?;
             files.insert(file.name.clone(), Digest::of(&content));
         }
         session.resources = manifest.version;
