@@ -35,6 +35,9 @@ pub(crate) const ANSWER_WITHIN: Duration = Duration::from_secs(3);
 /// Bytes of a file that one request asks for: as many as a node sends in one turn. At a busy node a second turn would
 /// not come within [`ANSWER_WITHIN`].
 const RANGE_BYTES: u64 = 64 << 10;
+/// Longest time for which a user waits for a busy node that may hold a lost ticket. A node's level can exclude the same
+/// users for an hour.
+const LOST_TICKET_WAIT_MAX: Duration = Duration::from_secs(30);
 /// Has another node asked, since this one's answer is of no use.
 const ELSEWHERE: CallError = CallError::Busy { retry_after: RETRY_AFTER };
 
@@ -92,8 +95,9 @@ pub struct Session {
     interval: Duration,
     /// Uptime before which the user does not shake.
     rests_until: Duration,
-    /// Node whose answer to the last shake was lost. It alone can give that ticket again, so the next shake goes there.
-    unanswered: Option<usize>,
+    /// Node whose answer to the last shake was lost. It alone can give that ticket again, so the next shake goes there;
+    /// and the uptime until which no other node is asked while that one is busy.
+    unanswered: Option<(usize, Duration)>,
 }
 
 impl Session {
@@ -156,6 +160,10 @@ impl<T: Transport> Client<T> {
         let body = json(&ShakeRequest { history: session.history.clone(), resources: session.resources });
         let call = Call { class: Class::Shake, body, ..Call::to("/v1/shake") };
         let shaken = self.call(session, call, read).await;
+        // A node throttles before it looks for a lost ticket.
+        if shaken.as_ref().is_ok_and(|shaken| !matches!(shaken, Shaken::Throttled { .. })) {
+            session.unanswered = None;
+        }
         let mut rest = session.interval;
         match &shaken {
             Ok(Shaken::Packet { history, .. }) => session.history = Some(history.clone()),
@@ -245,11 +253,17 @@ impl<T: Transport> Client<T> {
     ) -> Result<A, CallError> {
         let until = self.clock.uptime().saturating_add(patience);
         let (mut may_be_done, mut retry_after) = (false, RETRY_AFTER);
-        let again = session.unanswered.take_if(|_| class == Class::Shake);
+        let unanswered = session.unanswered.take_if(|_| class == Class::Shake);
+        let again = unanswered.map(|(node, _)| node);
+        let awaited = unanswered.and_then(|(node, until)| (self.clock.uptime() < until).then_some(node));
         for round in 0.. {
             let priority = class.priority(session.user, self.clock.now());
             let mut nodes =
                 order(&self.nodes, session.near.wrapping_add(skip), priority, self.clock.uptime());
+            if awaited.is_some_and(|node| !nodes.contains(&node)) {
+                session.unanswered = unanswered;
+                break;
+            }
             nodes.sort_by_key(|node| Some(*node) != again);
             for node in nodes {
                 let (user, body) = (session.user, body.clone());
@@ -259,14 +273,18 @@ impl<T: Transport> Client<T> {
                 self.nodes[node].hear(&answer, uptime);
                 session.hear(&answer);
                 match read(&answer) {
-                    Err(CallError::Busy { retry_after: asked }) => retry_after = retry_after.max(asked),
                     Err(CallError::Unknown) => {
                         may_be_done = true;
                         // Once only: a node that stands still must not keep the user from the others.
                         if class == Class::Shake && again != Some(node) {
-                            session.unanswered = Some(node);
+                            session.unanswered = Some((node, uptime + LOST_TICKET_WAIT_MAX));
                         }
                     }
+                    outcome if awaited == Some(node) && answer.is_ok() => {
+                        session.unanswered = unanswered;
+                        return outcome;
+                    }
+                    Err(CallError::Busy { retry_after: asked }) => retry_after = retry_after.max(asked),
                     settled => return settled,
                 }
                 if may_be_done && until <= uptime {
@@ -334,6 +352,7 @@ mod tests {
                 "full" => {
                     (503, r#"{"error":{"code":"","message":"","retryable":true,"retry_after_ms":7000}}"#)
                 }
+                "throttled" => (200, r#"{"outcome":"throttled","retry_after_ms":0}"#),
                 "never" => (410, r#"{"error":{"code":"expired","message":"","retryable":false}}"#),
                 _ if request.path == "/v1/shake" => (200, r#"{"outcome":"nothing"}"#),
                 _ => (200, r#"{"status":"opened","packet_id":"0a1b2c3d-12-00000000002a","amount_fen":123}"#),
@@ -393,6 +412,30 @@ mod tests {
             assert_eq!(client.shake(&mut session).await, expected);
         }
         assert_eq!(client.transport.asked, [0, 0, 1]);
+    }
+
+    #[tokio::test]
+    async fn a_lost_ticket_is_awaited_at_a_busy_node_for_a_while_and_not_at_a_dead_one() {
+        for (then, level, asked) in [
+            (&["busy", "throttled", "busy", "well", "busy"][..], 0_u16, &[0, 0, 0, 0, 0, 1][..]),
+            (&["well", "well"], 256, &[0]),
+            (&["away", "well"], 0, &[0, 1, 1]),
+            (&["full"; 5], 0, &[0, 0, 0, 0, 0, 1]),
+        ] {
+            let (mut client, mut session) = scripted(["lost", "well", "well"]);
+            assert_eq!(client.shake(&mut session).await, Err(CallError::Unknown));
+            // The node tells another user its level.
+            let headers = HeaderMap::from_iter([(crate::wire::LEVEL, level.into())]);
+            let told = Answer { status: StatusCode::OK, headers, body: Bytes::new() };
+            client.nodes[0].hear(&Ok(told), client.clock.uptime());
+            for script in then {
+                client.transport.answers[0] = script;
+                if let Err(CallError::Busy { retry_after }) = client.shake(&mut session).await {
+                    client.transport.clock.advance(retry_after);
+                }
+            }
+            assert_eq!(client.transport.asked[1..], *asked, "{then:?}");
+        }
     }
 
     #[tokio::test]
