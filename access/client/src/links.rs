@@ -1,4 +1,5 @@
-//! Long links as the way of a client's requests: one for each user at each node, opened when needed.
+//! Long links as the way of a client's requests: one for each user at each node, opened when needed. They
+//! send no heartbeats: a link that was idle for the time of one, dead or alive, is closed during a later call.
 //!
 //! Invariant: an answer says what the node would have said over HTTP.
 //!
@@ -6,7 +7,9 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::pin::pin;
 use std::sync::Arc;
+use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -16,7 +19,7 @@ use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, StatusCode};
 use serde_json::json;
 use ticket::id::UserId;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 use world::UnixMs;
 use world::net::{Answer, HttpError, Net};
 
@@ -29,23 +32,28 @@ use crate::wire::{ErrorDetail, INTERVAL, LEVEL, OpenRequest, SESSION_TOKEN, Shak
 
 /// Degrade level from which on nodes ask users to rest between two shakes.
 const RESTS_FROM: u32 = 2;
+/// Least time between two searches for idle links.
+const SWEEP_EVERY: Duration = Duration::from_secs(1);
 
 pub struct Links {
     net: Arc<dyn Net>,
     addresses: Vec<String>,
     open: BTreeMap<(UserId, usize), OpenLink>,
+    swept_at: Option<Instant>,
 }
 
 struct OpenLink {
     link: Link,
     /// The event, as the node last described it.
     state: State,
+    heartbeat: Duration,
+    used_at: Instant,
 }
 
 impl Links {
     /// Makes a way to nodes that take links at these addresses (`host:port`).
     pub fn new(net: &Arc<dyn Net>, addresses: &[String]) -> Links {
-        Links { net: Arc::clone(net), addresses: addresses.to_vec(), open: BTreeMap::new() }
+        Links { net: Arc::clone(net), addresses: addresses.to_vec(), open: BTreeMap::new(), swept_at: None }
     }
 }
 
@@ -59,14 +67,14 @@ impl Transport for Links {
         let call = call.ok_or_else(|| unreachable(format!("{} is not for links", request.path)))?;
         let mut headers = HeaderMap::new();
         // It is put back with its reply: whoever stops waiting leaves no link on which another one is due.
-        let mut known = self.open.remove(&place);
-        if let Some(open) = &mut known
-            && !open.catch_up().await
-        {
-            known = None;
+        let known = self.open.remove(&place).and_then(OpenLink::catch_up);
+        let now = Instant::now();
+        if self.swept_at.is_none_or(|at| SWEEP_EVERY <= now - at) {
+            self.open.retain(|_, open| now - open.used_at < open.heartbeat);
+            self.swept_at = Some(now);
         }
         let mut open = match known {
-            Some(open) => open,
+            Some(open) => OpenLink { used_at: now, ..open },
             None => {
                 let greeted = timeout(ANSWER_WITHIN, greet(&*self.net, address, request.token)).await;
                 let greeted = greeted.map_err(|_| unreachable("no welcome in time".to_owned()))?;
@@ -83,7 +91,8 @@ impl Transport for Links {
                 {
                     headers.insert(SESSION_TOKEN, token);
                 }
-                OpenLink { link, state: welcome.state.unwrap_or_default() }
+                let heartbeat = Duration::from_millis(welcome.heartbeat_ms);
+                OpenLink { link, state: welcome.state.unwrap_or_default(), heartbeat, used_at: now }
             }
         };
         let reply = timeout(ANSWER_WITHIN, open.ask(call)).await;
@@ -100,14 +109,13 @@ async fn greet(net: &dyn Net, address: &str, token: &str) -> io::Result<(Link, R
 }
 
 impl OpenLink {
-    /// Hears what the node has said by itself. Returns false if it has ended the link.
-    async fn catch_up(&mut self) -> bool {
+    /// Hears what the node has said by itself. Returns `None` if it has ended the link.
+    fn catch_up(mut self) -> Option<OpenLink> {
         loop {
-            match timeout(Duration::ZERO, self.link.receive()).await {
-                Ok(Ok(news)) => self.hear(&news),
-                Ok(Err(_)) => return false,
-                Err(_) => return true,
-            }
+            // A timeout of zero would wait for the timer's next tick.
+            let polled = pin!(self.link.receive()).poll(&mut Context::from_waker(Waker::noop()));
+            let Poll::Ready(news) = polled else { return Some(self) };
+            self.hear(&news.ok()?);
         }
     }
 
@@ -198,4 +206,32 @@ fn answer(Reply { level, body, .. }: Reply, state: State, mut headers: HeaderMap
         headers.insert(INTERVAL, state.user_interval_ms.into());
     }
     Some(Answer { status, headers, body: body.to_string().into() })
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncReadExt, AsyncWriteExt, duplex};
+    use world::net::{Connection, TcpNet};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_call_leaves_at_once_and_closes_idle_links() {
+        let mut links = Links::new(&(Arc::new(TcpNet) as Arc<dyn Net>), &[String::new()]);
+        let (mut nodes, mut bytes) = (Vec::new(), [0; 64]);
+        for (user, heartbeat) in [(0, Duration::MAX), (1, Duration::ZERO), (2, Duration::MAX)] {
+            let (app, mut node) = duplex(bytes.len());
+            node.write_all(&[0]).await.expect("an empty reply");
+            let (link, _) = Link::greet(Connection::new(app, None), "").await.expect("greeted");
+            assert_ne!(node.read(&mut bytes).await.expect("the hello"), 0);
+            let open = OpenLink { link, state: State::default(), heartbeat, used_at: Instant::now() };
+            links.open.insert((UserId(user), 0), open);
+            nodes.push(node);
+        }
+        let (user, body) = (UserId(0), Bytes::new());
+        let request = Request { user, node: 0, path: "/v1/packets", body, token: "", range: None };
+        assert!(links.send(&request).as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
+        assert_ne!(nodes[0].read(&mut bytes).await.expect("the call"), 0, "the first poll sends it");
+        assert!(links.open.keys().eq([&(UserId(2), 0)]));
+    }
 }
