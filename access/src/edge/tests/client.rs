@@ -57,3 +57,25 @@ async fn a_client_rests_wins_shows_its_history_opens_and_lists() {
     let [first, second, ..] = &client.transport.1[..] else { panic!("few requests") };
     assert!(first != second && second.ends_with(first.as_str()), "the countersigned token is used");
 }
+
+#[tokio::test]
+async fn a_client_leaves_the_interval_of_a_degraded_node_between_two_shakes() {
+    let scene = Scene::new(|_| {}).await.in_slot();
+    scene.ticket().await;
+    scene.rules(&[("degrade", "L2")]).await;
+    eventually("the edge tells the interval", || {
+        let mut headers = HeaderMap::new();
+        scene.edge.tell_state(&mut headers);
+        headers.contains_key(wire::INTERVAL)
+    })
+    .await;
+    let clock = Arc::clone(&scene.deployment.clock);
+    let mut client = Client::over(Direct(scene.router.clone(), Vec::new()), 1, clock);
+    let mut user = Session::new(scene.token(USER).replace("Bearer ", ""));
+    let rests = Err(CallError::Busy { retry_after: Duration::from_millis(1) });
+    for (after_ms, expected, sent) in [(2_000, Ok("packet"), 1), (1_999, rests, 1)] {
+        scene.advance(after_ms);
+        let outcome = client.shake(&mut user).await.map(|shaken| shaken.outcome());
+        assert_eq!((outcome, client.transport.1.len()), (expected, sent));
+    }
+}
