@@ -118,14 +118,17 @@ pub struct ResourceRecord {
     /// Most that one node sends, all downloads together.
     pub node_bytes_per_s: u64,
     pub versions: BTreeMap<u32, Rollout>,
-    /// First version with files of each page that has some in the newest one.
+    /// First version with files of each page that has some in any of `versions`.
     pub pages: BTreeMap<String, u32>,
+    /// Version since which a page of `pages` has no files, if the newest one lacks it.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub dropped: BTreeMap<String, u32>,
 }
 
 impl Default for ResourceRecord {
     fn default() -> ResourceRecord {
-        let (versions, pages) = (BTreeMap::new(), BTreeMap::new());
-        ResourceRecord { format: FORMAT, node_bytes_per_s: 25_000_000, versions, pages }
+        let (versions, pages, dropped) = Default::default();
+        ResourceRecord { format: FORMAT, node_bytes_per_s: 25_000_000, versions, pages, dropped }
     }
 }
 
@@ -152,9 +155,17 @@ impl ResourceRecord {
         }
         let (since_ms, spread_ms) = (UnixMs(0), 3_600_000);
         self.versions.insert(version, Rollout { manifest: digest, percent: 0, since_ms, spread_ms });
-        let pages = manifest.files.iter().flat_map(|file| pages_of(&file.name));
-        let first = |page: &str| self.pages.get(page).copied().unwrap_or(version);
-        self.pages = pages.map(|page| (page.to_owned(), first(page))).collect();
+        for page in self.pages.keys() {
+            self.dropped.entry(page.clone()).or_insert(version);
+        }
+        for page in manifest.files.iter().flat_map(|file| pages_of(&file.name)) {
+            self.pages.entry(page.to_owned()).or_insert(version);
+            self.dropped.remove(page);
+        }
+        // Users may get any listed version, so a page needs files until the last one that has some is gone.
+        let oldest = self.versions.keys().next().unwrap_or(&version);
+        self.pages.retain(|page, _| self.dropped.get(page).is_none_or(|since| oldest < since));
+        self.dropped.retain(|_, since| *oldest < *since);
         Ok(())
     }
 
@@ -209,7 +220,9 @@ mod tests {
             r#"{{"format":1,"node_bytes_per_s":25000000,"versions":{{"7":{rollout}}},"pages":{{"card":7}}}}"#
         );
         assert_eq!(String::from_utf8(crate::control::encode(&record)).expect("text"), text);
-        assert_eq!(crate::control::decode("hongbao/resources", text.as_bytes()), Ok(record));
+        assert_eq!(crate::control::decode("hongbao/resources", text.as_bytes()), Ok(record.clone()));
+        publish(&mut record, &self::manifest(8, &["new.png"])).expect("added");
+        assert!(crate::control::encode(&record).ends_with(br#""new":8},"dropped":{"card":8}}"#));
     }
 
     #[test]
@@ -251,7 +264,17 @@ mod tests {
         record.versions.get_mut(&9).expect("there").percent = 100;
         publish(&mut record, &manifest(11, &["card.png"])).expect("added");
         assert!(record.versions.keys().eq(&[8, 9, 10, 11]));
-        assert_eq!(record.pages, BTreeMap::from([("card".to_owned(), 7)]));
+    }
+
+    #[test]
+    fn a_page_needs_files_as_long_as_a_listed_version_has_some() {
+        let mut record = ResourceRecord::default();
+        for version in 1..=7 {
+            let name = if [1, 3].contains(&version) { "card.png" } else { "other.png" };
+            publish(&mut record, &manifest(version, &[name])).expect("added");
+            assert_eq!(record.pages.get("card"), (version < 7).then_some(&1), "at version {version}");
+        }
+        assert_eq!(record.dropped, BTreeMap::new());
     }
 
     #[test]
