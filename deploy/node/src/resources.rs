@@ -62,8 +62,9 @@ impl ResourceStore {
     }
 
     /// Takes a version that comes after those of `record`, and returns the files of it that are missing here.
-    pub fn take(&self, pushed: &SignedManifest, mut record: ResourceRecord) -> Result<BTreeSet<Digest>> {
-        let manifest = self.check(pushed, &mut record)?;
+    pub fn take(&self, pushed: &SignedManifest, record: ResourceRecord) -> Result<BTreeSet<Digest>> {
+        // On a copy: if publishing fails, the version that this one would displace stays listed and needs its files.
+        let manifest = self.check(pushed, &mut record.clone())?;
         let path = manifest_path(&self.data_dir, manifest.version);
         let write = || {
             self.disk.create_dir_all(&self.data_dir.join(OBJECTS))?;
@@ -251,9 +252,10 @@ mod tests {
         for version in 3..=5 {
             push(&store, &mut record, version, &["a"]);
         }
+        push(&store, &mut record.clone(), 6, &["a"]);
         let objects = RealDisk.list(&dir.path().join(OBJECTS)).expect("listed");
         assert_eq!(objects.len(), 2, "b went with version 1: {objects:?}");
-        assert_eq!(store.held(&record, false), BTreeSet::from([2, 3, 4, 5]));
+        assert_eq!(store.held(&record, false), BTreeSet::from([2, 3, 4, 5]), "6 never entered the record");
         for (version, name) in [(6, "d"), (7, "a")] {
             push(&store, &mut record.clone(), version, &[name]);
         }
