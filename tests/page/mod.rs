@@ -55,7 +55,7 @@ fn a_person_shakes_and_opens_and_is_credited_although_the_zone_fails_meanwhile()
 
     win(&mut browser, |browser| browser.tap("shake"));
     photograph(&mut browser, "won.webp");
-    browser.until("card.naturalWidth === 1 && !card.hidden");
+    browser.until("card.firstChild?.naturalWidth === 1 && !card.hidden");
     let kept = "(({ ticket, token }) => [ticket, token.length > 140])(JSON.parse(localStorage.hongbao))";
     let won = browser.run(kept);
     assert_eq!(won[1], true, "the session is the one that the node has checked");

@@ -9,23 +9,24 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, get};
 
 /// Path, type and content of each file.
-pub(super) const FILES: [(&str, &str, &str); 3] = [
+pub(super) const FILES: [(&str, &str, &str); 4] = [
     ("/", "text/html; charset=utf-8", include_str!("page/index.html")),
     ("/page.css", "text/css; charset=utf-8", include_str!("page/page.css")),
     ("/page.js", "text/javascript; charset=utf-8", include_str!("page/page.js")),
+    ("/worker.js", "text/javascript; charset=utf-8", include_str!("page/worker.js")),
 ];
 
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src data: blob:; connect-src 'self'; \
-                      base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
+                      media-src blob:; base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
 
-pub(super) fn routes<S: Clone + Send + Sync + 'static>() -> [(&'static str, MethodRouter<S>); 3] {
+pub(super) fn routes<S: Clone + Send + Sync + 'static>() -> [(&'static str, MethodRouter<S>); 4] {
     FILES.map(|(path, kind, text)| {
         let tag = format!("\"{}\"", &blake3::hash(text.as_bytes()).to_hex()[..16]);
         (path, get(move |headers: HeaderMap| ready(serve(&headers, kind, text, &tag))))
     })
 }
 
-/// Returns a file, unless the browser has this very version. It asks each time, so that the three always fit.
+/// Returns a file, unless the browser has this very version. It asks each time, so that the files always fit.
 fn serve(headers: &HeaderMap, kind: &'static str, text: &'static str, tag: &str) -> Response {
     let known = headers.get(header::IF_NONE_MATCH).and_then(|tags| tags.to_str().ok());
     let is_known = known.is_some_and(|tags| tags.contains(tag));

@@ -126,7 +126,7 @@ const ROWS: &[(PortKind, Right, &str, &[&str])] = &[
     (Edge, Session, "POST", &["/v1/shake", "/v1/open"]),
     (Edge, Session, "GET", &["/v1/packets", "/v1/resources/manifest"]),
     // Only who has the manifest knows a file's digest.
-    (Edge, Anybody, "GET", &["/v1/resources/*", "/healthz", "/", "/page.css", "/page.js"]),
+    (Edge, Anybody, "GET", &["/v1/resources/*", "/healthz", "/", "/page.css", "/page.js", "/worker.js"]),
     (Edge, Anybody, "OPTIONS", &["/v1/shake", "/v1/open", "/v1/packets", "/v1/resources/*", "/healthz"]),
 
     (Link, Anybody, "Request", &["hello"]),

@@ -1,6 +1,7 @@
 // The page on which people shake. It calls the edge that it came from: docs/operating/api.md.
 //
-// `kept` outlives a reload: the session, the history of the last packet, and a ticket until it is opened.
+// `kept` outlives a reload: the session, the history of the last packet, a ticket until it is opened, and the list
+// of the files that were downloaded.
 
 const ENGLISH = {
   title: 'Red packets',
@@ -150,35 +151,91 @@ function sponsor(page) {
   return page.replace(/-/g, ' ').replace(/\b\p{L}/gu, (letter) => letter.toUpperCase());
 }
 
-/** Version of the resources that this browser has, and the addresses of its pictures by page. */
-let resources = 0;
-const pictures = new Map();
+const TYPES = {
+  avif: 'image/avif', gif: 'image/gif', jpeg: 'image/jpeg', jpg: 'image/jpeg', png: 'image/png', svg: 'image/svg+xml',
+  webp: 'image/webp', mp4: 'video/mp4', webm: 'video/webm',
+};
 
-/** Downloads the pictures of the pages when it is this user's turn. The browser keeps them: files never change. */
-async function download() {
-  const headers = { authorization: `Bearer ${kept.token}` };
-  const answer = await fetch('v1/resources/manifest', { headers });
-  keepToken(answer);
-  if (!answer.ok) return;
-  const { version, wifi_only: wifiOnly, files } = await answer.json();
-  if (wifiOnly && navigator.connection?.type === 'cellular') return;
-  await sleep(answer.headers.get('hongbao-begin-in-ms'));
-  for (const { name, digest } of files) {
-    const [, page, type] = /^([^/.]+)\.(avif|gif|jpe?g|png|webp)$/.exec(name) ?? [];
-    if (!page) continue;
-    const file = await fetch(`v1/resources/${digest}`);
-    if (!file.ok) return;
-    pictures.set(page, URL.createObjectURL(new Blob([await file.blob()], { type: `image/${type}` })));
-  }
-  resources = version;
-  illustrate('card', kept.page);
+/** Version of the resources of which this browser can show every page, and the pictures and videos that it has. */
+let resources = 0;
+let media = [];
+
+const filesOf = (page, files) => files.filter(({ name }) => name.startsWith(`${page}.`) || name.startsWith(`${page}/`));
+
+/** Picks the files of a manifest that this page can show. The version is 0 if that leaves a page without any. */
+function pick({ version, files: all }) {
+  const pageOf = ({ name }) => name.replace(/\/.*|\.[^./]*$/, '');
+  // H5 is not shown (ADR 0048), and the pictures in its folder are only parts of it.
+  const h5 = all.filter(({ name }) => /\/.*\.html?$/i.test(name)).map((file) => `${pageOf(file)}/`);
+  const files = all
+    .filter(({ name }) => !h5.some((folder) => name.startsWith(folder)))
+    .map((file) => ({ ...file, type: String(TYPES[file.name.split('.').at(-1).toLowerCase()]) }))
+    .filter(({ type }) => type.startsWith('image') || document.createElement('video').canPlayType(type));
+  return { version: all.every((file) => filesOf(pageOf(file), files).length) ? version : 0, files };
 }
 
-/** Shows the picture of a page, if it has one. */
-function illustrate(id, page) {
-  const picture = pictures.get(page);
-  element(id).hidden = !picture;
-  if (picture) element(id).src = picture;
+/** Loads picked files, from the browser's storage if they are there, and forgets all others. Throws a refusal. */
+async function load(picked, options) {
+  // An insecure origin has only the HTTP cache, which the browser empties sooner.
+  const cache = await globalThis.caches?.open('resources').catch(() => {});
+  const loaded = [];
+  for (const { name, digest, type } of picked.files) {
+    const path = `v1/resources/${digest}`;
+    const cached = await cache?.match(path);
+    const answer = cached ?? (await fetch(path, options));
+    if (!answer.ok) throw answer;
+    const blob = new Blob([await answer.blob()], { type });
+    if (!cached) await cache?.put(path, new Response(blob)).catch(() => {});
+    // An SVG may hold scripts, and the address of a blob would give them the origin that has the session.
+    const url = type === TYPES.svg ? `data:${type},${encodeURIComponent(await blob.text())}` : undefined;
+    loaded.push({ name, blob, url, isVideo: type.startsWith('video') });
+  }
+  [resources, media] = [picked.version, loaded];
+  keep({ picked });
+  if (won.open) illustrate('card', kept);
+  for (const { url } of (await cache?.keys()) ?? []) {
+    if (!picked.files.some(({ digest }) => url.endsWith(digest))) cache.delete(url);
+  }
+}
+
+/** Downloads the version that is meant for this user when it is the user's turn. Throws a refusal. */
+async function download() {
+  const answer = await fetch('v1/resources/manifest', { headers: { authorization: `Bearer ${kept.token}` } });
+  keepToken(answer);
+  if (answer.status === 404) return load({ version: 0, files: [] });
+  if (!answer.ok) throw answer;
+  const manifest = await answer.json();
+  const picked = pick(manifest);
+  if (media.length && JSON.stringify(picked) === JSON.stringify(kept.picked)) return;
+  await sleep(answer.headers.get('hongbao-begin-in-ms'));
+  if (!manifest.wifi_only || navigator.connection?.type !== 'cellular') await load(picked);
+}
+
+/** Restores the files of the last visit without the network, then downloads until that succeeds. */
+async function preDownload() {
+  if (kept.picked) await load(kept.picked, { cache: 'only-if-cached', mode: 'same-origin' }).catch(() => {});
+  for (let pause = 1000; ; pause = Math.min(pause * 2, 60_000)) {
+    try {
+      return await download();
+    } catch (refusal) {
+      if (refusal.status === 401) return;
+      await sleep(Math.max(pause, refusal.headers?.get('retry-after') * 1000 || 0) * (1 + Math.random()));
+    }
+  }
+}
+
+/** Shows the file of a page that fits the kind, or else its first one, if it has any. */
+function illustrate(id, { page, kind }) {
+  const files = page ? filesOf(page, media) : [];
+  const file = files.find(({ isVideo }) => isVideo === (kind === 'video')) ?? files[0];
+  element(id).hidden = !file;
+  if (!file) return element(id).replaceChildren();
+  file.url ??= URL.createObjectURL(file.blob);
+  const autoplay = !matchMedia('(prefers-reduced-motion: reduce)').matches;
+  const [tag, properties] = file.isVideo
+    ? ['video', { ariaLabel: sponsor(page), controls: true, muted: true, playsInline: true, autoplay }]
+    : ['img', { alt: sponsor(page), className: kind ?? '' }];
+  element(id).replaceChildren(Object.assign(document.createElement(tag), properties, { src: file.url }));
 }
 
 async function shake() {
@@ -195,10 +252,10 @@ async function shake() {
   }
   shakenAt = performance.now();
   button.ariaBusy = 'false';
-  const { outcome, ticket, history, page, error } = answer;
-  illustrate('advert', outcome === 'page' ? page : undefined);
+  const { outcome, ticket, history, page, kind, error } = answer;
+  illustrate('advert', outcome === 'page' ? answer : {});
   if (outcome === 'packet') {
-    keep({ ticket, history, page });
+    keep({ ticket, history, page, kind });
     navigator.vibrate?.(200);
     show();
   } else if (outcome === 'closed') {
@@ -237,7 +294,7 @@ function show() {
   opened = null;
   status.textContent = text.won;
   element('from').textContent = kept.page ? text.from(sponsor(kept.page)) : text.won;
-  illustrate('card', kept.page);
+  illustrate('card', kept);
   for (const id of ['amount', 'credit']) element(id).textContent = '';
   element('open').hidden = false;
   element('done').hidden = true;
@@ -345,13 +402,17 @@ function start() {
   element('open').onclick = open;
   element('done').onclick = () => won.close();
   won.oncancel = (event) => element('done').hidden && event.preventDefault();
-  won.onclose = () => (status.textContent = nextAt ? text.between_slots : how);
+  won.onclose = () => {
+    status.textContent = nextAt ? text.between_slots : how;
+    won.querySelector('video')?.pause();
+  };
   status.textContent = kept.token ? how : text.unauthorized;
   button.disabled = !kept.token;
   if (kept.token) {
     list();
-    download().catch(() => {}); // The next visit tries again.
+    preDownload();
   }
+  navigator.serviceWorker?.register('worker.js').catch(() => {}); // The page works without it.
   if (kept.ticket) show();
 }
 
