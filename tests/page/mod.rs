@@ -11,7 +11,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use browser::Browser;
 use serde_json::json;
-use tests::{DevCluster, free_base_port, here, path, within};
+use tests::{DevCluster, free_base_port, here, within};
 
 fn photograph(browser: &mut Browser, name: &str) {
     let Some(folder) = std::env::var_os("HONGBAO_SCREENSHOTS") else { return };
@@ -29,17 +29,6 @@ fn win(browser: &mut Browser, act: impl Fn(&mut Browser)) {
     });
 }
 
-/// Gives all users a picture of each sponsor: one dot.
-fn publish_pictures(cluster: &DevCluster) {
-    let dir = tempfile::tempdir().expect("a temporary directory");
-    let dot = STANDARD.decode("R0lGODlhAQABAIAAAAAAAP///yH5BAEAAAAALAAAAAABAAEAAAIBRAA7").expect("base64");
-    for sponsor in ["aurora-soda", "bluefin-air", "cedar-bank"] {
-        std::fs::write(dir.path().join(format!("{sponsor}.gif")), &dot).expect("written");
-    }
-    cluster.run(&format!("resource publish {} --version 1", path(dir.path()))).expect(0);
-    cluster.run("resource rollout 1 --percent 100 --spread 0").expect(0);
-}
-
 #[test]
 fn a_person_shakes_and_opens_and_is_credited_although_the_zone_fails_meanwhile() {
     let port = free_base_port().to_string();
@@ -47,15 +36,14 @@ fn a_person_shakes_and_opens_and_is_credited_although_the_zone_fails_meanwhile()
     // As a command leaves it that is stopped half-way.
     std::fs::create_dir_all(dir.path().join("party/build/keys")).expect("writable");
     let mut cluster = DevCluster::up_in(dir, &["--base-port", &port, "--demo-event"]);
-    publish_pictures(&cluster);
     let pages = ["a1", "b1"].map(|node| cluster.field(node, "page"));
     let mut browser = Browser::start();
     browser.visit(&pages[0], "en");
     assert_eq!(browser.run("location.hash"), "", "the session does not stay in the address");
 
     win(&mut browser, |browser| browser.tap("shake"));
+    browser.until("card.firstChild?.naturalWidth > 0 && !card.hidden");
     photograph(&mut browser, "won.webp");
-    browser.until("card.firstChild?.naturalWidth === 1 && !card.hidden");
     let kept = "(({ ticket, token }) => [ticket, token.length > 140])(JSON.parse(localStorage.hongbao))";
     let won = browser.run(kept);
     assert_eq!(won[1], true, "the session is the one that the node has checked");

@@ -1,7 +1,7 @@
 //! `hongbao dev up --demo-event`: an event of half an hour for people with browsers on this machine.
 //!
 //! ```text
-//!   DIR/party/    budget, script and build of the running event; made anew when it is over
+//!   DIR/party/    budget, script, pictures and build of the running event; made anew when it is over
 //! ```
 //! Invariant: session tokens are made here, with the key in the cluster's directory; no endpoint gives one away.
 
@@ -11,14 +11,19 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use admin::api::{EventReport, EventRequest, Step};
+use admin::api::{
+    EventReport, EventRequest, ResourceStep, ResourcesReport, ResourcesRequest, RolloutStep, Step,
+};
 use admin::config::Node;
 use admin::connection::Connected;
 use admin::distribute::{BuildDir, Schedule};
 use admin::error::{Context, ErrorKind, Result};
 use admin::money::Money;
+use admin::resources::{ResourceDir, change};
 use plan::{BuildOptions, Placement};
-use ticket::control::{EventRecord, EventState};
+use ticket::control::{EventRecord, EventState, FORMAT};
+use ticket::resources::ResourceManifest;
+use ticket::sign::SigningKey;
 use world::disk::RealDisk;
 
 use super::layout::DevDir;
@@ -29,6 +34,10 @@ use crate::{instant, planner};
 
 const BUDGET: &str = include_str!("../../../events/party/budget.csv");
 const SCRIPT: &str = include_str!("../../../events/party/script.toml");
+const PICTURE: &str = include_str!("../../../events/party/picture.svg");
+/// Name and colour in the picture of each sponsor.
+const SPONSORS: [(&str, &str); 3] =
+    [("Aurora Soda", "#6a2fb5"), ("Bluefin Air", "#0b5fa5"), ("Cedar Bank", "#1d6b45")];
 
 const FIRST_SLOT_AFTER: Duration = Duration::from_secs(5);
 const SLOT: Duration = Duration::from_secs(270);
@@ -49,6 +58,7 @@ pub(super) async fn invite(dev: &DevDir, dir: &Path) -> Result<Vec<String>> {
         is_to_come && matches!(state, EventState::Open | EventState::Paused)
     };
     if !event.as_ref().is_some_and(is_on) {
+        publish_pictures(&connected, dev, &dir.join("party/pictures")).await?;
         begin(&connected, &dir.join("party"), event).await?;
     }
     if scheme == "https" {
@@ -60,6 +70,27 @@ pub(super) async fn invite(dev: &DevDir, dir: &Path) -> Result<Vec<String>> {
     let address =
         |(user, node): (u64, &Node)| format!("{scheme}://{}/#token={}", node.edge, login.token(user, HOURS));
     Ok((1..).zip(&connected.cluster.nodes).map(address).collect())
+}
+
+/// Gives all users a picture of each sponsor as version 1, unless the cluster has resources of its own.
+async fn publish_pictures(connected: &Connected, dev: &DevDir, dir: &Path) -> Result<()> {
+    fs::create_dir_all(dir).context(ErrorKind::Other, format!("making {}", dir.display()))?;
+    for (name, colour) in SPONSORS {
+        let file = dir.join(name.to_lowercase().replace(' ', "-") + ".svg");
+        let picture = PICTURE.replace("NAME", name).replace("COLOUR", colour);
+        fs::write(file, picture).context(ErrorKind::Other, "writing a sample picture")?;
+    }
+    let key = SigningKey::load(&RealDisk, &dev.resource_key_file());
+    let key = key.context(ErrorKind::Denied, "reading the key for resources")?;
+    let (version, wifi_only, files) = (1, false, Vec::new());
+    let manifest = ResourceManifest { format: FORMAT, version, wifi_only, min_app_version: None, files };
+    match ResourceDir::load(dir, manifest, &key)?.publish(connected).await {
+        Err(error) if error.kind == ErrorKind::Conflict => return Ok(()),
+        published => published?,
+    };
+    let ResourcesReport { revision, .. } = connected.get("/v1/resources").await?;
+    let step = RolloutStep { version, percent: 100, spread_ms: Some(0), node_bytes_per_s: None };
+    change(connected, &ResourcesRequest { revision, step: ResourceStep::Rollout(step) }).await.map(drop)
 }
 
 async fn begin(connected: &Connected, dir: &Path, before: Option<EventRecord>) -> Result<()> {
