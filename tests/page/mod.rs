@@ -11,7 +11,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use browser::Browser;
 use serde_json::json;
-use tests::{DevCluster, free_base_port, here, within};
+use tests::{DevCluster, bearer, free_base_port, here, path, within};
 
 fn photograph(browser: &mut Browser, name: &str) {
     let Some(folder) = std::env::var_os("HONGBAO_SCREENSHOTS") else { return };
@@ -87,5 +87,67 @@ fn a_person_shakes_and_opens_and_is_credited_although_the_zone_fails_meanwhile()
     browser.until(&format!("{go_on}, {minutes} > {before}"));
     browser.visit(&pages[1], "zh-CN");
     assert_eq!(browser.run("document.title"), "摇红包");
+    assert!(browser.errors.is_empty(), "{:?}", browser.errors);
+}
+
+/// Gives all users a version with files of these names, and waits until a1 offers it.
+fn publish(cluster: &DevCluster, version: u32, names: &[&str]) {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    std::fs::create_dir(dir.path().join("cedar-bank")).expect("made");
+    for name in names {
+        std::fs::write(dir.path().join(name), name).expect("written");
+    }
+    cluster.run(&format!("resource publish {} --version {version}", path(dir.path()))).expect(0);
+    cluster.run(&format!("resource rollout {version} --percent 100 --spread 0")).expect(0);
+    let session = bearer(&cluster.user(1));
+    within(std::time::Duration::from_secs(60), "the node offers the version", || {
+        let manifest = cluster.ask(("a1", "edge"), "GET /v1/resources/manifest", &[&*session], "").body;
+        manifest.contains(&format!("\"version\": {version},")).then_some(())
+    });
+}
+
+#[test]
+fn the_page_rests_as_asked_and_shows_sponsors_from_files_that_it_keeps() {
+    let (port, dir) = (free_base_port().to_string(), tempfile::tempdir().expect("a temporary directory"));
+    let cluster = DevCluster::up_in(dir, &["--base-port", &port, "--demo-event"]);
+    let others = "page_weight.greeting=0 page_weight.aurora-soda=0 page_weight.bluefin-air=0";
+    let rules = "switch.packets=off user_interval_ms=2000 shows.page=video";
+    cluster.run(&format!("rules set {rules} {others} --yes")).expect(0);
+    let (page, mut browser) = (cluster.field("a1", "page"), Browser::start());
+    browser.call("Page.enable", json!({}));
+    browser.call("Page.addScriptToEvaluateOnNewDocument", json!({ "source": include_str!("probe.js") }));
+    let visit = |browser: &mut Browser| {
+        browser.call("Page.navigate", json!({ "url": "about:blank" }));
+        browser.visit(&page, "zh-CN");
+    };
+
+    visit(&mut browser);
+    browser.until("probe.manifests > 1 && probe.claimed() === 1 && advert.firstChild?.naturalWidth > 0");
+    browser.until("document.getElementById('status').textContent === 'Cedar Bank 祝你好运，再摇一次！'");
+    assert_eq!(
+        browser.run("document.body.innerText.replace('Cedar Bank', '').match(/[a-z]+/gi) ?? []"),
+        json!([])
+    );
+    assert_eq!(browser.run("probe.inaccessible()"), json!([]));
+    browser.until("probe.claimed(), probe.rested().length > 0");
+    assert_eq!(browser.run("probe.rested().every(Boolean)"), true, "throttling is obeyed");
+
+    // It cannot show H5, so it does not claim this version.
+    publish(&cluster, 2, &["aurora-soda.png", "cedar-bank/index.html", "cedar-bank/part.png"]);
+    visit(&mut browser);
+    browser.until("localStorage.hongbao.includes('aurora-soda.png') && probe.claimed() === 0");
+    publish(&cluster, 3, &["cedar-bank/a.png", "cedar-bank/b.webm"]);
+    visit(&mut browser);
+    browser.until("probe.claimed() === 3 && advert.querySelector('video')?.src.startsWith('blob:')");
+
+    browser.run("navigator.serviceWorker.ready.then(() => (probe.hasWorker = true)), 0");
+    browser.until("probe.hasWorker");
+    // As if the user had won a packet: page and video then come without the node and without the HTTP cache.
+    let won = "{ ...JSON.parse(localStorage.hongbao), ticket: 't', page: 'cedar-bank', kind: 'video' }";
+    cluster.kill("a1");
+    browser.run(&format!("localStorage.hongbao = JSON.stringify({won})"));
+    browser.call("Network.clearBrowserCache", json!({}));
+    visit(&mut browser);
+    browser.until("won.open && card.querySelector('video')?.ariaLabel === 'Cedar Bank'");
     assert!(browser.errors.is_empty(), "{:?}", browser.errors);
 }

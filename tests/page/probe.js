@@ -1,0 +1,37 @@
+// Runs before the page: records its shakes, refuses its first request for the manifest, and has the test's checks.
+
+const probe = {
+  shakes: [],
+  manifests: 0,
+
+  /** Shakes, and returns the version of the resources that the last shake claimed. */
+  claimed() {
+    document.getElementById('shake').click();
+    return probe.shakes.at(-1)?.resources;
+  },
+
+  /** Returns, for each shake after a throttled one, if it waited as asked. Browsers blur their clocks a little. */
+  rested: () => probe.shakes.flatMap(({ sentAt }, at) => {
+    const { outcome, answeredAt, retry_after_ms: rest } = probe.shakes[at - 1] ?? {};
+    return outcome === 'throttled' ? [answeredAt + rest - 5 <= sentAt] : [];
+  }),
+
+  /** Returns the elements that lack a name, and those with news outside a live region. */
+  inaccessible() {
+    const all = (selector) => [...document.querySelectorAll(selector)];
+    const unnamed = all('h1, h2, button, img, video').filter((one) => !(one.textContent.trim() || one.alt || one.ariaLabel));
+    const silent = all('#status, #amount, #credit').filter((one) => !one.closest('[role=status]'));
+    return [...unnamed, ...silent].map((one) => one.outerHTML);
+  },
+};
+
+const realFetch = fetch;
+globalThis.fetch = async (path, request) => {
+  if (path.endsWith('manifest') && probe.manifests++ === 0) return new Response('', { status: 503 });
+  if (!path.endsWith('shake')) return realFetch(path, request);
+  const shake = { ...JSON.parse(request.body), sentAt: performance.now() };
+  probe.shakes.push(shake);
+  const answer = await realFetch(path, request);
+  Object.assign(shake, await answer.clone().json(), { answeredAt: performance.now() });
+  return answer;
+};
