@@ -5,6 +5,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     // They hold sessions and tickets.
     let secrets = ["Hello", "Welcome", "Open", "Packet"].map(|name| format!(".hongbao.link.v1.{name}"));
     tonic_prost_build::configure()
+        .build_transport(false)
         .bytes(".")
         .skip_debug(secrets)
         .compile_fds(protox::compile(["link.proto"], ["proto"])?)?;

@@ -17,9 +17,9 @@ use ticket::control::{EventRecord, SlotWindow};
 use ticket::id::UserId;
 use ticket::journal::JournalEntry;
 use ticket::seal::{Issue, NodeSealer, SealNumber, Sealed};
+use world::UnixMs;
 use world::mutant::{Mutant, armed};
 use world::rng::mix;
-use world::{Clock, UnixMs};
 
 use crate::exposures::Exposures;
 use crate::journal::Journal;
@@ -64,20 +64,18 @@ pub struct Issuer {
     quota_level_ns: AtomicU64,
     /// Differs between nodes, so that their draws do.
     salt: u64,
-    clock: Arc<dyn Clock>,
     pub counters: Counters,
     pub demand: Demand,
 }
 
 impl Issuer {
     /// Makes an issuer without a snapshot.
-    pub fn new(clock: Arc<dyn Clock>, salt: u64) -> Issuer {
+    pub fn new(salt: u64) -> Issuer {
         Issuer {
             snapshot: ArcSwapOption::empty(),
             idle: AtomicBool::new(false),
             quota_level_ns: AtomicU64::new(0),
             salt,
-            clock,
             counters: Counters::default(),
             demand: Demand::default(),
         }
@@ -96,9 +94,16 @@ impl Issuer {
         self.snapshot.load_full()
     }
 
-    /// Serves a shake of a client with this version of the resources; 0 for none.
-    pub(crate) fn shake_with(&self, user: UserId, history: Option<&str>, resources: u32) -> Shaken {
-        let shaken = self.answer(user, history, resources);
+    /// Serves a shake of a client with this version of the resources; 0 for none. `time` is what the clock has
+    /// just shown: a call reads it once, for its session, its shake and its answer.
+    pub(crate) fn shake_with(
+        &self,
+        user: UserId,
+        history: Option<&str>,
+        resources: u32,
+        time: (UnixMs, Duration),
+    ) -> Shaken {
+        let shaken = self.answer(user, history, resources, time);
         self.counters.shaken(&shaken);
         shaken
     }
@@ -123,13 +128,18 @@ impl Issuer {
         }
     }
 
-    fn answer(&self, user: UserId, history: Option<&str>, resources: u32) -> Shaken {
+    fn answer(
+        &self,
+        user: UserId,
+        history: Option<&str>,
+        resources: u32,
+        (now, uptime): (UnixMs, Duration),
+    ) -> Shaken {
         let guard = self.snapshot.load();
         let Some(snapshot) = guard.as_ref() else {
             let reason = self.idle.load(Ordering::Relaxed).then_some(ClosedReason::NotAnnounced);
             return Shaken::Closed { reason, next_slot_at: None };
         };
-        let (now, uptime) = self.clock.read();
         let call = Call { snapshot, user, resources, now, uptime };
         let carried = history.and_then(|history| {
             let opened = snapshot.histories.open(user, history);
@@ -253,13 +263,6 @@ fn take<'a>(snapshot: &'a IssuerSnapshot, window: &SlotWindow, now: UnixMs) -> O
     let share = snapshot.last_share.at(now, snapshot.terms.paces.get(&window.slot)?);
     let mut of_slot = snapshot.ranges.iter().filter(|range| range.place.slot == window.slot);
     of_slot.find_map(|range| Some((&**range, range.take(share)?)))
-}
-
-#[cfg(test)]
-impl Issuer {
-    pub fn shake(&self, user: UserId, history: Option<&str>) -> Shaken {
-        self.shake_with(user, history, 0)
-    }
 }
 
 #[cfg(test)]

@@ -24,26 +24,26 @@ use access_client::link::pb::reply::Body;
 use access_client::link::pb::{self, Reply, Request, State, request};
 use access_client::link::{FORMAT, put_message, take_message};
 use access_client::priority::Class;
-use access_client::wire::Shaken;
-use bytes::Bytes;
+use futures_util::FutureExt;
 use ticket::id::UserId;
-use ticket::record::Kind;
-use ticket::seal::Sealed;
 use ticket::token::{Session, claimed_user};
 use tokio::io::{AsyncRead, AsyncWriteExt, ReadBuf};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
+use world::background::when_woken;
 use world::net::{Call, Connection, ConnectionPermit, Incoming, Port, serve_streams};
 
-use crate::edge::{BAD_TICKET, Edge, OVERLOADED, RETRY_AFTER_MS, UNAUTHORIZED, bad_request};
-use crate::opener::{ListedPacket, OpenRefusal, OpenedPacket, PacketList};
+use crate::edge::{Edge, OVERLOADED, RETRY_AFTER_MS, UNAUTHORIZED, bad_request};
+use crate::opener::{OpenRefusal, PacketList};
 use crate::shake::phase;
 
 /// Requests of one link that may wait for other nodes. At this number the link reads no further ones.
 const WAITING_MAX: usize = 64;
 /// Bytes of replies after which they are written before more requests are answered.
 const OUTPUT_BYTES: usize = 8 << 10;
+/// Bytes of most replies.
+const REPLY_BYTES: usize = 256;
 const READ_BYTES: usize = 8 << 10;
 /// Time that a client has to take what is written.
 const WRITE_WITHIN: Duration = Duration::from_secs(10);
@@ -123,11 +123,12 @@ struct Link {
     session: Option<Session>,
     /// True if countersignatures counted when the session was read.
     trusted: bool,
+    /// State of the event, as the client was told last.
     state: watch::Receiver<State>,
     /// Requests that are not answered yet, the last one perhaps in part.
     input: Vec<u8>,
     output: Vec<u8>,
-    /// Counts for the requests whose replies are in the output.
+    /// Counts for the request that has waited, and whose reply is in the output.
     call: Option<Call>,
     tasks: JoinSet<Done>,
     waiting: usize,
@@ -137,10 +138,11 @@ struct Link {
 async fn drive(mut connection: Connection, permit: ConnectionPermit, links: Arc<Links>) {
     let mut dismissed = pin!(permit.dismissed());
     let mut link = Link::new(links);
+    let mut changed = pin!(next_change(link.state.clone()));
     let finishes = loop {
         let goes_on = link.answer(&permit);
         let is_full = OUTPUT_BYTES <= link.output.len();
-        if !link.write(&mut connection).await || !goes_on {
+        if !link.write(&mut connection, &permit).await || !goes_on {
             return;
         }
         if is_full {
@@ -153,12 +155,15 @@ async fn drive(mut connection: Connection, permit: ConnectionPermit, links: Arc<
         tokio::select! {
             biased;
             finishes = &mut dismissed => break finishes,
-            Some(done) = link.tasks.join_next() => match done {
+            Some(done) = link.tasks.join_next(), if !link.tasks.is_empty() => match done {
                 Ok(done) => link.finish(done),
                 // Its panic is in the log; the client asks again on another link.
                 Err(_) => return,
             },
-            Ok(()) = link.state.changed(), if link.session.is_some() => link.tell_state(),
+            state = &mut changed => {
+                changed.set(next_change(state));
+                link.tell_state();
+            }
             read = read(&mut connection, &mut link.input), if may_read => match read {
                 Ok(0) | Err(_) => return,
                 Ok(_) => {}
@@ -170,10 +175,18 @@ async fn drive(mut connection: Connection, permit: ConnectionPermit, links: Arc<
         && let Some(Ok(done)) = link.tasks.join_next().await
     {
         link.finish(done);
-        if !link.write(&mut connection).await {
+        if !link.write(&mut connection, &permit).await {
             return;
         }
     }
+}
+
+/// Waits for a change. It outlasts the calls of its link: to begin and to end such a wait takes a lock each.
+fn next_change(mut state: watch::Receiver<State>) -> impl Future<Output = watch::Receiver<State>> {
+    when_woken(async move {
+        state.changed().await.expect("a link keeps the senders");
+        state
+    })
 }
 
 /// Appends what the client has sent, and returns its length. While nothing comes there is no buffer.
@@ -205,18 +218,25 @@ impl Link {
     }
 
     fn reply(&mut self, id: u64, body: Body) {
-        let level = self.links.edge.node.issuer.counters.level.load(Ordering::Relaxed).into();
-        put_message(&Reply { id, level, body: Some(body) }, &mut self.output);
+        let (level, interval_ms) = (self.links.edge.level().into(), self.links.edge.interval_ms());
+        self.output.reserve(REPLY_BYTES);
+        put_message(&Reply { id, level, interval_ms, body: Some(body) }, &mut self.output);
     }
 
     /// Writes the output. Returns false if the client does not take it.
-    async fn write(&mut self, connection: &mut Connection) -> bool {
+    async fn write(&mut self, connection: &mut Connection, permit: &ConnectionPermit) -> bool {
         let output = take(&mut self.output);
-        let writing = async {
+        let mut writing = pin!(async {
             connection.write_all(&output).await?;
             connection.flush().await
+        });
+        let is_taken = match writing.as_mut().now_or_never() {
+            Some(written) => written.is_ok(),
+            None => {
+                let _call = permit.begin_call();
+                matches!(timeout(WRITE_WITHIN, writing).await, Ok(Ok(())))
+            }
         };
-        let is_taken = output.is_empty() || matches!(timeout(WRITE_WITHIN, writing).await, Ok(Ok(())));
         self.call = None;
         is_taken
     }
@@ -229,8 +249,10 @@ impl Link {
             match take_message(&mut rest) {
                 Ok(None) => break,
                 Ok(Some(request)) => {
-                    self.call = self.call.take().or_else(|| permit.begin_call());
-                    goes_on = self.call.is_some() && self.serve(request, permit);
+                    // The second one counts the refusal.
+                    goes_on =
+                        (permit.may_call() || permit.begin_call().is_some()) && self.serve(request, permit);
+                    permit.answered();
                 }
                 Err(broken) => {
                     self.reply(0, error(bad_request(format!("This is no request: {broken}.")), 0));
@@ -245,8 +267,8 @@ impl Link {
     fn serve(&mut self, Request { id, call }: Request, permit: &ConnectionPermit) -> bool {
         let Some(session) = self.session else { return self.greet(id, call, permit) };
         let (user, edge) = (session.user, &self.links.edge);
-        let now = edge.clock.now();
-        if let Err(refusal) = edge.check(&session, self.trusted) {
+        let (now, uptime) = edge.clock.read();
+        if let Err(refusal) = edge.check(&session, self.trusted, now) {
             self.reply(id, error(refusal, 0));
             return false;
         }
@@ -262,19 +284,14 @@ impl Link {
         }
         match call {
             Some(request::Call::Ping(_)) => self.reply(id, Body::Pong(pb::Pong { now_ms: now.0 })),
-            Some(request::Call::Shake(pb::Shake { history, resources })) => {
-                let history = Some(&*history).filter(|history| !history.is_empty());
-                let shaken = edge.node.issuer.shake_with(user, history, resources);
-                self.reply(id, answer_to_shake(shaken));
-            }
-            Some(request::Call::Open(pb::Open { ticket })) => {
-                let (edge, ticket) =
-                    (Arc::clone(edge), Sealed::try_from(&ticket[..]).map_err(|_| BAD_TICKET));
-                self.wait(id, permit, async move { edge.open(user, ticket).await.map(opened) });
-            }
-            Some(request::Call::ListPackets(pb::ListPackets { after })) => {
+            Some(request::Call::Shake(shake)) => self.reply(id, edge.shake_body(user, &shake, (now, uptime))),
+            Some(request::Call::Open(open)) => {
                 let edge = Arc::clone(edge);
-                self.wait(id, permit, async move { edge.packets(user, &after).await.map(listed) });
+                self.wait(id, permit, async move { edge.open_body(user, open).await });
+            }
+            Some(request::Call::ListPackets(list)) => {
+                let edge = Arc::clone(edge);
+                self.wait(id, permit, async move { edge.list_body(user, list).await });
             }
             Some(request::Call::Hello(_)) | None => {
                 self.reply(id, error(bad_request("This node does not know the request.".to_owned()), 0));
@@ -292,7 +309,7 @@ impl Link {
                 // A user who has won a packet needs a link to open it.
                 let admitted = edge.admit_user(Class::Open, || claimed_user(hello.token.as_bytes()));
                 let admitted = admitted.map_err(|rest_ms| error(OVERLOADED, rest_ms));
-                let session = || edge.session(Some(&hello.token), permit.source());
+                let session = || edge.session(Some(&hello.token), permit.source(), edge.clock.read());
                 admitted.and_then(|()| session().map_err(|refusal| error(refusal, RETRY_AFTER_MS)))
             }
             Some(request::Call::Hello(hello)) => {
@@ -356,8 +373,10 @@ impl Link {
     }
 
     fn tell_state(&mut self) {
-        let state = *self.state.borrow_and_update();
-        self.reply(0, Body::State(state));
+        if self.session.is_some() && self.state.has_changed().is_ok_and(|has_changed| has_changed) {
+            let state = *self.state.borrow_and_update();
+            self.reply(0, Body::State(state));
+        }
     }
 }
 
@@ -385,39 +404,4 @@ async fn follow(edge: Arc<Edge>, user: UserId, packet_id: String) -> Option<Body
 fn error(OpenRefusal { code, message, retryable, .. }: OpenRefusal, retry_after_ms: u64) -> Body {
     let retry_after_ms = if retryable { retry_after_ms } else { 0 };
     Body::Error(pb::Error { code: code.to_owned(), message: message.into_owned(), retry_after_ms })
-}
-
-fn answer_to_shake(shaken: Shaken) -> Body {
-    let name = |kind: Option<Kind>| kind.map_or("", Kind::as_str).to_owned();
-    match shaken {
-        Shaken::Packet { ticket, kind, page, history } => {
-            let (ticket, page) = (Bytes::copy_from_slice(&ticket), page.unwrap_or_default());
-            Body::Packet(pb::Packet { ticket, history, page, kind: name(kind) })
-        }
-        Shaken::Page { page, kind } => Body::Page(pb::Page { page, kind: name(kind) }),
-        Shaken::Nothing => Body::Nothing(pb::Nothing {}),
-        Shaken::Throttled { retry_after_ms } => Body::Throttled(pb::Throttled { retry_after_ms }),
-        Shaken::Closed { reason, next_slot_at } => {
-            // By the names that JSON has.
-            let reason = reason.and_then(|reason| serde_json::to_value(reason).ok());
-            let reason = reason.as_ref().and_then(serde_json::Value::as_str).unwrap_or_default().to_owned();
-            let next_slot_ms = next_slot_at.and_then(|at| u64::try_from(at.as_millisecond()).ok());
-            Body::Closed(pb::Closed { reason, next_slot_ms: next_slot_ms.unwrap_or_default() })
-        }
-    }
-}
-
-fn opened(OpenedPacket { packet, amount }: OpenedPacket) -> Body {
-    Body::Opened(pb::Opened { packet_id: packet.to_string(), amount_fen: amount.get() })
-}
-
-fn listed(PacketList { packets, more }: PacketList) -> Body {
-    let row = |listed: ListedPacket| pb::packet_list::Row {
-        packet_id: listed.packet.to_string(),
-        amount_fen: listed.amount.get(),
-        sponsor: listed.sponsor,
-        state: listed.state,
-        opened_ms: listed.opened_ms.0,
-    };
-    Body::Packets(pb::PacketList { packets: packets.into_iter().map(row).collect(), more })
 }

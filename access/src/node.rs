@@ -47,7 +47,7 @@ impl AccessNode {
         clock: Arc<dyn Clock>,
     ) -> Arc<AccessNode> {
         let salt = u64::from(config.node.as_u16());
-        let issuer = Arc::new(Issuer::new(Arc::clone(&clock), salt));
+        let issuer = Arc::new(Issuer::new(salt));
         let status = Arc::new(ArcSwap::from_pointee(StatusSnapshot::default()));
         let (data_dir, issues) = (config.data_dir.clone(), config.issues);
         let environment = (kv, Arc::clone(&disk), Arc::clone(&clock));
@@ -113,6 +113,17 @@ impl Drop for AccessNode {
         if let Some(driver) = self.driver.get_mut() {
             driver.abort();
         }
+    }
+}
+
+#[cfg(test)]
+impl AccessNode {
+    pub(crate) fn shake(
+        &self,
+        user: ticket::id::UserId,
+        history: Option<&str>,
+    ) -> access_client::wire::Shaken {
+        self.issuer.shake_with(user, history, 0, self.clock.read())
     }
 }
 

@@ -1,8 +1,11 @@
-//! Overload protection: which calls a node admits, decided by how long they wait.
+//! Overload protection: how often users may shake, and which calls a node admits, decided by how long calls wait.
+//!
+//! First the node asks for an interval between two shakes of a user ([`Throttle`]). That moves the line to the users'
+//! devices, and costs nothing, while a refusal costs nearly as much as a shake. If the line stays, it refuses.
 //!
 //! Calls have priorities: opens before shakes before everything else, and within a class one of 128 groups of users,
 //! drawn anew every hour, so that nobody loses all evening. A level cuts this order: what stands below is refused at
-//! once, for next to nothing, and the caller learns the level. So do Tencent's services (Zhou et al., *Overload Control
+//! once, and the caller learns the level. So do Tencent's services (Zhou et al., *Overload Control
 //! for Scaling WeChat Microservices*, 2018); how far the level moves is decided otherwise here, see ADR 0045.
 //!
 //! Invariants: a call is refused only if those of lower priority are; so few calls that they cannot be what overloads a
@@ -16,20 +19,25 @@ use ticket::rules::Degrade;
 /// Shortest time between two decisions.
 pub(crate) const WINDOW: Duration = Duration::from_millis(30);
 /// Wait from which on calls are refused. Callers who ask again as soon as they are answered stand in line, too: each waits
-/// for all others, a thousand of them for 30 to 50 ms. That line does not grow, and refusing them serves nobody sooner.
+/// for all others, five thousand of them for 40 ms. That line does not grow, and refusing them serves nobody sooner.
 const LATE_WAIT_S: f64 = 0.060;
-/// Wait that is aimed at then: the paper's.
-const TARGET_WAIT_S: f64 = 0.020;
+/// Times that such a line is served first, and the least and most seconds: an interval acts only when the users come back
+/// who were told it.
+const PATIENCE: (f64, f64, f64) = (6.0, 1.0, 8.0);
+/// Part of its greatest length below which a line is going away, and gets three times that patience.
+const SHRUNK: f64 = 0.8;
+/// Wait that is aimed at then. It is above that of the interval, so that refusals end where users obey.
+const TARGET_WAIT_S: f64 = 0.025;
 /// Part of the budget that a window takes for each [`TARGET_WAIT_S`] above the target, or adds below it.
-const STEP: f64 = 0.00625;
+const STEP: f64 = 0.008;
 /// Part that it takes for each [`TARGET_WAIT_S`] by which the wait grew since the last window.
-const TREND: f64 = 0.15;
+const TREND: f64 = 0.19;
 /// Most that one window adds and takes.
 const CHANGE: (f64, f64) = (-0.1, 0.7);
 /// The budget ends when it is this many times the demand. If it ended with the last refusal, the line would have to grow to
 /// [`LATE_WAIT_S`] again whenever those come back who were refused.
 const SPARE: f64 = 2.0;
-/// Calls a second that are always admitted: about a fortieth of a processor's time.
+/// Calls a second that are always admitted: about a hundredth of a processor's time.
 const ADMITTED_MIN_PER_S: f64 = 1_000.0;
 
 pub(crate) const CLASSES: usize = 3;
@@ -51,6 +59,55 @@ pub(crate) fn floor(degrade: Degrade) -> u16 {
     }
 }
 
+/// The automatic part of the interval between two shakes of a user.
+///
+/// While a line stands, a user's round is wait plus interval, and as long as it takes to serve all users. So a millisecond
+/// more of interval is one less of wait, a round later: a dead time, for which a PI controller scales its gain by the round.
+#[derive(Debug, Default)]
+pub(crate) struct Throttle {
+    interval_s: f64,
+    /// Calls a second that were served while a line stood.
+    capacity_per_s: f64,
+}
+
+impl Throttle {
+    /// Wait from which on an interval is asked for, that which is aimed at then, and the least without idle time.
+    const FROM_WAIT_S: f64 = 0.040;
+    const WAIT_S: f64 = 0.015;
+    const BUSY_WAIT_S: f64 = 0.002;
+    /// Parts of the error that are corrected at once, and in each round.
+    const GAINS: (f64, f64) = (0.3, 0.7);
+    /// Weights of idle time in the error, and of a window in the capacity.
+    const WEIGHTS: (f64, f64) = (0.5, 0.1);
+
+    /// Returns the interval to ask for after a window as in [`Overload::level`]; zero for none.
+    pub fn interval(&mut self, window: Duration, wait: Duration, calls: [u32; CLASSES]) -> Duration {
+        let (window_s, (at_once, each_round)) = (window.as_secs_f64(), Throttle::GAINS);
+        let (all_per_s, (of_idle, of_window)) =
+            (f64::from(calls.iter().sum::<u32>()) / window_s, Throttle::WEIGHTS);
+        // So few calls are not the cause of a line.
+        let wait_s = if all_per_s < ADMITTED_MIN_PER_S { 0.0 } else { wait.as_secs_f64() };
+        if self.interval_s == 0.0 {
+            self.capacity_per_s = all_per_s;
+            if wait_s <= Throttle::FROM_WAIT_S {
+                return Duration::ZERO;
+            }
+        }
+        let mut error_s = wait_s - Throttle::WAIT_S;
+        if Throttle::BUSY_WAIT_S < wait_s {
+            self.capacity_per_s += of_window * (all_per_s - self.capacity_per_s);
+        } else {
+            // No wait is below zero: the idle time says by how much the interval is too long.
+            error_s -= of_idle * self.interval_s * (1.0 - all_per_s / self.capacity_per_s).max(0.0);
+        }
+        let rounds = (window_s / (self.interval_s + wait_s)).min(1.0);
+        self.interval_s = (self.interval_s + each_round * rounds * error_s).clamp(0.0, REST_S.1);
+        Duration::from_secs_f64(
+            (self.interval_s + at_once * (wait_s - Throttle::WAIT_S)).clamp(0.0, REST_S.1),
+        )
+    }
+}
+
 /// The automatic part of the level.
 #[derive(Debug, Default)]
 pub(crate) struct Overload {
@@ -59,6 +116,9 @@ pub(crate) struct Overload {
     budget: Option<f64>,
     /// Shortest wait in the last window.
     wait_s: f64,
+    /// Time for which calls have been late, and their longest wait since.
+    late_s: f64,
+    peak_s: f64,
 }
 
 impl Overload {
@@ -69,9 +129,17 @@ impl Overload {
         let all_per_s = f64::from(calls.iter().sum::<u32>()) / window_s;
         let before_s = std::mem::replace(&mut self.wait_s, wait_s);
         let is_late = TARGET_WAIT_S < wait_s;
-        // What a short stall has held up goes by itself.
-        let is_overloaded = LATE_WAIT_S < before_s.min(wait_s) && before_s <= wait_s;
-        let Some(budget) = self.budget.or(is_overloaded.then_some(all_per_s)) else { return 0 };
+        (self.late_s, self.peak_s) =
+            if LATE_WAIT_S < wait_s { (self.late_s + window_s, self.peak_s.max(wait_s)) } else { (0.0, 0.0) };
+        let patience_s = (PATIENCE.0 * self.peak_s).clamp(PATIENCE.1, PATIENCE.2);
+        let stands = SHRUNK * self.peak_s <= wait_s || 3.0 * patience_s < self.late_s;
+        // What a stall has held up goes by itself.
+        let is_crowded = window_s.max(LATE_WAIT_S) < self.late_s && ADMITTED_MIN_PER_S < all_per_s;
+        let is_overloaded = is_crowded && stands && patience_s < self.late_s;
+        let Some(budget) = self.budget.or(is_overloaded.then_some(all_per_s)) else {
+            // No interval holds other calls back.
+            return if is_crowded { Class::Shake.priorities().start } else { 0 };
+        };
         let step = STEP * (wait_s - TARGET_WAIT_S) / TARGET_WAIT_S * window_s / WINDOW.as_secs_f64();
         let trend = TREND * (wait_s - before_s) / TARGET_WAIT_S;
         let budget = (budget * (1.0 - (step + trend).clamp(CHANGE.0, CHANGE.1))).max(ADMITTED_MIN_PER_S);
@@ -125,7 +193,7 @@ mod tests {
         capacity_per_s: u64,
         /// Cost of a refusal, in percent of a served call.
         refusal_percent: u64,
-        /// True if users who are refused rest as they are told.
+        /// True if users rest as they are told.
         obeys: bool,
         users: u64,
         seed: u64,
@@ -138,6 +206,7 @@ mod tests {
         opens: u64,
         opens_refused: u64,
         levels: Vec<u16>,
+        interval_ns: u64,
     }
 
     impl Model {
@@ -156,6 +225,7 @@ mod tests {
             let (mut overload, mut level, mut now) = (Overload::default(), 0, 0);
             let (mut began, mut shortest, mut calls, mut refused, mut rest_ns) =
                 (0, u64::MAX, [0; CLASSES], 0, 0);
+            let (mut throttle, mut interval_ns) = (Throttle::default(), 0);
             let mut seconds: Vec<Second> = Vec::new();
             while let Some(Reverse((arrived, user))) = arrivals.pop() {
                 now = now.max(arrived);
@@ -169,6 +239,10 @@ mod tests {
                     if WINDOW <= window {
                         level = overload.level(window, Duration::from_nanos(shortest), calls);
                         rest_ns = overload.rest(window, calls, refused).as_nanos() as u64;
+                        interval_ns = throttle
+                            .interval(window, Duration::from_nanos(shortest), calls)
+                            .as_nanos() as u64;
+                        (second.interval_ns, rest_ns) = (interval_ns, rest_ns.max(interval_ns));
                         second.levels.push(level);
                         (began, shortest, calls, refused) = (now, u64::MAX, [0; CLASSES], 0);
                     }
@@ -182,6 +256,7 @@ mod tests {
                 if level <= class.priority(UserId(user), UnixMs(0)) {
                     second.waits_ns.push(wait);
                     now += cost_ns;
+                    pause = pause.max(interval_ns * u64::from(self.obeys));
                 } else {
                     refused += 1;
                     second.opens_refused += u64::from(class == Class::Open);
@@ -238,13 +313,37 @@ mod tests {
     }
 
     #[test]
+    fn users_who_keep_the_interval_are_all_served_and_soon_forget_it() {
+        let model =
+            Model { capacity_per_s: 16_000, refusal_percent: 100, obeys: true, users: 4_000, seed: 7 };
+        let seconds = model.play(&[&[90][..], &[500; 6], &[50; 3]].concat());
+        assert!(
+            seconds.iter().flat_map(|second| &second.levels).all(|level| *level <= 128),
+            "shakes were refused"
+        );
+        for Second { waits_ns, .. } in &seconds[3..7] {
+            let (served, longest_ns) = (waits_ns.len(), waits_ns.iter().max());
+            assert!(15_800 < served && longest_ns < Some(&(SECOND_NS / 20)), "{served}, {longest_ns:?} ns");
+        }
+        assert_eq!([0, 8].map(|second| seconds[second].interval_ns), [0, 0]);
+    }
+
+    #[test]
+    fn a_line_behind_few_calls_asks_nobody_to_rest() {
+        let mut throttle = Throttle::default();
+        let intervals =
+            [0, 29, 31].map(|calls| throttle.interval(WINDOW, 10 * WINDOW, [0, calls, 0]).is_zero());
+        assert_eq!(intervals, [true, true, false]);
+    }
+
+    #[test]
     fn a_short_stall_and_a_line_that_does_not_grow_refuse_nobody() {
         let mut overload = Overload::default();
         let levels = [90, 75, 25, 5, 90, 0, 45, 45, 50]
             .map(|wait_ms| overload.level(WINDOW, Duration::from_millis(wait_ms), [0, 1_000, 0]));
         assert_eq!(levels, [0; 9]);
         let held_up =
-            [70, 70].map(|wait_ms| overload.level(WINDOW, Duration::from_millis(wait_ms), [0, 1_000, 0]));
-        assert!(held_up[0] == 0 && 0 < held_up[1], "{held_up:?}");
+            [70; 34].map(|wait_ms| overload.level(WINDOW, Duration::from_millis(wait_ms), [0, 1_000, 0]));
+        assert!(held_up[..3] == [0, 0, 128] && held_up[32] == 128 && 128 < held_up[33], "{held_up:?}");
     }
 }

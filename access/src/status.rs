@@ -123,6 +123,7 @@ pub(crate) struct Counters {
     pub shed: [AtomicU64; CLASSES],
     /// Lowest priority that is admitted.
     pub level: AtomicU16,
+    pub interval_ms: AtomicU64,
     /// By code. A lock: opens cost a network round trip each, so it is never contended.
     opens: Mutex<BTreeMap<&'static str, u64>>,
 }
@@ -144,6 +145,8 @@ pub struct CounterReadings {
     pub shed: BTreeMap<&'static str, u64>,
     /// Lowest priority that is admitted now: 0 admits all.
     pub level: u16,
+    /// Time that users are asked to leave between two shakes now; 0 for none.
+    pub interval_ms: u64,
 }
 
 impl Counters {
@@ -199,6 +202,7 @@ impl Counters {
             history_rejected: read(&self.history_rejected),
             unauthorized: read(&self.unauthorized),
             shed: ["other", "shake", "open"].into_iter().zip(self.shed.iter().map(read)).collect(),
+            interval_ms: read(&self.interval_ms),
             level: self.level.load(Ordering::Relaxed),
         }
     }

@@ -90,6 +90,11 @@ impl Hasher for UserHash {
 
 type Users = HashMap<u64, UserState, BuildHasherDefault<UserHash>>;
 
+/// Shares no cache line with the next one.
+#[derive(Default)]
+#[repr(align(128))]
+struct Locked(Mutex<Shard>);
+
 #[derive(Default)]
 struct Shard {
     young: Users,
@@ -98,7 +103,7 @@ struct Shard {
 }
 
 pub struct UserStates {
-    shards: Vec<Mutex<Shard>>,
+    shards: Vec<Locked>,
     generation_max: usize,
 }
 
@@ -106,7 +111,7 @@ impl UserStates {
     /// Remembers at most `capacity` users (at least two per shard).
     pub fn new(capacity: usize) -> UserStates {
         let generation_max = (capacity / SHARDS / 2).max(1);
-        UserStates { shards: (0..SHARDS).map(|_| Mutex::default()).collect(), generation_max }
+        UserStates { shards: (0..SHARDS).map(|_| Locked::default()).collect(), generation_max }
     }
 
     /// Calls `change` with the state of a user and what waits for the journal, and remembers both.
@@ -115,7 +120,7 @@ impl UserStates {
         user: UserId,
         change: impl FnOnce(&mut UserState, &mut Vec<JournalEntry>) -> R,
     ) -> R {
-        let mut shard = self.shards[shard_of(user)].lock();
+        let mut shard = self.shards[shard_of(user)].0.lock();
         let shard = &mut *shard;
         if let Some(state) = shard.young.get_mut(&user.0) {
             return change(state, &mut shard.issued);
@@ -133,7 +138,7 @@ impl UserStates {
     /// Moves entries for the journal to a chunk, as long as it has room.
     pub fn collect(&self, chunk: &mut Vec<JournalEntry>) {
         for shard in &self.shards {
-            let issued = &mut shard.lock().issued;
+            let issued = &mut shard.0.lock().issued;
             if CHUNK_ENTRIES_MAX < chunk.len() + issued.len() {
                 return;
             }
@@ -142,7 +147,7 @@ impl UserStates {
     }
 
     pub fn get(&self, user: UserId) -> Option<UserState> {
-        let shard = self.shards[shard_of(user)].lock();
+        let shard = self.shards[shard_of(user)].0.lock();
         shard.young.get(&user.0).or_else(|| shard.old.get(&user.0)).copied()
     }
 
@@ -181,7 +186,7 @@ impl UserStates {
     fn pending(&self) -> Vec<(UserId, UserState)> {
         let mut users = Vec::new();
         for shard in &self.shards {
-            let shard = shard.lock();
+            let shard = shard.0.lock();
             let old = shard.old.iter().filter(|(user, _)| !shard.young.contains_key(*user));
             let pending = shard.young.iter().chain(old).filter(|(_, state)| state.pending.is_some());
             users.extend(pending.map(|(user, state)| (UserId(*user), *state)));
@@ -257,7 +262,7 @@ mod tests {
 
     /// Returns the number of users remembered (some perhaps in both generations).
     fn count(users: &UserStates) -> usize {
-        let shards = users.shards.iter().map(|shard| shard.lock());
+        let shards = users.shards.iter().map(|shard| shard.0.lock());
         shards.map(|shard| shard.young.len() + shard.old.len()).sum()
     }
 

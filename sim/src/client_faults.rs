@@ -6,7 +6,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use hongbao::demo::device_faults::DeviceFaults;
+use parking_lot::Mutex;
 use tokio::sync::watch;
+use world::NodeId;
 
 use crate::bank::Bank;
 
@@ -24,6 +26,8 @@ pub struct ClientFaults {
     /// Devices of the recording clients.
     pub apps: Arc<DeviceFaults>,
     pub bank: Bank,
+    /// Crowds that are to come to one node each, with the multiple of its capacity that they want.
+    pub surges: Mutex<Vec<(NodeId, Burst)>>,
     bursts: watch::Sender<Burst>,
     consumers_stand_until_ms: AtomicU64,
 }

@@ -22,6 +22,7 @@ use crate::history::queue::{QueueContents, QueueHistory};
 use crate::history::{HostileHistory, Moment, OperatorHistory};
 use crate::oracle::i8_leases::LeaseLife;
 use crate::oracle::i14_calm::Conditions;
+use crate::oracle::load::Surge;
 
 /// Operations of some clients, and the contents that were there when they had gone home.
 #[derive(Default)]
@@ -45,6 +46,7 @@ pub struct Evidence {
     pub queue_counts: Vec<(Moment, Stats)>,
     pub visits: AccessHistory,
     pub conditions: Conditions,
+    pub surges: Vec<Surge>,
     /// Every record that left a node.
     pub issues: Vec<Issue>,
     /// Every write to claims and zones, by revision.

@@ -93,6 +93,8 @@ const DRILLS: &[(&str, Effects)] = &[
     ("mistaken-failover.toml", &[("failover-refused-without-force", 3), ("slots-given-out", 2)]),
     ("old-zone-returns.toml", &[("old-controller-turned-down", 2)]),
     ("queue-backlog.toml", &[("backlog-most", 40), ("burst-opens", 1), ("devices-failed", 1)]),
+    // Four fifths of what the processor can do in these ten seconds, onset included.
+    ("surge.toml", &[("burst-shakes", 16_000), ("burst-opens", 10)]),
     ("zone-dead-before-start.toml", &[("slots-given-out", 2)]),
 ];
 

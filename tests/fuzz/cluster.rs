@@ -111,6 +111,8 @@ impl Nodes {
         for node in &cluster.nodes {
             build.install_secrets(node.id, &all_roles(), &node.data_dir, None).expect("written");
             let environment = Environment {
+                threads: None,
+                line: None,
                 clock: machine.clone(),
                 net: net.of(Some(Subject::node(node.id)), node.id.as_u16().into()),
                 tls: None,

@@ -151,9 +151,14 @@ impl<T: Transport> Client<T> {
         Client { transport, nodes: vec![NodeView::default(); nodes], clock }
     }
 
+    /// Returns the time for which the user has to rest before the next shake.
+    pub fn rest(&self, session: &Session) -> Duration {
+        session.rests_until.saturating_sub(self.clock.uptime())
+    }
+
     /// Shakes once. [`CallError::Busy`] if the user has to rest, also without asking a node.
     pub async fn shake(&mut self, session: &mut Session) -> Result<Shaken, CallError> {
-        let retry_after = session.rests_until.saturating_sub(self.clock.uptime());
+        let retry_after = self.rest(session);
         if !retry_after.is_zero() {
             return Err(CallError::Busy { retry_after });
         }

@@ -143,7 +143,11 @@ mod tests {
 
     #[test]
     fn the_bytes_of_replies_are_frozen() {
-        let check = |id, level, body, expected| check(pb::Reply { id, level, body: Some(body) }, expected);
+        let nothing = Some(Body::Nothing(pb::Nothing {}));
+        check(pb::Reply { id: 3, level: 0, interval_ms: 250, body: nothing }, "07 08 03 42 00 78 fa 01");
+        let check = |id, level, body, expected| {
+            check(pb::Reply { id, level, interval_ms: 0, body: Some(body) }, expected)
+        };
         let text = |text: &str| text.to_owned();
         let state = pb::State { slot_runs: true, next_slot_ms: 0, degrade: 2, user_interval_ms: 200 };
         let welcome = pb::Welcome { heartbeat_ms: 110_000, now_ms: 5, token: text("T"), state: Some(state) };

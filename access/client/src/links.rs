@@ -27,11 +27,9 @@ use crate::client::{ANSWER_WITHIN, Request, Transport};
 use crate::link::Link;
 use crate::link::pb::reply::Body;
 use crate::link::pb::request::Call;
-use crate::link::pb::{self, Reply, State};
+use crate::link::pb::{self, Reply};
 use crate::wire::{ErrorDetail, INTERVAL, LEVEL, OpenRequest, SESSION_TOKEN, ShakeRequest, date, ticket_of};
 
-/// Degrade level from which on nodes ask users to rest between two shakes.
-const RESTS_FROM: u32 = 2;
 /// Least time between two searches for idle links.
 const SWEEP_EVERY: Duration = Duration::from_secs(1);
 
@@ -44,8 +42,6 @@ pub struct Links {
 
 struct OpenLink {
     link: Link,
-    /// The event, as the node last described it.
-    state: State,
     heartbeat: Duration,
     used_at: Instant,
 }
@@ -82,7 +78,7 @@ impl Transport for Links {
                 let welcome = match reply.body {
                     Some(Body::Welcome(welcome)) => welcome,
                     body => {
-                        let refusal = answer(Reply { body, ..reply }, State::default(), headers);
+                        let refusal = answer(Reply { body, ..reply }, headers);
                         return refusal.ok_or_else(|| unreachable("no welcome".to_owned()));
                     }
                 };
@@ -92,13 +88,13 @@ impl Transport for Links {
                     headers.insert(SESSION_TOKEN, token);
                 }
                 let heartbeat = Duration::from_millis(welcome.heartbeat_ms);
-                OpenLink { link, state: welcome.state.unwrap_or_default(), heartbeat, used_at: now }
+                OpenLink { link, heartbeat, used_at: now }
             }
         };
         let reply = timeout(ANSWER_WITHIN, open.ask(call)).await;
         let reply = reply.map_err(|_| no_answer("no reply in time".to_owned()))?;
         let reply = reply.map_err(|error| no_answer(error.to_string()))?;
-        let answer = answer(reply, open.state, headers);
+        let answer = answer(reply, headers);
         self.open.insert(place, open);
         answer.ok_or_else(|| no_answer("its reply is none".to_owned()))
     }
@@ -109,19 +105,13 @@ async fn greet(net: &dyn Net, address: &str, token: &str) -> io::Result<(Link, R
 }
 
 impl OpenLink {
-    /// Hears what the node has said by itself. Returns `None` if it has ended the link.
+    /// Skips what the node has said by itself. Returns `None` if it has ended the link.
     fn catch_up(mut self) -> Option<OpenLink> {
         loop {
             // A timeout of zero would wait for the timer's next tick.
             let polled = pin!(self.link.receive()).poll(&mut Context::from_waker(Waker::noop()));
             let Poll::Ready(news) = polled else { return Some(self) };
-            self.hear(&news.ok()?);
-        }
-    }
-
-    fn hear(&mut self, news: &Reply) {
-        if let Some(Body::State(state)) = &news.body {
-            self.state = *state;
+            news.ok()?;
         }
     }
 
@@ -132,7 +122,6 @@ impl OpenLink {
             if reply.id != 0 {
                 return Ok(reply);
             }
-            self.hear(&reply);
         }
     }
 }
@@ -156,7 +145,7 @@ fn call_of(request: &Request<'_>) -> Option<Call> {
 }
 
 /// Returns the answer over HTTP that says the same; `None` if the reply answers no call.
-fn answer(Reply { level, body, .. }: Reply, state: State, mut headers: HeaderMap) -> Option<Answer> {
+fn answer(Reply { level, interval_ms, body, .. }: Reply, mut headers: HeaderMap) -> Option<Answer> {
     let named = |name: String| Some(name).filter(|name| !name.is_empty());
     let body = match body? {
         Body::Packet(pb::Packet { ticket, history, page, kind }) => {
@@ -202,8 +191,8 @@ fn answer(Reply { level, body, .. }: Reply, state: State, mut headers: HeaderMap
     if level != 0 {
         headers.insert(LEVEL, level.into());
     }
-    if RESTS_FROM <= state.degrade {
-        headers.insert(INTERVAL, state.user_interval_ms.into());
+    if interval_ms != 0 {
+        headers.insert(INTERVAL, interval_ms.into());
     }
     Some(Answer { status, headers, body: body.to_string().into() })
 }
@@ -224,7 +213,7 @@ mod tests {
             node.write_all(&[0]).await.expect("an empty reply");
             let (link, _) = Link::greet(Connection::new(app, None), "").await.expect("greeted");
             assert_ne!(node.read(&mut bytes).await.expect("the hello"), 0);
-            let open = OpenLink { link, state: State::default(), heartbeat, used_at: Instant::now() };
+            let open = OpenLink { link, heartbeat, used_at: Instant::now() };
             links.open.insert((UserId(user), 0), open);
             nodes.push(node);
         }

@@ -9,14 +9,14 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use ticket::id::PacketId;
 use ticket::money::Fen;
 use ticket::record::Kind;
-use ticket::seal::Sealed;
+use ticket::seal::{SEALED_LEN, Sealed};
 use world::UnixMs;
 
 /// Header of the answer to a call whose signature was checked: the token for all further calls, at any node.
 pub const SESSION_TOKEN: HeaderName = HeaderName::from_static("session-token");
 /// Lowest priority that the node admits. A reply without it comes from a node that admits all.
 pub const LEVEL: HeaderName = HeaderName::from_static("hongbao-level");
-/// Time that a user should leave between two shakes, while operators ask for it.
+/// Time that a user should leave between two shakes, while the node is crowded or degraded.
 pub const INTERVAL: HeaderName = HeaderName::from_static("hongbao-interval-ms");
 
 /// Signature of the manifest of resources, as hex.
@@ -97,6 +97,31 @@ impl std::fmt::Debug for Shaken {
 }
 
 impl Shaken {
+    /// Returns the JSON that serde writes. A packet is put together here, without a look for characters to escape in its
+    /// ticket; a history must have none either.
+    pub fn to_json(&self) -> Vec<u8> {
+        let Shaken::Packet { ticket, kind, page, history } = self else {
+            return serde_json::to_vec(self).expect("it is plain data");
+        };
+        let (mut json, mut text) = (Vec::with_capacity(256), [0; SEALED_LEN / 3 * 4]);
+        URL_SAFE_NO_PAD.encode_slice(ticket, &mut text).expect("three bytes are four characters");
+        json.extend_from_slice(br#"{"outcome":"packet","ticket":""#);
+        json.extend_from_slice(&text);
+        if let Some(kind) = kind {
+            json.extend_from_slice(br#"","kind":""#);
+            json.extend_from_slice(kind.as_str().as_bytes());
+        }
+        json.push(b'"');
+        if let Some(page) = page {
+            json.extend_from_slice(br#","page":"#);
+            serde_json::to_writer(&mut json, page).expect("memory takes it");
+        }
+        json.extend_from_slice(br#","history":""#);
+        json.extend_from_slice(history.as_bytes());
+        json.extend_from_slice(br#""}"#);
+        json
+    }
+
     /// Returns the `outcome` of the JSON.
     pub fn outcome(&self) -> &'static str {
         match self {
@@ -189,4 +214,19 @@ fn write_date<S: Serializer>(at: &UnixMs, serializer: S) -> Result<S::Ok, S::Err
 fn read_date<'de, D: Deserializer<'de>>(deserializer: D) -> Result<UnixMs, D::Error> {
     let date = Timestamp::deserialize(deserializer)?;
     u64::try_from(date.as_millisecond()).map(UnixMs).map_err(D::Error::custom)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_packet_is_written_as_serde_writes_it() {
+        for kind in [None, Some(Kind::Logo), Some(Kind::Picture), Some(Kind::Video)] {
+            for page in [None, Some("a \"card\"\n\\ 福".to_owned())] {
+                let packet = Shaken::Packet { ticket: [0xfb; _], kind, page, history: "Aw-_".to_owned() };
+                assert_eq!(packet.to_json(), serde_json::to_vec(&packet).expect("plain data"));
+            }
+        }
+    }
 }

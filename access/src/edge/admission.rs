@@ -1,8 +1,7 @@
 //! Admission at the edge: counts calls, measures how long they wait, and refuses those below the level.
 //!
-//! The wait is that of a request which arrives now: until all tasks have had their turn that are ready before it. How
-//! late a timer is says something else. tokio polls what a timer wakes before its queues; and where processors are
-//! shared, a timer is late by the time slices of other programs, which refusing calls does not shorten.
+//! The wait is that in the line of users' sockets. The node's other threads have lines of their own, which fewer shakes
+//! do not shorten; where they take the processor, this one grows, too.
 //!
 //! Not seen: waits for other nodes. Opens under way have a limit of their own.
 
@@ -17,21 +16,17 @@ use axum::http::Method;
 use axum::middleware::Next;
 use jiff::fmt::rfc2822::DateTimePrinter;
 use ticket::rules::Degrade;
-use tokio::runtime::Handle;
-use tokio::task::yield_now;
 use world::mutant::{Mutant, armed};
 use world::rng::mix;
 
 use super::*;
-use crate::overload::{CLASSES, Overload, WINDOW, floor};
+use crate::overload::{CLASSES, Overload, Throttle, WINDOW, floor};
 
 const LOOK_EVERY: Duration = Duration::from_millis(10);
 
-/// State of admission besides its level, which stands among the node's counters.
+/// State of admission besides level and interval, which stand among the node's counters.
 #[derive(Default)]
 pub(super) struct Admission {
-    /// 0 while operators ask for nothing.
-    interval_ms: AtomicU64,
     /// Time that refused callers should rest at least.
     rest_ms: AtomicU64,
     /// Calls since the window began.
@@ -64,20 +59,26 @@ impl Edge {
         Err(rest_ms + mix(self.clock.uptime().as_nanos() as u64) % rest_ms)
     }
 
+    /// Returns the lowest priority that is admitted.
+    pub(crate) fn level(&self) -> u16 {
+        self.node.issuer.counters.level.load(Ordering::Relaxed)
+    }
+
+    /// Returns the time that users are asked to leave between two shakes; 0 for none.
+    pub(crate) fn interval_ms(&self) -> u64 {
+        self.node.issuer.counters.interval_ms.load(Ordering::Relaxed)
+    }
+
     /// Adds what callers have to know of the node to a reply: its load, and event time, by which they wait for a slot.
     pub(super) fn tell_state(&self, headers: &mut HeaderMap) {
         self.tell_load(headers);
         // Without it hyper tells the time of this machine, whose clock may be wrong.
-        if let Some(date) = date(self.clock.now()) {
-            headers.insert(header::DATE, date);
-        }
+        with_date(self.clock.now(), |date| drop(headers.insert(header::DATE, date.clone())));
     }
 
     /// Adds the node's load if there is a reason.
     pub(super) fn tell_load(&self, headers: &mut HeaderMap) {
-        let level = self.node.issuer.counters.level.load(Ordering::Relaxed);
-        let interval_ms = self.admission.interval_ms.load(Ordering::Relaxed);
-        for (name, value) in [(LEVEL, level.into()), (INTERVAL, interval_ms)] {
+        for (name, value) in [(LEVEL, self.level().into()), (INTERVAL, self.interval_ms())] {
             if value != 0 {
                 headers.append(header::ACCESS_CONTROL_EXPOSE_HEADERS, HeaderValue::from_name(name.clone()));
                 headers.insert(name, value.into());
@@ -86,8 +87,8 @@ impl Edge {
     }
 }
 
-/// Returns the date as HTTP writes it, which each thread formats once a second.
-pub(super) fn date(now: UnixMs) -> Option<HeaderValue> {
+/// Passes on the date as HTTP writes it, which each thread formats once a second.
+pub(super) fn with_date(now: UnixMs, write: impl FnMut(&HeaderValue)) {
     thread_local! {
         static LAST: RefCell<(u64, Option<HeaderValue>)> = const { RefCell::new((u64::MAX, None)) };
     }
@@ -97,40 +98,21 @@ pub(super) fn date(now: UnixMs) -> Option<HeaderValue> {
                 .and_then(|date| DateTimePrinter::new().timestamp_to_rfc9110_string(&date).ok());
             (*second, *text) = (now.0 / 1_000, printed.and_then(|date| HeaderValue::try_from(date).ok()));
         }
-        text.clone()
-    })
+        text.iter().for_each(write);
+    });
 }
 
-/// Returns how long a request has to wait that arrives now, once the system has given this process a processor.
-pub(super) async fn wait_in_line(clock: &dyn Clock) -> Duration {
-    let began = clock.uptime();
-    // Lets the runtime look at its sockets.
-    yield_now().await;
-    let runtime = Handle::current().metrics();
-    let workers = || 0..runtime.num_workers();
-    let served = || workers().map(|worker| runtime.worker_poll_count(worker)).sum::<u64>();
-    let in_queues = workers().map(|worker| runtime.worker_local_queue_depth(worker)).sum::<usize>();
-    let in_line = in_queues + runtime.global_queue_depth();
-    let turn = served() + in_line as u64;
-    // Each of these turns counts, too, so that many are enough.
-    for _ in 0..in_line {
-        if turn <= served() {
-            break;
-        }
-        yield_now().await;
-    }
-    clock.uptime() - began
-}
-
-/// Sets the level of `edge` for as long as it exists.
+/// Sets level and interval of `edge` for as long as it exists.
 pub(super) async fn keep_level(edge: Weak<Edge>, clock: Arc<dyn Clock>) {
     let (mut overload, mut level, mut shed) = (Overload::default(), 0_u16, 0_u64);
     let mut rest = overload.rest(Duration::ZERO, [0; CLASSES], 0);
+    let (mut throttle, mut interval) = (Throttle::default(), Duration::ZERO);
     let (mut began, mut wait) = (clock.uptime(), Duration::MAX);
     loop {
         tokio::time::sleep(LOOK_EVERY).await;
-        wait = wait.min(wait_in_line(&*clock).await);
         let Some(edge) = edge.upgrade() else { return };
+        let line = edge.config.line.as_ref().filter(|_| !armed(Mutant::LineIgnored));
+        wait = wait.min(line.map_or(Duration::ZERO, |line| line.wait()));
         let (now, admission, counters) = (clock.uptime(), &edge.admission, &edge.node.issuer.counters);
         if WINDOW <= now - began {
             let window = now - began;
@@ -139,14 +121,15 @@ pub(super) async fn keep_level(edge: Weak<Edge>, clock: Arc<dyn Clock>) {
             shed = counters.shed.iter().map(|shed| shed.load(Ordering::Relaxed)).sum();
             rest = overload.rest(window, calls, u32::try_from(shed - before).unwrap_or(u32::MAX));
             level = overload.level(window, wait, calls);
-            tracing::trace!(level, ?wait, ?calls, ?rest, "admission");
+            interval = throttle.interval(window, wait, calls);
+            tracing::trace!(level, ?interval, ?wait, ?calls, ?rest, "admission");
             (began, wait) = (now, Duration::MAX);
         }
         let status = edge.node.status.load();
         let rules = &status.rules;
         let interval_ms = if Degrade::L2 <= rules.degrade { rules.user_interval_ms } else { 0 };
-        admission.interval_ms.store(interval_ms, Ordering::Relaxed);
-        admission.rest_ms.store(rest.as_millis() as u64, Ordering::Relaxed);
+        counters.interval_ms.store(interval_ms.max(interval.as_millis() as u64), Ordering::Relaxed);
+        admission.rest_ms.store(rest.max(interval).as_millis() as u64, Ordering::Relaxed);
         counters.level.store(level.max(floor(rules.degrade)), Ordering::Relaxed);
     }
 }
@@ -154,18 +137,22 @@ pub(super) async fn keep_level(edge: Weak<Edge>, clock: Arc<dyn Clock>) {
 /// Admits requests before anything else looks at them. Probes, browsers' preflights and the page always pass: people
 /// open there what they have won, and to refuse a file costs as much as to send it.
 pub(super) async fn admitted(State(edge): State<Arc<Edge>>, request: Request, next: Next) -> Response {
+    let method = request.uri().path().strip_prefix(grpc::SERVICE);
+    let is_grpc = method.is_some();
     let class = match request.uri().path() {
         _ if request.method() == Method::OPTIONS => None,
         "/healthz" => None,
         path if page::FILES.iter().any(|(file, ..)| *file == path) => None,
         "/v1/open" => Some(Class::Open),
         "/v1/shake" => Some(Class::Shake),
+        _ if method == Some("Open") => Some(Class::Open),
+        _ if method == Some("Shake") => Some(Class::Shake),
         _ => Some(Class::Other),
     };
     let authorization = request.headers().get(header::AUTHORIZATION).map(HeaderValue::as_bytes);
     let mut response = match class.map_or(Ok(()), |class| edge.admit(class, authorization)) {
         Ok(()) => next.run(request).await,
-        Err(retry_after_ms) => OVERLOADED.reply(retry_after_ms).into_response(),
+        Err(retry_after_ms) => overloaded(is_grpc, retry_after_ms),
     };
     edge.tell_state(response.headers_mut());
     response

@@ -8,12 +8,21 @@ use axum::http::HeaderMap;
 use world::clock::SystemClock;
 
 use super::*;
-use crate::edge::admission::wait_in_line;
 
 /// Time for which each served call takes the only thread, at least: so short that also a slow machine serves more calls
 /// a second than are always admitted.
 const WORK: Duration = Duration::from_micros(200);
 const SHAKERS: u64 = 400;
+
+/// Time that a caller has last waited for its next turn.
+#[derive(Debug, Default)]
+struct Turns(Mutex<Duration>);
+
+impl Line for Turns {
+    fn wait(&self) -> Duration {
+        *self.0.lock()
+    }
+}
 
 async fn call(router: &Router, path: &str, token: &str, body: String) -> (StatusCode, HeaderMap, Value) {
     let token = [("authorization", token)];
@@ -29,7 +38,9 @@ async fn a_service_too_slow_for_its_crowd_serves_opens_and_refuses_shakes_until_
     let scene = Scene::new(|_| {}).await.in_slot();
     let ticket = json!({ "ticket": scene.ticket().await }).to_string();
     let Scene { router: other, edge, opener, session, deployment: _deployment } = scene;
-    let (config, node) = (edge.config.clone(), Arc::clone(&edge.node));
+    let turns = Arc::new(Turns::default());
+    let (config, node) =
+        (EdgeConfig { line: Some(turns.clone()), ..edge.config.clone() }, Arc::clone(&edge.node));
     drop((edge, other));
     let router = router(Edge::new(config, Arc::clone(&node), opener, Arc::new(SystemClock::new())));
     let level = || node.issuer.counters.level.load(Ordering::Relaxed);
@@ -54,10 +65,13 @@ async fn a_service_too_slow_for_its_crowd_serves_opens_and_refuses_shakes_until_
                 );
                 tokio::time::sleep(Duration::from_millis(200)).await;
             }
+            let began = tokio::time::Instant::now();
             tokio::task::yield_now().await;
+            *turns.0.lock() = began.elapsed();
         }
     };
     let opens = async {
+        eventually("users are asked to rest", || 0 < node.status().counters.interval_ms).await;
         eventually("shakes are refused", || Class::Shake.priorities().start < level()).await;
         for _ in 0..20 {
             let (status, _, body) = call(&router, "/v1/open", &token(USER), ticket.clone()).await;
@@ -68,36 +82,10 @@ async fn a_service_too_slow_for_its_crowd_serves_opens_and_refuses_shakes_until_
     };
     tokio::join!(opens, futures_util::future::join_all((1_000..1_000 + SHAKERS).map(shaker)));
     assert!(0 < refused.load(Ordering::Relaxed));
+    *turns.0.lock() = Duration::ZERO;
     eventually("all are admitted again", || level() == 0).await;
     let (status, headers, _) = call(&router, "/v1/shake", &token(1_000), String::new()).await;
     assert_eq!((status, headers.get(LEVEL)), (StatusCode::OK, None));
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_wait_is_that_of_the_last_in_line() {
-    let caller = || async {
-        for _ in 0..10_000 {
-            std::thread::sleep(2 * WORK);
-            tokio::task::yield_now().await;
-        }
-    };
-    let callers: Vec<_> = (0..1_000).map(|_| tokio::spawn(caller())).collect();
-    let wait = async || {
-        let look = tokio::spawn(async {
-            let clock = SystemClock::new();
-            wait_in_line(&clock).await
-        });
-        look.await.expect("no panic")
-    };
-    tokio::time::sleep(Duration::from_millis(100)).await;
-    // A thousand calls take two threads at least 200 ms.
-    let crowded = wait().await;
-    callers.iter().for_each(tokio::task::JoinHandle::abort);
-    let mut calm = crowded;
-    for _ in 0..20 {
-        calm = calm.min(wait().await);
-    }
-    assert!(Duration::from_millis(50) < crowded && calm < Duration::from_millis(10), "{crowded:?}, {calm:?}");
 }
 
 #[tokio::test]

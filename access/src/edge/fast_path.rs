@@ -6,14 +6,16 @@
 //! Invariant: a request gets the same bytes here as from the router: both ask the same functions of [`Edge`], and only
 //! the writing of a [`Reply`] is done here again.
 
-use std::io::Write;
+use std::mem::MaybeUninit;
 use std::sync::Arc;
 
 use access_client::priority::Class;
-use httparse::{EMPTY_HEADER, Status};
-use world::net::{FastPath, Source, Taken};
+use http::StatusCode;
+use httparse::Status;
+use world::UnixMs;
+use world::net::{Caller, FastPath, Source, Taken};
 
-use super::admission::date;
+use super::admission::with_date;
 use super::{BODY_LEN_MAX, Edge, HEADERS, OVERLOADED, RETRY_AFTER_MS, Reply, read_ticket};
 
 const HEADERS_MAX: usize = 32;
@@ -38,30 +40,37 @@ pub fn fast_path(edge: &Arc<Edge>) -> Arc<dyn FastPath> {
 }
 
 impl FastPath for PlainCalls {
-    fn answer(&self, input: &[u8], source: Source, output: &mut Vec<u8>) -> Taken {
+    fn answer(
+        &self,
+        input: &[u8],
+        (source, connection): (Source, Option<&Caller>),
+        output: &mut Vec<u8>,
+    ) -> Taken {
         let Request { class, authorization, body, length } = match parse(input) {
             Ok(request) => request,
             Err(taken) => return taken,
         };
-        let PlainCalls(edge) = self;
+        let (PlainCalls(edge), time) = (self, self.0.clock.read());
         let caller = match edge.admit(class, authorization) {
-            Ok(()) => edge.authenticate(authorization, source).map_err(|refusal| (refusal, RETRY_AFTER_MS)),
+            Ok(()) => {
+                edge.authenticate(authorization, source, time).map_err(|refusal| (refusal, RETRY_AFTER_MS))
+            }
             Err(rest_ms) => Err((OVERLOADED, rest_ms)),
         };
-        let reply = match caller {
+        let reply = match caller.inspect(|_| connection.into_iter().for_each(Caller::recognize)) {
             Ok(caller) if class == Class::Open => {
                 let (edge, ticket) = (Arc::clone(edge), read_ticket(body));
                 let answer = async move {
                     let (reply, mut output) = (edge.answer_open(caller, ticket).await, Vec::new());
-                    write(&edge, reply, &mut output);
+                    write(&edge, reply, edge.clock.now(), &mut output);
                     output
                 };
                 return Taken::Pending(length, Box::pin(answer));
             }
-            Ok(caller) => edge.answer_shake(caller, body),
+            Ok(caller) => edge.answer_shake(caller, body, time),
             Err((refusal, retry_after_ms)) => refusal.reply(retry_after_ms),
         };
-        write(edge, reply, output);
+        write(edge, reply, time.0, output);
         Taken::Answered(length)
     }
 }
@@ -73,9 +82,9 @@ pub fn plain_length(input: &[u8]) -> Result<usize, Taken> {
 
 /// Reads the plain request that `input` begins with, or says why there is none.
 fn parse(input: &[u8]) -> Result<Request<'_>, Taken> {
-    let mut headers = [EMPTY_HEADER; HEADERS_MAX];
-    let mut request = httparse::Request::new(&mut headers);
-    let head = match request.parse(input) {
+    let mut headers = [const { MaybeUninit::uninit() }; HEADERS_MAX];
+    let mut request = httparse::Request::new(&mut []);
+    let head = match request.parse_with_uninit_headers(input, &mut headers) {
         Ok(Status::Complete(length)) if request.version == Some(1) => &input[..length],
         Ok(Status::Partial) => return Err(Taken::Incomplete(None)),
         _ => return Err(Taken::Other(None)),
@@ -87,7 +96,7 @@ fn parse(input: &[u8]) -> Result<Request<'_>, Taken> {
     }
     let (mut authorization, mut content_length) = (None, None);
     for header in request.headers {
-        let is = |name: &str| header.name.eq_ignore_ascii_case(name);
+        let is = |name: &str| header.name.len() == name.len() && header.name.eq_ignore_ascii_case(name);
         let is_odd = if is("authorization") {
             authorization.replace(header.value).is_some()
         } else if is("content-length") {
@@ -119,22 +128,26 @@ fn number(digits: &[u8]) -> Option<usize> {
 }
 
 /// Writes a reply as the router's goes out: what [`Edge::tell_state`] adds comes last.
-fn write(edge: &Edge, mut reply: Reply, output: &mut Vec<u8>) {
+fn write(edge: &Edge, mut reply: Reply, now: UnixMs, output: &mut Vec<u8>) {
     edge.tell_load(&mut reply.headers);
-    let date = date(edge.clock.now());
-    let always = HEADERS.iter().map(|(name, value)| (*name, value.as_bytes()));
-    let others = reply.headers.iter().map(|(name, value)| (name.as_str(), value.as_bytes()));
-    let date = date.iter().map(|date| ("date", date.as_bytes()));
-    let status = reply.status;
     output.reserve(REPLY_BYTES);
-    for part in ["HTTP/1.1 ", status.as_str(), " ", status.canonical_reason().unwrap_or_default(), "\r\n"] {
-        output.extend_from_slice(part.as_bytes());
+    match reply.status {
+        StatusCode::OK => output.extend_from_slice(b"HTTP/1.1 200 OK\r\n"),
+        status => output.extend_from_slice(format!("HTTP/1.1 {status}\r\n").as_bytes()),
     }
-    for (name, value) in always.chain(others).chain(date) {
-        for part in [name.as_bytes(), b": ", value, b"\r\n"] {
-            output.extend_from_slice(part);
-        }
-    }
-    write!(output, "content-length: {}\r\n\r\n", reply.body.len()).expect("memory takes it");
-    output.extend_from_slice(reply.body.as_bytes());
+    HEADERS.iter().for_each(|(name, value)| header(name, value.as_bytes(), output));
+    reply.headers.iter().for_each(|(name, value)| header(name.as_str(), value.as_bytes(), output));
+    with_date(now, |date| header("date", date.as_bytes(), output));
+    header("content-length", itoa::Buffer::new().format(reply.body.len()).as_bytes(), output);
+    output.extend_from_slice(b"\r\n");
+    output.extend_from_slice(&reply.body);
+}
+
+/// Inlined, so that constants are stored without a call.
+#[inline(always)]
+fn header(name: &str, value: &[u8], output: &mut Vec<u8>) {
+    output.extend_from_slice(name.as_bytes());
+    output.extend_from_slice(b": ");
+    output.extend_from_slice(value);
+    output.extend_from_slice(b"\r\n");
 }

@@ -1,4 +1,4 @@
-//! Port that users talk to: calls as HTTP/JSON, see `docs/operating/api.md`, the page that makes them, and downloads.
+//! Port that users talk to: calls as HTTP/JSON and gRPC, see `docs/operating/api.md`, the page that makes them, and downloads.
 //!
 //! Invariant: a call without a valid session token reaches neither the issuer nor the opener, and
 //! never more than `opens_max` opens are under way. A refusal never says more than its code: what was wrong with a
@@ -9,9 +9,11 @@
 
 mod admission;
 mod fast_path;
+mod grpc;
 mod page;
 mod resources;
 mod routes;
+mod sessions;
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -39,7 +41,7 @@ use ticket::limits::JWT_LEN_MAX;
 use ticket::seal::Sealed;
 use ticket::token::{self, Session};
 use tokio::sync::Semaphore;
-use world::net::{AuthThrottle, Source};
+use world::net::{self, AuthThrottle, Line, Source, at_home};
 use world::{Clock, UnixMs};
 
 pub use self::fast_path::{fast_path, plain_length};
@@ -50,6 +52,7 @@ use crate::opener::{OpenRefusal as Refusal, OpenedPacket, Opener, PacketList};
 use crate::status::StatusSnapshot;
 
 use admission::{Admission, keep_level};
+use sessions::{Sessions, check};
 
 /// Sessions whose signatures are not checked again.
 const SESSIONS_KEPT_MAX: usize = 131_072;
@@ -72,7 +75,7 @@ const TOO_MANY_ATTEMPTS: Refusal = later(
     "too_many_attempts",
     "Too many invalid session tokens came from this address: try again in a moment.",
 );
-pub(crate) const BAD_TICKET: Refusal = never("bad_ticket", "The ticket is not valid.");
+const BAD_TICKET: Refusal = never("bad_ticket", "The ticket is not valid.");
 const TOO_LARGE: Refusal = never("too_large", "The request is too large.");
 const NOT_FOUND: Refusal = never("not_found", "There is nothing at this path.");
 const METHOD_NOT_ALLOWED: Refusal = never("method_not_allowed", "This path takes another method.");
@@ -101,7 +104,7 @@ struct Reply {
     status: StatusCode,
     /// Headers besides [`HEADERS`] and the date. Most replies have none, and a map without any costs nothing.
     headers: HeaderMap,
-    body: String,
+    body: Vec<u8>,
 }
 
 /// Headers of every reply.
@@ -109,7 +112,7 @@ const HEADERS: [(&str, &str); 2] =
     [("content-type", "application/json"), ("access-control-allow-origin", "*")];
 
 fn reply(status: StatusCode, body: &impl Serialize) -> Reply {
-    let body = serde_json::to_string(body).expect("answers are plain data");
+    let body = serde_json::to_vec(body).expect("answers are plain data");
     Reply { status, headers: HeaderMap::new(), body }
 }
 
@@ -132,12 +135,10 @@ impl From<Refusal> for Reply {
 }
 
 impl Refusal {
-    /// Makes the answer. The same call may be repeated after this time, if at all.
-    fn reply(self, retry_after_ms: u64) -> Reply {
-        let Refusal { code, message, retryable, .. } = self;
-        let status = match code {
+    fn http_status(&self) -> StatusCode {
+        match self.code {
             "too_many_attempts" => StatusCode::TOO_MANY_REQUESTS,
-            _ if retryable => StatusCode::SERVICE_UNAVAILABLE,
+            _ if self.retryable => StatusCode::SERVICE_UNAVAILABLE,
             "unauthorized" | "token_expired" => StatusCode::UNAUTHORIZED,
             "key_revoked" | "key_unlisted" => StatusCode::FORBIDDEN,
             "not_found" => StatusCode::NOT_FOUND,
@@ -146,7 +147,12 @@ impl Refusal {
             "expired" | "closed" => StatusCode::GONE,
             "too_large" => StatusCode::PAYLOAD_TOO_LARGE,
             _ => StatusCode::BAD_REQUEST,
-        };
+        }
+    }
+
+    /// Makes the answer. The same call may be repeated after this time, if at all.
+    fn reply(self, retry_after_ms: u64) -> Reply {
+        let (status, Refusal { code, message, retryable, .. }) = (self.http_status(), self);
         let (code, message) = (code.to_owned(), message.into_owned());
         let after = retryable.then_some(retry_after_ms);
         let error = ErrorDetail { code, message, retryable, retry_after_ms: after };
@@ -164,9 +170,16 @@ impl Refusal {
     }
 }
 
-/// Answers a call beyond those that the port may have under way. The edge serves no gRPC.
-pub fn busy(_is_grpc: bool) -> http::Response<tonic::body::Body> {
-    OVERLOADED.into_response().map(tonic::body::Body::new)
+/// Answers a call beyond those that the port may have under way.
+pub fn busy(is_grpc: bool) -> http::Response<tonic::body::Body> {
+    overloaded(is_grpc, RETRY_AFTER_MS).map(tonic::body::Body::new)
+}
+
+fn overloaded(is_grpc: bool, retry_after_ms: u64) -> Response {
+    match is_grpc {
+        true => OVERLOADED.status(retry_after_ms).into_http(),
+        false => OVERLOADED.reply(retry_after_ms).into_response(),
+    }
 }
 
 #[derive(Clone, Debug)]
@@ -180,12 +193,21 @@ pub struct EdgeConfig {
     pub open_timeout: Duration,
     /// Proxies, whose bad session tokens are not limited: they come from many users.
     pub proxies: BTreeSet<Source>,
+    /// Line in which requests wait before the edge sees them. Without one only operators set a level.
+    pub line: Option<Arc<dyn Line>>,
 }
 
 impl EdgeConfig {
     pub fn new(cluster: String, shared_key: [u8; 32]) -> EdgeConfig {
         let (open_timeout, proxies) = (Duration::from_secs(5), BTreeSet::new());
-        EdgeConfig { cluster, shared_key: SharedKey(shared_key), opens_max: 1_024, open_timeout, proxies }
+        EdgeConfig {
+            cluster,
+            shared_key: SharedKey(shared_key),
+            opens_max: 1_024,
+            open_timeout,
+            proxies,
+            line: None,
+        }
     }
 }
 
@@ -222,25 +244,33 @@ impl Edge {
         edge
     }
 
-    fn authenticate(&self, authorization: Option<&[u8]>, source: Source) -> Result<Caller, Refusal> {
-        let words = authorization.and_then(|value| std::str::from_utf8(value).ok()?.split_once(' '));
-        let token = words.filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer")).map(|(_, token)| token);
-        let (session, renewed) = self.session(token, source)?;
+    fn authenticate(
+        &self,
+        authorization: Option<&[u8]>,
+        source: Source,
+        time: (UnixMs, Duration),
+    ) -> Result<Caller, Refusal> {
+        let words = authorization.and_then(|value| value.split_first_chunk::<7>());
+        let token =
+            words.filter(|(scheme, _)| scheme.eq_ignore_ascii_case(b"bearer ")).map(|(_, token)| token);
+        let (session, renewed) = self.session(token, source, time)?;
         Ok(Caller(session.user, renewed))
     }
 
     /// Checks a token. Returns its session, and the countersigned token if the signature had to be checked.
     pub(crate) fn session(
         &self,
-        token: Option<&str>,
+        token: Option<impl AsRef<[u8]>>,
         source: Source,
+        time: (UnixMs, Duration),
     ) -> Result<(Session, Option<String>), Refusal> {
         let known = self.node.status.load();
         if known.sessions.is_none() {
             return Err(STARTING);
         }
         let token = token.ok_or(UNAUTHORIZED);
-        let session = token.and_then(|token| self.sessions.read(token.trim(), source, &known, &*self.clock));
+        let session =
+            token.and_then(|token| self.sessions.read(token.as_ref().trim_ascii(), source, &known, time));
         if session.is_err() {
             self.node.issuer.counters.unauthorized.fetch_add(1, Ordering::Relaxed);
         }
@@ -254,20 +284,25 @@ impl Edge {
 
     /// Checks that a session which was valid still is. One that was read while countersignatures counted has to be shown
     /// again when they do not.
-    pub(crate) fn check(&self, session: &Session, trusted: bool) -> Result<(), Refusal> {
+    pub(crate) fn check(&self, session: &Session, trusted: bool, now: UnixMs) -> Result<(), Refusal> {
         let known = self.node.status.load();
-        if trusted && !known.trusts { Err(SHOW_AGAIN) } else { check(session, &known, self.clock.now()) }
+        if trusted && !known.trusts { Err(SHOW_AGAIN) } else { check(session, &known, now) }
     }
 
     /// Serves a shake, for the router and the fast path.
-    fn answer_shake(&self, Caller(user, renewed): Caller, body: &[u8]) -> Reply {
+    fn answer_shake(&self, Caller(user, renewed): Caller, body: &[u8], time: (UnixMs, Duration)) -> Reply {
         let request = if body.is_empty() { Ok(ShakeRequest::default()) } else { parse(body) };
         let shake = |request: ShakeRequest| {
-            self.node.issuer.shake_with(user, request.history.as_deref(), request.resources)
+            self.node.issuer.shake_with(user, request.history.as_deref(), request.resources, time)
         };
         let shaken = request.map(shake);
         let is_closed = matches!(shaken, Ok(wire::Shaken::Closed { .. }));
-        let mut reply = answer(renewed, shaken);
+        let served = |shaken: wire::Shaken| Reply {
+            status: StatusCode::OK,
+            headers: HeaderMap::new(),
+            body: shaken.to_json(),
+        };
+        let mut reply = with_token(renewed, shaken.map_or_else(Reply::from, served));
         if is_closed {
             // Pages count down by it, and browsers hide it from those of other origins.
             reply.headers.append(header::ACCESS_CONTROL_EXPOSE_HEADERS, HeaderValue::from_static("date"));
@@ -296,7 +331,9 @@ impl Edge {
 
     async fn open_ticket(&self, user: UserId, ticket: &Sealed) -> Result<OpenedPacket, Refusal> {
         let _permit = self.opens.try_acquire().map_err(|_| OVERLOADED)?;
-        let opened = tokio::time::timeout(self.config.open_timeout, self.opener.open(user, ticket)).await;
+        let (opener, sealed) = (Arc::clone(&self.opener), *ticket);
+        let opening = at_home(async move { opener.open(user, &sealed).await });
+        let opened = tokio::time::timeout(self.config.open_timeout, opening).await;
         let opened = opened.map_err(|_| OPEN_UNKNOWN)?;
         if !opened.as_ref().is_err_and(|refusal| refusal.retryable) {
             // The user has the ticket, and the answer will not change: the next shake may win another one.
@@ -313,76 +350,11 @@ impl Edge {
         let after = (!after.is_empty()).then(|| after.parse::<PacketId>()).transpose();
         let after = after.map_err(|_| bad_request("`after` names no packet.".to_owned()))?;
         let _permit = self.lists.try_acquire().map_err(|_| OVERLOADED)?;
-        let list = tokio::time::timeout(self.config.open_timeout, self.opener.packets(user, after)).await;
+        let opener = Arc::clone(&self.opener);
+        let listing = at_home(async move { opener.packets(user, after).await });
+        let list = tokio::time::timeout(self.config.open_timeout, listing).await;
         list.ok().flatten().ok_or(NO_LIST)
     }
-}
-
-/// Sessions whose tokens were found genuine: a user who shakes a hundred times has the signature checked once, at one
-/// node, whose countersignature the others know. For clients that do not use it, each node remembers the tokens that it
-/// has checked. Those that are not genuine are not kept: they must not be able to push others out.
-/// All access nodes can countersign, so that counts for nothing once the keys of any node are revoked.
-struct Sessions {
-    cluster: String,
-    countersigner: Countersigner,
-    genuine: Cache<Digest, Session>,
-    proxies: BTreeSet<Source>,
-    attempts: Mutex<AuthThrottle>,
-}
-
-impl Sessions {
-    fn new(config: &EdgeConfig, kept_max: usize) -> Sessions {
-        let attempts = Mutex::new(AuthThrottle::new(BAD_TOKENS_MAX, BAD_TOKEN_EVERY));
-        let (cluster, proxies) = (config.cluster.clone(), config.proxies.clone());
-        let countersigner = Countersigner::new(&config.shared_key.0, &cluster);
-        Sessions { cluster, countersigner, genuine: Cache::new(kept_max), proxies, attempts }
-    }
-
-    /// Returns the session that `token` proves, unless `source` has sent too many bad ones; and the countersigned token
-    /// if the signature had to be checked.
-    fn read(
-        &self,
-        token: &str,
-        source: Source,
-        known: &StatusSnapshot,
-        clock: &dyn Clock,
-    ) -> Result<(Session, Option<String>), Refusal> {
-        let now = clock.now();
-        let valid = |session: Session, renewed| check(&session, known, now).map(|()| (session, renewed));
-        if known.trusts
-            && let Some(session) = self.countersigner.read(token)
-        {
-            return valid(session, None);
-        }
-        // Nodes may have had another key when they countersigned it.
-        let token = without_countersignature(token);
-        if JWT_LEN_MAX < token.len() {
-            return Err(UNAUTHORIZED);
-        }
-        let digest = Digest::of(token.as_bytes());
-        if let Some(session) = self.genuine.get(&digest) {
-            return valid(session, None);
-        }
-        if !self.proxies.contains(&source) && !self.attempts.lock().begin(source, clock.uptime()) {
-            return Err(TOO_MANY_ATTEMPTS);
-        }
-        let session = known.sessions.as_ref().and_then(|sessions| sessions.read(token, &self.cluster, now));
-        let session = session.ok_or(UNAUTHORIZED)?;
-        // Also if it is over: nobody guessed it.
-        self.attempts.lock().succeeded(source);
-        self.genuine.insert(digest, session);
-        valid(session, Some(self.countersigner.countersign(token, &session)))
-    }
-}
-
-/// Checks that a genuine session is valid by what the store has shown.
-fn check(session: &Session, known: &StatusSnapshot, now: UnixMs) -> Result<(), Refusal> {
-    if session.expires <= now {
-        return Err(TOKEN_EXPIRED);
-    }
-    let sessions = known.sessions.as_ref();
-    let is_valid = sessions.is_some_and(|sessions| sessions.vouches_for(session, known.event_tag, now));
-    if is_valid { Ok(()) } else { Err(UNAUTHORIZED) }
 }
 
 type Body = Result<Bytes, BytesRejection>;
@@ -397,12 +369,14 @@ impl FromRequestParts<Arc<Edge>> for Caller {
     async fn from_request_parts(parts: &mut Parts, edge: &Arc<Edge>) -> Result<Caller, Refusal> {
         let authorization = parts.headers.get(header::AUTHORIZATION).map(|value| value.as_bytes());
         let source = parts.extensions.get().copied().unwrap_or_default();
-        edge.authenticate(authorization, source)
+        let caller = edge.authenticate(authorization, source, edge.clock.read())?;
+        parts.extensions.get().into_iter().for_each(net::Caller::recognize);
+        Ok(caller)
     }
 }
 
 async fn shake(State(edge): State<Arc<Edge>>, caller: Caller, body: Body) -> Reply {
-    read_body(body).map_or_else(Reply::from, |body| edge.answer_shake(caller, &body))
+    read_body(body).map_or_else(Reply::from, |body| edge.answer_shake(caller, &body, edge.clock.read()))
 }
 
 async fn open(State(edge): State<Arc<Edge>>, caller: Caller, body: Body) -> Reply {

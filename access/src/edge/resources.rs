@@ -46,7 +46,8 @@ pub(super) async fn manifest(
     Caller(user, renewed): Caller,
     asked: HeaderMap,
 ) -> Reply {
-    with_token(renewed, edge.manifest_of(user, &asked).unwrap_or_else(Reply::from))
+    let manifest = from_disk(move || edge.manifest_of(user, &asked)).await;
+    with_token(renewed, manifest.unwrap_or_else(Reply::from))
 }
 
 /// Serves the file with this digest, or the part of it that is asked for.
@@ -58,7 +59,8 @@ pub(super) async fn object(
 ) -> Result<Response, Refusal> {
     let Path(digest) = digest.map_err(|_| NOT_FOUND)?;
     let path = object_path(&edge.node.data_dir, &digest);
-    let size = off_the_scheduler(|| edge.node.disk.load(&path)?.len()).map_err(|_| NOT_FOUND)?;
+    let (disk, file) = (Arc::clone(&edge.node.disk), path.clone());
+    let size = from_disk(move || disk.load(&file)?.len()).await.map_err(|_| NOT_FOUND)?;
     let tag = tag(&digest);
     let head = [
         (header::ACCESS_CONTROL_ALLOW_ORIGIN, "*"),
@@ -93,6 +95,11 @@ pub(super) async fn object(
         false => (StatusCode::PARTIAL_CONTENT, head, length, [(header::CONTENT_RANGE, range)], body)
             .into_response(),
     })
+}
+
+/// Waits for the disk where no shake has to wait for that.
+async fn from_disk<T: Send + 'static>(read: impl FnOnce() -> T + Send + 'static) -> T {
+    at_home(async { off_the_scheduler(read) }).await
 }
 
 fn tag(digest: &Digest) -> String {
@@ -182,11 +189,12 @@ impl Download {
         *self.edge.downloads.lock().held_until.get_mut(&self.place).ok_or(io::ErrorKind::TimedOut)? = until;
         sleep(wait).await;
         let mut piece = vec![0; usize::try_from(length).expect("a piece is small")];
-        off_the_scheduler(|| {
-            self.edge.node.disk.load(&self.path)?.read_exact_at(&mut piece, self.left.start)
-        })?;
-        self.left.start += length;
-        Ok(Some((piece.into(), self)))
+        from_disk(move || {
+            self.edge.node.disk.load(&self.path)?.read_exact_at(&mut piece, self.left.start)?;
+            self.left.start += length;
+            Ok(Some((piece.into(), self)))
+        })
+        .await
     }
 }
 
@@ -197,7 +205,7 @@ impl Edge {
         let tag = tag(&rollout.manifest);
         let path = manifest_path(&self.node.data_dir, version);
         let read = |path: &PathBuf| String::from_utf8(self.node.disk.read(path).ok()?).ok();
-        let files = off_the_scheduler(|| Some((read(&path)?, read(&signature_path(&path))?)));
+        let files = read(&path).zip(read(&signature_path(&path)));
         // Another publisher's attempt at this version may lie here.
         let files = files.filter(|(manifest, _)| Digest::of(manifest.as_bytes()) == rollout.manifest);
         let (manifest, signature) = files.ok_or(NOT_HERE)?;
@@ -216,7 +224,7 @@ impl Edge {
         ] {
             headers.insert(name, HeaderValue::from_str(value).map_err(|_| NOT_HERE)?);
         }
-        Ok(Reply { status, headers, body })
+        Ok(Reply { status, headers, body: body.into() })
     }
 
     /// Returns how long the next piece would wait.

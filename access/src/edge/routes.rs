@@ -13,7 +13,7 @@ use serde_json::json;
 use world::rights::PortKind;
 
 use super::admission::admitted;
-use super::{BODY_LEN_MAX, Edge, METHOD_NOT_ALLOWED, NOT_FOUND, open, packets, page, resources, shake};
+use super::{BODY_LEN_MAX, Edge, METHOD_NOT_ALLOWED, NOT_FOUND, grpc, open, packets, page, resources, shake};
 
 pub(super) fn calls() -> Vec<(&'static str, MethodRouter<Arc<Edge>>)> {
     vec![
@@ -35,6 +35,7 @@ pub fn router(edge: Arc<Edge>) -> Router {
             assert!(has_row, "say in world::rights who may call {path}");
             router.route(path, call)
         })
+        .route(&format!("{}{{method}}", grpc::SERVICE), post(grpc::serve))
         .layer(DefaultBodyLimit::max(BODY_LEN_MAX))
         .with_state(Arc::clone(&edge))
         .fallback(|| async { NOT_FOUND })

@@ -2,6 +2,7 @@
 
 mod client;
 mod fast_path;
+mod grpc;
 mod link;
 mod page;
 mod resources;
@@ -182,7 +183,7 @@ impl Scene {
         };
         self.deployment.activate(steer).await;
         eventually("the rules are in force", || {
-            matches!(self.edge.node.issuer.shake(UserId(USER), None), Shaken::Throttled { .. })
+            matches!(self.edge.node.shake(UserId(USER), None), Shaken::Throttled { .. })
         })
         .await;
     }
@@ -254,7 +255,7 @@ async fn a_user_who_can_open_no_more_wins_nothing_that_others_could() {
     scene.opener.full.store(true, Ordering::SeqCst);
     check_refused(scene.open(USER, &ticket).await, 409, "limit_reached");
     assert_eq!(scene.shake(&Value::Null).await, json!({"outcome": "nothing"}));
-    let wins = || matches!(scene.edge.node.issuer.shake(UserId(USER + 1), None), Shaken::Packet { .. });
+    let wins = || matches!(scene.edge.node.shake(UserId(USER + 1), None), Shaken::Packet { .. });
     eventually("another user wins the packet", wins).await;
 }
 
@@ -348,9 +349,9 @@ async fn load_balancers_send_no_users_to_a_node_that_is_cut_off() {
 #[tokio::test]
 async fn every_call_wants_a_session_if_its_row_says_so() {
     let scene = Scene::new(|_| {}).await;
+    let rows = PortKind::Edge.calls().map(|(_, path)| path).filter(|path| path.starts_with('/'));
     // Those with a row, and those that are served.
-    for path in PortKind::Edge.calls().map(|(_, path)| path).chain(calls().into_iter().map(|(path, _)| path))
-    {
+    for path in rows.chain(calls().into_iter().map(|(path, _)| path)) {
         for method in ["GET", "HEAD", "POST", "PUT", "DELETE", "OPTIONS"] {
             let (status, ..) = ask(&scene.router, (method, path), &[], b"").await;
             let found = match status.as_u16() {

@@ -1,16 +1,18 @@
 //! The price of a shake without HTTP, beside the seal in it. `make bench` prints it.
 //!
-//! Users shake in turn and open what they won, so that each shake takes a new record. Clock and cryptography are those of
-//! a node.
+//! Users shake in turn and open what they won, so that each shake takes a new record. A call has read the clock before its
+//! shake; that is timed apart. So is a seal as it once was: the crate `aes-gcm` alone, without a proof of issue.
 
 use std::hint::black_box;
 use std::ops::Range;
 
+use aes_gcm::{AeadInOut, Aes256Gcm, KeyInit};
 use ticket::claims::Owner;
 use ticket::control::ClaimPlace;
 use ticket::id::{FileNo, SlotNo};
 use ticket::keys::NodeSealKey;
 use ticket::sign::SigningKey;
+use world::Clock;
 use world::clock::SystemClock;
 use world::disk::RealDisk;
 use world::event_time::EventClock;
@@ -58,16 +60,27 @@ fn snapshot(now: UnixMs) -> IssuerSnapshot {
 }
 
 /// Lets each user shake once. Returns how many won.
-fn shake(issuer: &Issuer, users: Range<u64>) -> u64 {
-    let wins = |user: &u64| matches!(black_box(issuer.shake(UserId(*user), None)), Shaken::Packet { .. });
+fn shake(issuer: &Issuer, users: Range<u64>, time: (UnixMs, Duration)) -> u64 {
+    let wins = |user: &u64| {
+        matches!(black_box(issuer.shake_with(UserId(*user), None, 0, black_box(time))), Shaken::Packet { .. })
+    };
     users.filter(wins).count() as u64
+}
+
+fn seal_plainly() -> u64 {
+    let cipher = Aes256Gcm::new(&[7; 32].into());
+    let seal = |_| {
+        let (nonce, aad, mut secret) = black_box(([0; 12], [0; 32], [0; 44]));
+        black_box(cipher.encrypt_inout_detached(&nonce.into(), &aad, secret.as_mut_slice().into())).ok()
+    };
+    (0..USERS).filter_map(seal).count() as u64
 }
 
 #[test]
 fn a_winning_shake_costs_less_than_ten_seals() {
     let clock = Arc::new(EventClock::new(node("a1").zone(), Arc::new(SystemClock::new())));
     let snapshot = Arc::new(snapshot(clock.now()));
-    let issuer = Issuer::new(Arc::clone(&clock) as Arc<dyn Clock>, 0);
+    let issuer = Issuer::new(0);
     issuer.set_snapshot(Some(Arc::clone(&snapshot)));
     let timed = |expected: u64, work: &dyn Fn() -> u64| {
         let since = clock.uptime();
@@ -87,28 +100,31 @@ fn a_winning_shake_costs_less_than_ten_seals() {
     };
     let seal =
         || (0..USERS).filter_map(|user| black_box(snapshot.sealer.seal(UserId(user), &issue))).count() as u64;
-    let one = || shake(&issuer, 0..USERS);
+    let one = || shake(&issuer, 0..USERS, clock.read());
     let two = || {
         std::thread::scope(|scope| {
             let halves = [0..USERS / 2, USERS / 2..USERS];
-            let halves = halves.map(|users| scope.spawn(|| shake(&issuer, users)));
+            let halves = halves.map(|users| scope.spawn(|| shake(&issuer, users, clock.read())));
             halves.into_iter().map(|half| half.join().expect("it shakes")).sum::<u64>()
         })
     };
-    let mut rounds = [const { Vec::new() }; 4];
+    let mut rounds = [const { Vec::new() }; 6];
     for _ in 0..ROUNDS {
-        let [seals, wins, shared, _] = &mut rounds;
+        let [seals, wins, shared, _, plain_seals, readings] = &mut rounds;
+        plain_seals.push(timed(USERS, &seal_plainly));
+        readings.push(timed(USERS, &|| (0..USERS).map(|_| u64::from(0 < clock.read().0.0)).sum()));
         seals.push(timed(USERS, &seal));
         wins.push(timed(USERS, &one));
         shared.push(timed(USERS, &two));
     }
     // Now all packets are gone.
     rounds[3].extend((0..ROUNDS).map(|_| timed(0, &one)));
-    let [seal, win, shared, nothing] = rounds.map(|mut round| {
+    let [seal, win, shared, nothing, plain, reading] = rounds.map(|mut round| {
         round.sort_by(f64::total_cmp);
         round[ROUNDS / 2]
     });
     eprintln!("seal {seal:.0} ns, winning shake {win:.0} ns, shake that wins nothing {nothing:.0} ns");
+    eprintln!("seal by aes-gcm alone {plain:.0} ns, reading the clock {reading:.0} ns");
     eprintln!("two threads: {:.2} times the shakes of one (medians of {ROUNDS} rounds)", win / shared);
     assert!(win < 10.0 * seal, "{win} ns a shake, {seal} ns its seal");
 }

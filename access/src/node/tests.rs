@@ -39,7 +39,7 @@ impl Users {
     /// Shakes as a new user; returns true for a packet. No user may hold it yet.
     fn shake(&self, at: &AccessNode) -> bool {
         let user = UserId(self.next.fetch_add(1, Ordering::Relaxed));
-        let Shaken::Packet { ticket, .. } = at.issuer.shake(user, None) else { return false };
+        let Shaken::Packet { ticket, .. } = at.shake(user, None) else { return false };
         let (issue, sealed_by, _) = self.unsealer.open(user, &ticket).expect("a genuine ticket");
         assert_eq!(issue.record, record(issue.file, issue.index), "another record than the file's");
         let held = (issue.slot, issue.file, issue.index);
@@ -91,7 +91,7 @@ async fn change_event(scene: &mut Deployment, name: &str) {
 
 /// Shakes as `user`; returns true if nothing will ever come.
 fn is_over(at: &AccessNode, user: u64) -> bool {
-    matches!(at.issuer.shake(UserId(user), None), Shaken::Closed { next_slot_at: None, .. })
+    matches!(at.shake(UserId(user), None), Shaken::Closed { next_slot_at: None, .. })
 }
 
 fn held(at: &AccessNode) -> usize {
@@ -292,8 +292,8 @@ async fn the_last_good_rules_hold_and_end_in_time_while_no_others_can_be_read() 
         // Who shakes twice is told the interval in force.
         let mut interval_is = |ms| {
             let user = UserId(users.next().expect("another user"));
-            at.issuer.shake(user, None);
-            at.issuer.shake(user, None) == Shaken::Throttled { retry_after_ms: ms }
+            at.shake(user, None);
+            at.shake(user, None) == Shaken::Throttled { retry_after_ms: ms }
         };
         eventually("the rules are in force", || interval_is(700)).await;
         if is_cut_off {
@@ -365,7 +365,7 @@ async fn a_damaged_file_is_left_to_the_other_holders() {
 /// Shakes until `user` wins; returns the ticket and the history.
 async fn win(at: &AccessNode, user: UserId, history: Option<&str>) -> (ticket::seal::Sealed, String) {
     for _ in 0..1_000 {
-        if let Shaken::Packet { ticket, history, .. } = at.issuer.shake(user, history) {
+        if let Shaken::Packet { ticket, history, .. } = at.shake(user, history) {
             return (ticket, history);
         }
         tokio::time::sleep(Duration::from_millis(3)).await;
@@ -419,7 +419,7 @@ async fn who_may_lack_a_ticket_is_given_it_again_after_a_stop() {
 async fn no_event_is_called_unannounced_by_a_node_that_is_cut_off() {
     let deployment = Deployment::new(&[(0, &["a1"], 1)], 0);
     let at = deployment.start("a1");
-    let says = |reason| at.issuer.shake(UserId(7), None) == Shaken::Closed { reason, next_slot_at: None };
+    let says = |reason| at.shake(UserId(7), None) == Shaken::Closed { reason, next_slot_at: None };
     eventually("the node has read the store", || says(Some(ClosedReason::NotAnnounced))).await;
     let failed = || at.issuer.counters.read().shakes["failed"];
     let before = failed();
@@ -437,7 +437,7 @@ async fn a_promised_page_is_shown_as_often_as_promised_and_not_once_more() {
     let at = scene.start("a1");
     let (card, mut users, mut cards) = (Shaken::Page { page: "card".to_owned(), kind: None }, 0.., 0);
     let mut count_cards = || {
-        cards += u32::from(at.issuer.shake(UserId(users.next().expect("another user")), None) == card);
+        cards += u32::from(at.shake(UserId(users.next().expect("another user")), None) == card);
         cards
     };
     for (rule, most) in [("none", 3), ("5", 5)] {

@@ -9,7 +9,9 @@ use super::{AtomicU64, Ordering};
 /// Set when nothing may leave any more.
 const CLOSED: u64 = 1 << 63;
 
-/// Next index to leave; with [`CLOSED`] set, the first that never will.
+/// Next index to leave; with [`CLOSED`] set, the first that never will. In cache lines of its own: all processors
+/// write it, and read what stands around it.
+#[repr(align(128))]
 pub(super) struct Cursor(AtomicU64);
 
 impl Cursor {

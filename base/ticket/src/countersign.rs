@@ -46,8 +46,8 @@ impl Countersigner {
     }
 
     /// Reads a token that a node with the same key has countersigned. Any other text is `None`.
-    pub fn read(&self, text: &str) -> Option<Session> {
-        let (head, _) = split(text)?;
+    pub fn read(&self, text: &(impl AsRef<[u8]> + ?Sized)) -> Option<Session> {
+        let head = text.as_ref().get(..=TEXT_LEN)?.strip_suffix(&[DIVIDER as u8])?;
         let mut bytes = [0u8; BYTES_LEN];
         URL_SAFE_NO_PAD.decode_slice(head, &mut bytes).ok()?;
         let claim: &[u8; CLAIM_LEN] = bytes.first_chunk().expect("49 of 65 bytes");

@@ -113,6 +113,10 @@ pub(crate) fn hasher(aes: &Aes256Enc) -> GHash {
     ghash
 }
 
+/// Seals so far. In cache lines of its own: all processors write it, and read the keys.
+#[repr(align(128))]
+struct Counter(AtomicU64);
+
 pub struct NodeSealer {
     prover: Prover,
     aes: Aes256Enc,
@@ -121,7 +125,7 @@ pub struct NodeSealer {
     node: NodeId,
     boot_epoch: u32,
     event: EventTag,
-    counter: AtomicU64,
+    counter: Counter,
 }
 
 impl NodeSealer {
@@ -133,14 +137,14 @@ impl NodeSealer {
         let mut hash = hasher(&aes);
         let [first, _] = aad(header(event), UserId(0), event);
         hash.update(&[first.into()]);
-        let (prover, counter) = (Prover::new(&key.proof_keys(event, build)), AtomicU64::new(0));
+        let (prover, counter) = (Prover::new(&key.proof_keys(event, build)), Counter(0.into()));
         NodeSealer { prover, aes, hash, node, boot_epoch, event, counter }
     }
 
     /// Seals `issue` to `user`; `None` once this boot epoch has no nonce left, after 2^48 seals.
     pub fn seal(&self, user: UserId, issue: &Issue) -> Option<Sealed> {
         // Relaxed: only uniqueness of the number matters. It could wrap only after 2^64 calls.
-        let counter = self.counter.fetch_add(1, Ordering::Relaxed);
+        let counter = self.counter.0.fetch_add(1, Ordering::Relaxed);
         if counter > SEAL_COUNTER_MAX {
             return None;
         }

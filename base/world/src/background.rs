@@ -3,7 +3,11 @@
 //! Every type of future that is spawned costs a crate some 3,000 lines of LLVM IR of tokio's. These are boxed
 //! instead, so that one type is compiled here for all crates.
 
+use std::future::poll_fn;
 use std::panic::AssertUnwindSafe;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 
 use futures_util::FutureExt;
@@ -25,6 +29,27 @@ pub fn spawn(task: BoxFuture<'static, ()>) -> JoinHandle<()> {
 pub async fn stop_of(mut stopped: watch::Receiver<bool>) {
     // An error means that the sender is gone.
     let _ = stopped.wait_for(|stop| *stop).await;
+}
+
+/// Polls a future only when it has asked for that, and not whenever its task runs: a connection's task runs for each call,
+/// and waits for rare things beside them, whose polls take locks.
+pub fn when_woken<F: Future>(future: F) -> impl Future<Output = F::Output> {
+    struct Bell(AtomicBool, Waker);
+    impl Wake for Bell {
+        fn wake(self: Arc<Self>) {
+            self.0.store(true, Ordering::Release);
+            self.1.wake_by_ref();
+        }
+    }
+    let (mut future, mut bell) = (Box::pin(future), None::<Arc<Bell>>);
+    poll_fn(move |context| {
+        bell.take_if(|bell| !bell.1.will_wake(context.waker()));
+        let bell = bell.get_or_insert_with(|| Arc::new(Bell(true.into(), context.waker().clone())));
+        if !(bell.0.load(Ordering::Acquire) && bell.0.swap(false, Ordering::AcqRel)) {
+            return Poll::Pending;
+        }
+        future.as_mut().poll(&mut Context::from_waker(&Arc::clone(bell).into()))
+    })
 }
 
 /// Does work until it ends. If it panics it begins anew, after a pause that doubles each time, unless it is `stopped` by
@@ -54,9 +79,28 @@ pub async fn persist<A: Clone, F: Future<Output = ()>>(
 
 #[cfg(test)]
 mod tests {
-    use std::sync::atomic::{AtomicU32, Ordering};
+    use std::sync::atomic::AtomicU32;
 
     use super::*;
+
+    #[tokio::test]
+    async fn a_future_is_polled_when_it_was_woken_also_in_another_task() {
+        let ((tell, mut told), polls) = (tokio::sync::oneshot::channel(), Arc::new(AtomicU32::new(0)));
+        let counted = Arc::clone(&polls);
+        let mut waiting = when_woken(poll_fn(move |context| {
+            counted.fetch_add(1, Ordering::Relaxed);
+            told.poll_unpin(context)
+        }));
+        poll_fn(|context| Poll::Ready([(); 5].map(|()| waiting.poll_unpin(context))))
+            .await
+            .iter()
+            .for_each(|poll| assert!(poll.is_pending()));
+        assert_eq!(polls.load(Ordering::Relaxed), 1);
+        let waiting = tokio::spawn(waiting);
+        tokio::task::yield_now().await;
+        tell.send(7).expect("it waits");
+        assert_eq!(timeout(PAUSE_MAX, waiting).await.expect("it is woken").expect("no panic"), Ok(7));
+    }
 
     #[tokio::test]
     async fn work_that_panics_begins_anew_until_it_ends_or_is_stopped() {

@@ -102,6 +102,8 @@ mutants! {
     FilesIgnored = "files-ignored",
     /// Opens are admitted after everything else.
     OpensLast = "opens-last",
+    /// Admission does not see how long requests wait for a processor.
+    LineIgnored = "line-ignored",
 }
 
 static ARMED: AtomicU8 = AtomicU8::new(u8::MAX);

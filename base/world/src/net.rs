@@ -14,6 +14,7 @@ mod listener;
 mod memory_budget;
 mod pages;
 mod serve;
+mod threads;
 mod tls;
 
 use std::fmt;
@@ -42,6 +43,7 @@ pub use listener::{Call, ConnectionPermit};
 pub use memory_budget::{Caller, MemoryReservation, UNCOUNTED_BYTES};
 pub use pages::{Pages, SEND_BUFFER_BYTES};
 pub use serve::{Port, serve, serve_streams};
+pub use threads::{Line, UserThreads, at_home};
 pub use tls::{Certificate, Fingerprint, PeerIdentity, Security, Tls, TlsNet};
 
 /// Silence of an HTTP/2 connection after which it is pinged.
@@ -78,6 +80,13 @@ impl Connection {
     ) -> Connection {
         let inner = Box::new(stream);
         Connection { inner, peer, identity: None, observer: None, unread: Bytes::new(), lent: None }
+    }
+
+    /// Wraps a socket of this machine.
+    pub fn tcp(stream: TcpStream, peer: Option<SocketAddr>) -> Connection {
+        // Latency matters more than packet count; failing to set it harms nothing.
+        let _ = stream.set_nodelay(true);
+        Connection::new(threads::Socket::new(stream), peer)
     }
 
     /// Names the other end, in a network that knows it.
@@ -203,11 +212,7 @@ pub struct TcpNet;
 /// The connections of a listener that is there already.
 pub fn incoming(listener: TcpListener) -> Incoming {
     Box::pin(futures_util::stream::unfold(listener, |listener| async move {
-        let accepted = listener.accept().await.map(|(stream, peer)| {
-            // Latency matters more than packet count; failing to set it harms nothing.
-            let _ = stream.set_nodelay(true);
-            Connection::new(stream, Some(peer))
-        });
+        let accepted = listener.accept().await.map(|(stream, peer)| Connection::tcp(stream, Some(peer)));
         Some((accepted, listener))
     }))
 }
@@ -232,9 +237,8 @@ impl Net for TcpNet {
     async fn connect(&self, address: &str) -> io::Result<Connection> {
         let dialled = tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(address));
         let stream = dialled.await.map_err(|_| io::Error::from(io::ErrorKind::TimedOut))??;
-        stream.set_nodelay(true)?;
         let peer = stream.peer_addr().ok();
-        Ok(Connection::new(stream, peer))
+        Ok(Connection::tcp(stream, peer))
     }
 }
 

@@ -125,6 +125,7 @@ const ROWS: &[(PortKind, Right, &str, &[&str])] = &[
 
     (Edge, Session, "POST", &["/v1/shake", "/v1/open"]),
     (Edge, Session, "GET", &["/v1/packets", "/v1/resources/manifest"]),
+    (Edge, Session, "hongbao.link.v1.Calls", &["Shake", "Open", "ListPackets"]),
     // Only who has the manifest knows a file's digest.
     (Edge, Anybody, "GET", &["/v1/resources/*", "/healthz", "/", "/page.css", "/page.js", "/worker.js"]),
     (Edge, Anybody, "OPTIONS", &["/v1/shake", "/v1/open", "/v1/packets", "/v1/resources/*", "/healthz"]),

@@ -43,7 +43,7 @@ use tokio::sync::{mpsc, watch};
 use tonic::service::Routes;
 use world::background::{persist, stop_of};
 use world::disk::Disk;
-use world::net::{Incoming, Net, Port, Tls};
+use world::net::{Incoming, Line, Net, Port, Tls, UserThreads};
 use world::rights::PortKind;
 use world::subject::NodeRole;
 use world::{Clock, Epoch, GroupId, NodeId, rng};
@@ -88,6 +88,10 @@ pub struct Environment {
     pub storage: Arc<dyn Storage>,
     /// Files and connections that this process may have open.
     pub descriptors: u64,
+    /// Threads for users' connections; without them these share the node's.
+    pub threads: Option<Arc<UserThreads>>,
+    /// Line in which users' requests wait: that of these threads, or of a simulated processor.
+    pub line: Option<Arc<dyn Line>>,
     /// The defaults, except in tests.
     pub tuning: Tuning,
 }
@@ -132,6 +136,7 @@ impl Running {
     async fn assemble(cluster: Cluster, id: NodeId, environment: Environment) -> Result<Running> {
         let node = cluster.node(id)?.clone();
         let settings = Settings::new(&cluster, &node, &*environment.disk, environment.descriptors)?;
+        let settings = settings.for_users(environment.threads.as_ref(), environment.line.clone());
         let admin_token = cluster.admin_token(&*environment.disk)?;
         let timekeeper = Timekeeper::start(&cluster, id, &environment.net, &environment.clock).await;
         let environment = Environment { clock: timekeeper.clock.clone(), ..environment };

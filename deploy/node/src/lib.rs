@@ -47,7 +47,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use world::NodeId;
 use world::clock::SystemClock;
 use world::disk::{RealDisk, make_private};
-use world::net::{TcpNet, TlsNet};
+use world::net::{TcpNet, TlsNet, UserThreads};
 use world::subject::{NodeRole, Subject};
 
 use crate::assembly::{Environment, Running, Tuning};
@@ -82,13 +82,19 @@ pub async fn run(cluster_file: &Path, id: NodeId, insecure: bool) -> Result<()> 
     })?;
     let secrets = [&cluster.admin_token_file, &cluster.history_key_file, &cluster.tls_dir];
     secrets.into_iter().flatten().chain([&cluster.node(id)?.data_dir]).try_for_each(|path| protect(path))?;
+    let descriptors = raise_descriptors();
+    let threads =
+        cluster.node(id)?.has_users().then(|| UserThreads::start(listeners::threads_max(descriptors)));
+    let threads = threads.transpose().context(ErrorKind::Other, "starting the threads for users")?;
     let environment = Environment {
         clock: Arc::new(SystemClock::new()),
         net: TlsNet::over(Arc::new(TcpNet), tls.clone()),
         tls,
         disk: Arc::new(RealDisk),
         storage: Arc::new(RocksStorage),
-        descriptors: raise_descriptors(),
+        descriptors,
+        line: threads.clone().map(|threads| threads as _),
+        threads,
         tuning: Tuning::default(),
     };
     let mut terminate = signal(SignalKind::terminate()).context(ErrorKind::Other, "listening for SIGTERM")?;

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use admin::config;
 use admin::error::{ErrorKind, Result};
 use replica::engine::rocks::OPEN_FILES_MAX;
-use world::net::{Limits, Port, RefusalCounters, Security, Tls};
+use world::net::{Limits, Port, RefusalCounters, Security, Tls, UserThreads};
 
 pub const DESCRIPTORS_MIN: u64 = 4_096;
 /// For the tables of both engines, with their logs and locks.
@@ -24,6 +24,16 @@ const RESERVED: u64 = STORAGE + OWN_WORK + RAFT as u64;
 const CONNECTIONS_MAX: u64 = 65_536;
 
 const _: () = assert!(RESERVED + 1_024 <= DESCRIPTORS_MIN, "the least leaves room for callers");
+
+/// Returns the number of threads for users that a process with these descriptors may have.
+pub(crate) fn threads_max(descriptors: u64) -> usize {
+    ((OWN_WORK / 8 + for_threads(descriptors)) / UserThreads::DESCRIPTORS_EACH) as usize
+}
+
+/// Returns the descriptors for the threads beyond the first few, which are the node's own work.
+fn for_threads(descriptors: u64) -> u64 {
+    (descriptors.saturating_sub(DESCRIPTORS_MIN) / 64).min(CONNECTIONS_MAX)
+}
 
 #[derive(Debug)]
 pub(super) struct Listeners {
@@ -43,7 +53,8 @@ impl Listeners {
             format!("this process may open {descriptors} files and a node needs {DESCRIPTORS_MIN}: {cure}")
         })?;
         let share = |sixteenths: u64, connections_max: u64| {
-            let connections = ((descriptors - RESERVED) / 16 * sixteenths).min(connections_max);
+            let connections =
+                ((descriptors - RESERVED - for_threads(descriptors)) / 16 * sixteenths).min(connections_max);
             usize::try_from(connections).expect("at most 131,072")
         };
         let port = |limits: Limits, connections: usize| {

@@ -121,6 +121,8 @@ fn write_packets(page: &mut Page, access: &NodeStatus) {
     page.by("class", "hongbao_shed_total", "Calls refused to save the rest.", &access.counters.shed);
     let help = "Lowest priority that is served now: 0 serves all calls.";
     page.figure("hongbao_admission_level", help, access.counters.level);
+    let help = "Time that users are asked to leave between two shakes now.";
+    page.figure("hongbao_shake_interval_seconds", help, access.counters.interval_ms as f64 / 1e3);
     let help = "Calls without a valid session token.";
     page.figure("hongbao_unauthorized_total", help, access.counters.unauthorized);
 }

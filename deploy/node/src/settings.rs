@@ -4,6 +4,7 @@
 
 use std::net::SocketAddr;
 use std::path::Path;
+use std::sync::Arc;
 
 use access::deployed::NodeConfig;
 use access::edge::EdgeConfig;
@@ -14,6 +15,7 @@ use kvsvr::quota::Quota;
 use ticket::sessions::SessionRecord;
 use ticket::sign::VerifyingKey;
 use world::disk::Disk;
+use world::net::{Line, UserThreads};
 use world::rng;
 use world::subject::NodeRole;
 
@@ -31,6 +33,14 @@ pub(super) struct Settings {
 }
 
 impl Settings {
+    /// Has users' ports served by these threads, and admission watch this line.
+    pub fn for_users(mut self, threads: Option<&Arc<UserThreads>>, line: Option<Arc<dyn Line>>) -> Settings {
+        self.listeners.edge.threads = threads.cloned();
+        self.listeners.link.threads = threads.cloned();
+        self.edge.line = line;
+        self
+    }
+
     pub fn new(cluster: &Cluster, node: &Node, disk: &dyn Disk, descriptors: u64) -> Result<Settings> {
         let issues = node.plays(NodeRole::Access);
         let shared = history_key(disk, cluster.history_key_file.as_deref().filter(|_| issues))?;

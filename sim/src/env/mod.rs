@@ -14,6 +14,7 @@ pub mod backend;
 pub mod clock;
 pub mod disk;
 pub mod net;
+pub mod processor;
 pub mod rocks;
 pub mod storage;
 pub mod time;

@@ -16,6 +16,7 @@ use world::{Clock, NodeId, UnixMs};
 use crate::client_faults::Burst;
 use crate::env::clock::SimClock;
 use crate::env::net::sim_net;
+use crate::env::processor::TURNS_PER_S;
 use crate::env::time::{self, EPOCH_MS};
 use crate::event::resource_key;
 use crate::host::access_recorder::AccessRecorder;
@@ -31,6 +32,13 @@ const BURST_USERS_MAX: u64 = 400;
 const BURST_SHAKES_PER_SECOND_MAX: u32 = 300;
 const BURST_WORKERS_MAX: usize = 24;
 
+/// Connections of a surge: without admission all stand in line, for a quarter of a second.
+const SURGE_WORKERS: usize = 500;
+/// Users of each such connection, so that nobody has to shake sooner than the rules allow.
+const SURGE_USERS_EACH: u64 = 5;
+const SURGE_USERS_FROM: u64 = 100_000;
+
+#[derive(Clone)]
 pub struct CrowdHost {
     pub seed: u64,
     pub knobs: Knobs,
@@ -84,6 +92,21 @@ impl CrowdHost {
         self.start(knobs.users + 1, users, workers, rate, self.seed ^ (number << 32))
     }
 
+    /// Has users come to one node until their time is over. They stay away from a node that the crowd does not go to.
+    fn surge(&self, (node, Burst { factor, until_ms }): (NodeId, Burst)) -> Option<JoinHandle<Memory>> {
+        let host = CrowdHost {
+            nodes: vec![self.nodes.iter().find(|known| known.id == node)?.clone()],
+            ..self.clone()
+        };
+        let users = SURGE_USERS_EACH * SURGE_WORKERS as u64;
+        let first = SURGE_USERS_FROM + users * u64::from(node.as_u16());
+        let crowd = host.start(first, users, SURGE_WORKERS, factor * TURNS_PER_S, !self.seed);
+        Some(tokio::spawn(async move {
+            tokio::time::sleep(Duration::from_millis(until_ms.saturating_sub(time::elapsed_ms()))).await;
+            crowd.finish().await
+        }))
+    }
+
     pub async fn run(self) -> turmoil::Result {
         let shared = Arc::clone(&self.shared);
         while shared.event.lock().is_none() && !shared.going_home() {
@@ -96,6 +119,8 @@ impl CrowdHost {
         let mut leaving: Vec<JoinHandle<Memory>> = Vec::new();
         while !shared.going_home() {
             let now_ms = time::elapsed_ms();
+            leaving
+                .extend(shared.client_faults.surges.lock().drain(..).filter_map(|surge| self.surge(surge)));
             let changed = bursts.has_changed().unwrap_or(false);
             if let Some((crowd, _)) = extra.take_if(|(_, until_ms)| changed || *until_ms <= now_ms) {
                 leaving.push(tokio::spawn(crowd.finish()));

@@ -19,6 +19,7 @@ use crate::env::backend::EngineBackend;
 use crate::env::clock::SimClock;
 use crate::env::disk::SimDisk;
 use crate::env::net::sim_net_of;
+use crate::env::processor::{Processor, Served};
 use crate::env::storage::SimStorage;
 use crate::event::Minted;
 use crate::run_state::RunState;
@@ -44,6 +45,7 @@ type Draw<'a> = &'a mut dyn FnMut(usize) -> usize;
 pub struct Site {
     pub id: NodeId,
     pub clock: SimClock,
+    pub processor: Arc<Processor>,
     cluster: Cluster,
     tuning: Tuning,
     /// Secrets that are copied to an empty disk, one set for each build.
@@ -83,9 +85,10 @@ impl Site {
         secrets: Vec<Arc<Minted>>,
         shared: Arc<RunState>,
     ) -> Arc<Site> {
-        let (clock, inside) = (SimClock::default(), Mutex::default());
+        let (clock, processor, inside) = Default::default();
         let drive = Mutex::new(Drive { disk: SimDisk::new(), storage, before: None });
-        let site = Site { id, clock, cluster: cluster.clone(), tuning, secrets, shared, drive, inside };
+        let site =
+            Site { id, clock, processor, cluster: cluster.clone(), tuning, secrets, shared, drive, inside };
         site.install_secrets();
         Arc::new(site)
     }
@@ -173,13 +176,17 @@ impl Site {
             state: storage.state.image(),
             identity: disk.content(&Path::new(DATA_DIR).join(FILE_NAME)),
         });
+        let net = sim_net_of(self.id, self.secrets[0].roles[&self.id].clone());
         let environment = Environment {
+            threads: None,
+            line: Some(self.processor.clone()),
             clock: Arc::new(self.clock.clone()),
-            net: sim_net_of(self.id, self.secrets[0].roles[&self.id].clone()),
+            net: Arc::new(Served(net, Arc::clone(&self.processor))),
             tls: None,
             disk: Arc::new(disk.mount()),
             storage: Arc::new(storage),
-            descriptors: DESCRIPTORS_MIN,
+            // With room for a surge from one address.
+            descriptors: 2 * DESCRIPTORS_MIN,
             tuning: self.tuning.clone(),
         };
         let (pushes, mut pushed) = mpsc::unbounded_channel();

@@ -11,11 +11,14 @@ use world::NodeId;
 use super::links::{Reason, delay};
 use super::{Later, Nemesis, on_disks};
 use crate::bank::FailureMode;
+use crate::client_faults::Burst;
 use crate::history::OperatorCall;
 use crate::host::controller::ControllerTask;
 use crate::host::node::{Push, Site};
 use crate::host::orders::Given;
 use crate::knobs::Scenario;
+use crate::oracle::i14_calm::Illness;
+use crate::oracle::load::Surge;
 use crate::schedule::fault::{Aim, Effect};
 use crate::schedule::{Command, Fault, Kind};
 use crate::stage::Stage;
@@ -68,6 +71,18 @@ impl Nemesis {
         match fault.kind {
             Kind::ClockJump => site.clock.jump(fault.amount),
             Kind::ClockDrift => site.clock.drift(fault.amount),
+            Kind::Surge => {
+                site.processor.set_slow(true);
+                stage.shared.evidence().conditions.note(site.id, Illness::Crowd, true, self.now_ms);
+                let factor = u32::try_from(fault.amount).unwrap_or_default();
+                stage
+                    .shared
+                    .client_faults
+                    .surges
+                    .lock()
+                    .push((site.id, Burst { factor, until_ms: fault.to_ms }));
+                return self.knobs.scenario == Scenario::Event;
+            }
             Kind::TransferLeader => return self.hand_over(stage, site.id),
             Kind::Snapshot => return site.push(Push::Snapshot),
             _ => return self.spoil(stage, fault, site),
@@ -145,6 +160,11 @@ impl Nemesis {
                     on_disks::mend(&site);
                 }
                 Kind::ClockJump | Kind::ClockDrift => site.clock.set_right(),
+                Kind::Surge => {
+                    let (mut evidence, turns) = (stage.shared.evidence(), site.processor.set_slow(false));
+                    evidence.conditions.note(site.id, Illness::Crowd, false, self.now_ms);
+                    evidence.surges.push(Surge { node: site.id, time_ms: fault.from_ms..fault.to_ms, turns });
+                }
                 Kind::StopSettlers => drop(site.push(Push::PauseSettling(false))),
                 Kind::LoseDisk if self.harmed.contains(&site.id) => self.replace_disk(stage, &site),
                 _ if fault.stops(site.id) => self.restart(stage, &site),

@@ -66,6 +66,8 @@ pub enum Illness {
     Clock,
     /// A ticket file of the running slot is missing or damaged.
     Tickets,
+    /// Users want more than its processor serves.
+    Crowd,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -11,11 +11,9 @@
 //! - no page is shown that users have seen as often as the rules allow, or whose files the app does not have;
 //! - shakes are refused for load only from L3 on, and at L4 all of them are.
 //!
-//! An open is never refused for load: simulated crowds are smaller than what every node admits, so only
-//! operators set levels, and those leave opens alone.
+//! An open is never refused for load: simulated users open fewer packets than every node admits.
 //!
-//! Limits: the pace (I5 and I14 see it), which users L3 leaves out, and the level that follows from waiting
-//! calls: simulated processors are never busy (`access/src/overload.rs` has a model of one that is).
+//! Limits: the pace (I5 and I14 see it), which users L3 leaves out, and crowded nodes (LOAD).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;

@@ -33,6 +33,8 @@ const AT_SLOT_ONE_IN: u32 = 3;
 const AT_SLOT_WITHIN_MS: u64 = 300;
 /// Least time between two outages of a node.
 const BETWEEN_OUTAGES_MS: u64 = 200;
+const SURGE_MS: u64 = 6_000;
+const SURGE_ONE_IN: u32 = 6;
 const EPISODE_MIN_MS: u64 = 50;
 /// Time from the loss of a leader to the power cut of a voter: about as long as an election takes.
 const ELECTED_WITHIN_MS: (u64, u64) = (500, 1_800);
@@ -74,6 +76,7 @@ impl<'a> Builder<'a> {
         match class {
             Class::Amnesia => self.amnesia(chance),
             Class::Zombie => self.zombie(chance),
+            Class::Surge => self.surge(chance),
             class if class.takes_nodes_down() => self.outage(class, operated, chance),
             Class::Partition | Class::OneWay | Class::Flap | Class::Hold | Class::Latency | Class::Loss => {
                 self.link(class, operated, chance);
@@ -301,6 +304,19 @@ impl<'a> Builder<'a> {
         Window { from, to: from + for_ms }
     }
 
+    /// Adds a surge, seldom and once at most: it has more requests than the rest of a run.
+    fn surge(&mut self, chance: &mut Stream) {
+        let node = [pick(&self.scene.nodes, chance)];
+        let is_first = self.schedule.faults.iter().all(|fault| fault.kind != Kind::Surge);
+        let lengthened = |Window { from, .. }| Window { from, to: (from + SURGE_MS).min(self.scene.ends_ms) };
+        if is_first
+            && chance.random_ratio(1, SURGE_ONE_IN)
+            && let Some(window) = self.room(&node, || lengthened(self.window(chance)))
+        {
+            self.add(Kind::Surge, window, at(&node), chance.random_range(2..=5));
+        }
+    }
+
     fn zombie(&mut self, chance: &mut Stream) {
         let zone = pick(&self.scene.zones(), chance);
         let window = self.stands_still(chance);
@@ -368,7 +384,7 @@ fn kind(class: Class, chance: &mut Stream) -> (Kind, i64) {
         C::Overload => (Kind::Burst, chance.random_range(2..=20)),
         C::Clients => (Kind::CrashCrowd, chance.random_range(1..=100)),
         C::Bank => (Kind::BankFault(pick(&bank, chance)), chance.random_range(1..=100)),
-        C::OldController | C::Operator | C::Amnesia | C::Zombie => {
+        C::OldController | C::Operator | C::Amnesia | C::Zombie | C::Surge => {
             unreachable!("{class} has its own episodes")
         }
     }

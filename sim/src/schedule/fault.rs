@@ -60,11 +60,11 @@ macro_rules! classes {
     };
 }
 
-// The last two combine kinds (episode.rs).
+// Amnesia and Zombie combine kinds (episode.rs).
 classes! {
     Crash, PowerCut, Blackout, Pause, Zone, Partition, OneWay, Flap, Hold, Latency, Loss, Repeat,
     SlowDisk, FullDisk, FailedSync, BitRot, DamagedFile, LostDisk, SwappedDisks, Clock, Election, Snapshot,
-    Overload, Clients, Backlog, Bank, TicketFile, OldController, Operator, Amnesia, Zombie,
+    Overload, Clients, Backlog, Bank, TicketFile, OldController, Operator, Amnesia, Zombie, Surge,
 }
 
 impl fmt::Display for Class {
@@ -129,6 +129,7 @@ kinds! {
     TransferLeader = "transfer-leader", Election, 22, Nodes, Moment, (0, 0), "a leader hands over to {where}";
     Snapshot = "snapshot", Snapshot, 23, Nodes, Moment, (0, 0), "snapshots and short logs at {where}";
     Burst = "burst", Overload, 29, All, Spell, (2, 1_000), "{amount} times as many users";
+    Surge = "surge", Surge, 29, Nodes, Spell, (2, 10), "users want {amount} times what the processor of {where} can serve";
     StopSettlers = "stop-settlers", Backlog, 29, Nodes, Spell, (0, 0), "nothing is settled at {where}";
     CrashCrowd = "crash-crowd", Clients, 31, All, Moment, (1, 100), "{amount} % of the users' devices fail";
     BankFault(BankFault) = "bank-fault", Bank, 32, All, Spell, (1, 100), "the bank misbehaves ({how}) in {amount} % of the calls";

@@ -121,7 +121,7 @@ async fn a_degraded_node_refuses_the_same_users_on_both_ways_and_tells_time_and_
         let is_meant = |user: &u64| (224 <= Class::Shake.priority(UserId(*user), now)) == is_served;
         let user = (1..).find(is_meant).expect("a user");
         let rests = Shaken::Throttled { retry_after_ms: 2_000 };
-        eventually("the user rests", || scene.edge.node.issuer.shake(UserId(user), None) == rests).await;
+        eventually("the user rests", || scene.edge.node.shake(UserId(user), None) == rests).await;
         let token = format!("authorization: {}", scene.token(user));
         let send = async |is_fast| {
             let [shake, open] = ["POST /v1/shake HTTP/1.1", "POST /v1/open HTTP/1.1"]
@@ -146,13 +146,13 @@ async fn only_whole_plain_requests_are_taken() {
     let token = format!("authorization: {}", scene.token(USER));
     let path = fast_path(&scene.edge);
     // Bytes that are taken; none of an incomplete request.
-    let take = |input: &str| match path.answer(input.as_bytes(), Source::default(), &mut Vec::new()) {
+    let take = |input: &str| match path.answer(input.as_bytes(), (Source::default(), None), &mut Vec::new()) {
         Taken::Answered(length) | Taken::Pending(length, _) => Some(length),
         Taken::Incomplete(_) => Some(0),
         Taken::Other(_) => None,
     };
     // Length of the request after which general HTTP gives the connection back.
-    let lent = |input: &str| match path.answer(input.as_bytes(), Source::default(), &mut Vec::new()) {
+    let lent = |input: &str| match path.answer(input.as_bytes(), (Source::default(), None), &mut Vec::new()) {
         Taken::Incomplete(length) | Taken::Other(length) => length,
         Taken::Answered(_) | Taken::Pending(..) => None,
     };
@@ -192,5 +192,31 @@ async fn only_whole_plain_requests_are_taken() {
         "PRI * HTTP/2.0\r\n".to_owned(),
     ] {
         assert_eq!(take(&other), None, "{other}");
+    }
+}
+
+#[tokio::test]
+async fn at_a_full_port_a_user_who_has_just_shaken_stays_and_a_stranger_makes_room() {
+    let scene = scene().await;
+    let session = format!("authorization: {}", scene.token(USER));
+    let is_answered = async |connection: &mut Connection, headers: &[&str]| {
+        let sent = connection.write_all(request("POST /v1/shake HTTP/1.1", headers, "").as_bytes()).await;
+        sent.is_ok() && connection.read(&mut [0; 4_096]).await.is_ok_and(|count| 0 < count)
+    };
+    for is_fast in [true, false] {
+        let (incoming, dial) = super::link::network();
+        let limits = Limits { connections: 1, ..Limits::for_people("edge") };
+        let port = Port { fast_path: is_fast.then(|| fast_path(&scene.edge)), ..limits.into() };
+        tokio::spawn(serve(incoming, scene.router.clone(), port, pending()));
+        let mut stranger = dial();
+        assert!(is_answered(&mut stranger, &[]).await);
+        // The first newcomer only finds out since when the stranger is idle.
+        drop(dial());
+        let mut user = dial();
+        assert!(is_answered(&mut user, &[&session]).await, "the stranger stays");
+        for _ in 0..3 {
+            assert!(!is_answered(&mut dial(), &[&session]).await, "a newcomer comes first");
+        }
+        assert!(is_answered(&mut user, &[&session]).await);
     }
 }

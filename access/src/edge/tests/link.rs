@@ -189,7 +189,7 @@ async fn a_stranger_gets_the_reason_and_no_link() {
     open(&scene.edge, &token).await.expect("welcome");
     // Bad tokens count for the address, whichever way they come.
     for _ in 0..BAD_TOKENS_MAX {
-        assert!(scene.edge.session(Some("x"), Source::default()).is_err());
+        assert!(scene.edge.session(Some("x"), Source::default(), scene.edge.clock.read()).is_err());
     }
     assert_eq!(refused(hello(&other)).await, "too_many_attempts");
     open(&scene.edge, &token).await.expect("known sessions go on");
@@ -251,20 +251,56 @@ async fn a_client_that_does_not_read_is_not_read_and_holds_up_nobody() {
     assert_eq!(scene.open(USER, &ticket).await.0, StatusCode::OK, "the open over the link is done");
 }
 
-#[tokio::test]
-async fn a_full_port_keeps_its_links_and_refuses_others() {
-    let scene = Scene::new(|_| {}).await;
-    let (sender, arriving) = mpsc::unbounded_channel();
-    let incoming = stream::unfold(arriving, |mut arriving| async move {
-        Some((Ok::<_, std::io::Error>(arriving.recv().await?), arriving))
-    });
-    let port = Port::from(Limits { connections: 1, connections_per_source: 1, ..LIMITS });
-    tokio::spawn(serve(Arc::clone(&scene.edge), Box::pin(incoming), port, pending()));
-    let dial = || {
+/// Returns connections as they arrive at a port, and the way to make one.
+pub(super) fn network() -> (world::net::Incoming, impl Fn() -> Connection) {
+    let (sender, mut arriving) = mpsc::unbounded_channel();
+    let dial = move || {
         let (client, server) = duplex(1 << 16);
-        sender.send(Connection::new(server, None)).expect("the port is open");
+        sender.send(Ok(Connection::new(server, None))).expect("the port is open");
         Connection::new(client, None)
     };
+    (Box::pin(stream::poll_fn(move |context| arriving.poll_recv(context))), dial)
+}
+
+/// Connections are in memory, since few machines allow a test so many files. Their other ends count, too.
+#[tokio::test]
+async fn a_hundred_thousand_idle_links_take_less_than_8_kb_each_and_all_hear_of_a_slot() {
+    const LINKS: usize = 100_000;
+    let resident_bytes = || {
+        let status = std::fs::read_to_string("/proc/self/status").expect("Linux");
+        let kib = status
+            .split("VmRSS:")
+            .nth(1)
+            .and_then(|rest| rest.split_whitespace().next()?.parse::<usize>().ok());
+        kib.expect("a number") << 10
+    };
+    let (scene, (incoming, dial)) = (Scene::new(|_| {}).await, network());
+    let limits = Limits { connections: LINKS, connections_per_source: LINKS, ..Limits::for_people("link") };
+    tokio::spawn(serve(Arc::clone(&scene.edge), incoming, limits.into(), pending()));
+    let (token, before, mut links) = (&scene.token(USER)["Bearer ".len()..], resident_bytes(), Vec::new());
+    for _ in 0..LINKS {
+        links.push(Link::open(dial(), token).await.expect("welcome").0);
+    }
+    let each = resident_bytes().saturating_sub(before) / LINKS;
+    eprintln!("{LINKS} idle links in memory: {each} bytes each");
+    assert!(each < 8_000, "{each} bytes");
+    scene.advance(1_000);
+    let hear = async {
+        for link in &mut links {
+            while !matches!(
+                link.receive().await.expect("news").body,
+                Some(Said::State(State { slot_runs: true, .. }))
+            ) {}
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(60), hear).await.expect("all hear of it");
+}
+
+#[tokio::test]
+async fn a_full_port_keeps_its_links_and_refuses_others() {
+    let (scene, (incoming, dial)) = (Scene::new(|_| {}).await, network());
+    let port = Port::from(Limits { connections: 1, connections_per_source: 1, ..LIMITS });
+    tokio::spawn(serve(Arc::clone(&scene.edge), incoming, port, pending()));
     let token = &scene.token(USER)["Bearer ".len()..];
     let _silent = dial();
     let (mut link, _) = Link::open(dial(), token).await.expect("who has no session makes room");

@@ -42,7 +42,8 @@ impl NodeSessions {
 
     /// Returns the user of a token, and the countersigned one if the signature had to be checked.
     fn read(&self, from: Source, token: &str, now_ms: u64) -> Result<(UserId, Option<String>), &'static str> {
-        let read = self.sessions.read(token, from, &self.known, &ManualClock::at(UnixMs(now_ms)));
+        let read =
+            self.sessions.read(token.as_bytes(), from, &self.known, ManualClock::at(UnixMs(now_ms)).read());
         read.map(|(session, renewed)| (session.user, renewed)).map_err(|error| error.code)
     }
 
@@ -173,7 +174,7 @@ async fn check(scene: &Scene, token: &str, status: u16) {
     assert_eq!(scene.send("POST", "/v1/shake", Some(token), b"").await.0.as_u16(), status, "{token}");
     let request = format!("POST /v1/shake HTTP/1.1\r\nauthorization: {token}\r\n\r\n");
     let mut answer = Vec::new();
-    let taken = fast_path(&scene.edge).answer(request.as_bytes(), Source::default(), &mut answer);
+    let taken = fast_path(&scene.edge).answer(request.as_bytes(), (Source::default(), None), &mut answer);
     assert!(matches!(taken, Taken::Answered(length) if length == request.len()));
     assert!(answer.starts_with(format!("HTTP/1.1 {status} ").as_bytes()), "{token}");
 }
@@ -219,7 +220,10 @@ async fn a_session_ends_on_every_way_when_it_is_revoked_or_its_key_is_retired() 
 async fn who_has_stolen_the_shared_key_acts_as_anybody_until_the_keys_of_a_node_are_revoked() {
     let scene = Scene::new(|_| {}).await;
     let own = renewed(&scene, &scene.token(7)).await.expect("its signature was checked");
-    let (mut session, _) = scene.edge.session(own.strip_prefix("Bearer "), Source::default()).expect("valid");
+    let (mut session, _) = scene
+        .edge
+        .session(own.strip_prefix("Bearer "), Source::default(), scene.edge.clock.read())
+        .expect("valid");
     session.user = UserId(666);
     let stolen = Countersigner::new(&scene.edge.config.shared_key.0, CLUSTER);
     let forged = format!("Bearer {}", stolen.countersign("never signed", &session));
@@ -255,6 +259,7 @@ async fn nobody_is_sent_to_log_in_again_by_a_node_that_does_not_know_the_keys_ye
     let (scene, fresh) = (Scene::new(|_| {}).await, Deployment::new(&[(0, &["a1"], 1)], 0));
     let (opener, clock) = (Arc::clone(&scene.opener) as Arc<dyn Opener>, Arc::clone(&fresh.clock));
     let edge = Edge::new(scene.edge.config.clone(), fresh.start("a1"), opener, clock);
-    let refusal = edge.session(Some(&scene.token(USER)["Bearer ".len()..]), Source::default()).err();
+    let refusal =
+        edge.session(Some(&scene.token(USER)["Bearer ".len()..]), Source::default(), edge.clock.read()).err();
     assert!(refusal.is_some_and(|refusal| refusal.code == "unavailable" && refusal.retryable));
 }

@@ -98,7 +98,7 @@ fn no_nonce_comes_twice_from_any_thread() {
 #[test]
 fn the_counter_refuses_to_wrap() {
     let sealer = sealer("a1");
-    sealer.counter.store(SEAL_COUNTER_MAX, Ordering::Relaxed);
+    sealer.counter.0.store(SEAL_COUNTER_MAX, Ordering::Relaxed);
     let last = sealer.seal(USER, &issue()).expect("the last nonce");
     assert_eq!(last[12..18], [0xff; 6]);
     for _ in 0..3 {

@@ -1,7 +1,8 @@
 //! Which connections a listener keeps: how many, how many of one source, and for how long without a call.
 //!
 //! At a cap the connection closes that has had no call for the longest time: callers who are served
-//! do not wait for those who only hold connections.
+//! do not wait for those who only hold connections. A user who has just called keeps the connection, and the newcomer is
+//! refused: else a lost zone's crowd and those who were here would push each other out, a handshake for each shake.
 //!
 //! Invariant: no more connections are listed than [`Limits`] allow, and none closes for another
 //! while a call is under way on it.
@@ -16,6 +17,10 @@ use std::time::Duration;
 pub const IDLE_TIMEOUT_MS: u64 = 330_000;
 /// Connections looked at, the oldest first, before a caller is refused for want of an idle one.
 const LOOKED_AT_MAX: usize = 64;
+/// Time after a call for which a user's connection does not close for another.
+const IN_USE_MS: u64 = 10_000;
+/// Sources that it takes at least to fill a port with such connections. Those of a source with more close as others do.
+const IN_USE_SOURCES_MIN: usize = 64;
 
 /// Origin of a connection: an IPv4 address, or the /64 network that one machine has in IPv6.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -174,6 +179,9 @@ impl Activity {
 pub(super) trait Idle {
     /// Millisecond since which there was no call; `None` while one is under way.
     fn idle_since_ms(&self) -> Option<u64>;
+
+    /// Returns true if a user has shown a session on it.
+    fn is_known(&self) -> bool;
 }
 
 pub(super) struct Connections<C> {
@@ -230,12 +238,15 @@ impl<C: Idle> Connections<C> {
         let oldest: Vec<(u64, u64)> = listed.iter().take(LOOKED_AT_MAX).copied().collect();
         for (listed_ms, id) in oldest {
             let open = self.open.get_mut(&id).expect("every listed connection is open");
-            let idle_since_ms = open.connection.idle_since_ms();
+            let of_source = self.of_source.get_mut(&open.source).expect("every open connection is listed");
+            let is_modest = of_source.len() <= self.limits.connections.div_ceil(IN_USE_SOURCES_MIN);
+            let is_in_use =
+                |since_ms| is_modest && open.connection.is_known() && now_ms < since_ms + IN_USE_MS;
+            let idle_since_ms = open.connection.idle_since_ms().filter(|since_ms| !is_in_use(*since_ms));
             if idle_since_ms.is_some_and(|since_ms| since_ms <= listed_ms) {
                 return self.remove(id);
             }
             open.listed_ms = idle_since_ms.unwrap_or(now_ms);
-            let of_source = self.of_source.get_mut(&open.source).expect("every open connection is listed");
             for list in [&mut self.by_age, of_source] {
                 list.remove(&(listed_ms, id));
                 list.insert((open.listed_ms, id));
@@ -273,6 +284,34 @@ mod tests {
     impl Idle for Fake {
         fn idle_since_ms(&self) -> Option<u64> {
             self.get()
+        }
+
+        fn is_known(&self) -> bool {
+            false
+        }
+    }
+
+    /// A user whose last call was at the beginning of time.
+    struct User;
+
+    impl Idle for User {
+        fn idle_since_ms(&self) -> Option<u64> {
+            Some(0)
+        }
+
+        fn is_known(&self) -> bool {
+            true
+        }
+    }
+
+    #[test]
+    fn users_who_have_just_called_stay_unless_few_sources_fill_the_port() {
+        for (sources, now_ms, is_admitted) in
+            [(64, IN_USE_MS - 1, false), (64, IN_USE_MS, true), (32, 1, true)]
+        {
+            let mut table = Connections::new(Limits { connections: 128, ..Limits::for_people("test") });
+            (0..128).for_each(|user| assert!(table.admit(Source(user % sources), User, 0).is_some()));
+            assert_eq!(table.admit(Source(99), User, now_ms).is_some(), is_admitted, "{sources} at {now_ms}");
         }
     }
 

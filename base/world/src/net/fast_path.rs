@@ -20,7 +20,7 @@ use tokio::io::{AsyncRead, AsyncWriteExt, ReadBuf};
 use tokio::time::{Instant, sleep_until};
 
 use super::listener::{Call, ConnectionPermit};
-use super::{Connection, Source, UNCOUNTED_BYTES};
+use super::{Caller, Connection, Source, UNCOUNTED_BYTES};
 
 /// Bytes read at once; a request that is longer is not plain.
 const READ_BYTES: usize = 8 << 10;
@@ -30,7 +30,7 @@ const REST_WITHIN: Duration = Duration::from_millis(100);
 /// Answers plain requests of HTTP/1.1, as the service behind the listener would.
 pub trait FastPath: Send + Sync + 'static {
     /// Looks at the request that `input` begins with, and appends its answer to `output` if there is one at once.
-    fn answer(&self, input: &[u8], source: Source, output: &mut Vec<u8>) -> Taken;
+    fn answer(&self, input: &[u8], from: (Source, Option<&Caller>), output: &mut Vec<u8>) -> Taken;
 }
 
 impl fmt::Debug for dyn FastPath {
@@ -105,7 +105,7 @@ pub(super) async fn serve(
                     writing.await?;
                 }
             }
-            permit.watch.activity.answered();
+            permit.answered();
         }
         match next {
             Next::Read => {}
@@ -142,11 +142,11 @@ fn answer(
     }
     let joined = if rest.is_empty() { Vec::new() } else { [rest.as_slice(), read].concat() };
     let mut input: &[u8] = if rest.is_empty() { read } else { &joined };
+    let from = (permit.watch.source, Some(&permit.watch.caller));
     while !input.is_empty() {
         // Who is over a limit, or sends without reading, is hyper's.
-        let is_within = permit.watch.caller.may_call() && (output.len() as u64) < UNCOUNTED_BYTES;
-        let taken =
-            if is_within { path.answer(input, permit.watch.source, &mut output) } else { Taken::Other(None) };
+        let is_within = permit.may_call() && (output.len() as u64) < UNCOUNTED_BYTES;
+        let taken = if is_within { path.answer(input, from, &mut output) } else { Taken::Other(None) };
         match taken {
             Taken::Answered(length) => {
                 input = &input[length..];

@@ -7,25 +7,25 @@ use std::future::poll_fn;
 use std::io;
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, LazyLock, OnceLock};
+use std::sync::{Arc, OnceLock};
 use std::task::{self, Poll};
 use std::time::Duration;
 
 use http::Response;
 use parking_lot::Mutex;
-use tokio::runtime::{Builder, Handle, Runtime, RuntimeFlavor};
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout};
 use tonic::body::Body;
 
-use super::Connection;
 use super::connections::{Activity, Connections, Idle, Limits, Patience, Source};
 use super::fair_share::Reason;
 use super::fast_path::FastPath;
 use super::memory_budget::{Caller, Common};
 use super::serve::Port;
 use super::tls::{PeerIdentity, Security};
+use super::{Connection, UserThreads};
+use crate::background::when_woken;
 
 /// Time between two lines about a listener without room, or with callers that it refuses.
 const WARN_EVERY_MS: u64 = 10_000;
@@ -34,10 +34,6 @@ const HANDSHAKE_WITHIN: Duration = Duration::from_secs(5);
 /// Handshakes under way at one listener, or half of its connections if that is less; half of them for one source. Beyond
 /// them the oldest one ends: a caller who only begins them keeps nobody out.
 const HANDSHAKES_MAX: usize = 4_096;
-/// Threads for users' handshakes, if the system has some. One takes as long as several calls: in the same line, a crowd
-/// that arrives would hold up everybody who is served already, other nodes and operators.
-static FOR_USERS: LazyLock<Option<Runtime>> =
-    LazyLock::new(|| Builder::new_multi_thread().thread_name("handshakes").enable_all().build().ok());
 pub(super) const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
 pub(super) struct Listener {
@@ -45,6 +41,7 @@ pub(super) struct Listener {
     pub busy: fn(bool) -> Response<Body>,
     pub fast_path: Option<Arc<dyn FastPath>>,
     security: Security,
+    pub threads: Option<Arc<UserThreads>>,
     opened: Instant,
     stopping: AtomicBool,
     /// Millisecond from which a warning is logged again.
@@ -56,7 +53,7 @@ pub(super) struct Listener {
 }
 
 impl Listener {
-    pub fn new(Port { limits, refusals, busy, fast_path, security }: Port) -> Arc<Listener> {
+    pub fn new(Port { limits, refusals, busy, fast_path, security, threads }: Port) -> Arc<Listener> {
         let connections = (limits.connections / 2).clamp(2, HANDSHAKES_MAX);
         let under_way = Limits { connections, connections_per_source: connections / 2, ..limits };
         Arc::new(Listener {
@@ -64,6 +61,7 @@ impl Listener {
             busy,
             fast_path,
             security,
+            threads,
             opened: Instant::now(),
             stopping: AtomicBool::new(false),
             quiet_until_ms: AtomicU64::new(0),
@@ -141,6 +139,10 @@ impl Idle for Arc<Watch> {
     fn idle_since_ms(&self) -> Option<u64> {
         self.activity.idle_since_ms().filter(|_| !self.is_kept.load(Ordering::Relaxed))
     }
+
+    fn is_known(&self) -> bool {
+        self.caller.is_known()
+    }
 }
 
 /// Place of one connection at its listener. It is free again when this is dropped.
@@ -159,7 +161,7 @@ impl ConnectionPermit {
     pub(super) async fn greet(&self, connection: Connection) -> Option<Connection> {
         let connection = match &self.watch.listener.security {
             Security::Plain => connection,
-            security => self.handshake(security, connection).await?,
+            _ => self.handshake(connection).await?,
         };
         if let Some(identity) = &connection.identity {
             let is_first = self.watch.identity.set(Arc::clone(identity)).is_ok();
@@ -168,7 +170,7 @@ impl ConnectionPermit {
         Some(connection)
     }
 
-    async fn handshake(&self, security: &Security, connection: Connection) -> Option<Connection> {
+    async fn handshake(&self, connection: Connection) -> Option<Connection> {
         let (watch, listener) = (&self.watch, &self.watch.listener);
         let admitted = listener.handshakes.lock().admit(watch.source, Arc::clone(watch), listener.now_ms());
         let (id, closed) = admitted?;
@@ -177,7 +179,7 @@ impl ConnectionPermit {
         let greeted = tokio::select! {
             biased;
             _ = self.dismissed() => None,
-            greeted = timeout(HANDSHAKE_WITHIN, accept(security, connection, &mut apart)) => Some(greeted),
+            greeted = timeout(HANDSHAKE_WITHIN, accept(listener, connection, &mut apart)) => Some(greeted),
         };
         // What was given up keeps its place until it is dropped.
         apart.shutdown().await;
@@ -207,6 +209,17 @@ impl ConnectionPermit {
         self.watch.activity.head_began(self.watch.listener.now_ms());
     }
 
+    /// Returns true if the caller may have one call more. One that is answered at once need not be counted: all
+    /// processors share those counters.
+    pub fn may_call(&self) -> bool {
+        self.watch.caller.may_call()
+    }
+
+    /// Notes that the requests which have arrived are answered.
+    pub fn answered(&self) {
+        self.watch.activity.answered();
+    }
+
     /// Counts a call until the answer is dropped; `None` if its caller has too many under way.
     pub fn begin_call(&self) -> Option<Call> {
         let (call, may_go_on) = Call::begin(&self.watch);
@@ -220,7 +233,7 @@ impl ConnectionPermit {
     pub async fn dismissed(&self) -> bool {
         tokio::select! {
             biased;
-            () = self.watch.dismissal.notified() => self.watch.listener.stopping.load(Ordering::Acquire),
+            () = when_woken(self.watch.dismissal.notified()) => self.watch.listener.stopping.load(Ordering::Acquire),
             idle = self.exhausted() => idle,
         }
     }
@@ -262,17 +275,13 @@ impl Drop for ConnectionPermit {
 
 /// Does a handshake. Those of users have threads of their own, and are in `apart` while they are under way.
 async fn accept(
-    security: &Security,
+    Listener { security, threads, .. }: &Listener,
     connection: Connection,
     apart: &mut JoinSet<io::Result<Connection>>,
 ) -> io::Result<Connection> {
-    let threads = match (security, Handle::current().runtime_flavor()) {
-        (Security::Users(_), RuntimeFlavor::MultiThread) => FOR_USERS.as_ref(),
-        _ => None,
-    };
     let Some(threads) = threads else { return security.accept(connection).await };
     let security = security.clone();
-    apart.spawn_on(async move { security.accept(connection).await }, threads.handle());
+    apart.spawn_on(async move { security.accept(connection).await }, threads.handshakes());
     apart.join_next().await.expect("one was spawned")?
 }
 

@@ -7,7 +7,7 @@
 //! have a budget of their own, so that a caller whose answers are stuck can still be heard.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -55,7 +55,7 @@ impl Common {
         let usage = sources.entry(source).or_default();
         let own = usage.upgrade().unwrap_or_default();
         *usage = Arc::downgrade(&own);
-        Caller(Arc::new(Account { own, common: Arc::clone(self) }))
+        Caller(Arc::new(Account { own, common: Arc::clone(self), is_known: AtomicBool::new(false) }))
     }
 }
 
@@ -67,9 +67,19 @@ pub struct Caller(Arc<Account>);
 struct Account {
     own: Arc<Usage>,
     common: Arc<Common>,
+    is_known: AtomicBool,
 }
 
 impl Caller {
+    /// Notes that a user has shown a session on this connection: while it is in use, it comes before new ones.
+    pub fn recognize(&self) {
+        self.0.is_known.store(true, Ordering::Relaxed);
+    }
+
+    pub(super) fn is_known(&self) -> bool {
+        self.0.is_known.load(Ordering::Relaxed)
+    }
+
     /// Begins to keep something for this caller, with no bytes yet.
     #[must_use]
     pub fn reserve(&self) -> MemoryReservation {
@@ -92,13 +102,13 @@ impl Caller {
 
     /// Returns true if the caller may have one call more.
     pub(super) fn may_call(&self) -> bool {
-        let Account { own, common } = &*self.0;
+        let Account { own, common, .. } = &*self.0;
         fair_share::fits(&own.calls, &common.used.calls, 1, common.limits.calls)
     }
 
     /// Counts a call; answers whether it may go on.
     pub(super) fn call_began(&self) -> bool {
-        let Account { own, common } = &*self.0;
+        let Account { own, common, .. } = &*self.0;
         fair_share::add(&own.calls, &common.used.calls, 1, common.limits.calls)
     }
 
@@ -168,7 +178,7 @@ impl MemoryReservation {
 
     /// Does the same without counting a refusal, for services that try again.
     pub fn try_change(&mut self, bytes: u64) -> bool {
-        let Account { own, common } = &*self.caller.0;
+        let Account { own, common, .. } = &*self.caller.0;
         let (own, all) = ((self.counter)(own), (self.counter)(&common.used));
         // Messages arrive whole, mostly: then nothing changes here.
         if bytes > self.bytes && !fair_share::take(own, all, bytes - self.bytes, common.limits.memory_bytes) {
@@ -203,7 +213,7 @@ impl MemoryReservation {
 
     /// Counts more that is there already, whether or not there is room.
     pub fn add(&mut self, bytes: u64) {
-        let Account { own, common } = &*self.caller.0;
+        let Account { own, common, .. } = &*self.caller.0;
         let (own, all) = ((self.counter)(own), (self.counter)(&common.used));
         fair_share::add(own, all, bytes, common.limits.memory_bytes);
         self.bytes += bytes;

@@ -24,6 +24,7 @@ use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
 use hyper_util::server::graceful::GracefulConnection;
 use tokio::io::AsyncReadExt;
+use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tonic::Status;
@@ -38,7 +39,7 @@ use super::fast_path::{self, FastPath};
 use super::listener::{Call, ConnectionPermit, Listener, PREFACE, ReadObserver, Watch};
 use super::pages::{Pages, SEND_BUFFER_BYTES};
 use super::tls::Security;
-use super::{Connection, Incoming};
+use super::{Connection, Incoming, UserThreads};
 
 #[cfg(test)]
 #[path = "serve_test.rs"]
@@ -71,12 +72,14 @@ pub struct Port {
     pub fast_path: Option<Arc<dyn FastPath>>,
     /// Certificates on its connections.
     pub security: Security,
+    /// Threads of its connections, if not those that accept them.
+    pub threads: Option<Arc<UserThreads>>,
 }
 
 impl From<Limits> for Port {
     fn from(limits: Limits) -> Port {
         let (refusals, security) = (Arc::default(), Security::Plain);
-        Port { limits, refusals, busy: too_many_calls, fast_path: None, security }
+        Port { limits, refusals, busy: too_many_calls, fast_path: None, security, threads: None }
     }
 }
 
@@ -136,7 +139,7 @@ async fn accept<F: Future<Output = ()> + Send + 'static>(
     listener: Arc<Listener>,
     stopped: impl Future<Output = ()>,
 ) {
-    let mut connections = JoinSet::new();
+    let (mut connections, here) = (JoinSet::new(), Handle::current());
     let mut stopped = pin!(stopped);
     loop {
         let accepted = tokio::select! {
@@ -149,14 +152,16 @@ async fn accept<F: Future<Output = ()> + Send + 'static>(
             Some(Ok(connection)) => {
                 if let Some(permit) = listener.admit(connection.source()) {
                     let drive = drive.clone();
-                    connections.spawn(async move {
+                    let task = async move {
                         // Boxed: it is over before the connection's long life begins.
                         let greeted = Box::pin(permit.greet(connection)).await;
                         if let Some(connection) = greeted {
                             let driving = drive(connection, permit);
                             driving.await;
                         }
-                    });
+                    };
+                    let thread = listener.threads.as_ref().map_or(&here, |threads| threads.next());
+                    connections.spawn_on(task, thread);
                 }
             }
             Some(Err(error)) if is_callers(&error) => {}

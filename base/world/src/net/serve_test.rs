@@ -32,7 +32,12 @@ const LENT: &str = "POST /lent HTTP/1.1\r\nhost: x\r\ncontent-length: 2\r\n\r\n{
 struct Echo;
 
 impl FastPath for Echo {
-    fn answer(&self, input: &[u8], _source: Source, output: &mut Vec<u8>) -> Taken {
+    fn answer(
+        &self,
+        input: &[u8],
+        _from: (Source, Option<&crate::net::Caller>),
+        output: &mut Vec<u8>,
+    ) -> Taken {
         match input {
             [b'*', length, rest @ ..] if rest.len() >= usize::from(*length) => {
                 let taken = 2 + usize::from(*length);

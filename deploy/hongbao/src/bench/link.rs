@@ -7,7 +7,7 @@
 
 use std::io;
 use std::mem::take;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,15 +20,15 @@ use admin::config::PERSON;
 use admin::error::{Context, ErrorKind, Result};
 use clap::Args;
 use serde_json::json;
-use tokio::net::TcpSocket;
+use tokio::runtime::Handle;
 use tokio::sync::Mutex;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use world::NodeId;
-use world::net::{Connection, Tls};
 
 use super::check_use_up;
-use super::load::{LoadArgs, Measured, closed_loop, with_server_time};
+use super::device::{Place, dial};
+use super::load::{LoadArgs, Measured, closed_loop_on, crowd_thread, with_server_time};
 use crate::cli::connection::DIR_VARIABLE;
 use crate::cli::token::Login;
 use crate::dev::layout::DevDir;
@@ -39,10 +39,6 @@ use crate::output::{Format, grouped, print};
 const BUSY: u32 = 50;
 const OPEN_WITHIN: Duration = Duration::from_secs(120);
 const AGAIN_AFTER: Duration = Duration::from_millis(200);
-/// A node gives one address at most half of a port.
-const LINKS_PER_ADDRESS: u32 = 1_000;
-/// The first of our addresses: 127.1.0.1.
-const FIRST_ADDRESS: u32 = 0x7f01_0001;
 
 #[derive(Clone, Debug, Args)]
 pub struct LinkArgs {
@@ -83,8 +79,9 @@ pub async fn run(args: LinkArgs, format: Format) -> Result<()> {
     let shaker = |link| Arc::new(Mutex::new(Shaker { link, last: Packet::default(), won: 0 }));
     let busy = links.drain(..BUSY as usize).map(shaker).collect::<Vec<_>>();
     let (mut shakes, mut packets) = (Vec::new(), Vec::new());
+    let thread = crowd_thread()?;
     for in_flight in [1, 16] {
-        let measured = measure(pid, &busy, in_flight, args.seconds).await?;
+        let measured = measure((pid, thread.next()), &busy, in_flight, args.seconds).await?;
         measured.check()?;
         shakes.push(measured);
         let mut won = 0;
@@ -105,9 +102,6 @@ pub async fn run(args: LinkArgs, format: Format) -> Result<()> {
     })
 }
 
-/// Address of a node's long links, and the certificates for connections to it.
-type Place = (SocketAddr, Option<Arc<Tls>>);
-
 async fn open(place: &Place, login: Login, count: u32) -> Result<Vec<Link>> {
     let (login, mut workers) = (Arc::new(login), JoinSet::new());
     for worker in 0..BUSY {
@@ -118,7 +112,7 @@ async fn open(place: &Place, login: Login, count: u32) -> Result<Vec<Link>> {
                 let token = login.token(number.into(), 1);
                 // All at once are more than a node has time for.
                 links.push(loop {
-                    match dial(&place, number, &token).await {
+                    match greet(&place, number, &token).await {
                         Err(error) if error.kind() == io::ErrorKind::ResourceBusy => sleep(AGAIN_AFTER).await,
                         dialled => break dialled?,
                     }
@@ -135,24 +129,20 @@ async fn open(place: &Place, login: Login, count: u32) -> Result<Vec<Link>> {
     Ok(links.into_iter().flatten().collect())
 }
 
-async fn dial((address, tls): &Place, number: u32, token: &str) -> io::Result<Link> {
-    let socket = TcpSocket::new_v4()?;
-    let own = Ipv4Addr::from(FIRST_ADDRESS + number / LINKS_PER_ADDRESS);
-    socket.bind(SocketAddr::new(own.into(), 0))?;
-    let stream = socket.connect(*address).await?;
-    stream.set_nodelay(true)?;
-    let mut connection = Connection::new(stream, None);
-    if let Some(tls) = tls {
-        connection = tls.connect(connection, &address.to_string()).await?;
-    }
-    Ok(Link::open(connection, token).await?.0)
+async fn greet(place: &Place, number: u32, token: &str) -> io::Result<Link> {
+    Ok(Link::open(dial(place, number).await?, token).await?.0)
 }
 
 /// Has all of them shake, each with this number of requests in flight.
-async fn measure(pid: u32, shakers: &[Arc<Mutex<Shaker>>], in_flight: u64, seconds: u64) -> Result<Measured> {
+async fn measure(
+    (pid, thread): (u32, &Handle),
+    shakers: &[Arc<Mutex<Shaker>>],
+    in_flight: u64,
+    seconds: u64,
+) -> Result<Measured> {
     let load = LoadArgs { clients: BUSY, seconds, size: 0 };
     let what = format!("shakes, {in_flight} in flight");
-    let measured = closed_loop(&what, &load, |client| {
+    let measured = closed_loop_on(thread, &what, &load, |client| {
         let shaker = Arc::clone(&shakers[client as usize]);
         move |_| {
             let shaker = Arc::clone(&shaker);

@@ -11,10 +11,12 @@ use std::time::Duration;
 use admin::error::{Context, ErrorKind, Result};
 use clap::Args;
 use hdrhistogram::Histogram;
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
+use tokio::runtime::Handle;
 use tokio::task::JoinSet;
-use world::Clock;
-use world::clock::SystemClock;
+use tokio::time::Instant;
+use world::net::UserThreads;
 use world::rng;
 
 use crate::dev::process::processor_time;
@@ -142,16 +144,49 @@ pub(crate) fn run_id() -> Result<u64> {
     Ok(u64::from_be_bytes(*bytes.first_chunk().expect("32 bytes hold eight")))
 }
 
-struct Tally {
+/// Operations so far.
+pub(super) struct Tally {
     latency_us: Histogram<u64>,
     errors: u64,
     first_error: Option<String>,
 }
 
-impl Tally {
-    fn new() -> Tally {
+impl Default for Tally {
+    fn default() -> Tally {
         let latency_us = Histogram::new_with_bounds(1, LATENCY_US_MAX, 3).expect("valid bounds");
         Tally { latency_us, errors: 0, first_error: None }
+    }
+}
+
+impl Tally {
+    /// Counts an operation, by the time that it took or by its error.
+    pub fn note(&mut self, outcome: Result<Duration, impl ToString>) {
+        match outcome {
+            Ok(took) => {
+                self.latency_us.saturating_record(u64::try_from(took.as_micros()).unwrap_or(u64::MAX))
+            }
+            Err(error) => {
+                self.errors += 1;
+                self.first_error.get_or_insert_with(|| error.to_string());
+            }
+        }
+    }
+
+    pub fn measured(self, what: &str, clients: u32, time: Duration) -> Measured {
+        let (Tally { latency_us, errors, first_error }, seconds) = (self, time.as_secs_f64());
+        Measured {
+            what: what.to_owned(),
+            clients,
+            seconds,
+            ops: latency_us.len(),
+            ops_per_second: latency_us.len() as f64 / seconds,
+            p50_us: latency_us.value_at_quantile(0.5),
+            p99_us: latency_us.value_at_quantile(0.99),
+            max_us: latency_us.max(),
+            server_us_per_op: None,
+            errors,
+            first_error,
+        }
     }
 }
 
@@ -162,54 +197,44 @@ where
     W: FnMut(u64) -> F + Send + 'static,
     F: Future<Output = Result<(), String>> + Send,
 {
-    let clock = Arc::new(SystemClock::new());
-    let end = clock.uptime() + Duration::from_secs(args.seconds);
-    let mut tasks = JoinSet::new();
+    closed_loop_on(&Handle::current(), what, args, worker).await
+}
+
+/// Starts a thread for a crowd: it has to be quicker than the node, or the node is measured falling asleep.
+pub(super) fn crowd_thread() -> Result<Arc<UserThreads>> {
+    UserThreads::start(1).context(ErrorKind::Other, "no thread for the crowd")
+}
+
+/// Runs the workers of a closed loop on these threads.
+pub(super) async fn closed_loop_on<W, F>(
+    threads: &Handle,
+    what: &str,
+    args: &LoadArgs,
+    worker: impl Fn(u32) -> W,
+) -> Measured
+where
+    W: FnMut(u64) -> F + Send + 'static,
+    F: Future<Output = Result<(), String>> + Send,
+{
+    // One for all: a histogram for each of a thousand workers takes 150 MB, and their first second to touch them.
+    let (tally, time) = (Arc::new(Mutex::new(Tally::default())), Duration::from_secs(args.seconds));
+    let (end, mut tasks) = (Instant::now() + time, JoinSet::new());
     for number in 0..args.clients {
-        let (mut ask, clock) = (worker(number), Arc::clone(&clock));
-        tasks.spawn(async move {
-            let mut tally = Tally::new();
-            let mut operation = 0;
-            loop {
-                let asked = clock.uptime();
-                if end <= asked {
-                    return tally;
+        let (mut ask, tally) = (worker(number), Arc::clone(&tally));
+        let work = async move {
+            let (mut asked, mut operation) = (Instant::now(), 0);
+            while asked < end {
+                let (answer, answered) = (ask(operation).await, Instant::now());
+                if answer.is_err() || answered <= end {
+                    tally.lock().note(answer.map(|()| answered - asked));
                 }
-                let answer = ask(operation).await;
-                let answered = clock.uptime();
-                let took = u64::try_from((answered - asked).as_micros()).unwrap_or(u64::MAX);
-                operation += 1;
-                match answer {
-                    Ok(()) if answered <= end => tally.latency_us.saturating_record(took),
-                    Ok(()) => {}
-                    Err(error) => {
-                        tally.errors += 1;
-                        tally.first_error.get_or_insert(error);
-                    }
-                }
+                (asked, operation) = (answered, operation + 1);
             }
-        });
+        };
+        tasks.spawn_on(work, threads);
     }
-    let mut sum = Tally::new();
-    for tally in tasks.join_all().await {
-        sum.latency_us.add(&tally.latency_us).expect("the same bounds");
-        sum.errors += tally.errors;
-        sum.first_error = sum.first_error.or(tally.first_error);
-    }
-    let seconds = args.seconds as f64;
-    Measured {
-        what: what.to_owned(),
-        clients: args.clients,
-        seconds,
-        ops: sum.latency_us.len(),
-        ops_per_second: sum.latency_us.len() as f64 / seconds,
-        p50_us: sum.latency_us.value_at_quantile(0.5),
-        p99_us: sum.latency_us.value_at_quantile(0.99),
-        max_us: sum.latency_us.max(),
-        server_us_per_op: None,
-        errors: sum.errors,
-        first_error: sum.first_error,
-    }
+    tasks.join_all().await;
+    std::mem::take(&mut *tally.lock()).measured(what, args.clients, time)
 }
 
 #[derive(Clone, Debug, Serialize)]

@@ -12,6 +12,7 @@
 //! find messages that are no openings. Only `link` and `shake` use up a dev cluster's, if it is named.
 
 pub(crate) mod capacity;
+mod device;
 mod kv;
 mod link;
 mod load;

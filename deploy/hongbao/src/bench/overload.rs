@@ -1,39 +1,55 @@
 //! `hongbao bench overload`: users who want several times what three nodes can serve, and do what nodes tell them.
 //!
 //! ```text
-//!   full      as many calls as the nodes serve without a line
-//!   crowded   several times as many are wanted: nodes refuse, users rest or go to a calmer node
-//!   calm      half as many as at first: how long until all nodes admit everything?
+//!   full      users take turns, so that the nodes are never idle and refuse nobody
+//!   onset     all at once they want several times that
+//!   crowded   and go on wanting it: nodes ask users to rest, or refuse them
+//!   calm      they want half as much as at first: how long until no node asks for anything?
 //! ```
-//! The crowd shares the machine, and takes the more from the nodes the larger it is. So service is compared by the calls
-//! that are answered in a second of the nodes' own processor time.
+//! The nodes share one processor and the crowd has the others: on the same ones it would wait for itself. Each user has a
+//! connection to one node, with TLS, made beforehand.
+//!
+//! Invariant: times are those that users see, from the call of the client library to its result.
 
+use std::mem::take;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use access_client::wire::Shaken;
+use access_client::{CallError, Client, Session};
+use admin::config::PERSON;
 use admin::error::{Context, ErrorKind, Result};
 use admin::http::HttpClient;
 use bytes::Bytes;
 use clap::Args;
+use futures_util::{StreamExt, TryStreamExt, stream};
 use http::Method;
+use parking_lot::Mutex;
+use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
 use serde::Serialize;
-use tokio::runtime::{Handle, Runtime};
+use tokio::sync::Semaphore;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, sleep_until};
+use world::net::UserThreads;
+use world::rng::mix;
 
+use super::device::{Device, dial};
+use super::load::{Measured, Tally};
 use super::stage::{Stage, on_stage};
-use crate::demo::crowd::{Crowd, CrowdOptions, Memory};
 use crate::dev::process::resident_bytes;
 use crate::output::{Format, grouped, print, table};
 
-/// Packets that each node issues in a second: most shakes win nothing, as in an event.
-const QUOTA_PER_S: u32 = 300;
-const USERS: u64 = 16_384;
-/// Calls under way for each processor that do not wait in line, and that do.
-const CALLS_PER_PROCESSOR: [usize; 2] = [32, 1_024];
-/// Most calls under way: each may need a connection to every node.
-const CALLS_MAX: usize = 2_048;
-/// Time that nodes and users have to get used to a crowd.
+/// Packets that each node issues in a second: one shake in some hundred wins, as in an event.
+const QUOTA_PER_S: u32 = 50;
+const USERS: u32 = 12_000;
+/// Files that a node has to be allowed, for a third of these users.
+const DESCRIPTORS_MIN: u64 = 19_500;
+const DIALLED_AT_ONCE: usize = 32;
+/// Shakes under way while users take turns: a batch is read at each node while others are answered.
+const TURNS: usize = 768;
+const CROWD_THREADS_MAX: usize = 4;
 const ONSET: Duration = Duration::from_secs(2);
 const MEASURED: Duration = Duration::from_secs(8);
 const LOOK_EVERY: Duration = Duration::from_millis(20);
@@ -53,157 +69,189 @@ pub(crate) struct OverloadArgs {
     dir: Option<PathBuf>,
 }
 
+/// Figures of one phase. Errors are the calls that were refused, or not sent because of a node's level.
 #[derive(Debug, Serialize)]
 struct Service {
-    shakes_per_second: f64,
-    opens_per_second: f64,
-    /// Shakes and opens answered in a second of the nodes' processor time.
-    calls_per_server_second: f64,
-    shake_p99_ms: f64,
-    open_p99_ms: f64,
-    /// Calls that the nodes refused. Others were not sent, because the level was known.
-    shakes_refused: f64,
-    opens_refused: f64,
+    shakes: Measured,
+    opens: Measured,
+    /// Part of their processor that the nodes took.
+    busy: f64,
+    /// Memory that they had in use at its beginning and at its end.
+    resident_mib: [u64; 2],
 }
 
 #[derive(Debug, Serialize)]
 struct Overload {
     times: u32,
     full: Service,
+    onset: Service,
     crowded: Service,
-    /// Service of a processor second in the crowd, by that at full load.
+    /// Calls that are served in the crowd, by those at full load.
     goodput: f64,
     recovered_ms: u64,
-    /// Memory that the nodes have in use in the crowd, by that at full load.
-    resident: f64,
-}
-
-impl Service {
-    fn new(
-        [seconds, busy, shakes, opens, shakes_refused, opens_refused]: [f64; 6],
-        memory: &Memory,
-    ) -> Service {
-        let p99_ms = [&memory.shake_us, &memory.open_us].map(|us| us.value_at_quantile(0.99) as f64 / 1e3);
-        Service {
-            shakes_per_second: shakes / seconds,
-            opens_per_second: opens / seconds,
-            calls_per_server_second: (shakes + opens) / busy,
-            shake_p99_ms: p99_ms[0],
-            open_p99_ms: p99_ms[1],
-            shakes_refused,
-            opens_refused,
-        }
-    }
 }
 
 impl Overload {
     fn show(&self) -> String {
-        let mut rows = Vec::new();
-        for (wanted, service) in [("all they serve", &self.full), ("several times that", &self.crowded)] {
-            let shakes = (service.shakes_per_second, service.shake_p99_ms, service.shakes_refused);
-            let opens = (service.opens_per_second, service.open_p99_ms, service.opens_refused);
-            for (call, (rate, p99_ms, refused)) in [("shakes", shakes), ("opens", opens)] {
-                let figures = [grouped(rate as u64), format!("{p99_ms:.1} ms"), grouped(refused as u64)];
-                rows.push([wanted, call].map(str::to_owned).into_iter().chain(figures));
-            }
-        }
-        let rows = table(&["wanted", "call", "a second", "p99", "refused"], rows);
-        let Overload { times, recovered_ms, .. } = self;
-        let [goodput, resident] = [self.goodput, self.resident].map(|part| 100.0 * part);
+        let Overload { times, full, onset, crowded, goodput, recovered_ms } = self;
+        let rows = [("full", full), ("onset", onset), ("crowded", crowded)].map(|(phase, service)| {
+            let Service { shakes, opens, busy, resident_mib: [before, after] } = service;
+            let calls = [shakes, opens].into_iter().flat_map(|calls| {
+                [
+                    grouped(calls.ops_per_second as u64),
+                    format!("{} ms", calls.p99_us / 1_000),
+                    grouped(calls.errors),
+                ]
+            });
+            let nodes = [format!("{:.0} %", 100.0 * busy), format!("{before} to {after} MiB")];
+            std::iter::once(phase.to_owned()).chain(calls).chain(nodes)
+        });
+        let head = ["phase", "shakes/s", "p99", "refused", "opens/s", "p99", "refused", "busy", "memory"];
         format!(
-            "{rows}\nat {times} times the load a processor serves {goodput:.0} % of what it did, in {resident:.0} % of \
-             the memory; all calls were admitted {recovered_ms} ms after it"
+            "{}\nat {times} times the load the nodes serve {:.0} % of what they did; they were normal again \
+             {recovered_ms} ms after it",
+            table(&head, rows),
+            100.0 * goodput
         )
     }
 }
 
-/// Exit code 6 when the nodes do not admit all calls again in time.
+/// Exit code 6 when the nodes do not admit all calls again in time, 7 on a machine that is too small.
 pub async fn run(args: OverloadArgs, format: Format) -> Result<()> {
-    node::raise_descriptors();
+    let mut for_crowd = sched_getaffinity(None).context(ErrorKind::Other, "asking for the processors")?;
+    ErrorKind::Refused
+        .unless(1 < for_crowd.count() && DESCRIPTORS_MIN <= node::raise_descriptors(), || {
+            format!("this takes two processors (`nproc`) and {DESCRIPTORS_MIN} open files (`ulimit -Hn`)")
+        })?;
+    let first = (0..CpuSet::MAX_CPU).find(|number| for_crowd.is_set(*number)).expect("there are two");
+    let mut for_nodes = CpuSet::new();
+    for_nodes.set(first);
+    for_crowd.unset(first);
+    // Threads and processes inherit the processors of the thread that starts them.
+    let move_to =
+        |processors| sched_setaffinity(None, processors).context(ErrorKind::Other, "choosing processors");
     eprintln!("hongbao: three zones start, and are crowded for about half a minute");
-    // Users have devices of their own: what is asked of the nodes here must not wait in line with the crowd.
-    let devices = Runtime::new().context(ErrorKind::Other, "no threads for the crowd")?;
+    move_to(&for_nodes)?;
     let overload = on_stage(args.dir, (QUOTA_PER_S, false), async |stage: Stage| {
-        let tokens = stage.tokens(1..1 + USERS);
-        Bench { stage, tokens, devices: devices.handle().clone() }.play(args.times, &args.degrade).await
-    })
-    .await;
-    devices.shutdown_background();
-    print(format, &overload?, Overload::show)
+        move_to(&for_crowd)?;
+        let threads =
+            UserThreads::start(CROWD_THREADS_MAX).context(ErrorKind::Other, "no threads for the crowd")?;
+        let crowd = Crowd { turns: Semaphore::new(0), pause_us: 0.into(), tallies: Mutex::default() };
+        let bench = Bench { stage, crowd: Arc::new(crowd) };
+        let _users = bench.gather(&threads).await?;
+        bench.play(args.times, &args.degrade).await
+    });
+    print(format, &overload.await?, Overload::show)
+}
+
+struct Crowd {
+    /// Closed once users keep their own time.
+    turns: Semaphore,
+    /// Mean time from one shake of a user to the next.
+    pause_us: AtomicU64,
+    /// Shakes and opens.
+    tallies: Mutex<[Tally; 2]>,
+}
+
+impl Crowd {
+    fn want(&self, shakes_per_second: f64) {
+        self.pause_us.store((1e6 * f64::from(USERS) / shakes_per_second) as u64, Ordering::Relaxed);
+        self.turns.close();
+    }
+
+    async fn play_user(self: Arc<Self>, mut client: Client<Device>, mut session: Session) {
+        let mut began = Instant::now();
+        for number in session.user.0 << 32.. {
+            let rest = client.rest(&session);
+            if !rest.is_zero() {
+                sleep(rest).await;
+            }
+            let turn = self.turns.acquire().await;
+            if turn.is_err() {
+                let pause_us = self.pause_us.load(Ordering::Relaxed);
+                sleep_until(began + Duration::from_micros(pause_us / 2 + mix(number) % (pause_us + 1))).await;
+            }
+            began = Instant::now();
+            let shaken = client.shake(&mut session).await;
+            drop(turn);
+            self.tallies.lock()[0].note(shaken.as_ref().map(|_| began.elapsed()));
+            match shaken {
+                Ok(Shaken::Packet { ticket, .. }) => {
+                    let began = Instant::now();
+                    let opened = client.open(&mut session, &ticket, Duration::ZERO).await;
+                    self.tallies.lock()[1].note(opened.map(|_| began.elapsed()));
+                }
+                Ok(_) | Err(CallError::Busy { .. }) => {}
+                Err(_) => sleep(ANSWER_WITHIN).await,
+            }
+        }
+    }
 }
 
 struct Bench {
     stage: Stage,
-    tokens: Vec<String>,
-    /// Threads of the crowd.
-    devices: Handle,
+    crowd: Arc<Crowd>,
 }
 
 impl Bench {
-    async fn play(&self, times: u32, degrade: &str) -> Result<Overload> {
-        let processors = std::thread::available_parallelism().map_or(1, usize::from);
-        let [few, many] = CALLS_PER_PROCESSOR.map(|calls| (calls * processors).min(CALLS_MAX));
-        let crowd = self.crowd(u32::MAX, few);
-        let full = Service::new(self.watch(&crowd).await?, &crowd.finish().await);
-        let (rate, resident) = (full.shakes_per_second as u32, self.resident()?);
-        self.stage.set(&[("degrade", degrade)]).await?;
-        let crowd = self.crowd(rate.saturating_mul(times), many);
-        let figures = self.watch(&crowd).await?;
-        let resident = self.resident()? / resident;
-        self.stage.set(&[("degrade", "L0")]).await?;
-        let calm = self.crowd(rate / 2, few);
-        let (memory, recovered) = tokio::join!(crowd.finish(), self.recover());
-        calm.finish().await;
-        let crowded = Service::new(figures, &memory);
-        let goodput = crowded.calls_per_server_second / full.calls_per_server_second;
-        Ok(Overload { times, full, crowded, goodput, recovered_ms: recovered?, resident })
-    }
-
-    fn resident(&self) -> Result<f64> {
-        let bytes: Result<u64> = self.stage.pids.iter().map(|pid| resident_bytes(*pid)).sum();
-        bytes.map(|bytes| bytes as f64)
-    }
-
-    fn crowd(&self, shakes_per_second: u32, workers: usize) -> Crowd {
+    /// Connects the users, and has their sessions checked. They play until the result is dropped.
+    async fn gather(&self, threads: &UserThreads) -> Result<JoinSet<()>> {
         let cluster = &self.stage.connected.cluster;
-        let options = CrowdOptions {
-            first_user: 1,
-            users: USERS,
-            workers,
-            shakes_per_second,
-            edges: cluster.nodes.iter().map(|node| node.edge.clone()).collect(),
-            seed: 1,
-            partitions: cluster.queue.partitions,
-            ..CrowdOptions::default()
+        let (tls, tokens) = (cluster.tls(PERSON, false)?, self.stage.tokens(1..1 + u64::from(USERS)));
+        let connect = async |(number, token): (u32, String)| -> Result<_> {
+            let edge = &cluster.nodes[number as usize % cluster.nodes.len()].edge;
+            let place = (edge.parse().context(ErrorKind::Invalid, "`edge` in cluster.toml")?, tls.clone());
+            let connection =
+                dial(&place, number).await.context(ErrorKind::Unavailable, "connecting a user")?;
+            let mut client = Client::over(Device(connection), 1, Arc::clone(&self.stage.clock));
+            let mut session = Session::new(token);
+            // A user who is refused now has the session checked later.
+            let _ = client.shake(&mut session).await;
+            Ok(Arc::clone(&self.crowd).play_user(client, session))
         };
-        let _devices = self.devices.enter();
-        Crowd::start(options, self.tokens.clone(), &self.stage.connected.net, &self.stage.clock)
+        let mut users = stream::iter((0..).zip(tokens)).map(connect).buffer_unordered(DIALLED_AT_ONCE);
+        let mut tasks = JoinSet::new();
+        while let Some(user) = users.try_next().await? {
+            tasks.spawn_on(user, threads.next());
+        }
+        Ok(tasks)
     }
 
-    /// Returns what [`Service::new`] takes, of the time after the onset.
-    async fn watch(&self, crowd: &Crowd) -> Result<[f64; 6]> {
-        tokio::time::sleep(ONSET).await;
-        let before = self.look(crowd).await?;
-        tokio::time::sleep(MEASURED).await;
-        let after = self.look(crowd).await?;
-        Ok(std::array::from_fn(|at| after[at] - before[at]))
+    async fn play(&self, times: u32, degrade: &str) -> Result<Overload> {
+        self.crowd.turns.add_permits(TURNS);
+        sleep(ONSET).await;
+        let full = self.watch(MEASURED).await?;
+        full.shakes.check()?;
+        self.stage.set(&[("degrade", degrade)]).await?;
+        self.crowd.want(full.shakes.ops_per_second * f64::from(times));
+        let (onset, crowded) = (self.watch(ONSET).await?, self.watch(MEASURED).await?);
+        self.stage.set(&[("degrade", "L0")]).await?;
+        self.crowd.want(full.shakes.ops_per_second / 2.0);
+        let served = |service: &Service| service.shakes.ops_per_second + service.opens.ops_per_second;
+        let goodput = served(&crowded) / served(&full);
+        Ok(Overload { times, full, onset, crowded, goodput, recovered_ms: self.recover().await? })
     }
 
-    async fn look(&self, crowd: &Crowd) -> Result<[f64; 6]> {
-        let shakes_refused = self.metric("hongbao_shed_total{class=\"shake\"}").await?;
-        let opens_refused = self.metric("hongbao_shed_total{class=\"open\"}").await?;
-        let seconds =
-            [self.stage.clock.uptime(), self.stage.processor_time()?].map(|time| time.as_secs_f64());
-        let answered =
-            [&crowd.progress.shakes, &crowd.progress.opens].map(|it| it.load(Ordering::Relaxed) as f64);
-        Ok([seconds[0], seconds[1], answered[0], answered[1], shakes_refused, opens_refused])
+    async fn watch(&self, time: Duration) -> Result<Service> {
+        let resident = || self.stage.pids.iter().map(|pid| resident_bytes(*pid)).sum::<Result<u64>>();
+        let (before, taken, began) = (resident()?, self.stage.processor_time()?, Instant::now());
+        take(&mut *self.crowd.tallies.lock());
+        sleep(time).await;
+        let ([shakes, opens], time) = (take(&mut *self.crowd.tallies.lock()), began.elapsed());
+        Ok(Service {
+            shakes: shakes.measured("shakes", USERS, time),
+            opens: opens.measured("opens", USERS, time),
+            busy: (self.stage.processor_time()? - taken).div_duration_f64(time),
+            resident_mib: [before >> 20, resident()? >> 20],
+        })
     }
 
-    /// Waits until all nodes admit all calls; returns the milliseconds that it took.
+    /// Waits until no node refuses calls or asks users to rest; returns the milliseconds that it took.
     async fn recover(&self) -> Result<u64> {
         let began = self.stage.clock.uptime();
         loop {
-            let level = self.metric("hongbao_admission_level").await?;
+            let level = self.metric("hongbao_admission_level").await?
+                + self.metric("hongbao_shake_interval_seconds").await?;
             let took = self.stage.clock.uptime() - began;
             if level == 0.0 {
                 return Ok(u64::try_from(took.as_millis()).unwrap_or(u64::MAX));
@@ -211,7 +259,7 @@ impl Bench {
             ErrorKind::Unavailable.unless(took < RECOVERED_WITHIN, || {
                 format!("calls are refused {RECOVERED_WITHIN:?} after the crowd has gone")
             })?;
-            tokio::time::sleep(LOOK_EVERY).await;
+            sleep(LOOK_EVERY).await;
         }
     }
 

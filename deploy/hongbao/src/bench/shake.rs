@@ -10,16 +10,18 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use access_client::wire::SESSION_TOKEN;
 use admin::config::PERSON;
 use admin::error::{Context, ErrorKind, Result};
+use bytes::Bytes;
 use clap::Args;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::Mutex;
 use tokio::time::{sleep, timeout};
-use world::net::{Connection, Net, TcpNet, TlsNet};
+use world::net::{Answer, Net, TcpNet, TlsNet};
 
 use super::check_use_up;
-use super::load::{LoadArgs, Measured, Sides, closed_loop, run_id, with_server_time};
+use super::device::Device;
+use super::load::{LoadArgs, Measured, Sides, closed_loop_on, crowd_thread, run_id, with_server_time};
 use crate::cli::connection::DIR_VARIABLE;
 use crate::cli::token::Login;
 use crate::dev::layout::DevDir;
@@ -48,52 +50,38 @@ pub struct ShakeArgs {
     sides: Sides,
 }
 
+/// A user without the client library, which takes longer to read an answer than a node to give it.
 struct User {
-    stream: Connection,
+    device: Device,
     token: String,
     /// Body of the next request.
-    body: String,
-    answer: Vec<u8>,
+    body: Bytes,
 }
 
 impl User {
     async fn connect(net: &dyn Net, address: &str, token: String) -> Result<User> {
         let stream = net.connect(address).await;
         let stream = stream.context(ErrorKind::Unavailable, format_args!("connecting to {address}"))?;
-        Ok(User { stream, token, body: "{}".to_owned(), answer: Vec::with_capacity(1_024) })
+        Ok(User { device: Device(stream), token, body: Bytes::from_static(b"{}") })
     }
 
     /// Shakes once; an answer without a packet is an error.
     async fn shake(&mut self) -> Result<(), String> {
-        let User { stream, token, body, answer } = self;
-        let request = format!(
-            "POST /v1/shake HTTP/1.1\r\nhost: bench\r\nauthorization: Bearer {token}\r\n\
-             content-type: application/json\r\ncontent-length: {}\r\n\r\n{body}",
-            body.len()
-        );
-        let exchange = async {
-            stream.write_all(request.as_bytes()).await?;
-            stream.flush().await?;
-            answer.clear();
-            // An answer is one object in JSON, and its head has no braces.
-            while !answer.ends_with(b"}") {
-                if stream.read_buf(answer).await? == 0 {
-                    return Err(std::io::ErrorKind::UnexpectedEof.into());
-                }
-            }
-            Ok::<_, std::io::Error>(())
-        };
-        let exchanged = timeout(ANSWER_WITHIN, exchange).await.map_err(|_| "no answer in time".to_owned())?;
-        exchanged.map_err(|error| error.to_string())?;
-        let answer = String::from_utf8_lossy(answer);
-        let renewed = answer.split_once("session-token: ").and_then(|(_, rest)| rest.split_once("\r\n"));
-        if let Some((renewed, _)) = renewed {
-            *token = renewed.to_owned();
+        let answer = self.device.post("/v1/shake", &self.token, &self.body).await;
+        let Answer { headers, body, .. } = answer.map_err(|error| error.to_string())?;
+        if let Some(renewed) = headers.get(SESSION_TOKEN).and_then(|token| token.to_str().ok()) {
+            renewed.clone_into(&mut self.token);
         }
-        let (_, history) = answer.rsplit_once(r#","history":"#).ok_or_else(|| answer.to_string())?;
-        *body = format!(r#"{{"history":{history}"#);
+        let last =
+            body.rsplit(|byte| *byte == b',').next().filter(|field| field.starts_with(br#""history":"#));
+        self.body = [b"{", last.ok_or_else(|| String::from_utf8_lossy(&body))?].concat().into();
         Ok(())
     }
+}
+
+async fn within<T>(seconds: u64, work: impl Future<Output = T>) -> Result<T> {
+    let done = timeout(Duration::from_secs(seconds) + ANSWER_WITHIN, work).await;
+    done.context(ErrorKind::Unavailable, "waiting for the answer to a shake")
 }
 
 /// Exit code 3 when the directory holds no dev cluster, 6 when its event gives no packets, 7 when that is not named.
@@ -109,7 +97,7 @@ pub async fn run(args: ShakeArgs, format: Format) -> Result<()> {
     for number in 0..u64::from(args.connections) {
         let mut user = User::connect(net, &edge, login.token(first.wrapping_add(number), 1)).await?;
         let mut shakes = 1;
-        while let Err(error) = user.shake().await {
+        while let Err(error) = within(0, user.shake()).await? {
             ErrorKind::Unavailable.unless(shakes < FIRST_SHAKES_MAX, || format!("no packet: {error}"))?;
             shakes += 1;
             sleep(LOOK_AGAIN_AFTER).await;
@@ -134,13 +122,14 @@ impl ShakeArgs {
             users.push(Arc::new(Mutex::new(User::connect(net, address, token.clone()).await?)));
         }
         let load = LoadArgs { clients: self.connections, seconds: self.seconds, size: 0 };
-        let measured = closed_loop("winning shake", &load, |client| {
+        let thread = crowd_thread()?;
+        let measured = closed_loop_on(thread.next(), "winning shake", &load, |client| {
             let user = Arc::clone(&users[client as usize]);
             move |_| {
                 let user = Arc::clone(&user);
                 async move { user.lock().await.shake().await }
             }
         });
-        with_server_time(pids, measured).await
+        within(self.seconds, with_server_time(pids, measured)).await?
     }
 }

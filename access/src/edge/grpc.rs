@@ -1,0 +1,130 @@
+//! The calls in protobuf: their answers, which long links share, and gRPC at the edge's port.
+//!
+//! Invariant: a call is admitted and its session checked before its body is read, as those in JSON are.
+
+use access_client::link::pb;
+use access_client::link::pb::calls_server::{Calls, CallsServer};
+use access_client::link::pb::reply::Body;
+use access_client::wire::{ListedPacket, Shaken};
+use async_trait::async_trait;
+use ticket::record::Kind;
+use tonic::codegen::Service;
+use tonic::{Code, Request, Status};
+
+use super::*;
+
+/// Beginning of the paths of all methods.
+pub(super) const SERVICE: &str = "/hongbao.link.v1.Calls/";
+
+type Answer = Result<tonic::Response<pb::Reply>, Status>;
+
+/// The calls of one user.
+struct UserCalls(Arc<Edge>, UserId);
+
+pub(super) async fn serve(
+    State(edge): State<Arc<Edge>>,
+    caller: Result<Caller, Refusal>,
+    request: axum::extract::Request,
+) -> Response {
+    let Caller(user, renewed) = match caller {
+        Ok(caller) => caller,
+        Err(refusal) => return refusal.status(RETRY_AFTER_MS).into_http(),
+    };
+    let mut calls = CallsServer::new(UserCalls(edge, user)).max_decoding_message_size(BODY_LEN_MAX);
+    let Ok(response) = calls.call(request).await;
+    (renewed.map(|token| [(SESSION_TOKEN, token)]), response).into_response()
+}
+
+impl UserCalls {
+    fn reply(&self, body: Result<Body, Refusal>) -> Answer {
+        let body = Some(body.map_err(|refusal| refusal.status(RETRY_AFTER_MS))?);
+        Ok(pb::Reply { id: 0, level: self.0.level().into(), interval_ms: self.0.interval_ms(), body }.into())
+    }
+}
+
+#[async_trait]
+impl Calls for UserCalls {
+    async fn shake(&self, request: Request<pb::Shake>) -> Answer {
+        self.reply(Ok(self.0.shake_body(self.1, request.get_ref(), self.0.clock.read())))
+    }
+
+    async fn open(&self, request: Request<pb::Open>) -> Answer {
+        self.reply(self.0.open_body(self.1, request.into_inner()).await)
+    }
+
+    async fn list_packets(&self, request: Request<pb::ListPackets>) -> Answer {
+        self.reply(self.0.list_body(self.1, request.into_inner()).await)
+    }
+}
+
+impl Refusal {
+    /// Makes the status of gRPC. The same call may be repeated after this time, if at all.
+    pub(super) fn status(self, retry_after_ms: u64) -> Status {
+        let code = match self.http_status().as_u16() {
+            _ if self.code == UNKNOWN => Code::Unknown,
+            401 => Code::Unauthenticated,
+            403 => Code::PermissionDenied,
+            409 | 410 => Code::FailedPrecondition,
+            429 => Code::ResourceExhausted,
+            503 => Code::Unavailable,
+            _ => Code::InvalidArgument,
+        };
+        let mut status = Status::new(code, self.message);
+        status.metadata_mut().insert("hongbao-error", tonic::metadata::MetadataValue::from_static(self.code));
+        if self.retryable {
+            // Clients with a retry policy wait that long (gRFC A6).
+            status.metadata_mut().insert("grpc-retry-pushback-ms", retry_after_ms.into());
+        }
+        status
+    }
+}
+
+impl Edge {
+    pub(crate) fn shake_body(&self, user: UserId, shake: &pb::Shake, time: (UnixMs, Duration)) -> Body {
+        let history = Some(&*shake.history).filter(|history| !history.is_empty());
+        answer_to_shake(self.node.issuer.shake_with(user, history, shake.resources, time))
+    }
+
+    pub(crate) async fn open_body(&self, user: UserId, open: pb::Open) -> Result<Body, Refusal> {
+        self.open(user, Sealed::try_from(&open.ticket[..]).map_err(|_| BAD_TICKET)).await.map(opened)
+    }
+
+    pub(crate) async fn list_body(&self, user: UserId, list: pb::ListPackets) -> Result<Body, Refusal> {
+        self.packets(user, &list.after).await.map(listed)
+    }
+}
+
+fn answer_to_shake(shaken: Shaken) -> Body {
+    let name = |kind: Option<Kind>| kind.map_or("", Kind::as_str).to_owned();
+    match shaken {
+        Shaken::Packet { ticket, kind, page, history } => {
+            let (ticket, page) = (Bytes::copy_from_slice(&ticket), page.unwrap_or_default());
+            Body::Packet(pb::Packet { ticket, history, page, kind: name(kind) })
+        }
+        Shaken::Page { page, kind } => Body::Page(pb::Page { page, kind: name(kind) }),
+        Shaken::Nothing => Body::Nothing(pb::Nothing {}),
+        Shaken::Throttled { retry_after_ms } => Body::Throttled(pb::Throttled { retry_after_ms }),
+        Shaken::Closed { reason, next_slot_at } => {
+            // By the names that JSON has.
+            let reason = reason.and_then(|reason| serde_json::to_value(reason).ok());
+            let reason = reason.as_ref().and_then(serde_json::Value::as_str).unwrap_or_default().to_owned();
+            let next_slot_ms = next_slot_at.and_then(|at| u64::try_from(at.as_millisecond()).ok());
+            Body::Closed(pb::Closed { reason, next_slot_ms: next_slot_ms.unwrap_or_default() })
+        }
+    }
+}
+
+fn opened(OpenedPacket { packet, amount }: OpenedPacket) -> Body {
+    Body::Opened(pb::Opened { packet_id: packet.to_string(), amount_fen: amount.get() })
+}
+
+fn listed(PacketList { packets, more }: PacketList) -> Body {
+    let row = |listed: ListedPacket| pb::packet_list::Row {
+        packet_id: listed.packet.to_string(),
+        amount_fen: listed.amount.get(),
+        sponsor: listed.sponsor,
+        state: listed.state,
+        opened_ms: listed.opened_ms.0,
+    };
+    Body::Packets(pb::PacketList { packets: packets.into_iter().map(row).collect(), more })
+}

@@ -1,0 +1,371 @@
+//! Sockets of one thread for users, served in rounds.
+//!
+//! ```text
+//!   epoll ──> line of sockets with bytes ──> read the first 64 ──> their tasks answer ──> write all answers ──┐
+//!     └──────────────────────────────────────────────────────────────────────────────────────────────────────┘
+//! ```
+//! The line is first come, first served, and a socket's turn ends with its first answer: no sender takes another's time,
+//! and the wait at its head is what admission has to know.
+//!
+//! Invariants: bytes arrive and leave in order. A socket keeps at most one read and [`BEHIND_BYTES_MAX`] to write, and an
+//! idle one nothing. The other end's close is read, and this end's is written, only when all bytes have left.
+
+use std::cell::RefCell;
+use std::collections::VecDeque;
+use std::future::poll_fn;
+use std::io::{self, IoSlice, Write};
+use std::mem::{MaybeUninit, replace, take};
+use std::net::{Shutdown, TcpStream};
+use std::os::fd::{AsFd, OwnedFd};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::task::{Context, Poll, Waker, ready};
+
+use rustix::event::Timespec;
+use rustix::event::epoll::{self, CreateFlags, EventData, EventFlags};
+use rustix::io::{Errno, retry_on_intr};
+use slab::Slab;
+use tokio::io::unix::AsyncFd;
+use tokio::io::{Interest, ReadBuf};
+use tokio::time::Instant;
+
+use super::batch::{BATCH_LEN_MAX, Batcher, Transfer};
+
+/// Bytes of one read. No power of two: the beginnings of all reads would compete for one set of the cache.
+const READ_BYTES: usize = 4_160;
+/// Bytes that may wait for the end of the round. Longer writes go to the kernel at once.
+const BEHIND_BYTES_MAX: usize = 4_096;
+/// Reads of one turn. HTTP/2 takes in many calls before it answers: left in the kernel, a proxy's backlog would be in no line.
+const TURN_READS_MAX: u8 = 64;
+const EVENTS_AT_ONCE: usize = 256;
+const HANG_UP: EventFlags = EventFlags::RDHUP.union(EventFlags::HUP).union(EventFlags::ERR);
+
+thread_local! {
+    static REACTOR: RefCell<Option<Reactor>> = const { RefCell::new(None) };
+}
+
+/// Name of a socket. No other has it, on any thread, also not the next one in its place.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) struct Key {
+    place: usize,
+    serial: u64,
+}
+
+struct Entry {
+    key: Key,
+    stream: TcpStream,
+    state: State,
+}
+
+#[derive(Default)]
+struct State {
+    input: Vec<u8>,
+    output: Vec<u8>,
+    reader: Option<Waker>,
+    writer: Option<Waker>,
+    /// True while the kernel may have bytes of which no event will tell.
+    is_readable: bool,
+    is_in_line: bool,
+    /// Reads that are left of its turn.
+    reads_left: u8,
+    /// True from a write that the kernel has not taken whole until it has room again.
+    is_blocked: bool,
+    /// True while it is listed for the next write.
+    is_due: bool,
+    /// True once an event has told of the end, which a read finds behind the last bytes.
+    has_hung_up: bool,
+    has_ended: bool,
+    error: Option<Errno>,
+}
+
+/// Sockets that wait for a round, each once. Some may be gone.
+#[derive(Default)]
+struct Work {
+    line: VecDeque<(Key, Instant)>,
+    due: Vec<Key>,
+    /// Task of the rounds, while it sleeps.
+    sleeper: Option<Waker>,
+}
+
+pub(super) struct Reactor {
+    epoll: AsyncFd<OwnedFd>,
+    batcher: Batcher,
+    entries: Slab<Entry>,
+    work: Work,
+    space: Box<[u8]>,
+    /// Time since which the first socket of this round has waited.
+    first_since: Option<Instant>,
+    wait_us: Arc<AtomicU64>,
+}
+
+fn wake(waker: &mut Option<Waker>) {
+    waker.take().into_iter().for_each(Waker::wake);
+}
+
+impl Work {
+    /// Lists a socket for whatever can be done with it.
+    fn list(&mut self, Entry { key, state, .. }: &mut Entry, now: impl FnOnce() -> Instant) {
+        if state.is_readable && state.input.is_empty() && !replace(&mut state.is_in_line, true) {
+            self.line.push_back((*key, now()));
+            wake(&mut self.sleeper);
+        }
+        if !state.is_blocked && !state.output.is_empty() && !replace(&mut state.is_due, true) {
+            self.due.push(*key);
+            wake(&mut self.sleeper);
+        }
+    }
+}
+
+impl State {
+    fn received(&mut self, result: Result<&[u8], Errno>) {
+        self.is_readable = false;
+        match result {
+            Ok([]) => self.has_ended = true,
+            // A short read has emptied the socket.
+            Ok(bytes) => {
+                (self.input, self.is_readable) =
+                    (bytes.to_vec(), bytes.len() == READ_BYTES || self.has_hung_up)
+            }
+            Err(Errno::AGAIN) => return,
+            Err(error) => self.fail(error),
+        }
+        wake(&mut self.reader);
+    }
+
+    fn sent(&mut self, result: Result<usize, Errno>) {
+        match result {
+            Ok(all) if all == self.output.len() => {
+                self.output = Vec::new();
+                wake(&mut self.writer);
+                if self.has_ended {
+                    wake(&mut self.reader);
+                }
+            }
+            Ok(_) | Err(Errno::AGAIN) => {
+                self.output.drain(..result.unwrap_or(0));
+                self.is_blocked = true;
+            }
+            Err(error) => self.fail(error),
+        }
+    }
+
+    fn fail(&mut self, error: Errno) {
+        (self.error, self.output) = (Some(error), Vec::new());
+        wake(&mut self.reader);
+        wake(&mut self.writer);
+    }
+
+    /// Returns the socket's error, or has the writer wait if it `must`.
+    fn poll_writer(&mut self, must: bool, context: &Context<'_>) -> Poll<io::Result<()>> {
+        self.error.map_or(Ok(()), Err)?;
+        if must {
+            self.writer = Some(context.waker().clone());
+            return Poll::Pending;
+        }
+        Poll::Ready(Ok(()))
+    }
+}
+
+impl Reactor {
+    /// Gives this thread a reactor, and returns the task of its rounds. That writes the wait in line to `wait_us`.
+    pub fn install(batcher: Batcher, wait_us: Arc<AtomicU64>) -> io::Result<impl Future<Output = ()>> {
+        let epoll = epoll::create(CreateFlags::CLOEXEC)?;
+        // SAFETY: it owns the descriptor, which is never replaced.
+        #[expect(unsafe_code, reason = "tokio has deprecated the safe constructors")]
+        let epoll = unsafe { AsyncFd::register_with_interest(epoll, Interest::READABLE) }?;
+        let (entries, work, space) =
+            (Slab::new(), Work::default(), vec![0; BATCH_LEN_MAX * READ_BYTES].into());
+        REACTOR.set(Some(Reactor { epoll, batcher, entries, work, space, first_since: None, wait_us }));
+        Ok(poll_fn(|context| {
+            Reactor::with(|reactor| reactor.round(context));
+            Poll::Pending
+        }))
+    }
+
+    /// Calls `work` with this thread's reactor, if it has one.
+    pub fn with<T>(work: impl FnOnce(&mut Reactor) -> T) -> Option<T> {
+        REACTOR.with_borrow_mut(|reactor| reactor.as_mut().map(work))
+    }
+
+    fn round(&mut self, context: &mut Context<'_>) {
+        self.work.sleeper = None;
+        let now = Instant::now();
+        self.gather(now, context);
+        self.send();
+        let waited = self.first_since.take().map_or(0, |since| (now - since).as_micros() as u64);
+        if self.work.line.is_empty() {
+            self.wait_us.store(0, Ordering::Relaxed);
+            self.work.sleeper = Some(context.waker().clone());
+        } else {
+            self.wait_us.store(waited, Ordering::Relaxed);
+            self.receive();
+            // The next round stands behind the tasks that were just woken.
+            context.waker().wake_by_ref();
+        }
+    }
+
+    /// Takes in all events, once the runtime has seen that there are some: it looks every few dozen turns.
+    fn gather(&mut self, now: Instant, context: &mut Context<'_>) {
+        while let Poll::Ready(Ok(mut ready)) = self.epoll.poll_read_ready(context) {
+            let mut events = [const { MaybeUninit::uninit() }; EVENTS_AT_ONCE];
+            let mut take_some = || {
+                let (events, _) = epoll::wait(self.epoll.get_ref(), &mut events, Some(&Timespec::default()))?;
+                for &mut epoll::Event { flags, data, .. } in &mut *events {
+                    let Some(entry) = self.entries.get_mut(data.u64() as usize) else { continue };
+                    let state = &mut entry.state;
+                    state.has_hung_up |= flags.intersects(HANG_UP);
+                    state.is_readable |= flags.intersects(HANG_UP | EventFlags::IN);
+                    if state.is_blocked && flags.intersects(HANG_UP | EventFlags::OUT) {
+                        state.is_blocked = false;
+                        wake(&mut state.writer);
+                    }
+                    self.work.list(entry, || now);
+                }
+                Ok(events.len())
+            };
+            if retry_on_intr(&mut take_some).expect("the epoll is sound") < EVENTS_AT_ONCE {
+                ready.clear_ready();
+            }
+        }
+    }
+
+    fn has(&self, key: Key) -> bool {
+        self.entries.get(key.place).is_some_and(|entry| entry.key == key)
+    }
+
+    fn receive(&mut self) {
+        self.first_since = self.work.line.front().map(|(_, since)| *since);
+        let count = self.work.line.len().min(BATCH_LEN_MAX);
+        let mut keys: Vec<Key> = self.work.line.drain(..count).map(|(key, _)| key).collect();
+        keys.retain(|key| self.has(*key));
+        let sockets = keys.iter().map(|key| self.entries[key.place].stream.as_fd());
+        let transfers = sockets.zip(self.space.chunks_mut(READ_BYTES));
+        let results =
+            self.batcher.run(transfers.map(|(socket, space)| Transfer::Receive(socket, space)).collect());
+        for ((key, result), space) in keys.iter().zip(results).zip(self.space.chunks(READ_BYTES)) {
+            let state = &mut self.entries[key.place].state;
+            (state.is_in_line, state.reads_left) = (false, TURN_READS_MAX - 1);
+            state.received(result.map(|count| &space[..count]));
+        }
+    }
+
+    fn send(&mut self) {
+        let mut due = take(&mut self.work.due);
+        due.retain(|key| self.has(*key));
+        for keys in due.chunks(BATCH_LEN_MAX) {
+            let results =
+                self.batcher.run(keys.iter().map(|key| self.entries[key.place].sending()).collect());
+            for (key, result) in keys.iter().zip(results) {
+                let state = &mut self.entries[key.place].state;
+                state.is_due = false;
+                state.sent(result);
+            }
+        }
+        due.clear();
+        self.work.due = due;
+    }
+
+    /// Takes over a socket that does not block.
+    pub fn add(&mut self, stream: TcpStream) -> io::Result<Key> {
+        static SERIAL: AtomicU64 = AtomicU64::new(0);
+        let key = Key { place: self.entries.vacant_key(), serial: SERIAL.fetch_add(1, Ordering::Relaxed) };
+        let flags = EventFlags::IN | EventFlags::OUT | EventFlags::RDHUP | EventFlags::ET;
+        epoll::add(self.epoll.get_ref(), &stream, EventData::new_u64(key.place as u64), flags)?;
+        self.entries.insert(Entry { key, stream, state: State::default() });
+        Ok(key)
+    }
+
+    /// Closes a socket. Its last bytes are lost if the other end has stopped reading.
+    pub fn remove(&mut self, key: Key) {
+        if self.has(key) {
+            let entry = self.entries.remove(key.place);
+            if !entry.state.output.is_empty() {
+                let _ = entry.sending().run();
+            }
+        }
+    }
+
+    fn entry(&mut self, key: Key) -> (&mut Entry, &mut Work) {
+        assert!(self.has(key), "a connection has left its thread");
+        (&mut self.entries[key.place], &mut self.work)
+    }
+
+    pub fn poll_read(
+        &mut self,
+        key: Key,
+        context: &Context<'_>,
+        into: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let (entry, work) = self.entry(key);
+        if entry.state.is_readable && entry.state.input.is_empty() {
+            entry.read_on();
+            work.list(entry, Instant::now);
+        }
+        let state = &mut entry.state;
+        if state.input.is_empty() {
+            state.error.map_or(Ok(()), Err)?;
+            if !state.has_ended || !state.output.is_empty() {
+                state.reader = Some(context.waker().clone());
+                return Poll::Pending;
+            }
+        } else if state.input.len() <= into.remaining() {
+            into.put_slice(&take(&mut state.input));
+        } else {
+            into.put_slice(state.input.drain(..into.remaining()).as_slice());
+        }
+        Poll::Ready(Ok(()))
+    }
+
+    pub fn poll_write(
+        &mut self,
+        key: Key,
+        context: &Context<'_>,
+        slices: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        let (entry, work) = self.entry(key);
+        let (state, length) = (&mut entry.state, slices.iter().map(|slice| slice.len()).sum::<usize>());
+        state.reads_left = 0;
+        let fits = state.output.len() + length <= BEHIND_BYTES_MAX;
+        ready!(state.poll_writer(state.is_blocked || !(fits || state.output.is_empty()), context))?;
+        if fits {
+            slices.iter().for_each(|slice| state.output.extend_from_slice(slice));
+            work.list(entry, Instant::now);
+            return Poll::Ready(Ok(length));
+        }
+        // A long download lets other tasks have their turns.
+        ready!(tokio::task::coop::poll_proceed(&mut Context::from_waker(context.waker()))).made_progress();
+        let written = entry.stream.write_vectored(slices);
+        state.is_blocked = written.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock);
+        ready!(state.poll_writer(state.is_blocked, context))?;
+        Poll::Ready(written)
+    }
+
+    /// Waits only for bytes that the kernel has refused: the others leave with this round.
+    pub fn poll_flush(&mut self, key: Key, context: &Context<'_>) -> Poll<io::Result<()>> {
+        let state = &mut self.entry(key).0.state;
+        state.poll_writer(state.is_blocked && !state.output.is_empty(), context)
+    }
+
+    pub fn poll_shutdown(&mut self, key: Key, context: &Context<'_>) -> Poll<io::Result<()>> {
+        let Entry { stream, state, .. } = self.entry(key).0;
+        ready!(state.poll_writer(!state.output.is_empty(), context))?;
+        Poll::Ready(stream.shutdown(Shutdown::Write))
+    }
+}
+
+impl Entry {
+    /// Reads once more, if its turn goes on.
+    #[cold]
+    fn read_on(&mut self) {
+        if 0 < self.state.reads_left && !self.state.is_in_line {
+            let mut space = [0; READ_BYTES];
+            let result = Transfer::Receive(self.stream.as_fd(), &mut space).run();
+            self.state.reads_left -= 1;
+            self.state.received(result.map(|count| &space[..count]));
+        }
+    }
+
+    fn sending(&self) -> Transfer<'_> {
+        Transfer::Send(self.stream.as_fd(), &self.state.output)
+    }
+}

@@ -1,0 +1,116 @@
+//! A node's processor, as users meet it: while a surge lasts, each read of one of their connections takes a turn.
+//!
+//! So there is a line, as at real threads for users, and a refusal costs as much as a shake.
+//!
+//! Invariant: without a surge nothing waits.
+
+use std::io;
+use std::mem::take;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use futures_util::TryStreamExt;
+use parking_lot::Mutex;
+use tokio::io::{AsyncRead, ReadBuf};
+use tokio::time::{Sleep, sleep};
+use world::net::{Connection, Incoming, Line, Net};
+
+use super::time::elapsed_ms;
+
+/// Requests that it serves in a second: twice what a node always admits.
+pub const TURNS_PER_S: u32 = 2_000;
+const TURN_US: u64 = 1_000_000 / TURNS_PER_S as u64;
+
+#[derive(Debug, Default)]
+pub struct Processor(Mutex<State>);
+
+#[derive(Debug, Default)]
+struct State {
+    is_slow: bool,
+    free_at_us: u64,
+    /// Arrival and wait of each request of this surge, in milliseconds.
+    turns: Vec<(u64, u64)>,
+}
+
+impl Processor {
+    /// Begins or ends a surge; returns the turns since the last call.
+    pub fn set_slow(&self, is_slow: bool) -> Vec<(u64, u64)> {
+        let mut state = self.0.lock();
+        state.is_slow = is_slow;
+        take(&mut state.turns)
+    }
+
+    /// Puts a request in line, if there is one, and returns its wait.
+    fn line_up(&self) -> Option<Duration> {
+        let (mut state, now_ms) = (Some(self.0.lock()).filter(|state| state.is_slow)?, elapsed_ms());
+        state.free_at_us = state.free_at_us.max(1_000 * now_ms) + TURN_US;
+        let wait_ms = state.free_at_us / 1_000 - now_ms;
+        state.turns.push((now_ms, wait_ms));
+        Some(Duration::from_millis(wait_ms))
+    }
+}
+
+impl Line for Processor {
+    fn wait(&self) -> Duration {
+        let (state, now_ms) = (self.0.lock(), elapsed_ms());
+        let served = state.turns.partition_point(|(at_ms, wait_ms)| at_ms + wait_ms <= now_ms);
+        Duration::from_millis(state.turns.get(served).map_or(0, |(_, wait_ms)| *wait_ms))
+    }
+}
+
+/// A node's network, whose ports for users are served by its processor.
+pub struct Served(pub Arc<dyn Net>, pub Arc<Processor>);
+
+#[async_trait]
+impl Net for Served {
+    async fn listen(&self, address: &str) -> io::Result<Incoming> {
+        let (incoming, processor) = (self.0.listen(address).await?, Arc::clone(&self.1));
+        if !address.ends_with(":7001") && !address.ends_with(":7002") {
+            return Ok(incoming);
+        }
+        Ok(Box::pin(incoming.map_ok(move |connection| {
+            let (peer, (from, to)) = (connection.peer(), tokio::io::split(connection));
+            let from = InLine { from, processor: Arc::clone(&processor), bytes: Bytes::new(), turn: None };
+            Connection::new(tokio::io::join(from, to), peer)
+        })))
+    }
+
+    async fn connect(&self, address: &str) -> io::Result<Connection> {
+        self.0.connect(address).await
+    }
+}
+
+struct InLine {
+    from: tokio::io::ReadHalf<Connection>,
+    processor: Arc<Processor>,
+    /// Bytes that have arrived, and the wait for their turn.
+    bytes: Bytes,
+    turn: Option<Pin<Box<Sleep>>>,
+}
+
+impl AsyncRead for InLine {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        into: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        if self.bytes.is_empty() {
+            let before = into.filled().len();
+            ready!(Pin::new(&mut self.from).poll_read(cx, into))?;
+            let wait = (before < into.filled().len()).then(|| self.processor.line_up());
+            let Some(wait) = wait.flatten() else { return Poll::Ready(Ok(())) };
+            (self.bytes, self.turn) = (into.filled()[before..].to_vec().into(), Some(Box::pin(sleep(wait))));
+            into.set_filled(before);
+        }
+        if let Some(turn) = &mut self.turn {
+            ready!(turn.as_mut().poll(cx));
+        }
+        let count = self.bytes.len().min(into.remaining());
+        into.put_slice(&self.bytes.split_to(count));
+        Poll::Ready(Ok(()))
+    }
+}

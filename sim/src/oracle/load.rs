@@ -1,0 +1,74 @@
+//! LOAD: a node whose users want more than it can serve keeps its line short, and gives up shakes before opens.
+//!
+//! - No line of 100 ms stands for longer than two seconds.
+//! - It refuses no open for load.
+//!
+//! Limits: shorter lines, since other faults let whole crowds arrive at once; how much is served (the
+//! drill `surge` counts that); that refusals end with the surge (RULES and I14 see it).
+
+use std::ops::Range;
+
+use world::NodeId;
+
+use super::{Findings, Verdict};
+use crate::evidence::Evidence;
+use crate::history::Outcome;
+use crate::history::access::AccessCall;
+use crate::host::access_recorder::SHED;
+
+const ONSET_MS: u64 = 2_000;
+const WAIT_MS_MAX: u64 = 100;
+/// Requests in a row that may wait longer: those of two seconds.
+const LATE_MAX: usize = 4_000;
+
+/// Time in which a node's processor was too slow for its users.
+pub struct Surge {
+    pub node: NodeId,
+    pub time_ms: Range<u64>,
+    /// Arrival and wait of each request, in milliseconds.
+    pub turns: Vec<(u64, u64)>,
+}
+
+pub fn check(run: &Evidence) -> Verdict {
+    let mut findings = Findings::new("LOAD", "a crowded node keeps its line short, and serves opens first");
+    let (mut opens, mut waits_ms) = (0, Vec::new());
+    for Surge { node, time_ms, turns } in &run.surges {
+        let late = turns.split(|(_, wait_ms)| *wait_ms < WAIT_MS_MAX).map(<[_]>::len).max().unwrap_or(0);
+        findings.must(late <= LATE_MAX, None, || {
+            format!("{late} requests in a row waited {WAIT_MS_MAX} ms or more at {node}")
+        });
+        let settled = turns.iter().filter(|(at_ms, _)| time_ms.start + ONSET_MS <= *at_ms);
+        waits_ms.extend(settled.map(|(_, wait_ms)| *wait_ms));
+        let ops = run
+            .visits
+            .ops()
+            .iter()
+            .filter(|op| op.asked == Some(*node) && time_ms.contains(&op.invoked.at_ms));
+        for open in ops.filter(|op| matches!(op.call, AccessCall::Open { .. })) {
+            let was_shed = matches!(&open.outcome, Outcome::Refused(why) if why == SHED);
+            findings
+                .must(!was_shed, open.returned, || format!("{node} refused an open for a crowd that shakes"));
+            opens += 1;
+        }
+    }
+    waits_ms.sort_unstable();
+    let (count, p99_ms) = (waits_ms.len(), waits_ms.get(waits_ms.len() * 99 / 100).unwrap_or(&0));
+    findings.verdict(|_| {
+        format!("{opens} opens; after the onset 99 % of {count} requests waited {p99_ms} ms at most")
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::oracle::testing::expect;
+
+    #[test]
+    fn a_line_that_stands_is_noticed() {
+        for (late, expected) in [(LATE_MAX, None), (LATE_MAX + 1, Some("4001 requests in a row waited"))] {
+            let turns = [vec![(0, WAIT_MS_MAX); late], vec![(0, 20), (0, 500)]].concat();
+            let surges = vec![Surge { node: "a1".parse().expect("a node"), time_ms: 0..9_000, turns }];
+            expect(&check(&Evidence { surges, ..Evidence::default() }), expected);
+        }
+    }
+}
