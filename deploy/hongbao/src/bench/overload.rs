@@ -43,7 +43,7 @@ use crate::output::{Format, grouped, print, table};
 
 /// Packets that each node issues in a second: one shake in some hundred wins, as in an event.
 const QUOTA_PER_S: u32 = 50;
-const USERS: u32 = 12_000;
+const USERS_MAX: u32 = 12_000;
 /// Files that a node has to be allowed, for a third of these users.
 const DESCRIPTORS_MIN: u64 = 19_500;
 const DIALLED_AT_ONCE: usize = 32;
@@ -61,6 +61,9 @@ pub(crate) struct OverloadArgs {
     /// Calls that are wanted for each that the nodes can serve
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(2..=10))]
     times: u32,
+    /// Users, each with a connection: the more there are, the longer a line can grow
+    #[arg(long, default_value_t = USERS_MAX, value_parser = clap::value_parser!(u32).range(1_000..=i64::from(USERS_MAX)))]
+    users: u32,
     /// Degrade level while they are there
     #[arg(long, default_value = "L0")]
     degrade: String,
@@ -136,7 +139,12 @@ pub async fn run(args: OverloadArgs, format: Format) -> Result<()> {
         move_to(&for_crowd)?;
         let threads =
             UserThreads::start(CROWD_THREADS_MAX).context(ErrorKind::Other, "no threads for the crowd")?;
-        let crowd = Crowd { turns: Semaphore::new(0), pause_us: 0.into(), tallies: Mutex::default() };
+        let crowd = Crowd {
+            users: args.users,
+            turns: Semaphore::new(0),
+            pause_us: 0.into(),
+            tallies: Mutex::default(),
+        };
         let bench = Bench { stage, crowd: Arc::new(crowd) };
         let _users = bench.gather(&threads).await?;
         bench.play(args.times, &args.degrade).await
@@ -145,6 +153,7 @@ pub async fn run(args: OverloadArgs, format: Format) -> Result<()> {
 }
 
 struct Crowd {
+    users: u32,
     /// Closed once users keep their own time.
     turns: Semaphore,
     /// Mean time from one shake of a user to the next.
@@ -155,7 +164,7 @@ struct Crowd {
 
 impl Crowd {
     fn want(&self, shakes_per_second: f64) {
-        self.pause_us.store((1e6 * f64::from(USERS) / shakes_per_second) as u64, Ordering::Relaxed);
+        self.pause_us.store((1e6 * f64::from(self.users) / shakes_per_second) as u64, Ordering::Relaxed);
         self.turns.close();
     }
 
@@ -197,7 +206,8 @@ impl Bench {
     /// Connects the users, and has their sessions checked. They play until the result is dropped.
     async fn gather(&self, threads: &UserThreads) -> Result<JoinSet<()>> {
         let cluster = &self.stage.connected.cluster;
-        let (tls, tokens) = (cluster.tls(PERSON, false)?, self.stage.tokens(1..1 + u64::from(USERS)));
+        let (tls, tokens) =
+            (cluster.tls(PERSON, false)?, self.stage.tokens(1..1 + u64::from(self.crowd.users)));
         let connect = async |(number, token): (u32, String)| -> Result<_> {
             let edge = &cluster.nodes[number as usize % cluster.nodes.len()].edge;
             let place = (edge.parse().context(ErrorKind::Invalid, "`edge` in cluster.toml")?, tls.clone());
@@ -239,8 +249,8 @@ impl Bench {
         sleep(time).await;
         let ([shakes, opens], time) = (take(&mut *self.crowd.tallies.lock()), began.elapsed());
         Ok(Service {
-            shakes: shakes.measured("shakes", USERS, time),
-            opens: opens.measured("opens", USERS, time),
+            shakes: shakes.measured("shakes", self.crowd.users, time),
+            opens: opens.measured("opens", self.crowd.users, time),
             busy: (self.stage.processor_time()? - taken).div_duration_f64(time),
             resident_mib: [before >> 20, resident()? >> 20],
         })
@@ -257,7 +267,7 @@ impl Bench {
                 return Ok(u64::try_from(took.as_millis()).unwrap_or(u64::MAX));
             }
             ErrorKind::Unavailable.unless(took < RECOVERED_WITHIN, || {
-                format!("calls are refused {RECOVERED_WITHIN:?} after the crowd has gone")
+                format!("users are held back {RECOVERED_WITHIN:?} after the crowd has gone")
             })?;
             sleep(LOOK_EVERY).await;
         }
