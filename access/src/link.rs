@@ -142,8 +142,11 @@ async fn drive(mut connection: Connection, permit: ConnectionPermit, links: Arc<
     let finishes = loop {
         let goes_on = link.answer(&permit);
         let is_full = OUTPUT_BYTES <= link.output.len();
-        if !link.write(&mut connection, &permit).await || !goes_on {
+        if !link.write(&mut connection, &permit).await {
             return;
+        }
+        if !goes_on {
+            break false;
         }
         if is_full {
             continue;
@@ -154,7 +157,7 @@ async fn drive(mut connection: Connection, permit: ConnectionPermit, links: Arc<
         let may_read = link.waiting < WAITING_MAX;
         tokio::select! {
             biased;
-            finishes = &mut dismissed => break finishes,
+            finishes = &mut dismissed => if finishes { break true } else { return },
             Some(done) = link.tasks.join_next(), if !link.tasks.is_empty() => match done {
                 Ok(done) => link.finish(done),
                 // Its panic is in the log; the client asks again on another link.
@@ -179,6 +182,8 @@ async fn drive(mut connection: Connection, permit: ConnectionPermit, links: Arc<
             return;
         }
     }
+    // The last replies may not have left yet.
+    let _ = timeout(WRITE_WITHIN, connection.shutdown()).await;
 }
 
 /// Waits for a change. It outlasts the calls of its link: to begin and to end such a wait takes a lock each.

@@ -68,6 +68,8 @@ pub(crate) struct Throttle {
     interval_s: f64,
     /// Calls a second that were served while a line stood.
     capacity_per_s: f64,
+    /// Rounds since a line stood.
+    idle_rounds: f64,
 }
 
 impl Throttle {
@@ -93,14 +95,18 @@ impl Throttle {
                 return Duration::ZERO;
             }
         }
+        let rounds = (window_s / (self.interval_s + wait_s)).min(1.0);
         let mut error_s = wait_s - Throttle::WAIT_S;
         if Throttle::BUSY_WAIT_S < wait_s {
             self.capacity_per_s += of_window * (all_per_s - self.capacity_per_s);
+            self.idle_rounds = 0.0;
         } else {
             // No wait is below zero: the idle time says by how much the interval is too long.
-            error_s -= of_idle * self.interval_s * (1.0 - all_per_s / self.capacity_per_s).max(0.0);
+            // After a whole round without a line the capacity is in doubt: it may be that of a slow moment.
+            self.idle_rounds += rounds;
+            let doubt = (of_idle * (self.idle_rounds - 1.0)).clamp(0.0, 1.0);
+            error_s -= of_idle * self.interval_s * (1.0 - all_per_s / self.capacity_per_s).max(doubt);
         }
-        let rounds = (window_s / (self.interval_s + wait_s)).min(1.0);
         self.interval_s = (self.interval_s + each_round * rounds * error_s).clamp(0.0, REST_S.1);
         Duration::from_secs_f64(
             (self.interval_s + at_once * (wait_s - Throttle::WAIT_S)).clamp(0.0, REST_S.1),
@@ -326,6 +332,14 @@ mod tests {
             assert!(15_800 < served && longest_ns < Some(&(SECOND_NS / 20)), "{served}, {longest_ns:?} ns");
         }
         assert_eq!([0, 8].map(|second| seconds[second].interval_ns), [0, 0]);
+    }
+
+    #[test]
+    fn the_interval_of_a_slow_moment_ends_although_the_users_stay() {
+        let mut throttle = Throttle::default();
+        while throttle.interval(WINDOW, 10 * WINDOW, [0, 300, 0]) < Duration::from_secs(1) {}
+        let calm = (0..200).map(|_| throttle.interval(WINDOW, Duration::ZERO, [0, 300, 0]));
+        assert_eq!(calm.min(), Some(Duration::ZERO), "after six seconds");
     }
 
     #[test]

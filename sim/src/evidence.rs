@@ -3,6 +3,7 @@
 //! Invariant: plain data, so that a verdict can be given again.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use admin::api::SlotFigures;
 use hongbao::demo::books::Books;
@@ -22,7 +23,6 @@ use crate::history::queue::{QueueContents, QueueHistory};
 use crate::history::{HostileHistory, Moment, OperatorHistory};
 use crate::oracle::i8_leases::LeaseLife;
 use crate::oracle::i14_calm::Conditions;
-use crate::oracle::load::Surge;
 
 /// Operations of some clients, and the contents that were there when they had gone home.
 #[derive(Default)]
@@ -65,6 +65,14 @@ pub struct Evidence {
     pub memory: Option<Memory>,
     /// `None` until the event is settled.
     pub closing: Option<Closing>,
+}
+
+/// Time in which a node's processor was too slow for its users.
+pub struct Surge {
+    pub node: NodeId,
+    pub time_ms: Range<u64>,
+    /// Arrival and wait of each request, in milliseconds.
+    pub turns: Vec<(u64, u64)>,
 }
 
 /// Findings of the operator at the end of an event.

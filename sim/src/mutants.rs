@@ -65,8 +65,8 @@ pub fn shape(mutant: Mutant, knobs: &mut Knobs) {
 }
 
 pub(crate) fn stir(mutant: Mutant, mix: &mut Mix) {
-    if mutant == Mutant::QuotaIgnored {
-        // A quota is judged only after seconds of calm.
+    if matches!(mutant, Mutant::QuotaIgnored | Mutant::LineIgnored) {
+        // A quota is judged only after seconds of calm, and a surge needs a node that stays up.
         mix.clear();
     }
     for (class, episodes) in preset(mutant).1 {

@@ -57,7 +57,10 @@ impl FastPath for PlainCalls {
             }
             Err(rest_ms) => Err((OVERLOADED, rest_ms)),
         };
-        let reply = match caller.inspect(|_| connection.into_iter().for_each(Caller::recognize)) {
+        if let Some(connection) = connection {
+            connection.set_user(caller.as_ref().ok().map(|caller| caller.0.0));
+        }
+        let reply = match caller {
             Ok(caller) if class == Class::Open => {
                 let (edge, ticket) = (Arc::clone(edge), read_ticket(body));
                 let answer = async move {

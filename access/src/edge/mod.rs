@@ -370,7 +370,9 @@ impl FromRequestParts<Arc<Edge>> for Caller {
         let authorization = parts.headers.get(header::AUTHORIZATION).map(|value| value.as_bytes());
         let source = parts.extensions.get().copied().unwrap_or_default();
         let caller = edge.authenticate(authorization, source, edge.clock.read())?;
-        parts.extensions.get().into_iter().for_each(net::Caller::recognize);
+        if let Some(connection) = parts.extensions.get::<net::Caller>() {
+            connection.set_user(Some(caller.0.0));
+        }
         Ok(caller)
     }
 }

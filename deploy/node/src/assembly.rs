@@ -156,8 +156,7 @@ impl Running {
         let resources = ResourceStore::new(disk(), node.data_dir.clone(), settings.resource_key);
         let access = AccessNode::start(settings.access, Arc::clone(&kv), disk(), clock());
         let journals = Arc::new(JournalStore::new(id, Arc::clone(&store), disk(), Arc::clone(&kv)));
-        let opener = Arc::clone(&payments) as Arc<dyn access::opener::Opener>;
-        let edge = Edge::new(settings.edge, Arc::clone(&access), opener, clock());
+        let edge = Edge::new(settings.edge, Arc::clone(&access), Arc::clone(&payments) as _, clock());
 
         let (drained, is_drained) = watch::channel(false);
         let context = Arc::new(AdminContext {

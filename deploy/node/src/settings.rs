@@ -34,7 +34,11 @@ pub(super) struct Settings {
 
 impl Settings {
     /// Has users' ports served by these threads, and admission watch this line.
-    pub fn for_users(mut self, threads: Option<&Arc<UserThreads>>, line: Option<Arc<dyn Line>>) -> Settings {
+    pub(crate) fn for_users(
+        mut self,
+        threads: Option<&Arc<UserThreads>>,
+        line: Option<Arc<dyn Line>>,
+    ) -> Settings {
         self.listeners.edge.threads = threads.cloned();
         self.listeners.link.threads = threads.cloned();
         self.edge.line = line;

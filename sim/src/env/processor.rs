@@ -22,11 +22,11 @@ use world::net::{Connection, Incoming, Line, Net};
 use super::time::elapsed_ms;
 
 /// Requests that it serves in a second: twice what a node always admits.
-pub const TURNS_PER_S: u32 = 2_000;
+pub(crate) const TURNS_PER_S: u32 = 2_000;
 const TURN_US: u64 = 1_000_000 / TURNS_PER_S as u64;
 
 #[derive(Debug, Default)]
-pub struct Processor(Mutex<State>);
+pub(crate) struct Processor(Mutex<State>);
 
 #[derive(Debug, Default)]
 struct State {
@@ -38,7 +38,7 @@ struct State {
 
 impl Processor {
     /// Begins or ends a surge; returns the turns since the last call.
-    pub fn set_slow(&self, is_slow: bool) -> Vec<(u64, u64)> {
+    pub(crate) fn set_slow(&self, is_slow: bool) -> Vec<(u64, u64)> {
         let mut state = self.0.lock();
         state.is_slow = is_slow;
         take(&mut state.turns)
@@ -63,7 +63,7 @@ impl Line for Processor {
 }
 
 /// A node's network, whose ports for users are served by its processor.
-pub struct Served(pub Arc<dyn Net>, pub Arc<Processor>);
+pub(crate) struct Served(pub Arc<dyn Net>, pub Arc<Processor>);
 
 #[async_trait]
 impl Net for Served {

@@ -45,7 +45,7 @@ type Draw<'a> = &'a mut dyn FnMut(usize) -> usize;
 pub struct Site {
     pub id: NodeId,
     pub clock: SimClock,
-    pub processor: Arc<Processor>,
+    pub(crate) processor: Arc<Processor>,
     cluster: Cluster,
     tuning: Tuning,
     /// Secrets that are copied to an empty disk, one set for each build.

@@ -63,7 +63,7 @@ const DEGRADED_AT_LAST_MS: u64 = 500;
 /// Time without further changes after a low quota: an oracle has to see a whole second of it at a calm node.
 const QUOTA_STANDS: Duration = Duration::from_secs(4);
 /// Share of its packets with which a slot counts as given out.
-const FULL_PERCENT: u64 = 98;
+const FULL_PERCENT: u64 = 99;
 /// Shortest and longest pause between two changes of the running event.
 const STEER_AFTER_MS: (u64, u64) = (500, 6_000);
 

@@ -1,33 +1,22 @@
 //! LOAD: a node whose users want more than it can serve keeps its line short, and gives up shakes before opens.
 //!
-//! - No line of 100 ms stands for longer than two seconds.
+//! - No line of 100 ms stands for longer than three seconds.
 //! - It refuses no open for load.
 //!
 //! Limits: shorter lines, since other faults let whole crowds arrive at once; how much is served (the
 //! drill `surge` counts that); that refusals end with the surge (RULES and I14 see it).
 
-use std::ops::Range;
-
-use world::NodeId;
-
 use super::{Findings, Verdict};
-use crate::evidence::Evidence;
+use crate::evidence::{Evidence, Surge};
 use crate::history::Outcome;
 use crate::history::access::AccessCall;
 use crate::host::access_recorder::SHED;
 
-const ONSET_MS: u64 = 2_000;
+const ONSET_MS: u64 = 3_000;
 const WAIT_MS_MAX: u64 = 100;
-/// Requests in a row that may wait longer: those of two seconds.
-const LATE_MAX: usize = 4_000;
-
-/// Time in which a node's processor was too slow for its users.
-pub struct Surge {
-    pub node: NodeId,
-    pub time_ms: Range<u64>,
-    /// Arrival and wait of each request, in milliseconds.
-    pub turns: Vec<(u64, u64)>,
-}
+/// Requests in a row that may wait longer: those of three seconds. A node bears such a line for half of that before it
+/// refuses shakes (ADR 0072).
+const LATE_MAX: usize = 6_000;
 
 pub fn check(run: &Evidence) -> Verdict {
     let mut findings = Findings::new("LOAD", "a crowded node keeps its line short, and serves opens first");
@@ -65,7 +54,7 @@ mod tests {
 
     #[test]
     fn a_line_that_stands_is_noticed() {
-        for (late, expected) in [(LATE_MAX, None), (LATE_MAX + 1, Some("4001 requests in a row waited"))] {
+        for (late, expected) in [(LATE_MAX, None), (LATE_MAX + 1, Some("6001 requests in a row waited"))] {
             let turns = [vec![(0, WAIT_MS_MAX); late], vec![(0, 20), (0, 500)]].concat();
             let surges = vec![Surge { node: "a1".parse().expect("a node"), time_ms: 0..9_000, turns }];
             expect(&check(&Evidence { surges, ..Evidence::default() }), expected);

@@ -209,7 +209,7 @@ async fn at_a_full_port_a_user_who_has_just_shaken_stays_and_a_stranger_makes_ro
         let port = Port { fast_path: is_fast.then(|| fast_path(&scene.edge)), ..limits.into() };
         tokio::spawn(serve(incoming, scene.router.clone(), port, pending()));
         let mut stranger = dial();
-        assert!(is_answered(&mut stranger, &[]).await);
+        assert!(is_answered(&mut stranger, &[&session]).await && is_answered(&mut stranger, &[]).await);
         // The first newcomer only finds out since when the stranger is idle.
         drop(dial());
         let mut user = dial();
@@ -218,5 +218,17 @@ async fn at_a_full_port_a_user_who_has_just_shaken_stays_and_a_stranger_makes_ro
             assert!(!is_answered(&mut dial(), &[&session]).await, "a newcomer comes first");
         }
         assert!(is_answered(&mut user, &[&session]).await);
+    }
+}
+
+#[tokio::test]
+async fn a_body_that_claims_to_be_grpc_has_the_deadline_of_others() {
+    let scene = scene().await;
+    for path in ["/v1/open", "/hongbao.link.v1.Calls/Shake"] {
+        let session = format!("authorization: {}", scene.token(USER));
+        let whole =
+            request(&format!("POST {path} HTTP/1.1"), &[&session, "content-type: application/grpc"], "12345");
+        let head = [&whole.as_bytes()[..whole.len() - 5]];
+        tokio::time::timeout(Duration::from_secs(10), exchange(&scene.edge, true, &head)).await.expect(path);
     }
 }

@@ -19,8 +19,6 @@ pub const IDLE_TIMEOUT_MS: u64 = 330_000;
 const LOOKED_AT_MAX: usize = 64;
 /// Time after a call for which a user's connection does not close for another.
 const IN_USE_MS: u64 = 10_000;
-/// Sources that it takes at least to fill a port with such connections. Those of a source with more close as others do.
-const IN_USE_SOURCES_MIN: usize = 64;
 
 /// Origin of a connection: an IPv4 address, or the /64 network that one machine has in IPv6.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -46,6 +44,10 @@ pub struct Limits {
     pub ping_timeout: Duration,
     /// Bytes of requests that one HTTP/2 connection may have under way.
     pub window_bytes: u32,
+    /// Calls that one HTTP/2 connection may have under way.
+    pub streams: u32,
+    /// True if a request by gRPC may be a stream of messages, which has no deadline as a whole.
+    pub takes_streams: bool,
     /// Calls under way at once, streams among them; half of them for one [`Source`].
     pub calls: u64,
     /// Bytes kept at once of requests that have not arrived whole, and as many of answers that are
@@ -67,6 +69,8 @@ impl Limits {
             ping_interval: Duration::from_secs(2),
             ping_timeout: Duration::from_secs(3),
             window_bytes: 16 << 20,
+            streams: 8_192,
+            takes_streams: true,
             calls: 32_768,
             memory_bytes: 512 << 20,
             page_bytes: 256 << 10,
@@ -79,6 +83,8 @@ impl Limits {
             ping_interval: Duration::from_secs(60),
             ping_timeout: Duration::from_secs(20),
             window_bytes: 1 << 20,
+            streams: 128,
+            takes_streams: false,
             memory_bytes: 32 << 20,
             ..Limits::for_programs(name)
         }
@@ -180,8 +186,8 @@ pub(super) trait Idle {
     /// Millisecond since which there was no call; `None` while one is under way.
     fn idle_since_ms(&self) -> Option<u64>;
 
-    /// Returns true if a user has shown a session on it.
-    fn is_known(&self) -> bool;
+    /// Returns the user whose session its last call has shown.
+    fn user(&self) -> Option<u64>;
 }
 
 pub(super) struct Connections<C> {
@@ -193,11 +199,14 @@ pub(super) struct Connections<C> {
     by_age: BTreeSet<(u64, u64)>,
     /// The same for each source.
     of_source: BTreeMap<Source, BTreeSet<(u64, u64)>>,
+    /// The one connection of each user that was spared: else a single session could fill the port.
+    spared: BTreeMap<u64, u64>,
 }
 
 struct Open<C> {
     source: Source,
     listed_ms: u64,
+    spared_for: Option<u64>,
     connection: C,
 }
 
@@ -209,6 +218,7 @@ impl<C: Idle> Connections<C> {
             open: BTreeMap::new(),
             by_age: BTreeSet::new(),
             of_source: BTreeMap::new(),
+            spared: BTreeMap::new(),
         }
     }
 
@@ -222,7 +232,7 @@ impl<C: Idle> Connections<C> {
             closed = Some(self.close_idle(None, now_ms)?);
         }
         self.last_id += 1;
-        self.open.insert(self.last_id, Open { source, listed_ms: now_ms, connection });
+        self.open.insert(self.last_id, Open { source, listed_ms: now_ms, spared_for: None, connection });
         self.by_age.insert((now_ms, self.last_id));
         self.of_source.entry(source).or_default().insert((now_ms, self.last_id));
         assert!(self.open.len() <= self.limits.connections.max(1), "more connections than the limit");
@@ -239,10 +249,14 @@ impl<C: Idle> Connections<C> {
         for (listed_ms, id) in oldest {
             let open = self.open.get_mut(&id).expect("every listed connection is open");
             let of_source = self.of_source.get_mut(&open.source).expect("every open connection is listed");
-            let is_modest = of_source.len() <= self.limits.connections.div_ceil(IN_USE_SOURCES_MIN);
-            let is_in_use =
-                |since_ms| is_modest && open.connection.is_known() && now_ms < since_ms + IN_USE_MS;
-            let idle_since_ms = open.connection.idle_since_ms().filter(|since_ms| !is_in_use(*since_ms));
+            let mut idle_since_ms = open.connection.idle_since_ms();
+            open.spared_for.take().and_then(|user| self.spared.remove(&user));
+            if let Some(user) = open.connection.user()
+                && idle_since_ms.is_some_and(|since_ms| now_ms < since_ms + IN_USE_MS)
+                && *self.spared.entry(user).or_insert(id) == id
+            {
+                (open.spared_for, idle_since_ms) = (Some(user), None);
+            }
             if idle_since_ms.is_some_and(|since_ms| since_ms <= listed_ms) {
                 return self.remove(id);
             }
@@ -258,6 +272,7 @@ impl<C: Idle> Connections<C> {
     /// Takes out a connection that has ended. One that closed for another is not there any more.
     pub fn remove(&mut self, id: u64) -> Option<C> {
         let open = self.open.remove(&id)?;
+        open.spared_for.and_then(|user| self.spared.remove(&user));
         let of_source = self.of_source.get_mut(&open.source).expect("every open connection is listed");
         let listed = (open.listed_ms, id);
         assert!(self.by_age.remove(&listed) && of_source.remove(&listed), "connection {id} was not listed");
@@ -286,32 +301,32 @@ mod tests {
             self.get()
         }
 
-        fn is_known(&self) -> bool {
-            false
+        fn user(&self) -> Option<u64> {
+            None
         }
     }
 
     /// A user whose last call was at the beginning of time.
-    struct User;
+    struct User(u64);
 
     impl Idle for User {
         fn idle_since_ms(&self) -> Option<u64> {
             Some(0)
         }
 
-        fn is_known(&self) -> bool {
-            true
+        fn user(&self) -> Option<u64> {
+            Some(self.0)
         }
     }
 
     #[test]
-    fn users_who_have_just_called_stay_unless_few_sources_fill_the_port() {
-        for (sources, now_ms, is_admitted) in
-            [(64, IN_USE_MS - 1, false), (64, IN_USE_MS, true), (32, 1, true)]
-        {
-            let mut table = Connections::new(Limits { connections: 128, ..Limits::for_people("test") });
-            (0..128).for_each(|user| assert!(table.admit(Source(user % sources), User, 0).is_some()));
-            assert_eq!(table.admit(Source(99), User, now_ms).is_some(), is_admitted, "{sources} at {now_ms}");
+    fn a_user_who_has_just_called_keeps_one_connection() {
+        for (users, now_ms, is_admitted) in [(8, IN_USE_MS - 1, false), (8, IN_USE_MS, true), (7, 1, true)] {
+            let mut table = Connections::new(Limits { connections: 8, ..Limits::for_people("test") });
+            (0..8).for_each(|at| assert!(table.admit(Source(at), User(at % users), 0).is_some()));
+            assert_eq!(table.admit(Source(9), User(9), now_ms).is_some(), is_admitted, "{users} at {now_ms}");
+            assert_eq!((1..=9).filter_map(|id| table.remove(id)).count(), 8);
+            assert!(table.spared.is_empty());
         }
     }
 

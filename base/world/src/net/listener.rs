@@ -140,8 +140,8 @@ impl Idle for Arc<Watch> {
         self.activity.idle_since_ms().filter(|_| !self.is_kept.load(Ordering::Relaxed))
     }
 
-    fn is_known(&self) -> bool {
-        self.caller.is_known()
+    fn user(&self) -> Option<u64> {
+        self.caller.user()
     }
 }
 

@@ -7,7 +7,7 @@
 //! have a budget of their own, so that a caller whose answers are stuck can still be heard.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -24,6 +24,7 @@ pub const UNCOUNTED_BYTES: u64 = 16 << 10;
 /// Pause before a waiting service looks for room again, doubled each time.
 const LOOK_AGAIN_AFTER: Duration = Duration::from_millis(10);
 const LOOK_AGAIN_AFTER_MAX: Duration = Duration::from_millis(160);
+const NOBODY: u64 = u64::MAX;
 
 const _: () = {
     let limits = Limits::for_programs("any");
@@ -55,7 +56,7 @@ impl Common {
         let usage = sources.entry(source).or_default();
         let own = usage.upgrade().unwrap_or_default();
         *usage = Arc::downgrade(&own);
-        Caller(Arc::new(Account { own, common: Arc::clone(self), is_known: AtomicBool::new(false) }))
+        Caller(Arc::new(Account { own, common: Arc::clone(self), user: NOBODY.into() }))
     }
 }
 
@@ -67,17 +68,17 @@ pub struct Caller(Arc<Account>);
 struct Account {
     own: Arc<Usage>,
     common: Arc<Common>,
-    is_known: AtomicBool,
+    user: AtomicU64,
 }
 
 impl Caller {
-    /// Notes that a user has shown a session on this connection: while it is in use, it comes before new ones.
-    pub fn recognize(&self) {
-        self.0.is_known.store(true, Ordering::Relaxed);
+    /// Notes whose session the present call has shown. The connection then comes before new ones for a while.
+    pub fn set_user(&self, user: Option<u64>) {
+        self.0.user.store(user.unwrap_or(NOBODY), Ordering::Relaxed);
     }
 
-    pub(super) fn is_known(&self) -> bool {
-        self.0.is_known.load(Ordering::Relaxed)
+    pub(super) fn user(&self) -> Option<u64> {
+        Some(self.0.user.load(Ordering::Relaxed)).filter(|user| *user != NOBODY)
     }
 
     /// Begins to keep something for this caller, with no bytes yet.

@@ -45,8 +45,6 @@ use super::{Connection, Incoming, UserThreads};
 #[path = "serve_test.rs"]
 mod tests;
 
-/// Streams a client may have open on one connection.
-const STREAMS_PER_CONNECTION_MAX: u32 = 8_192;
 /// Bytes of one stream's request that may be under way.
 const STREAM_WINDOW_BYTES: u32 = 1 << 20;
 /// Bytes that are buffered of an HTTP/1.1 connection, a request's head among them.
@@ -195,7 +193,7 @@ fn protocols(limits: &Limits) -> Builder<TokioExecutor> {
     builder
         .http2()
         .timer(TokioTimer::new())
-        .max_concurrent_streams(STREAMS_PER_CONNECTION_MAX)
+        .max_concurrent_streams(limits.streams)
         .max_send_buf_size(SEND_BUFFER_BYTES)
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
         .initial_connection_window_size(limits.window_bytes)
@@ -278,6 +276,7 @@ fn answer(
     watch: &Arc<Watch>,
 ) -> impl Future<Output = Result<Response<Answer>, Infallible>> + Send + use<> {
     let (call, may_go_on) = Call::begin(watch);
+    watch.caller.set_user(None);
     request.extensions_mut().insert(watch.source);
     request.extensions_mut().insert(watch.caller.clone());
     if let Some(identity) = watch.identity.get() {
@@ -289,7 +288,8 @@ fn answer(
     let deadline = call_deadline(headers).map(|left| Instant::now() + left);
     let kept = watch.caller.reserve_parts();
     let request_timeout = Duration::from_millis(watch.listener.limits.request_timeout_ms);
-    let timed = |body: Arriving| Body::new(TimedBody::new(body, is_grpc, kept, request_timeout));
+    let is_stream = is_grpc && watch.listener.limits.takes_streams;
+    let timed = |body: Arriving| Body::new(TimedBody::new(body, is_stream, kept, request_timeout));
     let answered: BoxFuture<'static, Response<Body>> = match may_go_on {
         true => handler(request.map(timed)),
         false => {

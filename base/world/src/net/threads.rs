@@ -98,10 +98,11 @@ pub trait Line: std::fmt::Debug + Send + Sync {
 }
 
 impl Line for UserThreads {
-    /// Returns the mean of all threads: one with a heavy connection is no reason to refuse the users of the others.
+    /// Returns the median of all threads: one with a heavy connection is no reason to refuse the users of the others.
     fn wait(&self) -> Duration {
         let waits_us = self.threads.iter().map(|thread| thread.wait_us.load(Ordering::Relaxed));
-        Duration::from_micros(waits_us.sum::<u64>() / self.threads.len() as u64)
+        let middle = (self.threads.len() - 1) / 2;
+        Duration::from_micros(*waits_us.collect::<Vec<_>>().select_nth_unstable(middle).1)
     }
 }
 
@@ -112,6 +113,7 @@ impl Thread {
         std::thread::Builder::new().name("users".to_owned()).spawn(move || {
             let serve = || {
                 let mut builder = Builder::new_current_thread();
+                builder.on_thread_park(|| Reactor::with(Reactor::rest).unwrap_or_default());
                 let runtime = builder.enable_all().global_queue_interval(HOME_TURN_EVERY).build()?;
                 HOME.with(|known| drop(known.set(home)));
                 runtime.block_on(async {

@@ -160,7 +160,7 @@ impl Default for Tally {
 
 impl Tally {
     /// Counts an operation, by the time that it took or by its error.
-    pub fn note(&mut self, outcome: Result<Duration, impl ToString>) {
+    pub(super) fn note(&mut self, outcome: Result<Duration, impl ToString>) {
         match outcome {
             Ok(took) => {
                 self.latency_us.saturating_record(u64::try_from(took.as_micros()).unwrap_or(u64::MAX))
@@ -172,7 +172,7 @@ impl Tally {
         }
     }
 
-    pub fn measured(self, what: &str, clients: u32, time: Duration) -> Measured {
+    pub(super) fn measured(self, what: &str, clients: u32, time: Duration) -> Measured {
         let (Tally { latency_us, errors, first_error }, seconds) = (self, time.as_secs_f64());
         Measured {
             what: what.to_owned(),

@@ -36,7 +36,7 @@ const READ_BYTES: usize = 4_160;
 /// Bytes that may wait for the end of the round. Longer writes go to the kernel at once.
 const BEHIND_BYTES_MAX: usize = 4_096;
 /// Reads of one turn. HTTP/2 takes in many calls before it answers: left in the kernel, a proxy's backlog would be in no line.
-const TURN_READS_MAX: u8 = 64;
+const TURN_READS_MAX: u8 = 16;
 const EVENTS_AT_ONCE: usize = 256;
 const HANG_UP: EventFlags = EventFlags::RDHUP.union(EventFlags::HUP).union(EventFlags::ERR);
 
@@ -93,8 +93,10 @@ pub(super) struct Reactor {
     entries: Slab<Entry>,
     work: Work,
     space: Box<[u8]>,
-    /// Time since which the first socket of this round has waited.
+    /// Time since which the first socket of the last read has waited, unless the thread has rested since.
     first_since: Option<Instant>,
+    /// Wait that was measured last, and that which others see.
+    waited_us: u64,
     wait_us: Arc<AtomicU64>,
 }
 
@@ -168,14 +170,23 @@ impl State {
 
 impl Reactor {
     /// Gives this thread a reactor, and returns the task of its rounds. That writes the wait in line to `wait_us`.
-    pub fn install(batcher: Batcher, wait_us: Arc<AtomicU64>) -> io::Result<impl Future<Output = ()>> {
+    pub(super) fn install(batcher: Batcher, wait_us: Arc<AtomicU64>) -> io::Result<impl Future<Output = ()>> {
         let epoll = epoll::create(CreateFlags::CLOEXEC)?;
         // SAFETY: it owns the descriptor, which is never replaced.
         #[expect(unsafe_code, reason = "tokio has deprecated the safe constructors")]
         let epoll = unsafe { AsyncFd::register_with_interest(epoll, Interest::READABLE) }?;
         let (entries, work, space) =
             (Slab::new(), Work::default(), vec![0; BATCH_LEN_MAX * READ_BYTES].into());
-        REACTOR.set(Some(Reactor { epoll, batcher, entries, work, space, first_since: None, wait_us }));
+        REACTOR.set(Some(Reactor {
+            epoll,
+            batcher,
+            entries,
+            work,
+            space,
+            first_since: None,
+            waited_us: 0,
+            wait_us,
+        }));
         Ok(poll_fn(|context| {
             Reactor::with(|reactor| reactor.round(context));
             Poll::Pending
@@ -183,8 +194,14 @@ impl Reactor {
     }
 
     /// Calls `work` with this thread's reactor, if it has one.
-    pub fn with<T>(work: impl FnOnce(&mut Reactor) -> T) -> Option<T> {
+    pub(super) fn with<T>(work: impl FnOnce(&mut Reactor) -> T) -> Option<T> {
         REACTOR.with_borrow_mut(|reactor| reactor.as_mut().map(work))
+    }
+
+    /// Notes that no task of this thread is ready.
+    pub(super) fn rest(&mut self) {
+        self.first_since = None;
+        self.wait_us.store(0, Ordering::Relaxed);
     }
 
     fn round(&mut self, context: &mut Context<'_>) {
@@ -192,12 +209,12 @@ impl Reactor {
         let now = Instant::now();
         self.gather(now, context);
         self.send();
-        let waited = self.first_since.take().map_or(0, |since| (now - since).as_micros() as u64);
+        // An empty line says nothing: HTTP/2 makes tasks of its calls, which may still wait.
+        self.waited_us = self.first_since.map_or(self.waited_us, |since| (now - since).as_micros() as u64);
+        self.wait_us.store(self.waited_us, Ordering::Relaxed);
         if self.work.line.is_empty() {
-            self.wait_us.store(0, Ordering::Relaxed);
             self.work.sleeper = Some(context.waker().clone());
         } else {
-            self.wait_us.store(waited, Ordering::Relaxed);
             self.receive();
             // The next round stands behind the tasks that were just woken.
             context.waker().wake_by_ref();
@@ -266,7 +283,7 @@ impl Reactor {
     }
 
     /// Takes over a socket that does not block.
-    pub fn add(&mut self, stream: TcpStream) -> io::Result<Key> {
+    pub(super) fn add(&mut self, stream: TcpStream) -> io::Result<Key> {
         static SERIAL: AtomicU64 = AtomicU64::new(0);
         let key = Key { place: self.entries.vacant_key(), serial: SERIAL.fetch_add(1, Ordering::Relaxed) };
         let flags = EventFlags::IN | EventFlags::OUT | EventFlags::RDHUP | EventFlags::ET;
@@ -276,7 +293,7 @@ impl Reactor {
     }
 
     /// Closes a socket. Its last bytes are lost if the other end has stopped reading.
-    pub fn remove(&mut self, key: Key) {
+    pub(super) fn remove(&mut self, key: Key) {
         if self.has(key) {
             let entry = self.entries.remove(key.place);
             if !entry.state.output.is_empty() {
@@ -290,7 +307,7 @@ impl Reactor {
         (&mut self.entries[key.place], &mut self.work)
     }
 
-    pub fn poll_read(
+    pub(super) fn poll_read(
         &mut self,
         key: Key,
         context: &Context<'_>,
@@ -316,7 +333,7 @@ impl Reactor {
         Poll::Ready(Ok(()))
     }
 
-    pub fn poll_write(
+    pub(super) fn poll_write(
         &mut self,
         key: Key,
         context: &Context<'_>,
@@ -341,12 +358,12 @@ impl Reactor {
     }
 
     /// Waits only for bytes that the kernel has refused: the others leave with this round.
-    pub fn poll_flush(&mut self, key: Key, context: &Context<'_>) -> Poll<io::Result<()>> {
+    pub(super) fn poll_flush(&mut self, key: Key, context: &Context<'_>) -> Poll<io::Result<()>> {
         let state = &mut self.entry(key).0.state;
         state.poll_writer(state.is_blocked && !state.output.is_empty(), context)
     }
 
-    pub fn poll_shutdown(&mut self, key: Key, context: &Context<'_>) -> Poll<io::Result<()>> {
+    pub(super) fn poll_shutdown(&mut self, key: Key, context: &Context<'_>) -> Poll<io::Result<()>> {
         let Entry { stream, state, .. } = self.entry(key).0;
         ready!(state.poll_writer(!state.output.is_empty(), context))?;
         Poll::Ready(stream.shutdown(Shutdown::Write))

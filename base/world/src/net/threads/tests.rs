@@ -150,3 +150,27 @@ async fn the_wait_is_that_of_the_line_and_work_at_home_does_not_stand_in_it() {
     })
     .await;
 }
+
+#[tokio::test]
+async fn calls_that_one_connection_makes_tasks_of_wait_too() {
+    check(async |threads| {
+        let like_http2 = async |mut socket: Socket| {
+            while socket.read_u8().await.is_ok() {
+                join_all(
+                    (0..50).map(|_| tokio::spawn(async { std::thread::sleep(Duration::from_millis(1)) })),
+                )
+                .await;
+                let _ = socket.write_u8(0).await;
+            }
+        };
+        let (mut client, _) = connect(threads, like_http2).await;
+        let mut wait = Duration::ZERO;
+        while wait < Duration::from_millis(50) {
+            client.write_u8(0).await.expect("sent");
+            sleep(Duration::from_millis(20)).await;
+            wait = threads.wait();
+            client.read_u8().await.expect("answered");
+        }
+    })
+    .await;
+}
