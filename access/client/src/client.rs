@@ -95,9 +95,17 @@ pub struct Session {
     interval: Duration,
     /// Uptime before which the user does not shake.
     rests_until: Duration,
-    /// Node whose answer to the last shake was lost. It alone can give that ticket again, so the next shake goes there;
-    /// and the uptime until which no other node is asked while that one is busy.
-    unanswered: Option<(usize, Duration)>,
+    unanswered: Option<LostAnswer>,
+}
+
+/// Lost answer to a shake. Only its node can give that ticket again, so the next shake goes there.
+#[derive(Clone, Copy)]
+struct LostAnswer {
+    node: usize,
+    /// Uptime until which no other node is asked while that one is busy.
+    until: Duration,
+    /// True until the node has answered anything since.
+    is_silent: bool,
 }
 
 impl Session {
@@ -259,8 +267,9 @@ impl<T: Transport> Client<T> {
         let until = self.clock.uptime().saturating_add(patience);
         let (mut may_be_done, mut retry_after) = (false, RETRY_AFTER);
         let unanswered = session.unanswered.take_if(|_| class == Class::Shake);
-        let again = unanswered.map(|(node, _)| node);
-        let awaited = unanswered.and_then(|(node, until)| (self.clock.uptime() < until).then_some(node));
+        let again = unanswered.map(|lost| lost.node);
+        let awaited = unanswered.filter(|lost| self.clock.uptime() < lost.until).map(|lost| lost.node);
+        let silent = unanswered.filter(|lost| lost.is_silent).map(|lost| lost.node);
         for round in 0.. {
             let priority = class.priority(session.user, self.clock.now());
             let mut nodes =
@@ -280,13 +289,14 @@ impl<T: Transport> Client<T> {
                 match read(&answer) {
                     Err(CallError::Unknown) => {
                         may_be_done = true;
-                        // Once only: a node that stands still must not keep the user from the others.
-                        if class == Class::Shake && again != Some(node) {
-                            session.unanswered = Some((node, uptime + LOST_TICKET_WAIT_MAX));
+                        // Once in a row: a node that stands still must not keep the user from the others.
+                        if class == Class::Shake && silent != Some(node) {
+                            let until = uptime + LOST_TICKET_WAIT_MAX;
+                            session.unanswered = Some(LostAnswer { node, until, is_silent: true });
                         }
                     }
                     outcome if awaited == Some(node) && answer.is_ok() => {
-                        session.unanswered = unanswered;
+                        session.unanswered = unanswered.map(|lost| LostAnswer { is_silent: false, ..lost });
                         return outcome;
                     }
                     Err(CallError::Busy { retry_after: asked }) => retry_after = retry_after.max(asked),
@@ -424,6 +434,7 @@ mod tests {
         for (then, level, asked) in [
             (&["busy", "throttled", "busy", "well", "busy"][..], 0_u16, &[0, 0, 0, 0, 0, 1][..]),
             (&["well", "well"], 256, &[0]),
+            (&["throttled", "lost", "well"], 0, &[0, 0, 0]),
             (&["away", "well"], 0, &[0, 1, 1]),
             (&["full"; 5], 0, &[0, 0, 0, 0, 0, 1]),
         ] {

@@ -54,7 +54,9 @@ mod tests {
 
     #[test]
     fn a_line_that_stands_is_noticed() {
-        for (late, expected) in [(LATE_MAX, None), (LATE_MAX + 1, Some("6001 requests in a row waited"))] {
+        for (late, expected) in
+            [(LATE_MAX, None), (LATE_MAX + 1, Some("6001 requests in a row waited 100 ms or more at a1"))]
+        {
             let turns = [vec![(0, WAIT_MS_MAX); late], vec![(0, 20), (0, 500)]].concat();
             let surges = vec![Surge { node: "a1".parse().expect("a node"), time_ms: 0..9_000, turns }];
             expect(&check(&Evidence { surges, ..Evidence::default() }), expected);
