@@ -84,8 +84,8 @@ fn a_machine_is_measured_and_an_event_sized_by_its_figures() {
 
 #[test]
 fn nodes_serve_opens_before_shakes_to_a_crowd_that_is_too_large() {
-    let report = hongbao(&["bench", "overload", "-o", "json"]).expect(0).json();
-    let crowded = |figure: &str| report["crowded"][figure].as_f64().expect("a number");
-    assert!(0.0 < crowded("shakes_per_second") && 0.0 < crowded("opens_per_second"), "{report:#}");
-    assert!(crowded("opens_refused") <= crowded("shakes_refused"), "{report:#}");
+    let report = hongbao(&["bench", "overload", "--users", "4500", "-o", "json"]).expect(0).json();
+    let crowded = |call: &str, figure: &str| report["crowded"][call][figure].as_f64().expect("a number");
+    assert!(0.0 < crowded("shakes", "ops") && 0.0 < crowded("opens", "ops"), "{report:#}");
+    assert!(crowded("opens", "errors") <= crowded("shakes", "errors"), "{report:#}");
 }

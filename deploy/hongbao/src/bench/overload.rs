@@ -44,8 +44,6 @@ use crate::output::{Format, grouped, print, table};
 /// Packets that each node issues in a second: one shake in some hundred wins, as in an event.
 const QUOTA_PER_S: u32 = 50;
 const USERS_MAX: u32 = 12_000;
-/// Files that a node has to be allowed, for a third of these users.
-const DESCRIPTORS_MIN: u64 = 19_500;
 const DIALLED_AT_ONCE: usize = 32;
 /// Shakes under way while users take turns: a batch is read at each node while others are answered.
 const TURNS: usize = 768;
@@ -121,11 +119,12 @@ impl Overload {
 
 /// Exit code 6 when the nodes do not admit all calls again in time, 7 on a machine that is too small.
 pub async fn run(args: OverloadArgs, format: Format) -> Result<()> {
+    // A node has a third of the users, and for them a quarter of the files that its storage leaves.
+    let files = 3_000 + u64::from(args.users) * 11 / 8;
     let mut for_crowd = sched_getaffinity(None).context(ErrorKind::Other, "asking for the processors")?;
-    ErrorKind::Refused
-        .unless(1 < for_crowd.count() && DESCRIPTORS_MIN <= node::raise_descriptors(), || {
-            format!("this takes two processors (`nproc`) and {DESCRIPTORS_MIN} open files (`ulimit -Hn`)")
-        })?;
+    ErrorKind::Refused.unless(1 < for_crowd.count() && files <= node::raise_descriptors(), || {
+        format!("this takes two processors (`nproc`) and {files} open files (`ulimit -Hn`), or fewer --users")
+    })?;
     let first = (0..CpuSet::MAX_CPU).find(|number| for_crowd.is_set(*number)).expect("there are two");
     let mut for_nodes = CpuSet::new();
     for_nodes.set(first);
