@@ -95,8 +95,8 @@ pub(super) struct Reactor {
     space: Box<[u8]>,
     /// Time since which the first socket of the last read has waited, unless the thread has rested since.
     first_since: Option<Instant>,
-    /// Wait that was measured last, and that which others see.
-    waited_us: u64,
+    /// Waits of the last two reads, and that which others see.
+    waited_us: [u64; 2],
     wait_us: Arc<AtomicU64>,
 }
 
@@ -184,7 +184,7 @@ impl Reactor {
             work,
             space,
             first_since: None,
-            waited_us: 0,
+            waited_us: [0; 2],
             wait_us,
         }));
         Ok(poll_fn(|context| {
@@ -209,9 +209,11 @@ impl Reactor {
         let now = Instant::now();
         self.gather(now, context);
         self.send();
-        // An empty line says nothing: HTTP/2 makes tasks of its calls, which may still wait.
-        self.waited_us = self.first_since.map_or(self.waited_us, |since| (now - since).as_micros() as u64);
-        self.wait_us.store(self.waited_us, Ordering::Relaxed);
+        if let Some(since) = self.first_since {
+            self.waited_us[1] = (now - since).as_micros() as u64;
+        }
+        // The last read's wait may go on although the line is empty: HTTP/2 makes tasks of its calls.
+        self.wait_us.store(self.waited_us[0].max(self.waited_us[1]), Ordering::Relaxed);
         if self.work.line.is_empty() {
             self.work.sleeper = Some(context.waker().clone());
         } else {
@@ -251,6 +253,7 @@ impl Reactor {
     }
 
     fn receive(&mut self) {
+        self.waited_us = [self.waited_us[1], 0];
         self.first_since = self.work.line.front().map(|(_, since)| *since);
         let count = self.work.line.len().min(BATCH_LEN_MAX);
         let mut keys: Vec<Key> = self.work.line.drain(..count).map(|(key, _)| key).collect();
