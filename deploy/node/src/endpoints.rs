@@ -209,12 +209,17 @@ struct PushedRoster {
 
 /// Writes a file as it comes: however many are pushed, none is held in memory.
 async fn take_in(mut arrival: Arrival, body: Body) -> Result<()> {
-    let mut pieces = body.into_data_stream();
+    // Each write starts a thread while those of the writes before wait for a processor, and TLS brings 16 KiB a piece.
+    const WRITE_BYTES: usize = 512 << 10;
+    let (mut pieces, mut unwritten) = (body.into_data_stream(), Vec::new());
     while let Some(piece) = pieces.next().await {
-        let piece = piece.context(ErrorKind::Invalid, "receiving the file")?;
-        arrival = off_the_scheduler(|| arrival.append(&piece))?;
+        unwritten.extend_from_slice(&piece.context(ErrorKind::Invalid, "receiving the file")?);
+        if WRITE_BYTES <= unwritten.len() {
+            arrival = off_the_scheduler(|| arrival.append(&unwritten))?;
+            unwritten.clear();
+        }
     }
-    off_the_scheduler(|| arrival.finish())
+    off_the_scheduler(|| arrival.append(&unwritten)?.finish())
 }
 
 fn json<T: Serialize>(answer: T) -> Result<Response> {

@@ -208,7 +208,7 @@ pub fn main() -> ExitCode {
         .with_ansi(!plain && std::io::stderr().is_terminal())
         .with_target(false)
         .init();
-    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
+    let runtime = world::blocking::runtime();
     let outcome = runtime.context(ErrorKind::Other, "no runtime").and_then(|runtime| {
         let outcome = runtime.block_on(run(cli));
         // Tasks left behind by a failed command must not keep it from ending.
