@@ -12,9 +12,13 @@
 use std::collections::VecDeque;
 use std::ops::Range;
 
+use bytes::Bytes;
 use openraft::entry::RaftEntry;
 
-use crate::types::{Entry, LogId, Vote};
+use crate::types::{Entry, LogId, Payload, Vote};
+
+/// Size up to which an entry is copied for the cache. Larger ones fill most of their buffers.
+const COPIED_BYTES_MAX: usize = 32 << 10;
 
 #[derive(Debug, Default)]
 pub(super) struct Tail {
@@ -76,7 +80,13 @@ impl Tail {
         self.total += size as u64;
     }
 
-    pub(super) fn push(&mut self, entry: Entry, size: usize) {
+    pub(super) fn push(&mut self, mut entry: Entry, size: usize) {
+        // Commands from the wire keep the whole buffer that they arrived in, which the cache does not count.
+        if let Payload::Normal(proposal) = &mut entry.payload
+            && size <= COPIED_BYTES_MAX
+        {
+            proposal.commands = Bytes::copy_from_slice(&proposal.commands);
+        }
         self.found(entry.log_id(), size);
         self.cached_bytes += size;
         self.entries.push_back((entry, size));
