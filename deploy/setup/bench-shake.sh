@@ -2,7 +2,7 @@
 # Winning shakes at one node beside nginx, which answers the same requests with a constant of equal length: in turn, the
 # servers on one core and the client on another. Then shakes over long links, in turn with nginx and with Redis, which
 # pops a packet for each new user by the script that is usual for it. $1 is the program. One JSON object on standard
-# output, tables on standard error. ROUNDS, SECONDS_EACH and CONNECTIONS may be set.
+# output, tables on standard error. ROUNDS, SECONDS_EACH, CONNECTIONS and LINKS may be set.
 set -euo pipefail
 program=$1
 nginx=/usr/sbin/nginx
@@ -11,6 +11,7 @@ deploy/setup/system.sh "nginx  the comparison of shakes with nginx  command -v $
 rounds=${ROUNDS:-20}
 seconds=${SECONDS_EACH:-1}
 connections=${CONNECTIONS:-"200 1000"}
+links=${LINKS:-50}
 
 say() { printf '%s\n' "$*" >&2; }
 work=$(mktemp -d)
@@ -124,22 +125,22 @@ script=$(ask SCRIPT LOAD "
   if packet then redis.call('HSET', KEYS[2], ARGV[1], packet) end
   return packet")
 ticks() { awk '{ print $14 + $15 }' "/proc/$redis/stat"; }
-# Processor time of a pop in microseconds, with $1 under way on each of 50 connections.
+# Processor time of a pop in microseconds, with $1 under way on each connection.
 pop() {
   ask FLUSHALL >/dev/null
   ask EVAL "for i = 1, tonumber(ARGV[1]) do redis.call('RPUSH', KEYS[1], string.rep('t', 100) .. i) end" \
     1 packets $pops >/dev/null
   local before
   before=$(ticks)
-  $client redis-benchmark -p $redis_port -c 50 -P "$1" -n $pops -r 1000000000 -q \
+  $client redis-benchmark -p $redis_port -c "$links" -P "$1" -n $pops -r 1000000000 -q \
     EVALSHA "$script" 2 packets users __rand_int__ >/dev/null
   awk -v ticks=$(($(ticks) - before)) -v second="$(getconf CLK_TCK)" -v pops=$pops \
     'BEGIN { printf "%.2f", ticks * 1e6 / second / pops }'
 }
 "$program" slot extend only "${at[@]}" --by $((rounds * (4 * seconds + 15)))s --yes >&2
 for _ in $(seq "$rounds"); do
-  $client "$program" bench link "${at[@]}" --use-up shakes --connections 50 --seconds "$seconds" -o json >"$work/link.json"
-  $client "$program" bench shake "${at[@]}" --use-up shakes --connections 50 --seconds "$seconds" --rounds 1 --pids "$pid" \
+  $client "$program" bench link "${at[@]}" --use-up shakes --connections "$links" --busy "$links" --seconds "$seconds" -o json >"$work/link.json"
+  $client "$program" bench shake "${at[@]}" --use-up shakes --connections "$links" --seconds "$seconds" --rounds 1 --pids "$pid" \
     --against "127.0.0.1:$port" --against-pids "$peer" -o json >"$work/run.json"
   # Ours with 1 and 16 shakes under way on each link, nginx, Redis with 1 and 16 pops.
   echo "$(values server_us_per_op "$work/link.json" | paste -sd ' ')" \

@@ -1,7 +1,8 @@
 //! The price of a shake without HTTP, beside the seal in it. `make bench` prints it.
 //!
 //! Users shake in turn and open what they won, so that each shake takes a new record. A call has read the clock before its
-//! shake; that is timed apart. So is a seal as it once was: the crate `aes-gcm` alone, without a proof of issue.
+//! shake; that is timed apart. So is a seal as it once was: the crate `aes-gcm` alone, without a proof of issue. Two
+//! threads share nothing for those, so they show what the machine allows.
 
 use std::hint::black_box;
 use std::ops::Range;
@@ -67,13 +68,21 @@ fn shake(issuer: &Issuer, users: Range<u64>, time: (UnixMs, Duration)) -> u64 {
     users.filter(wins).count() as u64
 }
 
-fn seal_plainly() -> u64 {
+fn seal_plainly(users: Range<u64>) -> u64 {
     let cipher = Aes256Gcm::new(&[7; 32].into());
     let seal = |_| {
         let (nonce, aad, mut secret) = black_box(([0; 12], [0; 32], [0; 44]));
         black_box(cipher.encrypt_inout_detached(&nonce.into(), &aad, secret.as_mut_slice().into())).ok()
     };
-    (0..USERS).filter_map(seal).count() as u64
+    users.filter_map(seal).count() as u64
+}
+
+/// Does the work for all users on two threads.
+fn in_halves(work: impl Fn(Range<u64>) -> u64 + Sync) -> u64 {
+    std::thread::scope(|scope| {
+        let other = scope.spawn(|| work(0..USERS / 2));
+        work(USERS / 2..USERS) + other.join().expect("no panic")
+    })
 }
 
 #[test]
@@ -101,17 +110,15 @@ fn a_winning_shake_costs_less_than_ten_seals() {
     let seal =
         || (0..USERS).filter_map(|user| black_box(snapshot.sealer.seal(UserId(user), &issue))).count() as u64;
     let one = || shake(&issuer, 0..USERS, clock.read());
-    let two = || {
-        std::thread::scope(|scope| {
-            let halves = [0..USERS / 2, USERS / 2..USERS];
-            let halves = halves.map(|users| scope.spawn(|| shake(&issuer, users, clock.read())));
-            halves.into_iter().map(|half| half.join().expect("it shakes")).sum::<u64>()
-        })
-    };
-    let mut rounds = [const { Vec::new() }; 6];
+    let two = || in_halves(|users| shake(&issuer, users, clock.read()));
+    let history = TicketHistory { claims: 1, last_ticket: SealNumber::from_nonce([0; _]) };
+    let sign = |user| u64::from(!black_box(snapshot.histories.seal(UserId(user), &history)).is_empty());
+    let mut rounds = [const { Vec::new() }; 8];
     for _ in 0..ROUNDS {
-        let [seals, wins, shared, _, plain_seals, readings] = &mut rounds;
-        plain_seals.push(timed(USERS, &seal_plainly));
+        let [seals, wins, shared, _, plain_seals, apart, histories, readings] = &mut rounds;
+        plain_seals.push(timed(USERS, &|| seal_plainly(0..USERS)));
+        apart.push(timed(USERS, &|| in_halves(seal_plainly)));
+        histories.push(timed(USERS, &|| (0..USERS).map(sign).sum()));
         readings.push(timed(USERS, &|| (0..USERS).map(|_| u64::from(0 < clock.read().0.0)).sum()));
         seals.push(timed(USERS, &seal));
         wins.push(timed(USERS, &one));
@@ -119,12 +126,18 @@ fn a_winning_shake_costs_less_than_ten_seals() {
     }
     // Now all packets are gone.
     rounds[3].extend((0..ROUNDS).map(|_| timed(0, &one)));
-    let [seal, win, shared, nothing, plain, reading] = rounds.map(|mut round| {
+    let [seal, win, shared, nothing, plain, apart, history, reading] = rounds.map(|mut round| {
         round.sort_by(f64::total_cmp);
         round[ROUNDS / 2]
     });
     eprintln!("seal {seal:.0} ns, winning shake {win:.0} ns, shake that wins nothing {nothing:.0} ns");
-    eprintln!("seal by aes-gcm alone {plain:.0} ns, reading the clock {reading:.0} ns");
-    eprintln!("two threads: {:.2} times the shakes of one (medians of {ROUNDS} rounds)", win / shared);
+    eprintln!(
+        "seal by aes-gcm alone {plain:.0} ns, a history {history:.0} ns, reading the clock {reading:.0} ns"
+    );
+    eprintln!(
+        "two threads: {:.2} times the shakes of one, {:.2} times the seals by aes-gcm",
+        win / shared,
+        plain / apart
+    );
     assert!(win < 10.0 * seal, "{win} ns a shake, {seal} ns its seal");
 }

@@ -35,8 +35,7 @@ use crate::dev::layout::DevDir;
 use crate::dev::process::resident_bytes;
 use crate::output::{Format, grouped, print};
 
-/// Links that are opened at once, and later those that are busy.
-const BUSY: u32 = 50;
+const OPENED_AT_ONCE: u32 = 50;
 const OPEN_WITHIN: Duration = Duration::from_secs(120);
 const AGAIN_AFTER: Duration = Duration::from_millis(200);
 
@@ -52,8 +51,11 @@ pub struct LinkArgs {
     #[arg(long, default_value = "a1")]
     node: NodeId,
     /// Links that are held, each with its own user
-    #[arg(long, default_value_t = 4_000, value_parser = clap::value_parser!(u32).range(i64::from(BUSY)..=131_072))]
+    #[arg(long, default_value_t = 4_000, value_parser = clap::value_parser!(u32).range(1..=131_072))]
     connections: u32,
+    /// Links among them on which users shake
+    #[arg(long, default_value_t = 50, value_parser = clap::value_parser!(u32).range(1..))]
+    busy: u32,
     /// Measured time of each load
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u64).range(1..=1_000))]
     seconds: u64,
@@ -77,7 +79,7 @@ pub async fn run(args: LinkArgs, format: Format) -> Result<()> {
     let bytes = resident_bytes(pid)?.saturating_sub(before) / u64::from(args.connections);
 
     let shaker = |link| Arc::new(Mutex::new(Shaker { link, last: Packet::default(), won: 0 }));
-    let busy = links.drain(..BUSY as usize).map(shaker).collect::<Vec<_>>();
+    let busy = links.drain(..args.busy.min(args.connections) as usize).map(shaker).collect::<Vec<_>>();
     let (mut shakes, mut packets) = (Vec::new(), Vec::new());
     let thread = crowd_thread()?;
     for in_flight in [1, 16] {
@@ -104,11 +106,11 @@ pub async fn run(args: LinkArgs, format: Format) -> Result<()> {
 
 async fn open(place: &Place, login: Login, count: u32) -> Result<Vec<Link>> {
     let (login, mut workers) = (Arc::new(login), JoinSet::new());
-    for worker in 0..BUSY {
+    for worker in 0..OPENED_AT_ONCE {
         let (login, place) = (Arc::clone(&login), place.clone());
         workers.spawn(async move {
             let mut links = Vec::new();
-            for number in (worker..count).step_by(BUSY as usize) {
+            for number in (worker..count).step_by(OPENED_AT_ONCE as usize) {
                 let token = login.token(number.into(), 1);
                 // All at once are more than a node has time for.
                 links.push(loop {
@@ -140,7 +142,7 @@ async fn measure(
     in_flight: u64,
     seconds: u64,
 ) -> Result<Measured> {
-    let load = LoadArgs { clients: BUSY, seconds, size: 0 };
+    let load = LoadArgs { clients: shakers.len() as u32, seconds, size: 0 };
     let what = format!("shakes, {in_flight} in flight");
     let measured = closed_loop_on(thread, &what, &load, |client| {
         let shaker = Arc::clone(&shakers[client as usize]);
