@@ -1,6 +1,6 @@
 //! Serves shakes: gathers the facts, lets `shake` decide, takes the record and seals it.
 //!
-//! Nothing here waits: no call, no sync, no allocation beyond the reply. A user's shakes are served one at a time (the
+//! Nothing here waits: no call and no sync. A user's shakes are served one at a time (the
 //! lock of their shard is held), so the limit per user is exact on this node. An answer can get lost: a user's last
 //! ticket is issued again, the same bytes, until the user has opened it or carries a history that names it. Users
 //! without a history open their packet before they win another.
@@ -232,19 +232,18 @@ impl Issuer {
         );
         state.claims += 1;
         let pending = PendingTicket { sealed, slot, batch: record.batch() };
-        state.pending = Some(pending);
-        packet(call, state.claims, &pending)
+        packet(call, state.claims, state.pending.insert(pending.into()))
     }
 
     /// Issues the user's last ticket again, the same bytes, if it may be lost and can still be opened.
     fn issue_again(&self, call: Call<'_>, state: &UserState) -> Option<Shaken> {
-        let (pending, event) = (state.pending?, &call.snapshot.event);
+        let (pending, event) = (state.pending.as_ref()?, &call.snapshot.event);
         let window = event.slots.iter().find(|window| window.slot == pending.slot)?;
         if !event.accepts_opens(call.now) || event.tickets_end(window) <= call.now {
             return None;
         }
         self.counters.repeated.fetch_add(1, Ordering::Relaxed);
-        Some(packet(call, state.claims, &pending))
+        Some(packet(call, state.claims, pending))
     }
 }
 

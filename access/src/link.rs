@@ -32,6 +32,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use world::background::when_woken;
+use world::mutant::{Mutant, armed};
 use world::net::{Call, Connection, ConnectionPermit, Incoming, Port, serve_streams};
 
 use crate::edge::{Edge, OVERLOADED, RETRY_AFTER_MS, UNAUTHORIZED, bad_request};
@@ -128,6 +129,8 @@ struct Link {
     /// Requests that are not answered yet, the last one perhaps in part.
     input: Vec<u8>,
     output: Vec<u8>,
+    /// True if the output has a packet, so that an open is expected.
+    has_won: bool,
     /// Counts for the request that has waited, and whose reply is in the output.
     call: Option<Call>,
     tasks: JoinSet<Done>,
@@ -216,6 +219,7 @@ impl Link {
             trusted: true,
             input: Vec::new(),
             output: Vec::new(),
+            has_won: false,
             call: None,
             tasks: JoinSet::new(),
             waiting: 0,
@@ -224,6 +228,7 @@ impl Link {
 
     fn reply(&mut self, id: u64, body: Body) {
         let (level, interval_ms) = (self.links.edge.level().into(), self.links.edge.interval_ms());
+        self.has_won |= matches!(body, Body::Packet(_));
         self.output.reserve(REPLY_BYTES);
         put_message(&Reply { id, level, interval_ms, body: Some(body) }, &mut self.output);
     }
@@ -231,6 +236,9 @@ impl Link {
     /// Writes the output. Returns false if the client does not take it.
     async fn write(&mut self, connection: &mut Connection, permit: &ConnectionPermit) -> bool {
         let output = take(&mut self.output);
+        if take(&mut self.has_won) {
+            connection.expedite();
+        }
         let mut writing = pin!(async {
             connection.write_all(&output).await?;
             connection.flush().await
@@ -380,7 +388,9 @@ impl Link {
     fn tell_state(&mut self) {
         if self.session.is_some() && self.state.has_changed().is_ok_and(|has_changed| has_changed) {
             let state = *self.state.borrow_and_update();
-            self.reply(0, Body::State(state));
+            if !armed(Mutant::ChangeNotTold) {
+                self.reply(0, Body::State(state));
+            }
         }
     }
 }

@@ -75,17 +75,17 @@ pub(crate) struct Throttle {
 impl Throttle {
     /// Wait from which on an interval is asked for, that which is aimed at then, and the least without idle time.
     const FROM_WAIT_S: f64 = 0.040;
-    const WAIT_S: f64 = 0.015;
+    const WAIT_S: f64 = 0.010;
     const BUSY_WAIT_S: f64 = 0.002;
     /// Parts of the error that are corrected at once, and in each round.
-    const GAINS: (f64, f64) = (0.3, 0.7);
-    /// Weights of idle time in the error, and of a window in the capacity.
+    const GAINS: (f64, f64) = (0.5, 0.7);
+    /// Weights of an idle round in the doubt, and of a window in the capacity.
     const WEIGHTS: (f64, f64) = (0.5, 0.1);
 
     /// Returns the interval to ask for after a window as in [`Overload::level`]; zero for none.
     pub fn interval(&mut self, window: Duration, wait: Duration, calls: [u32; CLASSES]) -> Duration {
         let (window_s, (at_once, each_round)) = (window.as_secs_f64(), Throttle::GAINS);
-        let (all_per_s, (of_idle, of_window)) =
+        let (all_per_s, (of_round, of_window)) =
             (f64::from(calls.iter().sum::<u32>()) / window_s, Throttle::WEIGHTS);
         // So few calls are not the cause of a line.
         let wait_s = if all_per_s < ADMITTED_MIN_PER_S { 0.0 } else { wait.as_secs_f64() };
@@ -104,14 +104,21 @@ impl Throttle {
             // No wait is below zero: the idle time says by how much the interval is too long.
             // After a whole round without a line the capacity is in doubt: it may be that of a slow moment.
             self.idle_rounds += rounds;
-            let doubt = (of_idle * (self.idle_rounds - 1.0)).clamp(0.0, 1.0);
-            error_s -= of_idle * self.interval_s * (1.0 - all_per_s / self.capacity_per_s).max(doubt);
+            let doubt = (of_round * (self.idle_rounds - 1.0)).clamp(0.0, 1.0);
+            error_s -= self.interval_s * (1.0 - all_per_s / self.capacity_per_s).max(doubt);
         }
         self.interval_s = (self.interval_s + each_round * rounds * error_s).clamp(0.0, REST_S.1);
         Duration::from_secs_f64(
             (self.interval_s + at_once * (wait_s - Throttle::WAIT_S)).clamp(0.0, REST_S.1),
         )
     }
+}
+
+/// Returns one user's interval: `mean` on average, give or take three quarters or what is above `least`. With the same for
+/// all, users who were answered together would come back together, round after round.
+pub(crate) fn stagger(mean: u64, least: u64, draw: u64) -> u64 {
+    let spread = (mean / 4 * 3).min(mean.saturating_sub(least));
+    mean - spread + draw % (2 * spread + 1)
 }
 
 /// The automatic part of the level.
@@ -262,7 +269,7 @@ mod tests {
                 if level <= class.priority(UserId(user), UnixMs(0)) {
                     second.waits_ns.push(wait);
                     now += cost_ns;
-                    pause = pause.max(interval_ns * u64::from(self.obeys));
+                    pause = pause.max(stagger(interval_ns, 0, draw(u64::MAX)) * u64::from(self.obeys));
                 } else {
                     refused += 1;
                     second.opens_refused += u64::from(class == Class::Open);
@@ -340,6 +347,17 @@ mod tests {
         while throttle.interval(WINDOW, 10 * WINDOW, [0, 300, 0]) < Duration::from_secs(1) {}
         let calm = (0..200).map(|_| throttle.interval(WINDOW, Duration::ZERO, [0, 300, 0]));
         assert_eq!(calm.min(), Some(Duration::ZERO), "after six seconds");
+    }
+
+    #[test]
+    fn users_get_different_intervals_and_none_below_that_of_the_rules() {
+        for (mean, least, expected) in
+            [(0, 0, 0..=0), (400, 0, 100..=700), (400, 350, 350..=450), (400, 400, 400..=400)]
+        {
+            let drawn: std::collections::BTreeSet<u64> =
+                (0..2_000).map(|draw| stagger(mean, least, draw)).collect();
+            assert!(drawn.into_iter().eq(expected), "{mean} ms, {least} at least");
+        }
     }
 
     #[test]

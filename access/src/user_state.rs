@@ -33,13 +33,14 @@ const ROW_LEN: usize = 16 + SEALED_LEN;
 
 pub const SHARDS: usize = 64;
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct UserState {
     /// Uptime of the node at the last shake, in milliseconds; `None` before the first one.
     pub last_shake_ms: Option<u64>,
     /// Packets issued to the user, by this node or according to the ticket history.
     pub claims: u32,
-    pub pending: Option<PendingTicket>,
+    /// Boxed: few users have one, and it would make the table three times as large.
+    pub pending: Option<Box<PendingTicket>>,
 }
 
 /// Ticket that a node issues again until the user has opened it or has shown that it was received.
@@ -65,7 +66,7 @@ impl UserState {
     }
 
     pub fn received(&mut self, ticket: SealNumber) {
-        self.pending = self.pending.filter(|pending| SealNumber::of(&pending.sealed) != ticket);
+        self.pending.take_if(|pending| SealNumber::of(&pending.sealed) == ticket);
     }
 }
 
@@ -125,7 +126,7 @@ impl UserStates {
         if let Some(state) = shard.young.get_mut(&user.0) {
             return change(state, &mut shard.issued);
         }
-        let mut state = shard.old.get(&user.0).copied().unwrap_or_default();
+        let mut state = shard.old.remove(&user.0).unwrap_or_default();
         let answer = change(&mut state, &mut shard.issued);
         if self.generation_max <= shard.young.len() {
             shard.old = std::mem::take(&mut shard.young);
@@ -148,7 +149,7 @@ impl UserStates {
 
     pub fn get(&self, user: UserId) -> Option<UserState> {
         let shard = self.shards[shard_of(user)].0.lock();
-        shard.young.get(&user.0).or_else(|| shard.old.get(&user.0)).copied()
+        shard.young.get(&user.0).or_else(|| shard.old.get(&user.0)).cloned()
     }
 
     /// Drops a user's pending ticket if it is this one. Users who are not remembered stay unknown.
@@ -187,9 +188,8 @@ impl UserStates {
         let mut users = Vec::new();
         for shard in &self.shards {
             let shard = shard.0.lock();
-            let old = shard.old.iter().filter(|(user, _)| !shard.young.contains_key(*user));
-            let pending = shard.young.iter().chain(old).filter(|(_, state)| state.pending.is_some());
-            users.extend(pending.map(|(user, state)| (UserId(*user), *state)));
+            let pending = shard.young.iter().chain(&shard.old).filter(|(_, state)| state.pending.is_some());
+            users.extend(pending.map(|(user, state)| (UserId(*user), state.clone())));
         }
         users.sort_unstable_by_key(|(user, _)| *user);
         users
@@ -199,7 +199,7 @@ impl UserStates {
 fn encode(build: BuildId, users: &[(UserId, UserState)]) -> Vec<u8> {
     let mut bytes = [&MAGIC[..], &build.0].concat();
     for (user, state) in users {
-        let Some(ticket) = state.pending else { continue };
+        let Some(ticket) = &state.pending else { continue };
         bytes.extend_from_slice(&user.0.to_be_bytes());
         bytes.extend_from_slice(&state.claims.to_be_bytes());
         bytes.extend_from_slice(&ticket.slot.0.to_be_bytes());
@@ -231,7 +231,8 @@ fn decode_row(row: &[u8]) -> Option<(UserId, UserState)> {
         slot: SlotNo(u16::from_be_bytes(*slot)),
         batch: BatchId(u16::from_be_bytes(*batch)),
     };
-    let state = UserState { last_shake_ms: None, claims: u32::from_be_bytes(*claims), pending: Some(ticket) };
+    let state =
+        UserState { last_shake_ms: None, claims: u32::from_be_bytes(*claims), pending: Some(ticket.into()) };
     Some((UserId(u64::from_be_bytes(*user)), state))
 }
 
@@ -254,13 +255,13 @@ mod tests {
 
     const BUILD: BuildId = BuildId([0x5a; 16]);
 
-    fn pending(first: u8) -> PendingTicket {
+    fn pending(first: u8) -> Box<PendingTicket> {
         let mut sealed = [0xab; SEALED_LEN];
         sealed[17] = first;
-        PendingTicket { sealed, slot: SlotNo(1), batch: BatchId(9) }
+        Box::new(PendingTicket { sealed, slot: SlotNo(1), batch: BatchId(9) })
     }
 
-    /// Returns the number of users remembered (some perhaps in both generations).
+    /// Returns the number of users remembered.
     fn count(users: &UserStates) -> usize {
         let shards = users.shards.iter().map(|shard| shard.0.lock());
         shards.map(|shard| shard.young.len() + shard.old.len()).sum()

@@ -20,7 +20,7 @@ use world::mutant::{Mutant, armed};
 use world::rng::mix;
 
 use super::*;
-use crate::overload::{CLASSES, Overload, Throttle, WINDOW, floor};
+use crate::overload::{CLASSES, Overload, Throttle, WINDOW, floor, stagger};
 
 const LOOK_EVERY: Duration = Duration::from_millis(10);
 
@@ -29,6 +29,8 @@ const LOOK_EVERY: Duration = Duration::from_millis(10);
 pub(super) struct Admission {
     /// Time that refused callers should rest at least.
     rest_ms: AtomicU64,
+    /// Interval of the rules: a user who shakes sooner is throttled.
+    rule_ms: AtomicU64,
     /// Calls since the window began.
     calls: [AtomicU32; CLASSES],
 }
@@ -64,9 +66,15 @@ impl Edge {
         self.node.issuer.counters.level.load(Ordering::Relaxed)
     }
 
-    /// Returns the time that users are asked to leave between two shakes; 0 for none.
+    /// Returns the time that this user is asked to leave before the next shake; 0 for none.
     pub(crate) fn interval_ms(&self) -> u64 {
-        self.node.issuer.counters.interval_ms.load(Ordering::Relaxed)
+        let mean_ms = self.node.issuer.counters.interval_ms.load(Ordering::Relaxed);
+        if mean_ms == 0 {
+            return 0;
+        }
+        let Admission { rule_ms, calls, .. } = &self.admission;
+        let draw = mix(mean_ms << 32 | u64::from(calls[Class::Shake as usize].load(Ordering::Relaxed)));
+        stagger(mean_ms, rule_ms.load(Ordering::Relaxed), draw)
     }
 
     /// Adds what callers have to know of the node to a reply: its load, and event time, by which they wait for a slot.
@@ -128,6 +136,7 @@ pub(super) async fn keep_level(edge: Weak<Edge>, clock: Arc<dyn Clock>) {
         let status = edge.node.status.load();
         let rules = &status.rules;
         let interval_ms = if Degrade::L2 <= rules.degrade { rules.user_interval_ms } else { 0 };
+        admission.rule_ms.store(rules.user_interval_ms, Ordering::Relaxed);
         counters.interval_ms.store(interval_ms.max(interval.as_millis() as u64), Ordering::Relaxed);
         admission.rest_ms.store(rest.max(interval).as_millis() as u64, Ordering::Relaxed);
         counters.level.store(level.max(floor(rules.degrade)), Ordering::Relaxed);

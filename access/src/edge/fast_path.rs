@@ -73,8 +73,9 @@ impl FastPath for PlainCalls {
             Ok(caller) => edge.answer_shake(caller, body, time),
             Err((refusal, retry_after_ms)) => refusal.reply(retry_after_ms),
         };
+        let taken = if reply.has_packet { Taken::Expedited } else { Taken::Answered };
         write(edge, reply, time.0, output);
-        Taken::Answered(length)
+        taken(length)
     }
 }
 

@@ -105,6 +105,8 @@ struct Reply {
     /// Headers besides [`HEADERS`] and the date. Most replies have none, and a map without any costs nothing.
     headers: HeaderMap,
     body: Vec<u8>,
+    /// True if the user has won, so that an open is expected.
+    has_packet: bool,
 }
 
 /// Headers of every reply.
@@ -113,7 +115,7 @@ const HEADERS: [(&str, &str); 2] =
 
 fn reply(status: StatusCode, body: &impl Serialize) -> Reply {
     let body = serde_json::to_vec(body).expect("answers are plain data");
-    Reply { status, headers: HeaderMap::new(), body }
+    Reply { status, headers: HeaderMap::new(), body, has_packet: false }
 }
 
 impl IntoResponse for Reply {
@@ -301,6 +303,7 @@ impl Edge {
             status: StatusCode::OK,
             headers: HeaderMap::new(),
             body: shaken.to_json(),
+            has_packet: matches!(shaken, wire::Shaken::Packet { .. }),
         };
         let mut reply = with_token(renewed, shaken.map_or_else(Reply::from, served));
         if is_closed {

@@ -224,7 +224,7 @@ impl Edge {
         ] {
             headers.insert(name, HeaderValue::from_str(value).map_err(|_| NOT_HERE)?);
         }
-        Ok(Reply { status, headers, body: body.into() })
+        Ok(Reply { status, headers, body: body.into(), has_packet: false })
     }
 
     /// Returns how long the next piece would wait.

@@ -104,6 +104,8 @@ mutants! {
     OpensLast = "opens-last",
     /// Admission does not see how long requests wait for a processor.
     LineIgnored = "line-ignored",
+    /// Long links are not told when the event changes.
+    ChangeNotTold = "change-not-told",
 }
 
 static ARMED: AtomicU8 = AtomicU8::new(u8::MAX);

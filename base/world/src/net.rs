@@ -70,6 +70,8 @@ pub struct Connection {
     unread: Bytes,
     /// Bytes left of the one request for which the connection is lent to general HTTP. Reading ends with it.
     lent: Option<usize>,
+    /// True until the write that [`Connection::expedite`] has announced.
+    expedites: bool,
 }
 
 impl Connection {
@@ -79,7 +81,15 @@ impl Connection {
         peer: Option<SocketAddr>,
     ) -> Connection {
         let inner = Box::new(stream);
-        Connection { inner, peer, identity: None, observer: None, unread: Bytes::new(), lent: None }
+        Connection {
+            inner,
+            peer,
+            identity: None,
+            observer: None,
+            unread: Bytes::new(),
+            lent: None,
+            expedites: false,
+        }
     }
 
     /// Wraps a socket of this machine.
@@ -102,6 +112,12 @@ impl Connection {
     /// Returns the address of the other end, if the network has one.
     pub fn peer(&self) -> Option<SocketAddr> {
         self.peer
+    }
+
+    /// Lets the request that follows the next answer pass the line of a crowded thread for users. What a request is
+    /// shows only when it is read, after its wait; but the answer before may tell.
+    pub fn expedite(&mut self) {
+        self.expedites = true;
     }
 
     /// Has these bytes read again, before all others.
@@ -157,6 +173,9 @@ impl AsyncRead for Connection {
 impl AsyncWrite for Connection {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         self.check_peer()?;
+        if std::mem::take(&mut self.expedites) {
+            return threads::expedite(|| Pin::new(&mut *self.inner).poll_write(cx, bytes));
+        }
         Pin::new(&mut *self.inner).poll_write(cx, bytes)
     }
     fn poll_write_vectored(

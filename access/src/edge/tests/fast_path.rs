@@ -147,14 +147,14 @@ async fn only_whole_plain_requests_are_taken() {
     let path = fast_path(&scene.edge);
     // Bytes that are taken; none of an incomplete request.
     let take = |input: &str| match path.answer(input.as_bytes(), (Source::default(), None), &mut Vec::new()) {
-        Taken::Answered(length) | Taken::Pending(length, _) => Some(length),
+        Taken::Answered(length) | Taken::Expedited(length) | Taken::Pending(length, _) => Some(length),
         Taken::Incomplete(_) => Some(0),
         Taken::Other(_) => None,
     };
     // Length of the request after which general HTTP gives the connection back.
     let lent = |input: &str| match path.answer(input.as_bytes(), (Source::default(), None), &mut Vec::new()) {
         Taken::Incomplete(length) | Taken::Other(length) => length,
-        Taken::Answered(_) | Taken::Pending(..) => None,
+        Taken::Answered(_) | Taken::Expedited(_) | Taken::Pending(..) => None,
     };
     let line = "POST /v1/shake HTTP/1.1";
     let plain = request(line, &[&token, "Connection: keep-alive"], "{}");
@@ -230,5 +230,19 @@ async fn a_body_that_claims_to_be_grpc_has_the_deadline_of_others() {
             request(&format!("POST {path} HTTP/1.1"), &[&session, "content-type: application/grpc"], "12345");
         let head = [&whole.as_bytes()[..whole.len() - 5]];
         tokio::time::timeout(Duration::from_secs(10), exchange(&scene.edge, true, &head)).await.expect(path);
+    }
+}
+
+#[tokio::test]
+async fn only_a_packet_expedites_the_next_request() {
+    let scene = Scene::new(|_| {}).await.in_slot();
+    scene.ticket().await;
+    let shake = request("POST /v1/shake HTTP/1.1", &[&format!("authorization: {}", scene.token(USER))], "");
+    // The ticket is issued again until the session ends.
+    for (after_ms, expected) in [(1_000, true), (11 * SLOT_MS, false)] {
+        scene.advance(after_ms);
+        let mut answer = Vec::new();
+        let taken = fast_path(&scene.edge).answer(shake.as_bytes(), (Source::default(), None), &mut answer);
+        assert_eq!(matches!(taken, Taken::Expedited(_)), expected, "{}", String::from_utf8_lossy(&answer));
     }
 }

@@ -175,7 +175,7 @@ async fn check(scene: &Scene, token: &str, status: u16) {
     let request = format!("POST /v1/shake HTTP/1.1\r\nauthorization: {token}\r\n\r\n");
     let mut answer = Vec::new();
     let taken = fast_path(&scene.edge).answer(request.as_bytes(), (Source::default(), None), &mut answer);
-    assert!(matches!(taken, Taken::Answered(length) if length == request.len()));
+    assert!(matches!(taken, Taken::Answered(length) | Taken::Expedited(length) if length == request.len()));
     assert!(answer.starts_with(format!("HTTP/1.1 {status} ").as_bytes()), "{token}");
 }
 

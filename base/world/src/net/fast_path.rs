@@ -43,6 +43,8 @@ impl fmt::Debug for dyn FastPath {
 pub enum Taken {
     /// A request of this many bytes; it is answered.
     Answered(usize),
+    /// The same, and the request that follows this answer is more urgent than others ([`Connection::expedite`]).
+    Expedited(usize),
     /// A request of this many bytes, and its answer to come.
     Pending(usize, BoxFuture<'static, Vec<u8>>),
     /// Nothing yet: the rest of the request is awaited, which has this length if it is known.
@@ -53,6 +55,7 @@ pub enum Taken {
 
 enum Next {
     Read,
+    ReadExpedited,
     Answer(BoxFuture<'static, Vec<u8>>),
     GeneralHttp,
     End,
@@ -95,6 +98,9 @@ pub(super) async fn serve(
             began = Instant::now();
         }
         let mut call = is_pending.then(|| Call::begin(&permit.watch));
+        if matches!(next, Next::ReadExpedited) {
+            connection.expedite();
+        }
         if !output.is_empty() {
             let mut writing = pin!(write(&mut *connection, &output));
             match writing.as_mut().now_or_never() {
@@ -108,7 +114,7 @@ pub(super) async fn serve(
             permit.answered();
         }
         match next {
-            Next::Read => {}
+            Next::Read | Next::ReadExpedited => {}
             Next::Answer(answer) => {
                 write(connection, &answer.await).await?;
                 connection.put_back(&std::mem::take(&mut rest));
@@ -150,6 +156,10 @@ fn answer(
         match taken {
             Taken::Answered(length) => {
                 input = &input[length..];
+                continue;
+            }
+            Taken::Expedited(length) => {
+                (input, next) = (&input[length..], Next::ReadExpedited);
                 continue;
             }
             Taken::Pending(length, answer) => {

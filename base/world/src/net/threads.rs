@@ -134,6 +134,14 @@ impl Thread {
     }
 }
 
+/// Expedites the next read of the socket that `write` writes to, through whatever lies above it.
+pub(super) fn expedite<T>(write: impl FnOnce() -> T) -> T {
+    Reactor::with(|reactor| reactor.expedites = true);
+    let written = write();
+    Reactor::with(|reactor| reactor.expedites = false);
+    written
+}
+
 /// Does work that waits for other nodes or for a disk: at home if this is a thread for users, else in place. Either way it
 /// ends when this is dropped.
 pub async fn at_home<T: Send + 'static>(work: impl Future<Output = T> + Send + 'static) -> T {

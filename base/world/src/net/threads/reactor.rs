@@ -5,7 +5,7 @@
 //!     └──────────────────────────────────────────────────────────────────────────────────────────────────────┘
 //! ```
 //! The line is first come, first served, and a socket's turn ends with its first answer: no sender takes another's time,
-//! and the wait at its head is what admission has to know.
+//! and the wait at its head is what admission has to know. Expedited sockets have a second line, and half of each read.
 //!
 //! Invariants: bytes arrive and leave in order. A socket keeps at most one read and [`BEHIND_BYTES_MAX`] to write, and an
 //! idle one nothing. The other end's close is read, and this end's is written, only when all bytes have left.
@@ -66,6 +66,8 @@ struct State {
     /// True while the kernel may have bytes of which no event will tell.
     is_readable: bool,
     is_in_line: bool,
+    /// True until it next stands in line.
+    is_expedited: bool,
     /// Reads that are left of its turn.
     reads_left: u8,
     /// True from a write that the kernel has not taken whole until it has room again.
@@ -81,7 +83,8 @@ struct State {
 /// Sockets that wait for a round, each once. Some may be gone.
 #[derive(Default)]
 struct Work {
-    line: VecDeque<(Key, Instant)>,
+    /// The common line, and that of expedited sockets.
+    lines: [VecDeque<(Key, Instant)>; 2],
     due: Vec<Key>,
     /// Task of the rounds, while it sleeps.
     sleeper: Option<Waker>,
@@ -93,6 +96,8 @@ pub(super) struct Reactor {
     entries: Slab<Entry>,
     work: Work,
     space: Box<[u8]>,
+    /// True while a write expedites its socket.
+    pub expedites: bool,
     /// Time since which the first socket of the last read has waited, unless the thread has rested since.
     first_since: Option<Instant>,
     /// Waits of the last two reads, and that which others see.
@@ -108,7 +113,7 @@ impl Work {
     /// Lists a socket for whatever can be done with it.
     fn list(&mut self, Entry { key, state, .. }: &mut Entry, now: impl FnOnce() -> Instant) {
         if state.is_readable && state.input.is_empty() && !replace(&mut state.is_in_line, true) {
-            self.line.push_back((*key, now()));
+            self.lines[usize::from(take(&mut state.is_expedited))].push_back((*key, now()));
             wake(&mut self.sleeper);
         }
         if !state.is_blocked && !state.output.is_empty() && !replace(&mut state.is_due, true) {
@@ -183,6 +188,7 @@ impl Reactor {
             entries,
             work,
             space,
+            expedites: false,
             first_since: None,
             waited_us: [0; 2],
             wait_us,
@@ -214,7 +220,7 @@ impl Reactor {
         }
         // The last read's wait may go on although the line is empty: HTTP/2 makes tasks of its calls.
         self.wait_us.store(self.waited_us[0].max(self.waited_us[1]), Ordering::Relaxed);
-        if self.work.line.is_empty() {
+        if self.work.lines.iter().all(VecDeque::is_empty) {
             self.work.sleeper = Some(context.waker().clone());
         } else {
             self.receive();
@@ -254,9 +260,12 @@ impl Reactor {
 
     fn receive(&mut self) {
         self.waited_us = [self.waited_us[1], 0];
-        self.first_since = self.work.line.front().map(|(_, since)| *since);
-        let count = self.work.line.len().min(BATCH_LEN_MAX);
-        let mut keys: Vec<Key> = self.work.line.drain(..count).map(|(key, _)| key).collect();
+        self.first_since = self.work.lines.iter().filter_map(|line| Some(line.front()?.1)).min();
+        let [common, expedited] = &mut self.work.lines;
+        let first = expedited.len().min(BATCH_LEN_MAX - common.len().min(BATCH_LEN_MAX / 2));
+        let then = common.len().min(BATCH_LEN_MAX - first);
+        let mut keys: Vec<Key> =
+            expedited.drain(..first).chain(common.drain(..then)).map(|(key, _)| key).collect();
         keys.retain(|key| self.has(*key));
         let sockets = keys.iter().map(|key| self.entries[key.place].stream.as_fd());
         let transfers = sockets.zip(self.space.chunks_mut(READ_BYTES));
@@ -342,9 +351,11 @@ impl Reactor {
         context: &Context<'_>,
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
+        let expedites = self.expedites;
         let (entry, work) = self.entry(key);
         let (state, length) = (&mut entry.state, slices.iter().map(|slice| slice.len()).sum::<usize>());
         state.reads_left = 0;
+        state.is_expedited |= expedites;
         let fits = state.output.len() + length <= BEHIND_BYTES_MAX;
         ready!(state.poll_writer(state.is_blocked || !(fits || state.output.is_empty()), context))?;
         if fits {

@@ -174,3 +174,33 @@ async fn calls_that_one_connection_makes_tasks_of_wait_too() {
     })
     .await;
 }
+
+#[tokio::test]
+async fn expedited_requests_pass_the_line_and_leave_it_half_of_the_turns() {
+    const COMMON: usize = 150;
+    check(async |threads| {
+        let (order, mut clients) = (Arc::new(parking_lot::Mutex::new(Vec::new())), Vec::new());
+        for number in 0..COMMON + 64 {
+            let order = Arc::clone(&order);
+            let serve = async move |socket| {
+                let mut connection = crate::net::Connection::new(socket, None);
+                if COMMON <= number {
+                    connection.expedite();
+                }
+                connection.write_u8(0).await.and(connection.read_u8().await).expect("asked");
+                order.lock().push(COMMON <= number);
+            };
+            clients.push(connect(threads, serve).await);
+            clients[number].0.read_u8().await.expect("greeted");
+        }
+        // From the thread itself, so that all stand in line before any is read.
+        let ask = async move {
+            clients.iter().for_each(|(client, _)| assert_eq!(rustix::io::write(client, &[0]), Ok(1)));
+            join_all(clients.iter_mut().map(|(_, server)| server)).await
+        };
+        threads.next().spawn(ask).await.expect("no panic");
+        let expedited = |read: &[bool]| read.iter().filter(|is| **is).count();
+        assert_eq!(order.lock().chunks(64).map(expedited).collect::<Vec<_>>(), [32, 32, 0, 0]);
+    })
+    .await;
+}
