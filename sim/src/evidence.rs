@@ -17,7 +17,7 @@ use ticket::id::{BuildId, FileNo, KeyId, PacketId, SlotNo};
 use world::{NodeId, ZoneId};
 
 use crate::bank::BankBooks;
-use crate::history::access::{AccessHistory, Issue};
+use crate::history::access::{AccessHistory, Issue, LinkHistory};
 use crate::history::kv::{KvEnd, KvHistory, Watcher};
 use crate::history::queue::{QueueContents, QueueHistory};
 use crate::history::{HostileHistory, Moment, OperatorHistory};
@@ -45,6 +45,7 @@ pub struct Evidence {
     /// The queue's own counts, in order of time.
     pub queue_counts: Vec<(Moment, Stats)>,
     pub visits: AccessHistory,
+    pub links: Vec<LinkHistory>,
     pub conditions: Conditions,
     pub surges: Vec<Surge>,
     /// Every record that left a node.

@@ -14,8 +14,8 @@ use crate::knobs::{Flow, Knobs, Scenario};
 use crate::oracle::i9_island::{self, Outages};
 use crate::oracle::{
     Findings, Verdict, bank, commands, exposures, i7_nothing_lost, i8_leases, i8_replay, i8_watchers,
-    i10_convergence, i11_refused, i14_flow, i14_visits, limits, load, queue_delivery, resources, rules,
-    seals, skipped,
+    i10_convergence, i11_refused, i14_flow, i14_visits, limits, links, load, queue_delivery, resources,
+    rules, seals, skipped,
 };
 use crate::stage::Stage;
 
@@ -54,6 +54,8 @@ pub fn judge(stage: &Stage, knobs: &Knobs, ending: &Ending, outages: &Outages) -
         let seen = (&evidence.issues[..], &evidence.conditions.probes[..]);
         verdicts.push(skipped::check(&closing.slots, windows, &evidence.control, seen));
         verdicts.extend((!evidence.surges.is_empty()).then(|| load::check(&evidence).or_nothing_to_see()));
+        verdicts
+            .extend(knobs.linked.then(|| links::check(&evidence, &closing.books.rows).or_nothing_to_see()));
         verdicts.extend(knobs.steered.then(|| rules::check(&evidence).or_nothing_to_see()));
     }
     let Evidence { kv, etcd, queue, .. } = &*evidence;

@@ -47,6 +47,7 @@ fn preset(mutant: Mutant) -> Preset {
         }
         M::LimitIgnored => (EVENT, &[], |knobs| (knobs.claims_per_user, knobs.greedy_one_in) = (3, 1)),
         M::LineIgnored => (EVENT, &[(C::Surge, 30)], as_drawn),
+        M::ChangeNotTold => (EVENT, &[], |knobs| knobs.linked = true),
         M::RefundTwice => (EVENT, &[], as_drawn),
         M::QuotaIgnored | M::TtlIgnored | M::OpensLast => {
             // Many packets for each user, and no judge who wants the pace of the plan.

@@ -18,6 +18,7 @@ pub mod i8_replay;
 pub mod i8_watchers;
 pub mod i9_island;
 pub mod limits;
+pub mod links;
 pub mod load;
 pub mod queue_delivery;
 pub mod resources;

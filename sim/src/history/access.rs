@@ -2,7 +2,12 @@
 //!
 //! Invariant: an [`Issue`] is recorded where the record is sealed, whether or not the user gets the answer.
 
+use access_client::link::pb::request::Call;
+use access_client::link::pb::{Reply, State};
+use hongbao::demo::judge::Moment;
 pub use hongbao::demo::judge::{Issue, RecordPlace};
+use ticket::id::UserId;
+use world::NodeId;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AccessCall {
@@ -22,3 +27,13 @@ pub enum AccessReply {
 
 pub(crate) type AccessOp = super::Op<AccessCall, AccessReply>;
 pub type AccessHistory = super::History<AccessCall, AccessReply>;
+
+/// Messages of one long link since its welcome, in order.
+pub struct LinkHistory {
+    pub node: NodeId,
+    pub user: UserId,
+    pub welcomed: State,
+    /// Requests, whose ids count from 1.
+    pub sent: Vec<(Moment, Call)>,
+    pub heard: Vec<(Moment, Reply)>,
+}

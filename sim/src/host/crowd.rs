@@ -20,6 +20,7 @@ use crate::env::processor::TURNS_PER_S;
 use crate::env::time::{self, EPOCH_MS};
 use crate::event::resource_key;
 use crate::host::access_recorder::AccessRecorder;
+use crate::host::listener::Listener;
 use crate::knobs::Knobs;
 use crate::run_state::RunState;
 
@@ -51,11 +52,14 @@ pub struct CrowdHost {
 }
 
 impl CrowdHost {
-    fn start(&self, first_user: u64, users: u64, workers: usize, shakes_per_second: u32, seed: u64) -> Crowd {
+    fn token(&self, user: UserId) -> String {
         // An hour ago: nodes take sessions also while their clocks are late.
         let begins = UnixMs(EPOCH_MS - 3_600_000);
-        let valid = || begins..begins.plus(TOKEN_FOR);
-        let token = |user| ticket::token::issue(&self.session_key, &self.audience, UserId(user), valid());
+        ticket::token::issue(&self.session_key, &self.audience, user, begins..begins.plus(TOKEN_FOR))
+    }
+
+    fn start(&self, first_user: u64, users: u64, workers: usize, shakes_per_second: u32, seed: u64) -> Crowd {
+        let token = |user| self.token(UserId(user));
         let nodes: Vec<NodeId> = self.nodes.iter().map(|node| node.id).collect();
         // Bursts come over HTTP: a node gives one address few links.
         let are_linked = self.knobs.linked && first_user == 1;
@@ -113,6 +117,11 @@ impl CrowdHost {
             tokio::time::sleep(LOOK_EVERY).await;
         }
         let crowd = self.start(1, self.knobs.users, WORKERS, self.knobs.shakes_per_second, self.seed);
+        let links = self.nodes.iter().filter_map(|node| Some((node.id, node.link.clone()?)));
+        for (user, (node, address)) in (1..).map(UserId).zip(links).filter(|_| self.knobs.linked) {
+            let (token, shared) = (self.token(user), Arc::clone(&shared));
+            tokio::spawn(Listener { node, address, user, token, shared }.run());
+        }
         let mut bursts = shared.client_faults.bursts();
         // Users of a burst, until it ends.
         let (mut extra, mut number): (Option<(Crowd, u64)>, u64) = (None, 0);

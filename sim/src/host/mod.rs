@@ -10,7 +10,8 @@
 //!              publisher.rs        publishes resources, which the crowd downloads
 //!              insider.rs          has the build's keys and forges packets
 //!   bank       bank.rs             the payment back end
-//!   crowd      crowd.rs            the demo's crowd, over HTTP
+//!   crowd      crowd.rs            the demo's crowd, over HTTP or long links
+//!              listener.rs         keeps a long link, and records what the node says
 //!              access_recorder.rs  records its requests and their answers
 //!   apps       kv.rs queue.rs      clients that record their calls, and watchers
 //!              etcd.rs             etcd's API for them, and holders of leases
@@ -27,6 +28,7 @@ pub mod crowd;
 pub mod etcd;
 pub mod hostile;
 pub mod kv;
+mod listener;
 pub mod node;
 pub mod operator;
 pub mod orders;

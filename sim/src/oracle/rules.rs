@@ -36,7 +36,7 @@ const CALM_FOR_MS: u64 = 3_000;
 /// claim whose connection has died, until keepalive finds out.
 const IN_FORCE_MS: u64 = 2_500;
 /// Largest error of event time on a calm node.
-const TIME_ERROR_MAX_MS: u64 = 1_000;
+pub(super) const TIME_ERROR_MAX_MS: u64 = 1_000;
 /// Time over which the quota is judged, and the part of it that may leave at once.
 const QUOTA_OVER_MS: u64 = 1_000;
 const BURST_MS: u64 = 100;
@@ -45,7 +45,9 @@ const RETURNED_MS: u64 = 2_500;
 /// Difference between a node's uptime and recorded moments.
 const STEP_MS: u64 = 2;
 
-struct Course<'a> {
+/// Course of the event's rules, as calm nodes must know it.
+pub(super) struct Course<'a> {
+    nodes: Vec<NodeId>,
     /// Calm but for changes of the event.
     calm: Calm,
     /// Rules of each record, with bounds of the moment at which it was written.
@@ -53,8 +55,17 @@ struct Course<'a> {
 }
 
 impl Course<'_> {
+    pub(super) fn of(run: &Evidence) -> Course<'_> {
+        let nodes: BTreeSet<NodeId> = run.conditions.probes.iter().map(|probe| probe.node).collect();
+        let nodes: Vec<NodeId> = nodes.into_iter().collect();
+        let mut machines = run.conditions.clone();
+        machines.changes.retain(|(_, change)| !matches!(change, Change::Event { .. }));
+        let calm = Calm::new(&machines, &nodes, (&[], 1), PROBE_WITHIN_MS);
+        Course { nodes, calm, records: run.conditions.rules() }
+    }
+
     /// Returns the rules that certainly were the only ones in force at a node from one moment to the other.
-    fn rules(&self, node: NodeId, from_ms: u64, to_ms: u64) -> Option<Rules> {
+    pub(super) fn rules(&self, node: NodeId, from_ms: u64, to_ms: u64) -> Option<Rules> {
         let heard_ms = from_ms.saturating_sub(IN_FORCE_MS);
         let is_apart = |written: &Range<u64>| written.end <= heard_ms || to_ms < written.start;
         let stands = self.records.iter().all(|(written, _)| is_apart(written));
@@ -90,12 +101,7 @@ impl Course<'_> {
 
 pub fn check(run: &Evidence) -> Verdict {
     let mut findings = Findings::new("RULES", "nodes do what the event's rules say, for as long as they say");
-    let nodes: BTreeSet<NodeId> = run.conditions.probes.iter().map(|probe| probe.node).collect();
-    let nodes: Vec<NodeId> = nodes.into_iter().collect();
-    let mut machines = run.conditions.clone();
-    machines.changes.retain(|(_, change)| !matches!(change, Change::Event { .. }));
-    let calm = Calm::new(&machines, &nodes, (&[], 1), PROBE_WITHIN_MS);
-    let course = Course { calm, records: run.conditions.rules() };
+    let course = Course::of(run);
     let mut degraded = 0;
     // The last shake of each user at each node that brought a page or nothing.
     let mut served: BTreeMap<(u64, NodeId), &AccessOp> = BTreeMap::new();
@@ -122,7 +128,7 @@ pub fn check(run: &Evidence) -> Verdict {
             format!("{node} {}, at level {:?}", wrong.unwrap_or_default(), rules.degrade)
         });
     }
-    judge_pages(run.visits.ops(), &course, &nodes, &mut findings);
+    judge_pages(run.visits.ops(), &course, &mut findings);
     judge_issues(&run.issues, &course, &mut findings);
     findings.verdict(|checked| format!("{checked} calls and packets, {degraded} shakes at degraded nodes"))
 }
@@ -151,7 +157,7 @@ fn lacks_files(op: &AccessOp, published: &BTreeMap<u32, BTreeMap<String, Digest>
     (resources < first).then_some("showed a page to an app without its files")
 }
 
-fn judge_pages(ops: &[AccessOp], course: &Course<'_>, nodes: &[NodeId], findings: &mut Findings) {
+fn judge_pages(ops: &[AccessOp], course: &Course<'_>, findings: &mut Findings) {
     let shown = ops.iter().filter_map(|op| match (op.reply(), op.returned) {
         (Some(AccessReply::Page(page)), Some(returned)) => Some((page, op.invoked, returned)),
         _ => None,
@@ -161,7 +167,7 @@ fn judge_pages(ops: &[AccessOp], course: &Course<'_>, nodes: &[NodeId], findings
         let from_ms = asked.at_ms.saturating_sub(IN_FORCE_MS + RETURNED_MS);
         let calm_ms = from_ms.saturating_sub(CALM_FOR_MS);
         let Some(most) = course.exposures(page, from_ms, returned.at_ms) else { continue };
-        if nodes.iter().all(|node| course.calm.lasted(*node, calm_ms, returned.at_ms)) {
+        if course.nodes.iter().all(|node| course.calm.lasted(*node, calm_ms, returned.at_ms)) {
             let before = shown.iter().filter(|(other, _, seen)| other == page && seen.number < asked.number);
             let before = before.count();
             findings.must(before < most as usize, Some(*returned), || {
@@ -192,14 +198,14 @@ fn judge_issues(issues: &[Issue], course: &Course<'_>, findings: &mut Findings) 
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use super::*;
     use crate::history::Moments;
     use crate::oracle::i14_calm::ProbeWrite;
     use crate::oracle::testing::{expect_part, issue, node};
 
     /// Returns an event in which one rule is changed from second 5 to second 12, without any call.
-    fn steered(key: &str, value: &str) -> Evidence {
+    pub fn steered(key: &str, value: &str) -> Evidence {
         let probe = |at: i64| {
             let asked_ms = u64::try_from(at).expect("a time") * 100;
             ProbeWrite { node: node("a1"), asked_ms, answered_ms: asked_ms + 9, revision: Some(at * 10) }

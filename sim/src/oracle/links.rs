@@ -1,0 +1,144 @@
+//! LINK: on a long link each request has one reply, and what the node says by itself is true and in time.
+//!
+//! - A reply answers a request that is under way, and is of its kind. A calm node leaves none without one.
+//! - When a calm node answers a heartbeat, it has told the rules in force, and whether a slot runs. Replies arrive in
+//!   order, so this holds however slow the app's network is.
+//! - Money of which it tells is credited to that user.
+//!
+//! Limits: money of which it does not tell; when a silent link ends.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use access_client::link::pb::reply::Body;
+use access_client::link::pb::request::Call;
+use access_client::link::pb::{Credited, Reply, State};
+use payment::row::{Row, RowState};
+use ticket::id::PacketId;
+
+use super::i14_calm::Running;
+use super::rules::{Course, TIME_ERROR_MAX_MS};
+use super::{Findings, Verdict};
+use crate::evidence::Evidence;
+use crate::history::Moment;
+use crate::history::access::LinkHistory;
+
+/// Time from a change at a node until it has told all links.
+const TOLD_WITHIN_MS: u64 = 300;
+/// Time within which a node answers what it has read, if only that the outcome is unknown.
+const ANSWERED_WITHIN_MS: u64 = 5_500;
+
+pub fn check(run: &Evidence, rows: &BTreeMap<PacketId, Row>) -> Verdict {
+    let mut findings = Findings::new("LINK", "long links answer every request, and tell what changes");
+    let (course, slots) = (Course::of(run), run.conditions.slots());
+    let (mut states, mut credits) = (0, 0);
+    for link @ LinkHistory { node, user, .. } in &run.links {
+        let (mut told, mut answered) = (link.welcomed, BTreeSet::new());
+        for (at, Reply { id, body, .. }) in &link.heard {
+            let wrong = match (request(link, *id), body) {
+                (None, Some(Body::State(state))) => {
+                    (told, states) = (*state, states + 1);
+                    None
+                }
+                (None, Some(Body::Credited(Credited { packet_id, amount_fen }))) => {
+                    credits += 1;
+                    let row = packet_id.parse().ok().and_then(|packet: PacketId| rows.get(&packet));
+                    let booked = row.map(|row| (row.user, row.amount.get(), row.state));
+                    (booked != Some((*user, *amount_fen, RowState::Credited)))
+                        .then_some("told of money that is not the user's")
+                }
+                (Some(_), _) if !answered.insert(*id) => Some("answered a request twice"),
+                (Some((asked, Call::Ping(_))), Some(Body::Pong(_))) => {
+                    let time_ms = (asked.at_ms.saturating_sub(TOLD_WITHIN_MS), at.at_ms);
+                    let Some(rules) = course.rules(*node, time_ms.0, time_ms.1) else { continue };
+                    if (told.degrade, told.user_interval_ms) != (rules.degrade as u32, rules.user_interval_ms)
+                    {
+                        Some("has not told the rules in force")
+                    } else {
+                        wrong_slot(told, &slots, time_ms).or_else(|| forgotten(link, &answered, *asked))
+                    }
+                }
+                (Some((_, Call::Open(_))), Some(Body::Opened(_)))
+                | (Some((_, Call::ListPackets(_))), Some(Body::Packets(_)))
+                | (Some(_), Some(Body::Error(_))) => None,
+                _ => Some("sent a reply that fits no request"),
+            };
+            findings.must(wrong.is_none(), Some(*at), || format!("{node} {}", wrong.unwrap_or_default()));
+        }
+    }
+    findings
+        .verdict(|checked| format!("{checked} replies, {states} changes and {credits} credits among them"))
+}
+
+fn request(link: &LinkHistory, id: u64) -> Option<&(Moment, Call)> {
+    link.sent.get(usize::try_from(id).ok()?.checked_sub(1)?)
+}
+
+/// Compares what was told with the slots of the record that stood all this time, if the event was open.
+fn wrong_slot(told: State, slots: &[Running], (from_ms, to_ms): (u64, u64)) -> Option<&'static str> {
+    let (from_ms, to_ms) = (from_ms.saturating_sub(TIME_ERROR_MAX_MS), to_ms + TIME_ERROR_MAX_MS);
+    let standing = slots.iter().filter(|slot| slot.since_ms <= from_ms && to_ms < slot.until_ms);
+    let mut windows = standing.map(|slot| slot.window).peekable();
+    windows.peek()?;
+    let is_wrong = match told.slot_runs {
+        true => windows.all(|window| to_ms < window.start_ms || window.end_ms < from_ms),
+        false => windows.any(|window| window.start_ms < from_ms && to_ms < window.end_ms),
+    };
+    is_wrong.then_some("has not told whether a slot runs")
+}
+
+/// Finds a request without a reply that the node read long before `now`: it had answered a later one by then.
+fn forgotten(link: &LinkHistory, answered: &BTreeSet<u64>, now: Moment) -> Option<&'static str> {
+    let long_ago = link.heard.iter().take_while(|(at, _)| at.at_ms + ANSWERED_WITHIN_MS < now.at_ms);
+    let read = long_ago.map(|(_, reply)| reply.id).max()?;
+    (1..read).any(|id| !answered.contains(&id)).then_some("left a request without a reply")
+}
+
+#[cfg(test)]
+mod tests {
+    use access_client::link::pb::{Open, Opened, Ping, Pong};
+    use ticket::id::UserId;
+
+    use super::*;
+    use crate::oracle::i14_calm::Window;
+    use crate::oracle::rules::tests::steered;
+    use crate::oracle::testing::{expect_part, node, row};
+
+    #[test]
+    fn replies_that_are_missing_repeated_or_untrue_are_noticed() {
+        let paid = row(7, 1, 5, RowState::Credited);
+        let state = |degrade| State { degrade, user_interval_ms: 200, ..State::default() };
+        let (opened, told) = (|| (1, Body::Opened(Opened::default())), || (0, Body::State(state(1))));
+        let money =
+            |amount_fen| (0, Body::Credited(Credited { packet_id: paid.packet.to_string(), amount_fen }));
+        let (at, pong) = (|at_ms| Moment { number: at_ms, at_ms }, |id| (id, Body::Pong(Pong::default())));
+        for (between, expected) in [
+            (vec![opened(), money(5), told()], None),
+            (vec![opened(), money(6), told()], Some("told of money")),
+            (vec![opened()], Some("has not told the rules")),
+            (vec![told()], Some("without a reply")),
+            (vec![opened(), opened(), told()], Some("twice")),
+            (vec![pong(1), told()], Some("fits no request")),
+        ] {
+            let mut sent = vec![(at(1_000), Call::Open(Open::default()))];
+            sent.extend([1_000, 9_000].map(|at_ms| (at(at_ms), Call::Ping(Ping {}))));
+            let heard = [(1_001, pong(2))].into_iter().chain(between.into_iter().map(|said| (5_200, said)));
+            let reply = |(at_ms, (id, body))| (at(at_ms), Reply { id, body: Some(body), ..Reply::default() });
+            let heard = heard.chain([(9_001, pong(3))]).map(reply).collect();
+            let links =
+                vec![LinkHistory { node: node("a1"), user: UserId(1), welcomed: state(0), sent, heard }];
+            let run = Evidence { links, ..steered("degrade", "L1") };
+            expect_part(&check(&run, &[(paid.packet, paid.clone())].into()), expected);
+        }
+    }
+
+    #[test]
+    fn a_slot_is_told_unless_it_has_just_begun_or_ended() {
+        let window = Window { slot: 0, start_ms: 5_000, end_ms: 9_000 };
+        let slots = [Running { window, since_ms: 0, until_ms: 20_000 }];
+        let is_wrong =
+            |slot_runs, ms| wrong_slot(State { slot_runs, ..State::default() }, &slots, (ms, ms)).is_some();
+        let times_ms = [3_000, 5_500, 7_000, 11_000, 25_000];
+        assert_eq!(times_ms.map(|ms| is_wrong(true, ms)), [true, false, false, true, false]);
+        assert_eq!(times_ms.map(|ms| is_wrong(false, ms)), [false, false, true, false, false]);
+    }
+}
