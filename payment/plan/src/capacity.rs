@@ -6,6 +6,7 @@
 //!   opens    packets of the fastest slot / time in which they are released: each is opened at once
 //!
 //!   nodes of a zone    (shakes x shake + opens x packet) / busy          the third zone may be lost
+//!   and at least       users / (2 x users whose connections a node holds)
 //!   on condition that  opens x packet <= busy                            one node a zone has the queue and the books
 //!   quota of a node    (nodes x busy - shakes x shake, at most busy) / packet / (2 x nodes)
 //!   settled after      length of the queue / rate of settlement          Little's law
@@ -49,6 +50,8 @@ pub struct Crowd {
     pub users: u64,
     /// Time between two shakes of a user.
     pub interval_ms: u64,
+    /// Users whose connections one node holds.
+    pub users_per_node: u64,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -66,6 +69,8 @@ pub struct SlotProposal {
 pub struct Proposal {
     pub shakes_per_s: u64,
     pub nodes_per_zone: u64,
+    /// Nodes a zone that would do if each held any number of connections.
+    pub nodes_for_processors: u64,
     /// Packets a second that each node may issue.
     pub quota_per_s: u64,
     /// Partitions that hold the packets of any slot, should settlement stand still.
@@ -145,6 +150,14 @@ fn propose(slots: &[SlotLoad], crowd: Crowd, costs: &Costs) -> Result<Proposal, 
             "{shakes} shakes a second need {nodes} nodes a zone, and it has {NODES_PER_ZONE_MAX} at most: {cure}"
         ));
     }
+    let holders = u128::from(crowd.users).div_ceil(ZONES_LEFT * u128::from(crowd.users_per_node.max(1)));
+    if NODES_PER_ZONE_MAX < holders {
+        let cure = "put proxies in front that pool connections, and raise --users-per-node";
+        return Err(format!(
+            "the users' connections need {holders} nodes a zone, and it has {NODES_PER_ZONE_MAX} at most: {cure}"
+        ));
+    }
+    let (nodes_for_processors, nodes) = (narrow(nodes), nodes.max(holders));
     let packets_ns = (nodes * busy_ns - crowd_ns).min(busy_ns);
     assert!(opens * packet_ns <= packets_ns, "{nodes} nodes have no time for {opens} opens a second");
 
@@ -156,6 +169,7 @@ fn propose(slots: &[SlotLoad], crowd: Crowd, costs: &Costs) -> Result<Proposal, 
     Ok(Proposal {
         shakes_per_s: narrow(shakes),
         nodes_per_zone: narrow(nodes),
+        nodes_for_processors,
         quota_per_s: narrow((packets_ns / packet_ns).div_ceil(ZONES_LEFT * nodes)).min(u32::MAX.into()),
         queue_partitions: fullest.div_ceil(PARTITION_MESSAGES_MAX).max(1),
         reconnected_after_s: narrow((u128::from(crowd.users / 3) * connect_ns).div_ceil(idle_ns)),
@@ -223,7 +237,11 @@ mod tests {
             let end_ms = UnixMs(start_ms.0 + 1_000_000);
             SlotLoad { id: format!("rain-{number}"), start_ms, end_ms, packets: *packets }
         });
-        propose(&slots.collect::<Vec<_>>(), Crowd { users, interval_ms: 1_000 }, &COSTS)
+        propose(
+            &slots.collect::<Vec<_>>(),
+            Crowd { users, interval_ms: 1_000, users_per_node: u64::MAX },
+            &COSTS,
+        )
     }
 
     #[test]
@@ -254,6 +272,16 @@ mod tests {
         check(1, &[1, 20_000_000], &["slot rain-1 releases 22223", "open 14000 at most", "last 27 minutes"]);
         check(10_000_000_000, &[1], &["7143 nodes a zone", "user_interval_ms"]);
         check(u64::MAX, &[u64::MAX], &["slot rain-0"]);
+    }
+
+    #[test]
+    fn two_zones_hold_the_connections_of_all_users() {
+        let sized = |users| propose(&[], Crowd { users, interval_ms: 2_000, users_per_node: 65_536 }, &COSTS);
+        assert_eq!(
+            sized(2_000_000).map(|found| (found.nodes_per_zone, found.nodes_for_processors)),
+            Ok((16, 1))
+        );
+        assert!(sized(40_000_000).is_err_and(|why| why.contains("connections need 306 nodes")));
     }
 
     #[test]

@@ -81,6 +81,9 @@ pub(crate) struct CapacityArgs {
     /// Time between two shakes of a user
     #[arg(long, default_value = "1s", value_parser = interval)]
     every: Duration,
+    /// Users whom a node holds: 65536 over HTTP, 131072 over long links, more behind proxies that pool connections
+    #[arg(long, default_value_t = 65_536, value_parser = clap::value_parser!(u64).range(1..))]
+    users_per_node: u64,
     /// Output of `bench capacity -o json` on a machine like the nodes' (this one is measured if not given)
     #[arg(long)]
     measured: Option<PathBuf>,
@@ -129,7 +132,7 @@ fn interval(text: &str) -> std::result::Result<Duration, String> {
 }
 
 async fn propose(args: CapacityArgs) -> Result<Proposal> {
-    let CapacityArgs { inputs, scheme, users, every, measured } = args;
+    let CapacityArgs { inputs, scheme, users, every, users_per_node, measured } = args;
     let plan = plan::load(&RealDisk, &inputs.budget, &inputs.script).map_err(|error| built(error.into()))?;
     let scheme = plan.scheme(&scheme).ok_or_else(|| built(BuildError::UnknownScheme(scheme.clone())))?;
     let figures = match measured {
@@ -140,7 +143,7 @@ async fn propose(args: CapacityArgs) -> Result<Proposal> {
         }
         None => capacity::measure(None, capacity::SECONDS, false).await?,
     };
-    let crowd = Crowd { users, interval_ms: in_ms(every) };
+    let crowd = Crowd { users, interval_ms: in_ms(every), users_per_node };
     plan.capacity(scheme, crowd, &figures.costs()?).map_err(|why| OpError::new(ErrorKind::Refused, why))
 }
 
@@ -153,13 +156,17 @@ fn show_proposal(proposal: &Proposal) -> String {
     });
     let slots = table(&["slot", "packets", "opens a second", "queue", "settled after"], rows);
     let shakes = grouped(proposal.shakes_per_s);
+    let fewer = match proposal.nodes_for_processors {
+        fewer if fewer < *nodes_per_zone => format!("; {fewer} but for the connections (--users-per-node)"),
+        _ => String::new(),
+    };
     let later = if proposal.settles_later {
         "\nwarning: settlement does not keep up with the opens; while slots run: `hongbao switch set settling off`"
     } else {
         ""
     };
     format!(
-        "{slots}\n{nodes_per_zone} nodes a zone carry it with a zone lost, and {shakes} shakes a second\n\
+        "{slots}\nnodes a zone: {nodes_per_zone}, with a zone lost and {shakes} shakes a second{fewer}\n\
          quota {} packets a second for each node; queue.partitions at least {queue_partitions}\n\
          the users of a lost zone are connected again after {} s\n\
          most of the processors' time goes to {}{later}",
