@@ -132,6 +132,13 @@ fn the_page_rests_as_asked_and_shows_sponsors_from_files_that_it_keeps() {
     browser.until("probe.claimed(), probe.rested().length > 0");
     assert_eq!(browser.run("probe.rested().every(Boolean)"), true, "throttling is obeyed");
 
+    let damage = "async (cache) => { for (const file of await cache.keys()) await cache.put(file, new Response('<')); }";
+    browser.run(&format!("caches.open('resources').then({damage}).then(() => (probe.isDamaged = true)), 0"));
+    browser.until("probe.isDamaged");
+    visit(&mut browser);
+    browser.until("probe.wasToldOfList && none.textContent === '拆开的红包会列在这里。'");
+    browser.until("probe.claimed() === 1 && advert.firstChild?.naturalWidth > 0");
+
     // It cannot show H5, so it does not claim this version.
     publish(&cluster, 2, &["aurora-soda.png", "cedar-bank/index.html", "cedar-bank/part.png"]);
     visit(&mut browser);
@@ -149,5 +156,17 @@ fn the_page_rests_as_asked_and_shows_sponsors_from_files_that_it_keeps() {
     browser.call("Network.clearBrowserCache", json!({}));
     visit(&mut browser);
     browser.until("won.open && card.querySelector('video')?.ariaLabel === 'Cedar Bank'");
+
+    // The packet stays with its user through a new JSON Web Token, and goes to no other.
+    let jwt =
+        |user, number| format!("e30.{}.s", STANDARD.encode(json!({ "sub": user, "n": number }).to_string()));
+    let logged_in = format!("{{ ...JSON.parse(localStorage.hongbao), token: '{}' }}", jwt("7", 1));
+    browser.run(&format!("localStorage.hongbao = JSON.stringify({logged_in})"));
+    for (user, has_packet) in [("7", true), ("8", false)] {
+        browser.call("Page.navigate", json!({ "url": "about:blank" }));
+        let (address, _) = page.split_once('#').expect("it has a session");
+        browser.visit(&format!("{address}#token={}", jwt(user, 2)), "en");
+        assert_eq!(browser.run("won.open"), has_packet, "user {user}");
+    }
     assert!(browser.errors.is_empty(), "{:?}", browser.errors);
 }

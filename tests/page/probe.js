@@ -1,8 +1,9 @@
-// Runs before the page: records its shakes, refuses its first request for the manifest, and has the test's checks.
+// Runs before the page: records its shakes, refuses its first requests for manifest and list, and has the test's checks.
 
 const probe = {
   shakes: [],
   manifests: 0,
+  lists: 0,
 
   /** Shakes, and returns the version of the resources that the last shake claimed. */
   claimed() {
@@ -28,6 +29,10 @@ const probe = {
 const realFetch = fetch;
 globalThis.fetch = async (path, request) => {
   if (path.endsWith('manifest') && probe.manifests++ === 0) return new Response('', { status: 503 });
+  if (path.endsWith('packets')) {
+    if (probe.lists++ === 0) return new Response('', { status: 503 });
+    probe.wasToldOfList ??= document.getElementById('none').textContent.startsWith('暂时');
+  }
   if (!path.endsWith('shake')) return realFetch(path, request);
   const shake = { ...JSON.parse(request.body), sentAt: performance.now() };
   probe.shakes.push(shake);

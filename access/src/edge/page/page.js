@@ -10,6 +10,7 @@ const ENGLISH = {
   tap: 'Tap the packet.',
   mine: 'My packets',
   none: 'What you open is listed here.',
+  unlisted: 'Your packets cannot be shown just now. They stay yours.',
   more: 'Show older ones',
   open: 'Open',
   done: 'Go on',
@@ -44,6 +45,7 @@ const CHINESE = {
   tap: '点一下红包。',
   mine: '我的红包',
   none: '拆开的红包会列在这里。',
+  unlisted: '暂时无法显示你的红包，红包不会丢失。',
   more: '更早的红包',
   open: '開',
   done: '继续',
@@ -179,12 +181,18 @@ async function load(picked, options) {
   // An insecure origin has only the HTTP cache, which the browser empties sooner.
   const cache = await globalThis.caches?.open('resources').catch(() => {});
   const loaded = [];
-  for (const { name, digest, type } of picked.files) {
+  for (const { name, digest, type, size_bytes: size } of picked.files) {
     const path = `v1/resources/${digest}`;
-    const cached = await cache?.match(path);
-    const answer = cached ?? (await fetch(path, options));
-    if (!answer.ok) throw answer;
-    const blob = new Blob([await answer.blob()], { type });
+    const whole = async (answer) => {
+      if (answer && !answer.ok) throw answer;
+      const content = await answer?.blob();
+      return content?.size === size ? new Blob([content], { type }) : undefined;
+    };
+    const cached = await whole(await cache?.match(path));
+    // The HTTP cache would keep a damaged file for good.
+    const fetched = async (cache) => whole(await fetch(path, { cache, ...options }));
+    const blob = cached ?? (await fetched('default')) ?? (await fetched('reload'));
+    if (!blob) throw new Error(`${name} is damaged`);
     if (!cached) await cache?.put(path, new Response(blob)).catch(() => {});
     // An SVG may hold scripts, and the address of a blob would give them the origin that has the session.
     const url = type === TYPES.svg ? `data:${type},${encodeURIComponent(await blob.text())}` : undefined;
@@ -340,7 +348,8 @@ let last;
 
 /** Lists the user's packets: the newest, or those before the last one that is shown. */
 async function list(after) {
-  const { packets, more } = await send(after ? `v1/packets?after=${after}` : 'v1/packets');
+  const { packets, more, error } = await send(after ? `v1/packets?after=${after}` : 'v1/packets');
+  element('none').textContent = error?.retryable ? text.unlisted : text.none;
   // Another answer may have changed the list meanwhile.
   if (!packets || (after && after !== last)) return packets;
   last = packets.at(-1)?.packet_id;
@@ -360,6 +369,15 @@ async function list(after) {
   element('more').hidden = !more;
   element('more').onclick = () => list(last);
   return packets;
+}
+
+/** Lists the packets, and asks less and less often while a busy node makes no lists. */
+async function listAtFirst() {
+  for (let pause = 2000; ; pause = Math.min(pause * 2, 60_000)) {
+    await list();
+    if (element('none').textContent !== text.unlisted) return;
+    await sleep(pause * (1 + Math.random()));
+  }
 }
 
 /** The last motion, and when it was a jolt. */
@@ -382,6 +400,16 @@ function tap() {
   shake();
 }
 
+/** Returns what tells the users of two tokens apart: the subject of a JSON Web Token, the beginning of one of ours. */
+function userOf(token) {
+  if (!token.includes('.')) return token.slice(0, 12);
+  try {
+    return JSON.parse(atob(token.split('.')[1].replaceAll('-', '+').replaceAll('_', '/'))).sub;
+  } catch {
+    return token;
+  }
+}
+
 function start() {
   document.documentElement.lang = language;
   document.title = text.title;
@@ -390,8 +418,8 @@ function start() {
   const token = new URLSearchParams(location.hash.slice(1)).get('token');
   if (token) {
     history.replaceState(null, '', location.pathname);
-    // Our own tokens begin with their user, whose packet outlives the session; JSON Web Tokens all begin alike.
-    const isSameUser = !token.includes('.') && kept.token?.slice(0, 12) === token.slice(0, 12);
+    // A user's packet outlives the session.
+    const isSameUser = userOf(kept.token ?? '') === userOf(token);
     const isKept = kept.token?.endsWith(token);
     if (!isKept) keep(isSameUser ? { token } : { token, history: undefined, ticket: undefined });
   }
@@ -409,7 +437,7 @@ function start() {
   status.textContent = kept.token ? how : text.unauthorized;
   button.disabled = !kept.token;
   if (kept.token) {
-    list();
+    listAtFirst();
     preDownload();
   }
   navigator.serviceWorker?.register('worker.js').catch(() => {}); // The page works without it.
