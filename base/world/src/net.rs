@@ -44,7 +44,7 @@ pub use memory_budget::{Caller, MemoryReservation, UNCOUNTED_BYTES};
 pub use pages::{Pages, SEND_BUFFER_BYTES};
 pub use serve::{Port, serve, serve_streams};
 pub use threads::{Line, UserThreads, at_home};
-pub use tls::{Certificate, Fingerprint, PeerIdentity, Security, Tls, TlsNet};
+pub use tls::{AppNet, Certificate, Fingerprint, PeerIdentity, Security, Tls, TlsNet};
 
 /// Silence of an HTTP/2 connection after which it is pinged.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_millis(500);

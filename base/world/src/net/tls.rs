@@ -13,6 +13,7 @@
 //!
 //! Not here: rights. Resumption is off, so that every connection shows its certificate.
 
+mod dial;
 mod handshake;
 mod records;
 mod stream;
@@ -41,6 +42,7 @@ use tokio::time::{Instant, timeout};
 use x509_parser::extensions::GeneralName;
 use x509_parser::parse_x509_certificate;
 
+pub use self::dial::{AppNet, TlsNet};
 use self::handshake::{End, shake_hands};
 use self::stream::TlsStream;
 use super::{CONNECT_TIMEOUT, Connection, Incoming, Net};
@@ -296,23 +298,9 @@ impl Tls {
     }
 
     /// Speaks TLS on a fresh connection to `address`, and checks that it leads there.
-    pub async fn connect(&self, mut connection: Connection, address: &str) -> io::Result<Connection> {
-        let host = address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']);
-        let host = ServerName::try_from(host.to_owned())
-            .map_err(|_| io::Error::new(ErrorKind::InvalidInput, format!("{host:?} is no host's name")))?;
-        let peer = connection.peer();
+    pub async fn connect(&self, connection: Connection, address: &str) -> io::Result<Connection> {
         let config = Arc::clone(&self.keys().client);
-        let greeting = Box::pin(async {
-            let mut end = UnbufferedClientConnection::new(config, host).map_err(io::Error::other)?;
-            shake_hands(&mut end, &mut connection).await?;
-            let identity = self.identify(end.peer_certificates())?;
-            let mut stream = TlsStream::new(end.into_records()?, connection);
-            if identity.is_some() {
-                stream.accepted().await?;
-            }
-            Ok(Connection { identity, ..Connection::new(stream, peer) })
-        });
-        timeout(CONNECT_TIMEOUT, greeting).await.map_err(|_| io::Error::from(ErrorKind::TimedOut))?
+        dial::greet(config, connection, address, |shown| self.identify(shown)).await
     }
 }
 
@@ -452,35 +440,4 @@ fn facts(file: &File) -> io::Result<Vec<Certificate>> {
 fn private_key(file: &File) -> io::Result<PrivateKeyDer<'static>> {
     let pem = wrap::unwrapped(content(file)?).map_err(|error| of_file(&file.0, &error))?;
     PrivateKeyDer::from_pem_slice(&pem).map_err(|error| wrong(&file.0, &format!("{error}; {}", wrap::CURE)))
-}
-
-/// A network over which this end speaks TLS. Listeners have [`Security`].
-pub struct TlsNet {
-    net: Arc<dyn Net>,
-    tls: Arc<Tls>,
-}
-
-impl TlsNet {
-    /// Speaks TLS over a network; without certificates it stays as it is.
-    pub fn over(net: Arc<dyn Net>, tls: Option<Arc<Tls>>) -> Arc<dyn Net> {
-        match tls {
-            Some(tls) => Arc::new(TlsNet { net, tls }),
-            None => net,
-        }
-    }
-}
-
-#[async_trait]
-impl Net for TlsNet {
-    async fn listen(&self, address: &str) -> io::Result<Incoming> {
-        self.net.listen(address).await
-    }
-
-    async fn connect(&self, address: &str) -> io::Result<Connection> {
-        let connection = self.net.connect(address).await?;
-        match self.tls.connect(connection, address).await {
-            Err(_) if self.tls.plain_too => self.net.connect(address).await,
-            connected => connected,
-        }
-    }
 }
