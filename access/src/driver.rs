@@ -239,6 +239,7 @@ impl Driver {
                 let zone = self.view.zone.as_ref().map(|seen| seen.record.state);
                 self.state.failed_over = zone == Some(ZoneState::Failed);
                 self.state.event = self.view.event.as_ref().map(|seen| seen.record.event.clone());
+                self.state.record = self.view.event.as_ref().map(|seen| Arc::new(seen.record.clone()));
                 // Users who log in for the next event need not wait for it.
                 let current = self.view.event.as_ref().filter(|seen| seen.record.state != EventState::Ended);
                 self.state.event_tag = current.map_or(0, |seen| event_tag(&seen.record.event));

@@ -105,13 +105,14 @@ impl Links {
     }
 
     fn state(&self) -> State {
-        let Some(snapshot) = self.edge.node.issuer.snapshot() else { return State::default() };
-        let next_slot = phase(&snapshot.event, self.edge.clock.now()).map_err(|(_, next_slot)| next_slot);
+        let status = self.edge.node.status.load();
+        let Some(event) = &status.record else { return State::default() };
+        let next_slot = phase(event, self.edge.clock.now()).map_err(|(_, next_slot)| next_slot);
         State {
             slot_runs: next_slot.is_ok(),
             next_slot_ms: next_slot.err().flatten().map_or(0, |next_slot| next_slot.0),
-            degrade: snapshot.terms.rules.degrade as u32,
-            user_interval_ms: snapshot.terms.rules.user_interval_ms,
+            degrade: status.rules.degrade as u32,
+            user_interval_ms: status.rules.user_interval_ms,
         }
     }
 }

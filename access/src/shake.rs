@@ -81,8 +81,8 @@ impl Terms {
 
     /// Returns true if a client with this version of the resources has what `page` shows.
     fn can_show(&self, page: &str, version: u32) -> bool {
-        let needed = self.resources.as_ref().and_then(|record| record.pages.get(page));
-        needed.is_none_or(|needed| *needed <= version) || armed(Mutant::FilesIgnored)
+        self.resources.as_ref().is_none_or(|record| record.can_show(page, version))
+            || armed(Mutant::FilesIgnored)
     }
 
     /// Returns the page for a draw among those that may be shown; `None` is plain nothing.

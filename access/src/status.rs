@@ -11,6 +11,7 @@ use std::time::Duration;
 use access_client::wire::Shaken;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
+use ticket::control::EventRecord;
 use ticket::id::{BuildId, SlotNo};
 use ticket::resources::ResourceRecord;
 use ticket::rules::Rules;
@@ -69,6 +70,8 @@ pub(crate) struct StatusSnapshot {
     /// Number by which sessions name that event; 0 for none.
     pub event_tag: u64,
     pub build: Option<BuildId>,
+    /// Record of that event, also while its build is not loaded here.
+    pub record: Option<Arc<EventRecord>>,
     /// Rules in force, less what their degrade level gives up. Nodes that only open have them, too.
     pub rules: Rules,
     /// `None` before the first version is published.
@@ -119,6 +122,7 @@ pub(crate) struct Counters {
     pub unjournalled: AtomicU64,
     pub history_rejected: AtomicU64,
     pub unauthorized: AtomicU64,
+    pub lists_failed: AtomicU64,
     /// Calls that were not admitted, by class.
     pub shed: [AtomicU64; CLASSES],
     /// Lowest priority that is admitted.
@@ -141,6 +145,8 @@ pub struct CounterReadings {
     pub unjournalled: u64,
     pub history_rejected: u64,
     pub unauthorized: u64,
+    /// Lists of packets that were admitted and not made.
+    pub lists_failed: u64,
     /// Calls that were not admitted, by class.
     pub shed: BTreeMap<&'static str, u64>,
     /// Lowest priority that is admitted now: 0 admits all.
@@ -201,6 +207,7 @@ impl Counters {
             unjournalled: read(&self.unjournalled),
             history_rejected: read(&self.history_rejected),
             unauthorized: read(&self.unauthorized),
+            lists_failed: read(&self.lists_failed),
             shed: ["other", "shake", "open"].into_iter().zip(self.shed.iter().map(read)).collect(),
             interval_ms: read(&self.interval_ms),
             level: self.level.load(Ordering::Relaxed),

@@ -65,6 +65,8 @@ const BAD_TOKEN_EVERY: Duration = Duration::from_millis(10);
 pub(crate) const RETRY_AFTER_MS: u64 = 1_000;
 /// Lists of packets that an edge makes at once.
 pub const LISTS_MAX: usize = 128;
+/// Locks by which the lists of a user take turns, so that nobody has all places. Few users who ask at once share one.
+const LIST_TURNS: u64 = 4_096;
 
 pub(crate) const UNAUTHORIZED: Refusal = never("unauthorized", "A valid session token is needed.");
 const TOKEN_EXPIRED: Refusal = never("token_expired", "The session token has expired: log in again.");
@@ -222,6 +224,7 @@ pub struct Edge {
     opens: Semaphore,
     admission: Admission,
     lists: Semaphore,
+    list_turns: Vec<tokio::sync::Mutex<()>>,
     downloads: Mutex<resources::Places>,
     /// Uptime at which the node has sent what was taken of [`resources`] so far.
     sent_at: Mutex<Duration>,
@@ -239,8 +242,20 @@ impl Edge {
         let sessions = Sessions::new(&config, SESSIONS_KEPT_MAX);
         let (admission, lists) = (Admission::default(), Semaphore::new(LISTS_MAX));
         let (downloads, sent_at) = (Mutex::default(), Mutex::default());
-        let edge =
-            Edge { config, sessions, node, opener, clock, opens, admission, lists, downloads, sent_at };
+        let list_turns = (0..LIST_TURNS).map(|_| Default::default()).collect();
+        let edge = Edge {
+            config,
+            sessions,
+            node,
+            opener,
+            clock,
+            opens,
+            admission,
+            lists,
+            list_turns,
+            downloads,
+            sent_at,
+        };
         let edge = Arc::new(edge);
         world::background::spawn(Box::pin(keep_level(Arc::downgrade(&edge), Arc::clone(&edge.clock))));
         edge
@@ -352,11 +367,15 @@ impl Edge {
     pub(crate) async fn packets(&self, user: UserId, after: &str) -> Result<PacketList, Refusal> {
         let after = (!after.is_empty()).then(|| after.parse::<PacketId>()).transpose();
         let after = after.map_err(|_| bad_request("`after` names no packet.".to_owned()))?;
-        let _permit = self.lists.try_acquire().map_err(|_| OVERLOADED)?;
-        let opener = Arc::clone(&self.opener);
-        let listing = at_home(async move { opener.packets(user, after).await });
-        let list = tokio::time::timeout(self.config.open_timeout, listing).await;
-        list.ok().flatten().ok_or(NO_LIST)
+        let listing = async {
+            let _turn = self.list_turns[(world::rng::mix(user.0) % LIST_TURNS) as usize].lock().await;
+            let _permit = self.lists.try_acquire().map_err(|_| OVERLOADED)?;
+            let opener = Arc::clone(&self.opener);
+            at_home(async move { opener.packets(user, after).await }).await.ok_or(NO_LIST)
+        };
+        let list = tokio::time::timeout(self.config.open_timeout, listing).await.unwrap_or(Err(NO_LIST));
+        self.node.issuer.counters.lists_failed.fetch_add(list.is_err().into(), Ordering::Relaxed);
+        list
     }
 }
 

@@ -112,7 +112,7 @@ fn text(asked: &HeaderMap, name: HeaderName) -> Option<&str> {
 
 /// Returns true if the client says that it has the content with this tag.
 fn has(asked: &HeaderMap, tag: &str) -> bool {
-    text(asked, header::IF_NONE_MATCH).is_some_and(|known| known.contains(tag))
+    text(asked, header::IF_NONE_MATCH).is_some_and(|known| known == "*" || known.contains(tag))
 }
 
 /// Returns the part that is asked for, or everything; `None` if the content has no such part.

@@ -69,6 +69,7 @@ impl Opener for TestOpener {
 
     async fn packets(&self, user: UserId, after: Option<PacketId>) -> Option<PacketList> {
         assert_eq!(user.0, USER);
+        tokio::task::yield_now().await;
         let OpenedPacket { packet, amount } = (*self.opened.lock())?;
         let (sponsor, state, opened_ms) = ("Aurora Soda".to_owned(), "credited".to_owned(), START);
         let packets = vec![ListedPacket { packet, amount, sponsor, state, opened_ms }];

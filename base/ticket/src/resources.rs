@@ -169,6 +169,21 @@ impl ResourceRecord {
         Ok(())
     }
 
+    /// Returns true if `page` needs no files, or `version` lies from the first to the last one that has some.
+    pub fn can_show(&self, page: &str, version: u32) -> bool {
+        self.pages.get(page).is_none_or(|first| *first <= version)
+            && self.dropped.get(page).is_none_or(|since| version < *since)
+    }
+
+    /// Returns the share of the users who get `version`, rounded up: its own, less those who get a later one.
+    pub fn percent_of(&self, version: u32) -> u64 {
+        let own = self.versions.get(&version).map_or(0, |rollout| rollout.percent.into());
+        let later = self.versions.iter().filter(|(later, _)| version < **later);
+        later.fold(own, |left: u64, (_, rollout)| {
+            (left * 100_u64.saturating_sub(rollout.percent.into())).div_ceil(100)
+        })
+    }
+
     /// Returns the newest version that `user` gets, and when to begin with its download.
     pub fn version_of(&self, user: UserId) -> Option<(u32, &Rollout, UnixMs)> {
         self.versions.iter().rev().find_map(|(version, rollout)| {
@@ -273,6 +288,11 @@ mod tests {
             let name = if [1, 3].contains(&version) { "card.png" } else { "other.png" };
             publish(&mut record, &manifest(version, &[name])).expect("added");
             assert_eq!(record.pages.get("card"), (version < 7).then_some(&1), "at version {version}");
+            assert_eq!(
+                record.can_show("card", version),
+                [1, 3, 7].contains(&version),
+                "with version {version}"
+            );
         }
         assert_eq!(record.dropped, BTreeMap::new());
     }
@@ -292,6 +312,10 @@ mod tests {
             let has = |user: &u64| record.version_of(UserId(*user)).is_some_and(|found| found.0 == 2);
             assert!(chosen.iter().all(has), "nobody loses a version when more get it");
             chosen = (0..10_000).filter(has).collect();
+            assert_eq!(
+                [1, 2].map(|version| record.percent_of(version)),
+                [100 - percent, percent].map(u64::from)
+            );
             let expected = usize::from(percent) * 100;
             assert!(chosen.len().abs_diff(expected) <= 200, "{} at {percent} %", chosen.len());
         }

@@ -123,6 +123,8 @@ fn write_packets(page: &mut Page, access: &NodeStatus) {
     page.figure("hongbao_admission_level", help, access.counters.level);
     let help = "Time that users are asked to leave between two shakes now.";
     page.figure("hongbao_shake_interval_seconds", help, access.counters.interval_ms as f64 / 1e3);
+    let help = "Lists of a user's packets that were admitted and not made.";
+    page.figure("hongbao_lists_failed_total", help, access.counters.lists_failed);
     let help = "Calls without a valid session token.";
     page.figure("hongbao_unauthorized_total", help, access.counters.unauthorized);
 }

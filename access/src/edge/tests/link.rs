@@ -343,3 +343,16 @@ async fn a_link_tells_when_a_slot_opens_the_rules_change_and_money_arrives() {
     let degraded = State { slot_runs: true, degrade: 2, user_interval_ms: 2_000, ..State::default() };
     while next(&mut link).await != (0, Said::State(degraded)) {}
 }
+
+#[tokio::test]
+async fn a_node_without_the_build_tells_slot_and_rules_too() {
+    let scene = Scene::new(|_| {}).await.in_slot();
+    scene.rules(&[("degrade", "L2")]).await;
+    let node = scene.deployment.start_as("a1", scene.deployment.kv.faults.clone(), false);
+    let (opener, clock) = (Arc::clone(&scene.edge.opener), Arc::clone(&scene.edge.clock));
+    let edge = Edge::new(scene.edge.config.clone(), node, opener, clock);
+    eventually("it has read the store", || edge.node.status().knows_sessions).await;
+    let (mut link, welcome) = open(&edge, &scene.token(USER)).await.expect("welcome");
+    let expected = pb::State { slot_runs: true, next_slot_ms: 0, degrade: 2, user_interval_ms: 2_000 };
+    assert!(welcome.state == Some(expected) || next(&mut link).await == (0, Said::State(expected)));
+}

@@ -27,6 +27,16 @@ async fn lists_that_take_long_hold_up_no_open() {
     assert_eq!(scene.edge.lists.forget_permits(usize::MAX), LISTS_MAX);
     check_refused(scene.send("GET", "/v1/packets", Some(&scene.token(USER)), b"").await, 503, "overloaded");
     assert_eq!(scene.open(USER, &ticket).await.0, StatusCode::OK);
+    assert_eq!(scene.edge.node.status().counters.lists_failed, 1);
+}
+
+#[tokio::test]
+async fn the_lists_of_one_user_take_turns_and_leave_the_places_to_others() {
+    let scene = Scene::new(|_| {}).await.in_slot();
+    scene.open(USER, &scene.ticket().await).await;
+    scene.edge.lists.forget_permits(LISTS_MAX - 2);
+    let lists = [USER, USER, USER, USER + 1].map(|user| scene.edge.packets(UserId(user), ""));
+    assert!(futures_util::future::join_all(lists).await.iter().all(Result::is_ok));
 }
 
 #[tokio::test]
