@@ -38,6 +38,9 @@ fn the_doctor_finds_what_was_forgotten_before_an_event() {
     for line in ["tls issue --days 10", "zone drain b", "key revoke 2 --yes", "pause --yes --event gala"] {
         cluster.run(line).expect(0);
     }
+    cluster.run("rules set degrade=L4 switch.opens=off --yes").expect(0);
+    assert!(cluster.run("degrade set L4 --ttl 2s --yes").expect(0).err.contains("it stays after the --ttl"));
+    assert!(cluster.run("status").out.contains("warning: degrade is L4 until `hongbao degrade set L0`"));
     eventually("a1 shows its new certificate", || {
         cluster.run("status").out.contains("a1: its first certificate ends in 9 days").then_some(())
     });
@@ -57,6 +60,7 @@ fn the_doctor_finds_what_was_forgotten_before_an_event() {
         "warn certificates: yours ends in 9 days",
         "warn cluster.toml: a1",
         "warn event: gala is paused",
+        "warn rules: switch.opens is off until `hongbao switch set opens on`",
         "warn keys: revoked: 2",
         "fail treasurers",
     ];

@@ -1,12 +1,15 @@
 //! What apps download before an event: published with a zone dead, rolled out, downloaded in parts, and
 //! repaired. Real processes.
 
+use std::sync::Arc;
 use std::time::Duration;
 
+use access_client::{CallError, Client, Session};
 use serde_json::Value;
 use tests::{DevCluster, bearer, eventually, path, within};
 use world::Clock;
 use world::clock::SystemClock;
+use world::net::{AppNet, TcpNet};
 
 /// Asks a node's edge as user 7; returns status and body.
 fn ask(cluster: &DevCluster, node: &str, token: &str, path: &str, more: &[&str]) -> (u16, String) {
@@ -53,6 +56,11 @@ fn resources_reach_users_although_a_zone_is_dead_and_it_catches_up_later() {
     cluster.run("resource verify").says(8, &["b1", "repeat this command"]);
     cluster.up_again();
     cluster.run("resource verify").says(8, &["b1 lacks files of version 7"]);
+    assert!(cluster.run("doctor -o json").out.contains("b1 lacks files of version 7"));
+    assert!(cluster.run("resource rollout 7 --percent 100").err.contains("b1 lacks files of version 7"));
+    let cut_short =
+        format!("{}/a1/resources/objects/{}", cluster.dir(), file.rsplit('/').next().expect("a digest"));
+    std::fs::write(cut_short, "a red").expect("written");
     assert_eq!(cluster.run(&publish).expect(0).err, "");
     cluster.run("resource verify").says(0, &["a1 b1 c1"]);
     assert_eq!(ask(&cluster, "b1", &token, &file, &[]), (200, "a red envelope".to_owned()));
@@ -60,4 +68,31 @@ fn resources_reach_users_although_a_zone_is_dead_and_it_catches_up_later() {
     std::fs::write(&card, "another picture").expect("written");
     cluster.run(&publish).says(4, &["version 7 has other content"]);
     cluster.run("resource rollout 8 --percent 5").says(3, &["version 8 is not published"]);
+
+    std::fs::rename(&card, dir.path().join("cart.txt")).expect("renamed");
+    assert!(
+        cluster
+            .run(&publish.replace("--version 7", "--version 8"))
+            .expect(0)
+            .err
+            .contains("no files of card")
+    );
+    cluster.run("resource rollout 8 --percent 70").expect(0);
+    cluster
+        .run("resource rollout 7 --percent 100")
+        .says(0, &["30 % of the users get version 7; later versions"]);
+}
+
+#[test]
+fn an_app_needs_no_certificate_and_believes_only_its_authority() {
+    let [cluster, other] = [DevCluster::up(), DevCluster::up()];
+    let shake = |believed: &DevCluster| {
+        let authority = std::fs::read(format!("{}/tls/ca.crt", believed.dir())).expect("readable");
+        let net = AppNet::over(Arc::new(TcpNet), &authority).expect("an authority");
+        let mut client = Client::new(net, Arc::new(SystemClock::new()), &[cluster.field("a1", "edge")]);
+        let runtime = world::blocking::runtime().expect("a runtime");
+        runtime.block_on(client.shake(&mut Session::new(cluster.user(7))))
+    };
+    assert_eq!(eventually("the node answers", || shake(&cluster).ok()).outcome(), "closed");
+    assert!(matches!(shake(&other), Err(CallError::Busy { .. })));
 }

@@ -41,6 +41,8 @@ pub struct Published {
     pub nodes: Vec<NodeId>,
     /// The others, with the reason.
     pub lacking: BTreeMap<NodeId, String>,
+    /// Pages that have files in an earlier version and none in this one.
+    pub dropped: Vec<String>,
 }
 
 impl ResourceDir {
@@ -90,6 +92,11 @@ impl ResourceDir {
             size_bytes: self.manifest.files.iter().map(|file| file.size_bytes).sum(),
             nodes: Vec::new(),
             lacking: BTreeMap::new(),
+            dropped: record
+                .dropped
+                .extract_if(.., |_, since| *since <= self.manifest.version)
+                .map(|(page, _)| page)
+                .collect(),
         };
         for (node, answer) in nodes.iter().zip(answers) {
             match answer {

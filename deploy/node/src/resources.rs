@@ -122,11 +122,12 @@ impl ResourceStore {
     }
 
     fn missing(&self, manifest: &ResourceManifest, reads: bool) -> BTreeSet<Digest> {
-        let mut missing: BTreeSet<Digest> = manifest.files.iter().map(|file| file.digest).collect();
-        missing.retain(|digest| {
+        let mut missing: BTreeSet<_> =
+            manifest.files.iter().map(|file| (file.digest, file.size_bytes)).collect();
+        missing.retain(|(digest, size_bytes)| {
             let path = object_path(&self.data_dir, digest);
             if !reads || !self.disk.exists(&path) {
-                return !self.disk.exists(&path);
+                return self.disk.load(&path).and_then(|file| file.len()).ok() != Some(*size_bytes);
             }
             let is_sound = self.disk.read(&path).is_ok_and(|bytes| Digest::of(&bytes) == *digest);
             if !is_sound {
@@ -136,7 +137,7 @@ impl ResourceStore {
             }
             !is_sound
         });
-        missing
+        missing.into_iter().map(|(digest, _)| digest).collect()
     }
 
     /// Takes the cluster's record a step further. `Conflict` when it was changed meanwhile or has the version with

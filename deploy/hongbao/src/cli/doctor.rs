@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use admin::api::{KeysReport, MachineReport, NodeReport};
+use admin::api::{KeysReport, MachineReport, NodeReport, ResourcesReport};
 use admin::config::PERSON;
 use admin::connection::Connected;
 use admin::distribute::BuildDir;
@@ -30,7 +30,7 @@ use world::disk::RealDisk;
 use world::{Clock, NodeId, UnixMs};
 
 use super::connection::Target;
-use super::status::{WARN_DAYS, certificate_warning, problem, zone_warning};
+use super::status::{WARN_DAYS, certificate_warning, problem, rule_warnings, zone_warning};
 use crate::output::{Format, columns, grouped, print};
 
 /// Time in which a node has timed its disk.
@@ -232,6 +232,11 @@ async fn check_event(checks: &mut Checks, connected: &Connected, named: Option<R
                     &format!("{} is open", event.event),
                     (state != EventState::Open).then(what),
                 );
+                checks.add(
+                    "rules",
+                    "nothing is degraded or switched off",
+                    rule_warnings(event, report.now_ms).map(warning),
+                );
             }
             event.map(|event| event.build)
         }
@@ -265,6 +270,11 @@ async fn check_records(checks: &mut Checks, connected: &Connected, now: UnixMs) 
         Ok(Vec::from_iter((0 < dead).then(what)))
     };
     checks.add_asked("queue", "it has no dead letters", dead.await);
+    let lacks = async {
+        let ResourcesReport { record, .. } = connected.get("/v1/resources").await?;
+        Ok(super::resource::held(connected, &record, false).await.1.into_iter().map(warning).collect())
+    };
+    checks.add_asked("resources", "no node that answers lacks any", lacks.await);
     let chain = journal::read(connected).await.and_then(|held| journal::join(Vec::new(), held));
     checks.add_asked("journal", "no command was altered or removed", chain.map(|_| Vec::new()));
     if connected.cluster.treasurers > 1 {

@@ -8,13 +8,14 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use admin::api::{ResourceStep, ResourcesReport, ResourcesRequest, RolloutStep};
-use admin::connection::REPORT_WITHIN;
+use admin::connection::{Connected, REPORT_WITHIN};
 use admin::error::{ErrorKind, Result};
 use admin::resources::{ResourceDir, change};
 use clap::{Subcommand, value_parser};
 use serde_json::json;
 use ticket::control::FORMAT;
-use ticket::resources::ResourceManifest;
+use ticket::resources::{ResourceManifest, ResourceRecord};
+use world::NodeId;
 
 use super::connection::{Target, Why};
 use super::event::{duration, in_ms};
@@ -86,11 +87,18 @@ pub(super) async fn run(command: ResourceCommand, format: Format) -> Result<()> 
             for (node, reason) in &published.lacking {
                 eprintln!("hongbao: {node} may lack files: {reason}; repeat the command when it is back");
             }
+            if !published.dropped.is_empty() {
+                let (pages, cure) =
+                    (published.dropped.join(", "), "a version has all files, not only those that changed");
+                eprintln!(
+                    "hongbao: warning: no files of {pages}, so its users are not shown these pages; {cure}"
+                );
+            }
             print(format, &published, |published| {
                 let (files, bytes) = (grouped(published.files as u64), grouped(published.size_bytes));
                 let nodes = published.nodes.len();
                 let next = format!("`hongbao resource rollout {version} --percent P` gives it to users");
-                format!("version {version}: {files} files with {bytes} bytes on {nodes} nodes; {next}")
+                format!("version {version}: {files} file(s) with {bytes} bytes on {nodes} nodes; {next}")
             })
         }
         ResourceCommand::Rollout { version, percent, spread, node_mbit, target, why } => {
@@ -100,16 +108,28 @@ pub(super) async fn run(command: ResourceCommand, format: Format) -> Result<()> 
             let step = RolloutStep { version, percent, spread_ms, node_bytes_per_s };
             let request = ResourcesRequest { revision: seen.revision, step: ResourceStep::Rollout(step) };
             let changed = change(&connected, &request).await?;
-            print(format, &changed.record, |_| format!("{percent} % of the users get version {version}"))
+            let (_, lacks) = held(&connected, &changed.record, false).await;
+            lacks.iter().for_each(|line| eprintln!("hongbao: {line}"));
+            print(format, &changed.record, |record| {
+                let reached = record.percent_of(version);
+                let why = "; later versions go first, until `hongbao resource rollout V --percent 0`";
+                format!(
+                    "{reached} % of the users get version {version}{}",
+                    if reached < percent.into() { why } else { "" }
+                )
+            })
         }
         ResourceCommand::Status(target) => show(&target, false, format).await,
         ResourceCommand::Verify(target) => show(&target, true, format).await,
     }
 }
 
-async fn show(target: &Target, reads: bool, format: Format) -> Result<()> {
-    let connected = target.connect()?;
-    let ResourcesReport { record, .. } = connected.get("/v1/resources").await?;
+/// Returns the versions that each node has whole, and a line for each that one lacks. If `reads`, nodes read all files.
+pub(super) async fn held(
+    connected: &Connected,
+    record: &ResourceRecord,
+    reads: bool,
+) -> (BTreeMap<NodeId, BTreeSet<u32>>, Vec<String>) {
     let (path, within) =
         if reads { ("/v1/resources/verified", VERIFY_WITHIN) } else { ("/v1/resources/held", REPORT_WITHIN) };
     let (mut nodes, mut lacks) = (BTreeMap::new(), Vec::new());
@@ -127,6 +147,13 @@ async fn show(target: &Target, reads: bool, format: Format) -> Result<()> {
             Err(error) => eprintln!("hongbao: {}", error.of(node)),
         }
     }
+    (nodes, lacks)
+}
+
+async fn show(target: &Target, reads: bool, format: Format) -> Result<()> {
+    let connected = target.connect()?;
+    let ResourcesReport { record, .. } = connected.get("/v1/resources").await?;
+    let (nodes, lacks) = held(&connected, &record, reads).await;
     let timezone = format.timezone(&connected).await;
     print(format, &json!({ "record": record, "nodes": nodes }), |_| {
         let rows = record.versions.iter().map(|(version, rollout)| {
@@ -136,7 +163,7 @@ async fn show(target: &Target, reads: bool, format: Format) -> Result<()> {
                 0 => String::new(),
                 _ => format.time(rollout.since_ms, &timezone),
             };
-            let (users, spread) = (rollout.percent, grouped(rollout.spread_ms / 1_000));
+            let (users, spread) = (record.percent_of(*version), grouped(rollout.spread_ms / 1_000));
             [version.to_string(), format!("{users} %"), since, format!("{spread} s"), holders.join(" ")]
         });
         table(&["version", "users", "since", "spread", "nodes"], rows)

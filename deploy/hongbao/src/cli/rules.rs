@@ -222,6 +222,15 @@ pub async fn steer(
         }
         let caveat = caveat(&step, &outcome.report);
         let after = outcome.report.event.unwrap_or_else(|| before.clone());
+        if let Step::SetRules { rules, ttl_ms: Some(_) } = &step {
+            let courses = after.steering.rules.courses(outcome.report.now_ms);
+            for key in rules.keys().filter(|key| courses.get(*key).is_some_and(|course| course.len() == 1)) {
+                let cure = "set the value that shall follow, then this one with --ttl";
+                eprintln!(
+                    "hongbao: warning: {key} has this value for good, so it stays after the --ttl: {cure}"
+                );
+            }
+        }
         let mut what = differences(&before, &after, outcome.report.now_ms);
         what.extend(caveat.filter(|_| !what.is_empty()));
         let (event, version) = (after.event, after.steering.version);

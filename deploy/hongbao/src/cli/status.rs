@@ -8,6 +8,7 @@ use admin::text::local_time;
 use node::timekeeper;
 use serde_json::json;
 use ticket::control::{EventRecord, EventState};
+use ticket::rules::value_text;
 use world::clock::SystemClock;
 use world::{Clock, NodeId, UnixMs};
 
@@ -36,7 +37,10 @@ pub async fn run(target: &Target, format: Format) -> Result<()> {
     if format == Format::Table && idle.len() < answers.len() {
         // Nodes serve during a pause, and nobody wins.
         let active = tokio::time::timeout(EVENT_WITHIN, admin::event::active(&connected)).await;
-        pause.extend(active.into_iter().flatten().map(|(event, now)| pause_warning(&event, now)));
+        if let Some((event, now)) = active.into_iter().flatten().next() {
+            pause += &pause_warning(&event, now);
+            pause.extend(rule_warnings(&event, now).map(|what| format!("\nwarning: {what}")));
+        }
     }
     print(format, &status, |_| show(&answers, SystemClock::new().now()) + &pause)?;
     ErrorKind::Unhealthy.unless(idle.is_empty(), || {
@@ -86,6 +90,21 @@ pub(super) fn pause_warning(event: &EventRecord, now: UnixMs) -> String {
     }
     let until = event.steering.resumes_ms.map(|at| format!("{} or ", local_time(at, &event.timezone)));
     format!("\nwarning: event {} is paused until {}`hongbao resume`", event.event, until.unwrap_or_default())
+}
+
+/// Says what operators have degraded or switched off in an event that has not ended, and until when.
+pub(super) fn rule_warnings(event: &EventRecord, now: UnixMs) -> impl Iterator<Item = String> {
+    let courses = event.steering.rules.courses(now).into_iter().filter(|_| event.state != EventState::Ended);
+    courses.filter_map(|(rule, course)| {
+        let value = value_text(&course.first()?.1);
+        let cure = match rule.strip_prefix("switch.") {
+            Some(name) if value == "off" => format!("`hongbao switch set {name} on`"),
+            None if rule == "degrade" && value != "L0" => "`hongbao degrade set L0`".to_owned(),
+            _ => return None,
+        };
+        let until = course.get(1).map(|(at, _)| format!("{} or ", local_time(*at, &event.timezone)));
+        Some(format!("{rule} is {value} until {}{cure}", until.unwrap_or_default()))
+    })
 }
 
 /// Says what operators have done to a node's zone and not ended.
