@@ -31,11 +31,11 @@ async fn lists_that_take_long_hold_up_no_open() {
 }
 
 #[tokio::test]
-async fn the_lists_of_one_user_take_turns_and_leave_the_places_to_others() {
+async fn the_lists_of_one_user_take_turns_in_one_place() {
     let scene = Scene::new(|_| {}).await.in_slot();
     scene.open(USER, &scene.ticket().await).await;
-    scene.edge.lists.forget_permits(LISTS_MAX - 2);
-    let lists = [USER, USER, USER, USER + 1].map(|user| scene.edge.packets(UserId(user), ""));
+    scene.edge.lists.forget_permits(LISTS_MAX - 1);
+    let lists = [USER; 3].map(|user| scene.edge.packets(UserId(user), ""));
     assert!(futures_util::future::join_all(lists).await.iter().all(Result::is_ok));
 }
 
