@@ -212,3 +212,56 @@ async fn our_client_reads_what_a_server_of_rustls_sends_after_asking_for_another
     };
     assert_eq!(tokio::join!(theirs, ours).1, b"hello");
 }
+
+/// Returns the records of an end that sends data, updates its key and now and then anything else; the data; and how much of
+/// that came before anything else.
+fn random_records(
+    client: &mut Records<ClientConnectionData>,
+    mut below: impl FnMut(usize) -> usize,
+) -> (Vec<u8>, Vec<u8>, Option<usize>) {
+    let (mut wire, mut data, mut sound) = (Vec::new(), Vec::new(), None);
+    for _ in 0..below(12) {
+        let kind = below(12);
+        if kind < 2 {
+            sound.get_or_insert(data.len());
+            let odd: Vec<u8> =
+                (0..below(9)).map(|_| [0, 0, 1, 3, 4, 23, KEY_UPDATE, USER_CANCELED][below(8)]).collect();
+            let typ = [HANDSHAKE, ALERT, ContentType::ChangeCipherSpec][below(3)];
+            wire.extend(if kind == 0 { sealed(client, typ, &odd) } else { odd });
+            continue;
+        }
+        if kind == 2 {
+            client.update_at = client.sent;
+        }
+        let longest = 1 << below(16);
+        let part: Vec<u8> = (0..=below(longest)).map(|_| below(256) as u8).collect();
+        client.send((&part[..]).into(), &mut wire).expect("sealed");
+        data.extend(part);
+    }
+    client.close(AlertDescription::CloseNotify, &mut wire).expect("sealed");
+    (wire, data, sound)
+}
+
+#[tokio::test]
+async fn random_records_in_random_pieces_bring_their_data_in_order_and_nothing_else() {
+    for seed in 0..1_000_u64 {
+        let mut draws = (seed << 32..).map(crate::rng::mix);
+        let mut below = |count: usize| draws.next().expect("they never end") as usize % count;
+        let ((mut client, _), (server, _)) = pair().await;
+        let (wire, data, sound) = random_records(&mut client, &mut below);
+        let (mut here, there) = duplex((1 << below(17)) + below(7));
+        let read = async {
+            let (mut stream, mut read) = (TlsStream::new(server, Connection::new(there, None)), Vec::new());
+            loop {
+                let mut space = vec![0; 1 << below(16)];
+                match stream.read(&mut space).await {
+                    Ok(count @ 1..) => read.extend_from_slice(&space[..count]),
+                    end => return (read, end),
+                }
+            }
+        };
+        let (_, (read, end)) = tokio::join!(async move { here.write_all(&wire).await }, read);
+        assert!(data.starts_with(&read) && sound.unwrap_or(data.len()) <= read.len(), "seed {seed}");
+        assert!(end.is_ok() || sound.is_some(), "seed {seed}: {end:?}");
+    }
+}
