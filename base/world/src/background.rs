@@ -34,6 +34,14 @@ pub async fn stop_of(mut stopped: watch::Receiver<bool>) {
 /// Polls a future only when it has asked for that, and not whenever its task runs: a connection's task runs for each call,
 /// and waits for rare things beside them, whose polls take locks.
 pub fn when_woken<F: Future>(future: F) -> impl Future<Output = F::Output> {
+    when_woken_or(|| false, future)
+}
+
+/// Does the same, but polls the future with its task for as long as it `is_concerned`.
+pub(crate) fn when_woken_or<F: Future>(
+    is_concerned: impl Fn() -> bool,
+    future: F,
+) -> impl Future<Output = F::Output> {
     struct Bell(AtomicBool, Waker);
     impl Wake for Bell {
         fn wake(self: Arc<Self>) {
@@ -45,7 +53,8 @@ pub fn when_woken<F: Future>(future: F) -> impl Future<Output = F::Output> {
     poll_fn(move |context| {
         bell.take_if(|bell| !bell.1.will_wake(context.waker()));
         let bell = bell.get_or_insert_with(|| Arc::new(Bell(true.into(), context.waker().clone())));
-        if !(bell.0.load(Ordering::Acquire) && bell.0.swap(false, Ordering::AcqRel)) {
+        let has_rung = bell.0.load(Ordering::Acquire) && bell.0.swap(false, Ordering::AcqRel);
+        if !has_rung && !is_concerned() {
             return Poll::Pending;
         }
         future.as_mut().poll(&mut Context::from_waker(&Arc::clone(bell).into()))

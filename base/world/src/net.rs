@@ -5,6 +5,7 @@
 
 mod auth_throttle;
 mod body;
+pub mod buffers;
 mod connections;
 mod fair_share;
 mod fast_path;

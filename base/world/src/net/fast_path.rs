@@ -20,7 +20,7 @@ use tokio::io::{AsyncRead, AsyncWriteExt, ReadBuf};
 use tokio::time::{Instant, sleep_until};
 
 use super::listener::{Call, ConnectionPermit};
-use super::{Caller, Connection, Source, UNCOUNTED_BYTES};
+use super::{Caller, Connection, Source, UNCOUNTED_BYTES, buffers};
 
 /// Bytes read at once; a request that is longer is not plain.
 const READ_BYTES: usize = 8 << 10;
@@ -113,6 +113,7 @@ pub(super) async fn serve(
             }
             permit.answered();
         }
+        buffers::release(output);
         match next {
             Next::Read | Next::ReadExpedited => {}
             Next::Answer(answer) => {

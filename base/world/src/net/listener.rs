@@ -25,7 +25,7 @@ use super::memory_budget::{Caller, Common};
 use super::serve::Port;
 use super::tls::{PeerIdentity, Security};
 use super::{Connection, UserThreads};
-use crate::background::when_woken;
+use crate::background::when_woken_or;
 
 /// Time between two lines about a listener without room, or with callers that it refuses.
 const WARN_EVERY_MS: u64 = 10_000;
@@ -230,12 +230,16 @@ impl ConnectionPermit {
     }
 
     /// Returns when the connection has to end: true if it may finish its calls, false if it is of no use.
-    pub async fn dismissed(&self) -> bool {
-        tokio::select! {
-            biased;
-            () = when_woken(self.watch.dismissal.notified()) => self.watch.listener.stopping.load(Ordering::Acquire),
-            idle = self.exhausted() => idle,
-        }
+    pub fn dismissed(&self) -> impl Future<Output = bool> {
+        let Watch { listener, activity, dismissal, .. } = &*self.watch;
+        let limits = &listener.limits;
+        when_woken_or(|| activity.head_due_ms(limits).is_some(), async {
+            tokio::select! {
+                biased;
+                () = dismissal.notified() => listener.stopping.load(Ordering::Acquire),
+                idle = self.exhausted() => idle,
+            }
+        })
     }
 
     /// Returns when the connection has waited too long: true if it was idle, false if a head is late.

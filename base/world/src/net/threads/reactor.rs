@@ -30,6 +30,7 @@ use tokio::io::{Interest, ReadBuf};
 use tokio::time::Instant;
 
 use super::batch::{BATCH_LEN_MAX, Batcher, Transfer};
+use crate::net::buffers;
 
 /// Bytes of one read. No power of two: the beginnings of all reads would compete for one set of the cache.
 const READ_BYTES: usize = 4_160;
@@ -130,8 +131,8 @@ impl State {
             Ok([]) => self.has_ended = true,
             // A short read has emptied the socket.
             Ok(bytes) => {
-                (self.input, self.is_readable) =
-                    (bytes.to_vec(), bytes.len() == READ_BYTES || self.has_hung_up)
+                buffers::reserve(&mut self.input).extend_from_slice(bytes);
+                self.is_readable = bytes.len() == READ_BYTES || self.has_hung_up;
             }
             Err(Errno::AGAIN) => return,
             Err(error) => self.fail(error),
@@ -142,7 +143,7 @@ impl State {
     fn sent(&mut self, result: Result<usize, Errno>) {
         match result {
             Ok(all) if all == self.output.len() => {
-                self.output = Vec::new();
+                buffers::release(take(&mut self.output));
                 wake(&mut self.writer);
                 if self.has_ended {
                     wake(&mut self.reader);
@@ -338,7 +339,8 @@ impl Reactor {
                 return Poll::Pending;
             }
         } else if state.input.len() <= into.remaining() {
-            into.put_slice(&take(&mut state.input));
+            into.put_slice(&state.input);
+            buffers::release(take(&mut state.input));
         } else {
             into.put_slice(state.input.drain(..into.remaining()).as_slice());
         }
@@ -359,7 +361,9 @@ impl Reactor {
         let fits = state.output.len() + length <= BEHIND_BYTES_MAX;
         ready!(state.poll_writer(state.is_blocked || !(fits || state.output.is_empty()), context))?;
         if fits {
-            slices.iter().for_each(|slice| state.output.extend_from_slice(slice));
+            for slice in slices.iter().filter(|slice| !slice.is_empty()) {
+                buffers::reserve(&mut state.output).extend_from_slice(slice);
+            }
             work.list(entry, Instant::now);
             return Poll::Ready(Ok(length));
         }
