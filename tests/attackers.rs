@@ -23,7 +23,7 @@ use admin::clients;
 use admin::config::Cluster;
 use admin::distribute::BuildDir;
 use admin::pki::{Authority, NodeRole, Subject};
-use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
+use base64_simd::URL_SAFE_NO_PAD;
 use bytes::Bytes;
 use futures_util::stream;
 use kvsvr::api::{ControlOp, DataKey, DataOp, Kv, Unit};
@@ -247,7 +247,7 @@ async fn junk_is_enqueued_under_the_ids_of_packets() {
     let scene = Scene::begin();
     let (opener, winners) = (scene.intruder(NodeRole::Opener), &scene.winners);
     let guessed = |Winner { user, ticket, .. }: &Winner| {
-        let (user, sealed) = (UserId(*user), BASE64_URL_SAFE_NO_PAD.decode(ticket).expect("base64url"));
+        let (user, sealed) = (UserId(*user), URL_SAFE_NO_PAD.decode_to_vec(ticket).expect("base64url"));
         let (issue, ..) = scene.plan.seals.open(user, &sealed).expect("the user's ticket");
         scene.plan.opening(user, &issue)
     };
@@ -266,7 +266,7 @@ async fn junk_is_enqueued_under_the_ids_of_packets() {
 async fn an_opening_is_enqueued_again_under_other_names() {
     let scene = Scene::begin();
     let (opener, Winner { user, ticket, .. }) = (scene.intruder(NodeRole::Opener), &scene.winners[0]);
-    let (user, sealed) = (UserId(*user), BASE64_URL_SAFE_NO_PAD.decode(ticket).expect("base64url"));
+    let (user, sealed) = (UserId(*user), URL_SAFE_NO_PAD.decode_to_vec(ticket).expect("base64url"));
     let (issue, node, proof) = scene.plan.seals.open(user, &sealed).expect("the user's ticket");
     let own = message(&Opening { node, proof, ..scene.plan.opening(user, &issue) }, &Limits::default());
     let other = || Bytes::from_static(b"other");

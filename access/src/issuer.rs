@@ -11,10 +11,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use access_client::wire::{ClosedReason, Shaken, date};
+use access_client::wire::{ClosedReason, ListedPacket, Shaken, WonPacket, date};
 use arc_swap::ArcSwapOption;
 use ticket::control::{EventRecord, SlotWindow};
-use ticket::id::UserId;
+use ticket::id::{PacketId, UserId};
 use ticket::journal::JournalEntry;
 use ticket::seal::{Issue, NodeSealer, SealNumber, Sealed};
 use world::UnixMs;
@@ -24,7 +24,7 @@ use world::rng::mix;
 use crate::exposures::Exposures;
 use crate::journal::Journal;
 use crate::pacing::{self, LastShare};
-use crate::shake::{CLAIMING_RETRY_MS, Facts, Terms, ineligible, phase, without_record};
+use crate::shake::{CLAIMING_RETRY_MS, Facts, Terms, consolation, is_eligible, phase, too_soon_ms};
 use crate::shelf::{Demand, ShelfRange};
 use crate::status::Counters;
 use crate::ticket_history::{HistorySealer, TicketHistory};
@@ -46,6 +46,21 @@ pub struct IssuerSnapshot {
     pub sealer: Arc<NodeSealer>,
     pub journal: Arc<Journal>,
     pub histories: Arc<HistorySealer>,
+}
+
+impl IssuerSnapshot {
+    fn can_open(&self, ticket: &PendingTicket, now: UnixMs) -> bool {
+        let window = self.event.slots.iter().find(|window| window.slot == ticket.slot);
+        self.event.accepts_opens(now) && window.is_some_and(|window| now < self.event.tickets_end(window))
+    }
+
+    #[inline]
+    fn show(&self, user: UserId, claims: u32, ticket: &PendingTicket) -> WonPacket {
+        let history = TicketHistory { claims, last_ticket: SealNumber::of(&ticket.sealed) };
+        let look = self.terms.looks.get(&ticket.batch);
+        let (kind, page) = (look.map(|look| look.kind), look.and_then(|look| look.page.clone()));
+        WonPacket { ticket: ticket.sealed, kind, page, history: self.histories.seal(user, &history) }
+    }
 }
 
 #[derive(Clone, Copy)]
@@ -108,9 +123,14 @@ impl Issuer {
         shaken
     }
 
-    /// Returns how many shakes won, or would have won with a record.
-    pub fn eligible(&self) -> u64 {
-        self.counters.issued() + self.demand.misses()
+    /// Returns the ticket that this node would issue to `user` again, unless it is among those `opened` at any node.
+    pub(crate) fn won(&self, user: UserId, opened: &[ListedPacket], now: UnixMs) -> Option<WonPacket> {
+        let snapshot = self.snapshot()?;
+        let UserState { claims, pending, .. } = snapshot.users.get(user)?;
+        let pending = pending.filter(|pending| snapshot.can_open(pending, now))?;
+        let record = snapshot.sealer.record_in(&pending.sealed);
+        let is_it = |id: PacketId| (id.batch, id.serial) == (record.batch(), record.serial());
+        (!opened.iter().any(|listed| is_it(listed.packet))).then(|| snapshot.show(user, claims, &pending))
     }
 
     /// Notes that `user` has received this ticket, so that it is not issued again.
@@ -156,7 +176,7 @@ impl Issuer {
             Err((reason, next_slot_at)) => {
                 let again = snapshot.users.get(user).and_then(|mut state| {
                     state.learn(carried.as_ref());
-                    self.issue_again(call, &state)
+                    Some(packet(call, state.claims, self.issue_again(call, &state)?))
                 });
                 let next_slot_at = next_slot_at.and_then(date);
                 again.unwrap_or(Shaken::Closed { reason: Some(reason), next_slot_at })
@@ -184,34 +204,35 @@ impl Issuer {
                 || armed(Mutant::QuotaIgnored),
             draw: mix(self.salt ^ user.0.rotate_left(32) ^ uptime_ns),
         };
-        let refusal = match ineligible(&facts) {
-            Some(throttled @ Shaken::Throttled { .. }) => return throttled,
-            refusal => refusal,
-        };
-        if let Some(again) = self.issue_again(call, state) {
-            state.last_shake_ms = Some(uptime_ms);
-            return again;
+        if let Some(retry_after_ms) = too_soon_ms(&facts) {
+            return Shaken::Throttled { retry_after_ms };
         }
-        let shaken = refusal.unwrap_or_else(|| {
-            let Some((range, index)) = take(snapshot, window, now) else {
-                return without_record(&facts, self.demand.miss(now));
-            };
-            assert!(state.claims < snapshot.terms.claims_per_user_max, "a packet beyond the user's limit");
-            // A lost race lets one packet more than planned through: the quota protects capacity, not money. A level that
-            // is not ahead of now says nothing, so without a quota all processors only read it.
-            let next = |level_ns| quota(level_ns).filter(|next_ns| uptime_ns < *next_ns);
-            let _ = self.quota_level_ns.fetch_update(Ordering::Relaxed, Ordering::Relaxed, next);
-            state.last_shake_ms = Some(uptime_ms);
-            snapshot.journal.add(issued, JournalEntry { file: range.place.file, index, user });
-            self.seal(call, range, index, state)
-        });
-        if !matches!(shaken, Shaken::Throttled { .. }) {
-            state.last_shake_ms = Some(uptime_ms);
+        let last_shake_ms = state.last_shake_ms.replace(uptime_ms);
+        if let Some(pending) = self.issue_again(call, state) {
+            return packet(call, state.claims, pending);
         }
-        if let Shaken::Page { page, .. } = &shaken {
-            snapshot.exposures.show(page);
+        if is_eligible(&facts) {
+            if let Some((range, index)) = take(snapshot, window, now) {
+                assert!(
+                    state.claims < snapshot.terms.claims_per_user_max,
+                    "a packet beyond the user's limit"
+                );
+                // A lost race lets one packet more than planned through: the quota protects capacity, not money. A level
+                // that is not ahead of now says nothing, so without a quota all processors only read it.
+                let next = |level_ns| quota(level_ns).filter(|next_ns| uptime_ns < *next_ns);
+                let _ = self.quota_level_ns.fetch_update(Ordering::Relaxed, Ordering::Relaxed, next);
+                snapshot.journal.add(issued, JournalEntry { file: range.place.file, index, user });
+                return self.seal(call, range, index, state);
+            }
+            self.counters.missed();
+            if self.demand.miss(now) {
+                state.last_shake_ms = last_shake_ms;
+                return Shaken::Throttled { retry_after_ms: CLAIMING_RETRY_MS };
+            }
         }
-        shaken
+        let Some(page) = consolation(&facts) else { return Shaken::Nothing };
+        snapshot.exposures.show(page);
+        Shaken::Page { page: page.to_owned(), kind: snapshot.terms.rules.shows.get("page").copied() }
     }
 
     fn seal(&self, call: Call<'_>, range: &ShelfRange, index: u32, state: &mut UserState) -> Shaken {
@@ -235,23 +256,17 @@ impl Issuer {
         packet(call, state.claims, state.pending.insert(pending.into()))
     }
 
-    /// Issues the user's last ticket again, the same bytes, if it may be lost and can still be opened.
-    fn issue_again(&self, call: Call<'_>, state: &UserState) -> Option<Shaken> {
-        let (pending, event) = (state.pending.as_ref()?, &call.snapshot.event);
-        let window = event.slots.iter().find(|window| window.slot == pending.slot)?;
-        if !event.accepts_opens(call.now) || event.tickets_end(window) <= call.now {
-            return None;
-        }
+    /// Returns the user's last ticket and counts it as issued again, if it may be lost and can still be opened.
+    fn issue_again<'a>(&self, call: Call<'_>, state: &'a UserState) -> Option<&'a PendingTicket> {
+        let pending = state.pending.as_ref().filter(|pending| call.snapshot.can_open(pending, call.now))?;
         self.counters.repeated.fetch_add(1, Ordering::Relaxed);
-        Some(packet(call, state.claims, pending))
+        Some(pending)
     }
 }
 
-fn packet(Call { snapshot, user, .. }: Call<'_>, claims: u32, ticket: &PendingTicket) -> Shaken {
-    let history = TicketHistory { claims, last_ticket: SealNumber::of(&ticket.sealed) };
-    let look = snapshot.terms.looks.get(&ticket.batch);
-    let (kind, page) = (look.map(|look| look.kind), look.and_then(|look| look.page.clone()));
-    Shaken::Packet { ticket: ticket.sealed, kind, page, history: snapshot.histories.seal(user, &history) }
+fn packet(call: Call<'_>, claims: u32, ticket: &PendingTicket) -> Shaken {
+    let WonPacket { ticket, kind, page, history } = call.snapshot.show(call.user, claims, ticket);
+    Shaken::Packet { ticket, kind, page, history }
 }
 
 /// Takes the first record that is due, from the oldest range that has one.

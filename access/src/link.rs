@@ -33,7 +33,7 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use world::background::when_woken;
 use world::mutant::{Mutant, armed};
-use world::net::{Call, Connection, ConnectionPermit, Incoming, Port, serve_streams};
+use world::net::{Call, Connection, ConnectionPermit, Incoming, Port, buffers, serve_streams};
 
 use crate::edge::{Edge, OVERLOADED, RETRY_AFTER_MS, UNAUTHORIZED, bad_request};
 use crate::opener::{OpenRefusal, PacketList};
@@ -43,8 +43,6 @@ use crate::shake::phase;
 const WAITING_MAX: usize = 64;
 /// Bytes of replies after which they are written before more requests are answered.
 const OUTPUT_BYTES: usize = 8 << 10;
-/// Bytes of most replies.
-const REPLY_BYTES: usize = 256;
 const READ_BYTES: usize = 8 << 10;
 /// Time that a client has to take what is written.
 const WRITE_WITHIN: Duration = Duration::from_secs(10);
@@ -204,7 +202,7 @@ async fn read(connection: &mut Connection, input: &mut Vec<u8>) -> io::Result<us
         let mut space = [const { MaybeUninit::uninit() }; READ_BYTES];
         let mut read = ReadBuf::uninit(&mut space);
         ready!(Pin::new(&mut *connection).poll_read(context, &mut read))?;
-        input.extend_from_slice(read.filled());
+        buffers::reserve(input).extend_from_slice(read.filled());
         Poll::Ready(Ok(read.filled().len()))
     })
     .await
@@ -230,7 +228,7 @@ impl Link {
     fn reply(&mut self, id: u64, body: Body) {
         let (level, interval_ms) = (self.links.edge.level().into(), self.links.edge.interval_ms());
         self.has_won |= matches!(body, Body::Packet(_));
-        self.output.reserve(REPLY_BYTES);
+        buffers::reserve(&mut self.output);
         put_message(&Reply { id, level, interval_ms, body: Some(body) }, &mut self.output);
     }
 
@@ -242,6 +240,7 @@ impl Link {
         }
         let mut writing = pin!(async {
             connection.write_all(&output).await?;
+            buffers::release(output);
             connection.flush().await
         });
         let is_taken = match writing.as_mut().now_or_never() {
@@ -275,6 +274,7 @@ impl Link {
             }
         }
         self.input = rest.to_vec();
+        buffers::release(input);
         goes_on
     }
 
@@ -322,21 +322,21 @@ impl Link {
             Some(request::Call::Hello(hello)) if hello.format == FORMAT => {
                 // A user who has won a packet needs a link to open it.
                 let admitted = edge.admit_user(Class::Open, || claimed_user(hello.token.as_bytes()));
-                let admitted = admitted.map_err(|rest_ms| error(OVERLOADED, rest_ms));
+                let admitted = admitted.map_err(|rest_ms| (OVERLOADED, rest_ms));
                 let session = || edge.session(Some(&hello.token), permit.source(), edge.clock.read());
-                admitted.and_then(|()| session().map_err(|refusal| error(refusal, RETRY_AFTER_MS)))
+                admitted.and_then(|()| session().map_err(|refusal| (refusal, RETRY_AFTER_MS)))
             }
             Some(request::Call::Hello(hello)) => {
                 let (asked, known) = (hello.format, FORMAT);
                 let message = format!("This node does not know format {asked}, but {known}.");
-                Err(error(bad_request(message), 0))
+                Err((bad_request(message), 0))
             }
-            _ => Err(error(UNAUTHORIZED, 0)),
+            _ => Err((UNAUTHORIZED, 0)),
         };
         let (session, renewed) = match session {
             Ok(session) => session,
-            Err(refusal) => {
-                self.reply(id, refusal);
+            Err((refusal, retry_after_ms)) => {
+                self.reply(id, error(refusal, retry_after_ms));
                 return false;
             }
         };

@@ -18,7 +18,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use access_client::wire::{ClosedReason, Shaken};
+use access_client::wire::ClosedReason;
 use ticket::control::{EventRecord, EventState, SlotWindow};
 use ticket::id::{BatchId, SlotNo};
 use ticket::manifest::Roster;
@@ -88,7 +88,7 @@ impl Terms {
     /// Returns the page for a draw among those that may be shown; `None` is plain nothing.
     pub fn consolation(&self, draw: u64, may_show: impl Fn(&str) -> bool) -> Option<&str> {
         let (percent, draw) = split(draw, 100);
-        if percent < u64::from(self.rules.nothing_percent) {
+        if percent < u64::from(self.rules.nothing_percent) || self.pages.is_empty() {
             return None;
         }
         let pages = || self.pages.iter().filter(|(page, _)| may_show(page));
@@ -138,28 +138,20 @@ pub fn phase(event: &EventRecord, now: UnixMs) -> Result<&SlotWindow, (ClosedRea
     }
 }
 
-/// Decides a shake that is not eligible for a packet; `None` for one that is.
-pub fn ineligible(facts: &Facts<'_>) -> Option<Shaken> {
-    let interval_ms = facts.terms.rules.user_interval_ms;
-    if let Some(since_ms) = facts.since_last_ms
-        && since_ms < interval_ms
-    {
-        return Some(Shaken::Throttled { retry_after_ms: interval_ms - since_ms });
-    }
-    let has_enough = facts.terms.claims_per_user_max <= facts.claims;
-    (!facts.terms.rules.switches.packets || has_enough || !facts.quota_open).then(|| consolation(facts))
+/// Returns the rest of the user's interval, if the shake comes too soon.
+pub fn too_soon_ms(facts: &Facts<'_>) -> Option<u64> {
+    facts.terms.rules.user_interval_ms.checked_sub(facts.since_last_ms?).filter(|rest_ms| 0 < *rest_ms)
 }
 
-/// Decides an eligible shake for which this node has no record. `is_claimable` says that it can claim some.
-pub fn without_record(facts: &Facts<'_>, is_claimable: bool) -> Shaken {
-    if is_claimable { Shaken::Throttled { retry_after_ms: CLAIMING_RETRY_MS } } else { consolation(facts) }
+/// Returns true if a shake that does not come too soon wins, provided that the node has a record.
+pub fn is_eligible(facts: &Facts<'_>) -> bool {
+    facts.terms.rules.switches.packets && facts.claims < facts.terms.claims_per_user_max && facts.quota_open
 }
 
-fn consolation(facts: &Facts<'_>) -> Shaken {
+/// Returns the page for a shake that wins no packet; `None` is plain nothing.
+pub fn consolation<'a>(facts: &Facts<'a>) -> Option<&'a str> {
     let may_show = |page: &str| facts.terms.can_show(page, facts.resources) && facts.exposures.may_show(page);
-    let kind = facts.terms.rules.shows.get("page").copied();
-    let page = facts.terms.consolation(facts.draw, may_show);
-    page.map_or(Shaken::Nothing, |page| Shaken::Page { page: page.to_owned(), kind })
+    facts.terms.consolation(facts.draw, may_show)
 }
 
 #[cfg(test)]
@@ -174,8 +166,8 @@ mod tests {
         EventRecord { state, ..testkit::event(&[(100, 200), (300, 400)]) }
     }
 
-    /// Decides a shake under these rules, of an eligible user but for `change`.
-    fn decide(rules: &[(&str, &str)], change: impl FnOnce(&mut Facts<'_>)) -> Option<Shaken> {
+    /// Decides a shake under these rules, of an eligible user but for `change`. The error is the time to wait.
+    fn decide(rules: &[(&str, &str)], change: impl FnOnce(&mut Facts<'_>)) -> Result<bool, u64> {
         let rules = [&[("page_weight.logo", "1"), ("claims_per_user_max", "3")][..], rules].concat();
         let terms = terms(&roster(&[]), &rules);
         let exposures = Exposures::new(node("a1"), &roster(&[]));
@@ -190,13 +182,8 @@ mod tests {
             draw,
         };
         change(&mut facts);
-        assert_eq!(without_record(&facts, true), Shaken::Throttled { retry_after_ms: CLAIMING_RETRY_MS });
-        assert_eq!(without_record(&facts, false), logo());
-        ineligible(&facts)
-    }
-
-    fn logo() -> Shaken {
-        Shaken::Page { page: "logo".to_owned(), kind: None }
+        assert_eq!(consolation(&facts), Some("logo"));
+        too_soon_ms(&facts).map_or(Ok(is_eligible(&facts)), Err)
     }
 
     #[test]
@@ -223,10 +210,9 @@ mod tests {
     #[test]
     fn a_user_who_shakes_too_soon_waits_for_the_rest_of_the_interval() {
         for (since_ms, rest_ms) in [(0, 200), (150, 50)] {
-            let throttled = Shaken::Throttled { retry_after_ms: rest_ms };
-            assert_eq!(decide(&[], |facts| facts.since_last_ms = Some(since_ms)), Some(throttled));
+            assert_eq!(decide(&[], |facts| facts.since_last_ms = Some(since_ms)), Err(rest_ms));
         }
-        assert_eq!(decide(&[("switch.packets", "off")], |_| {}), Some(logo()), "no packets, but pages");
+        assert_eq!(decide(&[("switch.packets", "off")], |_| {}), Ok(false), "no packets, but pages");
     }
 
     proptest! {
@@ -239,8 +225,8 @@ mod tests {
             });
             let is_soon = since.is_some_and(|ms| ms < 200);
             let may = !is_soon && claims < 3 && quota_open;
-            prop_assert_eq!(decided.is_none(), may);
-            prop_assert!(may || is_soon || decided == Some(logo()));
+            prop_assert_eq!(decided == Ok(true), may);
+            prop_assert_eq!(decided.is_err(), is_soon);
         }
     }
 

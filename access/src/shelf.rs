@@ -78,11 +78,8 @@ impl ShelfRange {
 /// Shortest time that a rate is taken over, in milliseconds.
 const SPAN_MS_MIN: u64 = 10;
 
-/// In cache lines of its own: most shakes of an event win nothing and write here.
 #[derive(Debug, Default)]
-#[repr(align(128))]
 pub struct Demand {
-    misses: AtomicU64,
     /// 0: never.
     claimable_at_ms: AtomicU64,
     wake: Notify,
@@ -91,16 +88,11 @@ pub struct Demand {
 impl Demand {
     /// Notes an eligible shake that found no record. If some can be claimed, wakes the driver and returns true.
     pub fn miss(&self, now: UnixMs) -> bool {
-        self.misses.fetch_add(1, Ordering::Relaxed);
         let claimable = (1..=now.0).contains(&self.claimable_at_ms.load(Ordering::Relaxed));
         if claimable {
             self.wake.notify_one();
         }
         claimable
-    }
-
-    pub fn misses(&self) -> u64 {
-        self.misses.load(Ordering::Relaxed)
     }
 
     /// Sets when something could be claimed next; `None`: nothing, or the store does not answer.

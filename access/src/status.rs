@@ -106,10 +106,13 @@ impl StatusSnapshot {
 const OUTCOMES: [&str; 6] = ["packet", "page", "nothing", "throttled", "closed", "failed"];
 const CLAIMS: [&str; 3] = ["granted", "refused", "failed"];
 
+/// Place of the eligible shakes that found no record, which have an outcome besides.
+const MISSED: usize = OUTCOMES.len();
+
 /// Shakes by outcome, see [`OUTCOMES`], that some of the threads served. Others only read its cache lines.
 #[derive(Debug, Default)]
 #[repr(align(128))]
-struct Shakes([AtomicU64; OUTCOMES.len()]);
+struct Shakes([AtomicU64; MISSED + 1]);
 
 #[derive(Debug, Default)]
 pub(crate) struct Counters {
@@ -157,9 +160,7 @@ pub struct CounterReadings {
 
 impl Counters {
     pub fn shaken(&self, shaken: &Shaken) {
-        static THREADS: AtomicUsize = AtomicUsize::new(0);
-        thread_local!(static THREAD: usize = THREADS.fetch_add(1, Ordering::Relaxed));
-        let outcome = match shaken {
+        self.count(match shaken {
             Shaken::Packet { .. } => 0,
             Shaken::Page { .. } => 1,
             Shaken::Nothing => 2,
@@ -167,7 +168,18 @@ impl Counters {
             Shaken::Closed { reason: Some(_), .. } => 4,
             // Nothing to serve from: the node has not read the store, or not loaded the event.
             Shaken::Closed { reason: None, .. } => 5,
-        };
+        });
+    }
+
+    /// Counts an eligible shake that found no record.
+    pub fn missed(&self) {
+        self.count(MISSED);
+    }
+
+    #[inline]
+    fn count(&self, outcome: usize) {
+        static THREADS: AtomicUsize = AtomicUsize::new(0);
+        thread_local!(static THREAD: usize = THREADS.fetch_add(1, Ordering::Relaxed));
         let of_thread = &self.shakes[THREAD.with(|thread| *thread) % self.shakes.len()];
         of_thread.0[outcome].fetch_add(1, Ordering::Relaxed);
     }
@@ -176,10 +188,10 @@ impl Counters {
         self.shakes.iter().map(|shakes| shakes.0[outcome].load(Ordering::Relaxed)).sum()
     }
 
-    /// Returns how many packets left for the first time.
-    pub fn issued(&self) -> u64 {
+    /// Returns how many shakes won a new packet, or would have with a record.
+    pub fn eligible(&self) -> u64 {
         // A repeated one is counted as such first.
-        self.shakes(0).saturating_sub(self.repeated.load(Ordering::Relaxed))
+        self.shakes(0).saturating_sub(self.repeated.load(Ordering::Relaxed)) + self.shakes(MISSED)
     }
 
     /// Counts an attempt to claim records.

@@ -10,8 +10,7 @@
 //!
 //! Invariant: a history that verifies was written by a node of this event for this user.
 
-use base64::Engine as _;
-use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use base64_simd::{AsOut, URL_SAFE_NO_PAD};
 use ticket::digest::equal;
 use ticket::id::{BuildId, UserId};
 use ticket::light_mac::LightMac;
@@ -47,14 +46,15 @@ impl HistorySealer {
         bytes[5..BODY_LEN].copy_from_slice(&history.last_ticket.to_nonce());
         let mac = self.mac(user, &bytes);
         bytes[BODY_LEN..].copy_from_slice(&mac);
-        URL_SAFE_NO_PAD.encode(bytes)
+        URL_SAFE_NO_PAD.encode_to_string(bytes)
     }
 
     /// Reads the text that a client carried; `None` when it is altered, or of another user, event or build.
     pub fn open(&self, user: UserId, text: &str) -> Option<TicketHistory> {
         let mut bytes = [0u8; HISTORY_LEN];
-        let length = URL_SAFE_NO_PAD.decode_slice(text, &mut bytes).ok()?;
-        if length != HISTORY_LEN || bytes[0] != VERSION {
+        let text: &[u8; HISTORY_LEN / 3 * 4] = text.as_bytes().try_into().ok()?;
+        URL_SAFE_NO_PAD.decode(text, bytes[..].as_out()).ok()?;
+        if bytes[0] != VERSION {
             return None;
         }
         equal(&self.mac(user, &bytes), &bytes[BODY_LEN..]).then(|| TicketHistory {
@@ -106,11 +106,11 @@ mod tests {
     #[test]
     fn a_history_altered_in_any_bit_does_not_open() {
         let text = sealer().seal(UserId(42), &history());
-        let bytes = URL_SAFE_NO_PAD.decode(&text).expect("base64");
+        let bytes = URL_SAFE_NO_PAD.decode_to_vec(&text).expect("base64");
         for bit in 0..bytes.len() * 8 {
             let mut altered = bytes.clone();
             altered[bit / 8] ^= 1 << (bit % 8);
-            let altered = URL_SAFE_NO_PAD.encode(altered);
+            let altered = URL_SAFE_NO_PAD.encode_to_string(altered);
             assert_eq!(sealer().open(UserId(42), &altered), None, "bit {bit}");
         }
         for text in ["", "x", &text[1..], &format!("{text}A")] {

@@ -116,24 +116,30 @@ impl UserStates {
     }
 
     /// Calls `change` with the state of a user and what waits for the journal, and remembers both.
+    #[inline]
     pub fn with<R>(
         &self,
         user: UserId,
         change: impl FnOnce(&mut UserState, &mut Vec<JournalEntry>) -> R,
     ) -> R {
         let mut shard = self.shards[shard_of(user)].0.lock();
-        let shard = &mut *shard;
-        if let Some(state) = shard.young.get_mut(&user.0) {
-            return change(state, &mut shard.issued);
+        let Shard { young, old, issued } = &mut *shard;
+        let state = match young.get_mut(&user.0) {
+            Some(state) => state,
+            None => self.admit(user, young, old),
+        };
+        change(state, issued)
+    }
+
+    /// Puts a user into the young generation.
+    #[inline(never)]
+    fn admit<'a>(&self, user: UserId, young: &'a mut Users, old: &mut Users) -> &'a mut UserState {
+        let state = old.remove(&user.0).unwrap_or_default();
+        if self.generation_max <= young.len() {
+            *old = std::mem::take(young);
         }
-        let mut state = shard.old.remove(&user.0).unwrap_or_default();
-        let answer = change(&mut state, &mut shard.issued);
-        if self.generation_max <= shard.young.len() {
-            shard.old = std::mem::take(&mut shard.young);
-        }
-        shard.young.insert(user.0, state);
-        assert!(shard.young.len() <= self.generation_max, "a generation beyond its bound");
-        answer
+        assert!(young.len() < self.generation_max, "a generation beyond its bound");
+        young.entry(user.0).or_insert(state)
     }
 
     /// Moves entries for the journal to a chunk, as long as it has room.

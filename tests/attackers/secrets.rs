@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD, Engine as _};
+use base64_simd::{STANDARD, URL_SAFE_NO_PAD};
 use tests::{NODES, hongbao, path, run};
 
 use super::{Scene, steal_as_a_settler};
@@ -17,7 +17,7 @@ fn secret(file: &Path) -> Vec<u8> {
     let text = fs::read_to_string(file).expect("text");
     if let Some(pem) = text.strip_prefix("-----BEGIN PRIVATE KEY-----\n") {
         let lines = pem.lines().take_while(|line| !line.starts_with('-'));
-        let der = BASE64_STANDARD.decode(lines.collect::<String>()).expect("base64");
+        let der = STANDARD.decode_to_vec(lines.collect::<String>()).expect("base64");
         // An octet string of 32 bytes.
         let at = der.windows(2).position(|head| head == [4, 32]).expect("a private key");
         return der[at + 2..][..32].to_vec();
@@ -34,7 +34,7 @@ fn spellings(secret: &[u8]) -> [String; 6] {
     let secret = &secret[..SOUGHT_BYTES];
     let hex: String = secret.iter().map(|byte| format!("{byte:02x}")).collect();
     let numbers = format!("{secret:?}").trim_matches(['[', ']']).to_owned();
-    let [standard, for_urls] = [BASE64_STANDARD.encode(secret), BASE64_URL_SAFE_NO_PAD.encode(secret)];
+    let [standard, for_urls] = [STANDARD.encode_to_string(secret), URL_SAFE_NO_PAD.encode_to_string(secret)];
     [hex.to_uppercase(), hex, numbers, standard, for_urls, secret.escape_ascii().to_string()]
 }
 

@@ -7,16 +7,18 @@ mod browser;
 
 use std::path::Path;
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
+use access_client::priority::Class;
+use base64_simd::STANDARD;
 use browser::Browser;
 use serde_json::json;
 use tests::{DevCluster, bearer, free_base_port, here, path, within};
+use ticket::id::UserId;
+use world::UnixMs;
 
 fn photograph(browser: &mut Browser, name: &str) {
     let Some(folder) = std::env::var_os("HONGBAO_SCREENSHOTS") else { return };
     let picture = browser.call("Page.captureScreenshot", json!({ "format": "webp", "quality": 80 }));
-    let picture = STANDARD.decode(picture["data"].as_str().expect("text")).expect("base64");
+    let picture = STANDARD.decode_to_vec(picture["data"].as_str().expect("text")).expect("base64");
     let file = here().join("..").join(Path::new(&folder)).join(name);
     std::fs::write(&file, picture).unwrap_or_else(|error| panic!("{}: {error}", file.display()));
 }
@@ -50,9 +52,14 @@ fn a_person_shakes_and_opens_and_is_credited_although_the_zone_fails_meanwhile()
     // Browsers close the window when a person insists, and apps bring people here anew.
     browser.run("won.close()");
     win(&mut browser, |browser| browser.tap("shake"));
-    browser.call("Page.navigate", json!({ "url": "about:blank" }));
-    browser.visit(&pages[0], "en");
-    assert_eq!((browser.run("won.open"), browser.run(kept)), (json!(true), won));
+    // A device that has lost the ticket finds it in the list.
+    for lose in ["", "delete kept.ticket"] {
+        browser.run(&format!("{{ const kept = JSON.parse(localStorage.hongbao); {lose}; localStorage.hongbao = JSON.stringify(kept) }}"));
+        browser.call("Page.navigate", json!({ "url": "about:blank" }));
+        browser.visit(&pages[0], "en");
+        browser.until("won.open");
+        assert_eq!(browser.run(kept), won);
+    }
     cluster.kill("a1");
     browser.tap("open");
     browser.until("credit.textContent.startsWith('No answer yet')");
@@ -106,6 +113,21 @@ fn publish(cluster: &DevCluster, version: u32, names: &[&str]) {
     });
 }
 
+/// Checks that the page knows its user's priority, and sends no shake that a node has said it would refuse.
+fn obeys_the_level(browser: &mut Browser) {
+    browser.run("import('/page.js').then((page) => (probe.priority = page.priority)), 0");
+    browser.until("!!probe.priority");
+    for (path, class) in [("packets", Class::Other), ("shake", Class::Shake), ("open", Class::Open)] {
+        let now = 1_454_850_000_000 + 3_600_000 * class as u64;
+        let found = browser
+            .run(&format!("probe.priority('v1/{path}', JSON.parse(localStorage.hongbao).token, {now})"));
+        assert_eq!(found, class.priority(UserId(1), UnixMs(now)), "{path}");
+    }
+    browser.run("probe.isBusy = true, probe.shakes = []");
+    browser.until("probe.claimed(), probe.rested().length > 1");
+    assert_eq!(browser.run("probe.rested().every(Boolean)"), true, "the level is obeyed");
+}
+
 #[test]
 fn the_page_rests_as_asked_and_shows_sponsors_from_files_that_it_keeps() {
     let (port, dir) = (free_base_port().to_string(), tempfile::tempdir().expect("a temporary directory"));
@@ -131,6 +153,8 @@ fn the_page_rests_as_asked_and_shows_sponsors_from_files_that_it_keeps() {
     assert_eq!(browser.run("probe.inaccessible()"), json!([]));
     browser.until("probe.claimed(), probe.rested().length > 0");
     assert_eq!(browser.run("probe.rested().every(Boolean)"), true, "throttling is obeyed");
+    browser.until("probe.lists > 1");
+    obeys_the_level(&mut browser);
 
     let damage = "async (cache) => { for (const file of await cache.keys()) await cache.put(file, new Response('<')); }";
     browser.run(&format!("caches.open('resources').then({damage}).then(() => (probe.isDamaged = true)), 0"));
@@ -158,8 +182,9 @@ fn the_page_rests_as_asked_and_shows_sponsors_from_files_that_it_keeps() {
     browser.until("won.open && card.querySelector('video')?.ariaLabel === 'Cedar Bank'");
 
     // The packet stays with its user through a new JSON Web Token, and goes to no other.
-    let jwt =
-        |user, number| format!("e30.{}.s", STANDARD.encode(json!({ "sub": user, "n": number }).to_string()));
+    let jwt = |user, number| {
+        format!("e30.{}.s", STANDARD.encode_to_string(json!({ "sub": user, "n": number }).to_string()))
+    };
     let logged_in = format!("{{ ...JSON.parse(localStorage.hongbao), token: '{}' }}", jwt("7", 1));
     browser.run(&format!("localStorage.hongbao = JSON.stringify({logged_in})"));
     for (user, has_packet) in [("7", true), ("8", false)] {

@@ -38,5 +38,7 @@ globalThis.fetch = async (path, request) => {
   probe.shakes.push(shake);
   const answer = await realFetch(path, request);
   Object.assign(shake, await answer.clone().json(), { answeredAt: performance.now() });
-  return answer;
+  if (!probe.isBusy) return answer;
+  Object.assign(shake, { outcome: 'throttled', retry_after_ms: 1000 }); // For so long a level is believed.
+  return Response.json({ outcome: 'nothing' }, { headers: { 'hongbao-level': 256 } });
 };

@@ -170,7 +170,7 @@ mod tests {
         let (packet_id, sponsor, state_name) = (text("p"), text("s"), text("credited"));
         let row =
             pb::packet_list::Row { packet_id, amount_fen: 300, sponsor, state: state_name, opened_ms: 7 };
-        let list = Body::Packets(pb::PacketList { packets: vec![row], more: true });
+        let list = Body::Packets(pb::PacketList { packets: vec![row], more: true, won: None });
         let expected =
             "1d 08 05 62 19 0a 15 0a 01 70 10 ac 02 1a 01 73 22 08 63 72 65 64 69 74 65 64 28 07 10 01";
         check(5, 0, list, expected);

@@ -13,8 +13,7 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use base64::Engine as _;
-use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use base64_simd::URL_SAFE_NO_PAD;
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, StatusCode};
 use serde_json::json;
@@ -147,11 +146,12 @@ fn call_of(request: &Request<'_>) -> Option<Call> {
 /// Returns the answer over HTTP that says the same; `None` if the reply answers no call.
 fn answer(Reply { level, interval_ms, body, .. }: Reply, mut headers: HeaderMap) -> Option<Answer> {
     let named = |name: String| Some(name).filter(|name| !name.is_empty());
+    let packet = |pb::Packet { ticket, history, page, kind }| {
+        let (ticket, page, kind) = (URL_SAFE_NO_PAD.encode_to_string(&ticket), named(page), named(kind));
+        json!({ "outcome": "packet", "ticket": ticket, "history": history, "page": page, "kind": kind })
+    };
     let body = match body? {
-        Body::Packet(pb::Packet { ticket, history, page, kind }) => {
-            let (ticket, page, kind) = (URL_SAFE_NO_PAD.encode(&ticket), named(page), named(kind));
-            json!({ "outcome": "packet", "ticket": ticket, "history": history, "page": page, "kind": kind })
-        }
+        Body::Packet(won) => packet(won),
         Body::Page(pb::Page { page, kind }) => {
             json!({ "outcome": "page", "page": page, "kind": named(kind) })
         }
@@ -166,7 +166,7 @@ fn answer(Reply { level, interval_ms, body, .. }: Reply, mut headers: HeaderMap)
         Body::Opened(pb::Opened { packet_id, amount_fen }) => {
             json!({ "status": "opened", "packet_id": packet_id, "amount_fen": amount_fen })
         }
-        Body::Packets(pb::PacketList { packets, more }) => {
+        Body::Packets(pb::PacketList { packets, more, won }) => {
             let row = |pb::packet_list::Row { packet_id, amount_fen, sponsor, state, opened_ms }| {
                 let opened_at = date(UnixMs(opened_ms));
                 json!({
@@ -174,7 +174,8 @@ fn answer(Reply { level, interval_ms, body, .. }: Reply, mut headers: HeaderMap)
                     "opened_at": opened_at,
                 })
             };
-            json!({ "packets": packets.into_iter().map(row).collect::<Vec<_>>(), "more": more })
+            let packets: Vec<_> = packets.into_iter().map(row).collect();
+            json!({ "packets": packets, "more": more, "won": won.map(packet) })
         }
         Body::Error(pb::Error { code, message, retry_after_ms }) => {
             let retryable = 0 < retry_after_ms;

@@ -1,7 +1,6 @@
 //! Headers and JSON bodies of the edge port, see `docs/operating/api.md`. Nodes and clients share these definitions.
 
-use base64::Engine as _;
-use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use base64_simd::URL_SAFE_NO_PAD;
 use http::HeaderName;
 use jiff::Timestamp;
 use serde::de::Error as _;
@@ -103,10 +102,11 @@ impl Shaken {
         let Shaken::Packet { ticket, kind, page, history } = self else {
             return serde_json::to_vec(self).expect("it is plain data");
         };
-        let (mut json, mut text) = (Vec::with_capacity(256), [0; SEALED_LEN / 3 * 4]);
-        URL_SAFE_NO_PAD.encode_slice(ticket, &mut text).expect("three bytes are four characters");
+        let (mut json, mut text) = (Vec::new(), [0; SEALED_LEN / 3 * 4]);
+        world::net::buffers::reserve(&mut json);
+        let text = URL_SAFE_NO_PAD.encode(ticket, base64_simd::Out::from_slice(&mut text));
         json.extend_from_slice(br#"{"outcome":"packet","ticket":""#);
-        json.extend_from_slice(&text);
+        json.extend_from_slice(text);
         if let Some(kind) = kind {
             json.extend_from_slice(br#"","kind":""#);
             json.extend_from_slice(kind.as_str().as_bytes());
@@ -150,7 +150,24 @@ pub struct PacketList {
     pub packets: Vec<ListedPacket>,
     /// True if the user has older ones.
     pub more: bool,
+    /// Only in a list of one page, and only at the node that issued it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub won: Option<WonPacket>,
 }
+
+/// Last packet that a user won, while it waits to be opened.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WonPacket {
+    #[serde(serialize_with = "write_ticket", deserialize_with = "read_ticket")]
+    pub ticket: Sealed,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub kind: Option<Kind>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub page: Option<String>,
+    pub history: String,
+}
+
+world::hidden!(WonPacket);
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ListedPacket {
@@ -186,12 +203,12 @@ pub struct ErrorDetail {
 
 /// Writes a ticket as base64url.
 pub fn ticket_text(ticket: &Sealed) -> String {
-    URL_SAFE_NO_PAD.encode(ticket)
+    URL_SAFE_NO_PAD.encode_to_string(ticket)
 }
 
 /// Reads a ticket; `None` if the text is none.
 pub fn ticket_of(text: &str) -> Option<Sealed> {
-    URL_SAFE_NO_PAD.decode(text).ok()?.try_into().ok()
+    URL_SAFE_NO_PAD.decode_to_vec(text).ok()?.try_into().ok()
 }
 
 /// Returns the date of an instant; `None` beyond the calendar.

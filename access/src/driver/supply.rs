@@ -95,7 +95,7 @@ impl Driver {
         }
         let (now, lead_ms) = (self.clock.now(), lead_ms(&window, files.homes, self.round_trips));
         let uptime_ms = u64::try_from(self.clock.uptime().as_millis()).unwrap_or(u64::MAX);
-        let demand = self.progress.meter.read(uptime_ms, self.issuer.eligible(), lead_ms);
+        let demand = self.progress.meter.read(uptime_ms, self.issuer.counters.eligible(), lead_ms);
         let Some(pace) = serving.snapshot.terms.paces.get(&window.slot) else { return nothing };
         let share = pace.share(now);
         let situation = Situation {

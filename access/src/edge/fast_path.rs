@@ -13,7 +13,7 @@ use access_client::priority::Class;
 use http::StatusCode;
 use httparse::Status;
 use world::UnixMs;
-use world::net::{Caller, FastPath, Source, Taken};
+use world::net::{Caller, FastPath, Source, Taken, buffers};
 
 use super::admission::with_date;
 use super::{BODY_LEN_MAX, Edge, HEADERS, OVERLOADED, RETRY_AFTER_MS, Reply, read_ticket};
@@ -21,8 +21,6 @@ use super::{BODY_LEN_MAX, Edge, HEADERS, OVERLOADED, RETRY_AFTER_MS, Reply, read
 const HEADERS_MAX: usize = 32;
 /// Headers that change how a request is read or answered.
 const ODD_HEADERS: [&str; 4] = ["transfer-encoding", "expect", "upgrade", "grpc-timeout"];
-/// Bytes of most answers, the head included.
-const REPLY_BYTES: usize = 512;
 
 struct PlainCalls(Arc<Edge>);
 
@@ -134,7 +132,7 @@ fn number(digits: &[u8]) -> Option<usize> {
 /// Writes a reply as the router's goes out: what [`Edge::tell_state`] adds comes last.
 fn write(edge: &Edge, mut reply: Reply, now: UnixMs, output: &mut Vec<u8>) {
     edge.tell_load(&mut reply.headers);
-    output.reserve(REPLY_BYTES);
+    buffers::reserve(output);
     match reply.status {
         StatusCode::OK => output.extend_from_slice(b"HTTP/1.1 200 OK\r\n"),
         status => output.extend_from_slice(format!("HTTP/1.1 {status}\r\n").as_bytes()),
@@ -145,6 +143,7 @@ fn write(edge: &Edge, mut reply: Reply, now: UnixMs, output: &mut Vec<u8>) {
     header("content-length", itoa::Buffer::new().format(reply.body.len()).as_bytes(), output);
     output.extend_from_slice(b"\r\n");
     output.extend_from_slice(&reply.body);
+    buffers::release(reply.body);
 }
 
 /// Inlined, so that constants are stored without a call.

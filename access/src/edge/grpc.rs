@@ -5,7 +5,7 @@
 use access_client::link::pb;
 use access_client::link::pb::calls_server::{Calls, CallsServer};
 use access_client::link::pb::reply::Body;
-use access_client::wire::{ListedPacket, Shaken};
+use access_client::wire::{ListedPacket, Shaken, WonPacket};
 use async_trait::async_trait;
 use ticket::record::Kind;
 use tonic::codegen::Service;
@@ -94,12 +94,23 @@ impl Edge {
     }
 }
 
+fn name(kind: Option<Kind>) -> String {
+    kind.map_or("", Kind::as_str).to_owned()
+}
+
+fn packet(WonPacket { ticket, kind, page, history }: WonPacket) -> pb::Packet {
+    pb::Packet {
+        ticket: Bytes::copy_from_slice(&ticket),
+        history,
+        page: page.unwrap_or_default(),
+        kind: name(kind),
+    }
+}
+
 fn answer_to_shake(shaken: Shaken) -> Body {
-    let name = |kind: Option<Kind>| kind.map_or("", Kind::as_str).to_owned();
     match shaken {
         Shaken::Packet { ticket, kind, page, history } => {
-            let (ticket, page) = (Bytes::copy_from_slice(&ticket), page.unwrap_or_default());
-            Body::Packet(pb::Packet { ticket, history, page, kind: name(kind) })
+            Body::Packet(packet(WonPacket { ticket, kind, page, history }))
         }
         Shaken::Page { page, kind } => Body::Page(pb::Page { page, kind: name(kind) }),
         Shaken::Nothing => Body::Nothing(pb::Nothing {}),
@@ -118,7 +129,7 @@ fn opened(OpenedPacket { packet, amount }: OpenedPacket) -> Body {
     Body::Opened(pb::Opened { packet_id: packet.to_string(), amount_fen: amount.get() })
 }
 
-fn listed(PacketList { packets, more }: PacketList) -> Body {
+fn listed(PacketList { packets, more, won }: PacketList) -> Body {
     let row = |listed: ListedPacket| pb::packet_list::Row {
         packet_id: listed.packet.to_string(),
         amount_fen: listed.amount.get(),
@@ -126,5 +137,6 @@ fn listed(PacketList { packets, more }: PacketList) -> Body {
         state: listed.state,
         opened_ms: listed.opened_ms.0,
     };
-    Body::Packets(pb::PacketList { packets: packets.into_iter().map(row).collect(), more })
+    let won = won.map(packet);
+    Body::Packets(pb::PacketList { packets: packets.into_iter().map(row).collect(), more, won })
 }

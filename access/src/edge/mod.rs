@@ -375,7 +375,12 @@ impl Edge {
         };
         let list = tokio::time::timeout(self.config.open_timeout, listing).await.unwrap_or(Err(NO_LIST));
         self.node.issuer.counters.lists_failed.fetch_add(list.is_err().into(), Ordering::Relaxed);
-        list
+        let mut list = list?;
+        // Else it may stand on another page, opened at another node.
+        if after.is_none() && !list.more {
+            list.won = self.node.issuer.won(user, &list.packets, self.clock.now());
+        }
+        Ok(list)
     }
 }
 

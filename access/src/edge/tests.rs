@@ -15,8 +15,7 @@ use access_client::wire::Shaken;
 use async_trait::async_trait;
 use axum::Router;
 use axum::body::{Body, to_bytes};
-use base64::Engine as _;
-use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use base64_simd::URL_SAFE_NO_PAD;
 use kvsvr::api::Kv;
 use kvsvr::testing::Fault;
 use serde_json::{Value, json};
@@ -73,7 +72,7 @@ impl Opener for TestOpener {
         let OpenedPacket { packet, amount } = (*self.opened.lock())?;
         let (sponsor, state, opened_ms) = ("Aurora Soda".to_owned(), "credited".to_owned(), START);
         let packets = vec![ListedPacket { packet, amount, sponsor, state, opened_ms }];
-        Some(PacketList { packets, more: after == Some(packet) })
+        Some(PacketList { packets, more: after == Some(packet), won: None })
     }
 }
 
@@ -214,7 +213,8 @@ async fn a_shake_answers_each_outcome_with_its_own_fields() {
     for _ in 0..2 {
         let packet = scene.win(&last).await;
         assert_eq!(fields(&packet), ["history", "kind", "outcome", "ticket"]);
-        let ticket = URL_SAFE_NO_PAD.decode(packet["ticket"].as_str().expect("text")).expect("base64url");
+        let ticket =
+            URL_SAFE_NO_PAD.decode_to_vec(packet["ticket"].as_str().expect("text")).expect("base64url");
         assert_eq!(ticket.len(), ticket::seal::SEALED_LEN);
         assert_ne!(packet["ticket"], last["ticket"]);
         last = packet;
@@ -264,10 +264,10 @@ async fn a_user_who_can_open_no_more_wins_nothing_that_others_could() {
 async fn a_ticket_altered_or_brought_by_another_user_gets_the_openers_code() {
     let scene = Scene::new(|_| {}).await.in_slot();
     let ticket = scene.ticket().await;
-    let mut altered = URL_SAFE_NO_PAD.decode(&ticket).expect("base64url");
+    let mut altered = URL_SAFE_NO_PAD.decode_to_vec(&ticket).expect("base64url");
     altered[40] ^= 1;
     let bad = |answer| check_refused(answer, 400, "bad_ticket");
-    bad(scene.open(USER, &URL_SAFE_NO_PAD.encode(altered)).await);
+    bad(scene.open(USER, &URL_SAFE_NO_PAD.encode_to_string(altered)).await);
     bad(scene.open(USER + 1, &ticket).await);
     for text in ["", "not base64!", &ticket[1..], &format!("{ticket}AAAA")] {
         bad(scene.open(USER, text).await);

@@ -1,10 +1,10 @@
 //! The price of a shake without HTTP, beside the seal in it. `make bench` prints it.
 //!
 //! Users shake in turn and open what they won, so that each shake takes a new record. A call has read the clock before its
-//! shake; that is timed apart. So is a seal as it once was: the crate `aes-gcm` alone, without a proof of issue. Two
-//! threads share nothing for those, so they show what the machine allows.
+//! shake; that is timed apart. So is a seal by the crate `aes-gcm` alone, without a proof of issue. Two threads share nothing
+//! for those, so they show what the machine allows. A user stays with one thread, as a connection does.
 
-use std::hint::black_box;
+use std::hint::{black_box, spin_loop};
 use std::ops::Range;
 
 use aes_gcm::{AeadInOut, Aes256Gcm, KeyInit};
@@ -21,6 +21,10 @@ use world::event_time::EventClock;
 use super::*;
 use crate::deployed::seal_key_path;
 use crate::testkit::{BUILD, Deployment, EVENT, event, node, record};
+
+/// That of the program.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 const ROUNDS: usize = 15;
 const USERS: u64 = 10_000;
@@ -63,7 +67,10 @@ fn snapshot(now: UnixMs) -> IssuerSnapshot {
 /// Lets each user shake once. Returns how many won.
 fn shake(issuer: &Issuer, users: Range<u64>, time: (UnixMs, Duration)) -> u64 {
     let wins = |user: &u64| {
-        matches!(black_box(issuer.shake_with(UserId(*user), None, 0, black_box(time))), Shaken::Packet { .. })
+        matches!(
+            black_box(&issuer.shake_with(UserId(*user), None, 0, black_box(time))),
+            Shaken::Packet { .. }
+        )
     };
     users.filter(wins).count() as u64
 }
@@ -77,12 +84,30 @@ fn seal_plainly(users: Range<u64>) -> u64 {
     users.filter_map(seal).count() as u64
 }
 
-/// Does the work for all users on two threads.
-fn in_halves(work: impl Fn(Range<u64>) -> u64 + Sync) -> u64 {
-    std::thread::scope(|scope| {
-        let other = scope.spawn(|| work(0..USERS / 2));
-        work(USERS / 2..USERS) + other.join().expect("no panic")
-    })
+type Work<'a> = &'a (dyn Fn(Range<u64>) -> u64 + Sync);
+
+/// Has threads share the users, and returns the nanoseconds for each from the moment that all of them run.
+fn time(snapshot: &IssuerSnapshot, threads: u64, winners: u64, work: Work<'_>) -> f64 {
+    let (clock, ready) = (SystemClock::new(), AtomicU64::new(0));
+    let part = |thread: u64| {
+        let users = thread * USERS / threads..(thread + 1) * USERS / threads;
+        users.clone().for_each(|user| snapshot.users.with(UserId(user), |state, _| state.pending = None));
+        ready.fetch_add(1, Ordering::AcqRel);
+        while ready.load(Ordering::Acquire) < threads {
+            spin_loop();
+        }
+        let since = clock.uptime();
+        assert_eq!(work(users) * threads, winners, "users who won");
+        since..clock.uptime()
+    };
+    let took = std::thread::scope(|scope| {
+        let others: Vec<_> = (1..threads).map(|thread| scope.spawn(move || part(thread))).collect();
+        let others = others.into_iter().map(|other| other.join().expect("no panic"));
+        others.fold(part(0), |all, one| all.start.min(one.start)..all.end.max(one.end))
+    });
+    // As its writer does, beside the shakes.
+    snapshot.users.collect(&mut Vec::new());
+    (took.end - took.start).as_nanos() as f64 / USERS as f64
 }
 
 #[test]
@@ -91,53 +116,27 @@ fn a_winning_shake_costs_less_than_ten_seals() {
     let snapshot = Arc::new(snapshot(clock.now()));
     let issuer = Issuer::new(0);
     issuer.set_snapshot(Some(Arc::clone(&snapshot)));
-    let timed = |expected: u64, work: &dyn Fn() -> u64| {
-        let since = clock.uptime();
-        assert_eq!(work(), expected, "users who won");
-        let took = clock.uptime() - since;
-        // As its writer does, beside the shakes.
-        snapshot.users.collect(&mut Vec::new());
-        (0..USERS).for_each(|user| snapshot.users.with(UserId(user), |state, _| state.pending = None));
-        took.as_nanos() as f64 / USERS as f64
-    };
-    let issue = Issue {
-        record: record(FileNo(0), 0),
-        slot: SlotNo(0),
-        file: FileNo(0),
-        index: 0,
-        issued_ms: clock.now(),
-    };
-    let seal =
-        || (0..USERS).filter_map(|user| black_box(snapshot.sealer.seal(UserId(user), &issue))).count() as u64;
-    let one = || shake(&issuer, 0..USERS, clock.read());
-    let two = || in_halves(|users| shake(&issuer, users, clock.read()));
+    let (slot, file) = (SlotNo(0), FileNo(0));
+    let issue = Issue { record: record(file, 0), slot, file, index: 0, issued_ms: clock.now() };
     let history = TicketHistory { claims: 1, last_ticket: SealNumber::from_nonce([0; _]) };
+    let seal = |user| u64::from(black_box(&snapshot.sealer.seal(UserId(user), black_box(&issue))).is_some());
     let sign = |user| u64::from(!black_box(snapshot.histories.seal(UserId(user), &history)).is_empty());
-    let mut rounds = [const { Vec::new() }; 8];
-    for _ in 0..ROUNDS {
-        let [seals, wins, shared, _, plain_seals, apart, histories, readings] = &mut rounds;
-        plain_seals.push(timed(USERS, &|| seal_plainly(0..USERS)));
-        apart.push(timed(USERS, &|| in_halves(seal_plainly)));
-        histories.push(timed(USERS, &|| (0..USERS).map(sign).sum()));
-        readings.push(timed(USERS, &|| (0..USERS).map(|_| u64::from(0 < clock.read().0.0)).sum()));
-        seals.push(timed(USERS, &seal));
-        wins.push(timed(USERS, &one));
-        shared.push(timed(USERS, &two));
-    }
-    // Now all packets are gone.
-    rounds[3].extend((0..ROUNDS).map(|_| timed(0, &one)));
-    let [seal, win, shared, nothing, plain, apart, history, reading] = rounds.map(|mut round| {
-        round.sort_by(f64::total_cmp);
-        round[ROUNDS / 2]
+    let shakes = |users| shake(&issuer, users, clock.read());
+    let rows: [(&str, u64, Work<'_>); _] = [
+        ("seal", USERS, &|users| users.map(seal).sum()),
+        ("winning shake", USERS, &shakes),
+        ("its history", USERS, &|users| users.map(sign).sum()),
+        ("seal by aes-gcm alone", USERS, &seal_plainly),
+        ("reading the clock", USERS, &|users| users.map(|_| u64::from(0 < clock.read().0.0)).sum()),
+        // Now all packets are gone.
+        ("shake that wins nothing", 0, &shakes),
+    ];
+    let median = |mut figures: [f64; ROUNDS]| *figures.select_nth_unstable_by(ROUNDS / 2, f64::total_cmp).1;
+    let [seal, win, ..] = rows.map(|(name, winners, work)| {
+        let rounds = [(); ROUNDS].map(|()| [1, 2].map(|threads| time(&snapshot, threads, winners, work)));
+        let (ns, gain) = (median(rounds.map(|[one, _]| one)), median(rounds.map(|[one, two]| one / two)));
+        eprintln!("{name}: {ns:.0} ns; two threads do {gain:.2} times as many");
+        ns
     });
-    eprintln!("seal {seal:.0} ns, winning shake {win:.0} ns, shake that wins nothing {nothing:.0} ns");
-    eprintln!(
-        "seal by aes-gcm alone {plain:.0} ns, a history {history:.0} ns, reading the clock {reading:.0} ns"
-    );
-    eprintln!(
-        "two threads: {:.2} times the shakes of one, {:.2} times the seals by aes-gcm",
-        win / shared,
-        plain / apart
-    );
     assert!(win < 10.0 * seal, "{win} ns a shake, {seal} ns its seal");
 }

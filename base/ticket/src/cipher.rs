@@ -14,12 +14,11 @@
 //! Invariant: nonce and associated data are made here and nowhere else, of fixed width, so that no two field values
 //! can give the same bytes.
 
-use aes_gcm::aes::cipher::{BlockCipherEncrypt, KeyInit};
-use aes_gcm::aes::{Aes256Enc, Block};
-use ghash::GHash;
-use ghash::universal_hash::UniversalHash;
+use aes::cipher::{BlockCipherEncrypt, KeyInit};
+use aes::{Aes256Enc, Block};
 use zeroize::Zeroize;
 
+use crate::ghash::Ghash;
 use crate::id::{BatchId, BuildId, FileNo, KeyId, SERIAL_MAX, SlotNo};
 use crate::keys::SecretBytes;
 #[cfg(feature = "open")]
@@ -27,7 +26,6 @@ use crate::limits::RECORD_LEN;
 use crate::limits::{RECORD_SECRET_LEN, RECORD_TAG_LEN};
 #[cfg(feature = "open")]
 use crate::record::Record;
-use crate::seal::hasher;
 
 /// Six bytes, so that the associated data is exactly one block of the hash. The key id is bound by the key that it
 /// chooses, the batch by the nonce.
@@ -56,7 +54,7 @@ pub struct Draft {
 /// AES-256-GCM under one data key; the key schedule and the tables are made once.
 pub(crate) struct RecordCipher {
     aes: Aes256Enc,
-    ghash: GHash,
+    ghash: Ghash,
     indexes: Rows,
     secrets: Rows,
     build_tag: [u8; 4],
@@ -66,15 +64,9 @@ pub(crate) struct RecordCipher {
 impl RecordCipher {
     pub(crate) fn new(data_key: &SecretBytes, build: BuildId, key: KeyId) -> RecordCipher {
         let aes = Aes256Enc::new((&**data_key).into());
-        let ghash = hasher(&aes);
-        let rows_at = |block: usize, from: usize| {
-            rows(|word| {
-                let mut message = [Block::default(); 3];
-                message[block][from..from + 4].copy_from_slice(&word.to_be_bytes());
-                hash(&ghash, &message)
-            })
-        };
-        let (indexes, secrets) = (rows_at(0, AAD_LEN - 4), rows_at(1, 0));
+        let ghash = Ghash::new(&aes);
+        let indexes = rows(|index| ghash.of([index.into(), 0, 0]));
+        let secrets = rows(|secret| ghash.of([0, u128::from(secret) << 96, 0]));
         RecordCipher { aes, ghash, indexes, secrets, build_tag: build.tag(), key }
     }
 
@@ -94,13 +86,13 @@ impl RecordCipher {
     /// Returns the hash of a record of this file whose index and ciphertext are zero.
     #[inline]
     fn hash_of_file(&self, (slot, file): (SlotNo, FileNo)) -> u128 {
-        let mut message = [Block::default(); 3];
+        let mut message = [[0; 16]; 3];
         message[0][..6].copy_from_slice(AAD_DOMAIN);
         message[0][6..8].copy_from_slice(&slot.0.to_be_bytes());
         message[0][8..12].copy_from_slice(&file.0.to_be_bytes());
         message[2][..8].copy_from_slice(&(8 * AAD_LEN as u64).to_be_bytes());
         message[2][8..].copy_from_slice(&(8 * RECORD_SECRET_LEN as u64).to_be_bytes());
-        hash(&self.ghash, &message)
+        self.ghash.of(message.map(u128::from_be_bytes))
     }
 
     /// Encrypts packets of one file and batch. `put` receives the number of each draft, its ciphertext and its tag.
@@ -166,12 +158,6 @@ impl Drop for RecordCipher {
         self.indexes.zeroize();
         self.secrets.zeroize();
     }
-}
-
-fn hash(ghash: &GHash, message: &[Block; 3]) -> u128 {
-    let mut ghash = ghash.clone();
-    ghash.update(message);
-    u128::from_be_bytes(ghash.finalize().into())
 }
 
 /// Makes the rows of a linear function of a word: it is asked for the single bits only.

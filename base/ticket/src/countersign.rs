@@ -13,8 +13,7 @@
 //! Invariant: a countersignature says what the signature said, and no more. So a session ends with its key, however its
 //! user shows it.
 
-use base64::Engine;
-use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use base64_simd::{AsOut, URL_SAFE_NO_PAD};
 
 use crate::digest::equal;
 use crate::token::{CLAIM_LEN, Session};
@@ -40,7 +39,7 @@ impl Countersigner {
     /// Countersigns a genuine token of this session.
     pub fn countersign(&self, token: &str, session: &Session) -> String {
         let claim = session.to_claim();
-        let head = URL_SAFE_NO_PAD.encode([&claim[..], &self.mac(&claim)].concat());
+        let head = URL_SAFE_NO_PAD.encode_to_string([&claim[..], &self.mac(&claim)].concat());
         assert!(head.len() == TEXT_LEN, "65 bytes are 87 characters");
         format!("{head}{DIVIDER}{token}")
     }
@@ -49,7 +48,7 @@ impl Countersigner {
     pub fn read(&self, text: &(impl AsRef<[u8]> + ?Sized)) -> Option<Session> {
         let head = text.as_ref().get(..=TEXT_LEN)?.strip_suffix(&[DIVIDER as u8])?;
         let mut bytes = [0u8; BYTES_LEN];
-        URL_SAFE_NO_PAD.decode_slice(head, &mut bytes).ok()?;
+        URL_SAFE_NO_PAD.decode(head, bytes[..].as_out()).ok()?;
         let claim: &[u8; CLAIM_LEN] = bytes.first_chunk().expect("49 of 65 bytes");
         equal(&self.mac(claim), &bytes[CLAIM_LEN..]).then(|| Session::from_claim(claim))?
     }
@@ -99,11 +98,11 @@ mod tests {
     #[test]
     fn nothing_in_a_countersigned_session_can_be_altered() {
         let text = countersigner(7, "gala").countersign("token", &SESSION);
-        let bytes = URL_SAFE_NO_PAD.decode(&text[..TEXT_LEN]).expect("base64");
+        let bytes = URL_SAFE_NO_PAD.decode_to_vec(&text[..TEXT_LEN]).expect("base64");
         for bit in 0..8 * BYTES_LEN {
             let mut altered = bytes.clone();
             altered[bit / 8] ^= 1 << (bit % 8);
-            let altered = format!("{}~token", URL_SAFE_NO_PAD.encode(altered));
+            let altered = format!("{}~token", URL_SAFE_NO_PAD.encode_to_string(altered));
             assert_eq!(countersigner(7, "gala").read(&altered), None, "bit {bit}");
         }
         for text in

@@ -7,9 +7,8 @@
 //!
 //! Invariant: a message has one length for each pair of keys, so that none is the beginning of another.
 
-use aes_gcm::KeyInit;
-use aes_gcm::aes::cipher::BlockCipherEncrypt;
-use aes_gcm::aes::{Aes256Enc, Block};
+use aes::cipher::{BlockCipherEncrypt, KeyInit};
+use aes::{Aes256Enc, Block};
 
 /// Bytes of the message in a block, beside its counter.
 const PART_LEN: usize = 15;
@@ -28,6 +27,12 @@ impl LightMac {
 
     #[inline]
     pub fn tag<const N: usize>(&self, message: &[u8; N]) -> [u8; 16] {
+        self.tag_beside(message, || ())
+    }
+
+    /// Returns the tag, and has the processor do `other` work while it waits for the first block.
+    #[inline(always)]
+    pub(crate) fn tag_beside<const N: usize>(&self, message: &[u8; N], other: impl FnOnce()) -> [u8; 16] {
         const { assert!(0 < N && N <= (PARTS_MAX + 1) * PART_LEN, "a message of 1 to 60 bytes") };
         let (parts, rest) = message.split_at((N - 1) / PART_LEN * PART_LEN);
         let mut blocks = [Block::default(); PARTS_MAX];
@@ -36,14 +41,42 @@ impl LightMac {
             block[0] = counter;
             block[1..].copy_from_slice(part);
         }
+        let mut sum = Block::default();
+        sum[..rest.len()].copy_from_slice(rest);
+        sum[rest.len()] = 0x80;
         self.parts.encrypt_blocks(blocks);
-        let mut last = [0u8; 16];
-        last[..rest.len()].copy_from_slice(rest);
-        last[rest.len()] = 0x80;
-        let last = u128::from_be_bytes(last);
-        let sum = blocks.iter().fold(last, |sum, block| sum ^ u128::from_be_bytes((*block).into()));
-        let mut sum = Block::from(sum.to_be_bytes());
+        other();
+        for block in blocks {
+            sum.iter_mut().zip(block).for_each(|(sum, byte)| *sum ^= *byte);
+        }
         self.sum.encrypt_block(&mut sum);
         sum.into()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::hint::black_box;
+
+    use world::Clock;
+    use world::clock::SystemClock;
+
+    use super::*;
+
+    /// With VAES, aes 0.9.4 widens all round keys in each call, which takes as long as 15 blocks
+    /// (`findings/aes-short-calls.sh`).
+    #[test]
+    fn a_call_of_the_cipher_costs_little_beside_its_block() {
+        let (aes, clock) = (Aes256Enc::new(&[7; 32].into()), SystemClock::new());
+        let mut blocks = [Block::default(); 960];
+        let [apart, together] = [1, blocks.len()].map(|at_once| {
+            let round = |_| {
+                let began = clock.uptime();
+                black_box(&mut blocks).chunks_mut(at_once).for_each(|blocks| aes.encrypt_blocks(blocks));
+                clock.uptime() - began
+            };
+            (0..1_000).map(round).min().expect("there are rounds")
+        });
+        assert!(apart < 8 * together, "{apart:?} one by one, {together:?} in one call");
     }
 }

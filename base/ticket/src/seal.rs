@@ -23,14 +23,13 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use aes_gcm::aes::cipher::BlockCipherEncrypt;
-use aes_gcm::aes::{Aes256Enc, Block};
+use aes::cipher::BlockCipherEncrypt;
+use aes::{Aes256Enc, Block};
 use aes_gcm::{AeadInOut, Aes256Gcm, KeyInit};
-use ghash::GHash;
-use ghash::universal_hash::UniversalHash;
+use multiversion::multiversion;
 use world::{NodeId, UnixMs};
-use zeroize::Zeroize;
 
+use crate::ghash::Ghash;
 use crate::id::{BuildId, EventTag, FileNo, SlotNo, UserId};
 use crate::keys::{NodeSealKey, SealMaster};
 use crate::limits::{RECORD_LEN, SEAL_COUNTER_MAX};
@@ -104,15 +103,6 @@ fn aad(header: [u8; HEADER_LEN], user: UserId, event: EventTag) -> [[u8; AAD_LEN
     aad
 }
 
-/// Returns the hash that AES-GCM uses under the key of `aes`.
-pub(crate) fn hasher(aes: &Aes256Enc) -> GHash {
-    let mut hash_key = Block::default();
-    aes.encrypt_block(&mut hash_key);
-    let ghash = GHash::new(&hash_key);
-    hash_key.as_mut_slice().zeroize();
-    ghash
-}
-
 /// Seals so far. In cache lines of its own: all processors write it, and read the keys.
 #[repr(align(128))]
 struct Counter(AtomicU64);
@@ -120,8 +110,7 @@ struct Counter(AtomicU64);
 pub struct NodeSealer {
     prover: Prover,
     aes: Aes256Enc,
-    /// Hash of the first block of associated data, which is the same for all tickets.
-    hash: GHash,
+    hash: Ghash,
     node: NodeId,
     boot_epoch: u32,
     event: EventTag,
@@ -134,61 +123,68 @@ impl NodeSealer {
         assert!(key.node() == node, "node {node} was given the seal key of {}", key.node());
         let event = EventTag::of(event);
         let aes = Aes256Enc::new((&*key.seal_key(event, build)).into());
-        let mut hash = hasher(&aes);
-        let [first, _] = aad(header(event), UserId(0), event);
-        hash.update(&[first.into()]);
+        let hash = Ghash::new(&aes);
         let (prover, counter) = (Prover::new(&key.proof_keys(event, build)), Counter(0.into()));
         NodeSealer { prover, aes, hash, node, boot_epoch, event, counter }
     }
 
     /// Seals `issue` to `user`; `None` once this boot epoch has no nonce left, after 2^48 seals.
+    #[inline]
     pub fn seal(&self, user: UserId, issue: &Issue) -> Option<Sealed> {
         // Relaxed: only uniqueness of the number matters. It could wrap only after 2^64 calls.
         let counter = self.counter.0.fetch_add(1, Ordering::Relaxed);
-        if counter > SEAL_COUNTER_MAX {
-            return None;
-        }
-        let number = SealNumber { node: self.node.as_u16(), boot_epoch: self.boot_epoch, counter };
-        let nonce = number.to_nonce();
-        let mut blocks = [Block::default(); 5];
-        for (number, block) in (1..).zip(&mut blocks) {
-            block[..NONCE_LEN].copy_from_slice(&nonce);
-            block[15] = number;
-        }
-        self.aes.encrypt_blocks(&mut blocks);
-        let [mask, stream @ ..] = blocks.map(|block| u128::from_be_bytes(block.into()));
-
-        let mut secret = [0u8; 64];
-        secret[..26].copy_from_slice(issue.record.as_bytes());
-        secret[26..28].copy_from_slice(&issue.slot.0.to_be_bytes());
-        secret[28..32].copy_from_slice(&issue.file.0.to_be_bytes());
-        secret[32..36].copy_from_slice(&issue.index.to_be_bytes());
-        secret[36..44].copy_from_slice(&issue.issued_ms.0.to_be_bytes());
-        secret[44..SECRET_LEN].copy_from_slice(&self.prover.prove(user, issue));
-        let header = header(self.event);
-        let [_, user] = aad(header, user, self.event);
-        // The rest of the associated data, the ciphertext, and the lengths of both in bits.
-        let mut message = [Block::from(user); 6];
-        for ((block, secret), stream) in message[1..].iter_mut().zip(secret.as_chunks::<16>().0).zip(stream) {
-            *block = (u128::from_be_bytes(*secret) ^ stream).to_be_bytes().into();
-        }
-        message[4][8..].fill(0);
-        message[5][..8].copy_from_slice(&(8 * AAD_LEN as u64).to_be_bytes());
-        message[5][8..].copy_from_slice(&(8 * SECRET_LEN as u64).to_be_bytes());
-        let mut hash = self.hash.clone();
-        hash.update(&message);
-        let tag = u128::from_be_bytes(hash.finalize().into()) ^ mask;
-
-        let mut sealed = [0u8; SEALED_LEN];
-        sealed[..6].copy_from_slice(&header);
-        sealed[6..18].copy_from_slice(&nonce);
-        sealed[18..34].copy_from_slice(&message[1]);
-        sealed[34..50].copy_from_slice(&message[2]);
-        sealed[50..66].copy_from_slice(&message[3]);
-        sealed[66..74].copy_from_slice(&message[4][..8]);
-        sealed[74..].copy_from_slice(&tag.to_be_bytes());
-        Some(sealed)
+        (counter <= SEAL_COUNTER_MAX).then(|| seal(self, counter, user, issue))
     }
+
+    /// Returns the record in a ticket that this node has sealed and kept. Nothing is checked.
+    pub fn record_in(&self, sealed: &Sealed) -> Record {
+        let mut stream = counter_blocks(block(&sealed[6..18]));
+        self.aes.encrypt_blocks(&mut stream);
+        Record(std::array::from_fn(|at| sealed[18 + at] ^ stream[1 + at / 16][at % 16]))
+    }
+}
+
+/// Reads up to 16 bytes as the beginning of a block.
+#[inline(always)]
+fn block(bytes: &[u8]) -> u128 {
+    let mut block = [0; 16];
+    block[..bytes.len()].copy_from_slice(bytes);
+    u128::from_be_bytes(block)
+}
+
+/// Seals a ticket. Blocks are numbers, so that they stay in registers: to read one that was written in parts takes as
+/// long as to encrypt it. Cipher and hash are inlined only where their instructions are known to exist.
+#[multiversion(targets("x86_64+avx2+aes+pclmulqdq"))]
+fn seal(sealer: &NodeSealer, counter: u64, user: UserId, issue: &Issue) -> Sealed {
+    let nonce = SealNumber { node: sealer.node.as_u16(), boot_epoch: sealer.boot_epoch, counter }.to_nonce();
+    let mut stream = counter_blocks(block(&nonce));
+    let proof = block(&sealer.prover.prove(user, issue, || sealer.aes.encrypt_blocks(&mut stream)));
+    let Issue { record: Record(record), slot, file, index, issued_ms } = issue;
+    let text = [
+        block(&stream[1]) ^ block(&record[..16]),
+        block(&stream[2]) ^ (block(&record[16..]) | u128::from(slot.0) << 32 | u128::from(file.0)),
+        block(&stream[3]) ^ (u128::from(*index) << 96 | u128::from(issued_ms.0) << 32 | proof >> 96),
+        block(&stream[4][..8]) ^ proof << 32,
+    ];
+    let header = header(sealer.event);
+    let aad = aad(header, user, sealer.event);
+    let bits = (8 * AAD_LEN as u128) << 64 | (8 * SECRET_LEN as u128);
+    let hash = sealer.hash.of([0, block(&aad[0]), block(&aad[1]), text[0], text[1], text[2], text[3], bits]);
+
+    let mut sealed = [0u8; SEALED_LEN];
+    sealed[..6].copy_from_slice(&header);
+    sealed[6..18].copy_from_slice(&nonce);
+    for (place, text) in sealed[18..].as_chunks_mut().0.iter_mut().zip(text) {
+        *place = text.to_be_bytes();
+    }
+    sealed[74..].copy_from_slice(&(hash ^ block(&stream[0])).to_be_bytes());
+    sealed
+}
+
+/// Returns the blocks whose encryptions mask the tag and encrypt the secret.
+#[inline(always)]
+fn counter_blocks(nonce: u128) -> [Block; 5] {
+    [1, 2, 3, 4, 5].map(|counter| (nonce | counter).to_be_bytes().into())
 }
 
 pub struct Unsealer {

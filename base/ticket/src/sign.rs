@@ -12,8 +12,7 @@
 use std::fmt;
 use std::str::FromStr;
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
+use base64_simd::STANDARD;
 use data_encoding::HEXLOWER;
 use ed25519_dalek::{Signature as DalekSignature, Signer};
 use serde::{Deserialize, Serialize};
@@ -59,7 +58,7 @@ fn parse(kind: &'static str, (label, head): (&str, &[u8]), text: &str) -> Result
     let Some(body) = body.and_then(|body| body.strip_suffix(&format!("-----END {label}-----"))) else {
         return parse_key(kind, text);
     };
-    let der = Zeroizing::new(STANDARD.decode(body.trim()).unwrap_or_default());
+    let der = Zeroizing::new(STANDARD.decode_to_vec(body.trim()).unwrap_or_default());
     let key = der.strip_prefix(head).and_then(|key| <[u8; 32]>::try_from(key).ok());
     key.map(Zeroizing::new).ok_or(KeyTextError::NO_ED25519)
 }

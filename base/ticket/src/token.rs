@@ -20,8 +20,7 @@ pub(crate) mod jwt;
 use std::ops::Range;
 use std::time::Duration;
 
-use base64::Engine;
-use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use base64_simd::URL_SAFE_NO_PAD;
 use world::UnixMs;
 
 use crate::digest::Digest;
@@ -97,7 +96,7 @@ pub fn issue(key: &SigningKey, audience: &str, user: UserId, valid: Range<UnixMs
     let claim = session.to_claim();
     let signed = &claim[..SIGNED_LEN];
     let signature = key.sign(DOMAIN, &[signed, cluster.as_bytes()].concat());
-    URL_SAFE_NO_PAD.encode([signed, &signature.0].concat())
+    URL_SAFE_NO_PAD.encode_to_string([signed, &signature.0].concat())
 }
 
 /// Reads a token for `cluster` that one of `keys` signed. Any other text is `None`.
@@ -106,7 +105,7 @@ pub(crate) fn read<'k>(
     cluster: &str,
     token: &str,
 ) -> Option<Session> {
-    let bytes = URL_SAFE_NO_PAD.decode(token).ok()?;
+    let bytes = URL_SAFE_NO_PAD.decode_to_vec(token).ok()?;
     let (signed, signature) = bytes.split_at_checked(SIGNED_LEN)?;
     let mut claim = [0; CLAIM_LEN];
     claim[..SIGNED_LEN].copy_from_slice(signed);
@@ -118,7 +117,7 @@ pub(crate) fn read<'k>(
 
 /// Returns the user that a token names, genuine or not: enough to choose whom to serve first, never to serve.
 pub fn claimed_user(token: &[u8]) -> Option<UserId> {
-    let claim = URL_SAFE_NO_PAD.decode(token.get(..12)?).ok()?;
+    let claim = URL_SAFE_NO_PAD.decode_to_vec(token.get(..12)?).ok()?;
     match claim[0] {
         VERSION => Some(UserId(u64::from_be_bytes(*claim[1..].first_chunk()?))),
         _ if token.len() <= JWT_LEN_MAX => jwt::claimed_user(std::str::from_utf8(token).ok()?),
@@ -173,11 +172,11 @@ mod tests {
     #[test]
     fn another_version_and_a_signature_made_for_something_else_make_no_token() {
         let sign = |version, domain| {
-            let mut bytes = URL_SAFE_NO_PAD.decode(token("gala")).expect("base64");
+            let mut bytes = URL_SAFE_NO_PAD.decode_to_vec(token("gala")).expect("base64");
             bytes[0] = version;
             let signature = key().sign(domain, &[&bytes[..SIGNED_LEN], b"gala"].concat());
             bytes[SIGNED_LEN..].copy_from_slice(&signature.0);
-            check(&URL_SAFE_NO_PAD.encode(&bytes))
+            check(&URL_SAFE_NO_PAD.encode_to_string(&bytes))
         };
         assert!(sign(VERSION, DOMAIN).is_some());
         assert_eq!([sign(1, DOMAIN), sign(VERSION, "hongbao/roster")], [None; 2]);

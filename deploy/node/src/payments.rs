@@ -330,7 +330,7 @@ impl Payments {
             state: row.state.name().to_owned(),
             opened_ms: row.opened_ms,
         };
-        Ok(Some(PacketList { packets: opens.into_iter().map(listed).collect(), more }))
+        Ok(Some(PacketList { packets: opens.into_iter().map(listed).collect(), more, won: None }))
     }
 
     async fn trace(&self, user: UserId, opened: &[Traced]) -> Result<Option<Vec<TracedOpen>>> {

@@ -116,8 +116,28 @@ function keepToken(response) {
   if (token) keep({ token });
 }
 
-/** Sends one request. What did not arrive, or came back garbled, is an error that may be repeated. */
+/** Lowest priority that the node admits, as it last said, and the time until which that is believed. */
+let level = 0;
+let levelUntil = 0;
+
+/** Returns the priority of a call, as `access/client/src/priority.rs` does; the highest if the user is not known. */
+export function priority(path, token, now) {
+  const user = userOf(token);
+  if (!/^\d+$/.test(user)) return Infinity;
+  const mix = (z) => {
+    z = BigInt.asUintN(64, (z ^ (z >> 30n)) * 0xbf58476d1ce4e5b9n);
+    z = BigInt.asUintN(64, (z ^ (z >> 27n)) * 0x94d049bb133111ebn);
+    return z ^ (z >> 31n);
+  };
+  const group = Number(mix(BigInt(user) ^ mix(BigInt(now) / 3_600_000n)) % 128n);
+  return ({ 'v1/shake': 128, 'v1/open': 256 }[path] ?? 0) + group;
+}
+
+const NO_ANSWER = { error: { retryable: true, retry_after_ms: 1000 } };
+
+/** Sends one request, unless the node would refuse it. What did not arrive, or came back garbled, may be repeated. */
 async function send(path, body) {
+  if (performance.now() < levelUntil && priority(path, kept.token, Date.now() + ahead) < level) return NO_ANSWER;
   const headers = { authorization: `Bearer ${kept.token}` };
   const request = { method: body ? 'POST' : 'GET', headers, body: body && JSON.stringify(body) };
   try {
@@ -125,11 +145,12 @@ async function send(path, body) {
     const answer = await response.json();
     ahead = Date.parse(response.headers.get('date')) - Date.now() || 0;
     interval = Math.max(INTERVAL, response.headers.get('hongbao-interval-ms'));
+    [level, levelUntil] = [Number(response.headers.get('hongbao-level')), performance.now() + 1000];
     keepToken(response);
     // A proxy's own errors may be JSON, too.
     if (response.ok || answer.error?.code) return answer;
   } catch {}
-  return { error: { retryable: true, retry_after_ms: 1000 } };
+  return NO_ANSWER;
 }
 
 /** Sends the same request until there is a certain answer, each time after a longer pause. */
@@ -296,10 +317,12 @@ async function countDown(at) {
 
 /** The packet on the screen, once it is opened. */
 let opened = null;
+/** True once any packet was on the screen: a list may be older than its open. */
+let hasShown = false;
 
 /** Shows the packet that was won and is not opened. */
 function show() {
-  opened = null;
+  [opened, hasShown] = [null, true];
   status.textContent = text.won;
   element('from').textContent = kept.page ? text.from(sponsor(kept.page)) : text.won;
   illustrate('card', kept);
@@ -348,8 +371,13 @@ let last;
 
 /** Lists the user's packets: the newest, or those before the last one that is shown. */
 async function list(after) {
-  const { packets, more, error } = await send(after ? `v1/packets?after=${after}` : 'v1/packets');
+  const { packets, more, won: waiting, error } = await send(after ? `v1/packets?after=${after}` : 'v1/packets');
   element('none').textContent = error?.retryable ? text.unlisted : text.none;
+  // Its answer was lost on an earlier visit, or it was won on another device. A shake would bring it, too.
+  if (waiting && !hasShown && button.ariaBusy !== 'true') {
+    keep({ page: undefined, kind: undefined, ...waiting });
+    show();
+  }
   // Another answer may have changed the list meanwhile.
   if (!packets || (after && after !== last)) return packets;
   last = packets.at(-1)?.packet_id;
@@ -400,11 +428,13 @@ function tap() {
   shake();
 }
 
-/** Returns what tells the users of two tokens apart: the subject of a JSON Web Token, the beginning of one of ours. */
+/** Returns the number of a token's user as text, or the token if it names none. */
 function userOf(token) {
-  if (!token.includes('.')) return token.slice(0, 12);
+  const decode = (part) => atob(part.replaceAll('-', '+').replaceAll('_', '/'));
   try {
-    return JSON.parse(atob(token.split('.')[1].replaceAll('-', '+').replaceAll('_', '/'))).sub;
+    if (token.includes('.')) return JSON.parse(decode(token.split('.')[1])).sub;
+    const bytes = Uint8Array.from(decode(token.slice(0, 12)), (letter) => letter.charCodeAt(0));
+    return String(new DataView(bytes.buffer).getBigUint64(1));
   } catch {
     return token;
   }

@@ -1,5 +1,6 @@
 //! The client library against the router, without a network between them.
 
+use access_client::link::pb;
 use access_client::wire::ticket_text;
 use access_client::{CallError, Client, Session, Transport};
 use world::net::{Answer, HttpError};
@@ -78,4 +79,29 @@ async fn a_client_leaves_the_interval_of_a_degraded_node_between_two_shakes() {
         let outcome = client.shake(&mut user).await.map(|shaken| shaken.outcome());
         assert_eq!((outcome, client.transport.1.len()), (expected, sent));
     }
+}
+
+#[tokio::test]
+async fn a_won_packet_is_listed_until_it_is_opened_at_any_node_or_expires() {
+    let scene = Scene::new(|_| {}).await.in_slot();
+    let shaken: wire::WonPacket = serde_json::from_value(scene.win(&Value::Null).await).expect("a packet");
+    let ticket = shaken.ticket;
+    let other: PacketId = "5a5a5a5a-0-000000000007".parse().expect("an id");
+    let opened_before = Some(OpenedPacket { packet: other, amount: ticket::money::Fen::new(1) });
+    *scene.opener.opened.lock() = opened_before;
+    let clock = Arc::clone(&scene.deployment.clock);
+    let mut client = Client::over(Direct(scene.router.clone(), Vec::new()), 1, clock);
+    let mut user = Session::new(scene.token(USER).replace("Bearer ", ""));
+    let mut won = async |after| client.packets(&mut user, after).await.expect("a list").won;
+
+    assert_eq!(won(None).await, Some(shaken));
+    assert_eq!(won(Some(other)).await, None, "on the first page only");
+    let Ok(pb::reply::Body::Packets(list)) = scene.edge.list_body(UserId(USER), Default::default()).await
+    else {
+        panic!("no list for links and gRPC")
+    };
+    assert_eq!(list.won.expect("it is listed").ticket, ticket[..]);
+    scene.opener.open(UserId(USER), &ticket).await.expect("opened without this edge");
+    assert_eq!(won(None).await, None);
+    assert_eq!(scene.edge.node.issuer.won(UserId(USER), &[], UnixMs(2 * START.0)), None, "it has expired");
 }

@@ -106,7 +106,7 @@ async fn a_link_serves_what_http_serves_and_no_reply_waits_for_another() {
     assert_eq!((welcome.heartbeat_ms, welcome.now_ms), (300, scene.deployment.clock.now().0));
     link.send([(7, Call::Shake(pb::Shake::default()))]).await.expect("sent");
     let Said::Packet(pb::Packet { ticket, .. }) = answer(&mut link, 7).await else { panic!("no packet") };
-    assert_eq!(URL_SAFE_NO_PAD.encode(&ticket), won, "it is issued again until it is opened");
+    assert_eq!(URL_SAFE_NO_PAD.encode_to_string(&ticket), won, "it is issued again until it is opened");
 
     scene.opener.slow.store(true, Ordering::SeqCst);
     let open = Call::Open(pb::Open { ticket });
@@ -238,7 +238,7 @@ async fn a_client_that_does_not_read_is_not_read_and_holds_up_nobody() {
     let scene = Scene::new(|config| config.opens_max = 1).await.in_slot();
     let ticket = scene.ticket().await;
     let mut client = dial(&scene.edge, 256);
-    let (mut sent, bytes) = (Vec::new(), URL_SAFE_NO_PAD.decode(&ticket).expect("base64url"));
+    let (mut sent, bytes) = (Vec::new(), URL_SAFE_NO_PAD.decode_to_vec(&ticket).expect("base64url"));
     let open = Call::Open(pb::Open { ticket: bytes.into() });
     for call in [hello(&scene.token(USER)), open] {
         put_message(&pb::Request { id: 1, call: Some(call) }, &mut sent);
@@ -321,7 +321,7 @@ async fn a_link_tells_when_a_slot_opens_the_rules_change_and_money_arrives() {
     let running = State { slot_runs: true, ..State::default() };
     assert_eq!(next(&mut link).await, (0, Said::State(running)));
 
-    let ticket = URL_SAFE_NO_PAD.decode(scene.ticket().await).expect("base64url").into();
+    let ticket = URL_SAFE_NO_PAD.decode_to_vec(scene.ticket().await).expect("base64url").into();
     link.send([(1, Call::Open(pb::Open { ticket }))]).await.expect("sent");
     let Said::Opened(pb::Opened { packet_id, amount_fen }) = answer(&mut link, 1).await else {
         panic!("it is not opened")

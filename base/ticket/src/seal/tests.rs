@@ -123,5 +123,6 @@ proptest! {
         let sealed = sealer(name).seal(UserId(user), &issue).expect("sealed");
         let (found, sealed_by, _) = unsealer().open(UserId(user), &sealed).expect("genuine");
         prop_assert_eq!((found, sealed_by), (issue, node(name)));
+        prop_assert_eq!(sealer(name).record_in(&sealed), record);
     }
 }

@@ -11,8 +11,7 @@
 //!
 //! Invariant: the key decides what counts, not the token: it has one algorithm and one issuer.
 
-use base64::Engine;
-use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use base64_simd::URL_SAFE_NO_PAD;
 use serde::Deserialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
 use world::UnixMs;
@@ -50,7 +49,7 @@ impl Claims {
 }
 
 fn part<T: DeserializeOwned>(text: &str) -> Option<T> {
-    serde_json::from_slice(&URL_SAFE_NO_PAD.decode(text).ok()?).ok()
+    serde_json::from_slice(&URL_SAFE_NO_PAD.decode_to_vec(text).ok()?).ok()
 }
 
 fn time(seconds: u64) -> UnixMs {
@@ -69,7 +68,7 @@ pub(crate) fn read<'k>(
     let (head, claims) = signed.split_once('.')?;
     let Head { alg, kid, crit } = part(head)?;
     let (key, issuer) = known(&kid)?;
-    let signature = Signature(URL_SAFE_NO_PAD.decode(signature).ok()?.try_into().ok()?);
+    let signature = Signature(URL_SAFE_NO_PAD.decode_to_vec(signature).ok()?.try_into().ok()?);
     if alg != "EdDSA" || crit.is_some() || key.verify_text(signed.as_bytes(), &signature).is_err() {
         return None;
     }
@@ -135,10 +134,10 @@ mod tests {
             part.extend((!value.is_null()).then(|| (field.clone(), value.clone())));
         }
         let secret = if head["kid"] == "own" { OWN } else { LOGIN };
-        let [head, claims] = [head, claims].map(|part| URL_SAFE_NO_PAD.encode(part.to_string()));
+        let [head, claims] = [head, claims].map(|part| URL_SAFE_NO_PAD.encode_to_string(part.to_string()));
         let signed = format!("{head}.{claims}");
         let signature = ed25519_dalek::SigningKey::from_bytes(&secret).sign(signed.as_bytes());
-        format!("{signed}.{}", URL_SAFE_NO_PAD.encode(signature.to_bytes()))
+        format!("{signed}.{}", URL_SAFE_NO_PAD.encode_to_string(signature.to_bytes()))
     }
 
     fn check(changes: &Value) -> Option<Session> {
@@ -192,6 +191,12 @@ mod tests {
             let mut altered = token.clone();
             altered.replace_range(at..=at, if &token[at..=at] == "A" { "B" } else { "A" });
             assert_eq!(known().read(&altered, "gala", NOW), None, "character {at}");
+        }
+        // A token is revoked by its text, so it has no second spelling: not in the spare bits of its last character.
+        let (front, last) = token.split_at(token.len() - 1);
+        let respelled = format!("{front}{}", char::from(last.as_bytes()[0] + 1));
+        for text in [respelled, format!("{token}==")] {
+            assert_eq!(known().read(&text, "gala", NOW), None, "{text}");
         }
         let (signed, _) = token.rsplit_once('.').expect("three parts");
         for text in ["", ".", "..", signed, &format!("{signed}."), &format!("{token}."), &format!(".{token}")]
