@@ -1,4 +1,4 @@
-//! Decides one shake. Pure: everything it depends on is in [`Facts`] and the [`Terms`] among them.
+//! Rules of one shake, which `issuer` applies in this order. Pure: all they depend on is in [`Facts`] and its [`Terms`].
 //!
 //! ```text
 //!   no slot runs ................ closed, and when the next one starts
