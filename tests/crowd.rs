@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use access_client::wire::Shaken;
+use access_client::wire::{Shaken, WonPacket};
 use access_client::{CallError, Client, Connections, Request, Session, Transport};
 use async_trait::async_trait;
 use hongbao::cli::token::Login;
@@ -49,7 +49,7 @@ struct Phone {
 impl Phone {
     /// Shakes once, and opens what that brings.
     async fn shake(&mut self) {
-        if let Ok(Shaken::Packet { ticket, .. }) = self.client.shake(&mut self.session).await {
+        if let Ok(Shaken::Packet(WonPacket { ticket, .. })) = self.client.shake(&mut self.session).await {
             match self.client.open(&mut self.session, &ticket, PATIENCE).await {
                 Ok(opened) => drop(self.opened.insert(opened.packet.to_string(), opened.amount.get())),
                 Err(CallError::Refused(why)) if why.code == "limit_reached" => self.refused += 1,

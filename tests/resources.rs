@@ -69,14 +69,16 @@ fn resources_reach_users_although_a_zone_is_dead_and_it_catches_up_later() {
     cluster.run(&publish).says(4, &["version 7 has other content"]);
     cluster.run("resource rollout 8 --percent 5").says(3, &["version 8 is not published"]);
 
+    let as_version =
+        |version: u32| cluster.run(&publish.replace("--version 7", &format!("--version {version}")));
+    as_version(80).expect(0);
+    as_version(8).says(4, &["resource withdraw 80"]);
+    cluster.run("resource withdraw 7").says(7, &["was rolled out"]);
+    cluster.run("resource withdraw 80").expect(0);
+    cluster.run("resource withdraw 80").says(3, &["is withdrawn"]);
+
     std::fs::rename(&card, dir.path().join("cart.txt")).expect("renamed");
-    assert!(
-        cluster
-            .run(&publish.replace("--version 7", "--version 8"))
-            .expect(0)
-            .err
-            .contains("no files of card")
-    );
+    assert!(as_version(8).expect(0).err.contains("no files of card"));
     cluster.run("resource rollout 8 --percent 70").expect(0);
     cluster
         .run("resource rollout 7 --percent 100")

@@ -265,8 +265,7 @@ impl Issuer {
 }
 
 fn packet(call: Call<'_>, claims: u32, ticket: &PendingTicket) -> Shaken {
-    let WonPacket { ticket, kind, page, history } = call.snapshot.show(call.user, claims, ticket);
-    Shaken::Packet { ticket, kind, page, history }
+    Shaken::Packet(call.snapshot.show(call.user, claims, ticket))
 }
 
 /// Takes the first record that is due, from the oldest range that has one.

@@ -61,42 +61,59 @@ pub(crate) fn floor(degrade: Degrade) -> u16 {
 
 /// The automatic part of the interval between two shakes of a user.
 ///
-/// While a line stands, a user's round is wait plus interval, and as long as it takes to serve all users. So a millisecond
-/// more of interval is one less of wait, a round later: a dead time, for which a PI controller scales its gain by the round.
+/// A user's round is wait plus interval, so another interval acts only a round later: too late for a processor that slows
+/// down. Therefore about half of the replies are exempt from it. Their users are back soon, and fewer are exempt as soon as the
+/// line grows, while the interval follows slowly: mid-ranging control (Allison and Isaksson, 1998).
 #[derive(Debug, Default)]
 pub(crate) struct Throttle {
     interval_s: f64,
+    /// Shortest wait in the last window.
+    wait_s: f64,
     /// Calls a second that were served while a line stood.
     capacity_per_s: f64,
     /// Rounds since a line stood.
     idle_rounds: f64,
 }
 
+/// Time that users are asked to leave between two shakes.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Interval {
+    /// Mean of those who are not exempt; zero for none.
+    pub mean_ms: u64,
+    pub exempt_percent: u64,
+}
+
 impl Throttle {
     /// Wait from which on an interval is asked for, that which is aimed at then, and the least without idle time.
     const FROM_WAIT_S: f64 = 0.040;
-    const WAIT_S: f64 = 0.010;
+    const WAIT_S: f64 = 0.012;
     const BUSY_WAIT_S: f64 = 0.002;
-    /// Parts of the error that are corrected at once, and in each round.
-    const GAINS: (f64, f64) = (0.5, 0.7);
+    /// Seconds of interval that each round adds for one of wait.
+    const GAIN: f64 = 2.0;
+    /// Share that is exempt at the wait that is aimed at, and the greatest.
+    const EXEMPT: (f64, f64) = (0.5, 0.6);
+    /// Share that a wait of a whole round takes from it, and a wait that grows by a second each second.
+    const EXEMPT_GAINS: (f64, f64) = (6.0, 0.5);
     /// Weights of an idle round in the doubt, and of a window in the capacity.
-    const WEIGHTS: (f64, f64) = (0.5, 0.1);
+    const WEIGHTS: (f64, f64) = (0.8, 0.1);
 
-    /// Returns the interval to ask for after a window as in [`Overload::level`]; zero for none.
-    pub fn interval(&mut self, window: Duration, wait: Duration, calls: [u32; CLASSES]) -> Duration {
-        let (window_s, (at_once, each_round)) = (window.as_secs_f64(), Throttle::GAINS);
-        let (all_per_s, (of_round, of_window)) =
-            (f64::from(calls.iter().sum::<u32>()) / window_s, Throttle::WEIGHTS);
+    /// Returns the interval to ask for after a window as in [`Overload::level`].
+    pub fn interval(&mut self, window: Duration, wait: Duration, calls: [u32; CLASSES]) -> Interval {
+        let (window_s, (of_round, of_window)) = (window.as_secs_f64(), Throttle::WEIGHTS);
+        let all_per_s = f64::from(calls.iter().sum::<u32>()) / window_s;
         // So few calls are not the cause of a line.
         let wait_s = if all_per_s < ADMITTED_MIN_PER_S { 0.0 } else { wait.as_secs_f64() };
+        let growth = (wait_s - std::mem::replace(&mut self.wait_s, wait_s)) / window_s;
         if self.interval_s == 0.0 {
             self.capacity_per_s = all_per_s;
             if wait_s <= Throttle::FROM_WAIT_S {
-                return Duration::ZERO;
+                return Interval::default();
             }
         }
-        let rounds = (window_s / (self.interval_s + wait_s)).min(1.0);
-        let mut error_s = wait_s - Throttle::WAIT_S;
+        let (round_s, mut error_s) = (self.interval_s + wait_s, wait_s - Throttle::WAIT_S);
+        let ((usual, most), (by_wait, by_growth)) = (Throttle::EXEMPT, Throttle::EXEMPT_GAINS);
+        let exempt = (usual - by_wait * error_s / round_s - by_growth * growth).clamp(0.0, most);
+        let rounds = (window_s / round_s).min(1.0);
         if Throttle::BUSY_WAIT_S < wait_s {
             self.capacity_per_s += of_window * (all_per_s - self.capacity_per_s);
             self.idle_rounds = 0.0;
@@ -107,18 +124,21 @@ impl Throttle {
             let doubt = (of_round * (self.idle_rounds - 1.0)).clamp(0.0, 1.0);
             error_s -= self.interval_s * (1.0 - all_per_s / self.capacity_per_s).max(doubt);
         }
-        self.interval_s = (self.interval_s + each_round * rounds * error_s).clamp(0.0, REST_S.1);
-        Duration::from_secs_f64(
-            (self.interval_s + at_once * (wait_s - Throttle::WAIT_S)).clamp(0.0, REST_S.1),
-        )
+        self.interval_s = (self.interval_s + Throttle::GAIN * rounds * error_s).clamp(0.0, REST_S.1);
+        Interval { mean_ms: (1e3 * self.interval_s) as u64, exempt_percent: (100.0 * exempt) as u64 }
     }
 }
 
-/// Returns one user's interval: `mean` on average, give or take three quarters or what is above `least`. With the same for
-/// all, users who were answered together would come back together, round after round.
-pub(crate) fn stagger(mean: u64, least: u64, draw: u64) -> u64 {
-    let spread = (mean / 4 * 3).min(mean.saturating_sub(least));
-    mean - spread + draw % (2 * spread + 1)
+impl Interval {
+    /// Returns the milliseconds for one reply: `least_ms` if it is exempt, else the mean, give or take three quarters or what is
+    /// above `least_ms`. With the same for all, users who were answered together would come back together, round after round.
+    pub fn of_reply(self, least_ms: u64, draw: u64) -> u64 {
+        if draw % 100 < self.exempt_percent {
+            return least_ms.min(self.mean_ms);
+        }
+        let spread = (self.mean_ms / 4 * 3).min(self.mean_ms.saturating_sub(least_ms));
+        self.mean_ms - spread + draw / 100 % (2 * spread + 1)
+    }
 }
 
 /// The automatic part of the level.
@@ -209,8 +229,19 @@ mod tests {
         /// True if users rest as they are told.
         obeys: bool,
         users: u64,
+        /// Percent by which calls cost more in every other second.
+        slowdown_percent: u64,
         seed: u64,
     }
+
+    const OBEDIENT: Model = Model {
+        capacity_per_s: 16_000,
+        refusal_percent: 100,
+        obeys: true,
+        users: 4_000,
+        slowdown_percent: 0,
+        seed: 7,
+    };
 
     #[derive(Clone, Default)]
     struct Second {
@@ -238,7 +269,7 @@ mod tests {
             let (mut overload, mut level, mut now) = (Overload::default(), 0, 0);
             let (mut began, mut shortest, mut calls, mut refused, mut rest_ns) =
                 (0, u64::MAX, [0; CLASSES], 0, 0);
-            let (mut throttle, mut interval_ns) = (Throttle::default(), 0);
+            let (mut throttle, mut interval) = (Throttle::default(), Interval::default());
             let mut seconds: Vec<Second> = Vec::new();
             while let Some(Reverse((arrived, user))) = arrivals.pop() {
                 now = now.max(arrived);
@@ -252,10 +283,9 @@ mod tests {
                     if WINDOW <= window {
                         level = overload.level(window, Duration::from_nanos(shortest), calls);
                         rest_ns = overload.rest(window, calls, refused).as_nanos() as u64;
-                        interval_ns = throttle
-                            .interval(window, Duration::from_nanos(shortest), calls)
-                            .as_nanos() as u64;
-                        (second.interval_ns, rest_ns) = (interval_ns, rest_ns.max(interval_ns));
+                        interval = throttle.interval(window, Duration::from_nanos(shortest), calls);
+                        second.interval_ns = interval.mean_ms * 1_000_000;
+                        rest_ns = rest_ns.max(second.interval_ns);
                         second.levels.push(level);
                         (began, shortest, calls, refused) = (now, u64::MAX, [0; CLASSES], 0);
                     }
@@ -268,8 +298,9 @@ mod tests {
                 let mut pause = pause_ns(*percent) / 2 + draw(pause_ns(*percent));
                 if level <= class.priority(UserId(user), UnixMs(0)) {
                     second.waits_ns.push(wait);
-                    now += cost_ns;
-                    pause = pause.max(stagger(interval_ns, 0, draw(u64::MAX)) * u64::from(self.obeys));
+                    now += cost_ns + now / SECOND_NS % 2 * cost_ns * self.slowdown_percent / 100;
+                    pause =
+                        pause.max(interval.of_reply(0, draw(u64::MAX)) * 1_000_000 * u64::from(self.obeys));
                 } else {
                     refused += 1;
                     second.opens_refused += u64::from(class == Class::Open);
@@ -294,7 +325,7 @@ mod tests {
             let users = capacity_per_s * users_percent / 100;
             // Most of a shake's price is its HTTP, which a refusal has too: such a node needs callers that obey.
             let refusal_percent = if obeys { 80 } else { 1 };
-            let model = Model { capacity_per_s, refusal_percent, obeys, users, seed };
+            let model = Model { capacity_per_s, refusal_percent, obeys, users, slowdown_percent: 0, seed };
             let mut seconds = model.play(&[&[50, 90][..], &[500; 20], &[50; 5]].concat());
             for calm in [&seconds[..2], &seconds[24..]].concat() {
                 prop_assert!(calm.levels.iter().all(|level| *level == 0), "{:?}", calm.levels);
@@ -327,9 +358,7 @@ mod tests {
 
     #[test]
     fn users_who_keep_the_interval_are_all_served_and_soon_forget_it() {
-        let model =
-            Model { capacity_per_s: 16_000, refusal_percent: 100, obeys: true, users: 4_000, seed: 7 };
-        let seconds = model.play(&[&[90][..], &[500; 6], &[50; 3]].concat());
+        let seconds = OBEDIENT.play(&[&[90][..], &[500; 6], &[50; 3]].concat());
         assert!(
             seconds.iter().flat_map(|second| &second.levels).all(|level| *level <= 128),
             "shakes were refused"
@@ -342,21 +371,38 @@ mod tests {
     }
 
     #[test]
+    fn the_line_stays_short_when_the_processor_slows_down() {
+        let seconds = Model { users: 8_000, slowdown_percent: 40, ..OBEDIENT }.play(&[500; 14]);
+        let waits_ns = || seconds[4..].iter().flat_map(|second| &second.waits_ns);
+        let (served, longest_ns, capacity) =
+            (waits_ns().count(), waits_ns().max(), 5 * (16_000 + 16_000 * 100 / 140));
+        assert!(
+            capacity * 9 / 10 < served && longest_ns < Some(&(SECOND_NS / 10)),
+            "{served}, {longest_ns:?} ns"
+        );
+    }
+
+    #[test]
     fn the_interval_of_a_slow_moment_ends_although_the_users_stay() {
         let mut throttle = Throttle::default();
-        while throttle.interval(WINDOW, 10 * WINDOW, [0, 300, 0]) < Duration::from_secs(1) {}
-        let calm = (0..200).map(|_| throttle.interval(WINDOW, Duration::ZERO, [0, 300, 0]));
-        assert_eq!(calm.min(), Some(Duration::ZERO), "after six seconds");
+        while throttle.interval(WINDOW, 10 * WINDOW, [0, 300, 0]).mean_ms < 1_000 {}
+        let calm = (0..200).map(|_| throttle.interval(WINDOW, Duration::ZERO, [0, 300, 0]).mean_ms);
+        assert_eq!(calm.min(), Some(0), "after six seconds");
     }
 
     #[test]
     fn users_get_different_intervals_and_none_below_that_of_the_rules() {
-        for (mean, least, expected) in
-            [(0, 0, 0..=0), (400, 0, 100..=700), (400, 350, 350..=450), (400, 400, 400..=400)]
-        {
+        for (mean_ms, exempt_percent, least, expected) in [
+            (0, 0, 0, 0..=0),
+            (400, 0, 0, 100..=700),
+            (400, 50, 350, 350..=450),
+            (400, 50, 400, 400..=400),
+            (400, 100, 20, 20..=20),
+        ] {
+            let interval = Interval { mean_ms, exempt_percent };
             let drawn: std::collections::BTreeSet<u64> =
-                (0..2_000).map(|draw| stagger(mean, least, draw)).collect();
-            assert!(drawn.into_iter().eq(expected), "{mean} ms, {least} at least");
+                (0..70_000).map(|draw| interval.of_reply(least, draw)).collect();
+            assert!(drawn.into_iter().eq(expected), "{interval:?}, {least} at least");
         }
     }
 
@@ -364,7 +410,7 @@ mod tests {
     fn a_line_behind_few_calls_asks_nobody_to_rest() {
         let mut throttle = Throttle::default();
         let intervals =
-            [0, 29, 31].map(|calls| throttle.interval(WINDOW, 10 * WINDOW, [0, calls, 0]).is_zero());
+            [0, 29, 31].map(|calls| throttle.interval(WINDOW, 10 * WINDOW, [0, calls, 0]).mean_ms == 0);
         assert_eq!(intervals, [true, true, false]);
     }
 

@@ -161,7 +161,7 @@ pub struct CounterReadings {
 impl Counters {
     pub fn shaken(&self, shaken: &Shaken) {
         self.count(match shaken {
-            Shaken::Packet { .. } => 0,
+            Shaken::Packet(_) => 0,
             Shaken::Page { .. } => 1,
             Shaken::Nothing => 2,
             Shaken::Throttled { .. } => 3,

@@ -179,7 +179,7 @@ impl<T: Transport> Client<T> {
         }
         let mut rest = session.interval;
         match &shaken {
-            Ok(Shaken::Packet { history, .. }) => session.history = Some(history.clone()),
+            Ok(Shaken::Packet(won)) => session.history = Some(won.history.clone()),
             Ok(Shaken::Throttled { retry_after_ms }) => {
                 rest = rest.max(Duration::from_millis(*retry_after_ms))
             }

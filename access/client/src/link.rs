@@ -181,12 +181,13 @@ mod tests {
 
     #[test]
     fn no_session_and_no_ticket_is_shown() {
-        use crate::wire::{OpenRequest, Shaken};
+        use crate::wire::{OpenRequest, Shaken, WonPacket};
         let (token, ticket) = (|| "777".to_owned(), || b"777".to_vec().into());
         let (hello, open) = (pb::Hello { format: 1, token: token() }, pb::Open { ticket: ticket() });
         let welcome = pb::Welcome { token: token(), ..pb::Welcome::default() };
         let packet = pb::Packet { ticket: ticket(), ..pb::Packet::default() };
-        let won = Shaken::Packet { ticket: [77; _], kind: None, page: None, history: String::new() };
+        let won =
+            Shaken::Packet(WonPacket { ticket: [77; _], kind: None, page: None, history: String::new() });
         let shown = format!(
             "{hello:?} {open:?} {welcome:?} {packet:?} {won:?} {:?}",
             OpenRequest { ticket: token() }

@@ -54,18 +54,10 @@ pub enum ClosedReason {
 }
 
 /// Result of a shake.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "outcome", rename_all = "lowercase")]
 pub enum Shaken {
-    Packet {
-        #[serde(serialize_with = "write_ticket", deserialize_with = "read_ticket")]
-        ticket: Sealed,
-        #[serde(skip_serializing_if = "Option::is_none")]
-        kind: Option<Kind>,
-        #[serde(skip_serializing_if = "Option::is_none")]
-        page: Option<String>,
-        history: String,
-    },
+    Packet(WonPacket),
     Page {
         page: String,
         #[serde(skip_serializing_if = "Option::is_none")]
@@ -84,22 +76,11 @@ pub enum Shaken {
     },
 }
 
-impl std::fmt::Debug for Shaken {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            Shaken::Packet { kind, page, .. } => {
-                f.debug_struct("Packet").field("kind", kind).field("page", page).finish_non_exhaustive()
-            }
-            other => f.write_str(&serde_json::to_string(other).map_err(|_| std::fmt::Error)?),
-        }
-    }
-}
-
 impl Shaken {
     /// Returns the JSON that serde writes. A packet is put together here, without a look for characters to escape in its
     /// ticket; a history must have none either.
     pub fn to_json(&self) -> Vec<u8> {
-        let Shaken::Packet { ticket, kind, page, history } = self else {
+        let Shaken::Packet(WonPacket { ticket, kind, page, history }) = self else {
             return serde_json::to_vec(self).expect("it is plain data");
         };
         let (mut json, mut text) = (Vec::new(), [0; SEALED_LEN / 3 * 4]);
@@ -125,7 +106,7 @@ impl Shaken {
     /// Returns the `outcome` of the JSON.
     pub fn outcome(&self) -> &'static str {
         match self {
-            Shaken::Packet { .. } => "packet",
+            Shaken::Packet(_) => "packet",
             Shaken::Page { .. } => "page",
             Shaken::Nothing => "nothing",
             Shaken::Throttled { .. } => "throttled",
@@ -155,7 +136,7 @@ pub struct PacketList {
     pub won: Option<WonPacket>,
 }
 
-/// Last packet that a user won, while it waits to be opened.
+/// Packet that a user has won, and has yet to open.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WonPacket {
     #[serde(serialize_with = "write_ticket", deserialize_with = "read_ticket")]
@@ -241,7 +222,8 @@ mod tests {
     fn a_packet_is_written_as_serde_writes_it() {
         for kind in [None, Some(Kind::Logo), Some(Kind::Picture), Some(Kind::Video)] {
             for page in [None, Some("a \"card\"\n\\ 福".to_owned())] {
-                let packet = Shaken::Packet { ticket: [0xfb; _], kind, page, history: "Aw-_".to_owned() };
+                let packet =
+                    Shaken::Packet(WonPacket { ticket: [0xfb; _], kind, page, history: "Aw-_".to_owned() });
                 assert_eq!(packet.to_json(), serde_json::to_vec(&packet).expect("plain data"));
             }
         }

@@ -20,7 +20,7 @@ use world::mutant::{Mutant, armed};
 use world::rng::mix;
 
 use super::*;
-use crate::overload::{CLASSES, Overload, Throttle, WINDOW, floor, stagger};
+use crate::overload::{CLASSES, Interval, Overload, Throttle, WINDOW, floor};
 
 const LOOK_EVERY: Duration = Duration::from_millis(10);
 
@@ -31,6 +31,8 @@ pub(super) struct Admission {
     rest_ms: AtomicU64,
     /// Interval of the rules: a user who shakes sooner is throttled.
     rule_ms: AtomicU64,
+    /// Share of the replies that ask for no more than that.
+    exempt_percent: AtomicU64,
     /// Calls since the window began.
     calls: [AtomicU32; CLASSES],
 }
@@ -72,9 +74,10 @@ impl Edge {
         if mean_ms == 0 {
             return 0;
         }
-        let Admission { rule_ms, calls, .. } = &self.admission;
+        let Admission { rule_ms, exempt_percent, calls, .. } = &self.admission;
         let draw = mix(mean_ms << 32 | u64::from(calls[Class::Shake as usize].load(Ordering::Relaxed)));
-        stagger(mean_ms, rule_ms.load(Ordering::Relaxed), draw)
+        let interval = Interval { mean_ms, exempt_percent: exempt_percent.load(Ordering::Relaxed) };
+        interval.of_reply(rule_ms.load(Ordering::Relaxed), draw)
     }
 
     /// Adds what callers have to know of the node to a reply: its load, and event time, by which they wait for a slot.
@@ -114,7 +117,7 @@ pub(super) fn with_date(now: UnixMs, write: impl FnMut(&HeaderValue)) {
 pub(super) async fn keep_level(edge: Weak<Edge>, clock: Arc<dyn Clock>) {
     let (mut overload, mut level, mut shed) = (Overload::default(), 0_u16, 0_u64);
     let mut rest = overload.rest(Duration::ZERO, [0; CLASSES], 0);
-    let (mut throttle, mut interval) = (Throttle::default(), Duration::ZERO);
+    let (mut throttle, mut interval) = (Throttle::default(), Interval::default());
     let (mut began, mut wait) = (clock.uptime(), Duration::MAX);
     loop {
         tokio::time::sleep(LOOK_EVERY).await;
@@ -137,8 +140,9 @@ pub(super) async fn keep_level(edge: Weak<Edge>, clock: Arc<dyn Clock>) {
         let rules = &status.rules;
         let interval_ms = if Degrade::L2 <= rules.degrade { rules.user_interval_ms } else { 0 };
         admission.rule_ms.store(rules.user_interval_ms, Ordering::Relaxed);
-        counters.interval_ms.store(interval_ms.max(interval.as_millis() as u64), Ordering::Relaxed);
-        admission.rest_ms.store(rest.max(interval).as_millis() as u64, Ordering::Relaxed);
+        counters.interval_ms.store(interval_ms.max(interval.mean_ms), Ordering::Relaxed);
+        admission.exempt_percent.store(interval.exempt_percent, Ordering::Relaxed);
+        admission.rest_ms.store(interval.mean_ms.max(rest.as_millis() as u64), Ordering::Relaxed);
         counters.level.store(level.max(floor(rules.degrade)), Ordering::Relaxed);
     }
 }

@@ -109,9 +109,7 @@ fn packet(WonPacket { ticket, kind, page, history }: WonPacket) -> pb::Packet {
 
 fn answer_to_shake(shaken: Shaken) -> Body {
     match shaken {
-        Shaken::Packet { ticket, kind, page, history } => {
-            Body::Packet(packet(WonPacket { ticket, kind, page, history }))
-        }
+        Shaken::Packet(won) => Body::Packet(packet(won)),
         Shaken::Page { page, kind } => Body::Page(pb::Page { page, kind: name(kind) }),
         Shaken::Nothing => Body::Nothing(pb::Nothing {}),
         Shaken::Throttled { retry_after_ms } => Body::Throttled(pb::Throttled { retry_after_ms }),

@@ -318,7 +318,7 @@ impl Edge {
             status: StatusCode::OK,
             headers: HeaderMap::new(),
             body: shaken.to_json(),
-            has_packet: matches!(shaken, wire::Shaken::Packet { .. }),
+            has_packet: matches!(shaken, wire::Shaken::Packet(_)),
         };
         let mut reply = with_token(renewed, shaken.map_or_else(Reply::from, served));
         if is_closed {

@@ -41,7 +41,7 @@ const USER: u64 = 42;
 const CLUSTER: &str = "gala";
 
 /// Opens what it can unseal, unless users are full; waits first, when told to. Lists the last packet that it opened, and
-/// its money has arrived.
+/// its money has arrived; full users have older ones.
 struct TestOpener {
     unsealer: ticket::seal::Unsealer,
     opened: Mutex<Option<OpenedPacket>>,
@@ -72,7 +72,11 @@ impl Opener for TestOpener {
         let OpenedPacket { packet, amount } = (*self.opened.lock())?;
         let (sponsor, state, opened_ms) = ("Aurora Soda".to_owned(), "credited".to_owned(), START);
         let packets = vec![ListedPacket { packet, amount, sponsor, state, opened_ms }];
-        Some(PacketList { packets, more: after == Some(packet), won: None })
+        Some(PacketList {
+            packets,
+            more: after == Some(packet) || self.full.load(Ordering::SeqCst),
+            won: None,
+        })
     }
 }
 
@@ -256,7 +260,7 @@ async fn a_user_who_can_open_no_more_wins_nothing_that_others_could() {
     scene.opener.full.store(true, Ordering::SeqCst);
     check_refused(scene.open(USER, &ticket).await, 409, "limit_reached");
     assert_eq!(scene.shake(&Value::Null).await, json!({"outcome": "nothing"}));
-    let wins = || matches!(scene.edge.node.shake(UserId(USER + 1), None), Shaken::Packet { .. });
+    let wins = || matches!(scene.edge.node.shake(UserId(USER + 1), None), Shaken::Packet(_));
     eventually("another user wins the packet", wins).await;
 }
 

@@ -67,10 +67,7 @@ fn snapshot(now: UnixMs) -> IssuerSnapshot {
 /// Lets each user shake once. Returns how many won.
 fn shake(issuer: &Issuer, users: Range<u64>, time: (UnixMs, Duration)) -> u64 {
     let wins = |user: &u64| {
-        matches!(
-            black_box(&issuer.shake_with(UserId(*user), None, 0, black_box(time))),
-            Shaken::Packet { .. }
-        )
+        matches!(black_box(&issuer.shake_with(UserId(*user), None, 0, black_box(time))), Shaken::Packet(_))
     };
     users.filter(wins).count() as u64
 }

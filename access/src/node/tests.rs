@@ -5,13 +5,13 @@ mod store;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use access_client::wire::{ClosedReason, Shaken};
+use access_client::wire::{ClosedReason, Shaken, WonPacket};
 use futures_util::{StreamExt, stream};
 use kvsvr::testing::{Fault, Injector};
 use ticket::control::{EVENT_KEY, EventRecord, ExposureRecord, ZoneState, exposures_key};
 use ticket::id::{FileNo, SlotNo, UserId};
 use ticket::rules::Rules;
-use world::NodeId;
+use world::{NodeId, UnixMs};
 
 use super::*;
 use crate::deployed::build_dir;
@@ -39,7 +39,7 @@ impl Users {
     /// Shakes as a new user; returns true for a packet. No user may hold it yet.
     fn shake(&self, at: &AccessNode) -> bool {
         let user = UserId(self.next.fetch_add(1, Ordering::Relaxed));
-        let Shaken::Packet { ticket, .. } = at.shake(user, None) else { return false };
+        let Shaken::Packet(WonPacket { ticket, .. }) = at.shake(user, None) else { return false };
         let (issue, sealed_by, _) = self.unsealer.open(user, &ticket).expect("a genuine ticket");
         assert_eq!(issue.record, record(issue.file, issue.index), "another record than the file's");
         let held = (issue.slot, issue.file, issue.index);
@@ -365,7 +365,7 @@ async fn a_damaged_file_is_left_to_the_other_holders() {
 /// Shakes until `user` wins; returns the ticket and the history.
 async fn win(at: &AccessNode, user: UserId, history: Option<&str>) -> (ticket::seal::Sealed, String) {
     for _ in 0..1_000 {
-        if let Shaken::Packet { ticket, history, .. } = at.shake(user, history) {
+        if let Shaken::Packet(WonPacket { ticket, history, .. }) = at.shake(user, history) {
             return (ticket, history);
         }
         tokio::time::sleep(Duration::from_millis(3)).await;
@@ -448,4 +448,18 @@ async fn a_promised_page_is_shown_as_often_as_promised_and_not_once_more() {
     at.stop().await;
     let grants = records::get::<ExposureRecord>(&scene.kv, &exposures_key(BUILD)).await;
     assert_eq!(grants.expect("get").expect("grants").record.total("card"), 5);
+}
+
+#[tokio::test]
+async fn a_user_who_finds_the_shelf_empty_is_asked_back_while_there_is_something_to_claim() {
+    let (scene, users) = scene(&[(0, &["a1"], 1)], MOMENT_MS).await;
+    let (node, user) = (scene.start("a1"), UserId(u64::MAX));
+    let asked_back = Shaken::Throttled { retry_after_ms: crate::shake::CLAIMING_RETRY_MS };
+    eventually("a record can be claimed", || node.issuer.demand.miss(UnixMs(u64::MAX))).await;
+    assert_eq!(node.shake(user, None), asked_back);
+    eventually("another user wins it", || users.shake(&node)).await;
+    eventually("the user is consoled", || {
+        matches!(node.shake(user, None), Shaken::Page { .. } | Shaken::Nothing)
+    })
+    .await;
 }

@@ -7,10 +7,11 @@
 //! ```
 //! A page has the files whose names begin with its id: `aurora-card.webp`, `aurora-card/index.html`.
 //!
-//! Invariants: a version never changes; no name in it leads out of the folder that an app unpacks it in; a user who
+//! Invariants: a version never changes once it was rolled out; no name in it leads out of the folder that an app unpacks it in; a user who
 //! gets a version gets it at any higher percentage, too.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -123,12 +124,15 @@ pub struct ResourceRecord {
     /// Version since which a page of `pages` has no files, if the newest one lacks it.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub dropped: BTreeMap<String, u32>,
+    /// Versions without files of a page between two that have some, oldest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub gaps: Vec<(String, Range<u32>)>,
 }
 
 impl Default for ResourceRecord {
     fn default() -> ResourceRecord {
-        let (versions, pages, dropped) = Default::default();
-        ResourceRecord { format: FORMAT, node_bytes_per_s: 25_000_000, versions, pages, dropped }
+        let (versions, pages, dropped, gaps) = Default::default();
+        ResourceRecord { format: FORMAT, node_bytes_per_s: 25_000_000, versions, pages, dropped, gaps }
     }
 }
 
@@ -143,7 +147,9 @@ impl ResourceRecord {
             None => {}
         }
         if let Some((newest, _)) = self.versions.last_key_value().filter(|(newest, _)| version < **newest) {
-            return Err(format!("version {newest} is there already: take a higher number"));
+            let cure =
+                format!("take a higher number, or `hongbao resource withdraw {newest}` if that was mistyped");
+            return Err(format!("version {newest} is there already: {cure}"));
         }
         if self.versions.len() == VERSIONS_MAX {
             let mut percents = self.versions.values().map(|rollout| rollout.percent);
@@ -160,19 +166,51 @@ impl ResourceRecord {
         }
         for page in manifest.files.iter().flat_map(|file| pages_of(&file.name)) {
             self.pages.entry(page.to_owned()).or_insert(version);
-            self.dropped.remove(page);
+            let since = self.dropped.remove(page).filter(|since| *since < version);
+            self.gaps.extend(since.map(|since| (page.to_owned(), since..version)));
         }
-        // Users may get any listed version, so a page needs files until the last one that has some is gone.
-        let oldest = self.versions.keys().next().unwrap_or(&version);
-        self.pages.retain(|page, _| self.dropped.get(page).is_none_or(|since| oldest < since));
-        self.dropped.retain(|_, since| *oldest < *since);
+        self.prune();
         Ok(())
     }
 
-    /// Returns true if `page` needs no files, or `version` lies from the first to the last one that has some.
+    /// Takes the newest version off the list, so that its number and lower ones are free again. One that is not listed
+    /// stays so; the error says why another cannot be withdrawn.
+    pub fn withdraw(&mut self, version: u32) -> Result<(), String> {
+        let Some(rollout) = self.versions.get(&version) else { return Ok(()) };
+        // Apps know a version by its number: they would not download another one under the same.
+        if rollout.since_ms != UnixMs(0) {
+            let cure = format!("`hongbao resource rollout {version} --percent 0` takes it back");
+            return Err(format!("version {version} was rolled out, so apps may have it: {cure}"));
+        }
+        if let Some(newest) = self.versions.keys().next_back().filter(|newest| version < **newest) {
+            return Err(format!("only the newest version can be withdrawn, which is {newest}"));
+        }
+        self.versions.remove(&version);
+        self.pages.retain(|_, first| *first != version);
+        self.dropped.retain(|_, since| *since != version);
+        let reopened = self.gaps.extract_if(.., |(_, gap)| gap.end == version);
+        self.dropped.extend(reopened.map(|(page, gap)| (page, gap.start)));
+        self.prune();
+        Ok(())
+    }
+
+    /// Forgets what only versions before the oldest one need.
+    fn prune(&mut self) {
+        let oldest = self.versions.keys().next().copied();
+        let is_past = |version: u32| oldest.is_none_or(|oldest| version <= oldest);
+        self.pages
+            .extend(self.gaps.extract_if(.., |(_, gap)| is_past(gap.end)).map(|(page, gap)| (page, gap.end)));
+        // Users may get any listed version, so a page needs files until the last one that has some is gone.
+        self.pages
+            .retain(|page, _| self.dropped.get(page).map_or(oldest.is_some(), |since| !is_past(*since)));
+        self.dropped.retain(|_, since| !is_past(*since));
+    }
+
+    /// Returns true if `page` needs no files, or `version` has some.
     pub fn can_show(&self, page: &str, version: u32) -> bool {
         self.pages.get(page).is_none_or(|first| *first <= version)
             && self.dropped.get(page).is_none_or(|since| version < *since)
+            && !self.gaps.iter().any(|(lacked, gap)| gap.contains(&version) && lacked == page)
     }
 
     /// Returns the share of the users who get `version`, rounded up: its own, less those who get a later one.
@@ -238,6 +276,8 @@ mod tests {
         assert_eq!(crate::control::decode("hongbao/resources", text.as_bytes()), Ok(record.clone()));
         publish(&mut record, &self::manifest(8, &["new.png"])).expect("added");
         assert!(crate::control::encode(&record).ends_with(br#""new":8},"dropped":{"card":8}}"#));
+        publish(&mut record, &self::manifest(9, &["card.png"])).expect("added");
+        assert!(crate::control::encode(&record).ends_with(br#""gaps":[["card",{"start":8,"end":9}]]}"#));
     }
 
     #[test]
@@ -278,6 +318,7 @@ mod tests {
         publish(&mut record, &manifest(11, &["card.png"])).expect_err("users still get version 7");
         record.versions.get_mut(&9).expect("there").percent = 100;
         publish(&mut record, &manifest(11, &["card.png"])).expect("added");
+        record.withdraw(10).expect_err("not the newest");
         assert!(record.versions.keys().eq(&[8, 9, 10, 11]));
     }
 
@@ -287,7 +328,7 @@ mod tests {
         for version in 1..=7 {
             let name = if [1, 3].contains(&version) { "card.png" } else { "other.png" };
             publish(&mut record, &manifest(version, &[name])).expect("added");
-            assert_eq!(record.pages.get("card"), (version < 7).then_some(&1), "at version {version}");
+            assert_eq!(record.pages.contains_key("card"), version < 7, "at version {version}");
             assert_eq!(
                 record.can_show("card", version),
                 [1, 3, 7].contains(&version),
@@ -295,6 +336,35 @@ mod tests {
             );
         }
         assert_eq!(record.dropped, BTreeMap::new());
+    }
+
+    #[test]
+    fn a_page_is_shown_with_the_very_versions_that_have_it_also_after_a_withdrawal() {
+        // Every order of eight versions with and without the page.
+        for pattern in 0..256_u32 {
+            let has = |version: u32| version != 0 && pattern >> (version - 1) & 1 == 1;
+            let check = |record: &ResourceRecord, newest: u32| {
+                let needs_files = record.versions.keys().any(|version| has(*version));
+                for version in 0..=newest {
+                    let (found, expected) = (record.can_show("card", version), has(version) || !needs_files);
+                    let is_forgotten = !found && !record.versions.contains_key(&version);
+                    assert!(
+                        found == expected || is_forgotten,
+                        "version {version} of {pattern:b}: {record:?}"
+                    );
+                }
+                assert!(record.gaps.len() <= VERSIONS_MAX, "{record:?}");
+            };
+            let mut record = ResourceRecord::default();
+            for version in 1..=8 {
+                let names = if has(version) { ["other.png", "card.png"] } else { ["card.png", "other.png"] };
+                publish(&mut record, &manifest(99, &names[..1])).expect("added");
+                record.withdraw(99).expect("nobody has it");
+                check(&record, version - 1);
+                publish(&mut record, &manifest(version, &names[1..])).expect("added");
+                check(&record, version);
+            }
+        }
     }
 
     #[test]

@@ -480,6 +480,8 @@ pub enum ResourceStep {
     /// Add a version that no user gets yet.
     Publish(SignedManifest),
     Rollout(RolloutStep),
+    /// Take the newest version off the list, unless it was ever rolled out.
+    Withdraw(u32),
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -141,7 +141,7 @@ impl ResourceStore {
     }
 
     /// Takes the cluster's record a step further. `Conflict` when it was changed meanwhile or has the version with
-    /// other content, `NotFound` for a version that it does not have.
+    /// other content, `NotFound` for the rollout of one that it does not have, `Refused` for one that cannot be withdrawn.
     pub async fn change(
         &self,
         kv: &dyn Kv,
@@ -154,6 +154,9 @@ impl ResourceStore {
             match &request.step {
                 ResourceStep::Publish(pushed) => drop(self.check(pushed, &mut next)?),
                 ResourceStep::Rollout(step) => roll_out(&mut next, step, now)?,
+                ResourceStep::Withdraw(version) => {
+                    next.withdraw(*version).context(ErrorKind::Refused, "nothing was withdrawn")?
+                }
             }
             if next == record {
                 return Ok(ResourcesReport { revision, record });

@@ -4,6 +4,7 @@
 //! - When a calm node answers a heartbeat, it has told the rules in force, and whether a slot runs. Replies arrive in
 //!   order, so this holds however slow the app's network is.
 //! - Money of which it tells is credited to that user.
+//! - A list of one page has as many packets as the user was told to have opened, and offers none of them to be opened.
 //!
 //! Limits: money of which it does not tell; when a silent link ends.
 
@@ -11,16 +12,18 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use access_client::link::pb::reply::Body;
 use access_client::link::pb::request::Call;
-use access_client::link::pb::{Credited, Reply, State};
+use access_client::link::pb::{Credited, PacketList, Reply, State};
+use access_client::wire::ticket_of;
 use payment::row::{Row, RowState};
-use ticket::id::PacketId;
+use ticket::id::{PacketId, UserId};
+use ticket::seal::Sealed;
 
 use super::i14_calm::Running;
 use super::rules::{Course, TIME_ERROR_MAX_MS};
 use super::{Findings, Verdict};
 use crate::evidence::Evidence;
 use crate::history::Moment;
-use crate::history::access::LinkHistory;
+use crate::history::access::{AccessCall, AccessReply, LinkHistory};
 
 /// Time from a change at a node until it has told all links.
 const TOLD_WITHIN_MS: u64 = 300;
@@ -57,9 +60,10 @@ pub fn check(run: &Evidence, rows: &BTreeMap<PacketId, Row>) -> Verdict {
                         wrong_slot(told, &slots, time_ms).or_else(|| forgotten(link, &answered, *asked))
                     }
                 }
-                (Some((_, Call::Open(_))), Some(Body::Opened(_)))
-                | (Some((_, Call::ListPackets(_))), Some(Body::Packets(_)))
-                | (Some(_), Some(Body::Error(_))) => None,
+                (Some((asked, Call::ListPackets(_))), Some(Body::Packets(list))) => {
+                    wrong_list(list, &opened_before(run, *user, *asked))
+                }
+                (Some((_, Call::Open(_))), Some(Body::Opened(_))) | (Some(_), Some(Body::Error(_))) => None,
                 _ => Some("sent a reply that fits no request"),
             };
             findings.must(wrong.is_none(), Some(*at), || format!("{node} {}", wrong.unwrap_or_default()));
@@ -71,6 +75,23 @@ pub fn check(run: &Evidence, rows: &BTreeMap<PacketId, Row>) -> Verdict {
 
 fn request(link: &LinkHistory, id: u64) -> Option<&(Moment, Call)> {
     link.sent.get(usize::try_from(id).ok()?.checked_sub(1)?)
+}
+
+fn opened_before(run: &Evidence, user: UserId, moment: Moment) -> BTreeSet<Sealed> {
+    let earlier =
+        run.visits.ops().iter().filter(|op| op.returned.is_some_and(|at| at.number < moment.number));
+    let opened = earlier.filter_map(|op| match (&op.call, op.reply()?) {
+        (AccessCall::Open { user: by, ticket }, AccessReply::Opened) if *by == user.0 => ticket_of(ticket),
+        _ => None,
+    });
+    opened.collect()
+}
+
+fn wrong_list(list: &PacketList, opened: &BTreeSet<Sealed>) -> Option<&'static str> {
+    if list.won.as_ref().is_some_and(|won| opened.contains(&won.ticket[..])) {
+        return Some("listed an opened packet as waiting");
+    }
+    (!list.more && list.packets.len() < opened.len()).then_some("left an opened packet out of a list")
 }
 
 /// Compares what was told with the slots of the record that stood all this time, if the event was open.
@@ -95,10 +116,11 @@ fn forgotten(link: &LinkHistory, answered: &BTreeSet<u64>, now: Moment) -> Optio
 
 #[cfg(test)]
 mod tests {
-    use access_client::link::pb::{Open, Opened, Ping, Pong};
-    use ticket::id::UserId;
+    use access_client::link::pb::{Open, Opened, Packet, Ping, Pong};
+    use access_client::wire::ticket_text;
 
     use super::*;
+    use crate::history::Outcome;
     use crate::oracle::i14_calm::Window;
     use crate::oracle::rules::tests::steered;
     use crate::oracle::testing::{expect_part, node, row};
@@ -128,6 +150,38 @@ mod tests {
                 vec![LinkHistory { node: node("a1"), user: UserId(1), welcomed: state(0), sent, heard }];
             let run = Evidence { links, ..steered("degrade", "L1") };
             expect_part(&check(&run, &[(paid.packet, paid.clone())].into()), expected);
+        }
+    }
+
+    #[test]
+    fn a_list_that_is_behind_the_users_opens_is_noticed() {
+        let (ticket, at): (Sealed, _) = ([7; _], |at_ms| Moment { number: at_ms, at_ms });
+        for (asked_ms, listed, waits, expected) in [
+            (2, 0, true, None),
+            (4, 1, false, None),
+            (4, 0, false, Some("out of a list")),
+            (4, 1, true, Some("as waiting")),
+        ] {
+            let mut run = steered("degrade", "L0");
+            let open =
+                run.visits.invoke(at(1), 1, None, AccessCall::Open { user: 1, ticket: ticket_text(&ticket) });
+            run.visits.finish(at(3), open, Outcome::Done(AccessReply::Opened));
+            let won = waits.then(|| Packet { ticket: ticket.to_vec().into(), ..Packet::default() });
+            let body = Some(Body::Packets(PacketList {
+                packets: vec![Default::default(); listed],
+                more: false,
+                won,
+            }));
+            let sent = vec![(at(asked_ms), Call::ListPackets(Default::default()))];
+            let heard = vec![(at(5), Reply { id: 1, body, ..Reply::default() })];
+            run.links = vec![LinkHistory {
+                node: node("a1"),
+                user: UserId(1),
+                welcomed: State::default(),
+                sent,
+                heard,
+            }];
+            expect_part(&check(&run, &BTreeMap::new()), expected);
         }
     }
 

@@ -1,7 +1,7 @@
 //! The client library against the router, without a network between them.
 
 use access_client::link::pb;
-use access_client::wire::ticket_text;
+use access_client::wire::{WonPacket, ticket_text};
 use access_client::{CallError, Client, Session, Transport};
 use world::net::{Answer, HttpError};
 
@@ -38,13 +38,16 @@ async fn a_client_rests_wins_shows_its_history_opens_and_lists() {
     let rests = Err(CallError::Busy { retry_after: Duration::from_millis(700) });
     assert_eq!((client.shake(&mut user).await, client.transport.1.len()), (rests, 1), "no node is asked");
     scene.advance(700);
-    let Ok(Shaken::Packet { ticket, .. }) = client.shake(&mut user).await else {
+    let Ok(Shaken::Packet(WonPacket { ticket, .. })) = client.shake(&mut user).await else {
         panic!("it is issued again")
     };
     assert_eq!(ticket_text(&ticket), won);
     scene.advance(700);
     let next = client.shake(&mut user).await.expect("an answer");
-    assert!(!matches!(next, Shaken::Packet { ticket: next, .. } if next == ticket), "it shows its history");
+    assert!(
+        !matches!(next, Shaken::Packet(WonPacket { ticket: next, .. }) if next == ticket),
+        "it shows its history"
+    );
 
     let opened = client.open(&mut user, &ticket, Duration::MAX).await.expect("opened");
     assert_eq!((opened.packet.to_string().as_str(), opened.amount.get()), ("5a5a5a5a-0-000000000000", 123));
@@ -84,7 +87,7 @@ async fn a_client_leaves_the_interval_of_a_degraded_node_between_two_shakes() {
 #[tokio::test]
 async fn a_won_packet_is_listed_until_it_is_opened_at_any_node_or_expires() {
     let scene = Scene::new(|_| {}).await.in_slot();
-    let shaken: wire::WonPacket = serde_json::from_value(scene.win(&Value::Null).await).expect("a packet");
+    let shaken: WonPacket = serde_json::from_value(scene.win(&Value::Null).await).expect("a packet");
     let ticket = shaken.ticket;
     let other: PacketId = "5a5a5a5a-0-000000000007".parse().expect("an id");
     let opened_before = Some(OpenedPacket { packet: other, amount: ticket::money::Fen::new(1) });
@@ -96,6 +99,9 @@ async fn a_won_packet_is_listed_until_it_is_opened_at_any_node_or_expires() {
 
     assert_eq!(won(None).await, Some(shaken));
     assert_eq!(won(Some(other)).await, None, "on the first page only");
+    scene.opener.full.store(true, Ordering::SeqCst);
+    assert_eq!(won(None).await, None, "it may be on another page");
+    scene.opener.full.store(false, Ordering::SeqCst);
     let Ok(pb::reply::Body::Packets(list)) = scene.edge.list_body(UserId(USER), Default::default()).await
     else {
         panic!("no list for links and gRPC")

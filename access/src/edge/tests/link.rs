@@ -7,7 +7,7 @@ use access_client::link::pb::reply::Body as Said;
 use access_client::link::pb::request::Call;
 use access_client::link::pb::{self, State};
 use access_client::link::{FORMAT, Link, MESSAGE_BYTES_MAX, put_message, take_message};
-use access_client::wire::ticket_text;
+use access_client::wire::{WonPacket, ticket_text};
 use access_client::{CallError, Client, Links, Session};
 use futures_util::{StreamExt, stream};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, duplex};
@@ -152,7 +152,7 @@ async fn a_client_makes_its_calls_over_links_too() {
     let session = |user| Session::new(scene.token(user)["Bearer ".len()..].to_owned());
     let mut user = session(USER);
     let shaken = client.shake(&mut user).await.expect("an answer");
-    let Shaken::Packet { ticket, .. } = shaken else { panic!("{shaken:?}") };
+    let Shaken::Packet(WonPacket { ticket, .. }) = shaken else { panic!("{shaken:?}") };
     assert_eq!(ticket_text(&ticket), won);
 
     sleep(2 * Duration::from_millis(LIMITS.idle_timeout_ms)).await;

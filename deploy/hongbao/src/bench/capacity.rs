@@ -14,7 +14,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use access_client::wire::Shaken;
+use access_client::wire::{Shaken, WonPacket};
 use access_client::{Client, Connections, Session};
 use admin::clients;
 use admin::config::Node;
@@ -108,7 +108,7 @@ pub async fn run(args: CapacityArgs, format: Format) -> Result<()> {
 /// Measures this machine with a cluster of its own, each operation for some `seconds`.
 pub async fn measure(dir: Option<PathBuf>, seconds: u64, insecure: bool) -> Result<Figures> {
     eprintln!("hongbao: three zones start, and are measured for about {} seconds", 4 * seconds + 10);
-    on_stage(dir, (u32::MAX, insecure), async |stage: Stage| {
+    on_stage(dir, (SLOT, u32::MAX, insecure), async |stage: Stage| {
         let processors = std::thread::available_parallelism().map_or(1, usize::from);
         let processors = u32::try_from(processors).unwrap_or(u32::MAX);
         let callers = callers(&stage, processors.saturating_mul(CALLS_PER_PROCESSOR).min(CALLS_MAX));
@@ -228,7 +228,7 @@ impl Caller {
         let user = self.turn;
         self.turn = (user + 1) % self.users.len();
         match self.client.shake(&mut self.users[user]).await.map_err(|error| error.to_string())? {
-            Shaken::Packet { ticket, .. } => self.tickets.push((user, ticket)),
+            Shaken::Packet(WonPacket { ticket, .. }) => self.tickets.push((user, ticket)),
             Shaken::Page { .. } | Shaken::Nothing => {}
             refused => return Err(refused.outcome().to_owned()),
         }

@@ -51,7 +51,7 @@ impl Transport for Device {
 }
 
 impl Device {
-    pub async fn post(&mut self, path: &str, token: &str, body: &[u8]) -> io::Result<Answer> {
+    async fn post(&mut self, path: &str, token: &str, body: &[u8]) -> io::Result<Answer> {
         let mut bytes = Vec::with_capacity(MESSAGE_BYTES);
         write!(
             bytes,

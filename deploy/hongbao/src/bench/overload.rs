@@ -17,7 +17,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use access_client::wire::Shaken;
+use access_client::wire::{Shaken, WonPacket};
 use access_client::{CallError, Client, Session};
 use admin::config::PERSON;
 use admin::error::{Context, ErrorKind, Result};
@@ -37,7 +37,7 @@ use world::rng::mix;
 
 use super::device::{Device, dial};
 use super::load::{Measured, Tally};
-use super::stage::{Stage, on_stage};
+use super::stage::{SLOT, Stage, on_stage};
 use crate::dev::process::resident_bytes;
 use crate::output::{Format, grouped, print, table};
 
@@ -62,6 +62,9 @@ pub(crate) struct OverloadArgs {
     /// Users, each with a connection: the more there are, the longer a line can grow
     #[arg(long, default_value_t = USERS_MAX, value_parser = clap::value_parser!(u32).range(1_000..=i64::from(USERS_MAX)))]
     users: u32,
+    /// Measured time of the crowd. Memory levels off only after minutes
+    #[arg(long, default_value_t = MEASURED.as_secs(), value_parser = clap::value_parser!(u64).range(1..=3_000))]
+    seconds: u64,
     /// Degrade level while they are there
     #[arg(long, default_value = "L0")]
     degrade: String,
@@ -132,9 +135,10 @@ pub async fn run(args: OverloadArgs, format: Format) -> Result<()> {
     // Threads and processes inherit the processors of the thread that starts them.
     let move_to =
         |processors| sched_setaffinity(None, processors).context(ErrorKind::Other, "choosing processors");
-    eprintln!("hongbao: three zones start, and are crowded for about half a minute");
+    let time = Duration::from_secs(args.seconds);
+    eprintln!("hongbao: three zones start, and are under load for {:?}", 2 * ONSET + MEASURED + time);
     move_to(&for_nodes)?;
-    let overload = on_stage(args.dir, (QUOTA_PER_S, false), async |stage: Stage| {
+    let overload = on_stage(args.dir, (SLOT + time, QUOTA_PER_S, false), async |stage: Stage| {
         move_to(&for_crowd)?;
         let threads =
             UserThreads::start(CROWD_THREADS_MAX).context(ErrorKind::Other, "no threads for the crowd")?;
@@ -146,7 +150,7 @@ pub async fn run(args: OverloadArgs, format: Format) -> Result<()> {
         };
         let bench = Bench { stage, crowd: Arc::new(crowd) };
         let _users = bench.gather(&threads).await?;
-        bench.play(args.times, &args.degrade).await
+        bench.play(args.times, time, &args.degrade).await
     });
     print(format, &overload.await?, Overload::show)
 }
@@ -184,7 +188,7 @@ impl Crowd {
             drop(turn);
             self.tallies.lock()[0].note(shaken.as_ref().map(|_| began.elapsed()));
             match shaken {
-                Ok(Shaken::Packet { ticket, .. }) => {
+                Ok(Shaken::Packet(WonPacket { ticket, .. })) => {
                     let began = Instant::now();
                     let opened = client.open(&mut session, &ticket, Duration::ZERO).await;
                     self.tallies.lock()[1].note(opened.map(|_| began.elapsed()));
@@ -226,14 +230,14 @@ impl Bench {
         Ok(tasks)
     }
 
-    async fn play(&self, times: u32, degrade: &str) -> Result<Overload> {
+    async fn play(&self, times: u32, time: Duration, degrade: &str) -> Result<Overload> {
         self.crowd.turns.add_permits(TURNS);
         sleep(ONSET).await;
         let full = self.watch(MEASURED).await?;
         full.shakes.check()?;
         self.stage.set(&[("degrade", degrade)]).await?;
         self.crowd.want(full.shakes.ops_per_second * f64::from(times));
-        let (onset, crowded) = (self.watch(ONSET).await?, self.watch(MEASURED).await?);
+        let (onset, crowded) = (self.watch(ONSET).await?, self.watch(time).await?);
         self.stage.set(&[("degrade", "L0")]).await?;
         self.crowd.want(full.shakes.ops_per_second / 2.0);
         let served = |service: &Service| service.shakes.ops_per_second + service.opens.ops_per_second;

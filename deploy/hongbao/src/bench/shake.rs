@@ -10,14 +10,16 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use access_client::wire::SESSION_TOKEN;
+use access_client::wire::Shaken;
+use access_client::{Client, Session};
 use admin::config::PERSON;
 use admin::error::{Context, ErrorKind, Result};
-use bytes::Bytes;
 use clap::Args;
 use tokio::sync::Mutex;
 use tokio::time::{sleep, timeout};
-use world::net::{Answer, Net, TcpNet, TlsNet};
+use world::Clock;
+use world::clock::SystemClock;
+use world::net::{Net, TcpNet, TlsNet};
 
 use super::check_use_up;
 use super::device::Device;
@@ -50,32 +52,28 @@ pub struct ShakeArgs {
     sides: Sides,
 }
 
-/// A user without the client library, which takes longer to read an answer than a node to give it.
 struct User {
-    device: Device,
-    token: String,
-    /// Body of the next request.
-    body: Bytes,
+    client: Client<Device>,
+    session: Session,
 }
 
 impl User {
-    async fn connect(net: &dyn Net, address: &str, token: String) -> Result<User> {
+    async fn connect(net: &dyn Net, address: &str, session: Session, clock: &Arc<dyn Clock>) -> Result<User> {
         let stream = net.connect(address).await;
         let stream = stream.context(ErrorKind::Unavailable, format_args!("connecting to {address}"))?;
-        Ok(User { device: Device(stream), token, body: Bytes::from_static(b"{}") })
+        Ok(User { client: Client::over(Device(stream), 1, Arc::clone(clock)), session })
     }
 
-    /// Shakes once; an answer without a packet is an error.
+    /// Shakes once, after the rest that the node has asked for; an answer without a packet is an error.
     async fn shake(&mut self) -> Result<(), String> {
-        let answer = self.device.post("/v1/shake", &self.token, &self.body).await;
-        let Answer { headers, body, .. } = answer.map_err(|error| error.to_string())?;
-        if let Some(renewed) = headers.get(SESSION_TOKEN).and_then(|token| token.to_str().ok()) {
-            renewed.clone_into(&mut self.token);
+        let rest = self.client.rest(&self.session);
+        if !rest.is_zero() {
+            sleep(rest).await;
         }
-        let last =
-            body.rsplit(|byte| *byte == b',').next().filter(|field| field.starts_with(br#""history":"#));
-        self.body = [b"{", last.ok_or_else(|| String::from_utf8_lossy(&body))?].concat().into();
-        Ok(())
+        match self.client.shake(&mut self.session).await.map_err(|error| error.to_string())? {
+            Shaken::Packet(_) => Ok(()),
+            other => Err(String::from_utf8_lossy(&other.to_json()).into_owned()),
+        }
     }
 }
 
@@ -93,19 +91,23 @@ pub async fn run(args: ShakeArgs, format: Format) -> Result<()> {
     let net = &*TlsNet::over(Arc::new(TcpNet), cluster.tls(PERSON, true)?);
     let node = cluster.nodes.into_iter().next();
     let edge = node.context(ErrorKind::NotFound, "the cluster has no node")?.edge;
-    let (first, login, mut tokens) = (run_id()?, Login::of_dev(&args.dir)?, Vec::new());
+    let (first, login, mut sessions) = (run_id()?, Login::of_dev(&args.dir)?, Vec::new());
+    let clock: Arc<dyn Clock> = Arc::new(SystemClock::new());
     for number in 0..u64::from(args.connections) {
-        let mut user = User::connect(net, &edge, login.token(first.wrapping_add(number), 1)).await?;
+        let session = Session::new(login.token(first.wrapping_add(number), 1));
+        let mut user = User::connect(net, &edge, session, &clock).await?;
         let mut shakes = 1;
         while let Err(error) = within(0, user.shake()).await? {
             ErrorKind::Unavailable.unless(shakes < FIRST_SHAKES_MAX, || format!("no packet: {error}"))?;
             shakes += 1;
             sleep(LOOK_AGAIN_AFTER).await;
         }
-        tokens.push(user.token);
+        sessions.push(user.session);
     }
     args.sides
-        .measure(&[edge], format, async |addresses, pids| args.measure(net, addresses, pids, &tokens).await)
+        .measure(&[edge], format, async |addresses, pids| {
+            args.measure(net, addresses, pids, &sessions, &clock).await
+        })
         .await
 }
 
@@ -115,11 +117,12 @@ impl ShakeArgs {
         net: &dyn Net,
         addresses: &[String],
         pids: &[u32],
-        tokens: &[String],
+        sessions: &[Session],
+        clock: &Arc<dyn Clock>,
     ) -> Result<Measured> {
         let mut users = Vec::new();
-        for (token, address) in tokens.iter().zip(addresses.iter().cycle()) {
-            users.push(Arc::new(Mutex::new(User::connect(net, address, token.clone()).await?)));
+        for (session, address) in sessions.iter().zip(addresses.iter().cycle()) {
+            users.push(Arc::new(Mutex::new(User::connect(net, address, session.clone(), clock).await?)));
         }
         let load = LoadArgs { clients: self.connections, seconds: self.seconds, size: 0 };
         let thread = crowd_thread()?;

@@ -23,7 +23,7 @@ use crate::dev::{self, party};
 const BUDGET: &str = include_str!("../../../events/capacity/budget.csv");
 const SCRIPT: &str = include_str!("../../../events/capacity/script.toml");
 
-/// Length of the slot. Packets can be opened long after it.
+/// Usual length of the slot. Packets can be opened long after it.
 pub(super) const SLOT: Duration = Duration::from_secs(60);
 const SLOT_AFTER: Duration = Duration::from_secs(1);
 /// Time within which a change of the rules is in force at all nodes.
@@ -37,23 +37,23 @@ pub(super) struct Stage {
     login: Login,
 }
 
-/// Has `work` done while the slot runs, in `dir` or a temporary directory, and clears everything away. Each node issues
+/// Has `work` done while a `slot` runs, in `dir` or a temporary directory, and clears everything away. Each node issues
 /// at most `quota_per_s` packets a second, and speaks no TLS if `insecure`.
 pub(super) async fn on_stage<T>(
     dir: Option<PathBuf>,
-    (quota_per_s, insecure): (u32, bool),
+    (slot, quota_per_s, insecure): (Duration, u32, bool),
     work: impl AsyncFnOnce(Stage) -> Result<T>,
 ) -> Result<T> {
     let workspace = Workspace::create(dir, None, [BUDGET, SCRIPT], None)?;
     let played = async {
-        let stage = Stage::raise(&workspace, quota_per_s, insecure).await?;
+        let stage = Stage::raise(&workspace, slot, quota_per_s, insecure).await?;
         Box::pin(work(stage)).await
     };
     workspace.host(played).await
 }
 
 impl Stage {
-    async fn raise(workspace: &Workspace, quota_per_s: u32, insecure: bool) -> Result<Stage> {
+    async fn raise(workspace: &Workspace, slot: Duration, quota_per_s: u32, insecure: bool) -> Result<Stage> {
         let status = dev::up(&workspace.cluster_dir(), Some(workspace.base_port), insecure).await?;
         let dev = DevDir::load(&workspace.cluster_dir())?;
         let cluster = dev.cluster()?;
@@ -61,7 +61,7 @@ impl Stage {
         let connected = Connected::to(cluster, net, &RealDisk)?;
         let inputs = (workspace.budget.clone(), workspace.script.clone());
         let build = party::build(inputs, &workspace.build_dir())?;
-        Box::pin(party::play(&connected, &build, [SLOT_AFTER, SLOT, Duration::ZERO], &|_| {})).await?;
+        Box::pin(party::play(&connected, &build, [SLOT_AFTER, slot, Duration::ZERO], &|_| {})).await?;
         let login = Login::of_dev(&workspace.cluster_dir())?;
         let pids = status.nodes.iter().filter_map(|node| node.pid).collect();
         let stage = Stage { connected, clock: Arc::new(SystemClock::new()), login, pids };

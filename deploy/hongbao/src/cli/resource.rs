@@ -1,4 +1,4 @@
-//! `hongbao resource publish|status|rollout|verify`: what apps download before the event.
+//! `hongbao resource publish|status|rollout|withdraw|verify`: what apps download before the event.
 //!
 //! Invariant: a version that was published reaches no user before a rollout; one zone that is away keeps no
 //! command from its end and is named, and publishing again brings it up to date.
@@ -70,12 +70,21 @@ pub(super) enum ResourceCommand {
         #[command(flatten)]
         why: Why,
     },
+    /// Take the newest version off the list before its first rollout, so that its number is free again
+    Withdraw {
+        /// Number of the version
+        version: u32,
+        #[command(flatten)]
+        target: Target,
+        #[command(flatten)]
+        why: Why,
+    },
     /// Have all nodes read all files again. Exit code 8 when one lacks any, or does not answer
     Verify(Target),
 }
 
 /// Exit code 3 when there is no such version, 4 when it has other content or somebody changed it meanwhile, 7 when
-/// fewer than two zones have all files.
+/// fewer than two zones have all files or it cannot be withdrawn.
 pub(super) async fn run(command: ResourceCommand, format: Format) -> Result<()> {
     match command {
         ResourceCommand::Publish { folder, version, wifi_only, min_app_version, key, target, why } => {
@@ -117,6 +126,17 @@ pub(super) async fn run(command: ResourceCommand, format: Format) -> Result<()> 
                     "{reached} % of the users get version {version}{}",
                     if reached < percent.into() { why } else { "" }
                 )
+            })
+        }
+        ResourceCommand::Withdraw { version, target, why } => {
+            let connected = why.give(target.connect()?);
+            let ResourcesReport { revision, record } = connected.get("/v1/resources").await?;
+            ErrorKind::NotFound.unless(record.versions.contains_key(&version), || {
+                format!("version {version} is not published, or is withdrawn: see `hongbao resource status`")
+            })?;
+            let request = ResourcesRequest { revision, step: ResourceStep::Withdraw(version) };
+            print(format, &change(&connected, &request).await?.record, |_| {
+                format!("version {version} is withdrawn")
             })
         }
         ResourceCommand::Status(target) => show(&target, false, format).await,

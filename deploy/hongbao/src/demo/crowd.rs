@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use access_client::wire::{OpenedPacket, Shaken};
+use access_client::wire::{OpenedPacket, Shaken, WonPacket};
 use access_client::{CallError, Client, Connections, Links, Request, Session, Transport, read};
 use async_trait::async_trait;
 use hdrhistogram::Histogram;
@@ -337,7 +337,7 @@ impl Worker {
         *self.memory.shakes.entry(outcome.to_owned()).or_default() += 1;
         tracing::debug!(user, %outcome, "shake");
         match shaken {
-            Shaken::Packet { ticket, .. } => self.open(session, &ticket).await,
+            Shaken::Packet(WonPacket { ticket, .. }) => self.open(session, &ticket).await,
             Shaken::Closed { .. } => tokio::time::sleep(LOOK_AGAIN_AFTER).await,
             _ => {}
         }
