@@ -1,7 +1,7 @@
 //! Resources on this node's disk, and the cluster's record of them in KvSvr. `ticket::resources` has both formats; the
 //! edge serves them.
 //!
-//! Invariants: a version that the record has is never replaced by another content; what only versions before its oldest
+//! Invariants: a version keeps its content while the record has it; what only versions before its oldest
 //! one name is deleted with the next one that is published.
 
 use std::collections::BTreeSet;

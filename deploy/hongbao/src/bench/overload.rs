@@ -62,7 +62,7 @@ pub(crate) struct OverloadArgs {
     /// Users, each with a connection: the more there are, the longer a line can grow
     #[arg(long, default_value_t = USERS_MAX, value_parser = clap::value_parser!(u32).range(1_000..=i64::from(USERS_MAX)))]
     users: u32,
-    /// Measured time of the crowd. Memory levels off only after minutes
+    /// Measured time of the crowd
     #[arg(long, default_value_t = MEASURED.as_secs(), value_parser = clap::value_parser!(u64).range(1..=3_000))]
     seconds: u64,
     /// Degrade level while they are there
