@@ -7,8 +7,8 @@
 //! ```
 //! A page has the files whose names begin with its id: `aurora-card.webp`, `aurora-card/index.html`.
 //!
-//! Invariants: a version never changes once it was rolled out; no name in it leads out of the folder that an app unpacks it in; a user who
-//! gets a version gets it at any higher percentage, too.
+//! Invariants: a version never changes once it was rolled out; no name in it leads out of the folder that an app
+//! unpacks it in; a user who gets a version gets it at any higher percentage, too.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -328,7 +328,8 @@ mod tests {
         for version in 1..=7 {
             let name = if [1, 3].contains(&version) { "card.png" } else { "other.png" };
             publish(&mut record, &manifest(version, &[name])).expect("added");
-            assert_eq!(record.pages.contains_key("card"), version < 7, "at version {version}");
+            let first = if version < 6 { 1 } else { 3 };
+            assert_eq!(record.pages.get("card"), (version < 7).then_some(&first), "at version {version}");
             assert_eq!(
                 record.can_show("card", version),
                 [1, 3, 7].contains(&version),
