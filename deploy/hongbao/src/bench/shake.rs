@@ -102,6 +102,8 @@ pub async fn run(args: ShakeArgs, format: Format) -> Result<()> {
             shakes += 1;
             sleep(LOOK_AGAIN_AFTER).await;
         }
+        // Without its history the node gives this packet again, also to a user who may win no other.
+        user.session.history = None;
         sessions.push(user.session);
     }
     args.sides
