@@ -29,9 +29,10 @@ const SHRUNK: f64 = 0.8;
 /// Wait that is aimed at then. It is above that of the interval, so that refusals end where users obey.
 const TARGET_WAIT_S: f64 = 0.025;
 /// Part of the budget that a window takes for each [`TARGET_WAIT_S`] above the target, or adds below it.
-const STEP: f64 = 0.008;
-/// Part that it takes for each [`TARGET_WAIT_S`] by which the wait grew since the last window.
-const TREND: f64 = 0.19;
+const STEP: f64 = 0.005;
+/// Part that it takes for each [`TARGET_WAIT_S`] by which the wait grew since the last window. With more the
+/// budget swings, and the processor idles between two lines.
+const TREND: f64 = 0.14;
 /// Most that one window adds and takes.
 const CHANGE: (f64, f64) = (-0.1, 0.7);
 /// The budget ends when it is this many times the demand. If it ended with the last refusal, the line would have to grow to

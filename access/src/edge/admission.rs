@@ -75,7 +75,9 @@ impl Edge {
             return 0;
         }
         let Admission { rule_ms, exempt_percent, calls, .. } = &self.admission;
-        let draw = mix(mean_ms << 32 | u64::from(calls[Class::Shake as usize].load(Ordering::Relaxed)));
+        // The count begins anew with each window, and the clock may be too coarse for a crowd.
+        let shakes = u64::from(calls[Class::Shake as usize].load(Ordering::Relaxed));
+        let draw = mix(shakes << 32 ^ self.clock.uptime().as_nanos() as u64);
         let interval = Interval { mean_ms, exempt_percent: exempt_percent.load(Ordering::Relaxed) };
         interval.of_reply(rule_ms.load(Ordering::Relaxed), draw)
     }
@@ -138,7 +140,9 @@ pub(super) async fn keep_level(edge: Weak<Edge>, clock: Arc<dyn Clock>) {
         }
         let status = edge.node.status.load();
         let rules = &status.rules;
-        let interval_ms = if Degrade::L2 <= rules.degrade { rules.user_interval_ms } else { 0 };
+        let least_ms = if Degrade::L2 <= rules.degrade { rules.user_interval_ms } else { 0 };
+        // Room for intervals that differ, or a crowd would come back as one.
+        let interval_ms = least_ms.saturating_add(least_ms / 4);
         admission.rule_ms.store(rules.user_interval_ms, Ordering::Relaxed);
         counters.interval_ms.store(interval_ms.max(interval.mean_ms), Ordering::Relaxed);
         admission.exempt_percent.store(interval.exempt_percent, Ordering::Relaxed);

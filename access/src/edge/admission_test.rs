@@ -1,5 +1,6 @@
 //! Admission as clients meet it: under real load, in real time, and by order of operators.
 
+use std::collections::BTreeSet;
 use std::sync::atomic::AtomicU32;
 
 use access_client::priority::Class;
@@ -89,6 +90,36 @@ async fn a_service_too_slow_for_its_crowd_serves_opens_and_refuses_shakes_until_
 }
 
 #[tokio::test]
+async fn half_of_the_replies_ask_for_no_interval_once_the_line_is_short() {
+    let scene = Scene::new(|_| {}).await;
+    let (turns, Edge { config, node, opener, clock, .. }) = (Arc::new(Turns::default()), &*scene.edge);
+    let config = EdgeConfig { line: Some(turns.clone()), ..config.clone() };
+    let edge = Edge::new(config, Arc::clone(node), Arc::clone(opener), Arc::clone(clock));
+    // The other edge would set the node's interval, too.
+    drop((scene.edge, scene.router));
+    for (wait_ms, expected) in [(50, 0..=0), (12, 400..=600)] {
+        *turns.0.lock() = Duration::from_millis(wait_ms);
+        eventually("so many of a thousand are exempt", || {
+            scene.deployment.clock.advance(crate::overload::WINDOW);
+            let is_exempt = |_: &u32| edge.admit(Class::Shake, None).is_ok() && edge.interval_ms() == 0;
+            expected.contains(&(0..1_000).filter(is_exempt).count())
+        })
+        .await;
+    }
+}
+
+#[tokio::test]
+async fn users_of_a_calm_node_get_different_intervals_too() {
+    let scene = Scene::new(|_| {}).await;
+    scene.edge.node.issuer.counters.interval_ms.store(2_500, Ordering::Relaxed);
+    let told_later = |_| {
+        scene.deployment.clock.advance(Duration::from_millis(100));
+        scene.edge.interval_ms()
+    };
+    assert!(15 < (0..20).map(told_later).collect::<BTreeSet<_>>().len());
+}
+
+#[tokio::test]
 async fn operators_degrade_the_service_level_by_level() {
     let scene = Scene::new(|_| {}).await.in_slot();
     let ticket = json!({ "ticket": scene.ticket().await }).to_string();
@@ -97,34 +128,39 @@ async fn operators_degrade_the_service_level_by_level() {
         (status != StatusCode::SERVICE_UNAVAILABLE, headers)
     };
     for (degrade, level, interval_ms, others, shakes) in [
-        ("L1", 128, None, false, 400..=400),
-        ("L2", 128, Some("2000"), false, 400..=400),
-        ("L3", 224, Some("2000"), false, 50..=150),
-        ("L4", 256, Some("2000"), false, 0..=0),
-        ("L0", 0, None, true, 400..=400),
+        ("L1", 128, 0..=0, false, 400..=400),
+        ("L2", 128, 2_000..=3_000, false, 400..=400),
+        ("L3", 224, 2_000..=3_000, false, 50..=150),
+        ("L4", 256, 2_000..=3_000, false, 0..=0),
+        ("L0", 0, 0..=0, true, 400..=400),
     ] {
         let steer = |event: &mut EventRecord| {
             event.steering.rules.first.set("degrade", degrade).expect("a rule");
         };
         scene.deployment.activate(steer).await;
-        let told =
-            |headers: &HeaderMap| headers.get(INTERVAL).map(|value| value.to_str().expect("text").to_owned());
+        let told = |headers: &HeaderMap| -> u64 {
+            headers.get(INTERVAL).map_or(0, |value| value.to_str().expect("text").parse().expect("a number"))
+        };
         let in_force = || {
             let mut headers = HeaderMap::new();
             scene.edge.tell_state(&mut headers);
             let level_now = scene.edge.node.issuer.counters.level.load(Ordering::Relaxed);
-            (level_now, told(&headers).as_deref()) == (level, interval_ms)
+            level_now == level && interval_ms.contains(&told(&headers))
         };
         eventually(degrade, in_force).await;
         let (is_served, headers) = served("/v1/open", USER, &ticket).await;
         let has_page = served("/page.js", USER, "").await.0;
         assert!(is_served && has_page, "opens are never given up: {degrade}");
-        assert_eq!(told(&headers).as_deref(), interval_ms, "{degrade}");
+        assert!(interval_ms.contains(&told(&headers)), "{degrade}");
         assert_eq!(served("/v1/packets", USER, "").await.0, others, "{degrade}");
-        let mut count = 0;
+        let (mut count, mut intervals) = (0, BTreeSet::new());
         for user in 1_000..1_000 + SHAKERS {
-            count += u64::from(served("/v1/shake", user, "").await.0);
+            let (is_served, headers) = served("/v1/shake", user, "").await;
+            count += u64::from(is_served);
+            intervals.insert(told(&headers));
         }
+        assert!(intervals.iter().all(|told| interval_ms.contains(told)), "{intervals:?} at {degrade}");
+        assert_eq!(100 < intervals.len(), !interval_ms.contains(&0), "{intervals:?} at {degrade}");
         assert!(shakes.contains(&count), "{count} shakes at {degrade}");
     }
     let health = scene.send("GET", "/healthz", None, b"").await;

@@ -76,12 +76,13 @@ async fn a_client_leaves_the_interval_of_a_degraded_node_between_two_shakes() {
     let clock = Arc::clone(&scene.deployment.clock);
     let mut client = Client::over(Direct(scene.router.clone(), Vec::new()), 1, clock);
     let mut user = Session::new(scene.token(USER).replace("Bearer ", ""));
+    scene.advance(2_000);
+    assert_eq!(client.shake(&mut user).await.map(|shaken| shaken.outcome()), Ok("packet"));
+    let rest_ms = client.rest(&user).as_millis() as u64;
+    assert!((2_000..=3_000).contains(&rest_ms), "{rest_ms} ms");
+    scene.advance(rest_ms - 1);
     let rests = Err(CallError::Busy { retry_after: Duration::from_millis(1) });
-    for (after_ms, expected, sent) in [(2_000, Ok("packet"), 1), (1_999, rests, 1)] {
-        scene.advance(after_ms);
-        let outcome = client.shake(&mut user).await.map(|shaken| shaken.outcome());
-        assert_eq!((outcome, client.transport.1.len()), (expected, sent));
-    }
+    assert_eq!((client.shake(&mut user).await, client.transport.1.len()), (rests, 1));
 }
 
 #[tokio::test]

@@ -110,6 +110,7 @@ async fn what_is_large_or_odd_gets_the_routers_answer() {
 
 #[tokio::test]
 async fn a_degraded_node_refuses_the_same_users_on_both_ways_and_tells_time_and_load() {
+    const INTERVAL: &str = "hongbao-interval-ms: ";
     let scene = scene().await;
     let steer = |event: &mut EventRecord| {
         event.steering.rules.first.set("degrade", "L3").expect("a rule");
@@ -126,13 +127,16 @@ async fn a_degraded_node_refuses_the_same_users_on_both_ways_and_tells_time_and_
         let send = async |is_fast| {
             let [shake, open] = ["POST /v1/shake HTTP/1.1", "POST /v1/open HTTP/1.1"]
                 .map(|line| request(line, &[&token], "{}"));
-            exchange(&scene.edge, is_fast, &[shake.as_bytes(), open.as_bytes(), LAST]).await
+            let answers = exchange(&scene.edge, is_fast, &[shake.as_bytes(), open.as_bytes(), LAST]).await;
+            // Each has its own.
+            let lines = answers.split_inclusive('\n');
+            lines.map(|line| if line.starts_with(INTERVAL) { INTERVAL } else { line }).collect::<String>()
         };
         // Only the first answers bring a new token.
         send(true).await;
         let fast = send(true).await;
         assert!(fast.starts_with(&format!("HTTP/1.1 {status}")), "{fast}");
-        for header in [&*format!("{TODAY}12:00:00 GMT"), "hongbao-level: 224", "hongbao-interval-ms: 2000"] {
+        for header in [&*format!("{TODAY}12:00:00 GMT"), "hongbao-level: 224", INTERVAL] {
             assert_eq!(fast.matches(header).count(), 3, "{header}: {fast}");
         }
         assert_eq!(fast, send(false).await);

@@ -170,8 +170,8 @@ async fn a_client_makes_its_calls_over_links_too() {
     // The node tells its links a moment later.
     sleep(Duration::from_millis(300)).await;
     client.shake(&mut user).await.expect("an answer");
-    let rests = Err(CallError::Busy { retry_after: Duration::from_secs(2) });
-    assert_eq!(client.shake(&mut user).await, rests, "as the node asks");
+    let Err(CallError::Busy { retry_after }) = client.shake(&mut user).await else { panic!("no rest") };
+    assert!((2_000..=3_000).contains(&retry_after.as_millis()), "as the node asks: {retry_after:?}");
 }
 
 #[tokio::test]
