@@ -68,10 +68,23 @@ fn resources_reach_users_although_a_zone_is_dead_and_it_catches_up_later() {
     std::fs::write(&card, "another picture").expect("written");
     cluster.run(&publish).says(4, &["version 7 has other content"]);
     cluster.run("resource rollout 8 --percent 5").says(3, &["version 8 is not published"]);
+}
 
+#[test]
+fn mistakes_with_versions_are_named_and_can_be_undone() {
+    let (cluster, dir) = (DevCluster::up(), tempfile::tempdir().expect("tempdir"));
+    let card = dir.path().join("card.txt");
+    std::fs::write(&card, "a red envelope").expect("written");
     let as_version =
-        |version: u32| cluster.run(&publish.replace("--version 7", &format!("--version {version}")));
+        |version: u32| cluster.run(&format!("resource publish {} --version {version}", path(dir.path())));
+    as_version(7).expect(0);
+    assert_eq!(cluster.run("resource rollout 7 --percent 100 --node-mbit 8").expect(0).err, "");
+    cluster.run("resource status").says(0, &["at most 8 Mbit/s"]);
+    assert!(cluster.run("audit tail -o json").out.contains("1000000 bytes/s a node"));
+    assert!(!as_version(6).expect(4).err.contains("withdraw"), "that would be refused");
+
     as_version(80).expect(0);
+    cluster.run("resource rollout 80 --percent 0 --spread 2h").expect(0);
     as_version(8).says(4, &["resource withdraw 80"]);
     cluster.run("resource withdraw 7").says(7, &["was rolled out"]);
     cluster.run("resource withdraw 80").expect(0);
@@ -83,6 +96,7 @@ fn resources_reach_users_although_a_zone_is_dead_and_it_catches_up_later() {
     cluster
         .run("resource rollout 7 --percent 100")
         .says(0, &["30 % of the users get version 7; later versions"]);
+    assert!(cluster.run("resource rollout 7 --percent 0").err.contains("30 % of the users get no version"));
 }
 
 #[test]

@@ -5,7 +5,7 @@
 //!                  objects/<digest>     each content once, however many versions have it
 //!   hongbao/resources                   ResourceRecord: the versions, and who gets which
 //! ```
-//! A page has the files whose names begin with its id: `aurora-card.webp`, `aurora-card/index.html`.
+//! A page has the files whose names begin with its id and `.` or `/`: `aurora-card.webp`, `aurora-card/index.html`.
 //!
 //! Invariants: a version never changes once it was rolled out; no name in it leads out of the folder that an app
 //! unpacks it in; a user who gets a version gets it at any higher percentage, too.
@@ -125,8 +125,8 @@ pub struct ResourceRecord {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub dropped: BTreeMap<String, u32>,
     /// Versions without files of a page between two that have some, oldest first.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub gaps: Vec<(String, Range<u32>)>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub gaps: BTreeMap<String, Vec<Range<u32>>>,
 }
 
 impl Default for ResourceRecord {
@@ -146,10 +146,10 @@ impl ResourceRecord {
             Some(_) => return Err(format!("version {version} has other content or options: take a new one")),
             None => {}
         }
-        if let Some((newest, _)) = self.versions.last_key_value().filter(|(newest, _)| version < **newest) {
-            let cure =
-                format!("take a higher number, or `hongbao resource withdraw {newest}` if that was mistyped");
-            return Err(format!("version {newest} is there already: {cure}"));
+        if let Some((newest, rollout)) = self.versions.last_key_value().filter(|last| version < *last.0) {
+            let other_cure = format!(", or `hongbao resource withdraw {newest}` if that was mistyped");
+            let other_cure = if rollout.since_ms == UnixMs(0) { other_cure.as_str() } else { "" };
+            return Err(format!("version {newest} is there already: take a higher number{other_cure}"));
         }
         if self.versions.len() == VERSIONS_MAX {
             let mut percents = self.versions.values().map(|rollout| rollout.percent);
@@ -166,8 +166,9 @@ impl ResourceRecord {
         }
         for page in manifest.files.iter().flat_map(|file| pages_of(&file.name)) {
             self.pages.entry(page.to_owned()).or_insert(version);
-            let since = self.dropped.remove(page).filter(|since| *since < version);
-            self.gaps.extend(since.map(|since| (page.to_owned(), since..version)));
+            if let Some(since) = self.dropped.remove(page).filter(|since| *since < version) {
+                self.gaps.entry(page.to_owned()).or_default().push(since..version);
+            }
         }
         self.prune();
         Ok(())
@@ -188,8 +189,9 @@ impl ResourceRecord {
         self.versions.remove(&version);
         self.pages.retain(|_, first| *first != version);
         self.dropped.retain(|_, since| *since != version);
-        let reopened = self.gaps.extract_if(.., |(_, gap)| gap.end == version);
-        self.dropped.extend(reopened.map(|(page, gap)| (page, gap.start)));
+        for (page, gaps) in &mut self.gaps {
+            self.dropped.extend(gaps.pop_if(|gap| gap.end == version).map(|gap| (page.clone(), gap.start)));
+        }
         self.prune();
         Ok(())
     }
@@ -198,8 +200,10 @@ impl ResourceRecord {
     fn prune(&mut self) {
         let oldest = self.versions.keys().next().copied();
         let is_past = |version: u32| oldest.is_none_or(|oldest| version <= oldest);
-        self.pages
-            .extend(self.gaps.extract_if(.., |(_, gap)| is_past(gap.end)).map(|(page, gap)| (page, gap.end)));
+        self.gaps.retain(|page, gaps| {
+            self.pages.extend(gaps.extract_if(.., |gap| is_past(gap.end)).map(|gap| (page.clone(), gap.end)));
+            !gaps.is_empty()
+        });
         // Users may get any listed version, so a page needs files until the last one that has some is gone.
         self.pages
             .retain(|page, _| self.dropped.get(page).map_or(oldest.is_some(), |since| !is_past(*since)));
@@ -210,12 +214,14 @@ impl ResourceRecord {
     pub fn can_show(&self, page: &str, version: u32) -> bool {
         self.pages.get(page).is_none_or(|first| *first <= version)
             && self.dropped.get(page).is_none_or(|since| version < *since)
-            && !self.gaps.iter().any(|(lacked, gap)| gap.contains(&version) && lacked == page)
+            && self.gaps.get(page).is_none_or(|gaps| !gaps.iter().any(|gap| gap.contains(&version)))
     }
 
     /// Returns the share of the users who get `version`, rounded up: its own, less those who get a later one.
+    /// Version 0 stands for none.
     pub fn percent_of(&self, version: u32) -> u64 {
         let own = self.versions.get(&version).map_or(0, |rollout| rollout.percent.into());
+        let own = if version == 0 { 100 } else { own };
         let later = self.versions.iter().filter(|(later, _)| version < **later);
         later.fold(own, |left: u64, (_, rollout)| {
             (left * 100_u64.saturating_sub(rollout.percent.into())).div_ceil(100)
@@ -277,7 +283,7 @@ mod tests {
         publish(&mut record, &self::manifest(8, &["new.png"])).expect("added");
         assert!(crate::control::encode(&record).ends_with(br#""new":8},"dropped":{"card":8}}"#));
         publish(&mut record, &self::manifest(9, &["card.png"])).expect("added");
-        assert!(crate::control::encode(&record).ends_with(br#""gaps":[["card",{"start":8,"end":9}]]}"#));
+        assert!(crate::control::encode(&record).ends_with(br#""gaps":{"card":[{"start":8,"end":9}]}}"#));
     }
 
     #[test]
@@ -354,7 +360,7 @@ mod tests {
                         "version {version} of {pattern:b}: {record:?}"
                     );
                 }
-                assert!(record.gaps.len() <= VERSIONS_MAX, "{record:?}");
+                assert!(record.gaps.values().flatten().count() <= VERSIONS_MAX, "{record:?}");
             };
             let mut record = ResourceRecord::default();
             for version in 1..=8 {

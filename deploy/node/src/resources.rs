@@ -169,9 +169,12 @@ impl ResourceStore {
             // If not, another request was faster, perhaps this very one.
             if records::compare_and_set(kv, RESOURCES_KEY, seen, &next, Vec::new()).await? {
                 let [before, after] = [&record, &next].map(|record| {
-                    let shares =
-                        record.versions.iter().map(|(version, to)| format!("{version} to {} %", to.percent));
-                    shares.collect::<Vec<_>>().join(", ")
+                    let shares = record
+                        .versions
+                        .iter()
+                        .map(|(version, to)| format!("{version} to {} % in {} ms", to.percent, to.spread_ms));
+                    let cap = format!("{} bytes/s a node", record.node_bytes_per_s);
+                    shares.chain([cap]).collect::<Vec<_>>().join(", ")
                 });
                 journal::note([format!("versions: {before} -> {after}")]);
                 return report(kv).await;
@@ -188,9 +191,8 @@ fn roll_out(record: &mut ResourceRecord, step: &RolloutStep, now: UnixMs) -> Res
     let rollout = rollout.context(ErrorKind::NotFound, format_args!("version {version} is not published"))?;
     let next = Rollout { percent, spread_ms: spread_ms.unwrap_or(rollout.spread_ms), ..*rollout };
     // The downloads of new users are spread over the time from now on.
-    if next != *rollout {
-        *rollout = Rollout { since_ms: now, ..next };
-    }
+    let concerns_users = next != *rollout && 0 < percent.max(rollout.percent);
+    *rollout = if concerns_users { Rollout { since_ms: now, ..next } } else { next };
     record.node_bytes_per_s = node_bytes_per_s.unwrap_or(record.node_bytes_per_s);
     Ok(())
 }

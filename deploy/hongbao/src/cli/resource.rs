@@ -30,7 +30,7 @@ const MBIT_BYTES: u64 = 125_000;
 pub(super) enum ResourceCommand {
     /// Bring a folder to all nodes as a new version, which no user gets yet
     Publish {
-        /// Folder with the files. Those of a page have names that begin with its id
+        /// Folder with the files. Those of a page are named ID.* or ID/*
         #[arg(value_name = "DIR")]
         folder: PathBuf,
         /// Number of the version, higher than those before
@@ -119,6 +119,11 @@ pub(super) async fn run(command: ResourceCommand, format: Format) -> Result<()> 
             let changed = change(&connected, &request).await?;
             let (_, lacks) = held(&connected, &changed.record, false).await;
             lacks.iter().for_each(|line| eprintln!("hongbao: {line}"));
+            let without = changed.record.percent_of(0);
+            if seen.record.percent_of(0) < without {
+                let cure = "roll out another one, or publish an earlier folder under a higher number";
+                eprintln!("hongbao: warning: {without} % of the users get no version now: {cure}");
+            }
             print(format, &changed.record, |record| {
                 let reached = record.percent_of(version);
                 let why = "; later versions go first, until `hongbao resource rollout V --percent 0`";
@@ -186,7 +191,11 @@ async fn show(target: &Target, reads: bool, format: Format) -> Result<()> {
             let (users, spread) = (record.percent_of(*version), grouped(rollout.spread_ms / 1_000));
             [version.to_string(), format!("{users} %"), since, format!("{spread} s"), holders.join(" ")]
         });
-        table(&["version", "users", "since", "spread", "nodes"], rows)
+        let versions = table(&["version", "users", "since", "spread", "nodes"], rows);
+        format!(
+            "{versions}\neach node sends at most {} Mbit/s",
+            grouped(record.node_bytes_per_s / MBIT_BYTES)
+        )
     })?;
     ErrorKind::Unverified.unless(!reads || lacks.is_empty(), || lacks.join("\n"))?;
     lacks.iter().for_each(|line| eprintln!("hongbao: {line}"));

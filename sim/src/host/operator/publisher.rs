@@ -1,6 +1,6 @@
-//! Publishes resources, as `resource publish` and `resource rollout` do: each version has another picture.
+//! Publishes resources, as `resource publish`, `withdraw` and `rollout` do: each version has another picture.
 //!
-//! Invariant: a version is recorded before it is sent.
+//! Invariant: a version is recorded before it is sent, unless it is a mistake that no user may get.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -22,32 +22,47 @@ const NEXT_AFTER: Duration = Duration::from_secs(4);
 /// Time over which users download a version.
 const SPREAD_MS: u64 = 1_000;
 
-/// Publishes a version and gives it to users: every second one to half of them.
-pub(super) async fn publish(tools: &Tools, version: u32) -> Result<(), OpError> {
-    let (disk, mut paths, mut contents) = (SimDisk::new(), BTreeMap::new(), BTreeMap::new());
-    for (name, content) in
-        [("card/index.html", "a card".to_owned()), ("card/picture.webp", format!("picture {version}"))]
-    {
-        contents.insert(name.to_owned(), Digest::of(content.as_bytes()));
+fn folder(version: u32, picture: &str) -> Result<ResourceDir, OpError> {
+    let (disk, mut paths) = (SimDisk::new(), BTreeMap::new());
+    for (name, content) in files_with(picture) {
         paths.insert(name.to_owned(), PathBuf::from(name));
-        disk.forge(Path::new(name), Some(content.into_bytes()));
+        disk.forge(Path::new(name), Some(content.into()));
     }
-    tools.shared.evidence().published.insert(version, contents);
     let (wifi_only, min_app_version, files) = (false, None, Vec::new());
     let manifest = ResourceManifest { format: FORMAT, version, wifi_only, min_app_version, files };
-    let resources = ResourceDir::of(Arc::new(disk.mount()), paths, manifest, &resource_key())?;
-    resources.publish(&tools.connected).await?;
-    let seen: ResourcesReport = tools.connected.get("/v1/resources").await?;
-    let (percent, spread_ms) = (if version.is_multiple_of(2) { 50 } else { 100 }, Some(SPREAD_MS));
-    let step = RolloutStep { version, percent, spread_ms, node_bytes_per_s: None };
-    let request = ResourcesRequest { revision: seen.revision, step: ResourceStep::Rollout(step) };
-    change(&tools.connected, &request).await.map(drop)
+    ResourceDir::of(Arc::new(disk.mount()), paths, manifest, &resource_key())
 }
 
-/// Publishes the versions after the first, one after the other.
+fn files_with(picture: &str) -> [(&str, &str); 2] {
+    [("card/index.html", "a card"), ("card/picture.webp", picture)]
+}
+
+async fn take(tools: &Tools, step: ResourceStep) -> Result<(), OpError> {
+    let seen: ResourcesReport = tools.connected.get("/v1/resources").await?;
+    change(&tools.connected, &ResourcesRequest { revision: seen.revision, step }).await.map(drop)
+}
+
+/// Publishes a version and gives it to users: every second one to half of them.
+pub(super) async fn publish(tools: &Tools, version: u32) -> Result<(), OpError> {
+    let picture = format!("picture {version}");
+    let digests = files_with(&picture).map(|(name, content)| (name.into(), Digest::of(content.as_bytes())));
+    tools.shared.evidence().published.insert(version, digests.into());
+    folder(version, &picture)?.publish(&tools.connected).await?;
+    let (percent, spread_ms) = (if version.is_multiple_of(2) { 50 } else { 100 }, Some(SPREAD_MS));
+    take(tools, ResourceStep::Rollout(RolloutStep { version, percent, spread_ms, node_bytes_per_s: None }))
+        .await
+}
+
+/// Publishes the versions after the first, one after the other. Every second one has the wrong picture at first: a node
+/// that misses the correction has other files under the same number.
 pub(super) async fn go_on(tools: &Tools) -> Result<(), OpError> {
-    for version in 2.. {
+    for version in 2_u32.. {
+        let mistake = folder(version, "the wrong picture")?;
+        if version.is_multiple_of(2) {
+            tools.insist("the wrong resources", async || mistake.publish(&tools.connected).await).await?;
+        }
         tokio::time::sleep(NEXT_AFTER).await;
+        tools.insist("a withdrawal", async || take(tools, ResourceStep::Withdraw(version)).await).await?;
         tools.insist("the next resources", async || publish(tools, version).await).await?;
     }
     Ok(())
