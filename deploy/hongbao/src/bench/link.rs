@@ -36,7 +36,8 @@ use crate::dev::process::resident_bytes;
 use crate::output::{Format, grouped, print};
 
 const OPENED_AT_ONCE: u32 = 50;
-const OPEN_WITHIN: Duration = Duration::from_secs(120);
+/// Time for each link.
+const OPEN_WITHIN: Duration = Duration::from_secs(60);
 const AGAIN_AFTER: Duration = Duration::from_millis(200);
 
 #[derive(Clone, Debug, Args)]
@@ -113,22 +114,29 @@ async fn open(place: &Place, login: Login, count: u32) -> Result<Vec<Link>> {
             for number in (worker..count).step_by(OPENED_AT_ONCE as usize) {
                 let token = login.token(number.into(), 1);
                 // All at once are more than a node has time for.
-                links.push(loop {
-                    match greet(&place, number, &token).await {
-                        Err(error) if error.kind() == io::ErrorKind::ResourceBusy => sleep(AGAIN_AFTER).await,
-                        dialled => break dialled?,
+                let greeted = async {
+                    loop {
+                        match greet(&place, number, &token).await {
+                            Err(error) if error.kind() == io::ErrorKind::ResourceBusy => {
+                                sleep(AGAIN_AFTER).await
+                            }
+                            dialled => break dialled,
+                        }
                     }
-                });
+                };
+                links.push(timeout(OPEN_WITHIN, greeted).await??);
             }
             io::Result::Ok(links)
         });
     }
-    let opened = timeout(OPEN_WITHIN, workers.join_all()).await;
-    let opened = opened.context(ErrorKind::Unavailable, format_args!("opening {count} links"))?;
-    let links: io::Result<Vec<Vec<Link>>> = opened.into_iter().collect();
     let cure = "a node takes links for a quarter of the files that it may open: see `ulimit -Hn`";
-    let links = links.context(ErrorKind::Unavailable, format_args!("opening {count} links ({cure})"))?;
-    Ok(links.into_iter().flatten().collect())
+    let mut links = Vec::new();
+    // The first failure ends the other workers.
+    while let Some(opened) = workers.join_next().await {
+        let opened = opened.expect("a worker does not panic");
+        links.extend(opened.context(ErrorKind::Unavailable, format_args!("opening {count} links ({cure})"))?);
+    }
+    Ok(links)
 }
 
 async fn greet(place: &Place, number: u32, token: &str) -> io::Result<Link> {
