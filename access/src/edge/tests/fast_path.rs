@@ -129,6 +129,9 @@ async fn a_degraded_node_refuses_the_same_users_on_both_ways_and_tells_time_and_
                 .map(|line| request(line, &[&token], "{}"));
             let answers = exchange(&scene.edge, is_fast, &[shake.as_bytes(), open.as_bytes(), LAST]).await;
             // Each has its own.
+            for told in answers.lines().filter_map(|line| line.strip_prefix(INTERVAL)) {
+                assert!((2_000..=3_000).contains(&told.parse::<u64>().expect("a number")), "{answers}");
+            }
             let lines = answers.split_inclusive('\n');
             lines.map(|line| if line.starts_with(INTERVAL) { INTERVAL } else { line }).collect::<String>()
         };

@@ -59,7 +59,7 @@ pub enum DegradeCommand {
     Get(Target),
     /// Give up a part of the service to save the rest; L0 is normal service
     Set {
-        /// L0; L1: only packets, no pages; L2: users shake every 2 s; L3: a tenth of the quota, a quarter of the
+        /// L0; L1: only packets, no pages; L2: users rest 2 to 3 s; L3: a tenth of the quota, a quarter of the
         /// users; L4: opens only
         level: String,
         #[command(flatten)]
