@@ -97,6 +97,9 @@ fn mistakes_with_versions_are_named_and_can_be_undone() {
         .run("resource rollout 7 --percent 100")
         .says(0, &["30 % of the users get version 7; later versions"]);
     assert!(cluster.run("resource rollout 7 --percent 0").err.contains("30 % of the users get no version"));
+    let displaces =
+        [9, 10, 11, 11].map(|version| as_version(version).expect(0).err.contains("version 7 has left"));
+    assert_eq!(displaces, [false, false, true, false]);
 }
 
 #[test]

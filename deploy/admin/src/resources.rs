@@ -43,6 +43,8 @@ pub struct Published {
     pub lacking: BTreeMap<NodeId, String>,
     /// Pages that have files in an earlier version and none in this one.
     pub dropped: Vec<String>,
+    /// Oldest version, if it has left the list to make room.
+    pub displaced: Option<u32>,
 }
 
 impl ResourceDir {
@@ -80,6 +82,7 @@ impl ResourceDir {
     pub async fn publish(&self, connected: &Connected) -> Result<Published> {
         let ResourcesReport { revision, mut record } = connected.get("/v1/resources").await?;
         let digest = Digest::of(self.signed.manifest.as_bytes());
+        let oldest = record.versions.keys().next().copied();
         record.add(&self.manifest, digest).context(ErrorKind::Conflict, "nothing was published")?;
         let nodes = &connected.cluster.nodes;
         let mut answers = join_all(nodes.iter().map(|node| self.push_to(connected, node))).await;
@@ -92,6 +95,7 @@ impl ResourceDir {
             size_bytes: self.manifest.files.iter().map(|file| file.size_bytes).sum(),
             nodes: Vec::new(),
             lacking: BTreeMap::new(),
+            displaced: oldest.filter(|oldest| !record.versions.contains_key(oldest)),
             dropped: record
                 .dropped
                 .extract_if(.., |_, since| *since <= self.manifest.version)

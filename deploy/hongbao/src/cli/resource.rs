@@ -10,7 +10,7 @@ use std::time::Duration;
 use admin::api::{ResourceStep, ResourcesReport, ResourcesRequest, RolloutStep};
 use admin::connection::{Connected, REPORT_WITHIN};
 use admin::error::{ErrorKind, Result};
-use admin::resources::{ResourceDir, change};
+use admin::resources::{Published, ResourceDir, change};
 use clap::{Subcommand, value_parser};
 use serde_json::json;
 use ticket::control::FORMAT;
@@ -93,16 +93,7 @@ pub(super) async fn run(command: ResourceCommand, format: Format) -> Result<()> 
             let manifest = ResourceManifest { format: FORMAT, version, wifi_only, min_app_version, files };
             let published =
                 ResourceDir::load(&folder, manifest, &key)?.publish(&why.give(target.connect()?)).await?;
-            for (node, reason) in &published.lacking {
-                eprintln!("hongbao: {node} may lack files: {reason}; repeat the command when it is back");
-            }
-            if !published.dropped.is_empty() {
-                let (pages, cure) =
-                    (published.dropped.join(", "), "a version has all files, not only those that changed");
-                eprintln!(
-                    "hongbao: warning: no files of {pages}, so its users are not shown these pages; {cure}"
-                );
-            }
+            warn(&published);
             print(format, &published, |published| {
                 let (files, bytes) = (grouped(published.files as u64), grouped(published.size_bytes));
                 let nodes = published.nodes.len();
@@ -146,6 +137,20 @@ pub(super) async fn run(command: ResourceCommand, format: Format) -> Result<()> 
         }
         ResourceCommand::Status(target) => show(&target, false, format).await,
         ResourceCommand::Verify(target) => show(&target, true, format).await,
+    }
+}
+
+fn warn(published: &Published) {
+    for (node, reason) in &published.lacking {
+        eprintln!("hongbao: {node} may lack files: {reason}; repeat the command when it is back");
+    }
+    if !published.dropped.is_empty() {
+        let (pages, cure) =
+            (published.dropped.join(", "), "a version has all files, not only those that changed");
+        eprintln!("hongbao: warning: no files of {pages}, so its users are not shown these pages; {cure}");
+    }
+    if let Some(oldest) = published.displaced {
+        eprintln!("hongbao: version {oldest} has left the list to make room: it cannot be rolled out again");
     }
 }
 

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use admin::api::{ResourceStep, ResourcesReport, ResourcesRequest, RolloutStep};
-use admin::error::OpError;
+use admin::error::{ErrorKind, OpError};
 use admin::resources::{ResourceDir, change};
 use ticket::control::FORMAT;
 use ticket::digest::Digest;
@@ -37,9 +37,9 @@ fn files_with(picture: &str) -> [(&str, &str); 2] {
     [("card/index.html", "a card"), ("card/picture.webp", picture)]
 }
 
-async fn take(tools: &Tools, step: ResourceStep) -> Result<(), OpError> {
+async fn take(tools: &Tools, step: ResourceStep) -> Result<ResourcesReport, OpError> {
     let seen: ResourcesReport = tools.connected.get("/v1/resources").await?;
-    change(&tools.connected, &ResourcesRequest { revision: seen.revision, step }).await.map(drop)
+    change(&tools.connected, &ResourcesRequest { revision: seen.revision, step }).await
 }
 
 /// Publishes a version and gives it to users: every second one to half of them.
@@ -51,6 +51,7 @@ pub(super) async fn publish(tools: &Tools, version: u32) -> Result<(), OpError> 
     let (percent, spread_ms) = (if version.is_multiple_of(2) { 50 } else { 100 }, Some(SPREAD_MS));
     take(tools, ResourceStep::Rollout(RolloutStep { version, percent, spread_ms, node_bytes_per_s: None }))
         .await
+        .map(drop)
 }
 
 /// Publishes the versions after the first, one after the other. Every second one has the wrong picture at first: a node
@@ -62,7 +63,11 @@ pub(super) async fn go_on(tools: &Tools) -> Result<(), OpError> {
             tools.insist("the wrong resources", async || mistake.publish(&tools.connected).await).await?;
         }
         tokio::time::sleep(NEXT_AFTER).await;
-        tools.insist("a withdrawal", async || take(tools, ResourceStep::Withdraw(version)).await).await?;
+        let withdraw = async || take(tools, ResourceStep::Withdraw(version)).await;
+        let listed = tools.insist("a withdrawal", withdraw).await?.record.versions;
+        ErrorKind::InvariantBroken.unless(!listed.contains_key(&version), || {
+            format!("version {version} is withdrawn and listed")
+        })?;
         tools.insist("the next resources", async || publish(tools, version).await).await?;
     }
     Ok(())
