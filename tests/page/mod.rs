@@ -97,12 +97,14 @@ fn a_person_shakes_and_opens_and_is_credited_although_the_zone_fails_meanwhile()
     assert!(browser.errors.is_empty(), "{:?}", browser.errors);
 }
 
-/// Gives all users a version with files of these names, and waits until a1 offers it.
+/// Gives all users a version with files of these names, and waits until a1 offers it. Those that are in `h5/` have
+/// their content.
 fn publish(cluster: &DevCluster, version: u32, names: &[&str]) {
     let dir = tempfile::tempdir().expect("a temporary directory");
-    std::fs::create_dir(dir.path().join("cedar-bank")).expect("made");
+    std::fs::create_dir_all(dir.path().join("cedar-bank/parts")).expect("made");
     for name in names {
-        std::fs::write(dir.path().join(name), name).expect("written");
+        let content = std::fs::read(here().join(name.replace("cedar-bank", "page/h5")));
+        std::fs::write(dir.path().join(name), content.unwrap_or_else(|_| (*name).into())).expect("written");
     }
     cluster.run(&format!("resource publish {} --version {version}", path(dir.path()))).expect(0);
     cluster.run(&format!("resource rollout {version} --percent 100 --spread 0")).expect(0);
@@ -126,6 +128,26 @@ fn obeys_the_level(browser: &mut Browser) {
     browser.run("probe.isBusy = true, probe.shakes = []");
     browser.until("probe.claimed(), probe.rested().length > 1");
     assert_eq!(browser.run("probe.rested().every(Boolean)"), true, "the level is obeyed");
+}
+
+/// Checks, with versions 2 to 4, which H5 the page shows, and what its scripts can reach.
+fn shows_h5(cluster: &DevCluster, browser: &mut Browser, visit: impl Fn(&mut Browser)) {
+    // Without `index.html` it cannot show one, so it does not claim this version.
+    publish(cluster, 2, &["aurora-soda.png", "cedar-bank/start.html", "cedar-bank/part.png"]);
+    visit(browser);
+    browser.until("localStorage.hongbao.includes('aurora-soda.png') && probe.claimed() === 0");
+    publish(cluster, 3, &["cedar-bank.png", "cedar-bank/index.html"]);
+    visit(browser);
+    browser.until("probe.claimed() === 3 && advert.firstChild?.tagName === 'IMG'");
+
+    let names = ["index.html", "parts/card.css", "parts/card.js", "parts/red square.svg"];
+    publish(cluster, 4, &names.map(|name| format!("cedar-bank/{name}")).each_ref().map(String::as_str));
+    visit(browser);
+    browser.until("!!advert.querySelector('iframe') || (probe.claimed(), false)");
+    assert_eq!(browser.until("probe.sponsorHas"), "text picture style fetched");
+    browser.until("advert.firstChild?.offsetHeight > 0");
+    assert_eq!(browser.run("probe.inaccessible()"), json!([]));
+    browser.errors.retain(|refusal| !refusal.to_string().contains("/healthz"));
 }
 
 #[test]
@@ -163,13 +185,10 @@ fn the_page_rests_as_asked_and_shows_sponsors_from_files_that_it_keeps() {
     browser.until("probe.wasToldOfList && none.textContent === '拆开的红包会列在这里。'");
     browser.until("probe.claimed() === 1 && advert.firstChild?.naturalWidth > 0");
 
-    // It cannot show H5, so it does not claim this version.
-    publish(&cluster, 2, &["aurora-soda.png", "cedar-bank/index.html", "cedar-bank/part.png"]);
+    shows_h5(&cluster, &mut browser, visit);
+    publish(&cluster, 5, &["cedar-bank/a.png", "cedar-bank/b.webm"]);
     visit(&mut browser);
-    browser.until("localStorage.hongbao.includes('aurora-soda.png') && probe.claimed() === 0");
-    publish(&cluster, 3, &["cedar-bank/a.png", "cedar-bank/b.webm"]);
-    visit(&mut browser);
-    browser.until("probe.claimed() === 3 && advert.querySelector('video')?.src.startsWith('blob:')");
+    browser.until("probe.claimed() === 5 && advert.querySelector('video')?.src.startsWith('blob:')");
 
     browser.run("navigator.serviceWorker.ready.then(() => (probe.hasWorker = true)), 0");
     browser.until("probe.hasWorker");

@@ -20,14 +20,16 @@ const probe = {
   /** Returns the elements that lack a name, and those with news outside a live region. */
   inaccessible() {
     const all = (selector) => [...document.querySelectorAll(selector)];
-    const unnamed = all('h1, h2, button, img, video').filter((one) => !(one.textContent.trim() || one.alt || one.ariaLabel));
+    const unnamed = all('h1, h2, button, img, video, iframe').filter((one) => !(one.textContent.trim() || one.alt || one.ariaLabel || one.title));
     const silent = all('#status, #amount, #credit').filter((one) => !one.closest('[role=status]'));
     return [...unnamed, ...silent].map((one) => one.outerHTML);
   },
 };
 
+addEventListener('message', ({ data }) => (probe.sponsorHas ??= data.has));
+
 const realFetch = fetch;
-globalThis.fetch = async (path, request) => {
+if (self === top) globalThis.fetch = async (path, request) => {
   if (path.endsWith('manifest') && probe.manifests++ === 0) return new Response('', { status: 503 });
   if (path.endsWith('packets')) {
     if (probe.lists++ === 0) return new Response('', { status: 503 });

@@ -1,6 +1,7 @@
 //! The page on which people shake, and its files. Their source is in `page/`; it needs no build step.
 //!
-//! Invariant: a browser runs and loads nothing on this page but these files, and calls nobody but this edge.
+//! Invariant: a browser runs and loads nothing on this page but these files, and calls nobody but this edge. Sponsors'
+//! scripts run in a frame without an origin, so that they cannot read the session.
 
 use std::future::ready;
 
@@ -9,32 +10,38 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, get};
 
 /// Path, type and content of each file.
-pub(super) const FILES: [(&str, &str, &str); 4] = [
+pub(super) const FILES: [(&str, &str, &str); 5] = [
     ("/", "text/html; charset=utf-8", include_str!("page/index.html")),
     ("/page.css", "text/css; charset=utf-8", include_str!("page/page.css")),
     ("/page.js", "text/javascript; charset=utf-8", include_str!("page/page.js")),
     ("/worker.js", "text/javascript; charset=utf-8", include_str!("page/worker.js")),
+    (FRAME, "text/html; charset=utf-8", include_str!("page/frame.html")),
 ];
+const FRAME: &str = "/frame.html";
 
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src data: blob:; connect-src 'self'; \
-                      media-src blob:; base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
+                      media-src blob:; frame-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
+const FRAME_POLICY: &str =
+    "sandbox allow-scripts; default-src 'unsafe-inline' 'unsafe-eval' data: blob:; frame-ancestors 'self'";
 
-pub(super) fn routes<S: Clone + Send + Sync + 'static>() -> [(&'static str, MethodRouter<S>); 4] {
+pub(super) fn routes<S: Clone + Send + Sync + 'static>() -> [(&'static str, MethodRouter<S>); 5] {
     FILES.map(|(path, kind, text)| {
         let tag = format!("\"{}\"", &blake3::hash(text.as_bytes()).to_hex()[..16]);
-        (path, get(move |headers: HeaderMap| ready(serve(&headers, kind, text, &tag))))
+        (path, get(move |headers: HeaderMap| ready(serve(&headers, path, kind, text, &tag))))
     })
 }
 
-/// Returns a file, unless the browser has this very version. It asks each time, so that the files always fit.
-fn serve(headers: &HeaderMap, kind: &'static str, text: &'static str, tag: &str) -> Response {
+/// Returns a file, unless the browser has this very version. It asks each time, so that the files always fit; but
+/// not for the frame, which every shake may load.
+fn serve(headers: &HeaderMap, path: &str, kind: &'static str, text: &'static str, tag: &str) -> Response {
+    let (caching, policy) = if path == FRAME { ("max-age=3600", FRAME_POLICY) } else { ("no-cache", POLICY) };
     let known = headers.get(header::IF_NONE_MATCH).and_then(|tags| tags.to_str().ok());
     let is_known = known.is_some_and(|tags| tags.contains(tag));
     let head = [
         (header::CONTENT_TYPE, kind),
-        (header::CACHE_CONTROL, "no-cache"),
+        (header::CACHE_CONTROL, caching),
         (header::ETAG, tag),
-        (header::CONTENT_SECURITY_POLICY, POLICY),
+        (header::CONTENT_SECURITY_POLICY, policy),
         (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
         (header::REFERRER_POLICY, "no-referrer"),
     ];

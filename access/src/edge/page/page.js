@@ -176,10 +176,11 @@ function sponsor(page) {
 
 const TYPES = {
   avif: 'image/avif', gif: 'image/gif', jpeg: 'image/jpeg', jpg: 'image/jpeg', png: 'image/png', svg: 'image/svg+xml',
-  webp: 'image/webp', mp4: 'video/mp4', webm: 'video/webm',
+  webp: 'image/webp', mp4: 'video/mp4', webm: 'video/webm', mp3: 'audio/mpeg', html: 'text/html', css: 'text/css',
+  js: 'text/javascript', mjs: 'text/javascript',
 };
 
-/** Version of the resources of which this browser can show every page, and the pictures and videos that it has. */
+/** Version of the resources of which this browser can show every page, and the files that it has. */
 let resources = 0;
 let media = [];
 
@@ -188,12 +189,16 @@ const filesOf = (page, files) => files.filter(({ name }) => name.startsWith(`${p
 /** Picks the files of a manifest that this page can show. The version is 0 if that leaves a page without any. */
 function pick({ version, files: all }) {
   const pageOf = ({ name }) => name.replace(/\/.*|\.[^./]*$/, '');
-  // H5 is not shown (ADR 0048), and the pictures in its folder are only parts of it.
+  const typed = all.map((file) => ({ ...file, type: String(TYPES[file.name.split('.').at(-1).toLowerCase()]) }));
+  const plays = (type) => type.startsWith('video') && document.createElement('video').canPlayType(type);
+  // The pictures in the folder of an H5 are only parts of it. One beside the folder is shown in its place.
   const h5 = all.filter(({ name }) => /\/.*\.html?$/i.test(name)).map((file) => `${pageOf(file)}/`);
-  const files = all
+  const files = typed
     .filter(({ name }) => !h5.some((folder) => name.startsWith(folder)))
-    .map((file) => ({ ...file, type: String(TYPES[file.name.split('.').at(-1).toLowerCase()]) }))
-    .filter(({ type }) => type.startsWith('image') || document.createElement('video').canPlayType(type));
+    .filter(({ type }) => type.startsWith('image') || plays(type));
+  for (const page of all.filter((file) => file.name === `${pageOf(file)}/index.html`).map(pageOf)) {
+    if (!filesOf(page, files).length) files.push(...typed.filter(({ name }) => name.startsWith(`${page}/`)));
+  }
   return { version: all.every((file) => filesOf(pageOf(file), files).length) ? version : 0, files };
 }
 
@@ -253,12 +258,28 @@ async function preDownload() {
   }
 }
 
-/** Shows the file of a page that fits the kind, or else its first one, if it has any. */
+/** Makes the sandbox of an H5. It is hidden until it asks for its files: with the node away it may not load. */
+function frame(page) {
+  const properties = { sandbox: 'allow-scripts', src: 'frame.html', title: sponsor(page), name: page, hidden: true };
+  return Object.assign(document.createElement('iframe'), properties);
+}
+
+/** Gives a new sandbox the files of its page. */
+function fillFrame({ source }) {
+  const asking = [...document.querySelectorAll('iframe[hidden]')].find(({ contentWindow }) => contentWindow === source);
+  if (!asking) return;
+  asking.hidden = false;
+  const files = filesOf(asking.name, media).map(({ name, blob }) => [name.slice(asking.name.length + 1), { blob }]);
+  source.postMessage(new Map(files), '*');
+}
+
+/** Shows a page's H5, or the file that fits the kind, or else its first one, if it has any. */
 function illustrate(id, { page, kind }) {
   const files = page ? filesOf(page, media) : [];
   const file = files.find(({ isVideo }) => isVideo === (kind === 'video')) ?? files[0];
   element(id).hidden = !file;
   if (!file) return element(id).replaceChildren();
+  if (files.some(({ name }) => name === `${page}/index.html`)) return element(id).replaceChildren(frame(page));
   file.url ??= URL.createObjectURL(file.blob);
   const autoplay = !matchMedia('(prefers-reduced-motion: reduce)').matches;
   const [tag, properties] = file.isVideo
@@ -454,6 +475,7 @@ function start() {
     if (!isKept) keep(isSameUser ? { token } : { token, history: undefined, ticket: undefined });
   }
   addEventListener('hashchange', () => location.reload());
+  addEventListener('message', fillFrame);
   button.onclick = tap;
   addEventListener('keydown', ({ key, target }) => key === ' ' && target === document.body && shake());
   addEventListener('devicemotion', feel);
@@ -462,7 +484,7 @@ function start() {
   won.oncancel = (event) => element('done').hidden && event.preventDefault();
   won.onclose = () => {
     status.textContent = nextAt ? text.between_slots : how;
-    won.querySelector('video')?.pause();
+    if (!won.open) illustrate('card', {});
   };
   status.textContent = kept.token ? how : text.unauthorized;
   button.disabled = !kept.token;
