@@ -140,13 +140,22 @@ fn shows_h5(cluster: &DevCluster, browser: &mut Browser, visit: impl Fn(&mut Bro
     visit(browser);
     browser.until("probe.claimed() === 3 && advert.firstChild?.tagName === 'IMG'");
 
-    let names = ["index.html", "parts/card.css", "parts/card.js", "parts/red square.svg"];
+    let names =
+        ["index.html", "parts/card.css", "parts/card.js", "parts/prizes.json", "parts/red square.svg"];
     publish(cluster, 4, &names.map(|name| format!("cedar-bank/{name}")).each_ref().map(String::as_str));
     visit(browser);
     browser.until("!!advert.querySelector('iframe') || (probe.claimed(), false)");
-    assert_eq!(browser.until("probe.sponsorHas"), "text picture style fetched");
+    assert_eq!(browser.until("probe.sponsorHas"), "text picture style json");
     browser.until("advert.firstChild?.offsetHeight > 0");
     assert_eq!(browser.run("probe.inaccessible()"), json!([]));
+
+    let won = "{ ...JSON.parse(localStorage.hongbao), ticket: 't', page: 'cedar-bank' }";
+    browser.run(&format!("localStorage.hongbao = JSON.stringify({won})"));
+    visit(browser);
+    browser.until("won.open && probe.manifests > 0");
+    assert_eq!(browser.run("frames.length"), 0, "no sponsor's script runs before the open");
+    browser.tap("open");
+    browser.until("card.firstChild?.offsetHeight > 0");
     browser.errors.retain(|refusal| !refusal.to_string().contains("/healthz"));
 }
 

@@ -1,7 +1,7 @@
 //! The page on which people shake, and its files. Their source is in `page/`; it needs no build step.
 //!
-//! Invariant: a browser runs and loads nothing on this page but these files, and calls nobody but this edge. Sponsors'
-//! scripts run in a frame without an origin, so that they cannot read the session.
+//! Invariant: nothing but these files runs where the session is, and they call nobody but this edge. Sponsors' scripts
+//! run in a frame without an origin.
 
 use std::future::ready;
 

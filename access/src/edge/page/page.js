@@ -177,7 +177,7 @@ function sponsor(page) {
 const TYPES = {
   avif: 'image/avif', gif: 'image/gif', jpeg: 'image/jpeg', jpg: 'image/jpeg', png: 'image/png', svg: 'image/svg+xml',
   webp: 'image/webp', mp4: 'video/mp4', webm: 'video/webm', mp3: 'audio/mpeg', html: 'text/html', css: 'text/css',
-  js: 'text/javascript', mjs: 'text/javascript',
+  js: 'text/javascript', mjs: 'text/javascript', json: 'application/json', wasm: 'application/wasm',
 };
 
 /** Version of the resources of which this browser can show every page, and the files that it has. */
@@ -264,10 +264,10 @@ function frame(page) {
   return Object.assign(document.createElement('iframe'), properties);
 }
 
-/** Gives a new sandbox the files of its page. */
-function fillFrame({ source }) {
-  const asking = [...document.querySelectorAll('iframe[hidden]')].find(({ contentWindow }) => contentWindow === source);
-  if (!asking) return;
+/** Gives a sandbox the files of its page, also after it has reloaded itself. */
+function fillFrame({ source, data }) {
+  const asking = [...document.querySelectorAll('iframe')].find(({ contentWindow }) => contentWindow === source);
+  if (!asking || data !== 'ready') return;
   asking.hidden = false;
   const files = filesOf(asking.name, media).map(({ name, blob }) => [name.slice(asking.name.length + 1), { blob }]);
   source.postMessage(new Map(files), '*');
@@ -277,9 +277,11 @@ function fillFrame({ source }) {
 function illustrate(id, { page, kind }) {
   const files = page ? filesOf(page, media) : [];
   const file = files.find(({ isVideo }) => isVideo === (kind === 'video')) ?? files[0];
-  element(id).hidden = !file;
-  if (!file) return element(id).replaceChildren();
-  if (files.some(({ name }) => name === `${page}/index.html`)) return element(id).replaceChildren(frame(page));
+  const isH5 = files.some(({ name }) => name === `${page}/index.html`);
+  // A script that hangs or takes the focus must not stand between a user and a packet.
+  element(id).hidden = !file || (isH5 && !!kept.ticket);
+  if (element(id).hidden) return element(id).replaceChildren();
+  if (isH5) return element(id).replaceChildren(frame(page));
   file.url ??= URL.createObjectURL(file.blob);
   const autoplay = !matchMedia('(prefers-reduced-motion: reduce)').matches;
   const [tag, properties] = file.isVideo
@@ -346,6 +348,7 @@ function show() {
   [opened, hasShown] = [null, true];
   status.textContent = text.won;
   element('from').textContent = kept.page ? text.from(sponsor(kept.page)) : text.won;
+  illustrate('advert', {});
   illustrate('card', kept);
   for (const id of ['amount', 'credit']) element(id).textContent = '';
   element('open').hidden = false;
@@ -363,6 +366,7 @@ async function open() {
   element('done').focus();
   const isLoggedOut = ['unauthorized', 'token_expired'].includes(error?.code);
   if (!isLoggedOut) keep({ ticket: undefined });
+  if (element('card').hidden) illustrate('card', kept);
   if (error) {
     credit.textContent = refused(error);
     return;
