@@ -20,9 +20,9 @@ const probe = {
   /** Returns the elements that lack a name, and those with news outside a live region. */
   inaccessible() {
     const all = (selector) => [...document.querySelectorAll(selector)];
-    const unnamed = all('h1, h2, button, img, video, iframe').filter((one) => !(one.textContent.trim() || one.alt || one.ariaLabel || one.title));
+    const unnamed = all('h1, h2, button, img, video').filter((one) => !(one.textContent.trim() || one.alt || one.ariaLabel));
     const silent = all('#status, #amount, #credit').filter((one) => !one.closest('[role=status]'));
-    return [...unnamed, ...silent].map((one) => one.outerHTML);
+    return [...unnamed, ...all('iframe').filter((one) => !one.title), ...silent].map((one) => one.outerHTML);
   },
 };
 

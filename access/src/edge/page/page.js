@@ -366,7 +366,7 @@ async function open() {
   element('done').focus();
   const isLoggedOut = ['unauthorized', 'token_expired'].includes(error?.code);
   if (!isLoggedOut) keep({ ticket: undefined });
-  if (element('card').hidden) illustrate('card', kept);
+  if (won.open && element('card').hidden) illustrate('card', kept);
   if (error) {
     credit.textContent = refused(error);
     return;
