@@ -1,13 +1,14 @@
-//! The text of this repository as the lint reads it: files, product code, functions, documented and
-//! public items.
+//! The text of this repository as the lint reads it: files, product code and functions.
 //!
 //! Relies on rustfmt: a body ends at its own indentation, and an item begins a line.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
+/// Returns the root of this checkout, also if another one that shares its target directory compiled the lint.
 pub fn root() -> PathBuf {
-    tests::here().parent().expect("the tests crate stands in the workspace").to_owned()
+    let here = PathBuf::from(std::env::var_os("CARGO_MANIFEST_DIR").expect("cargo runs this test"));
+    here.ancestors().nth(2).expect("this crate is tests/tidy").to_owned()
 }
 
 /// Every file of ours with this ending, as (path from the root, content).
@@ -83,7 +84,7 @@ pub fn functions(text: &str) -> Vec<Function<'_>> {
 }
 
 /// Kind and name of the item that begins in a line, like `fn` and `close`.
-pub fn item(line: &str) -> Option<(&str, &str)> {
+fn item(line: &str) -> Option<(&str, &str)> {
     let is_name = |c: char| c.is_alphanumeric() || c == '_';
     let mut words = line.trim_start().split(|c| !is_name(c)).filter(|word| !word.is_empty()).peekable();
     let heads = ["pub", "crate", "super", "async", "unsafe", "extern", "C"];

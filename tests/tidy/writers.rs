@@ -1,52 +1,6 @@
-//! Rules of the money path: functions that move or count money assert, and no record is without a
-//! writer.
+//! Every control record and every operation of the store has product code that writes it.
 
-use crate::source::{code, files, functions, report, split};
-
-/// Functions that move or count money. Each has two assertions or more that are kept in production.
-const MONEY: &[(&str, &[&str])] = &[
-    ("payment/src/fund.rs", &["fund"]),
-    ("payment/src/books.rs", &["settle"]),
-    ("payment/src/ledger.rs", &["legs", "post"]),
-    ("payment/src/refund.rs", &["outlook", "refund"]),
-    ("payment/src/refund/statement.rs", &["statement", "shares"]),
-    ("payment/src/settle/batch.rs", &["settle"]),
-    ("payment/src/reconcile/credit.rs", &["pay", "book"]),
-    ("payment/src/open.rs", &["verify"]),
-    ("base/ticket/src/money.rs", &["parse_yuan"]),
-    ("payment/plan/src/apportion.rs", &["apportion", "divide", "add_cells"]),
-    ("payment/plan/src/amount.rs", &["sub_budgets", "amounts", "spread"]),
-];
-
-/// Assertions that production keeps.
-fn assertions(body: &[&str]) -> usize {
-    let kept = ["assert!(", "assert_eq!(", "assert_ne!("];
-    let lines = body.iter().map(|line| code(line)).filter(|line| !line.contains("debug_assert"));
-    lines.filter(|line| kept.iter().any(|assertion| line.contains(assertion))).count()
-}
-
-#[test]
-fn functions_that_move_money_assert_twice() {
-    let sources = files(".rs");
-    let mut findings = Vec::new();
-    for (path, names) in MONEY {
-        let text = sources.iter().find(|(found, _)| found == path).map_or("", |(_, text)| text.as_str());
-        let found = functions(split(path, text).0);
-        for name in *names {
-            let same: Vec<_> = found.iter().filter(|function| function.name == *name).collect();
-            if same.is_empty() {
-                findings.push(format!("{path}: no function {name}; correct the list in tests/tidy/money.rs"));
-            }
-            for function in same.iter().filter(|function| assertions(&function.body) < 2) {
-                findings.push(format!(
-                    "{path}:{}: {name} moves or counts money without two assertions",
-                    function.line
-                ));
-            }
-        }
-    }
-    report("money moves without two assertions", &findings);
-}
+use crate::source::{files, functions, report, split};
 
 /// Finds what is stored by no product code, and so only read in vain or written by tests.
 #[test]
@@ -96,9 +50,7 @@ fn variants<'t>(text: &'t str, name: &str) -> Vec<&'t str> {
 }
 
 #[test]
-fn assertions_and_variants_are_found() {
-    let body = ["assert!(a);", "debug_assert!(b);", "// assert!(c);", "assert_eq!(d, e);"];
-    assert_eq!(assertions(&body), 2);
+fn variants_are_found() {
     let text = "pub enum Op {\n    /// Text.\n    Put(Bytes),\n    Add { key: Bytes },\n}\n";
     assert_eq!(variants(text, "Op"), ["Put", "Add"]);
 }

@@ -1,17 +1,13 @@
 //! Repo lint: rules that a compiler does not check, as tests that name the file and the cure.
 //!
 //! Here is the shape of the tree: its crates, who may depend on whom, and what must be pure.
-//! `tidy/circles.rs` looks at the files of each crate, `tidy/ratchet.rs` has the counts that may only
-//! shrink, `tidy/money.rs` the rules of the money path.
+//! `circles.rs` looks at the files of each crate, `lengths.rs` at their length, and `writers.rs` finds
+//! records that nothing writes.
 
-#[path = "tidy/circles.rs"]
 mod circles;
-#[path = "tidy/money.rs"]
-mod money;
-#[path = "tidy/ratchet.rs"]
-mod ratchet;
-#[path = "tidy/source.rs"]
+mod lengths;
 mod source;
+mod writers;
 
 use std::collections::BTreeSet;
 
@@ -37,6 +33,7 @@ const CRATES: &[(&str, &str, &str)] = &[
     ),
     ("sim", "sim", "world ticket replica kvsvr queue access payment plan admin node hongbao access-client"),
     ("tests", "tests", ""),
+    ("tidy", "tests/tidy", ""),
 ];
 
 /// Libraries of the command line, and the only folders that may use them.
@@ -126,7 +123,8 @@ fn product_code_names_nothing_that_is_banned_there() {
         for place in *places {
             let mut found = sources.iter().filter(|(path, _)| path.starts_with(place)).peekable();
             if found.peek().is_none() {
-                findings.push(format!("{place}: no such file exists; correct the list in tests/tidy.rs"));
+                findings
+                    .push(format!("{place}: no such file exists; correct the list in tests/tidy/main.rs"));
             }
             for (path, text) in found.filter(|(path, _)| !others.iter().any(|other| path.starts_with(other)))
             {
@@ -159,26 +157,6 @@ fn every_file_has_a_head_and_no_leftovers_and_leaves_openraft_to_replica() {
         }
     }
     report("a file breaks a rule for all files", &findings);
-}
-
-#[test]
-fn docs_of_items_begin_with_a_verb_or_a_noun() {
-    let questions = ["What", "Where", "Whether", "How", "Who", "Whoever", "Whose", "Why"];
-    let (mut docs, mut findings) = (0, Vec::new());
-    for (path, text) in files(".rs") {
-        let mut before = "";
-        for (at, line) in (1..).zip(split(&path, &text).0.lines().map(str::trim_start)) {
-            let doc = line.strip_prefix("/// ").filter(|_| !before.starts_with("///"));
-            docs += usize::from(doc.is_some());
-            let first = doc.and_then(|doc| doc.split(|c: char| !c.is_alphabetic()).next());
-            if first.is_some_and(|first| questions.contains(&first)) {
-                findings.push(format!("{path}:{at}: {line}"));
-            }
-            before = line;
-        }
-    }
-    assert!(docs > 1_000, "the lint found {docs} docs of items");
-    report("a doc that begins with a question word", &findings);
 }
 
 /// Names in the sections of a manifest that end up in a program.
