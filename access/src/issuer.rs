@@ -17,6 +17,7 @@ use ticket::control::{EventRecord, SlotWindow};
 use ticket::id::{PacketId, UserId};
 use ticket::journal::JournalEntry;
 use ticket::seal::{Issue, NodeSealer, SealNumber, Sealed};
+use ticket::user_limits::{LimitKind, ReachedLimit};
 use world::UnixMs;
 use world::mutant::{Mutant, armed};
 use world::rng::mix;
@@ -24,6 +25,7 @@ use world::rng::mix;
 use crate::exposures::Exposures;
 use crate::journal::Journal;
 use crate::pacing::{self, LastShare};
+use crate::period_claims::PeriodClaims;
 use crate::shake::{CLAIMING_RETRY_MS, Facts, Terms, consolation, is_eligible, phase, too_soon_ms};
 use crate::shelf::{Demand, ShelfRange};
 use crate::status::Counters;
@@ -55,8 +57,9 @@ impl IssuerSnapshot {
     }
 
     #[inline]
-    fn show(&self, user: UserId, claims: u32, ticket: &PendingTicket) -> WonPacket {
-        let history = TicketHistory { claims, last_ticket: SealNumber::of(&ticket.sealed) };
+    fn show(&self, user: UserId, state: &UserState, ticket: &PendingTicket) -> WonPacket {
+        let last_ticket = SealNumber::of(&ticket.sealed);
+        let history = TicketHistory { claims: state.claims, periods: state.periods, last_ticket };
         let look = self.terms.looks.get(&ticket.batch);
         let (kind, page) = (look.map(|look| look.kind), look.and_then(|look| look.page.clone()));
         WonPacket { ticket: ticket.sealed, kind, page, history: self.histories.seal(user, &history) }
@@ -126,11 +129,11 @@ impl Issuer {
     /// Returns the ticket that this node would issue to `user` again, unless it is among those `opened` at any node.
     pub(crate) fn won(&self, user: UserId, opened: &[ListedPacket], now: UnixMs) -> Option<WonPacket> {
         let snapshot = self.snapshot()?;
-        let UserState { claims, pending, .. } = snapshot.users.get(user)?;
-        let pending = pending.filter(|pending| snapshot.can_open(pending, now))?;
+        let state = snapshot.users.get(user)?;
+        let pending = state.pending.as_deref().filter(|pending| snapshot.can_open(pending, now))?;
         let record = snapshot.sealer.record_in(&pending.sealed);
         let is_it = |id: PacketId| (id.batch, id.serial) == (record.batch(), record.serial());
-        (!opened.iter().any(|listed| is_it(listed.packet))).then(|| snapshot.show(user, claims, &pending))
+        (!opened.iter().any(|listed| is_it(listed.packet))).then(|| snapshot.show(user, &state, pending))
     }
 
     /// Notes that `user` has received this ticket, so that it is not issued again.
@@ -140,12 +143,27 @@ impl Issuer {
         }
     }
 
-    /// Notes that `user` can open no other packet in this event, so that none is issued in vain.
-    pub(crate) fn note_full(&self, user: UserId) {
-        if let Some(snapshot) = &*self.snapshot.load() {
-            // At any limit, for good: what the queue has counted never shrinks.
-            snapshot.users.with(user, |state, _| state.claims = u32::MAX);
-        }
+    /// Notes how many packets the queue has counted for `user`, so that none is issued in vain. Counts never shrink, but a
+    /// limit that a rule has lowered may rise again.
+    pub(crate) fn note_limit(&self, user: UserId, reached: ReachedLimit, now: UnixMs) {
+        let guard = self.snapshot.load();
+        let Some(snapshot) = guard.as_ref() else { return };
+        let period = snapshot.terms.period_of(reached.slot).unwrap_or_default();
+        let counted = match reached.kind {
+            LimitKind::Event => {
+                return snapshot
+                    .users
+                    .with(user, |state, _| state.claims = state.claims.max(reached.packets));
+            }
+            LimitKind::Day => PeriodClaims { period, in_slot: 0, on_day: reached.packets },
+            LimitKind::Slot => PeriodClaims { period, in_slot: reached.packets, on_day: 0 },
+            // The next record may be another sponsor's.
+            LimitKind::Sponsor => return,
+        };
+        let running =
+            phase(&snapshot.event, now).ok().and_then(|window| snapshot.terms.period_of(window.slot));
+        let running = running.unwrap_or(period);
+        snapshot.users.with(user, |state, _| state.periods = state.periods.merged(counted, running));
     }
 
     fn answer(
@@ -171,12 +189,16 @@ impl Issuer {
         match phase(&snapshot.event, call.now) {
             Ok(window) => snapshot.users.with(user, |state, issued| {
                 state.learn(carried.as_ref());
+                if let Some(period) = snapshot.terms.period_of(window.slot) {
+                    let carried = carried.map(|history| history.periods).unwrap_or_default();
+                    state.periods = state.periods.merged(carried, period);
+                }
                 self.serve(call, window, (state, issued))
             }),
             Err((reason, next_slot_at)) => {
                 let again = snapshot.users.get(user).and_then(|mut state| {
                     state.learn(carried.as_ref());
-                    Some(packet(call, state.claims, self.issue_again(call, &state)?))
+                    Some(packet(call, &state, self.issue_again(call, &state)?))
                 });
                 let next_slot_at = next_slot_at.and_then(date);
                 again.unwrap_or(Shaken::Closed { reason: Some(reason), next_slot_at })
@@ -200,6 +222,7 @@ impl Issuer {
             resources,
             since_last_ms: state.last_shake_ms.map(|last_ms| uptime_ms.saturating_sub(last_ms)),
             claims: state.claims,
+            periods: state.periods,
             quota_open: quota(self.quota_level_ns.load(Ordering::Relaxed)).is_some()
                 || armed(Mutant::QuotaIgnored),
             draw: mix(self.salt ^ user.0.rotate_left(32) ^ uptime_ns),
@@ -209,12 +232,12 @@ impl Issuer {
         }
         let last_shake_ms = state.last_shake_ms.replace(uptime_ms);
         if let Some(pending) = self.issue_again(call, state) {
-            return packet(call, state.claims, pending);
+            return packet(call, state, pending);
         }
         if is_eligible(&facts) {
             if let Some((range, index)) = take(snapshot, window, now) {
                 assert!(
-                    state.claims < snapshot.terms.claims_per_user_max,
+                    snapshot.terms.has_room(state.claims, &state.periods),
                     "a packet beyond the user's limit"
                 );
                 // A lost race lets one packet more than planned through: the quota protects capacity, not money. A level
@@ -252,8 +275,12 @@ impl Issuer {
             target: ISSUED, user = call.user.0, slot = slot.0, file = file.0, index, node, boot_epoch, counter
         );
         state.claims += 1;
+        if call.snapshot.terms.period_of(slot).is_some() {
+            state.periods.count_one();
+        }
         let pending = PendingTicket { sealed, slot, batch: record.batch() };
-        packet(call, state.claims, state.pending.insert(pending.into()))
+        state.pending = Some(pending.into());
+        packet(call, state, &pending)
     }
 
     /// Returns the user's last ticket and counts it as issued again, if it may be lost and can still be opened.
@@ -264,8 +291,8 @@ impl Issuer {
     }
 }
 
-fn packet(call: Call<'_>, claims: u32, ticket: &PendingTicket) -> Shaken {
-    Shaken::Packet(call.snapshot.show(call.user, claims, ticket))
+fn packet(call: Call<'_>, state: &UserState, ticket: &PendingTicket) -> Shaken {
+    Shaken::Packet(call.snapshot.show(call.user, state, ticket))
 }
 
 /// Takes the first record that is due, from the oldest range that has one.

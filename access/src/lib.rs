@@ -29,6 +29,7 @@ pub mod opener;
 mod overload;
 pub mod ownership;
 pub mod pacing;
+pub mod period_claims;
 pub mod records;
 mod shake;
 mod shelf;

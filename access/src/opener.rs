@@ -7,6 +7,7 @@ pub use access_client::wire::{ListedPacket, OpenedPacket, PacketList};
 use async_trait::async_trait;
 use ticket::id::{PacketId, UserId};
 use ticket::seal::Sealed;
+use ticket::user_limits::ReachedLimit;
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{code}: {message}")]
@@ -17,8 +18,8 @@ pub struct OpenRefusal {
     pub message: Cow<'static, str>,
     /// True if the same request may succeed later, also when the outcome is unknown: an open is idempotent.
     pub retryable: bool,
-    /// True if the user can open no other packet either: nodes issue none to a full user.
-    pub is_full: bool,
+    /// Limit that stands in the way, if one does: the node issues nothing more that it would refuse.
+    pub limit: Option<ReachedLimit>,
 }
 
 #[async_trait]

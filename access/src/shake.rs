@@ -13,7 +13,7 @@
 //! The order matters: what costs nothing and protects most comes first, so a crowd outside the
 //! slot or a hammering client never reaches the records.
 //!
-//! Invariant: a packet is issued only while a slot runs, to a user below the limit.
+//! Invariant: a packet is issued only while a slot runs, to a user below the limits of event, day and slot.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,11 +25,13 @@ use ticket::manifest::Roster;
 use ticket::record::Kind;
 use ticket::resources::ResourceRecord;
 use ticket::rules::Rules;
+use ticket::user_limits::{PeriodLimits, UserLimits};
 use world::mutant::{Mutant, armed};
 use world::{NodeId, UnixMs};
 
 use crate::exposures::Exposures;
 use crate::pacing::Pace;
+use crate::period_claims::{Period, PeriodClaims};
 
 /// Kind and page that apps show with a packet.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -43,7 +45,9 @@ pub(crate) struct Look {
 pub struct Terms {
     /// Rules in force, less what their degrade level gives up.
     pub rules: Rules,
-    pub claims_per_user_max: u32,
+    /// Limits of the plan, as the rules lower them.
+    pub limits: UserLimits,
+    periods: PeriodLimits,
     pub quota_per_s: u32,
     pages: BTreeMap<String, u32>,
     pub paces: BTreeMap<SlotNo, Pace>,
@@ -56,7 +60,6 @@ impl Terms {
     /// Completes the rules that `event` has at `now` by what `roster` says.
     pub fn new(event: &EventRecord, roster: &Roster, node: NodeId, now: UnixMs) -> Terms {
         let rules = event.steering.rules.at(now).degraded();
-        let planned_max = if roster.claims_per_user_max == 0 { u32::MAX } else { roster.claims_per_user_max };
         let mut pages = BTreeMap::new();
         if rules.switches.pages {
             pages.extend(roster.consolations.iter().map(|entry| (entry.page.clone(), entry.weight)));
@@ -69,7 +72,8 @@ impl Terms {
         });
         let pace = |window: &SlotWindow| Pace::new(event, window);
         Terms {
-            claims_per_user_max: rules.claims_per_user_max.map_or(planned_max, |most| most.min(planned_max)),
+            limits: roster.user_limits().lowered(&rules.user_limits()),
+            periods: roster.period_limits.clone(),
             quota_per_s: rules.quota_of(node),
             pages,
             paces: event.slots.iter().map(|window| (window.slot, pace(window))).collect(),
@@ -77,6 +81,16 @@ impl Terms {
             resources: None,
             rules,
         }
+    }
+
+    /// Returns the period for which packets of `slot` count; `None` if the plan limits neither slots nor days.
+    pub fn period_of(&self, slot: SlotNo) -> Option<Period> {
+        (!self.periods.is_empty()).then(|| Period { slot, day: self.periods.day_of(slot) })
+    }
+
+    /// Returns true if a user who has had these packets may have another one.
+    pub fn has_room(&self, claims: u32, periods: &PeriodClaims) -> bool {
+        claims < self.limits.event.unwrap_or(u32::MAX) && periods.has_room(&self.limits)
     }
 
     /// Returns true if a client with this version of the resources has what `page` shows.
@@ -122,6 +136,8 @@ pub struct Facts<'a> {
     pub since_last_ms: Option<u64>,
     /// Packets this user has had: the most that the node or the user's own history says.
     pub claims: u32,
+    /// Part of them in the running slot, and on its day.
+    pub periods: PeriodClaims,
     pub quota_open: bool,
     /// 64 bits of chance, for the page.
     pub draw: u64,
@@ -145,7 +161,9 @@ pub fn too_soon_ms(facts: &Facts<'_>) -> Option<u64> {
 
 /// Returns true if a shake that does not come too soon wins, provided that the node has a record.
 pub fn is_eligible(facts: &Facts<'_>) -> bool {
-    facts.terms.rules.switches.packets && facts.claims < facts.terms.claims_per_user_max && facts.quota_open
+    facts.terms.rules.switches.packets
+        && facts.terms.has_room(facts.claims, &facts.periods)
+        && facts.quota_open
 }
 
 /// Returns the page for a shake that wins no packet; `None` is plain nothing.
@@ -178,6 +196,7 @@ mod tests {
             resources,
             since_last_ms,
             claims,
+            periods: PeriodClaims::default(),
             quota_open,
             draw,
         };
@@ -305,7 +324,7 @@ mod tests {
         roster.pages = vec![logos("acme")];
         roster.consolations = ["better luck", "greeting"].map(|page| testkit::page(page, None)).into();
         let planned = terms(&roster, &[]);
-        assert_eq!((planned.claims_per_user_max, planned.quota_per_s), (5, 20_000));
+        assert_eq!((planned.limits.event, planned.quota_per_s), (Some(5), 20_000));
         let look = Look { kind: Kind::Logo, page: Some("acme".to_owned()) };
         assert_eq!(planned.looks, BTreeMap::from([(BatchId(3), look)]));
         roster.pages = vec![logos("")];
@@ -313,9 +332,9 @@ mod tests {
         assert_eq!(planned.consolation(7, |_| true), Some("better luck"));
         let rules = [("claims_per_user_max", "2"), ("page_weight.better luck", "0"), ("quota_per_s.b", "9")];
         let changed = terms(&roster, &rules);
-        assert_eq!((changed.claims_per_user_max, changed.quota_per_s), (2, 9));
+        assert_eq!((changed.limits.event, changed.quota_per_s), (Some(2), 9));
         assert_eq!(changed.consolation(7, |_| true), Some("greeting"));
         roster.claims_per_user_max = 0;
-        assert_eq!(terms(&roster, &[]).claims_per_user_max, u32::MAX);
+        assert_eq!(terms(&roster, &[]).limits.event, None);
     }
 }

@@ -58,6 +58,7 @@ pub fn roster(files: &[(u16, &[&str], u32)]) -> Roster {
         build: BUILD,
         claims_per_user_max: 0,
         claims_per_sponsor_max: 0,
+        period_limits: Default::default(),
         open_grace_ms: 60_000,
         slots: Vec::new(),
         pages: Vec::new(),

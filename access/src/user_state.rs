@@ -23,6 +23,7 @@ use ticket::seal::{SEALED_LEN, SealNumber, Sealed};
 use world::disk::Disk;
 use world::rng::mix;
 
+use crate::period_claims::PeriodClaims;
 use crate::ticket_history::TicketHistory;
 
 const FILE_NAME: &str = "last-tickets";
@@ -39,6 +40,8 @@ pub struct UserState {
     pub last_shake_ms: Option<u64>,
     /// Packets issued to the user, by this node or according to the ticket history.
     pub claims: u32,
+    /// Part of them in the last slot in which the user shook, and on its day.
+    pub periods: PeriodClaims,
     /// Boxed: few users have one, and it would make the table three times as large.
     pub pending: Option<Box<PendingTicket>>,
 }
@@ -237,8 +240,11 @@ fn decode_row(row: &[u8]) -> Option<(UserId, UserState)> {
         slot: SlotNo(u16::from_be_bytes(*slot)),
         batch: BatchId(u16::from_be_bytes(*batch)),
     };
-    let state =
-        UserState { last_shake_ms: None, claims: u32::from_be_bytes(*claims), pending: Some(ticket.into()) };
+    let state = UserState {
+        claims: u32::from_be_bytes(*claims),
+        pending: Some(ticket.into()),
+        ..UserState::default()
+    };
     Some((UserId(u64::from_be_bytes(*user)), state))
 }
 
@@ -277,7 +283,11 @@ mod tests {
     fn a_pending_ticket_is_dropped_once_its_user_has_won_elsewhere() {
         // The history lacks the pending ticket as long as that may not have been received.
         for (claims, left) in [(1, Some(pending(9))), (2, Some(pending(9))), (3, None)] {
-            let history = TicketHistory { claims, last_ticket: SealNumber::of(&pending(8).sealed) };
+            let history = TicketHistory {
+                claims,
+                periods: PeriodClaims::default(),
+                last_ticket: SealNumber::of(&pending(8).sealed),
+            };
             let mut state = UserState { claims: 2, pending: Some(pending(9)), ..UserState::default() };
             state.learn(Some(&history));
             assert_eq!((state.claims, state.pending), (claims.max(2), left), "{claims} claims");

@@ -18,7 +18,7 @@ use bytes::Bytes;
 use kvsvr::api::Kv;
 use queue::api::{Cap, NewMessage, Queue};
 use ticket::control::EventRecord;
-use ticket::id::{PacketId, UserId};
+use ticket::id::{PacketId, SlotNo, UserId};
 use ticket::money::Fen;
 use ticket::open::{OpenKeyring, RecordError};
 use ticket::opening::Opening;
@@ -98,10 +98,10 @@ impl PacketOpener {
             Err(code) if code == Code::BadTicket || code.retryable() => return Err(code),
             // It may have been opened in time.
             Err(late) => {
-                let (Issue { record, .. }, _, proof) = &issued;
+                let (Issue { record, slot, .. }, _, proof) = &issued;
                 let packet = record.packet_id(keys.build());
                 if matches!(late, Code::Expired | Code::Closed)
-                    && let Some(opened) = self.ask_queue(user, packet, proof).await?
+                    && let Some(opened) = self.ask_queue(user, packet, *slot, proof).await?
                 {
                     return Ok(opened);
                 }
@@ -109,7 +109,8 @@ impl PacketOpener {
             }
         };
         let packet = opening.packet;
-        match self.enqueue(user, packet, message(&opening, &view.limits)).await? {
+        let limits = view.limits.under(view.event.steering.rules.at(time.0));
+        match self.enqueue(user, packet, opening.slot, message(&opening, &limits)).await? {
             Answer::New => Ok(Opened { packet, amount: opening.amount, again: false }),
             // The amount of the record, not the queue's.
             Answer::Waits(_) => Ok(Opened { packet, amount: opening.amount, again: true }),
@@ -166,18 +167,30 @@ impl PacketOpener {
         }
     }
 
-    async fn enqueue(&self, user: UserId, packet: PacketId, message: NewMessage) -> Result<Answer, Code> {
+    async fn enqueue(
+        &self,
+        user: UserId,
+        packet: PacketId,
+        slot: SlotNo,
+        message: NewMessage,
+    ) -> Result<Answer, Code> {
         let outcomes = self.queue.enqueue(vec![message]).await;
         assert!(outcomes.len() == 1, "the queue answers the one message, not {}", outcomes.len());
-        decide::answer(user, packet, &outcomes[0])
+        decide::answer(user, packet, slot, &outcomes[0])
     }
 
     /// Returns the opening that was accepted and waits for settlement; `None` if there is none.
-    async fn ask_queue(&self, user: UserId, packet: PacketId, proof: &Proof) -> Result<Option<Opened>, Code> {
+    async fn ask_queue(
+        &self,
+        user: UserId,
+        packet: PacketId,
+        slot: SlotNo,
+        proof: &Proof,
+    ) -> Result<Option<Opened>, Code> {
         // The queue looks for the id before it counts: under a cap of none it tells, and accepts
         // nothing.
         let caps = vec![Cap { scope: Bytes::new(), limit: 0 }];
-        match self.enqueue(user, packet, NewMessage { caps, ..envelope(user, packet, proof) }).await {
+        match self.enqueue(user, packet, slot, NewMessage { caps, ..envelope(user, packet, proof) }).await {
             Ok(Answer::Waits(amount)) => Ok(Some(Opened { packet, amount, again: true })),
             Err(code) if code.retryable() => Err(code),
             _ => Ok(None),
@@ -200,7 +213,7 @@ impl PacketOpener {
 pub fn message(opening: &Opening, limits: &Limits) -> NewMessage {
     let body = Bytes::copy_from_slice(&opening.encode());
     let Opening { packet, user, proof, .. } = opening;
-    NewMessage { body, caps: limits.caps(packet.batch), ..envelope(*user, *packet, proof) }
+    NewMessage { body, caps: limits.caps(packet.batch, opening.slot), ..envelope(*user, *packet, proof) }
 }
 
 /// Refuses a message that holds an opening under other names than its own: the queue would accept that opening more

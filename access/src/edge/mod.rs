@@ -89,12 +89,12 @@ const NO_LIST: Refusal =
     later("unavailable", "Your packets cannot be shown just now: try again in a moment.");
 
 const fn never(code: &'static str, message: &'static str) -> Refusal {
-    Refusal { code, message: Cow::Borrowed(message), retryable: false, is_full: false }
+    Refusal { code, message: Cow::Borrowed(message), retryable: false, limit: None }
 }
 
 /// Refuses a call that may succeed later.
 const fn later(code: &'static str, message: &'static str) -> Refusal {
-    Refusal { code, message: Cow::Borrowed(message), retryable: true, is_full: false }
+    Refusal { code, message: Cow::Borrowed(message), retryable: true, limit: None }
 }
 
 pub(crate) fn bad_request(message: String) -> Refusal {
@@ -357,8 +357,8 @@ impl Edge {
             // The user has the ticket, and the answer will not change: the next shake may win another one.
             self.node.issuer.received(user, ticket);
         }
-        if opened.as_ref().is_err_and(|refusal| refusal.is_full) {
-            self.node.issuer.note_full(user);
+        if let Err(Refusal { limit: Some(reached), .. }) = opened {
+            self.node.issuer.note_limit(user, reached, self.clock.now());
         }
         opened
     }

@@ -60,7 +60,9 @@ impl Opener for TestOpener {
         }
         let (issue, ..) = self.unsealer.open(user, ticket).map_err(|_| BAD_TICKET)?;
         if self.full.load(Ordering::SeqCst) {
-            return Err(Refusal { is_full: true, ..never("limit_reached", "No more.") });
+            let kind = ticket::user_limits::LimitKind::Event;
+            let reached = ticket::user_limits::ReachedLimit { kind, packets: u32::MAX, slot: issue.slot };
+            return Err(Refusal { limit: Some(reached), ..never("limit_reached", "No more.") });
         }
         let amount = ticket::money::Fen::new(123);
         Ok(*self.opened.lock().insert(OpenedPacket { packet: issue.record.packet_id(BUILD), amount }))

@@ -1,5 +1,6 @@
 //! Running nodes over one store, judged by the tickets that users hold, not by what nodes say about themselves.
 
+mod periods;
 mod store;
 
 use std::collections::BTreeMap;

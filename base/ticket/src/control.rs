@@ -24,6 +24,7 @@
 //! Invariant: every write names the epoch or the revision that it was decided under.
 
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -363,16 +364,17 @@ pub fn encode<T: Serialize>(record: &T) -> Vec<u8> {
 }
 
 pub fn decode<T: DeserializeOwned>(key: &str, bytes: &[u8]) -> Result<T, ControlError> {
-    from_json(bytes, FORMAT).map_err(|reason| ControlError { key: key.to_owned(), reason })
+    from_json(bytes, FORMAT..=FORMAT).map_err(|reason| ControlError { key: key.to_owned(), reason })
 }
 
-pub(crate) fn from_json<T: DeserializeOwned>(bytes: &[u8], expected: u32) -> Result<T, String> {
+pub(crate) fn from_json<T: DeserializeOwned>(bytes: &[u8], known: RangeInclusive<u32>) -> Result<T, String> {
     #[derive(Deserialize)]
     struct Head {
         format: u32,
     }
     let Head { format } = serde_json::from_slice(bytes).map_err(|error| error.to_string())?;
-    if format != expected {
+    if !known.contains(&format) {
+        let expected = known.map(|format| format.to_string()).collect::<Vec<_>>().join(" and ");
         let cure = "use the version that wrote it";
         return Err(format!("its format is {format}, this program reads {expected}: {cure}"));
     }

@@ -35,3 +35,4 @@ pub mod sign;
 pub mod steering;
 mod text;
 pub mod token;
+pub mod user_limits;

@@ -5,7 +5,8 @@
 //!   roster.json        files, slots, pages; no amount, no sum     access nodes
 //!   NAME.json.sig      Ed25519 over domain | 0 | the file's bytes, as hex
 //! ```
-//! Both are JSON with a `format` field and without unknown fields.
+//! Both are JSON with a `format` field and without unknown fields. Format 2 adds `period_limits`; a build without such
+//! limits has format 1.
 //!
 //! Invariant: a loaded one is signed by the planner and agrees with itself: every total equals the
 //! sum of its parts to the fen and to the packet, and each file has one holder per zone at most.
@@ -28,8 +29,16 @@ use crate::id::{BatchId, BuildId, FileNo, KeyId, SlotNo};
 use crate::money::Fen;
 use crate::record::Kind;
 use crate::sign::{Signature, SigningKey, VerifyingKey};
+use crate::user_limits::{PeriodLimits, UserLimits};
 
 pub const MANIFEST_FORMAT: u32 = 1;
+/// Format of a build with limits for each slot or day.
+pub const MANIFEST_FORMAT_WITH_PERIODS: u32 = 2;
+
+/// Returns the format of a manifest or roster that holds these limits.
+pub fn format_for(period_limits: &PeriodLimits) -> u32 {
+    if period_limits.is_empty() { MANIFEST_FORMAT } else { MANIFEST_FORMAT_WITH_PERIODS }
+}
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -114,6 +123,8 @@ pub struct Roster {
     /// Packets one user may be given of one sponsor; 0 means any number.
     #[serde(rename = "claims_per_merchant_max")]
     pub claims_per_sponsor_max: u32,
+    #[serde(default, skip_serializing_if = "PeriodLimits::is_empty")]
+    pub period_limits: PeriodLimits,
     /// A sealed ticket may be opened until this long after its slot ended.
     pub open_grace_ms: u64,
     /// In order, not overlapping.
@@ -194,6 +205,8 @@ pub struct Manifest {
     pub claims_per_user_max: u32,
     #[serde(rename = "claims_per_merchant_max")]
     pub claims_per_sponsor_max: u32,
+    #[serde(default, skip_serializing_if = "PeriodLimits::is_empty")]
+    pub period_limits: PeriodLimits,
     pub open_grace_ms: u64,
     /// Number of data keys; they are numbered from 1.
     pub key_count: u16,
@@ -258,8 +271,8 @@ pub fn load_signed<T: Signed>(disk: &dyn Disk, path: &Path, key: &VerifyingKey) 
         let cure = "take it from the planning machine again, or name the right key";
         return Err(FileError::new(path, format!("it is not signed by the key {key}: {cure}")));
     }
-    let document =
-        from_json::<T>(&bytes, MANIFEST_FORMAT).map_err(|cause| format!("it cannot be read: {cause}"));
+    let formats = MANIFEST_FORMAT..=MANIFEST_FORMAT_WITH_PERIODS;
+    let document = from_json::<T>(&bytes, formats).map_err(|cause| format!("it cannot be read: {cause}"));
     let sound = document.and_then(|document| match document.validate() {
         Ok(()) => Ok(document),
         Err(reason) => Err(format!("it contradicts itself: {reason}; build the plan again")),
@@ -267,7 +280,19 @@ pub fn load_signed<T: Signed>(disk: &dyn Disk, path: &Path, key: &VerifyingKey) 
     sound.map_err(|problem| FileError::new(path, problem))
 }
 
+impl Roster {
+    /// Returns the limits that the plan sets for each user.
+    pub fn user_limits(&self) -> UserLimits {
+        UserLimits::planned(self.claims_per_user_max, self.claims_per_sponsor_max, &self.period_limits)
+    }
+}
+
 impl Manifest {
+    /// Returns the limits that the plan sets for each user.
+    pub fn user_limits(&self) -> UserLimits {
+        UserLimits::planned(self.claims_per_user_max, self.claims_per_sponsor_max, &self.period_limits)
+    }
+
     /// Returns the number of data keys of each slot, which begins a new one. `None` if slots share one.
     pub fn keys_by_slot(&self) -> Option<Vec<u16>> {
         let mut keys = self.keys.iter();
@@ -297,6 +322,7 @@ impl Manifest {
             build: self.build,
             claims_per_user_max: self.claims_per_user_max,
             claims_per_sponsor_max: self.claims_per_sponsor_max,
+            period_limits: self.period_limits.clone(),
             open_grace_ms: self.open_grace_ms,
             slots: self.slots.clone(),
             pages: self.batches.iter().map(page).collect(),

@@ -15,6 +15,7 @@ use world::{NodeId, UnixMs, ZoneId};
 
 pub use self::timeline::{RuleStep, RuleTimeline};
 use crate::record::Kind;
+use crate::user_limits::UserLimits;
 
 /// Most pages, and most exceptions from the quota, that rules may name.
 pub const NAMES_MAX: usize = 1_024;
@@ -27,11 +28,15 @@ const DEGRADED_INTERVAL_MS: u64 = 2_000;
 /// Part of each quota that is left from [`Degrade::L3`] on, as a divisor.
 const DEGRADED_QUOTA_DIVISOR: u32 = 10;
 
+const LIMIT: &str = "a number up to the plan's, or none for the plan's";
 const SHOWS: &str = "logo, picture or video: what apps are to show; or none for the packet's own kind";
 
 /// Every key with what it accepts. `PLACE` and `PAGE` stand for a name.
-pub const KEYS: [(&str, &str); 18] = [
-    ("claims_per_user_max", "a number up to the plan's, or none for the plan's"),
+pub const KEYS: [(&str, &str); 21] = [
+    ("claims_per_user_max", LIMIT),
+    ("claims_per_user_per_day_max", LIMIT),
+    ("claims_per_user_per_slot_max", LIMIT),
+    ("claims_per_user_per_sponsor_max", LIMIT),
     ("degrade", "L0 to L4: L0 is normal service, L4 serves opens only"),
     ("exposures.PAGE", "a number, for all nodes and since the event began, or none for the plan's"),
     ("finish_percent", "1 to 100: part of the slot in which everything is released; the rest is a reserve"),
@@ -94,8 +99,14 @@ pub struct Rules {
     /// The same for single zones and nodes, by name. A node's own comes first.
     pub quota_exceptions: BTreeMap<String, u32>,
     pub user_interval_ms: u64,
-    /// Packets that one user may be issued in the event; none, or more than the plan says, is as the plan says.
+    /// Packets that one user may open in the event; none, or more than the plan says, is as the plan says.
     pub claims_per_user_max: Option<u32>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub claims_per_user_per_sponsor_max: Option<u32>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub claims_per_user_per_slot_max: Option<u32>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub claims_per_user_per_day_max: Option<u32>,
     /// Weights of pages for shakes that win nothing, in place of the plan's.
     pub page_weights: BTreeMap<String, u32>,
     /// Exposures of pages since the event began, in place of those that the plan promises.
@@ -120,6 +131,9 @@ impl Default for Rules {
             quota_exceptions: BTreeMap::new(),
             user_interval_ms: 200,
             claims_per_user_max: None,
+            claims_per_user_per_sponsor_max: None,
+            claims_per_user_per_slot_max: None,
+            claims_per_user_per_day_max: None,
             page_weights: BTreeMap::new(),
             exposures: BTreeMap::new(),
             nothing_percent: 0,
@@ -147,6 +161,9 @@ impl Rules {
     pub fn entries(&self) -> BTreeMap<String, Value> {
         let fixed = [
             ("claims_per_user_max", self.claims_per_user_max.into()),
+            ("claims_per_user_per_day_max", self.claims_per_user_per_day_max.into()),
+            ("claims_per_user_per_slot_max", self.claims_per_user_per_slot_max.into()),
+            ("claims_per_user_per_sponsor_max", self.claims_per_user_per_sponsor_max.into()),
             ("degrade", format!("{:?}", self.degrade).into()),
             ("finish_percent", self.finish_percent.into()),
             ("nothing_percent", self.nothing_percent.into()),
@@ -181,6 +198,9 @@ impl Rules {
         let optional = || if value == "none" { Ok(None) } else { number(0..=u32::MAX).map(Some) };
         match (group, name) {
             ("claims_per_user_max", None) => self.claims_per_user_max = optional()?,
+            ("claims_per_user_per_day_max", None) => self.claims_per_user_per_day_max = optional()?,
+            ("claims_per_user_per_slot_max", None) => self.claims_per_user_per_slot_max = optional()?,
+            ("claims_per_user_per_sponsor_max", None) => self.claims_per_user_per_sponsor_max = optional()?,
             ("degrade", None) => {
                 self.degrade = serde_json::from_value(value.into()).map_err(|_| refused(key, value))?;
             }
@@ -240,6 +260,16 @@ impl Rules {
     /// any number.
     pub fn exposures_max(&self, page: &str, planned: Option<u64>) -> Option<u64> {
         self.exposures.get(page).map(|most| u64::from(*most)).or(planned)
+    }
+
+    /// Returns the limits by which these rules lower the plan's.
+    pub fn user_limits(&self) -> UserLimits {
+        UserLimits {
+            event: self.claims_per_user_max,
+            sponsor: self.claims_per_user_per_sponsor_max,
+            slot: self.claims_per_user_per_slot_max,
+            day: self.claims_per_user_per_day_max,
+        }
     }
 
     pub fn quota_of(&self, node: NodeId) -> u32 {

@@ -191,7 +191,7 @@ impl Event {
         for (user, packet) in accounts.zip(&self.packets) {
             let ticket = sealer.seal(user, packet).expect("sealed");
             let opened = opener.open(user, &ticket, clock.read()).await;
-            assert!(matches!(opened, Ok(_) | Err(Code::LimitReached)), "{opened:?}");
+            assert!(matches!(opened, Ok(_) | Err(Code::LimitReached(_))), "{opened:?}");
             // He tries each in the name of a record that a1 has claimed, too.
             let moved = Issue { slot: SlotNo(0), file: claims[0].0, index: 0, ..*packet };
             if moved != *packet {

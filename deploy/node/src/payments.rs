@@ -361,7 +361,11 @@ impl Opener for Payments {
         self.open_times.observe(self.clock.uptime().saturating_sub(began));
         let refusal = |code: Code| {
             let (message, retryable) = (code.message().into(), code.retryable());
-            OpenRefusal { code: code.name(), message, retryable, is_full: code == Code::LimitReached }
+            let limit = match code {
+                Code::LimitReached(reached) => Some(reached),
+                _ => None,
+            };
+            OpenRefusal { code: code.name(), message, retryable, limit }
         };
         opened.map(|opened| OpenedPacket { packet: opened.packet, amount: opened.amount }).map_err(refusal)
     }

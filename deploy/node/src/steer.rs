@@ -16,6 +16,7 @@ use ticket::control::{EventRecord, EventState, SlotWindow};
 use ticket::manifest::Roster;
 use ticket::rules::{KEYS, RuleError, page_of, value_text};
 use ticket::steering::{FormerEnd, Released};
+use ticket::user_limits::LimitKind;
 use world::UnixMs;
 
 /// Longest time that an operator may name. More is a slip of the finger, or of the unit.
@@ -138,13 +139,10 @@ fn check_times(step: &Step, now: UnixMs) -> Result<()> {
 }
 
 fn check_promises(rules: &BTreeMap<String, String>, roster: &Roster) -> Result<()> {
-    let planned_max = roster.claims_per_user_max;
-    let most: Option<u32> = rules.get("claims_per_user_max").and_then(|most| most.parse().ok());
-    let within = planned_max == 0 || most.is_none_or(|most| most <= planned_max);
-    ErrorKind::Invalid.unless(within, || {
-        let bound = "claims_per_user_max can be lowered, not raised";
-        format!("a user can open {planned_max} packets, as the plan says; {bound}")
-    })?;
+    for kind in LimitKind::ALL {
+        let wanted = rules.get(kind.rule_key()).and_then(|value| value.parse().ok());
+        wanted.map_or(Ok(()), |wanted| check_limit(kind, wanted, roster))?;
+    }
     let known: Vec<&str> = roster.consolations.iter().map(|entry| entry.page.as_str()).collect();
     let mut pages = rules.keys().filter_map(|key| page_of(key));
     if let Some(page) = pages.find(|page| !known.contains(page)) {
@@ -152,6 +150,28 @@ fn check_promises(rules: &BTreeMap<String, String>, roster: &Roster) -> Result<(
         return Err(OpError::new(ErrorKind::NotFound, message));
     }
     Ok(())
+}
+
+/// Checks that a rule lowers a limit of the plan. Without one, the packets that users have opened so far were not counted.
+fn check_limit(kind: LimitKind, wanted: u32, roster: &Roster) -> Result<()> {
+    let rule = kind.rule_key();
+    match roster.user_limits().of(kind) {
+        Some(planned) => ErrorKind::Invalid.unless(wanted <= planned, || {
+            let each = match kind {
+                LimitKind::Event => String::new(),
+                kind => format!(" per {}", kind.name()),
+            };
+            format!(
+                "a user can open {planned} packets{each}, as the plan says; {rule} can be lowered, not raised"
+            )
+        }),
+        None => ErrorKind::Invalid.unless(kind == LimitKind::Event, || {
+            let key = kind.script_key();
+            format!(
+                "{rule} lowers {key}, which the script of this event does not set: use claims_per_user_max"
+            )
+        }),
+    }
 }
 
 /// Returns the time between two moments of a slot, each by default the slot's own. `Invalid` for any other time.

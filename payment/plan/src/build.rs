@@ -15,8 +15,8 @@ use ticket::digest::Digest;
 use ticket::file::{TicketFileHeader, write_file};
 use ticket::id::{BuildId, EventTag, KeyId, SlotNo};
 use ticket::manifest::{
-    BatchEntry, ConsolationEntry, FileBatch, FileEntry, InstantEntry, KeyEntry, MANIFEST_FORMAT, Manifest,
-    ManifestFile, SlotEntry, publish_signed,
+    BatchEntry, ConsolationEntry, FileBatch, FileEntry, InstantEntry, KeyEntry, Manifest, ManifestFile,
+    SlotEntry, publish_signed,
 };
 use ticket::money::Fen;
 use world::clock::Clock;
@@ -266,7 +266,7 @@ fn planned_manifest(plan: &Plan, scheme: &str) -> Manifest {
     });
     let (nothing, min_fen) = (Digest::of(b""), script.instant_min.unwrap_or(Fen::MAX));
     Manifest {
-        format: MANIFEST_FORMAT,
+        format: ticket::manifest::format_for(&script.event.period_limits),
         event: script.event.id.clone(),
         scheme: scheme.to_owned(),
         timezone: script.event.timezone.clone(),
@@ -275,6 +275,7 @@ fn planned_manifest(plan: &Plan, scheme: &str) -> Manifest {
         script_digest: Digest::of(&plan.script_bytes),
         claims_per_user_max: script.event.packets_per_user_max,
         claims_per_sponsor_max: script.event.packets_per_sponsor_max.unwrap_or(0),
+        period_limits: script.event.period_limits.clone(),
         open_grace_ms: script.event.open_grace_ms,
         key_count: 0,
         key_budget_fen: script.key_budget,

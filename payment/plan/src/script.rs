@@ -15,6 +15,7 @@ use jiff::tz::{AmbiguousOffset, TimeZone};
 use ticket::manifest::WindowEntry;
 use ticket::money::Fen;
 use ticket::record::Kind;
+use ticket::user_limits::{LimitKind, PeriodLimits, UserLimits};
 use toml::de::{DeTable, DeValue};
 use world::UnixMs;
 
@@ -38,9 +39,21 @@ pub struct Event {
     pub timezone: String,
     pub packets_per_user_max: u32,
     pub packets_per_sponsor_max: Option<u32>,
+    pub period_limits: PeriodLimits,
     pub limits_line: usize,
     pub open_grace_ms: u64,
     pub exposure: Exposure,
+}
+
+impl Event {
+    fn user_limits(&self) -> UserLimits {
+        UserLimits {
+            event: Some(self.packets_per_user_max),
+            sponsor: self.packets_per_sponsor_max,
+            slot: self.period_limits.claims_per_slot_max,
+            day: self.period_limits.claims_per_day_max,
+        }
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -118,6 +131,11 @@ pub(crate) fn parse(file: &InputFile) -> Script {
     let slots = top.tables("slot", Need::Required).into_iter();
     script.slots = slots.map(|table| slot(table, calendar.as_ref())).collect();
     check_slots(file, &script.slots);
+    if let Some(calendar) = &calendar
+        && script.event.period_limits.claims_per_day_max.is_some()
+    {
+        script.event.period_limits.days = calendar.days_of(&script.slots);
+    }
     let schemes = top.tables("scheme", Need::Required).into_iter();
     script.schemes = schemes.map(|table| scheme(table, &script.slots)).collect();
     script.pages = top.tables("page", Need::Optional).into_iter().filter_map(page).collect();
@@ -151,6 +169,11 @@ fn event(mut table: TableReader<'_>, event: &mut Event) -> Option<Calendar> {
         timezone: timezone.unwrap_or_default(),
         packets_per_user_max: table.number("claims_per_user", Need::Required, 1..=MOST).unwrap_or_default(),
         packets_per_sponsor_max: table.number(PER_SPONSOR, Need::Optional, 1..=MOST),
+        period_limits: PeriodLimits {
+            claims_per_slot_max: table.number(LimitKind::Slot.script_key(), Need::Optional, 1..=MOST),
+            claims_per_day_max: table.number(LimitKind::Day.script_key(), Need::Optional, 1..=MOST),
+            days: Vec::new(),
+        },
         limits_line: table.line_of(PER_SPONSOR),
         open_grace_ms: grace.unwrap_or(OPEN_GRACE_MINUTES) * 60_000,
         exposure,
@@ -277,6 +300,20 @@ impl Calendar {
         };
         let since_epoch = u64::try_from(instant.as_millisecond());
         since_epoch.map(UnixMs).map_err(|_| ("is before 1970", "correct the year"))
+    }
+
+    /// Numbers the dates on which slots start, from 0, and returns the number of each slot's date.
+    fn days_of(&self, slots: &[Slot]) -> Vec<u16> {
+        let date_of = |slot: &Slot| {
+            let start = Timestamp::from_millisecond(i64::try_from(slot.start_ms.0).ok()?).ok()?;
+            Some(self.0.to_datetime(start).date())
+        };
+        let mut numbers = BTreeMap::new();
+        let day_of = |slot: &Slot| {
+            let next = u16::try_from(numbers.len()).unwrap_or(u16::MAX);
+            *numbers.entry(date_of(slot)).or_insert(next)
+        };
+        slots.iter().map(day_of).collect()
     }
 
     fn local(&self, local: DateTime) -> Result<Timestamp, TimeError> {

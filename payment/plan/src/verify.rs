@@ -211,6 +211,8 @@ impl Check<'_> {
         let limits = (event.packets_per_user_max, per_sponsor, event.open_grace_ms);
         let limits = limits == (found.claims_per_user_max, found.claims_per_sponsor_max, found.open_grace_ms);
         self.same(limits, "limits per user or time to open are not those of script.toml");
+        let periods = event.period_limits == found.period_limits;
+        self.same(periods, "limits for each slot and day are not those of script.toml");
         let pages = script.pages.iter();
         let pages = pages.map(|page| (&*page.id, page.sponsor_id, page.weight, page.exposures));
         let shown = found.consolations.iter();

@@ -11,9 +11,10 @@ use ticket::id::{BuildId, PacketId, SlotNo, UserId};
 use ticket::money::Fen;
 use ticket::open::RecordError;
 use ticket::opening::Opening;
+use ticket::user_limits::{LimitKind, ReachedLimit};
 use world::UnixMs;
 
-use crate::limits::Limits;
+use crate::limits::{Limits, kind_of};
 use crate::row::{Reason, Row, RowState};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -27,10 +28,8 @@ pub enum Code {
     Closed,
     /// Another user opened this packet.
     AlreadyOpened,
-    /// The user has opened as many packets as the event allows.
-    LimitReached,
-    /// The same of this sponsor's packets: the user may open others.
-    SponsorLimitReached,
+    /// The user has opened as many packets as this limit allows.
+    LimitReached(ReachedLimit),
     /// Not done; try again.
     Unavailable,
     /// Perhaps done; trying again is safe and tells.
@@ -38,23 +37,19 @@ pub enum Code {
 }
 
 impl Code {
-    /// The names in replies, metrics and documentation: frozen.
-    const NAMES: [(Code, &'static str); 10] = [
-        (Code::BadTicket, "bad_ticket"),
-        (Code::Expired, "expired"),
-        (Code::KeyRevoked, "key_revoked"),
-        (Code::KeyUnlisted, "key_unlisted"),
-        (Code::Closed, "closed"),
-        (Code::AlreadyOpened, "already_opened"),
-        (Code::LimitReached, "limit_reached"),
-        (Code::SponsorLimitReached, "limit_reached"),
-        (Code::Unavailable, "unavailable"),
-        (Code::Unknown, "unknown"),
-    ];
-
+    /// Returns the name in replies, metrics and documentation. Names are frozen.
     pub fn name(self) -> &'static str {
-        let known = Code::NAMES.iter().find(|(code, _)| *code == self);
-        known.expect("every code has a name").1
+        match self {
+            Code::BadTicket => "bad_ticket",
+            Code::Expired => "expired",
+            Code::KeyRevoked => "key_revoked",
+            Code::KeyUnlisted => "key_unlisted",
+            Code::Closed => "closed",
+            Code::AlreadyOpened => "already_opened",
+            Code::LimitReached(_) => "limit_reached",
+            Code::Unavailable => "unavailable",
+            Code::Unknown => "unknown",
+        }
     }
 
     /// Returns one sentence for the user. It says nothing a forger could learn from.
@@ -64,8 +59,12 @@ impl Code {
             Code::Expired => "This red packet has expired.",
             Code::Closed => "The event is over.",
             Code::AlreadyOpened => "This red packet has been opened.",
-            Code::LimitReached => "You have opened as many red packets as you may.",
-            Code::SponsorLimitReached => "You have opened as many red packets of this sponsor as you may.",
+            Code::LimitReached(limit) => match limit.kind {
+                LimitKind::Event => "You have opened as many red packets as you may.",
+                LimitKind::Sponsor => "You have opened as many red packets of this sponsor as you may.",
+                LimitKind::Slot => "You have opened as many red packets of this round as you may.",
+                LimitKind::Day => "You have opened as many red packets of this day as you may.",
+            },
             Code::Unavailable | Code::Unknown => {
                 "The red packet could not be opened just now; please try again."
             }
@@ -80,6 +79,7 @@ impl Code {
 #[derive(Clone, Debug)]
 pub struct EventView {
     pub event: EventRecord,
+    /// Limits of the plan. The event's rules may lower them.
     pub limits: Arc<Limits>,
     /// Uptime of this process at which it was last known to be current. No wall clock can make it
     /// look younger.
@@ -130,6 +130,7 @@ pub(super) enum Answer {
 pub(super) fn answer(
     user: UserId,
     packet: PacketId,
+    slot: SlotNo,
     enqueued: &Result<Enqueued, QueueError>,
 ) -> Result<Answer, Code> {
     match enqueued {
@@ -140,8 +141,9 @@ pub(super) fn answer(
             // Something else was put under this opening's id: it is taken, and reconcile will tell.
             _ => Err(Code::AlreadyOpened),
         },
-        Err(QueueError::Capped(cap)) if cap.scope.is_empty() => Err(Code::LimitReached),
-        Err(QueueError::Capped(_)) => Err(Code::SponsorLimitReached),
+        Err(QueueError::Capped(cap)) => {
+            Err(Code::LimitReached(ReachedLimit { kind: kind_of(cap), packets: cap.limit, slot }))
+        }
         Err(QueueError::Unknown(_)) => Err(Code::Unknown),
         Err(QueueError::Unavailable(_) | QueueError::Refused(_) | QueueError::Denied(_)) => {
             Err(Code::Unavailable)

@@ -6,6 +6,8 @@ use ticket::control::EventState;
 use ticket::id::BuildId;
 use ticket::keys::KeyList;
 
+use ticket::user_limits::{LimitKind, ReachedLimit, UserLimits};
+
 use super::*;
 use crate::row::{Reason, RowState};
 use crate::testing::TestQueue;
@@ -48,6 +50,11 @@ impl Setting {
 
     fn see(&self, view: EventView) {
         self.event.send_replace(Some(Arc::new(view)));
+    }
+
+    /// Returns the refusal of a packet for a limit of so many packets.
+    fn reached(&self, kind: LimitKind, packets: u32, packet: usize) -> Code {
+        Code::LimitReached(ReachedLimit { kind, packets, slot: self.test.packets[packet].slot })
     }
 
     async fn check(&self, user: u64, ticket: &[u8], now: UnixMs, expect: Result<bool, Code>) {
@@ -172,17 +179,42 @@ async fn beyond_a_limit_nothing_is_acknowledged_and_what_was_stays_so() {
     for packet in [1, 2] {
         setting.check(1, &ticket(packet), NOW, Ok(false)).await;
     }
-    setting.check(1, &ticket(3), NOW, Err(Code::LimitReached)).await;
-    assert!(!Code::LimitReached.retryable());
+    setting.check(1, &ticket(3), NOW, Err(setting.reached(LimitKind::Event, 2, 3))).await;
+    assert!(!setting.reached(LimitKind::Event, 2, 3).retryable());
     setting.check(1, &ticket(1), NOW, Ok(true)).await;
     setting.check(2, &setting.test.ticket(2, 3), NOW, Ok(false)).await;
     // Packets 5 and 7 are of one batch, which is its own sponsor here; packet 8 is of the other.
-    let one_each = Limits { sponsor_max: Some(1), ..Limits::default() };
+    let one_each =
+        Limits { packets: UserLimits { sponsor: Some(1), ..UserLimits::default() }, ..Limits::default() };
     setting.see(EventView { limits: Arc::new(one_each), ..setting.view(EventState::Open) });
     setting.check(3, &setting.test.ticket(3, 5), NOW, Ok(false)).await;
-    setting.check(3, &setting.test.ticket(3, 7), NOW, Err(Code::SponsorLimitReached)).await;
+    setting.check(3, &setting.test.ticket(3, 7), NOW, Err(setting.reached(LimitKind::Sponsor, 1, 7))).await;
     setting.check(3, &setting.test.ticket(3, 8), NOW, Ok(false)).await;
     assert_eq!(setting.queue.stats().await.expect("stats").accepted, 5);
+}
+
+#[tokio::test]
+async fn a_limit_that_a_rule_lowers_counts_what_was_opened_before() {
+    let planned = UserLimits { event: Some(9), sponsor: Some(9), slot: Some(9), day: Some(9) };
+    for kind in LimitKind::ALL {
+        let setting = Setting::new();
+        let limits = Arc::new(Limits { packets: planned, ..Limits::default() });
+        let view = EventView { limits, ..setting.view(EventState::Open) };
+        // Packets 5 and 7 are of one batch and one slot.
+        let first = setting.test.ticket(1, 5);
+        let second = setting.test.ticket(1, 7);
+        setting.see(view.clone());
+        setting.check(1, &first, NOW, Ok(false)).await;
+
+        let mut lowered = view.clone();
+        lowered.event.steering.rules.first.set(kind.rule_key(), "1").unwrap();
+        setting.see(lowered);
+        setting.check(1, &second, NOW, Err(setting.reached(kind, 1, 7))).await;
+        setting.check(1, &first, NOW, Ok(true)).await;
+
+        setting.see(view);
+        setting.check(1, &second, NOW, Ok(false)).await;
+    }
 }
 
 #[test]

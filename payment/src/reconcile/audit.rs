@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Arguments;
 
-use ticket::id::{BatchId, PacketId, UserId};
+use ticket::id::{BatchId, PacketId, SlotNo, UserId};
 use ticket::manifest::{BatchEntry, Manifest};
 use ticket::money::Fen;
 use world::UnixMs;
@@ -17,7 +17,7 @@ use super::report::{
 };
 use crate::keyspace;
 use crate::ledger::{Account, AccountKind, Ledger, LedgerError, Transfer};
-use crate::limits::{Held, Limits};
+use crate::limits::{Held, Limits, kind_of};
 use crate::row::{Reason, Row, RowState};
 
 /// Suspicious rejections that are only listed; more are a finding.
@@ -162,14 +162,14 @@ impl<'a> Auditor<'a> {
         }
     }
 
-    /// Feeds in the batches of all packets that some users hold.
-    pub fn holders(&mut self, mut holders: Vec<(UserId, BatchId)>) {
+    /// Feeds in batch and slot of all packets that some users hold.
+    pub fn holders(&mut self, mut holders: Vec<(UserId, BatchId, SlotNo)>) {
         holders.sort_unstable();
-        for packets in holders.chunk_by(|(one, _), (other, _)| one == other) {
+        for packets in holders.chunk_by(|(one, ..), (other, ..)| one == other) {
             let mut held = Held::default();
-            for (user, batch) in packets {
-                if let Some(cap) = held.add(&self.limits, *batch) {
-                    let of = if cap.scope.is_empty() { "event" } else { "sponsor" };
+            for (user, batch, slot) in packets {
+                if let Some(cap) = held.add(&self.limits, *batch, *slot) {
+                    let of = kind_of(&cap).name();
                     self.finding(Finding::OverLimit { user: *user, of, most: cap.limit });
                 }
             }

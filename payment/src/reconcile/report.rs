@@ -71,8 +71,8 @@ pub enum Finding {
         expected_fen: i64,
         found_fen: i64,
     },
-    /// A user holds more packets than were ever allowed in the `event` or of a `sponsor`: openings came
-    /// into the queue past the opener.
+    /// A user holds more packets than were ever allowed in the `event`, of a `sponsor`, in a `slot` or on a
+    /// `day`: openings came into the queue past the opener.
     OverLimit {
         user: UserId,
         of: &'static str,

@@ -82,7 +82,7 @@ async fn rows(
             match read_row(key, value) {
                 Ok(row) => {
                     if row.state.accepted() && counted(row.user) {
-                        holders.push((row.user, row.packet.batch));
+                        holders.push((row.user, row.packet.batch, row.slot));
                     }
                     if slice.has(row.file) {
                         let is_unjournalled = auditor.row(&row, &slice);

@@ -262,6 +262,7 @@ fn manifest(build: BuildId, files: Vec<ManifestFile>, packets: &[Opening]) -> Ma
         script_digest: nothing,
         claims_per_user_max: 2,
         claims_per_sponsor_max: 0,
+        period_limits: Default::default(),
         open_grace_ms: 500,
         key_count: KEY_COUNT,
         key_budget_fen: Fen::new(1 << 40),

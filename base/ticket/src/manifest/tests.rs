@@ -57,6 +57,7 @@ fn manifest() -> Manifest {
         script_digest: Digest::of(b"script"),
         claims_per_user_max: 3,
         claims_per_sponsor_max: 1,
+        period_limits: Default::default(),
         open_grace_ms: 60_000,
         key_count: 2,
         key_budget_fen: Fen::new(700),

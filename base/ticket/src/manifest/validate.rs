@@ -4,11 +4,12 @@
 
 use std::collections::BTreeMap;
 
-use super::{FileEntry, Manifest, Roster, Signed, SlotEntry};
+use super::{FileEntry, Manifest, Roster, Signed, SlotEntry, format_for};
 use crate::file::file_size;
 use crate::id::BatchId;
 use crate::limits::{FILE_HOLDERS_MAX, FILE_RECORDS_MAX};
 use crate::money::{self, Fen};
+use crate::user_limits::PeriodLimits;
 
 const OVERFLOW: &str = "a sum is larger than any budget";
 
@@ -27,6 +28,7 @@ impl Signed for Roster {
 
     fn validate(&self) -> Result<(), String> {
         validate_slots(&self.slots)?;
+        validate_periods(self.format, &self.period_limits, &self.slots)?;
         ensure!(self.pages.is_sorted_by(|a, b| a.batch < b.batch), "its pages are not in order");
         validate_files(&self.slots, self.files.iter())
     }
@@ -37,6 +39,7 @@ impl Signed for Manifest {
 
     fn validate(&self) -> Result<(), String> {
         validate_slots(&self.slots)?;
+        validate_periods(self.format, &self.period_limits, &self.slots)?;
         validate_files(&self.slots, self.files.iter().map(|file| &file.entry))?;
         self.validate_batches()?;
         self.validate_keys()?;
@@ -114,6 +117,13 @@ fn validate_slots(slots: &[SlotEntry]) -> Result<(), String> {
         ensure!(slot.start_ms < slot.end_ms, "slot {} ends before it starts", slot.slot);
     }
     ensure!(slots.is_sorted_by(|a, b| a.end_ms <= b.start_ms), "its slots overlap or are not in order");
+    Ok(())
+}
+
+fn validate_periods(format: u32, limits: &PeriodLimits, slots: &[SlotEntry]) -> Result<(), String> {
+    ensure!(format == format_for(limits), "format {format} does not fit its limits for slots and days");
+    let days = if limits.claims_per_day_max.is_some() { slots.len() } else { 0 };
+    ensure!(limits.days.len() == days, "it names the days of {} slots, not of {days}", limits.days.len());
     Ok(())
 }
 

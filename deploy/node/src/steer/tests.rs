@@ -146,6 +146,18 @@ fn packets_go_on_at_once_whatever_the_pace_was_and_never_more_than_all() {
 }
 
 #[test]
+fn a_rule_lowers_only_limits_that_were_counted_from_the_start() {
+    let event = event(EventState::Open, None);
+    let mut roster = roster();
+    roster.period_limits.claims_per_slot_max = Some(2);
+    let refusal =
+        |rule| after(&event, &set(rule, None), &roster, 0, UnixMs(150)).err().map(|it| it.to_string());
+    assert_eq!(refusal("claims_per_user_per_slot_max=1"), None);
+    assert!(refusal("claims_per_user_per_slot_max=3").unwrap().contains("2 packets per slot"));
+    assert!(refusal("claims_per_user_per_day_max=1").unwrap().contains("does not set"));
+}
+
+#[test]
 fn rules_promise_nothing_beyond_the_plan() {
     let event = event(EventState::Open, None);
     let mut roster = roster();

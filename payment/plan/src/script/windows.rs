@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use ticket::id::SlotNo;
 use ticket::manifest::WindowEntry;
 use ticket::rules::{Rules, page_of};
+use ticket::user_limits::LimitKind;
 
 use super::{Calendar, Script, time};
 use crate::input_file::{InputFile, Need, TableReader};
@@ -84,6 +85,11 @@ fn rules(table: &TableReader<'_>, script: &Script) -> BTreeMap<String, String> {
                 format!("there is no page {page:?}"),
                 format!("use one of {}", known.join(", ")),
             );
+        }
+        let lowered = LimitKind::ALL.into_iter().find(|kind| kind.rule_key() == key);
+        if let Some(kind) = lowered.filter(|kind| script.event.user_limits().of(*kind).is_none()) {
+            let cure = format!("add {} to [event]", kind.script_key());
+            table.note(line, format!("{key} lowers a limit that the event does not have"), cure);
         }
         rules.insert(key, value);
     }

@@ -175,6 +175,25 @@ fn without_an_instant_section_no_packet_is_instant() {
 }
 
 #[test]
+fn days_are_those_of_the_events_time_zone() {
+    // In UTC the last slot starts on 7 February, too.
+    let script = SCRIPT
+        .replace(
+            "claims_per_user = 3",
+            "claims_per_user = 3\nclaims_per_user_per_slot = 1\nclaims_per_user_per_day = 2",
+        )
+        .replace("2016-02-07T21:30:00", "2016-02-08T00:00:00")
+        .replace("2016-02-07T22:00:00", "2016-02-08T00:30:00");
+    let built = Built::new(&script, 1, 1000);
+    built.verify();
+    let roster = built.manifest.roster();
+    assert_eq!(roster.format, 2);
+    assert_eq!(roster.period_limits.claims_per_slot_max, Some(1));
+    assert_eq!(roster.period_limits.claims_per_day_max, Some(2));
+    assert_eq!(roster.period_limits.days, [0, 0, 1]);
+}
+
+#[test]
 fn rules_and_pages_reach_the_roster() {
     let roster = Built::new(SCRIPT, 2, 100).manifest.roster();
     assert_eq!((roster.claims_per_user_max, roster.claims_per_sponsor_max), (3, 1));
