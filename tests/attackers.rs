@@ -92,7 +92,21 @@ impl Plan {
         let Packet { id: packet, amount, key, .. } =
             self.keys.open(issue.position(), &record).expect("in the plan");
         let (node, opened_ms, proof) = ("a1".parse().expect("a node"), issued_ms, [0; PROOF_LEN]);
-        Opening { packet, user, amount, slot, file, index, key, record, issued_ms, opened_ms, node, proof }
+        Opening {
+            packet,
+            user,
+            name: None,
+            amount,
+            slot,
+            file,
+            index,
+            key,
+            record,
+            issued_ms,
+            opened_ms,
+            node,
+            proof,
+        }
     }
 
     /// Makes the thief's openings of all packets of a slot.

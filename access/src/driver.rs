@@ -230,7 +230,10 @@ impl Driver {
         pause
     }
 
-    async fn take_in(&mut self, Look { view, resources, sessions, has_leak, at }: Look) -> Vec<String> {
+    async fn take_in(
+        &mut self,
+        Look { view, resources, sessions, name_key, has_leak, at }: Look,
+    ) -> Vec<String> {
         let mut problems = Vec::new();
         self.is_outdated = false;
         match view {
@@ -251,6 +254,7 @@ impl Driver {
         }
         problems.extend(resources.map(|found| self.state.resources = found).err());
         problems.extend(sessions.map(|found| self.state.sessions = found).err());
+        problems.extend(name_key.map(|found| self.state.name_key = found).err());
         let loaded = self.load_build().await;
         if FAULT_RETRY <= self.faults_at.elapsed() {
             (self.faults_at, self.faults) = (Instant::now(), BTreeMap::new());

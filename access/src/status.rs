@@ -16,6 +16,7 @@ use ticket::id::{BuildId, SlotNo};
 use ticket::resources::ResourceRecord;
 use ticket::rules::Rules;
 use ticket::sessions::SessionRecord;
+use ticket::user::NameKey;
 
 use crate::claimer::ClaimOutcome;
 use crate::overload::CLASSES;
@@ -78,6 +79,8 @@ pub(crate) struct StatusSnapshot {
     pub resources: Option<Arc<ResourceRecord>>,
     /// `None` before the store has shown which sessions count.
     pub sessions: Option<Arc<SessionRecord>>,
+    /// `None` while the cluster takes no users with names.
+    pub name_key: Option<NameKey>,
     /// True if countersigned sessions count: the store has shown that no node's keys have leaked.
     pub trusts: bool,
     /// Uptime at the last good reading of the store.

@@ -12,6 +12,7 @@ pub mod fund;
 pub mod keyspace;
 pub mod ledger;
 pub mod limits;
+pub mod names;
 pub mod open;
 pub mod purge;
 pub mod reconcile;

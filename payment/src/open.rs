@@ -25,6 +25,7 @@ use ticket::opening::Opening;
 use ticket::proof::{PROOF_LEN, Proof};
 use ticket::record::AMOUNT_FEN_MAX;
 use ticket::seal::{Issue, Unsealer};
+use ticket::user::User;
 use tokio::sync::{mpsc, oneshot, watch};
 use world::mutant::{Mutant, armed};
 use world::{NodeId, UnixMs};
@@ -88,11 +89,17 @@ impl PacketOpener {
 
     /// Opens `sealed` for `user`. Repeating is safe, whatever the answer was. `time` is the date
     /// and this process's uptime.
-    pub async fn open(&self, user: UserId, sealed: &[u8], time: (UnixMs, Duration)) -> Result<Opened, Code> {
+    pub async fn open(
+        &self,
+        user: impl Into<User>,
+        sealed: &[u8],
+        time: (UnixMs, Duration),
+    ) -> Result<Opened, Code> {
+        let user = &user.into();
         let keys = self.watches.keys.borrow().clone();
         let view = self.watches.event.borrow().clone();
         let view = decide::current(view.as_deref(), keys.build(), STALE_MS_MAX, time)?;
-        let issued = self.unsealer.open(user, sealed).map_err(|_| Code::BadTicket)?;
+        let issued = self.unsealer.open(user.id, sealed).map_err(|_| Code::BadTicket)?;
         let opening = match self.verify(&view.event, &keys, user, &issued, time.0).await {
             Ok(opening) => opening,
             Err(code) if code == Code::BadTicket || code.retryable() => return Err(code),
@@ -123,7 +130,7 @@ impl PacketOpener {
         &self,
         event: &EventRecord,
         keys: &OpenKeyring,
-        user: UserId,
+        user: &User,
         &(issue, node, proof): &(Issue, NodeId, Proof),
         opened_ms: UnixMs,
     ) -> Result<Opening, Code> {
@@ -132,7 +139,8 @@ impl PacketOpener {
         let (packet, key, amount) = (record.packet_id(keys.build()), record.key_id(), Fen::new(1));
         let opening = Opening {
             packet,
-            user,
+            user: user.id,
+            name: user.name,
             amount,
             slot,
             file,
@@ -169,7 +177,7 @@ impl PacketOpener {
 
     async fn enqueue(
         &self,
-        user: UserId,
+        user: &User,
         packet: PacketId,
         slot: SlotNo,
         message: NewMessage,
@@ -182,7 +190,7 @@ impl PacketOpener {
     /// Returns the opening that was accepted and waits for settlement; `None` if there is none.
     async fn ask_queue(
         &self,
-        user: UserId,
+        user: &User,
         packet: PacketId,
         slot: SlotNo,
         proof: &Proof,
@@ -190,7 +198,8 @@ impl PacketOpener {
         // The queue looks for the id before it counts: under a cap of none it tells, and accepts
         // nothing.
         let caps = vec![Cap { scope: Bytes::new(), limit: 0 }];
-        match self.enqueue(user, packet, slot, NewMessage { caps, ..envelope(user, packet, proof) }).await {
+        match self.enqueue(user, packet, slot, NewMessage { caps, ..envelope(user.id, packet, proof) }).await
+        {
             Ok(Answer::Waits(amount)) => Ok(Some(Opened { packet, amount, again: true })),
             Err(code) if code.retryable() => Err(code),
             _ => Ok(None),
@@ -198,7 +207,7 @@ impl PacketOpener {
     }
 
     /// Returns what the books say to a user who opens a packet again; `None` when it has no row.
-    async fn ask_books(&self, user: UserId, packet: PacketId) -> Result<Option<Opened>, Code> {
+    async fn ask_books(&self, user: &User, packet: PacketId) -> Result<Option<Opened>, Code> {
         let found = self.kv.read(vec![keyspace::row(packet)]).await.map_err(|_| Code::Unknown)?;
         let Some(bytes) = found.into_iter().next().flatten() else { return Ok(None) };
         let row = Row::decode(packet, &bytes).map_err(|error| {
@@ -211,7 +220,7 @@ impl PacketOpener {
 }
 
 pub fn message(opening: &Opening, limits: &Limits) -> NewMessage {
-    let body = Bytes::copy_from_slice(&opening.encode());
+    let body = Bytes::from(opening.encode());
     let Opening { packet, user, proof, .. } = opening;
     NewMessage { body, caps: limits.caps(packet.batch, opening.slot), ..envelope(*user, *packet, proof) }
 }

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   off len
-//!     0   1  format id, 1
+//!     0   1  format id: 1; 2 for a user with a name
 //!     1   1  state: 1 pending, 2 credited, 3 rejected
 //!     2   1  reason, 0 unless rejected
 //!     3   8  user
@@ -14,6 +14,7 @@
 //!    31   2  node that issued it
 //!    33   8  issued, unix ms
 //!    41   8  opened, unix ms
+//!    49      name, in format 2 only: 1 to 128 bytes of UTF-8
 //! ```
 //! The packet id is the row's key and not repeated. A redelivered opening gives the same bytes.
 //!
@@ -33,9 +34,11 @@ use ticket::keys::KeyRefusal;
 use ticket::money::Fen;
 use ticket::opening::Opening;
 use ticket::record::Record;
+use ticket::user::{Login, User, UserName};
 use world::{NodeId, UnixMs};
 
 const FORMAT: u8 = 1;
+const NAMED_FORMAT: u8 = 2;
 const ROW_LEN: usize = 49;
 
 /// Reason why an opening earned nothing. The numbers are stored: frozen; 1 and 2 were others.
@@ -149,6 +152,9 @@ impl RowState {
 pub struct Row {
     pub packet: PacketId,
     pub user: UserId,
+    /// Name that the user's number was derived from. The money belongs to this name.
+    #[serde(skip)]
+    pub name: Option<UserName>,
     pub amount: Fen,
     pub slot: SlotNo,
     pub file: FileNo,
@@ -175,10 +181,20 @@ impl StoredError {
 }
 
 impl Row {
+    pub fn owner(&self) -> User {
+        User { id: self.user, name: self.name }
+    }
+
+    /// Returns the user id as the login service writes it.
+    pub fn login(&self) -> Login {
+        self.owner().login()
+    }
+
     pub(crate) fn of(opening: &Opening, state: RowState) -> Row {
-        let Opening { packet, user, amount, slot, file, index, key, node, issued_ms, opened_ms, .. } =
-            *opening;
-        Row { packet, user, amount, slot, file, index, key, node, state, issued_ms, opened_ms }
+        let Opening {
+            packet, user, name, amount, slot, file, index, key, node, issued_ms, opened_ms, ..
+        } = *opening;
+        Row { packet, user, name, amount, slot, file, index, key, node, state, issued_ms, opened_ms }
     }
 
     /// Returns true if the opening says the same of the packet, whenever it was issued and opened.
@@ -189,11 +205,26 @@ impl Row {
 
     /// Returns the opening that left this row. Its proof and the sealed part of its record are zero: no row keeps them.
     pub(crate) fn opening(&self) -> Opening {
-        let Row { packet, user, amount, slot, file, index, key, node, issued_ms, opened_ms, .. } = *self;
+        let Row { packet, user, name, amount, slot, file, index, key, node, issued_ms, opened_ms, .. } =
+            *self;
         let (mut record, proof) = (Record([0; _]), [0; _]);
         record.0[..2].copy_from_slice(&key.0.to_be_bytes());
         record.0[2..10].copy_from_slice(&packet.to_bytes()[4..]);
-        Opening { packet, user, amount, slot, file, index, key, record, issued_ms, opened_ms, node, proof }
+        Opening {
+            packet,
+            user,
+            name,
+            amount,
+            slot,
+            file,
+            index,
+            key,
+            record,
+            issued_ms,
+            opened_ms,
+            node,
+            proof,
+        }
     }
 
     pub(crate) fn with_state(&self, state: RowState) -> Row {
@@ -205,7 +236,7 @@ impl Row {
 
     pub(crate) fn encode(&self) -> Bytes {
         let mut bytes = Vec::with_capacity(ROW_LEN);
-        bytes.push(FORMAT);
+        bytes.push(if self.name.is_some() { NAMED_FORMAT } else { FORMAT });
         bytes.extend_from_slice(&self.state.to_bytes());
         bytes.extend_from_slice(&self.user.0.to_be_bytes());
         bytes.extend_from_slice(&self.amount.get().to_be_bytes());
@@ -217,20 +248,25 @@ impl Row {
         bytes.extend_from_slice(&self.issued_ms.0.to_be_bytes());
         bytes.extend_from_slice(&self.opened_ms.0.to_be_bytes());
         assert!(bytes.len() == ROW_LEN, "a row is {ROW_LEN} bytes, not {}", bytes.len());
+        bytes.extend_from_slice(self.name.as_ref().map_or(&[][..], UserName::as_bytes));
         Bytes::from(bytes)
     }
 
     pub fn decode(packet: PacketId, bytes: &[u8]) -> Result<Row, StoredError> {
         let error = |reason| StoredError::new("row", packet, reason);
-        let bytes: &[u8; ROW_LEN] = bytes.try_into().map_err(|_| error("wrong length"))?;
-        if bytes[0] != FORMAT {
-            return Err(error("unknown format"));
-        }
+        let (bytes, name) = bytes.split_first_chunk::<ROW_LEN>().ok_or_else(|| error("wrong length"))?;
+        let name = match bytes[0] {
+            FORMAT if name.is_empty() => None,
+            FORMAT => return Err(error("wrong length")),
+            NAMED_FORMAT => Some(UserName::from_bytes(name).ok_or_else(|| error("no valid name"))?),
+            _ => return Err(error("unknown format")),
+        };
         let state = RowState::from_bytes(&bytes[1..3]).ok_or_else(|| error("unknown state or reason"))?;
         let rest = &mut &bytes[3..];
         let row = Row {
             packet,
             user: UserId(u64::from_be_bytes(take(rest))),
+            name,
             amount: Fen::new(u64::from_be_bytes(take(rest))),
             slot: SlotNo(u16::from_be_bytes(take(rest))),
             file: FileNo(u32::from_be_bytes(take(rest))),
@@ -261,6 +297,7 @@ mod tests {
 
     fn sample() -> Row {
         Row {
+            name: None,
             packet: PacketId { build_tag: [1, 2, 3, 4], batch: BatchId(5), serial: 6 },
             user: UserId(0x0102_0304_0506_0708),
             amount: Fen::new(188),
@@ -310,5 +347,15 @@ mod tests {
     #[should_panic(expected = "leaves its final state")]
     fn a_credited_row_is_final() {
         let _ = Row { state: RowState::Credited, ..sample() }.with_state(RowState::Rejected(Reason::Refused));
+    }
+
+    #[test]
+    fn a_name_follows_the_fields_of_format_1() {
+        let plain = Row::of(&crate::testing::build::TestBuild::new().opening(1, 1), RowState::Pending);
+        let named = Row { name: UserName::from_bytes(b"ada"), ..plain.clone() };
+        let bytes = [&[2], &plain.encode()[1..], b"ada"].concat();
+        assert_eq!(named.encode(), bytes);
+        assert_eq!(Row::decode(named.packet, &bytes), Ok(named));
+        assert!(Row::decode(plain.packet, &bytes[..ROW_LEN]).is_err());
     }
 }

@@ -20,8 +20,8 @@ mod check;
 mod claims;
 
 use std::future::Future;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -33,6 +33,7 @@ use ticket::id::{BatchId, BuildId};
 use ticket::money::Fen;
 use ticket::opening::Opening;
 use ticket::proof::Proofs;
+use ticket::user::NameKey;
 use tokio::sync::Mutex;
 use world::Clock;
 use world::mutant::{Mutant, armed};
@@ -80,6 +81,7 @@ pub struct Settler {
     clock: Arc<dyn Clock>,
     build: BuildId,
     claims: Mutex<Claims>,
+    name_key: OnceLock<NameKey>,
     counters: Counters,
     /// Fen in the rows that it inserted, by their state.
     amounts: Counters,
@@ -113,6 +115,7 @@ impl Settler {
             clock,
             build,
             claims,
+            name_key: OnceLock::new(),
             counters,
             amounts,
             failures,

@@ -7,11 +7,12 @@ use std::time::Duration;
 
 use kvsvr::api::Kv;
 use serde::de::DeserializeOwned;
-use ticket::control::{RESOURCES_KEY, SESSIONS_KEY, key_list_key};
+use ticket::control::{NAME_KEY, RESOURCES_KEY, SESSIONS_KEY, key_list_key};
 use ticket::id::BuildId;
 use ticket::keys::KeyList;
 use ticket::resources::ResourceRecord;
 use ticket::sessions::SessionRecord;
+use ticket::user::{NameKey, NameKeyRecord};
 use tokio::sync::{Notify, watch};
 use world::{Clock, NodeId};
 
@@ -23,6 +24,7 @@ pub(super) struct Look {
     pub view: Result<View, String>,
     pub resources: Result<Option<Arc<ResourceRecord>>, String>,
     pub sessions: Result<Option<Arc<SessionRecord>>, String>,
+    pub name_key: Result<Option<NameKey>, String>,
     /// True if the keys of a node have leaked.
     pub has_leak: Result<bool, String>,
     /// Uptime at its end.
@@ -37,26 +39,38 @@ pub(super) async fn keep_looking(
     looks: watch::Sender<Option<Look>>,
 ) {
     let mut build = None;
+    let mut known_name_key = None;
     loop {
         let next = tokio::time::sleep(poll);
-        let (view, resources, sessions, mut has_leak) = tokio::join!(
+        let (view, resources, sessions, name_key, mut has_leak) = tokio::join!(
             View::read(&*kv, node),
             read(&*kv, RESOURCES_KEY, "versions of resources"),
             read(&*kv, SESSIONS_KEY, "session keys"),
+            read_name_key(&*kv, known_name_key),
             read_leak(&*kv, build),
         );
+        known_name_key = name_key.clone().unwrap_or(known_name_key);
         let active = view.as_ref().map_or(build, |view| view.event.as_ref().map(|seen| seen.record.build));
         if active != build {
             (build, has_leak) = (active, read_leak(&*kv, active).await);
         }
         let view = view.map_err(|error| format!("the store cannot be read: {error}"));
-        looks.send_replace(Some(Look { view, resources, sessions, has_leak, at: clock.uptime() }));
+        looks.send_replace(Some(Look { view, resources, sessions, name_key, has_leak, at: clock.uptime() }));
         tokio::select! {
             biased;
             () = outdated.notified() => {}
             () = next => {}
         }
     }
+}
+
+/// Reads the name key unless it is known: it never changes.
+async fn read_name_key(kv: &dyn Kv, known: Option<NameKey>) -> Result<Option<NameKey>, String> {
+    if known.is_some() {
+        return Ok(known);
+    }
+    let record = read::<NameKeyRecord>(kv, NAME_KEY, "key for users' names").await?;
+    Ok(record.map(|record| record.key))
 }
 
 async fn read_leak(kv: &dyn Kv, build: Option<BuildId>) -> Result<bool, String> {

@@ -9,6 +9,7 @@
 //!   hongbao/resources                  ResourceRecord  versions of the resources, and who gets which
 //!   hongbao/revoked                    RevokedRecord   certificates that no node believes any more
 //!   hongbao/sessions                   SessionRecord   keys that vouch for users' sessions, and revoked sessions
+//!   hongbao/name-key                   NameKeyRecord   derives users' numbers from their names, written once
 //!   hongbao/zone/<z>                   ZoneRecord    active or failed, and the epoch that fences it
 //!   hongbao/boot/<node>                BootRecord    starts of a node, ever: part of every seal nonce
 //!   hongbao/issuer/<build>/<node>/<boot epoch>       IssuerRecord  verifies the process's journal, written once
@@ -40,6 +41,7 @@ pub const EVENT_KEY: &str = "hongbao/event";
 pub const RESOURCES_KEY: &str = "hongbao/resources";
 pub const REVOKED_KEY: &str = "hongbao/revoked";
 pub const SESSIONS_KEY: &str = "hongbao/sessions";
+pub const NAME_KEY: &str = "hongbao/name-key";
 pub const ENDED_PREFIX: &str = "hongbao/ended/";
 pub const KEY_LIST_PREFIX: &str = "hongbao/keylist/";
 pub const ZONE_PREFIX: &str = "hongbao/zone/";

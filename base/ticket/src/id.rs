@@ -35,7 +35,7 @@ numbers! {
     FileNo: u32;
     /// A data key of the build, from 1.
     KeyId: u16;
-    /// A user, as the caller's own system numbers them.
+    /// A user's number: the login service's own, or one that is derived from a name (`user`).
     UserId: u64;
 }
 

@@ -35,4 +35,5 @@ pub mod sign;
 pub mod steering;
 mod text;
 pub mod token;
+pub mod user;
 pub mod user_limits;

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   off len field
-//!     0   2  format    u16   2
+//!     0   2  format    u16   2; 3 for a user with a name
 //!     2  12  packet          build tag u32 | batch u16 | serial u48
 //!    14   8  user      u64
 //!    22   8  amount    u64   fen
@@ -15,7 +15,7 @@
 //!    76   8  opened    u64   ms
 //!    84   2  node      u16   who issued it
 //!    86  12  proof           of the issue, for settlement; with the packet it is queue key and dedup id
-//!    98
+//!    98      name            in format 3 only: 1 to 128 bytes of UTF-8
 //! ```
 //! Numbers are big-endian.
 //!
@@ -27,10 +27,12 @@ use crate::id::{FileNo, KeyId, PACKET_ID_LEN, PacketId, SlotNo, UserId};
 use crate::limits::{PROOF_LEN, RECORD_LEN};
 use crate::money::Fen;
 use crate::record::{AMOUNT_FEN_MAX, Position, Record};
+use crate::user::{User, UserName};
 
 pub use crate::limits::OPENING_LEN;
 
 const OPENING_FORMAT: u16 = 2;
+const NAMED_OPENING_FORMAT: u16 = 3;
 
 const _: () =
     assert!(2 + PACKET_ID_LEN + 8 + 8 + 2 + 4 + 4 + 2 + RECORD_LEN + 8 + 8 + 2 + PROOF_LEN == OPENING_LEN);
@@ -39,6 +41,8 @@ const _: () =
 pub struct Opening {
     pub packet: PacketId,
     pub user: UserId,
+    /// Name that the user's number was derived from, by the opener's word.
+    pub name: Option<UserName>,
     pub amount: Fen,
     pub slot: SlotNo,
     pub file: FileNo,
@@ -70,6 +74,10 @@ fn refused<T>(reason: impl Into<String>) -> Result<T, OpeningError> {
 }
 
 impl Opening {
+    pub fn owner(&self) -> User {
+        User { id: self.user, name: self.name }
+    }
+
     pub fn position(&self) -> Position {
         Position { slot: self.slot, file: self.file, index: self.index }
     }
@@ -87,10 +95,11 @@ impl Opening {
     }
 
     /// Returns the bytes. Panics when its fields contradict each other: the opener takes them from one record.
-    pub fn encode(&self) -> [u8; OPENING_LEN] {
+    pub fn encode(&self) -> Vec<u8> {
         assert!(self.validate().is_ok(), "an opening that contradicts itself: {self:?}");
         let mut bytes = [0u8; OPENING_LEN];
-        bytes[..2].copy_from_slice(&OPENING_FORMAT.to_be_bytes());
+        let format = if self.name.is_some() { NAMED_OPENING_FORMAT } else { OPENING_FORMAT };
+        bytes[..2].copy_from_slice(&format.to_be_bytes());
         bytes[2..14].copy_from_slice(&self.packet.to_bytes());
         bytes[14..22].copy_from_slice(&self.user.0.to_be_bytes());
         bytes[22..30].copy_from_slice(&self.amount.get().to_be_bytes());
@@ -103,25 +112,34 @@ impl Opening {
         bytes[76..84].copy_from_slice(&self.opened_ms.0.to_be_bytes());
         bytes[84..86].copy_from_slice(&self.node.as_u16().to_be_bytes());
         bytes[86..].copy_from_slice(&self.proof);
-        bytes
+        [&bytes, self.name.as_ref().map_or(&[][..], UserName::as_bytes)].concat()
     }
 
     /// Reads back what [`Opening::encode`] has written, and nothing else.
     pub fn decode(bytes: &[u8]) -> Result<Opening, OpeningError> {
-        let Ok(bytes) = <&[u8; OPENING_LEN]>::try_from(bytes) else {
-            return refused(format!("an opening has {OPENING_LEN} bytes, this has {}", bytes.len()));
-        };
+        let len = bytes.len();
+        let wrong_length = || refused(format!("an opening has {OPENING_LEN} bytes, this has {len}"));
+        let Some((bytes, name)) = bytes.split_first_chunk::<OPENING_LEN>() else { return wrong_length() };
         let u16_at = |at: usize| u16::from_be_bytes([bytes[at], bytes[at + 1]]);
         let u32_at = |at: usize| u32::from_be_bytes(bytes[at..at + 4].try_into().expect("four bytes"));
         let u64_at = |at: usize| u64::from_be_bytes(bytes[at..at + 8].try_into().expect("eight bytes"));
-        if u16_at(0) != OPENING_FORMAT {
-            let format = u16_at(0);
-            return refused(format!("the opening has format {format}, this program reads {OPENING_FORMAT}"));
-        }
+        let name = match u16_at(0) {
+            OPENING_FORMAT if name.is_empty() => None,
+            OPENING_FORMAT => return wrong_length(),
+            NAMED_OPENING_FORMAT => match UserName::from_bytes(name) {
+                None => return refused("the opening's user has no valid name"),
+                name => name,
+            },
+            format => {
+                let known = format!("{OPENING_FORMAT} and {NAMED_OPENING_FORMAT}");
+                return refused(format!("the opening has format {format}, this program reads {known}"));
+            }
+        };
         let Some(node) = NodeId::from_u16(u16_at(84)) else { return refused("the opening names no node") };
         let opening = Opening {
             packet: PacketId::from_bytes(bytes[2..14].try_into().expect("twelve bytes")),
             user: UserId(u64_at(14)),
+            name,
             amount: Fen::new(u64_at(22)),
             slot: SlotNo(u16_at(30)),
             file: FileNo(u32_at(32)),
@@ -150,7 +168,21 @@ mod tests {
         let (slot, file) = (SlotNo((issued >> 48) as u16), FileNo((issued & 0xffff_ffff) as u32));
         let (index, node) = ((opened >> 32) as u32, "b2".parse().expect("a node"));
         let (issued_ms, opened_ms, proof) = (UnixMs(issued), UnixMs(opened), [build[0]; PROOF_LEN]);
-        Opening { packet, user, amount, slot, file, index, key, record, issued_ms, opened_ms, node, proof }
+        Opening {
+            packet,
+            user,
+            name: None,
+            amount,
+            slot,
+            file,
+            index,
+            key,
+            record,
+            issued_ms,
+            opened_ms,
+            node,
+            proof,
+        }
     }
 
     fn sample() -> Opening {
@@ -177,10 +209,26 @@ mod tests {
             (42, &[0], "is not its record's"),
         ];
         for (at, value, expected) in cases {
-            let mut other = bytes;
+            let mut other = bytes.clone();
             other[at..at + value.len()].copy_from_slice(value);
             let error = Opening::decode(&other).expect_err(expected).to_string();
             assert!(error.contains(expected), "byte {at}: {error}");
+        }
+    }
+
+    #[test]
+    fn a_name_follows_the_fields_of_format_2() {
+        let named = Opening { name: UserName::from_bytes("福a".as_bytes()), ..sample() };
+        let bytes = [&[0, 3], &sample().encode()[2..], b"\xe7\xa6\x8fa"].concat();
+        assert_eq!(named.encode(), bytes);
+        assert_eq!(Opening::decode(&bytes), Ok(named));
+    }
+
+    #[test]
+    fn format_3_without_a_valid_name_is_refused() {
+        for name in [&b""[..], b"42", b"\xff", &[b'x'; 129]] {
+            let bytes = [&[0, 3], &sample().encode()[2..], name].concat();
+            assert!(Opening::decode(&bytes).is_err(), "{name:?}");
         }
     }
 

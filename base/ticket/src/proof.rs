@@ -100,6 +100,7 @@ mod tests {
 
     fn opening() -> Opening {
         Opening {
+            name: None,
             packet: PacketId::from_bytes([0x5a; 12]),
             user: UserId(7),
             amount: Fen::new(1),

@@ -131,8 +131,21 @@ fn opening_bytes() {
     let (packet, key, amount) = (record.packet_id(BUILD), KeyId(258), Fen::new(8_888));
     let (user, opened_ms, node) = (UserId(1_000_001), UnixMs(1_454_855_401_456), node());
     let proof = [0; PROOF_LEN];
-    let mut opening =
-        Opening { packet, user, amount, slot, file, index, key, record, issued_ms, opened_ms, node, proof };
+    let mut opening = Opening {
+        packet,
+        user,
+        name: None,
+        amount,
+        slot,
+        file,
+        index,
+        key,
+        record,
+        issued_ms,
+        opened_ms,
+        node,
+        proof,
+    };
     opening.proof = Proofs::new(proof_master(), "spring-2016", BUILD).of(&opening);
     check(
         "an opening",

@@ -66,6 +66,9 @@ pub struct NodeReport {
     pub ended: Option<BuildId>,
     /// Milliseconds by which the machine's wall clock is ahead of the nearest other zone's.
     pub wall_ahead_ms: i64,
+    /// True if its program reads openings and rows of users who have names.
+    #[serde(default)]
+    pub reads_names: bool,
     /// Absent if the node speaks no TLS.
     pub tls: Option<TlsReport>,
 }

@@ -38,7 +38,7 @@ use replica::log::LogWriter;
 use replica::log::skip::{self, Skip};
 use replica::member::Member;
 use serde::Serialize;
-use ticket::control::{self, FORMAT, SESSIONS_KEY, ZoneRecord, ZoneState};
+use ticket::control::{self, FORMAT, ZoneRecord, ZoneState};
 use tokio::sync::{mpsc, watch};
 use tonic::service::Routes;
 use world::background::{persist, stop_of};
@@ -185,7 +185,7 @@ impl Running {
         let connected = Connected::without_token(cluster.clone(), Arc::clone(&environment.net));
         let others = Arc::new(Neighbours { node: id, connected });
         tasks.spawn(|stopped| {
-            let arguments = (Arc::clone(&payments), others, stopped.clone(), is_drained.clone());
+            let arguments = (Arc::clone(&payments), Arc::clone(&others), stopped.clone(), is_drained.clone());
             persist(stopped, arguments, |(own, others, stopped, drained)| own.run(others, stopped, drained))
         });
         tasks.run(timekeeper, Timekeeper::run);
@@ -199,7 +199,7 @@ impl Running {
         if node.plays(NodeRole::Control) {
             let zone = (control::zone_key(id.zone()), first_zone(&*environment.clock));
             tasks.run((Arc::clone(&kv), zone), |(kv, (key, record))| register(kv, key, record));
-            tasks.run((kv, settings.sessions), |(kv, record)| register(kv, SESSIONS_KEY.to_owned(), record));
+            tasks.run((settings.first_records, kv, others), |(first, kv, others)| first.register(kv, others));
         }
         Ok(Running { host, access, payments, kv: groups.map(|groups| groups.kv), writer, services, failures })
     }

@@ -20,6 +20,7 @@ pub mod listeners;
 mod machine;
 mod members;
 mod metrics;
+mod name_key;
 pub mod payments;
 mod people;
 mod readiness;

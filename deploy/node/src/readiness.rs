@@ -50,6 +50,7 @@ impl AdminContext {
             verified: verified.into_iter().collect(),
             ended: self.payments.ended(),
             wall_ahead_ms: self.clock.wall_ahead_ms(),
+            reads_names: true,
             tls: self.tls.as_deref().map(certificates::report),
         };
         votes::check(&self.cluster.voters(), vec![&mut report]);

@@ -14,20 +14,21 @@ use data_encoding::HEXLOWER_PERMISSIVE;
 use kvsvr::quota::Quota;
 use ticket::sessions::SessionRecord;
 use ticket::sign::VerifyingKey;
+use ticket::user::NameKey;
 use world::disk::Disk;
 use world::net::{Line, UserThreads};
 use world::rng;
 use world::subject::NodeRole;
 
 use crate::listeners::Listeners;
+use crate::name_key::FirstRecords;
 
 #[derive(Debug)]
 pub(super) struct Settings {
     pub quota: Quota,
     pub access: NodeConfig,
     pub edge: EdgeConfig,
-    /// Session keys that a new cluster begins with.
-    pub sessions: SessionRecord,
+    pub first_records: FirstRecords,
     pub resource_key: Option<VerifyingKey>,
     pub listeners: Listeners,
 }
@@ -58,7 +59,10 @@ impl Settings {
             quota: Quota::new(cluster.kv.quota_bytes),
             access,
             edge,
-            sessions: SessionRecord::new("cluster.toml", parse(&cluster.session_public_key)?),
+            first_records: FirstRecords {
+                sessions: SessionRecord::new("cluster.toml", parse(&cluster.session_public_key)?),
+                name_key: NameKey(rng::secret_bytes().context(ErrorKind::Other, "making a name key")?),
+            },
             resource_key: cluster.resource_public_key.as_ref().map(parse).transpose()?,
             listeners: Listeners::new(descriptors, &cluster.listeners)?,
         })

@@ -1,17 +1,18 @@
 //! Commands that change the books, as they travel to the data groups and stand in their logs.
 //!
 //! ```text
-//!   1 settle    reason 1 | opening 98     an opening; the reason why it earns nothing, 0 if there is none
+//!   1 settle    reason 1 | opening        an opening; the reason why it earns nothing, 0 if there is none
 //!   2 keep      body                      a message of the queue that is no opening
-//!   3 finish    reason 1 | packet 12 | row 49   this pending row is credited, or rejected for a reason
+//!   3 finish    reason 1 | packet 12 | row      this pending row is credited, or rejected for a reason
 //!   4 preload   fen 8 | packet 12         the packet is credited as it settles
 //!   5 fund      fen 8 | tag 4 | batch 2   a sponsor's money comes in
 //!   6 refund    tag 4 | batch 2           what a group has left of it goes back; for every group
 //!   8 purge     body                      a dead letter is about to leave the queue
-//!   9 reinstate opening 98                one that was a duplicate takes the place of a row that is rejected
+//!   9 reinstate opening                   one that was a duplicate takes the place of a row that is rejected
 //! ```
 //! The first byte is the format, too: a command that changes gets another number, but for those of logs that no
-//! build reads any more (ADR 0067).
+//! build reads any more (ADR 0067). Openings and rows have format numbers of their own. Those with a name reach no log
+//! before every node reads them (`names`).
 //!
 //! Invariant: a command reads back as it was written, or not at all.
 
@@ -19,7 +20,7 @@ use bytes::Bytes;
 use kvsvr::route::data_group;
 use ticket::id::{BatchId, BuildId, PacketId};
 use ticket::money::Fen;
-use ticket::opening::{OPENING_LEN, Opening};
+use ticket::opening::Opening;
 
 use crate::keyspace::{self, BuildTag, parts};
 use crate::row::{Reason, Row};
@@ -80,8 +81,8 @@ impl Command {
         let batch = |batch| BatchId(u16::from_be_bytes(batch));
         Some(match command.first()? {
             1 => {
-                let ([code], opening) = parts::<1, OPENING_LEN>(&[1], command)?;
-                Command::Settle(Opening::decode(&opening).ok()?, reason(code)?)
+                let (code, opening) = command[1..].split_first()?;
+                Command::Settle(Opening::decode(opening).ok()?, reason(*code)?)
             }
             2 => Command::Keep(command.slice(1..)),
             3 => {

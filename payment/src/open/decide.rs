@@ -7,10 +7,11 @@ use std::time::Duration;
 
 use queue::api::{Enqueued, QueueError};
 use ticket::control::EventRecord;
-use ticket::id::{BuildId, PacketId, SlotNo, UserId};
+use ticket::id::{BuildId, PacketId, SlotNo};
 use ticket::money::Fen;
 use ticket::open::RecordError;
 use ticket::opening::Opening;
+use ticket::user::User;
 use ticket::user_limits::{LimitKind, ReachedLimit};
 use world::UnixMs;
 
@@ -128,7 +129,7 @@ pub(super) enum Answer {
 }
 
 pub(super) fn answer(
-    user: UserId,
+    user: &User,
     packet: PacketId,
     slot: SlotNo,
     enqueued: &Result<Enqueued, QueueError>,
@@ -137,7 +138,7 @@ pub(super) fn answer(
         Ok(Enqueued::New) => Ok(Answer::New),
         Ok(Enqueued::Duplicate { body: None }) => Ok(Answer::Settled),
         Ok(Enqueued::Duplicate { body: Some(body) }) => match Opening::decode(body) {
-            Ok(first) if (first.packet, first.user) == (packet, user) => Ok(Answer::Waits(first.amount)),
+            Ok(first) if first.packet == packet && first.owner() == *user => Ok(Answer::Waits(first.amount)),
             // Something else was put under this opening's id: it is taken, and reconcile will tell.
             _ => Err(Code::AlreadyOpened),
         },
@@ -151,8 +152,8 @@ pub(super) fn answer(
     }
 }
 
-pub(super) fn booked(row: &Row, user: UserId) -> Result<(), Code> {
-    if row.user != user {
+pub(super) fn booked(row: &Row, user: &User) -> Result<(), Code> {
+    if row.owner() != *user {
         return Err(Code::AlreadyOpened);
     }
     match row.state {

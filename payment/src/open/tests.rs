@@ -217,6 +217,20 @@ async fn a_limit_that_a_rule_lowers_counts_what_was_opened_before() {
     }
 }
 
+#[tokio::test]
+async fn two_names_with_one_number_do_not_share_a_packet() {
+    let setting = Setting::new();
+    let ticket = setting.test.ticket(1, 5);
+    let named =
+        |name: &str| User { id: UserId(1), name: ticket::user::UserName::from_bytes(name.as_bytes()) };
+    let open =
+        async |user: User| setting.opener.open(user, &ticket, at(NOW)).await.map(|opened| opened.again);
+    assert_eq!(open(named("ada")).await, Ok(false));
+    assert_eq!(open(named("bob")).await, Err(Code::AlreadyOpened));
+    assert_eq!(open(UserId(1).into()).await, Err(Code::AlreadyOpened));
+    assert_eq!(open(named("ada")).await, Ok(true));
+}
+
 #[test]
 fn the_names_of_an_opening_in_the_queue_are_frozen() {
     let packet = PacketId { build_tag: [1, 2, 3, 4], batch: ticket::id::BatchId(5), serial: 6 };

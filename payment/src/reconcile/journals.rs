@@ -28,6 +28,7 @@ use ticket::id::{BuildId, SlotNo};
 use ticket::journal::{ChunkName, JournalEntry, held_chunks, open_chunk};
 use ticket::manifest::Manifest;
 use ticket::sign::VerifyingKey;
+use ticket::user::NameKey;
 use world::UnixMs;
 
 use super::audit::Auditor;
@@ -56,6 +57,7 @@ pub(super) struct Journals<'a> {
     sources: &'a Sources,
     manifest: &'a Manifest,
     keys: BTreeMap<Owner, VerifyingKey>,
+    name_key: Option<NameKey>,
     chunks: Arc<BTreeSet<ChunkName>>,
     claims: BTreeMap<SlotNo, SlotClaims>,
     event: Option<EventRecord>,
@@ -85,6 +87,7 @@ impl<'a> Journals<'a> {
             sources,
             manifest,
             keys,
+            name_key: crate::names::name_key(&*sources.kv).await?,
             chunks: Arc::new(chunks),
             claims: BTreeMap::new(),
             event: None,
@@ -123,6 +126,7 @@ impl<'a> Journals<'a> {
 
     /// Enters into a slice whom its packets were issued to.
     pub fn fill(&mut self, slice: &mut PlanSlice) {
+        slice.name_key = self.name_key;
         for name in Arc::clone(&self.chunks).iter() {
             let mut entries = self.read(*name);
             entries.retain(|entry| slice.has(entry.file));

@@ -21,6 +21,7 @@ use ticket::money::Fen;
 use ticket::open::{OpenKeyring, Packet};
 use ticket::record::Position;
 use ticket::sign::VerifyingKey;
+use ticket::user::NameKey;
 use world::disk::Disk;
 
 use crate::keyspace::BuildTag;
@@ -58,6 +59,8 @@ pub enum Difference {
     OtherKey,
     /// A journal says that it was issued to another user.
     OtherUser,
+    /// Its name is not the one that the user's number was derived from.
+    OtherName,
     /// No journal has its issue, and nobody had claimed it.
     NotIssued,
     /// It was turned down because its money had gone back to the sponsor. By then no acknowledged opening is left:
@@ -108,6 +111,7 @@ impl PlanFiles {
         let files: Vec<&ManifestFile> = files.collect();
         let mut slice = PlanSlice {
             tag: self.manifest.build.tag(),
+            name_key: None,
             numbers,
             files: BTreeMap::new(),
             batches: BTreeMap::new(),
@@ -154,6 +158,8 @@ const _: () = assert!(size_of::<Place>() == 32);
 
 pub struct PlanSlice {
     pub tag: BuildTag,
+    /// Key that ties rows' names to the numbers in the journals.
+    pub name_key: Option<NameKey>,
     numbers: Range<u64>,
     files: BTreeMap<FileNo, (SlotNo, Vec<Place>)>,
     pub batches: BTreeMap<BatchId, Tally>,
@@ -238,6 +244,7 @@ impl PlanSlice {
             (row.slot == *slot, Difference::OtherSlot),
             (row.key == KeyId(place.key), Difference::OtherKey),
             (place.user.is_none_or(is_users), Difference::OtherUser),
+            (row.owner().is_genuine(self.name_key.as_ref()), Difference::OtherName),
         ];
         let difference = checks.into_iter().find(|(same, _)| !same);
         difference.map_or(Ok(place.user.is_some()), |(_, difference)| Err(difference))

@@ -61,8 +61,21 @@ async fn insert(scene: &Scene, row: &Row) {
     let Row { packet, user, amount, slot, file, index, key, node, issued_ms, opened_ms, .. } = *row;
     let at = ticket::record::Position { slot, file, index };
     let (record, proof) = (scene.test.counterfeit(key.0, at, packet, amount.get()), [0; PROOF_LEN]);
-    let opening =
-        Opening { packet, user, amount, slot, file, index, key, record, issued_ms, opened_ms, node, proof };
+    let opening = Opening {
+        packet,
+        user,
+        name: None,
+        amount,
+        slot,
+        file,
+        index,
+        key,
+        record,
+        issued_ms,
+        opened_ms,
+        node,
+        proof,
+    };
     scene.settle(&[Command::Settle(opening, None)]).await.expect("a row like any other");
     // The queue has seen a message of it, too.
     scene.queue.force(&route_of(row.packet.build_tag, row.user), b"acked without being settled");

@@ -10,14 +10,15 @@ use queue::receipt::Receipt;
 use ticket::control::key_list_key;
 use ticket::id::SlotNo;
 use ticket::opening::Opening;
+use ticket::user::NameKey;
 use world::event_time::AGREE_WITHIN;
 
 use super::Settler;
 use super::check::{check, is_issued};
 use super::claims::Claims;
 use crate::books::Command;
-use crate::keyspace;
 use crate::row::{Reason, RowState, StoredError};
+use crate::{keyspace, names};
 
 /// `Ok` for a message that is settled, or the cause to give it back. It is the message itself if something stored stands
 /// in its way: an operator has to mend that.
@@ -69,11 +70,12 @@ impl Settler {
         outcomes: &mut [Outcome],
     ) -> Result<Vec<(usize, Command)>, KvError> {
         let keys = self.watches.keys.borrow().clone();
-        let judge = |delivery: &Delivery| {
-            let opening = Opening::decode(&delivery.body).ok()?;
-            Some((opening, check(&keys, &self.proofs, &opening)))
-        };
-        let judged: Vec<_> = deliveries.iter().map(judge).collect();
+        let openings: Vec<_> =
+            deliveries.iter().map(|delivery| Opening::decode(&delivery.body).ok()).collect();
+        let has_names = openings.iter().flatten().any(|opening| opening.name.is_some());
+        let name_key = if has_names { self.name_key().await? } else { None };
+        let judge = |opening: Opening| (opening, check(&keys, &self.proofs, name_key.as_ref(), &opening));
+        let judged: Vec<_> = openings.into_iter().map(|opening| opening.map(judge)).collect();
         let issued = judged.iter().flatten().filter(|(_, reason)| reason.is_ok_and(is_issued));
         let issued: Vec<Opening> = issued.map(|(opening, _)| *opening).collect();
         let mut claims = self.claims.lock().await;
@@ -99,6 +101,15 @@ impl Settler {
             }
         }
         Ok(commands)
+    }
+
+    /// Returns the cluster's name key, which is read until it exists.
+    async fn name_key(&self) -> Result<Option<NameKey>, KvError> {
+        if let Some(known) = self.name_key.get() {
+            return Ok(Some(*known));
+        }
+        let found = names::name_key(&*self.kv).await?;
+        Ok(found.map(|key| *self.name_key.get_or_init(|| key)))
     }
 
     /// Returns the command for an opening; `None` if it waits in the queue for its slot, which was moved at the very moment

@@ -7,6 +7,7 @@ use ticket::money::Fen;
 use ticket::open::{OpenKeyring, RecordError};
 use ticket::opening::Opening;
 use ticket::proof::Proofs;
+use ticket::user::NameKey;
 use world::mutant::{Mutant, armed};
 
 use crate::row::Reason;
@@ -17,6 +18,7 @@ use crate::row::Reason;
 pub(super) fn check(
     keys: &OpenKeyring,
     proofs: &Proofs,
+    name_key: Option<&NameKey>,
     opening: &Opening,
 ) -> Result<Option<Reason>, RecordError> {
     let record = &opening.record;
@@ -25,6 +27,10 @@ pub(super) fn check(
     }
     if !equal(&proofs.of(opening), &opening.proof) && !armed(Mutant::ProofIgnored) {
         return Ok(Some(Reason::NotIssued));
+    }
+    // The proof covers the number only. An opener could put its accomplice's name beside it.
+    if !opening.owner().is_genuine(name_key) {
+        return Ok(Some(Reason::Altered));
     }
     let packet = match keys.open(opening.position(), record) {
         Ok(packet) => packet,

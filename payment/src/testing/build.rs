@@ -188,7 +188,21 @@ fn mint(secret: &BuildSecret, build: BuildId) -> Vec<Opening> {
         let (packet, key, file) = (record.packet_id(build), record.key_id(), FileNo(file));
         let (user, node, issued_ms, opened_ms) = (UserId(0), node(), UnixMs(1_000), NOW);
         let proof = [0; PROOF_LEN];
-        Opening { packet, user, amount, slot, file, index, key, record, issued_ms, opened_ms, node, proof }
+        Opening {
+            packet,
+            user,
+            name: None,
+            amount,
+            slot,
+            file,
+            index,
+            key,
+            record,
+            issued_ms,
+            opened_ms,
+            node,
+            proof,
+        }
     };
     (0..4 * PER_FILE).map(opening).collect()
 }

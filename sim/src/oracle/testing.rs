@@ -207,6 +207,7 @@ pub fn spoil_a_read(history: &KvHistory, seed: u64) -> Option<KvHistory> {
 
 pub fn row(serial: u64, user: u64, fen: u64, state: RowState) -> Row {
     Row {
+        name: None,
         packet: PacketId { build_tag: [1; 4], batch: BatchId(1), serial },
         user: UserId(user),
         amount: Fen::new(fen),

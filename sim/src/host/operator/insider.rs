@@ -220,6 +220,7 @@ fn forge(
         flags,
     );
     let opening = Opening {
+        name: None,
         packet: record.packet_id(manifest.build),
         user: UserId(USERS_FROM + u64::from(number)),
         amount,

@@ -34,6 +34,7 @@ pub fn packet(serial: u64, fen: u64, key: u16) -> Packet {
 /// Its row: record `serial` of file 7 of slot 2, issued by a1.
 pub fn row(serial: u64, user: u64, fen: u64, state: RowState) -> Row {
     Row {
+        name: None,
         packet: id(serial),
         user: UserId(user),
         amount: Fen::new(fen),
