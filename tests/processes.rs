@@ -16,6 +16,7 @@ mod event_faults;
 mod failover;
 mod floods;
 mod large_commands;
+mod limits;
 mod machines;
 mod members;
 mod mending;

@@ -21,6 +21,7 @@ use ticket::id::{BatchId, SlotNo};
 use ticket::manifest::Manifest;
 use ticket::rules::Rules;
 use ticket::user_limits::{LimitKind, PeriodLimits, UserLimits};
+use world::mutant::{Mutant, armed};
 
 const SLOT: u8 = b's';
 const DAY: u8 = b'd';
@@ -52,6 +53,9 @@ impl Limits {
     /// Returns the limits that are in force under `rules`.
     #[must_use]
     pub fn under(&self, rules: &Rules) -> Limits {
+        if armed(Mutant::LoweredLimitIgnored) {
+            return self.clone();
+        }
         Limits { packets: self.packets.lowered(&rules.user_limits()), ..self.clone() }
     }
 

@@ -46,6 +46,11 @@ fn preset(mutant: Mutant) -> Preset {
             (EVENT, &[], |knobs| knobs.forged_packets = 3)
         }
         M::LimitIgnored => (EVENT, &[], |knobs| (knobs.claims_per_user, knobs.greedy_one_in) = (3, 1)),
+        M::LoweredLimitIgnored => (EVENT, &[], |knobs| {
+            knobs.steered = true;
+            knobs.flow = None;
+            knobs.greedy_one_in = 1;
+        }),
         M::LineIgnored => (EVENT, &[(C::Surge, 30)], as_drawn),
         M::ChangeNotTold => (EVENT, &[], |knobs| knobs.linked = true),
         M::RefundTwice => (EVENT, &[], as_drawn),

@@ -92,6 +92,8 @@ mutants! {
     PlanNotCompared = "plan-not-compared",
     /// The queue does not count the messages of a route towards their caps.
     LimitIgnored = "limit-ignored",
+    /// An opener sends the plan's limits, whatever the rules have lowered them to.
+    LoweredLimitIgnored = "lowered-limit-ignored",
     /// A refund is booked once more each time it is run.
     RefundTwice = "refund-twice",
     /// A node issues packets beyond its quota.

@@ -297,7 +297,7 @@ impl Tools {
         let long_ms = Some(chance.random_range(500..8_000));
         let switches = ["switch.opens", "switch.packets", "switch.pages"];
         let mut left_alone = Duration::ZERO;
-        let step = match (chance.random_range(0..13), event.running(now)) {
+        let step = match (chance.random_range(0..14), event.running(now)) {
             (0, _) => set("pace_percent", chance.random_range(0..300), ttl_ms),
             (1, _) => set("pace_percent", chance.random_range(30..300), None),
             (2, _) => set("quota_per_s", chance.random_range(5..50), ttl_ms),
@@ -315,6 +315,10 @@ impl Tools {
             (11, _) => {
                 let most = chance.random_range(0..60);
                 set("exposures.card", most, Some(chance.random_range(7_000..15_000)))
+            }
+            (12, _) => {
+                left_alone = QUOTA_STANDS;
+                set("claims_per_user_max", chance.random_range(1..3), Some(chance.random_range(6_000..9_000)))
             }
             _ => Step::Resume,
         };

@@ -9,6 +9,7 @@
 //! - a node issues at most its quota, and a burst of a tenth of a second;
 //! - shakes that win nothing get a page, unless pages are off, and no user is served within the interval;
 //! - no page is shown that users have seen as often as the rules allow, or whose files the app does not have;
+//! - no open is acknowledged to a user who has as many packets as a lowered limit allows;
 //! - shakes are refused for load only from L3 on, and at L4 all of them are.
 //!
 //! An open is never refused for load: simulated users open fewer packets than every node admits.
@@ -129,6 +130,7 @@ pub fn check(run: &Evidence) -> Verdict {
         });
     }
     judge_pages(run.visits.ops(), &course, &mut findings);
+    judge_limits(run.visits.ops(), &course, &mut findings);
     judge_issues(&run.issues, &course, &mut findings);
     findings.verdict(|checked| format!("{checked} calls and packets, {degraded} shakes at degraded nodes"))
 }
@@ -172,6 +174,32 @@ fn judge_pages(ops: &[AccessOp], course: &Course<'_>, findings: &mut Findings) {
             let before = before.count();
             findings.must(before < most as usize, Some(*returned), || {
                 format!("{page} was shown after {before} exposures, and the rules allow {most}")
+            });
+        }
+    }
+}
+
+/// Judges the first open of each ticket. A repetition may be answered for an open from before the rule.
+fn judge_limits(ops: &[AccessOp], course: &Course<'_>, findings: &mut Findings) {
+    let mut opens_by_user: BTreeMap<u64, Vec<(&String, &AccessOp)>> = BTreeMap::new();
+    for op in ops {
+        if let AccessCall::Open { user, ticket } = &op.call {
+            opens_by_user.entry(*user).or_default().push((ticket, op));
+        }
+    }
+    let is_acknowledged = |op: &AccessOp| op.reply() == Some(&AccessReply::Opened);
+    for (user, opens) in &opens_by_user {
+        for (ticket, op) in opens.iter().filter(|(_, op)| is_acknowledged(op)) {
+            let (Some(node), Some(returned)) = (op.asked, op.returned) else { continue };
+            let attempts = opens.iter().filter(|(other, attempt)| other == ticket && !op.precedes(attempt));
+            let rules = course.rules(node, op.invoked.at_ms, returned.at_ms);
+            let limit = rules.and_then(|rules| rules.claims_per_user_max);
+            let Some(limit) = limit.filter(|_| attempts.count() == 1) else { continue };
+            let earlier =
+                opens.iter().filter(|(_, earlier)| is_acknowledged(earlier) && earlier.precedes(op));
+            let held = earlier.map(|(ticket, _)| ticket).collect::<BTreeSet<_>>().len();
+            findings.must(held < limit as usize, Some(returned), || {
+                format!("{node} let user {user} open another packet after {held}; the rules allow {limit}")
             });
         }
     }
@@ -293,6 +321,23 @@ pub(super) mod tests {
             run.visits.finish(moments.next(at_ms), op, Outcome::Done(AccessReply::Nothing));
         }
         expect_part(&check(&run), None);
+    }
+
+    #[test]
+    fn an_open_beyond_a_lowered_limit_is_noticed_and_a_repeated_one_is_not() {
+        let beyond = Some("let user 1 open another packet after 1; the rules allow 1");
+        for (ticket, at_ms, expected) in
+            [("second", 9_000, beyond), ("first", 9_000, None), ("second", 15_500, None)]
+        {
+            let mut run = steered("claims_per_user_max", "1");
+            let mut moments = Moments::default();
+            for (ticket, at_ms) in [("first", 1_000), (ticket, at_ms)] {
+                let call = AccessCall::Open { user: 1, ticket: ticket.to_owned() };
+                let op = run.visits.invoke(moments.next(at_ms), 1, Some(node("a1")), call);
+                run.visits.finish(moments.next(at_ms), op, Outcome::Done(AccessReply::Opened));
+            }
+            expect_part(&check(&run).or_nothing_to_see(), expected);
+        }
     }
 
     #[test]
