@@ -353,7 +353,7 @@ mod tests {
     fn a_name_follows_the_fields_of_format_1() {
         let plain = Row::of(&crate::testing::build::TestBuild::new().opening(1, 1), RowState::Pending);
         let named = Row { name: UserName::from_bytes(b"ada"), ..plain.clone() };
-        let bytes = [&[2], &plain.encode()[1..], b"ada"].concat();
+        let bytes = [&[2][..], &plain.encode()[1..], b"ada"].concat();
         assert_eq!(named.encode(), bytes);
         assert_eq!(Row::decode(named.packet, &bytes), Ok(named));
         assert!(Row::decode(plain.packet, &bytes[..ROW_LEN]).is_err());

@@ -112,7 +112,7 @@ impl Opening {
         bytes[76..84].copy_from_slice(&self.opened_ms.0.to_be_bytes());
         bytes[84..86].copy_from_slice(&self.node.as_u16().to_be_bytes());
         bytes[86..].copy_from_slice(&self.proof);
-        [&bytes, self.name.as_ref().map_or(&[][..], UserName::as_bytes)].concat()
+        [&bytes[..], self.name.as_ref().map_or(&[][..], UserName::as_bytes)].concat()
     }
 
     /// Reads back what [`Opening::encode`] has written, and nothing else.
@@ -219,7 +219,7 @@ mod tests {
     #[test]
     fn a_name_follows_the_fields_of_format_2() {
         let named = Opening { name: UserName::from_bytes("福a".as_bytes()), ..sample() };
-        let bytes = [&[0, 3], &sample().encode()[2..], b"\xe7\xa6\x8fa"].concat();
+        let bytes = [&[0, 3][..], &sample().encode()[2..], b"\xe7\xa6\x8fa"].concat();
         assert_eq!(named.encode(), bytes);
         assert_eq!(Opening::decode(&bytes), Ok(named));
     }
@@ -227,7 +227,7 @@ mod tests {
     #[test]
     fn format_3_without_a_valid_name_is_refused() {
         for name in [&b""[..], b"42", b"\xff", &[b'x'; 129]] {
-            let bytes = [&[0, 3], &sample().encode()[2..], name].concat();
+            let bytes = [&[0, 3][..], &sample().encode()[2..], name].concat();
             assert!(Opening::decode(&bytes).is_err(), "{name:?}");
         }
     }

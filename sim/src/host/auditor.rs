@@ -74,7 +74,7 @@ fn change(event: &WatchEvent, write: Option<&(i64, ControlWrite)>) -> Option<(i6
             let [start_ms, end_ms] = [slot.start_ms, slot.end_ms].map(|at| at.0.saturating_sub(EPOCH_MS));
             Window { slot: slot.slot.0, start_ms, end_ms }
         };
-        Change::Event { slots: open.map(window).collect(), rules: record.steering.rules.clone() }
+        Change::Event { slots: open.map(window).collect(), rules: Box::new(record.steering.rules.clone()) }
     } else {
         Change::Boot { node: key.strip_prefix(BOOT_PREFIX)?.parse().expect("a node's name") }
     };

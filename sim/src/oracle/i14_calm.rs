@@ -53,7 +53,7 @@ pub enum Change {
     // `active` is false after a failover.
     Zone { zone: ZoneId, active: bool },
     // Without slots unless the event is open.
-    Event { slots: Vec<Window>, rules: RuleTimeline },
+    Event { slots: Vec<Window>, rules: Box<RuleTimeline> },
     Boot { node: NodeId },
 }
 
@@ -145,7 +145,7 @@ impl Conditions {
     pub fn rules(&self) -> Vec<(Range<u64>, &RuleTimeline)> {
         let changes = self.changes.iter();
         let records = changes.filter_map(|(revision, change)| match change {
-            Change::Event { rules, .. } => Some((self.written(*revision), rules)),
+            Change::Event { rules, .. } => Some((self.written(*revision), &**rules)),
             _ => None,
         });
         records.collect()
@@ -264,7 +264,7 @@ mod tests {
         assert_eq!(conditions.written(105), 1_000..1_130);
         assert_eq!(conditions.written(5), 0..130);
         assert_eq!(conditions.written(205), 2_000..u64::MAX);
-        let changed = [(105, Change::Event { slots: Vec::new(), rules: RuleTimeline::default() })];
+        let changed = [(105, Change::Event { slots: Vec::new(), rules: Box::default() })];
         assert!(calm(&probes, &changed, 100, 999) && calm(&probes, &changed, 1_130, 2_000));
         assert!(!calm(&probes, &changed, 900, 1_050));
         let boot = |name| [(105, Change::Boot { node: node(name) })];

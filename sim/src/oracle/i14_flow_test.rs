@@ -2,7 +2,6 @@
 
 use ticket::digest::Digest;
 use ticket::id::{FileNo, SlotNo};
-use ticket::rules::RuleTimeline;
 
 use super::super::i14_calm::{Change, Conditions, Illness, ProbeWrite, Spell};
 use super::*;
@@ -84,7 +83,7 @@ impl Play {
             }
         }
         let slots = vec![Window { slot: 0, start_ms: START_MS, end_ms }];
-        let event = Change::Event { slots, rules: RuleTimeline::default() };
+        let event = Change::Event { slots, rules: Box::default() };
         let mut changes: Vec<(u64, Change)> = vec![(self.active_ms, event)];
         changes.extend(NODES.map(|name| (1_050, Change::Boot { node: node(name) })));
         changes.extend(self.changes.clone());
@@ -211,7 +210,7 @@ fn a_node_that_is_not_calm_owes_nothing() {
     let zone = |at_ms, active| (at_ms, Change::Zone { zone: node("a1").zone(), active });
     changed(vec![zone(9_050, false)]).check_nothing_to_see();
     changed(vec![zone(9_050, false), zone(12_050, true)]).check_wrong(&[]);
-    let closed = Change::Event { slots: Vec::new(), rules: RuleTimeline::default() };
+    let closed = Change::Event { slots: Vec::new(), rules: Box::default() };
     changed(vec![(11_050, closed)]).check_nothing_to_see();
     let ill = |name| {
         let spell = Spell { node: node(name), illness: Illness::Disk, from_ms: 100, to_ms: None };

@@ -244,7 +244,8 @@ pub(super) mod tests {
         let changed = planned.changed(&changes, from, Some(to)).expect("a rule");
         let mut run = Evidence::default();
         run.conditions.probes = (0..200).map(probe).collect();
-        let record = |(revision, rules)| (revision, Change::Event { slots: Vec::new(), rules });
+        let record =
+            |(revision, rules)| (revision, Change::Event { slots: Vec::new(), rules: Box::new(rules) });
         run.conditions.changes = [(5, planned), (505, changed)].map(record).to_vec();
         run
     }
