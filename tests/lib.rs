@@ -7,6 +7,7 @@
 mod endpoint;
 pub mod etcd;
 pub mod event;
+pub mod login;
 pub mod zones;
 
 use std::io::Write;

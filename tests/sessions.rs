@@ -1,7 +1,5 @@
-//! A login service as `docs/operating/api.md` shows it, in another language, logs users in at three real nodes, until
+//! A login service as `docs/apps/login.md` shows it, in another language, logs users in at three real nodes, until
 //! they are logged out or its key is retired.
-//!
-//! Where Python's package or OpenSSL is not installed the test says so and checks nothing.
 
 use std::process::Command;
 use std::time::Duration;
@@ -27,8 +25,8 @@ fn countersigned(cluster: &DevCluster, token: &str) -> String {
 #[test]
 fn a_login_service_in_another_language_logs_users_in_until_its_key_is_retired() {
     let (cluster, dir) = (DevCluster::up(), tempfile::tempdir().expect("tempdir"));
-    let page = std::fs::read_to_string(tests::here().join("../docs/operating/api.md")).expect("the page");
-    let (_, page) = page.split_once("## Session tokens").expect("its section");
+    let page = std::fs::read_to_string(tests::here().join("../docs/apps/login.md")).expect("the page");
+    let (_, page) = page.split_once("## Sign tokens yourself").expect("its section");
     let example = |language: &str| {
         let found = page.split("```").find_map(|part| part.strip_prefix(language));
         found.expect("an example").replace("gala", "dev")

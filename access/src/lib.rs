@@ -22,6 +22,7 @@ pub mod edge;
 mod exposures;
 mod issuer;
 mod journal;
+pub mod key_sets;
 pub mod lifecycle;
 pub mod link;
 pub mod node;

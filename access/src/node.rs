@@ -11,7 +11,9 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use kvsvr::api::Kv;
 use parking_lot::Mutex;
+use ticket::login::KeySets;
 use ticket::resources::ResourceRecord;
+use ticket::sessions::SessionRecord;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use world::Clock;
@@ -21,6 +23,7 @@ use world::disk::Disk;
 use crate::deployed::NodeConfig;
 use crate::driver::Driver;
 use crate::issuer::Issuer;
+use crate::key_sets::{SessionView, SharedKeySets};
 use crate::pacing::Share;
 use crate::shake::phase;
 use crate::status::{NodeStatus, StatusSnapshot};
@@ -33,6 +36,7 @@ pub struct AccessNode {
     issues: bool,
     clock: Arc<dyn Clock>,
     pub(crate) status: Arc<ArcSwap<StatusSnapshot>>,
+    key_sets: Arc<SharedKeySets>,
     stopping: AtomicBool,
     stop: watch::Sender<bool>,
     driver: Mutex<Option<JoinHandle<()>>>,
@@ -58,7 +62,39 @@ impl AccessNode {
             Driver::new(config, environment, shared).run(stopped)
         });
         let driver = Mutex::new(Some(tokio::spawn(driver)));
-        Arc::new(AccessNode { issuer, disk, data_dir, issues, clock, status, stopping, stop, driver })
+        let key_sets = Arc::default();
+        Arc::new(AccessNode {
+            issuer,
+            disk,
+            data_dir,
+            issues,
+            clock,
+            status,
+            key_sets,
+            stopping,
+            stop,
+            driver,
+        })
+    }
+
+    pub fn key_sets(&self) -> &Arc<SharedKeySets> {
+        &self.key_sets
+    }
+
+    /// Returns the session keys and revocations, as the store last showed them.
+    pub fn sessions(&self) -> Option<Arc<SessionRecord>> {
+        self.status.load().sessions.clone()
+    }
+
+    /// Returns all by which this node judges tokens; `None` before the store has shown the session keys.
+    pub fn session_view(&self) -> Option<SessionView> {
+        let status = self.status.load();
+        Some(SessionView {
+            now_ms: self.clock.now(),
+            event_tag: status.event_tag,
+            record: status.sessions.as_deref()?.clone(),
+            key_sets: KeySets::clone(&self.key_sets.current()),
+        })
     }
 
     /// Returns the versions of the resources, as the store last showed them.

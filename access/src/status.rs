@@ -16,6 +16,7 @@ use ticket::id::{BuildId, SlotNo};
 use ticket::resources::ResourceRecord;
 use ticket::rules::Rules;
 use ticket::sessions::SessionRecord;
+use ticket::token::Rejection;
 use ticket::user::NameKey;
 
 use crate::claimer::ClaimOutcome;
@@ -127,7 +128,8 @@ pub(crate) struct Counters {
     /// Records that left without an entry in the journal.
     pub unjournalled: AtomicU64,
     pub history_rejected: AtomicU64,
-    pub unauthorized: AtomicU64,
+    /// By reason, see [`Rejection::REASONS`].
+    token_rejections: [AtomicU64; Rejection::REASONS.len()],
     pub lists_failed: AtomicU64,
     /// Calls that were not admitted, by class.
     pub shed: [AtomicU64; CLASSES],
@@ -150,7 +152,10 @@ pub struct CounterReadings {
     /// Records that left without an entry in the journal, because the disk took none.
     pub unjournalled: u64,
     pub history_rejected: u64,
+    /// Calls without a valid session token.
     pub unauthorized: u64,
+    /// The same calls, by reason.
+    pub token_rejections: BTreeMap<&'static str, u64>,
     /// Lists of packets that were admitted and not made.
     pub lists_failed: u64,
     /// Calls that were not admitted, by class.
@@ -207,6 +212,11 @@ impl Counters {
         self.claims[outcome].fetch_add(1, Ordering::Relaxed);
     }
 
+    pub fn token_rejected(&self, rejection: &Rejection) {
+        let place = Rejection::REASONS.iter().position(|reason| *reason == rejection.reason());
+        self.token_rejections[place.expect("every reason is listed")].fetch_add(1, Ordering::Relaxed);
+    }
+
     pub fn opened(&self, code: &'static str) {
         *self.opens.lock().entry(code).or_default() += 1;
     }
@@ -221,7 +231,11 @@ impl Counters {
             spoiled: read(&self.spoiled),
             unjournalled: read(&self.unjournalled),
             history_rejected: read(&self.history_rejected),
-            unauthorized: read(&self.unauthorized),
+            unauthorized: self.token_rejections.iter().map(read).sum(),
+            token_rejections: Rejection::REASONS
+                .into_iter()
+                .zip(self.token_rejections.iter().map(read))
+                .collect(),
             lists_failed: read(&self.lists_failed),
             shed: ["other", "shake", "open"].into_iter().zip(self.shed.iter().map(read)).collect(),
             interval_ms: read(&self.interval_ms),

@@ -140,6 +140,14 @@ groups:
           summary: 'More users are refused than served: their session tokens are not valid'
           runbook: docs/operating/on-call.md#the-wrong-key
 
+      - alert: LoginKeysAreStale
+        expr: hongbao_key_set_failing == 1
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: '{{ $labels.instance }} cannot load the keys of {{ $labels.name }}: it would miss a new key'
+          runbook: docs/apps/login.md#keys
+
       - alert: CallersAreRefused
         expr: sum by (port) (rate(hongbao_refusals_total{reason!="shed"}[5m])) > 1
         for: 5m

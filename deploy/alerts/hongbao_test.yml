@@ -27,6 +27,7 @@ tests:
       - { series: 'hongbao_wall_clock_ahead_seconds{instance="a1"}', values: '-3600x40' }
       - { series: 'hongbao_certificate_expires_seconds{instance="a1"}', values: '86400x40' }
       - { series: hongbao_unauthorized_total, values: '0+60x40' }
+      - { series: 'hongbao_key_set_failing{instance="a1",name="login"}', values: '1x40' }
       - { series: 'hongbao_refusals_total{port="edge",reason="calls"}', values: '0+30x40' }
     promql_expr_test:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
@@ -49,6 +50,7 @@ tests:
           - { labels: '{alertname="WallClockIsWrong"}', value: 1 }
           - { labels: '{alertname="CertificateEnds"}', value: 1 }
           - { labels: '{alertname="SessionsAreRefused"}', value: 1 }
+          - { labels: '{alertname="LoginKeysAreStale"}', value: 1 }
           - { labels: '{alertname="CallersAreRefused"}', value: 1 }
     alert_rule_test:
       - alertname: DeadLetters

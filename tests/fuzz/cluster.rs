@@ -115,6 +115,7 @@ impl Nodes {
                 line: None,
                 clock: machine.clone(),
                 net: net.of(Some(Subject::node(node.id)), node.id.as_u16().into()),
+                outside: net.of(None, node.id.as_u16().into()),
                 tls: None,
                 disk: Arc::new(RealDisk),
                 storage: machine.clone(),

@@ -1,4 +1,4 @@
-//! The edge port: requests over HTTP and long links, and the histories, tickets and session tokens in them.
+//! The edge port: requests over HTTP and long links, and the histories, tickets and countersignatures in them.
 
 #![no_main]
 
@@ -14,9 +14,6 @@ use ticket::id::{BuildId, UserId};
 use ticket::keys::SealMaster;
 use ticket::opening::Opening;
 use ticket::seal::Unsealer;
-use ticket::sessions::{SessionKey, SessionRecord};
-use ticket::sign::SigningKey;
-use world::UnixMs;
 use world::net::Taken;
 
 const USER: UserId = UserId(1);
@@ -25,12 +22,6 @@ const BUILD: BuildId = BuildId([1; 16]);
 static HISTORIES: LazyLock<HistorySealer> = LazyLock::new(|| HistorySealer::new(&[1; 32], "spring", BUILD));
 static TICKETS: LazyLock<Unsealer> =
     LazyLock::new(|| Unsealer::new(SealMaster::from_bytes([1; 32]), "spring", BUILD));
-static SESSIONS: LazyLock<SessionRecord> = LazyLock::new(|| {
-    let key = |number| SigningKey::from_bytes([number; 32]).verifying_key();
-    let mut sessions = SessionRecord::new("own", key(1));
-    sessions.add("login", &SessionKey { key: key(2), issuer: Some("login".to_owned()) }).expect("added");
-    sessions
-});
 static COUNTERSIGNED: LazyLock<Countersigner> = LazyLock::new(|| Countersigner::new(&[1; 32], "gala"));
 
 fuzz_target!(|body: &[u8]| {
@@ -38,7 +29,6 @@ fuzz_target!(|body: &[u8]| {
     let _ = HISTORIES.open(USER, &String::from_utf8_lossy(body));
     let _ = TICKETS.open(USER, body);
     let _ = COUNTERSIGNED.read(&String::from_utf8_lossy(body));
-    let _ = SESSIONS.read(&String::from_utf8_lossy(body), "gala", UnixMs(0));
     let _ = serde_json::from_slice::<ShakeRequest>(body);
     let _ = serde_json::from_slice::<OpenRequest>(body).map(|request| ticket_of(&request.ticket));
     if let Ok(length) = plain_length(body) {

@@ -83,6 +83,7 @@ impl Transport for Connections {
 /// One user's session: everything that a client remembers of a user between two calls.
 #[derive(Clone)]
 pub struct Session {
+    /// The user's number, or a stand-in if the token shows none. It spreads users over nodes and links.
     pub user: UserId,
     /// Place of the node that is asked first, counted around. Without a change users are spread over all.
     pub near: usize,
@@ -113,7 +114,8 @@ impl Session {
     pub fn new(mut token: String) -> Session {
         // Files and commands end it with a line feed, which no header may hold.
         token.truncate(token.trim_end().len());
-        let user = token::claimed_user(token.as_bytes()).unwrap_or_default();
+        let user =
+            token::subject(&token).or_else(|| token::claimed_user(token.as_bytes())).unwrap_or_default();
         let (near, interval, rests_until) = (user.0 as usize, Duration::ZERO, Duration::ZERO);
         Session { user, near, history: None, resources: 0, token, interval, rests_until, unanswered: None }
     }
@@ -271,7 +273,8 @@ impl<T: Transport> Client<T> {
         let awaited = unanswered.filter(|lost| self.clock.uptime() < lost.until).map(|lost| lost.node);
         let silent = unanswered.filter(|lost| lost.is_silent).map(|lost| lost.node);
         for round in 0.. {
-            let priority = class.priority(session.user, self.clock.now());
+            let claimed = token::claimed_user(session.token.as_bytes()).unwrap_or(session.user);
+            let priority = class.priority(claimed, self.clock.now());
             let mut nodes =
                 order(&self.nodes, session.near.wrapping_add(skip), priority, self.clock.uptime());
             if awaited.is_some_and(|node| !nodes.contains(&node)) {

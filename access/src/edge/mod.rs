@@ -38,8 +38,10 @@ use ticket::countersign::{Countersigner, without_countersignature};
 use ticket::digest::Digest;
 use ticket::id::{PacketId, UserId};
 use ticket::limits::JWT_LEN_MAX;
+use ticket::login::KeySets;
 use ticket::seal::Sealed;
-use ticket::token::{self, Session};
+use ticket::token::{self, Rejection, Session};
+use ticket::verifier::Verifier;
 use tokio::sync::Semaphore;
 use world::net::{self, AuthThrottle, Line, Source, at_home};
 use world::{Clock, UnixMs};
@@ -47,12 +49,13 @@ use world::{Clock, UnixMs};
 pub use self::fast_path::{fast_path, plain_length};
 pub use self::routes::router;
 use crate::deployed::SharedKey;
+use crate::key_sets::SharedKeySets;
 use crate::node::AccessNode;
 use crate::opener::{OpenRefusal as Refusal, OpenedPacket, Opener, PacketList};
 use crate::status::StatusSnapshot;
 
 use admission::{Admission, keep_level};
-use sessions::{Sessions, check};
+use sessions::{Sessions, refusal_of};
 
 /// Sessions whose signatures are not checked again.
 const SESSIONS_KEPT_MAX: usize = 131_072;
@@ -72,6 +75,7 @@ pub(crate) const UNAUTHORIZED: Refusal = never("unauthorized", "A valid session 
 const TOKEN_EXPIRED: Refusal = never("token_expired", "The session token has expired: log in again.");
 /// The store has not told which sessions count.
 const STARTING: Refusal = later("unavailable", "This node is starting: try again in a moment.");
+const KEY_PENDING: Refusal = later("unavailable", "The login cannot be checked yet: try again in a moment.");
 const SHOW_AGAIN: Refusal = later("unavailable", "The session has to be checked anew: connect again.");
 const TOO_MANY_ATTEMPTS: Refusal = later(
     "too_many_attempts",
@@ -239,7 +243,7 @@ impl Edge {
         clock: Arc<dyn Clock>,
     ) -> Arc<Edge> {
         let opens = Semaphore::new(config.opens_max);
-        let sessions = Sessions::new(&config, SESSIONS_KEPT_MAX);
+        let sessions = Sessions::new(&config, Arc::clone(node.key_sets()), SESSIONS_KEPT_MAX);
         let (admission, lists) = (Admission::default(), Semaphore::new(LISTS_MAX));
         let (downloads, sent_at) = (Mutex::default(), Mutex::default());
         let list_turns = (0..LIST_TURNS).map(|_| Default::default()).collect();
@@ -285,13 +289,14 @@ impl Edge {
         if known.sessions.is_none() {
             return Err(STARTING);
         }
-        let token = token.ok_or(UNAUTHORIZED);
-        let session =
-            token.and_then(|token| self.sessions.read(token.as_ref().trim_ascii(), source, &known, time));
-        if session.is_err() {
-            self.node.issuer.counters.unauthorized.fetch_add(1, Ordering::Relaxed);
-        }
-        session
+        let session = match token {
+            Some(token) => self.sessions.read(token.as_ref().trim_ascii(), source, &known, time),
+            None => Err(Rejection::Missing),
+        };
+        session.map_err(|rejection| {
+            self.node.issuer.counters.token_rejected(&rejection);
+            refusal_of(&rejection)
+        })
     }
 
     /// Returns true while countersignatures count.
@@ -303,7 +308,15 @@ impl Edge {
     /// again when they do not.
     pub(crate) fn check(&self, session: &Session, trusted: bool, now: UnixMs) -> Result<(), Refusal> {
         let known = self.node.status.load();
-        if trusted && !known.trusts { Err(SHOW_AGAIN) } else { check(session, &known, now) }
+        if trusted && !known.trusts {
+            return Err(SHOW_AGAIN);
+        }
+        let has_issuers = known.sessions.as_ref().is_some_and(|record| !record.issuers.is_empty());
+        self.sessions.check(session, &known, now).map_err(|rejection| match rejection {
+            // Its issuer may have been added again with other settings, which only the token can tell.
+            Rejection::UnknownKey if has_issuers => SHOW_AGAIN,
+            rejection => refusal_of(&rejection),
+        })
     }
 
     /// Serves a shake, for the router and the fast path.

@@ -9,17 +9,28 @@ use super::*;
 pub(super) struct Sessions {
     cluster: String,
     countersigner: Countersigner,
+    key_sets: Arc<SharedKeySets>,
     pub(super) genuine: Cache<Digest, Session>,
     proxies: BTreeSet<Source>,
+    /// Failures of tokens that were never found genuine.
     attempts: Mutex<AuthThrottle>,
+    /// Failures of tokens that were genuine under a key which this node does not have. They are counted apart, so that
+    /// a crowd whose key was retired does not keep its network from logging in again.
+    rechecks: Mutex<AuthThrottle>,
 }
 
 impl Sessions {
-    pub fn new(config: &EdgeConfig, kept_max: usize) -> Sessions {
-        let attempts = Mutex::new(AuthThrottle::new(BAD_TOKENS_MAX, BAD_TOKEN_EVERY));
-        let (cluster, proxies) = (config.cluster.clone(), config.proxies.clone());
-        let countersigner = Countersigner::new(&config.shared_key.0, &cluster);
-        Sessions { cluster, countersigner, genuine: Cache::new(kept_max), proxies, attempts }
+    pub fn new(config: &EdgeConfig, key_sets: Arc<SharedKeySets>, kept_max: usize) -> Sessions {
+        let throttle = || Mutex::new(AuthThrottle::new(BAD_TOKENS_MAX, BAD_TOKEN_EVERY));
+        Sessions {
+            cluster: config.cluster.clone(),
+            countersigner: Countersigner::new(&config.shared_key.0, &config.cluster),
+            key_sets,
+            genuine: Cache::new(kept_max),
+            proxies: config.proxies.clone(),
+            attempts: throttle(),
+            rechecks: throttle(),
+        }
     }
 
     /// Returns the session that `token` proves, unless `source` has sent too many bad ones; and the countersigned token
@@ -30,40 +41,83 @@ impl Sessions {
         source: Source,
         known: &StatusSnapshot,
         (now, uptime): (UnixMs, Duration),
-    ) -> Result<(Session, Option<String>), Refusal> {
-        let valid = |session: Session, renewed| check(&session, known, now).map(|()| (session, renewed));
-        if known.trusts
-            && let Some(session) = self.countersigner.read(token)
-        {
-            return valid(session, None);
+    ) -> Result<(Session, Option<String>), Rejection> {
+        let key_sets = self.key_sets.current();
+        let verifier = self.verifier(known, &key_sets, now)?;
+        // A known session whose key is unknown goes back to its token: another node may have a newer key set, or the
+        // issuer was added again with other settings.
+        let verdict_on = |session: Session| match verifier.check(&session) {
+            Err(Rejection::UnknownKey) => None,
+            checked => Some(checked.map(|()| (session, None))),
+        };
+        let countersigned = if known.trusts { self.countersigner.read(token) } else { None };
+        if let Some(verdict) = countersigned.and_then(verdict_on) {
+            return verdict;
         }
         // Nodes may have had another key when they countersigned it.
-        let token = without_countersignature(std::str::from_utf8(token).map_err(|_| UNAUTHORIZED)?);
+        let token = std::str::from_utf8(token).map_err(|_| Rejection::Malformed("it is not text"))?;
+        let token = without_countersignature(token);
         if JWT_LEN_MAX < token.len() {
-            return Err(UNAUTHORIZED);
+            return Err(Rejection::TooLarge(token.len()));
         }
         let digest = Digest::of(token.as_bytes());
-        if let Some(session) = self.genuine.get(&digest) {
-            return valid(session, None);
+        let remembered = self.genuine.get(&digest);
+        if let Some(verdict) = remembered.and_then(verdict_on) {
+            return verdict;
         }
-        if !self.proxies.contains(&source) && !self.attempts.lock().begin(source, uptime) {
-            return Err(TOO_MANY_ATTEMPTS);
-        }
-        let session = known.sessions.as_ref().and_then(|sessions| sessions.read(token, &self.cluster, now));
-        let session = session.ok_or(UNAUTHORIZED)?;
-        // Also if it is over: nobody guessed it.
-        self.attempts.lock().succeeded(source);
+        let was_genuine = countersigned.or(remembered).is_some();
+        let session = self.verify(&verifier, token, was_genuine, source, uptime)?;
         self.genuine.insert(digest, session);
-        valid(session, Some(self.countersigner.countersign(token, &session)))
+        verifier.check(&session)?;
+        Ok((session, Some(self.countersigner.countersign(token, &session))))
+    }
+
+    /// Checks a token's signature, if `source` has attempts left.
+    fn verify(
+        &self,
+        verifier: &Verifier<'_>,
+        token: &str,
+        was_genuine: bool,
+        source: Source,
+        uptime: Duration,
+    ) -> Result<Session, Rejection> {
+        let throttle = if was_genuine { &self.rechecks } else { &self.attempts };
+        if !self.proxies.contains(&source) && !throttle.lock().begin(source, uptime) {
+            return Err(if was_genuine { Rejection::UnknownKey } else { Rejection::Throttled });
+        }
+        let read = verifier.read(token);
+        // An expired token is no failure either: nobody guessed it.
+        if read.is_ok() || (was_genuine && read == Err(Rejection::KeyPending)) {
+            throttle.lock().succeeded(source);
+        }
+        if matches!(read, Err(Rejection::KeyPending | Rejection::UnknownKey | Rejection::BadSignature)) {
+            self.key_sets.want_refresh();
+        }
+        read
+    }
+
+    /// Checks that a genuine session is valid by what the store has shown.
+    pub fn check(&self, session: &Session, known: &StatusSnapshot, now: UnixMs) -> Result<(), Rejection> {
+        self.verifier(known, &self.key_sets.current(), now)?.check(session)
+    }
+
+    fn verifier<'a>(
+        &'a self,
+        known: &'a StatusSnapshot,
+        key_sets: &'a KeySets,
+        now: UnixMs,
+    ) -> Result<Verifier<'a>, Rejection> {
+        let record = known.sessions.as_deref().ok_or(Rejection::KeyPending)?;
+        Ok(Verifier { record, key_sets, cluster: &self.cluster, event: known.event_tag, now })
     }
 }
 
-/// Checks that a genuine session is valid by what the store has shown.
-pub(super) fn check(session: &Session, known: &StatusSnapshot, now: UnixMs) -> Result<(), Refusal> {
-    if session.expires <= now {
-        return Err(TOKEN_EXPIRED);
+/// Returns what a caller is told of a rejection: only what to do next.
+pub(super) fn refusal_of(rejection: &Rejection) -> Refusal {
+    match rejection {
+        Rejection::Expired { .. } => TOKEN_EXPIRED,
+        Rejection::Throttled => TOO_MANY_ATTEMPTS,
+        Rejection::KeyPending => KEY_PENDING,
+        _ => UNAUTHORIZED,
     }
-    let sessions = known.sessions.as_ref();
-    let is_valid = sessions.is_some_and(|sessions| sessions.vouches_for(session, known.event_tag, now));
-    if is_valid { Ok(()) } else { Err(UNAUTHORIZED) }
 }

@@ -4,6 +4,7 @@ mod client;
 mod fast_path;
 mod grpc;
 mod link;
+mod logins;
 mod page;
 mod resources;
 mod sessions;

@@ -366,7 +366,8 @@ pub fn encode<T: Serialize>(record: &T) -> Vec<u8> {
 }
 
 pub fn decode<T: DeserializeOwned>(key: &str, bytes: &[u8]) -> Result<T, ControlError> {
-    from_json(bytes, FORMAT..=FORMAT).map_err(|reason| ControlError { key: key.to_owned(), reason })
+    let newest = if key == SESSIONS_KEY { crate::limits::SESSIONS_FORMAT } else { FORMAT };
+    from_json(bytes, FORMAT..=newest).map_err(|reason| ControlError { key: key.to_owned(), reason })
 }
 
 pub(crate) fn from_json<T: DeserializeOwned>(bytes: &[u8], known: RangeInclusive<u32>) -> Result<T, String> {

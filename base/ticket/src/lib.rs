@@ -18,6 +18,7 @@ pub mod journal;
 pub mod keys;
 pub mod light_mac;
 pub mod limits;
+pub mod login;
 pub mod manifest;
 #[cfg(feature = "mint")]
 pub mod mint;
@@ -37,3 +38,4 @@ mod text;
 pub mod token;
 pub mod user;
 pub mod user_limits;
+pub mod verifier;

@@ -6,6 +6,8 @@ use crate::id::{PACKET_ID_LEN, SERIAL_MAX};
 
 /// Format of the cluster's records (`control`).
 pub const CONTROL_FORMAT: u32 = 1;
+/// Format of the record of sessions while it has issuers (`sessions`).
+pub const SESSIONS_FORMAT: u32 = 2;
 
 pub const RECORD_LEN: usize = 26;
 /// Bytes of a record that are encrypted: amount and flags.
@@ -34,7 +36,7 @@ pub const SEAL_COUNTER_MAX: u64 = (1 << 48) - 1;
 pub const OPENING_LEN: usize = 98;
 pub const TOKEN_LEN: usize = 140;
 /// Characters of a login service's JSON Web Token: it comes with every call.
-pub const JWT_LEN_MAX: usize = 1_024;
+pub const JWT_LEN_MAX: usize = 8_192;
 
 const _: () = assert!(2 + 2 + 6 + RECORD_SECRET_LEN + RECORD_TAG_LEN == RECORD_LEN, "key, batch and serial");
 const _: () = assert!(RECORD_SECRET_LEN + RECORD_TAG_LEN == 16, "the encrypted ticket is 16 bytes");

@@ -7,7 +7,12 @@
 //!    "users":{"42":1771243200000},                                          sessions issued until then are void
 //!    "tokens":{"9054…":1771243200000}}                                      tags of single tokens
 //! ```
-//! Invariants: there is always a key; what was revoked stays void until it has expired.
+//! `keys` holds single Ed25519 keys, whose JSON Web Tokens name the cluster as `aud` and the user as `sub`. Every other
+//! login service stands under `"issuers":{"name":{…}}` (see `login`). A record with issuers has format 2, so that a
+//! version which does not know them cannot drop them when it writes the record.
+//!
+//! Invariants: there is always a key or an issuer; an issuer has one user claim; what was revoked stays void until it has
+//! expired.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -17,12 +22,14 @@ use world::UnixMs;
 
 use crate::control::FORMAT;
 use crate::id::UserId;
-use crate::limits::{JWT_LEN_MAX, TOKEN_LEN};
+use crate::limits::SESSIONS_FORMAT;
+use crate::login::{DEFAULT_USER_CLAIM, Issuer, IssuerSettings};
 use crate::sign::VerifyingKey;
-use crate::token::{self, AHEAD_MAX, Session, jwt};
+use crate::token::{AHEAD_MAX, Session};
 
 /// Longest session. Revocations are kept as long.
 pub const SESSION_MAX: Duration = Duration::from_secs(30 * 24 * 3_600);
+/// Keys and issuers together.
 const KEYS_MAX: usize = 8;
 const KEY_ID_LEN_MAX: usize = 64;
 /// Every node reads the record five times a second.
@@ -42,6 +49,9 @@ pub struct SessionRecord {
     pub format: u32,
     /// By the id that JSON Web Tokens name as `kid`.
     pub keys: BTreeMap<String, SessionKey>,
+    /// By a name that no key has.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub issuers: BTreeMap<String, Issuer>,
     pub users: BTreeMap<UserId, UnixMs>,
     pub tokens: BTreeMap<u64, UnixMs>,
 }
@@ -50,37 +60,32 @@ impl SessionRecord {
     /// Makes the record of a cluster with one key, for our own tokens.
     pub fn new(id: &str, key: VerifyingKey) -> SessionRecord {
         let keys = BTreeMap::from([(id.to_owned(), SessionKey { key, issuer: None })]);
-        SessionRecord { format: FORMAT, keys, users: BTreeMap::new(), tokens: BTreeMap::new() }
-    }
-
-    /// Reads a genuine token of either kind for `cluster`. Any other text is `None`.
-    pub fn read(&self, token: &str, cluster: &str, now: UnixMs) -> Option<Session> {
-        match token.len() {
-            TOKEN_LEN => {
-                let ours = self.keys.values().filter(|known| known.issuer.is_none());
-                token::read(ours.map(|known| &known.key), cluster, token)
-            }
-            ..=JWT_LEN_MAX => {
-                let of_issuer = |id: &str| {
-                    let known = self.keys.get(id)?;
-                    Some((&known.key, known.issuer.as_deref()?))
-                };
-                jwt::read(of_issuer, cluster, token, now)
-            }
-            _ => None,
+        SessionRecord {
+            format: FORMAT,
+            keys,
+            issuers: BTreeMap::new(),
+            users: BTreeMap::new(),
+            tokens: BTreeMap::new(),
         }
     }
 
-    /// Returns true if a session counts that has not expired, while the event with this tag is active; 0 for none.
-    pub fn vouches_for(&self, session: &Session, event: u64, now: UnixMs) -> bool {
-        let Session { user, key, issued, expires, event: only, token } = *session;
-        let is_revoked =
-            self.users.get(&user).is_some_and(|until| issued <= *until) || self.tokens.contains_key(&token);
-        self.keys.values().any(|known| known.key.tag() == key)
-            && !is_revoked
-            && (only == 0 || event == 0 || only == event)
-            && issued <= now.plus(AHEAD_MAX)
-            && expires.since(issued) <= SESSION_MAX
+    /// Returns the names of all keys and issuers.
+    pub fn names(&self) -> impl Iterator<Item = &str> {
+        self.keys.keys().chain(self.issuers.keys()).map(String::as_str)
+    }
+
+    /// Returns the claim in which the tokens of `iss` name their user; `None` if that issuer is not trusted.
+    pub(crate) fn user_claim_of(&self, iss: &str) -> Option<&str> {
+        if self.keys.values().any(|known| known.issuer.as_deref() == Some(iss)) {
+            return Some(DEFAULT_USER_CLAIM);
+        }
+        let mut issuers = self.issuers.values().map(Issuer::settings);
+        issuers.find(|settings| settings.issuer == iss).map(|settings| settings.user_claim.as_str())
+    }
+
+    pub(crate) fn has_revoked(&self, session: &Session) -> bool {
+        self.users.get(&session.user).is_some_and(|until| session.issued <= *until)
+            || self.tokens.contains_key(&session.token)
     }
 
     /// Adds a key, unless it is there. The error says why it cannot be added.
@@ -88,25 +93,61 @@ impl SessionRecord {
         if self.keys.get(id) == Some(key) {
             return Ok(());
         }
-        let mut others = self.keys.iter().filter(|(other, known)| *other == id || known.key == key.key);
-        if let Some((other, _)) = others.next() {
-            return Err(format!("there is a session key {other} already: retire it, or add another one"));
+        if let Some((other, _)) = self.keys.iter().find(|(_, known)| known.key == key.key) {
+            return Err(taken(other));
         }
-        if self.keys.len() == KEYS_MAX || id.is_empty() || KEY_ID_LEN_MAX < id.len() {
-            return Err(format!(
-                "there may be {KEYS_MAX} session keys, with ids of 1 to {KEY_ID_LEN_MAX} bytes"
-            ));
+        self.check_room_for(id)?;
+        if let Some(iss) = &key.issuer {
+            self.check_user_claim(iss, DEFAULT_USER_CLAIM)?;
         }
         self.keys.insert(id.to_owned(), key.clone());
         Ok(())
     }
 
-    /// Takes a key away, if it is there: the sessions that it vouched for are void.
+    /// Adds an issuer, unless it is there. The error says why it cannot be added.
+    pub fn add_issuer(&mut self, id: &str, settings: &IssuerSettings) -> Result<(), String> {
+        if self.issuers.get(id).map(Issuer::settings) == Some(settings) {
+            return Ok(());
+        }
+        self.check_room_for(id)?;
+        self.check_user_claim(&settings.issuer, &settings.user_claim)?;
+        self.issuers.insert(id.to_owned(), settings.clone().into());
+        self.format = SESSIONS_FORMAT;
+        Ok(())
+    }
+
+    fn check_room_for(&self, id: &str) -> Result<(), String> {
+        if self.names().any(|name| name == id) {
+            return Err(taken(id));
+        }
+        if self.names().count() == KEYS_MAX || id.is_empty() || KEY_ID_LEN_MAX < id.len() {
+            return Err(format!(
+                "there may be {KEYS_MAX} session keys, with ids of 1 to {KEY_ID_LEN_MAX} bytes"
+            ));
+        }
+        Ok(())
+    }
+
+    /// Refuses a second user claim for an issuer: one person would have two ids, and the limits of two users.
+    fn check_user_claim(&self, iss: &str, user_claim: &str) -> Result<(), String> {
+        match self.user_claim_of(iss) {
+            Some(known) if known != user_claim => Err(format!(
+                "the tokens of {iss} name their user in `{known}`: use that claim, or retire its other keys first"
+            )),
+            _ => Ok(()),
+        }
+    }
+
+    /// Takes a key or an issuer away, if it is there: the sessions that it vouched for are void.
     pub fn retire(&mut self, id: &str) -> Result<(), String> {
-        if self.keys.len() == 1 && self.keys.contains_key(id) {
+        if self.names().eq([id]) {
             return Err(format!("{id} is the only session key: add another one first, or nobody can log in"));
         }
         self.keys.remove(id);
+        self.issuers.remove(id);
+        if self.issuers.is_empty() {
+            self.format = FORMAT;
+        }
         Ok(())
     }
 
@@ -130,12 +171,40 @@ impl SessionRecord {
     }
 }
 
+fn taken(name: &str) -> String {
+    format!("there is a session key {name} already: retire it, or add another one")
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::login::{KeySets, KeySource, KeyUrl};
     use crate::sign::SigningKey;
+    use crate::token;
+    use crate::verifier::Verifier;
 
     const NOW: UnixMs = UnixMs(1_771_243_200_000);
+
+    static NO_KEY_SETS: KeySets = KeySets::new();
+
+    impl SessionRecord {
+        fn verifier(&self, event: u64, now: UnixMs) -> Verifier<'_> {
+            Verifier { record: self, key_sets: &NO_KEY_SETS, cluster: "gala", event, now }
+        }
+
+        fn vouches_for(&self, session: &Session, event: u64, now: UnixMs) -> bool {
+            self.verifier(event, now).check(session).is_ok()
+        }
+    }
+
+    fn issuer(user_claim: &str) -> IssuerSettings {
+        IssuerSettings {
+            issuer: "i".to_owned(),
+            audiences: BTreeSet::from(["app".to_owned()]),
+            user_claim: user_claim.to_owned(),
+            keys: KeySource::Published(KeyUrl { url: "https://i/jwks".to_owned(), ca: None }),
+        }
+    }
 
     fn key(number: u8) -> SigningKey {
         SigningKey::from_bytes([number; 32])
@@ -148,7 +217,7 @@ mod tests {
     /// Returns the session of a user whose token the key with this number signed at a time.
     fn session(known: &SessionRecord, number: u8, user: u64, issued: UnixMs) -> Session {
         let token = token::issue(&key(number), "gala", UserId(user), issued..issued.plus(SESSION_MAX));
-        known.read(&token, "gala", issued).expect("genuine")
+        known.verifier(0, issued).read(&token).expect("genuine")
     }
 
     #[test]
@@ -164,6 +233,39 @@ mod tests {
         let text = text + r#""users":{"42":10000},"tokens":{"18446744073709551615":10000}}"#;
         assert_eq!(String::from_utf8(crate::control::encode(&known)).expect("text"), text);
         assert_eq!(crate::control::decode("hongbao/sessions", text.as_bytes()), Ok(known));
+    }
+
+    #[test]
+    fn the_text_of_a_record_with_an_issuer_is_frozen() {
+        let mut known = SessionRecord::new("own", key(1).verifying_key());
+        known.add_issuer("login", &issuer("uid")).expect("added");
+        known.retire("own").expect("the issuer is left");
+        let text = concat!(
+            r#"{"format":2,"keys":{},"issuers":{"login":{"issuer":"i","audiences":["app"],"user_claim":"uid","#,
+            r#""keys":{"published":{"url":"https://i/jwks"}}}},"users":{},"tokens":{}}"#
+        );
+        assert_eq!(String::from_utf8(crate::control::encode(&known)).expect("text"), text);
+        assert_eq!(crate::control::decode("hongbao/sessions", text.as_bytes()), Ok(known));
+    }
+
+    #[test]
+    fn a_record_whose_issuers_are_retired_has_the_first_format_again() {
+        let first = SessionRecord::new("own", key(1).verifying_key());
+        let mut known = first.clone();
+        known.add_issuer("login", &issuer("uid")).expect("added");
+        known.retire("login").expect("retired");
+        assert_eq!(known, first);
+    }
+
+    #[test]
+    fn an_issuer_has_one_user_claim_and_a_name_of_its_own() {
+        let mut known = SessionRecord::new("own", key(1).verifying_key());
+        known.add_issuer("own", &issuer("uid")).expect_err("a key has that name");
+        known.add_issuer("login", &issuer("uid")).expect("added");
+        known.add_issuer("login", &issuer("uid")).expect("the same again");
+        known.add_issuer("next", &issuer("uid")).expect("a second entry with the same claim");
+        known.add_issuer("other", &issuer("sub")).expect_err("another claim");
+        known.add("single", &session_key(2, Some("i"))).expect_err("single keys read `sub`");
     }
 
     #[test]
@@ -215,7 +317,7 @@ mod tests {
         let known = SessionRecord::new("one", key(1).verifying_key());
         let counts = |audience: &str, event: u64, valid: std::ops::Range<UnixMs>| {
             let token = token::issue(&key(1), audience, UserId(42), valid);
-            let session = known.read(&token, "gala", NOW).expect("genuine");
+            let session = known.verifier(0, NOW).read(&token).expect("genuine");
             known.vouches_for(&session, event, NOW)
         };
         let (spring, day) = (token::event_tag("spring"), NOW..NOW.plus(Duration::from_secs(86_400)));

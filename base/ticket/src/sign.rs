@@ -103,14 +103,17 @@ impl fmt::Debug for SigningKey {
 
 impl VerifyingKey {
     pub fn verify(&self, domain: &str, bytes: &[u8], signature: &Signature) -> Result<(), BadSignature> {
-        self.verify_text(&message(domain, bytes), signature)
+        let signature = DalekSignature::from_bytes(&signature.0);
+        self.0.verify_strict(&message(domain, bytes), &signature).map_err(|_| BadSignature)
     }
 
-    /// Verifies a signature without a domain, as other programs make them. No text is a message with a domain: it has
-    /// no zero byte.
-    pub(crate) fn verify_text(&self, text: &[u8], signature: &Signature) -> Result<(), BadSignature> {
-        let signature = DalekSignature::from_bytes(&signature.0);
-        self.0.verify_strict(text, &signature).map_err(|_| BadSignature)
+    pub(crate) fn as_bytes(&self) -> &[u8; 32] {
+        self.0.as_bytes()
+    }
+
+    /// Returns true for a point of low order, for which anybody can make signatures.
+    pub(crate) fn is_weak(&self) -> bool {
+        self.0.is_weak()
     }
 
     /// Returns the first bytes, by which sessions name the key that vouches for them.
@@ -127,7 +130,7 @@ impl VerifyingKey {
         VerifyingKey::from_bytes(&bytes).ok_or(KeyTextError::DAMAGED)
     }
 
-    fn from_bytes(bytes: &[u8; 32]) -> Option<VerifyingKey> {
+    pub(crate) fn from_bytes(bytes: &[u8; 32]) -> Option<VerifyingKey> {
         ed25519_dalek::VerifyingKey::from_bytes(bytes).ok().map(VerifyingKey)
     }
 }

@@ -12,20 +12,25 @@
 //!   105      as base64url without padding: 140 characters
 //! ```
 //! Login services may issue JSON Web Tokens instead (`jwt`). Which keys count and who was logged out: `sessions`.
+//! Whether a token counts: `verifier`.
 //!
 //! Invariant: a token stands for one session of one cluster.
 
 pub(crate) mod jwt;
+mod rejection;
 
 use std::ops::Range;
 use std::time::Duration;
 
-use base64_simd::URL_SAFE_NO_PAD;
+use base64_simd::{AsOut, URL_SAFE_NO_PAD};
 use world::UnixMs;
 
+use self::jwt::Jwt;
+pub use self::rejection::Rejection;
 use crate::digest::Digest;
 use crate::id::{EventTag, UserId};
-use crate::limits::{JWT_LEN_MAX, TOKEN_LEN};
+use crate::limits::TOKEN_LEN;
+use crate::login::DEFAULT_USER_CLAIM;
 use crate::sign::{SIGNATURE_LEN, Signature, SigningKey, VerifyingKey};
 
 /// Most that a login service's clock may be ahead. A user whose sessions were revoked can log in again after this time.
@@ -37,7 +42,7 @@ pub(crate) const CLAIM_LEN: usize = SIGNED_LEN + 8;
 const SIGNED_LEN: usize = 41;
 const _: () = assert!((SIGNED_LEN + SIGNATURE_LEN) / 3 * 4 == TOKEN_LEN);
 
-/// Session that a genuine token names. [`crate::sessions::SessionRecord::vouches_for`] says if it counts.
+/// Session that a genuine token names. [`crate::verifier::Verifier::check`] says if it counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Session {
     pub user: UserId,
@@ -77,8 +82,14 @@ pub fn event_tag(event: &str) -> u64 {
 
 /// Returns the number by which a single token is revoked. A JSON Web Token with a `jti` has that of the `jti`.
 pub fn token_tag(token: &str) -> u64 {
-    let id = jwt::id(token).unwrap_or_else(|| token.to_owned());
-    u64::from_be_bytes(*Digest::of(id.as_bytes()).0.first_chunk().expect("8 of 32 bytes"))
+    match Jwt::parse(token) {
+        Ok(jwt) => tag_of_name(&jwt.name()),
+        Err(_) => tag_of_name(token),
+    }
+}
+
+pub(crate) fn tag_of_name(name: &str) -> u64 {
+    u64::from_be_bytes(*Digest::of(name.as_bytes()).0.first_chunk().expect("8 of 32 bytes"))
 }
 
 /// Splits an audience, like `gala` or `gala/spring-2026`, into the cluster's name and the tag of the event.
@@ -99,30 +110,43 @@ pub fn issue(key: &SigningKey, audience: &str, user: UserId, valid: Range<UnixMs
     URL_SAFE_NO_PAD.encode_to_string([signed, &signature.0].concat())
 }
 
-/// Reads a token for `cluster` that one of `keys` signed. Any other text is `None`.
+/// Reads a token for `cluster` that one of `keys` signed.
 pub(crate) fn read<'k>(
     mut keys: impl Iterator<Item = &'k VerifyingKey>,
     cluster: &str,
     token: &str,
-) -> Option<Session> {
-    let bytes = URL_SAFE_NO_PAD.decode_to_vec(token).ok()?;
-    let (signed, signature) = bytes.split_at_checked(SIGNED_LEN)?;
+) -> Result<Session, Rejection> {
+    let opaque = || Rejection::Malformed("it is neither a JSON Web Token nor one of `hongbao token issue`");
+    let bytes = URL_SAFE_NO_PAD.decode_to_vec(token).map_err(|_| opaque())?;
+    let (signed, signature) = bytes.split_at_checked(SIGNED_LEN).ok_or_else(opaque)?;
+    let signature = Signature(signature.try_into().map_err(|_| opaque())?);
     let mut claim = [0; CLAIM_LEN];
     claim[..SIGNED_LEN].copy_from_slice(signed);
-    let session = Session { token: token_tag(token), ..Session::from_claim(&claim)? };
-    let key = keys.find(|key| key.tag() == session.key)?;
-    let signature = Signature(signature.try_into().ok()?);
-    key.verify(DOMAIN, &[signed, cluster.as_bytes()].concat(), &signature).is_ok().then_some(session)
+    let session = Session { token: tag_of_name(token), ..Session::from_claim(&claim).ok_or_else(opaque)? };
+    let key = keys.find(|key| key.tag() == session.key).ok_or(Rejection::UnknownKey)?;
+    let verified = key.verify(DOMAIN, &[signed, cluster.as_bytes()].concat(), &signature);
+    verified.map(|()| session).map_err(|_| Rejection::BadSignature)
 }
 
 /// Returns the user that a token names, genuine or not: enough to choose whom to serve first, never to serve.
+///
+/// Our own tokens and countersigned ones begin with the user's number. For a bare JSON Web Token the end of its
+/// signature stands in, so that the cost is the same for a token of any length.
 pub fn claimed_user(token: &[u8]) -> Option<UserId> {
-    let claim = URL_SAFE_NO_PAD.decode_to_vec(token.get(..12)?).ok()?;
-    match claim[0] {
-        VERSION => Some(UserId(u64::from_be_bytes(*claim[1..].first_chunk()?))),
-        _ if token.len() <= JWT_LEN_MAX => jwt::claimed_user(std::str::from_utf8(token).ok()?),
-        _ => None,
+    /// Characters that hold the version and the user.
+    const HEAD_LEN: usize = 12;
+    let mut head = [0; HEAD_LEN / 4 * 3];
+    URL_SAFE_NO_PAD.decode(token.get(..HEAD_LEN)?, head[..].as_out()).ok()?;
+    match head {
+        [VERSION, user @ ..] => Some(UserId(u64::from_be_bytes(user))),
+        _ => Some(UserId(world::rng::mix(u64::from_be_bytes(*token.last_chunk()?)))),
     }
+}
+
+/// Returns the user in the claim `sub` of a JSON Web Token, genuine or not. It parses the whole token.
+pub fn subject(token: &str) -> Option<UserId> {
+    let subject = Jwt::parse(token).ok()?.identifier(DEFAULT_USER_CLAIM).ok()?;
+    jwt::user_id(&subject).ok()
 }
 
 #[cfg(test)]
@@ -135,7 +159,7 @@ mod tests {
     }
 
     fn check(token: &str) -> Option<Session> {
-        read([&key().verifying_key()].into_iter(), "gala", token)
+        read([&key().verifying_key()].into_iter(), "gala", token).ok()
     }
 
     fn token(audience: &str) -> String {
@@ -151,7 +175,7 @@ mod tests {
         let users = [&*token("gala"), "short"].map(|text| claimed_user(text.as_bytes()));
         assert_eq!(users, [Some(UserId(42)), None]);
         let other = SigningKey::from_bytes([6; 32]).verifying_key();
-        assert_eq!(read([&other].into_iter(), "gala", &token("gala")), None);
+        assert_eq!(read([&other].into_iter(), "gala", &token("gala")), Err(Rejection::UnknownKey));
     }
 
     #[test]

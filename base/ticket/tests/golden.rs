@@ -23,6 +23,7 @@ use ticket::seal::{Issue, NodeSealer, Unsealer};
 use ticket::sessions::{SessionKey, SessionRecord};
 use ticket::sign::SigningKey;
 use ticket::token;
+use ticket::verifier::Verifier;
 use world::{Epoch, NodeId, UnixMs};
 
 const BUILD: BuildId =
@@ -167,7 +168,10 @@ fn session_token_texts() {
     );
     let mut known = SessionRecord::new("own", key.verifying_key());
     let now = UnixMs(1_771_243_200_000);
-    let session = known.read(&text, "gala", now).expect("genuine");
+    let read = |record: &SessionRecord, text: &str| {
+        Verifier { record, key_sets: &BTreeMap::new(), cluster: "gala", event: 0, now }.read(text)
+    };
+    let session = read(&known, &text).expect("genuine");
     assert_eq!((session.user, session.expires), (UserId(1_000_001), UnixMs(1_454_900_000_000)));
     let countersigned = Countersigner::new(&[7; 32], "gala").countersign(&text, &session);
     assert_eq!(
@@ -178,7 +182,7 @@ fn session_token_texts() {
     let login = SessionKey { key: key.verifying_key(), issuer: Some("https://login.example".to_owned()) };
     known.keys = BTreeMap::from([("login".to_owned(), login)]);
     let text = "eyJhbGciOiJFZERTQSIsImtpZCI6ImxvZ2luIn0.eyJpc3MiOiJodHRwczovL2xvZ2luLmV4YW1wbGUiLCJhdWQiOiJnYWxhIiwic3ViIjoiNDIiLCJpYXQiOjE3NzEyNDMxOTAsImV4cCI6MTc3MTI0MzgwMH0.75Egz2Gc2hRXEg15z3Fwwn1bIQdEI5XOBLwGo5xq17rh2pykWffFaR02futyHmBFJVkQqpqkzPot_vQZh2uDCg";
-    let session = known.read(text, "gala", now).expect("genuine");
+    let session = read(&known, text).expect("genuine");
     assert_eq!((session.user, session.expires), (UserId(42), UnixMs(1_771_243_800_000)));
 }
 

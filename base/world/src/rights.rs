@@ -110,6 +110,7 @@ const ROWS: &[(PortKind, Right, &str, &[&str])] = &[
     (Admin, Unrecorded(Viewer), "GET", &["/v1/zones", "/v1/members", "/v1/machine", "/v1/certificates/revoked"]),
     (Admin, Unrecorded(Viewer), "GET", &["/v1/event", "/v1/sessions", "/v1/builds/*/roster", "/v1/builds/*/keys"]),
     (Admin, Unrecorded(Viewer), "GET", &["/v1/journal/*", "/v1/people", "/v1/approvals"]),
+    (Admin, Unrecorded(Viewer), "GET", &["/v1/sessions/view"]),
     (Admin, Unrecorded(Viewer), "GET", &["/v1/resources", "/v1/resources/held", "/v1/resources/verified"]),
     // These name users, or hold all that there is.
     (Admin, Unrecorded(Operator), "GET", &["/v1/builds/*/journals/*", "/v1/snapshot"]),

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use ticket::control::{EventRecord, Revocation};
 use ticket::digest::Digest;
 use ticket::id::{BuildId, FileNo, KeyId, SlotNo, UserId};
+use ticket::login::IssuerSettings;
 use ticket::manifest::Manifest;
 use ticket::money::{self, Fen};
 use ticket::resources::ResourceRecord;
@@ -312,6 +313,8 @@ pub enum SessionsRequest {
     /// Let a key vouch for sessions. The revision is the one that the caller saw, so that a request that
     /// arrives after later ones brings no retired key back.
     Add { id: String, key: SessionKey, revision: i64 },
+    /// The same for a login service, with all its keys.
+    AddIssuer { id: String, issuer: IssuerSettings, revision: i64 },
     /// Take a key away, with all sessions that it vouched for.
     Retire { id: String },
     /// Void the sessions of users, and single tokens by their tags.

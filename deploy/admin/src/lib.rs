@@ -17,6 +17,7 @@ pub mod failover;
 pub mod http;
 pub mod issues;
 pub mod journal;
+pub mod key_source;
 pub mod keys;
 pub mod membership;
 pub mod money;

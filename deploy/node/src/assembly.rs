@@ -54,6 +54,7 @@ use crate::direct_writes::{DirectWrites, Journalled};
 use crate::endpoints;
 use crate::journal::SYSTEM;
 use crate::journals::{self, JournalStore};
+use crate::key_sets::KeyLoader;
 use crate::listeners::Listeners;
 use crate::members;
 use crate::payments::Payments;
@@ -82,6 +83,8 @@ pub struct Environment {
     /// The machine's clocks; what runs on a node is handed event time instead.
     pub clock: Arc<dyn Clock>,
     pub net: Arc<dyn Net>,
+    /// The same network without the cluster's TLS, for calls to other services.
+    pub outside: Arc<dyn Net>,
     /// Certificates for the ports; without them the network may name the callers itself.
     pub tls: Option<Arc<Tls>>,
     pub disk: Arc<dyn Disk>,
@@ -189,6 +192,7 @@ impl Running {
             persist(stopped, arguments, |(own, others, stopped, drained)| own.run(others, stopped, drained))
         });
         tasks.run(timekeeper, Timekeeper::run);
+        KeyLoader::new(&environment.outside, disk(), clock(), &node.data_dir).start(tasks, &node, &access);
         tasks.run((Arc::clone(&kv), environment.tls), |(kv, tls)| certificates::follow_revoked(kv, tls));
         for keeper in journals::keepers(&cluster, id, 0, |_| true) {
             let client = client_of(Arc::clone(&environment.net), keeper);

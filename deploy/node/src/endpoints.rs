@@ -128,6 +128,7 @@ async fn read(admin: &AdminContext, words: &[&str]) -> Result<Response> {
         }
         ["approvals"] => json(people::approvals(kv, admin.clock.now()).await?),
         ["sessions"] => json(sessions::report(kv).await?),
+        ["sessions", "view"] => json(sessions::view(&admin.access)?),
         ["resources"] => json(resources::report(kv).await?),
         ["resources", which @ ("held" | "verified")] => {
             let record = resources::report(kv).await?.record;

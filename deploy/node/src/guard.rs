@@ -326,7 +326,11 @@ impl Guard {
                 SessionsRequest::Add { id, key, .. } => {
                     format!("let key {id} act as any user: {}", String::from_utf8_lossy(&encode(&key)))
                 }
-                _ => return Ok(None),
+                SessionsRequest::AddIssuer { id, issuer, .. } => {
+                    let digest = Digest::of(&encode(&issuer));
+                    format!("let {id} act as any user: {issuer}, keys {} (digest {digest})", issuer.keys)
+                }
+                SessionsRequest::Retire { .. } | SessionsRequest::Revoke { .. } => return Ok(None),
             },
             (&Method::PUT, ["people"]) => {
                 let PersonRequest { name, role, token, days } = parse_json(body)?;

@@ -15,6 +15,7 @@ mod event;
 mod guard;
 pub mod journal;
 mod journals;
+mod key_sets;
 mod late_opens;
 pub mod listeners;
 mod machine;
@@ -90,6 +91,7 @@ pub async fn run(cluster_file: &Path, id: NodeId, insecure: bool) -> Result<()> 
     let environment = Environment {
         clock: Arc::new(SystemClock::new()),
         net: TlsNet::over(Arc::new(TcpNet), tls.clone()),
+        outside: Arc::new(TcpNet),
         tls,
         disk: Arc::new(RealDisk),
         storage: Arc::new(RocksStorage),

@@ -38,6 +38,7 @@ impl AdminContext {
         let (access, report, mut page) = (self.access.status(), self.report(), Page::default());
         self.write_failures(&mut page, &access);
         write_packets(&mut page, &access);
+        self.write_logins(&mut page, &access);
         self.write_opens(&mut page, &access);
         write_queue(&mut page, self.led_partitions().await);
         self.write_node(&mut page, &report);
@@ -56,6 +57,19 @@ impl AdminContext {
         ];
         let help = "Requests that failed for a fault of the system, after all retries.";
         page.by("service", "hongbao_final_system_failures_total", help, failures);
+    }
+
+    fn write_logins(&self, page: &mut Page, access: &NodeStatus) {
+        let help = "Calls without a valid session token, by the reason that `hongbao session check` gives.";
+        page.by("reason", "hongbao_token_rejections_total", help, &access.counters.token_rejections);
+        let key_sets = self.access.key_sets().current();
+        let failing = key_sets.iter().map(|(name, set)| (name, u8::from(set.error.is_some())));
+        page.by(
+            "name",
+            "hongbao_key_set_failing",
+            "The last attempt to load an issuer's keys failed.",
+            failing,
+        );
     }
 
     fn write_opens(&self, page: &mut Page, access: &NodeStatus) {

@@ -2,12 +2,16 @@
 //!
 //! Invariant: every change is conditional on the record that was read.
 
+use access::key_sets::SessionView;
+use access::node::AccessNode;
 use access::records;
 use admin::api::{SessionsReport, SessionsRequest};
 use admin::error::{Context, ErrorKind, OpError, Result};
 use admin::journal;
+use admin::key_source::KeyLocation;
 use kvsvr::api::Kv;
 use ticket::control::SESSIONS_KEY;
+use ticket::login::{IssuerSettings, KeySource};
 use world::UnixMs;
 
 /// Attempts while other operators change the record at the same time.
@@ -18,6 +22,20 @@ pub async fn report(kv: &dyn Kv) -> Result<SessionsReport> {
     records::get(kv, SESSIONS_KEY).await?.context(ErrorKind::Unavailable, starting)
 }
 
+/// Returns all by which this node judges tokens.
+pub fn view(access: &AccessNode) -> Result<SessionView> {
+    let starting = "this node has not read the session keys yet: repeat the command in a moment";
+    access.session_view().context(ErrorKind::Unavailable, starting)
+}
+
+fn validate(issuer: &IssuerSettings) -> Result<()> {
+    issuer.validate().context(ErrorKind::Invalid, "the issuer")?;
+    if let KeySource::Published(source) = &issuer.keys {
+        KeyLocation::of(source).context(ErrorKind::Invalid, &source.url)?;
+    }
+    Ok(())
+}
+
 /// Changes the record. `Conflict` if an added key is another's or others keep changing the record, `Refused` if nobody
 /// could log in afterwards or too much would be revoked.
 pub async fn change(kv: &dyn Kv, request: &SessionsRequest, now: UnixMs) -> Result<SessionsReport> {
@@ -26,6 +44,10 @@ pub async fn change(kv: &dyn Kv, request: &SessionsRequest, now: UnixMs) -> Resu
         let mut next = record.clone();
         let (kind, changed) = match request {
             SessionsRequest::Add { id, key, .. } => (ErrorKind::Conflict, next.add(id, key)),
+            SessionsRequest::AddIssuer { id, issuer, .. } => {
+                validate(issuer)?;
+                (ErrorKind::Conflict, next.add_issuer(id, issuer))
+            }
             SessionsRequest::Retire { id } => (ErrorKind::Refused, next.retire(id)),
             SessionsRequest::Revoke { users, tokens } => {
                 (ErrorKind::Refused, next.revoke(users, tokens, now))
@@ -35,12 +57,15 @@ pub async fn change(kv: &dyn Kv, request: &SessionsRequest, now: UnixMs) -> Resu
         if next == record {
             return Ok(SessionsReport { revision, record });
         }
-        if matches!(request, SessionsRequest::Add { revision: seen, .. } if *seen != revision) {
+        if let SessionsRequest::Add { revision: seen, .. } | SessionsRequest::AddIssuer { revision: seen, .. } =
+            request
+            && *seen != revision
+        {
             break;
         }
         if records::compare_and_set(kv, SESSIONS_KEY, Some(revision), &next, Vec::new()).await? {
             let [before, after] = [&record, &next].map(|it| {
-                let keys: Vec<&str> = it.keys.keys().map(String::as_str).collect();
+                let keys: Vec<&str> = it.names().collect();
                 format!(
                     "keys {}; {} users and tokens revoked",
                     keys.join(" "),

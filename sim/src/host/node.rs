@@ -181,6 +181,7 @@ impl Site {
             threads: None,
             line: Some(self.processor.clone()),
             clock: Arc::new(self.clock.clone()),
+            outside: Arc::clone(&net),
             net: Arc::new(Served(net, Arc::clone(&self.processor))),
             tls: None,
             disk: Arc::new(disk.mount()),

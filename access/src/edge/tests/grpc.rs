@@ -9,7 +9,7 @@ use world::net::{Limits, Net, Port, TcpNet, UserThreads, channel, incoming, serv
 
 use super::*;
 
-async fn client(scene: &Scene) -> CallsClient<Channel> {
+pub(super) async fn client(scene: &Scene) -> CallsClient<Channel> {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let address = listener.local_addr().expect("bound").to_string();
     let (fast_path, threads) = (Some(fast_path(&scene.edge)), Some(UserThreads::start(1).expect("threads")));
@@ -18,7 +18,7 @@ async fn client(scene: &Scene) -> CallsClient<Channel> {
     CallsClient::new(channel(&(Arc::new(TcpNet) as Arc<dyn Net>), &address).expect("an address"))
 }
 
-fn by<T>(token: &str, message: T) -> tonic::Request<T> {
+pub(super) fn by<T>(token: &str, message: T) -> tonic::Request<T> {
     let mut request = tonic::Request::new(message);
     request.metadata_mut().insert("authorization", token.parse().expect("text"));
     request

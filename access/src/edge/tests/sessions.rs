@@ -37,14 +37,15 @@ impl NodeSessions {
         let record = SessionRecord::new("own", key(session_key).verifying_key());
         let known =
             StatusSnapshot { sessions: Some(Arc::new(record)), trusts: true, ..StatusSnapshot::default() };
-        NodeSessions { sessions: Sessions::new(&config, 10), known }
+        NodeSessions { sessions: Sessions::new(&config, Arc::default(), 10), known }
     }
 
     /// Returns the user of a token, and the countersigned one if the signature had to be checked.
     fn read(&self, from: Source, token: &str, now_ms: u64) -> Result<(UserId, Option<String>), &'static str> {
         let read =
             self.sessions.read(token.as_bytes(), from, &self.known, ManualClock::at(UnixMs(now_ms)).read());
-        read.map(|(session, renewed)| (session.user, renewed)).map_err(|error| error.code)
+        read.map(|(session, renewed)| (session.user, renewed))
+            .map_err(|rejection| refusal_of(&rejection).code)
     }
 
     fn user_from(&self, from: Source, token: &str, now_ms: u64) -> Result<UserId, &'static str> {
@@ -141,7 +142,7 @@ fn what_one_node_has_checked_no_other_checks_again() {
 }
 
 /// Shakes, and returns the countersigned token of the answer, if it has one.
-async fn renewed(scene: &Scene, token: &str) -> Option<String> {
+pub(super) async fn renewed(scene: &Scene, token: &str) -> Option<String> {
     let token = [("authorization", token)];
     let (status, headers, _) = ask(&scene.router, ("POST", "/v1/shake"), &token, b"").await;
     assert_eq!(status, StatusCode::OK);
@@ -161,7 +162,7 @@ async fn the_first_answer_of_a_session_brings_the_token_for_all_others() {
 }
 
 /// Changes what the store says of sessions, until the node knows.
-async fn change(scene: &Scene, change: impl FnOnce(&mut SessionRecord)) {
+pub(super) async fn change(scene: &Scene, change: impl FnOnce(&mut SessionRecord)) {
     let known = || scene.edge.node.status.load().sessions.clone().expect("the node knows sessions");
     let mut record = SessionRecord::clone(&known());
     change(&mut record);
@@ -170,7 +171,7 @@ async fn change(scene: &Scene, change: impl FnOnce(&mut SessionRecord)) {
 }
 
 /// Checks the status of a shake with this token over general HTTP and on the fast path.
-async fn check(scene: &Scene, token: &str, status: u16) {
+pub(super) async fn check(scene: &Scene, token: &str, status: u16) {
     assert_eq!(scene.send("POST", "/v1/shake", Some(token), b"").await.0.as_u16(), status, "{token}");
     let request = format!("POST /v1/shake HTTP/1.1\r\nauthorization: {token}\r\n\r\n");
     let mut answer = Vec::new();

@@ -1,207 +1,126 @@
-//! JSON Web Tokens: session tokens of login services, which every language has a library for (RFC 7519, RFC 8037).
+//! The parts of a JSON Web Token (RFC 7515, RFC 7519), read but not verified.
 //!
 //! ```text
-//!   head     {"alg":"EdDSA","kid":"login"}          kid: id of a key that has an issuer, see `sessions`
-//!   claims   {"iss":"https://login.example",        that issuer
-//!             "aud":"gala/spring-2026",             cluster, and perhaps the only event that it is for
-//!             "sub":"42",                           the user
-//!             "iat":1771243200,"exp":1771246800}    seconds since the Unix epoch
+//!   header   {"alg":"RS256","kid":"2027-01"}        kid is optional
+//!   claims   {"iss":"https://login.example",        the issuer
+//!             "aud":["gala","account"],             one audience or a list
+//!             "sub":"42",                           the user; an issuer may name another claim
+//!             "iat":1771243200,"exp":1771246800.5}  seconds since the Unix epoch
 //! ```
-//! `nbf` and `jti` are obeyed if they are there, other claims passed over.
+//! `nbf` and `jti` are optional, and other claims are ignored. The crate `jsonwebtoken` verifies signatures. It does not
+//! judge the claims, because it would read the machine's clock, and nodes go by event time.
 //!
-//! Invariant: the key decides what counts, not the token: it has one algorithm and one issuer.
+//! Not here: whether a token counts (`verifier`).
 
 use base64_simd::URL_SAFE_NO_PAD;
 use serde::Deserialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
+use serde_json::{Map, Value};
 use world::UnixMs;
 
-use super::{AHEAD_MAX, Session, split_audience, token_tag};
+use super::rejection::Rejection;
 use crate::id::UserId;
-use crate::sign::{Signature, VerifyingKey};
+use crate::login::{Algorithm, PublicKey};
+
+const MS_PER_SECOND: f64 = 1_000.0;
 
 #[derive(Deserialize)]
-struct Head {
-    alg: String,
-    kid: String,
+pub(crate) struct Header {
+    pub alg: String,
+    pub kid: Option<String>,
     /// Extensions that a reader has to know: this one knows none.
     crit: Option<IgnoredAny>,
 }
 
-#[derive(Deserialize)]
-struct Claims {
-    iss: String,
-    aud: String,
-    sub: String,
-    iat: u64,
-    exp: u64,
-    #[serde(default)]
-    nbf: u64,
-    jti: Option<String>,
+pub(crate) struct Jwt<'a> {
+    text: &'a str,
+    /// Header and claims, as they were signed.
+    signed: &'a str,
+    signature: &'a str,
+    pub header: Header,
+    claims: Map<String, Value>,
 }
 
-impl Claims {
-    /// Returns the user; `None` for a text that is no number as programs write it.
-    fn user(&self) -> Option<UserId> {
-        let user: u64 = self.sub.parse().ok()?;
-        (user.to_string() == self.sub).then_some(UserId(user))
-    }
-}
-
-fn part<T: DeserializeOwned>(text: &str) -> Option<T> {
+fn decode_part<T: DeserializeOwned>(text: &str) -> Option<T> {
     serde_json::from_slice(&URL_SAFE_NO_PAD.decode_to_vec(text).ok()?).ok()
 }
 
-fn time(seconds: u64) -> UnixMs {
-    UnixMs(seconds.saturating_mul(1_000))
+fn bad_claim(name: &str, expected: &'static str) -> Rejection {
+    Rejection::BadClaim { name: name.to_owned(), expected }
 }
 
-/// Reads a genuine token for `cluster`. `known` returns a key and its issuer by the key's id. Any other text is `None`,
-/// and a token whose time has not come.
-pub(crate) fn read<'k>(
-    known: impl Fn(&str) -> Option<(&'k VerifyingKey, &'k str)>,
-    cluster: &str,
-    token: &str,
-    now: UnixMs,
-) -> Option<Session> {
-    let (signed, signature) = token.rsplit_once('.')?;
-    let (head, claims) = signed.split_once('.')?;
-    let Head { alg, kid, crit } = part(head)?;
-    let (key, issuer) = known(&kid)?;
-    let signature = Signature(URL_SAFE_NO_PAD.decode_to_vec(signature).ok()?.try_into().ok()?);
-    if alg != "EdDSA" || crit.is_some() || key.verify_text(signed.as_bytes(), &signature).is_err() {
-        return None;
-    }
-    let claims: Claims = part(claims)?;
-    let (audience, event) = split_audience(&claims.aud);
-    if claims.iss != issuer || audience != cluster || now.plus(AHEAD_MAX) < time(claims.nbf) {
-        return None;
-    }
-    Some(Session {
-        user: claims.user()?,
-        key: key.tag(),
-        issued: time(claims.iat),
-        expires: time(claims.exp),
-        event,
-        token: token_tag(token),
-    })
+/// Turns the text of a user claim into the user's id.
+pub(crate) fn user_id(text: &str) -> Result<UserId, Rejection> {
+    let number = text.parse::<u64>().ok().filter(|number| number.to_string() == text);
+    let rule = "write a number below 2^64, without sign or leading zeros";
+    number.map(UserId).ok_or_else(|| Rejection::BadUser { id: text.to_owned(), rule })
 }
 
-fn claims_of(token: &str) -> Option<Claims> {
-    part(token.split('.').nth(1)?)
-}
-
-/// Returns the user that a token names, genuine or not.
-pub(crate) fn claimed_user(token: &str) -> Option<UserId> {
-    claims_of(token)?.user()
-}
-
-/// Returns the name that its issuer gave a token.
-pub(crate) fn id(token: &str) -> Option<String> {
-    claims_of(token)?.jti
-}
-
-#[cfg(test)]
-mod tests {
-    use ed25519_dalek::Signer;
-    use serde_json::{Value, json};
-
-    use super::*;
-    use crate::sessions::{SessionKey, SessionRecord};
-    use crate::sign::SigningKey;
-    use crate::token::event_tag;
-
-    const NOW: UnixMs = UnixMs(1_771_243_200_000);
-    const OWN: [u8; 32] = [6; 32];
-    const LOGIN: [u8; 32] = [5; 32];
-
-    fn known() -> SessionRecord {
-        let [own, key] = [OWN, LOGIN].map(|secret| SigningKey::from_bytes(secret).verifying_key());
-        let (mut known, issuer) = (SessionRecord::new("own", own), Some("https://login.example".to_owned()));
-        known.add("login", &SessionKey { key, issuer }).expect("added");
-        known
-    }
-
-    /// Makes a token as a login service does, with these fields of head and claims changed; `null` takes one away.
-    fn token(changes: &Value) -> String {
-        let mut head = json!({ "alg": "EdDSA", "kid": "login", "typ": "JWT" });
-        let mut claims = json!({ "iss": "https://login.example", "aud": "gala", "sub": "42" });
-        (claims["iat"], claims["exp"]) = (json!(1_771_243_200), json!(1_771_246_800));
-        for (field, value) in changes.as_object().expect("fields") {
-            let part = if ["alg", "kid", "crit"].contains(&&**field) { &mut head } else { &mut claims };
-            let part = part.as_object_mut().expect("an object");
-            part.remove(field);
-            part.extend((!value.is_null()).then(|| (field.clone(), value.clone())));
+impl<'a> Jwt<'a> {
+    pub fn parse(text: &'a str) -> Result<Jwt<'a>, Rejection> {
+        let parts: Vec<&str> = text.splitn(4, '.').collect();
+        let [header, claims, signature] = parts[..] else {
+            return Err(Rejection::Malformed("a signed JSON Web Token has three parts, divided by dots"));
+        };
+        let signed = &text[..header.len() + 1 + claims.len()];
+        let header: Header = decode_part(header)
+            .ok_or(Rejection::Malformed("its header is not a JSON object with `alg`, in base64url"))?;
+        if header.crit.is_some() {
+            return Err(Rejection::Malformed(
+                "its header demands extensions (`crit`), and none is supported",
+            ));
         }
-        let secret = if head["kid"] == "own" { OWN } else { LOGIN };
-        let [head, claims] = [head, claims].map(|part| URL_SAFE_NO_PAD.encode_to_string(part.to_string()));
-        let signed = format!("{head}.{claims}");
-        let signature = ed25519_dalek::SigningKey::from_bytes(&secret).sign(signed.as_bytes());
-        format!("{signed}.{}", URL_SAFE_NO_PAD.encode_to_string(signature.to_bytes()))
+        let claims = decode_part(claims)
+            .ok_or(Rejection::Malformed("its claims are not a JSON object in base64url"))?;
+        Ok(Jwt { text, signed, signature, header, claims })
     }
 
-    fn check(changes: &Value) -> Option<Session> {
-        let token = token(changes);
-        let session = known().read(&token, "gala", NOW);
-        assert!(session.is_none_or(|session| claimed_user(&token) == Some(session.user)));
-        session
+    pub fn is_signed_by(&self, key: &PublicKey) -> bool {
+        key.verifies(self.signed, self.signature)
     }
 
-    #[test]
-    fn a_token_says_who_for_how_long_and_where() {
-        let session = check(&json!({})).expect("genuine");
-        assert_eq!((session.user, session.issued, session.event), (UserId(42), NOW, 0));
-        assert_eq!(session.expires, UnixMs(NOW.0 + 3_600_000));
-        let of_event = check(&json!({ "aud": "gala/spring" })).map(|session| session.event);
-        assert_eq!(of_event, Some(event_tag("spring")));
-        assert_eq!(check(&json!({ "jti": "a7" })).map(|session| session.token), Some(token_tag("a7")));
-        assert!(check(&json!({ "nbf": 1_771_243_205, "admin": [true] })).is_some(), "its clock may be ahead");
+    pub fn issuer(&self) -> Result<&str, Rejection> {
+        self.claims.get("iss").and_then(Value::as_str).ok_or_else(|| bad_claim("iss", "a string"))
     }
 
-    #[test]
-    fn what_is_not_strictly_so_is_no_token() {
-        for changes in [
-            json!({ "alg": "none" }),
-            json!({ "alg": "HS256" }),
-            json!({ "crit": ["b64"] }),
-            json!({ "kid": "other" }),
-            json!({ "kid": "own" }),
-            json!({ "kid": null }),
-            json!({ "iss": "https://other.example" }),
-            json!({ "iss": null }),
-            json!({ "aud": "trial" }),
-            json!({ "aud": "trial/gala" }),
-            json!({ "aud": null }),
-            json!({ "sub": "042" }),
-            json!({ "sub": 42 }),
-            json!({ "iat": null }),
-            json!({ "exp": null }),
-            json!({ "exp": "1771246800" }),
-            json!({ "nbf": 1_771_243_300 }),
-            json!({ "padding": "x".repeat(1_000) }),
-        ] {
-            assert_eq!(check(&changes), None, "{changes}");
+    pub fn audiences(&self) -> Result<Vec<&str>, Rejection> {
+        let audiences = match self.claims.get("aud") {
+            Some(Value::String(audience)) => Some(vec![audience.as_str()]),
+            Some(Value::Array(audiences)) => audiences.iter().map(Value::as_str).collect(),
+            _ => None,
+        };
+        audiences.ok_or_else(|| bad_claim("aud", "a string or a list of strings"))
+    }
+
+    /// Returns a claim that names something, such as the user. An integer counts as its digits.
+    pub fn identifier(&self, claim: &str) -> Result<String, Rejection> {
+        match self.claims.get(claim) {
+            Some(Value::String(text)) => Ok(text.clone()),
+            // A float may have lost digits, and would then name somebody else.
+            Some(Value::Number(number)) if !number.is_f64() => Ok(number.to_string()),
+            _ => Err(bad_claim(claim, "a string or an integer of 64 bits")),
         }
     }
 
-    #[test]
-    fn a_token_altered_in_any_character_is_refused() {
-        let token = token(&json!({}));
-        for at in 0..token.len() {
-            let mut altered = token.clone();
-            altered.replace_range(at..=at, if &token[at..=at] == "A" { "B" } else { "A" });
-            assert_eq!(known().read(&altered, "gala", NOW), None, "character {at}");
+    /// Returns a date, to the millisecond.
+    pub fn date(&self, claim: &str) -> Result<UnixMs, Rejection> {
+        let seconds = self.claims.get(claim).and_then(Value::as_f64).filter(|seconds| 0.0 <= *seconds);
+        let seconds = seconds.ok_or_else(|| bad_claim(claim, "a number of seconds since 1970"))?;
+        Ok(UnixMs((seconds * MS_PER_SECOND).round() as u64))
+    }
+
+    pub fn not_before(&self) -> Result<UnixMs, Rejection> {
+        match self.claims.get("nbf") {
+            None | Some(Value::Null) => Ok(UnixMs(0)),
+            Some(_) => self.date("nbf"),
         }
-        // A token is revoked by its text, so it has no second spelling: not in the spare bits of its last character.
-        let (front, last) = token.split_at(token.len() - 1);
-        let respelled = format!("{front}{}", char::from(last.as_bytes()[0] + 1));
-        for text in [respelled, format!("{token}==")] {
-            assert_eq!(known().read(&text, "gala", NOW), None, "{text}");
-        }
-        let (signed, _) = token.rsplit_once('.').expect("three parts");
-        for text in ["", ".", "..", signed, &format!("{signed}."), &format!("{token}."), &format!(".{token}")]
-        {
-            assert_eq!(known().read(text, "gala", NOW), None, "{text}");
-        }
+    }
+
+    /// Returns the text by which this token is revoked: its `jti`, or else the token itself. Anybody can turn an ECDSA
+    /// signature into a second valid one, so that signature is no part of the name.
+    pub fn name(&self) -> String {
+        let is_malleable = Algorithm::named(&self.header.alg) == Some(Algorithm::Es256);
+        let own_text = if is_malleable { self.signed } else { self.text };
+        self.identifier("jti").unwrap_or_else(|_| own_text.to_owned())
     }
 }

@@ -22,8 +22,10 @@ use tokio::time::{Instant, sleep_until};
 use super::listener::{Call, ConnectionPermit};
 use super::{Caller, Connection, Source, UNCOUNTED_BYTES, buffers};
 
-/// Bytes read at once; a request that is longer is not plain.
+/// Bytes read at once.
 const READ_BYTES: usize = 8 << 10;
+/// Bytes of a request that are kept while its rest is awaited: enough for a session token of 8 KiB.
+const UNFINISHED_BYTES_MAX: usize = 16 << 10;
 /// Time that the rest of a request has to arrive before hyper waits for it.
 const REST_WITHIN: Duration = Duration::from_millis(100);
 
@@ -167,7 +169,7 @@ fn answer(
                 input = &input[length..];
                 next = Next::Answer(answer);
             }
-            Taken::Incomplete(length) if input.len() < READ_BYTES => known = length,
+            Taken::Incomplete(length) if input.len() < UNFINISHED_BYTES_MAX => known = length,
             Taken::Incomplete(length) | Taken::Other(length) => (next, known) = (Next::GeneralHttp, length),
         }
         break;

@@ -293,7 +293,7 @@ async fn run(cli: Cli) -> Result<()> {
         Command::Packet(command) => trace::packet(command, format).await,
         Command::User(command) => Box::pin(trace::user(command, format)).await,
         Command::Bench(command) => Box::pin(crate::bench::run(command, format)).await,
-        Command::Session(command) => session::run(command, format).await,
+        Command::Session(command) => Box::pin(session::run(command, format)).await,
         Command::Token(command) => token::run(command, format),
         Command::Tls(command) => Box::pin(tls::run(command, format)).await,
         Command::Completions { shell } => {

@@ -1,24 +1,29 @@
-//! `hongbao session keys list|add|retire` and `session revoke`: which users' sessions count.
+//! `hongbao session keys list|add|retire`, `session check` and `session revoke`: which users' sessions count.
 //!
 //! Invariant: a change is in force at all nodes within a second, without a restart. Other users notice nothing.
 
-use std::path::PathBuf;
+mod add;
+mod check;
 
+use std::collections::BTreeMap;
+
+use access::key_sets::SessionView;
 use admin::api::{SessionsReport, SessionsRequest};
-use admin::connection::Connected;
-use admin::error::{Context, ErrorKind, OpError, Result};
+use admin::config::Node;
+use admin::connection::{Connected, REPORT_WITHIN};
+use admin::error::{ErrorKind, OpError, Result};
 use admin::http::json_body;
 use clap::{Args, Subcommand};
 use http::Method;
+use serde::Serialize;
 use ticket::countersign::without_countersignature;
 use ticket::id::UserId;
-use ticket::sessions::SessionKey;
-use ticket::sign::VerifyingKey;
+use ticket::login::{KeySet, KeySets, list};
 use ticket::token::token_tag;
-use world::disk::RealDisk;
+use world::{NodeId, UnixMs};
 
 use super::connection::{Target, Why};
-use crate::output::{Format, confirm, print, table};
+use crate::output::{Format, confirm, print, printable, table};
 
 // It holds users' tokens.
 world::hidden!(SessionCommand);
@@ -28,6 +33,13 @@ pub(super) enum SessionCommand {
     /// Keys that vouch for sessions
     #[command(subcommand)]
     Keys(KeysCommand),
+    /// Say whether the nodes accept a token, and if not, why
+    Check {
+        /// The token; `-` reads it from standard input
+        token: String,
+        #[command(flatten)]
+        target: Target,
+    },
     /// Log users out everywhere. They can log in again after ten seconds
     Revoke {
         /// Numbers of users, all of whose sessions end
@@ -43,20 +55,10 @@ pub(super) enum SessionCommand {
 
 #[derive(Debug, Subcommand)]
 pub(super) enum KeysCommand {
-    /// Show the keys, and how many sessions were revoked
+    /// Show the keys and issuers, the key sets that nodes have loaded, and how many sessions were revoked
     List(Target),
-    /// Let a key vouch for sessions, beside those that do. Its holder can act as any user
-    Add {
-        /// Name of the key: the `kid` of JSON Web Tokens
-        id: String,
-        /// File with its public half, in PEM or as this program writes it
-        file: PathBuf,
-        /// Issuer of JSON Web Tokens (`iss`). Without one the key signs tokens like those of `hongbao token issue`
-        #[arg(long)]
-        issuer: Option<String>,
-        #[command(flatten)]
-        operation: Operation,
-    },
+    /// Let a key or a login service vouch for sessions, beside those that do. Its holder can act as any user
+    Add(add::Add),
     /// Take a key out of use: users who logged in with it have to log in again
     Retire {
         /// Name of the key
@@ -88,32 +90,30 @@ pub(super) async fn run(command: SessionCommand, format: Format) -> Result<()> {
     match command {
         SessionCommand::Keys(KeysCommand::List(target)) => {
             let connected = target.connect()?;
-            show(&connected, &current(&connected).await?, format)
+            let report = current(&connected).await?;
+            let views = if report.record.issuers.is_empty() { Vec::new() } else { views(&connected).await };
+            show(&connected, &report, &views, format)
         }
-        SessionCommand::Keys(KeysCommand::Add { id, file, issuer, operation }) => {
-            let key = VerifyingKey::load(&RealDisk, &file).context(ErrorKind::Invalid, "reading the key")?;
-            let connected = operation.connect()?;
-            let SessionsReport { revision, .. } = current(&connected).await?;
-            let question = format!("the holder of the private half of {id} will be able to act as any user");
-            let request = SessionsRequest::Add { id, key: SessionKey { key, issuer }, revision };
-            change(&connected, operation.yes, (&question, "add"), &request, format).await
-        }
+        SessionCommand::Keys(KeysCommand::Add(add)) => add.run(format).await,
         SessionCommand::Keys(KeysCommand::Retire { id, operation }) => {
             let connected = operation.connect()?;
-            let keys = current(&connected).await?.record.keys;
-            ErrorKind::NotFound.unless(keys.contains_key(&id), || {
-                let known: Vec<&str> = keys.keys().map(String::as_str).collect();
-                format!("there is no session key {id}; there are {}", known.join(", "))
+            let record = current(&connected).await?.record;
+            ErrorKind::NotFound.unless(record.names().any(|name| name == id), || {
+                format!("there is no session key {id}; there are {}", list(record.names()))
             })?;
             let question = format!("users who logged in with {id} will have to log in again");
-            change(&connected, operation.yes, (&question, "retire"), &SessionsRequest::Retire { id }, format)
-                .await
+            let request = SessionsRequest::Retire { id };
+            let report = change(&connected, operation.yes, (&question, "retire"), &request).await?;
+            show(&connected, &report, &[], format)
         }
+        SessionCommand::Check { token, target } => check::run(&token, &target, format).await,
         SessionCommand::Revoke { users, tokens, operation } => {
             let question = format!("{} users and {} tokens will be logged out", users.len(), tokens.len());
             let tokens = tokens.iter().map(|token| token_tag(without_countersignature(token))).collect();
             let request = SessionsRequest::Revoke { users: users.into_iter().map(UserId).collect(), tokens };
-            change(&operation.connect()?, operation.yes, (&question, "revoke"), &request, format).await
+            let connected = operation.connect()?;
+            let report = change(&connected, operation.yes, (&question, "revoke"), &request).await?;
+            show(&connected, &report, &[], format)
         }
     }
 }
@@ -122,31 +122,79 @@ async fn current(connected: &Connected) -> Result<SessionsReport> {
     connected.get("/v1/sessions").await
 }
 
+/// Answer of one node to the question by what it judges tokens.
+type NodeView = (NodeId, Result<SessionView>);
+
+/// Asks all nodes that serve users.
+async fn views(connected: &Connected) -> Vec<NodeView> {
+    let nodes: Vec<Node> = connected.cluster.nodes.iter().filter(|node| node.has_users()).cloned().collect();
+    connected.ask_all(&nodes, "/v1/sessions/view", REPORT_WITHIN).await
+}
+
 async fn change(
     connected: &Connected,
     is_confirmed: bool,
     (question, verb): (&str, &str),
     request: &SessionsRequest,
-    format: Format,
-) -> Result<()> {
+) -> Result<SessionsReport> {
     if !is_confirmed {
-        eprintln!("{question}");
+        eprintln!("{}", printable(question));
         confirm(&format!("word {verb}"), verb)?;
     }
     let answer = connected.call_any(|_| false, Method::POST, "/v1/sessions", json_body(request)?).await;
-    let report: SessionsReport = answer
-        .map_err(|error: OpError| error.if_unknown("look at `hongbao session keys list`, and repeat"))?;
-    show(connected, &report, format)
+    answer.map_err(|error: OpError| error.if_unknown("look at `hongbao session keys list`, and repeat"))
 }
 
-fn show(connected: &Connected, report: &SessionsReport, format: Format) -> Result<()> {
-    print(format, report, |SessionsReport { record, .. }| {
-        let rows = record.keys.iter().map(|(id, known)| {
+#[derive(Serialize)]
+struct Listing<'a> {
+    #[serde(flatten)]
+    report: &'a SessionsReport,
+    /// Of the nodes that were asked and answered.
+    key_sets: BTreeMap<NodeId, &'a KeySets>,
+}
+
+fn show(connected: &Connected, report: &SessionsReport, views: &[NodeView], format: Format) -> Result<()> {
+    let key_sets =
+        views.iter().filter_map(|(node, view)| Some((*node, &view.as_ref().ok()?.key_sets))).collect();
+    print(format, &Listing { report, key_sets }, |_| {
+        let record = &report.record;
+        let keys = record.keys.iter().map(|(id, known)| {
             let signs = known.issuer.as_ref().map(|issuer| format!("JSON Web Tokens of {issuer}"));
             [id.clone(), signs.unwrap_or_else(|| "our own tokens".to_owned()), known.key.to_string()]
         });
-        let rows = table(&["key", "signs", "public half"], rows);
+        let issuers = record.issuers.iter().map(|(id, issuer)| {
+            let settings = issuer.settings();
+            [id.clone(), settings.to_string(), settings.keys.to_string()]
+        });
+        let mut text = table(&["key", "signs", "public half"], keys.chain(issuers));
+        let loaded: Vec<_> = views.iter().flat_map(key_set_rows).collect();
+        if !loaded.is_empty() {
+            text = format!("{text}\n{}", table(&["node", "key set", "keys", "state"], loaded));
+        }
         let (name, users, tokens) = (&connected.cluster.name, record.users.len(), record.tokens.len());
-        format!("{rows}\naudience {name}; revoked: {users} users, {tokens} tokens")
+        format!("{text}\naudience {name}; revoked: {users} users, {tokens} tokens")
     })
+}
+
+fn key_set_rows((node, view): &NodeView) -> Vec<[String; 4]> {
+    match view {
+        Err(error) => vec![[node.to_string(), String::new(), String::new(), error.to_string()]],
+        Ok(view) => {
+            let row = |(name, set): (&String, &KeySet)| {
+                [node.to_string(), name.clone(), list(&set.keys), state_of(set, view.now_ms)]
+            };
+            view.key_sets.iter().map(row).collect()
+        }
+    }
+}
+
+fn state_of(set: &KeySet, now: UnixMs) -> String {
+    let loaded = match set.loaded_at_ms {
+        Some(at) => format!("loaded {} s ago", now.since(at).as_secs()),
+        None => "not loaded yet".to_owned(),
+    };
+    match &set.error {
+        Some(error) => format!("{loaded}; failing: {error}"),
+        None => loaded,
+    }
 }

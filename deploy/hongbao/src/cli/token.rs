@@ -1,5 +1,5 @@
 //! `hongbao token issue`: session tokens, for trying things out and for load tests. A product's own
-//! login service issues them with a key of its own: `docs/operating/api.md`.
+//! login service issues them with a key of its own: `docs/apps/login.md`.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;

@@ -1,0 +1,63 @@
+//! This node's copies of the keys that login services publish. The edge reads them, and a task of the node
+//! replaces them.
+//!
+//! Invariant: the edge never waits for a key. It only leaves word that one may be missing.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use arc_swap::{ArcSwap, Guard};
+use serde::{Deserialize, Serialize};
+use ticket::login::KeySets;
+use ticket::sessions::SessionRecord;
+use ticket::verifier::Verifier;
+use world::UnixMs;
+
+#[derive(Debug, Default)]
+pub struct SharedKeySets {
+    sets: ArcSwap<KeySets>,
+    is_refresh_wanted: AtomicBool,
+}
+
+impl SharedKeySets {
+    pub fn current(&self) -> Guard<Arc<KeySets>> {
+        self.sets.load()
+    }
+
+    pub fn replace(&self, sets: KeySets) {
+        self.sets.store(Arc::new(sets));
+    }
+
+    /// Notes that a token came which none of the keys verifies.
+    pub fn want_refresh(&self) {
+        self.is_refresh_wanted.store(true, Ordering::Relaxed);
+    }
+
+    /// Returns true if a refresh was wanted since the last call.
+    pub fn take_refresh_wanted(&self) -> bool {
+        self.is_refresh_wanted.swap(false, Ordering::Relaxed)
+    }
+}
+
+/// Everything by which a node judges tokens, so that `hongbao session check` comes to the node's own verdict.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct SessionView {
+    /// Event time.
+    pub now_ms: UnixMs,
+    /// Tag of the active event; 0 for none.
+    pub event_tag: u64,
+    pub record: SessionRecord,
+    pub key_sets: KeySets,
+}
+
+impl SessionView {
+    pub fn verifier<'a>(&'a self, cluster: &'a str) -> Verifier<'a> {
+        Verifier {
+            record: &self.record,
+            key_sets: &self.key_sets,
+            cluster,
+            event: self.event_tag,
+            now: self.now_ms,
+        }
+    }
+}

@@ -1,0 +1,119 @@
+//! Fetches from servers on loopback.
+
+use rcgen::CertifiedKey;
+use rustls::ServerConfig;
+use rustls::pki_types::PrivateKeyDer;
+use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
+use tokio::net::TcpListener;
+use tokio_rustls::TlsAcceptor;
+
+use super::*;
+use crate::net::TcpNet;
+
+const HELLO: &str = "HTTP/1.1 200 OK\r\ncontent-length: 5\r\n\r\nhello";
+const BYTES_MAX: usize = 8;
+const HANG: Duration = Duration::from_secs(60);
+
+/// Starts a server that gives one caller this answer and keeps the connection open. Returns its port.
+async fn serve(answer: &'static str, tls: Option<TlsAcceptor>) -> u16 {
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+    let port = listener.local_addr().expect("an address").port();
+    tokio::spawn(async move {
+        let (stream, _) = listener.accept().await?;
+        let connection = match tls {
+            Some(acceptor) => Connection::new(acceptor.accept(stream).await?, None),
+            None => Connection::new(stream, None),
+        };
+        let mut connection = BufReader::new(connection);
+        let mut head = String::new();
+        while !head.ends_with("\r\n\r\n") && 0 < connection.read_line(&mut head).await? {}
+        connection.write_all(answer.as_bytes()).await?;
+        connection.flush().await?;
+        connection.read_line(&mut head).await
+    });
+    port
+}
+
+/// Makes a server's TLS for this host, and the authority that vouches for it.
+fn certified(host: &str) -> (TlsAcceptor, Authorities) {
+    let CertifiedKey { cert, signing_key } =
+        rcgen::generate_simple_self_signed([host.to_owned()]).expect("made");
+    let key = PrivateKeyDer::try_from(signing_key.serialize_der()).expect("a key");
+    let config = ServerConfig::builder_with_provider(provider())
+        .with_safe_default_protocol_versions()
+        .expect("versions")
+        .with_no_client_auth()
+        .with_single_cert(vec![cert.der().clone()], key)
+        .expect("a certificate");
+    (TlsAcceptor::from(Arc::new(config)), Authorities::from_pem(&cert.pem()).expect("PEM"))
+}
+
+async fn fetch(url: String, authorities: Authorities, deadline: Duration) -> Result<Bytes, FetchError> {
+    let url = url.parse().expect("a URL");
+    Fetch { url, authorities, bytes_max: BYTES_MAX, deadline }.send(&TcpNet).await
+}
+
+async fn fetch_plain(answer: &'static str, deadline: Duration) -> Result<Bytes, FetchError> {
+    let port = serve(answer, None).await;
+    fetch(format!("http://127.0.0.1:{port}/jwks"), Authorities::System, deadline).await
+}
+
+async fn fetch_encrypted(server: TlsAcceptor, authorities: Authorities) -> Result<Bytes, FetchError> {
+    let port = serve(HELLO, Some(server)).await;
+    fetch(format!("https://127.0.0.1:{port}/jwks"), authorities, HANG).await
+}
+
+#[test]
+fn a_url_is_encrypted_or_on_loopback() {
+    for (url, expected) in [
+        ("https://login.example/jwks?v=2", Ok("login.example:443 /jwks?v=2")),
+        ("https://login.example", Ok("login.example:443 /")),
+        ("http://localhost:8080/jwks", Ok("localhost:8080 /jwks")),
+        ("http://[::1]/jwks", Ok("[::1]:80 /jwks")),
+        ("http://login.example/jwks", Err(UrlError::NotEncrypted)),
+        ("http://127.0.0.1.example/jwks", Err(UrlError::NotEncrypted)),
+        ("https://ada:secret@login.example/", Err(UrlError::HasCredentials)),
+        ("https://login.example:99999/", Err(UrlError::Malformed)),
+        ("ftp://login.example/", Err(UrlError::Malformed)),
+        ("login.example/jwks", Err(UrlError::Malformed)),
+    ] {
+        let parsed = url.parse().map(|url: WebUrl| format!("{} {}", url.address, url.target));
+        assert_eq!(parsed, expected.map(str::to_owned), "{url}");
+    }
+}
+
+#[tokio::test]
+async fn a_server_that_the_given_authority_vouches_for_is_read() {
+    let (server, authority) = certified("127.0.0.1");
+    assert_eq!(fetch_encrypted(server, authority).await.expect("fetched"), "hello");
+}
+
+#[tokio::test]
+async fn a_server_of_another_authority_is_rejected() {
+    let (server, _) = certified("127.0.0.1");
+    let (_, other) = certified("127.0.0.1");
+    assert!(matches!(fetch_encrypted(server, other).await, Err(FetchError::Tls(_))));
+}
+
+#[tokio::test]
+async fn a_certificate_for_another_host_is_rejected() {
+    let (server, authority) = certified("login.example");
+    assert!(matches!(fetch_encrypted(server, authority).await, Err(FetchError::Tls(_))));
+}
+
+#[tokio::test]
+async fn an_answer_that_is_not_the_document_is_an_error_that_says_why() {
+    for (answer, expected) in [
+        ("HTTP/1.1 404 Not Found\r\ncontent-length: 0\r\n\r\n", "the server answered 404 Not Found"),
+        ("HTTP/1.1 302 Found\r\nlocation: /new\r\n\r\n", "the server redirects to \"/new\": use that URL"),
+        ("HTTP/1.1 200 OK\r\n\r\nwithout an end", "the answer has more than 8 bytes"),
+    ] {
+        assert_eq!(fetch_plain(answer, HANG).await.expect_err("no document").to_string(), expected);
+    }
+}
+
+#[tokio::test]
+async fn an_answer_that_stalls_ends_at_the_deadline() {
+    let half = "HTTP/1.1 200 OK\r\ncontent-length: 5\r\n\r\nhe";
+    assert!(matches!(fetch_plain(half, Duration::from_millis(200)).await, Err(FetchError::TimedOut(_))));
+}

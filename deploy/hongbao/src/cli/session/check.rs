@@ -1,0 +1,118 @@
+//! `hongbao session check`: says whether each node accepts a token, and if not, why.
+//!
+//! Invariant: the token stays on this machine. The nodes send what they judge by, and the code of the edge runs here.
+
+use access::key_sets::SessionView;
+use admin::error::{Context, ErrorKind, OpError, Result};
+use admin::text::rfc3339;
+use serde::Serialize;
+use ticket::countersign::without_countersignature;
+use ticket::login::list;
+use ticket::token::Rejection;
+use world::NodeId;
+
+use super::views;
+use crate::cli::connection::Target;
+use crate::output::{Format, print, printable};
+
+#[derive(Clone, PartialEq, Serialize)]
+struct Verdict {
+    valid: bool,
+    /// Label of `hongbao_token_rejections_total` under which the node counts it.
+    reason: Option<&'static str>,
+    message: String,
+    /// Absent unless the token is genuine.
+    user: Option<String>,
+    expires_at: Option<String>,
+}
+
+#[derive(Serialize)]
+struct NodeVerdict {
+    node: NodeId,
+    #[serde(flatten)]
+    verdict: Verdict,
+}
+
+#[derive(Serialize)]
+struct Report {
+    /// The first rejection, if any node rejects the token.
+    #[serde(flatten)]
+    verdict: Verdict,
+    nodes: Vec<NodeVerdict>,
+}
+
+/// Exit code 8 when a node rejects the token, 6 when no node answers.
+pub(super) async fn run(token: &str, target: &Target, format: Format) -> Result<()> {
+    let text = match token {
+        "-" => std::io::read_to_string(std::io::stdin()).context(ErrorKind::Invalid, "reading the token")?,
+        token => token.to_owned(),
+    };
+    let token = bare_token(&text);
+    let connected = target.connect()?;
+    let mut nodes = Vec::new();
+    let mut failure = OpError::new(ErrorKind::Unavailable, "no node of this cluster serves users");
+    for (node, view) in views(&connected).await {
+        match view {
+            Ok(view) => {
+                nodes.push(NodeVerdict { node, verdict: judge(&view, &connected.cluster.name, token) })
+            }
+            Err(error) => {
+                failure = error.of(node);
+                eprintln!("warning: {failure}");
+            }
+        }
+    }
+    let verdicts = nodes.iter().map(|node| &node.verdict);
+    let verdict = verdicts.min_by_key(|verdict| verdict.valid).ok_or(failure)?.clone();
+    let report = Report { verdict, nodes };
+    print(format, &report, describe)?;
+    let Verdict { valid, message, .. } = &report.verdict;
+    ErrorKind::Unverified.unless(*valid, || printable(&format!("the token is rejected: {message}")))
+}
+
+/// Returns the token within what was copied from a request.
+fn bare_token(text: &str) -> &str {
+    let last_word = text.split_whitespace().next_back().unwrap_or_default();
+    without_countersignature(last_word)
+}
+
+fn judge(view: &SessionView, cluster: &str, token: &str) -> Verdict {
+    let verifier = view.verifier(cluster);
+    let read = verifier.read(token);
+    let checked = read.clone().and_then(|session| verifier.check(&session).map(|()| session));
+    let message = match &checked {
+        Ok(session) => format!("user {}, until {}", session.user, rfc3339(session.expires)),
+        Err(rejection @ (Rejection::KeyPending | Rejection::UnknownKey)) => {
+            let failures = view.key_sets.values().filter_map(|set| {
+                let error = set.error.as_ref()?;
+                Some(format!("; the node cannot load {}: {error}", set.url))
+            });
+            format!("{rejection}{}", failures.collect::<String>())
+        }
+        Err(rejection) => rejection.to_string(),
+    };
+    let genuine = read.ok();
+    Verdict {
+        valid: checked.is_ok(),
+        reason: checked.err().map(|rejection| rejection.reason()),
+        message,
+        user: genuine.as_ref().map(|session| session.user.to_string()),
+        expires_at: genuine.as_ref().map(|session| rfc3339(session.expires)),
+    }
+}
+
+/// Writes one line for all nodes that have the same reason.
+fn describe(report: &Report) -> String {
+    let mut groups: Vec<(&Verdict, Vec<NodeId>)> = Vec::new();
+    for NodeVerdict { node, verdict } in &report.nodes {
+        match groups.iter_mut().find(|(first, _)| first.reason == verdict.reason) {
+            Some((_, nodes)) => nodes.push(*node),
+            None => groups.push((verdict, vec![*node])),
+        }
+    }
+    let lines = groups.iter().map(|(verdict, nodes)| match verdict.reason {
+        None => format!("valid at {}: {}\n", list(nodes), verdict.message),
+        Some(reason) => format!("rejected at {} as {reason}: {}\n", list(nodes), verdict.message),
+    });
+    printable(&lines.collect::<String>())
+}
