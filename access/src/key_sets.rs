@@ -10,6 +10,7 @@ use arc_swap::{ArcSwap, Guard};
 use serde::{Deserialize, Serialize};
 use ticket::login::KeySets;
 use ticket::sessions::SessionRecord;
+use ticket::user::NameKey;
 use ticket::verifier::Verifier;
 use world::UnixMs;
 
@@ -48,6 +49,7 @@ pub struct SessionView {
     pub event_tag: u64,
     pub record: SessionRecord,
     pub key_sets: KeySets,
+    pub name_key: Option<NameKey>,
 }
 
 impl SessionView {
@@ -55,6 +57,7 @@ impl SessionView {
         Verifier {
             record: &self.record,
             key_sets: &self.key_sets,
+            name_key: self.name_key.as_ref(),
             cluster,
             event: self.event_tag,
             now: self.now_ms,

@@ -27,6 +27,7 @@ use access_client::priority::Class;
 use futures_util::FutureExt;
 use ticket::id::UserId;
 use ticket::token::{Session, claimed_user};
+use ticket::user::User;
 use tokio::io::{AsyncRead, AsyncWriteExt, ReadBuf};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -301,11 +302,11 @@ impl Link {
             Some(request::Call::Shake(shake)) => self.reply(id, edge.shake_body(user, &shake, (now, uptime))),
             Some(request::Call::Open(open)) => {
                 let edge = Arc::clone(edge);
-                self.wait(id, permit, async move { edge.open_body(user, open).await });
+                self.wait(id, permit, async move { edge.open_body(session.owner(), open).await });
             }
             Some(request::Call::ListPackets(list)) => {
                 let edge = Arc::clone(edge);
-                self.wait(id, permit, async move { edge.list_body(user, list).await });
+                self.wait(id, permit, async move { edge.list_body(session.owner(), list).await });
             }
             Some(request::Call::Hello(_)) | None => {
                 self.reply(id, error(bad_request("This node does not know the request.".to_owned()), 0));
@@ -378,7 +379,7 @@ impl Link {
         if let (Some(Body::Opened(opened)), Some(session)) = (&said, self.session)
             && self.tasks.len() - self.waiting < FOLLOWED_MAX
         {
-            let money = follow(Arc::clone(&self.links.edge), session.user, opened.packet_id.clone());
+            let money = follow(Arc::clone(&self.links.edge), session.owner(), opened.packet_id.clone());
             self.tasks.spawn(async move { (None, money.await) });
         }
         if let Some(body) = said {
@@ -397,11 +398,11 @@ impl Link {
 }
 
 /// Looks for the money of an opened packet, and returns the news once it has arrived.
-async fn follow(edge: Arc<Edge>, user: UserId, packet_id: String) -> Option<Body> {
+async fn follow(edge: Arc<Edge>, user: User, packet_id: String) -> Option<Body> {
     for pause in LOOK_FOR_CREDIT_AFTER {
         sleep(pause).await;
         // Not while the node is busy.
-        if edge.admit_user(Class::Other, || Some(user)).is_err() {
+        if edge.admit_user(Class::Other, || Some(user.id)).is_err() {
             continue;
         }
         let PacketList { packets, .. } = edge.packets(user, "").await.unwrap_or_default();

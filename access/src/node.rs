@@ -92,6 +92,7 @@ impl AccessNode {
         Some(SessionView {
             now_ms: self.clock.now(),
             event_tag: status.event_tag,
+            name_key: status.name_key,
             record: status.sessions.as_deref()?.clone(),
             key_sets: KeySets::clone(&self.key_sets.current()),
         })

@@ -5,8 +5,9 @@ use std::borrow::Cow;
 
 pub use access_client::wire::{ListedPacket, OpenedPacket, PacketList};
 use async_trait::async_trait;
-use ticket::id::{PacketId, UserId};
+use ticket::id::PacketId;
 use ticket::seal::Sealed;
+use ticket::user::User;
 use ticket::user_limits::ReachedLimit;
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -25,9 +26,9 @@ pub struct OpenRefusal {
 #[async_trait]
 pub trait Opener: Send + Sync + 'static {
     /// Opens `ticket` for `user`. `Ok` means durable on two zones.
-    async fn open(&self, user: UserId, ticket: &Sealed) -> Result<OpenedPacket, OpenRefusal>;
+    async fn open(&self, user: &User, ticket: &Sealed) -> Result<OpenedPacket, OpenRefusal>;
 
     /// Lists what `user` opened in the active event: a page, which begins behind packet `after`. `None` if that
     /// cannot be found out now.
-    async fn packets(&self, user: UserId, after: Option<PacketId>) -> Option<PacketList>;
+    async fn packets(&self, user: &User, after: Option<PacketId>) -> Option<PacketList>;
 }

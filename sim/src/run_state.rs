@@ -19,6 +19,8 @@ pub struct RunState {
     go_home: AtomicBool,
     /// `None` until the event is active.
     pub event: Mutex<Option<EventRecord>>,
+    /// `None` until the operators have read it. The crowd needs it to know its named users' numbers.
+    pub name_key: Mutex<Option<ticket::user::NameKey>>,
     pub client_faults: ClientFaults,
     evidence: Mutex<Evidence>,
     effects: Mutex<BTreeMap<String, u64>>,

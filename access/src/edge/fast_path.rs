@@ -56,7 +56,7 @@ impl FastPath for PlainCalls {
             Err(rest_ms) => Err((OVERLOADED, rest_ms)),
         };
         if let Some(connection) = connection {
-            connection.set_user(caller.as_ref().ok().map(|caller| caller.0.0));
+            connection.set_user(caller.as_ref().ok().map(|caller| caller.0.id.0));
         }
         let reply = match caller {
             Ok(caller) if class == Class::Open => {

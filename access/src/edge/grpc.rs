@@ -19,7 +19,7 @@ pub(super) const SERVICE: &str = "/hongbao.link.v1.Calls/";
 type Answer = Result<tonic::Response<pb::Reply>, Status>;
 
 /// The calls of one user.
-struct UserCalls(Arc<Edge>, UserId);
+struct UserCalls(Arc<Edge>, User);
 
 pub(super) async fn serve(
     State(edge): State<Arc<Edge>>,
@@ -45,7 +45,7 @@ impl UserCalls {
 #[async_trait]
 impl Calls for UserCalls {
     async fn shake(&self, request: Request<pb::Shake>) -> Answer {
-        self.reply(Ok(self.0.shake_body(self.1, request.get_ref(), self.0.clock.read())))
+        self.reply(Ok(self.0.shake_body(self.1.id, request.get_ref(), self.0.clock.read())))
     }
 
     async fn open(&self, request: Request<pb::Open>) -> Answer {
@@ -85,11 +85,11 @@ impl Edge {
         answer_to_shake(self.node.issuer.shake_with(user, history, shake.resources, time))
     }
 
-    pub(crate) async fn open_body(&self, user: UserId, open: pb::Open) -> Result<Body, Refusal> {
+    pub(crate) async fn open_body(&self, user: User, open: pb::Open) -> Result<Body, Refusal> {
         self.open(user, Sealed::try_from(&open.ticket[..]).map_err(|_| BAD_TICKET)).await.map(opened)
     }
 
-    pub(crate) async fn list_body(&self, user: UserId, list: pb::ListPackets) -> Result<Body, Refusal> {
+    pub(crate) async fn list_body(&self, user: User, list: pb::ListPackets) -> Result<Body, Refusal> {
         self.packets(user, &list.after).await.map(listed)
     }
 }

@@ -41,6 +41,7 @@ use ticket::limits::JWT_LEN_MAX;
 use ticket::login::KeySets;
 use ticket::seal::Sealed;
 use ticket::token::{self, Rejection, Session};
+use ticket::user::User;
 use ticket::verifier::Verifier;
 use tokio::sync::Semaphore;
 use world::net::{self, AuthThrottle, Line, Source, at_home};
@@ -275,7 +276,7 @@ impl Edge {
         let token =
             words.filter(|(scheme, _)| scheme.eq_ignore_ascii_case(b"bearer ")).map(|(_, token)| token);
         let (session, renewed) = self.session(token, source, time)?;
-        Ok(Caller(session.user, renewed))
+        Ok(Caller(session.owner(), renewed))
     }
 
     /// Checks a token. Returns its session, and the countersigned token if the signature had to be checked.
@@ -323,7 +324,7 @@ impl Edge {
     fn answer_shake(&self, Caller(user, renewed): Caller, body: &[u8], time: (UnixMs, Duration)) -> Reply {
         let request = if body.is_empty() { Ok(ShakeRequest::default()) } else { parse(body) };
         let shake = |request: ShakeRequest| {
-            self.node.issuer.shake_with(user, request.history.as_deref(), request.resources, time)
+            self.node.issuer.shake_with(user.id, request.history.as_deref(), request.resources, time)
         };
         let shaken = request.map(shake);
         let is_closed = matches!(shaken, Ok(wire::Shaken::Closed { .. }));
@@ -349,7 +350,7 @@ impl Edge {
     /// Opens a ticket, and counts how that went.
     pub(crate) async fn open(
         &self,
-        user: UserId,
+        user: User,
         ticket: Result<Sealed, Refusal>,
     ) -> Result<OpenedPacket, Refusal> {
         let opened = match ticket {
@@ -360,38 +361,38 @@ impl Edge {
         opened
     }
 
-    async fn open_ticket(&self, user: UserId, ticket: &Sealed) -> Result<OpenedPacket, Refusal> {
+    async fn open_ticket(&self, user: User, ticket: &Sealed) -> Result<OpenedPacket, Refusal> {
         let _permit = self.opens.try_acquire().map_err(|_| OVERLOADED)?;
         let (opener, sealed) = (Arc::clone(&self.opener), *ticket);
-        let opening = at_home(async move { opener.open(user, &sealed).await });
+        let opening = at_home(async move { opener.open(&user, &sealed).await });
         let opened = tokio::time::timeout(self.config.open_timeout, opening).await;
         let opened = opened.map_err(|_| OPEN_UNKNOWN)?;
         if !opened.as_ref().is_err_and(|refusal| refusal.retryable) {
             // The user has the ticket, and the answer will not change: the next shake may win another one.
-            self.node.issuer.received(user, ticket);
+            self.node.issuer.received(user.id, ticket);
         }
         if let Err(Refusal { limit: Some(reached), .. }) = opened {
-            self.node.issuer.note_limit(user, reached, self.clock.now());
+            self.node.issuer.note_limit(user.id, reached, self.clock.now());
         }
         opened
     }
 
     /// Lists a page of the user's packets, newest first: those behind packet `after`, if it names one.
-    pub(crate) async fn packets(&self, user: UserId, after: &str) -> Result<PacketList, Refusal> {
+    pub(crate) async fn packets(&self, user: User, after: &str) -> Result<PacketList, Refusal> {
         let after = (!after.is_empty()).then(|| after.parse::<PacketId>()).transpose();
         let after = after.map_err(|_| bad_request("`after` names no packet.".to_owned()))?;
         let listing = async {
-            let _turn = self.list_turns[(world::rng::mix(user.0) % LIST_TURNS) as usize].lock().await;
+            let _turn = self.list_turns[(world::rng::mix(user.id.0) % LIST_TURNS) as usize].lock().await;
             let _permit = self.lists.try_acquire().map_err(|_| OVERLOADED)?;
             let opener = Arc::clone(&self.opener);
-            at_home(async move { opener.packets(user, after).await }).await.ok_or(NO_LIST)
+            at_home(async move { opener.packets(&user, after).await }).await.ok_or(NO_LIST)
         };
         let list = tokio::time::timeout(self.config.open_timeout, listing).await.unwrap_or(Err(NO_LIST));
         self.node.issuer.counters.lists_failed.fetch_add(list.is_err().into(), Ordering::Relaxed);
         let mut list = list?;
         // Else it may stand on another page, opened at another node.
         if after.is_none() && !list.more {
-            list.won = self.node.issuer.won(user, &list.packets, self.clock.now());
+            list.won = self.node.issuer.won(user.id, &list.packets, self.clock.now());
         }
         Ok(list)
     }
@@ -401,7 +402,7 @@ type Body = Result<Bytes, BytesRejection>;
 
 /// User whose session a request carries, and the countersigned token if the signature had to be checked. Found by the
 /// head: without a session no body is read.
-struct Caller(UserId, Option<String>);
+struct Caller(User, Option<String>);
 
 impl FromRequestParts<Arc<Edge>> for Caller {
     type Rejection = Refusal;
@@ -411,7 +412,7 @@ impl FromRequestParts<Arc<Edge>> for Caller {
         let source = parts.extensions.get().copied().unwrap_or_default();
         let caller = edge.authenticate(authorization, source, edge.clock.read())?;
         if let Some(connection) = parts.extensions.get::<net::Caller>() {
-            connection.set_user(Some(caller.0.0));
+            connection.set_user(Some(caller.0.id.0));
         }
         Ok(caller)
     }

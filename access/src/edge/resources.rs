@@ -46,7 +46,7 @@ pub(super) async fn manifest(
     Caller(user, renewed): Caller,
     asked: HeaderMap,
 ) -> Reply {
-    let manifest = from_disk(move || edge.manifest_of(user, &asked)).await;
+    let manifest = from_disk(move || edge.manifest_of(user.id, &asked)).await;
     with_token(renewed, manifest.unwrap_or_else(Reply::from))
 }
 

@@ -108,7 +108,14 @@ impl Sessions {
         now: UnixMs,
     ) -> Result<Verifier<'a>, Rejection> {
         let record = known.sessions.as_deref().ok_or(Rejection::KeyPending)?;
-        Ok(Verifier { record, key_sets, cluster: &self.cluster, event: known.event_tag, now })
+        Ok(Verifier {
+            record,
+            key_sets,
+            name_key: known.name_key.as_ref(),
+            cluster: &self.cluster,
+            event: known.event_tag,
+            now,
+        })
     }
 }
 
@@ -117,7 +124,7 @@ pub(super) fn refusal_of(rejection: &Rejection) -> Refusal {
     match rejection {
         Rejection::Expired { .. } => TOKEN_EXPIRED,
         Rejection::Throttled => TOO_MANY_ATTEMPTS,
-        Rejection::KeyPending => KEY_PENDING,
+        Rejection::KeyPending | Rejection::NamesPending => KEY_PENDING,
         _ => UNAUTHORIZED,
     }
 }

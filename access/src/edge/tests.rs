@@ -54,12 +54,12 @@ struct TestOpener {
 
 #[async_trait]
 impl Opener for TestOpener {
-    async fn open(&self, user: UserId, ticket: &Sealed) -> Result<OpenedPacket, Refusal> {
+    async fn open(&self, user: &User, ticket: &Sealed) -> Result<OpenedPacket, Refusal> {
         if self.slow.load(Ordering::SeqCst) {
             self.entered.notify_one();
             self.go_on.notified().await;
         }
-        let (issue, ..) = self.unsealer.open(user, ticket).map_err(|_| BAD_TICKET)?;
+        let (issue, ..) = self.unsealer.open(user.id, ticket).map_err(|_| BAD_TICKET)?;
         if self.full.load(Ordering::SeqCst) {
             let kind = ticket::user_limits::LimitKind::Event;
             let reached = ticket::user_limits::ReachedLimit { kind, packets: u32::MAX, slot: issue.slot };
@@ -69,8 +69,8 @@ impl Opener for TestOpener {
         Ok(*self.opened.lock().insert(OpenedPacket { packet: issue.record.packet_id(BUILD), amount }))
     }
 
-    async fn packets(&self, user: UserId, after: Option<PacketId>) -> Option<PacketList> {
-        assert_eq!(user.0, USER);
+    async fn packets(&self, user: &User, after: Option<PacketId>) -> Option<PacketList> {
+        assert_eq!(user.id.0, USER);
         tokio::task::yield_now().await;
         let OpenedPacket { packet, amount } = (*self.opened.lock())?;
         let (sponsor, state, opened_ms) = ("Aurora Soda".to_owned(), "credited".to_owned(), START);

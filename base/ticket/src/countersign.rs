@@ -4,11 +4,12 @@
 //!   off len field
 //!     0  41  session, as in `token`, whatever kind of token it came from
 //!    41   8  tag of the token
-//!    49  16  MAC = keyed BLAKE3 over bytes 0..49, first 16 bytes
-//!    65      as base64url without padding: 87 characters; then "~" and the token itself
+//!    49   n  name of the user, if there is one
+//!  49+n  16  MAC = keyed BLAKE3 over all before it, first 16 bytes
+//!            as base64url without padding, 87 characters without a name; then "~" and the token itself
 //!   key = BLAKE3 derive_key( key that the nodes share | name of the cluster )
 //! ```
-//! The check is one hash of a block. A node with another key falls back on the token.
+//! The check is one short hash. A node with another key falls back on the token.
 //!
 //! Invariant: a countersignature says what the signature said, and no more. So a session ends with its key, however its
 //! user shows it.
@@ -17,10 +18,13 @@ use base64_simd::{AsOut, URL_SAFE_NO_PAD};
 
 use crate::digest::equal;
 use crate::token::{CLAIM_LEN, Session};
+use crate::user::LOGIN_LEN_MAX;
 
 const MAC_LEN: usize = 16;
 const BYTES_LEN: usize = CLAIM_LEN + MAC_LEN;
 const TEXT_LEN: usize = (BYTES_LEN * 4).div_ceil(3);
+const BYTES_LEN_MAX: usize = BYTES_LEN + LOGIN_LEN_MAX;
+const TEXT_LEN_MAX: usize = (BYTES_LEN_MAX * 4).div_ceil(3);
 /// Part of bearer tokens, but neither of base64url nor of JSON Web Tokens.
 const DIVIDER: char = '~';
 
@@ -38,29 +42,42 @@ impl Countersigner {
 
     /// Countersigns a genuine token of this session.
     pub fn countersign(&self, token: &str, session: &Session) -> String {
-        let claim = session.to_claim();
+        let claim = [&session.to_claim()[..], session.name_bytes()].concat();
         let head = URL_SAFE_NO_PAD.encode_to_string([&claim[..], &self.mac(&claim)].concat());
-        assert!(head.len() == TEXT_LEN, "65 bytes are 87 characters");
         format!("{head}{DIVIDER}{token}")
     }
 
     /// Reads a token that a node with the same key has countersigned. Any other text is `None`.
     pub fn read(&self, text: &(impl AsRef<[u8]> + ?Sized)) -> Option<Session> {
-        let head = text.as_ref().get(..=TEXT_LEN)?.strip_suffix(&[DIVIDER as u8])?;
-        let mut bytes = [0u8; BYTES_LEN];
-        URL_SAFE_NO_PAD.decode(head, bytes[..].as_out()).ok()?;
-        let claim: &[u8; CLAIM_LEN] = bytes.first_chunk().expect("49 of 65 bytes");
-        equal(&self.mac(claim), &bytes[CLAIM_LEN..]).then(|| Session::from_claim(claim))?
+        let text = text.as_ref();
+        let mut buffer = [0u8; BYTES_LEN_MAX];
+        let bytes = URL_SAFE_NO_PAD.decode(&text[..head_len(text)?], buffer[..].as_out()).ok()?;
+        let (signed, mac) = bytes.split_last_chunk::<MAC_LEN>()?;
+        let (claim, name) = signed.split_first_chunk::<CLAIM_LEN>()?;
+        equal(&self.mac(signed), mac).then(|| Session::from_claim(claim, name))?
     }
 
-    fn mac(&self, claim: &[u8; CLAIM_LEN]) -> [u8; MAC_LEN] {
-        *blake3::keyed_hash(&self.key, claim).as_bytes().first_chunk().expect("16 of 32 bytes")
+    fn mac(&self, signed: &[u8]) -> [u8; MAC_LEN] {
+        *blake3::keyed_hash(&self.key, signed).as_bytes().first_chunk().expect("16 of 32 bytes")
     }
+}
+
+/// Returns the place of the divider, if it stands where a countersignature can end.
+fn head_len(text: &[u8]) -> Option<usize> {
+    let possible = text.get(TEXT_LEN..text.len().min(TEXT_LEN_MAX + 1))?;
+    Some(TEXT_LEN + possible.iter().position(|byte| *byte == DIVIDER as u8)?)
 }
 
 /// Splits a countersigned token. Any other text is `None`: names of tokens may hold a divider, too.
 fn split(text: &str) -> Option<(&str, &str)> {
-    text.split_once(DIVIDER).filter(|(head, _)| head.len() == TEXT_LEN)
+    let (head, token) = text.split_once(DIVIDER)?;
+    let has_name = || {
+        let bytes = URL_SAFE_NO_PAD.decode_to_vec(head).ok()?;
+        let (signed, _mac) = bytes.split_last_chunk::<MAC_LEN>()?;
+        let (claim, name) = signed.split_first_chunk::<CLAIM_LEN>()?;
+        Session::from_claim(claim, name)?.name
+    };
+    (head.len() == TEXT_LEN || has_name().is_some()).then_some((head, token))
 }
 
 /// Returns the token within a countersigned one, and any other text as it is.
@@ -75,8 +92,15 @@ mod tests {
     use super::*;
     use crate::id::UserId;
 
-    const SESSION: Session =
-        Session { user: UserId(42), key: 5, issued: UnixMs(1), expires: UnixMs(1_000), event: 0, token: 9 };
+    const SESSION: Session = Session {
+        user: UserId(42),
+        name: None,
+        key: 5,
+        issued: UnixMs(1),
+        expires: UnixMs(1_000),
+        event: 0,
+        token: 9,
+    };
 
     fn countersigner(shared: u8, cluster: &str) -> Countersigner {
         Countersigner::new(&[shared; 32], cluster)
@@ -92,6 +116,20 @@ mod tests {
                 [None; 2]
             );
             assert_eq!((without_countersignature(&text), without_countersignature(token)), (token, token));
+        }
+    }
+
+    #[test]
+    fn a_countersignature_vouches_for_the_name_of_its_user() {
+        for name in ["a".to_owned(), "福~ada".to_owned(), "x".repeat(LOGIN_LEN_MAX)] {
+            let session = Session { name: crate::user::UserName::from_bytes(name.as_bytes()), ..SESSION };
+            let text = countersigner(7, "gala").countersign("token", &session);
+            assert_eq!(countersigner(7, "gala").read(&text), Some(session));
+            assert_eq!(without_countersignature(&text), "token");
+            let mut bytes = URL_SAFE_NO_PAD.decode_to_vec(text.trim_end_matches("~token")).expect("base64");
+            bytes[CLAIM_LEN + name.len() - 1] ^= 2;
+            let altered = format!("{}~token", URL_SAFE_NO_PAD.encode_to_string(bytes));
+            assert_eq!(countersigner(7, "gala").read(&altered), None);
         }
     }
 

@@ -25,6 +25,7 @@ use crate::digest::Digest;
 pub const DEFAULT_USER_CLAIM: &str = "sub";
 /// Keys that one issuer may have at a time.
 const KEYS_MAX: usize = 32;
+const USER_PREFIX_LETTERS_MAX: usize = 15;
 const AUDIENCES_MAX: usize = 16;
 /// Bytes of an issuer's name, an audience, a claim's name, a key's id or a URL.
 const TEXT_BYTES_MAX: usize = 1_024;
@@ -58,6 +59,9 @@ pub struct IssuerSettings {
     pub audiences: BTreeSet<String>,
     /// Name of the claim that holds the user's id.
     pub user_claim: String,
+    /// Text that is put before each of its users' ids, such as `wx:`, to keep them apart from those of other issuers.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub user_prefix: String,
     pub keys: KeySource,
 }
 
@@ -71,6 +75,10 @@ pub enum SettingsError {
     KeyCount,
     #[error("the CA file has more than {CA_BYTES_MAX} bytes: give only the authority of the login service")]
     CaTooLarge,
+    #[error(
+        "the user prefix must be 1 to {USER_PREFIX_LETTERS_MAX} letters or digits and a colon, like `wx:`"
+    )]
+    UserPrefix,
 }
 
 impl IssuerSettings {
@@ -83,6 +91,9 @@ impl IssuerSettings {
         check_length("the issuer", &self.issuer)?;
         check_length("the user claim", &self.user_claim)?;
         self.audiences.iter().try_for_each(|audience| check_length("an audience", audience))?;
+        if !self.user_prefix.is_empty() && !is_user_prefix(&self.user_prefix) {
+            return Err(SettingsError::UserPrefix);
+        }
         if AUDIENCES_MAX < self.audiences.len() {
             return Err(SettingsError::TooManyAudiences);
         }
@@ -95,6 +106,13 @@ impl IssuerSettings {
             KeySource::Published(KeyUrl { url, .. }) => check_length("the URL", url),
         }
     }
+}
+
+/// Returns true for a word with a colon at its end. No such prefix begins another one, and no id with one is a number.
+fn is_user_prefix(prefix: &str) -> bool {
+    let Some(word) = prefix.strip_suffix(':') else { return false };
+    (1..=USER_PREFIX_LETTERS_MAX).contains(&word.len())
+        && word.bytes().all(|byte| byte.is_ascii_alphanumeric())
 }
 
 impl fmt::Display for KeySource {
@@ -113,7 +131,11 @@ impl fmt::Display for IssuerSettings {
         if !self.audiences.is_empty() {
             write!(f, " for {}", list(&self.audiences))?;
         }
-        write!(f, ", user in `{}`", self.user_claim)
+        write!(f, ", user in `{}`", self.user_claim)?;
+        if !self.user_prefix.is_empty() {
+            write!(f, " behind the prefix `{}`", self.user_prefix)?;
+        }
+        Ok(())
     }
 }
 
@@ -146,7 +168,7 @@ impl Issuer {
 
 impl From<IssuerSettings> for Issuer {
     fn from(settings: IssuerSettings) -> Issuer {
-        let read_by = (&settings.issuer, &settings.audiences, &settings.user_claim);
+        let read_by = (&settings.issuer, &settings.audiences, &settings.user_claim, &settings.user_prefix);
         let digest = Digest::of(&serde_json::to_vec(&read_by).expect("texts are plain data"));
         let tag = u64::from_be_bytes(*digest.0.first_chunk().expect("8 of 32 bytes"));
         Issuer { settings, tag }

@@ -99,6 +99,7 @@ impl SessionRecord {
         self.check_room_for(id)?;
         if let Some(iss) = &key.issuer {
             self.check_user_claim(iss, DEFAULT_USER_CLAIM)?;
+            self.check_user_prefix(iss, "")?;
         }
         self.keys.insert(id.to_owned(), key.clone());
         Ok(())
@@ -111,6 +112,7 @@ impl SessionRecord {
         }
         self.check_room_for(id)?;
         self.check_user_claim(&settings.issuer, &settings.user_claim)?;
+        self.check_user_prefix(&settings.issuer, &settings.user_prefix)?;
         self.issuers.insert(id.to_owned(), settings.clone().into());
         self.format = SESSIONS_FORMAT;
         Ok(())
@@ -136,6 +138,18 @@ impl SessionRecord {
             )),
             _ => Ok(()),
         }
+    }
+
+    /// Refuses a second user prefix for an issuer, for the same reason.
+    fn check_user_prefix(&self, iss: &str, user_prefix: &str) -> Result<(), String> {
+        let same_issuer = self.issuers.values().map(Issuer::settings).find(|settings| settings.issuer == iss);
+        let known = same_issuer.map_or("", |settings| &settings.user_prefix);
+        if self.user_claim_of(iss).is_none() || known == user_prefix {
+            return Ok(());
+        }
+        Err(format!(
+            "the users of {iss} have the prefix {known:?}: use the same, or retire its other keys first"
+        ))
     }
 
     /// Takes a key or an issuer away, if it is there: the sessions that it vouched for are void.
@@ -189,7 +203,7 @@ mod tests {
 
     impl SessionRecord {
         fn verifier(&self, event: u64, now: UnixMs) -> Verifier<'_> {
-            Verifier { record: self, key_sets: &NO_KEY_SETS, cluster: "gala", event, now }
+            Verifier { record: self, key_sets: &NO_KEY_SETS, name_key: None, cluster: "gala", event, now }
         }
 
         fn vouches_for(&self, session: &Session, event: u64, now: UnixMs) -> bool {
@@ -199,6 +213,7 @@ mod tests {
 
     fn issuer(user_claim: &str) -> IssuerSettings {
         IssuerSettings {
+            user_prefix: String::new(),
             issuer: "i".to_owned(),
             audiences: BTreeSet::from(["app".to_owned()]),
             user_claim: user_claim.to_owned(),

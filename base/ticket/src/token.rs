@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   off len field
-//!     0   1  version   u8    2
+//!     0   1  version   u8    2; 3 for a user with a name
 //!     1   8  user      u64
 //!     9   8  key       u64   first bytes of the public key that vouches for it
 //!    17   8  issued    u64   ms since the Unix epoch
@@ -10,6 +10,7 @@
 //!    33   8  event     u64   tag of the only event that it is for; 0 for any
 //!    41  64  Ed25519 signature over bytes 0..41 and the cluster's name, domain "hongbao/session"
 //!   105      as base64url without padding: 140 characters
+//!   105      name            in version 3 only. The signature covers its length and its bytes, before the cluster's name
 //! ```
 //! Login services may issue JSON Web Tokens instead (`jwt`). Which keys count and who was logged out: `sessions`.
 //! Whether a token counts: `verifier`.
@@ -32,10 +33,12 @@ use crate::id::{EventTag, UserId};
 use crate::limits::TOKEN_LEN;
 use crate::login::DEFAULT_USER_CLAIM;
 use crate::sign::{SIGNATURE_LEN, Signature, SigningKey, VerifyingKey};
+use crate::user::{Login, User, UserName};
 
 /// Most that a login service's clock may be ahead. A user whose sessions were revoked can log in again after this time.
 pub(crate) const AHEAD_MAX: Duration = Duration::from_secs(10);
 const VERSION: u8 = 2;
+const NAMED_VERSION: u8 = 3;
 const DOMAIN: &str = "hongbao/session";
 /// Bytes of a session: those that a token signs, and the token's own tag.
 pub(crate) const CLAIM_LEN: usize = SIGNED_LEN + 8;
@@ -46,6 +49,8 @@ const _: () = assert!((SIGNED_LEN + SIGNATURE_LEN) / 3 * 4 == TOKEN_LEN);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Session {
     pub user: UserId,
+    /// Name that the user's number was derived from.
+    pub name: Option<UserName>,
     pub(crate) key: u64,
     pub(crate) issued: UnixMs,
     pub expires: UnixMs,
@@ -54,8 +59,18 @@ pub struct Session {
 }
 
 impl Session {
+    pub fn owner(&self) -> User {
+        User { id: self.user, name: self.name }
+    }
+
+    /// Returns the bytes of the user's name; none for a user without one.
+    pub(crate) fn name_bytes(&self) -> &[u8] {
+        self.name.as_ref().map_or(&[], UserName::as_bytes)
+    }
+
     pub(crate) fn to_claim(self) -> [u8; CLAIM_LEN] {
-        let mut claim = [VERSION; CLAIM_LEN];
+        let version = if self.name.is_some() { NAMED_VERSION } else { VERSION };
+        let mut claim = [version; CLAIM_LEN];
         let fields = [self.user.0, self.key, self.issued.0, self.expires.0, self.event, self.token];
         for (place, field) in claim[1..].chunks_exact_mut(8).zip(fields) {
             place.copy_from_slice(&field.to_be_bytes());
@@ -63,15 +78,19 @@ impl Session {
         claim
     }
 
-    /// Reads what a signature or a countersignature vouches for; `None` for another version.
-    pub(crate) fn from_claim(claim: &[u8; CLAIM_LEN]) -> Option<Session> {
+    /// Reads what a signature or a countersignature vouches for; `None` unless version and name fit each other.
+    pub(crate) fn from_claim(claim: &[u8; CLAIM_LEN], name: &[u8]) -> Option<Session> {
+        let name = match claim[0] {
+            VERSION if name.is_empty() => None,
+            NAMED_VERSION => Some(UserName::from_bytes(name)?),
+            _ => return None,
+        };
         let field = |number: usize| {
             let bytes = claim[1 + 8 * number..].first_chunk().expect("a claim has six fields");
             u64::from_be_bytes(*bytes)
         };
         let (user, issued, expires) = (UserId(field(0)), UnixMs(field(2)), UnixMs(field(3)));
-        let session = Session { user, key: field(1), issued, expires, event: field(4), token: field(5) };
-        (claim[0] == VERSION).then_some(session)
+        Some(Session { user, name, key: field(1), issued, expires, event: field(4), token: field(5) })
     }
 }
 
@@ -101,13 +120,26 @@ pub(crate) fn split_audience(audience: &str) -> (&str, u64) {
 }
 
 /// Signs a token for an audience: a cluster's name, and perhaps an event of it behind a slash.
-pub fn issue(key: &SigningKey, audience: &str, user: UserId, valid: Range<UnixMs>) -> String {
-    let ((cluster, event), key_tag) = (split_audience(audience), key.verifying_key().tag());
-    let session = Session { user, key: key_tag, issued: valid.start, expires: valid.end, event, token: 0 };
-    let claim = session.to_claim();
-    let signed = &claim[..SIGNED_LEN];
-    let signature = key.sign(DOMAIN, &[signed, cluster.as_bytes()].concat());
-    URL_SAFE_NO_PAD.encode_to_string([signed, &signature.0].concat())
+pub fn issue(key: &SigningKey, audience: &str, user: impl Into<User>, valid: Range<UnixMs>) -> String {
+    let (cluster, event) = split_audience(audience);
+    let User { id, name } = user.into();
+    let key_tag = key.verifying_key().tag();
+    let session =
+        Session { user: id, name, key: key_tag, issued: valid.start, expires: valid.end, event, token: 0 };
+    let signature = key.sign(DOMAIN, &signed_text(&session, cluster));
+    URL_SAFE_NO_PAD
+        .encode_to_string([&session.to_claim()[..SIGNED_LEN], &signature.0, session.name_bytes()].concat())
+}
+
+/// Returns what the signature of one of our own tokens covers.
+fn signed_text(session: &Session, cluster: &str) -> Vec<u8> {
+    let mut text = session.to_claim()[..SIGNED_LEN].to_vec();
+    if let Some(name) = &session.name {
+        text.push(u8::try_from(name.as_bytes().len()).expect("a name has at most 128 bytes"));
+        text.extend_from_slice(name.as_bytes());
+    }
+    text.extend_from_slice(cluster.as_bytes());
+    text
 }
 
 /// Reads a token for `cluster` that one of `keys` signed.
@@ -118,13 +150,14 @@ pub(crate) fn read<'k>(
 ) -> Result<Session, Rejection> {
     let opaque = || Rejection::Malformed("it is neither a JSON Web Token nor one of `hongbao token issue`");
     let bytes = URL_SAFE_NO_PAD.decode_to_vec(token).map_err(|_| opaque())?;
-    let (signed, signature) = bytes.split_at_checked(SIGNED_LEN).ok_or_else(opaque)?;
-    let signature = Signature(signature.try_into().map_err(|_| opaque())?);
+    let (signed, rest) = bytes.split_at_checked(SIGNED_LEN).ok_or_else(opaque)?;
+    let (signature, name) = rest.split_first_chunk::<SIGNATURE_LEN>().ok_or_else(opaque)?;
     let mut claim = [0; CLAIM_LEN];
     claim[..SIGNED_LEN].copy_from_slice(signed);
-    let session = Session { token: tag_of_name(token), ..Session::from_claim(&claim).ok_or_else(opaque)? };
+    let session =
+        Session { token: tag_of_name(token), ..Session::from_claim(&claim, name).ok_or_else(opaque)? };
     let key = keys.find(|key| key.tag() == session.key).ok_or(Rejection::UnknownKey)?;
-    let verified = key.verify(DOMAIN, &[signed, cluster.as_bytes()].concat(), &signature);
+    let verified = key.verify(DOMAIN, &signed_text(&session, cluster), &Signature(*signature));
     verified.map(|()| session).map_err(|_| Rejection::BadSignature)
 }
 
@@ -138,15 +171,16 @@ pub fn claimed_user(token: &[u8]) -> Option<UserId> {
     let mut head = [0; HEAD_LEN / 4 * 3];
     URL_SAFE_NO_PAD.decode(token.get(..HEAD_LEN)?, head[..].as_out()).ok()?;
     match head {
-        [VERSION, user @ ..] => Some(UserId(u64::from_be_bytes(user))),
+        [VERSION | NAMED_VERSION, user @ ..] => Some(UserId(u64::from_be_bytes(user))),
         _ => Some(UserId(world::rng::mix(u64::from_be_bytes(*token.last_chunk()?)))),
     }
 }
 
-/// Returns the user in the claim `sub` of a JSON Web Token, genuine or not. It parses the whole token.
+/// Returns the number in the claim `sub` of a JSON Web Token, genuine or not. It parses the whole token.
 pub fn subject(token: &str) -> Option<UserId> {
     let subject = Jwt::parse(token).ok()?.identifier(DEFAULT_USER_CLAIM).ok()?;
-    jwt::user_id(&subject).ok()
+    let login: Login = subject.parse().ok()?;
+    Some(login.user(None)?.id)
 }
 
 #[cfg(test)]
@@ -176,6 +210,19 @@ mod tests {
         assert_eq!(users, [Some(UserId(42)), None]);
         let other = SigningKey::from_bytes([6; 32]).verifying_key();
         assert_eq!(read([&other].into_iter(), "gala", &token("gala")), Err(Rejection::UnknownKey));
+    }
+
+    #[test]
+    fn a_token_vouches_for_the_whole_name_of_its_user() {
+        let user = User { id: UserId(42), name: UserName::from_bytes(b"ada") };
+        let token = issue(&key(), "gala", user, UnixMs(1)..UnixMs(1_000));
+        assert_eq!(check(&token).map(|session| session.owner()), Some(user));
+        assert_eq!(claimed_user(token.as_bytes()), Some(user.id));
+        let bytes = URL_SAFE_NO_PAD.decode_to_vec(&token).expect("base64");
+        let unnamed = &bytes[..SIGNED_LEN + SIGNATURE_LEN];
+        for name in [&b""[..], b"ad", b"adam", b"bob"] {
+            assert_eq!(check(&URL_SAFE_NO_PAD.encode_to_string([unnamed, name].concat())), None, "{name:?}");
+        }
     }
 
     #[test]
@@ -214,7 +261,7 @@ mod tests {
             let (user, issued, expires) = (UserId(user), UnixMs(issued), UnixMs(expires));
             let token = issue(&key(), "gala", user, issued..expires);
             let (key, tag) = (key().verifying_key().tag(), token_tag(&token));
-            let session = Session { user, key, issued, expires, event: 0, token: tag };
+            let session = Session { user, name: None, key, issued, expires, event: 0, token: tag };
             prop_assert_eq!(check(&token), Some(session));
         }
     }

@@ -19,8 +19,9 @@ use world::UnixMs;
 use crate::limits::JWT_LEN_MAX;
 use crate::login::{Algorithm, DEFAULT_USER_CLAIM, Issuer, KeySet, KeySets, KeySource, PublicKey, list};
 use crate::sessions::{SESSION_MAX, SessionRecord};
-use crate::token::jwt::{Jwt, user_id};
+use crate::token::jwt::Jwt;
 use crate::token::{self, AHEAD_MAX, Rejection, Session};
+use crate::user::{Login, NameKey};
 
 /// Keys that are tried when no `kid` singles one out.
 const SIGNATURE_CHECKS_MAX: usize = 4;
@@ -35,6 +36,8 @@ static NO_AUDIENCES: BTreeSet<String> = BTreeSet::new();
 pub struct Verifier<'a> {
     pub record: &'a SessionRecord,
     pub key_sets: &'a KeySets,
+    /// `None` while the cluster takes no users with names.
+    pub name_key: Option<&'a NameKey>,
     /// Name of the cluster.
     pub cluster: &'a str,
     /// Tag of the active event; 0 for none.
@@ -50,6 +53,7 @@ struct Candidate<'a> {
     tag: u64,
     audiences: &'a BTreeSet<String>,
     user_claim: &'a str,
+    user_prefix: &'a str,
 }
 
 impl Candidate<'_> {
@@ -76,7 +80,13 @@ impl<'a> Verifier<'a> {
             return self.read_jwt(&Jwt::parse(token)?);
         }
         let ours = self.record.keys.values().filter(|known| known.issuer.is_none());
-        token::read(ours.map(|known| &known.key), self.cluster, token)
+        let session = token::read(ours.map(|known| &known.key), self.cluster, token)?;
+        if !session.owner().is_genuine(self.name_key) {
+            return Err(Rejection::Malformed(
+                "its user's number is not the one that this cluster gives the name",
+            ));
+        }
+        Ok(session)
     }
 
     /// Checks that the session of a genuine token counts now.
@@ -143,6 +153,7 @@ impl<'a> Verifier<'a> {
                     tag: known.key.tag(),
                     audiences: &NO_AUDIENCES,
                     user_claim: DEFAULT_USER_CLAIM,
+                    user_prefix: "",
                 });
             }
         }
@@ -153,6 +164,7 @@ impl<'a> Verifier<'a> {
                 tag: issuer.tag_of(key),
                 audiences: &issuer.settings().audiences,
                 user_claim: &issuer.settings().user_claim,
+                user_prefix: &issuer.settings().user_prefix,
             }));
         }
         candidates
@@ -219,8 +231,13 @@ impl<'a> Verifier<'a> {
         let event = self.event_of(&jwt.audiences()?, signer.audiences)?;
         self.check_begun(jwt.not_before()?)?;
         let user_text = jwt.identifier(signer.user_claim)?;
+        // With a prefix, an empty claim would pass as one user that all its tokens share.
+        let prefix = if user_text.is_empty() { "" } else { signer.user_prefix };
+        let login: Login = format!("{prefix}{user_text}").parse().map_err(Rejection::BadUser)?;
+        let user = login.user(self.name_key).ok_or(Rejection::NamesPending)?;
         Ok(Session {
-            user: user_id(&user_text)?,
+            user: user.id,
+            name: user.name,
             key: signer.tag,
             issued: jwt.date("iat")?,
             expires: jwt.date("exp")?,

@@ -169,7 +169,8 @@ fn session_token_texts() {
     let mut known = SessionRecord::new("own", key.verifying_key());
     let now = UnixMs(1_771_243_200_000);
     let read = |record: &SessionRecord, text: &str| {
-        Verifier { record, key_sets: &BTreeMap::new(), cluster: "gala", event: 0, now }.read(text)
+        Verifier { record, key_sets: &BTreeMap::new(), name_key: None, cluster: "gala", event: 0, now }
+            .read(text)
     };
     let session = read(&known, &text).expect("genuine");
     assert_eq!((session.user, session.expires), (UserId(1_000_001), UnixMs(1_454_900_000_000)));

@@ -32,6 +32,7 @@ impl Scene {
         let dir = tempfile::tempdir().expect("a directory");
         let url = format!("file://{}", dir.path().join("jwks.json").display());
         let settings = IssuerSettings {
+            user_prefix: String::new(),
             issuer: "https://login.example".to_owned(),
             audiences: BTreeSet::new(),
             user_claim: "sub".to_owned(),

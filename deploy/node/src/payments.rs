@@ -31,6 +31,7 @@ use ticket::keys::KeyList;
 use ticket::open::OpenKeyring;
 use ticket::proof::Proofs;
 use ticket::seal::{Sealed, Unsealer};
+use ticket::user::User;
 use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinHandle;
 use world::background::{persist, stop_of};
@@ -313,16 +314,18 @@ impl Payments {
 
 impl Payments {
     /// Makes a page of a user's list; `None` while too many wait for the same group.
-    async fn list(&self, user: UserId, after: Option<PacketId>) -> Result<Option<PacketList>> {
+    async fn list(&self, user: &User, after: Option<PacketId>) -> Result<Option<PacketList>> {
         let active = self.sponsors.load_full().context(ErrorKind::Unavailable, "no build is active here")?;
         let (build, sponsors) = &*active;
-        let route = route_of(build.tag(), user);
+        let route = route_of(build.tag(), user.id);
         let places = &self.lists[partition_of(&route, self.queue.partitions()) as usize];
         let Ok(place) = places.try_acquire() else { return Ok(None) };
         let mut opened = self.queue.trace(route).await?.messages;
         drop(place);
         let more = newest(&mut opened, after, LISTED_MAX);
-        let Some(opens) = self.trace(user, &opened).await? else { return Ok(None) };
+        let Some(mut opens) = self.trace(user.id, &opened).await? else { return Ok(None) };
+        // Another name may have the same number.
+        opens.retain(|open| open.row.owner() == *user);
         let listed = |TracedOpen { row, .. }: TracedOpen| ListedPacket {
             packet: row.packet,
             amount: row.amount,
@@ -352,10 +355,10 @@ fn is_held(record: &EventRecord, now: UnixMs) -> bool {
 
 #[async_trait]
 impl Opener for Payments {
-    async fn open(&self, user: UserId, ticket: &Sealed) -> Result<OpenedPacket, OpenRefusal> {
+    async fn open(&self, user: &User, ticket: &Sealed) -> Result<OpenedPacket, OpenRefusal> {
         let (_under_way, began) = (Arc::clone(&self.opening), self.clock.uptime());
         let opened = match self.opener.load_full() {
-            Some(opener) => opener.open(user, ticket, (self.clock.now(), began)).await,
+            Some(opener) => opener.open(*user, ticket, (self.clock.now(), began)).await,
             None => Err(Code::Unavailable),
         };
         self.open_times.observe(self.clock.uptime().saturating_sub(began));
@@ -370,10 +373,12 @@ impl Opener for Payments {
         opened.map(|opened| OpenedPacket { packet: opened.packet, amount: opened.amount }).map_err(refusal)
     }
 
-    async fn packets(&self, user: UserId, after: Option<PacketId>) -> Option<PacketList> {
+    async fn packets(&self, user: &User, after: Option<PacketId>) -> Option<PacketList> {
         let listed = self.list(user, after).await;
         listed
-            .inspect_err(|failure| tracing::warn!(%user, %failure, "a user's packets cannot be listed"))
+            .inspect_err(
+                |failure| tracing::warn!(user = %user.id, %failure, "a user's packets cannot be listed"),
+            )
             .ok()
             .flatten()
     }
@@ -482,12 +487,12 @@ mod tests {
             let is_there = move |user: &UserId| partition_of(&route_of(build.tag(), *user), 2) == partition;
             (0..).map(UserId).filter(is_there)
         };
-        let mut waiting: Vec<_> =
-            users(0).take(GROUP_LISTS_MAX).map(|user| payments.packets(user, None)).collect();
+        let first: Vec<User> = users(0).take(GROUP_LISTS_MAX).map(User::from).collect();
+        let mut waiting: Vec<_> = first.iter().map(|user| payments.packets(user, None)).collect();
         assert!(waiting.iter_mut().all(|list| list.now_or_never().is_none()));
         let [same, other] = [0, 1].map(|partition| {
             let user = users(partition).nth(GROUP_LISTS_MAX).expect("there are many");
-            payments.packets(user, None).now_or_never()
+            payments.packets(&user.into(), None).now_or_never()
         });
         assert_eq!(same, Some(None), "no place is left to users of the same partition");
         assert_eq!(other, None, "a user of another partition has one");

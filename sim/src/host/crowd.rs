@@ -10,6 +10,7 @@ use hongbao::demo::crowd::{Crowd, CrowdOptions, Memory};
 use hongbao::demo::probe::Witnesses;
 use ticket::id::UserId;
 use ticket::sign::SigningKey;
+use ticket::user::{Login, User};
 use tokio::task::JoinHandle;
 use world::{Clock, NodeId, UnixMs};
 
@@ -24,6 +25,9 @@ use crate::host::listener::Listener;
 use crate::knobs::Knobs;
 use crate::run_state::RunState;
 
+/// The first users keep their numbers, because they also listen on links of their own.
+const NAMED_FROM: u64 = 16;
+const NAMED_ONE_IN: u64 = 3;
 const WORKERS: usize = 6;
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 /// Validity of session tokens: longer than any run.
@@ -52,14 +56,23 @@ pub struct CrowdHost {
 }
 
 impl CrowdHost {
-    fn token(&self, user: UserId) -> String {
+    /// Returns the user at a place in the crowd. Some log in by a name, unless the event has begun before the name key
+    /// was read.
+    fn user(&self, place: u64) -> User {
+        let has_name = NAMED_FROM <= place && place.is_multiple_of(NAMED_ONE_IN);
+        let name: Login = format!("openid-{place}").parse().expect("a short name");
+        let named = name.user(self.shared.name_key.lock().as_ref());
+        named.filter(|_| has_name).unwrap_or_else(|| UserId(place).into())
+    }
+
+    fn token(&self, user: User) -> String {
         // An hour ago: nodes take sessions also while their clocks are late.
         let begins = UnixMs(EPOCH_MS - 3_600_000);
         ticket::token::issue(&self.session_key, &self.audience, user, begins..begins.plus(TOKEN_FOR))
     }
 
     fn start(&self, first_user: u64, users: u64, workers: usize, shakes_per_second: u32, seed: u64) -> Crowd {
-        let token = |user| self.token(UserId(user));
+        let token = |place| self.token(self.user(place));
         let nodes: Vec<NodeId> = self.nodes.iter().map(|node| node.id).collect();
         // Bursts come over HTTP: a node gives one address few links.
         let are_linked = self.knobs.linked && first_user == 1;
@@ -119,7 +132,7 @@ impl CrowdHost {
         let crowd = self.start(1, self.knobs.users, WORKERS, self.knobs.shakes_per_second, self.seed);
         let links = self.nodes.iter().filter_map(|node| Some((node.id, node.link.clone()?)));
         for (user, (node, address)) in (1..).map(UserId).zip(links).filter(|_| self.knobs.linked) {
-            let (token, shared) = (self.token(user), Arc::clone(&shared));
+            let (token, shared) = (self.token(user.into()), Arc::clone(&shared));
             tokio::spawn(Listener { node, address, user, token, shared }.run());
         }
         let mut bursts = shared.client_faults.bursts();

@@ -182,6 +182,8 @@ impl Tools {
             // Before the event: pages come to apps without their files as long as nodes know of none.
             self.insist("the resources", async || publisher::publish(self, 1).await).await?;
         }
+        let name_key = self.insist("the name key", async || Ok(payment::names::name_key(&*self.kv).await?));
+        *shared.name_key.lock() = name_key.await?;
         self.insist("all files to be on all nodes", async || self.push(Build::First).await).await?;
         let report = self.insist("the event to be active", async || self.make_active().await).await?;
         let event = report.event.ok_or_else(|| not_found("no event is active"))?;

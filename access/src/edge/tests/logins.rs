@@ -43,6 +43,7 @@ fn load(scene: &Scene, keys: &[u8], loaded_at: UnixMs) {
 async fn scene() -> Scene {
     let scene = Scene::new(|_| {}).await;
     let settings = IssuerSettings {
+        user_prefix: String::new(),
         issuer: ISS.to_owned(),
         audiences: BTreeSet::new(),
         user_claim: "sub".to_owned(),

@@ -19,7 +19,6 @@ use serde_json::{Map, Value};
 use world::UnixMs;
 
 use super::rejection::Rejection;
-use crate::id::UserId;
 use crate::login::{Algorithm, PublicKey};
 
 const MS_PER_SECOND: f64 = 1_000.0;
@@ -47,13 +46,6 @@ fn decode_part<T: DeserializeOwned>(text: &str) -> Option<T> {
 
 fn bad_claim(name: &str, expected: &'static str) -> Rejection {
     Rejection::BadClaim { name: name.to_owned(), expected }
-}
-
-/// Turns the text of a user claim into the user's id.
-pub(crate) fn user_id(text: &str) -> Result<UserId, Rejection> {
-    let number = text.parse::<u64>().ok().filter(|number| number.to_string() == text);
-    let rule = "write a number below 2^64, without sign or leading zeros";
-    number.map(UserId).ok_or_else(|| Rejection::BadUser { id: text.to_owned(), rule })
 }
 
 impl<'a> Jwt<'a> {

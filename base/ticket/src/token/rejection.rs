@@ -2,6 +2,7 @@
 //! the edge see only an error code.
 
 use crate::limits::JWT_LEN_MAX;
+use crate::user::LoginError;
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Rejection {
@@ -35,8 +36,12 @@ pub enum Rejection {
     WrongAudience { found: String, expected: String },
     #[error("its claim `{name}` is missing or is not {expected}")]
     BadClaim { name: String, expected: &'static str },
-    #[error("{id:?} is not a user id: {rule}")]
-    BadUser { id: String, rule: &'static str },
+    #[error("{0}")]
+    BadUser(LoginError),
+    #[error(
+        "its user has a name, and the cluster takes only numbers until every node is upgraded and answers"
+    )]
+    NamesPending,
     #[error("it becomes valid in {seconds} s: check the clock of the login service")]
     NotYetValid { seconds: u64 },
     #[error("it expired {seconds} s ago")]
@@ -88,7 +93,7 @@ impl Rejection {
             Rejection::BadSignature => "bad_signature",
             Rejection::WrongAudience { .. } => "wrong_audience",
             Rejection::BadClaim { .. } => "bad_claim",
-            Rejection::BadUser { .. } => "bad_user",
+            Rejection::BadUser(_) | Rejection::NamesPending => "bad_user",
             Rejection::NotYetValid { .. } => "not_yet_valid",
             Rejection::Expired { .. } => "expired",
             Rejection::TooLongLived => "too_long_lived",

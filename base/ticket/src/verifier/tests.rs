@@ -1,5 +1,7 @@
 //! Tokens and key files as login services make them, and what must not pass for one.
 
+mod names;
+
 use std::sync::LazyLock;
 
 use base64_simd::URL_SAFE_NO_PAD;
@@ -40,6 +42,7 @@ fn login_key() -> PublicKey {
 
 fn settings(keys: Vec<PublicKey>) -> IssuerSettings {
     IssuerSettings {
+        user_prefix: String::new(),
         issuer: ISS.to_owned(),
         audiences: BTreeSet::new(),
         user_claim: "sub".to_owned(),
@@ -85,7 +88,14 @@ impl Node {
 
     fn verifier(&self) -> Verifier<'_> {
         let event = event_tag("spring");
-        Verifier { record: &self.record, key_sets: &self.key_sets, cluster: "gala", event, now: NOW }
+        Verifier {
+            record: &self.record,
+            key_sets: &self.key_sets,
+            name_key: Some(&names::NAME_KEY),
+            cluster: "gala",
+            event,
+            now: NOW,
+        }
     }
 
     fn session(&self, token: &str) -> Result<Session, &'static str> {

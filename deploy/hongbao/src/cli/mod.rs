@@ -28,6 +28,7 @@ mod status;
 mod tls;
 pub mod token;
 mod trace;
+mod user_id;
 mod zone;
 
 use std::ffi::{OsStr, OsString};
@@ -294,7 +295,7 @@ async fn run(cli: Cli) -> Result<()> {
         Command::User(command) => Box::pin(trace::user(command, format)).await,
         Command::Bench(command) => Box::pin(crate::bench::run(command, format)).await,
         Command::Session(command) => Box::pin(session::run(command, format)).await,
-        Command::Token(command) => token::run(command, format),
+        Command::Token(command) => Box::pin(token::run(command, format)).await,
         Command::Tls(command) => Box::pin(tls::run(command, format)).await,
         Command::Completions { shell } => {
             clap_complete::generate(shell, &mut Cli::command(), "hongbao", &mut std::io::stdout());

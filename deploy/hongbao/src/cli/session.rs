@@ -5,6 +5,8 @@
 mod add;
 mod check;
 
+use std::collections::BTreeSet;
+
 use std::collections::BTreeMap;
 
 use access::key_sets::SessionView;
@@ -17,12 +19,13 @@ use clap::{Args, Subcommand};
 use http::Method;
 use serde::Serialize;
 use ticket::countersign::without_countersignature;
-use ticket::id::UserId;
 use ticket::login::{KeySet, KeySets, list};
 use ticket::token::token_tag;
+use ticket::user::Login;
 use world::{NodeId, UnixMs};
 
 use super::connection::{Target, Why};
+use super::user_id::find_user;
 use crate::output::{Format, confirm, print, printable, table};
 
 // It holds users' tokens.
@@ -42,9 +45,9 @@ pub(super) enum SessionCommand {
     },
     /// Log users out everywhere. They can log in again after ten seconds
     Revoke {
-        /// Numbers of users, all of whose sessions end
+        /// Ids of users, all of whose sessions end
         #[arg(value_name = "USER", required_unless_present = "tokens")]
-        users: Vec<u64>,
+        users: Vec<Login>,
         /// A single token that ends, or the `jti` of a JSON Web Token; may be repeated
         #[arg(long = "token", value_name = "TOKEN-ID")]
         tokens: Vec<String>,
@@ -110,8 +113,12 @@ pub(super) async fn run(command: SessionCommand, format: Format) -> Result<()> {
         SessionCommand::Revoke { users, tokens, operation } => {
             let question = format!("{} users and {} tokens will be logged out", users.len(), tokens.len());
             let tokens = tokens.iter().map(|token| token_tag(without_countersignature(token))).collect();
-            let request = SessionsRequest::Revoke { users: users.into_iter().map(UserId).collect(), tokens };
             let connected = operation.connect()?;
+            let mut numbers = BTreeSet::new();
+            for login in users {
+                numbers.insert(find_user(&connected, login).await?.id);
+            }
+            let request = SessionsRequest::Revoke { users: numbers, tokens };
             let report = change(&connected, operation.yes, (&question, "revoke"), &request).await?;
             show(&connected, &report, &[], format)
         }

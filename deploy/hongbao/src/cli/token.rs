@@ -9,10 +9,12 @@ use clap::{Subcommand, value_parser};
 use ticket::id::UserId;
 use ticket::sessions::SESSION_MAX;
 use ticket::sign::SigningKey;
+use ticket::user::{self, User};
 use world::Clock;
 use world::clock::SystemClock;
 
 use super::connection::Target;
+use super::user_id::find_user;
 use crate::cluster_dir::ClusterDir;
 use crate::output::{Format, print};
 
@@ -27,9 +29,9 @@ pub(super) enum TokenCommand {
         /// File with a session key of the cluster, if it is elsewhere
         #[arg(long)]
         key: Option<PathBuf>,
-        /// The user's number
+        /// The user's id: a number, or a name, for which the cluster has to run
         #[arg(long)]
-        user: u64,
+        user: user::Login,
         /// Hours until it expires
         #[arg(long, default_value_t = 24, value_parser = value_parser!(u64).range(1..=HOURS_MAX))]
         hours: u64,
@@ -39,12 +41,17 @@ pub(super) enum TokenCommand {
     },
 }
 
-pub(super) fn run(command: TokenCommand, format: Format) -> Result<()> {
+pub(super) async fn run(command: TokenCommand, format: Format) -> Result<()> {
     let TokenCommand::Issue { target, key, user, hours, event } = command;
     let (key, cluster) = (target.signing_key(key, ClusterDir::session_key_file)?, target.cluster()?.name);
     let audience = event.map_or(cluster.clone(), |event| format!("{cluster}/{event}"));
-    let token = Login { key, audience }.token(user, hours);
-    print(format, &serde_json::json!({ "user": user, "token": token }), |_| token.clone())
+    let user = match user {
+        user::Login::Number(id) => User::from(id),
+        name => find_user(&target.connect()?, name).await?,
+    };
+    let token = Login { key, audience }.token_of(user, hours);
+    let issued = serde_json::json!({ "user": user.id, "user_id": user.login(), "token": token });
+    print(format, &issued, |_| token.clone())
 }
 
 /// A cluster's login service, for load and for trying things out.
@@ -62,8 +69,12 @@ impl Login {
     }
 
     pub fn token(&self, user: u64, hours: u64) -> String {
+        self.token_of(UserId(user).into(), hours)
+    }
+
+    fn token_of(&self, user: User, hours: u64) -> String {
         let now = SystemClock::new().now();
         let expires = now.plus(Duration::from_secs(hours * 3_600));
-        ticket::token::issue(&self.key, &self.audience, UserId(user), now..expires)
+        ticket::token::issue(&self.key, &self.audience, user, now..expires)
     }
 }

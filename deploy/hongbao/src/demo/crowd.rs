@@ -294,7 +294,7 @@ impl Worker {
         let crashed = tokio::select! {
             biased;
             () = crash.crashed() => true,
-            () = self.shake(&mut session) => false,
+            () = self.shake(user, &mut session) => false,
         };
         if crashed {
             tracing::debug!(user, "the device failed");
@@ -307,8 +307,8 @@ impl Worker {
         }
     }
 
-    async fn shake(&mut self, session: &mut Session) {
-        let user = session.user.0;
+    /// Shakes as the user at this place in the crowd. A user with a name has another number than that.
+    async fn shake(&mut self, user: u64, session: &mut Session) {
         if user.checked_rem(self.options.greedy_one_in) == Some(0) {
             // Somewhere else each time: no node remembers how much they have already.
             session.near = self.chance.random_range(0..self.options.edges.len());
@@ -337,7 +337,7 @@ impl Worker {
         *self.memory.shakes.entry(outcome.to_owned()).or_default() += 1;
         tracing::debug!(user, %outcome, "shake");
         match shaken {
-            Shaken::Packet(WonPacket { ticket, .. }) => self.open(session, &ticket).await,
+            Shaken::Packet(WonPacket { ticket, .. }) => self.open(user, session, &ticket).await,
             Shaken::Closed { .. } => tokio::time::sleep(LOOK_AGAIN_AFTER).await,
             _ => {}
         }
@@ -364,9 +364,9 @@ impl Worker {
         u64::try_from((self.clock.uptime() - started).as_micros()).unwrap_or(u64::MAX)
     }
 
-    async fn open(&mut self, session: &mut Session, ticket: &Sealed) {
+    async fn open(&mut self, place: u64, session: &mut Session, ticket: &Sealed) {
         if self.chance.random_ratio(1, THEFT_ONE_IN) {
-            self.steal(session, ticket).await;
+            self.steal(place, session, ticket).await;
         }
         let (user, started) = (session.user, self.clock.uptime());
         match self.client.open(session, ticket, OPEN_WITHIN).await {
@@ -395,11 +395,11 @@ impl Worker {
     }
 
     /// Tries what a thief would: the ticket with one bit changed, and as another user.
-    async fn steal(&mut self, session: &mut Session, ticket: &Sealed) {
+    async fn steal(&mut self, place: u64, session: &mut Session, ticket: &Sealed) {
         let mut altered = *ticket;
         altered[self.chance.random_range(0..ticket.len())] ^= 1;
         let CrowdOptions { first_user, users, .. } = *self.options;
-        let mut other = self.session(first_user + (session.user.0 - first_user + 1) % users);
+        let mut other = self.session(first_user + (place - first_user + 1) % users);
         for (who, what) in [(session, &altered), (&mut other, ticket)] {
             self.memory.thefts += 1;
             if let Ok(opened) = self.client.open(who, what, Duration::ZERO).await {

@@ -40,6 +40,9 @@ pub(in crate::cli) struct Add {
     /// Claim that holds the user's id [default: sub]
     #[arg(long, value_name = "CLAIM", requires = "issuer")]
     user_claim: Option<String>,
+    /// Text to put before the ids of its users, like `wx:`, so that they differ from those of other issuers
+    #[arg(long, value_name = "PREFIX", requires = "issuer")]
+    user_prefix: Option<String>,
     /// File with the certificate authority of an https URL, in PEM [default: those that each node's machine trusts]
     #[arg(long, value_name = "FILE", requires = "issuer")]
     ca: Option<PathBuf>,
@@ -94,6 +97,7 @@ impl Add {
             issuer,
             audiences: BTreeSet::from_iter(self.audiences.clone()),
             user_claim: self.user_claim.as_deref().unwrap_or(DEFAULT_USER_CLAIM).to_owned(),
+            user_prefix: self.user_prefix.clone().unwrap_or_default(),
             keys: if self.is_url() { self.published_keys().await? } else { self.fixed_keys()? },
         };
         settings.validate().context(ErrorKind::Invalid, "adding the issuer")?;
@@ -155,7 +159,9 @@ impl Add {
 
 /// Returns the key of an issuer that the first format of the record can hold, which nodes of every version read.
 fn single_key(settings: &IssuerSettings) -> Option<VerifyingKey> {
-    let has_defaults = settings.audiences.is_empty() && settings.user_claim == DEFAULT_USER_CLAIM;
+    let has_defaults = settings.audiences.is_empty()
+        && settings.user_claim == DEFAULT_USER_CLAIM
+        && settings.user_prefix.is_empty();
     let KeySource::Fixed(keys) = &settings.keys else { return None };
     match &keys[..] {
         [key] if has_defaults && key.id().is_none() => key.as_ed25519(),

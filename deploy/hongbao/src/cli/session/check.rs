@@ -81,7 +81,7 @@ fn judge(view: &SessionView, cluster: &str, token: &str) -> Verdict {
     let read = verifier.read(token);
     let checked = read.clone().and_then(|session| verifier.check(&session).map(|()| session));
     let message = match &checked {
-        Ok(session) => format!("user {}, until {}", session.user, rfc3339(session.expires)),
+        Ok(session) => format!("user {}, until {}", session.owner().login(), rfc3339(session.expires)),
         Err(rejection @ (Rejection::KeyPending | Rejection::UnknownKey)) => {
             let failures = view.key_sets.values().filter_map(|set| {
                 let error = set.error.as_ref()?;
@@ -96,7 +96,7 @@ fn judge(view: &SessionView, cluster: &str, token: &str) -> Verdict {
         valid: checked.is_ok(),
         reason: checked.err().map(|rejection| rejection.reason()),
         message,
-        user: genuine.as_ref().map(|session| session.user.to_string()),
+        user: genuine.as_ref().map(|session| session.owner().login().to_string()),
         expires_at: genuine.as_ref().map(|session| rfc3339(session.expires)),
     }
 }

@@ -1,0 +1,16 @@
+//! User ids as people type them: numbers, or names that the cluster has numbers for.
+
+use admin::clients;
+use admin::connection::Connected;
+use admin::error::{Context, ErrorKind, Result};
+use ticket::user::{Login, User};
+
+/// Returns the user of a login. Only for a name is the cluster asked.
+pub(super) async fn find_user(connected: &Connected, login: Login) -> Result<User> {
+    if let Login::Number(id) = login {
+        return Ok(id.into());
+    }
+    let kv = clients::kv(&connected.cluster, &connected.net, None);
+    let pending = "the cluster takes only numbers as user ids until every node is upgraded and answers: see `hongbao doctor`";
+    payment::names::find(&kv, login).await?.context(ErrorKind::Unavailable, pending)
+}
