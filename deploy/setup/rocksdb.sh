@@ -68,13 +68,13 @@ compile() {
       $CXX $CXX_FLAGS -c "$SOURCE/rocksdb/$file" -o "${part%.cc}_$(basename "$file" .cc).o"
     done
   fi
-  printf '\rcompiling RocksDB, once on this machine: %d of %d parts' \
-    "$(ls "$WORK" | grep -c '^part_[0-9a-z]*[.]o$')" "$(ls "$WORK" | grep -c '[.]cc$')" >&2
+  echo "done 1"
 }
 export -f compile
-say "compiling RocksDB $version into $dir (about 8 minutes on two cores)"
-ls -S "$work"/*.cc | xargs -P "$(nproc)" -I{} bash -euc 'compile {}'
-say ""
+say "compiling RocksDB $version into $dir, once on this machine"
+parts=("$work"/*.cc)
+ls -S "${parts[@]}" | xargs -P "$(nproc)" -I{} bash -euc 'compile {}' |
+  deploy/setup/progress.sh "compiling RocksDB" "${#parts[@]}"
 ar crs "$work/librocksdb.a" "$work"/*.o
 find "$work" -type f ! -name librocksdb.a -delete
 mv "$work" "$dir"
