@@ -1,7 +1,5 @@
 //! Calls over HTTP/2 whose `:authority` is no address: the edge and the etcd port serve them as with `localhost`.
 
-use std::time::Duration;
-
 use admin::config::PERSON;
 use tests::DevCluster;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -60,10 +58,7 @@ async fn answered(mut connection: Connection, (before, after): (&[u8], &[u8]), f
     let (mut good, mut ended) = (0, 0);
     while ended < fields.len() {
         let mut head = [0; 9];
-        timeout(Duration::from_secs(10), connection.read_exact(&mut head))
-            .await
-            .expect("in time")
-            .expect("a frame");
+        timeout(tests::PATIENCE, connection.read_exact(&mut head)).await.expect("in time").expect("a frame");
         let mut payload = vec![0; usize::from(head[1]) << 8 | usize::from(head[2])];
         connection.read_exact(&mut payload).await.expect("its payload");
         match head[3] {

@@ -4,36 +4,46 @@
 //! term are taken out. Each step goes to another zone than the one before, while one watch on every
 //! zone tells the whole first script.
 
-use std::process::{Child, Stdio};
-use std::time::Duration;
+use std::process::Stdio;
 
 use serde_json::Value;
+use tempfile::NamedTempFile;
 use tests::etcd::{Etcd, Teller, compare};
-use tests::{DevCluster, Endpoint, eventually};
+use tests::{Background, DevCluster, Endpoint, eventually};
 
 fn txn(compares: &[&str], then: &[&str], otherwise: &[&str]) -> String {
     let part = |lines: &[&str]| lines.iter().map(|line| format!("{line}\n")).collect::<String>();
     format!("{}\n{}\n{}\n", part(compares), part(then), part(otherwise))
 }
 
-/// A watch of everything, told as JSON, one line a response.
-fn watch(endpoint: &Endpoint) -> Child {
-    let words = ["watch", "", "--prefix", "--rev=2", "--prev-kv", "-w", "json"];
-    let mut command = endpoint.etcdctl_command(&words);
-    command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::null()).spawn().expect("etcdctl starts")
+/// A watch of everything, which etcdctl writes into a file as JSON, one line a response.
+struct Watch {
+    output: NamedTempFile,
+    _process: Background,
 }
 
-fn events(mut watch: Child) -> Vec<String> {
-    std::thread::sleep(Duration::from_millis(500));
-    watch.kill().expect("it runs");
-    let output = watch.wait_with_output().expect("it ends");
-    let text = String::from_utf8_lossy(&output.stdout).into_owned();
-    let responses = text.lines().map(|line| serde_json::from_str::<Value>(line).expect("JSON"));
-    let events = responses.filter_map(|response| response.get("Events").cloned());
-    events
-        .flat_map(|events| events.as_array().cloned().unwrap_or_default())
-        .map(|event| event.to_string())
-        .collect()
+impl Watch {
+    fn start(endpoint: &Endpoint) -> Watch {
+        let output = NamedTempFile::new().expect("a temporary file");
+        let words = ["watch", "", "--prefix", "--rev=2", "--prev-kv", "-w", "json"];
+        let mut command = endpoint.etcdctl_command(&words);
+        command.stdin(Stdio::null()).stdout(output.reopen().expect("writable")).stderr(Stdio::null());
+        Watch { output, _process: Background(command.spawn().expect("etcdctl starts")) }
+    }
+
+    /// Waits for the event of this revision, and returns all events.
+    fn events_until(&self, revision: &Value) -> Vec<Value> {
+        eventually("the watch tells the last write", || {
+            let text = std::fs::read_to_string(self.output.path()).expect("readable");
+            let (whole_lines, _) = text.rsplit_once('\n')?;
+            let mut events = Vec::new();
+            for line in whole_lines.lines() {
+                let response: Value = serde_json::from_str(line).expect("JSON");
+                events.extend(response["Events"].as_array().into_iter().flatten().cloned());
+            }
+            (events.last()?["kv"]["mod_revision"] == *revision).then_some(events)
+        })
+    }
 }
 
 fn transactions() -> Vec<String> {
@@ -80,8 +90,9 @@ fn leases(teller: &mut Teller<'_>) {
     teller.grant("1");
     teller.grant("0");
     teller.step("put gone v --lease=L1 -w json", "");
-    // Two seconds granted, a look every quarter or half second, and room for a slow machine.
-    std::thread::sleep(Duration::from_secs(6));
+    eventually("both leases expire", || {
+        teller.run("lease list", "").out.starts_with("found 0 leases").then_some(())
+    });
     teller.step("get gone -w json", "");
     teller.step("lease timetolive L1", "");
     teller.step("put after v -w json", "");
@@ -92,15 +103,15 @@ fn leases(teller: &mut Teller<'_>) {
 fn the_command_line_of_etcd_cannot_tell_us_from_etcd() {
     let (cluster, etcd) = (DevCluster::up(), Etcd::start(&[]));
     let zones = cluster.endpoints();
-    let watches: Vec<Child> = zones.iter().chain([&etcd.endpoint]).map(watch).collect();
+    let watches: Vec<Watch> = zones.iter().chain([&etcd.endpoint]).map(Watch::start).collect();
     compare(&zones, &etcd, |teller| {
         tell(teller, include_str!("etcd_compare/keys.txt"));
         transactions().iter().for_each(|input| teller.step("txn -w json", input));
         tell(teller, include_str!("etcd_compare/compactions.txt"));
     });
-    let mut told: Vec<Vec<String>> = watches.into_iter().map(events).collect();
+    let newest = etcd.endpoint.etcdctl("get a -w json").expect(0).json()["header"]["revision"].take();
+    let mut told: Vec<Vec<Value>> = watches.into_iter().map(|watch| watch.events_until(&newest)).collect();
     let theirs = told.pop().expect("etcd's");
-    assert!(!theirs.is_empty(), "the script writes");
     for (zone, ours) in zones.iter().zip(told) {
         assert_eq!(ours, theirs, "the watch at {} differs", zone.address);
     }

@@ -1,7 +1,7 @@
 //! What probes, alerts and callers without rights see: three members of ours beside three of etcd 3.5.
 //!
-//! The etcd that Debian installs is too old for this: it has no `/readyz`, and lets anybody compact. Where the newer one
-//! cannot be had our answers are held against those that it gave, and `--no-capture` shows why.
+//! The etcd that Debian installs is too old for this: it has no `/readyz`, and lets anybody compact. So one test holds our
+//! answers against those that the newer one gave, and another downloads it and checks that it still gives them.
 
 use std::collections::BTreeSet;
 use std::process::Command;
@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use etcd_client::WatchOptions;
 use tests::etcd::Etcd;
-use tests::{DevCluster, Endpoint, NODES, eventually, here, run, run_with_input, within};
+use tests::{DevCluster, Endpoint, NODES, eventually, here, run, run_with_input};
 use tokio::time::timeout;
 
 use crate::tls::etcd_client;
@@ -102,9 +102,7 @@ fn observe(endpoints: &[Endpoint], mut kill: impl FnMut(usize)) -> String {
         told.push(format!("{page}: {:?}", body.lines().collect::<BTreeSet<_>>()));
     }
     (0..endpoints.len()).filter(|member| *member != leader).for_each(&mut kill);
-    within(Duration::from_secs(5), "it says that nobody leads", || {
-        (leadership(at) == [false; 2]).then_some(())
-    });
+    eventually("it says that nobody leads", || (leadership(at) == [false; 2]).then_some(()));
     let status = &at.etcdctl("endpoint status -w json").json()[0]["Status"];
     told.push(format!(
         "alone: leader {}, errors {}",
@@ -116,16 +114,17 @@ fn observe(endpoints: &[Endpoint], mut kill: impl FnMut(usize)) -> String {
 }
 
 #[test]
+#[ignore = "long: downloads etcd 3.5"]
+fn etcd_gives_the_recorded_answers() {
+    let newest = run(&mut Command::new(here().join("../deploy/setup/etcd.sh"))).expect(0);
+    let mut members = Etcd::cluster(newest.out.trim(), 3, &[]);
+    let endpoints: Vec<Endpoint> = members.iter().map(|member| member.endpoint.clone()).collect();
+    let told = observe(&endpoints, |member| members[member].kill());
+    assert!(told == EXPECTED, "etcd has answered:\n{told}");
+}
+
+#[test]
 fn pages_watches_rights_and_a_lost_quorum_look_as_at_etcd() {
-    let newest = run(&mut Command::new(here().join("../deploy/setup/etcd.sh")));
-    if newest.code == 0 {
-        let mut members = Etcd::cluster(newest.out.trim(), 3, &[]);
-        let endpoints: Vec<Endpoint> = members.iter().map(|member| member.endpoint.clone()).collect();
-        let told = observe(&endpoints, |member| members[member].kill());
-        assert!(told == EXPECTED, "etcd has answered:\n{told}");
-    } else {
-        eprintln!("LEFT OUT: etcd 3.5 is not here\n{}", newest.err);
-    }
     let cluster = DevCluster::up();
     let told = observe(&cluster.endpoints(), |member| cluster.kill(NODES[member]));
     assert!(told == EXPECTED, "we have answered:\n{told}");

@@ -1,7 +1,6 @@
 //! The `etcd3` package of PyPI against three zones, as a program that nobody here wrote uses it.
 //!
-//! The package is installed once, into a virtual environment below the target directory; without
-//! PyPI and without that the test says so and checks nothing.
+//! The package is installed once, into a virtual environment below the target directory.
 
 use std::path::Path;
 use std::process::Command;
@@ -12,6 +11,7 @@ use tests::{DevCluster, path, run};
 const PACKAGES: [&str; 3] = ["etcd3==0.12.0", "protobuf==3.20.3", "tenacity==6.3.1"];
 
 #[test]
+#[ignore = "long: downloads from PyPI"]
 fn a_python_program_written_for_etcd_runs_against_every_zone() {
     let dir = Path::new(env!("CARGO_TARGET_TMPDIR")).join("etcd3-venv");
     let python = dir.join("bin/python");
@@ -19,13 +19,7 @@ fn a_python_program_written_for_etcd_runs_against_every_zone() {
     if !has_package() {
         run(Command::new("python3").args(["-m", "venv", path(&dir)])).expect(0);
         let install = ["-m", "pip", "install", "--quiet", "--disable-pip-version-check"];
-        let ran = run(Command::new(&python).args(install).args(PACKAGES));
-        if ran.code != 0 {
-            let away = ["connection", "Connection", "Temporary failure", "No matching distribution"];
-            assert!(away.iter().any(|sign| ran.err.contains(sign)), "pip: {}", ran.err);
-            eprintln!("skipped: PyPI cannot be reached, so the etcd3 package is not here\n{}", ran.err);
-            return;
-        }
+        run(Command::new(&python).args(install).args(PACKAGES)).expect(0);
         assert!(has_package(), "pip installed the package, and it cannot be imported");
     }
     let cluster = DevCluster::up();

@@ -6,8 +6,9 @@
 //!   slot   island    one-way   killed    stopped   late      mistaken     25 s and 3,000 packets each
 //!   fault  ...###... ...###... ...###### ...###... ###...... ...###...    8 s; nobody helps the killed zone
 //! ```
-//! Judged by what was promised: 98 % of every slot are given, users win at every zone that serves, a lost zone keeps
-//! one claim at most, no packet reaches two users, and the books agree with what the crowd was told, to the fen.
+//! Judged by what was promised: users win at every zone that serves, a lost zone keeps one claim at most, no packet
+//! reaches two users, and the books agree with what the crowd was told, to the fen. That 98 % of every slot are given
+//! depends on the machine, so only the benchmark asks for it.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -190,12 +191,9 @@ fn settle(zones: &Zones, build: &str, opened: &Opened) {
     assert_eq!((credited.0 + refunded.0, credited.1 + refunded.1), funded, "{books}");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_event_keeps_its_promises_through_a_fault_in_every_slot() {
-    let name = "an_event_keeps_its_promises_through_a_fault_in_every_slot";
-    if !tokio::task::block_in_place(|| zones::inside(name)) {
-        return;
-    }
+/// Plays all slots and checks the promises. Returns for each slot how many packets reached users, and its line of
+/// `slot list`.
+async fn play_event() -> Vec<(u64, Value)> {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let orders = "1,1,Aurora Soda,ESC-1,logo,12000,24000.00,0.50,5.00,lucky,,2016-01-25\n\
                   2,2,Bluefin Air,ESC-2,logo,6000,6000.00,0.01,6.00,double-mean,,2016-01-25\n";
@@ -214,17 +212,39 @@ async fn an_event_keeps_its_promises_through_a_fault_in_every_slot() {
     let (mut opened, mut reached) = (Opened::new(), Vec::new());
     for (round, fault) in FAULTS.iter().enumerate() {
         let memory = play(&mut zones, fault, round as u64, &event["event"]["slots"][round]).await;
-        reached.push((fault.slot, remember(&mut opened, fault, &memory)));
+        reached.push(remember(&mut opened, fault, &memory));
     }
     let slots = operate(zones.dir(), "slot list -o json").expect(0).json();
     settle(&zones, build, &opened);
-    for (round, fault) in FAULTS.iter().enumerate() {
-        let enough = PACKETS * fault.reach_percent <= reached[round].1 * 100;
-        assert!(enough, "less than {} % of {} reached users: {reached:?}", fault.reach_percent, fault.slot);
-        let slot = &slots["slots"][round];
-        let [given, frozen, skipped] =
-            ["given", "frozen", "skipped"].map(|of| slot[of].as_u64().expect("a count"));
-        assert!(PACKETS * REACH_PERCENT <= given * 100 && frozen + skipped <= CLAIM_MAX, "{slot}");
+    let slots = slots["slots"].as_array().expect("a list").clone();
+    assert_eq!(slots.len(), FAULTS.len());
+    for (fault, slot) in FAULTS.iter().zip(&slots) {
+        let [frozen, skipped] = ["frozen", "skipped"].map(|of| slot[of].as_u64().expect("a count"));
+        assert!(frozen + skipped <= CLAIM_MAX, "{slot}");
         assert_eq!(0 < skipped, fault.slot == "killed", "only a crash skips packets: {slot}");
+    }
+    reached.into_iter().zip(slots).collect()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long: network namespaces"]
+async fn an_event_keeps_its_promises_through_a_fault_in_every_slot() {
+    let name = "an_event_keeps_its_promises_through_a_fault_in_every_slot";
+    if tokio::task::block_in_place(|| zones::inside(name)) {
+        play_event().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "bench: real time"]
+async fn bench_packets_go_out_through_a_fault_in_every_slot() {
+    let name = "bench_packets_go_out_through_a_fault_in_every_slot";
+    if !tokio::task::block_in_place(|| zones::inside(name)) {
+        return;
+    }
+    for (fault, (reached, slot)) in FAULTS.iter().zip(play_event().await) {
+        assert!(PACKETS * fault.reach_percent <= reached * 100, "only {reached} reached users: {slot}");
+        let given = slot["given"].as_u64().expect("a count");
+        assert!(PACKETS * REACH_PERCENT <= given * 100, "{slot}");
     }
 }

@@ -1,5 +1,7 @@
 //! A caller who sends five times his share of anything, to any port: everybody else is served as before, memory and
 //! descriptors stay within their budgets, and he is served again when he stops.
+//!
+//! Each flood is played by a test, and by a benchmark that also judges how long the others wait.
 
 use std::convert::Infallible;
 use std::path::Path;
@@ -17,7 +19,7 @@ use http_body_util::StreamBody;
 use hyper::body::Frame;
 use kvsvr::limits::LEASES_MAX;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-use tests::{DevCluster, Endpoint, NODES, eventually};
+use tests::{DevCluster, Endpoint, NODES, PATIENCE, eventually};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpSocket;
 use tokio::sync::oneshot;
@@ -36,7 +38,6 @@ use crate::tls::{certified_client, channel};
 
 /// Connections that one address holds at each port: more than five times its share.
 const HELD: usize = 2_000;
-const RECOVERED_WITHIN: Duration = Duration::from_secs(2);
 /// Mebibytes that the etcd port keeps for one address.
 const SHARE_MIB: usize = 256;
 /// Files that a node with the least limit has left for its callers.
@@ -49,6 +50,18 @@ const ROUNDS_MAX: usize = 10;
 const PROBES_EACH: usize = 200;
 const STRANGER: &str = "127.0.0.2:0";
 const OTHERS: &str = "127.0.0.3:0";
+
+/// Limits on real time, which tests and benchmarks set differently.
+#[derive(Clone, Copy)]
+struct Bounds {
+    /// Time in which a caller is answered, and in which the flooder is served again.
+    served_within: Duration,
+    /// Factor by which a flood may lengthen the 99th percentile of others' waits.
+    slowdown_max: Option<u32>,
+}
+
+const NO_HANG: Bounds = Bounds { served_within: PATIENCE, slowdown_max: None };
+const NO_DELAY: Bounds = Bounds { served_within: Duration::from_secs(2), slowdown_max: Some(3) };
 
 /// A caller at an address of its own, with a certificate.
 #[derive(Clone)]
@@ -104,12 +117,12 @@ impl Probe {
     }
 
     /// Returns the time that it takes on a connection of its own; `None` if it is not served.
-    async fn ask(&self, caller: &Caller, cluster: &DevCluster) -> Option<Duration> {
+    async fn ask(&self, caller: &Caller, cluster: &DevCluster, bounds: Bounds) -> Option<Duration> {
         let (since, mut answer) = (Instant::now(), Vec::new());
         let mut stream = caller.connect(&cluster.field("a1", self.port)).await.ok()?;
         stream.write_all(&self.request).await.ok()?;
         while !String::from_utf8_lossy(&answer).contains(self.told) {
-            timeout(RECOVERED_WITHIN, stream.read_buf(&mut answer))
+            timeout(bounds.served_within, stream.read_buf(&mut answer))
                 .await
                 .ok()?
                 .ok()
@@ -131,11 +144,11 @@ fn hello(token: &str) -> Vec<u8> {
 }
 
 /// The 99th percentile of what others wait for each port.
-async fn others_wait(cluster: &DevCluster, probes: &[Probe]) -> Duration {
+async fn others_wait(cluster: &DevCluster, probes: &[Probe], bounds: Bounds) -> Duration {
     let (mut taken, others) = (Vec::new(), Caller::at(OTHERS, cluster));
     for _ in 0..PROBES_EACH {
         for probe in probes {
-            let wait = probe.ask(&others, cluster).await;
+            let wait = probe.ask(&others, cluster, bounds).await;
             taken.push(wait.unwrap_or_else(|| panic!("others are not served at {}", probe.port)));
         }
     }
@@ -184,28 +197,29 @@ fn in_use(cluster: &DevCluster) -> (u64, usize) {
 /// A node before a flood.
 struct Quiet {
     probes: [Probe; 6],
+    bounds: Bounds,
     wait: Duration,
     memory_mib: u64,
     files: usize,
 }
 
 impl Quiet {
-    async fn of(cluster: &DevCluster) -> Quiet {
+    async fn of(cluster: &DevCluster, bounds: Bounds) -> Quiet {
         let probes = Probe::all(cluster);
-        let wait = others_wait(cluster, &probes).await;
+        let wait = others_wait(cluster, &probes, bounds).await;
         let (memory_mib, files) = in_use(cluster);
-        Quiet { probes, wait, memory_mib, files }
+        Quiet { probes, bounds, wait, memory_mib, files }
     }
 
     /// Insists that others are served as before, and that the node has grown by less than `more_mib`.
     async fn check(&self, cluster: &DevCluster, kind: &str, more_mib: usize) {
-        let mut wait = others_wait(cluster, &self.probes).await;
+        let mut wait = others_wait(cluster, &self.probes, self.bounds).await;
         let (memory_mib, files) = in_use(cluster);
         let (more, before, mut rounds) = (memory_mib.saturating_sub(self.memory_mib), self.wait, 1);
-        while 3 * before <= wait {
+        while self.bounds.slowdown_max.is_some_and(|factor| factor * before <= wait) {
             assert!(rounds < ROUNDS_MAX, "{kind}: {wait:?} instead of {before:?}");
             sleep(Duration::from_millis(200)).await;
-            (wait, rounds) = (others_wait(cluster, &self.probes).await, rounds + 1);
+            (wait, rounds) = (others_wait(cluster, &self.probes, self.bounds).await, rounds + 1);
         }
         println!("{kind}: p99 {wait:?} after {before:?} in round {rounds}, {more} MiB more, {files} files");
         assert!(more < more_mib as u64, "{kind}: {more} MiB more");
@@ -224,8 +238,7 @@ fn tight_cluster() -> DevCluster {
     cluster
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_sends_five_times_his_share_of_anything_holds_up_nobody_else() {
+async fn flood_every_port(bounds: Bounds) {
     let cluster = tight_cluster();
     // Five times what one address may have, or more, of each kind.
     let head = |line: &str| format!("{line} HTTP/1.1\r\nhost: x\r\nauthorization: Bearer x\r\n");
@@ -249,7 +262,7 @@ async fn who_sends_five_times_his_share_of_anything_holds_up_nobody_else() {
     ];
     let stranger = Caller::at(STRANGER, &cluster);
     for (kind, ports, connections, sent) in floods {
-        let quiet = Quiet::of(&cluster).await;
+        let quiet = Quiet::of(&cluster, bounds).await;
         let held = flood(&cluster, ports, connections, sent).await;
         if kind == "bad tokens" {
             // All connections send the same ones: 300 different tokens, and 50 may be wrong.
@@ -263,7 +276,7 @@ async fn who_sends_five_times_his_share_of_anything_holds_up_nobody_else() {
             let mut answers = Vec::new();
             // Once a second another one is looked at.
             for _ in 0..2 {
-                answers.push(guess.ask(&stranger, &cluster).await);
+                answers.push(guess.ask(&stranger, &cluster, bounds).await);
             }
             assert!(answers.iter().any(Option::is_some), "he may go on guessing");
         }
@@ -271,23 +284,26 @@ async fn who_sends_five_times_his_share_of_anything_holds_up_nobody_else() {
         drop(held);
         let left = Instant::now();
         for probe in &quiet.probes {
-            while probe.ask(&stranger, &cluster).await.is_none() {
-                assert!(left.elapsed() < RECOVERED_WITHIN, "{kind}: {} does not serve him again", probe.port);
+            while probe.ask(&stranger, &cluster, bounds).await.is_none() {
+                assert!(
+                    left.elapsed() < bounds.served_within,
+                    "{kind}: {} does not serve him again",
+                    probe.port
+                );
                 sleep(Duration::from_millis(20)).await;
             }
         }
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_leaves_five_times_his_share_of_messages_unfinished_holds_up_nobody_else() {
+async fn flood_with_unfinished_messages(bounds: Bounds) {
     let cluster = tight_cluster();
     // Of a message of two mebibytes.
     let half = Bytes::from([&[0, 0, 0x1f, 0, 0][..], &vec![0; 2_000_000]].concat());
     for (port, method) in [("etcd", "etcdserverpb.KV/Put"), ("peers", "hongbao.kvsvr.v1.DataKv/Write")] {
         let url = format!("http://{}/{method}", cluster.field("a1", port));
         let connect = || channel(&Endpoint { address: cluster.field("a1", port), tls: cluster.tls_dir() });
-        let (quiet, channel, mut calls) = (Quiet::of(&cluster).await, connect(), JoinSet::new());
+        let (quiet, channel, mut calls) = (Quiet::of(&cluster, bounds).await, connect(), JoinSet::new());
         for _ in 0..=5 * (SHARE_MIB << 20) / half.len() {
             let (sent, is_sent) = oneshot::channel::<()>();
             let rest = stream::once(async move { drop(sent) }).flat_map(|()| stream::pending());
@@ -304,7 +320,7 @@ async fn who_leaves_five_times_his_share_of_messages_unfinished_holds_up_nobody_
         let whole = || stream::iter([half.clone(), vec![0; 0x1f_0000 - 2_000_000].into()]);
         // Zeros are no message: who says so has read it to its end.
         while post(channel.clone(), url.clone(), whole()).await != Some(Code::Internal) {
-            assert!(left.elapsed() < RECOVERED_WITHIN, "{port} takes no large message of his again");
+            assert!(left.elapsed() < bounds.served_within, "{port} takes no large message of his again");
         }
     }
 }
@@ -351,11 +367,10 @@ fn ask_for_leases(client: &Client, count: usize, at_once: usize) -> JoinSet<Vec<
     callers.collect()
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn five_times_the_share_of_watches_and_leases_holds_up_nobody_and_costs_no_leader() {
+async fn flood_with_watches_and_leases(bounds: Bounds) {
     let cluster = tight_cluster();
     let connect = async || certified_client(&cluster, "a1").await;
-    let (quiet, mut client) = (Quiet::of(&cluster).await, connect().await);
+    let (quiet, mut client) = (Quiet::of(&cluster, bounds).await, connect().await);
     let held = flood_with_watches(&mut client).await;
     quiet.check(&cluster, "watches", SHARE_MIB + 64).await;
     drop((held, client));
@@ -365,10 +380,10 @@ async fn five_times_the_share_of_watches_and_leases_holds_up_nobody_and_costs_no
         !watch.message().await.expect("it goes on").expect("an answer").canceled()
     };
     while !is_taken().await {
-        assert!(left.elapsed() < RECOVERED_WITHIN, "he gets no watch again");
+        assert!(left.elapsed() < bounds.served_within, "he gets no watch again");
     }
 
-    let (quiet, share) = (Quiet::of(&cluster).await, LEASES_MAX / 2);
+    let (quiet, share) = (Quiet::of(&cluster, bounds).await, LEASES_MAX / 2);
     let granting = tokio::spawn(ask_for_leases(&client, share, 256).join_all());
     quiet.check(&cluster, "granted leases", SHARE_MIB).await;
     assert!(!granting.is_finished(), "others were measured after his flood");
@@ -394,4 +409,40 @@ async fn five_times_the_share_of_watches_and_leases_holds_up_nobody_and_costs_no
         client.lease_revoke(*lease).await.expect("revoked");
     }
     client.lease_grant(60, None).await.expect("there is room at once");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long: a flood"]
+async fn who_sends_five_times_his_share_of_anything_holds_up_nobody_else() {
+    flood_every_port(NO_HANG).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "bench: real time"]
+async fn bench_a_flood_at_every_port_delays_nobody_else() {
+    flood_every_port(NO_DELAY).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long: a flood"]
+async fn who_leaves_five_times_his_share_of_messages_unfinished_holds_up_nobody_else() {
+    flood_with_unfinished_messages(NO_HANG).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "bench: real time"]
+async fn bench_unfinished_messages_delay_nobody_else() {
+    flood_with_unfinished_messages(NO_DELAY).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long: a flood"]
+async fn five_times_the_share_of_watches_and_leases_holds_up_nobody_and_costs_no_leader() {
+    flood_with_watches_and_leases(NO_HANG).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "bench: real time"]
+async fn bench_a_flood_of_watches_and_leases_delays_nobody_else() {
+    flood_with_watches_and_leases(NO_DELAY).await;
 }

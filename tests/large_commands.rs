@@ -41,8 +41,8 @@ async fn fill(client: &mut Client, prefix: &str, count: usize, options: &PutOpti
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn very_many_keys_are_deleted_at_once_without_a_change_of_leaders() {
+/// Runs both commands and checks their effects. Returns the time of another client's slowest put.
+async fn delete_very_many_keys() -> Duration {
     let cluster = DevCluster::up();
     let mut client = certified_client(&cluster, "c1").await;
     let lease = client.lease_grant(3_600, None).await.expect("granted").id();
@@ -63,8 +63,21 @@ async fn very_many_keys_are_deleted_at_once_without_a_change_of_leaders() {
     println!("{count} puts by another client, the slowest in {slowest:?}");
 
     assert_eq!(tokio::task::block_in_place(|| terms(&cluster)), before, "a group changed its leader");
-    assert!(slowest < PUT_MAX, "another client waited for {slowest:?}");
     let all = GetOptions::new().with_all_keys().with_count_only();
     let left = client.get("", Some(all)).await.expect("read").count();
     assert_eq!(left, 1, "only the other client's key is left");
+    slowest
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long: takes the whole machine"]
+async fn very_many_keys_are_deleted_at_once_without_a_change_of_leaders() {
+    delete_very_many_keys().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "bench: real time"]
+async fn bench_a_delete_of_very_many_keys_holds_no_put_up_for_a_second() {
+    let slowest = delete_very_many_keys().await;
+    assert!(slowest < PUT_MAX, "another client waited for {slowest:?}");
 }

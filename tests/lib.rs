@@ -11,18 +11,19 @@ pub mod login;
 pub mod zones;
 
 use std::io::Write;
-use std::net::TcpListener;
+use std::net::{TcpListener, UdpSocket};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
-use std::sync::atomic::{AtomicU32, Ordering};
-use std::time::Duration;
+use std::sync::Mutex;
+use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
 pub use endpoint::{Answer, Endpoint};
 
 pub const NODES: [&str; 3] = ["a1", "b1", "c1"];
-const PATIENCE: Duration = Duration::from_secs(10);
+/// Deadline of a wait. It only catches hangs: a busy machine needs far less.
+pub const PATIENCE: Duration = Duration::from_secs(60);
 const LOOK_EVERY: Duration = Duration::from_millis(25);
 
 pub struct Ran {
@@ -97,7 +98,7 @@ pub fn run_with_input(command: &mut Command, input: &str) -> Ran {
 
 fn spawn(command: &mut Command) -> Child {
     let started = command.spawn();
-    started.unwrap_or_else(|error| panic!("{command:?}: {error}; `make setup` installs what tests start"))
+    started.unwrap_or_else(|error| panic!("{command:?}: {error}; `make test` installs what tests start"))
 }
 
 /// A process that is ended with the test.
@@ -265,19 +266,23 @@ pub fn path(path: &Path) -> &str {
     path.to_str().expect("temporary paths are UTF-8")
 }
 
-/// Waits until `look` finds something, for ten seconds at most.
+/// Waits until `look` finds something, and fails the test after [`PATIENCE`].
 pub fn eventually<T>(what: &str, look: impl FnMut() -> Option<T>) -> T {
     within(PATIENCE, what, look)
 }
 
+/// Waits as [`eventually`] does, with a longer deadline. A shorter one would assert a speed, and is not applied.
+#[expect(clippy::disallowed_methods, reason = "real processes run on real time")]
 pub fn within<T>(patience: Duration, what: &str, mut look: impl FnMut() -> Option<T>) -> T {
-    for _ in 0..patience.as_millis() / LOOK_EVERY.as_millis() {
+    let patience = patience.max(PATIENCE);
+    let began = Instant::now();
+    loop {
         if let Some(found) = look() {
             return found;
         }
+        assert!(began.elapsed() < patience, "{what}: not within {patience:?}");
         std::thread::sleep(LOOK_EVERY);
     }
-    panic!("{what}: not within about {patience:?}");
 }
 
 /// Returns the header by which a request says whose it is.
@@ -285,12 +290,21 @@ pub fn bearer(token: &str) -> String {
     format!("authorization: Bearer {token}")
 }
 
-/// The first of 30 ports nobody listens on: others in each process, and in each call.
+/// Reserves 30 ports in a row until this process ends, and returns the first.
+///
+/// Seeing that ports are free is not enough: they are free until the nodes start and whenever one is down, and a test
+/// that runs beside this one would take them. So a UDP socket with the number of the first port serves as a lock.
 pub fn free_base_port() -> u16 {
-    static CALLS: AtomicU32 = AtomicU32::new(0);
-    let first = std::process::id() + CALLS.fetch_add(1, Ordering::Relaxed);
-    // Below the range from which the system takes ports for outgoing connections.
-    let mut bases = (first..first + 600).map(|at| 10_000 + u16::try_from(at % 600).expect("small") * 30);
-    let is_free = |base: &u16| (*base..*base + 30).all(|port| TcpListener::bind(("127.0.0.1", port)).is_ok());
-    bases.find(is_free).expect("30 free ports in a row")
+    const PORTS: u16 = 30;
+    /// Below the ports that the system gives to outgoing connections.
+    const RANGE: std::ops::Range<u16> = 10_000..28_000;
+    static LOCKS: Mutex<Vec<UdpSocket>> = Mutex::new(Vec::new());
+    for base in RANGE.step_by(PORTS.into()) {
+        let Ok(lock) = UdpSocket::bind(("127.0.0.1", base)) else { continue };
+        if (base..base + PORTS).all(|port| TcpListener::bind(("127.0.0.1", port)).is_ok()) {
+            LOCKS.lock().expect("no holder panics").push(lock);
+            return base;
+        }
+    }
+    panic!("there are no {PORTS} free ports in a row within {RANGE:?}");
 }

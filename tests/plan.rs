@@ -57,6 +57,7 @@ fn the_sample_event_builds_to_the_fen_and_verifies_until_a_bit_is_flipped() {
 
 /// Settlement is measured by the queue that the switch has let fill: both directions of it have to work.
 #[test]
+#[ignore = "long: takes the whole machine"]
 fn a_machine_is_measured_and_an_event_sized_by_its_figures() {
     let mut figures = hongbao(&["bench", "capacity", "--seconds", "1", "-o", "json"]).expect(0).json();
     for what in ["shakes", "connections", "opens", "settled"] {
@@ -83,6 +84,7 @@ fn a_machine_is_measured_and_an_event_sized_by_its_figures() {
 }
 
 #[test]
+#[ignore = "long: takes the whole machine"]
 fn nodes_serve_opens_before_shakes_to_a_crowd_that_is_too_large() {
     let report = hongbao(&["bench", "overload", "--users", "4500", "-o", "json"]).expect(0).json();
     let crowded = |call: &str, figure: &str| report["crowded"][call][figure].as_f64().expect("a number");

@@ -31,6 +31,7 @@ mod quota;
 mod resources;
 mod sessions;
 mod snapshot;
+mod speed;
 mod still;
 mod stop;
 mod strangers;

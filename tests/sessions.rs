@@ -2,24 +2,25 @@
 //! they are logged out or its key is retired.
 
 use std::process::Command;
-use std::time::Duration;
 
-use tests::{DevCluster, NODES, bearer, path, program, run};
+use tests::{DevCluster, NODES, bearer, eventually, path, program, run};
 
-/// Checks that every node answers a shake with this status, a second after the last change.
+/// Waits until every node answers a shake with this status.
 fn check(cluster: &DevCluster, tokens: &[&str], status: u16) {
-    std::thread::sleep(Duration::from_secs(1));
     for token in tokens {
-        let found = NODES.map(|node| cluster.post((node, "edge"), "/v1/shake", token, "{}").0);
-        assert_eq!(found, [status; 3], "{token}");
+        eventually(&format!("every node answers {status} to {token}"), || {
+            let found = NODES.map(|node| cluster.post((node, "edge"), "/v1/shake", token, "{}").0);
+            (found == [status; 3]).then_some(())
+        });
     }
 }
 
 /// Returns the token with which the first node answers a new session.
 fn countersigned(cluster: &DevCluster, token: &str) -> String {
-    let answer = cluster.ask(("a1", "edge"), "POST /v1/shake", &[&bearer(token)], "{}");
-    let renewed = answer.head.lines().find_map(|line| line.strip_prefix("session-token: "));
-    renewed.unwrap_or_else(|| panic!("no token: {answer:?}")).to_owned()
+    eventually("the node countersigns the session", || {
+        let answer = cluster.ask(("a1", "edge"), "POST /v1/shake", &[&bearer(token)], "{}");
+        answer.head.lines().find_map(|line| line.strip_prefix("session-token: ")).map(str::to_owned)
+    })
 }
 
 #[test]
@@ -40,7 +41,6 @@ fn a_login_service_in_another_language_logs_users_in_until_its_key_is_retired() 
     let bin = path(bin.parent().expect("a folder"));
     let commands = format!("export HONGBAO_DIR={} PATH={bin}:$PATH\n{}", cluster.dir(), example("sh\n"));
     run(Command::new("sh").args(["-e", "-c", &commands]).current_dir(dir.path())).says(0, &["login.example"]);
-    std::thread::sleep(Duration::from_secs(1));
     let (seven, eight) = (log_in(7), log_in(8));
     let own = cluster.user(9);
     let checked = countersigned(&cluster, &seven);

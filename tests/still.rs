@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use etcd_client::{Client, Error, LockOptions, PutOptions, WatchOptions};
-use tests::{DevCluster, NODES};
+use tests::{DevCluster, NODES, PATIENCE};
 use tokio::time::{sleep, timeout};
 
 /// Time of all leases, seconds: nobody needs to keep them alive.
@@ -132,7 +132,12 @@ async fn a_process_that_stood_still_gives_no_held_lock_away_and_tells_nothing_ol
         };
         tokio::join!(second, read, watch, first);
         assert!(is_there(&there, "kept").await, "a lease that was kept alive has ended");
-        assert!(!is_there(&there, "left").await, "a lease has outlived twice its time");
+        let ended = async {
+            while is_there(&there, "left").await {
+                sleep(AGAIN_AFTER).await;
+            }
+        };
+        timeout(PATIENCE, ended).await.expect("a lease that nobody keeps alive ends");
         keeping.abort();
     }
 }

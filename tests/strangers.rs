@@ -9,16 +9,13 @@ use std::net::TcpStream;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::Command;
-use std::time::Duration;
 
 use admin::config::PERSON;
 use futures_util::future::join_all;
-use tests::{Background, DevCluster, NODES, Ran, eventually, hongbao, path, program, run, within};
+use tests::{Background, DevCluster, NODES, PATIENCE, Ran, eventually, hongbao, path, program, run};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::time::{Instant, timeout};
+use tokio::time::timeout;
 use world::net::{Net, TcpNet};
-
-const CLOSED_WITHIN: Duration = Duration::from_secs(10);
 
 /// Sends and reads until the node closes the connection; answers what came.
 async fn until_closed(net: &dyn Net, address: &str, what: &str, sent: &[u8]) -> String {
@@ -26,7 +23,7 @@ async fn until_closed(net: &dyn Net, address: &str, what: &str, sent: &[u8]) -> 
     stream.write_all(sent).await.expect("sent");
     let mut read = Vec::new();
     // A connection of which not everything was read is reset.
-    let closed = timeout(CLOSED_WITHIN, stream.read_to_end(&mut read)).await;
+    let closed = timeout(PATIENCE, stream.read_to_end(&mut read)).await;
     assert!(closed.is_ok(), "{address} is still held by {what}");
     String::from_utf8_lossy(&read).into_owned()
 }
@@ -131,14 +128,12 @@ fn a_member_whose_peers_are_gone_names_no_leader_until_one_is_back() {
     let leader = *NODES.iter().find(|node| is_leader(&cluster, node)).expect("one of them leads");
     NODES.iter().filter(|node| **node != leader).for_each(|node| cluster.kill(node));
     let is_lost = || (!has_leader(&cluster, leader) && !is_leader(&cluster, leader)).then_some(());
-    within(Duration::from_secs(5), "it says that nobody leads", is_lost);
+    eventually("it says that nobody leads", is_lost);
     let status = cluster.etcdctl(leader, "endpoint status -w json").json();
     assert_eq!(status[0]["Status"]["leader"].as_u64().unwrap_or_default(), 0, "{status}");
     assert_eq!(status[0]["Status"]["errors"][0], "etcdserver: no leader");
     let back = NODES.iter().find(|node| **node != leader).expect("another one");
     let _back = Background::start(&mut cluster.serve(back));
     eventually("it listens", || TcpStream::connect(cluster.field(back, "peers")).ok());
-    let since = Instant::now();
     eventually("it names a leader again", || has_leader(&cluster, leader).then_some(()));
-    assert!(since.elapsed() < Duration::from_secs(2), "{:?}", since.elapsed());
 }

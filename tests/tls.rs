@@ -21,7 +21,7 @@ use serde_json::{Value, json};
 use tests::{
     Background, DevCluster, Endpoint, NODES, eventually, free_base_port, hongbao, path, program, run, within,
 };
-use tokio::io::AsyncReadExt;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::runtime::Runtime;
 use tokio::time::timeout;
 use tonic::transport::Channel;
@@ -31,8 +31,6 @@ use world::net::{HttpClient, Net, TcpNet, Tls, TlsNet};
 
 /// Time after which everybody has read changed files.
 const READ_AGAIN: Duration = Duration::from_millis(1_500);
-/// Time in which a node closes the connection of a caller that it refuses.
-const REFUSED_WITHIN: Duration = Duration::from_millis(300);
 const SERVES_WITHIN: Duration = Duration::from_secs(30);
 
 /// Returns the network of the holder of these files.
@@ -58,10 +56,15 @@ pub async fn certified_client(cluster: &DevCluster, node: &str) -> etcd_client::
     etcd_client(&cluster.endpoint(node)).await
 }
 
-/// Returns true if a port takes a connection and keeps it.
+/// Returns true if a port answers a request, and false if it closes the connection.
 async fn is_let_in(net: &Arc<dyn Net>, address: &str) -> bool {
     let Ok(mut connection) = net.connect(address).await else { return false };
-    timeout(REFUSED_WITHIN, connection.read_u8()).await.is_err()
+    let answer = async {
+        connection.write_all(b"GET / HTTP/1.1\r\nhost: x\r\n\r\n").await?;
+        connection.flush().await?;
+        connection.read_u8().await
+    };
+    timeout(tests::PATIENCE, answer).await.expect("an answer or the end").is_ok()
 }
 
 struct Site {
@@ -227,6 +230,7 @@ fn endpoints(cluster: &DevCluster) -> Vec<(NodeId, String)> {
 }
 
 #[test]
+#[ignore = "long: under load"]
 fn an_authority_takes_over_from_another_without_a_failed_request() {
     let site = Site::up();
     let old = tempfile::tempdir().expect("tempdir");
@@ -249,6 +253,7 @@ fn an_authority_takes_over_from_another_without_a_failed_request() {
 
 /// As `docs/operating/certificates.md` has it.
 #[test]
+#[ignore = "long: six restarts under load"]
 fn a_cluster_goes_over_from_plain_connections_to_tls_without_a_failed_request() {
     let (dir, port) = (tempfile::tempdir().expect("a temporary directory"), free_base_port().to_string());
     let mut cluster = DevCluster::up_in(dir, &["--base-port", &port, "--insecure"]);

@@ -20,37 +20,33 @@ use std::time::Duration;
 
 use crate::{Background, Endpoint, NODES, built, operate, path, program, run, within};
 
-/// Set in the process that runs inside.
+/// Variable of the process that runs inside: a file that it writes to show that the test began.
 const INSIDE: &str = "HONGBAO_TESTS_INSIDE";
-/// `no`: leave out what needs namespaces, and say so.
-const WISH: &str = "HONGBAO_TESTS_NAMESPACES";
 
-/// Whether this process has a network of its own. If not, it has the test of this name run in one,
+/// Returns true if this process has a network of its own. If not, it has the test of this name run in one,
 /// and fails with it, or because this machine makes no namespaces.
 pub fn inside(test: &str) -> bool {
-    if std::env::var_os(INSIDE).is_some() {
+    if let Some(began) = std::env::var_os(INSIDE) {
+        fs::write(began, test).expect("written");
         return true;
-    }
-    if std::env::var(WISH).is_ok_and(|wish| wish == "no") {
-        eprintln!("LEFT OUT: {test}: {WISH}=no");
-        return false;
     }
     let probe = run(unshare().arg("true"));
     if probe.code != 0 {
         let reason = probe.err.trim();
         panic!(
             "{test} cuts zones off in network namespaces, and this user can make none here ({reason}). Run the tests \
-             as root, or allow user namespaces (sysctl kernel.unprivileged_userns_clone=1), or leave such \
-             tests out with {WISH}=no"
+             as root, or allow user namespaces (sysctl kernel.unprivileged_userns_clone=1)"
         );
     }
     // Names of namespaces are mounts below /run; these are nobody else's.
     let script = "mount -t tmpfs tmpfs /run && mkdir /run/netns && exec \"$@\"";
     let own = std::env::current_exe().expect("this test has a path");
     let mut command = unshare();
-    command.args(["sh", "-c", script, "sh"]).arg(own).args([test, "--nocapture"]);
-    let status = command.env(INSIDE, "1").status().expect("unshare starts");
+    command.args(["sh", "-c", script, "sh"]).arg(own).args([test, "--include-ignored", "--nocapture"]);
+    let began = tempfile::NamedTempFile::new().expect("a temporary file");
+    let status = command.env(INSIDE, began.path()).status().expect("unshare starts");
     assert!(status.success(), "{test} failed in its namespaces ({status}): see above");
+    assert_eq!(fs::read_to_string(began.path()).expect("readable"), test, "no test of this name has run");
     false
 }
 

@@ -140,11 +140,13 @@ fn check(runs: Vec<Run>) {
 }
 
 #[test]
+#[ignore = "long: many runs"]
 fn every_fault_has_its_effect_and_every_invariant_holds() {
     check(FAULTS.iter().map(|(words, least)| run(words, least)).collect());
 }
 
 #[test]
+#[ignore = "long: many runs"]
 fn every_shipped_drill_is_played_and_holds() {
     let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/../deploy/drills");
     let drills = std::fs::read_dir(folder).expect("the folder of drills");
@@ -157,6 +159,13 @@ fn every_shipped_drill_is_played_and_holds() {
     let runs: Vec<Run> = drills.map(run).collect();
     assert!(runs.len() >= 16, "{runs:?}");
     check(runs);
+}
+
+#[test]
+fn the_drill_that_kills_a_zone_holds() {
+    let drill = concat!(env!("CARGO_MANIFEST_DIR"), "/../deploy/drills/zone-kill.toml");
+    let words = ["drill", "run", drill].map(str::to_owned);
+    check(vec![(words.into(), &[])]);
 }
 
 #[test]

@@ -11,16 +11,13 @@
 use std::fs;
 use std::path::Path;
 use std::process::Command;
-use std::time::Duration;
 
 use serde_json::json;
 use tests::zones::{host, inside, wire};
-use tests::{Background, Endpoint, NODES, bearer, here, operate, path, program, run, within};
+use tests::{Background, Endpoint, NODES, bearer, eventually, here, operate, path, program, run};
 
 /// In memory, and gone with the test's namespaces.
 const OPERATOR: &str = "/run/operator";
-const BOOTED_WITHIN: Duration = Duration::from_secs(10);
-const WON_WITHIN: Duration = Duration::from_secs(30);
 /// Seconds that the README's lines may take.
 const LINES_WITHIN: &str = "180";
 
@@ -42,7 +39,7 @@ fn boot(checkout: &Path) -> [Background; 3] {
     NODES.map(|node| {
         let machine = Background::start(Command::new(&script).arg(node));
         let service = format!("/run/machines/{node}/root/run/service");
-        within(BOOTED_WITHIN, &format!("{node} has booted"), || Path::new(&service).exists().then_some(()));
+        eventually(&format!("{node} has booted"), || Path::new(&service).exists().then_some(()));
         machine
     })
 }
@@ -57,12 +54,11 @@ fn systemd_knows_every_setting_of_the_unit_and_rates_it_as_hardened() {
 }
 
 #[test]
+#[ignore = "long: network namespaces, as root"]
 fn the_readme_leads_from_three_bare_machines_to_a_running_event() {
     let name = "the_readme_leads_from_three_bare_machines_to_a_running_event";
-    if run(Command::new("id").arg("-u")).out.trim() != "0" {
-        eprintln!("LEFT OUT: {name} installs packages, on copies of this machine: run it as root");
-        return;
-    }
+    let user = run(Command::new("id").arg("-u")).out;
+    assert_eq!(user.trim(), "0", "this test installs packages, on copies of this machine: run it as root");
     if !inside(name) {
         return;
     }
@@ -93,9 +89,8 @@ fn the_readme_leads_from_three_bare_machines_to_a_running_event() {
         let (address, request) = (format!("{node}.example.org:7001"), format!("POST /v1/{call}"));
         Endpoint { address, tls: Some(tls.clone()) }.ask(&request, &[&bearer], body).json()
     };
-    let ticket = within(WON_WITHIN, "a packet is won", || {
-        ask("a1", "shake", "{}").1["ticket"].as_str().map(str::to_owned)
-    });
+    let ticket =
+        eventually("a packet is won", || ask("a1", "shake", "{}").1["ticket"].as_str().map(str::to_owned));
     let (status, opened) = ask("c1", "open", &json!({ "ticket": ticket }).to_string());
     assert_eq!(status, 200, "{opened}");
 

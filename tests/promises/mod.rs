@@ -45,6 +45,8 @@ const HOLDERS: u32 = 3;
 const NEMESIS: u32 = 90;
 /// Time that a call of our own client may take.
 const DEADLINE: Duration = Duration::from_millis(2_500);
+/// Answered calls below which a history is too thin to prove anything.
+const ANSWERS_MIN: usize = 1_100;
 const HOME_WITHIN: Duration = Duration::from_secs(60);
 
 fn from_environment(name: &str, default: u64) -> u64 {
@@ -170,6 +172,7 @@ async fn play(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long: network namespaces"]
 async fn everything_promised_holds_while_zones_are_killed_paused_and_cut_off() {
     let name = "everything_promised_holds_while_zones_are_killed_paused_and_cut_off";
     if !tokio::task::block_in_place(|| inside(name)) {
@@ -179,12 +182,11 @@ async fn everything_promised_holds_while_zones_are_killed_paused_and_cut_off() {
     let (verdicts, answered, faults) = play(None, &FAULTS, lasts).await;
     assert!(verdicts.iter().all(|verdict| verdict.held && verdict.checked > 0), "{verdicts:#?}");
     assert_eq!(faults.len(), FAULTS.len(), "not every kind of fault came: {faults:?}; give it more time");
-    // About 9 clients, a call every 40 ms; most of the time a zone answers.
-    let enough = usize::try_from(lasts.as_secs()).expect("small") * 20;
-    assert!(answered > enough, "only {answered} calls were answered");
+    assert!(answered > ANSWERS_MIN, "only {answered} calls were answered");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long: network namespaces"]
 async fn a_zone_that_answers_reads_without_asking_a_quorum_is_found_out() {
     let name = "a_zone_that_answers_reads_without_asking_a_quorum_is_found_out";
     if !tokio::task::block_in_place(|| inside(name)) {

@@ -108,7 +108,8 @@ fn time(snapshot: &IssuerSnapshot, threads: u64, winners: u64, work: Work<'_>) -
 }
 
 #[test]
-fn a_winning_shake_costs_less_than_ten_seals() {
+#[ignore = "bench: real time"]
+fn bench_a_winning_shake_costs_less_than_ten_seals() {
     let clock = Arc::new(EventClock::new(node("a1").zone(), Arc::new(SystemClock::new())));
     let snapshot = Arc::new(snapshot(clock.now()));
     let issuer = Issuer::new(0);

@@ -66,7 +66,8 @@ mod tests {
     /// With VAES, aes 0.9.4 widens all round keys in each call, which takes as long as 15 blocks
     /// (`findings/aes-short-calls.sh`).
     #[test]
-    fn a_call_of_the_cipher_costs_little_beside_its_block() {
+    #[ignore = "bench: real time"]
+    fn bench_a_call_of_the_cipher_costs_little_beside_its_block() {
         let (aes, clock) = (Aes256Enc::new(&[7; 32].into()), SystemClock::new());
         let mut blocks = [Block::default(); 960];
         let [apart, together] = [1, blocks.len()].map(|at_once| {

@@ -111,7 +111,7 @@ mod tests {
         assert_eq!(timeout(PAUSE_MAX, waiting).await.expect("it is woken").expect("no panic"), Ok(7));
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn work_that_panics_begins_anew_until_it_ends_or_is_stopped() {
         let (stop, stopped) = watch::channel(false);
         let (times, began) = (AtomicU32::new(0), Instant::now());

@@ -12,15 +12,21 @@ use crate::limits::DATA_VALUE_BYTES_MAX;
 use crate::testing::commands::{compact, delete, logged, put};
 use crate::testing::trio::Trio;
 
+const PATIENCE: Duration = Duration::from_secs(60);
+
 async fn trio() -> (Trio, Client) {
+    trio_with_deadline(CALL_DEADLINE).await
+}
+
+async fn trio_with_deadline(deadline: Duration) -> (Trio, Client) {
     let trio = Trio::start(Arc::new(SystemClock::new())).await;
     let endpoints = trio.members.iter().map(|member| (member.node, member.peer_address.clone())).collect();
-    let client = Client::new(Arc::new(TcpNet), ClientConfig::new(endpoints, 1));
-    (trio, client)
+    let config = ClientConfig { deadline, ..ClientConfig::new(endpoints, 1) };
+    (trio, Client::new(Arc::new(TcpNet), config))
 }
 
 async fn next(watcher: &mut Watcher) -> Result<WatchBatch, WatchEnd> {
-    timeout(Duration::from_secs(20), watcher.next()).await.expect("in time")
+    timeout(PATIENCE, watcher.next()).await.expect("in time")
 }
 
 #[tokio::test]
@@ -63,17 +69,17 @@ fn put_data(values: &[usize]) -> Unit {
 
 #[tokio::test]
 async fn writes_of_any_size_are_done_or_refused_at_once() {
-    let (_trio, client) = trio().await;
-    let started = Instant::now();
+    // A write that is tried again until its deadline hangs.
+    let (_trio, client) = trio_with_deadline(Duration::from_secs(3_600)).await;
+    let write = async |units| timeout(PATIENCE, client.write(units)).await.expect("it is not tried again");
     // Together 10 MB: more than an entry of the log takes.
     let mut units = vec![put_data(&[600_000]); 16];
     units.extend([put_data(&[DATA_VALUE_BYTES_MAX]), put_data(&[DATA_VALUE_BYTES_MAX; 2])]);
-    let outcomes = client.write(units).await;
+    let outcomes = write(units).await;
     assert_eq!(outcomes, vec![Ok(UnitOutcome::Done); 18]);
-    let outcomes = client.write(vec![put_data(&[1]), put_data(&[1 << 20; 3]), put_data(&[1])]).await;
+    let outcomes = write(vec![put_data(&[1]), put_data(&[1 << 20; 3]), put_data(&[1])]).await;
     assert!(matches!(&outcomes[1], Err(KvError::Refused(_))), "{:?}", outcomes[1]);
     assert_eq!([&outcomes[0], &outcomes[2]], [&Ok(UnitOutcome::Done); 2]);
-    assert!(started.elapsed() < CALL_DEADLINE, "something was tried until its deadline");
 }
 
 #[tokio::test]

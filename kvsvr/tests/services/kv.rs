@@ -103,9 +103,9 @@ async fn a_server_that_stops_ends_the_streams_it_keeps() {
     let mut told = told.expect("a stream").into_inner();
     assert_eq!(next(&mut told).await.status, 1);
     trio.end_streams();
-    let end = timeout(Duration::from_secs(5), answers.next()).await.expect("it ends");
+    let end = timeout(LONG, answers.next()).await.expect("it ends");
     refused(end.expect("a last word"), Code::Unavailable, "etcdserver: server stopped");
-    let end = timeout(Duration::from_secs(5), told.next()).await.expect("it ends");
+    let end = timeout(LONG, told.next()).await.expect("it ends");
     assert!(end.is_none(), "{end:?}");
 }
 

@@ -29,8 +29,8 @@ use tonic::{Code, Request, Status, Streaming};
 use world::UnixMs;
 use world::clock::ManualClock;
 
-/// Time within which everything here happens, with much to spare.
-const LONG: Duration = Duration::from_secs(10);
+/// Deadline of a wait. It only catches hangs.
+const LONG: Duration = Duration::from_secs(60);
 
 /// Three members and the clock they read.
 async fn trio() -> (Trio, Arc<ManualClock>) {
@@ -105,5 +105,5 @@ async fn eventually(what: &str, mut holds: impl AsyncFnMut() -> bool) {
             sleep(Duration::from_millis(10)).await;
         }
     };
-    timeout(Duration::from_secs(5), held).await.expect(what);
+    timeout(LONG, held).await.expect(what);
 }

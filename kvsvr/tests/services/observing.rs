@@ -126,7 +126,7 @@ async fn figures_follow_what_happens() {
 fn check_metrics(page: &str) {
     let mut command = Command::new("promtool");
     command.args(["check", "metrics"]).stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::piped());
-    let mut promtool = command.spawn().expect("`make setup` installs promtool");
+    let mut promtool = command.spawn().expect("`make test` installs promtool");
     promtool.stdin.take().expect("piped").write_all(page.as_bytes()).expect("it reads");
     let checked = promtool.wait_with_output().expect("it ends");
     assert!(checked.status.success(), "{}\n{page}", String::from_utf8_lossy(&checked.stderr));
@@ -204,7 +204,7 @@ async fn a_leader_without_a_quorum_is_nobodys_leader() {
         sleep(Duration::from_millis(100)).await;
     }
     trio.shared.set_quorum(None);
-    told_by(Duration::from_secs(5), &|_| lost.clone()).await;
+    told_by(LONG, &|_| lost.clone()).await;
     let end = timeout(LONG, watching.next()).await.expect("it ends").expect("a last word");
     refused(end, Code::Unavailable, "etcdserver: no leader");
     let channel = trio.channel(0).await;

@@ -4,7 +4,6 @@ use std::sync::mpsc::channel;
 
 use kvsvr::wire::election::LeaderRequest;
 use kvsvr::wire::election::election_client::ElectionClient;
-use tokio::time::Instant;
 
 use super::*;
 
@@ -17,14 +16,14 @@ fn on_one_thread<F: Future<Output = ()> + 'static>(test: impl FnOnce() -> F + Se
         runtime.block_on(test());
         ended.send(()).expect("the test waits");
     });
-    end.recv_timeout(Duration::from_secs(60)).expect("the test fails or goes on for ever");
+    end.recv_timeout(LONG).expect("the test fails or goes on for ever");
 }
 
-/// Processor time that this thread has taken.
-fn taken() -> Duration {
-    let stat = std::fs::read_to_string("/proc/thread-self/schedstat").expect("Linux tells it");
-    let taken_ns = stat.split(' ').next().and_then(|taken_ns| taken_ns.parse().ok());
-    Duration::from_nanos(taken_ns.expect("a number"))
+/// Returns when no task of this thread has anything to do: a paused clock advances only then.
+async fn all_tasks_wait() {
+    tokio::time::pause();
+    sleep(Duration::from_millis(10)).await;
+    tokio::time::resume();
 }
 
 async fn questions_before_the_first_revision_wait(questions: usize, leaves: bool) {
@@ -41,15 +40,11 @@ async fn questions_before_the_first_revision_wait(questions: usize, leaves: bool
     sleep(Duration::from_millis(50)).await;
     let told = (!leaves).then_some(told);
 
-    let before = taken();
-    for _ in 0..50 {
+    for _ in 0..10 {
         sleep(Duration::from_millis(100)).await;
-        let asked = Instant::now();
+        all_tasks_wait().await;
         assert_eq!(get(&other, "k").await, None);
-        assert!(asked.elapsed() < Duration::from_millis(100), "a read waits for {:?}", asked.elapsed());
     }
-    let taken = taken() - before;
-    assert!(taken < Duration::from_millis(200), "{taken:?} of processor time in five seconds");
 
     let Some(mut told) = told else { return };
     while put(&other, "other", "x", 0).await.expect("written") < 100 {}
@@ -80,9 +75,7 @@ fn streams_on_which_nothing_happens_take_no_time() {
         let _observed = ElectionClient::new(channel.clone()).observe(election).await.expect("a stream");
         // A follower keeps the stream on which it has forwarded this.
         put(&channel, "k", "v", 0).await.expect("written");
-        let before = taken();
-        sleep(Duration::from_secs(2)).await;
-        let taken = taken() - before;
-        assert!(taken < Duration::from_millis(200), "{taken:?} of processor time in two seconds");
+        sleep(Duration::from_secs(1)).await;
+        all_tasks_wait().await;
     });
 }

@@ -19,7 +19,7 @@ use super::*;
 use crate::link::serve;
 
 const LIMITS: Limits = Limits { request_timeout_ms: 200, idle_timeout_ms: 900, ..Limits::for_people("link") };
-const SOON: Duration = Duration::from_secs(5);
+const SOON: Duration = Duration::from_secs(60);
 
 /// Returns an app's end of a connection.
 fn dial(edge: &Arc<Edge>, buffer: usize) -> DuplexStream {
@@ -198,6 +198,7 @@ async fn a_stranger_gets_the_reason_and_no_link() {
 #[tokio::test]
 async fn a_link_ends_without_a_hello_the_rest_of_a_request_or_a_heartbeat() {
     let scene = Scene::new(|_| {}).await;
+    tokio::time::pause();
     let greeting = [hello(&scene.token(USER))];
     let [late, idle] = [LIMITS.request_timeout_ms, LIMITS.idle_timeout_ms].map(Duration::from_millis);
     let half: &[u8] = b"\x04\x08";

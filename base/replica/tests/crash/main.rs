@@ -35,6 +35,9 @@ const CHILD_LIFE_MS: &str = "CRASH_CHILD_LIFE_MS";
 const SECTOR: u64 = 512;
 /// Lives of one data directory. Checking recomputes its whole history, so it must not grow for ever.
 const LIVES: u64 = 40;
+/// Appends that a run wants for each restart that it was asked for. A slow disk gets more restarts instead.
+const APPENDS_PER_RESTART: u64 = 7;
+const SLOWDOWN_MAX: u64 = 20;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum End {
@@ -86,7 +89,10 @@ fn crash(restarts: u64, seed: u64, ends: &[End]) -> Counts {
     let mut chance = Seed::from_number(seed).stream(1);
     let mut home = tempfile::tempdir().expect("a directory");
     let mut cluster = Cluster::default();
-    for life in 1..=restarts {
+    for life in 1..=restarts * SLOWDOWN_MAX {
+        if restarts < life && restarts * APPENDS_PER_RESTART <= cluster.counts.appends {
+            break;
+        }
         if life % LIVES == 0 {
             home = tempfile::tempdir().expect("a directory");
             let counts = cluster.counts;
@@ -102,7 +108,7 @@ fn crash(restarts: u64, seed: u64, ends: &[End]) -> Counts {
         }
         cluster.check(&dir, &format!("seed {seed}, life {life}, {end:?}"));
     }
-    println!("{restarts} restarts: {:?}", cluster.counts);
+    println!("{restarts} restarts or more: {:?}", cluster.counts);
     cluster.counts
 }
 

@@ -2,6 +2,7 @@
 
 mod cluster;
 mod identity;
+mod latency;
 mod power;
 mod replication;
 mod snapshots;

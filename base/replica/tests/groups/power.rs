@@ -39,15 +39,15 @@ const WRITERS: usize = 4;
 /// A healed cluster is equal and serves within this time of its own clock.
 const HEALED_WITHIN: Duration = Duration::from_secs(30);
 
-type Chance = Arc<Mutex<Stream>>;
+pub type Chance = Arc<Mutex<Stream>>;
 /// A member, and the host that must live as long.
-type Running = (Arc<Host>, Arc<Group>);
+pub type Running = (Arc<Host>, Arc<Group>);
 
 const WIRE_BYTES: usize = 256 << 10;
 
 /// A network inside one runtime, as listeners by address: no socket, no thread, no time of its own.
 #[derive(Clone, Default)]
-struct MemNet {
+pub struct MemNet {
     listeners: Arc<Mutex<BTreeMap<String, mpsc::Sender<Connection>>>>,
 }
 
@@ -71,7 +71,7 @@ impl Net for MemNet {
 }
 
 /// Disks of one node, which survive a power cut.
-struct Machine {
+pub struct Machine {
     name: &'static str,
     dir: tempfile::TempDir,
     log: SimDisk,
@@ -89,16 +89,20 @@ fn below(chance: &Chance, bound: u64) -> u64 {
     chance.lock().random_range(0..bound)
 }
 
-fn chance(seed: u64) -> Chance {
+pub fn chance(seed: u64) -> Chance {
     Arc::new(Mutex::new(Seed::from_number(seed).stream(0)))
 }
 
-fn runtime() -> Runtime {
+pub fn address(name: &str) -> String {
+    format!("{name}:7000")
+}
+
+pub fn runtime() -> Runtime {
     Builder::new_current_thread().enable_all().start_paused(true).build().expect("a runtime")
 }
 
 impl Machine {
-    fn new(name: &'static str, faults: Faults) -> Machine {
+    pub fn new(name: &'static str, faults: Faults) -> Machine {
         let (log, state) = (SimDisk::new(), SimDisk::new());
         log.set_faults(faults);
         Machine { name, dir: tempfile::tempdir().expect("a directory"), log, state }
@@ -111,7 +115,12 @@ impl Machine {
     }
 
     /// Starts the node's member of a group that the first of `voters` founds.
-    async fn start(&self, net: &MemNet, chance: &Chance, voters: &[&str]) -> Result<Running, HostError> {
+    pub async fn start(
+        &self,
+        net: &(impl Net + Clone + 'static),
+        chance: &Chance,
+        voters: &[&str],
+    ) -> Result<Running, HostError> {
         let log: Arc<dyn Engine> = SimEngine::open(&self.log);
         let state: Arc<dyn Engine> = SimEngine::open(&self.state);
         let identity = identity::settle(&RealDisk, self.dir.path(), "test", node(self.name), &*log, &*state);
@@ -125,7 +134,6 @@ impl Machine {
         let replica =
             ReplicaConfig { snapshot_every_entries: 40, keep_entries: 8, ..ReplicaConfig::default() };
         let engines = Engines { log, log_writer, state };
-        let address = |name: &str| format!("{name}:7000");
         let host = host((engines, identity), replica, Arc::new(net.clone()), &address(self.name)).await;
         let founder = node(voters[0]);
         let voters: Vec<_> = voters.iter().map(|name| (node(name), address(name))).collect();

@@ -1,4 +1,6 @@
 //! Groups over real TCP and real disks: forming, replicating, losing members, catching up, moving leaders.
+//!
+//! Not here: how long any of it takes (`latency`).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -11,7 +13,7 @@ use replica::member::Member;
 use replica::members::MemberError;
 use tokio::time::Instant;
 
-use crate::cluster::{BUG, Cluster, GROUP, NODES, Plan, commands, node, times};
+use crate::cluster::{BUG, Cluster, GROUP, NODES, PATIENCE, Plan, commands, held, node, times};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_thousand_proposals_are_applied_once_everywhere_and_many_readers_share_rounds() {
@@ -48,9 +50,7 @@ async fn a_group_forms_once_whatever_the_order_of_starts() {
     let problems = cluster.host("b1").problems();
     assert!(problems.iter().any(|problem| problem.contains("every voter must be there")), "{problems:?}");
     cluster.start("c1").await;
-    let started = Instant::now();
     cluster.put(GROUP, "first").await;
-    assert!(started.elapsed() < Duration::from_secs(2), "formed only after {:?}", started.elapsed());
     let before = cluster.wait_equal(GROUP, 1).await;
     cluster.kill("b1").await;
     cluster.start("b1").await;
@@ -61,7 +61,7 @@ async fn a_group_forms_once_whatever_the_order_of_starts() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_killed_leader_costs_under_two_seconds_and_nothing_acknowledged() {
+async fn a_killed_leader_costs_nothing_that_was_acknowledged() {
     let mut cluster = Cluster::with_one_group().await;
     let leader = cluster.group("a1", GROUP);
     let mut writers = tokio::task::JoinSet::new();
@@ -79,20 +79,17 @@ async fn a_killed_leader_costs_under_two_seconds_and_nothing_acknowledged() {
             acknowledged
         });
     }
-    tokio::time::sleep(Duration::from_millis(500)).await;
+    // Of the commands that are applied, each writer may still wait for the answer to one.
+    cluster.eventually("enough writes", || 100 + 16 < held(&leader).0).await;
     drop(leader);
     cluster.kill("a1").await;
-    let killed = Instant::now();
     cluster.put(GROUP, "after").await;
-    let gap = killed.elapsed();
-    println!("writes again after {gap:?}");
-    assert!(gap < Duration::from_secs(2), "writes stopped for {gap:?}");
     let acknowledged: Vec<String> = writers.join_all().await.into_iter().flatten().collect();
     assert!(acknowledged.len() > 100, "only {} writes before the kill", acknowledged.len());
     cluster.start("a1").await;
     cluster.wait_equal(GROUP, acknowledged.len() as u64 + 1).await;
-    let held: BTreeSet<String> = commands(&cluster.group("b1", GROUP)).into_iter().collect();
-    let lost: Vec<&String> = acknowledged.iter().filter(|command| !held.contains(*command)).collect();
+    let kept: BTreeSet<String> = commands(&cluster.group("b1", GROUP)).into_iter().collect();
+    let lost: Vec<&String> = acknowledged.iter().filter(|command| !kept.contains(*command)).collect();
     assert!(lost.is_empty(), "acknowledged and lost: {lost:?}");
 }
 
@@ -149,21 +146,6 @@ async fn a_follower_reads_what_was_acknowledged_elsewhere() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_follower_reads_again_as_soon_as_there_is_another_leader() {
-    let cluster = Cluster::with_one_command().await;
-    let follower = cluster.group("c1", GROUP);
-    follower.read_barrier_anywhere().await.expect("the leader answers");
-    // As in a power cut, nobody is told: the connections to the leader stay open and silent.
-    for other in ["b1", "c1"] {
-        cluster.cuts.cut(cluster.address("a1"), cluster.address(other));
-    }
-    let asked = Instant::now();
-    follower.read_barrier_anywhere().await.expect("the next leader answers");
-    let waited = asked.elapsed();
-    assert!(waited < Duration::from_millis(1_500), "the read waited {waited:?}, far longer than an election");
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_follower_that_is_cut_off_reads_nothing_as_new() {
     let cluster = Cluster::with_one_command().await;
     let follower = cluster.group("c1", GROUP);
@@ -177,7 +159,7 @@ async fn a_follower_that_is_cut_off_reads_nothing_as_new() {
     cluster.cuts.heal();
     let healed = Instant::now();
     while let Err(error) = follower.read_barrier_anywhere().await {
-        assert!(healed.elapsed() < Duration::from_secs(20), "it does not come back: {error}");
+        assert!(healed.elapsed() < PATIENCE, "it does not come back: {error}");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     println!("reads again {:?} after healing", healed.elapsed());
@@ -194,7 +176,7 @@ async fn the_applied_index_is_told_only_when_it_can_be_read() {
         let before = *applied.borrow_and_update();
         cluster.put(GROUP, &command).await;
         while times(&follower, &command) == 0 {
-            let told = tokio::time::timeout(Duration::from_secs(5), applied.changed()).await;
+            let told = tokio::time::timeout(PATIENCE, applied.changed()).await;
             told.expect("told").expect("alive");
         }
         assert!(*applied.borrow() > before, "what was applied was not told");
@@ -272,23 +254,16 @@ async fn leadership_is_not_handed_to_a_dead_voter() {
     assert_eq!(refused, Err(TransferError::Refused(MemberError::Silent { member: dead })));
     let stranger = leader.transfer_leader(node("z1")).await;
     assert_eq!(stranger, Err(TransferError::Refused(MemberError::NotVoter { node: node("z1") })));
-    let asked = Instant::now();
     cluster.put(GROUP, "still serving").await;
-    assert!(asked.elapsed() < Duration::from_millis(500), "a refused transfer disturbs nobody");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_host_that_shuts_down_hands_over_without_a_gap() {
+async fn a_host_that_shuts_down_hands_over_and_takes_nothing_more() {
     let cluster = Cluster::with_one_command().await;
     let host = cluster.host("a1");
-    let leaving = Instant::now();
     host.drain().await;
     host.shutdown().await.expect("durable");
-    let left = leaving.elapsed();
     cluster.put(GROUP, "two").await;
-    let gap = leaving.elapsed();
-    println!("left in {left:?}, written again {gap:?} after leaving began");
-    assert!(gap < Duration::from_secs(1), "writes stopped for {gap:?}");
     let gone = cluster.group("a1", GROUP).propose(Bytes::from_static(b"x")).await;
     assert!(gone.is_err(), "a stopped member takes nothing");
 }

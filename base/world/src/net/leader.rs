@@ -429,7 +429,7 @@ mod tests {
         assert_eq!(answers, [33, 12, 35, 25, 15]);
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn a_call_ends_by_its_deadline_and_says_what_it_knows() {
         let client = LeaderClient::new(members());
         let short = |effect| Terms { deadline: Instant::now() + SECOND / 10, ..terms(effect) };

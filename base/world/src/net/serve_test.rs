@@ -1,4 +1,5 @@
-//! Callers who hold connections, over real sockets, against a listener with little patience.
+//! Callers who hold connections, against a listener with little patience: over real sockets, and in memory on a
+//! paused clock where a test judges how long something takes.
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -7,9 +8,9 @@ use futures_util::future::join_all;
 use futures_util::stream;
 use http_body_util::{BodyExt, StreamBody};
 use hyper::body::Frame;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, DuplexStream, duplex};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
-use tokio::sync::oneshot;
+use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
@@ -18,7 +19,8 @@ use crate::net::{Source, Taken, incoming};
 
 const LIMITS: Limits =
     Limits { request_timeout_ms: 200, idle_timeout_ms: 800, ..Limits::for_programs("test") };
-const SOON: Duration = Duration::from_secs(5);
+const SOON: Duration = Duration::from_secs(60);
+const MOMENT: Duration = Duration::from_millis(50);
 const GET: &str = "GET / HTTP/1.1\r\nhost: x\r\n\r\n";
 /// Is answered by the fast path, with itself.
 const FAST: &str = "*\0";
@@ -48,7 +50,7 @@ impl FastPath for Echo {
             [b'?', ..] => Taken::Pending(
                 1,
                 Box::pin(async {
-                    sleep(SOON / 100).await;
+                    sleep(MOMENT).await;
                     b"?".to_vec()
                 }),
             ),
@@ -87,7 +89,23 @@ impl Server {
     async fn behind(limits: Limits, errors: Vec<io::Result<Connection>>) -> Server {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let address = listener.local_addr().expect("its address");
-        let accepted: Incoming = Box::pin(stream::iter(errors).chain(incoming(listener)));
+        Server::over(Box::pin(stream::iter(errors).chain(incoming(listener))), address, limits)
+    }
+
+    /// Starts a server without a socket. Returns it, and the way to connect to it.
+    fn in_memory(limits: Limits) -> (Server, impl Fn() -> DuplexStream) {
+        let (sender, mut arriving) = mpsc::unbounded_channel();
+        let connect = move || {
+            let (client, server) = duplex(1 << 16);
+            sender.send(Ok(Connection::new(server, None))).expect("the server listens");
+            client
+        };
+        let accepted = stream::poll_fn(move |context| arriving.poll_recv(context));
+        let nowhere = SocketAddr::from(([127, 0, 0, 1], 0));
+        (Server::over(Box::pin(accepted), nowhere, limits), connect)
+    }
+
+    fn over(accepted: Incoming, address: SocketAddr, limits: Limits) -> Server {
         let (stop, stopped) = oneshot::channel::<()>();
         let stopped = async move { drop(stopped.await) };
         let busy = |_: bool| Response::new(Body::new("busy".to_owned()));
@@ -115,7 +133,7 @@ impl Server {
 }
 
 /// Sends and reads until the server closes: what came, and how long that took.
-async fn until_closed(mut stream: TcpStream, sent: &[u8]) -> (String, Duration) {
+async fn until_closed(mut stream: impl AsyncRead + AsyncWrite + Unpin, sent: &[u8]) -> (String, Duration) {
     let since = Instant::now();
     stream.write_all(sent).await.expect("the connection is open");
     let mut read = Vec::new();
@@ -125,7 +143,7 @@ async fn until_closed(mut stream: TcpStream, sent: &[u8]) -> (String, Duration) 
 }
 
 /// One request on a connection that stays open; empty if there is no answer.
-async fn ask(stream: &mut TcpStream, request: &str) -> String {
+async fn ask(stream: &mut (impl AsyncRead + AsyncWrite + Unpin), request: &str) -> String {
     // The server may have closed it already.
     let _ = stream.write_all(request.as_bytes()).await;
     let mut read = vec![0; 1_024];
@@ -167,10 +185,10 @@ async fn a_head_of_http2_has_the_same_time() {
 }
 
 /// TCP keeps no boundaries. hyper-util 0.1.22 answers "400 Bad Request" to the first part.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_preface_of_http2_may_arrive_in_two_parts() {
-    let server = Server::start(LIMITS).await;
-    let mut stream = server.connect().await;
+    let (_server, connect) = Server::in_memory(LIMITS);
+    let mut stream = connect();
     stream.write_all(&PREFACE[..12]).await.expect("the connection is open");
     tokio::time::sleep(Duration::from_millis(LIMITS.request_timeout_ms / 4)).await;
     stream.write_all(&PREFACE[12..]).await.expect("the connection is still open");
@@ -191,7 +209,7 @@ async fn a_client_may_finish_a_short_request_after_its_answer() {
     let rest = stream::once(async {
         may_finish.await.expect("an answer");
         // A client that is told to stop asks for no more.
-        sleep(SOON / 100).await;
+        sleep(MOMENT).await;
         finish.send(()).expect("the test goes on");
         Ok::<_, Infallible>(Frame::data(Bytes::from_static(b"{}")))
     });
@@ -219,29 +237,29 @@ async fn what_is_kept_of_unfinished_messages_has_a_limit() {
     assert_eq!(server.refused("memory"), 1);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_idle_connection_serves_again_and_is_closed_in_the_end() {
-    let server = Server::start(LIMITS).await;
-    let mut stream = server.connect().await;
+    let (_server, connect) = Server::in_memory(LIMITS);
+    let mut stream = connect();
     for (request, answer) in [(FAST, FAST), (FAST, FAST), (GET, "0 bytes"), (GET, "0 bytes")] {
         assert!(ask(&mut stream, request).await.ends_with(answer));
         sleep(Duration::from_millis(2 * LIMITS.request_timeout_ms)).await;
     }
     until_closed(stream, b"").await;
-    let (_, taken) = until_closed(server.connect().await, FAST.as_bytes()).await;
+    let (_, taken) = until_closed(connect(), FAST.as_bytes()).await;
     assert!(Duration::from_millis(LIMITS.idle_timeout_ms - 50) < taken, "{taken:?}");
 
     // The next head has its own deadline.
-    let mut stream = server.connect().await;
+    let mut stream = connect();
     ask(&mut stream, GET).await;
     let (_, taken) = until_closed(stream, b"GET").await;
     assert!(taken < Duration::from_millis(LIMITS.idle_timeout_ms), "{taken:?}");
-    let (_, taken) = until_closed(server.connect().await, b"*\0*").await;
+    let (_, taken) = until_closed(connect(), b"*\0*").await;
     assert!(taken < Duration::from_millis(LIMITS.idle_timeout_ms - 100), "{taken:?}, behind another request");
 
     // A client of HTTP/2 may wait with its first call.
     let settings = b"\0\0\0\x04\0\0\0\0\0";
-    let (_, taken) = until_closed(server.connect().await, &[PREFACE, settings].concat()).await;
+    let (_, taken) = until_closed(connect(), &[PREFACE, settings].concat()).await;
     assert!(Duration::from_millis(LIMITS.idle_timeout_ms - 50) < taken, "{taken:?}");
 }
 
@@ -330,11 +348,10 @@ fn deadlines_are_read_as_grpc_writes_them() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_stop_lets_calls_finish_and_waits_for_nobody_else() {
-    let server = Server::start(LIMITS).await;
-    let [mut idle, mut fast, mut at_work, mut begun] =
-        [server.connect().await, server.connect().await, server.connect().await, server.connect().await];
+    let (server, connect) = Server::in_memory(LIMITS);
+    let [mut idle, mut fast, mut at_work, mut begun] = [connect(), connect(), connect(), connect()];
     assert!(ask(&mut idle, GET).await.ends_with("0 bytes"));
     assert_eq!(ask(&mut fast, FAST).await, FAST);
     begun.write_all(b"*\x02c").await.expect("half a request");
@@ -351,10 +368,10 @@ async fn a_stop_lets_calls_finish_and_waits_for_nobody_else() {
     assert!(since.elapsed() < FINISH_WITHIN, "{:?}", since.elapsed());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_connection_leaves_the_fast_path_with_all_its_bytes() {
-    let server = Server::start(LIMITS).await;
-    let mut stream = server.connect().await;
+    let (_server, connect) = Server::in_memory(LIMITS);
+    let mut stream = connect();
     assert_eq!(ask(&mut stream, "*\x01a*\x01b").await, "*\x01a*\x01b", "several at once");
     assert_eq!(ask(&mut stream, "?").await, "?");
     stream.write_all(b"*\x02c").await.expect("half a request");
@@ -365,7 +382,7 @@ async fn a_connection_leaves_the_fast_path_with_all_its_bytes() {
     assert!(answer.starts_with("*\x01eHTTP/1.1 200") && answer.matches("0 bytes").count() == 2, "{answer}");
 
     // A request whose rest is late is hyper's, too, though bytes keep coming. It knows none of this kind.
-    let mut stream = server.connect().await;
+    let mut stream = connect();
     for part in [&b"*\x02"[..], b"c"] {
         stream.write_all(part).await.expect("the connection is open");
         sleep(Duration::from_millis(70)).await;

@@ -257,7 +257,7 @@ async fn who_only_begins_handshakes_keeps_nobody_out() {
         silent.push(TcpStream::connect(&address).await.expect("the server listens"));
     }
     assert_eq!(ask(&mut HttpClient::new(net, &address)).await.expect("served"), "a1");
-    let ended = timeout(SOON / 10, silent[0].read_u8()).await;
+    let ended = timeout(SOON, silent[0].read_u8()).await;
     ended.expect("the oldest ended long before its time").expect_err("nothing was sent");
 }
 

@@ -1,4 +1,4 @@
-//! TCP whose links can be cut: bytes stop, nobody is told, as when a cable is pulled.
+//! A network whose links can be cut: bytes stop, nobody is told, as when a cable is pulled.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -8,7 +8,7 @@ use async_trait::async_trait;
 use parking_lot::Mutex;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::watch;
-use world::net::{Connection, Incoming, Net, TcpNet};
+use world::net::{Connection, Incoming, Net};
 
 type Wire = (String, String);
 
@@ -60,22 +60,24 @@ impl Cuts {
     }
 }
 
+#[derive(Clone)]
 pub struct CutNet {
     pub own: String,
     pub cuts: Arc<Cuts>,
+    pub below: Arc<dyn Net>,
 }
 
 #[async_trait]
 impl Net for CutNet {
     async fn listen(&self, address: &str) -> io::Result<Incoming> {
-        TcpNet.listen(address).await
+        self.below.listen(address).await
     }
 
     async fn connect(&self, address: &str) -> io::Result<Connection> {
         if self.cuts.is_cut(&self.own, address) {
             return Err(io::ErrorKind::TimedOut.into());
         }
-        let far = TcpNet.connect(address).await?;
+        let far = self.below.connect(address).await?;
         let (near, ours) = tokio::io::duplex(1 << 20);
         tokio::spawn(carry(ours, far, link(&self.own, address), Arc::clone(&self.cuts)));
         Ok(Connection::new(near, None))

@@ -1,11 +1,13 @@
 //! Three hosts in one process, each in a runtime of its own over real TCP and real RocksDB, with a network
 //! that can be cut. Killing a host drops its runtime and leaves the files as SIGKILL would.
 
-mod cutnet;
+pub mod cutnet;
 
 use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -28,13 +30,17 @@ use tempfile::TempDir;
 use tokio::runtime::Runtime;
 use world::clock::SystemClock;
 use world::disk::RealDisk;
-use world::net::{Limits, Net};
+use world::net::{Limits, Net, TcpNet};
 use world::{GroupId, NodeId, UnixMs};
 
 use cutnet::{CutNet, Cuts};
 
 pub const GROUP: GroupId = GroupId(1);
 pub const NODES: [&str; 3] = ["a1", "b1", "c1"];
+/// Deadline of a wait. It only catches hangs.
+pub const PATIENCE: Duration = Duration::from_secs(60);
+const LOOK_EVERY: Duration = Duration::from_millis(5);
+const LOOKS_MAX: u128 = PATIENCE.as_millis() / LOOK_EVERY.as_millis();
 
 pub fn node(name: &str) -> NodeId {
     name.parse().expect("a node name")
@@ -143,8 +149,12 @@ pub struct Cluster {
     home: TempDir,
 }
 
+/// Returns an address that nobody else takes while its host is down: each has a loopback address of its own.
 fn free_address() -> String {
-    let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
+    static ADDRESSES: AtomicU8 = AtomicU8::new(0);
+    let [.., high, low] = std::process::id().to_be_bytes();
+    let number = ADDRESSES.fetch_add(1, Ordering::Relaxed) % 250 + 2;
+    let listener = std::net::TcpListener::bind((Ipv4Addr::new(127, high, low, number), 0)).expect("a port");
     listener.local_addr().expect("its address").to_string()
 }
 
@@ -235,7 +245,8 @@ impl Cluster {
             .build()
             .expect("a runtime");
         let address = self.addresses[&id].clone();
-        let net: Arc<dyn Net> = Arc::new(CutNet { own: address.clone(), cuts: Arc::clone(&self.cuts) });
+        let net: Arc<dyn Net> =
+            Arc::new(CutNet { own: address.clone(), cuts: Arc::clone(&self.cuts), below: Arc::new(TcpNet) });
         let replica = self.replica.clone();
         let dir = self.dirs[&id].clone();
         let voters = self.voters();
@@ -342,28 +353,28 @@ impl Cluster {
     /// Looks at a group's members again and again until `look` finds something.
     async fn wait<T>(
         &self,
-        (tries, what): (usize, &str),
+        what: &str,
         group: GroupId,
         mut look: impl FnMut(&[Arc<Group>]) -> Option<T>,
     ) -> T {
         let members = self.members(group);
-        for _ in 0..tries {
+        for _ in 0..LOOKS_MAX {
             if let Some(found) = look(&members) {
                 return found;
             }
-            tokio::time::sleep(Duration::from_millis(5)).await;
+            tokio::time::sleep(LOOK_EVERY).await;
         }
         panic!("{group}: never {what}: {:#?}", members.iter().map(|m| m.status()).collect::<Vec<_>>());
     }
 
     pub async fn eventually(&self, what: &str, mut is_so: impl FnMut() -> bool) {
-        self.wait((4_000, what), GROUP, |_| is_so().then_some(())).await;
+        self.wait(what, GROUP, |_| is_so().then_some(())).await;
     }
 
     /// The member that leads, as soon as one does and says so.
     pub async fn leader(&self, group: GroupId) -> Arc<Group> {
         let leader = |members: &[Arc<Group>]| members.iter().find(|member| member.is_leader()).cloned();
-        self.wait((2_000, "a leader"), group, leader).await
+        self.wait("a leader", group, leader).await
     }
 
     /// Waits until every running member holds the same, at least `count` commands of it.
@@ -372,7 +383,7 @@ impl Cluster {
             let held: Vec<(u64, Bytes)> = members.iter().map(|member| held(member)).collect();
             (held.iter().all(|one| one == &held[0]) && held[0].0 >= count).then(|| held[0].clone())
         };
-        self.wait((4_000, "equal"), group, equal).await
+        self.wait("equal", group, equal).await
     }
 
     /// Puts a host's new disk in the place of its lost one, by the hosts of `asked`. Returns the steps taken.
@@ -405,7 +416,7 @@ impl Cluster {
 
     /// Proposes wherever the leader is until acknowledged. Repeats unknown outcomes: the chain counts them.
     pub async fn put(&self, group: GroupId, command: &str) {
-        for _ in 0..400 {
+        for _ in 0..LOOKS_MAX {
             for member in self.members(group) {
                 match member.propose(Bytes::copy_from_slice(command.as_bytes())).await {
                     Ok(_) => return,
@@ -413,7 +424,7 @@ impl Cluster {
                     Err(_) => {}
                 }
             }
-            tokio::time::sleep(Duration::from_millis(5)).await;
+            tokio::time::sleep(LOOK_EVERY).await;
         }
         panic!("{command} was never acknowledged");
     }

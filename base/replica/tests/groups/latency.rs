@@ -1,0 +1,142 @@
+//! How long a group takes to form, to replace its leader and to hand over, on a paused clock.
+//!
+//! Disks and network are those of `power`, so a busy machine changes no result. openraft draws its election timeouts
+//! itself: the limits leave room for several rounds of split votes.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use replica::engine::sim::Faults;
+use replica::error::TransferError;
+use replica::group::Group;
+use replica::member::Member;
+use tokio::time::{sleep, timeout};
+
+use crate::cluster::cutnet::{CutNet, Cuts};
+use crate::cluster::{NODES, node};
+use crate::power::{Machine, MemNet, Running, address, chance};
+
+const FORMED_WITHIN: Duration = Duration::from_secs(2);
+const FAILOVER_WITHIN: Duration = Duration::from_secs(2);
+const LOSS_TOLD_WITHIN: Duration = Duration::from_secs(5);
+const READS_AGAIN_WITHIN: Duration = Duration::from_millis(1_500);
+/// Less than any election takes.
+const UNDISTURBED_WITHIN: Duration = Duration::from_millis(300);
+const LOOK_EVERY: Duration = Duration::from_millis(5);
+/// Pause between the starts of two members, so that their timers do not tick together.
+const START_EVERY: Duration = Duration::from_millis(25);
+
+/// Three members, of which `a1` leads at first.
+struct Trio {
+    cuts: Arc<Cuts>,
+    members: Vec<Running>,
+    _machines: [Machine; 3],
+}
+
+impl Trio {
+    async fn start() -> Trio {
+        let machines = NODES.map(|name| Machine::new(name, Faults::default()));
+        let cuts = Arc::new(Cuts::default());
+        let below = Arc::new(MemNet::default());
+        let mut members = Vec::new();
+        for (machine, name) in machines.iter().zip(NODES) {
+            sleep(START_EVERY).await;
+            let net = CutNet { own: address(name), cuts: Arc::clone(&cuts), below: below.clone() };
+            members.push(machine.start(&net, &chance(0), &NODES).await.expect("empty disks"));
+        }
+        Trio { cuts, members, _machines: machines }
+    }
+
+    /// Starts the members, and waits until all of them follow `a1`.
+    async fn formed() -> Trio {
+        let trio = Trio::start().await;
+        timeout(FORMED_WITHIN, trio.write_at(&["a1"])).await.expect("the group forms");
+        sleep(Duration::from_secs(1)).await;
+        trio
+    }
+
+    fn member(&self, name: &str) -> &Running {
+        &self.members[NODES.iter().position(|known| *known == name).expect("one of the three")]
+    }
+
+    fn group(&self, name: &str) -> &Group {
+        &self.member(name).1
+    }
+
+    /// Cuts a member off as a power cut does: its connections stay open and silent.
+    fn cut_off(&self, name: &str) {
+        for other in NODES.into_iter().filter(|other| *other != name) {
+            self.cuts.cut(&address(name), &address(other));
+        }
+    }
+
+    /// Proposes a command at these members in turn until one acknowledges it.
+    async fn write_at(&self, names: &[&str]) {
+        for name in names.iter().cycle() {
+            if self.group(name).propose("command".into()).await.is_ok() {
+                return;
+            }
+            sleep(LOOK_EVERY).await;
+        }
+    }
+
+    async fn names_a_leader(&self, name: &str, expected: bool) {
+        while self.group(name).status().leader.is_some() != expected {
+            sleep(LOOK_EVERY).await;
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_group_forms_within_two_seconds_of_its_last_start() {
+    let trio = Trio::start().await;
+    timeout(FORMED_WITHIN, trio.write_at(&NODES)).await.expect("a write is acknowledged in time");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lost_leader_stops_writes_for_under_two_seconds() {
+    let trio = Trio::formed().await;
+    trio.cut_off("a1");
+    timeout(FAILOVER_WITHIN, trio.write_at(&["b1", "c1"])).await.expect("a write is acknowledged in time");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_follower_reads_again_as_soon_as_there_is_another_leader() {
+    let trio = Trio::formed().await;
+    let follower = trio.group("c1");
+    follower.read_barrier_anywhere().await.expect("the leader answers");
+    trio.cut_off("a1");
+    let read = timeout(READS_AGAIN_WITHIN, follower.read_barrier_anywhere()).await;
+    read.expect("the read waits no longer than an election takes").expect("the next leader answers");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_that_is_left_alone_says_so_and_names_a_leader_soon_after_the_others_are_back() {
+    let trio = Trio::formed().await;
+    trio.cut_off("a1");
+    timeout(LOSS_TOLD_WITHIN, trio.names_a_leader("a1", false)).await.expect("it says that nobody leads");
+    trio.cuts.heal();
+    timeout(FAILOVER_WITHIN, trio.names_a_leader("a1", true)).await.expect("it names a leader again");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_refused_transfer_holds_no_write_up() {
+    let trio = Trio::formed().await;
+    trio.cut_off("c1");
+    sleep(Duration::from_secs(1)).await;
+    let refused = trio.group("a1").transfer_leader(node("c1")).await;
+    assert!(matches!(refused, Err(TransferError::Refused(_))), "{refused:?}");
+    timeout(UNDISTURBED_WITHIN, trio.write_at(&["a1"])).await.expect("a write is acknowledged in time");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_host_that_shuts_down_hands_over_without_an_election() {
+    let trio = Trio::formed().await;
+    let (host, _) = trio.member("a1");
+    let handover = async {
+        host.drain().await;
+        host.shutdown().await.expect("durable");
+        trio.write_at(&["b1", "c1"]).await;
+    };
+    timeout(UNDISTURBED_WITHIN, handover).await.expect("a write is acknowledged in time");
+}
