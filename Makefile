@@ -1,15 +1,18 @@
 # Newcomers: `make demo`, then `make test`. Both do their own set-up.
 #
-#   setup        system packages, RocksDB (compiled once per machine)
+#   setup        a C++ compiler, libclang, RocksDB (compiled once per machine)
+#   setup-tests  the programs that tests start, too
 #   demo         one whole event on this machine, with the loss of a zone in the middle
-#   test         every test
+#   test         unit and property tests, some seeds, each promise on real processes (ONLY=failover for fewer)
+#   test-long    floods, long scenarios, network namespaces, 200 fresh seeds, the mutants
 #   sim          1,000 fresh seeds of the whole system in the simulator (SIM_FLAGS="--seeds 50" for fewer)
 #   mutants      known mistakes, switched on one by one: does the simulator notice?
 #   fuzz         random bytes at every port, the log and snapshots (FUZZ_SECONDS=1800 for longer)
 #   package      hongbao.deb, a Debian package for nodes and operators
 #   verify       formatting, lints, licences, repo rules, docs, tests; changes nothing
 #   fix          what can be mended by machine
-#   bench        our own figures, as a table and as JSON
+#   bench        our own figures, as a table and as JSON; then bench-limits
+#   bench-limits limits on latencies and ratios in real time; needs an idle machine
 #   bench-peers  KvSvr beside etcd, shakes beside nginx and Redis, in turn
 
 SHELL := /bin/bash
@@ -19,26 +22,28 @@ DEMO_FLAGS ?=
 SIM := $(TARGET)/debug/hongbao-sim
 SIM_FLAGS ?= --seeds 1000
 FUZZ_SECONDS ?= 60
-# The programs as the tests want them: with other features of the libraries, all would be compiled twice.
-BUILD := cargo test --locked --workspace --no-run --quiet --test program
+ONLY ?=
+# The simulator as the tests want it: with other features of the libraries, all would be compiled twice.
 BUILD_SIM := cargo test --locked --workspace --no-run --test seeds
 
-.PHONY: setup demo sim mutants fuzz test verify verify-cheap deny fix bench bench-peers build doc package
+.PHONY: setup setup-tests demo sim mutants fuzz test test-long verify verify-cheap deny fix
+.PHONY: bench bench-limits bench-peers build doc package
 
 setup:
 	@deploy/setup/system.sh
 	@deploy/setup/rocksdb.sh
 
+setup-tests: setup
+	@deploy/setup/test.sh none
+
 build: setup
-	@$(BUILD)
+	@deploy/setup/build.sh
 
 package: setup
 	@cargo build --locked --release -p hongbao
 	@deploy/debian/build.sh $(TARGET)/release/hongbao hongbao.deb
 
-demo: setup
-	@echo "building hongbao (the first time: about 20 minutes on two cores)" >&2
-	@$(BUILD:--quiet=)
+demo: build
 	@$(HONGBAO) demo $(DEMO_FLAGS)
 
 sim: setup
@@ -54,9 +59,15 @@ fuzz: setup
 	@deploy/setup/fuzz.sh $(FUZZ_SECONDS)
 
 test: setup
-	@deploy/setup/test.sh
+	@deploy/setup/test.sh short $(ONLY)
 
-verify-cheap: setup
+test-long: setup
+	@deploy/setup/test.sh long $(ONLY)
+ifeq ($(ONLY),)
+	@$(MAKE) --no-print-directory sim mutants SIM_FLAGS="--seeds 200"
+endif
+
+verify-cheap: setup-tests
 	cargo fmt --all --check
 	cargo clippy --locked --workspace --all-targets --no-deps -- -D warnings
 
@@ -68,14 +79,18 @@ verify: verify-cheap deny doc test
 doc: setup
 	RUSTDOCFLAGS="-D warnings -A rustdoc::private-intra-doc-links" cargo doc --locked --workspace --no-deps --quiet
 
-fix: setup
+fix: setup-tests
 	cargo fmt --all
 	cargo clippy --locked --workspace --all-targets --fix --allow-dirty --allow-staged
 
 bench: setup
 	@cargo build --locked --release -p hongbao
-	@cargo test --locked --release --quiet -p access --lib a_winning_shake -- --nocapture >&2
+	@cargo test --locked --release --quiet -p access --lib a_winning_shake -- --ignored --nocapture >&2
 	@deploy/setup/bench.sh $(TARGET)/release/hongbao
+	@$(MAKE) --no-print-directory bench-limits >&2
+
+bench-limits: setup
+	@deploy/setup/test.sh bench $(ONLY)
 
 bench-peers: setup
 	@cargo build --locked --release -p hongbao

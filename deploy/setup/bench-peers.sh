@@ -4,6 +4,7 @@
 # ROUNDS, SECONDS_EACH and CLIENTS may be set.
 set -euo pipefail
 program=$1
+"$(dirname "$0")/system.sh" "etcd-client  the comparison with etcd  command -v etcdctl"
 rounds=${ROUNDS:-3}
 seconds=${SECONDS_EACH:-5}
 clients=${CLIENTS:-"1 64 256 1000"}

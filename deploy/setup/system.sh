@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Installs the Debian packages that building and testing need; says nothing when all are there.
+# Installs the Debian packages that compiling needs; says nothing when all are there.
 # Further ones may be named as arguments, each like a line of the table.
 set -euo pipefail
 
@@ -8,19 +8,6 @@ set -euo pipefail
 needs=(
   "g++            RocksDB                                             command -v g++"
   "libclang-dev   bindings to RocksDB                                 compgen -G '/usr/lib/llvm-*/lib/libclang[.-][s0-9]*'"
-  "etcd-client    tests that drive the etcd API with the real etcdctl command -v etcdctl"
-  "etcd-server    tests that compare our answers with etcd's         command -v etcd"
-  "curl           tests that call nodes over TLS as people do         command -v curl"
-  "prometheus     promtool, which tests our metrics and alert rules  command -v promtool"
-  "protobuf-compiler  the build of a client crate that tests use     command -v protoc"
-  "libprotobuf-dev    definitions that build includes                 compgen -G /usr/include/google/protobuf/descriptor.proto"
-  "iproute2       tests that cut zones off in network namespaces      command -v ip"
-  "faketime       the test of a node whose wall clock is wrong        command -v faketime"
-  "age            the test of wrapped keys                           command -v age"
-  "softhsm2       the same, with a PKCS#11 token                      command -v softhsm2-util"
-  "opensc         pkcs11-tool, which speaks to it                     command -v pkcs11-tool"
-  "openssl        encrypts for that token                             command -v openssl"
-  "tini           the gate: collects orphaned processes as any init   command -v tini"
   "$@"
 )
 missing=()

@@ -1,16 +1,47 @@
 #!/usr/bin/env bash
-# Runs every test: with nextest where it is installed, with cargo's own runner elsewhere.
+# Installs what tests need, and runs one tier of them: with nextest where it is installed, with cargo's own runner
+# elsewhere. $1 is the tier, and further words are parts of tests' names.
 set -euo pipefail
+CLUSTERS_MAX=4 # At a time, as in .config/nextest.toml.
+
+tier=${1:-short}
+names=("${@:2}")
+case $tier in
+  none) ;;
+  short) profile=default chosen=("${names[@]}") ;;
+  long) profile=long chosen=(--ignored --skip bench_ "${names[@]}") ;;
+  bench) profile=long chosen=(--ignored "${names[@]:-bench_}") ;;
+  *) echo "there is no tier $tier: name short, long or bench, or none to install packages only" >&2; exit 2 ;;
+esac
+
 cd "$(dirname "$0")/../.."
 deploy/setup/system.sh "chromium  the test of the page on which people shake  command -v chromium" \
+  "etcd-client  tests that drive the etcd API with the real etcdctl  command -v etcdctl" \
+  "etcd-server  tests that compare our answers with etcd's  command -v etcd" \
+  "curl  tests that call nodes over TLS as people do  command -v curl" \
+  "prometheus  promtool, which tests our metrics and alert rules  command -v promtool" \
+  "protobuf-compiler  the build of a client crate that tests use  command -v protoc" \
+  "libprotobuf-dev  definitions that build includes  compgen -G /usr/include/google/protobuf/descriptor.proto" \
+  "iproute2  tests that cut zones off in network namespaces  command -v ip" \
+  "faketime  the test of a node whose wall clock is wrong  command -v faketime" \
+  "age  the test of wrapped keys  command -v age" \
+  "softhsm2  the same, with a PKCS#11 token  command -v softhsm2-util" \
+  "opensc  pkcs11-tool, which speaks to it  command -v pkcs11-tool" \
+  "python3-venv  tests that install a package of PyPI  compgen -G '/usr/lib/python3*/ensurepip'" \
+  "tini  the gate: collects orphaned processes as any init  command -v tini" \
   "openssl  the test of what auditors run  command -v openssl" \
   "systemd  systemd-analyze, which rates the unit  command -v systemd-analyze" \
   "python3-cryptography  the same  compgen -G /usr/lib/python3/dist-packages/cryptography"
+[ "$tier" != none ] || exit 0
+
+# Always the whole workspace: a part of it has other features of the libraries, which would be compiled again.
 if cargo nextest --version >/dev/null 2>&1; then
-  cargo nextest run --locked --workspace "$@"
-  # nextest leaves out examples in documents. For one package alone, libraries would be compiled again.
-  exec cargo test --locked --doc --workspace
+  cargo nextest run --locked --workspace --profile "$profile" -- "${chosen[@]}"
+  # nextest leaves out examples in documents.
+  [ "$tier" != short ] || cargo test --locked --workspace --doc -- "${chosen[@]}"
+elif [ "$tier" = short ]; then
+  threads=$(($(nproc) < CLUSTERS_MAX ? $(nproc) : CLUSTERS_MAX))
+  cargo test --locked --workspace --no-fail-fast -- --test-threads "$threads" "${chosen[@]}"
+else
+  cargo test --locked --workspace --no-fail-fast --tests -- --test-threads 1 --show-output "${chosen[@]}"
 fi
-cargo test --locked --workspace --exclude tests "$@"
-# Whole clusters want the machine's cores for themselves.
-exec env RUST_TEST_THREADS=1 cargo test --locked --package tests "$@"

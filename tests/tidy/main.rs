@@ -1,12 +1,13 @@
 //! Repo lint: rules that a compiler does not check, as tests that name the file and the cure.
 //!
 //! Here is the shape of the tree: its crates, who may depend on whom, and what must be pure.
-//! `circles.rs` looks at the files of each crate, `lengths.rs` at their length, and `writers.rs` finds
-//! records that nothing writes.
+//! `circles.rs` looks at the files of each crate, `lengths.rs` at their length, `tiers.rs` at the tests
+//! that `make test` leaves out, and `writers.rs` finds records that nothing writes.
 
 mod circles;
 mod lengths;
 mod source;
+mod tiers;
 mod writers;
 
 use std::collections::BTreeSet;
@@ -113,8 +114,7 @@ const BANS: &[Ban] = &[
 ];
 
 /// Words that no line may hold, comments included. Spelt in two parts, so that this file may name them.
-const LEFTOVERS: &[&str] =
-    &[concat!("FIX", "ME"), concat!("XX", "X"), concat!("allow(dead", "_code)"), concat!("#[ig", "nore")];
+const LEFTOVERS: &[&str] = &[concat!("FIX", "ME"), concat!("XX", "X"), concat!("allow(dead", "_code)")];
 
 #[test]
 fn product_code_names_nothing_that_is_banned_there() {
