@@ -87,6 +87,9 @@ fn an_event_takes_two_treasurers_and_its_journal_cannot_be_altered() {
     let add = at("session keys add own --yes").replace("--build ", "") + "/keys/sign.pub";
     office.types("eve", &add).says(5, &["eve is operator"]);
     office.types("ada", &add).says(7, &["act as any user"]);
+    let login = tests::login::LoginService::start();
+    office.types("eve", &login.add_command()).says(5, &["eve is operator"]);
+    office.types("ada", &login.add_command()).says(7, &["act as any user", &login.issuer()]);
     check_credit(&office, &at("reconcile run --credit"));
 
     let close = "deploy close --grace 0 --yes --event gala";

@@ -15,6 +15,7 @@ mod etcd_python;
 mod event_faults;
 mod failover;
 mod floods;
+mod issuers;
 mod large_commands;
 mod limits;
 mod machines;

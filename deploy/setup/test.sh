@@ -30,6 +30,8 @@ deploy/setup/system.sh "chromium  the test of the page on which people shake  co
   "python3-venv  tests that install a package of PyPI  compgen -G '/usr/lib/python3*/ensurepip'" \
   "tini  the gate: collects orphaned processes as any init  command -v tini" \
   "openssl  the test of what auditors run  command -v openssl" \
+  "nodejs  a real OpenID provider, for the test of logins  command -v node" \
+  "npm  installs that provider  command -v npm" \
   "systemd  systemd-analyze, which rates the unit  command -v systemd-analyze" \
   "python3-cryptography  the same  compgen -G /usr/lib/python3/dist-packages/cryptography"
 [ "$tier" != none ] || exit 0
