@@ -29,6 +29,7 @@ mod people;
 mod plan;
 mod promises;
 mod quota;
+mod release;
 mod resources;
 mod sessions;
 mod snapshot;

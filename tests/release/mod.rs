@@ -1,0 +1,8 @@
+//! Today's program takes over what release 0.1.0 wrote, and keeps its names. `README.md` describes the samples.
+//!
+//! Invariant: the samples never change. When a test fails here, an upgrade would break for somebody.
+
+mod files;
+mod names;
+mod running;
+mod samples;

@@ -1,0 +1,213 @@
+//! The samples of a release, and their cluster, started by today's program a minute after it was stopped.
+//!
+//! Invariant: every process that talks to that cluster has the same false clock, so its certificates, tokens and
+//! approvals are valid whatever the date is.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Duration;
+
+use serde_json::{Value, json};
+use tempfile::TempDir;
+use tests::{Endpoint, NODES, Ran, bearer, free_base_port, path, program, run, within};
+
+const RELEASE: &str = "0.1.0";
+/// Time after which a wait counts as a hang.
+pub const PATIENCE: Duration = Duration::from_secs(60);
+const STOPPED_FOR_SECONDS: i64 = 60;
+const PORTS: [&str; 6] = ["peers", "edge", "link", "admin", "etcd", "raft"];
+const EXIT_UNAVAILABLE: i32 = 6;
+const EXIT_REFUSED: i32 = 7;
+const EXIT_UNKNOWN: i32 = 12;
+const TRY_AGAIN: u16 = 503;
+
+/// Returns the path of a sample.
+pub fn sample(name: &str) -> PathBuf {
+    tests::here().join("release").join(RELEASE).join(name)
+}
+
+/// Reads what users and treasurers held when the cluster stopped.
+pub fn event() -> Value {
+    let text = fs::read_to_string(sample("event.json")).expect("the sample is readable");
+    serde_json::from_str(&text).expect("the sample is JSON")
+}
+
+/// Unpacks the folder `name` of the samples into `dir`; returns its path.
+pub fn unpack(name: &str, dir: &Path) -> PathBuf {
+    let archive = sample(&format!("{name}.tar.gz"));
+    let words = ["--extract", "--no-same-owner", "--file", path(&archive), "--directory", path(dir)];
+    run(Command::new("tar").args(words)).expect(0);
+    dir.join(name)
+}
+
+pub fn text(value: &Value) -> &str {
+    value.as_str().unwrap_or_else(|| panic!("{value} is no text"))
+}
+
+pub fn list(value: &Value) -> &[Value] {
+    value.as_array().unwrap_or_else(|| panic!("{value} is no list"))
+}
+
+/// Returns the packets that the release's users had opened.
+pub fn opened_packets(event: &Value) -> Vec<Value> {
+    let users = event["users"].as_object().expect("users by their part in the samples");
+    users.values().flat_map(|user| list(&user["opened"]).to_vec()).collect()
+}
+
+pub fn fen_of(packets: &[Value]) -> u64 {
+    packets.iter().map(|packet| packet["amount_fen"].as_u64().expect("an amount")).sum()
+}
+
+/// A clock for other processes, made by libfaketime.
+struct FalseClock {
+    library: String,
+    offset_seconds: i64,
+}
+
+impl FalseClock {
+    /// Makes a clock that shows these seconds since 1970 and runs on from there.
+    fn showing(seconds: i64) -> FalseClock {
+        let mut ask = Command::new("faketime");
+        ask.args(["-m", "-f", "+0", "printenv", "LD_PRELOAD"]).env_remove("LD_PRELOAD");
+        let library = run(&mut ask).expect(0).out.trim().to_owned();
+        let mut clock = FalseClock { library, offset_seconds: 0 };
+        // Offsets count from the machine's clock, also when this test has a false one.
+        let machine = run(clock.set(Command::new("date").arg("+%s"))).expect(0).out;
+        clock.offset_seconds = seconds - machine.trim().parse::<i64>().expect("seconds");
+        clock
+    }
+
+    fn set<'c>(&self, command: &'c mut Command) -> &'c mut Command {
+        command
+            .env("LD_PRELOAD", &self.library)
+            .env("FAKETIME", format!("{:+}", self.offset_seconds))
+            .env("FAKETIME_DONT_FAKE_MONOTONIC", "1")
+            .env_remove("FAKETIME_SHARED")
+    }
+}
+
+/// The release's cluster, running on free ports. Commands run beside its folders `cluster` and `build`.
+pub struct OldCluster {
+    home: TempDir,
+    clock: FalseClock,
+    base_port: u16,
+    pub event: Value,
+}
+
+impl OldCluster {
+    pub fn start() -> OldCluster {
+        let event = event();
+        let stopped_at = event["stopped_at"].as_i64().expect("seconds since 1970");
+        let cluster = OldCluster {
+            home: tempfile::tempdir().expect("a temporary directory"),
+            clock: FalseClock::showing(stopped_at + STOPPED_FOR_SECONDS),
+            base_port: free_base_port(),
+            event,
+        };
+        unpack("build", cluster.home.path());
+        let dir = unpack("cluster", cluster.home.path());
+        cluster.move_to_free_ports(&dir.join("cluster.toml"));
+        cluster.json("eve", "dev up");
+        cluster
+    }
+
+    fn move_to_free_ports(&self, file: &Path) {
+        let mut settings: toml::Table = fs::read_to_string(file).expect("readable").parse().expect("TOML");
+        let nodes = settings["node"].as_array_mut().expect("nodes");
+        for (node, name) in nodes.iter_mut().zip(NODES) {
+            for port in PORTS {
+                node[port] = self.endpoint(name, port).address.into();
+            }
+        }
+        fs::write(file, settings.to_string()).expect("written");
+    }
+
+    fn endpoint(&self, node: &str, port: &str) -> Endpoint {
+        let node = NODES.iter().position(|known| *known == node).expect("a node");
+        let port = PORTS.iter().position(|known| *known == port).expect("a port");
+        let number = usize::from(self.base_port) + node * PORTS.len() + port;
+        Endpoint { address: format!("127.0.0.1:{number}"), tls: Some(self.home.path().join("cluster/tls")) }
+    }
+
+    pub fn user(&self, part: &str) -> &Value {
+        &self.event["users"][part]
+    }
+
+    pub fn attempt(&self, person: &str, line: &str) -> Ran {
+        let mut command = Command::new(program());
+        command.args(line.split(' ')).args(["--dir", "cluster", "-o", "json"]).current_dir(self.home.path());
+        command.env("HONGBAO_TOKEN_FILE", format!("cluster/people/{person}.token"));
+        run(self.clock.set(&mut command))
+    }
+
+    /// Runs a command line as a person, again while its outcome is open.
+    pub fn run(&self, person: &str, line: &str) -> Ran {
+        let is_final = |ran: &Ran| ![EXIT_UNAVAILABLE, EXIT_UNKNOWN].contains(&ran.code);
+        within(PATIENCE, line, || Some(self.attempt(person, line)).filter(is_final))
+    }
+
+    pub fn json(&self, person: &str, line: &str) -> Value {
+        self.run(person, line).expect(0).json()
+    }
+
+    /// Has ada run a command line, and bob approve if it asks for that.
+    pub fn with_two(&self, line: &str) -> Value {
+        let first = self.run("ada", line);
+        if first.code != EXIT_REFUSED {
+            return first.expect(0).json();
+        }
+        let rest = first.err.split_once("hongbao approve ").unwrap_or_else(|| panic!("{}", first.err)).1;
+        let id: String = rest.chars().take_while(char::is_ascii_alphanumeric).collect();
+        self.json("bob", &format!("approve {id} --yes"));
+        self.json("ada", line)
+    }
+
+    pub fn etcdctl(&self, node: &str, line: &str) -> String {
+        // Programs in Go ignore the false clock, and would find the node's certificate expired.
+        let line = format!("{line} --insecure-skip-tls-verify --command-timeout=60s");
+        self.endpoint(node, "etcd").etcdctl(&line).expect(0).out
+    }
+
+    /// Calls a node's edge until the answer is final; returns its status and body. With a body it is a POST.
+    pub fn call(&self, node: &str, path: &str, token: &str, body: Option<Value>) -> (u16, String) {
+        let mut curl = self.endpoint(node, "edge").curl(path);
+        curl.arg("--header").arg(bearer(token));
+        if let Some(body) = body {
+            curl.args(["--header", "content-type: application/json", "--data", &body.to_string()]);
+        }
+        within(PATIENCE, path, || {
+            let answer = run(self.clock.set(&mut curl)).expect(0).out;
+            let (head, body) = answer.split_once("\r\n\r\n").expect("a head and a body");
+            let status: u16 =
+                head.split(' ').nth(1).and_then(|status| status.parse().ok()).expect("a status");
+            (status != TRY_AGAIN).then(|| (status, body.to_owned()))
+        })
+    }
+
+    /// Does the same for an answer in JSON; returns only that.
+    pub fn ask(&self, node: &str, path: &str, token: &str, body: Option<Value>) -> Value {
+        let (status, body) = self.call(node, path, token, body);
+        serde_json::from_str(&body).unwrap_or_else(|error| panic!("{status} {body}: {error}"))
+    }
+
+    /// Shakes until a packet is won; returns the answer.
+    pub fn win(&self, node: &str, token: &str) -> Value {
+        let shake = || self.ask(node, "/v1/shake", token, Some(json!({})));
+        within(PATIENCE, "a packet is won", || Some(shake()).filter(|answer| answer["outcome"] == "packet"))
+    }
+
+    /// Opens the ticket of a shake's answer.
+    pub fn open(&self, node: &str, user: &Value, packet: &Value) -> Value {
+        self.ask(node, "/v1/open", text(&user["token"]), Some(json!({ "ticket": packet["ticket"] })))
+    }
+}
+
+impl Drop for OldCluster {
+    fn drop(&mut self) {
+        let ran = self.attempt("eve", "dev down");
+        if ran.code != 0 {
+            eprintln!("the cluster did not stop: {}", ran.err);
+        }
+    }
+}
