@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use tests::{DevCluster, eventually, path};
+use tests::{DevCluster, eventually, hongbao, path};
 
 /// Returns the checks that are not passed, each as `verdict check: detail`. Disks and limits are this machine's own.
 fn complaints(cluster: &DevCluster, more: &str, code: i32) -> Vec<String> {
@@ -67,4 +67,17 @@ fn the_doctor_finds_what_was_forgotten_before_an_event() {
     eventually("the others have leaders", || (cluster.run("queue stats").code == 0).then_some(()));
     check(&complaints(&cluster, "", 10), &forgotten);
     cluster.run("doctor").says(10, &["not ready for an event: nodes"]);
+}
+
+#[test]
+fn status_and_doctor_show_the_commit_and_the_formats_that_version_prints() {
+    let version = hongbao(&["--version"]).says(0, &["commit", "store ", "ticket file "]).out;
+    let (release, formats) = version.trim().split_once(", formats: ").expect("both parts in one line");
+    assert_eq!(hongbao(&["-V"]).expect(0).out.trim(), release);
+
+    let cluster = DevCluster::up();
+    cluster.run("status").says(0, &[&format!("a1, b1, c1: {}", version.trim())]);
+    let checks = cluster.json("doctor")["checks"].to_string();
+    assert!(checks.contains(&release.replace("hongbao", "all run")), "{checks}");
+    assert!(checks.contains(&format!("all write {formats}")), "{checks}");
 }

@@ -27,7 +27,7 @@ const MAC_LEN: usize = 16;
 const USER_LEN: usize = 8;
 const VERSION: u8 = 3;
 const BODY_LEN: usize = 17;
-const VERSION_WITH_PERIODS: u8 = 4;
+pub const VERSION_WITH_PERIODS: u8 = 4;
 const BODY_WITH_PERIODS_LEN: usize = 29;
 const HISTORY_LEN_MAX: usize = BODY_WITH_PERIODS_LEN + MAC_LEN;
 

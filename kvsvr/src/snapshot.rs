@@ -19,7 +19,7 @@ use replica::engine::{EngineError, Visit};
 use sha2::{Digest, Sha256};
 
 const MAGIC: &[u8; 8] = b"hongbaoK";
-const FORMAT: u8 = 1;
+pub const FORMAT: u8 = 1;
 const HEAD_BYTES: usize = MAGIC.len() + 1 + 8;
 /// Bytes of a pair before its key, and of the end.
 const MARK_BYTES: usize = 9;

@@ -38,7 +38,7 @@ use ticket::user::{Login, User, UserName};
 use world::{NodeId, UnixMs};
 
 const FORMAT: u8 = 1;
-const NAMED_FORMAT: u8 = 2;
+pub const NAMED_FORMAT: u8 = 2;
 const ROW_LEN: usize = 49;
 
 /// Reason why an opening earned nothing. The numbers are stored: frozen; 1 and 2 were others.

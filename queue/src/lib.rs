@@ -35,3 +35,6 @@ pub mod service;
 mod table;
 #[cfg(feature = "server")]
 pub mod testing;
+
+#[cfg(feature = "server")]
+pub use table::FORMAT as STORED_FORMAT;

@@ -30,7 +30,7 @@ const ACKED: u8 = 5;
 
 /// Format of the key space, the first byte of the tally. Format 1 had dedup ids and counts elsewhere: a
 /// version that overlooks them accepts every message once more.
-const FORMAT: u8 = 2;
+pub const FORMAT: u8 = 2;
 
 impl Tally {
     pub(crate) fn conserves(&self) -> bool {

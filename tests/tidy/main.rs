@@ -17,6 +17,7 @@ use source::{code, files, functions, manifest, report, root, split};
 /// Every crate of ours with its folder and the crates that its manifest may name.
 const CRATES: &[(&str, &str, &str)] = &[
     ("world", "base/world", ""),
+    ("commit", "deploy/commit", ""),
     ("ticket", "base/ticket", "world"),
     ("replica", "base/replica", "world"),
     ("kvsvr", "kvsvr", "replica world"),
@@ -30,7 +31,7 @@ const CRATES: &[(&str, &str, &str)] = &[
     (
         "hongbao",
         "deploy/hongbao",
-        "world ticket replica kvsvr queue access payment plan admin node access-client",
+        "world ticket replica kvsvr queue access payment plan admin node access-client commit",
     ),
     ("sim", "sim", "world ticket replica kvsvr queue access payment plan admin node hongbao access-client"),
     ("tests", "tests", ""),

@@ -41,7 +41,7 @@ use crate::manifest::FileEntry;
 use crate::record::Record;
 
 const MAGIC: [u8; 8] = *b"HBTICKET";
-const FILE_VERSION: u16 = 2;
+pub const FILE_VERSION: u16 = 2;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TicketFileHeader {

@@ -32,7 +32,7 @@ use crate::user::{User, UserName};
 pub use crate::limits::OPENING_LEN;
 
 const OPENING_FORMAT: u16 = 2;
-const NAMED_OPENING_FORMAT: u16 = 3;
+pub const NAMED_OPENING_FORMAT: u16 = 3;
 
 const _: () =
     assert!(2 + PACKET_ID_LEN + 8 + 8 + 2 + 4 + 4 + 2 + RECORD_LEN + 8 + 8 + 2 + PROOF_LEN == OPENING_LEN);

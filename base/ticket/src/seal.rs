@@ -39,7 +39,7 @@ use crate::record::Record;
 pub use crate::limits::SEALED_LEN;
 pub use crate::record::Issue;
 
-const SEAL_VERSION: u16 = 2;
+pub const SEAL_VERSION: u16 = 2;
 
 const HEADER_LEN: usize = 6;
 const NONCE_LEN: usize = 12;

@@ -38,7 +38,7 @@ use crate::user::{Login, User, UserName};
 /// Most that a login service's clock may be ahead. A user whose sessions were revoked can log in again after this time.
 pub(crate) const AHEAD_MAX: Duration = Duration::from_secs(10);
 const VERSION: u8 = 2;
-const NAMED_VERSION: u8 = 3;
+pub const NAMED_VERSION: u8 = 3;
 const DOMAIN: &str = "hongbao/session";
 /// Bytes of a session: those that a token signs, and the token's own tag.
 pub(crate) const CLAIM_LEN: usize = SIGNED_LEN + 8;

@@ -72,6 +72,8 @@ pub struct NodeReport {
     pub reads_names: bool,
     /// Absent if the node speaks no TLS.
     pub tls: Option<TlsReport>,
+    /// Absent from nodes of release 0.1.0.
+    pub program: Option<crate::program::Program>,
 }
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]

@@ -23,6 +23,7 @@ pub mod membership;
 pub mod money;
 pub mod people;
 pub mod pki;
+pub mod program;
 pub mod resources;
 pub mod text;
 pub mod votes;

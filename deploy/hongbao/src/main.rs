@@ -8,5 +8,8 @@ use std::process::ExitCode;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
+    if let Some(commit) = commit::current!() {
+        node::program::set_commit(commit);
+    }
     hongbao::cli::main()
 }

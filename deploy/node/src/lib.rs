@@ -24,6 +24,7 @@ mod metrics;
 mod name_key;
 pub mod payments;
 mod people;
+pub mod program;
 mod readiness;
 mod resources;
 mod rights;

@@ -7,8 +7,8 @@ use admin::votes;
 use replica::status::GroupStatus;
 use world::subject::NodeRole::{Opener, Settler};
 
-use crate::certificates;
 use crate::context::AdminContext;
+use crate::{certificates, program};
 
 impl AdminContext {
     pub fn report(&self) -> NodeReport {
@@ -52,6 +52,7 @@ impl AdminContext {
             wall_ahead_ms: self.clock.wall_ahead_ms(),
             reads_names: true,
             tls: self.tls.as_deref().map(certificates::report),
+            program: Some(program::current()),
         };
         votes::check(&self.cluster.voters(), vec![&mut report]);
         report

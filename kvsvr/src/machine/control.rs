@@ -33,6 +33,7 @@ use replica::machine::{At, Machine, Txn, prefix_end};
 
 use self::access::Access;
 pub(crate) use self::layout::Event;
+pub use self::layout::FORMAT as STORED_FORMAT;
 use self::mvcc::Mvcc;
 pub(crate) use self::mvcc::{Fits, pair_before, read_meta, replay};
 use crate::limits::{CONTROL_REQUEST_BYTES_MAX, SWEEP_EVENTS_PER_COMMAND, SWEEP_EVENTS_PER_SWEEP};

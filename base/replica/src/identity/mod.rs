@@ -34,7 +34,7 @@ pub const FILE_NAME: &str = "member.json";
 pub const LOG_DIR: &str = "log-db";
 pub const STATE_DIR: &str = "state-db";
 
-const FORMAT: u32 = 2;
+pub const FORMAT: u32 = 2;
 const CHECK_CONTEXT: &str = "hongbao 2026 disk identity";
 
 /// The range of keys that belong to the host, not to a group.

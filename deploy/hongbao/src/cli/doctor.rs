@@ -16,6 +16,7 @@ use admin::distribute::BuildDir;
 use admin::error::{ErrorKind, Result};
 use admin::people::Person;
 use admin::pki::PersonRole;
+use admin::program::Program;
 use admin::{clients, copies, journal, keys};
 use clap::Args;
 use node::timekeeper;
@@ -30,7 +31,7 @@ use world::disk::RealDisk;
 use world::{Clock, NodeId, UnixMs};
 
 use super::connection::Target;
-use super::status::{WARN_DAYS, certificate_warning, problem, rule_warnings, zone_warning};
+use super::status::{FIRST_RELEASE, WARN_DAYS, certificate_warning, problem, rule_warnings, zone_warning};
 use crate::output::{Format, columns, grouped, print};
 
 /// Time in which a node has timed its disk.
@@ -122,6 +123,8 @@ pub(super) async fn run(Doctor { target, build }: Doctor, format: Format) -> Res
     if !reports.is_empty() {
         let own = cluster.tls(PERSON, false)?.map(|tls| tls.expires());
         check_reports(&mut checks, &reports, own, now);
+        let programs: Vec<_> = reports.iter().map(|(node, report)| (*node, report.program.clone())).collect();
+        check_programs(&mut checks, &programs, &node::program::current());
         let mut nodes = cluster.nodes.clone();
         nodes.retain(|node| reports.iter().any(|(id, _)| *id == node.id));
         let machines = connected.ask_all(&nodes, "/v1/machine", MEASURED_WITHIN).await;
@@ -162,6 +165,27 @@ fn check_reports(checks: &mut Checks, reports: &[(NodeId, NodeReport)], own: Opt
     checks.add("certificates", &format!("none ends within {WARN_DAYS} days"), found);
 }
 
+/// Compares each node's program with the one that runs this command, and so with the other nodes'.
+fn check_programs(checks: &mut Checks, programs: &[(NodeId, Option<Program>)], own: &Program) {
+    let release = own.release();
+    let other_releases = of_nodes(programs, |program| {
+        let runs = program.as_ref().map_or_else(|| FIRST_RELEASE.to_owned(), Program::release);
+        let what = format!("it runs {runs}, and this command is {release}: finish the upgrade");
+        (runs != release).then(|| warning(what))
+    });
+    checks.add("versions", &format!("all run {release}"), other_releases);
+    let other_formats = of_nodes(programs, |program| match program {
+        None => Some(warning("it does not report its formats: upgrade it".to_owned())),
+        Some(program) if program.formats == own.formats => None,
+        Some(program) => Some(warning(format!(
+            "it writes {} where this command's program writes {}: finish the upgrade",
+            program.formats_unlike(own),
+            own.formats_unlike(program)
+        ))),
+    });
+    checks.add("formats", &format!("all write {}", own.format_list()), other_formats);
+}
+
 /// Judges the nodes' machines. `cluster` is the digest of the file on this one.
 fn check_machines(checks: &mut Checks, answers: Vec<(NodeId, Result<MachineReport>)>, cluster: Digest) {
     let unmeasured = of_nodes(&answers, |it| Some((Verdict::Fail, it.as_ref().err()?.message.clone())));
@@ -178,11 +202,6 @@ fn check_machines(checks: &mut Checks, answers: Vec<(NodeId, Result<MachineRepor
     let mut warn = |check, sound: &str, judge: &dyn Fn(&MachineReport) -> Option<String>| {
         checks.add(check, sound, of_nodes(&machines, |it| judge(it).map(warning)));
     };
-    let version = env!("CARGO_PKG_VERSION");
-    warn("versions", &format!("all run {version}"), &|it| {
-        (it.version != version)
-            .then(|| format!("it runs {}, and this is {version}: end the upgrade", it.version))
-    });
     warn("cluster.toml", "all have started with this one", &|it| {
         let cure = "bring it its bundle, and restart it";
         (it.cluster != cluster).then(|| format!("it has started with other settings than those here: {cure}"))
@@ -327,13 +346,47 @@ mod tests {
     #[test]
     fn each_flaw_of_a_machine_is_found_by_its_check_alone() {
         assert_eq!(found(|_| {}), []);
-        assert_eq!(found(|it| it.version.push('1')), [("versions", Verdict::Warn)]);
         assert_eq!(found(|it| it.cluster = Digest::of(b"")), [("cluster.toml", Verdict::Warn)]);
         assert_eq!(found(|it| it.descriptors -= 1), [("open files", Verdict::Warn)]);
         assert_eq!(found(|it| it.plain_keys = 1), [("wrapping", Verdict::Warn)]);
         assert_eq!(found(|it| it.sync_us += 1), [("disk speed", Verdict::Warn)]);
         assert_eq!(found(|it| it.disk_free_bytes = 9 << 30), [("disk space", Verdict::Warn)]);
         assert_eq!(found(|it| it.disk_free_bytes = 1 << 20), [("disk space", Verdict::Fail)]);
+    }
+
+    fn program(commit: Option<&str>, store: u32) -> Program {
+        let formats = BTreeMap::from([("store".to_owned(), store), ("ticket_file".to_owned(), 2)]);
+        Program { version: "0.2.0".to_owned(), commit: commit.map(str::to_owned), formats }
+    }
+
+    /// Returns what is said about the programs when a1 runs this command's, and b1 the given one.
+    fn said_of(b1: Option<Program>) -> Vec<String> {
+        let own = program(Some("aaaa"), 3);
+        let node = |name: &str| name.parse().expect("a node");
+        let mut checks = Checks::default();
+        check_programs(&mut checks, &[(node("a1"), Some(own.clone())), (node("b1"), b1)], &own);
+        checks.0.into_iter().map(|line| line.detail).collect()
+    }
+
+    #[test]
+    fn nodes_that_run_the_same_program_show_its_commit_and_formats() {
+        let said = said_of(Some(program(Some("aaaa"), 3)));
+        assert_eq!(said, ["all run 0.2.0 (commit aaaa)", "all write store 3, ticket file 2"]);
+    }
+
+    #[test]
+    fn a_node_with_another_commit_or_format_is_named() {
+        let check = |b1: Option<Program>, beginnings: [&str; 2]| {
+            let said = said_of(b1);
+            assert_eq!(said.len(), 2, "{said:?}");
+            for (line, beginning) in said.iter().zip(beginnings) {
+                assert!(line.starts_with(beginning), "{line}");
+            }
+        };
+        check(Some(program(Some("bbbb"), 3)), ["b1: it runs 0.2.0 (commit bbbb)", "all write"]);
+        let formats = "b1: it writes store 4 where this command's program writes store 3";
+        check(Some(program(None, 4)), ["b1: it runs 0.2.0 (no commit: built outside git)", formats]);
+        check(None, ["b1: it runs 0.1.0", "b1: it does not report its formats"]);
     }
 
     #[test]

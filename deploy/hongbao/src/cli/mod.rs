@@ -196,7 +196,7 @@ pub fn main() -> ExitCode {
     let _ = setrlimit(Resource::Core, Rlimit { current: Some(0), maximum: Some(0) });
     // Linux ignores that limit where dumps go to a program (core(5)). With this filter they hold no memory.
     let _ = std::fs::write("/proc/self/coredump_filter", "0");
-    let matches = without_empty_variables(Cli::command()).get_matches();
+    let matches = without_empty_variables(with_version(Cli::command())).get_matches();
     let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     let filter = match log_filter(std::env::var_os(LOG_VARIABLE), default_log(&cli.command)) {
         Ok(filter) => filter,
@@ -224,6 +224,12 @@ fn fail(failure: &OpError) -> ExitCode {
         eprintln!("hongbao: {line}");
     }
     exit::code(failure.kind)
+}
+
+/// Has `-V` print version and commit, and `--version` the data formats too. Both print one line, for scripts.
+fn with_version(command: clap::Command) -> clap::Command {
+    let program = node::program::current();
+    command.version(&*program.release().leak()).long_version(&*program.summary().leak())
 }
 
 /// Lets a variable that is set and empty count as unset. clap takes it for an option without its value.

@@ -1,9 +1,11 @@
 //! `hongbao status`: one screen that says whether all is well.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use admin::api::{NodeReport, TlsReport};
 use admin::error::{ErrorKind, Result};
+use admin::program::Program;
 use admin::text::local_time;
 use node::timekeeper;
 use serde_json::json;
@@ -19,6 +21,8 @@ type Answer = Result<NodeReport>;
 
 /// Days before its end from which a certificate is warned of.
 pub(super) const WARN_DAYS: u64 = 30;
+/// Description of a node whose report names no program.
+pub(super) const FIRST_RELEASE: &str = "0.1.0 (it reports neither commit nor formats)";
 const EVENT_WITHIN: Duration = Duration::from_secs(1);
 
 /// Shows every node. Exit code 10 when one does not serve.
@@ -72,7 +76,19 @@ fn show(answers: &[(NodeId, Answer)], now: UnixMs) -> String {
     let warnings = reports.flat_map(|(node, report)| {
         warnings(report, now).into_iter().map(move |warning| format!("\nwarning: {node}: {warning}"))
     });
-    format!("{rows}{}", warnings.collect::<String>())
+    format!("{rows}{}{}", programs(answers), warnings.collect::<String>())
+}
+
+/// Returns a line for each program that runs, with the nodes that run it.
+fn programs(answers: &[(NodeId, Answer)]) -> String {
+    let mut nodes_by_program: BTreeMap<String, Vec<String>> = BTreeMap::new();
+    for (node, answer) in answers {
+        let Ok(report) = answer else { continue };
+        let program = report.program.as_ref().map_or_else(|| FIRST_RELEASE.to_owned(), Program::summary);
+        nodes_by_program.entry(program).or_default().push(node.to_string());
+    }
+    let line = |(program, nodes): (String, Vec<String>)| format!("\n{}: hongbao {program}", nodes.join(", "));
+    nodes_by_program.into_iter().map(line).collect()
 }
 
 /// Names what operators have to end by themselves, and a wrong clock.

@@ -20,7 +20,7 @@ use replica::engine::EngineError;
 
 use crate::wire::KeyValue;
 
-const FORMAT: u8 = 3;
+pub const FORMAT: u8 = 3;
 /// Bytes of a live pair's stored form before the value.
 const LATEST_HEAD_BYTES: usize = 36;
 /// Bytes of a put's event before the key, without its kind.
