@@ -27,6 +27,7 @@ deploy/setup/system.sh "chromium  the test of the page on which people shake  co
   "age  the test of wrapped keys  command -v age" \
   "softhsm2  the same, with a PKCS#11 token  command -v softhsm2-util" \
   "opensc  pkcs11-tool, which speaks to it  command -v pkcs11-tool" \
+  "git  the test of the commit that programs show  command -v git" \
   "python3-venv  tests that install a package of PyPI  compgen -G '/usr/lib/python3*/ensurepip'" \
   "tini  the gate: collects orphaned processes as any init  command -v tini" \
   "openssl  the test of what auditors run  command -v openssl" \
