@@ -120,6 +120,8 @@ fn ports_for_members_let_in_holders_of_a_good_certificate_and_nobody_else() {
         run(Command::new("curl").args(["--silent", "--max-time", "3", "--cacert", &believed, &url])).code == 0
     };
     assert!(curl("edge", "https", "/"), "users need no certificate");
+    let edge = Endpoint { address: site.cluster.field("a1", "edge"), tls: site.cluster.tls_dir() };
+    run(edge.curl("/healthz").args(["--tls-max", "1.2", "--http2"])).says(0, &["HTTP/1.1 "]);
     assert!(!curl("admin", "https", "/v1/health"), "without a certificate");
     assert!(!curl("admin", "http", "/v1/health") && !curl("edge", "http", "/"), "without TLS");
 

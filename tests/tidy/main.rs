@@ -47,7 +47,6 @@ const PURE: &[&str] = &[
     "base/world/src/net/auth_throttle.rs",
     "base/world/src/net/connections.rs",
     "base/world/src/net/fair_share.rs",
-    "base/world/src/net/tls/records.rs",
     "base/ticket/src/",
     "base/replica/src/members",
     "base/replica/src/identity/decide.rs",

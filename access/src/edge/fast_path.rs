@@ -13,7 +13,7 @@ use access_client::priority::Class;
 use http::StatusCode;
 use httparse::Status;
 use world::UnixMs;
-use world::net::{Caller, FastPath, Source, Taken, buffers};
+use world::net::{Caller, FORWARDED_FOR, FastPath, Source, Taken, buffers};
 
 use super::admission::with_date;
 use super::{BODY_LEN_MAX, Edge, HEADERS, OVERLOADED, RETRY_AFTER_MS, Reply, read_ticket};
@@ -27,6 +27,7 @@ struct PlainCalls(Arc<Edge>);
 struct Request<'a> {
     class: Class,
     authorization: Option<&'a [u8]>,
+    forwarded_for: Option<&'a [u8]>,
     body: &'a [u8],
     /// Bytes of head and body.
     length: usize,
@@ -44,10 +45,11 @@ impl FastPath for PlainCalls {
         (source, connection): (Source, Option<&Caller>),
         output: &mut Vec<u8>,
     ) -> Taken {
-        let Request { class, authorization, body, length } = match parse(input) {
+        let Request { class, authorization, forwarded_for, body, length } = match parse(input) {
             Ok(request) => request,
             Err(taken) => return taken,
         };
+        let source = connection.map_or(source, |connection| connection.source_of(forwarded_for.into_iter()));
         let (PlainCalls(edge), time) = (self, self.0.clock.read());
         let caller = match edge.admit(class, authorization) {
             Ok(()) => {
@@ -97,12 +99,17 @@ fn parse(input: &[u8]) -> Result<Request<'_>, Taken> {
         return Err(Taken::Other(None));
     }
     let (mut authorization, mut content_length) = (None, None);
+    let mut forwarded_for = None;
+    let mut has_several_forwarded = false;
     for header in request.headers {
         let is = |name: &str| header.name.len() == name.len() && header.name.eq_ignore_ascii_case(name);
         let is_odd = if is("authorization") {
             authorization.replace(header.value).is_some()
         } else if is("content-length") {
             content_length.replace(header.value).is_some()
+        } else if is(FORWARDED_FOR) {
+            has_several_forwarded |= forwarded_for.replace(header.value).is_some();
+            false
         } else if is("connection") {
             !header.value.eq_ignore_ascii_case(b"keep-alive")
         } else {
@@ -115,12 +122,14 @@ fn parse(input: &[u8]) -> Result<Request<'_>, Taken> {
     let body_length = content_length.map_or(Some(0), number).filter(|length| *length <= BODY_LEN_MAX);
     let length = head.len() + body_length.ok_or(Taken::Other(None))?;
     let class = match (request.method, request.path) {
+        // Not odd: any client can cause it, and the proxy's connection should come back for the others.
+        _ if has_several_forwarded => return Err(Taken::Other(Some(length))),
         (Some("POST"), Some("/v1/shake")) => Class::Shake,
         (Some("POST"), Some("/v1/open")) => Class::Open,
         _ => return Err(Taken::Other(Some(length))),
     };
     let body = input.get(head.len()..length).ok_or(Taken::Incomplete(Some(length)))?;
-    Ok(Request { class, authorization, body, length })
+    Ok(Request { class, authorization, forwarded_for, body, length })
 }
 
 /// Reads digits and nothing else, not even a sign.

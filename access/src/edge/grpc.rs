@@ -31,7 +31,10 @@ pub(super) async fn serve(
         Err(refusal) => return refusal.status(RETRY_AFTER_MS).into_http(),
     };
     let mut calls = CallsServer::new(UserCalls(edge, user)).max_decoding_message_size(BODY_LEN_MAX);
-    let Ok(response) = calls.call(request).await;
+    let Ok(mut response) = calls.call(request).await;
+    if net::correct_oversized(response.headers_mut()) {
+        response = TOO_LARGE.status(RETRY_AFTER_MS).into_http();
+    }
     (renewed.map(|token| [(SESSION_TOKEN, token)]), response).into_response()
 }
 
@@ -65,7 +68,7 @@ impl Refusal {
             401 => Code::Unauthenticated,
             403 => Code::PermissionDenied,
             409 | 410 => Code::FailedPrecondition,
-            429 => Code::ResourceExhausted,
+            413 | 429 => Code::ResourceExhausted,
             503 => Code::Unavailable,
             _ => Code::InvalidArgument,
         };

@@ -2,7 +2,7 @@
 //!
 //! Invariant: a call without a valid session token reaches neither the issuer nor the opener, and
 //! never more than `opens_max` opens are under way. A refusal never says more than its code: what was wrong with a
-//! ticket is for the log and the counters. An address that sends bad tokens, unless it is a proxy's, costs at most a
+//! ticket is for the log and the counters. An address that sends bad tokens, also through a proxy that names it, costs at most a
 //! hundredth of a processor, and holds up no session that is known. A session ends when it is revoked or its key is
 //! retired, however its token was checked before. At most [`LISTS_MAX`] lists are being made, and they take no place of
 //! an open.
@@ -16,7 +16,6 @@ mod routes;
 mod sessions;
 
 use std::borrow::Cow;
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -200,21 +199,17 @@ pub struct EdgeConfig {
     /// Opens under way at once; more are shed.
     pub opens_max: usize,
     pub open_timeout: Duration,
-    /// Proxies, whose bad session tokens are not limited: they come from many users.
-    pub proxies: BTreeSet<Source>,
     /// Line in which requests wait before the edge sees them. Without one only operators set a level.
     pub line: Option<Arc<dyn Line>>,
 }
 
 impl EdgeConfig {
     pub fn new(cluster: String, shared_key: [u8; 32]) -> EdgeConfig {
-        let (open_timeout, proxies) = (Duration::from_secs(5), BTreeSet::new());
         EdgeConfig {
             cluster,
             shared_key: SharedKey(shared_key),
             opens_max: 1_024,
-            open_timeout,
-            proxies,
+            open_timeout: Duration::from_secs(5),
             line: None,
         }
     }

@@ -5,7 +5,7 @@
 //! They need no session, since digests cannot be guessed.
 //!
 //! Invariant: a node sends no more bytes a second than the cluster's record allows, piece by piece, and holds one piece
-//! of each download. No address but a proxy's has more than its share of the downloads.
+//! of each download. No address has more than its share of the downloads; a proxy that names no clients has no share.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -83,8 +83,7 @@ pub(super) async fn object(
         return Err(OVERLOADED);
     }
     let Extension(source) = source.unwrap_or_default();
-    let is_proxy = edge.config.proxies.contains(&source);
-    let place = edge.downloads.lock().take(source, is_proxy, edge.clock.uptime()).ok_or(OVERLOADED)?;
+    let place = edge.downloads.lock().take(source, edge.clock.uptime()).ok_or(OVERLOADED)?;
     let length = [(header::CONTENT_LENGTH, part.end - part.start)];
     let range = format!("bytes {}-{}/{size}", part.start, part.end.saturating_sub(1));
     let is_whole = part == (0..size);
@@ -143,8 +142,8 @@ pub(super) struct Places {
 }
 
 impl Places {
-    fn take(&mut self, source: Source, is_proxy: bool, uptime: Duration) -> Option<u64> {
-        if !is_proxy && self.of_source.get(&source) == Some(&DOWNLOADS_PER_SOURCE_MAX) {
+    fn take(&mut self, source: Source, uptime: Duration) -> Option<u64> {
+        if !source.is_proxy() && self.of_source.get(&source) == Some(&DOWNLOADS_PER_SOURCE_MAX) {
             return None;
         }
         if self.held_until.len() == DOWNLOADS_MAX {

@@ -11,7 +11,6 @@ pub(super) struct Sessions {
     countersigner: Countersigner,
     key_sets: Arc<SharedKeySets>,
     pub(super) genuine: Cache<Digest, Session>,
-    proxies: BTreeSet<Source>,
     /// Failures of tokens that were never found genuine.
     attempts: Mutex<AuthThrottle>,
     /// Failures of tokens that were genuine under a key which this node does not have. They are counted apart, so that
@@ -27,7 +26,6 @@ impl Sessions {
             countersigner: Countersigner::new(&config.shared_key.0, &config.cluster),
             key_sets,
             genuine: Cache::new(kept_max),
-            proxies: config.proxies.clone(),
             attempts: throttle(),
             rechecks: throttle(),
         }
@@ -82,7 +80,7 @@ impl Sessions {
         uptime: Duration,
     ) -> Result<Session, Rejection> {
         let throttle = if was_genuine { &self.rechecks } else { &self.attempts };
-        if !self.proxies.contains(&source) && !throttle.lock().begin(source, uptime) {
+        if !throttle.lock().begin(source, uptime) {
             return Err(if was_genuine { Rejection::UnknownKey } else { Rejection::Throttled });
         }
         let read = verifier.read(token);

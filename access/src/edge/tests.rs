@@ -6,6 +6,7 @@ mod grpc;
 mod link;
 mod logins;
 mod page;
+mod proxies;
 mod resources;
 mod sessions;
 

@@ -302,6 +302,7 @@ where
                         return Some(Err(Status::resource_exhausted(most)));
                     }
                     Ok(Some(message)) => self.take(message),
+                    Err(status) if crate::net::is_oversized(&status) => return Some(Err(status)),
                     // Broken or ended: what is under way goes on, heard or not.
                     Ok(None) | Err(_) => self.open = false,
                 },

@@ -14,7 +14,9 @@ mod http_client;
 pub mod leader;
 mod listener;
 mod memory_budget;
+mod oversized;
 mod pages;
+mod proxies;
 mod serve;
 mod threads;
 mod tls;
@@ -29,10 +31,11 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use futures_util::Stream;
+use futures_util::{FutureExt, Stream};
 use hyper_util::rt::TokioIo;
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf};
 use tokio::net::{TcpListener, TcpSocket, TcpStream, lookup_host};
+use tokio::task::coop::unconstrained;
 use tonic::codegen::Service;
 use tonic::transport::{Channel, Endpoint};
 
@@ -44,10 +47,12 @@ pub use fetch::{Authorities, Fetch, FetchError, UrlError, WebUrl};
 pub use http_client::{Answer, HttpClient, HttpError};
 pub use listener::{Call, ConnectionPermit};
 pub use memory_budget::{Caller, MemoryReservation, UNCOUNTED_BYTES};
+pub use oversized::{correct_oversized, is_oversized};
 pub use pages::{Pages, SEND_BUFFER_BYTES};
+pub use proxies::{FORWARDED_FOR, Network, NetworkError, Proxies};
 pub use serve::{Port, serve, serve_streams};
 pub use threads::{Line, UserThreads, at_home};
-pub use tls::{AppNet, Certificate, Fingerprint, PeerIdentity, Security, Tls, TlsNet};
+pub use tls::{AppNet, Certificate, Fingerprint, HttpVersion, PeerIdentity, Security, Tls, TlsNet};
 
 /// Silence of an HTTP/2 connection after which it is pinged.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_millis(500);
@@ -75,6 +80,17 @@ pub struct Connection {
     lent: Option<usize>,
     /// True until the write that [`Connection::expedite`] has announced.
     expedites: bool,
+    /// True if this is a server's end of TLS, which announces its close (RFC 8446, 6.1).
+    owes_close_notify: bool,
+}
+
+/// Every way in which a served connection ends leads here. It never waits: a client that has stopped reading goes without.
+impl Drop for Connection {
+    fn drop(&mut self) {
+        if self.owes_close_notify {
+            let _ = unconstrained(self.inner.shutdown()).now_or_never();
+        }
+    }
 }
 
 impl Connection {
@@ -92,6 +108,7 @@ impl Connection {
             unread: Bytes::new(),
             lent: None,
             expedites: false,
+            owes_close_notify: false,
         }
     }
 
@@ -104,8 +121,9 @@ impl Connection {
 
     /// Names the other end, in a network that knows it.
     #[must_use]
-    pub fn from_peer(self, identity: Arc<PeerIdentity>) -> Connection {
-        Connection { identity: Some(identity), ..self }
+    pub fn from_peer(mut self, identity: Arc<PeerIdentity>) -> Connection {
+        self.identity = Some(identity);
+        self
     }
 
     fn check_peer(&self) -> io::Result<()> {
@@ -127,16 +145,17 @@ impl Connection {
     fn put_back(&mut self, bytes: &[u8]) {
         self.unread = [bytes, &self.unread].concat().into();
     }
-
-    /// Returns the source that the connection counts for.
-    pub fn source(&self) -> Source {
-        self.peer.map(Source::from).unwrap_or_default()
-    }
 }
 
 impl From<SocketAddr> for Source {
     fn from(peer: SocketAddr) -> Source {
-        match peer.ip().to_canonical() {
+        Source::from(peer.ip())
+    }
+}
+
+impl From<IpAddr> for Source {
+    fn from(address: IpAddr) -> Source {
+        match address.to_canonical() {
             // Below ::/8, where no IPv6 network is.
             IpAddr::V4(address) => Source(0xffff << 32 | u64::from(u32::from(address))),
             IpAddr::V6(address) => Source((u128::from(address) >> 64) as u64),
@@ -210,6 +229,7 @@ impl AsyncWrite for Connection {
 impl fmt::Display for Source {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.0 >> 32 {
+            _ if self.is_proxy() => f.write_str("a proxy"),
             0xffff => write!(f, "{}", Ipv4Addr::from(self.0 as u32)),
             _ => write!(f, "{}/64", Ipv6Addr::from(u128::from(self.0) << 64)),
         }

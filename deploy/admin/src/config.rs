@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use ticket::digest::Digest;
 use ticket::sign::VerifyingKey;
 use world::disk::{Disk, RealDisk};
-use world::net::{IDLE_TIMEOUT_MS, Net, TcpNet, Tls, TlsNet};
+use world::net::{HttpVersion, IDLE_TIMEOUT_MS, Net, Network, TcpNet, Tls, TlsNet};
 use world::subject::{NodeRole, Subject, is_name};
 use world::{GroupId, NodeId, ZoneId, wrap};
 
@@ -108,10 +108,15 @@ pub struct Listeners {
     pub request_timeout_ms: u64,
     /// Time after which a connection without a call is closed. Longer than that of proxies before the node.
     pub idle_timeout_ms: u64,
-    /// Addresses of the proxies before the edge (with IPv6, their /64 networks). All users share them, so bad
-    /// session tokens from there are not limited: the proxies have to limit callers by themselves.
+    /// Addresses and networks of the proxies before users' ports that name their clients in `X-Forwarded-For`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub proxies: Vec<IpAddr>,
+    pub proxies: Vec<Network>,
+    /// The same of balancers that pass bytes on unread. Whatever header comes through them is the client's own.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub tcp_proxies: Vec<Network>,
+    /// Version of HTTP that the edge chooses when a client offers both; HTTP/1.1 if absent.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub preferred_protocol: Option<HttpVersion>,
 }
 
 /// One machine, with the addresses by which others call it. Without `listen` it listens there itself.
@@ -235,7 +240,13 @@ impl Default for Queue {
 
 impl Default for Listeners {
     fn default() -> Listeners {
-        Listeners { request_timeout_ms: 10_000, idle_timeout_ms: IDLE_TIMEOUT_MS, proxies: Vec::new() }
+        Listeners {
+            request_timeout_ms: 10_000,
+            idle_timeout_ms: IDLE_TIMEOUT_MS,
+            proxies: Vec::new(),
+            tcp_proxies: Vec::new(),
+            preferred_protocol: None,
+        }
     }
 }
 

@@ -128,3 +128,19 @@ fn who_publishes_resources_needs_another_key_than_sessions() {
     cluster.resource_public_key = Some(other.to_text());
     assert_eq!(cluster.validate(), Ok(()));
 }
+
+#[test]
+fn proxies_are_addresses_or_networks() {
+    check("[listeners]\nproxies = [\"10.0.0.9\", \"127.0.0.0/24\", \"2001:db8::/48\"]", "");
+    check("[listeners]\nproxies = [\"10.0.0.9/24\"]", "write 10.0.0.0/24");
+    check("[listeners]\ntcp_proxies = [\"lb.example\"]", "like 10.0.0.0/24");
+}
+
+/// Nodes compare digests of this text, also while they are upgraded one at a time.
+#[test]
+fn listeners_with_single_addresses_are_written_as_release_0_1_0_wrote_them() {
+    let listeners: Listeners = toml::from_str("proxies = [\"10.0.0.9\", \"2001:DB8::1\"]").expect("settings");
+    let written =
+        r#"{"request_timeout_ms":10000,"idle_timeout_ms":330000,"proxies":["10.0.0.9","2001:db8::1"]}"#;
+    assert_eq!(serde_json::to_string(&listeners).expect("plain data"), written);
+}

@@ -2,14 +2,14 @@
 //! others reach.
 //!
 //! Invariant: callers of one port take nothing from another one, nor from storage; and one address takes at
-//! most half of what a port has.
+//! most half of what a port has, unless it is a named proxy's.
 
 use std::sync::Arc;
 
 use admin::config;
 use admin::error::{ErrorKind, Result};
 use replica::engine::rocks::OPEN_FILES_MAX;
-use world::net::{Limits, Port, RefusalCounters, Security, Tls, UserThreads};
+use world::net::{HttpVersion, Limits, Port, Proxies, RefusalCounters, Security, Tls, UserThreads};
 
 pub const DESCRIPTORS_MIN: u64 = 4_096;
 /// For the tables of both engines, with their logs and locks.
@@ -66,14 +66,18 @@ impl Listeners {
                 ..limits
             })
         };
+        let proxies = Arc::new(Proxies { http: config.proxies.clone(), tcp: config.tcp_proxies.clone() });
         Ok(Listeners {
             raft: port(Limits::for_programs("raft"), RAFT),
             peers: port(Limits::for_programs("peers"), share(2, CONNECTIONS_MAX)),
             edge: Port {
                 busy: access::edge::busy,
+                // Only HTTP/1.1 has the fast path.
+                preferred: config.preferred_protocol.unwrap_or(HttpVersion::Http1),
+                proxies: Arc::clone(&proxies),
                 ..port(Limits::for_people("edge"), share(4, CONNECTIONS_MAX))
             },
-            link: port(Limits::for_people("link"), share(4, 2 * CONNECTIONS_MAX)),
+            link: Port { proxies, ..port(Limits::for_people("link"), share(4, 2 * CONNECTIONS_MAX)) },
             etcd: port(Limits::for_programs("etcd"), share(5, CONNECTIONS_MAX)),
             admin: port(Limits::for_people("admin"), share(1, CONNECTIONS_MAX)),
         })
@@ -113,6 +117,27 @@ mod tests {
     fn a_full_edge_port_answers_as_the_edge_does() {
         let ports = Listeners::new(DESCRIPTORS_MIN, &config::Listeners::default()).expect("enough");
         assert_eq!((ports.edge.busy)(false).headers()["access-control-allow-origin"], "*");
+    }
+
+    #[test]
+    fn the_edge_prefers_http_1_unless_told_otherwise() {
+        let mut config = config::Listeners::default();
+        let preferred = |config: &config::Listeners| {
+            Listeners::new(DESCRIPTORS_MIN, config).expect("enough").edge.preferred
+        };
+        assert_eq!(preferred(&config), HttpVersion::Http1);
+        config.preferred_protocol = Some(HttpVersion::Http2);
+        assert_eq!(preferred(&config), HttpVersion::Http2);
+    }
+
+    #[test]
+    fn only_the_ports_for_users_know_proxies() {
+        let proxies = vec!["10.0.0.0/24".parse().expect("a network")];
+        let config = config::Listeners { proxies, ..config::Listeners::default() };
+        let ports = Listeners::new(DESCRIPTORS_MIN, &config).expect("enough");
+        let ports = [ports.raft, ports.peers, ports.edge, ports.link, ports.etcd, ports.admin];
+        let knowing = ports.iter().filter(|port| !port.proxies.http.is_empty());
+        assert_eq!(knowing.map(|port| port.limits.name).collect::<Vec<_>>(), ["edge", "link"]);
     }
 
     #[test]

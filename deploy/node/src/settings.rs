@@ -2,7 +2,6 @@
 //!
 //! Invariant: every key of the file changes something, or is refused. A test sets each of them.
 
-use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -53,8 +52,7 @@ impl Settings {
         access.issues = issues;
         let parse =
             |key: &String| VerifyingKey::parse(key).context(ErrorKind::Invalid, "a key in cluster.toml");
-        let mut edge = EdgeConfig::new(cluster.name.clone(), shared);
-        edge.proxies = cluster.listeners.proxies.iter().map(|ip| SocketAddr::new(*ip, 0).into()).collect();
+        let edge = EdgeConfig::new(cluster.name.clone(), shared);
         Ok(Settings {
             quota: Quota::new(cluster.kv.quota_bytes),
             access,

@@ -30,6 +30,7 @@ use tonic::body::Body;
 use tonic::codegen::Service;
 use tonic::service::Routes;
 use world::metrics::CONTENT_TYPE;
+use world::net::correct_oversized;
 
 use super::*;
 use crate::wire::etcdserverpb::kv_server::{Kv, KvServer};
@@ -248,10 +249,11 @@ impl EtcdPort {
                 }
                 let path = request.uri().path().to_owned();
                 let metadata = MetadataMap::from_headers(request.headers().clone());
-                let response = match rights::check(&path, &authenticator, &metadata) {
+                let mut response = match rights::check(&path, &authenticator, &metadata) {
                     Ok(()) => next.run(request).await,
                     Err(status) => status.into_http(),
                 };
+                correct_oversized(response.headers_mut());
                 metrics.called(&path, response.headers());
                 response
             }
@@ -292,7 +294,9 @@ impl Future for Counted {
     type Output = Result<Response<Body>, Infallible>;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
-        let Ok(response) = ready!(self.call.as_mut().poll(context));
+        let Ok(mut response) = ready!(self.call.as_mut().poll(context));
+        // The listener would correct it only after it is counted.
+        correct_oversized(response.headers_mut());
         self.metrics.called(self.path, response.headers());
         Poll::Ready(Ok(response))
     }

@@ -145,6 +145,7 @@ where
                 () = self.out.closed() => return Err(End::Gone),
                 request = self.requests.next() => match request {
                     Some(Ok(request)) => self.handle(request)?,
+                    Some(Err(status)) if world::net::is_oversized(&status) => return Err(End::With(status)),
                     _ => return Err(End::Gone),
                 },
                 _ = self.ticks.tick() => self.session.tick(),

@@ -180,3 +180,18 @@ async fn there_is_nothing_to_downgrade_to_and_members_are_changed_elsewhere() {
         assert!(refusal.message().contains("hongbao kv member replace NODE"), "{refusal}");
     }
 }
+
+/// etcd's clients take `OUT_OF_RANGE` for a compacted revision.
+#[tokio::test]
+async fn an_oversized_message_exhausts_a_resource_in_a_call_and_in_a_stream() {
+    let (trio, _) = trio().await;
+    let channel = trio.channel(0).await;
+    let large = "v".repeat(2_200_000);
+    let status = put(&channel, "k", &large, 0).await.expect_err("it is too large");
+    assert_eq!(status.code(), Code::ResourceExhausted, "{status}");
+
+    let request = watched(WatchCreateRequest { key: large.into(), ..WatchCreateRequest::default() });
+    let watching = WatchClient::new(channel).watch(tokio_stream::once(request)).await;
+    let status = watching.expect("a stream").into_inner().message().await.expect_err("it is too large");
+    assert_eq!(status.code(), Code::ResourceExhausted, "{status}");
+}

@@ -68,3 +68,11 @@ async fn every_method_has_a_row_and_wants_a_session() {
         assert_eq!(Status::from_header_map(&headers).expect("a status").code(), Code::Unauthenticated);
     }
 }
+
+#[tokio::test]
+async fn an_oversized_message_exhausts_a_resource() {
+    let scene = Scene::new(|_| {}).await;
+    let open = pb::Open { ticket: vec![0; BODY_LEN_MAX].into() };
+    let answer = client(&scene).await.open(by(&scene.token(USER), open)).await;
+    check_refusal(answer, Code::ResourceExhausted, "too_large");
+}

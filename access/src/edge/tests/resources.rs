@@ -176,9 +176,8 @@ async fn a_node_sends_no_more_than_it_may() {
 
 #[tokio::test]
 async fn clients_that_do_not_read_hold_only_their_share_of_the_places_and_not_for_long() {
-    let [stranger, proxy, user] =
-        [1, 2, 3].map(|host| Source::from(std::net::SocketAddr::from(([10, 0, 0, host], 1))));
-    let scene = Scene::new(|config| config.proxies = [proxy].into()).await;
+    let [stranger, user] = [1, 2].map(|host| Source::from(std::net::SocketAddr::from(([10, 0, 0, host], 1))));
+    let scene = Scene::new(|_| {}).await;
     publish(&scene, |_| {}).await;
     let path = format!("/v1/resources/{}", Digest::of(CARD));
     // Begins downloads until one is refused, and reads none.
@@ -193,7 +192,7 @@ async fn clients_that_do_not_read_hold_only_their_share_of_the_places_and_not_fo
         unread
     };
     let mut stalled = check(stranger, DOWNLOADS_PER_SOURCE_MAX).await;
-    let mut slow = check(proxy, DOWNLOADS_MAX - DOWNLOADS_PER_SOURCE_MAX).await;
+    let mut slow = check(Source::PROXY, DOWNLOADS_MAX - DOWNLOADS_PER_SOURCE_MAX).await;
     check(user, 0).await;
     scene.advance(10_000);
     check(stranger, 0).await;

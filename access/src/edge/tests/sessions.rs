@@ -1,5 +1,7 @@
 //! Sessions: checked once, and over when they are revoked or their key is retired, whichever way their users come.
 
+use std::collections::BTreeSet;
+
 use access_client::link::pb::reply::Body as Said;
 use access_client::link::pb::request::Call;
 use access_client::link::pb::{Error, Ping};
@@ -24,7 +26,7 @@ fn key(number: u8) -> SigningKey {
     SigningKey::from_bytes([number; 32])
 }
 
-/// Sessions of a node behind a proxy at 10.0.0.9, to which the store has shown one key.
+/// Sessions of a node to which the store has shown one key.
 struct NodeSessions {
     sessions: Sessions,
     known: StatusSnapshot,
@@ -32,8 +34,7 @@ struct NodeSessions {
 
 impl NodeSessions {
     fn new(shared: u8, session_key: u8) -> NodeSessions {
-        let mut config = EdgeConfig::new(CLUSTER.to_owned(), [shared; 32]);
-        config.proxies = BTreeSet::from([source("10.0.0.9:0")]);
+        let config = EdgeConfig::new(CLUSTER.to_owned(), [shared; 32]);
         let record = SessionRecord::new("own", key(session_key).verifying_key());
         let known =
             StatusSnapshot { sessions: Some(Arc::new(record)), trusts: true, ..StatusSnapshot::default() };
@@ -104,7 +105,7 @@ fn an_address_that_sends_bad_tokens_has_to_wait_but_not_its_known_sessions() {
 
 #[test]
 fn neither_a_stranger_behind_the_same_proxy_nor_tokens_that_are_over_hold_up_a_user() {
-    let (node, proxy) = (NodeSessions::new(7, 5), source("10.0.0.9:7"));
+    let (node, proxy) = (NodeSessions::new(7, 5), Source::PROXY);
     let [over, new, other] = [(1, 5), (2, 100_000), (3, 100_000)].map(|(user, at)| issue(5, user, at));
     for _ in 0..=BAD_TOKENS_MAX {
         assert_eq!(node.user_from(proxy, "no token", 9), Err("unauthorized"));

@@ -187,7 +187,14 @@ impl Demux {
                 () = self.replies.closed() => return,
                 frame = frames.message() => frame,
             };
-            let Ok(Some(frame)) = frame else { return };
+            let frame = match frame {
+                Ok(Some(frame)) => frame,
+                Err(status) if world::net::is_oversized(&status) => {
+                    let _ = self.replies.try_send(Err(status));
+                    return;
+                }
+                Ok(None) | Err(_) => return,
+            };
             for session in &frame.closed {
                 self.sessions.remove(session);
             }

@@ -30,8 +30,12 @@ impl AuthThrottle {
         AuthThrottle { interval, burst: interval * burst, forgiven_at: BTreeMap::new() }
     }
 
-    /// Decides whether a source may try now, at this `uptime`, and counts it if so.
+    /// Decides whether a source may try now, at this `uptime`, and counts it if so. [`Source::PROXY`] always may: one
+    /// guesser would hold up everybody else behind it.
     pub fn begin(&mut self, source: Source, uptime: Duration) -> bool {
+        if source.is_proxy() {
+            return true;
+        }
         if self.forgiven_at.len() >= SOURCES_MAX {
             self.forgiven_at.clear();
         }

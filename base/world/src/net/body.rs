@@ -24,6 +24,7 @@ use tonic::codegen::StdError;
 use super::fair_share::Reason;
 use super::listener::Call;
 use super::memory_budget::{MemoryReservation, UNCOUNTED_BYTES};
+use super::oversized::correct_oversized;
 
 /// Bytes that arrive within a timeout, unless the end comes first.
 const BODY_BYTES_MIN: u64 = 128 << 10;
@@ -148,7 +149,7 @@ impl Body for Answer {
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
-        let polled = Pin::new(&mut self.body).poll_frame(context);
+        let mut polled = Pin::new(&mut self.body).poll_frame(context);
         if let (Poll::Pending, Some(deadline)) = (&polled, self.deadline) {
             ready!(self.timer.get_or_insert_with(|| Box::pin(sleep_until(deadline))).as_mut().poll(context));
             self.body = tonic::body::Body::empty();
@@ -157,7 +158,12 @@ impl Body for Answer {
                 exceeded().add_header(&mut trailers).map(|()| Frame::trailers(trailers)),
             ));
         }
-        let hold = |bytes| self.call.0.caller.hold(bytes, self.kept.as_ref());
+        if let Poll::Ready(Some(Ok(frame))) = &mut polled
+            && let Some(trailers) = frame.trailers_mut()
+        {
+            correct_oversized(trailers);
+        }
+        let hold = |bytes| self.call.caller.hold(bytes, self.kept.as_ref());
         polled.map_ok(|frame| frame.map_data(hold))
     }
 

@@ -24,6 +24,16 @@ const IN_USE_MS: u64 = 10_000;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Source(pub(super) u64);
 
+impl Source {
+    /// All callers behind a named proxy whose own addresses are not known. They are many, so no limit for one source
+    /// holds them; those of the whole port do. The number lies in ::/8, where no IPv6 network is.
+    pub const PROXY: Source = Source(0xfffe << 32);
+
+    pub fn is_proxy(self) -> bool {
+        self == Source::PROXY
+    }
+}
+
 /// Limits of one listener for its callers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
@@ -226,7 +236,7 @@ impl<C: Idle> Connections<C> {
     pub fn admit(&mut self, source: Source, connection: C, now_ms: u64) -> Option<(u64, Option<C>)> {
         let of_source = self.of_source.get(&source).map_or(0, BTreeSet::len);
         let mut closed = None;
-        if of_source >= self.limits.connections_per_source {
+        if of_source >= self.limits.connections_per_source && !source.is_proxy() {
             closed = Some(self.close_idle(Some(source), now_ms)?);
         } else if self.open.len() >= self.limits.connections {
             closed = Some(self.close_idle(None, now_ms)?);
@@ -362,6 +372,15 @@ mod tests {
         }
         let (own, _) = admit(&mut table, 1, 2);
         assert!(Rc::ptr_eq(&admit(&mut table, 1, 3).1.expect("the share is used"), &own));
+    }
+
+    #[test]
+    fn a_proxy_may_have_all_connections_and_no_more() {
+        let mut table = table(4, 2);
+        for now_ms in 0..4 {
+            assert!(admit(&mut table, Source::PROXY.0, now_ms).1.is_none(), "one closed at {now_ms}");
+        }
+        assert!(admit(&mut table, Source::PROXY.0, 4).1.is_some(), "the port is full");
     }
 
     #[test]

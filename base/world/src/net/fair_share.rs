@@ -1,9 +1,11 @@
 //! What callers use of a listener now, calls and memory, and how often they were refused more.
 //!
-//! Invariant: what is taken for one source never exceeds half of a limit, and all together never the limit.
+//! Invariant: what is taken for one source never exceeds its share, and all together never the limit.
 //! Whatever a limit ends or refuses is counted once.
 
 use std::sync::atomic::{AtomicU64, Ordering};
+
+use super::connections::Source;
 
 #[derive(Debug, Default)]
 pub(super) struct Usage {
@@ -14,8 +16,23 @@ pub(super) struct Usage {
     pub answers: AtomicU64,
 }
 
+/// Maximum of one kind of usage, for one source and for all together.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Share {
+    pub own: u64,
+    pub all: u64,
+}
+
+impl Share {
+    /// Returns a source's share of a limit: half, or the whole for a proxy.
+    pub fn of(source: Source, limit: u64) -> Share {
+        let own = if source.is_proxy() { limit } else { limit / 2 };
+        Share { own, all: limit }
+    }
+}
+
 /// Takes an amount for a source that uses `own` of `all`. Answers false if there is no room.
-pub(super) fn take(own: &AtomicU64, all: &AtomicU64, amount: u64, max: u64) -> bool {
+pub(super) fn take(own: &AtomicU64, all: &AtomicU64, amount: u64, max: Share) -> bool {
     let fits = add(own, all, amount, max);
     if !fits {
         give_back(own, all, amount);
@@ -24,15 +41,15 @@ pub(super) fn take(own: &AtomicU64, all: &AtomicU64, amount: u64, max: u64) -> b
 }
 
 /// Returns true if there is room for an amount that is not counted yet.
-pub(super) fn fits(own: &AtomicU64, all: &AtomicU64, amount: u64, max: u64) -> bool {
-    own.load(Ordering::Acquire) + amount <= max / 2 && all.load(Ordering::Acquire) + amount <= max
+pub(super) fn fits(own: &AtomicU64, all: &AtomicU64, amount: u64, max: Share) -> bool {
+    own.load(Ordering::Acquire) + amount <= max.own && all.load(Ordering::Acquire) + amount <= max.all
 }
 
 /// Counts an amount that is there already, and answers whether that is within the limits.
-pub(super) fn add(own: &AtomicU64, all: &AtomicU64, amount: u64, max: u64) -> bool {
+pub(super) fn add(own: &AtomicU64, all: &AtomicU64, amount: u64, max: Share) -> bool {
     let own = own.fetch_add(amount, Ordering::AcqRel) + amount;
     let all = all.fetch_add(amount, Ordering::AcqRel) + amount;
-    own <= max / 2 && all <= max
+    own <= max.own && all <= max.all
 }
 
 pub(super) fn give_back(own: &AtomicU64, all: &AtomicU64, amount: u64) {
@@ -83,15 +100,16 @@ mod tests {
         let all = AtomicU64::new(0);
         let sources = [0; 3].map(AtomicU64::new);
         let [one, two, three] = &sources;
-        let take = |own: &AtomicU64, amount: u64| take(own, &all, amount, 100);
+        let half = Share::of(Source(1), 100);
+        let take = |own: &AtomicU64, amount: u64| take(own, &all, amount, half);
         assert!(take(one, 30) && take(one, 20));
         assert!(!take(one, 1), "more than half");
         assert!(take(two, 50));
         assert!(!take(three, 1), "more than all");
         give_back(one, &all, 30);
-        assert!(fits(three, &all, 30, 100) && !fits(three, &all, 31, 100) && !fits(two, &all, 1, 100));
+        assert!(fits(three, &all, 30, half) && !fits(three, &all, 31, half) && !fits(two, &all, 1, half));
         assert!(take(three, 30));
-        assert!(!add(three, &all, 30, 100), "what is there counts, whatever the limit");
+        assert!(!add(three, &all, 30, half), "what is there counts, whatever the limit");
         assert_eq!(sources.map(AtomicU64::into_inner), [20, 50, 60]);
         assert_eq!(all.into_inner(), 130);
     }

@@ -4,7 +4,7 @@
 //! deadlines of bodies, refusals of callers and everything rare are dealt with in one place. If its head tells the
 //! length of such a request, hyper reads no further, and the connection comes back; otherwise it stays there.
 //!
-//! Invariant: every byte is read by one of the two, in order. An idle connection holds no buffer.
+//! Invariant: every byte is read by one of the two, in order. An idle connection holds no buffer here.
 
 use std::fmt;
 use std::future::poll_fn;
@@ -32,6 +32,7 @@ const REST_WITHIN: Duration = Duration::from_millis(100);
 /// Answers plain requests of HTTP/1.1, as the service behind the listener would.
 pub trait FastPath: Send + Sync + 'static {
     /// Looks at the request that `input` begins with, and appends its answer to `output` if there is one at once.
+    /// `from` is the other end of the connection; [`Caller::source_of`] names the client behind a proxy.
     fn answer(&self, input: &[u8], from: (Source, Option<&Caller>), output: &mut Vec<u8>) -> Taken;
 }
 

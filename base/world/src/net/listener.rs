@@ -5,6 +5,7 @@
 
 use std::future::poll_fn;
 use std::io;
+use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -22,8 +23,9 @@ use super::connections::{Activity, Connections, Idle, Limits, Patience, Source};
 use super::fair_share::Reason;
 use super::fast_path::FastPath;
 use super::memory_budget::{Caller, Common};
+use super::proxies::Proxies;
 use super::serve::Port;
-use super::tls::{PeerIdentity, Security};
+use super::tls::{HttpVersion, PeerIdentity, Security};
 use super::{Connection, UserThreads};
 use crate::background::when_woken_or;
 
@@ -41,6 +43,8 @@ pub(super) struct Listener {
     pub busy: fn(bool) -> Response<Body>,
     pub fast_path: Option<Arc<dyn FastPath>>,
     security: Security,
+    preferred: HttpVersion,
+    proxies: Arc<Proxies>,
     pub threads: Option<Arc<UserThreads>>,
     opened: Instant,
     stopping: AtomicBool,
@@ -53,7 +57,8 @@ pub(super) struct Listener {
 }
 
 impl Listener {
-    pub fn new(Port { limits, refusals, busy, fast_path, security, threads }: Port) -> Arc<Listener> {
+    pub fn new(port: Port) -> Arc<Listener> {
+        let Port { limits, refusals, busy, fast_path, security, preferred, proxies, threads } = port;
         let connections = (limits.connections / 2).clamp(2, HANDSHAKES_MAX);
         let under_way = Limits { connections, connections_per_source: connections / 2, ..limits };
         Arc::new(Listener {
@@ -61,6 +66,8 @@ impl Listener {
             busy,
             fast_path,
             security,
+            preferred,
+            proxies,
             threads,
             opened: Instant::now(),
             stopping: AtomicBool::new(false),
@@ -71,10 +78,13 @@ impl Listener {
         })
     }
 
-    pub fn admit(self: &Arc<Listener>, source: Source) -> Option<ConnectionPermit> {
+    pub fn admit(self: &Arc<Listener>, peer: Option<SocketAddr>) -> Option<ConnectionPermit> {
         let now_ms = self.now_ms();
-        let (listener, activity, caller) =
-            (Arc::clone(self), Activity::new(now_ms), self.common.caller(source));
+        let source = peer.map(|peer| self.proxies.source(peer.ip())).unwrap_or_default();
+        let forwards = peer.is_some_and(|peer| self.proxies.forwards(peer.ip()));
+        let caller = self.common.caller(source, forwards.then(|| Arc::clone(&self.proxies)));
+        let listener = Arc::clone(self);
+        let activity = Activity::new(now_ms);
         let (dismissal, is_kept, identity) = (Notify::new(), AtomicBool::new(false), OnceLock::new());
         let watch = Arc::new(Watch { listener, source, caller, identity, activity, dismissal, is_kept });
         let admitted = self.connections.lock().admit(source, Arc::clone(&watch), now_ms);
@@ -279,13 +289,14 @@ impl Drop for ConnectionPermit {
 
 /// Does a handshake. Those of users have threads of their own, and are in `apart` while they are under way.
 async fn accept(
-    Listener { security, threads, .. }: &Listener,
+    Listener { security, preferred, threads, .. }: &Listener,
     connection: Connection,
     apart: &mut JoinSet<io::Result<Connection>>,
 ) -> io::Result<Connection> {
-    let Some(threads) = threads else { return security.accept(connection).await };
+    let preferred = *preferred;
+    let Some(threads) = threads else { return security.accept(connection, preferred).await };
     let security = security.clone();
-    apart.spawn_on(async move { security.accept(connection).await }, threads.handshakes());
+    apart.spawn_on(async move { security.accept(connection, preferred).await }, threads.handshakes());
     apart.join_next().await.expect("one was spawned")?
 }
 
@@ -361,20 +372,28 @@ impl Frames {
 }
 
 /// A call under way, from its head to the last byte of the answer.
-pub struct Call(pub(super) Arc<Watch>);
+pub struct Call {
+    watch: Arc<Watch>,
+    pub(super) caller: Caller,
+}
 
 impl Call {
     /// Counts a call, and answers whether it may go on.
     pub(super) fn begin(watch: &Arc<Watch>) -> (Call, bool) {
+        Call::begin_for(watch, watch.caller.clone())
+    }
+
+    /// Does the same for the connection's own caller, or for one behind it.
+    pub(super) fn begin_for(watch: &Arc<Watch>, caller: Caller) -> (Call, bool) {
         watch.activity.call_began();
-        let may_go_on = watch.caller.call_began();
-        (Call(Arc::clone(watch)), may_go_on)
+        let may_go_on = caller.call_began();
+        (Call { watch: Arc::clone(watch), caller }, may_go_on)
     }
 }
 
 impl Drop for Call {
     fn drop(&mut self) {
-        self.0.caller.call_ended();
-        self.0.activity.call_ended(self.0.listener.now_ms());
+        self.caller.call_ended();
+        self.watch.activity.call_ended(self.watch.listener.now_ms());
     }
 }

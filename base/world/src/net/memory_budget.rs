@@ -17,7 +17,8 @@ use tokio::time::{sleep, timeout};
 use tonic::Response;
 
 use super::connections::{Limits, Source};
-use super::fair_share::{self, Reason, RefusalCounters, Usage};
+use super::fair_share::{self, Reason, RefusalCounters, Share, Usage};
+use super::proxies::Proxies;
 
 /// Bytes of one request or answer that may be kept without being counted.
 pub const UNCOUNTED_BYTES: u64 = 16 << 10;
@@ -48,15 +49,22 @@ impl Common {
         Arc::new(Common { limits, refusals, used: Usage::default(), sources: Mutex::default() })
     }
 
-    pub fn caller(self: &Arc<Self>, source: Source) -> Caller {
+    /// Returns the caller at the other end of a connection. With `proxies` it is one of them, and names its clients.
+    pub fn caller(self: &Arc<Self>, source: Source, proxies: Option<Arc<Proxies>>) -> Caller {
+        Caller(Arc::new(Account { proxies, ..self.account(source) }))
+    }
+
+    fn account(self: &Arc<Self>, source: Source) -> Account {
         let mut sources = self.sources.lock();
-        if sources.len() > 2 * self.limits.connections {
+        // Behind a proxy every call may have a source of its own.
+        let in_use_max = self.limits.connections as u64 + self.limits.calls;
+        if sources.len() as u64 > 2 * in_use_max {
             sources.retain(|_, usage| usage.strong_count() > 0);
         }
         let usage = sources.entry(source).or_default();
         let own = usage.upgrade().unwrap_or_default();
         *usage = Arc::downgrade(&own);
-        Caller(Arc::new(Account { own, common: Arc::clone(self), user: NOBODY.into() }))
+        Account { source, own, common: Arc::clone(self), user: NOBODY.into(), proxies: None, via: None }
     }
 }
 
@@ -66,15 +74,44 @@ pub struct Caller(Arc<Account>);
 
 #[derive(Debug)]
 struct Account {
+    source: Source,
     own: Arc<Usage>,
     common: Arc<Common>,
     user: AtomicU64,
+    /// The port's proxies, if this caller is one whose `X-Forwarded-For` is trusted.
+    proxies: Option<Arc<Proxies>>,
+    /// The proxy whose connection has brought this caller's request.
+    via: Option<Caller>,
+}
+
+impl Account {
+    fn calls_share(&self) -> Share {
+        Share::of(self.source, self.common.limits.calls)
+    }
+
+    fn memory_share(&self) -> Share {
+        Share::of(self.source, self.common.limits.memory_bytes)
+    }
 }
 
 impl Caller {
+    /// Returns the source of a request with these lines of `X-Forwarded-For`. They count only if this caller is a proxy.
+    pub fn source_of<'a>(&self, forwarded_for: impl DoubleEndedIterator<Item = &'a [u8]>) -> Source {
+        self.0.proxies.as_ref().map_or(self.0.source, |proxies| proxies.client(forwarded_for))
+    }
+
+    /// Returns the caller of a request from `source` that came on this caller's connection.
+    pub(super) fn on_behalf_of(&self, source: Source) -> Caller {
+        if source == self.0.source {
+            return self.clone();
+        }
+        Caller(Arc::new(Account { via: Some(self.clone()), ..self.0.common.account(source) }))
+    }
+
     /// Notes whose session the present call has shown. The connection then comes before new ones for a while.
     pub fn set_user(&self, user: Option<u64>) {
-        self.0.user.store(user.unwrap_or(NOBODY), Ordering::Relaxed);
+        let connection = self.0.via.as_ref().unwrap_or(self);
+        connection.0.user.store(user.unwrap_or(NOBODY), Ordering::Relaxed);
     }
 
     pub(super) fn user(&self) -> Option<u64> {
@@ -104,13 +141,13 @@ impl Caller {
     /// Returns true if the caller may have one call more.
     pub(super) fn may_call(&self) -> bool {
         let Account { own, common, .. } = &*self.0;
-        fair_share::fits(&own.calls, &common.used.calls, 1, common.limits.calls)
+        fair_share::fits(&own.calls, &common.used.calls, 1, self.0.calls_share())
     }
 
     /// Counts a call; answers whether it may go on.
     pub(super) fn call_began(&self) -> bool {
         let Account { own, common, .. } = &*self.0;
-        fair_share::add(&own.calls, &common.used.calls, 1, common.limits.calls)
+        fair_share::add(&own.calls, &common.used.calls, 1, self.0.calls_share())
     }
 
     /// Counts a call that came inside a stream, until the answer is dropped; `None` if the caller has too many.
@@ -182,7 +219,8 @@ impl MemoryReservation {
         let Account { own, common, .. } = &*self.caller.0;
         let (own, all) = ((self.counter)(own), (self.counter)(&common.used));
         // Messages arrive whole, mostly: then nothing changes here.
-        if bytes > self.bytes && !fair_share::take(own, all, bytes - self.bytes, common.limits.memory_bytes) {
+        if bytes > self.bytes && !fair_share::take(own, all, bytes - self.bytes, self.caller.0.memory_share())
+        {
             return false;
         }
         if bytes < self.bytes {
@@ -194,7 +232,7 @@ impl MemoryReservation {
 
     /// Does the same with some patience. A size that never fits is refused at once.
     pub async fn wait_for(&mut self, bytes: u64, patience: Duration) -> bool {
-        if bytes > self.caller.0.common.limits.memory_bytes / 2 {
+        if bytes > self.caller.0.memory_share().own {
             self.refused(Reason::Memory);
             return false;
         }
@@ -216,7 +254,7 @@ impl MemoryReservation {
     pub fn add(&mut self, bytes: u64) {
         let Account { own, common, .. } = &*self.caller.0;
         let (own, all) = ((self.counter)(own), (self.counter)(&common.used));
-        fair_share::add(own, all, bytes, common.limits.memory_bytes);
+        fair_share::add(own, all, bytes, self.caller.0.memory_share());
         self.bytes += bytes;
     }
 
@@ -259,7 +297,7 @@ mod tests {
     fn callers(memory_bytes: u64) -> [Caller; 2] {
         let limits = Limits { memory_bytes, ..Limits::for_programs("test") };
         let common = Common::new(limits, Arc::default());
-        [1, 2].map(|source| common.caller(Source(source)))
+        [1, 2].map(|source| common.caller(Source(source), None))
     }
 
     #[tokio::test]
@@ -280,6 +318,20 @@ mod tests {
         };
         let (room, ()) = tokio::join!(next.wait_for(50, Duration::from_secs(5)), written);
         assert!(room && !next.wait_for(51, Duration::MAX).await, "half is there, and more never is");
+    }
+
+    #[test]
+    fn a_proxy_has_the_whole_and_each_of_its_clients_half() {
+        let limits = Limits { calls: 4, ..Limits::for_people("test") };
+        let proxy = Common::new(limits, Arc::default()).caller(Source::PROXY, None);
+        let begin = |source| proxy.on_behalf_of(source).begin_inner_call();
+        let of_client = [Source(1); 3].map(begin);
+        assert_eq!(of_client.each_ref().map(Option::is_some), [true, true, false]);
+        assert!(begin(Source(2)).is_some(), "another client is held up");
+        drop(of_client);
+        let unnamed = [Source::PROXY; 5].map(begin);
+        assert_eq!(unnamed.each_ref().map(Option::is_some), [true, true, true, true, false]);
+        assert!(proxy.reserve().change(limits.memory_bytes));
     }
 
     #[test]

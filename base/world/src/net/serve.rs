@@ -16,7 +16,7 @@ use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use http::header::CONTENT_TYPE;
-use http::{Request, Response, StatusCode};
+use http::{HeaderValue, Request, Response, StatusCode};
 use hyper::body::Incoming as Arriving;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
@@ -37,8 +37,10 @@ use super::connections::Limits;
 use super::fair_share::RefusalCounters;
 use super::fast_path::{self, FastPath};
 use super::listener::{Call, ConnectionPermit, Listener, PREFACE, ReadObserver, Watch};
+use super::oversized::correct_oversized;
 use super::pages::{Pages, SEND_BUFFER_BYTES};
-use super::tls::Security;
+use super::proxies::{FORWARDED_FOR, Proxies};
+use super::tls::{HttpVersion, Security};
 use super::{Connection, Incoming, UserThreads};
 
 #[cfg(test)]
@@ -70,20 +72,33 @@ pub struct Port {
     pub fast_path: Option<Arc<dyn FastPath>>,
     /// Certificates on its connections.
     pub security: Security,
+    /// Version of HTTP for clients that offer both.
+    pub preferred: HttpVersion,
+    /// Proxies in front of it.
+    pub proxies: Arc<Proxies>,
     /// Threads of its connections, if not those that accept them.
     pub threads: Option<Arc<UserThreads>>,
 }
 
 impl From<Limits> for Port {
     fn from(limits: Limits) -> Port {
-        let (refusals, security) = (Arc::default(), Security::Plain);
-        Port { limits, refusals, busy: too_many_calls, fast_path: None, security, threads: None }
+        Port {
+            limits,
+            refusals: Arc::default(),
+            busy: too_many_calls,
+            fast_path: None,
+            security: Security::Plain,
+            preferred: HttpVersion::Http2,
+            proxies: Arc::default(),
+            threads: None,
+        }
     }
 }
 
 /// Serves connections until `stopped`, then lets the calls under way finish, but not for long.
 /// Requests carry their [`Source`](super::Source), their [`Caller`](super::Caller), and the
-/// [`PeerIdentity`](super::PeerIdentity), if there is one, in an [`Arc`], as extensions.
+/// [`PeerIdentity`](super::PeerIdentity), if there is one, in an [`Arc`], as extensions. Behind a proxy the first
+/// two are those of the client that it names.
 pub async fn serve<S, B>(
     incoming: Incoming,
     service: S,
@@ -148,7 +163,7 @@ async fn accept<F: Future<Output = ()> + Send + 'static>(
         while connections.try_join_next().is_some() {}
         match accepted {
             Some(Ok(connection)) => {
-                if let Some(permit) = listener.admit(connection.source()) {
+                if let Some(permit) = listener.admit(connection.peer()) {
                     let drive = drive.clone();
                     let task = async move {
                         // Boxed: it is over before the connection's long life begins.
@@ -275,10 +290,12 @@ fn answer(
     mut request: Request<Arriving>,
     watch: &Arc<Watch>,
 ) -> impl Future<Output = Result<Response<Answer>, Infallible>> + Send + use<> {
-    let (call, may_go_on) = Call::begin(watch);
-    watch.caller.set_user(None);
-    request.extensions_mut().insert(watch.source);
-    request.extensions_mut().insert(watch.caller.clone());
+    let forwarded_for = request.headers().get_all(FORWARDED_FOR).into_iter().map(HeaderValue::as_bytes);
+    let source = watch.caller.source_of(forwarded_for);
+    let (call, may_go_on) = Call::begin_for(watch, watch.caller.on_behalf_of(source));
+    call.caller.set_user(None);
+    request.extensions_mut().insert(source);
+    request.extensions_mut().insert(call.caller.clone());
     if let Some(identity) = watch.identity.get() {
         request.extensions_mut().insert(Arc::clone(identity));
     }
@@ -286,14 +303,14 @@ fn answer(
     let is_grpc =
         headers.get(CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"));
     let deadline = call_deadline(headers).map(|left| Instant::now() + left);
-    let kept = watch.caller.reserve_parts();
+    let kept = call.caller.reserve_parts();
     let request_timeout = Duration::from_millis(watch.listener.limits.request_timeout_ms);
     let is_stream = is_grpc && watch.listener.limits.takes_streams;
     let timed = |body: Arriving| Body::new(TimedBody::new(body, is_stream, kept, request_timeout));
     let answered: BoxFuture<'static, Response<Body>> = match may_go_on {
         true => handler(request.map(timed)),
         false => {
-            watch.caller.call_refused();
+            call.caller.call_refused();
             Box::pin(ready((watch.listener.busy)(is_grpc)))
         }
     };
@@ -302,6 +319,7 @@ fn answer(
             Some(deadline) => timeout_at(deadline, answered).await.unwrap_or_else(|_| exceeded().into_http()),
             None => answered.await,
         };
+        correct_oversized(response.headers_mut());
         if let Some(pages) = response.extensions_mut().remove::<Pages>() {
             response = response.map(|body| pages.behind(body));
         }

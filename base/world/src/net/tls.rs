@@ -1,4 +1,5 @@
-//! TLS 1.3, and the one place where a connection gets its identity.
+//! TLS by rustls, and the one place where a connection gets its identity. Members speak 1.3; users' ports take 1.2 too,
+//! for phones before Android 10 and for balancers.
 //!
 //! ```text
 //!   FOLDER/ca.crt               authorities that are believed: two while one takes over from the other
@@ -14,9 +15,6 @@
 //! Not here: rights. Resumption is off, so that every connection shows its certificate.
 
 mod dial;
-mod handshake;
-mod records;
-mod stream;
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -28,23 +26,23 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use async_trait::async_trait;
 use parking_lot::Mutex;
-use rustls::client::{Resumption, UnbufferedClientConnection};
+use rustls::client::Resumption;
 use rustls::crypto::CryptoProvider;
 use rustls::crypto::ring::{cipher_suite, kx_group};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::server::danger::ClientCertVerifier;
-use rustls::server::{StoresServerSessions, UnbufferedServerConnection, WebPkiClientVerifier};
-use rustls::version::TLS13;
-use rustls::{ClientConfig, RootCertStore, ServerConfig};
+use rustls::server::{StoresServerSessions, WebPkiClientVerifier};
+use rustls::version::{TLS12, TLS13};
+use rustls::{ClientConfig, RootCertStore, ServerConfig, SupportedProtocolVersion};
+use serde::{Deserialize, Serialize};
 use tokio::io::AsyncReadExt;
 use tokio::time::{Instant, timeout};
+use tokio_rustls::TlsAcceptor;
 use x509_parser::extensions::GeneralName;
 use x509_parser::parse_x509_certificate;
 
 pub use self::dial::{AppNet, TlsNet};
-use self::handshake::{End, shake_hands};
-use self::stream::TlsStream;
 use super::{CONNECT_TIMEOUT, Connection, Incoming, Net};
 use crate::disk::Disk;
 use crate::subject::Subject;
@@ -58,8 +56,21 @@ mod tests;
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// First byte of a connection that begins with a handshake.
 const HANDSHAKE_RECORD: u8 = 22;
-/// gRPC's clients insist on the first, browsers take either.
-const PROTOCOLS: [&[u8]; 2] = [b"h2", b"http/1.1"];
+/// Names of the protocols in a handshake (ALPN).
+const HTTP_1: &[u8] = b"http/1.1";
+const HTTP_2: &[u8] = b"h2";
+
+/// Version of HTTP that a port chooses when a client offers both.
+///
+/// The choice is only advice: a port goes by the first bytes that the client sends. That serves clients of gRPC which
+/// offer both and then speak HTTP/2 whatever was chosen.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum HttpVersion {
+    #[serde(rename = "http/1.1")]
+    Http1,
+    #[serde(rename = "h2")]
+    Http2,
+}
 
 /// BLAKE3 digest of a certificate.
 pub type Fingerprint = [u8; 32];
@@ -105,7 +116,11 @@ pub enum Security {
 
 impl Security {
     /// Proves who this node is, and for members who calls. Has no deadline.
-    pub(super) async fn accept(&self, mut connection: Connection) -> io::Result<Connection> {
+    pub(super) async fn accept(
+        &self,
+        mut connection: Connection,
+        preferred: HttpVersion,
+    ) -> io::Result<Connection> {
         let (tls, members_only) = match self {
             Security::Plain => return Ok(connection),
             Security::Users(tls) => (tls, false),
@@ -119,16 +134,45 @@ impl Security {
             }
         }
         let keys = tls.keys();
-        let config = if members_only { &keys.members } else { &keys.users };
+        let acceptors = if members_only { &keys.members } else { &keys.users };
         let peer = connection.peer();
-        let mut end = UnbufferedServerConnection::new(Arc::clone(config)).map_err(io::Error::other)?;
-        shake_hands(&mut end, &mut connection).await?;
-        let identity = tls.identify(end.peer_certificates())?;
+        let stream = acceptors.preferring(preferred).accept(connection).await?;
+        let (_, session) = stream.get_ref();
+        let identity = tls.identify(session.peer_certificates())?;
         if members_only && identity.is_none() {
             return Err(refused(format!("the certificate names nobody of cluster {}", tls.cluster)));
         }
-        let stream = TlsStream::new(end.into_records()?, connection);
-        Ok(Connection { identity, ..Connection::new(stream, peer) })
+        let mut secured = Connection::new(stream, peer);
+        secured.identity = identity;
+        secured.owes_close_notify = true;
+        Ok(secured)
+    }
+}
+
+/// One server's side of the handshake, in both orders of the versions of HTTP.
+struct Acceptors {
+    http1_first: TlsAcceptor,
+    http2_first: TlsAcceptor,
+}
+
+impl Acceptors {
+    fn new(mut config: ServerConfig) -> Acceptors {
+        // The ticket resumes nothing. It tells a member that its certificate was accepted.
+        config.session_storage = Arc::new(NoSessions);
+        config.send_tls13_tickets = 1;
+        let offering = |protocols: [&[u8]; 2]| {
+            let mut config = config.clone();
+            config.alpn_protocols = protocols.map(<[u8]>::to_vec).into();
+            TlsAcceptor::from(Arc::new(config))
+        };
+        Acceptors { http1_first: offering([HTTP_1, HTTP_2]), http2_first: offering([HTTP_2, HTTP_1]) }
+    }
+
+    fn preferring(&self, version: HttpVersion) -> &TlsAcceptor {
+        match version {
+            HttpVersion::Http1 => &self.http1_first,
+            HttpVersion::Http2 => &self.http2_first,
+        }
     }
 }
 
@@ -155,8 +199,8 @@ struct Loaded {
 
 struct Keys {
     client: Arc<ClientConfig>,
-    members: Arc<ServerConfig>,
-    users: Arc<ServerConfig>,
+    members: Acceptors,
+    users: Acceptors,
     own: Certificate,
     expires: UnixMs,
 }
@@ -381,25 +425,23 @@ impl Files {
         let roots = Arc::new(roots);
         let verifier = WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), Arc::clone(&provider));
         let verifier = verifier.build().map_err(|error| wrong(&authorities.0, &error))?;
-        let known = "the provider speaks TLS 1.3";
-        let server = |callers: Arc<dyn ClientCertVerifier>, (certificate, key): (&File, &File)| {
+        let known = "the provider speaks TLS 1.2 and 1.3";
+        let server = |versions: &[&'static SupportedProtocolVersion],
+                      callers: Arc<dyn ClientCertVerifier>,
+                      (certificate, key): (&File, &File)| {
             let builder = ServerConfig::builder_with_provider(Arc::clone(&provider));
-            let builder = builder.with_protocol_versions(&[&TLS13]).expect(known);
+            let builder = builder.with_protocol_versions(versions).expect(known);
             let config = builder.with_client_cert_verifier(callers);
             let config = config.with_single_cert(chain(content(certificate)?)?, private_key(key)?);
-            let mut config = config.map_err(|error| wrong(&certificate.0, &error))?;
-            config.alpn_protocols = PROTOCOLS.map(<[u8]>::to_vec).into();
-            (config.session_storage, config.send_tls13_tickets) = (Arc::new(NoSessions), 1);
-            config.enable_secret_extraction = true;
-            io::Result::Ok(Arc::new(config))
+            config.map(Acceptors::new).map_err(|error| wrong(&certificate.0, &error))
         };
-        let members = server(verifier, (own, own_key))?;
-        let users = server(WebPkiClientVerifier::no_client_auth(), of_edge)?;
+        let members = server(&[&TLS13], verifier, (own, own_key))?;
+        let users = server(&[&TLS13, &TLS12], WebPkiClientVerifier::no_client_auth(), of_edge)?;
         let client = ClientConfig::builder_with_provider(Arc::clone(&provider));
         let client = client.with_protocol_versions(&[&TLS13]).expect(known).with_root_certificates(roots);
         let client = client.with_client_auth_cert(chain(content(own)?)?, private_key(own_key)?);
         let mut client = client.map_err(|error| wrong(&own_key.0, &error))?;
-        (client.resumption, client.enable_secret_extraction) = (Resumption::disabled(), true);
+        client.resumption = Resumption::disabled();
         let (own, expires) = (shown[0].clone(), expires.expect("there is a certificate"));
         Ok(Keys { client: Arc::new(client), members, users, own, expires })
     }
@@ -417,6 +459,12 @@ fn provider() -> Arc<CryptoProvider> {
         cipher_suite::TLS13_AES_128_GCM_SHA256,
         cipher_suite::TLS13_AES_256_GCM_SHA384,
         cipher_suite::TLS13_CHACHA20_POLY1305_SHA256,
+        cipher_suite::TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256,
+        cipher_suite::TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256,
+        cipher_suite::TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384,
+        cipher_suite::TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384,
+        cipher_suite::TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256,
+        cipher_suite::TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256,
     ];
     Arc::new(CryptoProvider { kx_groups, cipher_suites, ..rustls::crypto::ring::default_provider() })
 }

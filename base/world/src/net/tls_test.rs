@@ -1,5 +1,8 @@
 //! Strangers, members and thieves at a port for members, over real sockets.
 
+#[path = "tls_users_test.rs"]
+mod users;
+
 use std::convert::Infallible;
 use std::future::pending;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -68,18 +71,12 @@ fn net(authority: &Authority, believed: &Authority, cluster: &str, uri: &str, un
     TlsNet::over(Arc::new(TcpNet), Some(tls))
 }
 
-/// Returns the settings of a client and of a users' port, and the authority that the client believes.
-pub(super) fn configs() -> (Arc<ClientConfig>, Arc<ServerConfig>, RootCertStore) {
-    let (ours, dir) = (Authority::new("ours"), tempfile::tempdir().expect("tempdir"));
-    ours.issue(&dir, "a1", "hongbao://gala/a/a1?roles=voter", 4_000);
-    let (keys, mut roots) =
-        (load(&dir, "a1", CLUSTER, false).expect("sound files").keys(), RootCertStore::empty());
-    roots.add(chain(ours.pem.as_bytes()).expect("PEM").remove(0)).expect("an authority");
-    (Arc::clone(&keys.client), Arc::clone(&keys.users), roots)
-}
-
 /// Serves every admitted caller, and answers who that is.
 async fn start(security: Security, limits: Limits) -> String {
+    start_port(Port { security, ..Port::from(limits) }).await
+}
+
+async fn start_port(port: Port) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let address = listener.local_addr().expect("its address").to_string();
     let answer = |request: Request<Body>| async move {
@@ -87,7 +84,6 @@ async fn start(security: Security, limits: Limits) -> String {
         let name = identity.map_or_else(|| "nobody".to_owned(), |identity| identity.subject.to_string());
         Ok::<_, Infallible>(Response::new(Body::new(name)))
     };
-    let port = Port { security, ..Port::from(limits) };
     tokio::spawn(serve(incoming(listener), tower::service_fn(answer), port, pending()));
     address
 }

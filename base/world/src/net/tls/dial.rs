@@ -2,12 +2,20 @@
 //!
 //! Invariant: the server has proved its host by an authority that the caller believes.
 
+use std::future::poll_fn;
+use std::pin::Pin;
+use std::task::Poll;
+
+use tokio::io::AsyncBufRead;
+use tokio_rustls::TlsConnector;
+use tokio_rustls::client::TlsStream;
+
 use super::*;
 
 /// Shakes hands on a fresh connection to `address`. `identify` says which member has shown these certificates, if any.
 pub(super) async fn greet(
     config: Arc<ClientConfig>,
-    mut connection: Connection,
+    connection: Connection,
     address: &str,
     identify: impl FnOnce(Option<&[CertificateDer<'_>]>) -> io::Result<Option<Arc<PeerIdentity>>>,
 ) -> io::Result<Connection> {
@@ -16,16 +24,33 @@ pub(super) async fn greet(
         .map_err(|_| io::Error::new(ErrorKind::InvalidInput, format!("{host:?} is no host's name")))?;
     let peer = connection.peer();
     let greeting = Box::pin(async {
-        let mut end = UnbufferedClientConnection::new(config, host).map_err(io::Error::other)?;
-        shake_hands(&mut end, &mut connection).await?;
-        let identity = identify(end.peer_certificates())?;
-        let mut stream = TlsStream::new(end.into_records()?, connection);
+        let mut stream = TlsConnector::from(config).connect(host, connection).await?;
+        let (_, session) = stream.get_ref();
+        let identity = identify(session.peer_certificates())?;
         if identity.is_some() {
-            stream.accepted().await?;
+            await_ticket(&mut stream).await?;
         }
-        Ok(Connection { identity, ..Connection::new(stream, peer) })
+        let mut secured = Connection::new(stream, peer);
+        secured.identity = identity;
+        Ok(secured)
     });
     timeout(CONNECT_TIMEOUT, greeting).await.map_err(|_| io::Error::from(ErrorKind::TimedOut))?
+}
+
+/// Waits for the ticket that a node sends once it has accepted this end's certificate. In TLS 1.3 the client's handshake
+/// ends before that, so a request could leave that nobody reads, and its outcome would be unknown.
+async fn await_ticket(stream: &mut TlsStream<Connection>) -> io::Result<()> {
+    poll_fn(|context| {
+        match Pin::new(&mut *stream).poll_fill_buf(context)? {
+            Poll::Ready([]) => return Poll::Ready(Err(ErrorKind::UnexpectedEof.into())),
+            // Data shows the same as a ticket, and stays in the buffer.
+            Poll::Ready(_) => return Poll::Ready(Ok(())),
+            Poll::Pending => {}
+        }
+        let (_, session) = stream.get_ref();
+        if session.tls13_tickets_received() == 0 { Poll::Pending } else { Poll::Ready(Ok(())) }
+    })
+    .await
 }
 
 /// A network over which this end speaks TLS. Listeners have [`Security`].
@@ -72,10 +97,12 @@ impl AppNet {
         if roots.add_parsable_certificates(chain(authorities)?).0 == 0 {
             return Err(unreadable(&"none is that of an authority"));
         }
-        let config = ClientConfig::builder_with_provider(provider()).with_protocol_versions(&[&TLS13]);
+        // A balancer in front of the nodes may know only TLS 1.2.
+        let config =
+            ClientConfig::builder_with_provider(provider()).with_protocol_versions(&[&TLS13, &TLS12]);
         let mut config =
             config.map_err(io::Error::other)?.with_root_certificates(roots).with_no_client_auth();
-        (config.resumption, config.enable_secret_extraction) = (Resumption::disabled(), true);
+        config.resumption = Resumption::disabled();
         Ok(Arc::new(AppNet { net, config: Arc::new(config) }))
     }
 }
