@@ -8,6 +8,7 @@ mod endpoint;
 pub mod etcd;
 pub mod event;
 pub mod login;
+mod nginx;
 pub mod zones;
 
 use std::io::Write;
@@ -20,6 +21,7 @@ use std::time::{Duration, Instant};
 use serde_json::Value;
 
 pub use endpoint::{Answer, Endpoint};
+pub use nginx::Nginx;
 
 pub const NODES: [&str; 3] = ["a1", "b1", "c1"];
 /// Deadline of a wait. It only catches hangs: a busy machine needs far less.

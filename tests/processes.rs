@@ -3,6 +3,7 @@
 mod attackers;
 mod audit;
 mod authority;
+mod balancer;
 mod cluster;
 mod crowd;
 mod damaged_log;

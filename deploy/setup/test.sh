@@ -30,6 +30,7 @@ deploy/setup/system.sh "chromium  the test of the page on which people shake  co
   "git  the test of the commit that programs show  command -v git" \
   "python3-venv  tests that install a package of PyPI  compgen -G '/usr/lib/python3*/ensurepip'" \
   "tini  the gate: collects orphaned processes as any init  command -v tini" \
+  "nginx  the tests of deploy/nginx  command -v /usr/sbin/nginx" \
   "openssl  the test of what auditors run  command -v openssl" \
   "nodejs  a real OpenID provider, for the test of logins  command -v node" \
   "npm  installs that provider  command -v npm" \

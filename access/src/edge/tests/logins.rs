@@ -1,5 +1,7 @@
 //! Tokens of login services at the edge: as large as they may be, and while their keys change.
 
+use std::collections::BTreeSet;
+
 use access_client::link::pb;
 use base64_simd::URL_SAFE_NO_PAD;
 use jsonwebtoken::{Algorithm, EncodingKey};

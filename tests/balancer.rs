@@ -1,0 +1,207 @@
+//! Users who reach three real nodes through Debian's nginx, set up by `deploy/nginx`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+use std::process::Command;
+
+use admin::pki::Authority;
+use hongbao::cli::token::Login;
+use serde_json::json;
+use tests::login::LoginService;
+use tests::{Answer, DevCluster, NODES, Nginx, PATIENCE, bearer, run, run_with_input, within};
+
+const TOKEN_BYTES_MAX: usize = 8 << 10;
+/// Bad tokens that one sender sends in a row: fewer than an address may send at once.
+const BAD_TOKENS: usize = 900;
+/// Rounds of them after which an address is held up, also on a slow machine.
+const ROUNDS_MAX: u8 = 20;
+
+/// A running event behind nginx.
+struct Site {
+    nginx: Nginx,
+    login: Login,
+    cluster: DevCluster,
+}
+
+fn header<'a>(answer: &'a Answer, name: &str) -> Option<&'a str> {
+    let mut headers = answer.head.lines().filter_map(|line| line.split_once(": "));
+    headers.find(|(found, _)| found.eq_ignore_ascii_case(name)).map(|(_, value)| value)
+}
+
+impl Site {
+    fn up() -> Site {
+        let cluster = DevCluster::up();
+        cluster.begin(&cluster.build("gala", &[]), 600);
+        cluster.run("rules set finish_percent=1 pace_percent=10000 --yes").expect(0);
+        for node in NODES {
+            let is_healthy = || cluster.ask((node, "edge"), "GET /healthz", &[], "").status == 200;
+            within(PATIENCE, "every node is healthy", || is_healthy().then_some(()));
+        }
+        let login = Login::of_dev(Path::new(cluster.dir())).expect("the cluster's session key");
+        Site { nginx: Nginx::start(&cluster), login, cluster }
+    }
+
+    /// Returns the nodes to which nginx has tried to send a request, in order.
+    fn tried(&self, answer: &Answer) -> Vec<&'static str> {
+        let node_at =
+            |address: &str| NODES.into_iter().find(|node| self.cluster.field(node, "edge") == address);
+        header(answer, "x-tried")
+            .into_iter()
+            .flat_map(|tried| tried.split(", "))
+            .filter_map(node_at)
+            .collect()
+    }
+
+    /// Returns the token of a user whom nginx sends to this node. nginx then has a connection to it.
+    fn user_at(&self, node: &str) -> String {
+        let mut tokens = (1..).map(|user| self.login.token(user, 1));
+        within(PATIENCE, "a user is sent to the node", || {
+            let token = tokens.next()?;
+            self.is_sent_to(&token, node).then_some(token)
+        })
+    }
+
+    fn is_sent_to(&self, token: &str, node: &str) -> bool {
+        self.tried(&self.nginx.ask("GET /v1/packets", token, "")) == [node]
+    }
+
+    /// Shakes until a ticket comes.
+    fn win(&self, token: &str) -> String {
+        within(PATIENCE, "a packet is won", || {
+            let (_, shaken) = self.nginx.post("/v1/shake", token, "{}");
+            shaken["ticket"].as_str().map(str::to_owned)
+        })
+    }
+
+    /// Returns the local addresses of the open connections to a node's edge.
+    fn connections_to(&self, node: &str) -> BTreeSet<String> {
+        let edge = self.cluster.field(node, "edge");
+        let listed = run(Command::new("ss").args(["-Htn", "state", "established", "dst", &edge])).expect(0);
+        listed.out.lines().filter_map(|line| line.split_whitespace().nth(2)).map(str::to_owned).collect()
+    }
+
+    fn check_a_repeated_shake_brings_the_same_ticket(&self) {
+        for user in 1_000..1_008 {
+            let token = self.login.token(user, 1);
+            let first = self.nginx.ask("POST /v1/shake", &token, "{}");
+            let countersigned = header(&first, "session-token").expect("a countersigned token");
+            assert_eq!(self.win(&token), self.win(countersigned), "user {user}");
+        }
+    }
+
+    fn check_connections_to_nodes_are_kept(&self) {
+        let token = self.user_at("a1");
+        let before = self.connections_to("a1");
+        assert!(!before.is_empty(), "nginx has closed its connection");
+        for _ in 0..10 {
+            assert_eq!(self.nginx.post("/v1/shake", &token, "{}").0, 200);
+        }
+        assert_eq!(self.connections_to("a1"), before);
+    }
+
+    fn check_the_longest_token_passes_both_ways(&self) {
+        let service = LoginService::trusted_by(&self.cluster);
+        let padded = |bytes: usize| service.token_with(&json!({ "sub": "7", "groups": "g".repeat(bytes) }));
+        // Three bytes are four characters.
+        let token = padded((TOKEN_BYTES_MAX - padded(0).len()) / 4 * 3);
+        let first = self.nginx.ask("POST /v1/shake", &token, "{}");
+        assert_eq!(first.status, 200, "{}", first.body);
+        let countersigned = header(&first, "session-token").expect("a countersigned token");
+        assert!(TOKEN_BYTES_MAX < countersigned.len(), "{} bytes", countersigned.len());
+        assert_eq!(self.nginx.post("/v1/shake", countersigned, "{}").0, 200);
+    }
+
+    fn check_grpc_is_served(&self) {
+        let mut curl = self.nginx.endpoint.curl("/hongbao.link.v1.Calls/Shake");
+        curl.args(["--data-binary", "@-", "--header", "content-type: application/grpc"]);
+        curl.args(["--header", &bearer(&self.login.token(1, 1))]);
+        run_with_input(&mut curl, "\0\0\0\0\0").says(0, &["grpc-status: 0"]);
+    }
+
+    fn check_a_node_of_another_authority_gets_no_request(&self) {
+        let elsewhere = tempfile::tempdir().expect("tempdir");
+        Authority::create(elsewhere.path(), "dev").expect("an authority");
+        let nginx = Nginx::trusting(&self.cluster, &elsewhere.path().join("ca.crt"));
+        let (status, body) = nginx.post("/v1/shake", &self.login.token(1, 1), "{}");
+        assert_eq!(status, 503);
+        assert_eq!(body["error"]["retryable"], true);
+        assert!(nginx.errors().contains("certificate verify error"), "{}", nginx.errors());
+    }
+}
+
+#[test]
+fn nginx_carries_the_calls_of_users_to_their_nodes() {
+    let site = Site::up();
+    assert_eq!(site.nginx.endpoint.ask("GET /healthz", &[], "").json(), (200, json!({ "status": "ok" })));
+    site.check_a_repeated_shake_brings_the_same_ticket();
+    site.check_connections_to_nodes_are_kept();
+    site.check_the_longest_token_passes_both_ways();
+    site.check_grpc_is_served();
+    site.check_a_node_of_another_authority_gets_no_request();
+}
+
+#[test]
+fn nginx_repeats_at_another_node_an_open_but_no_shake_that_was_sent() {
+    let site = Site::up();
+    let token = site.user_at("c1");
+    let ticket = site.win(&token);
+
+    site.cluster.signal("c1", "STOP");
+    let (status, body) = site.nginx.post("/v1/shake", &token, "{}");
+    site.cluster.signal("c1", "CONT");
+    assert_eq!(status, 503, "{body}");
+    assert_eq!(body["error"]["code"], "unknown");
+    assert_eq!(site.win(&token), ticket, "the user repeats it at the same node");
+
+    site.cluster.signal("c1", "STOP");
+    let open = json!({ "ticket": ticket }).to_string();
+    let answer = site.nginx.ask("POST /v1/open", &token, &open);
+    site.cluster.kill("c1");
+    assert_eq!(site.tried(&answer).len(), 2, "{answer:?}");
+    within(PATIENCE, "the packet is opened", || {
+        (site.nginx.post("/v1/open", &token, &open).0 == 200).then_some(())
+    });
+
+    // A dead node takes no connection, so the shake was not sent there.
+    assert_eq!(site.nginx.post("/v1/shake", &token, "{}").0, 200);
+}
+
+#[test]
+fn the_probe_takes_a_zone_out_while_it_is_failed_over_and_moves_nobody_else() {
+    let site = Site::up();
+    let [stays, moves] = ["a1", "c1"].map(|node| site.user_at(node));
+    site.cluster.run("zone failover c --force --yes").expect(0);
+    within(PATIENCE, "the users of zone c are sent elsewhere", || {
+        site.nginx.probe();
+        (!site.is_sent_to(&moves, "c1") && site.is_sent_to(&stays, "a1")).then_some(())
+    });
+    site.cluster.run("zone restore c --yes").expect(0);
+    within(PATIENCE, "they are sent to zone c again", || {
+        site.nginx.probe();
+        site.is_sent_to(&moves, "c1").then_some(())
+    });
+}
+
+/// Sends bad tokens from one address of this machine, under a made-up one. Returns how often each status came.
+fn guess(nginx: &Nginx, own: &str, made_up: &str) -> BTreeMap<String, usize> {
+    let mut curl = nginx.endpoint.curl(&format!("/v1/shake#[1-{BAD_TOKENS}]"));
+    curl.args(["--interface", own, "--data", "{}", "--output", "/dev/null", "--write-out", "%{http_code}\n"]);
+    curl.args(["--header", &bearer(&"guess".repeat(10))]);
+    curl.args(["--header", &format!("x-forwarded-for: {made_up}")]);
+    let mut counts: BTreeMap<String, usize> = BTreeMap::new();
+    for status in run(&mut curl).expect(0).out.lines() {
+        *counts.entry(status.to_owned()).or_default() += 1;
+    }
+    counts
+}
+
+#[test]
+fn behind_nginx_a_guesser_holds_up_only_his_own_address() {
+    let mut cluster = DevCluster::up();
+    cluster.reconfigure("[listeners]", "[listeners]\nproxies = [\"127.0.0.0/31\"]");
+    let nginx = Nginx::start(&cluster);
+    let mut made_up = (1..=ROUNDS_MAX).map(|host| format!("203.0.113.{host}"));
+    let is_held_up = made_up.any(|made_up| guess(&nginx, "127.0.0.2", &made_up).contains_key("429"));
+    assert!(is_held_up, "the guesser has chosen his address");
+    assert_eq!(guess(&nginx, "127.0.0.3", "127.0.0.2"), BTreeMap::from([("401".to_owned(), BAD_TOKENS)]));
+}
