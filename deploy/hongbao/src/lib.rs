@@ -3,6 +3,10 @@
 //! Invariant: nothing here decides about money or ownership; commands ask nodes (crate `node`) through the
 //! operators' library (crate `admin`), and say what came of it.
 
+// First, so that its macro is in force in all other modules.
+#[macro_use]
+pub mod pipes;
+
 mod bench;
 pub mod cli;
 mod cluster_dir;

@@ -14,6 +14,8 @@ use comfy_table::{Cell, CellAlignment, ContentArrangement, Table};
 use serde::Serialize;
 use serde_json::Value;
 
+use crate::pipes;
+
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub enum Format {
     /// For people.
@@ -56,8 +58,9 @@ pub fn print_line<T: Serialize>(format: Format, value: &T, line: impl FnOnce(&T)
     })
 }
 
-pub(crate) fn print_text(text: &str) -> Result<()> {
-    let written = writeln!(io::stdout().lock(), "{}", text.trim_end());
+/// Prints text and ends its line. A closed pipe is no error (`pipes.rs`).
+pub fn print_text(text: &str) -> Result<()> {
+    let written = pipes::write_output(format!("{}\n", text.trim_end()).as_bytes());
     written.context(ErrorKind::Other, "writing to standard output")
 }
 
@@ -133,8 +136,7 @@ pub fn person_watches() -> bool {
 pub fn confirm(what: &str, expected: &str) -> Result<()> {
     let is_asked = io::stdin().is_terminal();
     ErrorKind::Invalid.unless(is_asked, || "nobody is there to confirm: add --yes".to_owned())?;
-    eprint!("type the {what} to go on: ");
-    io::stderr().flush().context(ErrorKind::Other, "asking")?;
+    write!(io::stderr(), "type the {what} to go on: ").context(ErrorKind::Other, "asking")?;
     let mut answer = String::new();
     io::stdin().lock().read_line(&mut answer).context(ErrorKind::Other, "reading the answer")?;
     ErrorKind::Refused.unless(answer.trim() == expected, || "not confirmed; nothing was changed".to_owned())

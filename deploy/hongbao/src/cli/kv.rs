@@ -15,6 +15,7 @@ use super::log::{self, LogCommand};
 use super::member::{self, MemberCommand};
 use super::snapshot::{self, SnapshotCommand};
 use crate::output::{Format, print, print_text};
+use crate::pipes;
 
 #[derive(Debug, Subcommand)]
 pub enum KvCommand {
@@ -84,7 +85,7 @@ async fn watch(prefix: &str, from: Option<i64>, target: &Target, format: Format)
     let connected = target.connect()?;
     let kv = clients::kv(&connected.cluster, &connected.net, None);
     let mut watcher = kv.watch(prefix.as_bytes(), from);
-    loop {
+    while !pipes::is_output_closed() {
         for event in watcher.next().await.map_err(ended)?.events {
             let (revision, key) = (event.revision(), text(event.key()));
             let (kind, value) = match &event {
@@ -99,6 +100,7 @@ async fn watch(prefix: &str, from: Option<i64>, target: &Target, format: Format)
             })?;
         }
     }
+    Ok(())
 }
 
 fn ended(end: WatchEnd) -> OpError {

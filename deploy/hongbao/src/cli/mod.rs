@@ -150,7 +150,7 @@ enum Command {
     /// Say who may do what
     #[command(subcommand)]
     Person(people::PersonCommand),
-    /// Show what waits for a second treasurer
+    /// Show the last hour's requests for a second treasurer, and the state of each
     Approvals(connection::Target),
     /// Agree to what another treasurer is about to do
     Approve(people::Approve),
@@ -208,6 +208,8 @@ pub fn main() -> ExitCode {
         .with_writer(std::io::stderr)
         .with_ansi(!plain && std::io::stderr().is_terminal())
         .with_target(false)
+        // It would report a closed standard error there, by a panic.
+        .log_internal_errors(false)
         .init();
     let runtime = world::blocking::runtime();
     let outcome = runtime.context(ErrorKind::Other, "no runtime").and_then(|runtime| {
@@ -304,8 +306,9 @@ async fn run(cli: Cli) -> Result<()> {
         Command::Token(command) => Box::pin(token::run(command, format)).await,
         Command::Tls(command) => Box::pin(tls::run(command, format)).await,
         Command::Completions { shell } => {
-            clap_complete::generate(shell, &mut Cli::command(), "hongbao", &mut std::io::stdout());
-            Ok(())
+            let mut script = Vec::new();
+            clap_complete::generate(shell, &mut Cli::command(), "hongbao", &mut script);
+            crate::output::print_text(&String::from_utf8_lossy(&script))
         }
     }
 }

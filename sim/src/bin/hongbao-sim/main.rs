@@ -116,7 +116,7 @@ fn main() -> ExitCode {
     match done {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => {
-            eprintln!("hongbao-sim: {failure}");
+            hongbao::pipes::write_error(&format!("hongbao-sim: {failure}\n"));
             hongbao::exit::code(failure.kind)
         }
     }

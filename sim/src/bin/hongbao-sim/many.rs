@@ -7,7 +7,8 @@ use std::path::{Path, PathBuf};
 
 use admin::error::{Context, ErrorKind, OpError};
 use clap::Args;
-use hongbao::output::{Format, person_watches, print_line};
+use hongbao::output::{Format, person_watches, print_line, print_text};
+use hongbao::pipes::write_error;
 use indicatif::{ProgressBar, ProgressStyle};
 use sim::run::{Deviations, Summary};
 
@@ -50,14 +51,14 @@ pub fn run(args: &RunArgs) -> Result<(), OpError> {
                 bar.suspend(|| print_line(args.output, &summary, line))?;
                 summaries.push(summary);
             }
-            Err(failure) => bar.suspend(|| eprintln!("{failure}")),
+            Err(failure) => bar.suspend(|| write_error(&format!("{failure}\n"))),
         }
         bar.set_message(format!("{} broken, ", broken.len()));
         Ok(())
     })?;
     bar.finish_and_clear();
     if args.output == Format::Table && seeds.len() > 1 {
-        conclude(&summaries);
+        conclude(&summaries)?;
     }
     children::none_broken(&broken)
 }
@@ -84,10 +85,10 @@ fn line(summary: &Summary) -> String {
     text
 }
 
-fn conclude(summaries: &[Summary]) {
+fn conclude(summaries: &[Summary]) -> Result<(), OpError> {
     let sum = |of: fn(&Summary) -> u64| summaries.iter().map(of).sum::<u64>();
     let (simulated_ms, cpu_ms) = (sum(|summary| summary.simulated_ms), sum(|summary| summary.cpu_ms));
-    println!(
+    let mut text = format!(
         "{} seeds, {} ok, {} over RocksDB: {:.0} s simulated, {:.1} simulated seconds a processor second, {} \
          operations",
         summaries.len(),
@@ -102,8 +103,9 @@ fn conclude(summaries: &[Summary]) {
         *faults.entry(name).or_default() += count;
     }
     for (name, count) in faults {
-        println!("  {count:>8}  {name}");
+        text.push_str(&format!("\n  {count:>8}  {name}"));
     }
+    print_text(&text)
 }
 
 /// Runs each seed in two processes and compares their traces, byte for byte. Everything else rests on this.
@@ -111,7 +113,7 @@ pub fn meta(seeds: &Seeds, what: &Deviations) -> Result<(), OpError> {
     let mut different = Vec::new();
     for seed in seeds.range() {
         if let Some(difference) = compare(seed, what)? {
-            eprintln!("seed {seed}: {difference}");
+            write_error(&format!("seed {seed}: {difference}\n"));
             different.push(seed.to_string());
         }
     }
@@ -142,7 +144,7 @@ fn compare(seed: u64, what: &Deviations) -> Result<Option<String>, OpError> {
         return Ok(Some(format!("{difference}\n  traces: {} {}", one.display(), other.display())));
     }
     assert_eq!(first.trace, second.trace, "equal traces have equal hashes");
-    println!("seed {seed}: {} lines, {}", first.trace_lines, first.trace);
+    print_text(&format!("seed {seed}: {} lines, {}", first.trace_lines, first.trace))?;
     for path in [&one, &other] {
         std::fs::remove_file(path).context(ErrorKind::Other, "removing a trace")?;
     }

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 
 use admin::error::{Context, ErrorKind, OpError};
 use clap::Args;
+use hongbao::output::print_text;
 use sim::run::{Deviations, Summary, played};
 use sim::{Schedule, shrink};
 use world::disk::{Disk, RealDisk};
@@ -48,7 +49,7 @@ pub fn run(args: &ShrinkArgs) -> Result<(), OpError> {
     };
     let shrunk = shrink(&schedule, &scene, args.runs, &mut fails);
     write(&args.out, &shrunk.schedule)?;
-    println!(
+    print_text(&format!(
         "{} of {} faults and {} of {} commands are left after {} runs{}: play them with --schedule {}",
         shrunk.schedule.faults.len(),
         schedule.faults.len(),
@@ -57,8 +58,7 @@ pub fn run(args: &ShrinkArgs) -> Result<(), OpError> {
         shrunk.tried,
         if shrunk.minimal { "" } else { " (not the least yet: allow more with --runs)" },
         args.out.display()
-    );
-    Ok(())
+    ))
 }
 
 fn broken(summary: &Summary) -> BTreeSet<String> {
