@@ -83,6 +83,11 @@ impl QueueMachine {
         QueueMachine::default()
     }
 
+    /// Returns the number of partitions by which a partition's messages were routed; `None` before its first message.
+    pub fn partitions_of(view: &dyn View) -> Result<Option<u32>, EngineError> {
+        Ok(Some(table::read_tally(view)?.partitions).filter(|partitions| *partitions != 0))
+    }
+
     pub(crate) fn tally(&self) -> &Tally {
         &self.tally
     }

@@ -56,7 +56,7 @@ fn member(node: NodeId) -> MemberId {
 fn host(node: NodeId) -> Arc<Host> {
     let [log, state] = [(); 2].map(|()| SimEngine::open(&SimDisk::new()));
     let log_writer = LogWriter::start_task(log.clone(), Arc::new(|| Box::pin(async {})));
-    let identity = Identity { cluster: "test".to_owned(), member: member(node), starts: 1 };
+    let identity = Identity { cluster: "test".to_owned(), member: member(node), starts: 1, settings: None };
     let config = HostConfig { identity, replica: ReplicaConfig::default() };
     let clock = Arc::new(ManualClock::at(UnixMs(1)));
     Host::start(config, Arc::new(Nowhere), clock, Engines { log, log_writer, state }).expect("a host")

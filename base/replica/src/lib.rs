@@ -10,6 +10,7 @@
 //! Openraft is generic, and crates do not share the generic code that they compile. So it is driven by functions
 //! that are not generic, and async ones that other crates await return boxed futures: it is compiled here only.
 
+pub mod at_rest;
 mod backlog;
 mod bootstrap;
 pub mod change;

@@ -386,7 +386,7 @@ pub(crate) fn lone_host_pausing(state: Arc<SimEngine>, pause: Pause) -> Arc<Host
     let log = SimEngine::open(&SimDisk::new());
     let log_writer = LogWriter::start_task(log.clone(), pause);
     let member = MemberId { node: nodes()[0], disk: DiskNo::new(1).expect("48 bits, not 0") };
-    let identity = Identity { cluster: "test".to_owned(), member, starts: 1 };
+    let identity = Identity { cluster: "test".to_owned(), member, starts: 1, settings: None };
     let config = HostConfig { identity, replica: ReplicaConfig::default() };
     let engines = Engines { log, log_writer, state };
     Host::start(config, Arc::new(TcpNet), Arc::new(SystemClock::new()), engines).expect("a host")

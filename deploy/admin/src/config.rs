@@ -23,8 +23,8 @@ pub const CONTROL_GROUP: GroupId = GroupId(0);
 /// The cluster's own records: zones, claims, the event.
 pub const SYSTEM_GROUP: GroupId = GroupId(99);
 pub const QUEUE_GROUPS_FROM: u32 = 100;
-pub(crate) const DATA_GROUPS_MAX: u32 = 64;
-pub(crate) const PARTITIONS_MAX: u32 = 64;
+pub const DATA_GROUPS_MAX: u32 = 64;
+pub const PARTITIONS_MAX: u32 = 64;
 /// Bytes that the keys of etcd's clients may take when the file sets no quota.
 const QUOTA_BYTES_DEFAULT: u64 = 2 << 30;
 /// Name of the files with the certificate of the person who gives commands on a machine.

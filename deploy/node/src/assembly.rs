@@ -15,9 +15,8 @@ use std::time::Duration;
 
 use access::edge::Edge;
 use access::node::AccessNode;
-use access::records;
 use admin::clients;
-use admin::config::{CONTROL_GROUP, Cluster, Node, QUEUE_GROUPS_FROM, SYSTEM_GROUP, Skipped, group_name};
+use admin::config::{CONTROL_GROUP, Cluster, Node, QUEUE_GROUPS_FROM, SYSTEM_GROUP, group_name};
 use admin::connection::Connected;
 use admin::error::{Context, ErrorKind, OpError, Result};
 use admin::http::client_of;
@@ -32,13 +31,9 @@ use payment::open::check_envelope;
 use queue::machine::QueueMachine;
 use queue::partition::{Partition, PartitionConfig};
 use replica::config::ReplicaConfig;
-use replica::host::{Engines, Host, HostConfig};
-use replica::identity;
+use replica::host::{Host, HostConfig};
 use replica::log::LogWriter;
-use replica::log::skip::{self, Skip};
 use replica::member::Member;
-use serde::Serialize;
-use ticket::control::{self, FORMAT, ZoneRecord, ZoneState};
 use tokio::sync::{mpsc, watch};
 use tonic::service::Routes;
 use world::background::{persist, stop_of};
@@ -46,15 +41,17 @@ use world::disk::Disk;
 use world::net::{Incoming, Line, Net, Port, Tls, UserThreads};
 use world::rights::PortKind;
 use world::subject::NodeRole;
-use world::{Clock, Epoch, GroupId, NodeId, rng};
+use world::{Clock, GroupId, NodeId, rng};
 
 use crate::certificates;
 use crate::context::AdminContext;
 use crate::direct_writes::{DirectWrites, Journalled};
 use crate::endpoints;
+use crate::first_zone;
 use crate::journal::SYSTEM;
 use crate::journals::{self, JournalStore};
 use crate::key_sets::KeyLoader;
+use crate::layout::{self, Layout, Witnesses};
 use crate::listeners::Listeners;
 use crate::members;
 use crate::payments::Payments;
@@ -63,7 +60,7 @@ use crate::resources::ResourceStore;
 use crate::rights::{Checked, check_commands, check_owner, check_read, check_txn};
 use crate::settings::Settings;
 use crate::slot_keys::Neighbours;
-use crate::storage::{Storage, data_machine};
+use crate::storage::{Storage, data_machine, identify};
 use crate::store::TicketStore;
 use crate::tasks::Tasks;
 use crate::timekeeper::Timekeeper;
@@ -75,8 +72,6 @@ const STOP_WITHIN: Duration = Duration::from_secs(2);
 /// Time that connections of other nodes have to end when there are no groups any more.
 const PART_WITHIN: Duration = Duration::from_millis(500);
 const LOOK_AT_STORAGE_EVERY: Duration = Duration::from_millis(500);
-/// Pause before something that needs a quorum is tried again at the start.
-const TRY_AGAIN_AFTER: Duration = Duration::from_millis(200);
 
 #[derive(Clone)]
 pub struct Environment {
@@ -141,9 +136,11 @@ impl Running {
         let settings = Settings::new(&cluster, &node, &*environment.disk, environment.descriptors)?;
         let settings = settings.for_users(environment.threads.as_ref(), environment.line.clone());
         let admin_token = cluster.admin_token(&*environment.disk)?;
-        let timekeeper = Timekeeper::start(&cluster, id, &environment.net, &environment.clock).await;
+        let timekeeper = Timekeeper::start(&cluster, id, &environment.net, &environment.clock);
+        let witnesses = Witnesses::at_start(&cluster, id, &environment.net);
+        let (timekeeper, witnesses) = tokio::join!(timekeeper, witnesses);
         let environment = Environment { clock: timekeeper.clock.clone(), ..environment };
-        let (host, writer) = start_host(&cluster, &node, &environment)?;
+        let Hosted { host, writer, is_confirmed } = start_host(&cluster, &node, &environment, &witnesses)?;
         let groups = match cluster.is_voter(id) {
             true => Some(add_groups(&cluster, id, &environment, &host, settings.quota).await?),
             false => None,
@@ -191,18 +188,16 @@ impl Running {
             let arguments = (Arc::clone(&payments), Arc::clone(&others), stopped.clone(), is_drained.clone());
             persist(stopped, arguments, |(own, others, stopped, drained)| own.run(others, stopped, drained))
         });
+        if !is_confirmed {
+            layout::confirm_later(tasks, &cluster, id, &environment.net);
+        }
         tasks.run(timekeeper, Timekeeper::run);
         KeyLoader::new(&environment.outside, disk(), clock(), &node.data_dir).start(tasks, &node, &access);
         tasks.run((Arc::clone(&kv), environment.tls), |(kv, tls)| certificates::follow_revoked(kv, tls));
-        for keeper in journals::keepers(&cluster, id, 0, |_| true) {
-            let client = client_of(Arc::clone(&environment.net), keeper);
-            let arguments = (Arc::clone(&journals), client, Arc::clone(&access));
-            tasks.run(arguments, |(journals, client, access)| journals.ship(client, access));
-        }
+        ship_journals(tasks, &cluster, id, &environment.net, (&journals, &access));
         tasks.run((Arc::clone(&host), is_drained), |(host, drained)| members::keep_drained(host, drained));
         if node.plays(NodeRole::Control) {
-            let zone = (control::zone_key(id.zone()), first_zone(&*environment.clock));
-            tasks.run((Arc::clone(&kv), zone), |(kv, (key, record))| register(kv, key, record));
+            tasks.run((Arc::clone(&kv), id.zone(), environment.clock.now()), first_zone::register);
             tasks.run((settings.first_records, kv, others), |(first, kv, others)| first.register(kv, others));
         }
         Ok(Running { host, access, payments, kv: groups.map(|groups| groups.kv), writer, services, failures })
@@ -259,36 +254,50 @@ impl Running {
     }
 }
 
-fn start_host(cluster: &Cluster, node: &Node, environment: &Environment) -> Result<(Arc<Host>, LogWriter)> {
+fn ship_journals(
+    tasks: &mut Tasks,
+    cluster: &Cluster,
+    id: NodeId,
+    net: &Arc<dyn Net>,
+    (journals, access): (&Arc<JournalStore>, &Arc<AccessNode>),
+) {
+    for keeper in journals::keepers(cluster, id, 0, |_| true) {
+        let arguments = (Arc::clone(journals), client_of(Arc::clone(net), keeper), Arc::clone(access));
+        tasks.run(arguments, |(journals, client, access)| journals.ship(client, access));
+    }
+}
+
+struct Hosted {
+    host: Arc<Host>,
+    writer: LogWriter,
+    /// True if the disk or a voter has confirmed the layout of `cluster.toml`.
+    is_confirmed: bool,
+}
+
+fn start_host(
+    cluster: &Cluster,
+    node: &Node,
+    environment: &Environment,
+    witnesses: &Witnesses,
+) -> Result<Hosted> {
     let data_dir = &node.data_dir;
     let made = environment.disk.create_dir_all(data_dir);
     made.context(ErrorKind::Other, format_args!("making {}", data_dir.display()))?;
     let engines = environment.storage.open(data_dir)?;
     let writer = engines.log_writer.clone();
-    match host_on(engines, cluster, node, environment) {
-        Ok(host) => Ok((host, writer)),
-        Err(error) => {
-            // Its thread would close RocksDB while the process exits, which aborts it in place of its exit code.
-            writer.stop();
-            Err(error)
-        }
-    }
-}
-
-fn host_on(engines: Engines, cluster: &Cluster, node: &Node, environment: &Environment) -> Result<Arc<Host>> {
-    let (id, data_dir) = (node.id, &node.data_dir);
-    let (log, state) = (&*engines.log, &*engines.state);
-    let identity = identity::settle(&*environment.disk, data_dir, cluster.disk_mark(), id, log, state)
-        .context(ErrorKind::Refused, "this node does not start on its data directory")?;
-    let digests: Vec<String> = cluster.skipped.iter().map(|skipped| skipped.digest.to_string()).collect();
-    let skips = cluster.skipped.iter().zip(&digests).map(|(Skipped { group, index, reason, .. }, digest)| {
-        Skip { group: GroupId(*group), index: *index, digest, reason }
-    });
-    let identity = skip::carry_out(&engines, identity, &skips.collect::<Vec<_>>())
-        .context(ErrorKind::Refused, "this node does not start on its data directory")?;
-    let config = HostConfig { identity, replica: environment.tuning.replica.clone() };
-    Host::start(config, Arc::clone(&environment.net), Arc::clone(&environment.clock), engines)
-        .context(ErrorKind::Other, "starting the host")
+    let start = || {
+        let identity = identify(&engines, &*environment.disk, cluster, node)?;
+        let is_confirmed = layout::settle(&engines, data_dir, Layout::of(cluster), witnesses)?;
+        let config = HostConfig { identity, replica: environment.tuning.replica.clone() };
+        let host = Host::start(config, Arc::clone(&environment.net), Arc::clone(&environment.clock), engines);
+        Ok(Hosted {
+            host: host.context(ErrorKind::Other, "starting the host")?,
+            writer: writer.clone(),
+            is_confirmed,
+        })
+    };
+    // Its thread would close RocksDB while the process exits, which aborts it in place of its exit code.
+    start().inspect_err(|_| writer.stop())
 }
 
 /// Joins every group. Leaders are spread: group n is first led by voter n modulo their number.
@@ -351,19 +360,6 @@ async fn add_groups(
         quota,
     );
     Ok(Groups { kv, control, partitions })
-}
-
-fn first_zone(clock: &dyn Clock) -> ZoneRecord {
-    let (state, epoch, reason) = (ZoneState::Active, Epoch(1), "first start".to_owned());
-    ZoneRecord { format: FORMAT, state, epoch, reason, at_ms: clock.now(), operations: Vec::new() }
-}
-
-/// Writes a record that a cluster begins with, unless it is there.
-async fn register<T: Serialize + Send + Sync>(kv: Arc<dyn Kv>, key: String, record: T) {
-    while let Err(error) = records::compare_and_set(&*kv, &key, None, &record, Vec::new()).await {
-        tracing::info!(%key, %error, "a first record is not written yet");
-        tokio::time::sleep(TRY_AGAIN_AFTER).await;
-    }
 }
 
 /// Ends the node when one of its members has stopped: its storage failed, and what that holds is no

@@ -5,16 +5,20 @@
 
 use std::path::Path;
 
-use admin::config::Cluster;
+use admin::config::{Cluster, Node, Skipped};
 use admin::error::{Context, ErrorKind, OpError, Result};
 use kvsvr::machine::data::DataMachine;
 use payment::books::BOOKS;
 use replica::engine::EngineError;
 use replica::engine::rocks::{Memory, Mode, RocksEngine};
 use replica::host::Engines;
-use replica::identity::{LOG_DIR, STATE_DIR};
+use replica::identity::{self, Identity, LOG_DIR, STATE_DIR};
 use replica::log::LogWriter;
+use replica::log::skip::{self, Skip};
 use world::GroupId;
+use world::disk::Disk;
+
+use crate::layout::Layout;
 
 pub trait Storage: Send + Sync + 'static {
     /// Opens what an earlier run left, or begins anew. Called inside the runtime that will run the node.
@@ -54,6 +58,27 @@ impl Storage for RocksStorage {
         let Ok(files) = std::fs::read_dir(data_dir.join(STATE_DIR)) else { return 0 };
         files.flatten().filter_map(|file| file.metadata().ok()).map(|file| file.len()).sum()
     }
+}
+
+/// Makes sure that the engines are this node's, and carries out the skips of `cluster.toml`. Returns the identity under
+/// which the node meets the other voters.
+pub(crate) fn identify(
+    engines: &Engines,
+    disk: &dyn Disk,
+    cluster: &Cluster,
+    node: &Node,
+) -> Result<Identity> {
+    const REFUSAL: &str = "this node does not start on its data directory";
+    let identity =
+        identity::settle(disk, &node.data_dir, cluster.disk_mark(), node.id, &*engines.log, &*engines.state);
+    let identity = identity.context(ErrorKind::Refused, REFUSAL)?;
+    let digests: Vec<String> = cluster.skipped.iter().map(|skipped| skipped.digest.to_string()).collect();
+    let skips = cluster.skipped.iter().zip(&digests).map(|(Skipped { group, index, reason, .. }, digest)| {
+        Skip { group: GroupId(*group), index: *index, digest, reason }
+    });
+    let identity = skip::carry_out(engines, identity, &skips.collect::<Vec<_>>());
+    let identity = identity.context(ErrorKind::Refused, REFUSAL)?;
+    Ok(Identity { settings: Some(Layout::of(cluster).to_string()), ..identity })
 }
 
 pub(crate) fn data_machine(cluster: &Cluster, group: GroupId) -> DataMachine {

@@ -26,6 +26,11 @@ impl Tasks {
         Tasks { stop: watch::Sender::new(false), tasks: Vec::new(), fail }
     }
 
+    /// Returns the sender by which a task ends the node.
+    pub fn failures(&self) -> mpsc::Sender<OpError> {
+        self.fail.clone()
+    }
+
     /// Starts a task that ends by itself when its receiver turns true or loses its sender. Its panic ends the node: a
     /// port that is gone with its task comes back only by a start.
     pub fn spawn<F>(&mut self, task: impl FnOnce(watch::Receiver<bool>) -> F)

@@ -47,6 +47,8 @@ pub struct Identity {
     pub cluster: String,
     pub member: MemberId,
     pub starts: u64,
+    /// Settings that all members must share, as people read them. A member that names none meets any other.
+    pub settings: Option<String>,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -99,7 +101,7 @@ pub fn settle(
     put_marks(&kept, log, state)?;
     kept.marked = kept.starts;
     publish(disk, &path, &kept)?;
-    Ok(Identity { member: kept.member(), cluster: kept.cluster, starts: kept.starts })
+    Ok(Identity { member: kept.member(), cluster: kept.cluster, starts: kept.starts, settings: None })
 }
 
 fn read_mark(engine: &dyn Engine) -> Result<EngineMark, EngineError> {

@@ -12,6 +12,7 @@ mod tail;
 mod writer;
 
 pub use reader::LogReader;
+pub(crate) use reader::has_begun;
 pub(crate) use store::BootstrapVote;
 pub use store::LogStore;
 pub(crate) use writer::DurableNext;

@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 use world::GroupId;
 
 use crate::codec;
-use crate::engine::{Engine, EngineError, View, scan};
+use crate::engine::{Engine, EngineError, View, is_empty, scan};
 use crate::log::keys;
 use crate::log::tail::Tail;
 use crate::types::{Entry, TypeConfig, Vote};
@@ -160,4 +160,9 @@ impl RaftLogReader<TypeConfig> for LogReader {
             }
         })
     }
+}
+
+/// Returns true if a group's log holds entries, or has held some that were purged.
+pub(crate) fn has_begun(log: &dyn View, group: GroupId) -> Result<bool, EngineError> {
+    Ok(!is_empty(log, &keys::single(group, keys::Kind::Purged), &keys::entries_end(group))?)
 }

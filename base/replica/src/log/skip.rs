@@ -176,7 +176,8 @@ mod tests {
 
     #[tokio::test]
     async fn only_the_entry_that_is_named_is_skipped_and_it_is_kept_with_the_reason() {
-        let own = || Identity { cluster: "gala".to_owned(), member: member("a1", 1), starts: 1 };
+        let own =
+            || Identity { cluster: "gala".to_owned(), member: member("a1", 1), starts: 1, settings: None };
         let (poisoned, other) = (disk(1), disk(2));
         let entry = read(&poisoned, GROUP, 5).expect("readable");
         let digest = look(&poisoned, GROUP, 5).expect("it has commands").digest;

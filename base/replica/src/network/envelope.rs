@@ -2,6 +2,7 @@
 //!
 //! ```text
 //!   metadata   x-hongbao-cluster-bin   the cluster's name
+//!              x-hongbao-settings-bin  settings that all members must share; version 0.1.0 sends none
 //!              x-hongbao-from          Raft id, 16 hex digits
 //!              x-hongbao-to            Raft id, 16 hex digits; absent only when asking who is there
 //! ```
@@ -25,12 +26,14 @@ use crate::identity::Identity;
 use crate::member_id::{MemberId, shown};
 
 const CLUSTER: &str = "x-hongbao-cluster-bin";
+const SETTINGS: &str = "x-hongbao-settings-bin";
 const FROM: &str = "x-hongbao-from";
 const TO: &str = "x-hongbao-to";
 
 #[derive(Clone)]
 pub(crate) struct Envelope {
     cluster: MetadataValue<Binary>,
+    settings: Option<MetadataValue<Binary>>,
     from: MetadataValue<Ascii>,
     to: Option<MetadataValue<Ascii>>,
 }
@@ -43,6 +46,7 @@ impl Envelope {
     pub(super) fn new(own: &Identity, to: Option<MemberId>) -> Envelope {
         Envelope {
             cluster: MetadataValue::from_bytes(own.cluster.as_bytes()),
+            settings: own.settings.as_ref().map(|settings| MetadataValue::from_bytes(settings.as_bytes())),
             from: id_value(own.member),
             to: to.map(id_value),
         }
@@ -53,6 +57,9 @@ impl Interceptor for Envelope {
     fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
         let metadata = request.metadata_mut();
         metadata.insert_bin(CLUSTER, self.cluster.clone());
+        if let Some(settings) = &self.settings {
+            metadata.insert_bin(SETTINGS, settings.clone());
+        }
         metadata.insert(FROM, self.from.clone());
         if let Some(to) = &self.to {
             metadata.insert(TO, to.clone());
@@ -78,6 +85,17 @@ pub(super) fn admit_anybody(own: &Identity, metadata: &MetadataMap) -> Result<Me
             own.member,
             own.cluster,
             String::from_utf8_lossy(&cluster)
+        )));
+    }
+    let settings = metadata.get_bin(SETTINGS).and_then(|value| value.to_bytes().ok());
+    if let (Some(ours), Some(theirs)) = (&own.settings, settings)
+        && ours.as_bytes() != theirs
+    {
+        return Err(Status::failed_precondition(format!(
+            "{} runs with {ours}, but {} with {}: give all nodes the same cluster.toml",
+            own.member.node,
+            from.node,
+            String::from_utf8_lossy(&theirs)
         )));
     }
     Ok(from)
@@ -129,7 +147,12 @@ mod tests {
     use super::*;
 
     fn identity(cluster: &str, node: &str, disk: u64) -> Identity {
-        Identity { cluster: cluster.to_owned(), member: crate::member_id::member(node, disk), starts: 1 }
+        Identity {
+            cluster: cluster.to_owned(),
+            member: crate::member_id::member(node, disk),
+            starts: 1,
+            settings: None,
+        }
     }
 
     fn sent(from: &Identity, to: Option<MemberId>) -> MetadataMap {
@@ -157,6 +180,19 @@ mod tests {
         }
         assert!(admit(&own, &MetadataMap::new()).is_err());
         assert!(admit_anybody(&identity("春节", "c1", 7), &sent(&identity("春节", "a1", 1), None)).is_ok());
+    }
+
+    #[test]
+    fn members_with_different_settings_do_not_meet() {
+        let with = |node, settings: Option<&str>| Identity {
+            settings: settings.map(str::to_owned),
+            ..identity("spring", node, 1)
+        };
+        let meet = |theirs| admit_anybody(&with("c1", Some("n = 2")), &sent(&with("a1", theirs), None));
+        meet(Some("n = 2")).expect("the same");
+        meet(None).expect("a node that is not upgraded yet");
+        let refusal = meet(Some("n = 3")).expect_err("others");
+        assert!(refusal.message().contains("c1 runs with n = 2, but a1 with n = 3"), "{refusal}");
     }
 
     #[test]

@@ -331,7 +331,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_peer_that_is_away_is_asked_at_a_pace_and_not_in_a_busy_loop() {
-        let own = Identity { cluster: "test".to_owned(), member: member("a1", 1), starts: 1 };
+        let own = Identity { cluster: "test".to_owned(), member: member("a1", 1), starts: 1, settings: None };
         let links = Links::new(own, Arc::new(Nobody));
         let link = links.to(Some(member("b1", 1)), "b1:7000").expect("an address");
         let (started, mut attempts) = (Instant::now(), 0u32);

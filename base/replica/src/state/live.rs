@@ -253,6 +253,12 @@ pub(crate) fn applied_on(view: &dyn View, group: GroupId) -> Result<Option<LogId
     Ok(head.applied.as_ref().map(codec::log_id_from_pb).transpose()?)
 }
 
+/// Returns the keys of a group's machine, straight from the engine.
+pub(crate) fn view_on(view: &dyn View, group: GroupId) -> Result<PrefixView<'_>, EngineError> {
+    let head: pb::StateHead = load(view, group, Kind::Head)?.unwrap_or_default();
+    Ok(PrefixView::new(view, keys::state(group, head.generation.max(keys::GENERATION_FIRST))))
+}
+
 fn load<T: Message + Default>(view: &dyn View, group: GroupId, kind: Kind) -> Result<Option<T>, EngineError> {
     Ok(view.get(&keys::about(group, kind))?.map(codec::load).transpose()?)
 }

@@ -13,7 +13,7 @@ mod read_cache;
 mod snapshot;
 mod store;
 
-pub(crate) use live::{AnyMachine, Check, applied_on};
+pub(crate) use live::{AnyMachine, Check, applied_on, view_on};
 pub use live::{PinnedState, State};
 pub(crate) use read_cache::ReadCache;
 pub(crate) use snapshot::{Amend, StateSnapshot};

@@ -15,6 +15,7 @@ use admin::error::{ErrorKind, OpError, Result};
 use admin::issues::Chunks;
 use bytes::Bytes;
 use clap::Subcommand;
+use node::layout::Layout;
 use node::snapshot::{self, Contents};
 use replica::host::Engines;
 use replica::member_id::MemberId;
@@ -131,7 +132,18 @@ async fn restore(file: &Path, new: &NewCluster, format: Format) -> Result<()> {
     let contents = verify(file)?;
     let now = SystemClock::new().now();
     let shape = |cluster: &mut Cluster| {
-        (cluster.kv.data_groups, cluster.queue.partitions) = (contents.data_groups, contents.partitions);
+        let configured = Layout::of(cluster);
+        cluster.kv.data_groups = contents.data_groups;
+        cluster.queue.partitions = contents.partitions;
+        let saved = Layout::of(cluster);
+        if new.cluster.is_some() && configured != saved {
+            eprintln!(
+                "hongbao: the file given with --cluster has {}, but the snapshot was written with {}. The new \
+                 cluster.toml has the snapshot's values; a node starts with no others",
+                configured.unlike(saved),
+                saved.unlike(configured)
+            );
+        }
     };
     let fill = async |cluster: &Cluster, engines: &Engines, voters: &[(MemberId, String)]| {
         let restored = snapshot::restore(open(file)?, cluster, (engines, voters), now).await;

@@ -86,7 +86,7 @@ pub(super) struct NewCluster {
     dir: PathBuf,
     /// Take nodes, addresses, settings and secrets from this file; without it a dev cluster is made
     #[arg(long, conflicts_with = "base_port")]
-    cluster: Option<PathBuf>,
+    pub cluster: Option<PathBuf>,
     /// The first of the 30 ports of the dev cluster (7000 if not given)
     #[arg(long)]
     base_port: Option<u16>,

@@ -1,0 +1,101 @@
+//! Real nodes whose `cluster.toml` has other numbers of groups than their data, or than their cluster.
+
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::time::Duration;
+
+use tests::{Background, DevCluster, Ran, hongbao, path, program, within};
+
+const PATIENCE: Duration = Duration::from_secs(60);
+const PARTITIONS: (&str, &str) = ("partitions = 2", "partitions = 3");
+const DATA_GROUPS: (&str, &str) = ("data_groups = 2", "data_groups = 1");
+
+/// Writes a copy of the `cluster.toml` in `dir` in which one line differs.
+fn changed(dir: &str, (from, to): (&str, &str)) -> PathBuf {
+    let text = std::fs::read_to_string(Path::new(dir).join("cluster.toml")).expect("readable");
+    assert!(text.contains(from), "no {from:?} in\n{text}");
+    let copy = Path::new(dir).join("changed.toml");
+    std::fs::write(&copy, text.replacen(from, to, 1)).expect("written");
+    copy
+}
+
+/// A node that is expected to end by itself.
+struct Doomed {
+    process: Background,
+    log: PathBuf,
+}
+
+impl Doomed {
+    fn start(file: &Path, node: &str) -> Doomed {
+        let log = file.with_extension("log");
+        let mut serve = Command::new(program());
+        serve.args(["serve", "--insecure", "--cluster", path(file), "--node", node]);
+        serve.stdout(Stdio::null()).stderr(std::fs::File::create(&log).expect("a log"));
+        Doomed { process: Background(serve.spawn().expect("it starts")), log }
+    }
+
+    fn log(&self) -> String {
+        std::fs::read_to_string(&self.log).expect("a log")
+    }
+
+    fn end(mut self) -> Ran {
+        let status = within(PATIENCE, "the node ends", || self.process.0.try_wait().expect("a child"));
+        Ran { code: status.code().unwrap_or(-1), out: String::new(), err: self.log() }
+    }
+}
+
+#[test]
+fn a_node_does_not_start_with_other_values_than_its_data() {
+    let mut cluster = DevCluster::up();
+    cluster.run("dev down").expect(0);
+    for (from, to) in [PARTITIONS, DATA_GROUPS] {
+        let refused = Doomed::start(&changed(cluster.dir(), (from, to)), "a1").end();
+        refused.says(7, &[to, "was written with", from, "in cluster.toml and start the node again"]);
+    }
+    cluster.up_again();
+}
+
+#[test]
+fn a_new_disk_does_not_join_with_other_values() {
+    let cluster = DevCluster::up();
+    cluster.kill("c1");
+    std::fs::remove_dir_all(cluster.data_dir("c1")).expect("a disk is lost");
+    let file = changed(cluster.dir(), PARTITIONS);
+    let refusal = ["has queue.partitions = 3", "runs with queue.partitions = 2"];
+    Doomed::start(&file, "c1").end().says(7, &refusal);
+
+    // While no voter answers it starts, and ends when one does.
+    for voter in ["a1", "b1"] {
+        cluster.signal(voter, "STOP");
+    }
+    let unaware = Doomed::start(&file, "c1");
+    within(PATIENCE, "c1 starts", || unaware.log().contains("started node").then_some(()));
+    for voter in ["a1", "b1"] {
+        cluster.signal(voter, "CONT");
+    }
+    unaware.end().says(7, &refusal);
+
+    let _corrected = Background::start(&mut cluster.serve("c1"));
+    within(PATIENCE, "the disk joins", || {
+        (cluster.run("kv member replace c1 --reason lost --yes").code == 0).then_some(())
+    });
+}
+
+#[test]
+fn a_restored_cluster_has_the_values_of_its_snapshot() {
+    let old = DevCluster::up();
+    let snapshot = Path::new(old.dir()).join("money.snapshot");
+    old.run(&format!("money snapshot save {}", path(&snapshot))).expect(0);
+    old.run("dev down").expect(0);
+
+    let new = tempfile::tempdir().expect("a directory");
+    let other = changed(old.dir(), PARTITIONS);
+    let restore = ["money", "snapshot", "restore", path(&snapshot), "--cluster", path(&other)];
+    let warning = hongbao(&[&restore[..], &["--dir", path(new.path())]].concat()).expect(0).err;
+    for value in ["has queue.partitions = 3", "written with queue.partitions = 2"] {
+        assert!(warning.contains(value), "{warning}");
+    }
+    let refused = Doomed::start(&changed(path(new.path()), PARTITIONS), "a1").end();
+    refused.says(7, &["was written with queue.partitions = 2"]);
+    DevCluster::up_in(new, &[]);
+}
