@@ -42,6 +42,13 @@ impl Office {
         eventually("the token is known", || (self.types(who, "person list").code == 0).then_some(()));
     }
 
+    /// Returns the state of every request for approval.
+    fn states(&self) -> Vec<String> {
+        let requests = self.0.json("approvals");
+        let requests = requests.as_object().expect("requests by id").values();
+        requests.map(|request| request["state"].as_str().expect("a state").to_owned()).collect()
+    }
+
     fn approve(&self, who: &str, refused: &Ran) {
         self.types(who, &format!("approve {} --yes", id(refused))).expect(0);
     }
@@ -111,6 +118,33 @@ fn an_event_takes_two_treasurers_and_its_journal_cannot_be_altered() {
     check_export(&office, &Path::new(office.0.dir()).join("export"));
 }
 
+#[test]
+fn approvals_for_one_build_neither_close_nor_refund_the_next_build_of_that_event() {
+    let mut office = Office(DevCluster::up());
+    office.0.reconfigure("treasurers = 1", "treasurers = 2");
+    office.add(None, "ada", "treasurer", None);
+    office.add(None, "bob", "treasurer", Some("ada"));
+    for folder in ["first", "second"] {
+        let folder = Path::new(office.0.dir()).join(folder);
+        std::fs::create_dir(&folder).expect("made");
+        let build = tests::event::small_build(&folder, "gala", &[]);
+        let at = |line: &str| format!("{line} --build {}", path(&build));
+        for line in ["deploy keys", "deploy push"] {
+            office.types("ada", &at(line)).expect(0);
+        }
+        for line in ["deploy activate --start-in 0 --slot 600", "deploy close --grace 0", "refund run"] {
+            let line = at(&format!("{line} --yes"));
+            office.approve("bob", &office.types("ada", &line).says(7, &["second treasurer", "(build "]));
+            office.types("ada", &line).expect(0);
+            // As after an answer that was lost.
+            office.types("ada", &line).expect(0);
+        }
+    }
+    // One made bob a treasurer.
+    assert_eq!(office.states(), ["spent"; 7]);
+    office.types("bob", "approvals").says(0, &["spent", "leave winners no time"]);
+}
+
 /// Beginning of the command that preloads a packet with one fen.
 const PRELOAD: &[u8] = &[4, 0, 0, 0, 0, 0, 0, 0, 1];
 
@@ -151,6 +185,8 @@ fn check_credit(office: &Office, credit: &str) {
     );
     office.approve("bob", &refused);
     office.types("ada", &format!("{credit} --reason payday")).says(0, &["1 pending packets credited"]);
+    let again = directly(cluster, &[3, 0], packet).expect_err("the approval is spent");
+    assert!(again.to_string().contains("takes a second treasurer"), "{again}");
     office.types("ada", &format!("queue redrive --reason {}", "y".repeat(501))).says(2, &["at most 500"]);
     office.types("ada", "queue redrive --reason 修好/100%").expect(0);
     office.types("eve", "audit tail").says(0, &["payday", "修好/100%"]);
@@ -206,5 +242,6 @@ fn a_purge_takes_two_treasurers() {
     let purge = "queue purge --reason rot --yes";
     office.approve("bob", &office.types("ada", purge).expect(7));
     office.types("ada", purge).says(0, &["1 dead letters are purged"]);
-    office.types("bob", "audit search purge partition").says(0, &["of the approval", "dead -> purged"]);
+    office.types("bob", "audit search purge partition").says(0, &["operator, bob", "dead -> purged"]);
+    assert_eq!(office.states(), ["spent", "spent"]);
 }

@@ -424,6 +424,9 @@ pub enum Step {
 pub struct EventRequest {
     /// Id of the event that is meant. Another one is left alone.
     pub event: String,
+    /// Build that is meant. Without it the event may run any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub build: Option<BuildId>,
     /// Version of the event that the caller saw: a request that arrives after later ones names an old one.
     pub version: u64,
     pub step: Step,
@@ -440,6 +443,7 @@ impl EventRequest {
     pub fn new(event: &EventRecord, step: Step) -> EventRequest {
         EventRequest {
             event: event.event.clone(),
+            build: None,
             version: event.steering.version,
             step,
             reason: String::new(),

@@ -217,7 +217,7 @@ impl Money {
             ErrorKind::Refused.unless(owners == 0, || {
                 format!("{owners} packets wait for owners whom a thief had forestalled: `hongbao reconcile run --credit` first")
             })?;
-            // Before a second treasurer is asked: his approval would hold for later.
+            // Before a second treasurer is asked: an approval is of no use yet.
             ErrorKind::Refused.unless(ended.state == EventState::Closed, || {
                 let (event, state) = (&ended.event, ended.state.name());
                 format!(

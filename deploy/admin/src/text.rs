@@ -1,7 +1,7 @@
 //! Times and words as operators read and write them.
 
-use jiff::Timestamp;
 use jiff::tz::{TimeZone, TimeZoneDatabase};
+use jiff::{SignedDuration, Timestamp};
 use world::UnixMs;
 
 pub use access_client::wire::date as timestamp;
@@ -14,6 +14,11 @@ pub fn local_time(at: UnixMs, timezone: &str) -> String {
 /// Returns an instant as programs read it: RFC 3339 in UTC, with milliseconds.
 pub fn rfc3339(at: UnixMs) -> String {
     shown(at, |at| format!("{at:.3}"))
+}
+
+/// Returns a length of time as people write it: `24h`, `1m 30s`.
+pub fn span(ms: u64) -> String {
+    format!("{:#}", SignedDuration::from_millis(i64::try_from(ms).unwrap_or(i64::MAX)))
 }
 
 fn shown(at: UnixMs, text: impl FnOnce(Timestamp) -> String) -> String {

@@ -48,16 +48,7 @@ pub async fn activate(admin: &AdminContext, request: &ActivateRequest) -> Result
             check_no_leak(admin, &ended, request).await?;
             (ended.event, Some(revision))
         }
-        Some(Versioned { record: active, .. }) => {
-            let message = format!(
-                "event {} (build {}) is {}; a cluster runs one event after another, and the next one can begin when \
-                 that one has ended",
-                active.event,
-                active.build,
-                active.state.name()
-            );
-            return Err(OpError::new(ErrorKind::Conflict, message));
-        }
+        Some(Versioned { record: active, .. }) => return Err(not_ended(&active)),
     };
     check_slots(record, now)?;
     check_not_past(request, now)?;
@@ -83,6 +74,18 @@ pub async fn activate(admin: &AdminContext, request: &ActivateRequest) -> Result
     }
     let report = event::report_after(admin, record.clone(), !request.dry_run).await?;
     Ok(EventOutcome { report, changed: !request.dry_run, warnings })
+}
+
+/// Returns the refusal to activate a build while another one is active.
+pub(super) fn not_ended(active: &EventRecord) -> OpError {
+    let message = format!(
+        "event {} (build {}) is {}; a cluster runs one event after another, and the next one can begin when that one \
+         has ended",
+        active.event,
+        active.build,
+        active.state.name()
+    );
+    OpError::new(ErrorKind::Conflict, message)
 }
 
 pub fn first_rules() -> Rules {

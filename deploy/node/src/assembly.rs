@@ -19,7 +19,6 @@ use admin::clients;
 use admin::config::{CONTROL_GROUP, Cluster, Node, QUEUE_GROUPS_FROM, SYSTEM_GROUP, group_name};
 use admin::connection::Connected;
 use admin::error::{Context, ErrorKind, OpError, Result};
-use admin::http::client_of;
 use futures_util::future::BoxFuture;
 use kvsvr::api::Kv;
 use kvsvr::control_member::ControlMember;
@@ -136,9 +135,7 @@ impl Running {
         let settings = Settings::new(&cluster, &node, &*environment.disk, environment.descriptors)?;
         let settings = settings.for_users(environment.threads.as_ref(), environment.line.clone());
         let admin_token = cluster.admin_token(&*environment.disk)?;
-        let timekeeper = Timekeeper::start(&cluster, id, &environment.net, &environment.clock);
-        let witnesses = Witnesses::at_start(&cluster, id, &environment.net);
-        let (timekeeper, witnesses) = tokio::join!(timekeeper, witnesses);
+        let (timekeeper, witnesses) = ask_voters(&cluster, id, &environment).await;
         let environment = Environment { clock: timekeeper.clock.clone(), ..environment };
         let Hosted { host, writer, is_confirmed } = start_host(&cluster, &node, &environment, &witnesses)?;
         let groups = match cluster.is_voter(id) {
@@ -194,7 +191,7 @@ impl Running {
         tasks.run(timekeeper, Timekeeper::run);
         KeyLoader::new(&environment.outside, disk(), clock(), &node.data_dir).start(tasks, &node, &access);
         tasks.run((Arc::clone(&kv), environment.tls), |(kv, tls)| certificates::follow_revoked(kv, tls));
-        ship_journals(tasks, &cluster, id, &environment.net, (&journals, &access));
+        journals::start_shipping(tasks, &cluster, id, &environment.net, (&journals, &access));
         tasks.run((Arc::clone(&host), is_drained), |(host, drained)| members::keep_drained(host, drained));
         if node.plays(NodeRole::Control) {
             tasks.run((Arc::clone(&kv), id.zone(), environment.clock.now()), first_zone::register);
@@ -254,17 +251,10 @@ impl Running {
     }
 }
 
-fn ship_journals(
-    tasks: &mut Tasks,
-    cluster: &Cluster,
-    id: NodeId,
-    net: &Arc<dyn Net>,
-    (journals, access): (&Arc<JournalStore>, &Arc<AccessNode>),
-) {
-    for keeper in journals::keepers(cluster, id, 0, |_| true) {
-        let arguments = (Arc::clone(journals), client_of(Arc::clone(net), keeper), Arc::clone(access));
-        tasks.run(arguments, |(journals, client, access)| journals.ship(client, access));
-    }
+/// Asks the other voters for the time and for their layout, both at once: a silent one delays the start only once.
+async fn ask_voters(cluster: &Cluster, id: NodeId, environment: &Environment) -> (Timekeeper, Witnesses) {
+    let Environment { net, clock, .. } = environment;
+    tokio::join!(Timekeeper::start(cluster, id, net, clock), Witnesses::at_start(cluster, id, net))
 }
 
 struct Hosted {

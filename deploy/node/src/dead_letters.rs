@@ -2,6 +2,8 @@
 //!
 //! Not here: the purge itself, which takes a treasurer's certificate (`direct_writes.rs`).
 
+use std::collections::BTreeMap;
+
 use admin::api::{Letters, Stake};
 use admin::error::{ErrorKind, OpError, Result};
 use admin::journal;
@@ -13,6 +15,9 @@ use queue::wire::pb::{PeekRequest, Queued, RedriveRequest};
 use ticket::digest::Digest;
 use ticket::money::Fen;
 use ticket::opening::Opening;
+use world::UnixMs;
+
+use crate::approvals;
 
 /// Way to find out an outcome that is not known.
 pub const CURE: &str = "look at `hongbao queue stats`, or repeat the command";
@@ -33,8 +38,14 @@ pub async fn first(queue: &QueueClient) -> Result<(Vec<Vec<Queued>>, Letters)> {
     Ok((letters, Letters { digest, stake }))
 }
 
+/// Returns the numbers of the letters that [`first`] has found, for each partition that has any.
+pub fn numbers(letters: &[Vec<Queued>]) -> BTreeMap<u32, Vec<u64>> {
+    let found = (0..).zip(letters).filter(|(_, letters)| !letters.is_empty());
+    found.map(|(partition, letters)| (partition, letters.iter().map(|letter| letter.seq).collect())).collect()
+}
+
 /// Has the books keep the first dead letters as evidence, and returns how many. `Conflict` unless they were `meant`.
-pub async fn write_off(queue: &QueueClient, kv: &dyn Kv, meant: Letters) -> Result<u64> {
+pub async fn write_off(queue: &QueueClient, kv: &dyn Kv, meant: Letters, now: UnixMs) -> Result<u64> {
     let (letters, found) = first(queue).await?;
     ErrorKind::Conflict.unless(found == meant, || {
         format!("these dead letters are purged already, or there are others by now: {CURE}")
@@ -45,6 +56,8 @@ pub async fn write_off(queue: &QueueClient, kv: &dyn Kv, meant: Letters) -> Resu
     let kept = payment::purge::write_off(kv, all.collect()).await;
     kept.map_err(|error| OpError::from(error).if_unknown(CURE))?;
     journal::note([format!("{}: dead -> written off", found.stake)]);
+    let noted = approvals::begin_purge(kv, found.digest, &numbers(&letters), now).await;
+    noted.map_err(|error| error.if_unknown(CURE))?;
     Ok(found.stake.packets)
 }
 

@@ -4,9 +4,9 @@
 //! Another program need not.
 //!
 //! Invariants: a person's write is proposed only if the journal has an entry of this person and node that is less than a
-//! minute old; a purge, only after an entry that names its messages. Where money takes two treasurers, one credits or purges
-//! only within the hour for which another has approved that. No node takes a refund while the queue holds
-//! an opening.
+//! minute old; a purge, only after an entry that names its messages. Where money takes two treasurers, credits are taken
+//! only while an approved one is under way, and a purge only of the letters that were approved. No node takes a refund
+//! while the queue holds an opening.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -37,7 +37,7 @@ use world::subject::{PersonRole, Subject};
 use world::{Clock, NodeId};
 
 use crate::rights::{Checked, Consent, INSTANT_PREFIX};
-use crate::{journal, people};
+use crate::{approvals, journal};
 
 const WRITE: &str = "/hongbao.kvsvr.v1.DataKv/Write";
 const PURGE: &str = "/hongbao.queue.v1.Queue/Purge";
@@ -81,7 +81,7 @@ impl DirectWrites {
         let loaded = self.kv.range(INSTANT_PREFIX.as_bytes()).await?.pairs.into_iter();
         let loaded =
             loaded.filter_map(|pair| str::from_utf8(&pair.key[INSTANT_PREFIX.len()..]).ok()?.parse().ok());
-        let credits = people::may_credit(&*self.kv, self.clock.now()).await?;
+        let credits = approvals::may_credit(&*self.kv, self.clock.now()).await?;
         Ok(Consent { credits, no_refund, loaded: loaded.collect() })
     }
 
@@ -125,13 +125,12 @@ impl DirectWrites {
         let PurgeRequest { partition, seqs } =
             message(&body).context(ErrorKind::Invalid, "this is no purge")?;
         entry.request = format!("messages {seqs:?} of partition {partition}");
-        let agreed = people::agreed(&*self.kv, people::PURGE, self.clock.now()).await?;
-        ErrorKind::Denied.unless(!self.takes_two || agreed.is_some(), || {
-            "to purge takes a second treasurer: `hongbao queue purge` asks for an approval".to_owned()
+        let permit = approvals::may_purge(&*self.kv, partition, &seqs, self.clock.now()).await?;
+        ErrorKind::Denied.unless(!self.takes_two || permit.is_some(), || {
+            "to purge these letters takes a second treasurer: `hongbao queue purge` asks for an approval"
+                .to_owned()
         })?;
-        // Not `approved_by`: nothing says that these are the letters which were approved.
-        entry.reason =
-            agreed.map(|it| format!("within the hour of the approval to {}", it.deed)).unwrap_or_default();
+        entry.approved_by = permit.as_ref().map(|permit| permit.approver.clone());
         let of = self.write(Note::Begun(entry)).await?;
         let Ok(answer) = port.call(Request::from_parts(head, Body::new(Full::new(body)))).await;
         let (head, body) = answer.into_parts();
@@ -148,6 +147,11 @@ impl DirectWrites {
                 End { outcome, message: status.message().to_owned(), changes: Vec::new() }
             }
         };
+        if let Some(permit) = permit.filter(|_| end.outcome == Outcome::Done)
+            && let Err(error) = approvals::note_purged(&*self.kv, &permit.id, partition, &seqs).await
+        {
+            tracing::warn!(approval = permit.id, %error, "an approval still names letters that are purged");
+        }
         if let Err(error) = self.write(Note::Ended { of, end: end.clone() }).await {
             tracing::error!(entry = of, ?end, %error, "the journal lacks the outcome of a purge");
         }
@@ -241,12 +245,14 @@ mod tests {
     use queue::api::NewMessage;
     use queue::testing::LocalQueue;
     use ticket::control::EVENT_KEY;
+    use ticket::digest::Digest;
     use tonic::service::Routes;
     use world::UnixMs;
     use world::clock::ManualClock;
     use world::subject::NodeRole;
 
     use super::*;
+    use crate::approvals::{Deed, DeedEnd};
 
     fn scene() -> (Arc<LocalKv>, Arc<ManualClock>, Arc<DirectWrites>) {
         let (kv, clock) = (Arc::new(journal::tests::unguarded()), Arc::new(ManualClock::at(UnixMs(1))));
@@ -322,23 +328,24 @@ mod tests {
             Status::from_header_map(answer.headers()).expect("a status").code()
         };
         let ada = |role| Subject::Person { name: "ada".to_owned(), role };
-        people::approver(&*kv, "ada", (people::PURGE.to_owned(), None), "", UnixMs(1))
-            .await
-            .expect_err("asked");
-        assert_eq!(purge(ada(PersonRole::Treasurer)).await, Code::PermissionDenied);
-        let id = people::approvals(&*kv, UnixMs(1)).await.expect("read").into_keys().next().expect("one");
-        people::approve(&*kv, &id, "bob", UnixMs(1)).await.expect("approved");
+        let digest = Digest::of(b"letters");
+        let deed = Deed { sentence: approvals::purge_of(digest), figures: None, end: DeedEnd::PeersPort };
+        approvals::tests::approved(&*kv, &deed).await;
+        approvals::take(&*kv, "ada", &deed, "", clock.now()).await.expect("approved");
+        for others in [(3, vec![7, 8]), (2, vec![7, 9])] {
+            approvals::begin_purge(&*kv, digest, &[others].into(), clock.now()).await.expect("noted");
+            assert_eq!(purge(ada(PersonRole::Treasurer)).await, Code::PermissionDenied);
+        }
+        approvals::begin_purge(&*kv, digest, &[(3, vec![7, 9])].into(), clock.now()).await.expect("noted");
         let roles = NodeRole::ALL.iter().copied().collect();
         for other in [ada(PersonRole::Operator), Subject::Node { node, zone: node.zone(), roles }] {
             assert_eq!(purge(other).await, Code::PermissionDenied);
         }
         assert_eq!(purge(ada(PersonRole::Treasurer)).await, Code::Unimplemented);
         let acts = acts(check(&journal::page(&*kv, 0).await.expect("read").entries).expect("sound"));
-        let told: Vec<_> = acts
-            .iter()
-            .map(|it| (&*it.command.request, it.command.reason.ends_with(people::PURGE)))
-            .collect();
-        assert_eq!(told, [("messages [7, 9] of partition 3", true)]);
+        let told: Vec<_> =
+            acts.iter().map(|it| (&*it.command.request, it.command.approved_by.as_deref())).collect();
+        assert_eq!(told, [("messages [7, 9] of partition 3", Some("bob"))]);
         clock.advance(Duration::from_secs(3_601));
         assert_eq!(purge(ada(PersonRole::Treasurer)).await, Code::PermissionDenied);
     }

@@ -10,7 +10,6 @@ use admin::api::{Health, KeysReport, KeysRequest, NodeReport, PurgeRequest, Sign
 use admin::clients;
 use admin::error::{Context, ErrorKind, OpError, Result};
 use admin::keys::{self, Verb};
-use admin::people::MoneyRequest;
 use admin::pki;
 use axum::body::{Body, to_bytes};
 use axum::extract::Request;
@@ -33,8 +32,8 @@ use crate::context::{AdminContext, parse_json, receive};
 use crate::dead_letters::{redrive, write_off};
 use crate::guard::{Call, Guard, unknown, words};
 use crate::{
-    activate, event, journal, late_opens, machine, members, people, resources, sessions, slot_keys, snapshot,
-    zones,
+    activate, approvals, deeds, event, journal, late_opens, machine, members, people, resources, sessions,
+    slot_keys, snapshot, zones,
 };
 
 struct Refusal(OpError);
@@ -126,7 +125,7 @@ async fn read(admin: &AdminContext, words: &[&str]) -> Result<Response> {
             let people = people::all(kv).await?.into_iter();
             json(people.map(|(name, person)| (name, person.record)).collect::<BTreeMap<_, _>>())
         }
-        ["approvals"] => json(people::approvals(kv, admin.clock.now()).await?),
+        ["approvals"] => json(approvals::list(kv, admin.clock.now()).await?),
         ["sessions"] => json(sessions::report(kv).await?),
         ["sessions", "view"] => json(sessions::view(&admin.access)?),
         ["resources"] => json(resources::report(kv).await?),
@@ -160,7 +159,7 @@ async fn change(
         }
         ("POST", ["queue", "redrive"]) => json(redrive(&queue()?).await?),
         ("POST", ["queue", "purge"]) => {
-            json(write_off(&queue()?, kv, parse_json::<PurgeRequest>(body)?.letters).await?)
+            json(write_off(&queue()?, kv, parse_json::<PurgeRequest>(body)?.letters, now).await?)
         }
         ("POST", ["certificates", "revoked"]) => json(pki::revoke(kv, &parse_json(body)?, by, now).await?),
         ("PUT", ["builds", build, "roster"]) => {
@@ -188,9 +187,9 @@ async fn change(
         ("PUT", ["event"]) => json(activate::activate(admin, &parse_json(body)?).await?),
         ("POST", ["event"]) => json(event::change(admin, &parse_json(body)?).await?),
         ("PUT", ["people"]) => json(people::put(kv, &parse_json(body)?, now).await?),
-        ("POST", ["approvals", id]) => json(people::approve(kv, id, by, now).await?),
+        ("POST", ["approvals", id]) => json(approvals::approve(kv, id, by, now).await?),
         // What a treasurer's machine does: the guard has judged it, and written it down.
-        ("POST", ["money"]) => json(parse_json::<MoneyRequest>(body).map(drop)?),
+        ("POST", ["money"]) => json(deeds::conclude(kv, by, &parse_json(body)?, now).await?),
         ("POST", ["sessions"]) => json(sessions::change(kv, &parse_json(body)?, now).await?),
         ("POST", ["resources"]) => json(admin.resources.change(kv, &parse_json(body)?, now).await?),
         ("PUT", ["resources", "manifest"]) => {

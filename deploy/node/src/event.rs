@@ -94,6 +94,11 @@ pub async fn take(
     ErrorKind::Refused.unless(request.event == record.event, || {
         format!("the active event is {}, not {}; nothing was changed", record.event, request.event)
     })?;
+    if let Some(meant) = request.build.filter(|meant| *meant != record.build) {
+        let message =
+            format!("the active event runs build {}, not {meant}; nothing was changed", record.build);
+        return Err(OpError::new(ErrorKind::Refused, message));
+    }
     if request.version != record.steering.version {
         ErrorKind::Conflict.unless(was_taken(&record, request), || {
             let (has, seen) = (record.steering.version, request.version);

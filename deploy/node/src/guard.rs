@@ -5,19 +5,16 @@
 //! ```
 //! Invariants: a call without a row reaches no endpoint. A caller is judged by the head before a byte of the body is read. No command acts before its entry
 //! stands. It ends although its caller has gone, so that its outcome is known.
+//!
+//! Not here: which commands are deeds (`deeds.rs`).
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use access::records;
-use admin::api::{
-    ActivateRequest, EventRequest, KeysRequest, Letters, PurgeRequest, SessionsRequest, Stake, Step,
-};
 use admin::error::{Context, ErrorKind, OpError, Result};
 use admin::journal::{Command, End, Note, Outcome, noted};
-use admin::keys::names;
-use admin::people::{MoneyRequest, MoneyStep, PersonRequest};
+use admin::people::{MoneyRequest, MoneyStep};
 use axum::body::{Body, Bytes};
 use axum::extract::Request;
 use axum::http::Method;
@@ -25,23 +22,20 @@ use axum::http::request::Parts;
 use axum::response::Response;
 use kvsvr::api::{Kv, KvError};
 use parking_lot::Mutex;
-use payment::ledger::AccountKind;
-use payment::refund::accounts;
 use percent_encoding::percent_decode_str;
 use serde::Deserialize;
-use ticket::control::{EventState, encode};
 use ticket::digest::Digest;
-use ticket::id::{BuildId, KeyId};
-use ticket::money::Fen;
 use world::net::{AuthThrottle, PeerIdentity, Source};
 use world::rights::{PortKind, Right};
 use world::subject::PersonRole::{Operator, Treasurer};
 use world::subject::{PersonRole, Subject};
 use world::{Clock, NodeId};
 
+use crate::approvals::{self, DeedEnd, Permit};
 use crate::context::{parse_json, receive};
+use crate::deeds::{self, Judge, Proposal, Verdict, Worth};
 use crate::journal;
-use crate::people::{self, ADMIN, ANYBODY, CREDIT, Deed, PURGE, People};
+use crate::people::{self, ADMIN, ANYBODY, People};
 use crate::rights;
 
 /// Different wrong tokens that one address may send at once. Then none of its tokens is looked at.
@@ -76,9 +70,6 @@ pub(super) struct Guard {
     wrong: Mutex<AuthThrottle>,
     last_wrong: Mutex<VecDeque<Digest>>,
 }
-
-/// Returns the packets of a build: those under some data keys, or all.
-pub(super) type Worth = Box<dyn Fn(BuildId, Option<&BTreeSet<KeyId>>) -> Result<Stake> + Send + Sync>;
 
 #[derive(Default)]
 struct Known {
@@ -168,9 +159,9 @@ impl Guard {
             return work(Call { method, path, body, by: caller.name, holder }).await;
         }
         let body = receive(&words, body).await?;
-        let deed = self.deed(&method, &words, &body).await?;
-        caller.check(if deed.is_some() { Treasurer } else { role })?;
-        let deed = deed.filter(|_| self.takes_two);
+        let proposal = deeds::recognise(&*self.kv, (method.as_str(), &words), &body).await?;
+        caller.check(if proposal.is_some() { Treasurer } else { role })?;
+        let proposal = proposal.filter(|_| self.takes_two);
         let mut asked: Asked = serde_json::from_slice(&body).unwrap_or_default();
         if let Some(reason) = head.uri.query().and_then(|query| query.strip_prefix("reason=")) {
             asked.reason = percent_decode_str(reason).decode_utf8_lossy().into_owned();
@@ -181,7 +172,8 @@ impl Guard {
         if is_trial {
             return work(call).await;
         }
-        let acting = async move { self.carry_out(caller, (deed, asked.reason), (call, body), work).await };
+        let acting =
+            async move { self.carry_out(caller, (proposal, asked.reason), (call, body), work).await };
         tokio::spawn(acting).await.context(ErrorKind::Other, "the command ended in a panic")?
     }
 
@@ -270,109 +262,38 @@ impl Guard {
             .context(ErrorKind::Unavailable, format_args!("your token cannot be checked: {cure}"))
     }
 
-    /// Returns in words what a command does, if it is one that a second treasurer has to agree to.
-    async fn deed(&self, method: &Method, parts: &[&str], body: &[u8]) -> Result<Option<Deed>> {
-        let worth = |build, keys: Option<&_>| match self.takes_two {
-            true => (self.worth)(build, keys).map(|stake| stake.to_string()),
-            false => Ok(String::new()),
-        };
-        let deed = match (method, parts) {
-            (&Method::PUT, ["event"]) => {
-                let ActivateRequest { event, accept, .. } = parse_json(body)?;
-                let worth = worth(event.build, None)?;
-                let aside =
-                    if accept.is_empty() { String::new() } else { format!(", setting aside {accept:?}") };
-                format!("activate event {} of build {}{aside}: {worth}", event.event, event.build)
-            }
-            (&Method::POST, ["event"]) => {
-                let EventRequest { event, step, .. } = parse_json(body)?;
-                let reopens = step == Step::Resume
-                    && records::event(&*self.kv)
-                        .await?
-                        .is_some_and(|active| active.record.state == EventState::Closed);
-                let deed = match step {
-                    Step::Close { grace_ms: None } => format!("close event {event}"),
-                    Step::Close { grace_ms: Some(ms) } => {
-                        format!("close event {event}, with {ms} ms left for opens")
-                    }
-                    Step::Resume if reopens => format!("open event {event} again"),
-                    Step::End => format!("end event {event} for good, and refund what is left"),
-                    _ => return Ok(None),
-                };
-                let standing = tokio::time::timeout(READ_WITHIN, self.standing()).await;
-                return Ok(Some((deed, standing.ok().flatten())));
-            }
-            (&Method::POST, ["builds", build, "keys", "activate"]) => {
-                let KeysRequest { keys, nodes, revision, .. } = parse_json(body)?;
-                // A node may claim any packet.
-                let (of, most) = if nodes.is_empty() { (Some(&keys), "") } else { (None, "at most ") };
-                let worth = worth(build.parse().context(ErrorKind::Invalid, "the build")?, of)?;
-                let (keys, list) = (names(&keys, &nodes), revision.unwrap_or_default());
-                format!("let revoked keys {keys} of build {build} be used again (list {list}): {most}{worth}")
-            }
-            (&Method::POST, ["money"]) => {
-                let MoneyRequest { build, step, .. } = parse_json(body)?;
-                let MoneyStep::Credit { accept, pending } = step else { return Ok(None) };
-                let spite = if accept.is_empty() { "" } else { " in spite of " };
-                let deed = format!("{CREDIT} of build {build}{spite}{}", accept.join(", "));
-                return Ok(Some((deed, Some(format!("{pending} just now, by the asker's count")))));
-            }
-            (&Method::POST, ["queue", "purge"]) => {
-                let Letters { digest, stake } = parse_json::<PurgeRequest>(body)?.letters;
-                format!("{PURGE} {digest}, whose users are never paid: {stake}")
-            }
-            // Who signs sessions wins as many packets as he likes.
-            (&Method::POST, ["sessions"]) => match parse_json(body)? {
-                SessionsRequest::Add { id, key, .. } => {
-                    format!("let key {id} act as any user: {}", String::from_utf8_lossy(&encode(&key)))
-                }
-                SessionsRequest::AddIssuer { id, issuer, .. } => {
-                    let digest = Digest::of(&encode(&issuer));
-                    format!("let {id} act as any user: {issuer}, keys {} (digest {digest})", issuer.keys)
-                }
-                SessionsRequest::Retire { .. } | SessionsRequest::Revoke { .. } => return Ok(None),
-            },
-            (&Method::PUT, ["people"]) => {
-                let PersonRequest { name, role, token, days } = parse_json(body)?;
-                // The first treasurer has no other one to ask. This node may not know yet that there is one.
-                let takes_two = self.takes_two && role == Treasurer && days > 0;
-                if !takes_two || people::treasurers(&people::all(&*self.kv).await?) == 0 {
-                    return Ok(None);
-                }
-                format!("make {name} a treasurer for {days} days, by the token with digest {token}")
-            }
-            _ => return Ok(None),
-        };
-        Ok(Some((deed, None)))
-    }
-
-    /// Returns in words what the active event is worth, and what of that is left, for a second treasurer. A figure
-    /// that cannot be had holds up nothing.
-    async fn standing(&self) -> Option<String> {
-        if !self.takes_two {
-            return None;
+    /// Ties a call to the state in which it is judged, and takes the approval that it needs, if any.
+    async fn authorise(
+        &self,
+        proposal: Proposal,
+        call: &mut Call,
+        reason: &str,
+    ) -> Result<Option<(Permit, DeedEnd)>> {
+        let now = self.clock.now();
+        let judge = Judge { kv: &*self.kv, worth: &self.worth, asker: &call.by, now };
+        let Verdict { deed, request } = judge.judge(proposal).await?;
+        if let Some(request) = request {
+            call.body = Body::from(request);
         }
-        let build = records::event(&*self.kv).await.ok()??.record.build;
-        let (worth, (books, _)) =
-            ((self.worth)(build, None).ok()?, accounts(&*self.kv, build.tag()).await.ok()?);
-        let mut escrow = books.iter().filter(|(account, _)| account.kind == AccountKind::Escrow);
-        let left = Fen::new(escrow.try_fold(0_i64, |sum, (_, fen)| sum.checked_add(fen))?.try_into().ok()?);
-        Some(format!("of {worth}, {left} yuan are in packets that nobody has opened just now"))
+        let Some(deed) = deed else { return Ok(None) };
+        let permit = approvals::take(&*self.kv, &call.by, &deed, reason, now).await?;
+        Ok(Some((permit, deed.end)))
     }
 
     /// Carries a command out between its two entries.
     async fn carry_out<F: Future<Output = Result<Response>>>(
         &self,
         caller: Caller,
-        (deed, reason): (Option<Deed>, String),
-        (call, body): (Call, Bytes),
+        (proposal, reason): (Option<Proposal>, String),
+        (mut call, body): (Call, Bytes),
         work: impl FnOnce(Call) -> F,
     ) -> Result<Response> {
-        let (reason, now) = (beginning(reason), self.clock.now());
-        let approved = match deed {
-            Some(deed) => people::approver(&*self.kv, &caller.name, deed, &reason, now).await.map(Some),
+        let reason = beginning(reason);
+        let approved = match proposal {
+            Some(proposal) => Box::pin(self.authorise(proposal, &mut call, &reason)).await,
             None => Ok(None),
         };
+        let permit = approved.as_ref().ok().cloned().flatten();
         let begun = Command {
             by: caller.name,
             role: caller.role,
@@ -380,7 +301,7 @@ impl Guard {
             call: format!("{} {}", call.method, call.path),
             request: String::from_utf8_lossy(&body[..body.len().min(TEXT_MAX)]).into_owned(),
             reason,
-            approved_by: approved.as_ref().ok().cloned().flatten(),
+            approved_by: permit.as_ref().map(|(permit, _)| permit.approver.clone()),
         };
         // Whatever became of the entry, nothing else has been done.
         let written = tokio::time::timeout(BEGUN_WITHIN, self.write(Note::Begun(begun))).await;
@@ -394,6 +315,12 @@ impl Guard {
             work(call).await
         })
         .await;
+        // An approval that stays in use allows no second write either: its version is gone.
+        if let Some((Permit { id, .. }, DeedEnd::Write { .. })) = permit.filter(|_| answer.is_ok())
+            && let Err(error) = approvals::spend(&*self.kv, &id).await
+        {
+            tracing::warn!(approval = id, %error, "an approval is not marked as spent");
+        }
         let End { outcome, message, changes } =
             elsewhere.filter(|_| answer.is_ok()).unwrap_or_else(|| End::of(&answer, changes));
         let mark = (CHANGES_MAX < changes.len()).then(|| journal::LEFT_OUT.to_owned());
@@ -426,6 +353,9 @@ fn beginning(text: String) -> String {
     if text.len() <= TEXT_MAX { text } else { text.chars().take(TEXT_MAX).collect() }
 }
 
+#[cfg(test)]
+#[path = "deeds_test.rs"]
+mod deeds_tests;
 #[cfg(test)]
 #[path = "guard_test.rs"]
 mod tests;

@@ -1,11 +1,14 @@
 //! A cluster whose people give commands: who may, who has to agree, and what the journal says.
 
+use access::records;
+use admin::api::Stake;
 use admin::journal::{Act, acts, check, note};
 use axum::http::StatusCode;
 use axum::response::IntoResponse;
 use kvsvr::testing::LocalKv;
 use serde_json::{Value, json};
-use ticket::control::EVENT_KEY;
+use ticket::control::{EVENT_KEY, EventState};
+use ticket::money::Fen;
 use world::UnixMs;
 use world::clock::ManualClock;
 use world::subject::NodeRole;
@@ -26,7 +29,7 @@ async fn work(kv: Arc<LocalKv>, Call { path, body, by, .. }: Call) -> Result<Res
         ["people"] => {
             people::put(&*kv, &parse_json(&body)?, NOW).await?;
         }
-        ["approvals", id] => drop(people::approve(&*kv, id, &by, NOW).await?),
+        ["approvals", id] => drop(approvals::approve(&*kv, id, &by, NOW).await?),
         ["drain"] => return Err(OpError::new(ErrorKind::Unknown, "the answer was lost")),
         ["rebalance"] => tokio::time::sleep(Duration::from_millis(300)).await,
         _ => note(["state: closed -> ended".to_owned()]),
@@ -87,13 +90,18 @@ impl Scene {
             .await
     }
 
+    async fn close_the_event(&self) {
+        let closed = crate::steer::tests::event(EventState::Closed, Some(1));
+        let written = records::compare_and_set(&*self.kv, EVENT_KEY, None, &closed, Vec::new()).await;
+        assert_eq!(written, Ok(true));
+    }
+
     async fn end(&self, by: &str) -> (u16, String) {
-        self.send(by, "POST /v1/event", json!({ "event": "gala", "version": 0, "step": "end" })).await
+        self.send(by, "POST /v1/event", json!({ "event": "e", "version": 0, "step": "end" })).await
     }
 
     async fn approve(&self, by: &str, refusal: &str) -> u16 {
-        let id = refusal.split("hongbao approve ").nth(1).and_then(|rest| rest.split('`').next());
-        let path = format!("POST /v1/approvals/{}", id.expect("an id"));
+        let path = format!("POST /v1/approvals/{}", approvals::tests::id_in(refusal));
         self.send(by, &path, Value::Null).await.0
     }
 
@@ -106,6 +114,7 @@ impl Scene {
 #[tokio::test]
 async fn money_takes_two_treasurers_and_no_operator() {
     let scene = Scene::new();
+    scene.close_the_event().await;
     assert_eq!(scene.add("nobody", "ada", "treasurer").await.0, 403);
     assert_eq!(scene.add(ADMIN, "ada", "treasurer").await.0, 200, "the first one");
     let (status, refusal) = scene.add(ADMIN, "bob", "treasurer").await;
@@ -114,7 +123,7 @@ async fn money_takes_two_treasurers_and_no_operator() {
     assert_eq!(scene.add("ada", "eve", "operator").await.0, 200);
     assert_eq!(scene.add("ada", "bob", "viewer").await.0, 409, "a treasurer stays one");
 
-    let pause = json!({ "event": "gala", "version": 0, "step": { "pause": { "ttl_ms": null } } });
+    let pause = json!({ "event": "e", "version": 0, "step": { "pause": { "ttl_ms": null } } });
     assert_eq!(scene.send("eve", "POST /v1/event", pause).await.0, 200);
     for operator in ["eve", ADMIN] {
         assert_eq!(scene.end(operator).await.0, 403, "{operator} cannot refund");
@@ -123,7 +132,7 @@ async fn money_takes_two_treasurers_and_no_operator() {
     for (by, status) in [("eve", 403), ("ada", 409)] {
         assert_eq!(scene.send(by, "POST /v1/queue/purge", purge()).await.0, status, "{by} purges");
     }
-    let asked = people::approvals(&*scene.kv, scene.clock.now()).await.expect("read");
+    let asked = approvals::list(&*scene.kv, scene.clock.now()).await.expect("read");
     assert!(asked.values().any(|it| it.reason == "rot"), "who is to approve learns why");
     let (status, refusal) = scene.end("ada").await;
     assert_eq!(status, 409, "{refusal}");
@@ -138,14 +147,11 @@ async fn money_takes_two_treasurers_and_no_operator() {
     scene.clock.advance(Duration::from_secs(3_600));
     assert_eq!(scene.end("ada").await.0, 409, "an approval holds for an hour");
 
-    let closed = crate::steer::tests::event(EventState::Closed, Some(1));
-    let written = records::compare_and_set(&*scene.kv, EVENT_KEY, None, &closed, Vec::new()).await;
-    assert_eq!(written, Ok(true));
-    let resume = json!({ "event": "gala", "version": 0, "step": "resume" });
+    let resume = json!({ "event": "e", "version": 0, "step": "resume" });
     assert_eq!(scene.send("eve", "POST /v1/event", resume).await.0, 403, "two have closed it");
 
     let close = async |grace_ms: u64| {
-        let request = json!({ "event": "gala", "version": 0, "step": { "close": { "grace_ms": grace_ms } } });
+        let request = json!({ "event": "e", "version": 0, "step": { "close": { "grace_ms": grace_ms } } });
         scene.send("ada", "POST /v1/event", request).await
     };
     assert_eq!(scene.approve("bob", &close(60_000).await.1).await, 200);
@@ -164,7 +170,7 @@ async fn a_credit_takes_a_second_treasurer_and_again_for_every_other_finding() {
     let credit = async |accept: &[&str], packets: u64| {
         tell(json!({ "credit": { "accept": accept, "pending": { "packets": packets, "fen": 700 } } })).await
     };
-    let may_credit = async || people::may_credit(&*scene.kv, scene.clock.now()).await.expect("read");
+    let may_credit = async || approvals::may_credit(&*scene.kv, scene.clock.now()).await.expect("read");
     for accept in [&[][..], &["row 1"]] {
         let (status, refusal) = credit(accept, 2).await;
         assert!(status == 409 && refusal.contains("7.00 yuan for 2 packets"), "{refusal}");
@@ -184,6 +190,7 @@ async fn a_credit_takes_a_second_treasurer_and_again_for_every_other_finding() {
 #[tokio::test]
 async fn a_certificate_names_its_holder_who_is_no_treasurer_once_there_are_two() {
     let scene = Scene::new();
+    scene.close_the_event().await;
     assert_eq!(scene.end("certified operator").await.0, 403);
     let (status, refusal) = scene.send("certified control", "POST /v1/rebalance", Value::Null).await;
     assert!(status == 403 && refusal.contains("a1 is a node"), "{refusal}");

@@ -17,7 +17,7 @@ use access::node::AccessNode;
 use access::records::{self, Versioned};
 use admin::config::{Cluster, Node};
 use admin::error::{Context, ErrorKind, Result};
-use admin::http::{HttpClient, admin_call};
+use admin::http::{HttpClient, admin_call, client_of};
 use bytes::Bytes;
 use http::Method;
 use kvsvr::api::Kv;
@@ -29,9 +29,11 @@ use ticket::journal::{ChunkName, held_chunks, open_chunk, publish_chunk};
 use ticket::sign::VerifyingKey;
 use world::blocking::off_the_scheduler;
 use world::disk::Disk;
+use world::net::Net;
 use world::{NodeId, ZoneId};
 
 use crate::store::TicketStore;
+use crate::tasks::Tasks;
 
 const SHIP_EVERY: Duration = Duration::from_secs(1);
 const SHIPPED_WITHIN: Duration = Duration::from_secs(5);
@@ -147,6 +149,20 @@ impl JournalStore {
             there.insert(name);
         }
         Ok(())
+    }
+}
+
+/// Starts a task for each node that keeps copies of this one's journals.
+pub(super) fn start_shipping(
+    tasks: &mut Tasks,
+    cluster: &Cluster,
+    node: NodeId,
+    net: &Arc<dyn Net>,
+    (journals, access): (&Arc<JournalStore>, &Arc<AccessNode>),
+) {
+    for keeper in keepers(cluster, node, 0, |_| true) {
+        let arguments = (Arc::clone(journals), client_of(Arc::clone(net), keeper), Arc::clone(access));
+        tasks.run(arguments, |(journals, client, access)| journals.ship(client, access));
     }
 }
 

@@ -4,11 +4,13 @@
 //! its access role may seal, and opener and settler have the keys of the slots that have begun.
 
 pub mod activate;
+mod approvals;
 mod arrival;
 pub mod assembly;
 mod certificates;
 mod context;
 pub mod dead_letters;
+mod deeds;
 mod direct_writes;
 mod endpoints;
 mod event;

@@ -1,14 +1,14 @@
-//! Who operates this cluster, and what a second treasurer has agreed to, as records in KvSvr.
+//! Who operates this cluster, as records in KvSvr.
 //!
-//! Invariants: nobody agrees to his own deed. A treasurer stays one, also when his token has expired: otherwise
-//! one of them could take the other's place.
+//! Invariant: a treasurer stays one, also when the token has expired: otherwise one treasurer could take the other's
+//! place.
 
 use std::collections::BTreeMap;
 
 use access::records::{self, Versioned};
-use admin::error::{Context, ErrorKind, OpError, Result};
+use admin::error::{ErrorKind, OpError, Result};
 use admin::journal;
-use admin::people::{APPROVAL_PREFIX, Approval, PEOPLE_PREFIX, Person, PersonRequest};
+use admin::people::{PEOPLE_PREFIX, Person, PersonRequest};
 use kvsvr::api::Kv;
 use ticket::control::FORMAT;
 use ticket::digest::Digest;
@@ -21,14 +21,8 @@ use crate::steer::{DAY_MS, check_span};
 pub(super) const ADMIN: &str = "admin";
 pub(super) const ANYBODY: &str = "anybody";
 
-/// Beginning of the deeds whose approval lets treasurers credit.
-pub(super) const CREDIT: &str = "credit or turn down all pending packets";
-/// The same for a purge.
-pub(super) const PURGE: &str = "purge the dead letters";
-
-/// Sentence that says what a command does, and its worth just now if the sentence cannot have that: a command that is
-/// repeated has the same sentence.
-pub(super) type Deed = (String, Option<String>);
+/// Revision by which a request says that a person has no record.
+pub(super) const UNKNOWN_REVISION: i64 = 0;
 
 /// Returns true if what moves or ends money takes two treasurers. Without tokens nobody can be told from anybody else.
 pub(super) fn takes_two(treasurers: u8, token: Option<&str>) -> bool {
@@ -45,10 +39,15 @@ pub(super) fn treasurers(people: &People) -> usize {
     people.values().filter(|person| person.record.role == PersonRole::Treasurer).count()
 }
 
+/// Returns true if a person has the role and the token that a request gives.
+pub(super) fn is_as_requested(person: &Person, request: &PersonRequest) -> bool {
+    request.days > 0 && person.role == request.role && person.token == request.token
+}
+
 /// Gives a person a role and a token, or another one. `Invalid` for a name or a token that cannot be, `Refused` for a
 /// treasurer who is to become something else.
 pub(super) async fn put(kv: &dyn Kv, request: &PersonRequest, now: UnixMs) -> Result<Person> {
-    let PersonRequest { name, role, token, days } = request;
+    let PersonRequest { name, role, token, days, .. } = request;
     let is_name = name.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b"-._".contains(&b));
     let is_free = ![ADMIN, ANYBODY].contains(&name.as_str());
     ErrorKind::Invalid.unless(is_name && is_free && (1..=32).contains(&name.len()), || {
@@ -79,78 +78,21 @@ pub(super) async fn put(kv: &dyn Kv, request: &PersonRequest, now: UnixMs) -> Re
         _ => Person { format: FORMAT, role: *role, token: *token, expires_ms: UnixMs(now.0 + life_ms) },
     };
     let (key, revision) = (format!("{PEOPLE_PREFIX}{name}"), seen.map(|seen| seen.revision));
-    let written = records::compare_and_set(kv, &key, revision, &person, Vec::new()).await?;
-    ErrorKind::Conflict
-        .unless(written, || format!("another treasurer has changed {name}: look and repeat"))?;
+    let is_current = request.revision.is_none_or(|meant| meant == revision.unwrap_or(UNKNOWN_REVISION));
+    if !is_current || !records::compare_and_set(kv, &key, revision, &person, Vec::new()).await? {
+        // The same command may have been carried out before, or by another node.
+        let stands = records::get::<Person>(kv, &key).await?.map(|stands| stands.record);
+        let changed = || {
+            OpError::new(
+                ErrorKind::Conflict,
+                format!("another treasurer has changed {name}: look and repeat"),
+            )
+        };
+        return stands.filter(|stands| is_as_requested(stands, request)).ok_or_else(changed);
+    }
     let before = seen.map_or_else(|| "unknown".to_owned(), |seen| seen.record.role.to_string());
     journal::note([format!("{name}: {before} -> {}, for {days} days", person.role)]);
     Ok(person)
-}
-
-/// Returns who has agreed to a deed of `by`. `Refused` as long as nobody has: the first time it is asked for.
-pub(super) async fn approver(
-    kv: &dyn Kv,
-    by: &str,
-    (deed, stake): Deed,
-    reason: &str,
-    now: UnixMs,
-) -> Result<String> {
-    // So long that nobody finds two deeds with the same: only the first would be approved.
-    let id = &Digest::of(format!("{by}\n{deed}").as_bytes()).to_string()[..32];
-    let key = format!("{APPROVAL_PREFIX}{id}");
-    let seen = records::get::<Approval>(kv, &key).await?;
-    let revision = seen.as_ref().map(|seen| seen.revision);
-    let deed = stake.map_or_else(|| deed.clone(), |stake| format!("{deed}: {stake}"));
-    let sentence = format!(
-        "{deed}: this takes a second treasurer. Have one run `hongbao approve {id}`, and repeat this command then"
-    );
-    match seen.map(|seen| seen.record).filter(|asked| asked.holds(now)) {
-        Some(Approval { approved_by: Some(approver), .. }) => return Ok(approver),
-        Some(_) => {}
-        None => {
-            let (reason, asked_by) = (reason.to_owned(), by.to_owned());
-            let asked = Approval { format: FORMAT, deed, reason, asked_by, asked_ms: now, approved_by: None };
-            // If another node was faster, it is asked for all the same.
-            records::compare_and_set(kv, &key, revision, &asked, Vec::new()).await?;
-        }
-    }
-    Err(OpError::new(ErrorKind::Refused, sentence))
-}
-
-/// Returns the requests for approval that hold, by their ids.
-pub(super) async fn approvals(kv: &dyn Kv, now: UnixMs) -> Result<BTreeMap<String, Approval>> {
-    let all: BTreeMap<String, Versioned<Approval>> = records::range(kv, APPROVAL_PREFIX).await?;
-    Ok(all.into_iter().map(|(id, asked)| (id, asked.record)).filter(|(_, asked)| asked.holds(now)).collect())
-}
-
-/// Returns true while a second treasurer agrees that pending packets of the active build are credited.
-pub(super) async fn may_credit(kv: &dyn Kv, now: UnixMs) -> Result<bool> {
-    let Some(active) = records::event(kv).await? else { return Ok(false) };
-    Ok(agreed(kv, &format!("{CREDIT} of build {}", active.record.build), now).await?.is_some())
-}
-
-/// Returns the latest request that a second treasurer agrees to, of a deed that begins like this.
-pub(super) async fn agreed(kv: &dyn Kv, deed: &str, now: UnixMs) -> Result<Option<Approval>> {
-    let asked = approvals(kv, now).await?.into_values();
-    Ok(asked.filter(|it| it.deed.starts_with(deed) && it.approved_by.is_some()).max_by_key(|it| it.asked_ms))
-}
-
-/// Has a treasurer agree. `NotFound` when nobody asks for it, `Denied` for the one who does.
-pub(super) async fn approve(kv: &dyn Kv, id: &str, by: &str, now: UnixMs) -> Result<Approval> {
-    let key = format!("{APPROVAL_PREFIX}{id}");
-    let seen = records::get::<Approval>(kv, &key).await?.filter(|seen| seen.record.holds(now));
-    let cure = "see `hongbao approvals`; a request holds for an hour";
-    let Versioned { record, revision } =
-        seen.context(ErrorKind::NotFound, format_args!("nobody asks for approval {id}: {cure}"))?;
-    ErrorKind::Denied.unless(record.asked_by != by, || {
-        format!("{by} asks for this himself: another treasurer has to approve it")
-    })?;
-    let approved = Approval { approved_by: Some(by.to_owned()), ..record };
-    let written = records::compare_and_set(kv, &key, Some(revision), &approved, Vec::new()).await?;
-    ErrorKind::Conflict
-        .unless(written, || "another treasurer was faster: see `hongbao approvals`".to_owned())?;
-    journal::note([format!("approved for {}: {}", approved.asked_by, approved.deed)]);
-    Ok(approved)
 }
 
 #[cfg(test)]
@@ -162,27 +104,10 @@ mod tests {
     #[tokio::test]
     async fn to_revoke_a_token_gives_nobody_a_role_or_a_token() {
         let (kv, token) = (LocalKv::new(1), Digest::of(b"eve"));
-        let eve = |role, days| PersonRequest { name: "eve".to_owned(), role, token, days };
+        let eve = |role, days| PersonRequest { name: "eve".to_owned(), role, token, days, revision: None };
         put(&kv, &eve(PersonRole::Treasurer, 0), UnixMs(5)).await.expect_err("nobody");
         put(&kv, &eve(PersonRole::Viewer, 1), UnixMs(5)).await.expect("added");
         let revoked = put(&kv, &eve(PersonRole::Treasurer, 0), UnixMs(9)).await.expect("revoked");
         assert!(revoked.role == PersonRole::Viewer && revoked.token != token, "{revoked:?}");
-    }
-
-    #[tokio::test]
-    async fn an_approval_is_for_one_deed_and_for_none_that_was_made_to_look_like_it() {
-        let (kv, now, mut seen) = (LocalKv::new(1), UnixMs(1), BTreeMap::new());
-        // Of some 100,000 deeds two have digests that begin alike.
-        let alike = (0..u32::MAX).find_map(|number| {
-            let deed = format!("make eve a treasurer for {number} days");
-            let digest = Digest::of(format!("ada\n{deed}").as_bytes());
-            Some((seen.insert(digest.0[..4].to_vec(), deed.clone())?, deed))
-        });
-        let (asked, other) = alike.expect("two of so many");
-        approver(&kv, "ada", (asked.clone(), None), "", now).await.expect_err("nobody has agreed");
-        let id = approvals(&kv, now).await.expect("read").into_keys().next().expect("a request");
-        approve(&kv, &id, "bob", now).await.expect("approved");
-        assert_eq!(approver(&kv, "ada", (asked, None), "", now).await.expect("bob has agreed"), "bob");
-        approver(&kv, "ada", (other, None), "", now).await.expect_err("nobody has agreed to that");
     }
 }

@@ -190,7 +190,7 @@ pub(super) fn check_commands(request: &Extensions, write: &WriteRequest) -> Resu
     kinds.iter().try_for_each(|kind| check(&format!("/{BOOKS}/{kind}"), "", caller))?;
     let Some(Consent { credits, no_refund, loaded }) = request.get() else { return Ok(()) };
     if (kinds.contains("finish") || kinds.contains("reinstate")) && !credits {
-        let cure = "`hongbao reconcile run --credit` asks for an approval, which holds for an hour";
+        let cure = "`hongbao reconcile run --credit` asks for an approval";
         return Err(format!("to credit takes a second treasurer: {cure}"));
     }
     if let Some(why) = no_refund.as_ref().filter(|_| kinds.contains("refund")) {

@@ -23,11 +23,12 @@ use admin::clients;
 use admin::config::{CONTROL_GROUP, Cluster, QUEUE_GROUPS_FROM, SYSTEM_GROUP, group_name};
 use admin::error::{Context, ErrorKind, OpError, Result};
 use admin::journal::{Command, End, HEAD_KEY, JournalHead, Note, Outcome, entry_key};
+use admin::people::APPROVAL_PREFIX;
 use admin::text::local_time;
 use axum::body::{Body, Bytes};
 use futures_util::future::try_join_all;
 use futures_util::stream;
-use kvsvr::api::Kv;
+use kvsvr::api::{ControlOp, Kv};
 use kvsvr::limits::TXN_OPS_MAX;
 use kvsvr::machine::control::ControlMachine;
 use kvsvr::snapshot::{self, Reader, Sink};
@@ -302,6 +303,9 @@ fn fence(txn: &mut Txn<'_>, cluster: &Cluster, saved: UnixMs, now: UnixMs) -> io
         let boot_epoch = boot_epoch.saturating_add(starts_max);
         writes.push(put(key, &BootRecord { format: FORMAT, boot_epoch }));
     }
+    // The old cluster may have spent them.
+    let approvals = unserved::range(txn, APPROVAL_PREFIX.as_bytes()).map_err(io::Error::other)?.pairs;
+    writes.extend(approvals.into_iter().map(|pair| ControlOp::Delete(pair.key)));
     let mut changes = Vec::new();
     if let Some(event) = read::<EventRecord>(txn, EVENT_KEY)? {
         let next = steer::restored(&event, saved, now);
@@ -381,6 +385,7 @@ mod tests {
         let before = [
             put("hongbao/boot/a2", &boot(3)),
             put("hongbao/boot/b1", &boot(7)),
+            put("hongbao/approval/5a", &"approved"),
             put(EVENT_KEY, &event(EventState::Open, None)),
         ];
         unserved::write(&mut txn, at, &before).expect("written");
@@ -393,5 +398,6 @@ mod tests {
         let event: EventRecord = decode(EVENT_KEY, &found(EVENT_KEY)[0].value).expect("an event");
         assert_eq!((event.state, event.slots[0].end_ms), (EventState::Paused, UnixMs(150)));
         assert_eq!(found(&format!("{HEAD_KEY}/")).len(), 2);
+        assert_eq!(found(APPROVAL_PREFIX).len(), 0);
     }
 }

@@ -99,14 +99,15 @@ pub(super) async fn run(command: PersonCommand, format: Format) -> Result<()> {
             print(format, &json!({ "digest": digest }), |_| digest.to_string())
         }
         PersonCommand::Add { name, role, digest, days, target, why } => {
-            put(&why.give(target.connect()?), PersonRequest { name, role, token: digest, days }, format).await
+            let request = PersonRequest { name, role, token: digest, days, revision: None };
+            put(&why.give(target.connect()?), request, format).await
         }
         PersonCommand::Revoke { name, target, why } => {
             let connected = why.give(target.connect()?);
             let person = people(&connected).await?.remove(&name);
             let Person { role, token, .. } =
                 person.context(ErrorKind::NotFound, format_args!("nobody is called {name}"))?;
-            put(&connected, PersonRequest { name, role, token, days: 0 }, format).await
+            put(&connected, PersonRequest { name, role, token, days: 0, revision: None }, format).await
         }
     }
 }
@@ -131,25 +132,34 @@ pub(super) async fn approvals(target: &Target, format: Format) -> Result<()> {
     let asked: BTreeMap<String, Approval> = connected.get("/v1/approvals").await?;
     let timezone = format.timezone(&connected).await;
     print(format, &asked, |asked| {
-        let rows =
-            asked.iter().map(|(id, Approval { deed, reason, asked_by, asked_ms, approved_by, .. })| {
-                let (time, approver) =
-                    (format.time(*asked_ms, &timezone), approved_by.as_deref().unwrap_or(""));
-                [id.as_str(), asked_by, &*time, deed, reason, approver].map(str::to_owned)
-            });
-        table(&["id", "asked by", "at", "for", "reason", "approved by"], rows)
+        let mut oldest_first: Vec<(&String, &Approval)> = asked.iter().collect();
+        oldest_first.sort_by_key(|(_, request)| request.asked_ms);
+        let rows = oldest_first.into_iter().map(|(id, request)| {
+            [
+                id.clone(),
+                request.state.to_string(),
+                request.asked_by.clone(),
+                format.time(request.asked_ms, &timezone),
+                request.approved_by.clone().unwrap_or_default(),
+                request.deed.clone(),
+                request.reason.clone(),
+            ]
+        });
+        table(&["id", "state", "asked by", "at", "approved by", "to", "reason"], rows)
     })
 }
 
-/// Agrees to another treasurer's request. Exit code 3 when there is none, 5 for one's own.
+/// Agrees to another treasurer's request. Exit code 3 when there is none, 4 when it waits for no approval, 5 for one's own.
 pub(super) async fn approve(Approve { id, target, why, yes }: Approve, format: Format) -> Result<()> {
     let connected = why.give(target.connect()?);
     if !yes {
         let mut asked: BTreeMap<String, Approval> = connected.get("/v1/approvals").await?;
         let asked = asked.remove(&id);
-        let Approval { deed, reason, asked_by, .. } =
-            asked.context(ErrorKind::NotFound, format_args!("nobody asks for approval {id}"))?;
-        eprintln!("{asked_by} is about to {}", printable(&deed));
+        let Approval { deed, reason, asked_by, .. } = asked.context(
+            ErrorKind::NotFound,
+            format_args!("there is no request {id}: see `hongbao approvals`"),
+        )?;
+        eprintln!("{asked_by} asks to {}", printable(&deed));
         eprintln!(
             "reason: {}",
             if reason.is_empty() { "none is given".to_owned() } else { printable(&reason) }
@@ -164,6 +174,10 @@ pub(super) async fn approve(Approve { id, target, why, yes }: Approve, format: F
     let approved: Approval =
         answer.map_err(|error: OpError| error.if_unknown("look at `hongbao approvals`"))?;
     print(format, &approved, |approved| {
-        format!("{} may {} for an hour: by repeating the command", approved.asked_by, approved.deed)
+        let Approval { asked_by, deed, .. } = approved;
+        let deed = printable(deed);
+        format!(
+            "approved: {deed}\n{asked_by} can do this once, by repeating the command within an hour of the request"
+        )
     })
 }

@@ -4,11 +4,14 @@
 //!
 //! Not here: what makes a dead letter (`queue/src/lease.rs`).
 
+use std::collections::BTreeMap;
+
 use admin::api::PurgeRequest;
 use admin::clients;
 use admin::connection::Connected;
 use admin::error::{ErrorKind, OpError, Result};
 use admin::http::json_body;
+use admin::people::Approval;
 use bytes::Bytes;
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
@@ -112,12 +115,20 @@ async fn purge(connected: &Connected, reason: String, yes: bool) -> Result<u64> 
         eprintln!("users were promised {stake}, and would never be paid: see `hongbao queue peek --dead`");
         confirm("word purge", "purge")?;
     }
-    let body = json_body(&PurgeRequest { letters, reason })?;
-    let answer = connected.call_any(|_| false, Method::POST, "/v1/queue/purge", body).await;
-    let _: u64 = answer.map_err(|error: OpError| error.if_unknown(CURE))?;
+    let dead = node::dead_letters::numbers(&dead);
+    // An approved purge that broke off has written off what is left already.
+    let approvals: BTreeMap<String, Approval> = connected.get("/v1/approvals").await?;
+    let is_begun = approvals
+        .values()
+        .any(|approval| dead.iter().all(|(partition, seqs)| approval.covers(*partition, seqs)));
+    if !is_begun {
+        let body = json_body(&PurgeRequest { letters, reason })?;
+        let answer = connected.call_any(|_| false, Method::POST, "/v1/queue/purge", body).await;
+        let _: u64 = answer.map_err(|error: OpError| error.if_unknown(CURE))?;
+    }
     let mut purged = 0;
-    for (partition, dead) in (0..).zip(dead).filter(|(_, dead)| !dead.is_empty()) {
-        let request = pb::PurgeRequest { partition, seqs: dead.iter().map(|letter| letter.seq).collect() };
+    for (partition, seqs) in dead {
+        let request = pb::PurgeRequest { partition, seqs };
         let reply = queue.purge(request).await.map_err(|error| OpError::from(error).if_unknown(CURE))?;
         purged += reply.seqs.len() as u64;
     }
