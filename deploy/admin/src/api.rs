@@ -439,20 +439,6 @@ pub struct EventRequest {
     pub dry_run: bool,
 }
 
-impl EventRequest {
-    pub fn new(event: &EventRecord, step: Step) -> EventRequest {
-        EventRequest {
-            event: event.event.clone(),
-            build: None,
-            version: event.steering.version,
-            step,
-            reason: String::new(),
-            operation: String::new(),
-            dry_run: false,
-        }
-    }
-}
-
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct EventOutcome {
     #[serde(flatten)]

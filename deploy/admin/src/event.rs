@@ -4,7 +4,7 @@ use futures_util::future::BoxFuture;
 use ticket::control::EventRecord;
 use world::UnixMs;
 
-use crate::api::{EventOutcome, EventReport, EventRequest};
+use crate::api::{EventOutcome, EventReport, EventRequest, Step};
 use crate::connection::{Connected, operation_name};
 use crate::error::{Context, ErrorKind, Result};
 
@@ -12,6 +12,20 @@ use crate::error::{Context, ErrorKind, Result};
 pub async fn active(connected: &Connected) -> Result<(EventRecord, UnixMs)> {
     let report = connected.event().await?;
     Ok((report.active()?.clone(), report.now_ms))
+}
+
+impl EventRequest {
+    pub fn new(event: &EventRecord, step: Step) -> EventRequest {
+        EventRequest {
+            event: event.event.clone(),
+            build: None,
+            version: event.steering.version,
+            step,
+            reason: String::new(),
+            operation: String::new(),
+            dry_run: false,
+        }
+    }
 }
 
 impl EventReport {
