@@ -62,7 +62,8 @@ impl IssuerSnapshot {
         let history = TicketHistory { claims: state.claims, periods: state.periods, last_ticket };
         let look = self.terms.looks.get(&ticket.batch);
         let (kind, page) = (look.map(|look| look.kind), look.and_then(|look| look.page.clone()));
-        WonPacket { ticket: ticket.sealed, kind, page, history: self.histories.seal(user, &history) }
+        let sponsor = look.map(|look| look.sponsor.clone());
+        WonPacket { ticket: ticket.sealed, kind, page, sponsor, history: self.histories.seal(user, &history) }
     }
 }
 
@@ -255,7 +256,9 @@ impl Issuer {
         }
         let Some(page) = consolation(&facts) else { return Shaken::Nothing };
         snapshot.exposures.show(page);
-        Shaken::Page { page: page.to_owned(), kind: snapshot.terms.rules.shows.get("page").copied() }
+        let kind = snapshot.terms.rules.shows.get("page").copied();
+        let sponsor = snapshot.terms.page_sponsors.get(page).cloned();
+        Shaken::Page { page: page.to_owned(), kind, sponsor }
     }
 
     fn seal(&self, call: Call<'_>, range: &ShelfRange, index: u32, state: &mut UserState) -> Shaken {

@@ -33,11 +33,12 @@ use crate::exposures::Exposures;
 use crate::pacing::Pace;
 use crate::period_claims::{Period, PeriodClaims};
 
-/// Kind and page that apps show with a packet.
+/// Kind, page and sponsor's name that apps show with a packet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Look {
     pub kind: Kind,
     pub page: Option<String>,
+    pub sponsor: String,
 }
 
 /// Rules and plan as they are now. Made again when either changes or a time passes at which they do, never for a shake.
@@ -52,6 +53,8 @@ pub struct Terms {
     pages: BTreeMap<String, u32>,
     pub paces: BTreeMap<SlotNo, Pace>,
     pub(crate) looks: BTreeMap<BatchId, Look>,
+    /// Name of the sponsor of each page that has one.
+    pub(crate) page_sponsors: BTreeMap<String, String>,
     /// Versions that pages need; `None` while no page needs any.
     pub resources: Option<Arc<ResourceRecord>>,
 }
@@ -68,7 +71,8 @@ impl Terms {
         }
         let looks = roster.pages.iter().map(|entry| {
             let kind = rules.shows.get(entry.kind.as_str()).copied().unwrap_or(entry.kind);
-            (entry.batch, Look { kind, page: Some(entry.page.clone()).filter(|page| !page.is_empty()) })
+            let page = Some(entry.page.clone()).filter(|page| !page.is_empty());
+            (entry.batch, Look { kind, page, sponsor: entry.sponsor.clone() })
         });
         let pace = |window: &SlotWindow| Pace::new(event, window);
         Terms {
@@ -78,6 +82,7 @@ impl Terms {
             pages,
             paces: event.slots.iter().map(|window| (window.slot, pace(window))).collect(),
             looks: looks.collect(),
+            page_sponsors: page_sponsors(roster),
             resources: None,
             rules,
         }
@@ -115,6 +120,17 @@ impl Terms {
         }
         None
     }
+}
+
+/// Returns the sponsors' names by the ids of their pages.
+fn page_sponsors(roster: &Roster) -> BTreeMap<String, String> {
+    let names: BTreeMap<u32, &String> =
+        roster.pages.iter().map(|batch| (batch.sponsor_id, &batch.sponsor)).collect();
+    let named = roster.consolations.iter().filter_map(|entry| {
+        let name = *names.get(&entry.sponsor_id?)?;
+        Some((entry.page.clone(), name.clone()))
+    });
+    named.collect()
 }
 
 /// Draws one of `count` numbers, and returns the chance that is left as another draw.
@@ -175,7 +191,7 @@ pub fn consolation<'a>(facts: &Facts<'a>) -> Option<&'a str> {
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
-    use ticket::manifest::PageEntry;
+    use ticket::manifest::{ConsolationEntry, PageEntry};
 
     use super::*;
     use crate::testkit::{self, node, roster};
@@ -318,6 +334,16 @@ mod tests {
     }
 
     #[test]
+    fn every_page_of_a_sponsor_has_the_name_from_the_budget() {
+        let of_acme = |page| ConsolationEntry { sponsor_id: Some(1), ..testkit::page(page, None) };
+        let mut roster = roster(&[]);
+        roster.pages = vec![logos("p1")];
+        roster.consolations = vec![of_acme("p1"), of_acme("p2"), testkit::page("greeting", None)];
+        let expected = ["p1", "p2"].map(|page| (page.to_owned(), "Acme".to_owned()));
+        assert_eq!(terms(&roster, &[]).page_sponsors, BTreeMap::from(expected));
+    }
+
+    #[test]
     fn the_plan_fills_what_the_rules_leave_open() {
         let mut roster = roster(&[]);
         roster.claims_per_user_max = 5;
@@ -325,7 +351,7 @@ mod tests {
         roster.consolations = ["better luck", "greeting"].map(|page| testkit::page(page, None)).into();
         let planned = terms(&roster, &[]);
         assert_eq!((planned.limits.event, planned.quota_per_s), (Some(5), 20_000));
-        let look = Look { kind: Kind::Logo, page: Some("acme".to_owned()) };
+        let look = Look { kind: Kind::Logo, page: Some("acme".to_owned()), sponsor: "Acme".to_owned() };
         assert_eq!(planned.looks, BTreeMap::from([(BatchId(3), look)]));
         roster.pages = vec![logos("")];
         assert_eq!(terms(&roster, &[]).looks[&BatchId(3)].page, None);

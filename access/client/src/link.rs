@@ -155,10 +155,10 @@ mod tests {
         check(1, 0, Body::Welcome(welcome), expected);
         check(2, 0, Body::Pong(pb::Pong { now_ms: 5 }), "06 08 02 2a 02 08 05");
         let (ticket, history, page, kind) = (vec![0xab_u8, 0xcd].into(), text("h"), text("p"), text("k"));
-        let packet = Body::Packet(pb::Packet { ticket, history, page, kind });
-        check(3, 0, packet, "11 08 03 32 0d 0a 02 ab cd 12 01 68 1a 01 70 22 01 6b");
-        let page = Body::Page(pb::Page { page: text("p"), kind: text("k") });
-        check(3, 0, page, "0a 08 03 3a 06 0a 01 70 12 01 6b");
+        let packet = Body::Packet(pb::Packet { ticket, history, page, kind, sponsor: text("s") });
+        check(3, 0, packet, "14 08 03 32 10 0a 02 ab cd 12 01 68 1a 01 70 22 01 6b 2a 01 73");
+        let page = Body::Page(pb::Page { page: text("p"), kind: text("k"), sponsor: text("s") });
+        check(3, 0, page, "0d 08 03 3a 09 0a 01 70 12 01 6b 1a 01 73");
         check(3, 0, Body::Nothing(pb::Nothing {}), "04 08 03 42 00");
         check(3, 0, Body::Throttled(pb::Throttled { retry_after_ms: 50 }), "06 08 03 4a 02 08 32");
         let closed = Body::Closed(pb::Closed { reason: text("r"), next_slot_ms: 7 });
@@ -186,8 +186,13 @@ mod tests {
         let (hello, open) = (pb::Hello { format: 1, token: token() }, pb::Open { ticket: ticket() });
         let welcome = pb::Welcome { token: token(), ..pb::Welcome::default() };
         let packet = pb::Packet { ticket: ticket(), ..pb::Packet::default() };
-        let won =
-            Shaken::Packet(WonPacket { ticket: [77; _], kind: None, page: None, history: String::new() });
+        let won = Shaken::Packet(WonPacket {
+            ticket: [77; _],
+            kind: None,
+            page: None,
+            sponsor: None,
+            history: String::new(),
+        });
         let shown = format!(
             "{hello:?} {open:?} {welcome:?} {packet:?} {won:?} {:?}",
             OpenRequest { ticket: token() }

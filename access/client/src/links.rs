@@ -146,14 +146,17 @@ fn call_of(request: &Request<'_>) -> Option<Call> {
 /// Returns the answer over HTTP that says the same; `None` if the reply answers no call.
 fn answer(Reply { level, interval_ms, body, .. }: Reply, mut headers: HeaderMap) -> Option<Answer> {
     let named = |name: String| Some(name).filter(|name| !name.is_empty());
-    let packet = |pb::Packet { ticket, history, page, kind }| {
+    let packet = |pb::Packet { ticket, history, page, kind, sponsor }| {
         let (ticket, page, kind) = (URL_SAFE_NO_PAD.encode_to_string(&ticket), named(page), named(kind));
-        json!({ "outcome": "packet", "ticket": ticket, "history": history, "page": page, "kind": kind })
+        json!({
+            "outcome": "packet", "ticket": ticket, "history": history, "page": page, "kind": kind,
+            "sponsor": named(sponsor),
+        })
     };
     let body = match body? {
         Body::Packet(won) => packet(won),
-        Body::Page(pb::Page { page, kind }) => {
-            json!({ "outcome": "page", "page": page, "kind": named(kind) })
+        Body::Page(pb::Page { page, kind, sponsor }) => {
+            json!({ "outcome": "page", "page": page, "kind": named(kind), "sponsor": named(sponsor) })
         }
         Body::Nothing(_) => json!({ "outcome": "nothing" }),
         Body::Throttled(pb::Throttled { retry_after_ms }) => {

@@ -62,6 +62,9 @@ pub enum Shaken {
         page: String,
         #[serde(skip_serializing_if = "Option::is_none")]
         kind: Option<Kind>,
+        /// Name of the page's sponsor in the budget; `None` if the page has no sponsor.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        sponsor: Option<String>,
     },
     Nothing,
     Throttled {
@@ -80,7 +83,7 @@ impl Shaken {
     /// Returns the JSON that serde writes. A packet is put together here, without a look for characters to escape in its
     /// ticket; a history must have none either.
     pub fn to_json(&self) -> Vec<u8> {
-        let Shaken::Packet(WonPacket { ticket, kind, page, history }) = self else {
+        let Shaken::Packet(WonPacket { ticket, kind, page, sponsor, history }) = self else {
             return serde_json::to_vec(self).expect("it is plain data");
         };
         let (mut json, mut text) = (Vec::new(), [0; SEALED_LEN / 3 * 4]);
@@ -96,6 +99,10 @@ impl Shaken {
         if let Some(page) = page {
             json.extend_from_slice(br#","page":"#);
             serde_json::to_writer(&mut json, page).expect("memory takes it");
+        }
+        if let Some(sponsor) = sponsor {
+            json.extend_from_slice(br#","sponsor":"#);
+            serde_json::to_writer(&mut json, sponsor).expect("memory takes it");
         }
         json.extend_from_slice(br#","history":""#);
         json.extend_from_slice(history.as_bytes());
@@ -145,6 +152,9 @@ pub struct WonPacket {
     pub kind: Option<Kind>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub page: Option<String>,
+    /// Name of the sponsor in the budget; `None` from a node of version 0.1.0.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub sponsor: Option<String>,
     pub history: String,
 }
 
@@ -222,8 +232,9 @@ mod tests {
     fn a_packet_is_written_as_serde_writes_it() {
         for kind in [None, Some(Kind::Logo), Some(Kind::Picture), Some(Kind::Video)] {
             for page in [None, Some("a \"card\"\n\\ 福".to_owned())] {
-                let packet =
-                    Shaken::Packet(WonPacket { ticket: [0xfb; _], kind, page, history: "Aw-_".to_owned() });
+                let sponsor = page.as_ref().map(|page| format!("sponsor of {page}"));
+                let history = "Aw-_".to_owned();
+                let packet = Shaken::Packet(WonPacket { ticket: [0xfb; _], kind, page, sponsor, history });
                 assert_eq!(packet.to_json(), serde_json::to_vec(&packet).expect("plain data"));
             }
         }

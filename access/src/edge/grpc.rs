@@ -101,19 +101,22 @@ fn name(kind: Option<Kind>) -> String {
     kind.map_or("", Kind::as_str).to_owned()
 }
 
-fn packet(WonPacket { ticket, kind, page, history }: WonPacket) -> pb::Packet {
+fn packet(WonPacket { ticket, kind, page, sponsor, history }: WonPacket) -> pb::Packet {
     pb::Packet {
         ticket: Bytes::copy_from_slice(&ticket),
         history,
         page: page.unwrap_or_default(),
         kind: name(kind),
+        sponsor: sponsor.unwrap_or_default(),
     }
 }
 
 fn answer_to_shake(shaken: Shaken) -> Body {
     match shaken {
         Shaken::Packet(won) => Body::Packet(packet(won)),
-        Shaken::Page { page, kind } => Body::Page(pb::Page { page, kind: name(kind) }),
+        Shaken::Page { page, kind, sponsor } => {
+            Body::Page(pb::Page { page, kind: name(kind), sponsor: sponsor.unwrap_or_default() })
+        }
         Shaken::Nothing => Body::Nothing(pb::Nothing {}),
         Shaken::Throttled { retry_after_ms } => Body::Throttled(pb::Throttled { retry_after_ms }),
         Shaken::Closed { reason, next_slot_at } => {

@@ -220,7 +220,8 @@ async fn a_shake_answers_each_outcome_with_its_own_fields() {
     let mut last = Value::Null;
     for _ in 0..2 {
         let packet = scene.win(&last).await;
-        assert_eq!(fields(&packet), ["history", "kind", "outcome", "ticket"]);
+        assert_eq!(fields(&packet), ["history", "kind", "outcome", "sponsor", "ticket"]);
+        assert_eq!(packet["sponsor"], "Acme");
         let ticket =
             URL_SAFE_NO_PAD.decode_to_vec(packet["ticket"].as_str().expect("text")).expect("base64url");
         assert_eq!(ticket.len(), ticket::seal::SEALED_LEN);

@@ -436,7 +436,9 @@ async fn a_promised_page_is_shown_as_often_as_promised_and_not_once_more() {
     scene.roster.consolations = vec![page("greeting", None), page("card", Some(3))];
     scene.publish();
     let at = scene.start("a1");
-    let (card, mut users, mut cards) = (Shaken::Page { page: "card".to_owned(), kind: None }, 0.., 0);
+    let card = Shaken::Page { page: "card".to_owned(), kind: None, sponsor: None };
+    let mut users = 0..;
+    let mut cards = 0;
     let mut count_cards = || {
         cards += u32::from(at.shake(UserId(users.next().expect("another user")), None) == card);
         cards
