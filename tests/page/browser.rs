@@ -79,6 +79,16 @@ impl Browser {
         }
     }
 
+    /// Runs a script before those of every page from here on. Returns the argument of [`Browser::stop_preparing`].
+    pub fn prepare(&mut self, source: &str) -> Value {
+        self.call("Page.enable", json!({}));
+        self.call("Page.addScriptToEvaluateOnNewDocument", json!({ "source": source }))
+    }
+
+    pub fn stop_preparing(&mut self, prepared: Value) {
+        self.call("Page.removeScriptToEvaluateOnNewDocument", prepared);
+    }
+
     /// Shows a page to a reader of this language.
     pub fn visit(&mut self, url: &str, language: &str) {
         let agent = self.run("navigator.userAgent");

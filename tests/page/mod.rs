@@ -4,6 +4,7 @@
 //! With `HONGBAO_SCREENSHOTS=docs/page` it also makes the pictures of the documentation.
 
 mod browser;
+mod phones;
 
 use std::path::Path;
 
@@ -167,8 +168,7 @@ fn the_page_rests_as_asked_and_shows_sponsors_from_files_that_it_keeps() {
     let rules = "switch.packets=off user_interval_ms=2000 shows.page=video";
     cluster.run(&format!("rules set {rules} {others} --yes")).expect(0);
     let (page, mut browser) = (cluster.field("a1", "page"), Browser::start());
-    browser.call("Page.enable", json!({}));
-    browser.call("Page.addScriptToEvaluateOnNewDocument", json!({ "source": include_str!("probe.js") }));
+    browser.prepare(include_str!("probe.js"));
     let visit = |browser: &mut Browser| {
         browser.call("Page.navigate", json!({ "url": "about:blank" }));
         browser.visit(&page, "zh-CN");
@@ -202,7 +202,7 @@ fn the_page_rests_as_asked_and_shows_sponsors_from_files_that_it_keeps() {
     browser.run("navigator.serviceWorker.ready.then(() => (probe.hasWorker = true)), 0");
     browser.until("probe.hasWorker");
     // As if the user had won a packet: page and video then come without the node and without the HTTP cache.
-    let won = "{ ...JSON.parse(localStorage.hongbao), ticket: 't', page: 'cedar-bank', kind: 'video' }";
+    let won = "{ ...JSON.parse(localStorage.hongbao), ticket: 't', page: 'cedar-bank', kind: 'video', sponsor: 'Cedar Bank' }";
     cluster.kill("a1");
     browser.run(&format!("localStorage.hongbao = JSON.stringify({won})"));
     browser.call("Network.clearBrowserCache", json!({}));

@@ -10,21 +10,23 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, get};
 
 /// Path, type and content of each file.
-pub(super) const FILES: [(&str, &str, &str); 5] = [
+pub(super) const FILES: [(&str, &str, &str); 6] = [
     ("/", "text/html; charset=utf-8", include_str!("page/index.html")),
     ("/page.css", "text/css; charset=utf-8", include_str!("page/page.css")),
+    ("/notices.js", "text/javascript; charset=utf-8", include_str!("page/notices.js")),
     ("/page.js", "text/javascript; charset=utf-8", include_str!("page/page.js")),
     ("/worker.js", "text/javascript; charset=utf-8", include_str!("page/worker.js")),
     (FRAME, "text/html; charset=utf-8", include_str!("page/frame.html")),
 ];
 const FRAME: &str = "/frame.html";
 
+/// `child-src` covers the frame, and the service worker where a browser does not count it among the scripts.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src data: blob:; connect-src 'self'; \
-                      media-src blob:; frame-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
+                      media-src blob:; child-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
 const FRAME_POLICY: &str =
     "sandbox allow-scripts; default-src 'unsafe-inline' 'unsafe-eval' data: blob:; frame-ancestors 'self'";
 
-pub(super) fn routes<S: Clone + Send + Sync + 'static>() -> [(&'static str, MethodRouter<S>); 5] {
+pub(super) fn routes<S: Clone + Send + Sync + 'static>() -> [(&'static str, MethodRouter<S>); FILES.len()] {
     FILES.map(|(path, kind, text)| {
         let tag = format!("\"{}\"", &blake3::hash(text.as_bytes()).to_hex()[..16]);
         (path, get(move |headers: HeaderMap| ready(serve(&headers, path, kind, text, &tag))))

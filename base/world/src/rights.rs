@@ -129,6 +129,8 @@ const ROWS: &[(PortKind, Right, &str, &[&str])] = &[
     (Edge, Session, "hongbao.link.v1.Calls", &["Shake", "Open", "ListPackets"]),
     // Only who has the manifest knows a file's digest.
     (Edge, Anybody, "GET", &["/v1/resources/*", "/healthz"]),
+    (Edge, Anybody, "GET", &["/v1/openapi.json", "/notices.js"]),
+    (Edge, Anybody, "OPTIONS", &["/v1/openapi.json"]),
     (Edge, Anybody, "GET", &["/", "/page.css", "/page.js", "/worker.js", "/frame.html"]),
     (Edge, Anybody, "OPTIONS", &["/v1/shake", "/v1/open", "/v1/packets", "/v1/resources/*", "/healthz"]),
 

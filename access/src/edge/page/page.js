@@ -2,6 +2,9 @@
 //
 // `kept` outlives a reload: the session, the history of the last packet, a ticket until it is opened, and the list
 // of the files that were downloaded.
+//
+// It runs from Safari 13 and Chrome 70 on, which deploy/setup/lint/browsers.js checks. Only `exchange` may conclude that
+// the node did not answer. Every other exception is left to notices.js, which tells the user that the page is at fault.
 
 const ENGLISH = {
   title: 'Red packets',
@@ -15,8 +18,9 @@ const ENGLISH = {
   open: 'Open',
   done: 'Go on',
   won: 'You have won a red packet!',
-  from: (sponsor) => `A red packet from ${sponsor}`,
-  page: (sponsor) => `${sponsor} wishes you luck. Shake again!`,
+  from: (sponsor) => ['A red packet from ', sponsor],
+  page: (sponsor) => [sponsor, ' wishes you luck. Shake again!'],
+  greeting: 'A greeting',
   nothing: 'Nothing this time. Shake again!',
   timer: (time) => `Next packets in ${time}`,
   now: 'The packets are falling. Shake!',
@@ -32,6 +36,7 @@ const ENGLISH = {
   later: 'It is yours. The money follows when the books have been checked.',
   unauthorized: 'Open this page from your app, which brings your session along.',
   limit_reached: 'You have opened as many packets as you may. This one goes back to its sponsor.',
+  forbidden: 'This login cannot open packets: ask the organiser.',
   already_opened: 'Somebody else has opened this packet. Shake for another one.',
   expired: 'It is too late for this packet. Shake for another one.',
   closed: 'The event is over, and this packet can no longer be opened.',
@@ -50,8 +55,9 @@ const CHINESE = {
   open: '開',
   done: '继续',
   won: '恭喜，你摇到了红包！',
-  from: (sponsor) => `${sponsor} 送你一个红包`,
-  page: (sponsor) => `${sponsor} 祝你好运，再摇一次！`,
+  from: (sponsor) => [sponsor, ' 送你一个红包'],
+  page: (sponsor) => [sponsor, ' 祝你好运，再摇一次！'],
+  greeting: '祝福',
   nothing: '这次没有摇到，再摇一次！',
   timer: (time) => `距下一轮 ${time}`,
   now: '红包来了，快摇！',
@@ -67,25 +73,65 @@ const CHINESE = {
   later: '红包已归你，核对账目后入账。',
   unauthorized: '请从你的应用打开本页，以便登录。',
   limit_reached: '你拆开的红包已达上限，这个将退还赞助商。',
+  forbidden: '这个账号不能拆红包，请联系主办方。',
   already_opened: '这个红包已被别人拆开，再摇一个吧。',
   expired: '这个红包已过期，再摇一个吧。',
   closed: '活动已结束，这个红包不能再拆了。',
   invalid: '这个红包无效，再摇一个吧。',
 };
 
-const language = navigator.languages.find((tag) => /^(zh|en)/.test(tag)) ?? 'en';
+const language = [...navigator.languages, navigator.language].find((tag) => /^(zh|en)(-\w+)*$/.test(tag)) || 'en';
 const text = language.startsWith('zh') ? CHINESE : ENGLISH;
 // Browsers tell only secure pages how they are moved.
 const how = isSecureContext ? text.how : text.tap;
-const yuan = new Intl.NumberFormat(language, { style: 'currency', currency: 'CNY', currencyDisplay: 'narrowSymbol' });
-const hour = new Intl.DateTimeFormat(language, { timeStyle: 'medium' });
+const yuan = new Intl.NumberFormat(language, { minimumFractionDigits: 2 });
+const money = (fen) => `¥${yuan.format(fen / 100)}`;
+const hour = new Intl.DateTimeFormat(language, { hour: 'numeric', minute: '2-digit', second: '2-digit' });
 
 const element = (id) => document.getElementById(id);
 const [status, timer, button, won, credit] = ['status', 'timer', 'shake', 'won', 'credit'].map(element);
 const sleep = (ms) => new Promise((wake) => setTimeout(wake, ms));
 
+/** Replaces the content of an element. Strings become text, never markup. */
+function fill(place, ...parts) {
+  place.textContent = '';
+  place.append(...parts);
+}
+
+/** Returns a sponsor's name for a sentence, whichever direction its script has. */
+function named(sponsor) {
+  return Object.assign(document.createElement('bdi'), { textContent: sponsor });
+}
+
+const isBusy = (control) => control.getAttribute('aria-busy') === 'true';
+
+/** Marks a control as busy until `work` has ended, also by an exception. */
+function whileBusy(control, work) {
+  control.setAttribute('aria-busy', 'true');
+  return work().finally(() => control.setAttribute('aria-busy', 'false'));
+}
+
+// To Safari before 15.4 a dialog is an unknown element, which page.css shows by its attribute.
+const hasDialogs = 'showModal' in won;
+const isDialogOpen = () => won.hasAttribute('open');
+
+function openDialog() {
+  if (isDialogOpen()) return;
+  if (hasDialogs) return won.showModal();
+  won.setAttribute('open', '');
+  element('main').setAttribute('aria-hidden', 'true');
+  element('open').focus();
+}
+
+function closeDialog() {
+  if (hasDialogs) return won.close();
+  won.removeAttribute('open');
+  element('main').removeAttribute('aria-hidden');
+  won.dispatchEvent(new Event('close'));
+}
+
 const STORE = 'hongbao';
-const kept = stored() ?? {};
+const kept = stored() || {};
 
 function stored() {
   try {
@@ -120,44 +166,58 @@ function keepToken(response) {
 let level = 0;
 let levelUntil = 0;
 
-/** Returns the priority of a call, as `access/client/src/priority.rs` does; the highest if the user is not known. */
+const GROUPS = 128;
+const HOUR_MS = 3600000;
+
+/** Returns the priority of a call, as `access/client/src/priority.rs` does; its class's highest if the group is unknown. */
 export function priority(path, token, now) {
-  const user = userOf(token);
-  if (!/^\d+$/.test(user)) return Infinity;
+  const lowest = { 'v1/shake': GROUPS, 'v1/open': 2 * GROUPS }[path] || 0;
+  const user = numberOf(token);
+  // Safari 13 has no BigInt.
+  if (!user || typeof BigInt === 'undefined') return lowest + GROUPS - 1;
+  const fold = (z, bits) => z ^ (z >> BigInt(bits));
   const mix = (z) => {
-    z = BigInt.asUintN(64, (z ^ (z >> 30n)) * 0xbf58476d1ce4e5b9n);
-    z = BigInt.asUintN(64, (z ^ (z >> 27n)) * 0x94d049bb133111ebn);
-    return z ^ (z >> 31n);
+    z = BigInt.asUintN(64, fold(z, 30) * BigInt('0xbf58476d1ce4e5b9'));
+    z = BigInt.asUintN(64, fold(z, 27) * BigInt('0x94d049bb133111eb'));
+    return fold(z, 31);
   };
-  const group = Number(mix(BigInt(user) ^ mix(BigInt(now) / 3_600_000n)) % 128n);
-  return ({ 'v1/shake': 128, 'v1/open': 256 }[path] ?? 0) + group;
+  return lowest + Number(mix(BigInt(user) ^ mix(BigInt(Math.floor(now / HOUR_MS)))) % BigInt(GROUPS));
 }
 
 const NO_ANSWER = { error: { retryable: true, retry_after_ms: 1000 } };
+const TIMEOUT_MS = 10000;
 
-/** Sends one request, unless the node would refuse it. What did not arrive, or came back garbled, may be repeated. */
+/** Returns the response to a request and its JSON; null if it did not arrive in time, or came back garbled. */
+async function exchange(path, body) {
+  const headers = new Headers({ authorization: `Bearer ${kept.token}` });
+  const controller = new AbortController();
+  const request = { method: body ? 'POST' : 'GET', headers, body: body && JSON.stringify(body), signal: controller.signal };
+  const timeout = setTimeout(() => controller.abort(), TIMEOUT_MS);
+  const response = await fetch(path, request).catch(() => null);
+  const answer = response && (await response.json().catch(() => null));
+  clearTimeout(timeout);
+  return answer && { response, answer };
+}
+
+/** Sends one request, unless the node would refuse it. What was not answered may be repeated. */
 async function send(path, body) {
   if (performance.now() < levelUntil && priority(path, kept.token, Date.now() + ahead) < level) return NO_ANSWER;
-  const headers = { authorization: `Bearer ${kept.token}` };
-  const request = { method: body ? 'POST' : 'GET', headers, body: body && JSON.stringify(body) };
-  try {
-    const response = await fetch(path, { ...request, signal: AbortSignal.timeout(10_000) });
-    const answer = await response.json();
-    ahead = Date.parse(response.headers.get('date')) - Date.now() || 0;
-    interval = Math.max(INTERVAL, response.headers.get('hongbao-interval-ms'));
-    [level, levelUntil] = [Number(response.headers.get('hongbao-level')), performance.now() + 1000];
-    keepToken(response);
-    // A proxy's own errors may be JSON, too.
-    if (response.ok || answer.error?.code) return answer;
-  } catch {}
-  return NO_ANSWER;
+  const exchanged = await exchange(path, body);
+  if (!exchanged) return NO_ANSWER;
+  const { response, answer } = exchanged;
+  ahead = Date.parse(response.headers.get('date')) - Date.now() || 0;
+  interval = Math.max(INTERVAL, response.headers.get('hongbao-interval-ms'));
+  [level, levelUntil] = [Number(response.headers.get('hongbao-level')), performance.now() + 1000];
+  keepToken(response);
+  // A proxy's own errors may be JSON, too.
+  return response.ok || (answer.error && answer.error.code) ? answer : NO_ANSWER;
 }
 
 /** Sends the same request until there is a certain answer, each time after a longer pause. */
 async function ask(path, body, place) {
-  for (let pause = 500; ; pause = Math.min(pause * 2, 10_000)) {
+  for (let pause = 500; ; pause = Math.min(pause * 2, 10000)) {
     const answer = await send(path, body);
-    if (!answer.error?.retryable) return answer;
+    if (!answer.error || !answer.error.retryable) return answer;
     const wait = Math.max(pause, answer.error.retry_after_ms) * (1 + Math.random());
     place.textContent = text.again(Math.ceil(wait / 1000));
     await sleep(wait);
@@ -166,12 +226,7 @@ async function ask(path, body, place) {
 
 /** Sentence for an error that stays. */
 function refused({ code }) {
-  return text[code === 'token_expired' ? 'unauthorized' : code] ?? text.invalid;
-}
-
-/** Name of a page, made from its id. */
-function sponsor(page) {
-  return page.replace(/-/g, ' ').replace(/\b\p{L}/gu, (letter) => letter.toUpperCase());
+  return text[code === 'token_expired' ? 'unauthorized' : code] || text.invalid;
 }
 
 const TYPES = {
@@ -189,7 +244,7 @@ const filesOf = (page, files) => files.filter(({ name }) => name.startsWith(`${p
 /** Picks the files of a manifest that this page can show. The version is 0 if that leaves a page without any. */
 function pick({ version, files: all }) {
   const pageOf = ({ name }) => name.replace(/\/.*|\.[^./]*$/, '');
-  const typed = all.map((file) => ({ ...file, type: String(TYPES[file.name.split('.').at(-1).toLowerCase()]) }));
+  const typed = all.map((file) => ({ ...file, type: String(TYPES[file.name.split('.').pop().toLowerCase()]) }));
   const plays = (type) => type.startsWith('video') && document.createElement('video').canPlayType(type);
   // The pictures in the folder of an H5 are only parts of it. One beside the folder is shown in its place.
   const h5 = all.filter(({ name }) => /\/.*\.html?$/i.test(name)).map((file) => `${pageOf(file)}/`);
@@ -205,29 +260,30 @@ function pick({ version, files: all }) {
 /** Loads picked files, from the browser's storage if they are there, and forgets all others. Throws a refusal. */
 async function load(picked, options) {
   // An insecure origin has only the HTTP cache, which the browser empties sooner.
-  const cache = await globalThis.caches?.open('resources').catch(() => {});
+  const cache = self.caches && (await caches.open('resources').catch(() => {}));
   const loaded = [];
   for (const { name, digest, type, size_bytes: size } of picked.files) {
     const path = `v1/resources/${digest}`;
     const whole = async (answer) => {
-      if (answer && !answer.ok) throw answer;
-      const content = await answer?.blob();
-      return content?.size === size ? new Blob([content], { type }) : undefined;
+      if (!answer) return undefined;
+      if (!answer.ok) throw answer;
+      const content = await answer.blob();
+      return content.size === size ? new Blob([content], { type }) : undefined;
     };
-    const cached = await whole(await cache?.match(path));
+    const cached = cache && (await whole(await cache.match(path)));
     // The HTTP cache would keep a damaged file for good.
     const fetched = async (cache) => whole(await fetch(path, { cache, ...options }));
-    const blob = cached ?? (await fetched('default')) ?? (await fetched('reload'));
+    const blob = cached || (await fetched('default')) || (await fetched('reload'));
     if (!blob) throw new Error(`${name} is damaged`);
-    if (!cached) await cache?.put(path, new Response(blob)).catch(() => {});
+    if (cache && !cached) await cache.put(path, new Response(blob)).catch(() => {});
     // An SVG may hold scripts, and the address of a blob would give them the origin that has the session.
-    const url = type === TYPES.svg ? `data:${type},${encodeURIComponent(await blob.text())}` : undefined;
+    const url = type === TYPES.svg ? `data:${type},${encodeURIComponent(await new Response(blob).text())}` : undefined;
     loaded.push({ name, blob, url, isVideo: type.startsWith('video') });
   }
   [resources, media] = [picked.version, loaded];
   keep({ picked });
-  if (won.open) illustrate('card', kept);
-  for (const { url } of (await cache?.keys()) ?? []) {
+  if (isDialogOpen()) illustrate('card', kept);
+  for (const { url } of cache ? await cache.keys() : []) {
     if (!picked.files.some(({ digest }) => url.endsWith(digest))) cache.delete(url);
   }
 }
@@ -242,25 +298,27 @@ async function download() {
   const picked = pick(manifest);
   if (media.length && JSON.stringify(picked) === JSON.stringify(kept.picked)) return;
   await sleep(answer.headers.get('hongbao-begin-in-ms'));
-  if (!manifest.wifi_only || navigator.connection?.type !== 'cellular') await load(picked);
+  const isCellular = navigator.connection && navigator.connection.type === 'cellular';
+  if (!manifest.wifi_only || !isCellular) await load(picked);
 }
 
 /** Restores the files of the last visit without the network, then downloads until that succeeds. */
 async function preDownload() {
   if (kept.picked) await load(kept.picked, { cache: 'only-if-cached', mode: 'same-origin' }).catch(() => {});
-  for (let pause = 1000; ; pause = Math.min(pause * 2, 60_000)) {
+  for (let pause = 1000; ; pause = Math.min(pause * 2, 60000)) {
     try {
       return await download();
     } catch (refusal) {
       if (refusal.status === 401) return;
-      await sleep(Math.max(pause, refusal.headers?.get('retry-after') * 1000 || 0) * (1 + Math.random()));
+      const seconds = refusal.headers && refusal.headers.get('retry-after');
+      await sleep(Math.max(pause, seconds * 1000 || 0) * (1 + Math.random()));
     }
   }
 }
 
 /** Makes the sandbox of an H5. It is hidden until it asks for its files: with the node away it may not load. */
-function frame(page) {
-  const properties = { sandbox: 'allow-scripts', src: 'frame.html', title: sponsor(page), name: page, hidden: true };
+function frame(page, title) {
+  const properties = { sandbox: 'allow-scripts', src: 'frame.html', title, name: page, hidden: true };
   return Object.assign(document.createElement('iframe'), properties);
 }
 
@@ -274,46 +332,60 @@ function fillFrame({ source, data }) {
 }
 
 /** Shows a page's H5, or the file that fits the kind, or else its first one, if it has any. */
-function illustrate(id, { page, kind }) {
+function illustrate(id, { page, kind, sponsor }) {
   const files = page ? filesOf(page, media) : [];
-  const file = files.find(({ isVideo }) => isVideo === (kind === 'video')) ?? files[0];
+  const file = files.find(({ isVideo }) => isVideo === (kind === 'video')) || files[0];
   const isH5 = files.some(({ name }) => name === `${page}/index.html`);
   // A script that hangs or takes the focus must not stand between a user and a packet.
   element(id).hidden = !file || (isH5 && !!kept.ticket);
-  if (element(id).hidden) return element(id).replaceChildren();
-  if (isH5) return element(id).replaceChildren(frame(page));
-  file.url ??= URL.createObjectURL(file.blob);
+  if (element(id).hidden) return fill(element(id));
+  const label = sponsor || text.greeting;
+  if (isH5) return fill(element(id), frame(page, label));
+  file.url = file.url || URL.createObjectURL(file.blob);
   const autoplay = !matchMedia('(prefers-reduced-motion: reduce)').matches;
   const [tag, properties] = file.isVideo
-    ? ['video', { ariaLabel: sponsor(page), controls: true, muted: true, playsInline: true, autoplay }]
-    : ['img', { alt: sponsor(page), className: kind ?? '' }];
-  element(id).replaceChildren(Object.assign(document.createElement(tag), properties, { src: file.url }));
+    ? ['video', { controls: true, muted: true, playsInline: true, autoplay }]
+    : ['img', { alt: label, className: kind || '' }];
+  const shown = Object.assign(document.createElement(tag), properties, { src: file.url });
+  if (file.isVideo) shown.setAttribute('aria-label', label);
+  fill(element(id), shown);
 }
 
-async function shake() {
-  if (!kept.token || won.open || button.ariaBusy === 'true') return;
-  // Its window can be closed without an answer; another packet would take its place.
-  if (kept.ticket) return show();
-  // Operators may let the slot start earlier.
-  if (nextAt && performance.now() < shakenAt + 10_000) return;
-  button.ariaBusy = 'true';
+function vibrate(pattern) {
+  if (navigator.vibrate) navigator.vibrate(pattern);
+}
+
+/** Sends a shake when the interval allows it, and again for as long as it is throttled. */
+async function sendShake() {
   await sleep(shakenAt + interval - performance.now());
   let answer;
   while ((answer = await ask('v1/shake', { history: kept.history, resources }, status)).outcome === 'throttled') {
     await sleep(answer.retry_after_ms);
   }
   shakenAt = performance.now();
-  button.ariaBusy = 'false';
-  const { outcome, ticket, history, page, kind, error } = answer;
+  return answer;
+}
+
+async function shake() {
+  if (!kept.token || isDialogOpen() || isBusy(button)) return;
+  // Its window can be closed without an answer; another packet would take its place.
+  if (kept.ticket) return show();
+  // Operators may let the slot start earlier.
+  if (nextAt && performance.now() < shakenAt + 10000) return;
+  const answer = await whileBusy(button, sendShake);
+  const { outcome, ticket, history, page, kind, sponsor, error } = answer;
+  // First of all, so that no fault below can lose it.
+  if (outcome === 'packet') keep({ ticket, history, page, kind, sponsor });
   illustrate('advert', outcome === 'page' ? answer : {});
   if (outcome === 'packet') {
-    keep({ ticket, history, page, kind });
-    navigator.vibrate?.(200);
+    vibrate(200);
     show();
   } else if (outcome === 'closed') {
-    status.textContent = text[answer.reason ?? 'starting'];
+    status.textContent = text[answer.reason || 'starting'];
+  } else if (sponsor) {
+    fill(status, ...text.page(named(sponsor)));
   } else {
-    status.textContent = error ? refused(error) : page ? text.page(sponsor(page)) : text.nothing;
+    status.textContent = error ? refused(error) : text.nothing;
   }
   const next = Date.parse(answer.next_slot_at) || null;
   if (next !== nextAt) countDown(next);
@@ -332,7 +404,7 @@ async function countDown(at) {
     } else {
       nextAt = null;
       status.textContent = text.now;
-      navigator.vibrate?.([100, 50, 100]);
+      vibrate([100, 50, 100]);
     }
   }
   if (!nextAt) timer.textContent = '';
@@ -347,31 +419,30 @@ let hasShown = false;
 function show() {
   [opened, hasShown] = [null, true];
   status.textContent = text.won;
-  element('from').textContent = kept.page ? text.from(sponsor(kept.page)) : text.won;
+  fill(element('from'), ...(kept.sponsor ? text.from(named(kept.sponsor)) : [text.won]));
   illustrate('advert', {});
   illustrate('card', kept);
   for (const id of ['amount', 'credit']) element(id).textContent = '';
   element('open').hidden = false;
   element('done').hidden = true;
-  won.showModal();
+  openDialog();
 }
 
 async function open() {
-  if (element('open').ariaBusy === 'true') return;
-  element('open').ariaBusy = 'true';
-  const { error, packet_id: packet, amount_fen: fen } = await ask('v1/open', { ticket: kept.ticket }, credit);
-  element('open').ariaBusy = 'false';
+  if (isBusy(element('open'))) return;
+  const sendOpen = () => ask('v1/open', { ticket: kept.ticket }, credit);
+  const { error, packet_id: packet, amount_fen: fen } = await whileBusy(element('open'), sendOpen);
   element('open').hidden = true;
   element('done').hidden = false;
   element('done').focus();
-  const isLoggedOut = ['unauthorized', 'token_expired'].includes(error?.code);
+  const isLoggedOut = error && ['unauthorized', 'token_expired'].includes(error.code);
   if (!isLoggedOut) keep({ ticket: undefined });
-  if (won.open && element('card').hidden) illustrate('card', kept);
+  if (isDialogOpen() && element('card').hidden) illustrate('card', kept);
   if (error) {
     credit.textContent = refused(error);
     return;
   }
-  element('amount').textContent = yuan.format(fen / 100);
+  element('amount').textContent = money(fen);
   credit.textContent = text.pending;
   opened = packet;
   follow(packet);
@@ -379,9 +450,9 @@ async function open() {
 
 /** Looks after the money of a packet until it has arrived, less and less often. */
 async function follow(packet) {
-  for (let pause = 300; pause < 20_000; pause *= 2) {
+  for (let pause = 300; pause < 20000; pause *= 2) {
     await sleep(pause);
-    const state = (await list())?.find((listed) => listed.packet_id === packet)?.state ?? 'pending';
+    const { state = 'pending' } = ((await list()) || []).find((listed) => listed.packet_id === packet) || {};
     if (opened !== packet) return;
     if (state !== 'pending') {
       credit.textContent = text[state];
@@ -397,27 +468,27 @@ let last;
 /** Lists the user's packets: the newest, or those before the last one that is shown. */
 async function list(after) {
   const { packets, more, won: waiting, error } = await send(after ? `v1/packets?after=${after}` : 'v1/packets');
-  element('none').textContent = error?.retryable ? text.unlisted : text.none;
+  element('none').textContent = error && error.retryable ? text.unlisted : text.none;
   // Its answer was lost on an earlier visit, or it was won on another device. A shake would bring it, too.
-  if (waiting && !hasShown && button.ariaBusy !== 'true') {
-    keep({ page: undefined, kind: undefined, ...waiting });
+  if (waiting && !hasShown && !isBusy(button)) {
+    keep({ page: undefined, kind: undefined, sponsor: undefined, ...waiting });
     show();
   }
   // Another answer may have changed the list meanwhile.
   if (!packets || (after && after !== last)) return packets;
-  last = packets.at(-1)?.packet_id;
+  last = packets.map((packet) => packet.packet_id).pop();
   const lines = packets.map((packet) => {
     const line = document.createElement('li');
-    const cells = [packet.sponsor, yuan.format(packet.amount_fen / 100), hour.format(new Date(packet.opened_at))];
+    const cells = [named(packet.sponsor), money(packet.amount_fen), hour.format(new Date(packet.opened_at))];
     line.append(...[...cells, text[packet.state]].map((cell, at) => {
       const part = document.createElement(at < 2 ? 'span' : 'small');
-      part.textContent = cell;
+      part.append(cell);
       return part;
     }));
     return line;
   });
   if (after) element('packets').append(...lines);
-  else element('packets').replaceChildren(...lines);
+  else fill(element('packets'), ...lines);
   element('none').hidden = element('packets').hasChildNodes();
   element('more').hidden = !more;
   element('more').onclick = () => list(last);
@@ -426,7 +497,7 @@ async function list(after) {
 
 /** Lists the packets, and asks less and less often while a busy node makes no lists. */
 async function listAtFirst() {
-  for (let pause = 2000; ; pause = Math.min(pause * 2, 60_000)) {
+  for (let pause = 2000; ; pause = Math.min(pause * 2, 60000)) {
     await list();
     if (element('none').textContent !== text.unlisted) return;
     await sleep(pause * (1 + Math.random()));
@@ -449,17 +520,27 @@ function feel({ accelerationIncludingGravity: now, timeStamp }) {
 
 /** Shakes, and asks for the phone's motion where that takes a tap (iOS); without it tapping goes on to work. */
 function tap() {
-  globalThis.DeviceMotionEvent?.requestPermission?.().then(() => addEventListener('devicemotion', feel), () => {});
+  if (self.DeviceMotionEvent && DeviceMotionEvent.requestPermission) {
+    DeviceMotionEvent.requestPermission().then(() => addEventListener('devicemotion', feel), () => {});
+  }
   shake();
 }
 
-/** Returns the number of a token's user as text, or the token if it names none. */
+const decode = (part) => atob(part.replace(/-/g, '+').replace(/_/g, '/'));
+
+/** Returns the user's number in hexadecimal, if the token begins with it: ours and all countersigned ones do. */
+function numberOf(token) {
+  const head = /^[\w-]{12}/.test(token) ? decode(token.slice(0, 12)) : '';
+  if (!head.startsWith('\x02')) return undefined;
+  const digits = [...head.slice(1)].map((byte) => byte.charCodeAt(0).toString(16).padStart(2, '0'));
+  return `0x${digits.join('')}`;
+}
+
+/** Returns a text that is the same for the sessions of one user, or the token if it names none. */
 function userOf(token) {
-  const decode = (part) => atob(part.replaceAll('-', '+').replaceAll('_', '/'));
+  if (!token.includes('.')) return numberOf(token) || token;
   try {
-    if (token.includes('.')) return JSON.parse(decode(token.split('.')[1])).sub;
-    const bytes = Uint8Array.from(decode(token.slice(0, 12)), (letter) => letter.charCodeAt(0));
-    return String(new DataView(bytes.buffer).getBigUint64(1));
+    return JSON.parse(decode(token.split('.')[1])).sub || token;
   } catch {
     return token;
   }
@@ -470,12 +551,15 @@ function start() {
   document.title = text.title;
   for (const place of document.querySelectorAll('[data-text]')) place.textContent = text[place.dataset.text];
   // The session does not stay in the address, where others could read or copy it.
-  const token = new URLSearchParams(location.hash.slice(1)).get('token');
-  if (token) {
-    history.replaceState(null, '', location.pathname);
+  const token = (new URLSearchParams(location.hash.slice(1)).get('token') || '').trim();
+  if (token) history.replaceState(null, '', location.pathname);
+  if (token && /[^!-~]/.test(token)) {
+    // No header can carry it, and the last user's session must not stand in for it.
+    keep({ token: undefined, history: undefined, ticket: undefined });
+  } else if (token) {
     // A user's packet outlives the session.
-    const isSameUser = userOf(kept.token ?? '') === userOf(token);
-    const isKept = kept.token?.endsWith(token);
+    const isSameUser = userOf(kept.token || '') === userOf(token);
+    const isKept = kept.token && kept.token.endsWith(token);
     if (!isKept) keep(isSameUser ? { token } : { token, history: undefined, ticket: undefined });
   }
   addEventListener('hashchange', () => location.reload());
@@ -484,20 +568,22 @@ function start() {
   addEventListener('keydown', ({ key, target }) => key === ' ' && target === document.body && shake());
   addEventListener('devicemotion', feel);
   element('open').onclick = open;
-  element('done').onclick = () => won.close();
-  won.oncancel = (event) => element('done').hidden && event.preventDefault();
-  won.onclose = () => {
+  element('done').onclick = closeDialog;
+  won.addEventListener('cancel', (event) => element('done').hidden && event.preventDefault());
+  won.addEventListener('close', () => {
     status.textContent = nextAt ? text.between_slots : how;
-    if (!won.open) illustrate('card', {});
-  };
+    if (!isDialogOpen()) illustrate('card', {});
+  });
   status.textContent = kept.token ? how : text.unauthorized;
   button.disabled = !kept.token;
   if (kept.token) {
     listAtFirst();
     preDownload();
   }
-  navigator.serviceWorker?.register('worker.js').catch(() => {}); // The page works without it.
+  // The page works without it.
+  if (navigator.serviceWorker) navigator.serviceWorker.register('worker.js').catch(() => {});
   if (kept.ticket) show();
 }
 
-start();
+// notices.js hides the page from a browser that is too old.
+if (!element('main').hidden) start();

@@ -3,13 +3,13 @@
 //
 // The network comes first: the page has to fit the node that it calls.
 
-const FILES = ['./', 'page.css', 'page.js'].map((file) => new URL(file, location).pathname);
+const FILES = ['./', 'page.css', 'notices.js', 'page.js'].map((file) => new URL(file, location).pathname);
 
 async function serve(request, path) {
   const answer = await fetch(request).catch(() => Response.error());
   try {
     const cache = await caches.open('page');
-    if (!answer.ok && answer.type !== 'opaqueredirect') return (await cache.match(path)) ?? answer;
+    if (!answer.ok && answer.type !== 'opaqueredirect') return (await cache.match(path)) || answer;
     if (answer.ok) await cache.put(path, answer.clone());
   } catch {} // Storage is full or switched off.
   return answer;
