@@ -26,6 +26,7 @@ mod members;
 mod mending;
 mod metrics;
 mod money_snapshot;
+mod openapi;
 mod operate;
 mod page;
 mod people;

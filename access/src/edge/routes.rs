@@ -13,7 +13,12 @@ use serde_json::json;
 use world::rights::PortKind;
 
 use super::admission::admitted;
-use super::{BODY_LEN_MAX, Edge, METHOD_NOT_ALLOWED, NOT_FOUND, grpc, open, packets, page, resources, shake};
+use super::{
+    BODY_LEN_MAX, Edge, HEADERS, METHOD_NOT_ALLOWED, NOT_FOUND, grpc, open, packets, page, resources, shake,
+};
+
+/// OpenAPI description of [`calls`]. `tests/openapi` checks it against a running edge.
+const DESCRIPTION: &str = include_str!("openapi.json");
 
 pub(super) fn calls() -> Vec<(&'static str, MethodRouter<Arc<Edge>>)> {
     vec![
@@ -22,6 +27,7 @@ pub(super) fn calls() -> Vec<(&'static str, MethodRouter<Arc<Edge>>)> {
         ("/v1/packets", get(packets)),
         ("/v1/resources/manifest", get(resources::manifest)),
         ("/v1/resources/{digest}", get(resources::object)),
+        ("/v1/openapi.json", get(description)),
         ("/healthz", get(health)),
     ]
 }
@@ -52,6 +58,10 @@ async fn preflight() -> impl IntoResponse {
         (header::ACCESS_CONTROL_MAX_AGE, "86400"),
     ];
     (StatusCode::NO_CONTENT, allowed)
+}
+
+async fn description() -> impl IntoResponse {
+    (HEADERS, DESCRIPTION)
 }
 
 pub(super) async fn health(State(edge): State<Arc<Edge>>) -> Response {

@@ -1,4 +1,6 @@
-//! The page on which people shake, and the list of their packets.
+//! The page on which people shake, the list of their packets, and the description of the calls.
+
+use std::collections::BTreeSet;
 
 use super::*;
 
@@ -37,6 +39,23 @@ async fn the_lists_of_one_user_take_turns_in_one_place() {
     scene.edge.lists.forget_permits(LISTS_MAX - 1);
     let lists = [USER; 3].map(|user| scene.edge.packets(UserId(user), ""));
     assert!(futures_util::future::join_all(lists).await.iter().all(Result::is_ok));
+}
+
+#[tokio::test]
+async fn the_description_has_every_call_and_says_which_need_a_session() {
+    let scene = Scene::new(|_| {}).await;
+    let (status, description) = scene.send("GET", "/v1/openapi.json", None, b"").await;
+    assert_eq!(status, StatusCode::OK);
+    let paths = description["paths"].as_object().expect("paths");
+    let described: BTreeSet<&str> = paths.keys().map(String::as_str).collect();
+    let served: BTreeSet<&str> = calls().into_iter().map(|(path, _)| path).collect();
+    assert_eq!(described, served);
+    for (path, operations) in paths {
+        for (method, operation) in operations.as_object().expect("operations") {
+            let right = if operation["security"] == json!([]) { Right::Anybody } else { Right::Session };
+            assert_eq!(PortKind::Edge.right(&method.to_uppercase(), path), Some(right), "{method} {path}");
+        }
+    }
 }
 
 #[tokio::test]
