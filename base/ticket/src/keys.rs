@@ -103,7 +103,7 @@ pub(crate) fn parse_key<const LEN: usize>(
     kind: &'static str,
     text: &str,
 ) -> Result<Zeroizing<[u8; LEN]>, KeyTextError> {
-    let line = text.strip_suffix('\n').unwrap_or(text);
+    let line = text.trim_end_matches([' ', '\r', '\n']);
     let mut words = line.split(' ');
     let mut next = || words.next().ok_or(KeyTextError::FORMAT);
     let (format, found, digits, check) = (next()?, next()?, next()?, next()?);

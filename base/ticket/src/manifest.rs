@@ -266,6 +266,7 @@ pub fn publish_signed<T: Signed>(
 pub fn load_signed<T: Signed>(disk: &dyn Disk, path: &Path, key: &VerifyingKey) -> Result<T, FileError> {
     let read = |path: &Path| disk.read(path).map_err(|cause| FileError::new(path, cause));
     let (bytes, signature) = (read(path)?, read(&signature_path(path))?);
+    let signature = world::text::normalized(&signature);
     let signature = std::str::from_utf8(&signature).ok().and_then(|text| text.trim_end().parse().ok());
     if signature.is_none_or(|signature: Signature| key.verify(T::DOMAIN, &bytes, &signature).is_err()) {
         let cure = "take it from the planning machine again, or name the right key";

@@ -24,6 +24,7 @@ pub mod net;
 pub mod rights;
 pub mod rng;
 pub mod subject;
+pub mod text;
 pub mod topology;
 pub mod wrap;
 

@@ -22,6 +22,7 @@ use zeroize::Zeroizing;
 
 use crate::Clock;
 use crate::clock::SystemClock;
+use crate::text::normalized;
 
 /// Cure for a key that cannot be read.
 pub const CURE: &str = "if it is wrapped, name a command in HONGBAO_UNWRAP, or as a node's unwrap_command";
@@ -91,7 +92,7 @@ impl Unwrapper {
             return Err(io::Error::new(FAILED, last.reason.clone()));
         }
         let pause = last.map_or(PAUSE_MIN, |last| (2 * last.pause).min(PAUSE_MAX));
-        let reason = match run("unwraps", command, file) {
+        let reason = match unwrap(command, file) {
             Ok(text) if is_plain(&text) && !text.trim_ascii().is_empty() => {
                 self.known.lock().insert(file.to_vec(), text.clone());
                 return Ok(text);
@@ -127,6 +128,7 @@ pub fn is_wanted() -> bool {
 
 /// Returns true for a file that shows its key: one of ours, one in PEM, or a token.
 pub fn is_plain(file: &[u8]) -> bool {
+    let file = normalized(file);
     let has = |mark: &[u8]| file.windows(mark.len()).any(|part| part == mark);
     file.trim_ascii().len() <= TOKEN_BYTES_MAX || has(b"hongbao-key-") || has(b" KEY-----")
 }
@@ -152,11 +154,11 @@ pub fn wrapped(text: &str) -> io::Result<Text> {
     Ok(file)
 }
 
-/// Returns the text of a key file. One that is plain, or for which no command is named, stays as it is.
+/// Returns the text of a key file. One that is plain, or for which no command is named, is only [`normalized`].
 pub fn unwrapped(file: &[u8]) -> io::Result<Text> {
     match command_for(file) {
         Some(mut command) => PROCESS.open(&mut command, file, &*CLOCK),
-        None => Ok(Zeroizing::new(file.to_vec())),
+        None => Ok(normalized(file)),
     }
 }
 
@@ -189,6 +191,16 @@ fn command_for(file: &[u8]) -> Option<Command> {
     }
     shell.args(["-c", &command]);
     Some(shell)
+}
+
+/// Runs the command that unwraps. It gets the file's own bytes first, because it may have written CRLF itself.
+fn unwrap(command: &mut Command, file: &[u8]) -> io::Result<Text> {
+    let mut text = run("unwraps", command, file);
+    let unix = normalized(file);
+    if text.is_err() && *unix != file {
+        text = run("unwraps", command, &unix);
+    }
+    Ok(normalized(&text?))
 }
 
 /// Runs a command on `input`. Its complaints go where ours go; its words, which may hold a PIN, go nowhere.

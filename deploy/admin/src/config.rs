@@ -288,7 +288,7 @@ pub fn read_secret(disk: &dyn Disk, path: &Path) -> Result<String> {
 impl Cluster {
     /// Reads and checks the file. `Invalid`, naming the file, the key and the cure.
     pub fn load(path: &Path) -> Result<Cluster> {
-        let text = std::fs::read_to_string(path)
+        let text = world::text::read(&RealDisk, path)
             .context(ErrorKind::Invalid, format!("reading {}", path.display()))?;
         let mut cluster: Cluster = toml::from_str(&text).map_err(|error| unreadable(path, &error))?;
         let folder = path.parent().unwrap_or(Path::new("."));

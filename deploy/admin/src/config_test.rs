@@ -110,6 +110,40 @@ async fn an_access_node_is_shown_no_token() {
     }
 }
 
+/// Returns a text as Notepad saves it, and as PowerShell does.
+fn saved_by_windows(text: &str) -> [Vec<u8>; 2] {
+    let text = format!("\u{feff}{}", text.replace('\n', "\r\n"));
+    [text.clone().into_bytes(), text.encode_utf16().flat_map(u16::to_le_bytes).collect()]
+}
+
+#[test]
+fn a_file_that_windows_saved_describes_the_same_cluster() {
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    let mut cluster: Cluster = toml::from_str(&text("")).expect("a cluster");
+    // As `cluster init` writes it: the key's line break stands within the string.
+    cluster.session_public_key.push('\n');
+    for saved in saved_by_windows(&toml::to_string(&cluster).expect("TOML")) {
+        std::fs::write(&file, saved).expect("written");
+        assert_eq!(Cluster::load(file.path()).expect("a cluster").digest(), cluster.digest());
+    }
+}
+
+#[test]
+fn tokens_and_keys_that_windows_saved_are_the_same() {
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    let token = "7".repeat(64);
+    for saved in saved_by_windows(&format!("{token}\n")) {
+        std::fs::write(&file, saved).expect("written");
+        assert_eq!(read_secret(&RealDisk, file.path()).expect("a token"), token);
+    }
+    let key = ticket::sign::SigningKey::from_bytes([7; 32]);
+    for saved in saved_by_windows(&key.to_text()) {
+        std::fs::write(&file, saved).expect("written");
+        let loaded = ticket::sign::SigningKey::load(&RealDisk, file.path()).expect("a key");
+        assert_eq!(loaded.verifying_key(), key.verifying_key());
+    }
+}
+
 #[test]
 fn a_token_that_is_wrapped_is_not_taken_for_the_token() {
     let file = tempfile::NamedTempFile::new().expect("a file");

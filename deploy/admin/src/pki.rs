@@ -82,7 +82,7 @@ impl Authority {
             bytes.context(ErrorKind::NotFound, format_args!("reading {} of the authority", path.display()))
         };
         let doing = || format!("the authority in {}", dir.display());
-        let believed = String::from_utf8_lossy(&read("ca.crt")?).into_owned();
+        let believed = String::from_utf8_lossy(&world::text::normalized(&read("ca.crt")?)).into_owned();
         let key = wrap::unwrapped(&read("ca.key")?).context(ErrorKind::Denied, doing())?;
         ErrorKind::Invalid.unless(wrap::is_plain(&key), || {
             format!("{}: ca.key is not in PEM; if it is wrapped, name a command in HONGBAO_UNWRAP", doing())
@@ -304,6 +304,31 @@ mod tests {
         check(&open().finish_rotation().expect("the end"), 1);
         assert!(!open().certificate_pem().contains(&first));
         assert_eq!(std::fs::read_dir(at.join("issued")).expect("a folder").count(), 3);
+    }
+
+    #[test]
+    fn certificates_and_keys_that_windows_saved_are_read() {
+        let dir = tempfile::tempdir().expect("tempdir");
+        let save_again = |folder: &Path, names: &[&str]| {
+            for name in names {
+                let text = std::fs::read_to_string(folder.join(name)).expect("PEM");
+                let windows = format!("\u{feff}{}", text.replace('\n', "\r\n"));
+                std::fs::write(folder.join(name), windows).expect("written");
+            }
+        };
+        let home = dir.path().join("ca");
+        let trusted = Authority::create(&home, "gala").expect("an authority").certificate_pem();
+        save_again(&home, &["ca.crt", "ca.key"]);
+        let authority = Authority::open(&home).expect("the authority");
+        assert_eq!(authority.own_pem(), trusted);
+
+        let folder = dir.path().join("tls");
+        let subject = Subject::node("b1".parse().expect("a node"));
+        let issued = authority.issue(&subject, &["127.0.0.1".to_owned()], 30).expect("issued");
+        issued.install(&folder, "b1", &trusted).expect("written");
+        save_again(&folder, &["ca.crt", "b1.crt", "b1.key"]);
+        let loaded = Tls::load(Arc::new(RealDisk), &folder, "b1", "gala", false).expect("sound files");
+        assert_eq!(loaded.certificate().subject("gala"), Some(subject));
     }
 
     #[test]

@@ -246,7 +246,7 @@ impl Certificate {
 }
 
 fn chain(pem: &[u8]) -> io::Result<Vec<CertificateDer<'static>>> {
-    let chain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
+    let chain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&crate::text::normalized(pem)).collect();
     let chain = chain.map_err(|error| unreadable(&error))?;
     if chain.is_empty() { Err(unreadable(&"there is none")) } else { Ok(chain) }
 }

@@ -92,9 +92,9 @@ pub(super) async fn read(connected: &Connected) -> Result<Vec<Act>> {
 async fn joined(target: &Target, export: Option<&Path>) -> Result<Vec<String>> {
     let mut exported = Vec::new();
     if let Some(file) = export {
-        let text = RealDisk.read(file);
+        let text = world::text::read(&RealDisk, file);
         let text = text.context(ErrorKind::NotFound, format_args!("reading {}", file.display()))?;
-        exported.extend(String::from_utf8_lossy(&text).lines().map(str::to_owned));
+        exported.extend(text.lines().map(str::to_owned));
     }
     join(exported, journal::read(&target.connect()?).await?)
 }

@@ -240,7 +240,7 @@ fn verified(file: &Path, key: &Path) -> Result<Value> {
     };
     let key = VerifyingKey::load(&RealDisk, key).context(ErrorKind::Invalid, "reading the key")?;
     let (bytes, signature) = (read(file)?, read(&signature_path(file))?);
-    let signature = String::from_utf8_lossy(&signature).trim().parse::<Signature>();
+    let signature = String::from_utf8_lossy(&world::text::normalized(&signature)).trim().parse::<Signature>();
     let signature = signature.context(ErrorKind::Unverified, "reading the signature")?;
     report::verify(&bytes, &signature, &key).context(ErrorKind::Unverified, file.display())?;
     serde_json::from_slice(&bytes).context(ErrorKind::Unverified, file.display())

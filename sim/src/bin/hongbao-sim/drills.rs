@@ -82,7 +82,7 @@ fn find(drill: &str) -> PathBuf {
 }
 
 pub fn read(path: &Path) -> Result<Drill, OpError> {
-    let text = std::fs::read_to_string(path)
+    let text = world::text::read(&world::disk::RealDisk, path)
         .context(ErrorKind::NotFound, format_args!("reading {}", path.display()))?;
     parse_drill(&text).map_err(|errors| {
         let lines: Vec<String> = errors.iter().map(|error| format!("{}: {error}", path.display())).collect();

@@ -175,6 +175,6 @@ fn zone(mutant: Mutant, cluster: &Path, node: NodeId) -> Result<(), OpError> {
 
 fn read_schedule(path: &Path) -> Result<Schedule, OpError> {
     let doing = || format!("reading {}", path.display());
-    let text = std::fs::read_to_string(path).context(ErrorKind::NotFound, doing())?;
+    let text = world::text::read(&world::disk::RealDisk, path).context(ErrorKind::NotFound, doing())?;
     serde_json::from_str(&text).context(ErrorKind::Invalid, doing())
 }

@@ -1,0 +1,111 @@
+//! Text files as editors save them: with a byte order mark, with CRLF, or in UTF-16 as PowerShell writes it.
+//!
+//! Every file that a person may write or copy passes through here before it is parsed.
+//!
+//! Invariant: all these forms of one text give the same bytes, and bytes that are not text stay as they are.
+//!
+//! Not here: signed documents, whose signature covers their exact bytes.
+
+use std::io;
+use std::path::Path;
+
+use zeroize::Zeroizing;
+
+use crate::disk::Disk;
+
+const BYTE_ORDER_MARK: char = '\u{feff}';
+/// Most bytes that one unit of UTF-16 takes in UTF-8.
+const UTF8_BYTES_PER_UNIT: usize = 3;
+
+/// Returns a file's text in UTF-8, without byte order marks and with LF at the ends of lines.
+/// The result is wiped when dropped, because the file may hold a key.
+pub fn normalized(file: &[u8]) -> Zeroizing<Vec<u8>> {
+    let utf16 = match file {
+        [0xff, 0xfe, units @ ..] => from_utf16(units, u16::from_le_bytes),
+        [0xfe, 0xff, units @ ..] => from_utf16(units, u16::from_be_bytes),
+        _ => None,
+    };
+    let text = match &utf16 {
+        Some(text) => text.as_str(),
+        None => match str::from_utf8(file) {
+            Ok(text) => text,
+            Err(_) => return Zeroizing::new(file.to_vec()),
+        },
+    };
+    Zeroizing::new(with_unix_lines(text).into_bytes())
+}
+
+/// Reads a text file, [`normalized`].
+pub fn read(disk: &dyn Disk, path: &Path) -> io::Result<String> {
+    let text = normalized(&disk.read(path)?);
+    let text = str::from_utf8(&text).map_err(|error| {
+        let line = 1 + text[..error.valid_up_to()].iter().filter(|byte| **byte == b'\n').count();
+        let message = format!("line {line} is not UTF-8 text; save the file as UTF-8");
+        io::Error::new(io::ErrorKind::InvalidData, message)
+    })?;
+    Ok(text.to_owned())
+}
+
+/// Ends every line with LF and drops the byte order marks that begin lines: files that were joined, such as a
+/// chain of certificates, have one for each part.
+pub fn with_unix_lines(text: &str) -> String {
+    let mut unix = String::with_capacity(text.len());
+    let mut previous = '\n';
+    for character in text.chars() {
+        match (previous, character) {
+            ('\r' | '\n', BYTE_ORDER_MARK) => continue,
+            ('\r', '\n') => {}
+            (_, '\r') => unix.push('\n'),
+            _ => unix.push(character),
+        }
+        previous = character;
+    }
+    unix
+}
+
+fn from_utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Option<Zeroizing<String>> {
+    let (units, []) = bytes.as_chunks::<2>() else { return None };
+    // Room for all of it: a string that grows leaves copies behind that nobody wipes.
+    let mut text = Zeroizing::new(String::with_capacity(units.len() * UTF8_BYTES_PER_UNIT));
+    for character in char::decode_utf16(units.iter().copied().map(unit)) {
+        text.push(character.ok()?);
+    }
+    Some(text)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::disk::RealDisk;
+
+    #[test]
+    fn every_form_of_a_text_gives_the_same_bytes() {
+        let windows = "\u{feff}一\r\n\r\ntwo\r\n";
+        let forms: [Vec<u8>; 6] = [
+            "一\n\ntwo\n".into(),
+            "一\r\rtwo\r".into(),
+            "\u{feff}一\n\n\u{feff}two\n".into(),
+            windows.into(),
+            windows.encode_utf16().flat_map(u16::to_le_bytes).collect(),
+            windows.encode_utf16().flat_map(u16::to_be_bytes).collect(),
+        ];
+        for form in forms {
+            assert_eq!(*normalized(&form), "一\n\ntwo\n".as_bytes(), "{form:?}");
+        }
+    }
+
+    #[test]
+    fn bytes_that_are_not_text_stay_as_they_are() {
+        for bytes in [&b"\x80\r\n"[..], b"\xff\xfe\r\n\r", b"\xff\xfe\x00\xd8\r\0"] {
+            assert_eq!(*normalized(bytes), bytes);
+        }
+    }
+
+    #[test]
+    fn a_file_in_another_encoding_is_refused_with_its_line() {
+        let file = tempfile::NamedTempFile::new().expect("a file");
+        std::fs::write(&file, b"one\r\n# \xb4\xf3\r\n").expect("written");
+        let error = read(&RealDisk, file.path()).expect_err("GB18030");
+        assert_eq!(error.to_string(), "line 2 is not UTF-8 text; save the file as UTF-8");
+    }
+}
