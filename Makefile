@@ -7,7 +7,7 @@
 #   test-long    floods, long scenarios, network namespaces, 200 fresh seeds, the mutants
 #   sim          1,000 fresh seeds of the whole system in the simulator (SIM_FLAGS="--seeds 50" for fewer)
 #   mutants      known mistakes, switched on one by one: does the simulator notice?
-#   fuzz         random bytes at every port, the log and snapshots (FUZZ_SECONDS=1800 for longer)
+#   fuzz         random bytes at every port, the log, snapshots and budgets (FUZZ_SECONDS=1800 for longer)
 #   package      hongbao.deb, a Debian package for nodes and operators
 #   verify       formatting, lints, licences, repo rules, docs, tests; changes nothing
 #   fix          what can be mended by machine

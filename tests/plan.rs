@@ -55,6 +55,32 @@ fn the_sample_event_builds_to_the_fen_and_verifies_until_a_bit_is_flipped() {
     verify().expect(8);
 }
 
+#[test]
+fn init_writes_a_plan_that_builds_and_shows_its_accounts() {
+    for (flags, name) in [(&[][..], "budget.csv"), (&["--xlsx"], "budget.xlsx")] {
+        let dir = tempfile::tempdir().expect("a directory");
+        let event = dir.path().join("event");
+        hongbao(&[&["plan", "init", path(&event)], flags].concat()).says(0, &[name, "plan check"]);
+        let [budget, script, out] = [name, "script.toml", "out"].map(|name| event.join(name));
+        let inputs = ["--budget", path(&budget), "--script", path(&script), "--out", path(&out)];
+        let built = hongbao(&[&["plan", "build", "--scheme", "A", "-o", "json"][..], &inputs].concat());
+        let built = built.expect(0).json();
+        assert_eq!(built["total_fen"], 277_838);
+        assert_eq!(built["warnings"], serde_json::json!([]));
+        hongbao(&["plan", "verify", "--full", path(&out)]).expect(0);
+        hongbao(&["plan", "show", "--batches", path(&out)]).says(0, &["account", "ESC-103"]);
+    }
+}
+
+#[test]
+fn init_overwrites_nothing() {
+    let dir = tempfile::tempdir().expect("a directory");
+    fs::write(dir.path().join("script.toml"), "mine").expect("written");
+    hongbao(&["plan", "init", path(dir.path())]).says(4, &["script.toml exists"]);
+    assert_eq!(fs::read_to_string(dir.path().join("script.toml")).expect("still there"), "mine");
+    assert_eq!(fs::read_dir(dir.path()).expect("a directory").count(), 1, "something was left behind");
+}
+
 /// Settlement is measured by the queue that the switch has let fill: both directions of it have to work.
 #[test]
 #[ignore = "long: takes the whole machine"]

@@ -1,7 +1,8 @@
-//! Errors of checking, building and verifying a plan. Findings are collected: one run shows all of them.
+//! Errors of checking, building and verifying a plan. Findings are collected: one run shows all, up to a cap.
 //!
-//! Invariant: a [`PlanErrors`] is never empty and is sorted by file, line and message.
+//! Invariant: a [`PlanErrors`] is never empty and is sorted by file and place.
 
+use std::fmt;
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -9,28 +10,68 @@ use parking_lot::Mutex;
 use serde::Serialize;
 
 const PROBLEMS_MAX: usize = 200;
+/// Findings or warnings that are shown for one file.
+const FINDINGS_MAX: usize = 30;
+/// Characters of a message, and of a cure. Both may repeat what a file holds.
+const SENTENCE_CHARACTERS_MAX: usize = 600;
 
 /// One finding about one line of an input file, and its cure.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, thiserror::Error)]
-#[error("{file}:{line}: {message}; {cure}")]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub struct PlanError {
     /// The file's name as the caller gave it, without its folders.
     pub file: String,
+    /// The line of a text file, or the row of a workbook's sheet.
     pub line: usize,
+    /// The cell of a budget as a spreadsheet names it, like `D2` or `Sheet1!D2`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub cell: Option<String>,
     pub message: String,
     pub cure: String,
 }
+
+impl fmt::Display for PlanError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}:{}: ", self.file, self.line)?;
+        if let Some(cell) = &self.cell {
+            write!(f, "cell {cell}: ")?;
+        }
+        write!(f, "{}; {}", self.message, self.cure)
+    }
+}
+
+impl std::error::Error for PlanError {}
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{}", .0.iter().map(PlanError::to_string).collect::<Vec<_>>().join("\n"))]
 pub struct PlanErrors(pub(crate) Vec<PlanError>);
 
 impl PlanErrors {
-    pub(crate) fn of(mut findings: Vec<PlanError>) -> Option<PlanErrors> {
-        findings.sort();
-        findings.dedup();
-        (!findings.is_empty()).then_some(PlanErrors(findings))
+    pub(crate) fn of(findings: Vec<PlanError>) -> Option<PlanErrors> {
+        (!findings.is_empty()).then(|| PlanErrors(capped(findings)))
     }
+}
+
+/// Sorts findings and keeps the first of each file, followed by one that counts the rest.
+pub(crate) fn capped(mut findings: Vec<PlanError>) -> Vec<PlanError> {
+    findings.sort();
+    findings.dedup();
+    let mut shown = Vec::new();
+    for of_file in findings.chunk_by(|one, next| one.file == next.file) {
+        let (first, rest) = of_file.split_at(of_file.len().min(FINDINGS_MAX));
+        shown.extend_from_slice(first);
+        shown.extend(rest.first().map(|next| PlanError {
+            cell: None,
+            message: format!("{} more from this line on are not shown", rest.len()),
+            cure: "fix those above and check again".to_owned(),
+            ..next.clone()
+        }));
+    }
+    for sentence in shown.iter_mut().flat_map(|finding| [&mut finding.message, &mut finding.cure]) {
+        if let Some((end, _)) = sentence.char_indices().nth(SENTENCE_CHARACTERS_MAX) {
+            sentence.replace_range(end.., "…");
+        }
+    }
+    shown
 }
 
 #[derive(Debug, thiserror::Error)]

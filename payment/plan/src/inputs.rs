@@ -2,15 +2,17 @@
 //!
 //! Invariant: a [`Plan`] has no findings, so what follows may rely on every rule checked here.
 
+use std::fmt::Display;
 use std::path::Path;
 
 use serde::Serialize;
 use ticket::money::Fen;
 use world::disk::Disk;
 
-use super::budget::{self, Budget};
-use super::error::{CheckError, PlanError, PlanErrors};
-use super::input_file::InputFile;
+use super::budget::{self, Budget, Fault, Findings, Place};
+use super::error::{CheckError, PlanError, PlanErrors, capped};
+use super::input_file::{InputFile, Origin};
+use super::limits::{BUDGET_BYTES_MAX, SCRIPT_BYTES_MAX};
 use super::script::{self, Page, SHARE_WHOLE, Scheme, Script};
 
 /// Percent by which the pages' promises may miss each other.
@@ -20,9 +22,11 @@ const EXPOSURES_OFF_MAX: u128 = 1;
 pub struct Plan {
     pub budget: Budget,
     pub script: Script,
+    /// The budget as clean CSV. A build holds this, not the file that was read.
     pub budget_bytes: Vec<u8>,
+    /// The script in UTF-8, with LF at the ends of lines.
     pub script_bytes: Vec<u8>,
-    /// Rules that exclude each other; the plan can be built nevertheless.
+    /// Parts of the budget that were not read, and rules that exclude each other; the plan can be built nevertheless.
     pub warnings: Vec<PlanError>,
 }
 
@@ -45,29 +49,45 @@ pub fn check(disk: &dyn Disk, budget: &Path, script: &Path) -> Result<CheckSumma
 }
 
 pub fn load(disk: &dyn Disk, budget: &Path, script: &Path) -> Result<Plan, CheckError> {
-    let read =
-        |path: &Path| disk.read(path).map_err(|e| CheckError::Read(format!("{}: {e}", path.display())));
-    let (budget_bytes, script_bytes) = (read(budget)?, read(script)?);
+    let budget_bytes = read(disk, budget, BUDGET_BYTES_MAX)?;
+    let script_bytes = read(disk, script, SCRIPT_BYTES_MAX)?;
     parse((&name_of(budget), budget_bytes), (&name_of(script), script_bytes)).map_err(CheckError::Invalid)
+}
+
+/// Reads a file unless it is larger than `bytes_max`.
+fn read(disk: &dyn Disk, path: &Path, bytes_max: u64) -> Result<Vec<u8>, CheckError> {
+    let failed = |cause: &dyn Display| CheckError::Read(format!("{}: {cause}", path.display()));
+    let length = disk.load(path).and_then(|file| file.len()).map_err(|error| failed(&error))?;
+    if length > bytes_max {
+        let cure = "name the right file, or remove what does not belong to the plan";
+        return Err(failed(&format!("it is larger than {} MiB; {cure}", bytes_max >> 20)));
+    }
+    disk.read(path).map_err(|error| failed(&error))
 }
 
 /// Parses and checks (name, bytes) of a budget and of a script.
 pub fn parse(budget: (&str, Vec<u8>), script: (&str, Vec<u8>)) -> Result<Plan, PlanErrors> {
-    let (budget_name, budget_bytes) = budget;
-    let (script_name, script_bytes) = script;
-    let budget_file = InputFile::new(budget_name, &budget_bytes);
-    let script_file = InputFile::new(script_name, &script_bytes);
-    let budget = budget::parse(&budget_file);
+    parse_from(Origin::Person, budget, script)
+}
+
+pub(crate) fn parse_from(
+    origin: Origin,
+    (budget_name, budget_bytes): (&str, Vec<u8>),
+    (script_name, script_bytes): (&str, Vec<u8>),
+) -> Result<Plan, PlanErrors> {
+    let mut budget_findings = Findings::new(budget_name);
+    let budget = budget::read(&budget_bytes, origin, &mut budget_findings);
+    let script_file = InputFile::new(script_name, &script_bytes, origin);
     let script = script::parse(&script_file);
     check_shares(&budget, &script, &script_file);
-    check_money(&budget, &script, &budget_file);
+    check_money(&budget, &script, &mut budget_findings);
     check_pages(&budget, &script, &script_file);
-    let findings = [budget_file, script_file].into_iter().flat_map(InputFile::into_findings);
-    if let Some(errors) = PlanErrors::of(findings.collect()) {
+    let script_bytes = script_file.text.clone().into_bytes();
+    if let Some(errors) = PlanErrors::of([budget_findings.errors(), script_file.into_findings()].concat()) {
         return Err(errors);
     }
-    let warnings = warnings(&budget, &script, script_name);
-    Ok(Plan { budget, script, budget_bytes, script_bytes, warnings })
+    let warnings = capped([budget_findings.warnings(), warnings(&budget, &script, script_name)].concat());
+    Ok(Plan { budget_bytes: budget.to_csv(), script_bytes, budget, script, warnings })
 }
 
 impl Plan {
@@ -118,14 +138,15 @@ fn check_shares(budget: &Budget, script: &Script, file: &InputFile) {
 }
 
 /// Checks that no packet alone holds more than a data key may protect.
-fn check_money(budget: &Budget, script: &Script, file: &InputFile) {
+fn check_money(budget: &Budget, script: &Script, findings: &mut Findings) {
     let most = script.key_budget;
     if most.is_zero() {
         return; // Missing or zero: a finding already.
     }
     for batch in budget.batches.iter().filter(|batch| batch.max > most) {
         let message = format!("max_yuan {} is more than seal.key_budget_yuan {most}", batch.max);
-        file.note(batch.line, message, "lower max_yuan, or raise key_budget_yuan in the script");
+        let cure = "lower max_yuan, or raise key_budget_yuan in the script";
+        findings.refuse(Place::line(batch.line), Fault::new(message, cure));
     }
 }
 
@@ -171,11 +192,10 @@ pub(crate) fn page_rows<'a>(
 fn warnings(budget: &Budget, script: &Script, script_name: &str) -> Vec<PlanError> {
     let mut warnings = Vec::new();
     let mut warn = |line: usize, message: String, cure: String| {
-        warnings.push(PlanError { file: script_name.to_owned(), line, message, cure });
+        warnings.push(PlanError { file: script_name.to_owned(), line, cell: None, message, cure });
     };
     limits(budget, script, &mut warn);
     exposures(&script.pages, &mut warn);
-    warnings.sort();
     warnings
 }
 

@@ -14,6 +14,7 @@ mod audit;
 mod budget;
 mod build;
 mod capacity;
+mod encoding;
 mod error;
 mod input_file;
 mod inputs;
@@ -26,14 +27,16 @@ mod round;
 mod sampling;
 mod script;
 mod seeds;
+mod template;
 mod verify;
 
 pub use build::{BuildOptions, BuildSummary, Watch, build};
 pub use capacity::{Costs, Crowd, PARTITION_MESSAGES_MAX, Proposal, SlotProposal};
 pub use error::{BuildError, CheckError, PlanError, VerifyError};
-pub use inputs::{CheckSummary, PageRow, check, load};
+pub use inputs::{CheckSummary, PageRow, check, load, parse};
 pub use instant::InstantFile;
 pub use placement::Placement;
+pub use template::Template;
 pub use verify::{Shown, VerifyOptions, VerifySummary, show, verify};
 
 #[cfg(test)]

@@ -29,6 +29,23 @@ pub(crate) const ZONES: u8 = 3;
 /// Entries of the instant set that are sorted in memory at once (16 bytes each), while the parts allow it.
 pub(crate) const INSTANT_CHUNK_MAX: u64 = 1 << 16;
 
+/// Bytes of a budget's file: a kilobyte for each batch.
+pub(crate) const BUDGET_BYTES_MAX: u64 = 64 << 20;
+pub(crate) const SCRIPT_BYTES_MAX: u64 = 8 << 20;
+/// Bytes of all parts of a workbook, unpacked.
+pub(crate) const UNPACKED_BYTES_MAX: u64 = 128 << 20;
+/// Bytes of a workbook's styles, unpacked. In memory they take many times as much.
+pub(crate) const STYLES_BYTES_MAX: u64 = 16 << 20;
+pub(crate) const SHEETS_MAX: usize = 256;
+/// Rows above a budget's header that are not empty.
+pub(crate) const TITLE_ROWS_MAX: usize = 100;
+/// Rows of a sheet that are not empty: the batches, and room for titles, sums and remarks.
+pub(crate) const SHEET_ROWS_MAX: usize = BATCH_COUNT_MAX + 4096;
+pub(crate) const SHEET_COLUMNS_MAX: usize = 1024;
+pub(crate) const SHEET_CELLS_MAX: usize = 1 << 21;
+/// Text in all cells. A workbook stores equal texts once, so its size does not bound this.
+pub(crate) const SHEET_TEXT_BYTES_MAX: usize = 128 << 20;
+
 const _: () = assert!(FILE_RECORDS_DEFAULT <= FILE_RECORDS_MAX);
 const _: () = assert!(FILE_RECORDS_MAX <= ticket::limits::FILE_RECORDS_MAX);
 const _: () = assert!(AMOUNT_FEN_MAX * (FILE_RECORDS_MAX as u64) <= TOTAL_FEN_MAX);

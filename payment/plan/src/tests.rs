@@ -1,9 +1,12 @@
 //! Whole plans: the sample event, and a small one that has every kind, split and rule in it.
 
+mod any_budget;
 mod building;
 mod fairness;
 mod findings;
 mod forgery;
+mod spreadsheets;
+mod workbooks;
 
 use std::path::{Path, PathBuf};
 

@@ -26,6 +26,7 @@ use super::apportion::judge;
 use super::audit::{Audit, AuditScratch};
 use super::build::Watch;
 use super::error::{Problems, VerifyError};
+use super::input_file::Origin;
 use super::inputs::{self, PageRow, Plan, page_rows};
 use super::instant::InstantFile;
 use super::script::Script;
@@ -134,8 +135,10 @@ impl Check<'_> {
         }
         // Both documents were read under their signatures, whatever space stands behind those.
         for name in ["manifest.json.sig", "roster.json.sig"] {
-            let written =
-                |bytes| String::from_utf8(bytes).ok()?.strip_suffix('\n')?.parse::<Signature>().ok();
+            let written = |bytes: Vec<u8>| {
+                let text = world::text::normalized(&bytes);
+                str::from_utf8(&text).ok()?.strip_suffix('\n')?.parse::<Signature>().ok()
+            };
             let is_sound = self.read(&self.dir.join(name)).is_none_or(|bytes| written(bytes).is_some());
             self.problems.ensure(is_sound, || format!("{name} is not the signature that was written"));
         }
@@ -174,7 +177,8 @@ impl Check<'_> {
         };
         let budget = read("budget.csv", found.budget_digest);
         let script = read("script.toml", found.script_digest);
-        let plan = problems.take(inputs::parse(("budget.csv", budget?), ("script.toml", script?)))?;
+        let plan = inputs::parse_from(Origin::Build, ("budget.csv", budget?), ("script.toml", script?));
+        let plan = problems.take(plan)?;
         self.batches(&plan);
         self.rules(&plan.script);
         self.shares(&plan);
@@ -290,6 +294,7 @@ pub struct SlotRow {
 pub struct BatchRow {
     pub batch: BatchId,
     pub sponsor: String,
+    pub account: String,
     pub kind: Kind,
     pub split: String,
     pub min_fen: Fen,
@@ -355,10 +360,11 @@ pub fn show(disk: &dyn Disk, dir: &Path) -> Result<Shown, VerifyError> {
         }
     }
     let batches = manifest.batches.into_iter().map(|entry| {
-        let BatchEntry { batch, sponsor, kind, split, min_fen, max_fen, count, amount_fen, .. } = entry;
+        let BatchEntry { batch, sponsor, account, kind, split, min_fen, max_fen, count, amount_fen, .. } =
+            entry;
         let slots = parts.remove(&batch).unwrap_or_default();
         let total = Sum { packets: count, amount_fen };
-        BatchRow { batch, sponsor, kind, split, min_fen, max_fen, slots, total }
+        BatchRow { batch, sponsor, account, kind, split, min_fen, max_fen, slots, total }
     });
     let pages = manifest.consolations.iter().map(|page| (&*page.page, page.weight, page.exposures_max));
     Ok(Shown {

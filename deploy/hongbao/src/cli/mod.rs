@@ -18,6 +18,7 @@ mod money;
 mod money_snapshot;
 mod people;
 pub(crate) mod plan;
+mod plan_init;
 mod queue;
 mod resource;
 mod rules;

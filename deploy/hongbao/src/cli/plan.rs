@@ -1,4 +1,4 @@
-//! `hongbao plan check|build|verify|show|capacity`: work before an event, no cluster needed.
+//! `hongbao plan init|check|build|verify|show|capacity`: work before an event, no cluster needed.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -10,16 +10,19 @@ use plan::{
     BuildError, BuildOptions, BuildSummary, CheckSummary, Crowd, PageRow, Placement, PlanError, Proposal,
     Shown, SlotProposal, VerifyOptions, VerifySummary,
 };
-use world::disk::{Disk, RealDisk};
+use world::disk::RealDisk;
 use world::rng::Seed;
 
 use super::event::{duration, in_ms};
+use super::plan_init::{self, InitArgs};
 use crate::bench::capacity::{self, Figures};
 use crate::output::{Format, grouped, print, table, yuan};
 use crate::planner::{build, built, verified, verify};
 
 #[derive(Debug, Subcommand)]
 pub enum PlanCommand {
+    /// Write a budget and a commented script to start from
+    Init(InitArgs),
     /// Report everything that is wrong with a budget and a script
     Check(Inputs),
     /// Split the money into packets and write encrypted ticket files
@@ -91,7 +94,7 @@ pub(crate) struct CapacityArgs {
 
 #[derive(Clone, Debug, Args)]
 pub struct Inputs {
-    /// Sponsors' orders, CSV
+    /// Sponsors' orders: an .xlsx workbook, or CSV
     #[arg(long)]
     pub budget: PathBuf,
     /// Slots and schemes, TOML
@@ -103,6 +106,7 @@ pub struct Inputs {
 /// fails.
 pub async fn run(command: PlanCommand, format: Format) -> Result<()> {
     match command {
+        PlanCommand::Init(args) => plan_init::run(args, format),
         PlanCommand::Check(inputs) => {
             let checked = plan::check(&RealDisk, &inputs.budget, &inputs.script);
             let summary = checked.map_err(|error| OpError::new(ErrorKind::Invalid, error.to_string()))?;
@@ -138,8 +142,8 @@ async fn propose(args: CapacityArgs) -> Result<Proposal> {
     let figures = match measured {
         Some(file) => {
             let doing = || format!("reading {}", file.display());
-            let bytes = RealDisk.read(&file).context(ErrorKind::Invalid, doing())?;
-            serde_json::from_slice::<Figures>(&bytes).context(ErrorKind::Invalid, doing())?
+            let text = world::text::read(&RealDisk, &file).context(ErrorKind::Invalid, doing())?;
+            serde_json::from_str::<Figures>(&text).context(ErrorKind::Invalid, doing())?
         }
         None => capacity::measure(None, capacity::SECONDS, false).await?,
     };
@@ -240,9 +244,20 @@ fn show(shown: &Shown, batches: bool) -> String {
             let [min, max] = [batch.min_fen, batch.max_fen].map(|fen| fen.to_string());
             let (packets, yuan) = (grouped(batch.total.packets), yuan(batch.total.amount_fen.get()));
             let (id, kind) = (batch.batch.to_string(), batch.kind.as_str().to_owned());
-            [id, batch.sponsor.clone(), kind, batch.split.clone(), min, max, packets, yuan]
+            [
+                id,
+                batch.sponsor.clone(),
+                batch.account.clone(),
+                kind,
+                batch.split.clone(),
+                min,
+                max,
+                packets,
+                yuan,
+            ]
         });
-        let rows = table(&["batch", "sponsor", "kind", "split", "min", "max", "packets", "yuan"], rows);
+        let rows =
+            table(&["batch", "sponsor", "account", "kind", "split", "min", "max", "packets", "yuan"], rows);
         text.push_str(&format!("\n{rows}"));
     }
     text

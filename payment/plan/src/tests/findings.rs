@@ -8,7 +8,7 @@ use ticket::money::Fen;
 use world::disk::RealDisk;
 
 use super::{BUDGET, SCRIPT, TempInputs, build, halves, sample};
-use crate::budget::COLUMNS;
+use crate::budget::Column;
 use crate::error::PlanErrors;
 use crate::inputs::parse;
 use crate::verify::load_manifest;
@@ -32,9 +32,9 @@ const OF_THE_BUDGET: &str = r#"
 0.01,6.00 => 0.01,500.01 | 3: max_yuan 500.01 is more than seal.key_budget_yuan 500.00; lower max_yuan
 1080.07 => -1080.07 | 3: has a sign; without + or -
 1080.07 => 1080.075 | 3: finer than a fen; two digits
-1080.07 => 1080元 | 3: is not an amount; write digits
+1080.07 => 1080万 | 3: is not an amount; write digits
 1080.07 => 99999999999999999999999 | 3: too large; largest amount
-1080.07 =>  | 3: the amount is empty; 12.34
+1080.07 =>  | 3: total_yuan is empty; fill in
 900,1080.07,0.01,6.00 => 281474976710656,90071992547409.92,0.01,6.00 | 3: packets; at most
 video,700 => video,0 | 2: count "0"; digits only
 video,700 => video,-1 | 2: count "-1"; digits only
@@ -44,8 +44,8 @@ video,700 => video,99999999999999999999999 | 2: count; digits only
 \n9,12 => \n5,12 | 6: batch_id 5 stands on line 5 already; its own id
 \n9,12 => \n9,-12 | 6: sponsor_id "-12"; number
 \n9,12,Cedar Bank => \n9,12,Cedar | 6: called "Cedar" here and "Cedar Bank" on line 5; one name
-Dahlia =>  | 7: sponsor_name is empty; fill it in
-ESC-4-P =>  | 7: account is empty; fill it in
+Dahlia =>  | 7: sponsor_name is empty; fill in
+ESC-4-P =>  | 7: account is empty; fill in
 logo,300 => banner,300 | 5: kind "banner"; logo, picture or video
 fixed => random | 5: split "random"; double-mean, lucky, fixed or tiers
 2016-01-20 => 20.01.2016 | 3: funded_on; YYYY-MM-DD
@@ -53,14 +53,13 @@ fixed => random | 5: split "random"; double-mean, lucky, fixed or tiers
 0.50x469 => 0.50x468 | 4: the tiers have 499 packets, but count is 500; add up to count
 379.78 => 379.79 | 4: the tiers hold 379.78, but total_yuan is 379.79; add up to total_yuan
 0.50,88.88,tiers => 0.51,88.88,tiers | 4: the tier 0.50 is not between; change the tier
-1.88x30 => 1.88*30 | 4: tier "1.88*30"; 88.88x10
+1.88x30 => 1.88/30 | 4: tier "1.88/30"; 88.88x10
 1.88x30 => 0.50x30 | 4: the tier 0.50 stands here twice; add the counts
-88.88x1;1.88x30;0.50x469 =>  | 4: tier ""; 88.88x10
+88.88x1;1.88x30;0.50x469 =>  | 4: no tiers are given; 88.88x10
 fixed, => fixed,2.00x300 | 5: tiers are given, but split is "fixed"; empty the column
-600.00,2.00 => 600.01,2.00 | 5: does not divide into 300; set total_yuan to 600.00
+600.00,2.00 => 600.01,2.00 | 5: does not divide into 300 equal packets, as 600.00 would; multiple of count
 2.00,2.00,fixed => 1.00,1.99,fixed | 5: would hold 2.00; change total_yuan
-,count, => , | 1: the column "count" is missing; add it
-,count, => ,count,colour, | 1: the column "colour" is not known; remove it
+,count, => , | 1: the column "count" is missing; add what is missing
 ,count, => ,count,count, | 1: the column "count" stands here twice; remove one
 2016-01-25 => 2016-01-25,extra | 2: this line has 13 fields, the header has 12; every column
 ,2016-01-25 =>  | 2: this line has 11 fields, the header has 12; every column
@@ -203,35 +202,24 @@ fn a_check_says_what_a_promise_of_exposures_takes() {
 }
 
 #[test]
-fn a_file_as_another_program_saved_it_is_one_finding_with_the_cure() {
-    let check_bytes = |budget: &[u8], script: &[u8], wanted: &str| {
-        let errors = findings(budget, script).expect("not as it must be");
-        assert!(errors.to_string().contains(wanted), "wanted {wanted}, got:\n{errors}");
-        errors.0.len()
-    };
-    check_bytes(b"", SCRIPT.as_bytes(), "budget.csv:1: the file is empty");
-    check_bytes(BUDGET.as_bytes(), b" \n", "script.toml:1: the file is empty");
-    let check_only = |budget: &[u8], wanted: &str| {
-        assert_eq!(check_bytes(budget, SCRIPT.as_bytes(), &format!("budget.csv:{wanted}")), 1, "{wanted}");
-    };
-    for (between, marks) in [(";", "semicolons"), ("\t", "tabs")] {
-        let wanted = format!("1: the columns are separated by {marks}; save the file with commas");
-        check_only(BUDGET.replace(',', between).as_bytes(), &wanted);
+fn a_script_that_is_empty_or_not_text_is_one_finding() {
+    for (script, wanted) in [
+        (&b" \n"[..], "script.toml:1: the file is empty"),
+        (b"[event]\nname = \"Caf\xe9\"", "script.toml:2: this is not text in UTF-8, UTF-16 or GB18030"),
+    ] {
+        let errors = findings(BUDGET.as_bytes(), script).expect("no script");
+        assert_eq!(errors.0.len(), 1, "{errors}");
+        assert!(errors.to_string().contains(wanted), "{errors}");
     }
-    for text in [BUDGET.to_owned(), format!("\u{feff}{BUDGET}")] {
-        let wanted = "1: the file is UTF-16 text; save the file as UTF-8";
-        check_only(&text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<u8>>(), wanted);
-        check_only(&text.encode_utf16().flat_map(u16::to_be_bytes).collect::<Vec<u8>>(), wanted);
+}
+
+#[test]
+fn a_script_is_the_same_in_every_encoding() {
+    let script = SCRIPT.replace("A small event", "新春摇一摇");
+    for saved in super::spreadsheets::encodings(&script.replace('\n', "\r\n")) {
+        let plan = parse(("b", BUDGET.into()), ("s", saved)).expect("sound");
+        assert_eq!(plan.script_bytes, script.as_bytes());
     }
-    // 60 Chinese characters in GB18030, in the place of one sponsor's name, and of two.
-    let saved = |marked: String| -> Vec<u8> {
-        let name = [0xb4, 0xf3].repeat(60);
-        marked.bytes().flat_map(|byte| if byte == b'@' { name.clone() } else { vec![byte] }).collect()
-    };
-    let one = saved(BUDGET.replace("Dahlia", "@"));
-    check_only(&one, "7: this line is not UTF-8 text; save the file as UTF-8");
-    let two = saved(BUDGET.replace("Aurora Soda", "@").replace("Cedar Bank", "@"));
-    check_only(&two, "2: this line and 3 more are not UTF-8 text; save the file as UTF-8");
 }
 
 #[test]
@@ -376,7 +364,7 @@ fn every_key_and_column_does_something_or_is_refused() {
 #[test]
 fn no_key_or_column_is_forgotten_above() {
     let tried: BTreeSet<&str> = CELLS.iter().map(|(column, _)| *column).collect();
-    assert_eq!(tried, COLUMNS.into_iter().collect());
+    assert_eq!(tried, Column::ALL.into_iter().map(Column::name).collect());
     // A section that holds an unknown key names those it knows.
     let keys_of = |script: String| -> Vec<String> {
         let errors = parse(("b", BUDGET.into()), ("s", script.into())).expect_err("an unknown key");

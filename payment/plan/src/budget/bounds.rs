@@ -1,0 +1,137 @@
+//! The arithmetic of one order: can its total be split into its count of packets, each within its bounds?
+
+use ticket::money::Fen;
+
+use super::column::Column;
+use super::findings::Fault;
+use super::{Split, Tier};
+use crate::limits::AMOUNT_FEN_MAX;
+
+pub(super) struct Order {
+    pub count: u64,
+    pub total: Fen,
+    pub min: Fen,
+    pub max: Fen,
+    pub split: Split,
+}
+
+/// Faults, each with the column to look at.
+type Faults = Vec<(Column, Fault)>;
+
+/// Returns the smallest and the largest packet of a split that fixes them; `None` if chance decides.
+pub(super) fn implied(split: &Split, count: u64, total: Fen) -> Option<(Fen, Fen)> {
+    match split {
+        Split::Fixed => {
+            let face = Fen::new((total.get() / count).max(1));
+            Some((face, face))
+        }
+        Split::Tiers(tiers) => {
+            let faces = tiers.iter().map(|tier| tier.face);
+            faces.clone().min().zip(faces.max())
+        }
+        Split::DoubleMean | Split::Lucky => None,
+    }
+}
+
+impl Order {
+    pub fn faults(&self) -> Faults {
+        let Order { min, max, .. } = *self;
+        let mut faults = Faults::new();
+        if min.is_zero() {
+            faults
+                .push((Column::Min, Fault::new("min_yuan is 0.00", "no packet is empty: use 0.01 or more")));
+        }
+        if max.get() > AMOUNT_FEN_MAX {
+            let cure = format!("use {} or less", Fen::new(AMOUNT_FEN_MAX));
+            faults.push((Column::Max, Fault::new(format!("max_yuan {max} does not fit a record"), cure)));
+        }
+        if min > max {
+            let message = format!("min_yuan {min} is more than max_yuan {max}");
+            faults.push((Column::Min, Fault::new(message, "exchange them")));
+            return faults; // The bounds below would only repeat it.
+        }
+        match &self.split {
+            Split::Tiers(tiers) => faults.extend(self.tier_faults(tiers).map(|fault| (Column::Tiers, fault))),
+            Split::Fixed => faults.extend(self.fixed_fault().map(|fault| (Column::Total, fault))),
+            Split::DoubleMean | Split::Lucky => {
+                faults.extend(self.range_fault().map(|fault| (Column::Total, fault)))
+            }
+        }
+        faults
+    }
+
+    fn admits(&self, face: Fen) -> bool {
+        (self.min..=self.max).contains(&face)
+    }
+
+    fn bounds(&self) -> String {
+        format!("min_yuan {} and max_yuan {}", self.min, self.max)
+    }
+
+    fn tier_faults(&self, tiers: &[Tier]) -> impl Iterator<Item = Fault> + use<> {
+        let Order { count, total, .. } = *self;
+        let packets: u128 = tiers.iter().map(|tier| u128::from(tier.count)).sum();
+        let money = tiers.iter().map(|tier| product(tier.count, tier.face)).fold(0, u128::saturating_add);
+        let sum = if packets != u128::from(count) {
+            let message = format!("the tiers have {packets} packets, but count is {count}");
+            Some(Fault::new(message, "make the tiers' counts add up to count"))
+        } else if money != u128::from(total.get()) {
+            let message = format!("the tiers hold {}, but total_yuan is {total}", yuan(money));
+            Some(Fault::new(message, "make face times count of all tiers add up to total_yuan"))
+        } else {
+            None
+        };
+        let outside = tiers.iter().find(|tier| !self.admits(tier.face)).map(|Tier { face, .. }| {
+            Fault::new(
+                format!("the tier {face} is not between {}", self.bounds()),
+                "change the tier or the bounds",
+            )
+        });
+        sum.into_iter().chain(outside)
+    }
+
+    fn fixed_fault(&self) -> Option<Fault> {
+        let Order { count, total, .. } = *self;
+        let face = Fen::new(total.get() / count);
+        if !total.get().is_multiple_of(count) {
+            let divides = yuan(product(count, face));
+            let message = format!("{total} does not divide into {count} equal packets, as {divides} would");
+            return Some(Fault::new(
+                message,
+                "set total_yuan to a multiple of count, or choose another split",
+            ));
+        }
+        (!self.admits(face)).then(|| {
+            let message = format!("each packet would hold {face}, which is not between {}", self.bounds());
+            Fault::new(message, "change total_yuan, count or the bounds")
+        })
+    }
+
+    fn range_fault(&self) -> Option<Fault> {
+        let Order { count, total, min, max, .. } = *self;
+        let fen = u128::from(total.get());
+        let least = product(count, min);
+        let most = product(count, max);
+        if least > fen {
+            let need = format!("{count} packets of at least {min} need {}", yuan(least));
+            let cure = "lower count or min_yuan, or raise total_yuan";
+            return Some(Fault::new(format!("{need}, but total_yuan is {total}"), cure));
+        }
+        (most < fen).then(|| {
+            let hold = format!("{count} packets of at most {max} hold {}", yuan(most));
+            Fault::new(
+                format!("{hold}, but total_yuan is {total}"),
+                "raise count or max_yuan, or lower total_yuan",
+            )
+        })
+    }
+}
+
+fn product(count: u64, amount: Fen) -> u128 {
+    u128::from(count) * u128::from(amount.get())
+}
+
+/// Shows fen as yuan; also sums beyond what [`Fen`] holds.
+fn yuan(fen: u128) -> String {
+    format!("{}.{:02}", fen / 100, fen % 100)
+}

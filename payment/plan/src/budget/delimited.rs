@@ -1,0 +1,123 @@
+//! A budget as text: CSV with commas, semicolons or tabs. The delimiter is the one that gives the best header.
+
+use super::findings::{Fault, Findings, Place, Refusal, quoted};
+use super::number::DecimalMark;
+use super::sheet::{Cell, Form, Sheet};
+use super::{header, words};
+use crate::encoding::{self, Doubt, SAVE_AS_UTF8};
+use crate::input_file::Origin;
+use crate::limits::TITLE_ROWS_MAX;
+
+const DELIMITERS: [u8; 3] = [b',', b';', b'\t'];
+/// Delimiters in one line that make it a row of the table rather than a remark.
+const DELIMITERS_OF_A_ROW: usize = 8;
+
+pub(super) fn read(bytes: &[u8], origin: Origin, findings: &mut Findings) -> Result<Sheet, Refusal> {
+    let decoded = encoding::decode(bytes);
+    if decoded.text.trim().is_empty() {
+        return Err(Fault::new("the file is empty", "`hongbao plan init` writes one to start from").of_file());
+    }
+    let delimiter = delimiter_of(&decoded.text);
+    let sheet = rows(&decoded.text, delimiter, origin, usize::MAX);
+    if let Some(doubt) = decoded.doubt.filter(|_| origin == Origin::Person) {
+        let place = place_of(&doubt, sheet.as_ref().ok());
+        return Err(Fault::new(doubt.message, SAVE_AS_UTF8).at(place));
+    }
+    let sheet = sheet?;
+    check_quotes(&sheet, delimiter)?;
+    if decoded.is_gb18030 {
+        warn_of_gb18030(&sheet, findings);
+    }
+    Ok(sheet)
+}
+
+fn delimiter_of(text: &str) -> u8 {
+    let names_with = |delimiter: &u8| {
+        let top = rows(text, *delimiter, Origin::Person, TITLE_ROWS_MAX + 1).ok();
+        top.and_then(|top| header::find(&top)).map_or(0, |candidate| candidate.names)
+    };
+    // Among equals the last one wins, which is the comma.
+    DELIMITERS.into_iter().rev().max_by_key(names_with).unwrap_or(b',')
+}
+
+/// Reads the first `rows_max` rows that are not empty.
+fn rows(text: &str, delimiter: u8, origin: Origin, rows_max: usize) -> Result<Sheet, Refusal> {
+    let mut builder = csv::ReaderBuilder::new();
+    let mut reader =
+        builder.has_headers(false).flexible(true).delimiter(delimiter).from_reader(text.as_bytes());
+    let mut sheet = Sheet::default();
+    // Spreadsheets write semicolons where the comma is the decimal mark, but people do so anywhere.
+    sheet.mark = if delimiter == b';' { DecimalMark::Unknown } else { DecimalMark::Point };
+    let mut record = csv::StringRecord::new();
+    let mut breaks_in_cells = 0;
+    while sheet.rows.len() < rows_max {
+        let line = line_of_next_record(text, reader.position());
+        let unreadable = |error| Fault::new(format!("cannot be read as CSV: {error}"), "check the quotes");
+        if !reader.read_record(&mut record).map_err(|error| unreadable(error).at(Place::line(line)))? {
+            break;
+        }
+        let number = line.saturating_sub(breaks_in_cells);
+        for (column, field) in record.iter().enumerate() {
+            breaks_in_cells += field.matches('\n').count();
+            let Some(cell) = cell(column, field, origin) else { continue };
+            sheet.push(number, line, Some(record.len()), cell)?;
+        }
+    }
+    Ok(sheet)
+}
+
+/// Returns true for a text with enough delimiters of any kind to be a row of the table.
+pub(super) fn is_whole_row(text: &str) -> bool {
+    text.bytes().filter(|byte| DELIMITERS.contains(byte)).count() >= DELIMITERS_OF_A_ROW
+}
+
+/// Returns the line at which the next record begins: the reader passes over empty lines before it.
+fn line_of_next_record(text: &str, position: &csv::Position) -> usize {
+    let rest = text.as_bytes().get(position.byte() as usize..).unwrap_or_default();
+    position.line() as usize + rest.iter().take_while(|byte| **byte == b'\n').count()
+}
+
+/// Refuses a quote that is not closed: in a column that is not read, it would swallow batches unnoticed.
+fn check_quotes(sheet: &Sheet, delimiter: u8) -> Result<(), Refusal> {
+    let is_row = |line: &str| line.matches(char::from(delimiter)).count() >= DELIMITERS_OF_A_ROW;
+    let Some((row, cell)) = sheet.find(|cell| cell.text.lines().skip(1).any(is_row)) else { return Ok(()) };
+    let message = "a quote opens here and takes the following rows into this cell";
+    Err(Fault::new(message, "close the quote, or remove it").at(sheet.place(row, cell.column)))
+}
+
+fn cell(column: usize, field: &str, origin: Origin) -> Option<Cell> {
+    let text = match origin {
+        Origin::Person => words::trimmed(without_text_formula(words::trimmed(field))),
+        Origin::Build => field.trim(),
+    };
+    let is_error = origin == Origin::Person && words::is_error_value(text);
+    let form = if is_error { Form::Error } else { Form::Text };
+    (!text.is_empty()).then(|| Cell { column, text: text.to_owned(), form })
+}
+
+/// Returns the text in `="0123"`, which banks write so that spreadsheets leave a number alone.
+fn without_text_formula(field: &str) -> &str {
+    let inner = field.strip_prefix("=\"").and_then(|rest| rest.strip_suffix('"'));
+    inner.filter(|inner| !inner.contains('"')).unwrap_or(field)
+}
+
+/// Returns the first cell beyond ASCII in the line of a doubt.
+fn place_of(doubt: &Doubt, sheet: Option<&Sheet>) -> Place {
+    let in_cell = |sheet: &Sheet| {
+        let row = sheet.rows.iter().rfind(|row| row.line <= doubt.line)?;
+        let undecodable = row.cells.iter().find(|cell| cell.text.contains(char::REPLACEMENT_CHARACTER));
+        let cell = undecodable.or_else(|| row.cells.iter().find(|cell| !cell.text.is_ascii()))?;
+        Some(sheet.place(row, cell.column))
+    };
+    sheet.and_then(in_cell).unwrap_or(Place::line(doubt.line))
+}
+
+/// Shows a value as it was decoded, so that a person can tell whether the encoding was the right one.
+fn warn_of_gb18030(sheet: &Sheet, findings: &mut Findings) {
+    let Some((row, cell)) = sheet.find(|cell| !cell.text.is_ascii()) else { return };
+    let message = format!("the file is read as GB18030, which gives {}", quoted(&cell.text));
+    findings.warn(
+        sheet.place(row, cell.column),
+        Fault::new(message, format!("if that is wrong, {SAVE_AS_UTF8}")),
+    );
+}

@@ -1,0 +1,149 @@
+//! Findings and warnings about a budget, each at its cell.
+//!
+//! Invariant: one cause is one finding. Faults that have the same cure are reported at the first of their places,
+//! with a list of the next few and their number.
+
+use std::collections::BTreeMap;
+
+use crate::error::PlanError;
+
+/// Further places of a cause that are named.
+const PLACES_NAMED_MAX: usize = 8;
+/// Characters of a cell that a message repeats.
+const QUOTED_CHARACTERS_MAX: usize = 60;
+
+/// Something that is wrong, and what to do about it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Fault {
+    pub message: String,
+    pub cure: String,
+}
+
+/// A line of a file or a row of a sheet, and perhaps a cell in it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Place {
+    pub line: usize,
+    /// The name that a spreadsheet shows, like `D2` or `Sheet1!D2`.
+    pub cell: Option<String>,
+}
+
+/// A fault after which nothing more is read.
+#[derive(Debug)]
+pub(super) struct Refusal {
+    pub place: Place,
+    pub fault: Fault,
+}
+
+pub(crate) struct Findings {
+    file: String,
+    errors: Causes,
+    warnings: Causes,
+}
+
+/// Causes by their cure.
+#[derive(Default)]
+struct Causes(BTreeMap<String, Cause>);
+
+struct Cause {
+    first: Place,
+    message: String,
+    /// The first of the further places.
+    named: Vec<Place>,
+    further: usize,
+}
+
+impl Fault {
+    pub fn new(message: impl Into<String>, cure: impl Into<String>) -> Fault {
+        Fault { message: message.into(), cure: cure.into() }
+    }
+
+    pub(super) fn at(self, place: Place) -> Refusal {
+        Refusal { place, fault: self }
+    }
+
+    /// Returns the refusal of a file as a whole.
+    pub(super) fn of_file(self) -> Refusal {
+        self.at(Place::line(1))
+    }
+}
+
+impl Place {
+    pub fn line(line: usize) -> Place {
+        Place { line, cell: None }
+    }
+}
+
+impl Findings {
+    pub fn new(file: &str) -> Findings {
+        Findings { file: file.to_owned(), errors: Causes::default(), warnings: Causes::default() }
+    }
+
+    pub fn refuse(&mut self, place: Place, fault: Fault) {
+        self.errors.add(place, fault);
+    }
+
+    pub fn warn(&mut self, place: Place, fault: Fault) {
+        self.warnings.add(place, fault);
+    }
+
+    pub fn has_errors(&self) -> bool {
+        !self.errors.0.is_empty()
+    }
+
+    pub fn errors(&self) -> Vec<PlanError> {
+        self.errors.list(&self.file)
+    }
+
+    pub fn warnings(&self) -> Vec<PlanError> {
+        self.warnings.list(&self.file)
+    }
+}
+
+impl Causes {
+    fn add(&mut self, place: Place, fault: Fault) {
+        let Some(cause) = self.0.get_mut(&fault.cure) else {
+            let cause = Cause { first: place, message: fault.message, named: Vec::new(), further: 0 };
+            self.0.insert(fault.cure, cause);
+            return;
+        };
+        cause.further += 1;
+        if cause.named.len() < PLACES_NAMED_MAX {
+            cause.named.push(place);
+        }
+    }
+
+    fn list(&self, file: &str) -> Vec<PlanError> {
+        let finding = |(cure, cause): (&String, &Cause)| PlanError {
+            file: file.to_owned(),
+            line: cause.first.line,
+            cell: cause.first.cell.clone(),
+            message: cause.describe(),
+            cure: cure.clone(),
+        };
+        self.0.iter().map(finding).collect()
+    }
+}
+
+impl Cause {
+    fn describe(&self) -> String {
+        let name = |place: &Place| match &place.cell {
+            // The sheet is that of the first place.
+            Some(cell) => cell.rsplit('!').next().unwrap_or(cell).to_owned(),
+            None => format!("line {}", place.line),
+        };
+        let named = self.named.iter().map(name).collect::<Vec<_>>().join(", ");
+        match self.further - self.named.len() {
+            _ if self.further == 0 => self.message.clone(),
+            0 => format!("{} (likewise {named})", self.message),
+            more => format!("{} (likewise {named} and {more} more)", self.message),
+        }
+    }
+}
+
+/// Returns the beginning of a text in quotes, with control characters spelt out.
+pub(super) fn quoted(text: &str) -> String {
+    match text.char_indices().nth(QUOTED_CHARACTERS_MAX) {
+        Some((end, _)) => format!("{:?}…", &text[..end]),
+        None => format!("{text:?}"),
+    }
+}
