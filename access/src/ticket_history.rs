@@ -150,7 +150,7 @@ mod tests {
     #[test]
     fn a_history_carries_the_counts_of_slot_and_day() {
         let text = sealer().seal(UserId(42), &history_with_periods());
-        assert_eq!(text, "FROZEN");
+        assert_eq!(text, "BAAAAAIBAgAAAAf_______4ABQABAAAAAQAAAAJst4dI-gNnnxisiODWBswh");
         assert_eq!(sealer().open(UserId(42), &text), Some(history_with_periods()));
         assert_eq!(sealer().open(UserId(43), &text), None);
     }

@@ -29,9 +29,9 @@ async fn win(at: &AccessNode, history: Option<&str>) -> Option<String> {
         eventually("another user wins", other_wins).await;
         match at.shake(USER, history) {
             Shaken::Packet(packet) => return Some(packet.history),
-            Shaken::Throttled { .. } => {}
-            _ if held(at) == 0 => {}
-            _ => return None,
+            // A record was there, so it was held back from this user.
+            _ if other_wins() => return None,
+            _ => {}
         }
     }
 }
@@ -40,7 +40,7 @@ fn next_slot(scene: &Deployment) {
     scene.clock.advance(Duration::from_millis(SLOT_MS));
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test]
 async fn a_user_who_is_at_the_limit_of_a_slot_wins_at_no_node_until_the_next_slot() {
     let (scene, [a1, b1]) = start(Some(1), None).await;
     let history = win(&a1, None).await.expect("the first packet");
@@ -50,7 +50,7 @@ async fn a_user_who_is_at_the_limit_of_a_slot_wins_at_no_node_until_the_next_slo
     assert!(win(&b1, Some(&history)).await.is_some());
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test]
 async fn a_user_who_is_at_the_limit_of_a_day_wins_again_the_next_day() {
     let (scene, [a1, b1]) = start(None, Some(1)).await;
     let history = win(&a1, None).await.expect("the first packet");
@@ -60,7 +60,7 @@ async fn a_user_who_is_at_the_limit_of_a_day_wins_again_the_next_day() {
     assert!(win(&b1, Some(&history)).await.is_some());
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test]
 async fn a_refused_open_tells_the_node_of_the_limit_for_that_slot_only() {
     let (scene, [a1, _]) = start(Some(1), None).await;
     eventually("the node issues", || a1.issuer.snapshot().is_some()).await;
