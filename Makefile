@@ -70,6 +70,7 @@ endif
 verify-cheap: setup-tests
 	cargo fmt --all --check
 	cargo clippy --locked --workspace --all-targets --no-deps -- -D warnings
+	deploy/setup/lint.sh
 
 deny:
 	@deploy/setup/deny.sh

@@ -25,7 +25,6 @@ use access_client::link::pb::{self, Reply, Request, State, request};
 use access_client::link::{FORMAT, put_message, take_message};
 use access_client::priority::Class;
 use futures_util::FutureExt;
-use ticket::id::UserId;
 use ticket::token::{Session, claimed_user};
 use ticket::user::User;
 use tokio::io::{AsyncRead, AsyncWriteExt, ReadBuf};

@@ -103,12 +103,13 @@ async fn a_won_packet_is_listed_until_it_is_opened_at_any_node_or_expires() {
     scene.opener.full.store(true, Ordering::SeqCst);
     assert_eq!(won(None).await, None, "it may be on another page");
     scene.opener.full.store(false, Ordering::SeqCst);
-    let Ok(pb::reply::Body::Packets(list)) = scene.edge.list_body(UserId(USER), Default::default()).await
+    let Ok(pb::reply::Body::Packets(list)) =
+        scene.edge.list_body(UserId(USER).into(), Default::default()).await
     else {
         panic!("no list for links and gRPC")
     };
     assert_eq!(list.won.expect("it is listed").ticket, ticket[..]);
-    scene.opener.open(UserId(USER), &ticket).await.expect("opened without this edge");
+    scene.opener.open(&UserId(USER).into(), &ticket).await.expect("opened without this edge");
     assert_eq!(won(None).await, None);
     assert_eq!(scene.edge.node.issuer.won(UserId(USER), &[], UnixMs(2 * START.0)), None, "it has expired");
 }

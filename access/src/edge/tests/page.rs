@@ -37,7 +37,7 @@ async fn the_lists_of_one_user_take_turns_in_one_place() {
     let scene = Scene::new(|_| {}).await.in_slot();
     scene.open(USER, &scene.ticket().await).await;
     scene.edge.lists.forget_permits(LISTS_MAX - 1);
-    let lists = [USER; 3].map(|user| scene.edge.packets(UserId(user), ""));
+    let lists = [USER; 3].map(|user| scene.edge.packets(UserId(user).into(), ""));
     assert!(futures_util::future::join_all(lists).await.iter().all(Result::is_ok));
 }
 
