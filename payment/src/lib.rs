@@ -21,6 +21,7 @@ pub mod rejection;
 pub mod row;
 pub mod settle;
 pub mod trace;
+pub mod winners;
 
 #[cfg(test)]
 mod testing;
