@@ -42,4 +42,5 @@ mod still;
 mod stop;
 mod strangers;
 mod tls;
+mod winners;
 mod wrapped_keys;

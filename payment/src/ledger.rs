@@ -41,7 +41,7 @@ pub(crate) enum LedgerError {
     Zero(BatchId),
     #[error("a transfer of batch {batch} moves {amount_fen} fen, more than an account can hold")]
     TooLarge { batch: BatchId, amount_fen: u64 },
-    #[error("account {0:?} would overflow")]
+    #[error("an account of batch {} would overflow", .0.batch)]
     Overflow(Account),
 }
 

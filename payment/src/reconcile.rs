@@ -17,6 +17,7 @@ mod plan;
 pub mod report;
 mod run;
 
+pub use plan::Difference;
 pub use report::Report;
 
 use std::collections::BTreeSet;

@@ -17,7 +17,7 @@ use std::collections::BTreeMap;
 use futures_util::future::BoxFuture;
 use kvsvr::api::{Kv, KvError};
 use queue::api::{Queue, QueueError, Stats};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use ticket::control::EVENT_KEY;
 use ticket::id::BatchId;
 use ticket::manifest::{BatchEntry, Manifest};
@@ -112,7 +112,7 @@ pub async fn check_drained(queue: &dyn Queue) -> Result<(), RefundError> {
     guard(format!("the queue still holds {holds}: {cure}"))
 }
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Part {
     pub fen: Fen,
     pub packets: u64,
@@ -161,7 +161,7 @@ async fn credited(kv: &dyn Kv, manifest: &Manifest) -> Result<(BTreeMap<BatchId,
         for (key, value) in pairs {
             let packet = keyspace::parse_packet(keyspace::ROW, &key);
             let Some(row) = packet.and_then(|packet| Row::decode(packet, &value).ok()) else {
-                return guard(format!("a row cannot be read (key {key:?}): reconcile, and mend it"));
+                return guard(format!("the row under key {} cannot be read: reconcile", key.escape_ascii()));
             };
             let batch = row.packet.batch;
             match row.state {

@@ -28,7 +28,7 @@
 //! rejected may make way for that of the packet's owner (`books.rs`).
 
 use bytes::Bytes;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use ticket::id::{FileNo, KeyId, PacketId, SlotNo, UserId};
 use ticket::keys::KeyRefusal;
 use ticket::money::Fen;
@@ -42,7 +42,7 @@ pub const NAMED_FORMAT: u8 = 2;
 const ROW_LEN: usize = 49;
 
 /// Reason why an opening earned nothing. The numbers are stored: frozen; 1 and 2 were others.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 #[repr(u8)]
 pub enum Reason {
@@ -106,7 +106,7 @@ impl Reason {
     }
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum RowState {
     /// Opened and held; reconcile will compare it with the plan.
@@ -148,7 +148,7 @@ impl RowState {
     }
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Row {
     pub packet: PacketId,
     pub user: UserId,

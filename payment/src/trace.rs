@@ -1,31 +1,37 @@
 //! What became of one packet, or of all that one user opened. Reads only.
 
+pub mod wins;
+
 use std::cmp::Reverse;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use kvsvr::api::{Kv, KvError};
 use kvsvr::route::data_group;
 use queue::api::Traced;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use ticket::id::{FileNo, PacketId, SlotNo, UserId};
 use ticket::money::Fen;
 use ticket::opening::Opening;
+use ticket::user::{Login, User};
 use world::{NodeId, UnixMs};
 
 use crate::bulk;
 use crate::keyspace;
 use crate::ledger::{Account, AccountKind};
+use crate::names::name_key;
 use crate::open::named;
 use crate::refund;
 use crate::rejection::Rejection;
-use crate::row::{Row, RowState, StoredError};
+use crate::row::{Reason, Row, RowState, StoredError};
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Trace {
     pub packet: PacketId,
     /// Its row: who has it, and how far the money has come. `None`: never settled.
     pub row: Option<Row>,
+    /// Id of the row's user, as text.
+    pub user_id: Option<Login>,
     /// Its amount in the instant set; `None`: it waits for reconcile.
     pub instant: Option<Fen>,
     pub rejections: Vec<TracedRejection>,
@@ -34,10 +40,11 @@ pub struct Trace {
     pub unreadable: Vec<String>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TracedRejection {
     pub user: UserId,
-    pub reason: &'static str,
+    pub user_id: Login,
+    pub reason: Reason,
     pub amount: Fen,
     pub slot: SlotNo,
     pub file: FileNo,
@@ -46,7 +53,7 @@ pub struct TracedRejection {
     pub opened_ms: UnixMs,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TracedOpen {
     /// The packet's row, or what the opening says when it has none.
     pub row: Row,
@@ -82,7 +89,7 @@ pub async fn trace_user(
     for message in opened {
         match named(&message.dedup_id) {
             Some((packet, proof)) => openings.push((packet, proof, message)),
-            None => unexplained.push(format!("message {:?} of the queue is no opening", message.dedup_id)),
+            None => unexplained.push(format!("message {} of the queue is no opening", message.seq)),
         }
     }
     let keys = openings
@@ -92,7 +99,8 @@ pub async fn trace_user(
     for ((packet, _, message), values) in openings.into_iter().zip(values.chunks(2)) {
         match traced_open(user, packet, message, [values[0].as_ref(), values[1].as_ref()]) {
             Ok(Some(open)) => opens.push(open),
-            Ok(None) => unexplained.push(format!("packet {packet} was settled and left no trace: reconcile")),
+            Ok(None) => unexplained
+                .push(format!("the open of packet {packet} left no trace in the books: tell finance")),
             Err(error) => unexplained.push(error.to_string()),
         }
     }
@@ -142,13 +150,78 @@ pub async fn trace(kv: &dyn Kv, packet: PacketId) -> Result<Trace, KvError> {
         let Some((packet, user)) = keyspace::parse_rejected(key) else { return };
         let Some(rejection) = kept(Rejection::decode(packet, user, value), &mut unreadable) else { return };
         let Opening { amount, slot, file, index, node, opened_ms, .. } = rejection.opening;
-        let reason = rejection.reason.code();
-        rejections.push(TracedRejection { user, reason, amount, slot, file, index, node, opened_ms });
+        let reason = rejection.reason;
+        let user_id = rejection.opening.owner().login();
+        rejections.push(TracedRejection {
+            user,
+            user_id,
+            reason,
+            amount,
+            slot,
+            file,
+            index,
+            node,
+            opened_ms,
+        });
     })
     .await?;
-    Ok(Trace { packet, row, instant, rejections, funded_batch, refunded_batch, unreadable })
+    let user_id = row.as_ref().map(Row::login);
+    Ok(Trace { packet, row, user_id, instant, rejections, funded_batch, refunded_batch, unreadable })
+}
+
+/// Returns the ids of some users. Only rows and rejections hold names, so in a cluster that takes names this reads them
+/// all, and leaves out a number that has none of them or stands for two users.
+pub async fn logins(kv: &dyn Kv, users: &BTreeSet<UserId>) -> Result<BTreeMap<UserId, Login>, KvError> {
+    if users.is_empty() || name_key(kv).await?.is_none() {
+        return Ok(users.iter().map(|user| (*user, Login::Number(*user))).collect());
+    }
+    let mut found: BTreeMap<UserId, BTreeSet<Login>> = BTreeMap::new();
+    let mut see = |owner: Option<User>| {
+        if let Some(owner) = owner.filter(|owner| users.contains(&owner.id)) {
+            found.entry(owner.id).or_default().insert(owner.login());
+        }
+    };
+    bulk::each(kv, keyspace::ROW.to_vec(), |key, value| {
+        let packet = keyspace::parse_packet(keyspace::ROW, key);
+        see(packet.and_then(|packet| Row::decode(packet, value).ok()).map(|row| row.owner()));
+    })
+    .await?;
+    bulk::each(kv, keyspace::REJECTED.to_vec(), |key, value| {
+        let named = keyspace::parse_rejected(key);
+        let rejection = named.and_then(|(packet, user)| Rejection::decode(packet, user, value).ok());
+        see(rejection.map(|rejection| rejection.opening.owner()));
+    })
+    .await?;
+    found.retain(|_, logins| logins.len() == 1);
+    Ok(found.into_iter().filter_map(|(user, mut logins)| Some((user, logins.pop_first()?))).collect())
 }
 
 fn kept<T>(read: Result<T, StoredError>, unreadable: &mut Vec<String>) -> Option<T> {
     read.map_err(|error| unreadable.push(error.to_string())).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use ticket::control::{FORMAT, NAME_KEY, encode};
+    use ticket::user::{NameKey, NameKeyRecord};
+
+    use super::*;
+    use crate::names::find;
+    use crate::testing::Scene;
+
+    #[tokio::test(start_paused = true)]
+    async fn numbers_get_the_ids_that_their_rows_hold_and_no_guess() {
+        let scene = Scene::new().await;
+        let record = NameKeyRecord { format: FORMAT, key: NameKey([7; 32]) };
+        scene.kv.put(NAME_KEY.as_bytes(), &encode(&record)).await.expect("no faults here");
+        let login: Login = "青禾_ada".parse().expect("an id");
+        let ada = find(&scene.kv, login).await.expect("no faults here").expect("names are taken");
+        let named = Opening { name: ada.name, ..scene.test.opening(ada.id.0, 1) };
+        scene.enqueue(&[named, scene.test.opening(7, 2)]).await;
+        scene.drain().await;
+
+        let found = logins(&scene.kv, &[ada.id, UserId(7), UserId(8)].into()).await;
+        assert_eq!(found, Ok([(ada.id, login), (UserId(7), Login::Number(UserId(7)))].into()));
+        assert_eq!(trace(&scene.kv, named.packet).await.expect("no faults here").user_id, Some(login));
+    }
 }

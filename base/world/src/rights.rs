@@ -69,7 +69,7 @@ const ROWS: &[(PortKind, Right, &str, &[&str])] = &[
     (Peers, Certified(NodeRole::ALL, None), KV, &["ControlExecute"]),
     (Peers, Certified(&[Opener], None), QUEUE, &["Enqueue"]),
     (Peers, Certified(&[Settler], None), QUEUE, &["Lease", "AwaitReady", "Ack", "Nack"]),
-    (Peers, Certified(&[Opener], Some(Operator)), QUEUE, &["Trace"]),
+    (Peers, Certified(&[Opener, Control], Some(Operator)), QUEUE, &["Trace"]),
     (Peers, Certified(&[Control], Some(Operator)), QUEUE, &["Peek"]),
     (Peers, Certified(&[Voter, Control], Some(Viewer)), QUEUE, &["Stats"]),
     // People ask the admin port for this, which writes that down.
@@ -112,7 +112,10 @@ const ROWS: &[(PortKind, Right, &str, &[&str])] = &[
     (Admin, Unrecorded(Viewer), "GET", &["/v1/journal/*", "/v1/people", "/v1/approvals"]),
     (Admin, Unrecorded(Viewer), "GET", &["/v1/sessions/view"]),
     (Admin, Unrecorded(Viewer), "GET", &["/v1/resources", "/v1/resources/held", "/v1/resources/verified"]),
-    // These name users, or hold all that there is.
+    // Questions of support. The node reads books, queue and journals, which a viewer may not.
+    (Admin, Unrecorded(Viewer), "GET", &["/v1/packets/*", "/v1/builds/*/statement"]),
+    (Admin, Unrecorded(Viewer), "GET", &["/v1/builds/*/opens/*", "/v1/builds/*/wins/*"]),
+    // These list users, or hold all that there is.
     (Admin, Unrecorded(Operator), "GET", &["/v1/builds/*/journals/*", "/v1/snapshot"]),
     (Admin, Unrecorded(Operator), "PUT", &["/v1/builds/*/files/*", "/v1/resources/files/*"]),
     (Admin, Command(Operator), "PUT", &["/v1/builds/*/roster", "/v1/builds/*/keys", "/v1/resources/manifest"]),

@@ -25,6 +25,8 @@ pub mod people;
 pub mod pki;
 pub mod program;
 pub mod resources;
+pub mod support;
 pub mod text;
+pub mod users;
 pub mod votes;
 pub mod zone;

@@ -10,11 +10,11 @@ use std::time::Duration;
 use access::records::{self, Versioned};
 use futures_util::future::BoxFuture;
 use http::Method;
-use kvsvr::api::Kv;
+use kvsvr::api::{Kv, KvError};
 use payment::ledger::backend::{EmbeddedLedger, PaymentBackend};
 use payment::open::STALE_MS_MAX;
 use payment::reconcile::credit::{CreditError, Credited};
-use payment::reconcile::{self, Report, Sources, forestalled, journals};
+use payment::reconcile::{self, ReconcileError, Report, Sources, forestalled, journals};
 use payment::refund::{self, Outlook, RefundError, Statement};
 use payment::{fund, keyspace};
 use queue::api::Queue;
@@ -36,6 +36,7 @@ use crate::error::{Context, ErrorKind, OpError, Result};
 use crate::http::json_body;
 use crate::issues::Chunks;
 use crate::people::{MoneyRequest, MoneyStep};
+use crate::users::UserIds;
 use crate::{clients, event};
 
 /// After this long no opener acts on what it knew: its view is too old, and its last open has ended.
@@ -63,6 +64,11 @@ impl Money {
         let queue = Arc::new(clients::queue(&connected.cluster, &connected.net, near)?);
         let clock: Arc<dyn Clock> = Arc::new(SystemClock::new());
         Ok(Money::new(kv, queue, build, &clock))
+    }
+
+    /// Looks up the ids of the users in a report.
+    pub async fn user_ids(&self, report: &Report) -> Result<UserIds> {
+        UserIds::of(&*self.sources.kv, &serde_json::json!(report)).await
     }
 
     fn manifest(&self) -> &Manifest {
@@ -143,7 +149,10 @@ impl Money {
             Some(Owner { node, boot_epoch: report.ok()?.boot_epoch? })
         };
         let report = reconcile::reconcile(&self.sources, reports.into_iter().filter_map(running).collect());
-        report.await.context(ErrorKind::Unavailable, "reconciling")
+        match report.await {
+            Err(ReconcileError::Kv(denied @ KvError::Denied(_))) => Err(denied.into()),
+            report => report.context(ErrorKind::Unavailable, "reconciling"),
+        }
     }
 
     /// Copies to the build directory what it lacks of the journals. What no node has is missing in the report.
@@ -236,8 +245,9 @@ impl Money {
     }
 }
 
-fn refund_error(error: RefundError) -> OpError {
+pub(crate) fn refund_error(error: RefundError) -> OpError {
     match error {
+        RefundError::Kv(denied @ KvError::Denied(_)) => denied.into(),
         RefundError::Guard(why) => OpError::new(ErrorKind::Refused, why),
         error => OpError::repeatable("the refund", &error),
     }

@@ -173,6 +173,7 @@ impl Running {
             drained,
             refusals: settings.listeners.refusals(),
             tls: environment.tls.clone(),
+            statement_turn: Default::default(),
         });
 
         let limits = settings.listeners.secure(environment.tls.as_ref()).paged(environment.tuning.page_bytes);

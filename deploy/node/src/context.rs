@@ -54,6 +54,8 @@ pub struct AdminContext {
     pub drained: watch::Sender<bool>,
     pub refusals: [(&'static str, Arc<RefusalCounters>); 6],
     pub tls: Option<Arc<Tls>>,
+    /// Held while a statement is made, which reads all rows of a build.
+    pub statement_turn: tokio::sync::Mutex<()>,
 }
 
 impl AdminContext {

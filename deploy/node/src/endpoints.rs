@@ -19,7 +19,7 @@ use axum::{Json, Router};
 use futures_util::StreamExt;
 use serde::{Deserialize, Serialize};
 use ticket::control::{self, ZoneState};
-use ticket::id::FileNo;
+use ticket::id::{FileNo, UserId};
 use ticket::journal::{CHUNK_BYTES_MAX, ChunkName};
 use ticket::keys::KeyList;
 use world::Clock;
@@ -33,7 +33,7 @@ use crate::dead_letters::{redrive, write_off};
 use crate::guard::{Call, Guard, unknown, words};
 use crate::{
     activate, approvals, deeds, event, journal, late_opens, machine, members, people, resources, sessions,
-    slot_keys, snapshot, zones,
+    slot_keys, snapshot, support, zones,
 };
 
 struct Refusal(OpError);
@@ -119,6 +119,12 @@ async fn read(admin: &AdminContext, words: &[&str]) -> Result<Response> {
             let bytes = off_the_scheduler(|| admin.journals.read(parse(build)?, parse(chunk)?))?;
             Ok(bytes.into_response())
         }
+        ["builds", build, "statement"] => json(support::statement(admin, parse(build)?).await?),
+        ["builds", build, "opens", id] => json(support::opens(admin, parse(build)?, id).await?),
+        ["builds", build, "wins", user] => {
+            json(support::wins(admin, parse(build)?, UserId(parse(user)?)).await?)
+        }
+        ["packets", id] => json(support::packet(admin, parse(id)?).await?),
         ["event"] => json(event::report(admin).await?),
         ["journal", from] => json(journal::page(kv, parse(from)?).await?),
         ["people"] => {

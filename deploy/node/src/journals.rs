@@ -7,7 +7,8 @@
 //! Shipping compares what is here with what is there, so whatever was cut off is made up for.
 //!
 //! Invariants: a chunk is taken only from the process that it names, by the key that this process registered in KvSvr, and
-//! of no process more entries than its build has records. Chunks name users: only operators read them.
+//! of no process more entries than its build has records. Chunks name users: only operators read them,
+//! and a viewer may ask for the entries of one user.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -22,9 +23,10 @@ use bytes::Bytes;
 use http::Method;
 use kvsvr::api::Kv;
 use parking_lot::Mutex;
+use payment::trace::wins::{HeldJournals, Search};
 use ticket::claims::Owner;
 use ticket::control::{IssuerRecord, issuer_key};
-use ticket::id::BuildId;
+use ticket::id::{BuildId, UserId};
 use ticket::journal::{ChunkName, held_chunks, open_chunk, publish_chunk};
 use ticket::sign::VerifyingKey;
 use world::blocking::off_the_scheduler;
@@ -47,11 +49,13 @@ pub struct JournalStore {
     kv: Arc<dyn Kv>,
     /// Entries, and first chunks, that this run may yet take from another node.
     room: Mutex<BTreeMap<(BuildId, NodeId), (u64, u64)>>,
+    /// Held during a search, which reads every chunk of a build.
+    search_turn: tokio::sync::Mutex<()>,
 }
 
 impl JournalStore {
     pub fn new(node: NodeId, store: Arc<TicketStore>, disk: Arc<dyn Disk>, kv: Arc<dyn Kv>) -> JournalStore {
-        JournalStore { node, store, disk, kv, room: Mutex::default() }
+        JournalStore { node, store, disk, kv, room: Mutex::default(), search_turn: Default::default() }
     }
 
     /// Returns the chunks of a build that are here, also damaged ones.
@@ -62,6 +66,24 @@ impl JournalStore {
     pub fn read(&self, build: BuildId, name: ChunkName) -> Result<Bytes> {
         let bytes = self.disk.read(&name.path_in(&self.store.tickets_dir(build)));
         Ok(Bytes::from(bytes.context(ErrorKind::NotFound, format_args!("reading {name}"))?))
+    }
+
+    /// Returns what the journals on this disk say that a user won.
+    pub async fn search(
+        &self,
+        build: BuildId,
+        issuers: &BTreeMap<Owner, VerifyingKey>,
+        user: UserId,
+    ) -> Result<Search> {
+        let _turn = self.search_turn.lock().await;
+        off_the_scheduler(|| {
+            // Without the roster the wins are found all the same, but not the ids of their packets.
+            let files = self.store.roster(build).map(|roster| roster.files).unwrap_or_default();
+            let build_dir = self.store.tickets_dir(build);
+            let held =
+                HeldJournals { disk: &*self.disk, build_dir: &build_dir, build, files: &files, issuers };
+            held.search(user).context(ErrorKind::Other, "listing journals")
+        })
     }
 
     /// Returns the key that verifies the journal of a process. `NotFound` when no such process has begun one.
@@ -181,7 +203,7 @@ mod tests {
     use kvsvr::testing::LocalKv;
     use ticket::digest::Digest;
     use ticket::file::file_size;
-    use ticket::id::{FileNo, SlotNo, UserId};
+    use ticket::id::{FileNo, SlotNo};
     use ticket::journal::{JournalEntry, seal_chunk};
     use ticket::manifest::FileEntry;
     use ticket::sign::SigningKey;

@@ -40,6 +40,7 @@ pub mod snapshot;
 pub mod steer;
 pub mod storage;
 mod store;
+mod support;
 mod tasks;
 pub mod timekeeper;
 pub mod zones;

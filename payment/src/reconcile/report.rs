@@ -225,13 +225,14 @@ impl Report {
             _ => Verdict::Mismatched,
         }
     }
+}
 
-    pub fn signed(&self, key: &SigningKey) -> (Vec<u8>, Signature) {
-        let mut bytes = serde_json::to_vec_pretty(self).expect("a report is always valid JSON");
-        bytes.push(b'\n');
-        let signature = key.sign(DOMAIN, &bytes);
-        (bytes, signature)
-    }
+/// Returns the bytes of a report's file, and their signature. The report may have gained fields, such as users' ids.
+pub fn sign(report: &impl Serialize, key: &SigningKey) -> (Vec<u8>, Signature) {
+    let mut bytes = serde_json::to_vec_pretty(report).expect("a report is always valid JSON");
+    bytes.push(b'\n');
+    let signature = key.sign(DOMAIN, &bytes);
+    (bytes, signature)
 }
 
 /// Checks that the bytes of a report are those that the owner of `key` signed.

@@ -6,13 +6,13 @@
 use std::collections::BTreeMap;
 
 use kvsvr::api::Kv;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use ticket::manifest::{BatchEntry, Manifest};
 
 use super::{Part, RefundError, credited, guard, remainder, sound_accounts};
 use crate::ledger::{Account, AccountKind};
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Shares {
     pub funded: Part,
     pub credited: Part,
@@ -20,7 +20,7 @@ pub struct Shares {
     pub left: Part,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SponsorShares {
     pub sponsor_id: u32,
     pub sponsor: String,
@@ -28,7 +28,7 @@ pub struct SponsorShares {
     pub shares: Shares,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Statement {
     pub sponsors: Vec<SponsorShares>,
     pub total: Shares,

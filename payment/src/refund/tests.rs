@@ -181,7 +181,7 @@ async fn a_trace_tells_what_became_of_a_packet() {
     let told = trace(&scene.kv, second.packet).await.expect("told");
     assert_eq!(told.row.as_ref().map(|row| (row.user.0, row.state)), Some((1, RowState::Credited)));
     assert_eq!((told.instant, told.rejections.len()), (Some(second.amount), 1));
-    assert_eq!((told.rejections[0].user.0, told.rejections[0].reason), (9, "duplicate"));
+    assert_eq!((told.rejections[0].user.0, told.rejections[0].reason.code()), (9, "duplicate"));
     assert!(told.funded_batch && !told.refunded_batch);
     let shown = serde_json::to_value(&told).expect("JSON");
     assert_eq!(shown["rejections"][0]["reason"], "duplicate");

@@ -10,7 +10,7 @@ use admin::distribute::BuildDir;
 use admin::error::{Context, ErrorKind, OpError, Result};
 use clap::Args;
 use ticket::sign::SigningKey;
-use world::disk::RealDisk;
+use world::disk::{Disk, RealDisk};
 
 use crate::cluster_dir::ClusterDir;
 
@@ -36,6 +36,9 @@ impl Target {
         let mut cluster = self.cluster()?;
         if let Some(file) = std::env::var_os(TOKEN_VARIABLE).filter(|file| !file.is_empty()) {
             cluster.admin_token_file = Some(file.into());
+        } else if cluster.tls_dir.is_some() {
+            // Everybody has the same cluster.toml, but few have the token that it names. A certificate says who calls.
+            cluster.admin_token_file.take_if(|file| RealDisk.load(file).is_err());
         }
         let net = cluster.net()?;
         Connected::to(cluster, net, &RealDisk)

@@ -10,6 +10,8 @@ mod deploy;
 mod doctor;
 mod drill;
 mod event;
+mod export;
+mod findings;
 mod key;
 mod kv;
 mod log;
@@ -145,6 +147,9 @@ enum Command {
     /// Give back what was not credited
     #[command(subcommand)]
     Refund(money::RefundCommand),
+    /// Write the winners of an event to a file
+    #[command(subcommand)]
+    Export(export::ExportCommand),
     /// Check reports
     #[command(subcommand)]
     Report(money::ReportCommand),
@@ -160,10 +165,10 @@ enum Command {
     Audit(audit::AuditCommand),
     /// Follow one packet
     #[command(subcommand)]
-    Packet(trace::PacketCommand),
+    Packet(trace::packet::PacketCommand),
     /// Look into a user's complaint
     #[command(subcommand)]
-    User(trace::UserCommand),
+    User(trace::user::UserCommand),
     /// Measure this cluster (or any etcd) with closed loops of load
     #[command(subcommand)]
     Bench(crate::bench::BenchCommand),
@@ -295,13 +300,14 @@ async fn run(cli: Cli) -> Result<()> {
         Command::Reconcile(command) => Box::pin(money::reconcile(command, format)).await,
         Command::Money(command) => Box::pin(money_snapshot::run(command, format)).await,
         Command::Refund(command) => Box::pin(money::refund(command, format)).await,
+        Command::Export(command) => Box::pin(export::run(command, format)).await,
         Command::Report(command) => money::report(command, format),
         Command::Person(command) => people::run(command, format).await,
         Command::Approvals(target) => people::approvals(&target, format).await,
         Command::Approve(approve) => people::approve(approve, format).await,
         Command::Audit(command) => audit::run(command, format).await,
-        Command::Packet(command) => trace::packet(command, format).await,
-        Command::User(command) => Box::pin(trace::user(command, format)).await,
+        Command::Packet(command) => Box::pin(trace::packet::run(command, format)).await,
+        Command::User(command) => Box::pin(trace::user::run(command, format)).await,
         Command::Bench(command) => Box::pin(crate::bench::run(command, format)).await,
         Command::Session(command) => Box::pin(session::run(command, format)).await,
         Command::Token(command) => Box::pin(token::run(command, format)).await,

@@ -5,13 +5,17 @@
 //! accepted.
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use admin::api::Stake;
 use admin::connection::Connected;
+use admin::distribute::BuildDir;
 use admin::error::{Context, ErrorKind, OpError, Result};
 use admin::journal::End;
 use admin::money::Money;
 use admin::people::MoneyStep;
+use admin::support::Support;
+use admin::users::UserIds;
 use clap::Subcommand;
 use clap::builder::{NonEmptyStringValueParser, PossibleValuesParser};
 use payment::reconcile::Report;
@@ -24,14 +28,19 @@ use ticket::money::Fen;
 use ticket::sign::{Signature, SigningKey, VerifyingKey};
 use world::disk::{Disk, RealDisk};
 
-use super::connection::{Place, Why};
+use super::connection::{Place, Target, Why};
 use super::event::Consent;
+use super::findings::describe;
 use crate::output::{Format, grouped, print, table, yuan};
 
 /// Accepts a report that was made while openings moved, or without all journals.
 const INCOMPLETE: &str = "incomplete";
 /// Accepts less: that journals lack the last seconds of processes that have ended.
 const UNJOURNALLED: &str = "unjournalled";
+/// Causes of missing journals, each with what to do.
+const MISSING_JOURNALS: &str = "If a node is down, start it and repeat the command.\n\
+    After a restore or the loss of disks they are gone: add `--accept incomplete --reason WHY`.\n\
+    If neither happened, somebody may be issuing packets with that node's key.";
 
 #[derive(Debug, Subcommand)]
 pub enum ReconcileCommand {
@@ -84,11 +93,9 @@ fn unjournalled(report: &Report) -> Option<String> {
 
 fn incomplete(report: &Report) -> Option<String> {
     if report.complete {
-        let (missing, cure) = (
-            report.missing_journals.join(", "),
-            "repeat when all zones answer; of a node that runs, its keys may be stolen",
-        );
-        let message = || format!("not complete: parts of the journals of {missing} are missing; {cure}");
+        let missing = report.missing_journals.join(", ");
+        let message =
+            || format!("not complete: parts of the journals of {missing} are missing\n{MISSING_JOURNALS}");
         return (!missing.is_empty()).then(message);
     }
     Some(match report.outstanding.dead {
@@ -116,17 +123,27 @@ pub async fn reconcile(command: ReconcileCommand, format: Format) -> Result<()> 
     }
     let open = objection(&report, &accept);
     report.accepted = reason.filter(|_| !accept.is_empty()).map(|reason| Accepted { kinds: accept, reason });
+    let user_ids = money.user_ids(&report).await?;
+    let mut with_ids = json!(report);
+    user_ids.add_to(&mut with_ids);
     if let Some(file) = file {
         let key = SigningKey::load(&RealDisk, &build.path.join("keys/sign.key"));
         let key = key.context(ErrorKind::Denied, "reading sign.key")?;
-        let (bytes, signature) = report.signed(&key);
+        let (bytes, signature) = report::sign(&with_ids, &key);
         let doing = || format!("writing {}", file.display());
         let beside = signature_path(&file);
         RealDisk.publish(&beside, format!("{signature}\n").as_bytes()).context(ErrorKind::Other, doing())?;
         RealDisk.publish(&file, &bytes).context(ErrorKind::Other, doing())?;
     }
-    let reconciled = json!({ "report": report, "credited_now": credited_now });
-    print(format, &reconciled, |_| show(&report, credited_now))?;
+    let reconciled = json!({ "report": with_ids, "credited_now": credited_now });
+    print(format, &reconciled, |_| {
+        let mut text = show(&report, &user_ids, credited_now);
+        // The failure below says it, unless it was accepted or something worse was found.
+        let gap = incomplete(&report).or_else(|| unjournalled(&report));
+        let gap = gap.filter(|gap| open.as_ref().is_none_or(|failure| failure.message != *gap));
+        text.extend(gap.iter().filter_map(|gap| gap.lines().next()).map(|gap| format!("\n{gap}")));
+        text
+    })?;
     let Some(mut failure) = open else { return Ok(()) };
     if credit && credited_now.is_none() {
         failure.message.push_str("\nnothing was credited; --accept KIND --reason WHY credits in spite of it");
@@ -173,7 +190,7 @@ async fn tell(money: &Money, connected: &Connected, step: MoneyStep) {
     }
 }
 
-fn show(report: &Report, credited_now: Option<u64>) -> String {
+fn show(report: &Report, user_ids: &UserIds, credited_now: Option<u64>) -> String {
     let line = |batch: String, sponsor: &str, fen: [u64; 5]| {
         let [budget, credited, pending, refunded, unissued] = fen.map(yuan);
         [batch, sponsor.to_owned(), budget, credited, pending, refunded, unissued]
@@ -190,7 +207,7 @@ fn show(report: &Report, credited_now: Option<u64>) -> String {
     let Report { event, scheme, build, .. } = report;
     let mut text =
         format!("event {event}, scheme {scheme}, build {build}\n{rows}\n{} mismatches", totals.mismatches);
-    text.extend(report.findings.iter().map(|finding| format!("\n  {finding:?}")));
+    text.extend(report.findings.iter().map(|finding| format!("\n  {}", describe(finding, user_ids))));
     if let Some(Accepted { kinds, reason }) = &report.accepted {
         text.push_str(&format!("\naccepted: {} ({reason})", kinds.join(", ")));
     }
@@ -206,7 +223,6 @@ fn show(report: &Report, credited_now: Option<u64>) -> String {
         let what = "packets that nodes have claimed and given to nobody so far";
         text.push_str(&format!("\n{what}: {count}, of {fen} yuan"));
     }
-    text.extend(incomplete(report).or_else(|| unjournalled(report)).map(|why| format!("\n{why}")));
     text
 }
 
@@ -258,17 +274,25 @@ pub enum RefundCommand {
         why: Why,
     },
     /// Show what each sponsor funded, what users were credited, and what went back
-    Show(Place),
+    Show {
+        #[command(flatten)]
+        target: Target,
+        /// The directory `plan build` made, or the id of a build [default: the active event's]
+        #[arg(long)]
+        build: Option<PathBuf>,
+    },
 }
 
 /// Exit code 7 when it is too early.
 pub async fn refund(command: RefundCommand, format: Format) -> Result<()> {
-    let (RefundCommand::Run { place, .. } | RefundCommand::Show(place)) = &command;
+    let (place, consent, why) = match command {
+        RefundCommand::Run { place, consent, why } => (place, consent, why),
+        RefundCommand::Show { target, build } => {
+            return print(format, &statement(&target, build.as_deref()).await?, show_statement);
+        }
+    };
     let (connected, build) = place.open()?;
     let money = Money::connect(&connected, &build).await?;
-    let RefundCommand::Run { consent, why, .. } = command else {
-        return print(format, &money.statement().await?, show_statement);
-    };
     let connected = why.give(connected);
     let event = money.active_event().await?;
     let preview = async {
@@ -298,6 +322,17 @@ pub async fn refund(command: RefundCommand, format: Format) -> Result<()> {
     print(format, &refund, |_| {
         format!("{}\n{} yuan refunded", show_statement(&statement), yuan(refunded_fen))
     })
+}
+
+/// Reads the statement of a build. Support names the build by its id: its directory holds the keys of all packets.
+async fn statement(target: &Target, build: Option<&Path>) -> Result<Statement> {
+    let connected = target.connect()?;
+    let support = Support::connect(&connected).await?;
+    let Some(build) = build else { return support.statement_by_node(None).await };
+    match build.to_str().and_then(|text| text.parse().ok()) {
+        Some(id) if !RealDisk.exists(build) => support.statement_by_node(Some(id)).await,
+        _ => support.statement(&BuildDir::load(Arc::new(RealDisk), build)?.manifest).await,
+    }
 }
 
 fn show_statement(statement: &Statement) -> String {
@@ -330,7 +365,7 @@ mod tests {
         let (file, key_file) = (dir.path().join("report.json"), dir.path().join("sign.pub"));
         let key = SigningKey::from_bytes([7; 32]);
         key.verifying_key().publish(&key_file).expect("published");
-        let (bytes, signature) = report(&[], true).signed(&key);
+        let (bytes, signature) = report::sign(&report(&[], true), &key);
         std::fs::write(signature_path(&file), format!("{signature}\n")).expect("written");
         std::fs::write(&file, &bytes).expect("written");
         assert_eq!(verified(&file, &key_file).expect("as signed")["event"], "e");

@@ -162,6 +162,7 @@ fn line(partition: u32, message: Queued, time: impl Fn(u64) -> String) -> Value 
     json!({
         "partition": partition, "seq": message.seq, "key": message.key.escape_ascii().to_string(),
         "packet": opening.map(|opening| opening.packet), "user": opening.map(|opening| opening.user),
+        "user_id": opening.map(|opening| opening.owner().login()),
         "failures": message.attempts, "enqueued": time(message.enqueued_ms),
         "dead_since": is_dead.then(|| time(message.dead_ms)), "reason": is_dead.then_some(message.reason),
     })
@@ -187,8 +188,16 @@ fn show_messages(found: &Value) -> String {
     if found["messages"].as_array().is_none_or(Vec::is_empty) {
         return "no messages".to_owned();
     }
-    let head =
-        ["partition", "seq", "packet", "user", "failures", "enqueued", "dead since=dead_since", "reason"];
+    let head = [
+        "partition",
+        "seq",
+        "packet",
+        "user=user_id",
+        "failures",
+        "enqueued",
+        "dead since=dead_since",
+        "reason",
+    ];
     let mut messages = found["messages"].clone();
     // What is no opening has its key only.
     for message in messages.as_array_mut().into_iter().flatten().filter(|it| it["packet"].is_null()) {

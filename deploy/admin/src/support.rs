@@ -1,0 +1,217 @@
+//! Questions of support: what one user won and opened, what became of one packet, how the sponsors' money stands.
+//!
+//! ```text
+//!   operator, treasurer --------------------------> books and queue
+//!   viewer --> admin port of a control node ------> books and queue     the same functions; only the answer leaves
+//!   anybody of them --> admin port of every node --> its journals of issue
+//! ```
+//! Books and queue hold the large amounts before they are won, and the proofs of openings, so a viewer's certificate reads
+//! neither. Other people read them directly, which costs no node a scan and works with nodes of any version.
+//!
+//! Invariant: nothing here writes.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use kvsvr::api::Kv;
+use kvsvr::client::Client as KvClient;
+use payment::open::route_of;
+use payment::reconcile::journals::issuers;
+use payment::refund::{self, Statement};
+use payment::trace::wins::{Search, Win, Wins};
+use payment::trace::{Trace, TracedOpen, newest, trace, trace_user};
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use queue::api::Count;
+use queue::client::QueueClient;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use ticket::control::{ENDED_PREFIX, EVENT_KEY, EventRecord, decode};
+use ticket::id::{BuildId, FileNo, PacketId, UserId};
+use ticket::manifest::{Manifest, Roster};
+use ticket::user::User;
+use world::NodeId;
+use world::subject::NodeRole;
+
+use crate::config::Node;
+use crate::connection::{CALL_WITHIN, Connected};
+use crate::error::{ErrorKind, OpError, Result};
+use crate::money::refund_error;
+use crate::{clients, event};
+
+/// Time in which a node reads all rows of a build for a statement.
+const STATEMENT_WITHIN: Duration = Duration::from_secs(600);
+
+/// Everything that one user opened in one build.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Opens {
+    /// The newest first.
+    pub packets: Vec<TracedOpen>,
+    /// Opens that the queue accepted and that cannot be explained, as sentences.
+    pub problems: Vec<String>,
+    /// File and index of all opens under the user's number, which two names may share. Journals know only numbers.
+    records: BTreeSet<(FileNo, u32)>,
+    counts: Vec<ScopeCount>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct ScopeCount {
+    scope: Vec<u8>,
+    count: u32,
+}
+
+impl Opens {
+    pub async fn read(kv: &dyn Kv, queue: &QueueClient, build: BuildId, user: &User) -> Result<Opens> {
+        let mut known = queue.trace(route_of(build.tag(), user.id)).await?;
+        newest(&mut known.messages, None, usize::MAX);
+        let (mut packets, problems) = trace_user(kv, user.id, &known.messages).await?;
+        let records = packets.iter().map(|open| (open.row.file, open.row.index)).collect();
+        packets.retain(|open| open.row.owner() == *user);
+        let counts = known.counts.iter().map(|it| ScopeCount { scope: it.scope.to_vec(), count: it.count });
+        Ok(Opens { packets, problems, records, counts: counts.collect() })
+    }
+
+    pub fn has_opened(&self, win: &Win) -> bool {
+        self.records.contains(&(win.file, win.index))
+    }
+
+    /// Returns how many opens the queue has counted towards each limit.
+    pub fn counts(&self) -> Vec<Count> {
+        self.counts.iter().map(|it| Count { scope: it.scope.clone().into(), count: it.count }).collect()
+    }
+}
+
+/// Reads how the money of each sponsor stands. `Refused` when the books say nothing certain.
+pub async fn statement(kv: &dyn Kv, manifest: &Manifest) -> Result<Statement> {
+    refund::statement(kv, manifest).await.map_err(refund_error)
+}
+
+/// Wins of one user in one build, as far as the nodes could be asked.
+#[derive(Debug, Default)]
+pub struct Won {
+    pub wins: Wins,
+    /// Nodes whose journals were not searched, with the reason.
+    pub unsearched: Vec<(NodeId, String)>,
+}
+
+/// A cluster as support asks it, with any role.
+pub struct Support<'a> {
+    connected: &'a Connected,
+    kv: KvClient,
+    queue: QueueClient,
+    /// Nodes that answered at the start. One that hangs would else be waited for once for each event.
+    reachable: Vec<Node>,
+}
+
+impl<'a> Support<'a> {
+    pub async fn connect(connected: &'a Connected) -> Result<Support<'a>> {
+        let reach = |node: &'a Node| async move { connected.reach(node).await.ok().map(|()| node.clone()) };
+        let reachable = join_all(connected.cluster.nodes.iter().map(reach)).await;
+        let reachable: Vec<Node> = reachable.into_iter().flatten().collect();
+        let near = reachable.iter().map(|node| node.id).find(|node| connected.cluster.is_voter(*node));
+        let kv = clients::kv(&connected.cluster, &connected.net, near);
+        let queue = clients::queue(&connected.cluster, &connected.net, near)?;
+        Ok(Support { connected, kv, queue, reachable })
+    }
+
+    /// Returns every build whose event began in this cluster, the newest first.
+    pub async fn builds(&self) -> Result<Vec<BuildId>> {
+        // The active one first: if it ends and another begins between the two reads, it is still listed.
+        let active = self.kv.get(EVENT_KEY.as_bytes()).await?;
+        let active = active.and_then(|pair| decode::<EventRecord>(EVENT_KEY, &pair.value).ok());
+        let mut ended = self.kv.range(ENDED_PREFIX.as_bytes()).await?.pairs;
+        ended.sort_by_key(|pair| std::cmp::Reverse(pair.create_revision));
+        let ended = ended
+            .iter()
+            .filter_map(|pair| str::from_utf8(&pair.key[ENDED_PREFIX.len()..]).ok()?.parse().ok());
+        let mut seen = BTreeSet::new();
+        Ok(active
+            .map(|event| event.build)
+            .into_iter()
+            .chain(ended)
+            .filter(|build| seen.insert(*build))
+            .collect())
+    }
+
+    pub async fn roster(&self, build: BuildId) -> Result<Roster> {
+        self.connected.get(&format!("/v1/builds/{build}/roster")).await
+    }
+
+    pub async fn opens(&self, build: BuildId, user: &User) -> Result<Opens> {
+        let direct = Opens::read(&self.kv, &self.queue, build, user).await;
+        let id = utf8_percent_encode(&user.login().to_string(), NON_ALPHANUMERIC).to_string();
+        self.or_through_node(direct, &format!("/v1/builds/{build}/opens/{id}")).await
+    }
+
+    pub async fn packet(&self, packet: PacketId) -> Result<Trace> {
+        let direct = trace(&self.kv, packet).await.map_err(OpError::from);
+        self.or_through_node(direct, &format!("/v1/packets/{packet}")).await
+    }
+
+    /// Has every node search its journals for a user's wins.
+    pub async fn won(&self, build: BuildId, user: UserId) -> Result<Won> {
+        let issuers = issuers(&self.kv, build).await?;
+        let path = format!("/v1/builds/{build}/wins/{user}");
+        let mut answers = self.connected.ask_all::<Search>(&self.reachable, &path, CALL_WITHIN).await;
+        let is_silent = |node: &&Node| self.reachable.iter().all(|other| other.id != node.id);
+        for node in self.connected.cluster.nodes.iter().filter(is_silent) {
+            answers.push((node.id, Err(OpError::new(ErrorKind::Unavailable, "it does not answer"))));
+        }
+        let mut searches = Vec::new();
+        let mut unsearched = Vec::new();
+        for (node, answer) in answers {
+            match answer {
+                Ok(search) => searches.push(search),
+                Err(error) if issuers.keys().any(|issuer| issuer.node == node) => {
+                    unsearched.push((node, error.message));
+                }
+                // It issued nothing. If it had the only copy of a journal, the merge names that journal.
+                Err(_) => {}
+            }
+        }
+        Ok(Won { wins: Wins::merge(issuers.into_keys(), &searches), unsearched })
+    }
+
+    /// Returns the statement of the build of this manifest.
+    pub async fn statement(&self, manifest: &Manifest) -> Result<Statement> {
+        match statement(&self.kv, manifest).await {
+            Err(error) if error.kind == ErrorKind::Denied => {
+                self.statement_by_node(Some(manifest.build)).await
+            }
+            direct => direct,
+        }
+    }
+
+    /// Has one control node make the statement of a build, or of the active one, from the manifest that it holds.
+    pub async fn statement_by_node(&self, build: Option<BuildId>) -> Result<Statement> {
+        let build = match build {
+            Some(build) => build,
+            None => event::active(self.connected).await?.0.build,
+        };
+        let has_begun = self.builds().await?.contains(&build);
+        ErrorKind::NotFound.unless(has_begun, || format!("build {build} never began in this cluster"))?;
+        let path = format!("/v1/builds/{build}/statement");
+        let mut failure =
+            OpError::new(ErrorKind::Unavailable, "no control node answers: see `hongbao status`");
+        // One after another: each node that is asked reads all rows.
+        for node in self.reachable.iter().filter(|node| node.plays(NodeRole::Control)) {
+            for (_, answer) in
+                self.connected.ask_all(std::slice::from_ref(node), &path, STATEMENT_WITHIN).await
+            {
+                match answer {
+                    Err(error) if error.is_transient() => failure = error.of(node.id),
+                    answer => return answer,
+                }
+            }
+        }
+        Err(failure)
+    }
+
+    /// Returns what was read directly or, if the caller's role may not do that, what a node answers at `path`.
+    async fn or_through_node<T: DeserializeOwned>(&self, direct: Result<T>, path: &str) -> Result<T> {
+        match direct {
+            Err(error) if error.kind == ErrorKind::Denied => self.connected.get(path).await,
+            direct => direct.map_err(OpError::of_read),
+        }
+    }
+}

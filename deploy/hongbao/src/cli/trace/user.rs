@@ -1,0 +1,300 @@
+//! `hongbao user show`: what one user won and opened in every event of the cluster.
+//!
+//! Opens come from the queue's memory, their states from the books, and wins from the journals of issue. A win without an
+//! open is a packet that the user has not opened.
+//!
+//! Invariant: the journals are read before the opens, so a packet that is opened meanwhile is not called unopened.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use admin::error::{Context, ErrorKind, Result};
+use admin::support::{Opens, Support, Won};
+use admin::users;
+use clap::Subcommand;
+use payment::limits::sponsor_scope;
+use payment::refund::Part;
+use payment::row::{Reason, RowState};
+use payment::trace::TracedOpen;
+use payment::trace::wins::Win;
+use queue::api::Count;
+use serde_json::{Value, json};
+use ticket::control::{EventRecord, EventState};
+use ticket::id::{BuildId, SlotNo};
+use ticket::manifest::Roster;
+use ticket::money;
+use ticket::user::{Login, User};
+use world::UnixMs;
+
+use super::words;
+use crate::cli::connection::Target;
+use crate::cli::user_id::find_user;
+use crate::output::{Format, columns, grouped, print, printable, yuan};
+
+const STATES: [&str; 3] = ["credited", "pending", "rejected"];
+const JOURNALS_LAG: &str =
+    "Journals lack the wins of the last second or two, and of the last second before a node was killed.";
+
+#[derive(Debug, Subcommand)]
+pub enum UserCommand {
+    /// Show what a user won and opened in every event, what became of it, and the limits it counts towards
+    Show {
+        /// The user's id at the login service: a number or a name. Write `--` before one that begins with `-`
+        id: Login,
+        #[command(flatten)]
+        target: Target,
+    },
+}
+
+/// Exit code 3 when the user has opened no packet in any event. What the user won is printed all the same.
+pub async fn run(command: UserCommand, format: Format) -> Result<()> {
+    let UserCommand::Show { id, target } = command;
+    let connected = target.connect()?;
+    let (active, now) = admin::event::active(&connected).await?;
+    let support = Support::connect(&connected).await?;
+    let name = users::shown(id);
+    let user = find_user(&connected, id).await?;
+    let mut histories = Vec::new();
+    for build in support.builds().await? {
+        let record = Some(&active).filter(|active| active.build == build);
+        histories.push(History::read(&support, build, record, &user).await?);
+    }
+
+    let time = |at| format.time(at, &active.timezone);
+    let events: Vec<Value> =
+        histories.iter().map(|history| history.report(now, &time)).collect::<Result<_>>()?;
+    // The fields at the top are the active event's.
+    let mut answer = events.iter().find(|event| event["active"] == true).cloned().unwrap_or_default();
+    answer["user"] = json!(user.id);
+    answer["user_id"] = json!(id);
+    answer["events"] = json!(events);
+    print(format, &answer, |_| {
+        let shown = histories.iter().zip(&events).map(|(history, event)| show(&name, history, event));
+        printable(&shown.collect::<Vec<_>>().join("\n\n"))
+    })?;
+
+    ErrorKind::NotFound.unless(histories.iter().any(History::has_opened), || {
+        let earlier = if histories.len() > 1 { " or in an earlier one" } else { "" };
+        format!("user {name} has opened no packet in event {}{earlier}\n{JOURNALS_LAG}", active.event)
+    })
+}
+
+/// All that the cluster knows of one user in one build.
+struct History<'a> {
+    build: BuildId,
+    /// The event's record, if this is the active build. The cluster keeps no other.
+    record: Option<&'a EventRecord>,
+    /// `None` if no node has it any more.
+    roster: Option<Roster>,
+    won: Won,
+    opens: Opens,
+}
+
+impl<'a> History<'a> {
+    async fn read(
+        support: &Support<'_>,
+        build: BuildId,
+        record: Option<&'a EventRecord>,
+        user: &User,
+    ) -> Result<History<'a>> {
+        let won = support.won(build, user.id).await?;
+        let opens = support.opens(build, user).await?;
+        let roster = support.roster(build).await.ok();
+        Ok(History { build, record, roster, won, opens })
+    }
+
+    fn has_opened(&self) -> bool {
+        !self.opens.packets.is_empty() || !self.opens.problems.is_empty()
+    }
+
+    fn event(&self) -> Option<&str> {
+        let of_roster = self.roster.as_ref().map(|roster| roster.event.as_str());
+        self.record.map(|record| record.event.as_str()).or(of_roster)
+    }
+
+    fn report(&self, now: UnixMs, time: &dyn Fn(UnixMs) -> String) -> Result<Value> {
+        let opens = &self.opens.packets;
+        let unopened = self.won.wins.wins.iter().filter(|win| !self.opens.has_opened(win));
+        let mut report = json!({
+            "event": self.event(),
+            "build": self.build,
+            "active": self.record.is_some(),
+            "packets": opens.iter().map(|open| self.open_line(open, time)).collect::<Vec<_>>(),
+            "unopened": unopened.map(|win| self.win_line(win, now, time)).collect::<Vec<_>>(),
+            "limits": self.roster.as_ref().map_or_else(Vec::new, |roster| limits(roster, &self.opens.counts())),
+            "problems": self.problems(),
+        });
+        for state in STATES {
+            report[state] = json!(sum(opens, state)?);
+        }
+        Ok(report)
+    }
+
+    fn open_line(&self, open: &TracedOpen, time: &dyn Fn(UnixMs) -> String) -> Value {
+        let row = &open.row;
+        let reason = match row.state {
+            RowState::Rejected(reason) => Some(reason.code()),
+            RowState::Pending | RowState::Credited => open.unsettled.as_deref(),
+        };
+        json!({
+            "packet": row.packet,
+            "sponsor": words::sponsor(self.roster.as_ref(), row.packet.batch).unwrap_or_default(),
+            "slot": words::slot(self.roster.as_ref(), row.slot),
+            "amount_fen": row.amount.get(),
+            "state": row.state.name(),
+            "reason": reason,
+            "node": row.node,
+            "issued": time(row.issued_ms),
+            "opened": time(row.opened_ms),
+        })
+    }
+
+    /// Describes a win without an open. It has no amount: that is known only when the packet is opened.
+    fn win_line(&self, win: &Win, now: UnixMs, time: &dyn Fn(UnixMs) -> String) -> Value {
+        let roster = self.roster.as_ref();
+        let slot = roster.and_then(|roster| roster.files.get(win.file.0 as usize)).map(|file| file.slot);
+        let deadline = self.record.zip(slot).and_then(|(record, slot)| open_until(record, slot));
+        let is_over = !self.record.is_some_and(|record| record.accepts_opens(now));
+        let state = if !self.opens.problems.is_empty() {
+            // It may be the packet of an open that cannot be explained.
+            "unknown"
+        } else if is_over || deadline.is_some_and(|deadline| deadline < now) {
+            "expired"
+        } else {
+            "unopened"
+        };
+        json!({
+            "packet": win.packet,
+            "sponsor": win.packet.and_then(|packet| words::sponsor(roster, packet.batch)),
+            "slot": slot.map(|slot| words::slot(roster, slot)),
+            "state": state,
+            "node": win.node,
+            "open_until": deadline.map(time),
+        })
+    }
+
+    /// Returns, as sentences, all that could not be found out.
+    fn problems(&self) -> Vec<String> {
+        const CONSEQUENCE: &str = "unopened packets may be missing here";
+        let mut problems = self.opens.problems.clone();
+        if self.roster.is_none() {
+            problems.push(
+                "no node that answers has this build's roster: sponsors and limits are not shown".to_owned(),
+            );
+        }
+        for (node, why) in &self.won.unsearched {
+            problems.push(format!("node {node} did not search its journals ({why}): {CONSEQUENCE}"));
+        }
+        for issuer in &self.won.wins.incomplete {
+            let journal = format!("the journal of {} (start {})", issuer.node, issuer.boot_epoch);
+            problems.push(format!("no node that answered has all of {journal}: {CONSEQUENCE}"));
+        }
+        problems
+    }
+}
+
+/// Returns the last moment at which a packet of `slot` can be opened; `None` once the event has ended.
+fn open_until(record: &EventRecord, slot: SlotNo) -> Option<UnixMs> {
+    let window = record.slots.iter().find(|window| window.slot == slot)?;
+    let tickets_end = record.tickets_end(window);
+    let deadline = record.opens_until_ms.map_or(tickets_end, |closes| closes.min(tickets_end));
+    (record.state != EventState::Ended).then_some(deadline)
+}
+
+fn sum(opens: &[TracedOpen], state: &str) -> Result<Part> {
+    let amounts = || opens.iter().filter(|open| open.row.state.name() == state).map(|open| open.row.amount);
+    let too_much = format!("the {state} packets are worth more than exists: reconcile");
+    let fen = money::sum(amounts()).context(ErrorKind::Unverified, too_much)?;
+    Ok(Part { fen, packets: amounts().count() as u64 })
+}
+
+/// Returns the event's limit, and that of each sponsor of whom the user has a packet.
+fn limits(roster: &Roster, counts: &[Count]) -> Vec<Value> {
+    let used = |scope: &[u8]| counts.iter().find(|count| count.scope == scope).map_or(0, |count| count.count);
+    let sponsors: BTreeMap<u32, &String> =
+        roster.pages.iter().map(|page| (page.sponsor_id, &page.sponsor)).collect();
+    let of_sponsors = sponsors.into_iter().map(|(id, sponsor)| (Some(sponsor), used(&sponsor_scope(id))));
+    let of_sponsors = of_sponsors.filter(|(_, used)| 0 < *used);
+    let limits = [(None, used(b""), roster.claims_per_user_max)].into_iter();
+    let limits =
+        limits.chain(of_sponsors.map(|(sponsor, used)| (sponsor, used, roster.claims_per_sponsor_max)));
+    // 0 is no limit.
+    let limits = limits.filter(|(.., most)| 0 < *most);
+    limits.map(|(sponsor, used, most)| json!({ "sponsor": sponsor, "used": used, "most": most })).collect()
+}
+
+fn show_limit(limit: &Value) -> String {
+    let of = limit["sponsor"].as_str().map_or("the event".to_owned(), |name| format!("sponsor {name}"));
+    format!("limit of {of}: {} of {} packets used", limit["used"], limit["most"])
+}
+
+/// Lays out the report of one event.
+fn show(user: &str, history: &History<'_>, report: &Value) -> String {
+    let list = |field: &str| report[field].as_array().map_or(&[][..], Vec::as_slice);
+    let event =
+        history.event().map_or_else(|| "an earlier event".to_owned(), |event| format!("event {event}"));
+    let mut lines = vec![format!("user {user} in {event}, build {}", history.build)];
+    if !history.opens.packets.is_empty() {
+        let head =
+            ["packet", "sponsor", "slot", "yuan=amount_fen", "state", "reason", "issued by=node", "opened"];
+        lines.push(columns(&head, &report["packets"]));
+        lines.extend(rejections(&history.opens.packets).into_iter().map(words::rejection));
+        lines.extend(STATES.map(|state| show_sum(state, &report[state])));
+        lines.extend(list("limits").iter().map(show_limit));
+    }
+    if !list("unopened").is_empty() {
+        lines.push("won and not opened:".to_owned());
+        let head = ["packet", "sponsor", "slot", "state", "issued by=node", "open until=open_until"];
+        lines.push(columns(&head, &report["unopened"]));
+    } else if !history.has_opened() {
+        lines.push("no packet was opened, and the journals show no win".to_owned());
+    }
+    lines.extend(list("problems").iter().filter_map(Value::as_str).map(str::to_owned));
+    lines.join("\n")
+}
+
+fn rejections(opens: &[TracedOpen]) -> BTreeSet<Reason> {
+    let reason = |open: &TracedOpen| match open.row.state {
+        RowState::Rejected(reason) => Some(reason),
+        RowState::Pending | RowState::Credited => None,
+    };
+    opens.iter().filter_map(reason).collect()
+}
+
+fn show_sum(state: &str, sum: &Value) -> String {
+    let fen = sum["fen"].as_u64().unwrap_or_default();
+    let packets = sum["packets"].as_u64().unwrap_or_default();
+    format!("{state}: {} yuan, {} packets", yuan(fen), grouped(packets))
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+
+    use super::*;
+
+    #[test]
+    fn limits_show_what_counts_towards_them() {
+        let page = |merchant_id, sponsor: &str| {
+            json!({
+                "batch": merchant_id, "merchant_id": merchant_id, "sponsor": sponsor, "kind": "logo", "page": ""
+            })
+        };
+        let roster = |per_user: u32, per_merchant: u32| -> Roster {
+            let roster = json!({
+                "format": 1, "event": "e", "scheme": "A", "build": "01".repeat(16), "open_grace_ms": 0,
+                "claims_per_user_max": per_user, "claims_per_merchant_max": per_merchant, "slots": [],
+                "pages": [page(1, "Acme"), page(2, "Bell")], "consolations": [], "files": []
+            });
+            serde_json::from_value(roster).expect("a roster")
+        };
+        let count = |scope: Bytes, count| Count { scope, count };
+        let counts = [count(Bytes::new(), 2), count(sponsor_scope(2), 1)];
+        let (event, bell) = (
+            json!({ "sponsor": null, "used": 2, "most": 3 }),
+            json!({ "sponsor": "Bell", "used": 1, "most": 1 }),
+        );
+        assert_eq!(limits(&roster(3, 1), &counts), [event, bell]);
+        assert_eq!(limits(&roster(3, 0), &[]), [json!({ "sponsor": null, "used": 0, "most": 3 })]);
+        assert!(limits(&roster(0, 0), &[]).is_empty());
+    }
+}
