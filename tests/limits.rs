@@ -34,6 +34,7 @@ fn a_limit_that_is_lowered_holds_for_tickets_from_all_zones_until_it_is_lifted()
     let statuses: Vec<u16> =
         NODES.iter().zip(&tickets).map(|(node, ticket)| open(node, &user, ticket)).collect();
     assert_eq!(statuses, [200, 409, 409]);
+    cluster.run("user show 7").says(0, &["limit of the event: 1 of 1 packets used"]);
 
     cluster.run("rules set claims_per_user_max=none --yes").expect(0);
     within(PATIENCE, "the plan's limit holds again", || {

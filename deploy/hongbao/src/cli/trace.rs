@@ -2,6 +2,7 @@
 //!
 //! Invariant: what could not be looked up is said to be unknown, never taken for absent.
 
+mod limits;
 pub(super) mod packet;
 pub(super) mod user;
 mod words;

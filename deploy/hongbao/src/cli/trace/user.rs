@@ -5,18 +5,16 @@
 //!
 //! Invariant: the journals are read before the opens, so a packet that is opened meanwhile is not called unopened.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use admin::error::{Context, ErrorKind, Result};
 use admin::support::{Opens, Support, Won};
 use admin::users;
 use clap::Subcommand;
-use payment::limits::sponsor_scope;
 use payment::refund::Part;
 use payment::row::{Reason, RowState};
 use payment::trace::TracedOpen;
 use payment::trace::wins::Win;
-use queue::api::Count;
 use serde_json::{Value, json};
 use ticket::control::{EventRecord, EventState};
 use ticket::id::{BuildId, SlotNo};
@@ -25,7 +23,7 @@ use ticket::money;
 use ticket::user::{Login, User};
 use world::UnixMs;
 
-use super::words;
+use super::{limits, words};
 use crate::cli::connection::Target;
 use crate::cli::user_id::find_user;
 use crate::output::{Format, columns, grouped, print, printable, yuan};
@@ -120,13 +118,21 @@ impl<'a> History<'a> {
             "active": self.record.is_some(),
             "packets": opens.iter().map(|open| self.open_line(open, time)).collect::<Vec<_>>(),
             "unopened": unopened.map(|win| self.win_line(win, now, time)).collect::<Vec<_>>(),
-            "limits": self.roster.as_ref().map_or_else(Vec::new, |roster| limits(roster, &self.opens.counts())),
+            "limits": self.limits(now),
             "problems": self.problems(),
         });
         for state in STATES {
             report[state] = json!(sum(opens, state)?);
         }
         Ok(report)
+    }
+
+    /// Returns the limits in force. Of an earlier event the cluster keeps only the plan's.
+    fn limits(&self, now: UnixMs) -> Vec<Value> {
+        let Some(roster) = &self.roster else { return Vec::new() };
+        let rules = self.record.map(|record| record.steering.rules.at(now).user_limits());
+        let in_force = roster.user_limits().lowered(&rules.unwrap_or_default());
+        limits::usage(roster, &in_force, &self.opens.counts())
     }
 
     fn open_line(&self, open: &TracedOpen, time: &dyn Fn(UnixMs) -> String) -> Value {
@@ -207,26 +213,6 @@ fn sum(opens: &[TracedOpen], state: &str) -> Result<Part> {
     Ok(Part { fen, packets: amounts().count() as u64 })
 }
 
-/// Returns the event's limit, and that of each sponsor of whom the user has a packet.
-fn limits(roster: &Roster, counts: &[Count]) -> Vec<Value> {
-    let used = |scope: &[u8]| counts.iter().find(|count| count.scope == scope).map_or(0, |count| count.count);
-    let sponsors: BTreeMap<u32, &String> =
-        roster.pages.iter().map(|page| (page.sponsor_id, &page.sponsor)).collect();
-    let of_sponsors = sponsors.into_iter().map(|(id, sponsor)| (Some(sponsor), used(&sponsor_scope(id))));
-    let of_sponsors = of_sponsors.filter(|(_, used)| 0 < *used);
-    let limits = [(None, used(b""), roster.claims_per_user_max)].into_iter();
-    let limits =
-        limits.chain(of_sponsors.map(|(sponsor, used)| (sponsor, used, roster.claims_per_sponsor_max)));
-    // 0 is no limit.
-    let limits = limits.filter(|(.., most)| 0 < *most);
-    limits.map(|(sponsor, used, most)| json!({ "sponsor": sponsor, "used": used, "most": most })).collect()
-}
-
-fn show_limit(limit: &Value) -> String {
-    let of = limit["sponsor"].as_str().map_or("the event".to_owned(), |name| format!("sponsor {name}"));
-    format!("limit of {of}: {} of {} packets used", limit["used"], limit["most"])
-}
-
 /// Lays out the report of one event.
 fn show(user: &str, history: &History<'_>, report: &Value) -> String {
     let list = |field: &str| report[field].as_array().map_or(&[][..], Vec::as_slice);
@@ -239,7 +225,7 @@ fn show(user: &str, history: &History<'_>, report: &Value) -> String {
         lines.push(columns(&head, &report["packets"]));
         lines.extend(rejections(&history.opens.packets).into_iter().map(words::rejection));
         lines.extend(STATES.map(|state| show_sum(state, &report[state])));
-        lines.extend(list("limits").iter().map(show_limit));
+        lines.extend(list("limits").iter().map(limits::show));
     }
     if !list("unopened").is_empty() {
         lines.push("won and not opened:".to_owned());
@@ -264,37 +250,4 @@ fn show_sum(state: &str, sum: &Value) -> String {
     let fen = sum["fen"].as_u64().unwrap_or_default();
     let packets = sum["packets"].as_u64().unwrap_or_default();
     format!("{state}: {} yuan, {} packets", yuan(fen), grouped(packets))
-}
-
-#[cfg(test)]
-mod tests {
-    use bytes::Bytes;
-
-    use super::*;
-
-    #[test]
-    fn limits_show_what_counts_towards_them() {
-        let page = |merchant_id, sponsor: &str| {
-            json!({
-                "batch": merchant_id, "merchant_id": merchant_id, "sponsor": sponsor, "kind": "logo", "page": ""
-            })
-        };
-        let roster = |per_user: u32, per_merchant: u32| -> Roster {
-            let roster = json!({
-                "format": 1, "event": "e", "scheme": "A", "build": "01".repeat(16), "open_grace_ms": 0,
-                "claims_per_user_max": per_user, "claims_per_merchant_max": per_merchant, "slots": [],
-                "pages": [page(1, "Acme"), page(2, "Bell")], "consolations": [], "files": []
-            });
-            serde_json::from_value(roster).expect("a roster")
-        };
-        let count = |scope: Bytes, count| Count { scope, count };
-        let counts = [count(Bytes::new(), 2), count(sponsor_scope(2), 1)];
-        let (event, bell) = (
-            json!({ "sponsor": null, "used": 2, "most": 3 }),
-            json!({ "sponsor": "Bell", "used": 1, "most": 1 }),
-        );
-        assert_eq!(limits(&roster(3, 1), &counts), [event, bell]);
-        assert_eq!(limits(&roster(3, 0), &[]), [json!({ "sponsor": null, "used": 0, "most": 3 })]);
-        assert!(limits(&roster(0, 0), &[]).is_empty());
-    }
 }
