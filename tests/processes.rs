@@ -42,5 +42,6 @@ mod still;
 mod stop;
 mod strangers;
 mod tls;
+mod whole_event;
 mod winners;
 mod wrapped_keys;
