@@ -96,10 +96,15 @@ struct Caller {
     name: String,
     role: PersonRole,
     from: Source,
+    /// True if the caller is a treasurer unless the cluster has two, and this node cannot read whether it has.
+    may_be_treasurer: bool,
 }
 
 impl Caller {
     fn check(&self, least: PersonRole) -> Result<()> {
+        ErrorKind::Unavailable.unless(least <= self.role || !self.may_be_treasurer, || {
+            "your role cannot be checked: repeat the command when two of three zones serve".to_owned()
+        })?;
         ErrorKind::Denied.unless(least <= self.role, || {
             let Caller { name, role, .. } = self;
             format!("{name} is {role}, and this takes the role {least}: see `hongbao person list`")
@@ -209,7 +214,12 @@ impl Guard {
                 let mut known = people.iter().map(|(name, person)| (name, &person.record));
                 let found = known.find(|(_, person)| person.token == given && now < person.expires_ms);
                 if let Some((name, person)) = found {
-                    return Ok(Caller { name: name.clone(), role: person.role, from });
+                    return Ok(Caller {
+                        name: name.clone(),
+                        role: person.role,
+                        from,
+                        may_be_treasurer: false,
+                    });
                 }
                 None
             }
@@ -224,11 +234,16 @@ impl Guard {
         };
         // Every node has the cluster's token, and who has the authority's key can issue any certificate: they make
         // treasurers, and are none once there are two.
-        let is_operator = role == Treasurer
-            && self.takes_two
-            && (head.method.is_safe()
-                || !self.people().await.is_ok_and(|people| people::treasurers(&people) < 2));
-        Ok(Caller { name, role: if is_operator { Operator } else { role }, from })
+        let mut caller = Caller { name, role, from, may_be_treasurer: false };
+        if role == Treasurer && self.takes_two {
+            // Reads take no treasurer, and need not wait for KvSvr.
+            let people = if head.method.is_safe() { None } else { self.people().await.ok() };
+            caller.may_be_treasurer = people.is_none() && !head.method.is_safe();
+            if people.is_none_or(|people| people::treasurers(&people) >= 2) {
+                caller.role = Operator;
+            }
+        }
+        Ok(caller)
     }
 
     /// Counts a wrong token, unless it came a short while ago: a script that repeats an expired one guesses nothing, and

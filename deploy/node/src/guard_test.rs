@@ -273,6 +273,14 @@ async fn a_token_expires_and_an_address_that_guesses_has_to_wait() {
 }
 
 #[tokio::test]
+async fn a_role_that_cannot_be_checked_is_no_denial() {
+    let scene = Scene::new();
+    scene.kv.faults.set(Some(kvsvr::testing::Fault::Unavailable));
+    let (status, why) = scene.add(ADMIN, "ada", "treasurer").await;
+    assert_eq!(status, 503, "{why}");
+}
+
+#[tokio::test]
 async fn only_lists_of_files_and_keys_may_be_long() {
     let (scene, long) = (Scene::new(), json!({ "reason": "", "more": "x".repeat(1 << 20) }));
     let (status, why) = scene.send(ADMIN, "POST /v1/rebalance", long.clone()).await;
