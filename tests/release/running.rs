@@ -136,7 +136,9 @@ fn people_keep_their_roles_their_open_request_and_their_journal() {
     cluster.run("eve", CLOSE).expect(5);
     cluster.run("ada", CLOSE).expect(7);
     cluster.run("ada", &format!("approve {request} --yes")).expect(5);
-    cluster.json("bob", &format!("approve {request} --yes"));
+    // It names no build, so it is asked for anew.
+    cluster.run("bob", &format!("approve {request} --yes")).says(4, &["repeat the command"]);
+    cluster.with_two(CLOSE);
     cluster.json("eve", &format!("audit verify {}", path(&sample("journal.jsonl"))));
 }
 

@@ -28,12 +28,14 @@ use replica::at_rest;
 use replica::engine::EngineError;
 use replica::host::Engines;
 use serde::{Deserialize, Serialize};
-use ticket::control::{FORMAT, decode, encode};
+use ticket::control::{self, decode, encode};
 use world::net::Net;
 use world::{GroupId, NodeId};
 
 use crate::tasks::Tasks;
 
+/// Format of the record, which is read like those of KvSvr.
+pub(crate) const FORMAT: u32 = control::FORMAT;
 /// Time for which a start waits for a silent voter. Later answers are waited for while the node runs.
 const ANSWER_AT_START_WITHIN: Duration = Duration::from_millis(250);
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);

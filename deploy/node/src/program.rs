@@ -19,6 +19,7 @@ pub fn current() -> Program {
     let formats: [(&str, u32); _] = [
         ("disk", replica::identity::FORMAT),
         ("history", access::ticket_history::VERSION_WITH_PERIODS.into()),
+        ("layout", crate::layout::FORMAT),
         ("manifest", ticket::manifest::MANIFEST_FORMAT_WITH_PERIODS),
         ("opening", ticket::opening::NAMED_OPENING_FORMAT.into()),
         ("queue", queue::STORED_FORMAT.into()),
