@@ -3,9 +3,9 @@
 use std::fs;
 
 use serde_json::Value;
-use tests::{DevCluster, NODES, free_base_port, hongbao, path, within};
+use tests::{DevCluster, free_base_port, hongbao, path, within};
 
-use super::samples::{PATIENCE, event, fen_of, opened_packets, sample, unpack};
+use super::samples::{PATIENCE, etcdctl, event, fen_of, opened_packets, sample, unpack, until_final};
 
 /// Starts a new cluster from the snapshot of `kv` or `money`.
 fn restore(kind: &str) -> DevCluster {
@@ -18,13 +18,12 @@ fn restore(kind: &str) -> DevCluster {
 }
 
 fn check_keys(cluster: &DevCluster) {
-    for node in NODES {
-        let get =
-            |line: &str| cluster.etcdctl(node, &format!("get {line} --command-timeout=60s")).expect(0).out;
-        assert_eq!(get("a z"), "greeting\nsecond\nleased\nhere\n");
-        assert_eq!(get("greeting --rev=2"), "greeting\nfirst\n");
+    for endpoint in cluster.endpoints() {
+        assert_eq!(etcdctl(&endpoint, "get a z"), "greeting\nsecond\nleased\nhere\n");
+        assert_eq!(etcdctl(&endpoint, "get greeting --rev=2"), "greeting\nfirst\n");
     }
-    cluster.etcdctl("a1", "lease list --command-timeout=60s").says(0, &["found 1 leases"]);
+    let leases = etcdctl(&cluster.endpoint("a1"), "lease list");
+    assert!(leases.contains("found 1 leases"), "{leases}");
 }
 
 #[test]
@@ -60,7 +59,10 @@ fn the_money_snapshot_restores_an_event_that_ends_with_books_that_agree() {
     let home = tempfile::tempdir().expect("a temporary directory");
     let build = unpack("build", home.path());
     let told = opened_packets(&event());
-    let done = |line: &str| cluster.types(&format!("{line} -o json"), &build).expect(0).json();
+    let done = |line: &str| {
+        let attempt = || cluster.types(&format!("{line} -o json"), &build);
+        until_final(line, attempt).expect(0).json()
+    };
     check_keys(&cluster);
     done("deploy keys --build BUILD");
     done("deploy push --build BUILD");

@@ -103,16 +103,27 @@ class Event:
         """Returns a person's token."""
         return (self.cluster.dir / "people" / f"{person}.token").read_text().strip()
 
+    def push(self) -> bool:
+        """Pushes the build. Returns true if all nodes have it: the command is content with two zones."""
+        self.do(f"deploy push {BUILD}")
+        nodes = self.do(f"deploy status {BUILD}")
+        return all(node["verified"] == node["expected"] for node in nodes)
+
+    def publish(self) -> bool:
+        """Does the same for the resources."""
+        published = self.do("resource publish input/resources --version 1")
+        return len(published["nodes"]) == len(NODES)
+
     def begin(self) -> None:
         """Builds the plan, releases all packets of its first slot, and stores records of other kinds."""
         self.do("plan build --budget input/budget.csv --script input/script.toml --scheme A --out build")
         self.do(f"deploy keys {BUILD}")
-        self.do(f"deploy push {BUILD}")
+        wait_for("every node has the build", self.push)
         self.approvals["used"] = self.do_with_two(f"deploy activate {BUILD} --start-in 1 --slot 7200 --yes")
         self.do(
             "rules set finish_percent=1 pace_percent=10000 user_interval_ms=0 --reason samples --yes", "eve"
         )
-        self.do("resource publish input/resources --version 1")
+        wait_for("every node has the resources", self.publish)
         self.do("resource rollout 1 --percent 100 --spread 0")
         for line in ("put greeting first", "put greeting second", "put gone soon", "del gone"):
             self.cluster.etcdctl(line)

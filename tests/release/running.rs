@@ -128,7 +128,7 @@ fn shakes_honour_histories_and_last_tickets_of_the_release() {
 }
 
 #[test]
-fn people_keep_their_roles_their_open_request_and_their_journal() {
+fn people_keep_their_roles_and_their_journal_and_renew_an_open_request() {
     let cluster = OldCluster::start();
     let request = text(&cluster.event["approvals"]["open"]);
     let listed = cluster.json("eve", "approvals").to_string();

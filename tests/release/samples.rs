@@ -59,6 +59,18 @@ pub fn fen_of(packets: &[Value]) -> u64 {
     packets.iter().map(|packet| packet["amount_fen"].as_u64().expect("an amount")).sum()
 }
 
+/// Repeats a command while the cluster is unavailable or the outcome unknown, as an operator would.
+pub fn until_final(what: &str, attempt: impl Fn() -> Ran) -> Ran {
+    let is_final = |ran: &Ran| ![EXIT_UNAVAILABLE, EXIT_UNKNOWN].contains(&ran.code);
+    within(PATIENCE, what, || Some(attempt()).filter(is_final))
+}
+
+/// Runs a command line of etcdctl; returns its output.
+pub fn etcdctl(endpoint: &Endpoint, line: &str) -> String {
+    // Programs in Go ignore a false clock, and would refuse the dates of the node's certificate.
+    endpoint.etcdctl(&format!("{line} --insecure-skip-tls-verify --command-timeout=60s")).expect(0).out
+}
+
 /// A clock for other processes, made by libfaketime.
 struct FalseClock {
     library: String,
@@ -143,8 +155,7 @@ impl OldCluster {
 
     /// Runs a command line as a person, again while its outcome is open.
     pub fn run(&self, person: &str, line: &str) -> Ran {
-        let is_final = |ran: &Ran| ![EXIT_UNAVAILABLE, EXIT_UNKNOWN].contains(&ran.code);
-        within(PATIENCE, line, || Some(self.attempt(person, line)).filter(is_final))
+        until_final(line, || self.attempt(person, line))
     }
 
     pub fn json(&self, person: &str, line: &str) -> Value {
@@ -164,9 +175,7 @@ impl OldCluster {
     }
 
     pub fn etcdctl(&self, node: &str, line: &str) -> String {
-        // Programs in Go ignore the false clock, and would find the node's certificate expired.
-        let line = format!("{line} --insecure-skip-tls-verify --command-timeout=60s");
-        self.endpoint(node, "etcd").etcdctl(&line).expect(0).out
+        etcdctl(&self.endpoint(node, "etcd"), line)
     }
 
     /// Calls a node's edge until the answer is final; returns its status and body. With a body it is a POST.
