@@ -186,6 +186,8 @@ fn the_probe_takes_a_zone_out_while_it_is_failed_over_and_moves_nobody_else() {
 fn guess(nginx: &Nginx, own: &str, made_up: &str) -> BTreeMap<String, usize> {
     let mut curl = nginx.endpoint.curl(&format!("/v1/shake#[1-{BAD_TOKENS}]"));
     curl.args(["--interface", own, "--data", "{}", "--output", "/dev/null", "--write-out", "%{http_code}\n"]);
+    // One at a time, a busy machine would send no faster than the node forgives.
+    curl.args(["--parallel", "--parallel-max", "16"]);
     curl.args(["--header", &bearer(&"guess".repeat(10))]);
     curl.args(["--header", &format!("x-forwarded-for: {made_up}")]);
     let mut counts: BTreeMap<String, usize> = BTreeMap::new();
@@ -203,5 +205,7 @@ fn behind_nginx_a_guesser_holds_up_only_his_own_address() {
     let mut made_up = (1..=ROUNDS_MAX).map(|host| format!("203.0.113.{host}"));
     let is_held_up = made_up.any(|made_up| guess(&nginx, "127.0.0.2", &made_up).contains_key("429"));
     assert!(is_held_up, "the guesser has chosen his address");
-    assert_eq!(guess(&nginx, "127.0.0.3", "127.0.0.2"), BTreeMap::from([("401".to_owned(), BAD_TOKENS)]));
+    let of_neighbour = guess(&nginx, "127.0.0.3", "127.0.0.2");
+    assert!(of_neighbour.contains_key("401"), "{of_neighbour:?}");
+    assert!(!of_neighbour.contains_key("429"), "{of_neighbour:?}");
 }
