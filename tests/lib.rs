@@ -8,7 +8,7 @@ mod endpoint;
 pub mod etcd;
 pub mod event;
 pub mod login;
-mod nginx;
+pub mod nginx;
 pub mod zones;
 
 use std::io::Write;
