@@ -29,7 +29,7 @@ static RECORD: LazyLock<SessionRecord> = LazyLock::new(|| {
     let mut keys = read_keys(samples["jwks"].to_string().as_bytes()).expect("a key of each algorithm");
     keys.push(PublicKey::try_from(SigningKey::from_bytes(LOGIN).verifying_key()).expect("a key"));
     let issuer = IssuerSettings {
-            user_prefix: String::new(),
+        user_prefix: String::new(),
         issuer: "login".to_owned(),
         audiences: BTreeSet::new(),
         user_claim: "sub".to_owned(),
@@ -51,7 +51,14 @@ fn sign(claims: &[u8]) -> String {
 }
 
 fuzz_target!(|input: &[u8]| {
-    let verifier = Verifier { record: &RECORD, key_sets: &KeySets::new(), name_key: None, cluster: "gala", event: 0, now: UnixMs(0) };
+    let verifier = Verifier {
+        record: &RECORD,
+        key_sets: &KeySets::new(),
+        name_key: None,
+        cluster: "gala",
+        event: 0,
+        now: UnixMs(0),
+    };
     let text = String::from_utf8_lossy(input);
     let valid_claims = [CLAIMS, b"\"x\":0}"].concat();
     let as_header = format!("{}.{}", join(input, &valid_claims), "A".repeat(86));

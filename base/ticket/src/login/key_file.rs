@@ -17,7 +17,6 @@ use super::public_key::{Jwk, KeyError, PublicKey};
 use crate::sign::VerifyingKey;
 
 pub const KEY_FILE_BYTES_MAX: usize = 256 << 10;
-const BYTE_ORDER_MARK: char = '\u{feff}';
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum KeyFileError {
@@ -42,8 +41,9 @@ pub fn read_keys(file: &[u8]) -> Result<Vec<PublicKey>, KeyFileError> {
     if KEY_FILE_BYTES_MAX < file.len() {
         return Err(KeyFileError::TooLarge);
     }
-    let text = String::from_utf8_lossy(file);
-    let text = text.trim_start_matches(BYTE_ORDER_MARK).trim();
+    let file = world::text::normalized(file);
+    let text = String::from_utf8_lossy(&file);
+    let text = text.trim();
     let keys = if text.starts_with('{') {
         read_json(text)?
     } else if let Ok(key) = VerifyingKey::parse(text) {

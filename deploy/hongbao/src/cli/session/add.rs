@@ -171,12 +171,12 @@ fn single_key(settings: &IssuerSettings) -> Option<VerifyingKey> {
 
 fn read_ca(file: &Path) -> Result<String> {
     let reading = format!("reading {}", file.display());
-    let pem = std::fs::read_to_string(file).context(ErrorKind::Invalid, &reading)?;
+    let pem = world::text::read(&RealDisk, file).context(ErrorKind::Invalid, &reading)?;
     // Viewers can read the record in which it will stand.
     ErrorKind::Invalid.unless(!pem.contains("PRIVATE KEY"), || {
         format!("{reading}: it holds a private key; give a file with certificates alone")
     })?;
-    Ok(pem.trim_start_matches('\u{feff}').to_owned())
+    Ok(pem)
 }
 
 /// Refuses an issuer while a node runs a version that cannot read it: that node would follow no revocation any more.
