@@ -159,7 +159,14 @@ impl Guard {
             _ => return Err(unknown(&words)),
         };
         let caller = self.identify(&head).await?;
-        caller.check(role)?;
+        if let Err(denied) = caller.check(role) {
+            // Adding the second treasurer takes the role from who does it, who may still have to repeat the command.
+            if !(self.takes_two && caller.role == Operator && method == Method::PUT && words == ["people"]) {
+                return Err(denied);
+            }
+            let repetition = Box::pin(self.repetition(&caller.name, &words, body)).await.ok_or(denied)?;
+            return work(Call { method, path, body: Body::from(repetition), by: caller.name, holder }).await;
+        }
         if !matches!(right, Some(Right::Command(_))) {
             return work(Call { method, path, body, by: caller.name, holder }).await;
         }
@@ -275,6 +282,15 @@ impl Guard {
             .people
             .clone()
             .context(ErrorKind::Unavailable, format_args!("your token cannot be checked: {cure}"))
+    }
+
+    /// Returns a request to add a treasurer in a form that can change nothing, if `asker` has carried it out already.
+    async fn repetition(&self, asker: &str, words: &[&str], body: Body) -> Option<Bytes> {
+        let body = receive(words, body).await.ok()?;
+        let proposal = deeds::recognise(&*self.kv, ("PUT", words), &body).await.ok()??;
+        let judge = Judge { kv: &*self.kv, worth: &self.worth, asker, now: self.clock.now() };
+        let Verdict { deed, request } = judge.judge(proposal).await.ok()?;
+        request.filter(|_| deed.is_none())
     }
 
     /// Ties a call to the state in which it is judged, and takes the approval that it needs, if any.

@@ -273,6 +273,23 @@ async fn a_token_expires_and_an_address_that_guesses_has_to_wait() {
 }
 
 #[tokio::test]
+async fn who_has_added_the_second_treasurer_can_repeat_that_and_add_no_third() {
+    let scene = Scene::new();
+    assert_eq!(scene.add(ADMIN, "ada", "treasurer").await.0, 200);
+    let (_, refusal) = scene.add(ADMIN, "bob", "treasurer").await;
+    assert_eq!(scene.approve("ada", &refusal).await, 200);
+    assert_eq!(scene.add(ADMIN, "bob", "treasurer").await.0, 200);
+    let added = people::all(&*scene.kv).await.expect("read");
+
+    scene.clock.advance(2 * KNOWN_FOR);
+    assert_eq!(scene.add(ADMIN, "bob", "treasurer").await.0, 200);
+    for (name, role) in [("cy", "treasurer"), ("ada", "treasurer"), ("cy", "viewer")] {
+        assert_eq!(scene.add(ADMIN, name, role).await.0, 403, "{name} as {role}");
+    }
+    assert_eq!(people::all(&*scene.kv).await.expect("read"), added);
+}
+
+#[tokio::test]
 async fn a_role_that_cannot_be_checked_is_no_denial() {
     let scene = Scene::new();
     scene.kv.faults.set(Some(kvsvr::testing::Fault::Unavailable));
