@@ -11,7 +11,7 @@ use tests::{DevCluster, path, run};
 const PACKAGES: [&str; 3] = ["etcd3==0.12.0", "protobuf==3.20.3", "tenacity==6.3.1"];
 
 #[test]
-#[ignore = "long: downloads from PyPI"]
+#[ignore = "long: installs old packages from PyPI"]
 fn a_python_program_written_for_etcd_runs_against_every_zone() {
     let dir = Path::new(env!("CARGO_TARGET_TMPDIR")).join("etcd3-venv");
     let python = dir.join("bin/python");

@@ -3,14 +3,16 @@
 //! Invariant: nginx and its workers end with the test.
 
 use std::fs;
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::{Answer, Background, DevCluster, Endpoint, PATIENCE, Ran, bearer, here, path, run, within};
+use crate::{
+    Answer, Background, DevCluster, Endpoint, PATIENCE, Ran, bearer, free_base_port, here, path, run, within,
+};
 
 const PROGRAM: &str = "/usr/sbin/nginx";
 const LISTEN: &str = "listen 443 ";
@@ -62,8 +64,7 @@ impl Nginx {
         fs::write(folder.join("nodes"), edges.join("\n")).expect("written");
         run(Command::new(shipped("probe.sh")).arg(&folder)).expect(0);
 
-        let free = TcpListener::bind("127.0.0.1:0").and_then(|taken| taken.local_addr());
-        let address = free.expect("a free port").to_string();
+        let address = format!("127.0.0.1:{}", free_base_port());
         let config = fs::read_to_string(shipped("hongbao.conf")).expect("readable");
         assert!(config.contains(LISTEN), "hongbao.conf lacks {LISTEN:?}");
         let config = config.replace(LISTEN, &format!("listen {address} "));
