@@ -147,7 +147,9 @@ class Names:
             if route.startswith("#"):
                 continue
             port, method, path = route.split()
-            answer = self.probe(port, method, path.format_map(values), tokens)
+            # A node may read the build before the body, whose refusal is wanted here.
+            filled = path.replace("/builds/-/keys/", "/builds/{build}/keys/").format_map(values)
+            answer = self.probe(port, method, filled, tokens)
             if not is_served(answer):
                 continue
             self.lines.add(f"route {route}")
