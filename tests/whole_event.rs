@@ -214,10 +214,10 @@ fn a_companys_event_survives_a_zone_and_exports_exactly_what_users_were_told() {
     operator.next("plan check");
     operator.next("plan build");
     operator.next("plan show").says(0, &SPONSORS);
-    operator.next("session keys add");
+    operator.insist("session keys add");
     operator.insist("session check").says(0, &[&openid(0)]);
     operator.next("deploy keys");
-    operator.next("deploy push");
+    operator.insist("deploy push");
     let activate = operator.next_line("deploy activate");
     operator.type_in(&format!("{activate} --start-in 1 --slot 120")).expect(0);
 

@@ -20,20 +20,21 @@ async fn start(slot: Option<u32>, day: Option<u32>) -> (Deployment, [Arc<AccessN
     (scene, nodes)
 }
 
-/// Shakes as the user once others win at this node. Returns the history that came with a packet.
+/// Shakes as the user until the node has a record. Returns the history that came with the packet; `None` if the record was
+/// held back, and another user won it.
 async fn win(at: &AccessNode, history: Option<&str>) -> Option<String> {
     static OTHERS: AtomicU64 = AtomicU64::new(0);
-    let other_wins =
-        || matches!(at.shake(UserId(OTHERS.fetch_add(1, Ordering::Relaxed)), None), Shaken::Packet(_));
-    loop {
-        eventually("another user wins", other_wins).await;
-        match at.shake(USER, history) {
-            Shaken::Packet(packet) => return Some(packet.history),
-            // A record was there, so it was held back from this user.
-            _ if other_wins() => return None,
-            _ => {}
+    let mut won = None;
+    eventually("somebody wins", || {
+        if let Shaken::Packet(packet) = at.shake(USER, history) {
+            won = Some(packet.history);
+            return true;
         }
-    }
+        let other = UserId(OTHERS.fetch_add(1, Ordering::Relaxed));
+        matches!(at.shake(other, None), Shaken::Packet(_))
+    })
+    .await;
+    won
 }
 
 fn next_slot(scene: &Deployment) {
