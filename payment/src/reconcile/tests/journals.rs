@@ -108,7 +108,8 @@ async fn a_journal_that_is_gone_is_missing_however_few_packets_it_had() {
     let (scene, _) = Scene::settled(&[(1, 1)]).await;
     scene.clean_report("the node was killed").await;
     let running = [ticket::claims::Owner { node: "a1".parse().expect("a node"), boot_epoch: 1 }];
-    let report = super::reconcile(&scene.sources(Injector::default()), running.into()).await.expect("made");
+    let report =
+        crate::reconcile::reconcile(&scene.sources(Injector::default()), running.into()).await.expect("made");
     assert_eq!(report.missing_journals, ["a1 (start 1)"], "it was not: a thief has issued the packet");
     std::fs::remove_dir_all(scene.test.dir.path().join("journals")).expect("removed");
     assert_eq!(scene.report().await.missing_journals, ["a1 (start 1)"]);
