@@ -333,7 +333,7 @@ fn an_event_is_paused_closed_opened_again_and_ended_and_the_next_one_follows() {
     });
     let user = cluster.types("user show 1 -o json", &build).expect(0).json();
     assert_eq!((&user["credited"]["packets"], &user["packets"][0]["state"]), (&json!(1), &json!("credited")));
-    assert_eq!(user["limits"], json!([{ "sponsor": null, "used": 1, "most": 1 }]));
+    assert_eq!(user["limits"], json!([{ "of": "event", "sponsor": null, "used": 1, "most": 1 }]));
     cluster.types("user show 2", &build).says(3, &["opened no packet in event gala"]);
     cluster.types("refund run --build BUILD", &build).says(2, &["2,999 packets go back"]);
     assert_eq!(state(), "closed", "a question changes nothing");
