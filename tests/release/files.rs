@@ -1,28 +1,18 @@
-//! Build, report and snapshots of the release, read at today's date.
+//! Build, report and snapshots of the release, read years later.
 
 use std::fs;
 
 use serde_json::Value;
-use tests::{DevCluster, free_base_port, hongbao, path, within};
+use tests::{NODES, hongbao, path, within};
 
-use super::samples::{PATIENCE, etcdctl, event, fen_of, opened_packets, sample, unpack, until_final};
+use super::samples::{ADMIN, OldCluster, PATIENCE, fen_of, opened_packets, sample, unpack};
 
-/// Starts a new cluster from the snapshot of `kv` or `money`.
-fn restore(kind: &str) -> DevCluster {
-    let file = sample(&format!("{kind}.snapshot"));
-    let dir = tempfile::tempdir().expect("a temporary directory");
-    let port = free_base_port().to_string();
-    hongbao(&[kind, "snapshot", "restore", path(&file), "--dir", path(dir.path()), "--base-port", &port])
-        .expect(0);
-    DevCluster::up_in(dir, &[])
-}
-
-fn check_keys(cluster: &DevCluster) {
-    for endpoint in cluster.endpoints() {
-        assert_eq!(etcdctl(&endpoint, "get a z"), "greeting\nsecond\nleased\nhere\n");
-        assert_eq!(etcdctl(&endpoint, "get greeting --rev=2"), "greeting\nfirst\n");
+fn check_keys(cluster: &OldCluster) {
+    for node in NODES {
+        assert_eq!(cluster.etcdctl(node, "get a z"), "greeting\nsecond\nleased\nhere\n");
+        assert_eq!(cluster.etcdctl(node, "get greeting --rev=2"), "greeting\nfirst\n");
     }
-    let leases = etcdctl(&cluster.endpoint("a1"), "lease list");
+    let leases = cluster.etcdctl("a1", "lease list");
     assert!(leases.contains("found 1 leases"), "{leases}");
 }
 
@@ -50,30 +40,25 @@ fn the_signed_report_verifies_until_it_is_altered() {
 
 #[test]
 fn the_kv_snapshot_restores_keys_with_their_history_and_leases() {
-    check_keys(&restore("kv"));
+    check_keys(&OldCluster::restore("kv"));
 }
 
 #[test]
 fn the_money_snapshot_restores_an_event_that_ends_with_books_that_agree() {
-    let cluster = restore("money");
-    let home = tempfile::tempdir().expect("a temporary directory");
-    let build = unpack("build", home.path());
-    let told = opened_packets(&event());
-    let done = |line: &str| {
-        let attempt = || cluster.types(&format!("{line} -o json"), &build);
-        until_final(line, attempt).expect(0).json()
-    };
+    let cluster = OldCluster::restore("money");
+    let told = opened_packets(&cluster.event);
+    let done = |line: &str| cluster.json(ADMIN, line);
     check_keys(&cluster);
-    done("deploy keys --build BUILD");
-    done("deploy push --build BUILD");
+    done("deploy keys --build build");
+    done("deploy push --build build");
     done("switch set settling on --yes");
     done("deploy close --grace 0 --yes --event gala");
     within(PATIENCE, "the queue is settled and all is credited", || {
         // The journals of issue end with the snapshot.
-        let credit = "reconcile run --build BUILD --credit --accept incomplete --reason restored";
+        let credit = "reconcile run --build build --credit --accept incomplete --reason restored";
         (done(credit)["report"]["totals"]["credited"] == told.len()).then_some(())
     });
-    let total = done("refund run --build BUILD --yes")["total"].take();
+    let total = done("refund run --build build --yes")["total"].take();
     let funded_fen = total["funded"]["fen"].as_u64().unwrap_or_else(|| panic!("no sum in {total}"));
     assert_eq!(total["credited"]["fen"], fen_of(&told));
     assert_eq!(total["refunded"]["fen"], funded_fen - fen_of(&told));

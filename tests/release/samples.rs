@@ -1,4 +1,4 @@
-//! The samples of a release, and their cluster, started by today's program a minute after it was stopped.
+//! The samples of a release, and their cluster, started or restored by today's program.
 //!
 //! Invariant: every process that talks to that cluster has the same false clock, so its certificates, tokens and
 //! approvals are valid whatever the date is.
@@ -16,6 +16,11 @@ const RELEASE: &str = "0.1.0";
 /// Time after which a wait counts as a hang.
 pub const PATIENCE: Duration = Duration::from_secs(60);
 const STOPPED_FOR_SECONDS: i64 = 60;
+/// A fixed age, because a restored cluster issues nothing if its snapshot is more than 13 years old.
+const RESTORED_AFTER_SECONDS: i64 = 5 * 365 * 86_400;
+/// The person who has the cluster's own token.
+pub const ADMIN: &str = "admin";
+const PORTS_PER_NODE: usize = 10;
 const PORTS: [&str; 6] = ["peers", "edge", "link", "admin", "etcd", "raft"];
 const EXIT_UNAVAILABLE: i32 = 6;
 const EXIT_REFUSED: i32 = 7;
@@ -28,7 +33,7 @@ pub fn sample(name: &str) -> PathBuf {
 }
 
 /// Reads what users and treasurers held when the cluster stopped.
-pub fn event() -> Value {
+fn event() -> Value {
     let text = fs::read_to_string(sample("event.json")).expect("the sample is readable");
     serde_json::from_str(&text).expect("the sample is JSON")
 }
@@ -60,15 +65,9 @@ pub fn fen_of(packets: &[Value]) -> u64 {
 }
 
 /// Repeats a command while the cluster is unavailable or the outcome unknown, as an operator would.
-pub fn until_final(what: &str, attempt: impl Fn() -> Ran) -> Ran {
+fn until_final(what: &str, attempt: impl Fn() -> Ran) -> Ran {
     let is_final = |ran: &Ran| ![EXIT_UNAVAILABLE, EXIT_UNKNOWN].contains(&ran.code);
     within(PATIENCE, what, || Some(attempt()).filter(is_final))
-}
-
-/// Runs a command line of etcdctl; returns its output.
-pub fn etcdctl(endpoint: &Endpoint, line: &str) -> String {
-    // Programs in Go ignore a false clock, and would refuse the dates of the node's certificate.
-    endpoint.etcdctl(&format!("{line} --insecure-skip-tls-verify --command-timeout=60s")).expect(0).out
 }
 
 /// A clock for other processes, made by libfaketime.
@@ -108,20 +107,31 @@ pub struct OldCluster {
 }
 
 impl OldCluster {
+    /// Starts the nodes on the release's data directories, a minute after they stopped.
     pub fn start() -> OldCluster {
-        let event = event();
-        let stopped_at = event["stopped_at"].as_i64().expect("seconds since 1970");
-        let cluster = OldCluster {
-            home: tempfile::tempdir().expect("a temporary directory"),
-            clock: FalseClock::showing(stopped_at + STOPPED_FOR_SECONDS),
-            base_port: free_base_port(),
-            event,
-        };
-        unpack("build", cluster.home.path());
+        let cluster = OldCluster::prepare(STOPPED_FOR_SECONDS);
         let dir = unpack("cluster", cluster.home.path());
         cluster.move_to_free_ports(&dir.join("cluster.toml"));
-        cluster.json("eve", "dev up");
+        cluster.json(ADMIN, "dev up");
         cluster
+    }
+
+    /// Starts a new cluster with a single treasurer from the snapshot of `kv` or `money`, five years later.
+    pub fn restore(kind: &str) -> OldCluster {
+        let cluster = OldCluster::prepare(RESTORED_AFTER_SECONDS);
+        fs::copy(sample(&format!("{kind}.snapshot")), cluster.home.path().join("snapshot")).expect("copied");
+        cluster.json(ADMIN, &format!("{kind} snapshot restore snapshot --base-port {}", cluster.base_port));
+        cluster.json(ADMIN, "dev up");
+        cluster
+    }
+
+    fn prepare(seconds_later: i64) -> OldCluster {
+        let event = event();
+        let stopped_at = event["stopped_at"].as_i64().expect("seconds since 1970");
+        let home = tempfile::tempdir().expect("a temporary directory");
+        unpack("build", home.path());
+        let clock = FalseClock::showing(stopped_at + seconds_later);
+        OldCluster { home, clock, base_port: free_base_port(), event }
     }
 
     fn move_to_free_ports(&self, file: &Path) {
@@ -138,7 +148,7 @@ impl OldCluster {
     fn endpoint(&self, node: &str, port: &str) -> Endpoint {
         let node = NODES.iter().position(|known| *known == node).expect("a node");
         let port = PORTS.iter().position(|known| *known == port).expect("a port");
-        let number = usize::from(self.base_port) + node * PORTS.len() + port;
+        let number = usize::from(self.base_port) + node * PORTS_PER_NODE + port;
         Endpoint { address: format!("127.0.0.1:{number}"), tls: Some(self.home.path().join("cluster/tls")) }
     }
 
@@ -149,7 +159,10 @@ impl OldCluster {
     pub fn attempt(&self, person: &str, line: &str) -> Ran {
         let mut command = Command::new(program());
         command.args(line.split(' ')).args(["--dir", "cluster", "-o", "json"]).current_dir(self.home.path());
-        command.env("HONGBAO_TOKEN_FILE", format!("cluster/people/{person}.token"));
+        command.env_remove("HONGBAO_TOKEN_FILE");
+        if person != ADMIN {
+            command.env("HONGBAO_TOKEN_FILE", format!("cluster/people/{person}.token"));
+        }
         run(self.clock.set(&mut command))
     }
 
@@ -175,7 +188,9 @@ impl OldCluster {
     }
 
     pub fn etcdctl(&self, node: &str, line: &str) -> String {
-        etcdctl(&self.endpoint(node, "etcd"), line)
+        // Programs in Go ignore a false clock, and would refuse the dates of the node's certificate.
+        let line = format!("{line} --insecure-skip-tls-verify --command-timeout=60s");
+        self.endpoint(node, "etcd").etcdctl(&line).expect(0).out
     }
 
     /// Calls a node's edge until the answer is final; returns its status and body. With a body it is a POST.
@@ -214,7 +229,7 @@ impl OldCluster {
 
 impl Drop for OldCluster {
     fn drop(&mut self) {
-        let ran = self.attempt("eve", "dev down");
+        let ran = self.attempt(ADMIN, "dev down");
         if ran.code != 0 {
             eprintln!("the cluster did not stop: {}", ran.err);
         }
