@@ -41,7 +41,8 @@ fn every_name_of_the_release_is_still_there() {
     let mut pin = Command::new("python3");
     pin.arg("-B").arg(tests::here().join("release/pin.py")).arg(program());
     pin.args([path(&out), "--names-only", "--base-port", &free_base_port().to_string()]);
-    run(&mut pin).expect(0);
+    // The script makes its own false clock, and Python cannot sleep under one.
+    run(pin.env_remove("LD_PRELOAD")).expect(0);
 
     let pinned = fs::read_to_string(sample("names.txt")).expect("readable");
     let today = fs::read_to_string(out.join("names.txt")).expect("written");
