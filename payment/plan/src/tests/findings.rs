@@ -287,6 +287,8 @@ const KEYS: &[(&str, &str, (&str, &str))] = &[
     ("[event]", "claims_per_user", ("claims_per_user = 3", "claims_per_user = 4294967295")),
     ("[event]", "claims_per_user_per_sponsor", ("merchant = 1\n", "merchant = 4294967295\n")),
     ("[event]", "open_grace_minutes", ("[event]", "[event]\nopen_grace_minutes = 1")),
+    ("[event]", "claims_per_user_per_slot", ("[event]", "[event]\nclaims_per_user_per_slot = 1")),
+    ("[event]", "claims_per_user_per_day", ("[event]", "[event]\nclaims_per_user_per_day = 1")),
     ("[event]", "exposure", ("[event]", "[event]\nexposure = \"even\"")),
     ("[seal]", "key_budget_yuan", ("500.00", "90000000.00")),
     ("[instant]", "min_yuan", ("5.00\"", "100000.00\"")),
@@ -338,9 +340,9 @@ fn outcome(budget: &str, script: &str) -> String {
     let manifest = load_manifest(&RealDisk, &options.out).expect("a manifest");
     // By chance not every batch has half of its packets in the first half of each file.
     let even = halves(&options.out, &manifest).iter().all(|(early, all)| (2 * early - all).abs() <= 8);
+    let limits = (manifest.user_limits(), manifest.open_grace_ms);
     let mut slots = manifest.slots;
     slots.iter_mut().for_each(|slot| slot.count /= 100);
-    let limits = (manifest.claims_per_user_max, manifest.claims_per_sponsor_max, manifest.open_grace_ms);
     let many = (manifest.key_count > 10, built.instant > 0);
     let rest = (manifest.batches, manifest.consolations, manifest.windows, even);
     format!("{:?}", (built.event, built.name, built.scheme, slots, limits, many, rest))
