@@ -23,6 +23,9 @@ use serde_json::Value;
 pub use endpoint::{Answer, Endpoint};
 pub use nginx::Nginx;
 
+/// Value of `LD_PRELOAD` that gives a process a false clock; the loader expands `$LIB`. The program `faketime` is of no use
+/// here: a node would outlive it, and it fails if a killed process with the same id has left a semaphore behind.
+pub const LIBFAKETIME: &str = "/usr/$LIB/faketime/libfaketimeMT.so.1";
 pub const NODES: [&str; 3] = ["a1", "b1", "c1"];
 /// Deadline of a wait. It only catches hangs: a busy machine needs far less.
 pub const PATIENCE: Duration = Duration::from_secs(60);

@@ -1,13 +1,12 @@
 //! What goes wrong quietly in an event, how an operator learns of it, and how he mends it.
 
 use std::path::Path;
-use std::process::Command;
 use std::time::Duration;
 
 use admin::clients;
 use admin::config::Cluster;
 use queue::api::{NackCause, Queue};
-use tests::{Background, DevCluster, eventually, run, within};
+use tests::{Background, DevCluster, LIBFAKETIME, eventually, within};
 
 /// Has the only opening that waits fail until it is a dead letter.
 #[tokio::main(flavor = "current_thread")]
@@ -68,10 +67,7 @@ fn a_wall_clock_that_is_an_hour_ahead_is_named_and_changes_nothing() {
     cluster.begin(&cluster.build("gala", &[]), 600);
     assert!(!cluster.run("status").expect(0).out.contains("wall clock"));
     cluster.kill("c1");
-    // `faketime` itself would stand between us and the node, which would outlive it.
-    let library =
-        run(Command::new("faketime").args(["-m", "-f", "+0", "printenv", "LD_PRELOAD"])).expect(0).out;
-    let faked = [("LD_PRELOAD", library.trim()), ("FAKETIME", "+1h"), ("FAKETIME_DONT_FAKE_MONOTONIC", "1")];
+    let faked = [("LD_PRELOAD", LIBFAKETIME), ("FAKETIME", "+1h"), ("FAKETIME_DONT_FAKE_MONOTONIC", "1")];
     let _c1 = Background::start(cluster.serve("c1").envs(faked));
     let status = within(Duration::from_secs(20), "status names the clock", || {
         Some(cluster.run("status")).filter(|ran| ran.code == 0 && ran.out.contains("c1: the wall clock is"))

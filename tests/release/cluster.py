@@ -17,6 +17,8 @@ from typing import Any, TypeVar
 NODES = ("a1", "b1", "c1")
 #: 2016-02-07, 20:00 in Shanghai.
 EVENING = 1_454_846_400
+#: Library that gives a process a false clock. The loader expands `$LIB`.
+LIBFAKETIME = "/usr/$LIB/faketime/libfaketimeMT.so.1"
 #: Seconds after which a wait counts as a hang.
 PATIENCE = 120
 #: Exit codes after which a command is repeated: unavailable, unhealthy, unknown.
@@ -70,9 +72,8 @@ class Cluster:
         self.env = {name: value for name, value in os.environ.items() if not name.startswith("HONGBAO_")}
         for name in ("LD_PRELOAD", "FAKETIME", "FAKETIME_SHARED"):
             self.env.pop(name, None)
-        library = self.tool("faketime", "-m", "-f", "+0", "printenv", "LD_PRELOAD").decode().strip()
         offset = EVENING - self.now()
-        self.env["LD_PRELOAD"] = library
+        self.env["LD_PRELOAD"] = LIBFAKETIME
         self.env["FAKETIME"] = f"{offset:+}"
         self.env["FAKETIME_DONT_FAKE_MONOTONIC"] = "1"
         self.env["HONGBAO_DIR"] = "cluster"

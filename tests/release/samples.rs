@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use tests::{Endpoint, NODES, Ran, bearer, free_base_port, path, program, run, within};
+use tests::{Endpoint, LIBFAKETIME, NODES, Ran, bearer, free_base_port, path, program, run, within};
 
 const RELEASE: &str = "0.1.0";
 /// Time after which a wait counts as a hang.
@@ -72,17 +72,13 @@ fn until_final(what: &str, attempt: impl Fn() -> Ran) -> Ran {
 
 /// A clock for other processes, made by libfaketime.
 struct FalseClock {
-    library: String,
     offset_seconds: i64,
 }
 
 impl FalseClock {
     /// Makes a clock that shows these seconds since 1970 and runs on from there.
     fn showing(seconds: i64) -> FalseClock {
-        let mut ask = Command::new("faketime");
-        ask.args(["-m", "-f", "+0", "printenv", "LD_PRELOAD"]).env_remove("LD_PRELOAD");
-        let library = run(&mut ask).expect(0).out.trim().to_owned();
-        let mut clock = FalseClock { library, offset_seconds: 0 };
+        let mut clock = FalseClock { offset_seconds: 0 };
         // Offsets count from the machine's clock, also when this test has a false one.
         let machine = run(clock.set(Command::new("date").arg("+%s"))).expect(0).out;
         clock.offset_seconds = seconds - machine.trim().parse::<i64>().expect("seconds");
@@ -91,7 +87,7 @@ impl FalseClock {
 
     fn set<'c>(&self, command: &'c mut Command) -> &'c mut Command {
         command
-            .env("LD_PRELOAD", &self.library)
+            .env("LD_PRELOAD", LIBFAKETIME)
             .env("FAKETIME", format!("{:+}", self.offset_seconds))
             .env("FAKETIME_DONT_FAKE_MONOTONIC", "1")
             .env_remove("FAKETIME_SHARED")
