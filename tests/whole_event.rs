@@ -84,7 +84,7 @@ impl Operator<'_> {
         let script = format!(
             "export HONGBAO_DIR={}; PATH={}:$PATH; {line}",
             self.cluster.dir(),
-            path(program.parent().unwrap())
+            path(program.parent().expect("a folder"))
         );
         run(Command::new("sh").args(["-c", &script]).envs(self.variables.clone()).current_dir(self.folder))
     }
@@ -107,22 +107,22 @@ impl Operator<'_> {
 
 /// Returns the commands of the page from its first step on.
 fn commands_of_the_page() -> VecDeque<String> {
-    let page = std::fs::read_to_string(here().join("../docs/event/run.md")).unwrap();
-    let (_, steps) = page.split_once("\n## 1.").unwrap();
+    let page = std::fs::read_to_string(here().join("../docs/event/run.md")).expect("the page");
+    let (_, steps) = page.split_once("\n## 1.").expect("a first step");
     let blocks = steps.split("```").filter_map(|part| part.strip_prefix("sh\n"));
     blocks.flat_map(str::lines).map(str::to_owned).collect()
 }
 
 fn write_inputs(folder: &Path) {
     let mut workbook = Workbook::new();
-    let sheet = workbook.add_worksheet().set_name("预算").unwrap();
+    let sheet = workbook.add_worksheet().set_name("预算").expect("a valid name");
     for (row, cells) in (0..).zip(BUDGET) {
         for (column, cell) in (0..).zip(cells.split('|')) {
-            sheet.write_string(row, column, cell).unwrap();
+            sheet.write_string(row, column, cell).expect("written");
         }
     }
-    workbook.save(folder.join("budget.xlsx")).unwrap();
-    std::fs::write(folder.join("script.toml"), SCRIPT).unwrap();
+    workbook.save(folder.join("budget.xlsx")).expect("saved");
+    std::fs::write(folder.join("script.toml"), SCRIPT).expect("written");
 }
 
 fn openid(number: usize) -> String {
@@ -146,9 +146,9 @@ fn open(nginx: &Nginx, token: &str, user: &str, won: &Value) -> Winner {
     assert_eq!(status, 200, "{told}");
     Winner {
         user: user.to_owned(),
-        packet: told["packet_id"].as_str().unwrap().to_owned(),
-        amount_fen: told["amount_fen"].as_u64().unwrap(),
-        sponsor: won["sponsor"].as_str().unwrap().to_owned(),
+        packet: told["packet_id"].as_str().expect("an id").to_owned(),
+        amount_fen: told["amount_fen"].as_u64().expect("an amount"),
+        sponsor: won["sponsor"].as_str().expect("a sponsor").to_owned(),
     }
 }
 
@@ -180,15 +180,15 @@ fn play(operator: &mut Operator<'_>, nginx: &Nginx, login: &LoginService) -> BTr
 }
 
 fn exported_winners(file: &Path) -> BTreeSet<Winner> {
-    let mut workbook: Xlsx<_> = open_workbook(file).unwrap();
-    let sheet = workbook.worksheet_range_at(0).unwrap().unwrap();
+    let mut workbook: Xlsx<_> = open_workbook(file).expect("a workbook");
+    let sheet = workbook.worksheet_range_at(0).expect("a sheet").expect("readable");
     let mut winners = BTreeSet::new();
     for row in sheet.rows().skip(1) {
         assert_eq!(row[5].to_string(), "credited");
         let winner = Winner {
             packet: row[0].to_string(),
             user: row[1].to_string(),
-            amount_fen: row[2].to_string().parse().unwrap(),
+            amount_fen: row[2].to_string().parse().expect("whole fen"),
             sponsor: row[3].to_string(),
         };
         assert!(winners.insert(winner), "{row:?} is listed twice");
