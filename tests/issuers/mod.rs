@@ -96,3 +96,28 @@ fn an_operator_learns_why_an_issuer_or_a_token_does_not_work() {
         metrics(&cluster, "a1").contains("hongbao_token_rejections_total{reason=\"wrong_audience\"} 1\n")
     );
 }
+
+#[test]
+fn an_issuer_whose_wrong_url_was_just_retired_is_added_without_its_error() {
+    let cluster = DevCluster::up();
+    let login = LoginService::start();
+    let broken = LoginService::start();
+    broken.set_down(true);
+    cluster.run(&broken.add_command()).says(10, &["could not load its keys"]);
+    cluster.run("session keys retire login --yes").expect(0);
+    cluster.run(&login.add_command()).expect(0);
+}
+
+#[test]
+fn a_user_is_logged_out_by_name() {
+    let cluster = DevCluster::up();
+    let login = LoginService::trusted_by(&cluster);
+    let tokens = ["-Ab_c", "张三"].map(|name| login.token(name));
+    assert_eq!(final_statuses(&cluster, &tokens[0]), [200; 3]);
+
+    let revoked =
+        tests::hongbao(&["session", "revoke", "--dir", cluster.dir(), "--yes", "--", "-Ab_c"]).expect(0);
+    assert!(revoked.err.contains("logged out: user -Ab_c"), "{}", revoked.err);
+    within(HANG, "every node knows", || (final_statuses(&cluster, &tokens[0]) == [401; 3]).then_some(()));
+    assert_eq!(final_statuses(&cluster, &tokens[1]), [200; 3]);
+}

@@ -45,7 +45,7 @@ pub(super) enum SessionCommand {
     },
     /// Log users out everywhere. They can log in again after ten seconds
     Revoke {
-        /// Ids of users, all of whose sessions end
+        /// Ids of users, all of whose sessions end. For one that begins with `-`, write the options first, then `--`
         #[arg(value_name = "USER", required_unless_present = "tokens")]
         users: Vec<Login>,
         /// A single token that ends, or the `jti` of a JSON Web Token; may be repeated
@@ -111,7 +111,10 @@ pub(super) async fn run(command: SessionCommand, format: Format) -> Result<()> {
         }
         SessionCommand::Check { token, target } => check::run(&token, &target, format).await,
         SessionCommand::Revoke { users, tokens, operation } => {
-            let question = format!("{} users and {} tokens will be logged out", users.len(), tokens.len());
+            let named = users.iter().map(|login| format!("user {}", admin::users::shown(*login)));
+            let counted = (!tokens.is_empty()).then(|| format!("{} tokens", tokens.len()));
+            let whom = list(named.chain(counted));
+            let question = format!("{whom} will be logged out");
             let tokens = tokens.iter().map(|token| token_tag(without_countersignature(token))).collect();
             let connected = operation.connect()?;
             let mut numbers = BTreeSet::new();
@@ -120,6 +123,7 @@ pub(super) async fn run(command: SessionCommand, format: Format) -> Result<()> {
             }
             let request = SessionsRequest::Revoke { users: numbers, tokens };
             let report = change(&connected, operation.yes, (&question, "revoke"), &request).await?;
+            eprintln!("logged out: {whom}");
             show(&connected, &report, &[], format)
         }
     }

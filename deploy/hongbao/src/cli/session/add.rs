@@ -4,12 +4,13 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use access::key_sets::SessionView;
 use admin::api::{SessionsReport, SessionsRequest};
 use admin::connection::Connected;
 use admin::error::{Context, ErrorKind, OpError, Result};
 use admin::key_source::{KeyLocation, read_key_file};
 use clap::Args;
-use ticket::login::{DEFAULT_USER_CLAIM, IssuerSettings, KeySource, KeyUrl, list};
+use ticket::login::{DEFAULT_USER_CLAIM, IssuerSettings, KeySet, KeySource, KeyUrl, list};
 use ticket::sessions::SessionKey;
 use ticket::sign::VerifyingKey;
 use tokio::time::Instant;
@@ -125,13 +126,18 @@ impl Add {
         Ok(KeySource::Published(source))
     }
 
+    /// Returns a node's copy of the keys. One from another URL is left from an issuer of the same name that was just retired.
+    fn key_set<'v>(&self, view: &'v SessionView) -> Option<&'v KeySet> {
+        view.key_sets.get(&self.id).filter(|set| set.url == self.file)
+    }
+
     /// Returns the nodes' views once each that answers has tried to load the key set.
     async fn first_attempts(&self, connected: &Connected) -> Vec<NodeView> {
         let began = Instant::now();
         loop {
             let views = views(connected).await;
             let have_tried = views.iter().filter_map(|(_, view)| view.as_ref().ok()).all(|view| {
-                let set = view.key_sets.get(&self.id);
+                let set = self.key_set(view);
                 set.is_some_and(|set| set.loaded_at_ms.is_some() || set.error.is_some())
             });
             if have_tried || LOADED_WITHIN <= began.elapsed() {
@@ -144,7 +150,7 @@ impl Add {
     /// Fails with `Unhealthy` if a node that answers has no keys of the issuer.
     fn check_loaded(&self, views: &[NodeView]) -> Result<()> {
         let lacking = views.iter().filter(|(_, view)| {
-            view.as_ref().is_ok_and(|view| view.key_sets.get(&self.id).is_none_or(|set| set.keys.is_empty()))
+            view.as_ref().is_ok_and(|view| self.key_set(view).is_none_or(|set| set.keys.is_empty()))
         });
         let lacking = list(lacking.map(|(node, _)| node));
         ErrorKind::Unhealthy.unless(lacking.is_empty(), || {
