@@ -258,14 +258,26 @@ async fn a_bootstrap_vote_is_given_to_one_founder_only_and_survives_a_power_cut(
 
 struct OnNew(fn(&Path, Mode) -> Arc<dyn Engine>);
 
-impl StoreBuilder<TypeConfig, LogStore, StateStore, TempDir> for OnNew {
-    async fn build(&self) -> Result<(TempDir, LogStore, StateStore), StorageError<TypeConfig>> {
+/// Waits for the writer's thread. If that closed RocksDB while the process exits, the process would be aborted.
+struct CaseGuard {
+    writer: LogWriter,
+    _directory: TempDir,
+}
+
+impl Drop for CaseGuard {
+    fn drop(&mut self) {
+        self.writer.stop();
+    }
+}
+
+impl StoreBuilder<TypeConfig, LogStore, StateStore, CaseGuard> for OnNew {
+    async fn build(&self) -> Result<(CaseGuard, LogStore, StateStore), StorageError<TypeConfig>> {
         let directory = tempfile::tempdir().expect("a directory");
         let [log, state] = [Mode::Log, Mode::State].map(|mode| (self.0)(directory.path(), mode));
         let writer = LogWriter::start_thread(Arc::clone(&log)).expect("a thread");
-        let log = LogStore::open(GROUP, log, writer).expect("an empty log");
+        let log = LogStore::open(GROUP, log, writer.clone()).expect("an empty log");
         let state = StateStore::open(GROUP, state, Sums::default()).expect("an empty state");
-        Ok((directory, log, state))
+        Ok((CaseGuard { writer, _directory: directory }, log, state))
     }
 }
 
