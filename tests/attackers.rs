@@ -6,7 +6,7 @@
 //!
 //! Each had its way before connections had identities and packets had proofs (`docs/measured/tls.md`).
 //!
-//! Not here: all that a role may not do (`deploy/node/src/rights_test.rs`), stolen disks
+//! Not here: all that a role may not do (`deploy/node/src/authority/rights/tests.rs`), stolen disks
 //! (`deploy/hongbao/tests/thieves.rs`), crowds (`strangers`).
 
 mod secrets;

@@ -1,7 +1,7 @@
 //! Strangers at a node's ports and on its machine: what they hold is taken back, what they may not
 //! see is closed to them.
 //!
-//! Not here: what others wait meanwhile (`floods`), the exact size of each budget, and answers that nobody reads (`base/world/src/net/serve_test.rs`,
+//! Not here: what others wait meanwhile (`floods`), the exact size of each budget, and answers that nobody reads (`base/world/src/net/serve/tests.rs`,
 //! `kvsvr/tests/services/budgets.rs`).
 
 use std::fs::{self, Permissions};

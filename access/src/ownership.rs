@@ -170,5 +170,4 @@ fn change_event(
 }
 
 #[cfg(test)]
-#[path = "ownership_test.rs"]
 mod tests;

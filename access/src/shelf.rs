@@ -9,8 +9,6 @@
 //! shake during two leads the demand is 0.
 
 mod cursor;
-#[cfg(test)]
-mod cursor_test;
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -144,6 +142,8 @@ impl Meter {
 
 #[cfg(test)]
 mod tests {
+    mod orders;
+
     use ticket::id::{FileNo, SlotNo};
 
     use super::*;

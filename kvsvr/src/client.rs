@@ -5,7 +5,7 @@
 //! caller's decision. Commands of data groups are repeated until they are answered: each does once what it does.
 
 #[cfg(all(test, feature = "server"))]
-mod client_test;
+mod tests;
 mod watch;
 
 pub use crate::api::{WatchBatch, WatchEnd, WatchEvent};

@@ -204,5 +204,4 @@ impl Member for ControlMember {
 }
 
 #[cfg(test)]
-#[path = "control_member_test.rs"]
 mod tests;

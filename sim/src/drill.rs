@@ -79,5 +79,4 @@ impl Drill {
 }
 
 #[cfg(test)]
-#[path = "drill/golden_test.rs"]
-mod golden;
+mod tests;

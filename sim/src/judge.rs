@@ -4,7 +4,7 @@
 
 use hongbao::demo::judge::i2_claims::ControlWrite;
 use hongbao::demo::judge::{self, i2_claims, i3_issue_once, i5_balance};
-use node::activate::first_rules;
+use node::event::activate::first_rules;
 use queue::partition::PartitionConfig;
 
 use crate::convergence;

@@ -13,7 +13,7 @@ use admin::distribute::{BuildDir, Schedule};
 use admin::error::OpError;
 use admin::money::Money;
 use node::assembly::{Environment, Running, Tuning};
-use node::storage::Storage;
+use node::process::storage::Storage;
 use plan::{BuildOptions, InstantFile, Placement, Watch};
 use replica::engine::sim::{SimDisk, SimEngine};
 use replica::host::Engines;

@@ -21,7 +21,7 @@ fuzz_target!(|stored: &[u8]| {
     let Some(pb::entry::Payload::Normal(pb::Proposal { now_ms, commands, .. })) = entry.payload else {
         return;
     };
-    let mut control = LocalMachine::new(ControlMachine(node::journal::SYSTEM));
+    let mut control = LocalMachine::new(ControlMachine(node::authority::journal::SYSTEM));
     let mut data = LocalMachine::new(DataMachine { procedure: BOOKS, group: 0, groups: 1 });
     let mut queue = LocalMachine::new(QueueMachine::new());
     for command in (Proposal { now_ms, commands }).commands().map_while(Result::ok) {

@@ -37,7 +37,7 @@ fuzz_target!(|body: &[u8]| {
         let queue = LocalQueue::with_config(1, clock.clone(), PartitionConfig::default());
         Service::add_to(lone_server(clock).peer_routes(Routes::default()), queue.partitions().to_vec())
     });
-    let mut control = LocalMachine::new(ControlMachine(node::journal::SYSTEM));
+    let mut control = LocalMachine::new(ControlMachine(node::authority::journal::SYSTEM));
     let mut data = LocalMachine::new(DataMachine { procedure: BOOKS, group: 0, groups: 1 });
     let mut queue = LocalMachine::new(QueueMachine::new());
     for call in calls {

@@ -48,7 +48,7 @@ pub fn report(rule: &str, findings: &[String]) {
 /// Splits a file into product and test code.
 pub fn split<'t>(path: &str, text: &'t str) -> (&'t str, &'t str) {
     let is_test = path.starts_with("tests/")
-        || ["/tests/", "/testing/", "/examples/", "_test.rs", "/tests.rs", "/testing.rs"]
+        || ["/tests/", "/testing/", "/examples/", "/tests.rs", "/testing.rs"]
             .iter()
             .any(|part| path.contains(part));
     let mut modules = text.match_indices("#[cfg(test)]\nmod ").map(|(at, _)| at);

@@ -36,7 +36,6 @@ use super::*;
 use crate::opener::ListedPacket;
 use crate::testkit::{BUILD, Deployment, SLOT_MS, START, eventually, set_zone};
 
-#[path = "admission_test.rs"]
 mod admission;
 
 const USER: u64 = 42;

@@ -2,7 +2,7 @@
 //!
 //! Invariant: indices leave one by one, in order, each once, and none after the close.
 //!
-//! `cursor_test.rs` compiles this file once more, over the atomics of a model checker.
+//! `tests/orders.rs` compiles this file once more, over the atomics of a model checker.
 
 use super::{AtomicU64, Ordering};
 

@@ -134,5 +134,4 @@ fn capped(ms: u128) -> i64 {
 }
 
 #[cfg(test)]
-#[path = "event_time_test.rs"]
 mod tests;

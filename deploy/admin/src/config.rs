@@ -483,5 +483,4 @@ impl Cluster {
 }
 
 #[cfg(test)]
-#[path = "config_test.rs"]
 mod tests;

@@ -9,7 +9,7 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
     if let Some(commit) = commit::current!() {
-        node::program::set_commit(commit);
+        node::health::program::set_commit(commit);
     }
     hongbao::cli::main()
 }

@@ -42,27 +42,27 @@ use world::rights::PortKind;
 use world::subject::NodeRole;
 use world::{Clock, GroupId, NodeId, rng};
 
-use crate::certificates;
+use crate::authority::certificates;
+use crate::authority::direct_writes::{DirectWrites, Journalled};
+use crate::authority::journal::SYSTEM;
+use crate::authority::people::takes_two;
+use crate::authority::rights::{Checked, check_commands, check_owner, check_read, check_txn};
+use crate::cluster::first_zone;
+use crate::cluster::layout::{self, Layout, Witnesses};
+use crate::cluster::members;
+use crate::cluster::timekeeper::Timekeeper;
 use crate::context::AdminContext;
-use crate::direct_writes::{DirectWrites, Journalled};
 use crate::endpoints;
-use crate::first_zone;
-use crate::journal::SYSTEM;
-use crate::journals::{self, JournalStore};
-use crate::key_sets::KeyLoader;
-use crate::layout::{self, Layout, Witnesses};
-use crate::listeners::Listeners;
-use crate::members;
+use crate::files::issue_journals::{self, JournalStore};
+use crate::files::resources::ResourceStore;
+use crate::files::slot_keys::Neighbours;
+use crate::files::store::TicketStore;
+use crate::logins::key_sets::KeyLoader;
 use crate::payments::Payments;
-use crate::people::takes_two;
-use crate::resources::ResourceStore;
-use crate::rights::{Checked, check_commands, check_owner, check_read, check_txn};
-use crate::settings::Settings;
-use crate::slot_keys::Neighbours;
-use crate::storage::{Storage, data_machine, identify};
-use crate::store::TicketStore;
-use crate::tasks::Tasks;
-use crate::timekeeper::Timekeeper;
+use crate::process::listeners::Listeners;
+use crate::process::settings::Settings;
+use crate::process::storage::{Storage, data_machine, identify};
+use crate::process::tasks::Tasks;
 
 /// Time that a stopping node has to hand its leaderships over. The others elect leaders for what is left.
 const HANDOVER_WITHIN: Duration = Duration::from_secs(1);
@@ -192,7 +192,7 @@ impl Running {
         tasks.run(timekeeper, Timekeeper::run);
         KeyLoader::new(&environment.outside, disk(), clock(), &node.data_dir).start(tasks, &node, &access);
         tasks.run((Arc::clone(&kv), environment.tls), |(kv, tls)| certificates::follow_revoked(kv, tls));
-        journals::start_shipping(tasks, &cluster, id, &environment.net, (&journals, &access));
+        issue_journals::start_shipping(tasks, &cluster, id, &environment.net, (&journals, &access));
         tasks.run((Arc::clone(&host), is_drained), |(host, drained)| members::keep_drained(host, drained));
         if node.plays(NodeRole::Control) {
             tasks.run((Arc::clone(&kv), id.zone(), environment.clock.now()), first_zone::register);

@@ -20,10 +20,10 @@ use world::NodeId;
 use world::event_time::EventClock;
 use world::net::{Net, RefusalCounters, Tls};
 
-use crate::journals::JournalStore;
+use crate::files::issue_journals::JournalStore;
+use crate::files::resources::ResourceStore;
+use crate::files::store::TicketStore;
 use crate::payments::Payments;
-use crate::resources::ResourceStore;
-use crate::store::TicketStore;
 
 /// Reads the body of a command. `Invalid` if it is longer than its route allows.
 pub(super) async fn receive(words: &[&str], body: Body) -> Result<Bytes> {

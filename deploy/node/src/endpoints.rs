@@ -27,14 +27,17 @@ use world::blocking::off_the_scheduler;
 use world::metrics::CONTENT_TYPE;
 use world::subject::PersonRole::Treasurer;
 
-use crate::arrival::Arrival;
+use crate::authority::guard::{Call, Guard, unknown, words};
+use crate::authority::{approvals, deeds, journal, people};
+use crate::cluster::{members, snapshot, zones};
 use crate::context::{AdminContext, parse_json, receive};
-use crate::dead_letters::{redrive, write_off};
-use crate::guard::{Call, Guard, unknown, words};
-use crate::{
-    activate, approvals, deeds, event, journal, late_opens, machine, members, people, resources, sessions,
-    slot_keys, snapshot, support, zones,
-};
+use crate::event::dead_letters::{redrive, write_off};
+use crate::event::{activate, record, support};
+use crate::files::arrival::Arrival;
+use crate::files::{resources, slot_keys};
+use crate::health::machine;
+use crate::logins::sessions;
+use crate::payments::late_opens;
 
 struct Refusal(OpError);
 
@@ -82,7 +85,8 @@ async fn answer(admin: Arc<AdminContext>, Call { method, path, body, by, holder 
             let body = receive(call.1, body).await?;
             // Letters that are written off and then stay in the queue could be paid twice: by hand, and after a redrive.
             if let (["queue", "purge"], Some(holder)) = (call.1, &holder) {
-                let allowed = crate::rights::permit((&[], Some(Treasurer)), holder, || "a purge".to_owned());
+                let allowed =
+                    crate::authority::rights::permit((&[], Some(Treasurer)), holder, || "a purge".to_owned());
                 allowed.map_err(|denied| OpError::new(ErrorKind::Denied, denied))?;
             }
             Box::pin(change(&admin, call, &body, &by)).await
@@ -125,7 +129,7 @@ async fn read(admin: &AdminContext, words: &[&str]) -> Result<Response> {
             json(support::wins(admin, parse(build)?, UserId(parse(user)?)).await?)
         }
         ["packets", id] => json(support::packet(admin, parse(id)?).await?),
-        ["event"] => json(event::report(admin).await?),
+        ["event"] => json(record::report(admin).await?),
         ["journal", from] => json(journal::page(kv, parse(from)?).await?),
         ["people"] => {
             let people = people::all(kv).await?.into_iter();
@@ -191,7 +195,7 @@ async fn change(
             json(KeysReport { named, ..keys::change(kv, build, verb, &request).await? })
         }
         ("PUT", ["event"]) => json(activate::activate(admin, &parse_json(body)?).await?),
-        ("POST", ["event"]) => json(event::change(admin, &parse_json(body)?).await?),
+        ("POST", ["event"]) => json(record::change(admin, &parse_json(body)?).await?),
         ("PUT", ["people"]) => json(people::put(kv, &parse_json(body)?, now).await?),
         ("POST", ["approvals", id]) => json(approvals::approve(kv, id, by, now).await?),
         // What a treasurer's machine does: the guard has judged it, and written it down.

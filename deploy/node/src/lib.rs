@@ -3,47 +3,17 @@
 //! Invariant: a node answers that it serves only when every group of it has a leader, its disk votes in each,
 //! its access role may seal, and opener and settler have the keys of the slots that have begun.
 
-pub mod activate;
-mod approvals;
-mod arrival;
 pub mod assembly;
-mod certificates;
+pub mod authority;
+pub mod cluster;
 mod context;
-pub mod dead_letters;
-mod deeds;
-mod direct_writes;
 mod endpoints;
-mod event;
-mod first_zone;
-mod guard;
-pub mod journal;
-mod journals;
-mod key_sets;
-mod late_opens;
-pub mod layout;
-pub mod listeners;
-mod machine;
-mod members;
-mod metrics;
-mod name_key;
+pub mod event;
+mod files;
+pub mod health;
+mod logins;
 pub mod payments;
-mod people;
-pub mod program;
-mod readiness;
-mod resources;
-mod rights;
-mod sessions;
-mod settings;
-mod slot_keys;
-mod slots;
-pub mod snapshot;
-pub mod steer;
-pub mod storage;
-mod store;
-mod support;
-mod tasks;
-pub mod timekeeper;
-pub mod zones;
+pub mod process;
 
 use std::path::Path;
 use std::sync::Arc;
@@ -59,12 +29,12 @@ use world::net::{TcpNet, TlsNet, UserThreads};
 use world::subject::{NodeRole, Subject};
 
 use crate::assembly::{Environment, Running, Tuning};
-use crate::storage::RocksStorage;
+use crate::process::storage::RocksStorage;
 
 /// Runs one node until it is told to stop. Only an `insecure` one starts without certificates or an admin token, or takes
 /// connections without TLS.
 pub async fn run(cluster_file: &Path, id: NodeId, insecure: bool) -> Result<()> {
-    metrics::count_panics();
+    health::metrics::count_panics();
     let cluster = Cluster::load(cluster_file)?;
     if let Some(command) = &cluster.node(id)?.unwrap_command {
         world::wrap::unwrap_by(command);
@@ -91,8 +61,10 @@ pub async fn run(cluster_file: &Path, id: NodeId, insecure: bool) -> Result<()> 
     let secrets = [&cluster.admin_token_file, &cluster.history_key_file, &cluster.tls_dir];
     secrets.into_iter().flatten().chain([&cluster.node(id)?.data_dir]).try_for_each(|path| protect(path))?;
     let descriptors = raise_descriptors();
-    let threads =
-        cluster.node(id)?.has_users().then(|| UserThreads::start(listeners::threads_max(descriptors)));
+    let threads = cluster
+        .node(id)?
+        .has_users()
+        .then(|| UserThreads::start(process::listeners::threads_max(descriptors)));
     let threads = threads.transpose().context(ErrorKind::Other, "starting the threads for users")?;
     let environment = Environment {
         clock: Arc::new(SystemClock::new()),

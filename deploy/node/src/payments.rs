@@ -4,6 +4,8 @@
 //! is refused within a second, without a restart. Once a node says that a build has ended for it, it
 //! acknowledges no open of that build: refunds rely on it.
 
+pub(crate) mod late_opens;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -38,9 +40,8 @@ use world::background::{persist, stop_of};
 use world::metrics::Histogram;
 use world::{Clock, UnixMs};
 
-use crate::late_opens;
-use crate::slot_keys::{Neighbours, SlotLocks};
-use crate::store::TicketStore;
+use crate::files::slot_keys::{Neighbours, SlotLocks};
+use crate::files::store::TicketStore;
 
 const LOOK_EVERY: Duration = Duration::from_millis(250);
 
@@ -401,7 +402,7 @@ mod tests {
     use world::net::{Net, TcpNet};
 
     use super::*;
-    use crate::steer::tests::event;
+    use crate::event::steer::tests::event;
 
     #[test]
     fn settlement_that_is_switched_off_goes_on_when_nothing_can_be_opened_any_more() {

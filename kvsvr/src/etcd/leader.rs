@@ -34,7 +34,6 @@ use crate::quota::{self, Room};
 use crate::wire::native::control_hop_client::ControlHopClient;
 
 #[cfg(test)]
-#[path = "forward_test.rs"]
 mod tests;
 
 const LOOK_EVERY: Duration = Duration::from_millis(500);

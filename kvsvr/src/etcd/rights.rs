@@ -9,7 +9,6 @@ use world::rights::Right::{self, Anybody, Keys, Root, User};
 use super::*;
 
 #[cfg(test)]
-#[path = "rights_test.rs"]
 mod tests;
 
 /// Returns what the method at this path asks of its caller; `None` if there is no such method.

@@ -18,7 +18,6 @@ use crate::limits::{MESSAGE_BYTES_MAX, WATCH_PROGRESS_INTERVAL, WATCH_RESPONSES_
 use crate::watch::{Hub, Session, Span, Subscription, refused};
 
 #[cfg(test)]
-#[path = "watch_test.rs"]
 mod tests;
 
 #[derive(Clone)]

@@ -134,3 +134,6 @@ impl Lessor {
         self.leases.len()
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -17,13 +17,7 @@ mod procedure;
 mod txn;
 
 #[cfg(test)]
-mod bytes_test;
-#[cfg(test)]
-mod layout_test;
-#[cfg(test)]
-mod model_steps_test;
-#[cfg(test)]
-mod model_test;
+mod tests;
 
 use bytes::Bytes;
 use prost::Message;

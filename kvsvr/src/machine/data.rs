@@ -28,7 +28,6 @@ use crate::wire::native::unit_reply::{Conflict, Done, Outcome};
 use crate::wire::native::{DataCommand, Op, UnitReply, WriteResponse};
 
 #[cfg(test)]
-#[path = "data_test.rs"]
 mod tests;
 
 const PREFIX: u8 = b'd';

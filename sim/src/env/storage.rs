@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use admin::error::{ErrorKind, OpError};
-use node::storage::Storage;
+use node::process::storage::Storage;
 use parking_lot::Mutex;
 use rand::RngExt;
 use replica::engine::EngineError;

@@ -14,7 +14,7 @@ use admin::api::ZoneRequest;
 use admin::clients;
 use admin::error::{ErrorKind, OpError};
 use admin::failover::{NodeView, Operation, View, decide};
-use node::zones::{commit, read_zones};
+use node::cluster::zones::{commit, read_zones};
 use ticket::control::ZoneState;
 use tokio::sync::mpsc;
 use world::ZoneId;

@@ -7,7 +7,7 @@ use std::sync::{Arc, Weak};
 
 use admin::config::Cluster;
 use node::assembly::{Environment, Running, Tuning};
-use node::listeners::DESCRIPTORS_MIN;
+use node::process::listeners::DESCRIPTORS_MIN;
 use parking_lot::Mutex;
 use replica::host::Host;
 use replica::identity::{FILE_NAME, LOG_DIR, STATE_DIR};

@@ -29,7 +29,7 @@ use hongbao::demo::books::Books;
 use hongbao::demo::judge::i2_claims::ControlWrite;
 use http::Method;
 use kvsvr::api::Kv;
-use node::activate::first_rules;
+use node::event::activate::first_rules;
 use payment::reconcile::Report;
 use queue::api::Queue;
 use rand::RngExt;

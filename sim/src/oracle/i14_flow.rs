@@ -359,5 +359,4 @@ fn epochs_ms(evidence: &Evidence<'_>, Window { start_ms, end_ms, .. }: Window, n
 }
 
 #[cfg(test)]
-#[path = "i14_flow_test.rs"]
 mod tests;

@@ -201,5 +201,4 @@ fn describe(state: &State<'_>, call: &KvCall) -> String {
 }
 
 #[cfg(test)]
-#[path = "i8_replay_test.rs"]
 mod tests;

@@ -84,5 +84,4 @@ fn hear(all: &Seen<'_>, Watcher { name, with_before, items }: &Watcher, findings
 }
 
 #[cfg(test)]
-#[path = "i8_watchers_test.rs"]
 mod tests;

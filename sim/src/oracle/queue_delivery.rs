@@ -223,5 +223,4 @@ pub fn counts(readings: &[(Moment, Stats)], history: &QueueHistory, contents: &Q
 }
 
 #[cfg(test)]
-#[path = "queue_delivery_test.rs"]
 mod tests;

@@ -236,5 +236,4 @@ impl Fetch {
 }
 
 #[cfg(test)]
-#[path = "fetch_test.rs"]
 mod tests;

@@ -19,7 +19,6 @@ use serde::{Deserialize, Serialize};
 use super::connections::Source;
 
 #[cfg(test)]
-#[path = "proxies_test.rs"]
 mod tests;
 
 /// Name of the header in which proxies name their clients.

@@ -44,7 +44,6 @@ use super::tls::{HttpVersion, Security};
 use super::{Connection, Incoming, UserThreads};
 
 #[cfg(test)]
-#[path = "serve_test.rs"]
 mod tests;
 
 /// Bytes of one stream's request that may be under way.

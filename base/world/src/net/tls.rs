@@ -49,7 +49,6 @@ use crate::subject::Subject;
 use crate::{UnixMs, wrap};
 
 #[cfg(test)]
-#[path = "tls_test.rs"]
 mod tests;
 
 /// Pause between two looks at the files.

@@ -19,7 +19,7 @@ use admin::pki::PersonRole;
 use admin::program::Program;
 use admin::{clients, copies, journal, keys};
 use clap::Args;
-use node::timekeeper;
+use node::cluster::timekeeper;
 use queue::api::Queue;
 use serde::Serialize;
 use serde_json::json;
@@ -124,7 +124,7 @@ pub(super) async fn run(Doctor { target, build }: Doctor, format: Format) -> Res
         let own = cluster.tls(PERSON, false)?.map(|tls| tls.expires());
         check_reports(&mut checks, &reports, own, now);
         let programs: Vec<_> = reports.iter().map(|(node, report)| (*node, report.program.clone())).collect();
-        check_programs(&mut checks, &programs, &node::program::current());
+        check_programs(&mut checks, &programs, &node::health::program::current());
         let mut nodes = cluster.nodes.clone();
         nodes.retain(|node| reports.iter().any(|(id, _)| *id == node.id));
         let machines = connected.ask_all(&nodes, "/v1/machine", MEASURED_WITHIN).await;

@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use admin::config::{Cluster, Skipped};
 use admin::error::{Context, ErrorKind, OpError, Result};
 use clap::Subcommand;
-use node::storage::{RocksStorage, Storage};
+use node::process::storage::{RocksStorage, Storage};
 use replica::engine::rocks::wal::{self, Cut, Damage, Kind, TrimError, WalFile};
 use replica::identity::LOG_DIR;
 use replica::log::skip::{self, SkipError, Summary};

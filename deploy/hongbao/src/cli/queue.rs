@@ -16,7 +16,7 @@ use bytes::Bytes;
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
 use http::Method;
-use node::dead_letters::CURE;
+use node::event::dead_letters::CURE;
 use queue::api::{Queue, Stats};
 use queue::client::QueueClient;
 use queue::wire::pb::{self, PeekRequest, Queued};
@@ -106,7 +106,7 @@ pub async fn run(command: QueueCommand, format: Format) -> Result<()> {
 
 async fn purge(connected: &Connected, reason: String, yes: bool) -> Result<u64> {
     let queue = queue_of(connected).await?;
-    let (dead, letters) = node::dead_letters::first(&queue).await?;
+    let (dead, letters) = node::event::dead_letters::first(&queue).await?;
     let stake = letters.stake;
     if stake.packets == 0 {
         return Ok(0);
@@ -115,7 +115,7 @@ async fn purge(connected: &Connected, reason: String, yes: bool) -> Result<u64> 
         eprintln!("users were promised {stake}, and would never be paid: see `hongbao queue peek --dead`");
         confirm("word purge", "purge")?;
     }
-    let dead = node::dead_letters::numbers(&dead);
+    let dead = node::event::dead_letters::numbers(&dead);
     // An approved purge that broke off has written off what is left already.
     let approvals: BTreeMap<String, Approval> = connected.get("/v1/approvals").await?;
     let is_begun = approvals
@@ -213,7 +213,7 @@ mod tests {
     use std::sync::Arc;
     use std::time::Duration;
 
-    use node::dead_letters::redrive;
+    use node::event::dead_letters::redrive;
     use queue::api::{NackCause, NewMessage};
     use queue::partition::PartitionConfig;
     use queue::service::Service;

@@ -9,7 +9,7 @@ use std::time::Duration;
 use admin::api::{EventReport, EventRequest, Step};
 use admin::error::{ErrorKind, OpError, Result};
 use clap::{Args, Subcommand};
-use node::steer::{differences, index_of};
+use node::event::steer::{differences, index_of};
 use serde::Serialize;
 use serde_json::{Value, json};
 use ticket::control::EventRecord;

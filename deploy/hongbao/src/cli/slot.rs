@@ -6,7 +6,7 @@ use std::time::Duration;
 use admin::api::{Figures, PageFigures, Step};
 use admin::error::Result;
 use clap::Subcommand;
-use node::steer::index_of;
+use node::event::steer::index_of;
 use serde_json::json;
 use ticket::control::{EventRecord, EventState};
 

@@ -22,7 +22,7 @@ use kvsvr::wire::etcdserverpb::auth_client::AuthClient;
 use kvsvr::wire::etcdserverpb::cluster_client::ClusterClient;
 use kvsvr::wire::etcdserverpb::maintenance_client::MaintenanceClient;
 use kvsvr::wire::etcdserverpb::{AuthenticateRequest, MemberListRequest, SnapshotRequest};
-use node::storage::{RocksStorage, Storage};
+use node::process::storage::{RocksStorage, Storage};
 use replica::host::Engines;
 use replica::identity;
 use replica::member_id::MemberId;

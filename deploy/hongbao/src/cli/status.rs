@@ -7,7 +7,7 @@ use admin::api::{NodeReport, TlsReport};
 use admin::error::{ErrorKind, Result};
 use admin::program::Program;
 use admin::text::local_time;
-use node::timekeeper;
+use node::cluster::timekeeper;
 use serde_json::json;
 use ticket::control::{EventRecord, EventState};
 use ticket::rules::value_text;

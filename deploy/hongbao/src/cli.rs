@@ -1,0 +1,352 @@
+//! The command line: noun, then verb.
+//!
+//! Invariant: a command prints its data to standard output as a table or as one JSON object, says
+//! everything else on standard error, and ends with an exit code of `exit.rs`.
+
+mod audit;
+mod cluster;
+pub(crate) mod connection;
+mod deploy;
+mod doctor;
+mod drill;
+mod event;
+mod export;
+mod findings;
+mod key;
+mod kv;
+mod log;
+mod member;
+mod money;
+mod money_snapshot;
+mod people;
+pub(crate) mod plan;
+mod plan_init;
+mod queue;
+mod resource;
+mod rules;
+mod session;
+mod slot;
+mod snapshot;
+mod status;
+mod tls;
+pub mod token;
+mod trace;
+mod user_id;
+mod zone;
+
+use std::ffi::{OsStr, OsString};
+use std::io::IsTerminal;
+use std::path::PathBuf;
+use std::process::ExitCode;
+use std::time::Duration;
+
+use admin::api::Step;
+use admin::error::{Context, ErrorKind, OpError, Result};
+use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
+use rustix::fs::Mode;
+use rustix::process::{Resource, Rlimit, setrlimit, umask};
+use tracing_subscriber::filter::{EnvFilter, LevelFilter};
+use world::NodeId;
+
+use crate::demo::DemoArgs;
+use crate::exit;
+use crate::output::Format;
+
+const LOG_VARIABLE: &str = "HONGBAO_LOG";
+
+/// Hands out red packets to a crowd in bursts, right to the fen, through the loss of any one zone.
+#[derive(Debug, Parser)]
+#[command(name = "hongbao", version, max_term_width = 100, arg_required_else_help = true, after_help = exit::HELP)]
+struct Cli {
+    /// A table for people or one JSON object for programs
+    #[arg(short, long, global = true, value_enum, default_value_t)]
+    output: Format,
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Debug, Subcommand)]
+enum Command {
+    /// Run a whole event on this machine, with the loss of a zone in the middle
+    Demo(DemoArgs),
+    /// Run a three-zone cluster on this machine
+    #[command(subcommand)]
+    Dev(crate::dev::DevCommand),
+    /// Describe a cluster on several machines, and pack what each of them needs
+    #[command(subcommand)]
+    Cluster(cluster::ClusterCommand),
+    /// Run one node
+    Serve {
+        /// The file that describes the cluster
+        #[arg(long, env = "HONGBAO_CLUSTER")]
+        cluster: PathBuf,
+        /// Name of this node in that file
+        #[arg(long)]
+        node: NodeId,
+        /// Take connections without TLS, and start without an admin token: anyone who reaches the ports can do everything
+        #[arg(long)]
+        insecure: bool,
+    },
+    /// Turn budget and script into ticket files
+    #[command(subcommand)]
+    Plan(plan::PlanCommand),
+    /// Take data keys of the active build out of use, or back
+    #[command(subcommand)]
+    Key(key::KeyCommand),
+    /// Show the cluster's own records
+    #[command(subcommand)]
+    Kv(kv::KvCommand),
+    /// Bring a build to the nodes and make it the active one
+    #[command(subcommand)]
+    Deploy(deploy::DeployCommand),
+    /// Bring pictures, videos and H5 files of the pages to the apps before the event
+    #[command(subcommand)]
+    Resource(resource::ResourceCommand),
+    /// Issue nothing for a while; packets can still be opened
+    Pause {
+        #[command(flatten)]
+        change: event::Change,
+        /// Go on by itself after this time: 10m. A longer pause that is in force stays
+        #[arg(long, value_parser = event::duration)]
+        ttl: Option<Duration>,
+    },
+    /// Issue packets again after a pause, or after the event was closed
+    Resume(event::Change),
+    /// Show what each node leads and issues, and what it waits for
+    Status(connection::Target),
+    /// Check before an event that machines, certificates, files and people will last through it
+    Doctor(doctor::Doctor),
+    /// Look after the queue between opening and settlement
+    #[command(subcommand)]
+    Queue(queue::QueueCommand),
+    /// Operate zones
+    #[command(subcommand)]
+    Zone(zone::ZoneCommand),
+    /// Show and change the rules of the active event
+    #[command(subcommand)]
+    Rules(rules::RulesCommand),
+    /// Release the rest of a slot faster or slower
+    Pace(rules::Pace),
+    /// Set how many packets a second each node may issue
+    Quota(rules::Quota),
+    /// Switch parts of the service on and off
+    #[command(subcommand)]
+    Switch(rules::SwitchCommand),
+    /// Give up parts of the service while the nodes have too much to do
+    #[command(subcommand)]
+    Degrade(rules::DegradeCommand),
+    /// Show the slots of the active event, and change their times
+    #[command(subcommand)]
+    Slot(slot::SlotCommand),
+    /// Check all money against the plan, and credit what matches
+    #[command(subcommand)]
+    Reconcile(money::ReconcileCommand),
+    /// Save all money of a running cluster, and begin a new cluster with it
+    #[command(subcommand)]
+    Money(money_snapshot::MoneyCommand),
+    /// Give back what was not credited
+    #[command(subcommand)]
+    Refund(money::RefundCommand),
+    /// Write the winners of an event to a file
+    #[command(subcommand)]
+    Export(export::ExportCommand),
+    /// Check reports
+    #[command(subcommand)]
+    Report(money::ReportCommand),
+    /// Say who may do what
+    #[command(subcommand)]
+    Person(people::PersonCommand),
+    /// Show the last hour's requests for a second treasurer, and the state of each
+    Approvals(connection::Target),
+    /// Agree to what another treasurer is about to do
+    Approve(people::Approve),
+    /// Look into the journal of commands, check it and bring it off the cluster
+    #[command(subcommand)]
+    Audit(audit::AuditCommand),
+    /// Follow one packet
+    #[command(subcommand)]
+    Packet(trace::packet::PacketCommand),
+    /// Look into a user's complaint
+    #[command(subcommand)]
+    User(trace::user::UserCommand),
+    /// Measure this cluster (or any etcd) with closed loops of load
+    #[command(subcommand)]
+    Bench(crate::bench::BenchCommand),
+    /// Rehearse failures in the simulator
+    #[command(disable_help_flag = true)]
+    Drill {
+        /// list, run or replay, with their options: see `drill --help`
+        #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
+        words: Vec<OsString>,
+    },
+    /// Log users out, and say whose session tokens count
+    #[command(subcommand)]
+    Session(session::SessionCommand),
+    /// Session tokens of users
+    #[command(subcommand)]
+    Token(token::TokenCommand),
+    /// Certificates of nodes and people
+    #[command(subcommand)]
+    Tls(tls::TlsCommand),
+    /// Print completions for a shell
+    Completions {
+        /// bash, zsh, fish, elvish or powershell
+        shell: clap_complete::Shell,
+    },
+}
+
+pub fn main() -> ExitCode {
+    // Files that libraries make, RocksDB's among them, are their owner's alone, too.
+    umask(Mode::from_raw_mode(0o077));
+    // Memory holds keys: it is never written to a disk when a process dies. Lowering a limit is always allowed.
+    let _ = setrlimit(Resource::Core, Rlimit { current: Some(0), maximum: Some(0) });
+    // Linux ignores that limit where dumps go to a program (core(5)). With this filter they hold no memory.
+    let _ = std::fs::write("/proc/self/coredump_filter", "0");
+    let matches = without_empty_variables(with_version(Cli::command())).get_matches();
+    let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
+    let filter = match log_filter(std::env::var_os(LOG_VARIABLE), default_log(&cli.command)) {
+        Ok(filter) => filter,
+        Err(failure) => return fail(&failure),
+    };
+    let plain = std::env::var_os("NO_COLOR").is_some_and(|wish| !wish.is_empty());
+    tracing_subscriber::fmt()
+        .with_env_filter(filter)
+        .with_writer(std::io::stderr)
+        .with_ansi(!plain && std::io::stderr().is_terminal())
+        .with_target(false)
+        // It would report a closed standard error there, by a panic.
+        .log_internal_errors(false)
+        .init();
+    let runtime = world::blocking::runtime();
+    let outcome = runtime.context(ErrorKind::Other, "no runtime").and_then(|runtime| {
+        let outcome = runtime.block_on(run(cli));
+        // Tasks left behind by a failed command must not keep it from ending.
+        runtime.shutdown_timeout(Duration::from_secs(2));
+        outcome
+    });
+    outcome.map_or_else(|failure| fail(&failure), |()| ExitCode::SUCCESS)
+}
+
+fn fail(failure: &OpError) -> ExitCode {
+    for line in failure.message.lines() {
+        eprintln!("hongbao: {line}");
+    }
+    exit::code(failure.kind)
+}
+
+/// Has `-V` print version and commit, and `--version` the data formats too. Both print one line, for scripts.
+fn with_version(command: clap::Command) -> clap::Command {
+    let program = node::health::program::current();
+    command.version(&*program.release().leak()).long_version(&*program.summary().leak())
+}
+
+/// Lets a variable that is set and empty count as unset. clap takes it for an option without its value.
+fn without_empty_variables(command: clap::Command) -> clap::Command {
+    let is_empty = |name: &OsStr| std::env::var_os(name).is_some_and(|value| value.is_empty());
+    let command = command.mut_args(|arg| match arg.get_env().is_some_and(is_empty) {
+        true => arg.env(None::<&'static str>),
+        false => arg,
+    });
+    command.mut_subcommands(without_empty_variables)
+}
+
+/// Reads what is to be logged: a level, or parts of the program with theirs.
+fn log_filter(wish: Option<OsString>, default: &str) -> Result<EnvFilter> {
+    let wish = wish.unwrap_or_default().to_string_lossy().into_owned();
+    let text: String = wish.split_whitespace().collect();
+    let text = if text.is_empty() { default } else { &text };
+    // A word alone that is no level would name a part, and silence all others.
+    let is_plain = |part: &str| !part.is_empty() && part.parse::<LevelFilter>().is_ok();
+    let is_known = text.split(',').all(|part| part.contains(['=', '[']) || is_plain(part));
+    let cure = "write error, warn, info, debug, trace or off, or add parts with a level: info,kvsvr=debug";
+    let wrong = format!("{LOG_VARIABLE}={wish:?} is no log filter: {cure}");
+    EnvFilter::try_new(text).ok().filter(|_| is_known).context(ErrorKind::Invalid, wrong)
+}
+
+fn default_log(command: &Command) -> &'static str {
+    match command {
+        Command::Serve { .. } => "info,openraft=error",
+        _ => "warn,openraft=error",
+    }
+}
+
+async fn run(cli: Cli) -> Result<()> {
+    let format = cli.output;
+    match cli.command {
+        Command::Demo(args) => Box::pin(crate::demo::run(args, format)).await,
+        Command::Dev(command) => crate::dev::run(command, format).await,
+        Command::Cluster(command) => cluster::run(command, format),
+        Command::Serve { cluster, node, insecure } => Box::pin(node::run(&cluster, node, insecure)).await,
+        Command::Plan(command) => Box::pin(plan::run(command, format)).await,
+        Command::Drill { words } => drill::run(&words, format),
+        Command::Key(command) => key::run(command, format).await,
+        Command::Deploy(command) => deploy::run(command, format).await,
+        Command::Resource(command) => resource::run(command, format).await,
+        Command::Pause { change, ttl } => {
+            event::run(change, Step::Pause { ttl_ms: ttl.map(event::in_ms) }, format).await
+        }
+        Command::Resume(change) => event::run(change, Step::Resume, format).await,
+        Command::Rules(command) => rules::run(command, format).await,
+        Command::Pace(args) => rules::pace(args, format).await,
+        Command::Quota(args) => rules::quota(args, format).await,
+        Command::Switch(command) => rules::switch(command, format).await,
+        Command::Degrade(command) => rules::degrade(command, format).await,
+        Command::Status(target) => status::run(&target, format).await,
+        Command::Doctor(args) => Box::pin(doctor::run(args, format)).await,
+        Command::Kv(command) => Box::pin(kv::run(command, format)).await,
+        Command::Queue(command) => Box::pin(queue::run(command, format)).await,
+        Command::Zone(command) => zone::run(command, format).await,
+        Command::Slot(command) => slot::run(command, format).await,
+        Command::Reconcile(command) => Box::pin(money::reconcile(command, format)).await,
+        Command::Money(command) => Box::pin(money_snapshot::run(command, format)).await,
+        Command::Refund(command) => Box::pin(money::refund(command, format)).await,
+        Command::Export(command) => Box::pin(export::run(command, format)).await,
+        Command::Report(command) => money::report(command, format),
+        Command::Person(command) => people::run(command, format).await,
+        Command::Approvals(target) => people::approvals(&target, format).await,
+        Command::Approve(approve) => people::approve(approve, format).await,
+        Command::Audit(command) => audit::run(command, format).await,
+        Command::Packet(command) => Box::pin(trace::packet::run(command, format)).await,
+        Command::User(command) => Box::pin(trace::user::run(command, format)).await,
+        Command::Bench(command) => Box::pin(crate::bench::run(command, format)).await,
+        Command::Session(command) => Box::pin(session::run(command, format)).await,
+        Command::Token(command) => Box::pin(token::run(command, format)).await,
+        Command::Tls(command) => Box::pin(tls::run(command, format)).await,
+        Command::Completions { shell } => {
+            let mut script = Vec::new();
+            clap_complete::generate(shell, &mut Cli::command(), "hongbao", &mut script);
+            crate::output::print_text(&String::from_utf8_lossy(&script))
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_command_line_is_consistent() {
+        Cli::command().debug_assert();
+    }
+
+    #[test]
+    fn a_log_filter_is_understood_as_a_whole_or_refused() {
+        let check = |wish: &str, expected: Option<&str>| {
+            let found = log_filter(Some(wish.into()), "warn").map(|filter| filter.to_string());
+            assert_eq!(found.as_deref().ok(), expected, "{wish:?}");
+            if let Err(refused) = found {
+                assert!(
+                    refused.kind == ErrorKind::Invalid && refused.message.contains("HONGBAO_LOG="),
+                    "{refused}"
+                );
+            }
+        };
+        check("", Some("warn"));
+        check("debug", Some("debug"));
+        check("info, kvsvr=debug", Some("kvsvr=debug,info"));
+        for wrong in ["verbose", "info,", "kvsvr=loud", "info,kvsvr", "=", "kvsvr=debug=info"] {
+            check(wrong, None);
+        }
+        assert_eq!(log_filter(None, "info").map(|filter| filter.to_string()).ok().as_deref(), Some("info"));
+    }
+}

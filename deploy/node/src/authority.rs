@@ -1,0 +1,10 @@
+//! Who may do what: people, their approvals, the rights of certificates, and the journal of their commands.
+
+pub(crate) mod approvals;
+pub(crate) mod certificates;
+pub(crate) mod deeds;
+pub(crate) mod direct_writes;
+pub(crate) mod guard;
+pub mod journal;
+pub(crate) mod people;
+pub(crate) mod rights;

@@ -1,0 +1,339 @@
+//! Requests for a second treasurer's approval, as records in KvSvr.
+//!
+//! ```text
+//!   the command        approve           the command again      its deed is done
+//!   ----------> waiting ------> approved ----------------> in use ---------------> spent
+//! ```
+//! An approval cannot be spent in the same write that does the deed, and one command may reach several nodes at once. So
+//! the first use ties the approval to the version of the record that the deed changes, and every deed is a write that is
+//! conditional on that version. However many requests pass with the approval, at most one of them changes anything, even
+//! if no node lives to mark it as spent.
+//!
+//! Invariants: nobody approves their own deed. A request only moves forward, by conditional writes. Asking for the same
+//! deed again makes a request with another id, so that a late `approve` does not reach it.
+//!
+//! Not here: which commands are deeds, and what they name (`deeds.rs`).
+
+use std::collections::BTreeMap;
+
+use access::records::{self, Versioned};
+use admin::error::{Context, ErrorKind, OpError, Result};
+use admin::journal;
+use admin::people::{APPROVAL_PREFIX, Approval, ApprovalState};
+use kvsvr::api::{ControlOp, Kv};
+use ticket::control::FORMAT;
+use ticket::digest::Digest;
+use ticket::id::BuildId;
+use world::UnixMs;
+
+/// Hex digits of an id: so many that nobody finds two deeds with the same one.
+const ID_DIGITS: usize = 32;
+/// Attempts while other nodes change a request at the same time.
+const ATTEMPTS_MAX: u32 = 8;
+/// Expired requests that a new one clears away.
+const CLEARED_MAX: usize = 16;
+
+/// Something that takes two treasurers.
+#[derive(Clone, Debug)]
+pub(crate) struct Deed {
+    /// Names everything that the deed acts on. A repeated command has the same sentence.
+    pub sentence: String,
+    /// Figures for the approver that may differ when the command is repeated.
+    pub figures: Option<String>,
+    pub end: DeedEnd,
+}
+
+/// Place at which a deed is completed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum DeedEnd {
+    /// The endpoint writes one record, if that still has this version.
+    Write { version: i64 },
+    /// The treasurer's machine goes on at the peers port, for as long as the approval is in use.
+    PeersPort,
+}
+
+impl DeedEnd {
+    fn version(self) -> Option<i64> {
+        match self {
+            DeedEnd::Write { version } => Some(version),
+            DeedEnd::PeersPort => None,
+        }
+    }
+}
+
+/// An approval under which a command goes ahead.
+#[derive(Clone, Debug)]
+pub(crate) struct Permit {
+    pub id: String,
+    pub approver: String,
+}
+
+impl Permit {
+    fn of(id: &str, approval: &Approval) -> Option<Permit> {
+        Some(Permit { id: id.to_owned(), approver: approval.approved_by.clone()? })
+    }
+}
+
+type Requests = BTreeMap<String, Versioned<Approval>>;
+
+fn key(id: &str) -> String {
+    format!("{APPROVAL_PREFIX}{id}")
+}
+
+fn id_of(asker: &str, sentence: &str, round: u32) -> String {
+    let mut id = Digest::of(format!("{round}\n{asker}\n{sentence}").as_bytes()).to_string();
+    id.truncate(ID_DIGITS);
+    id
+}
+
+async fn all(kv: &dyn Kv) -> Result<Requests> {
+    Ok(records::range(kv, APPROVAL_PREFIX).await?)
+}
+
+/// Returns the requests that have not expired, by their ids.
+pub(crate) async fn list(kv: &dyn Kv, now: UnixMs) -> Result<BTreeMap<String, Approval>> {
+    let requests = all(kv).await?.into_iter().map(|(id, request)| (id, request.record));
+    Ok(requests.filter(|(_, request)| request.holds(now)).collect())
+}
+
+/// Finds a person's newest request for a deed, unless it has expired.
+fn newest<'r>(
+    requests: &'r Requests,
+    asker: &str,
+    sentence: &str,
+    now: UnixMs,
+) -> Option<(&'r String, &'r Versioned<Approval>)> {
+    let current = requests.iter().filter(|(_, request)| request.record.holds(now));
+    let same = current.filter(|(id, request)| **id == id_of(asker, sentence, request.record.round));
+    same.max_by_key(|(_, request)| request.record.round)
+}
+
+/// Returns the version for which a person has last used an approval of this deed.
+pub(crate) async fn used_at(kv: &dyn Kv, asker: &str, sentence: &str, now: UnixMs) -> Result<Option<i64>> {
+    let requests = all(kv).await?;
+    Ok(newest(&requests, asker, sentence, now).and_then(|(_, request)| request.record.version))
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Next {
+    Wait,
+    Begin,
+    /// The same attempt once more: it is repeated, or has reached several nodes.
+    Continue,
+    AskAgain,
+}
+
+fn next(request: &Approval, end: DeedEnd) -> Next {
+    let is_same_attempt = request.version == end.version();
+    match request.state {
+        ApprovalState::Waiting => Next::Wait,
+        ApprovalState::Approved => Next::Begin,
+        ApprovalState::InUse if is_same_attempt => Next::Continue,
+        // Another node has done the write since this one read the version, so this one's write will do nothing.
+        ApprovalState::Spent if is_same_attempt && end != DeedEnd::PeersPort => Next::Continue,
+        ApprovalState::InUse | ApprovalState::Spent | ApprovalState::Obsolete => Next::AskAgain,
+    }
+}
+
+/// Takes the approval of a deed into use. `Refused`, with the id to approve, as long as there is none.
+pub(crate) async fn take(kv: &dyn Kv, asker: &str, deed: &Deed, reason: &str, now: UnixMs) -> Result<Permit> {
+    for _ in 0..ATTEMPTS_MAX {
+        let requests = all(kv).await?;
+        let Some((id, Versioned { record, revision })) = newest(&requests, asker, &deed.sentence, now) else {
+            return Err(ask(kv, &requests, deed, request(asker, deed, reason, now)).await?);
+        };
+        match next(record, deed.end) {
+            Next::Wait => return Err(waiting(deed, id)),
+            Next::AskAgain => {
+                let round = record.round.saturating_add(1);
+                let again = Approval { round, ..request(asker, deed, reason, now) };
+                return Err(ask(kv, &requests, deed, again).await?);
+            }
+            Next::Continue => {}
+            Next::Begin => {
+                let version = deed.end.version();
+                let in_use = Approval { state: ApprovalState::InUse, version, ..record.clone() };
+                if !records::compare_and_set(kv, &key(id), Some(*revision), &in_use, Vec::new()).await? {
+                    continue;
+                }
+            }
+        }
+        return Permit::of(id, record)
+            .context(ErrorKind::Unverified, format!("approval {id} names no approver"));
+    }
+    Err(contended())
+}
+
+fn request(asker: &str, deed: &Deed, reason: &str, now: UnixMs) -> Approval {
+    Approval {
+        format: FORMAT,
+        deed: described(deed),
+        reason: reason.to_owned(),
+        asked_by: asker.to_owned(),
+        asked_ms: now,
+        approved_by: None,
+        state: ApprovalState::Waiting,
+        round: 0,
+        version: None,
+        letters: BTreeMap::new(),
+    }
+}
+
+fn described(deed: &Deed) -> String {
+    match &deed.figures {
+        Some(figures) => format!("{} ({figures})", deed.sentence),
+        None => deed.sentence.clone(),
+    }
+}
+
+/// Stores a new request, and returns the refusal that tells its asker what to do.
+async fn ask(kv: &dyn Kv, requests: &Requests, deed: &Deed, request: Approval) -> Result<OpError> {
+    let id = id_of(&request.asked_by, &deed.sentence, request.round);
+    let expired = requests.iter().filter(|(other, old)| **other != id && !old.record.holds(request.asked_ms));
+    let cleared = expired.take(CLEARED_MAX).map(|(other, _)| ControlOp::Delete(key(other).into())).collect();
+    let revision = requests.get(&id).map(|old| old.revision);
+    // If another node was faster, it has stored the same request.
+    records::compare_and_set(kv, &key(&id), revision, &request, cleared).await?;
+    let mut refusal = waiting(deed, &id);
+    if request.round > 0 {
+        refusal.message.push_str("\nThe earlier approval cannot be used again: see `hongbao approvals`.");
+    }
+    Ok(refusal)
+}
+
+fn waiting(deed: &Deed, id: &str) -> OpError {
+    let fix = format!("Ask one to run `hongbao approve {id}`, then repeat this command.");
+    OpError::new(ErrorKind::Refused, format!("it takes a second treasurer to {}.\n{fix}", described(deed)))
+}
+
+fn contended() -> OpError {
+    OpError::new(ErrorKind::Conflict, "others keep changing this request: see `hongbao approvals`")
+}
+
+/// Records a treasurer's approval. `NotFound` if there is no such request, `Denied` for its asker, `Conflict` if it does
+/// not wait for one.
+pub(crate) async fn approve(kv: &dyn Kv, id: &str, by: &str, now: UnixMs) -> Result<Approval> {
+    let seen = records::get::<Approval>(kv, &key(id)).await?.filter(|seen| seen.record.holds(now));
+    let missing = format!("there is no request {id}: see `hongbao approvals`. Requests expire after an hour");
+    let Versioned { record, revision } = seen.context(ErrorKind::NotFound, missing)?;
+    let asker = &record.asked_by;
+    ErrorKind::Denied
+        .unless(asker != by, || format!("{by} made this request: another treasurer has to approve it"))?;
+    let approver = record.approved_by.as_deref().unwrap_or_default();
+    let obstacle = match record.state {
+        ApprovalState::Waiting => None,
+        ApprovalState::Approved if approver == by => return Ok(record),
+        ApprovalState::Approved => Some(format!("{approver} has approved it already")),
+        ApprovalState::InUse | ApprovalState::Spent => {
+            Some(format!("{asker} has used the approval of {approver}. Another deed takes a new request"))
+        }
+        ApprovalState::Obsolete => {
+            Some(format!("an earlier version of hongbao stored it. Ask {asker} to repeat the command"))
+        }
+    };
+    if let Some(obstacle) = obstacle {
+        return Err(OpError::new(
+            ErrorKind::Conflict,
+            format!("request {id} cannot be approved: {obstacle}"),
+        ));
+    }
+    let approved = Approval { approved_by: Some(by.to_owned()), state: ApprovalState::Approved, ..record };
+    if !records::compare_and_set(kv, &key(id), Some(revision), &approved, Vec::new()).await? {
+        return Err(contended());
+    }
+    journal::note([format!("approved for {}: {}", approved.asked_by, approved.deed)]);
+    Ok(approved)
+}
+
+/// Changes an approval if it is in use.
+async fn update(kv: &dyn Kv, id: &str, change: impl Fn(&mut Approval)) -> Result<()> {
+    for _ in 0..ATTEMPTS_MAX {
+        let seen = records::get::<Approval>(kv, &key(id)).await?;
+        let in_use = seen.filter(|seen| seen.record.state == ApprovalState::InUse);
+        let Some(Versioned { mut record, revision }) = in_use else { return Ok(()) };
+        change(&mut record);
+        if records::compare_and_set(kv, &key(id), Some(revision), &record, Vec::new()).await? {
+            return Ok(());
+        }
+    }
+    Err(contended())
+}
+
+/// Marks an approval as spent.
+pub(crate) async fn spend(kv: &dyn Kv, id: &str) -> Result<()> {
+    update(kv, id, |approval| approval.state = ApprovalState::Spent).await
+}
+
+/// Returns the approvals in use whose deeds begin with these words.
+async fn in_use(kv: &dyn Kv, beginning: &str, now: UnixMs) -> Result<BTreeMap<String, Approval>> {
+    let mut found = list(kv, now).await?;
+    found
+        .retain(|_, approval| approval.state == ApprovalState::InUse && approval.deed.starts_with(beginning));
+    Ok(found)
+}
+
+/// Returns the beginning of every deed that credits packets of this build.
+pub(crate) fn credit_of(build: BuildId) -> String {
+    format!("credit or turn down all pending packets of build {build}")
+}
+
+/// Returns true while an approved credit of the active build is under way.
+pub(crate) async fn may_credit(kv: &dyn Kv, now: UnixMs) -> Result<bool> {
+    let Some(active) = records::event(kv).await? else { return Ok(false) };
+    Ok(!in_use(kv, &credit_of(active.record.build), now).await?.is_empty())
+}
+
+/// Spends the approvals under which a person has credited packets of a build.
+pub(crate) async fn end_credit(kv: &dyn Kv, asker: &str, build: BuildId, now: UnixMs) -> Result<()> {
+    for (id, approval) in in_use(kv, &credit_of(build), now).await? {
+        if approval.asked_by == asker {
+            spend(kv, &id).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Returns the beginning of the deed that purges the dead letters with this digest.
+pub(crate) fn purge_of(letters: Digest) -> String {
+    format!("purge the dead letters with digest {letters}")
+}
+
+/// Lets the approval to purge the letters with this digest cover their numbers, which are given by partition.
+pub(crate) async fn begin_purge(
+    kv: &dyn Kv,
+    digest: Digest,
+    letters: &BTreeMap<u32, Vec<u64>>,
+    now: UnixMs,
+) -> Result<()> {
+    for id in in_use(kv, &purge_of(digest), now).await?.keys() {
+        update(kv, id, |approval| approval.letters.clone_from(letters)).await?;
+    }
+    Ok(())
+}
+
+/// Returns the approval that covers a purge of these letters.
+pub(crate) async fn may_purge(
+    kv: &dyn Kv,
+    partition: u32,
+    seqs: &[u64],
+    now: UnixMs,
+) -> Result<Option<Permit>> {
+    let approvals = list(kv, now).await?;
+    let covering = approvals.iter().find(|(_, approval)| approval.covers(partition, seqs));
+    Ok(covering.and_then(|(id, approval)| Permit::of(id, approval)))
+}
+
+/// Takes purged letters off an approval, and spends it with the last one.
+pub(crate) async fn note_purged(kv: &dyn Kv, id: &str, partition: u32, seqs: &[u64]) -> Result<()> {
+    let take_off = |approval: &mut Approval| {
+        approval.letters.entry(partition).or_default().retain(|seq| !seqs.contains(seq));
+        approval.letters.retain(|_, left| !left.is_empty());
+        if approval.letters.is_empty() {
+            approval.state = ApprovalState::Spent;
+        }
+    };
+    update(kv, id, take_off).await
+}
+
+#[cfg(test)]
+pub(crate) mod tests;

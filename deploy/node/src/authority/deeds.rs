@@ -1,0 +1,334 @@
+//! The commands that take two treasurers, and what each of them acts on.
+//!
+//! To add one, give it a variant of [`Proposal`], an arm in [`recognise`] and one in [`Judge::judge`]. Its endpoint must
+//! write only if the record still has the version that the request names.
+//!
+//! Invariants: a deed's sentence names everything that it acts on. A request goes on without an approval only if it
+//! cannot change anything: it names a version that is gone, or asks for what that version has already. That is how a
+//! command is repeated after its answer was lost.
+//!
+//! Not here: the life of an approval (`approvals.rs`).
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use access::records;
+use admin::api::{
+    Accept, ActivateRequest, EventRequest, KeysRequest, Letters, PurgeRequest, SessionsRequest, Stake, Step,
+};
+use admin::error::{Context, ErrorKind, OpError, Result};
+use admin::http::json_body;
+use admin::journal::Outcome;
+use admin::keys;
+use admin::people::{MoneyRequest, MoneyStep, PersonRequest};
+use admin::text::span;
+use axum::body::Bytes;
+use kvsvr::api::Kv;
+use payment::ledger::AccountKind;
+use payment::refund::accounts;
+use ticket::control::{EventRecord, EventState, encode};
+use ticket::digest::Digest;
+use ticket::id::{BuildId, KeyId};
+use ticket::login::IssuerSettings;
+use ticket::money::Fen;
+use ticket::sessions::SessionKey;
+use world::UnixMs;
+use world::subject::PersonRole::Treasurer;
+
+use crate::authority::approvals::{self, Deed, DeedEnd};
+use crate::authority::people;
+use crate::context::parse_json;
+use crate::event::{activate, record};
+use crate::logins::sessions;
+
+/// Time for the figures of a deed. Figures that cannot be had hold nothing up.
+const FIGURES_WITHIN: Duration = Duration::from_secs(1);
+
+/// Returns the packets of a build: those under some data keys, or all.
+pub(crate) type Worth = Box<dyn Fn(BuildId, Option<&BTreeSet<KeyId>>) -> Result<Stake> + Send + Sync>;
+
+/// A request that only a treasurer may make.
+pub(crate) enum Proposal {
+    Activate(Box<ActivateRequest>),
+    /// A close, a reopening or the end.
+    Event(EventRequest),
+    ActivateKeys(BuildId, KeysRequest),
+    Credit {
+        build: BuildId,
+        findings: Vec<String>,
+        pending: Stake,
+    },
+    Purge(Letters),
+    AddSessionKey {
+        id: String,
+        key: Box<SessionKey>,
+        revision: i64,
+    },
+    AddIssuer {
+        id: String,
+        issuer: Box<IssuerSettings>,
+        revision: i64,
+    },
+    AddTreasurer(PersonRequest),
+}
+
+/// Finds out whether a command is one that takes two treasurers.
+pub(crate) async fn recognise(kv: &dyn Kv, call: (&str, &[&str]), body: &[u8]) -> Result<Option<Proposal>> {
+    Ok(match call {
+        ("PUT", ["event"]) => Some(Proposal::Activate(parse_json(body)?)),
+        ("POST", ["event"]) => {
+            let request: EventRequest = parse_json(body)?;
+            let takes_two = match request.step {
+                Step::Close { .. } | Step::End => true,
+                Step::Resume => may_reopen(kv, &request).await?,
+                _ => false,
+            };
+            takes_two.then_some(Proposal::Event(request))
+        }
+        ("POST", ["builds", build, "keys", "activate"]) => {
+            let build = build.parse().context(ErrorKind::Invalid, "the build")?;
+            Some(Proposal::ActivateKeys(build, parse_json(body)?))
+        }
+        ("POST", ["money"]) => match parse_json(body)? {
+            MoneyRequest { build, step: MoneyStep::Credit { accept, pending }, .. } => {
+                Some(Proposal::Credit { build, findings: accept, pending })
+            }
+            _ => None,
+        },
+        ("POST", ["queue", "purge"]) => Some(Proposal::Purge(parse_json::<PurgeRequest>(body)?.letters)),
+        // The holder of a session key can win any number of packets.
+        ("POST", ["sessions"]) => match parse_json(body)? {
+            SessionsRequest::Add { id, key, revision } => {
+                Some(Proposal::AddSessionKey { id, key: Box::new(key), revision })
+            }
+            SessionsRequest::AddIssuer { id, issuer, revision } => {
+                Some(Proposal::AddIssuer { id, issuer: Box::new(issuer), revision })
+            }
+            SessionsRequest::Retire { .. } | SessionsRequest::Revoke { .. } => None,
+        },
+        ("PUT", ["people"]) => {
+            let request: PersonRequest = parse_json(body)?;
+            (request.role == Treasurer && request.days > 0).then_some(Proposal::AddTreasurer(request))
+        }
+        _ => None,
+    })
+}
+
+/// Returns true if a request to resume may meet a closed event. A version that is still to come may be a closed one.
+async fn may_reopen(kv: &dyn Kv, request: &EventRequest) -> Result<bool> {
+    let Some(active) = records::event(kv).await? else { return Ok(false) };
+    Ok(active.record.state == EventState::Closed || active.record.steering.version < request.version)
+}
+
+/// Conditions under which a proposal goes on to its endpoint.
+#[derive(Default)]
+pub(crate) struct Verdict {
+    /// Deed that has to be approved first.
+    pub deed: Option<Deed>,
+    /// Request in place of the caller's: the same, tied to the state that was judged.
+    pub request: Option<Bytes>,
+}
+
+pub(crate) struct Judge<'j> {
+    pub kv: &'j dyn Kv,
+    pub worth: &'j Worth,
+    pub asker: &'j str,
+    pub now: UnixMs,
+}
+
+impl Judge<'_> {
+    /// Decides what a second treasurer has to approve.
+    pub async fn judge(&self, proposal: Proposal) -> Result<Verdict> {
+        let deed = match proposal {
+            Proposal::Event(request) => return self.change_event(request).await,
+            Proposal::ActivateKeys(build, request) => return self.activate_keys(build, request).await,
+            Proposal::AddTreasurer(request) => return self.add_treasurer(request).await,
+            Proposal::Activate(request) => self.activate(&request).await?,
+            Proposal::Credit { build, findings, pending } => Some(credit(build, &findings, pending)),
+            Proposal::Purge(letters) => Some(purge(letters)),
+            Proposal::AddSessionKey { id, key, revision } => {
+                self.add_session_key(&id, &key, revision).await?
+            }
+            Proposal::AddIssuer { id, issuer, revision } => self.add_issuer(&id, &issuer, revision).await?,
+        };
+        Ok(Verdict { deed, request: None })
+    }
+
+    /// Judges an activation. Its request names no version, because a build can begin only once.
+    async fn activate(&self, request: &ActivateRequest) -> Result<Option<Deed>> {
+        let EventRecord { event, build, scheme, .. } = &request.event;
+        let version = match records::event(self.kv).await? {
+            None => 0,
+            Some(active) if active.record.build == *build => return Ok(None),
+            Some(ended) if ended.record.state == EventState::Ended => ended.revision,
+            Some(active) => return Err(activate::not_ended(&active.record)),
+        };
+        let worth = (self.worth)(*build, None)?;
+        let mut sentence = format!("activate event {event} (build {build}, scheme {scheme}) with {worth}");
+        for accepted in &request.accept {
+            sentence.push_str(match accepted {
+                Accept::Seeded => ", although its keys follow from a seed",
+                Accept::PastSlots => ", although some of its slots are over",
+                Accept::HistoryKey => ", on the asker's word that history.key was replaced",
+            });
+        }
+        Ok(Some(Deed { sentence, figures: None, end: DeedEnd::Write { version } }))
+    }
+
+    async fn change_event(&self, mut request: EventRequest) -> Result<Verdict> {
+        let active =
+            records::event(self.kv).await?.context(ErrorKind::NotFound, "no event is active")?.record;
+        request.build.get_or_insert(active.build);
+        if active.steering.version < request.version {
+            return Err(record::changed_meanwhile());
+        }
+        let is_current = request.event == active.event
+            && request.build == Some(active.build)
+            && request.version == active.steering.version;
+        let Some(sentence) = event_sentence(&active, &request.step).filter(|_| is_current) else {
+            return Ok(Verdict { deed: None, request: Some(json_body(&request)?) });
+        };
+        let version = request.version.cast_signed();
+        // A grace counts from the moment of the command, so a repeated close would prolong it.
+        if active.state == EventState::Closed
+            && matches!(request.step, Step::Close { .. })
+            && approvals::used_at(self.kv, self.asker, &sentence, self.now).await? == Some(version - 1)
+        {
+            request.step = Step::Close { grace_ms: None };
+            return Ok(Verdict { deed: None, request: Some(json_body(&request)?) });
+        }
+        let figures = tokio::time::timeout(FIGURES_WITHIN, self.unopened(active.build)).await.ok().flatten();
+        let deed = Deed { sentence, figures, end: DeedEnd::Write { version } };
+        Ok(Verdict { deed: Some(deed), request: Some(json_body(&request)?) })
+    }
+
+    /// Says what a build is worth, and how much of that is in packets that nobody has opened.
+    async fn unopened(&self, build: BuildId) -> Option<String> {
+        let worth = (self.worth)(build, None).ok()?;
+        let (books, _) = accounts(self.kv, build.tag()).await.ok()?;
+        let mut escrow = books.iter().filter(|(account, _)| account.kind == AccountKind::Escrow);
+        let left = escrow.try_fold(0_i64, |sum, (_, fen)| sum.checked_add(fen))?;
+        let left = Fen::new(left.try_into().ok()?);
+        Some(format!("of {worth}, {left} yuan were unopened at the time of the request"))
+    }
+
+    /// Judges the return of revoked keys. The sentence names the list, so that no later revocation is undone.
+    async fn activate_keys(&self, build: BuildId, mut request: KeysRequest) -> Result<Verdict> {
+        let list = keys::show(self.kv, build).await?;
+        let seen = *request.revision.get_or_insert(list.revision);
+        let is_revoked = !list.revoked.is_disjoint(&request.keys) || !list.nodes.is_disjoint(&request.nodes);
+        let mut deed = None;
+        if is_current(seen, list.revision)? && is_revoked {
+            // A node may claim any packet.
+            let worth = match request.nodes.is_empty() {
+                true => (self.worth)(build, Some(&request.keys))?.to_string(),
+                false => format!("at most {}", (self.worth)(build, None)?),
+            };
+            let names = keys::names(&request.keys, &request.nodes);
+            let sentence = format!(
+                "put the revoked keys {names} of build {build} back into use (key list {seen}); they cover {worth}"
+            );
+            deed = Some(Deed { sentence, figures: None, end: DeedEnd::Write { version: seen } });
+        }
+        Ok(Verdict { deed, request: Some(json_body(&request)?) })
+    }
+
+    async fn add_session_key(&self, id: &str, key: &SessionKey, seen: i64) -> Result<Option<Deed>> {
+        let sessions = sessions::report(self.kv).await?;
+        if !is_current(seen, sessions.revision)? || sessions.record.keys.get(id) == Some(key) {
+            return Ok(None);
+        }
+        let SessionKey { key, issuer } = key;
+        let issuer = issuer.as_ref().map(|issuer| format!(" for issuer {issuer:?}")).unwrap_or_default();
+        let sentence = format!("add session key {id:?} ({key}){issuer}, whose holder can act as any user");
+        Ok(Some(Deed { sentence, figures: None, end: DeedEnd::Write { version: seen } }))
+    }
+
+    async fn add_issuer(&self, id: &str, issuer: &IssuerSettings, seen: i64) -> Result<Option<Deed>> {
+        let sessions = sessions::report(self.kv).await?;
+        let is_there = sessions.record.issuers.get(id).is_some_and(|known| known.settings() == issuer);
+        if !is_current(seen, sessions.revision)? || is_there {
+            return Ok(None);
+        }
+        // The digest stands for what the words leave out, such as the keys themselves.
+        let digest = Digest::of(&encode(issuer));
+        let keys = &issuer.keys;
+        let sentence =
+            format!("let login service {id:?} act as any user: {issuer}, keys {keys} (digest {digest})");
+        Ok(Some(Deed { sentence, figures: None, end: DeedEnd::Write { version: seen } }))
+    }
+
+    async fn add_treasurer(&self, mut request: PersonRequest) -> Result<Verdict> {
+        let people = people::all(self.kv).await?;
+        // The first treasurer has nobody to ask.
+        if people::treasurers(&people) == 0 {
+            return Ok(Verdict::default());
+        }
+        let PersonRequest { name, token, days, .. } = &request;
+        let sentence =
+            format!("make {name} a treasurer for {days} days, with the token whose digest is {token}");
+        let known = people.get(name);
+        let version = known.map_or(people::UNKNOWN_REVISION, |known| known.revision);
+        let used_at = approvals::used_at(self.kv, self.asker, &sentence, self.now).await?;
+        let is_done = known.is_some_and(|known| people::is_as_requested(&known.record, &request));
+        // The days count from the moment of the command, so a repeated one would prolong the token.
+        if let Some(earlier) = used_at.filter(|earlier| is_done && *earlier < version) {
+            request.revision = Some(earlier);
+            return Ok(Verdict { deed: None, request: Some(json_body(&request)?) });
+        }
+        let seen = *request.revision.get_or_insert(version);
+        let deed = Deed { sentence, figures: None, end: DeedEnd::Write { version } };
+        Ok(Verdict { deed: is_current(seen, version)?.then_some(deed), request: Some(json_body(&request)?) })
+    }
+}
+
+/// Returns true if a request names the revision that a record has, and false if it names one that is gone. `Conflict` for
+/// one that is still to come: nobody can judge what the request would do then.
+fn is_current(seen: i64, revision: i64) -> Result<bool> {
+    if revision < seen {
+        let message =
+            format!("the request names revision {seen}, but the record has {revision}: repeat the command");
+        return Err(OpError::new(ErrorKind::Conflict, message));
+    }
+    Ok(seen == revision)
+}
+
+/// Says what a step does to an event. `None` if it changes nothing in this state, or needs only one person there.
+fn event_sentence(active: &EventRecord, step: &Step) -> Option<String> {
+    let event = format!("event {} (build {})", active.event, active.build);
+    match (step, active.state) {
+        (_, EventState::Ended) | (Step::Close { grace_ms: None }, EventState::Closed) => None,
+        (Step::Close { grace_ms }, _) => Some(match grace_ms.unwrap_or(active.open_grace_ms) {
+            0 => format!("close {event} and leave winners no time to open their packets"),
+            grace_ms => format!("close {event} and leave winners {} to open their packets", span(grace_ms)),
+        }),
+        (Step::Resume, EventState::Closed) => Some(format!("reopen {event}")),
+        (Step::End, EventState::Closed) => Some(format!("end {event} for good and refund what is left")),
+        _ => None,
+    }
+}
+
+fn credit(build: BuildId, findings: &[String], pending: Stake) -> Deed {
+    let mut sentence = approvals::credit_of(build);
+    if !findings.is_empty() {
+        sentence.push_str(&format!(", in spite of these findings: {}", findings.join(", ")));
+    }
+    let figures = Some(format!("the asker counted {pending} at the time of the request"));
+    Deed { sentence, figures, end: DeedEnd::PeersPort }
+}
+
+/// Spends the approval of a credit when the treasurer's machine reports it done. After any other outcome the command can
+/// be repeated.
+pub(crate) async fn conclude(kv: &dyn Kv, by: &str, request: &MoneyRequest, now: UnixMs) -> Result<()> {
+    match &request.step {
+        MoneyStep::Credited(end) if end.outcome == Outcome::Done => {
+            approvals::end_credit(kv, by, request.build, now).await
+        }
+        _ => Ok(()),
+    }
+}
+
+fn purge(Letters { digest, stake }: Letters) -> Deed {
+    let sentence = format!("{}, so that {stake} are never paid", approvals::purge_of(digest));
+    Deed { sentence, figures: None, end: DeedEnd::PeersPort }
+}

@@ -1,0 +1,352 @@
+//! People's writes to the data groups and purges of the queue, in the journal of commands: they pass the peers port, and no guard.
+//!
+//! Treasurers preload, credit, refund and purge from their own machines, and `hongbao` announces that at the admin port.
+//! Another program need not.
+//!
+//! Invariants: a person's write is proposed only if the journal has an entry of this person and node that is less than a
+//! minute old; a purge, only after an entry that names its messages. Where money takes two treasurers, credits are taken
+//! only while an approved one is under way, and a purge only of the letters that were approved. No node takes a refund
+//! while the queue holds an opening.
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::future::ready;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use access::records;
+use admin::error::{Context as _, ErrorKind, Result};
+use admin::journal::{Command, End, Note, Outcome};
+use futures_util::future::{BoxFuture, Either};
+use http::{Request, Response};
+use http_body_util::{BodyExt, Full};
+use kvsvr::api::Kv;
+use kvsvr::outcome::CallError;
+use payment::refund::check_drained;
+use prost::Message;
+use queue::api::Queue;
+use queue::wire::pb::{PurgeReply, PurgeRequest};
+use ticket::control::EventState;
+use tokio::sync::Mutex;
+use tonic::body::Body;
+use tonic::codegen::Service;
+use tonic::{Code, Status};
+use world::net::{PeerIdentity, Source};
+use world::subject::{PersonRole, Subject};
+use world::{Clock, NodeId};
+
+use crate::authority::rights::{Checked, Consent, INSTANT_PREFIX};
+use crate::authority::{approvals, journal};
+
+const WRITE: &str = "/hongbao.kvsvr.v1.DataKv/Write";
+const PURGE: &str = "/hongbao.queue.v1.Queue/Purge";
+const PURGE_BYTES_MAX: usize = 4 << 10;
+/// Codes by which the queue says that it has done nothing.
+const REFUSALS: [Code; 3] = [Code::FailedPrecondition, Code::InvalidArgument, Code::Unavailable];
+/// Time for which one entry stands: crediting an event takes thousands of writes.
+const ENTRY_FOR: Duration = Duration::from_secs(60);
+const COUNTED_WITHIN: Duration = Duration::from_secs(1);
+const WRITE_BYTES_MAX: usize = 64 << 20;
+const WRITTEN_WITHIN: Duration = Duration::from_secs(3);
+
+pub(crate) struct DirectWrites {
+    node: NodeId,
+    kv: Arc<dyn Kv>,
+    queue: Arc<dyn Queue>,
+    clock: Arc<dyn Clock>,
+    takes_two: bool,
+    /// Uptime at each person's last entry.
+    entered: Mutex<BTreeMap<String, Duration>>,
+}
+
+impl DirectWrites {
+    pub fn new(
+        node: NodeId,
+        (kv, queue): (Arc<dyn Kv>, Arc<dyn Queue>),
+        clock: Arc<dyn Clock>,
+        takes_two: bool,
+    ) -> Arc<DirectWrites> {
+        Arc::new(DirectWrites { node, kv, queue, clock, takes_two, entered: Mutex::default() })
+    }
+
+    /// Lets a write in, and returns its limits.
+    async fn admit(&self, by: String, from: Source) -> Result<Consent> {
+        self.enter(by, from).await?;
+        let no_refund = self.no_refund().await?;
+        if !self.takes_two {
+            return Ok(Consent { credits: true, no_refund, loaded: Vec::new() });
+        }
+        // By the keys alone: a treasurer writes the values.
+        let loaded = self.kv.range(INSTANT_PREFIX.as_bytes()).await?.pairs.into_iter();
+        let loaded =
+            loaded.filter_map(|pair| str::from_utf8(&pair.key[INSTANT_PREFIX.len()..]).ok()?.parse().ok());
+        let credits = approvals::may_credit(&*self.kv, self.clock.now()).await?;
+        Ok(Consent { credits, no_refund, loaded: loaded.collect() })
+    }
+
+    /// Says why a refund has to wait. It would take the money of what the queue holds, as a purge does.
+    async fn no_refund(&self) -> Result<Option<String>> {
+        // The end comes first: until then the queue fills again.
+        if records::event(&*self.kv).await?.is_none_or(|event| event.record.state != EventState::Ended) {
+            return Ok(Some("the event has not ended: `hongbao refund run` ends it".to_owned()));
+        }
+        // A queue that is silent holds up refunds, and nothing else.
+        Ok(match tokio::time::timeout(COUNTED_WITHIN, check_drained(&*self.queue)).await {
+            Ok(drained) => drained.err().map(|why| why.to_string()),
+            Err(_) => Some("the queue does not say whether it is empty: repeat the command".to_owned()),
+        })
+    }
+
+    async fn enter(&self, by: String, from: Source) -> Result<()> {
+        let (mut entered, now) = (self.entered.lock().await, self.clock.uptime());
+        entered.retain(|_, at| now < *at + ENTRY_FOR);
+        if entered.contains_key(&by) {
+            return Ok(());
+        }
+        let of = self.write(Note::Begun(command(by.clone(), from, "write to the books"))).await?;
+        let message = format!("the holder of this certificate may try at {} for a minute", self.node);
+        self.write(Note::Ended { of, end: End { outcome: Outcome::Unknown, message, changes: Vec::new() } })
+            .await?;
+        entered.insert(by, now);
+        Ok(())
+    }
+
+    /// Passes a purge on, between its two entries.
+    async fn purge(
+        &self,
+        mut entry: Command,
+        request: Request<Body>,
+        mut port: Checked,
+    ) -> Result<Response<Body>> {
+        let (head, body) = request.into_parts();
+        let body =
+            axum::body::to_bytes(axum::body::Body::new(body), PURGE_BYTES_MAX).await.unwrap_or_default();
+        let PurgeRequest { partition, seqs } =
+            message(&body).context(ErrorKind::Invalid, "this is no purge")?;
+        entry.request = format!("messages {seqs:?} of partition {partition}");
+        let permit = approvals::may_purge(&*self.kv, partition, &seqs, self.clock.now()).await?;
+        ErrorKind::Denied.unless(!self.takes_two || permit.is_some(), || {
+            "to purge these letters takes a second treasurer: `hongbao queue purge` asks for an approval"
+                .to_owned()
+        })?;
+        entry.approved_by = permit.as_ref().map(|permit| permit.approver.clone());
+        let of = self.write(Note::Begun(entry)).await?;
+        let Ok(answer) = port.call(Request::from_parts(head, Body::new(Full::new(body)))).await;
+        let (head, body) = answer.into_parts();
+        let collected = body.collect().await.context(ErrorKind::Unknown, "the queue's answer")?;
+        let (trailers, body) = (collected.trailers().cloned(), collected.to_bytes());
+        let end = match (message(&body), Status::from_header_map(&head.headers)) {
+            (Some(PurgeReply { seqs }), _) => {
+                End::of(&Ok(()), vec![format!("messages {seqs:?}: dead -> purged")])
+            }
+            (None, status) => {
+                let status = status.unwrap_or_else(|| Status::unknown("the queue's answer cannot be read"));
+                let outcome =
+                    if REFUSALS.contains(&status.code()) { Outcome::Failed } else { Outcome::Unknown };
+                End { outcome, message: status.message().to_owned(), changes: Vec::new() }
+            }
+        };
+        if let Some(permit) = permit.filter(|_| end.outcome == Outcome::Done)
+            && let Err(error) = approvals::note_purged(&*self.kv, &permit.id, partition, &seqs).await
+        {
+            tracing::warn!(approval = permit.id, %error, "an approval still names letters that are purged");
+        }
+        if let Err(error) = self.write(Note::Ended { of, end: end.clone() }).await {
+            tracing::error!(entry = of, ?end, %error, "the journal lacks the outcome of a purge");
+        }
+        let body = match trailers {
+            Some(trailers) => Body::new(Full::new(body).with_trailers(ready(Some(Ok(trailers))))),
+            None => Body::empty(),
+        };
+        Ok(Response::from_parts(head, body))
+    }
+
+    async fn write(&self, note: Note) -> Result<u64> {
+        journal::write(&*self.kv, self.node, self.clock.now(), note).await
+    }
+}
+
+/// Decodes a body of gRPC with one message that is not compressed.
+fn message<T: Message + Default>(body: &[u8]) -> Option<T> {
+    T::decode(body.get(5..).filter(|rest| body[..5] == (rest.len() as u64).to_be_bytes()[3..])?).ok()
+}
+
+fn command(by: String, from: Source, call: &str) -> Command {
+    let (request, reason, approved_by) = Default::default();
+    let (role, from, call) = (PersonRole::Treasurer, from.to_string(), call.to_owned());
+    Command { by, role, from, call, request, reason, approved_by }
+}
+
+/// Services of the peers port.
+#[derive(Clone)]
+pub(crate) struct Journalled(pub Checked, pub Arc<DirectWrites>);
+
+type Answer = Result<Response<Body>, Infallible>;
+
+impl Service<Request<Body>> for Journalled {
+    type Response = Response<Body>;
+    type Error = Infallible;
+    type Future = Either<BoxFuture<'static, Answer>, <Checked as Service<Request<Body>>>::Future>;
+
+    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+        self.0.poll_ready(context)
+    }
+
+    fn call(&mut self, request: Request<Body>) -> Self::Future {
+        let by = match request.extensions().get::<Arc<PeerIdentity>>().map(|caller| &caller.subject) {
+            // No other person may write.
+            Some(Subject::Person { name, role: PersonRole::Treasurer })
+                if [WRITE, PURGE].contains(&request.uri().path()) =>
+            {
+                name.clone()
+            }
+            _ => return Either::Right(self.0.call(request)),
+        };
+        let from: Source = request.extensions().get().copied().unwrap_or_default();
+        let Journalled(mut checked, writes) = self.clone();
+        Either::Left(Box::pin(async move {
+            if request.uri().path() == PURGE {
+                // It ends although its caller has gone, so that its outcome is known.
+                let entry = command(by, from, "purge dead letters");
+                let purged = tokio::spawn(async move { writes.purge(entry, request, checked).await }).await;
+                let purged = purged.context(ErrorKind::Unknown, "the purge ended in a panic").flatten();
+                return Ok(purged.unwrap_or_else(|error| match error.kind {
+                    ErrorKind::Denied | ErrorKind::Invalid => {
+                        Status::permission_denied(error.message).into_http()
+                    }
+                    _ => Status::unavailable(error.message).into_http(),
+                }));
+            }
+            // Consent is that of the moment at which the write is here: a caller may keep a call silent for days.
+            let (head, body) = request.into_parts();
+            let Ok(body) = axum::body::to_bytes(axum::body::Body::new(body), WRITE_BYTES_MAX).await else {
+                return Ok(CallError::Unavailable(String::new()).status().into_http());
+            };
+            let mut request = Request::from_parts(head, Body::new(Full::new(body)));
+            match tokio::time::timeout(WRITTEN_WITHIN, writes.admit(by, from)).await {
+                Ok(Ok(consent)) => {
+                    request.extensions_mut().insert(consent);
+                    checked.call(request).await
+                }
+                _ => {
+                    tracing::warn!("a write to the books is refused: the journal of commands takes no entry");
+                    Ok(CallError::Unavailable(String::new()).status().into_http())
+                }
+            }
+        }))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use admin::journal::{HEAD_KEY, acts, check};
+    use kvsvr::testing::LocalKv;
+    use queue::api::NewMessage;
+    use queue::testing::LocalQueue;
+    use ticket::control::EVENT_KEY;
+    use ticket::digest::Digest;
+    use tonic::service::Routes;
+    use world::UnixMs;
+    use world::clock::ManualClock;
+    use world::subject::NodeRole;
+
+    use super::*;
+    use crate::authority::approvals::{Deed, DeedEnd};
+
+    fn scene() -> (Arc<LocalKv>, Arc<ManualClock>, Arc<DirectWrites>) {
+        let (kv, clock) = (Arc::new(journal::tests::unguarded()), Arc::new(ManualClock::at(UnixMs(1))));
+        let (node, queue) = ("a1".parse().expect("a node"), Arc::new(LocalQueue::new(1, clock.clone())));
+        (kv.clone(), clock.clone(), DirectWrites::new(node, (kv, queue), clock, true))
+    }
+
+    #[tokio::test]
+    async fn a_refund_waits_for_the_end_and_for_every_opening_in_the_queue() {
+        let (kv, _, writes) = scene();
+        let why = async || writes.admit("ada".to_owned(), Source::default()).await.expect("let in").no_refund;
+        assert!(why().await.is_some_and(|why| why.contains("not ended")));
+        let ended = crate::event::steer::tests::event(EventState::Ended, Some(1));
+        assert_eq!(records::compare_and_set(&*kv, EVENT_KEY, None, &ended, Vec::new()).await, Ok(true));
+        assert_eq!(why().await, None);
+        let [route, key, dedup_id] = ["user", "packet", "id"].map(Into::into);
+        let message = NewMessage { route, key, dedup_id, ..NewMessage::default() };
+        assert!(writes.queue.enqueue(vec![message]).await[0].is_ok());
+        assert!(why().await.is_some_and(|why| why.contains("holds 1 ready")));
+    }
+
+    #[tokio::test]
+    async fn a_persons_write_has_an_entry_of_that_minute_or_is_not_done() {
+        let (kv, clock, writes) = scene();
+        let mut port = Journalled(Checked(world::rights::PortKind::Peers, Routes::default()), writes);
+        let mut write = async |name: &str, role| {
+            let caller = PeerIdentity::known(Subject::Person { name: name.to_owned(), role });
+            let request = Request::builder().uri(WRITE).extension(caller).body(Body::empty());
+            let Ok(answer) = port.call(request.expect("a request")).await;
+            Status::from_header_map(answer.headers()).expect("a status").code()
+        };
+        for (name, later) in
+            [("ada", ENTRY_FOR / 2), ("ada", ENTRY_FOR / 2), ("ada", Duration::ZERO), ("bob", ENTRY_FOR)]
+        {
+            // There is no service behind it.
+            assert_eq!(write(name, PersonRole::Treasurer).await, Code::Unimplemented);
+            clock.advance(later);
+        }
+        assert_eq!(write("eve", PersonRole::Operator).await, Code::PermissionDenied);
+        let entries = check(&journal::page(&*kv, 0).await.expect("read").entries).expect("sound");
+        assert_eq!(
+            acts(entries).iter().map(|act| &*act.command.by).collect::<Vec<_>>(),
+            ["ada", "ada", "bob"]
+        );
+        kv.put(HEAD_KEY.as_bytes(), b"rot").await.expect("damaged");
+        assert_eq!(write("ada", PersonRole::Treasurer).await, Code::Unavailable);
+    }
+
+    #[tokio::test]
+    async fn a_write_is_judged_when_all_of_it_is_here() {
+        let (kv, _, writes) = scene();
+        let mut port = Journalled(Checked(world::rights::PortKind::Peers, Routes::default()), writes);
+        let caller =
+            PeerIdentity::known(Subject::Person { name: "ada".to_owned(), role: PersonRole::Treasurer });
+        let silent =
+            axum::body::Body::from_stream(futures_util::stream::pending::<Result<Vec<u8>, Infallible>>());
+        let request = Request::builder().uri(WRITE).extension(caller).body(Body::new(silent));
+        let call = port.call(request.expect("a request"));
+        tokio::time::timeout(Duration::from_millis(50), call).await.expect_err("it waits");
+        assert_eq!(journal::page(&*kv, 0).await.expect("read").entries, [""; 0]);
+    }
+
+    #[tokio::test]
+    async fn a_purge_takes_a_treasurer_an_approval_and_an_entry_that_names_its_messages() {
+        let (kv, clock, writes) = scene();
+        let node = writes.node;
+        let mut port = Journalled(Checked(world::rights::PortKind::Peers, Routes::default()), writes);
+        let message = PurgeRequest { partition: 3, seqs: vec![7, 9] }.encode_to_vec();
+        let mut purge = async |caller: Subject| {
+            let body = axum::body::Body::from([&[0, 0, 0, 0, message.len() as u8], &message[..]].concat());
+            let request = Request::builder().uri(PURGE).extension(PeerIdentity::known(caller));
+            let Ok(answer) = port.call(request.body(Body::new(body)).expect("a request")).await;
+            Status::from_header_map(answer.headers()).expect("a status").code()
+        };
+        let ada = |role| Subject::Person { name: "ada".to_owned(), role };
+        let digest = Digest::of(b"letters");
+        let deed = Deed { sentence: approvals::purge_of(digest), figures: None, end: DeedEnd::PeersPort };
+        approvals::tests::approved(&*kv, &deed).await;
+        approvals::take(&*kv, "ada", &deed, "", clock.now()).await.expect("approved");
+        for others in [(3, vec![7, 8]), (2, vec![7, 9])] {
+            approvals::begin_purge(&*kv, digest, &[others].into(), clock.now()).await.expect("noted");
+            assert_eq!(purge(ada(PersonRole::Treasurer)).await, Code::PermissionDenied);
+        }
+        approvals::begin_purge(&*kv, digest, &[(3, vec![7, 9])].into(), clock.now()).await.expect("noted");
+        let roles = NodeRole::ALL.iter().copied().collect();
+        for other in [ada(PersonRole::Operator), Subject::Node { node, zone: node.zone(), roles }] {
+            assert_eq!(purge(other).await, Code::PermissionDenied);
+        }
+        assert_eq!(purge(ada(PersonRole::Treasurer)).await, Code::Unimplemented);
+        let acts = acts(check(&journal::page(&*kv, 0).await.expect("read").entries).expect("sound"));
+        let told: Vec<_> =
+            acts.iter().map(|it| (&*it.command.request, it.command.approved_by.as_deref())).collect();
+        assert_eq!(told, [("messages [7, 9] of partition 3", Some("bob"))]);
+        clock.advance(Duration::from_secs(3_601));
+        assert_eq!(purge(ada(PersonRole::Treasurer)).await, Code::PermissionDenied);
+    }
+}

@@ -1,0 +1,388 @@
+//! Decides who may do what on the admin port, and has every command leave its entries in the journal.
+//!
+//! ```text
+//!   request -> its row in world::rights -> identify -> a deed for two treasurers? -> entry -> work -> entry with the outcome
+//! ```
+//! Invariants: a call without a row reaches no endpoint. A caller is judged by the head before a byte of the body is read. No command acts before its entry
+//! stands. It ends although its caller has gone, so that its outcome is known.
+//!
+//! Not here: which commands are deeds (`deeds.rs`).
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+
+use admin::error::{Context, ErrorKind, OpError, Result};
+use admin::journal::{Command, End, Note, Outcome, noted};
+use admin::people::{MoneyRequest, MoneyStep};
+use axum::body::{Body, Bytes};
+use axum::extract::Request;
+use axum::http::Method;
+use axum::http::request::Parts;
+use axum::response::Response;
+use kvsvr::api::{Kv, KvError};
+use parking_lot::Mutex;
+use percent_encoding::percent_decode_str;
+use serde::Deserialize;
+use ticket::digest::Digest;
+use world::net::{AuthThrottle, PeerIdentity, Source};
+use world::rights::{PortKind, Right};
+use world::subject::PersonRole::{Operator, Treasurer};
+use world::subject::{PersonRole, Subject};
+use world::{Clock, NodeId};
+
+use crate::authority::approvals::{self, DeedEnd, Permit};
+use crate::authority::deeds::{self, Judge, Proposal, Verdict, Worth};
+use crate::authority::journal;
+use crate::authority::people::{self, ADMIN, ANYBODY, People};
+use crate::authority::rights;
+use crate::context::{parse_json, receive};
+
+/// Different wrong tokens that one address may send at once. Then none of its tokens is looked at.
+const WRONG_TOKENS_MAX: u32 = 50;
+/// Time after which it may send another one.
+const WRONG_TOKEN_EVERY: Duration = Duration::from_secs(1);
+const WRONG_TOKENS_KEPT: usize = 16;
+/// Time for which people are known before they are read again.
+const KNOWN_FOR: Duration = Duration::from_secs(1);
+const READ_WITHIN: Duration = Duration::from_secs(1);
+/// Without a quorum no command is carried out, and operators hear it within 5 s.
+const BEGUN_WITHIN: Duration = Duration::from_secs(3);
+/// Characters of a request, an error or a change that an entry keeps.
+const TEXT_MAX: usize = 2_000;
+const CHANGES_MAX: usize = 50;
+
+pub(crate) fn unknown(words: &[&str]) -> OpError {
+    let message = format!("the admin port has no endpoint {} for this method", words.join("/"));
+    OpError::new(ErrorKind::NotFound, message)
+}
+
+pub(crate) struct Guard {
+    node: NodeId,
+    kv: Arc<dyn Kv>,
+    clock: Arc<dyn Clock>,
+    /// The cluster's own token. With `None` nobody needs one.
+    token: Option<String>,
+    /// True if what moves or ends money takes two treasurers.
+    takes_two: bool,
+    worth: Worth,
+    known: tokio::sync::Mutex<Known>,
+    wrong: Mutex<AuthThrottle>,
+    last_wrong: Mutex<VecDeque<Digest>>,
+}
+
+#[derive(Default)]
+struct Known {
+    read_at: Option<Duration>,
+    people: Option<Arc<People>>,
+}
+
+/// A call that its caller may make.
+pub(crate) struct Call {
+    pub method: Method,
+    pub path: String,
+    pub body: Body,
+    /// Name of the caller.
+    pub by: String,
+    /// Holder of the certificate, if the connection names one.
+    pub holder: Option<Subject>,
+}
+
+pub(crate) fn words(path: &str) -> Vec<&str> {
+    path.strip_prefix("/v1/").unwrap_or(path).split('/').collect()
+}
+
+struct Caller {
+    name: String,
+    role: PersonRole,
+    from: Source,
+    /// True if the caller is a treasurer unless the cluster has two, and this node cannot read whether it has.
+    may_be_treasurer: bool,
+}
+
+impl Caller {
+    fn check(&self, least: PersonRole) -> Result<()> {
+        ErrorKind::Unavailable.unless(least <= self.role || !self.may_be_treasurer, || {
+            "your role cannot be checked: repeat the command when two of three zones serve".to_owned()
+        })?;
+        ErrorKind::Denied.unless(least <= self.role, || {
+            let Caller { name, role, .. } = self;
+            format!("{name} is {role}, and this takes the role {least}: see `hongbao person list`")
+        })
+    }
+}
+
+/// Fields that many requests have.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Asked {
+    reason: String,
+    dry_run: bool,
+}
+
+impl Guard {
+    pub fn new(
+        (node, kv, clock): (NodeId, Arc<dyn Kv>, Arc<dyn Clock>),
+        token: Option<String>,
+        treasurers: u8,
+        worth: Worth,
+    ) -> Arc<Guard> {
+        let wrong = Mutex::new(AuthThrottle::new(WRONG_TOKENS_MAX, WRONG_TOKEN_EVERY));
+        let takes_two = people::takes_two(treasurers, token.as_deref());
+        let (known, last_wrong) = Default::default();
+        Arc::new(Guard { node, kv, clock, token, takes_two, worth, known, wrong, last_wrong })
+    }
+
+    /// Has `work` done for a request, if its caller may make it.
+    pub async fn pass<F>(
+        self: Arc<Guard>,
+        request: Request,
+        work: impl FnOnce(Call) -> F + Send + 'static,
+    ) -> Result<Response>
+    where
+        F: Future<Output = Result<Response>> + Send + 'static,
+    {
+        let (head, body) = request.into_parts();
+        let (method, path) = (head.method.clone(), head.uri.path().to_owned());
+        let words = words(&path);
+        let holder = rights::caller(&head.extensions).cloned();
+        let right = PortKind::Admin.right(method.as_str(), &path);
+        let role = match right {
+            Some(Right::Unrecorded(role) | Right::Command(role)) => role,
+            Some(Right::Anybody | Right::Certified(..)) => {
+                if let (Some(Right::Certified(nodes, people)), Some(caller)) = (right, &holder) {
+                    let allowed = rights::permit((nodes, people), caller, || format!("{method} {path}"));
+                    allowed.map_err(|denied| OpError::new(ErrorKind::Denied, denied))?;
+                }
+                return work(Call { method, path, body, by: ANYBODY.to_owned(), holder }).await;
+            }
+            _ => return Err(unknown(&words)),
+        };
+        let caller = self.identify(&head).await?;
+        if let Err(denied) = caller.check(role) {
+            // Adding the second treasurer takes the role from who does it, who may still have to repeat the command.
+            if !(self.takes_two && caller.role == Operator && method == Method::PUT && words == ["people"]) {
+                return Err(denied);
+            }
+            let repetition = Box::pin(self.repetition(&caller.name, &words, body)).await.ok_or(denied)?;
+            return work(Call { method, path, body: Body::from(repetition), by: caller.name, holder }).await;
+        }
+        if !matches!(right, Some(Right::Command(_))) {
+            return work(Call { method, path, body, by: caller.name, holder }).await;
+        }
+        let body = receive(&words, body).await?;
+        let proposal = deeds::recognise(&*self.kv, (method.as_str(), &words), &body).await?;
+        caller.check(if proposal.is_some() { Treasurer } else { role })?;
+        let proposal = proposal.filter(|_| self.takes_two);
+        let mut asked: Asked = serde_json::from_slice(&body).unwrap_or_default();
+        if let Some(reason) = head.uri.query().and_then(|query| query.strip_prefix("reason=")) {
+            asked.reason = percent_decode_str(reason).decode_utf8_lossy().into_owned();
+        }
+        let is_trial = asked.dry_run
+            && matches!(words[..], ["event" | "zones" | "drain" | "members", ..] | ["builds", _, "keys", _]);
+        let call = Call { method, path, body: Body::from(body.clone()), by: caller.name.clone(), holder };
+        if is_trial {
+            return work(call).await;
+        }
+        let acting =
+            async move { self.carry_out(caller, (proposal, asked.reason), (call, body), work).await };
+        tokio::spawn(acting).await.context(ErrorKind::Other, "the command ended in a panic")?
+    }
+
+    /// Turns the identity that a caller proves into a name and a role: by a token of one's own, by a certificate, or by the
+    /// cluster's token. Every way to prove one belongs here.
+    async fn identify(&self, head: &Parts) -> Result<Caller> {
+        let from: Source = head.extensions.get().copied().unwrap_or_default();
+        let certified = match head.extensions.get::<Arc<PeerIdentity>>().map(|identity| &identity.subject) {
+            Some(Subject::Person { name, role }) => Some((name.clone(), *role)),
+            // Whoever has broken into a machine has the cluster's token, too.
+            Some(Subject::Node { node, .. }) if self.token.is_some() => {
+                let message = format!("{node} is a node, and people give commands: use your own certificate");
+                return Err(OpError::new(ErrorKind::Denied, message));
+            }
+            _ => None,
+        };
+        let given = head.headers.get("authorization").and_then(|value| value.to_str().ok());
+        // Digests are compared, so that the time taken says nothing about the token.
+        let given = given.and_then(|value| value.strip_prefix("Bearer ")).map(|it| Digest::of(it.as_bytes()));
+        let is_held_up = given.is_some() && self.wrong.lock().is_held_up(from, self.clock.uptime());
+        ErrorKind::Unavailable.unless(!is_held_up, || {
+            format!("too many wrong tokens came from {from}: end what sends them, and repeat in a second")
+        })?;
+        let unnamed = |name: &str| Some((name.to_owned(), Treasurer));
+        let found = match (&self.token, given) {
+            (None, _) => certified.or_else(|| unnamed(ANYBODY)),
+            (Some(_), None) => certified,
+            (Some(own), Some(given)) if given == Digest::of(own.as_bytes()) => {
+                certified.or_else(|| unnamed(ADMIN))
+            }
+            (Some(_), Some(given)) => {
+                let (people, now) = (self.people().await?, self.clock.now());
+                let mut known = people.iter().map(|(name, person)| (name, &person.record));
+                let found = known.find(|(_, person)| person.token == given && now < person.expires_ms);
+                if let Some((name, person)) = found {
+                    return Ok(Caller {
+                        name: name.clone(),
+                        role: person.role,
+                        from,
+                        may_be_treasurer: false,
+                    });
+                }
+                None
+            }
+        };
+        let Some((name, role)) = found else {
+            if let Some(given) = given {
+                self.count_guess(given, from);
+            }
+            let message = "the admin token is missing, wrong or expired: see admin_token_file in cluster.toml, or set \
+                           HONGBAO_TOKEN_FILE to the file with yours";
+            return Err(OpError::new(ErrorKind::Denied, message));
+        };
+        // Every node has the cluster's token, and who has the authority's key can issue any certificate: they make
+        // treasurers, and are none once there are two.
+        let mut caller = Caller { name, role, from, may_be_treasurer: false };
+        if role == Treasurer && self.takes_two {
+            // Reads take no treasurer, and need not wait for KvSvr.
+            let people = if head.method.is_safe() { None } else { self.people().await.ok() };
+            caller.may_be_treasurer = people.is_none() && !head.method.is_safe();
+            if people.is_none_or(|people| people::treasurers(&people) >= 2) {
+                caller.role = Operator;
+            }
+        }
+        Ok(caller)
+    }
+
+    /// Counts a wrong token, unless it came a short while ago: a script that repeats an expired one guesses nothing, and
+    /// must not keep the operators on its machine from `pause`.
+    fn count_guess(&self, token: Digest, from: Source) {
+        let mut last = self.last_wrong.lock();
+        if last.contains(&token) {
+            return;
+        }
+        last.truncate(WRONG_TOKENS_KEPT - 1);
+        last.push_front(token);
+        if self.wrong.lock().begin(from, self.clock.uptime()) {
+            tracing::warn!(source = %from, "a request with a wrong token was refused");
+        }
+    }
+
+    /// Returns everybody who is known. When KvSvr does not answer, the last ones stay.
+    async fn people(&self) -> Result<Arc<People>> {
+        let mut known = self.known.lock().await;
+        if known.read_at.is_none_or(|at| at + KNOWN_FOR <= self.clock.uptime()) {
+            match tokio::time::timeout(READ_WITHIN, people::all(&*self.kv)).await {
+                Ok(Ok(people)) => known.people = Some(Arc::new(people)),
+                _ => tracing::info!("KvSvr does not say who operates this cluster"),
+            }
+            known.read_at = Some(self.clock.uptime());
+        }
+        let cure = "repeat the command when two of three zones serve";
+        known
+            .people
+            .clone()
+            .context(ErrorKind::Unavailable, format_args!("your token cannot be checked: {cure}"))
+    }
+
+    /// Returns a request to add a treasurer in a form that can change nothing, if `asker` has carried it out already.
+    async fn repetition(&self, asker: &str, words: &[&str], body: Body) -> Option<Bytes> {
+        let body = receive(words, body).await.ok()?;
+        let proposal = deeds::recognise(&*self.kv, ("PUT", words), &body).await.ok()??;
+        let judge = Judge { kv: &*self.kv, worth: &self.worth, asker, now: self.clock.now() };
+        let Verdict { deed, request } = judge.judge(proposal).await.ok()?;
+        request.filter(|_| deed.is_none())
+    }
+
+    /// Ties a call to the state in which it is judged, and takes the approval that it needs, if any.
+    async fn authorise(
+        &self,
+        proposal: Proposal,
+        call: &mut Call,
+        reason: &str,
+    ) -> Result<Option<(Permit, DeedEnd)>> {
+        let now = self.clock.now();
+        let judge = Judge { kv: &*self.kv, worth: &self.worth, asker: &call.by, now };
+        let Verdict { deed, request } = judge.judge(proposal).await?;
+        if let Some(request) = request {
+            call.body = Body::from(request);
+        }
+        let Some(deed) = deed else { return Ok(None) };
+        let permit = approvals::take(&*self.kv, &call.by, &deed, reason, now).await?;
+        Ok(Some((permit, deed.end)))
+    }
+
+    /// Carries a command out between its two entries.
+    async fn carry_out<F: Future<Output = Result<Response>>>(
+        &self,
+        caller: Caller,
+        (proposal, reason): (Option<Proposal>, String),
+        (mut call, body): (Call, Bytes),
+        work: impl FnOnce(Call) -> F,
+    ) -> Result<Response> {
+        let reason = beginning(reason);
+        let approved = match proposal {
+            Some(proposal) => Box::pin(self.authorise(proposal, &mut call, &reason)).await,
+            None => Ok(None),
+        };
+        let permit = approved.as_ref().ok().cloned().flatten();
+        let begun = Command {
+            by: caller.name,
+            role: caller.role,
+            from: caller.from.to_string(),
+            call: format!("{} {}", call.method, call.path),
+            request: String::from_utf8_lossy(&body[..body.len().min(TEXT_MAX)]).into_owned(),
+            reason,
+            approved_by: permit.as_ref().map(|(permit, _)| permit.approver.clone()),
+        };
+        // Whatever became of the entry, nothing else has been done.
+        let written = tokio::time::timeout(BEGUN_WITHIN, self.write(Note::Begun(begun))).await;
+        let late = |_| Err(KvError::Unavailable("the journal takes no entry".to_owned()).into());
+        let of = written.unwrap_or_else(late).map_err(OpError::of_read)?;
+        let elsewhere =
+            if call.path == "/v1/money" { parse_json(&body).ok().map(end_elsewhere) } else { None };
+        let is_asked = approved.as_ref().is_err_and(|error| error.kind == ErrorKind::Refused);
+        let (answer, changes) = noted(async {
+            approved.map_err(OpError::of_read)?;
+            work(call).await
+        })
+        .await;
+        // An approval that stays in use allows no second write either: its version is gone.
+        if let Some((Permit { id, .. }, DeedEnd::Write { .. })) = permit.filter(|_| answer.is_ok())
+            && let Err(error) = approvals::spend(&*self.kv, &id).await
+        {
+            tracing::warn!(approval = id, %error, "an approval is not marked as spent");
+        }
+        let End { outcome, message, changes } =
+            elsewhere.filter(|_| answer.is_ok()).unwrap_or_else(|| End::of(&answer, changes));
+        let mark = (CHANGES_MAX < changes.len()).then(|| journal::LEFT_OUT.to_owned());
+        let changes = changes.into_iter().take(CHANGES_MAX).map(beginning).chain(mark).collect();
+        let outcome = if is_asked { Outcome::Asked } else { outcome };
+        let end = End { outcome, message: beginning(message), changes };
+        if let Err(error) = self.write(Note::Ended { of, end: end.clone() }).await {
+            tracing::error!(entry = of, ?end, %error, "the journal lacks the outcome of a command");
+        }
+        answer
+    }
+
+    async fn write(&self, note: Note) -> Result<u64> {
+        journal::write(&*self.kv, self.node, self.clock.now(), note).await
+    }
+}
+
+/// Returns the outcome of work that runs on a treasurer's machine, as far as that has told it.
+fn end_elsewhere(request: MoneyRequest) -> End {
+    match request.step {
+        MoneyStep::Credited(end) | MoneyStep::Refunded(end) => end,
+        MoneyStep::Credit { .. } => {
+            let message = "it goes on at the treasurer's machine: a later entry says how it ended".to_owned();
+            End { outcome: Outcome::Unknown, message, changes: Vec::new() }
+        }
+    }
+}
+
+fn beginning(text: String) -> String {
+    if text.len() <= TEXT_MAX { text } else { text.chars().take(TEXT_MAX).collect() }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,403 @@
+//! All groups of a cluster as one file, taken while it runs, and what a cluster made of it begins with.
+//!
+//! ```text
+//!   list, group, ..., chunk, ..., end     each as `kvsvr::snapshot` writes a group
+//!   list     group u32 -> its clock u64, in the order in which the groups follow
+//!   chunk    "<build>/<name>" -> a chunk of a journal of issue
+//!   end      no pair. What a node gives ends with the groups: no node has all journals
+//! ```
+//! Groups are pinned one after another, while money moves between them. An opening goes through the queue into
+//! the books, so the queue is pinned first, and delivers nothing until the books are pinned as well.
+//!
+//! Invariant: every opening that the queue holds as acked has its row, and every row an opening that the queue
+//! holds. A restored cluster issues no record that the old one may have issued after the snapshot, and no
+//! process of it has the number of one of the old one's.
+
+use std::collections::BTreeMap;
+use std::io::{self, BufRead, BufReader, Read};
+use std::time::Duration;
+
+use access::deployed::build_dir;
+use access::records::{self, put};
+use admin::clients;
+use admin::config::{CONTROL_GROUP, Cluster, QUEUE_GROUPS_FROM, SYSTEM_GROUP, group_name};
+use admin::error::{Context, ErrorKind, OpError, Result};
+use admin::journal::{Command, End, HEAD_KEY, JournalHead, Note, Outcome, entry_key};
+use admin::people::APPROVAL_PREFIX;
+use admin::text::local_time;
+use axum::body::{Body, Bytes};
+use futures_util::future::try_join_all;
+use futures_util::stream;
+use kvsvr::api::{ControlOp, Kv};
+use kvsvr::limits::TXN_OPS_MAX;
+use kvsvr::machine::control::ControlMachine;
+use kvsvr::snapshot::{self, Reader, Sink};
+use kvsvr::unserved;
+use queue::limits::PAUSE_MS_MAX;
+use queue::machine::QueueMachine;
+use replica::engine::{EngineError, View, Visit};
+use replica::host::Engines;
+use replica::machine::{At, Txn};
+use replica::member_id::MemberId;
+use replica::restore::SnapshotBootstrap;
+use replica::state::PinnedState;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use ticket::control::{
+    BOOT_PREFIX, BootRecord, EVENT_KEY, EventRecord, FORMAT, boot_key, decode, key_list_key,
+};
+use ticket::id::BuildId;
+use ticket::journal::{ChunkName, publish_chunk};
+use ticket::keys::KeyList;
+use tokio::runtime::Handle;
+use tokio::sync::mpsc;
+use tokio::time::timeout;
+use world::disk::{Disk, RealDisk};
+use world::subject::PersonRole;
+use world::{GroupId, UnixMs, rng};
+
+use crate::authority::people::ANYBODY;
+use crate::context::AdminContext;
+use crate::event::steer;
+use crate::process::storage::data_machine;
+
+const PAUSE: Duration = Duration::from_millis(PAUSE_MS_MAX);
+const TRIES: u32 = 5;
+/// Longest silence of a reader. As long as it reads, old versions stay on the disk.
+const READ_WITHIN: Duration = Duration::from_secs(30);
+const PIECES_WAITING_MAX: usize = 4;
+/// No node starts more often.
+const START_MS_MIN: u64 = 100;
+
+type Pinned = Vec<(GroupId, PinnedState)>;
+
+/// Returns a snapshot while it is being written. `Unavailable` when another node may be able to give one.
+pub(crate) async fn save(admin: &AdminContext) -> Result<Body> {
+    let groups = pin_together(admin).await?;
+    let (pieces, arriving) = mpsc::channel(PIECES_WAITING_MAX);
+    let runtime = Handle::current();
+    tokio::task::spawn_blocking(move || {
+        let mut is_read = true;
+        let mut send = |piece: io::Result<Bytes>| {
+            is_read =
+                is_read && matches!(runtime.block_on(timeout(READ_WITHIN, pieces.send(piece))), Ok(Ok(())));
+            is_read
+        };
+        let written = write(&groups, &mut |piece| send(Ok(piece)));
+        if let Err(error) = written {
+            tracing::error!(%error, "a snapshot broke off");
+            // Breaks the connection, so that its reader asks another node.
+            send(Err(error.into()));
+        }
+    });
+    let pieces = stream::unfold(arriving, |mut arriving: mpsc::Receiver<io::Result<Bytes>>| async move {
+        let piece = arriving.recv().await?;
+        Some((piece, arriving))
+    });
+    Ok(Body::from_stream(pieces))
+}
+
+/// Pins all groups so that they fit together.
+async fn pin_together(admin: &AdminContext) -> Result<Pinned> {
+    let queue = clients::queue(&admin.cluster, &admin.net, Some(admin.node))?;
+    for _ in 0..TRIES {
+        let name = rng::secret_bytes().context(ErrorKind::Other, "naming the pause")?;
+        let name = u64::from_be_bytes(name[..8].try_into().expect("eight bytes"));
+        let before = permissions(&*admin.kv).await?;
+        queue.pause(name, PAUSE).await?;
+        let pinned = pin(admin).await;
+        // Also after an error: users wait for their money.
+        let was_paused = queue.pause(name, Duration::ZERO).await?;
+        if was_paused && permissions(&*admin.kv).await? == before {
+            return pinned;
+        }
+    }
+    let message = format!("leaders or the event changed during each of {TRIES} tries: repeat the command");
+    Err(OpError::new(ErrorKind::Unavailable, message))
+}
+
+/// Returns the revisions of what allows refunds and rejections, which change the books.
+async fn permissions(kv: &dyn Kv) -> Result<(Option<i64>, Option<i64>)> {
+    let Some(event) = records::event(kv).await? else { return Ok((None, None)) };
+    let keys = records::get::<KeyList>(kv, &key_list_key(event.record.build)).await?;
+    Ok((Some(event.revision), keys.map(|keys| keys.revision)))
+}
+
+/// Pins the queue, then claims and event, then the books: a packet is claimed before it is opened, and sponsors'
+/// money is booked before the event begins.
+async fn pin(admin: &AdminContext) -> Result<Pinned> {
+    let Cluster { kv, queue, .. } = &admin.cluster;
+    let partitions = (0..queue.partitions).map(|number| GroupId(QUEUE_GROUPS_FROM + number)).collect();
+    let data = (1..=kv.data_groups).map(GroupId).collect();
+    let mut pinned = Pinned::new();
+    for groups in [partitions, vec![SYSTEM_GROUP, CONTROL_GROUP], data] {
+        let pins = groups.into_iter().map(|group| async move {
+            let state = admin.host.pin(group).await;
+            Ok::<_, OpError>((group, state.context(ErrorKind::Unavailable, group_name(group))?))
+        });
+        pinned.extend(try_join_all(pins).await?);
+    }
+    Ok(pinned)
+}
+
+fn write(groups: &[(GroupId, PinnedState)], sink: Sink<'_>) -> Result<(), EngineError> {
+    snapshot::write(0, &mut *sink, |visit: Visit<'_>| {
+        let mut list = groups.iter().map(|(group, state)| (group.0.to_be_bytes(), state.now.0.to_be_bytes()));
+        let _ = list.try_for_each(|(group, clock)| visit(&group, &clock));
+        Ok(())
+    })?;
+    for (_, state) in groups {
+        snapshot::write(0, &mut *sink, |visit: Visit<'_>| state.view().scan(&[], &[], false, visit))?;
+    }
+    Ok(())
+}
+
+/// Returns what follows the groups for a chunk of a journal or, for `None`, at the end.
+pub fn journal_part(chunk: Option<(BuildId, ChunkName, &[u8])>) -> Bytes {
+    let mut part = Vec::new();
+    let mut sink = |piece: Bytes| {
+        part.extend_from_slice(&piece);
+        true
+    };
+    let written = snapshot::write(0, &mut sink, |visit: Visit<'_>| {
+        let _ = chunk.map(|(build, name, bytes)| visit(format!("{build}/{name}").as_bytes(), bytes));
+        Ok(())
+    });
+    written.expect("no engine is read");
+    part.into()
+}
+
+/// Reads what follows the groups, and hands on each chunk whose digest is right. Returns false if nothing follows.
+fn read_journals(
+    mut source: impl BufRead,
+    mut take: impl FnMut(BuildId, ChunkName, &[u8]) -> io::Result<()>,
+) -> io::Result<bool> {
+    if source.fill_buf()?.is_empty() {
+        return Ok(false);
+    }
+    let mut parts = Reader::new(source);
+    loop {
+        parts.begin()?;
+        let pairs = parts.by_ref().collect::<io::Result<Vec<_>>>()?;
+        if pairs.is_empty() {
+            return parts.end().map(|()| true);
+        }
+        for (key, bytes) in pairs {
+            let key = String::from_utf8_lossy(&key);
+            let place =
+                key.split_once('/').and_then(|(build, name)| build.parse().ok().zip(name.parse().ok()));
+            let wrong = || io::Error::new(io::ErrorKind::InvalidData, "more follows than journals of issue");
+            let (build, name) = place.ok_or_else(wrong)?;
+            take(build, name, &bytes)?;
+        }
+    }
+}
+
+/// Content of a snapshot whose digests are right.
+#[derive(Debug, Serialize)]
+pub struct Contents {
+    pub saved_ms: UnixMs,
+    /// Pairs by group.
+    pub groups: BTreeMap<String, u64>,
+    pub data_groups: u32,
+    pub partitions: u32,
+    /// Chunks of journals of issue.
+    pub journal_chunks: u64,
+}
+
+struct Snapshot<R> {
+    /// Groups in the order in which they follow, with their clocks.
+    groups: Vec<(GroupId, UnixMs)>,
+    pairs: Reader<R>,
+}
+
+impl<R: Read> Snapshot<R> {
+    fn open(source: R) -> io::Result<Snapshot<R>> {
+        let (mut pairs, mut groups) = (Reader::new(source), Vec::new());
+        pairs.begin()?;
+        for pair in pairs.by_ref() {
+            let (group, clock) = pair?;
+            let (Ok(group), Ok(clock)) = (group[..].try_into(), clock[..].try_into()) else {
+                let what = "this is no snapshot of all groups of a cluster";
+                return Err(io::Error::new(io::ErrorKind::InvalidData, what));
+            };
+            groups.push((GroupId(u32::from_be_bytes(group)), UnixMs(u64::from_be_bytes(clock))));
+        }
+        Ok(Snapshot { groups, pairs })
+    }
+
+    fn saved(&self) -> UnixMs {
+        self.groups.iter().map(|(_, clock)| *clock).max().unwrap_or(UnixMs(0))
+    }
+}
+
+/// Reads a snapshot to its end. The error says what is wrong with it.
+pub fn verify(source: &mut dyn Read) -> io::Result<Contents> {
+    let mut source = BufReader::new(source);
+    let mut snapshot = Snapshot::open(&mut source)?;
+    let (saved_ms, mut groups) = (snapshot.saved(), BTreeMap::new());
+    let (mut data_groups, mut partitions) = (0, 0);
+    for (group, _) in &snapshot.groups {
+        snapshot.pairs.begin()?;
+        let pairs = snapshot.pairs.by_ref().try_fold(0, |count, pair| pair.map(|_| count + 1))?;
+        groups.insert(group_name(*group), pairs);
+        match *group {
+            SYSTEM_GROUP | CONTROL_GROUP => {}
+            GroupId(QUEUE_GROUPS_FROM..) => partitions += 1,
+            GroupId(_) => data_groups += 1,
+        }
+    }
+    let mut journal_chunks = 0;
+    let has_journals = read_journals(source, |_, _, _| {
+        journal_chunks += 1;
+        Ok(())
+    })?;
+    // All its digests are right, also if it ends before its journals.
+    let contents =
+        has_journals.then_some(Contents { saved_ms, groups, data_groups, partitions, journal_chunks });
+    contents.ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "the snapshot is cut off"))
+}
+
+/// Puts all groups on one new disk, and the journals on all. `now` has to be the same for all disks of the new cluster.
+pub async fn restore(
+    mut source: impl BufRead,
+    cluster: &Cluster,
+    (engines, voters): (&Engines, &[(MemberId, String)]),
+    now: UnixMs,
+) -> io::Result<()> {
+    let mut snapshot = Snapshot::open(&mut source)?;
+    let saved = snapshot.saved();
+    let now = now.max(saved);
+    let keep = |_: &mut Txn<'_>| Ok(());
+    let fence = |txn: &mut Txn<'_>| fence(txn, cluster, saved, now);
+    for (group, _) in snapshot.groups {
+        snapshot.pairs.begin()?;
+        let (disk, pairs) = (SnapshotBootstrap { group, voters, now }, &mut snapshot.pairs);
+        match group {
+            SYSTEM_GROUP => disk.put(engines, ControlMachine::PLAIN, pairs, &fence).await?,
+            CONTROL_GROUP => disk.put(engines, ControlMachine::PLAIN, pairs, &keep).await?,
+            GroupId(QUEUE_GROUPS_FROM..) => disk.put(engines, QueueMachine::new(), pairs, &keep).await?,
+            data => disk.put(engines, data_machine(cluster, data), pairs, &keep).await?,
+        }
+    }
+    read_journals(source, |build, name, bytes| {
+        let voters = cluster.nodes.iter().filter(|node| cluster.is_voter(node.id));
+        let dirs = voters.map(|node| build_dir(&node.data_dir, build));
+        let mut lacking = dirs.filter(|dir| !RealDisk.exists(&name.path_in(dir)));
+        lacking.try_for_each(|dir| publish_chunk(&RealDisk, &dir, name, bytes))
+    })?;
+    Ok(())
+}
+
+/// Changes the cluster's own records for what may have happened after the snapshot was `saved`.
+fn fence(txn: &mut Txn<'_>, cluster: &Cluster, saved: UnixMs, now: UnixMs) -> io::Result<()> {
+    let mut writes = Vec::new();
+    let mut boots: BTreeMap<String, u32> = cluster.nodes.iter().map(|node| (boot_key(node.id), 0)).collect();
+    for pair in unserved::range(txn, BOOT_PREFIX.as_bytes()).map_err(io::Error::other)?.pairs {
+        let key = String::from_utf8_lossy(&pair.key).into_owned();
+        let boot: BootRecord = decode(&key, &pair.value).map_err(io::Error::other)?;
+        boots.insert(key, boot.boot_epoch);
+    }
+    let starts_max = u32::try_from((now.0 - saved.0) / START_MS_MIN).unwrap_or(u32::MAX).saturating_add(1);
+    for (key, boot_epoch) in boots {
+        let boot_epoch = boot_epoch.saturating_add(starts_max);
+        writes.push(put(key, &BootRecord { format: FORMAT, boot_epoch }));
+    }
+    // The old cluster may have spent them.
+    let approvals = unserved::range(txn, APPROVAL_PREFIX.as_bytes()).map_err(io::Error::other)?.pairs;
+    writes.extend(approvals.into_iter().map(|pair| ControlOp::Delete(pair.key)));
+    let mut changes = Vec::new();
+    if let Some(event) = read::<EventRecord>(txn, EVENT_KEY)? {
+        let next = steer::restored(&event, saved, now);
+        changes = steer::differences(&event, &next, now);
+        writes.push(put(EVENT_KEY, &next));
+    }
+    let at = At { index: 0, term: 1, leader: cluster.nodes[0].id, now };
+    let mut journal: JournalHead = read(txn, HEAD_KEY)?.unwrap_or_default();
+    let command = Command {
+        by: ANYBODY.to_owned(),
+        role: PersonRole::Treasurer,
+        from: String::new(),
+        call: "money snapshot restore".to_owned(),
+        request: String::new(),
+        reason: format!("the cluster begins as of {}", local_time(saved, "")),
+        approved_by: None,
+    };
+    let end = End { outcome: Outcome::Done, message: String::new(), changes };
+    for note in [Note::Begun(command), Note::Ended { of: journal.next, end }] {
+        let entry = journal.add(now, at.leader, note);
+        writes.push(put(entry_key(entry.number), &entry));
+    }
+    writes.push(put(HEAD_KEY, &journal));
+    writes.chunks(TXN_OPS_MAX).try_for_each(|some| unserved::write(txn, at, some)).map_err(io::Error::other)
+}
+
+fn read<T: DeserializeOwned>(txn: &Txn<'_>, key: &str) -> io::Result<Option<T>> {
+    let pair = unserved::get(txn, key.as_bytes()).map_err(io::Error::other)?;
+    pair.map(|pair| decode(key, &pair.value)).transpose().map_err(io::Error::other)
+}
+
+#[cfg(test)]
+mod tests {
+    use replica::testing::MemoryView;
+    use serde_json::{from_value, json};
+    use ticket::control::EventState;
+
+    use super::*;
+    use crate::event::steer::tests::event;
+
+    #[test]
+    fn journals_are_read_back_whole_or_not_at_all() {
+        let chunk = (BuildId([7; 16]), "a1-3-0.hbj".parse().expect("a name"), &b"entries"[..]);
+        let [part, end] = [Some(chunk), None].map(journal_part);
+        let count = |parts: &[&Bytes]| {
+            let (bytes, mut count) = (parts.iter().flat_map(|part| part.to_vec()).collect::<Vec<u8>>(), 0);
+            let read = read_journals(&bytes[..], |build, name, bytes| {
+                assert_eq!((build, name, bytes), chunk);
+                count += 1;
+                Ok(())
+            });
+            read.ok().map(|follows| follows.then_some(count))
+        };
+        assert_eq!(
+            [count(&[]), count(&[&end]), count(&[&part, &part, &end])],
+            [None, Some(0), Some(2)].map(Some)
+        );
+        assert_eq!([count(&[&part]), count(&[&end, &part])], [None, None]);
+    }
+
+    #[test]
+    fn a_restored_cluster_takes_up_no_boot_epoch_and_no_slot_of_the_old_one() {
+        let addresses =
+            json!({ "peers": "h:1", "edge": "h:2", "admin": "h:3", "etcd": "h:4", "raft": "h:5" });
+        let node = |id: &str| {
+            let mut node = addresses.clone();
+            (node["id"], node["data_dir"]) = (json!(id), json!(id));
+            node
+        };
+        let nodes = ["a1", "b1", "c1"].map(node);
+        let cluster = json!({ "name": "n", "session_public_key": "", "node": nodes });
+        let cluster: Cluster = from_value(cluster).expect("a cluster");
+        let view = MemoryView::default();
+        let mut txn = Txn::new(&view);
+        let at = At { index: 1, term: 1, leader: cluster.nodes[0].id, now: UnixMs(1) };
+        let boot = |boot_epoch| BootRecord { format: FORMAT, boot_epoch };
+        let before = [
+            put("hongbao/boot/a2", &boot(3)),
+            put("hongbao/boot/b1", &boot(7)),
+            put("hongbao/approval/5a", &"approved"),
+            put(EVENT_KEY, &event(EventState::Open, None)),
+        ];
+        unserved::write(&mut txn, at, &before).expect("written");
+
+        fence(&mut txn, &cluster, UnixMs(150), UnixMs(1_160)).expect("changed");
+        let found = |prefix: &str| unserved::range(&txn, prefix.as_bytes()).expect("readable").pairs;
+        let epoch = |value: &[u8]| decode::<BootRecord>("a boot", value).expect("a record").boot_epoch;
+        let epochs: Vec<u32> = found(BOOT_PREFIX).iter().map(|pair| epoch(&pair.value)).collect();
+        assert_eq!(epochs, [11, 14, 18, 11]);
+        let event: EventRecord = decode(EVENT_KEY, &found(EVENT_KEY)[0].value).expect("an event");
+        assert_eq!((event.state, event.slots[0].end_ms), (EventState::Paused, UnixMs(150)));
+        assert_eq!(found(&format!("{HEAD_KEY}/")).len(), 2);
+        assert_eq!(found(APPROVAL_PREFIX).len(), 0);
+    }
+}

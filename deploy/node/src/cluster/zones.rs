@@ -1,0 +1,176 @@
+//! Zone operations on whichever node is asked: gather a view, let [`admin::failover`] decide, commit.
+//!
+//! Invariant: the write names the revision of every zone record the decision was made from; when one changed
+//! in between, nothing is written and the operator has to look again. So the same write may be sent again
+//! while its outcome is unknown: its conditions hold once.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use access::records::{self, RecordError, Versioned, unchanged};
+use admin::api::{NodeReport, ZoneOutcome, ZoneReport, ZoneRequest, ZonesReport};
+use admin::error::{Context, ErrorKind, OpError, Result};
+use admin::failover::{Guard, NodeView, Operation, View, decide};
+use admin::http::{admin_call, client_of};
+use admin::journal;
+use admin::votes;
+use bytes::Bytes;
+use http::Method;
+use kvsvr::api::{Kv, TxnOutcome};
+use ticket::control::{self, ZoneRecord, ZoneState};
+use tokio::time::Instant;
+use world::{Clock, NodeId, ZoneId};
+
+use crate::context::AdminContext;
+use crate::event::slots::{self, Answering};
+
+/// Time for a node's report. A dead one must not hold a failover up.
+const ASK_WITHIN: Duration = Duration::from_millis(700);
+/// Time for one read. The KV's client gives a node that stands still a second of it.
+const READ_WITHIN: Duration = Duration::from_millis(2_500);
+/// Time for the other zones to elect leaders after a loss. Meanwhile they say that they do not serve.
+const HEALTHY_WITHIN: Duration = Duration::from_millis(2_500);
+const LOOK_AGAIN_AFTER: Duration = Duration::from_millis(150);
+
+pub async fn zones(admin: &AdminContext) -> Result<ZonesReport> {
+    let (found, nodes) = tokio::join!(read_zones(&*admin.kv), ask_nodes(admin));
+    let zones = found?.into_iter().map(|(zone, Versioned { record, .. })| {
+        let here: Vec<NodeId> = nodes.keys().copied().filter(|node| node.zone() == zone).collect();
+        let all = |is_so: fn(&NodeReport) -> bool| {
+            !here.is_empty() && here.iter().all(|node| nodes[node].as_ref().is_some_and(is_so))
+        };
+        let (serving, drained) = (all(|report| report.serving), all(|report| report.drained));
+        ZoneReport {
+            zone,
+            state: state_name(record.state).to_owned(),
+            epoch: record.epoch,
+            reason: record.reason,
+            at_ms: record.at_ms,
+            serving,
+            drained,
+            nodes: here,
+        }
+    });
+    Ok(ZonesReport { zones: zones.collect() })
+}
+
+/// Fails a zone over or restores it, or says why not. `Refused` when a guard refuses, `Conflict` when a zone
+/// record changed meanwhile, `Unavailable` without a quorum.
+pub async fn operate(
+    admin: &AdminContext,
+    zone: ZoneId,
+    wanted: ZoneState,
+    request: &ZoneRequest,
+) -> Result<ZoneOutcome> {
+    let started = Instant::now();
+    let (view, answering, operation) = loop {
+        let (view, answering) = gather(admin).await?;
+        match decide(&view, zone, request, wanted) {
+            Ok(operation) => break (view, answering, operation),
+            // The others may be electing leaders.
+            Err(Guard::TooFewHealthy { .. }) if started.elapsed() < HEALTHY_WITHIN => {
+                tokio::time::sleep(LOOK_AGAIN_AFTER).await;
+            }
+            Err(guard) => return Err(guard.into()),
+        }
+    };
+    let record = if request.dry_run || operation.is_done {
+        operation.record.clone()
+    } else {
+        let record = commit(&*admin.kv, &operation).await?;
+        tracing::warn!(%zone, state = state_name(record.state), epoch = %record.epoch, reason = %request.reason, "zone operation");
+        let before = view.zones.get(&zone).map_or("none", |seen| state_name(seen.record.state));
+        let after = state_name(record.state);
+        journal::note([format!("zone {zone}: {before} -> {after}, epoch {}", record.epoch)]);
+        record
+    };
+    let ours = request.operation.is_some() && request.operation.as_ref() == record.operations.last();
+    Ok(ZoneOutcome {
+        zone,
+        state: state_name(record.state).to_owned(),
+        epoch: record.epoch,
+        changed: !request.dry_run && (!operation.is_done || ours),
+        frozen_packets: frozen(admin, &view, &answering, zone).await,
+    })
+}
+
+/// Packets of the running slot that only the zone's silent nodes could issue; `None` without KvSvr.
+async fn frozen(admin: &AdminContext, view: &View, answering: &Answering, zone: ZoneId) -> Option<u64> {
+    let (Some(event), Some(roster)) = (&view.event, &view.roster) else { return Some(0) };
+    let Some(running) = event.running(admin.clock.now()) else { return Some(0) };
+    let read = slots::report(&*admin.kv, roster, answering);
+    let slots = tokio::time::timeout(READ_WITHIN, read).await.ok()?.ok()?;
+    let figures = slots.iter().find(|slot| slot.slot == running.slot).and_then(|slot| slot.zones.get(&zone));
+    Some(figures.map_or(0, |figures| figures.frozen))
+}
+
+async fn gather(admin: &AdminContext) -> Result<(View, Answering)> {
+    let kv = &*admin.kv;
+    let (zones, event, nodes) = tokio::join!(read_zones(kv), in_time(records::event(kv)), ask_nodes(admin));
+    let (zones, event, answering) = (zones?, event?.map(|event| event.record), slots::answering(&nodes));
+    // Without an event no file is at stake.
+    let roster = event.as_ref().map(|event| admin.roster(event.build)).transpose()?;
+    // A node that does not answer does not serve, whatever it said before.
+    let view =
+        |NodeReport { serving, waiting_for, verified, .. }| NodeView { serving, waiting_for, verified };
+    let nodes = nodes.into_iter().map(|(node, report)| (node, report.map(view).unwrap_or_default()));
+    Ok((View { zones, event, roster, nodes: nodes.collect(), now: admin.clock.now() }, answering))
+}
+
+async fn in_time<T>(read: impl Future<Output = Result<T, RecordError>>) -> Result<T> {
+    let late = |_| OpError::new(ErrorKind::Unavailable, format!("KvSvr: no answer within {READ_WITHIN:?}"));
+    Ok(tokio::time::timeout(READ_WITHIN, read).await.map_err(late)??)
+}
+
+pub async fn read_zones(kv: &dyn Kv) -> Result<BTreeMap<ZoneId, Versioned<ZoneRecord>>> {
+    in_time(records::range(kv, control::ZONE_PREFIX)).await
+}
+
+/// Asks all nodes for their reports at once; `None` if one does not answer. Without a vote none serves.
+pub(crate) async fn ask_nodes(admin: &AdminContext) -> BTreeMap<NodeId, Option<NodeReport>> {
+    let asks = admin.cluster.nodes.iter().map(|node| async move {
+        if node.id == admin.node {
+            return (node.id, Some(admin.report()));
+        }
+        let mut client = client_of(Arc::clone(&admin.net), node);
+        let ask = admin_call::<NodeReport>(&mut client, Method::GET, "/v1/status", Bytes::new(), ASK_WITHIN);
+        (node.id, tokio::time::timeout(ASK_WITHIN, ask).await.ok().and_then(Result::ok))
+    });
+    let mut nodes: BTreeMap<_, _> = futures_util::future::join_all(asks).await.into_iter().collect();
+    votes::check(&admin.cluster.voters(), nodes.values_mut().flatten().collect());
+    nodes
+}
+
+/// Writes the zone's record, unless a zone's record has changed since the decision. Answers the one that
+/// stands: it may be that of another sending of the same command, by another node. `Conflict` when one has
+/// changed, `Unavailable` without a quorum.
+pub async fn commit(kv: &dyn Kv, operation: &Operation) -> Result<ZoneRecord> {
+    let zones = operation.unchanged.iter();
+    let compares = zones.map(|(zone, revision)| unchanged(control::zone_key(*zone), Some(*revision)));
+    let put = records::put(control::zone_key(operation.zone), &operation.record);
+    let outcome = records::write(kv, compares.collect(), vec![put]).await?;
+    if outcome.succeeded { Ok(operation.record.clone()) } else { standing(&outcome, operation) }
+}
+
+/// The zone's record as an unsuccessful write found it, when it is the one that was to be written.
+fn standing(outcome: &TxnOutcome, operation: &Operation) -> Result<ZoneRecord> {
+    let at = operation.unchanged.keys().position(|zone| *zone == operation.zone);
+    let pair = at.and_then(|at| outcome.found.get(at)).and_then(Option::as_ref);
+    let key = control::zone_key(operation.zone);
+    let found = pair.and_then(|pair| control::decode::<ZoneRecord>(&key, &pair.value).ok());
+    let ours = |found: &ZoneRecord| {
+        let name = found.operations.last();
+        let same = (found.state, found.epoch) == (operation.record.state, operation.record.epoch);
+        *found == operation.record || (same && name.is_some() && name == operation.record.operations.last())
+    };
+    let late = "another zone operation came in between: look at `hongbao zone list` and repeat";
+    found.filter(ours).context(ErrorKind::Conflict, late)
+}
+
+fn state_name(state: ZoneState) -> &'static str {
+    match state {
+        ZoneState::Active => "active",
+        ZoneState::Failed => "failed",
+    }
+}

@@ -1,0 +1,267 @@
+//! Making a build the active event, on whichever node is asked.
+//!
+//! ```text
+//!   another event is not over, or had a leak?  slots?  manifest and signer as installed here?  made with a seed?
+//!   money gone back?  instant amounts loaded?  two copies of every file?          nothing is changed
+//!     |
+//!     v
+//!   sponsors' money booked -> first key list -> the event's record                each once, however often asked
+//! ```
+//! Invariant: nothing is booked before every check has passed, and the event begins only after all is booked.
+
+use std::time::Duration;
+
+use access::lifecycle::Change;
+use access::records::{self, Versioned};
+use admin::api::{Accept, ActivateRequest, EventOutcome};
+use admin::connection::Connected;
+use admin::error::{ErrorKind, OpError, Result};
+use admin::{copies, journal, keys};
+use kvsvr::api::Kv;
+use payment::fund::{FundError, check_preloaded};
+use payment::{fund, refund};
+use ticket::control::{self, EventRecord, EventState, InstantRecord};
+use ticket::keys::KeyList;
+use ticket::manifest::{Manifest, SlotEntry, WindowEntry};
+use ticket::rules::{RuleTimeline, Rules};
+use ticket::steering::{Released, Steering};
+use world::subject::NodeRole;
+use world::{Clock, NodeId, UnixMs};
+
+use crate::context::AdminContext;
+use crate::event::{record, steer};
+
+/// Makes the requested build the active event, if it is not already. `Conflict` when another event is not
+/// over, `Refused` when a guard refuses, `Unverified` when this node knows another manifest.
+pub async fn activate(admin: &AdminContext, request: &ActivateRequest) -> Result<EventOutcome> {
+    let (kv, now) = (&*admin.kv, admin.clock.now());
+    let record = &request.event;
+    let (before, revision) = match records::event(kv).await? {
+        None => ("none".to_owned(), None),
+        Some(Versioned { record: active, .. }) if active.build == record.build => {
+            check_same(record, &active)?;
+            let report = record::report(admin).await?;
+            return Ok(EventOutcome { report, changed: false, warnings: Vec::new() });
+        }
+        Some(Versioned { record: ended, revision }) if ended.state == EventState::Ended => {
+            check_refunded(admin, &ended).await?;
+            check_no_leak(admin, &ended, request).await?;
+            (ended.event, Some(revision))
+        }
+        Some(Versioned { record: active, .. }) => return Err(not_ended(&active)),
+    };
+    check_slots(record, now)?;
+    check_not_past(request, now)?;
+    let manifest = check_build(admin, request)?;
+    let record = &with_rules(record, &manifest.slots, &manifest.windows, now)?;
+    check_money(kv, &manifest, admin.cluster.treasurers).await?;
+    let roster = admin.roster(record.build)?;
+    let connected = Connected::without_token(admin.cluster.clone(), admin.net.clone());
+    let warnings = copies::judge(&copies::ask(&connected, &roster).await, &roster)?;
+    if !request.dry_run {
+        let funded = fund::fund(kv, &manifest).await;
+        funded.map_err(|error| OpError::repeatable("booking the sponsors' money", &error))?;
+        // The first key list comes from the build; from then on it is changed in KvSvr only.
+        keys::install(kv, record.build, &KeyList::all(manifest.key_count)).await?;
+        if !records::change_event(kv, admin.node, (Change::Activate, now), revision, record).await?
+            && records::event(kv).await?.is_none_or(|active| active.record.build != record.build)
+        {
+            return Err(record::changed_meanwhile());
+        }
+        tracing::warn!(event = %record.event, build = %record.build, "the event is active");
+        let (event, fen, count) = (&record.event, manifest.amount_fen, manifest.count);
+        journal::note([format!("active event: {before} -> {event}, with {fen} yuan for {count} packets")]);
+    }
+    let report = record::report_after(admin, record.clone(), !request.dry_run).await?;
+    Ok(EventOutcome { report, changed: !request.dry_run, warnings })
+}
+
+/// Returns the refusal to activate a build while another one is active.
+pub(crate) fn not_ended(active: &EventRecord) -> OpError {
+    let message = format!(
+        "event {} (build {}) is {}; a cluster runs one event after another, and the next one can begin when that one \
+         has ended",
+        active.event,
+        active.build,
+        active.state.name()
+    );
+    OpError::new(ErrorKind::Conflict, message)
+}
+
+pub fn first_rules() -> Rules {
+    Rules { quota_per_s: 50_000, user_interval_ms: 100, ..Rules::default() }
+}
+
+/// Returns the event with its first rules, and what the plan lays down for parts of its slots. What is left of a slot
+/// that runs already is released from now on.
+fn with_rules(
+    record: &EventRecord,
+    slots: &[SlotEntry],
+    windows: &[WindowEntry],
+    now: UnixMs,
+) -> Result<EventRecord> {
+    let started = record.running(now).filter(|window| window.start_ms < now).into_iter();
+    let released = started.map(|window| Released { slot: window.slot, at_ms: now, share_ppb: 0 }).collect();
+    let mut rules = RuleTimeline { first: first_rules(), then: Vec::new() };
+    for window in windows {
+        let planned = &slots[usize::from(window.slot.0)];
+        let Some(slot) = record.slots.iter().find(|slot| slot.slot == window.slot) else { continue };
+        // The slot may begin at another time than planned, and be shorter.
+        let [length, planned_length] = [(slot.start_ms, slot.end_ms), (planned.start_ms, planned.end_ms)]
+            .map(|(start, end)| end.since(start).as_millis());
+        let in_slot = |at: UnixMs| {
+            let after_ms = at.since(planned.start_ms).as_millis() * length / planned_length;
+            let after_ms = u64::try_from(after_ms).expect("a window ends with its slot");
+            slot.start_ms.plus(Duration::from_millis(after_ms))
+        };
+        let during = in_slot(window.start_ms)..in_slot(window.end_ms);
+        let changed = rules.planned(&window.rules, now, during);
+        rules = changed.map_err(|error| OpError::new(ErrorKind::Invalid, error.to_string()))?;
+    }
+    let steering = Steering { rules, released, ..Steering::default() };
+    Ok(EventRecord { steering, ..record.clone() })
+}
+
+/// The money of an ended event goes back through its being the active one.
+async fn check_refunded(admin: &AdminContext, ended: &EventRecord) -> Result<()> {
+    let (manifest, ..) = admin.manifest(ended.build)?;
+    let (event, open) = (&ended.event, refund::unpaid(&*admin.kv, &manifest).await?);
+    ErrorKind::Refused.unless(open == 0, || {
+        let cure = "repeat `hongbao refund run` for it first";
+        format!("event {event} has ended, and {open} of its orders are not refunded: {cure}")
+    })
+}
+
+/// Nodes distrust the key that they share only during the event in which one of them was revoked.
+async fn check_no_leak(admin: &AdminContext, ended: &EventRecord, request: &ActivateRequest) -> Result<()> {
+    let revoked = keys::show(&*admin.kv, ended.build).await?.nodes;
+    let had_it =
+        |node: &&NodeId| admin.cluster.node(**node).map_or(true, |node| node.plays(NodeRole::Access));
+    let Some(node) = revoked.iter().find(had_it) else { return Ok(()) };
+    ErrorKind::Refused.unless(request.accept.contains(&Accept::HistoryKey), || {
+        let cure = "replace that file at all nodes, restart them, and say --accept history-key";
+        format!(
+            "{node} was revoked in event {}, and who has its history.key can shake as any user: {cure}",
+            ended.event
+        )
+    })
+}
+
+/// The same build under another manifest or signer is a forgery.
+fn check_same(record: &EventRecord, known: &EventRecord) -> Result<()> {
+    let same = (record.manifest, record.signer) == (known.manifest, known.signer);
+    ErrorKind::Unverified.unless(same, || {
+        let why = "its manifest or signer differs from this one's";
+        format!("event {} was activated from another build directory: {why}", known.event)
+    })
+}
+
+fn check_slots(record: &EventRecord, now: UnixMs) -> Result<()> {
+    let is_open = record.state == EventState::Open && record.opens_until_ms.is_none();
+    let begins = is_open && !record.slots.is_empty();
+    ErrorKind::Invalid.unless(begins, || "an event begins open and with slots".to_owned())?;
+    for slot in &record.slots {
+        let ahead_ms = slot.end_ms.0.saturating_sub(now.0);
+        steer::check_span(&format!("the time from now to the end of slot {}", slot.id), 0, ahead_ms)?;
+        let in_order = slot.start_ms < slot.end_ms;
+        ErrorKind::Invalid.unless(in_order, || format!("slot {} ends before it starts", slot.id))?;
+    }
+    steer::check_apart(record.slots.iter(), &record.timezone)
+}
+
+fn check_not_past(request: &ActivateRequest, now: UnixMs) -> Result<()> {
+    let over = request.event.slots.iter().filter(|slot| slot.end_ms <= now);
+    let over: Vec<&str> = over.map(|slot| slot.id.as_str()).collect();
+    let everything = over.len() == request.event.slots.len();
+    if over.is_empty() || (request.accept.contains(&Accept::PastSlots) && !everything) {
+        return Ok(());
+    }
+    let cure = match everything {
+        true => "start them now with --start-in SECONDS, or build the plan with other times",
+        false => {
+            "start all slots now with --start-in SECONDS, or run the others only with --accept past-slots: the \
+             packets of these go back to the sponsors, unless `hongbao slot move` lets them run later"
+        }
+    };
+    Err(OpError::new(ErrorKind::Refused, format!("over already: slot {}; {cure}", over.join(", "))))
+}
+
+fn check_build(admin: &AdminContext, request: &ActivateRequest) -> Result<Manifest> {
+    let record = &request.event;
+    let (manifest, digest, signer) = admin.manifest(record.build)?;
+    let named = (&record.event, &record.scheme, record.open_grace_ms);
+    let same = named == (&manifest.event, &manifest.scheme, manifest.open_grace_ms);
+    let same = same && (digest, signer) == (record.manifest, record.signer);
+    ErrorKind::Unverified.unless(same, || {
+        let cure = "install the secrets of this build directory with `hongbao deploy keys`";
+        let (node, build) = (admin.node, record.build);
+        format!("{node} has another manifest of build {build} than the one that is to be activated: {cure}")
+    })?;
+    ErrorKind::Refused.unless(!manifest.seeded || request.accept.contains(&Accept::Seeded), || {
+        let why = "its keys and packets follow from the seed";
+        let cure = "build the plan again without it, or say --accept seeded for a trial without real money";
+        format!("the build was made with --seed, and {why}; {cure}")
+    })?;
+    Ok(manifest)
+}
+
+/// Checks that the build's money has not gone back, and that its instant amounts are there.
+async fn check_money(kv: &dyn Kv, manifest: &Manifest, treasurers: u8) -> Result<()> {
+    let is_over = refund::unpaid(kv, manifest).await? == 0;
+    ErrorKind::Refused.unless(!is_over, || {
+        let build = manifest.build;
+        format!("build {build} ran before and its money went back to the sponsors: build the plan again")
+    })?;
+    let found = records::get::<InstantRecord>(kv, &control::instant_key(manifest.build)).await?;
+    let is_loaded = found.is_some_and(|found| found.record.digest == manifest.instant.digest);
+    ErrorKind::Refused.unless(is_loaded, || {
+        "the build's instant amounts are not loaded: repeat `hongbao deploy push`".to_owned()
+    })?;
+    // The record is one treasurer's word.
+    match if treasurers > 1 { check_preloaded(kv, manifest).await } else { Ok(()) } {
+        Err(FundError::Differs(how)) => Err(OpError::new(
+            ErrorKind::Unverified,
+            format!("{how}: see `hongbao audit search books`, and build the plan again"),
+        )),
+        Err(FundError::Kv(error)) => Err(OpError::from(error).of_read()),
+        Ok(()) => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{from_value, json};
+
+    use super::*;
+
+    #[test]
+    fn no_slot_ends_at_the_end_of_time() {
+        let mut record = steer::tests::event(EventState::Open, None);
+        check_slots(&record, UnixMs(0)).expect("slots that can be");
+        record.slots[1].end_ms = UnixMs(u64::MAX);
+        assert!(check_slots(&record, UnixMs(0)).expect_err("too far").message.contains("3650 days"));
+    }
+
+    #[test]
+    fn what_is_planned_for_a_part_of_a_slot_holds_in_that_part_whenever_the_slot_runs() {
+        let slots = json!([
+            { "slot": 0, "id": "s", "start_ms": 5_000, "end_ms": 6_000, "count": 1 },
+            { "slot": 1, "id": "t", "start_ms": 8_000, "end_ms": 9_000, "count": 1 },
+        ]);
+        let slots: Vec<SlotEntry> = from_value(slots).expect("slots");
+        let rules = json!({ "nothing_percent": "30" });
+        let windows = json!([
+            { "slot": 0, "start_ms": 5_000, "end_ms": 6_000, "rules": rules },
+            { "slot": 1, "start_ms": 8_200, "end_ms": 8_500, "rules": rules },
+        ]);
+        let windows: Vec<WindowEntry> = from_value(windows).expect("windows");
+        // Its slots run from 100 to 200 and from 300 to 400.
+        let record = steer::tests::event(EventState::Open, None);
+        for now in [50, 150] {
+            let begun = with_rules(&record, &slots, &windows, UnixMs(now)).expect("planned");
+            let nothing = |at| begun.steering.rules.at(UnixMs(at)).nothing_percent;
+            let found = [150, 199, 200, 319, 320, 349, 350].map(nothing);
+            assert_eq!(found, [30, 30, 0, 0, 30, 30, 0], "activated at {now}");
+        }
+    }
+}

@@ -1,0 +1,192 @@
+//! The active event in KvSvr: show it, and change it.
+//!
+//! Invariant: every change is conditional on what was read, names the event that is meant, and leaves the name
+//! of its command.
+
+use access::lifecycle::Change;
+use access::records::{self, Versioned};
+use admin::api::{EventOutcome, EventReport, EventRequest, PageFigures, Step};
+use admin::error::{Context, ErrorKind, OpError, Result};
+use admin::journal;
+use kvsvr::api::Kv;
+use ticket::control::{self, EventRecord, ExposureRecord};
+use ticket::id::BuildId;
+use ticket::manifest::{ConsolationEntry, Roster};
+use ticket::rules::Rules;
+use world::{Clock, NodeId, UnixMs};
+
+use crate::cluster::zones;
+use crate::context::AdminContext;
+use crate::event::{slots, steer};
+
+/// Commands whose names an event keeps. A sending that is later than that is refused.
+const OPERATIONS_KEPT: usize = 8;
+
+pub async fn report(admin: &AdminContext) -> Result<EventReport> {
+    let now_ms = admin.clock.now();
+    let Some(Versioned { record: event, .. }) = records::event(&*admin.kv).await? else {
+        return Ok(EventReport {
+            event: None,
+            slots: Vec::new(),
+            pages: Vec::new(),
+            silent: Vec::new(),
+            now_ms,
+        });
+    };
+    let roster = admin.roster(event.build)?;
+    let nodes = zones::ask_nodes(admin).await;
+    let slots = slots::report(&*admin.kv, &roster, &slots::answering(&nodes)).await?;
+    let pages = exposures(&*admin.kv, &roster, event.steering.rules.at(now_ms)).await?;
+    let silent = nodes.iter().filter(|(_, report)| report.is_none()).map(|(node, _)| *node).collect();
+    Ok(EventReport { event: Some(event), slots, pages, silent, now_ms })
+}
+
+/// Reports on an event after a step. When that cannot be done after it was `changed`, the outcome is unknown.
+pub(crate) async fn report_after(
+    admin: &AdminContext,
+    event: EventRecord,
+    changed: bool,
+) -> Result<EventReport> {
+    match report(admin).await {
+        Ok(report) => Ok(EventReport { event: Some(event), ..report }),
+        Err(error) if changed => Err(OpError { kind: ErrorKind::Unknown, ..error }),
+        Err(error) => Err(error),
+    }
+}
+
+async fn exposures(kv: &dyn Kv, roster: &Roster, rules: &Rules) -> Result<Vec<PageFigures>> {
+    let found = records::get(kv, &control::exposures_key(roster.build)).await?;
+    let record: ExposureRecord = found.map(|found| found.record).unwrap_or_default();
+    let figures = |entry: &ConsolationEntry| {
+        let sponsor = roster.pages.iter().find(|batch| Some(batch.sponsor_id) == entry.sponsor_id);
+        let (page, promised) = (entry.page.clone(), rules.exposures_max(&entry.page, entry.exposures_max));
+        let shown = record.total(&page);
+        PageFigures { page, sponsor: sponsor.map(|batch| batch.sponsor.clone()), promised, shown }
+    };
+    Ok(roster.consolations.iter().map(figures).collect())
+}
+
+/// Takes the active event a step further, and reports on it. As [`take`]; `NotFound` for a quota of an unknown place.
+pub async fn change(admin: &AdminContext, request: &EventRequest) -> Result<EventOutcome> {
+    if let Step::SetRules { rules, .. } | Step::PlanRules { rules, .. } = &request.step {
+        for place in rules.keys().filter_map(|key| key.strip_prefix("quota_per_s.")) {
+            place.parse().map_or(Ok(()), |zone| admin.cluster.check_zone(zone))?;
+            place.parse().map_or(Ok(()), |node| admin.cluster.node(node).map(drop))?;
+        }
+    }
+    let (event, changed) =
+        take(&*admin.kv, admin.node, request, |build| admin.roster(build), admin.clock.now()).await?;
+    let report = report_after(admin, event, changed).await?;
+    Ok(EventOutcome { report, changed, warnings: Vec::new() })
+}
+
+/// Takes the active event a step further; returns it, and whether it was changed. Fine when it is there
+/// already. `Invalid` for a rule or a time that cannot be, `NotFound` when no event is active, `Conflict`
+/// when it was changed meanwhile, `Refused` when another event is meant or the step is not possible now.
+pub async fn take(
+    kv: &dyn Kv,
+    node: NodeId,
+    request: &EventRequest,
+    roster: impl FnOnce(BuildId) -> Result<Roster>,
+    now: UnixMs,
+) -> Result<(EventRecord, bool)> {
+    let event = records::event(kv).await?.context(ErrorKind::NotFound, "no event is active")?;
+    let Versioned { record, revision } = event;
+    ErrorKind::Refused.unless(request.event == record.event, || {
+        format!("the active event is {}, not {}; nothing was changed", record.event, request.event)
+    })?;
+    if let Some(meant) = request.build.filter(|meant| *meant != record.build) {
+        let message =
+            format!("the active event runs build {}, not {meant}; nothing was changed", record.build);
+        return Err(OpError::new(ErrorKind::Refused, message));
+    }
+    if request.version != record.steering.version {
+        ErrorKind::Conflict.unless(was_taken(&record, request), || {
+            let (has, seen) = (record.steering.version, request.version);
+            format!("{}; it has version {has}, not {seen}", changed_meanwhile().message)
+        })?;
+        return Ok((record, true));
+    }
+    let roster = roster(record.build)?;
+    let claimed_ppb = match &request.step {
+        Step::MoveSlot { slot, .. } => slots::claimed_ppb(kv, &roster, slot).await?,
+        _ => 0,
+    };
+    let mut next = steer::after(&record, &request.step, &roster, claimed_ppb, now)?;
+    let what = steer::differences(&record, &next, now);
+    // Sentences have whole seconds.
+    let is_same = what.is_empty() && next.slots == record.slots;
+    if is_same || request.dry_run {
+        return Ok((next, false));
+    }
+    let steering = &mut next.steering;
+    steering.version += 1;
+    steering.operations.push(request.operation.clone());
+    let surplus = steering.operations.len().saturating_sub(OPERATIONS_KEPT);
+    steering.operations.drain(..surplus);
+    let change = match request.step {
+        Step::Close { .. } => Change::Close,
+        Step::End => Change::End,
+        _ => Change::Steer,
+    };
+    if records::change_event(kv, node, (change, now), Some(revision), &next).await? {
+        tracing::warn!(event = %next.event, version = next.steering.version, ?what, "the event was changed");
+        journal::note(
+            what.into_iter().chain([format!("version: {} -> {}", request.version, next.steering.version)]),
+        );
+        return Ok((next, true));
+    }
+    // Another node may have been a moment faster with the same request.
+    match records::event(kv).await? {
+        Some(seen) if was_taken(&seen.record, request) => Ok((seen.record, true)),
+        _ => Err(changed_meanwhile()),
+    }
+}
+
+/// True if the change that followed the version that the request names is the request's own: it was sent to
+/// several nodes, and another one was first.
+fn was_taken(record: &EventRecord, request: &EventRequest) -> bool {
+    let later = record.steering.version.checked_sub(request.version.saturating_add(1));
+    let later = later.and_then(|later| usize::try_from(later).ok());
+    let taken = later.and_then(|later| record.steering.operations.iter().rev().nth(later));
+    !request.operation.is_empty() && taken == Some(&request.operation)
+}
+
+pub(crate) fn changed_meanwhile() -> OpError {
+    let message = "the event was changed meanwhile: look at `hongbao rules history`, and repeat";
+    OpError::new(ErrorKind::Conflict, message)
+}
+
+#[cfg(test)]
+mod tests {
+    use kvsvr::testing::LocalKv;
+    use ticket::control::EventState;
+
+    use super::*;
+    use crate::event::steer::tests::{event, roster};
+
+    /// `pause` was sent to a node that stood still and then carried out by another; `resume` followed.
+    #[tokio::test]
+    async fn a_request_that_arrives_after_later_ones_changes_nothing() {
+        let (kv, node) = (LocalKv::with_system(access::ownership::OWNERSHIP), "a1".parse().expect("a node"));
+        let record = event(EventState::Open, None);
+        let written = records::change_event(&kv, node, (Change::Activate, UnixMs(0)), None, &record).await;
+        assert_eq!(written, Ok(true));
+        let send = async |step, version, operation: &str| {
+            let request =
+                EventRequest { version, operation: operation.to_owned(), ..EventRequest::new(&record, step) };
+            take(&kv, node, &request, |_| Ok(roster()), UnixMs(120)).await.map(|(event, _)| event.state)
+        };
+        let pause = Step::Pause { ttl_ms: None };
+        for _ in 0..2 {
+            assert_eq!(
+                send(pause.clone(), 0, "one").await.expect("paused, and then told so"),
+                EventState::Paused
+            );
+        }
+        assert_eq!(send(pause.clone(), 0, "two").await.expect_err("another's").kind, ErrorKind::Conflict);
+        assert_eq!(send(Step::Resume, 1, "three").await.expect("resumed"), EventState::Open);
+        assert_eq!(send(pause.clone(), 1, "four").await.expect_err("too late").kind, ErrorKind::Conflict);
+        assert_eq!(send(pause, 0, "one").await.expect("told how things stand"), EventState::Open);
+    }
+}

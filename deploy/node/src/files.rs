@@ -1,0 +1,7 @@
+//! An event's files on this node's disk: tickets, keys, journals of issue and resources.
+
+pub(crate) mod arrival;
+pub(crate) mod issue_journals;
+pub(crate) mod resources;
+pub(crate) mod slot_keys;
+pub(crate) mod store;

@@ -1,0 +1,250 @@
+//! Journals of issue on this node's disk: its own, and those that nodes of other zones ship here.
+//!
+//! ```text
+//!   access writes a chunk --> ship: what the other node lacks --> take: signed by whom it names? --> its disk
+//!                                            all nodes --> `hongbao reconcile run` --> the build directory
+//! ```
+//! Shipping compares what is here with what is there, so whatever was cut off is made up for.
+//!
+//! Invariants: a chunk is taken only from the process that it names, by the key that this process registered in KvSvr, and
+//! of no process more entries than its build has records. Chunks name users: only operators read them,
+//! and a viewer may ask for the entries of one user.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use access::node::AccessNode;
+use access::records::{self, Versioned};
+use admin::config::{Cluster, Node};
+use admin::error::{Context, ErrorKind, Result};
+use admin::http::{HttpClient, admin_call, client_of};
+use bytes::Bytes;
+use http::Method;
+use kvsvr::api::Kv;
+use parking_lot::Mutex;
+use payment::trace::wins::{HeldJournals, Search};
+use ticket::claims::Owner;
+use ticket::control::{IssuerRecord, issuer_key};
+use ticket::id::{BuildId, UserId};
+use ticket::journal::{ChunkName, held_chunks, open_chunk, publish_chunk};
+use ticket::sign::VerifyingKey;
+use world::blocking::off_the_scheduler;
+use world::disk::Disk;
+use world::net::Net;
+use world::{NodeId, ZoneId};
+
+use crate::files::store::TicketStore;
+use crate::process::tasks::Tasks;
+
+const SHIP_EVERY: Duration = Duration::from_secs(1);
+const SHIPPED_WITHIN: Duration = Duration::from_secs(5);
+/// Starts of one node during one event whose journals are taken.
+const STARTS_MAX: u64 = 10_000;
+
+pub struct JournalStore {
+    node: NodeId,
+    store: Arc<TicketStore>,
+    disk: Arc<dyn Disk>,
+    kv: Arc<dyn Kv>,
+    /// Entries, and first chunks, that this run may yet take from another node.
+    room: Mutex<BTreeMap<(BuildId, NodeId), (u64, u64)>>,
+    /// Held during a search, which reads every chunk of a build.
+    search_turn: tokio::sync::Mutex<()>,
+}
+
+impl JournalStore {
+    pub fn new(node: NodeId, store: Arc<TicketStore>, disk: Arc<dyn Disk>, kv: Arc<dyn Kv>) -> JournalStore {
+        JournalStore { node, store, disk, kv, room: Mutex::default(), search_turn: Default::default() }
+    }
+
+    /// Returns the chunks of a build that are here, also damaged ones.
+    pub fn held(&self, build: BuildId) -> Result<BTreeSet<ChunkName>> {
+        held_chunks(&*self.disk, &self.store.tickets_dir(build)).context(ErrorKind::Other, "listing journals")
+    }
+
+    pub fn read(&self, build: BuildId, name: ChunkName) -> Result<Bytes> {
+        let bytes = self.disk.read(&name.path_in(&self.store.tickets_dir(build)));
+        Ok(Bytes::from(bytes.context(ErrorKind::NotFound, format_args!("reading {name}"))?))
+    }
+
+    /// Returns what the journals on this disk say that a user won.
+    pub async fn search(
+        &self,
+        build: BuildId,
+        issuers: &BTreeMap<Owner, VerifyingKey>,
+        user: UserId,
+    ) -> Result<Search> {
+        let _turn = self.search_turn.lock().await;
+        off_the_scheduler(|| {
+            // Without the roster the wins are found all the same, but not the ids of their packets.
+            let files = self.store.roster(build).map(|roster| roster.files).unwrap_or_default();
+            let build_dir = self.store.tickets_dir(build);
+            let held =
+                HeldJournals { disk: &*self.disk, build_dir: &build_dir, build, files: &files, issuers };
+            held.search(user).context(ErrorKind::Other, "listing journals")
+        })
+    }
+
+    /// Returns the key that verifies the journal of a process. `NotFound` when no such process has begun one.
+    pub async fn key(&self, build: BuildId, issuer: Owner) -> Result<VerifyingKey> {
+        let found = records::get::<IssuerRecord>(&*self.kv, &issuer_key(build, issuer)).await?;
+        let Versioned { record, .. } = found.context(
+            ErrorKind::NotFound,
+            format_args!("start {} of {} issues nothing of build {build}", issuer.boot_epoch, issuer.node),
+        )?;
+        Ok(record.key)
+    }
+
+    /// Takes a chunk that another node ships. `Unverified` when the process that it names did not sign it, `Refused`
+    /// when its node says that it issued more than there is.
+    pub fn take(&self, build: BuildId, name: ChunkName, bytes: &[u8], key: &VerifyingKey) -> Result<()> {
+        let dir = self.store.tickets_dir(build);
+        // One chunk after another: those that come at once count together.
+        let mut rooms = self.room.lock();
+        if self.disk.exists(&name.path_in(&dir)) {
+            return Ok(());
+        }
+        let entries =
+            open_chunk(build, name, bytes, key).context(ErrorKind::Unverified, "taking a journal")?;
+        let (room, starts) = match rooms.get(&(build, name.issuer.node)) {
+            Some(room) => *room,
+            None => {
+                (self.store.roster(build)?.files.iter().map(|file| u64::from(file.count)).sum(), STARTS_MAX)
+            }
+        };
+        // Only the first chunk may be empty for nothing: there would be no end of them.
+        let taken = entries.len().max(usize::from(0 < name.number));
+        let room = room.checked_sub(taken as u64).zip(starts.checked_sub(u64::from(name.number == 0))).context(
+            ErrorKind::Refused,
+            format_args!("{name}: its node says that it issued more records than the build has, or starts without end"),
+        )?;
+        publish_chunk(&*self.disk, &dir, name, bytes)
+            .context(ErrorKind::Other, format_args!("writing {name}"))?;
+        rooms.insert((build, name.issuer.node), room);
+        Ok(())
+    }
+
+    /// Ships the journals of this node to another one, for ever.
+    pub(crate) async fn ship(self: Arc<Self>, mut client: HttpClient, access: Arc<AccessNode>) {
+        // Builds of this run, and the chunks of each that the other node has said to have.
+        let mut builds: BTreeMap<BuildId, Option<BTreeSet<ChunkName>>> = BTreeMap::new();
+        loop {
+            tokio::time::sleep(SHIP_EVERY).await;
+            if let Some(build) = access.status().build {
+                builds.entry(build).or_default();
+            }
+            for (build, there) in &mut builds {
+                if let Err(failure) = self.ship_missing(&mut client, *build, there).await {
+                    tracing::debug!(%build, %failure, "the journal is not in another zone yet");
+                    // It may answer with another disk.
+                    *there = None;
+                }
+            }
+        }
+    }
+
+    async fn ship_missing(
+        &self,
+        client: &mut HttpClient,
+        build: BuildId,
+        there: &mut Option<BTreeSet<ChunkName>>,
+    ) -> Result<()> {
+        let path = format!("/v1/builds/{build}/journals");
+        let mut own = off_the_scheduler(|| self.held(build))?;
+        own.retain(|name| name.issuer.node == self.node);
+        if there.is_none() && !own.is_empty() {
+            *there = Some(admin_call(client, Method::GET, &path, Bytes::new(), SHIPPED_WITHIN).await?);
+        }
+        let there = there.get_or_insert_default();
+        own.retain(|name| !there.contains(name));
+        for name in own {
+            let Ok(bytes) = off_the_scheduler(|| self.read(build, name)) else { continue };
+            let path = format!("{path}/{name}");
+            match admin_call::<()>(client, Method::PUT, &path, bytes, SHIPPED_WITHIN).await {
+                // It is damaged here, which must not keep the next ones back.
+                Err(failure) if matches!(failure.kind, ErrorKind::Unverified | ErrorKind::Refused) => {
+                    tracing::error!(%name, %failure, "a part of the journal is taken by no other node");
+                }
+                taken => taken?,
+            }
+            there.insert(name);
+        }
+        Ok(())
+    }
+}
+
+/// Starts a task for each node that keeps copies of this one's journals.
+pub(crate) fn start_shipping(
+    tasks: &mut Tasks,
+    cluster: &Cluster,
+    node: NodeId,
+    net: &Arc<dyn Net>,
+    (journals, access): (&Arc<JournalStore>, &Arc<AccessNode>),
+) {
+    for keeper in keepers(cluster, node, 0, |_| true) {
+        let arguments = (Arc::clone(journals), client_of(Arc::clone(net), keeper), Arc::clone(access));
+        tasks.run(arguments, |(journals, client, access)| journals.ship(client, access));
+    }
+}
+
+/// Returns a node in each other zone, of those that may. Those of turn 0 keep copies of this one's journals; each turn has
+/// others.
+pub fn keepers(cluster: &Cluster, node: NodeId, turn: usize, may: impl Fn(&Node) -> bool) -> Vec<&Node> {
+    let mut zones: BTreeMap<ZoneId, Vec<&Node>> = BTreeMap::new();
+    for other in cluster.nodes.iter().filter(|other| other.id.zone() != node.zone() && may(other)) {
+        zones.entry(other.id.zone()).or_default().push(other);
+    }
+    zones.into_values().map(|nodes| nodes[(usize::from(node.number()) + turn) % nodes.len()]).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use kvsvr::testing::LocalKv;
+    use ticket::digest::Digest;
+    use ticket::file::file_size;
+    use ticket::id::{FileNo, SlotNo};
+    use ticket::journal::{JournalEntry, seal_chunk};
+    use ticket::manifest::FileEntry;
+    use ticket::sign::SigningKey;
+    use world::disk::RealDisk;
+
+    use super::*;
+    use crate::files::store::tests::{BUILD, deploy};
+
+    #[test]
+    fn a_chunk_is_taken_once_from_its_process_and_no_more_than_there_are_records() {
+        let (data, node) = (tempfile::tempdir().expect("tempdir"), "a1".parse().expect("a node"));
+        let (holders, size_bytes, digest) = (vec![node], file_size(2), Digest::of(b""));
+        let file =
+            FileEntry { no: FileNo(0), slot: SlotNo(0), home: node, holders, count: 2, size_bytes, digest };
+        deploy(data.path(), vec![file]);
+        let store = Arc::new(TicketStore::new(Arc::new(RealDisk), data.path(), node));
+        let journals = JournalStore::new(node, store, Arc::new(RealDisk), Arc::new(LocalKv::new(1)));
+        let (key, other) = (SigningKey::from_bytes([1; 32]), SigningKey::from_bytes([2; 32]));
+        let name = |number: u32| -> ChunkName {
+            format!("b{}-{}-{}.hbj", 1 + number / 100, number / 10, number % 10).parse().expect("a name")
+        };
+        let take = |number: u32, count: u32, signer: &SigningKey| {
+            let entry = |index| JournalEntry { file: FileNo(0), index, user: UserId(7) };
+            let entries: Vec<JournalEntry> = (0..count).map(entry).collect();
+            let bytes = seal_chunk(BUILD, name(number), &entries, signer);
+            journals.take(BUILD, name(number), &bytes, &key.verifying_key()).map_err(|failure| failure.kind)
+        };
+        assert_eq!(take(0, 1, &other), Err(ErrorKind::Unverified));
+        assert_eq!(take(0, 3, &key), Err(ErrorKind::Refused), "the build has two records");
+        assert_eq!(take(0, 1, &key), Ok(()));
+        assert_eq!(take(0, 1, &other), Ok(()), "it is there already");
+        assert_eq!(take(1, 1, &key), Ok(()));
+        assert_eq!([1, 0].map(|count| take(2, count, &key)), [Err(ErrorKind::Refused); 2]);
+        assert_eq!(take(10, 1, &key), Err(ErrorKind::Refused), "another start has no more room");
+        assert_eq!(journals.held(BUILD).expect("listed"), BTreeSet::from([name(0), name(1)]));
+
+        let (take, key) = (&take, &key);
+        let taken = std::thread::scope(|scope| {
+            let takers: Vec<_> = (100..108).map(|number| scope.spawn(move || take(number, 1, key))).collect();
+            takers.into_iter().map(|taker| taker.join().expect("it ends")).filter(Result::is_ok).count()
+        });
+        assert_eq!(taken, 2, "of a process whose chunks come at once");
+    }
+}

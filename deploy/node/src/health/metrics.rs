@@ -1,0 +1,172 @@
+//! The metrics of a node, for `GET /metrics` on the admin port: few, and each answers a question that is asked
+//! during an event. `docs/operating/metrics.md` explains them.
+//!
+//! Invariants: what is measured is read off the state, or counted where it happens, and counted once. No label
+//! names a user, a packet or a key. What all nodes know is told by one of them, so that sums are right.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use access::status::NodeStatus;
+use admin::api::NodeReport;
+use admin::votes;
+use futures_util::future::join_all;
+use queue::api::Stats;
+use tokio::time::timeout;
+use world::Clock;
+use world::metrics::{Page, label};
+
+use crate::context::AdminContext;
+
+/// Time that a partition without a quorum may hold up the answer.
+const QUEUE_WITHIN: Duration = Duration::from_secs(1);
+
+static PANICS: AtomicU64 = AtomicU64::new(0);
+
+/// Has this process count its panics, wherever they end.
+pub(crate) fn count_panics() {
+    let report = std::panic::take_hook();
+    std::panic::set_hook(Box::new(move |panic| {
+        PANICS.fetch_add(1, Ordering::Relaxed);
+        report(panic);
+    }));
+}
+
+impl AdminContext {
+    /// Returns all metrics, as Prometheus reads them.
+    pub async fn metrics(&self) -> String {
+        let (access, report, mut page) = (self.access.status(), self.report(), Page::default());
+        self.write_failures(&mut page, &access);
+        write_packets(&mut page, &access);
+        self.write_logins(&mut page, &access);
+        self.write_opens(&mut page, &access);
+        write_queue(&mut page, self.led_partitions().await);
+        self.write_node(&mut page, &report);
+        page.into_text()
+    }
+
+    /// Adds the failures that retries did not heal. An answer that the rules give is none: no packet left, a limit
+    /// reached, too many calls.
+    fn write_failures(&self, page: &mut Page, access: &NodeStatus) {
+        let (shakes, opens) = (&access.counters.shakes, &access.counters.opens);
+        let opens_of = |code: &str| opens.get(code).copied().unwrap_or_default();
+        let failures = [
+            ("access", shakes["failed"] + access.counters.spoiled),
+            ("opener", opens_of("unavailable") + opens_of("unknown")),
+            ("settler", self.payments.settler().map_or(0, |settler| settler.failures())),
+        ];
+        let help = "Requests that failed for a fault of the system, after all retries.";
+        page.by("service", "hongbao_final_system_failures_total", help, failures);
+    }
+
+    fn write_logins(&self, page: &mut Page, access: &NodeStatus) {
+        let help = "Calls without a valid session token, by the reason that `hongbao session check` gives.";
+        page.by("reason", "hongbao_token_rejections_total", help, &access.counters.token_rejections);
+        let key_sets = self.access.key_sets().current();
+        let failing = key_sets.iter().map(|(name, set)| (name, u8::from(set.error.is_some())));
+        page.by(
+            "name",
+            "hongbao_key_set_failing",
+            "The last attempt to load an issuer's keys failed.",
+            failing,
+        );
+    }
+
+    fn write_opens(&self, page: &mut Page, access: &NodeStatus) {
+        let settler = self.payments.settler();
+        let openings = settler.iter().flat_map(|settler| settler.counters().snapshot());
+        let amounts = settler.iter().flat_map(|settler| settler.amounts().snapshot());
+        page.by("outcome", "hongbao_opens_total", "Opens at this node.", &access.counters.opens);
+        let help = "Time from an open to its answer.";
+        page.histogram("hongbao_open_duration_seconds", help, &self.payments.open_times);
+        page.by("outcome", "hongbao_settled_openings_total", "Openings settled by this node.", openings);
+        page.by("state", "hongbao_settled_fen_total", "Money that became users' by them, in fen.", amounts);
+    }
+
+    /// Returns the counts of the partitions that this node leads; `None` if it leads none.
+    async fn led_partitions(&self) -> Option<Stats> {
+        let stats = self.partitions.iter().map(|partition| timeout(QUEUE_WITHIN, partition.stats()));
+        let led = join_all(stats).await.into_iter().filter_map(|stats| stats.ok()?.ok());
+        led.reduce(|sum, stats| sum.plus(&stats))
+    }
+
+    fn write_node(&self, page: &mut Page, report: &NodeReport) {
+        let voteless = votes::lacking(&self.cluster.voters(), report, &[report]).len();
+        let ahead = report.wall_ahead_ms as f64 / 1_000.0;
+        let refusals = self.refusals.iter().flat_map(|(port, refusals)| {
+            let labels = move |reason: &str| format!("{},{}", label("port", port), label("reason", reason));
+            refusals.counts().map(move |(reason, count)| (labels(reason), count))
+        });
+        let leases_refused: u64 = self.partitions.iter().map(|partition| partition.leases_refused()).sum();
+        page.figure("hongbao_serving", "This node serves in all its roles.", u8::from(report.serving));
+        page.figure("hongbao_panics_total", "Crashes within this node.", PANICS.load(Ordering::Relaxed));
+        let restarts = self.control.as_ref().map_or(0, |control| control.restarts());
+        page.figure(
+            "hongbao_control_restarts_total",
+            "Restarts of the service for etcd's clients.",
+            restarts,
+        );
+        page.figure("hongbao_groups_without_vote", "Raft groups that lack the vote of this disk.", voteless);
+        page.figure("hongbao_wall_clock_ahead_seconds", "Lead over the nearest other zone.", ahead);
+        let expires = self.tls.iter().map(|tls| {
+            let left_ms = tls.expires().0 as f64 - self.clock.now().0 as f64;
+            (String::new(), left_ms / 1_000.0)
+        });
+        let help = "Time until the first certificate of this node ends.";
+        page.labelled("hongbao_certificate_expires_seconds", help, expires);
+        page.labelled("hongbao_refusals_total", "Callers turned away by this node's ports.", refusals);
+        let help = "Requests for messages by consumers that held too many.";
+        page.figure("hongbao_queue_leases_refused_total", help, leases_refused);
+    }
+}
+
+fn write_packets(page: &mut Page, access: &NodeStatus) {
+    let slots = || access.slots.iter();
+    let help = "A slot runs, and has packets that are still to be released.";
+    page.figure("hongbao_slot_running", help, u8::from(access.releases));
+    let issued = slots().map(|(slot, at)| (slot, at.issued));
+    page.by("slot", "hongbao_packets_issued_total", "Packets that left for users.", issued);
+    let held = slots().map(|(slot, at)| (slot, at.held));
+    page.by("slot", "hongbao_packets_held", "Packets claimed and not issued yet.", held);
+    let help = "Packets that left without an entry in the journal.";
+    page.figure("hongbao_unjournalled_total", help, access.counters.unjournalled);
+    page.by("outcome", "hongbao_shakes_total", "Shakes at this node.", &access.counters.shakes);
+    page.by("outcome", "hongbao_claims_total", "Attempts to claim packets.", &access.counters.claims);
+    page.by("class", "hongbao_shed_total", "Calls refused to save the rest.", &access.counters.shed);
+    let help = "Lowest priority that is served now: 0 serves all calls.";
+    page.figure("hongbao_admission_level", help, access.counters.level);
+    let help = "Time that users are asked to leave between two shakes now.";
+    page.figure("hongbao_shake_interval_seconds", help, access.counters.interval_ms as f64 / 1e3);
+    let help = "Lists of a user's packets that were admitted and not made.";
+    page.figure("hongbao_lists_failed_total", help, access.counters.lists_failed);
+    let help = "Calls without a valid session token.";
+    page.figure("hongbao_unauthorized_total", help, access.counters.unauthorized);
+}
+
+fn write_queue(page: &mut Page, queue: Option<Stats>) {
+    let messages = queue.iter().flat_map(|queue| {
+        [
+            ("ready", queue.ready),
+            ("in_flight", queue.in_flight),
+            ("delayed", queue.delayed),
+            ("dead", queue.dead),
+        ]
+    });
+    let help = "Openings that are not settled, in the partitions that this node leads.";
+    page.by("state", "hongbao_queue_messages", help, messages);
+    let age = queue.iter().map(|queue| (String::new(), queue.oldest_age_ms as f64 / 1_000.0));
+    page.labelled("hongbao_queue_oldest_age_seconds", "Age of the oldest of them.", age);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_panic_counts_wherever_it_ends() {
+        count_panics();
+        let before = PANICS.load(Ordering::Relaxed);
+        assert!(std::thread::spawn(|| panic!("a fault")).join().is_err());
+        assert!(before < PANICS.load(Ordering::Relaxed));
+    }
+}

@@ -1,0 +1,74 @@
+//! First records about users: the session keys, and the key that derives users' numbers from their names.
+//!
+//! A node of release 0.1.0 cannot read an opening with a name: as a settler it would drop the money, as a voter it would
+//! disagree with the others. So a cluster that was upgraded gets its name key only when every node says that it reads
+//! names. A new cluster gets it at once.
+//!
+//! Invariant: the name key is written once.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use access::records;
+use admin::connection::Connected;
+use admin::error::Result;
+use kvsvr::api::Kv;
+use ticket::control::{FORMAT, NAME_KEY, SESSIONS_KEY};
+use ticket::sessions::SessionRecord;
+use ticket::user::{NameKey, NameKeyRecord};
+
+use crate::files::slot_keys::Neighbours;
+
+const TRY_AGAIN_AFTER: Duration = Duration::from_millis(200);
+const ASK_AGAIN_AFTER: Duration = Duration::from_secs(2);
+
+/// Records that a control node writes unless another one has.
+#[derive(Clone, Debug)]
+pub(crate) struct FirstRecords {
+    pub sessions: SessionRecord,
+    pub name_key: NameKey,
+}
+
+impl FirstRecords {
+    /// Ends when the cluster has both records.
+    pub async fn register(self, kv: Arc<dyn Kv>, others: Arc<Neighbours>) {
+        while let Err(error) = self.write_into_new_cluster(&*kv).await {
+            tracing::info!(%error, "the first session key is not written yet");
+            tokio::time::sleep(TRY_AGAIN_AFTER).await;
+        }
+        loop {
+            match self.write_after_upgrade(&*kv, &others.connected).await {
+                Ok(true) => return,
+                Ok(false) => {}
+                Err(error) => tracing::info!(%error, "the name key is not written yet"),
+            }
+            tokio::time::sleep(ASK_AGAIN_AFTER).await;
+        }
+    }
+
+    fn name_key_record(&self) -> NameKeyRecord {
+        NameKeyRecord { format: FORMAT, key: self.name_key }
+    }
+
+    async fn write_into_new_cluster(&self, kv: &dyn Kv) -> Result<()> {
+        let absent = [SESSIONS_KEY, NAME_KEY].map(|key| records::unchanged(key, None));
+        let puts =
+            [records::put(SESSIONS_KEY, &self.sessions), records::put(NAME_KEY, &self.name_key_record())];
+        records::write(kv, absent.into(), puts.into()).await?;
+        Ok(())
+    }
+
+    /// Returns true once the cluster has a name key, whichever node wrote it.
+    async fn write_after_upgrade(&self, kv: &dyn Kv, connected: &Connected) -> Result<bool> {
+        if kv.get(NAME_KEY.as_bytes()).await?.is_some() {
+            return Ok(true);
+        }
+        let reports = connected.reports(&connected.cluster.nodes).await;
+        if !reports.iter().all(|(_, report)| report.as_ref().is_ok_and(|report| report.reads_names)) {
+            return Ok(false);
+        }
+        records::compare_and_set(kv, NAME_KEY, None, &self.name_key_record(), Vec::new()).await?;
+        tracing::info!("every node reads users' names: the cluster accepts them");
+        Ok(true)
+    }
+}

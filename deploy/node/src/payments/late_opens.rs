@@ -1,0 +1,99 @@
+//! Opens of slots that are over, at a node that opens and does not settle: it has forgotten their data keys, and asks
+//! settlers for the amounts.
+//!
+//! ```text
+//!   opens that wait --one call, one connection--> POST /v1/builds/{b}/amounts --> what is left: the next settler
+//! ```
+//! Invariant: every open that is taken is answered or dropped within [`SETTLERS_ASKED`] times [`ANSWERED_WITHIN`].
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+
+use admin::config::Node;
+use admin::error::{Context, ErrorKind, Result};
+use admin::http::{HttpClient, admin_call, client_of, json_body};
+use data_encoding::BASE64;
+use http::Method;
+use payment::open::LateOpen;
+use payment::settle::Settler;
+use ticket::id::BuildId;
+use ticket::money::Fen;
+use ticket::opening::Opening;
+use tokio::sync::mpsc;
+use world::subject::NodeRole;
+
+use crate::files::slot_keys::Neighbours;
+
+/// Opens that wait for a call, and that one call takes: some 140 KB.
+const WAITING_MAX: usize = 1_024;
+/// Settlers that are asked for one open. Two that follow each other are in different zones, if those have as many.
+const SETTLERS_ASKED: usize = 3;
+const ANSWERED_WITHIN: Duration = Duration::from_secs(1);
+
+/// Answers a call: for each opening, in base64, its amount in fen as [`Settler::amount_of`] knows it.
+pub(crate) fn amounts(settler: &Settler, openings: &[String]) -> Result<Vec<Option<u64>>> {
+    ErrorKind::Invalid.unless(openings.len() <= WAITING_MAX, || format!("at most {WAITING_MAX} openings"))?;
+    let amount = |text: &String| {
+        let bytes = BASE64.decode(text.as_bytes()).context(ErrorKind::Invalid, "an opening")?;
+        let opening = Opening::decode(&bytes).context(ErrorKind::Invalid, "an opening")?;
+        Ok(settler.amount_of(&opening).map(Fen::get))
+    };
+    openings.iter().map(amount).collect()
+}
+
+/// Starts to ask for the opens of a build that are sent; ends when the sender is gone.
+pub(crate) fn start(others: &Neighbours, build: BuildId) -> mpsc::Sender<LateOpen> {
+    let connected = &others.connected;
+    let mut settlers: Vec<&Node> =
+        connected.cluster.nodes.iter().filter(|node| node.plays(NodeRole::Settler)).collect();
+    settlers.sort_by_key(|node| (node.id.number(), node.id.zone() != others.node.zone()));
+    let mut settlers: VecDeque<HttpClient> =
+        settlers.into_iter().map(|node| client_of(Arc::clone(&connected.net), node)).collect();
+    let (late, mut waiting) = mpsc::channel(WAITING_MAX);
+    world::background::spawn(Box::pin(async move {
+        let (path, mut opens) = (format!("/v1/builds/{build}/amounts"), Vec::new());
+        while 0 < waiting.recv_many(&mut opens, WAITING_MAX).await {
+            ask(&mut settlers, &path, std::mem::take(&mut opens)).await;
+        }
+    }));
+    late
+}
+
+/// Asks settlers in turn until all amounts are known. Who knew the last of them is asked first the next time.
+async fn ask(settlers: &mut VecDeque<HttpClient>, path: &str, mut opens: Vec<LateOpen>) {
+    for _ in 0..settlers.len().min(SETTLERS_ASKED) {
+        match call(&mut settlers[0], path, &opens).await {
+            Ok(amounts) => opens = tell(opens, amounts),
+            Err(failure) => tracing::info!(%failure, "a settler does not tell what packets are worth"),
+        }
+        if opens.is_empty() {
+            return;
+        }
+        settlers.rotate_left(1);
+    }
+    tracing::warn!(
+        opens = opens.len(),
+        "packets of a slot that is over cannot be opened: no settler knows them"
+    );
+}
+
+async fn call(settler: &mut HttpClient, path: &str, opens: &[LateOpen]) -> Result<Vec<Option<u64>>> {
+    tracing::debug!(opens = opens.len(), "asking a settler what packets are worth");
+    let openings: Vec<String> = opens.iter().map(|open| BASE64.encode(&open.opening.encode())).collect();
+    let answer = admin_call(settler, Method::POST, path, json_body(&openings)?, ANSWERED_WITHIN);
+    tokio::time::timeout(ANSWERED_WITHIN, answer).await.context(ErrorKind::Unavailable, "asking")?
+}
+
+/// Tells the amounts that are known, and returns the other opens.
+fn tell(opens: Vec<LateOpen>, amounts: Vec<Option<u64>>) -> Vec<LateOpen> {
+    let (mut amounts, mut unknown) = (amounts.into_iter(), Vec::new());
+    for open in opens {
+        match amounts.next().flatten() {
+            // Its user may have gone.
+            Some(fen) => drop(open.amount.send(Fen::new(fen))),
+            None => unknown.push(open),
+        }
+    }
+    unknown
+}

@@ -1,0 +1,6 @@
+//! What one process sets up before it serves: settings, listeners, storage engines and tasks.
+
+pub mod listeners;
+pub(crate) mod settings;
+pub mod storage;
+pub(crate) mod tasks;

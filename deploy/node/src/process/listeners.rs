@@ -1,0 +1,158 @@
+//! How a node's file descriptors are shared out: storage, the node's own work and Raft first, then the ports that
+//! others reach.
+//!
+//! Invariant: callers of one port take nothing from another one, nor from storage; and one address takes at
+//! most half of what a port has, unless it is a named proxy's.
+
+use std::sync::Arc;
+
+use admin::config;
+use admin::error::{ErrorKind, Result};
+use replica::engine::rocks::OPEN_FILES_MAX;
+use world::net::{HttpVersion, Limits, Port, Proxies, RefusalCounters, Security, Tls, UserThreads};
+
+pub const DESCRIPTORS_MIN: u64 = 4_096;
+/// For the tables of both engines, with their logs and locks.
+const STORAGE: u64 = 2 * OPEN_FILES_MAX as u64 + 128;
+/// For connections to other nodes, ticket files, logs and the runtime.
+const OWN_WORK: u64 = 512;
+/// For the other two voters, which need a few each, however large the cluster and its crowd are.
+const RAFT: usize = 128;
+const RESERVED: u64 = STORAGE + OWN_WORK + RAFT as u64;
+/// Connections beyond which a port would need more memory than descriptors. Long links, which need least, have twice
+/// as many.
+const CONNECTIONS_MAX: u64 = 65_536;
+
+const _: () = assert!(RESERVED + 1_024 <= DESCRIPTORS_MIN, "the least leaves room for callers");
+
+/// Returns the number of threads for users that a process with these descriptors may have.
+pub(crate) fn threads_max(descriptors: u64) -> usize {
+    ((OWN_WORK / 8 + for_threads(descriptors)) / UserThreads::DESCRIPTORS_EACH) as usize
+}
+
+/// Returns the descriptors for the threads beyond the first few, which are the node's own work.
+fn for_threads(descriptors: u64) -> u64 {
+    (descriptors.saturating_sub(DESCRIPTORS_MIN) / 64).min(CONNECTIONS_MAX)
+}
+
+#[derive(Debug)]
+pub(crate) struct Listeners {
+    pub raft: Port,
+    pub peers: Port,
+    pub edge: Port,
+    pub link: Port,
+    pub etcd: Port,
+    pub admin: Port,
+}
+
+impl Listeners {
+    /// Shares out the descriptors that this process may open. `Refused` when they are too few for a node.
+    pub fn new(descriptors: u64, config: &config::Listeners) -> Result<Listeners> {
+        ErrorKind::Refused.unless(DESCRIPTORS_MIN <= descriptors, || {
+            let cure = "raise LimitNOFILE of the service, or the hard limit of the shell (`ulimit -Hn`)";
+            format!("this process may open {descriptors} files and a node needs {DESCRIPTORS_MIN}: {cure}")
+        })?;
+        let share = |sixteenths: u64, connections_max: u64| {
+            let connections =
+                ((descriptors - RESERVED - for_threads(descriptors)) / 16 * sixteenths).min(connections_max);
+            usize::try_from(connections).expect("at most 131,072")
+        };
+        let port = |limits: Limits, connections: usize| {
+            Port::from(Limits {
+                connections,
+                connections_per_source: connections / 2,
+                request_timeout_ms: config.request_timeout_ms,
+                idle_timeout_ms: config.idle_timeout_ms,
+                ..limits
+            })
+        };
+        let proxies = Arc::new(Proxies { http: config.proxies.clone(), tcp: config.tcp_proxies.clone() });
+        Ok(Listeners {
+            raft: port(Limits::for_programs("raft"), RAFT),
+            peers: port(Limits::for_programs("peers"), share(2, CONNECTIONS_MAX)),
+            edge: Port {
+                busy: access::edge::busy,
+                // Only HTTP/1.1 has the fast path.
+                preferred: config.preferred_protocol.unwrap_or(HttpVersion::Http1),
+                proxies: Arc::clone(&proxies),
+                ..port(Limits::for_people("edge"), share(4, CONNECTIONS_MAX))
+            },
+            link: Port { proxies, ..port(Limits::for_people("link"), share(4, 2 * CONNECTIONS_MAX)) },
+            etcd: port(Limits::for_programs("etcd"), share(5, CONNECTIONS_MAX)),
+            admin: port(Limits::for_people("admin"), share(1, CONNECTIONS_MAX)),
+        })
+    }
+
+    /// Has all ports show certificates, and those that are not for users ask for them.
+    pub(crate) fn secure(mut self, tls: Option<&Arc<Tls>>) -> Listeners {
+        let Some(tls) = tls else { return self };
+        for port in [&mut self.raft, &mut self.peers, &mut self.etcd, &mut self.admin] {
+            port.security = Security::Members(Arc::clone(tls));
+        }
+        for port in [&mut self.edge, &mut self.link] {
+            port.security = Security::Users(Arc::clone(tls));
+        }
+        self
+    }
+
+    /// Has ranges answered in pages of another size, if one is given.
+    pub(crate) fn paged(mut self, page_bytes: Option<usize>) -> Listeners {
+        for port in [&mut self.peers, &mut self.etcd] {
+            port.limits.page_bytes = page_bytes.unwrap_or(port.limits.page_bytes);
+        }
+        self
+    }
+
+    pub fn refusals(&self) -> [(&'static str, Arc<RefusalCounters>); 6] {
+        [&self.raft, &self.peers, &self.edge, &self.link, &self.etcd, &self.admin]
+            .map(|port| (port.limits.name, Arc::clone(&port.refusals)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_full_edge_port_answers_as_the_edge_does() {
+        let ports = Listeners::new(DESCRIPTORS_MIN, &config::Listeners::default()).expect("enough");
+        assert_eq!((ports.edge.busy)(false).headers()["access-control-allow-origin"], "*");
+    }
+
+    #[test]
+    fn the_edge_prefers_http_1_unless_told_otherwise() {
+        let mut config = config::Listeners::default();
+        let preferred = |config: &config::Listeners| {
+            Listeners::new(DESCRIPTORS_MIN, config).expect("enough").edge.preferred
+        };
+        assert_eq!(preferred(&config), HttpVersion::Http1);
+        config.preferred_protocol = Some(HttpVersion::Http2);
+        assert_eq!(preferred(&config), HttpVersion::Http2);
+    }
+
+    #[test]
+    fn only_the_ports_for_users_know_proxies() {
+        let proxies = vec!["10.0.0.0/24".parse().expect("a network")];
+        let config = config::Listeners { proxies, ..config::Listeners::default() };
+        let ports = Listeners::new(DESCRIPTORS_MIN, &config).expect("enough");
+        let ports = [ports.raft, ports.peers, ports.edge, ports.link, ports.etcd, ports.admin];
+        let knowing = ports.iter().filter(|port| !port.proxies.http.is_empty());
+        assert_eq!(knowing.map(|port| port.limits.name).collect::<Vec<_>>(), ["edge", "link"]);
+    }
+
+    #[test]
+    fn all_ports_together_leave_storage_its_own_and_too_few_descriptors_are_refused() {
+        let config = config::Listeners::default();
+        for descriptors in [DESCRIPTORS_MIN, 20_000, 524_288, u64::MAX] {
+            let ports = Listeners::new(descriptors, &config).expect("enough");
+            let ports = [ports.raft, ports.peers, ports.edge, ports.link, ports.etcd, ports.admin]
+                .map(|port| port.limits);
+            let used: usize = ports.iter().map(|limits| limits.connections).sum();
+            assert!(used as u64 + STORAGE + OWN_WORK <= descriptors, "{descriptors}");
+            assert!(ports.iter().all(|limits| limits.connections >= 64), "{ports:?}");
+            assert!(ports.iter().all(|limits| limits.connections_per_source < limits.connections));
+        }
+        let refused = Listeners::new(DESCRIPTORS_MIN - 1, &config).expect_err("too few");
+        assert!(refused.kind == ErrorKind::Refused && refused.message.contains("LimitNOFILE"), "{refused}");
+    }
+}

@@ -1,0 +1,86 @@
+//! A node's engines: where Raft logs and applied state are kept, and who writes the log.
+//!
+//! Invariant: what is opened here keeps the promises of `replica::engine`; an acknowledgement rests on the log
+//! writer's durable points and on nothing else.
+
+use std::path::Path;
+
+use admin::config::{Cluster, Node, Skipped};
+use admin::error::{Context, ErrorKind, OpError, Result};
+use kvsvr::machine::data::DataMachine;
+use payment::books::BOOKS;
+use replica::engine::EngineError;
+use replica::engine::rocks::{Memory, Mode, RocksEngine};
+use replica::host::Engines;
+use replica::identity::{self, Identity, LOG_DIR, STATE_DIR};
+use replica::log::LogWriter;
+use replica::log::skip::{self, Skip};
+use world::GroupId;
+use world::disk::Disk;
+
+use crate::cluster::layout::Layout;
+
+pub trait Storage: Send + Sync + 'static {
+    /// Opens what an earlier run left, or begins anew. Called inside the runtime that will run the node.
+    fn open(&self, data_dir: &Path) -> Result<Engines>;
+
+    /// Returns the bytes that the state of all groups takes, for display; 0 if unknown.
+    fn state_bytes(&self, _data_dir: &Path) -> u64 {
+        0
+    }
+}
+
+/// RocksDB, its log written by a thread of its own.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct RocksStorage;
+
+impl Storage for RocksStorage {
+    fn open(&self, data_dir: &Path) -> Result<Engines> {
+        let open = |name: &str, mode: Mode| {
+            let path = data_dir.join(name);
+            RocksEngine::open(&path, mode, Memory::default()).map_err(|error| {
+                let kind = match error {
+                    EngineError::Corrupt(_) => ErrorKind::Unverified,
+                    EngineError::Failed(_) => ErrorKind::Other,
+                };
+                OpError::new(kind, format!("opening {}: {error}", path.display()))
+            })
+        };
+        let log = open(LOG_DIR, Mode::Log)?;
+        let state = open(STATE_DIR, Mode::State)?;
+        let log_writer =
+            LogWriter::start_thread(log.clone()).context(ErrorKind::Other, "starting the log writer")?;
+        Ok(Engines { log, log_writer, state })
+    }
+
+    // What vanishes meanwhile or cannot be read counts as nothing.
+    fn state_bytes(&self, data_dir: &Path) -> u64 {
+        let Ok(files) = std::fs::read_dir(data_dir.join(STATE_DIR)) else { return 0 };
+        files.flatten().filter_map(|file| file.metadata().ok()).map(|file| file.len()).sum()
+    }
+}
+
+/// Makes sure that the engines are this node's, and carries out the skips of `cluster.toml`. Returns the identity under
+/// which the node meets the other voters.
+pub(crate) fn identify(
+    engines: &Engines,
+    disk: &dyn Disk,
+    cluster: &Cluster,
+    node: &Node,
+) -> Result<Identity> {
+    const REFUSAL: &str = "this node does not start on its data directory";
+    let identity =
+        identity::settle(disk, &node.data_dir, cluster.disk_mark(), node.id, &*engines.log, &*engines.state);
+    let identity = identity.context(ErrorKind::Refused, REFUSAL)?;
+    let digests: Vec<String> = cluster.skipped.iter().map(|skipped| skipped.digest.to_string()).collect();
+    let skips = cluster.skipped.iter().zip(&digests).map(|(Skipped { group, index, reason, .. }, digest)| {
+        Skip { group: GroupId(*group), index: *index, digest, reason }
+    });
+    let identity = skip::carry_out(engines, identity, &skips.collect::<Vec<_>>());
+    let identity = identity.context(ErrorKind::Refused, REFUSAL)?;
+    Ok(Identity { settings: Some(Layout::of(cluster).to_string()), ..identity })
+}
+
+pub(crate) fn data_machine(cluster: &Cluster, group: GroupId) -> DataMachine {
+    DataMachine { procedure: BOOKS, group: group.0 - 1, groups: cluster.kv.data_groups }
+}
