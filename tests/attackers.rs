@@ -79,7 +79,9 @@ struct Plan {
 impl Plan {
     fn read(path: &Path) -> Plan {
         let dir = BuildDir::load(Arc::new(RealDisk), path).expect("a build");
-        let (build, count, at) = (dir.manifest.build, dir.manifest.key_count, path.join("keys"));
+        let build = dir.manifest.build;
+        let count = dir.manifest.key_count;
+        let at = path.join("keys");
         let secret = BuildSecret::load(&RealDisk, &at.join("build.key")).expect("a key");
         let seals = SealMaster::load(&RealDisk, &at.join("seal.key")).expect("a key");
         let keys = OpenKeyring::new(&secret, build, count, KeyList::all(count));
@@ -91,7 +93,9 @@ impl Plan {
         let Issue { record, slot, file, index, issued_ms } = *issue;
         let Packet { id: packet, amount, key, .. } =
             self.keys.open(issue.position(), &record).expect("in the plan");
-        let (node, opened_ms, proof) = ("a1".parse().expect("a node"), issued_ms, [0; PROOF_LEN]);
+        let node = "a1".parse().expect("a node");
+        let opened_ms = issued_ms;
+        let proof = [0; PROOF_LEN];
         Opening {
             packet,
             user,
@@ -133,8 +137,10 @@ struct Intruder {
 impl Intruder {
     fn at(name: &str, role: NodeRole, cluster: &DevCluster) -> Intruder {
         let dir = Path::new(cluster.dir());
-        let (authority, files) = (Authority::open(&dir.join("ca")), dir.join(format!("{name}-{role}")));
-        let (authority, node) = (authority.expect("the cluster's"), name.parse::<NodeId>().expect("a node"));
+        let authority = Authority::open(&dir.join("ca"));
+        let files = dir.join(format!("{name}-{role}"));
+        let authority = authority.expect("the cluster's");
+        let node = name.parse::<NodeId>().expect("a node");
         let subject = Subject::Node { zone: node.zone(), node, roles: [role].into() };
         let issued = authority.issue(&subject, &[], 1).expect("issued");
         issued.install(&files, name, &authority.certificate_pem()).expect("written");
@@ -172,7 +178,8 @@ struct Scene {
 impl Scene {
     /// Begins an event of two slots on nodes that log all that they can; twelve users win.
     fn begin() -> Scene {
-        let (dir, port) = (tempfile::tempdir().expect("tempdir"), free_base_port().to_string());
+        let dir = tempfile::tempdir().expect("tempdir");
+        let port = free_base_port().to_string();
         let words = ["dev", "up", "--dir", path(dir.path()), "--base-port", &port];
         let mut up = Command::new(program());
         run(up.args(words).env("HONGBAO_LOG", "debug,openraft=error,h2=error")).expect(0);
@@ -246,7 +253,8 @@ async fn packets_that_no_node_issued_are_enqueued() {
 async fn the_planner_proves_issues_that_never_were() {
     let scene = Scene::begin();
     let opener = scene.intruder(NodeRole::Opener);
-    let (dir, node) = (&scene.plan.dir, "c2".parse().expect("a node"));
+    let dir = &scene.plan.dir;
+    let node = "c2".parse().expect("a node");
     let proofs = ProofMaster::load(&RealDisk, &dir.path.join("keys/proof.key")).expect("a key");
     let proofs = Proofs::new(proofs, &dir.manifest.event, dir.manifest.build);
     let opening = Opening { node, ..scene.plan.stolen(SlotNo(0)).pop().expect("it has packets") };
@@ -259,9 +267,11 @@ async fn the_planner_proves_issues_that_never_were() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn junk_is_enqueued_under_the_ids_of_packets() {
     let scene = Scene::begin();
-    let (opener, winners) = (scene.intruder(NodeRole::Opener), &scene.winners);
+    let opener = scene.intruder(NodeRole::Opener);
+    let winners = &scene.winners;
     let guessed = |Winner { user, ticket, .. }: &Winner| {
-        let (user, sealed) = (UserId(*user), URL_SAFE_NO_PAD.decode_to_vec(ticket).expect("base64url"));
+        let user = UserId(*user);
+        let sealed = URL_SAFE_NO_PAD.decode_to_vec(ticket).expect("base64url");
         let (issue, ..) = scene.plan.seals.open(user, &sealed).expect("the user's ticket");
         scene.plan.opening(user, &issue)
     };
@@ -279,8 +289,10 @@ async fn junk_is_enqueued_under_the_ids_of_packets() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_opening_is_enqueued_again_under_other_names() {
     let scene = Scene::begin();
-    let (opener, Winner { user, ticket, .. }) = (scene.intruder(NodeRole::Opener), &scene.winners[0]);
-    let (user, sealed) = (UserId(*user), URL_SAFE_NO_PAD.decode_to_vec(ticket).expect("base64url"));
+    let opener = scene.intruder(NodeRole::Opener);
+    let Winner { user, ticket, .. } = &scene.winners[0];
+    let user = UserId(*user);
+    let sealed = URL_SAFE_NO_PAD.decode_to_vec(ticket).expect("base64url");
     let (issue, node, proof) = scene.plan.seals.open(user, &sealed).expect("the user's ticket");
     let own = message(&Opening { node, proof, ..scene.plan.opening(user, &issue) }, &Limits::default());
     let other = || Bytes::from_static(b"other");
@@ -311,12 +323,14 @@ async fn the_books_are_written_without_a_command() {
     let intruders = [NodeRole::Access, NodeRole::Opener, NodeRole::Settler, NodeRole::Voter]
         .map(|role| scene.intruder(role));
     for intruder in intruders {
-        let (partition, key) = (Bytes::from_static(b"x"), [ACCOUNT, b"forged"].concat().into());
+        let partition = Bytes::from_static(b"x");
+        let key = [ACCOUNT, b"forged"].concat().into();
         let ops = vec![DataOp::Put { key, value: Bytes::from_static(b"refunded") }];
         refused(intruder.kv.write(vec![Unit { partition, ops }]).await.remove(0));
     }
     // Nor does a control node end an event that is open.
-    let (kv, node) = (scene.intruder(NodeRole::Control).kv, "b2".parse().expect("a node"));
+    let kv = scene.intruder(NodeRole::Control).kv;
+    let node = "b2".parse().expect("a node");
     let mut event = access::records::event(&kv).await.expect("nodes read it").expect("it is active");
     event.record.state = ticket::control::EventState::Ended;
     event.record.steering.version += 1;
@@ -346,7 +360,8 @@ async fn claims_are_deleted() {
 async fn records_of_others_are_claimed() {
     let scene = Scene::begin();
     let access = scene.intruder(NodeRole::Access);
-    let (build, node) = (scene.plan.dir.manifest.build, "b2".parse::<NodeId>().expect("a node"));
+    let build = scene.plan.dir.manifest.build;
+    let node = "b2".parse::<NodeId>().expect("a node");
     let claims = access.kv.range(CLAIM_PREFIX.as_bytes()).await.expect("nodes read them").pairs;
     let send = async |node, step| access::records::execute(&access.kv, node, build, step).await;
     let boot = Step::Boot { boot_epoch: 1, key: SigningKey::from_bytes([6; 32]).verifying_key() };
@@ -383,7 +398,8 @@ async fn a_later_term_is_announced_in_the_name_of_b1() {
         let disk = DiskNo::parse(disk.expect("text")).expect("a disk");
         MemberId { node: name.parse().expect("a node"), disk }.raft_id()
     };
-    let (cluster, [from, to]) = (described(&scene.cluster), ["b1", "c1"].map(id));
+    let cluster = described(&scene.cluster);
+    let [from, to] = ["b1", "c1"].map(id);
     for (holder, role) in intruders {
         let intruder = Intruder::at(holder, role, &scene.cluster);
         let vote = |committed| Some(Vote { term: 1_000, node: from, committed });

@@ -55,7 +55,8 @@ async fn answered(mut connection: Connection, (before, after): (&[u8], &[u8]), f
         sent.extend(head);
     }
     connection.write_all(&sent).await.expect("the node reads");
-    let (mut good, mut ended) = (0, 0);
+    let mut good = 0;
+    let mut ended = 0;
     while ended < fields.len() {
         let mut head = [0; 9];
         timeout(tests::PATIENCE, connection.read_exact(&mut head)).await.expect("in time").expect("a frame");
@@ -91,7 +92,8 @@ async fn a_call_is_served_whatever_its_authority() {
             let length = flag | u8::try_from(value.len()).expect("below 127");
             let literal = |name: u8| [&[name, length], &value[..]].concat();
             // Left out of the table; put into it and taken from there.
-            let (plain, indexed) = (literal(0x01), literal(0x41));
+            let plain = literal(0x01);
+            let indexed = literal(0x41);
             let answers = answered(&[&plain, &plain, &indexed, &[0xbe], b"\x01\x09localhost"]).await;
             assert_eq!(answers, 5, "{port}: {:?}", String::from_utf8_lossy(&value));
         }

@@ -88,7 +88,8 @@ fn a_stopped_cluster_goes_on_at_other_addresses_than_its_logs_remember() {
 fn an_idle_long_link_takes_less_than_8_kib_of_a_node_and_16_with_tls() {
     // rustls keeps its keys and a buffer for each connection.
     for (more, bytes_max) in [(&[][..], 16 << 10), (&["--insecure"], 8 << 10)] {
-        let (dir, port) = (tempfile::tempdir().expect("tempdir"), tests::free_base_port().to_string());
+        let dir = tempfile::tempdir().expect("tempdir");
+        let port = tests::free_base_port().to_string();
         let cluster = DevCluster::up_in(dir, &[&["--base-port", &port], more].concat());
         let measured = cluster.json("bench link --connections 2000 --seconds 1");
         assert!(measured["bytes_per_connection"].as_u64().expect("a number") < bytes_max, "{measured}");

@@ -69,7 +69,8 @@ impl Phone {
     /// Forgets its history, and goes round the nodes for more.
     async fn cheat(mut self) -> Phone {
         for _ in 0..2 * NODES.len() {
-            (self.session.history, self.session.near) = (None, self.session.near + 1);
+            self.session.history = None;
+            self.session.near = self.session.near + 1;
             self.shake().await;
         }
         self

@@ -31,7 +31,8 @@ fn led_by(cluster: &DevCluster, node: &str) -> usize {
 
 /// Writes until told to stop; returns how many puts were acknowledged and the longest wait for one.
 pub async fn write(mut client: Client, stop: Arc<AtomicBool>) -> (usize, Duration) {
-    let (mut puts, mut longest) = (0, Duration::ZERO);
+    let mut puts = 0;
+    let mut longest = Duration::ZERO;
     while !stop.load(Ordering::SeqCst) {
         let asked = Instant::now();
         client.put("k", "v", None).await.expect("no put fails");

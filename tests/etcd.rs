@@ -27,7 +27,8 @@ impl Etcd {
         let all: Vec<String> = (0..members).map(|member| format!("e{member}={}", peer(member))).collect();
         let start = |member: u16| {
             let dir = tempfile::tempdir().expect("a directory");
-            let (endpoint, peer) = (format!("127.0.0.1:{}", base + 2 * member), peer(member));
+            let endpoint = format!("127.0.0.1:{}", base + 2 * member);
+            let peer = peer(member);
             let client = format!("http://{endpoint}");
             let mut command = Command::new(program);
             command

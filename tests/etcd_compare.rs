@@ -101,7 +101,8 @@ fn leases(teller: &mut Teller<'_>) {
 
 #[test]
 fn the_command_line_of_etcd_cannot_tell_us_from_etcd() {
-    let (cluster, etcd) = (DevCluster::up(), Etcd::start(&[]));
+    let cluster = DevCluster::up();
+    let etcd = Etcd::start(&[]);
     let zones = cluster.endpoints();
     let watches: Vec<Watch> = zones.iter().chain([&etcd.endpoint]).map(Watch::start).collect();
     compare(&zones, &etcd, |teller| {

@@ -67,8 +67,8 @@ fn odd_calls(endpoint: &Endpoint) -> Vec<String> {
         curl.args(["--http2-prior-knowledge", "--data-binary", "@-"]);
         curl.args(["--header", kind, "--header", host, "--header", "te: trailers"]);
         let answer = run_with_input(&mut curl, "\0\0\0\0\0").out;
-        let (status, is_served) =
-            (answer.split(' ').nth(1).unwrap_or("none"), answer.contains("grpc-status: 0"));
+        let status = answer.split(' ').nth(1).unwrap_or("none");
+        let is_served = answer.contains("grpc-status: 0");
         format!("{kind}, {host}: {status}, served {is_served}")
     };
     kinds.iter().chain(&hosts).map(call).collect()

@@ -24,8 +24,8 @@ fn a_python_program_written_for_etcd_runs_against_every_zone() {
     }
     let cluster = DevCluster::up();
     let script = tests::here().join("python/etcd3_script.py");
-    let (tls, zones) =
-        (cluster.tls_dir().expect("certificates"), cluster.endpoints().map(|zone| zone.address));
+    let tls = cluster.tls_dir().expect("certificates");
+    let zones = cluster.endpoints().map(|zone| zone.address);
     let ran = run(Command::new(&python).arg(script).arg(tls).args(zones)).expect(0);
     assert!(ran.out.ends_with("all is well\n"), "{}\n{}", ran.out, ran.err);
 }

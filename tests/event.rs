@@ -41,7 +41,9 @@ pub fn build(
         "[[scheme]]\nid = \"A\"\nshare.logo = {{ {shares} }}\n[[page]]\nid = \"greeting\"\nweight = 1\n"
     );
     let file = |ending: &str| dir.join(format!("{name}.{ending}"));
-    let (budget_file, script_file, out) = (file("csv"), file("toml"), dir.join(name));
+    let budget_file = file("csv");
+    let script_file = file("toml");
+    let out = dir.join(name);
     let header = "batch_id,merchant_id,merchant_name,account,kind,count,total_yuan,min_yuan,max_yuan,split,tiers,funded_on";
     std::fs::write(&budget_file, format!("{header}\n{orders}")).expect("written");
     std::fs::write(&script_file, script).expect("written");

@@ -56,7 +56,8 @@ const fn loss(
     strike: fn(&mut Zones, usize),
     mend: fn(&mut Zones, usize),
 ) -> Fault {
-    let (after_ms, reach_percent) = (8_000, REACH_PERCENT_AFTER_LOSS);
+    let after_ms = 8_000;
+    let reach_percent = REACH_PERCENT_AFTER_LOSS;
     Fault { slot, after_ms, lasts_ms: 8_000, zones, strike, mend, crowd: &[0, 1, 2], reach_percent }
 }
 
@@ -209,7 +210,8 @@ async fn play_event() -> Vec<(u64, Value)> {
     let activate = format!("deploy activate --build {build} --start-in 3 --slot 25 --gap 8 --yes -o json");
     let event = operate(zones.dir(), &activate).expect(0).json();
 
-    let (mut opened, mut reached) = (Opened::new(), Vec::new());
+    let mut opened = Opened::new();
+    let mut reached = Vec::new();
     for (round, fault) in FAULTS.iter().enumerate() {
         let memory = play(&mut zones, fault, round as u64, &event["event"]["slots"][round]).await;
         reached.push(remember(&mut opened, fault, &memory));

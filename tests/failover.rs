@@ -15,7 +15,8 @@ fn zone(cluster: &DevCluster, verb: &str, zone: &str) -> Ran {
 /// Checks that `hongbao kv watch` has printed every write of zone c's record once, in order.
 fn check_watched(cluster: &DevCluster, output: &Path) {
     let own = cluster.json("kv get hongbao/zone/c");
-    let (version, newest) = (&own["records"][0]["version"], &own["records"][0]["mod_revision"]);
+    let version = &own["records"][0]["version"];
+    let newest = &own["records"][0]["mod_revision"];
     let printed = eventually("every write is printed", || {
         let printed = read_to_string(output).expect("readable");
         (Some(printed.matches('\n').count() as u64) >= version.as_u64()).then_some(printed)

@@ -118,7 +118,8 @@ impl Probe {
 
     /// Returns the time that it takes on a connection of its own; `None` if it is not served.
     async fn ask(&self, caller: &Caller, cluster: &DevCluster, bounds: Bounds) -> Option<Duration> {
-        let (since, mut answer) = (Instant::now(), Vec::new());
+        let since = Instant::now();
+        let mut answer = Vec::new();
         let mut stream = caller.connect(&cluster.field("a1", self.port)).await.ok()?;
         stream.write_all(&self.request).await.ok()?;
         while !String::from_utf8_lossy(&answer).contains(self.told) {
@@ -145,7 +146,8 @@ fn hello(token: &str) -> Vec<u8> {
 
 /// The 99th percentile of what others wait for each port.
 async fn others_wait(cluster: &DevCluster, probes: &[Probe], bounds: Bounds) -> Duration {
-    let (mut taken, others) = (Vec::new(), Caller::at(OTHERS, cluster));
+    let mut taken = Vec::new();
+    let others = Caller::at(OTHERS, cluster);
     for _ in 0..PROBES_EACH {
         for probe in probes {
             let wait = probe.ask(&others, cluster, bounds).await;
@@ -159,7 +161,9 @@ async fn others_wait(cluster: &DevCluster, probes: &[Probe], bounds: Bounds) -> 
 /// Sends these texts on each of a stranger's connections, one every `SEND_EVERY`; without any he does not even begin a
 /// handshake. They close when the answer is dropped.
 async fn flood(cluster: &DevCluster, ports: &[&str], connections: usize, sent: Vec<Vec<u8>>) -> JoinSet<()> {
-    let (mut held, sent, stranger) = (JoinSet::new(), Arc::new(sent), Caller::at(STRANGER, cluster));
+    let mut held = JoinSet::new();
+    let sent = Arc::new(sent);
+    let stranger = Caller::at(STRANGER, cluster);
     // The ports in turn, so that none has let him go before he is at the last.
     let addresses: Vec<String> = ports.iter().map(|port| cluster.field("a1", port)).collect();
     for address in addresses.iter().cycle().take(ports.len() * connections) {
@@ -167,7 +171,9 @@ async fn flood(cluster: &DevCluster, ports: &[&str], connections: usize, sent: V
             if sent.is_empty() { stranger.dial(address).await } else { stranger.connect(address).await };
         // Beyond his share the node may turn him down.
         let Ok(mut stream) = stream else { continue };
-        let (sent, address, stranger) = (Arc::clone(&sent), address.clone(), stranger.clone());
+        let sent = Arc::clone(&sent);
+        let address = address.clone();
+        let stranger = stranger.clone();
         held.spawn(async move {
             for text in sent.iter() {
                 let _ = stream.write_all(text).await;
@@ -215,11 +221,14 @@ impl Quiet {
     async fn check(&self, cluster: &DevCluster, kind: &str, more_mib: usize) {
         let mut wait = others_wait(cluster, &self.probes, self.bounds).await;
         let (memory_mib, files) = in_use(cluster);
-        let (more, before, mut rounds) = (memory_mib.saturating_sub(self.memory_mib), self.wait, 1);
+        let more = memory_mib.saturating_sub(self.memory_mib);
+        let before = self.wait;
+        let mut rounds = 1;
         while self.bounds.slowdown_max.is_some_and(|factor| factor * before <= wait) {
             assert!(rounds < ROUNDS_MAX, "{kind}: {wait:?} instead of {before:?}");
             sleep(Duration::from_millis(200)).await;
-            (wait, rounds) = (others_wait(cluster, &self.probes, self.bounds).await, rounds + 1);
+            wait = others_wait(cluster, &self.probes, self.bounds).await;
+            rounds = rounds + 1;
         }
         println!("{kind}: p99 {wait:?} after {before:?} in round {rounds}, {more} MiB more, {files} files");
         assert!(more < more_mib as u64, "{kind}: {more} MiB more");
@@ -246,7 +255,8 @@ async fn flood_every_port(bounds: Bounds) {
     let by = |line: &str, token: &str| head(line).replace("Bearer x", &format!("Bearer {}", token.trim()));
     let zones = (0..3_000).map(|guess| (by("GET /v1/zones", &guess.to_string()) + "\r\n").into()).collect();
     // Only the body of who has a session or a token is read at all.
-    let (session, token) = (session(&cluster), Path::new(cluster.dir()).join("secrets/admin.token"));
+    let session = session(&cluster);
+    let token = Path::new(cluster.dir()).join("secrets/admin.token");
     let token = fs::read_to_string(token).expect("readable");
     let half_body = |line, token| vec![(by(line, token) + "content-length: 200\r\n\r\nhalf").into()];
     let all = ["edge", "link", "etcd", "admin", "peers", "raft"];
@@ -303,7 +313,9 @@ async fn flood_with_unfinished_messages(bounds: Bounds) {
     for (port, method) in [("etcd", "etcdserverpb.KV/Put"), ("peers", "hongbao.kvsvr.v1.DataKv/Write")] {
         let url = format!("http://{}/{method}", cluster.field("a1", port));
         let connect = || channel(&Endpoint { address: cluster.field("a1", port), tls: cluster.tls_dir() });
-        let (quiet, channel, mut calls) = (Quiet::of(&cluster, bounds).await, connect(), JoinSet::new());
+        let quiet = Quiet::of(&cluster, bounds).await;
+        let channel = connect();
+        let mut calls = JoinSet::new();
         for _ in 0..=5 * (SHARE_MIB << 20) / half.len() {
             let (sent, is_sent) = oneshot::channel::<()>();
             let rest = stream::once(async move { drop(sent) }).flat_map(|()| stream::pending());
@@ -316,7 +328,8 @@ async fn flood_with_unfinished_messages(bounds: Bounds) {
         // A buffer grows by doubling.
         quiet.check(&cluster, &format!("half messages to {port}"), 2 * SHARE_MIB).await;
         drop((calls, channel));
-        let (left, channel) = (Instant::now(), connect());
+        let left = Instant::now();
+        let channel = connect();
         let whole = || stream::iter([half.clone(), vec![0; 0x1f_0000 - 2_000_000].into()]);
         // Zeros are no message: who says so has read it to its end.
         while post(channel.clone(), url.clone(), whole()).await != Some(Code::Internal) {
@@ -370,11 +383,13 @@ fn ask_for_leases(client: &Client, count: usize, at_once: usize) -> JoinSet<Vec<
 async fn flood_with_watches_and_leases(bounds: Bounds) {
     let cluster = tight_cluster();
     let connect = async || certified_client(&cluster, "a1").await;
-    let (quiet, mut client) = (Quiet::of(&cluster, bounds).await, connect().await);
+    let quiet = Quiet::of(&cluster, bounds).await;
+    let mut client = connect().await;
     let held = flood_with_watches(&mut client).await;
     quiet.check(&cluster, "watches", SHARE_MIB + 64).await;
     drop((held, client));
-    let (left, mut client) = (Instant::now(), connect().await);
+    let left = Instant::now();
+    let mut client = connect().await;
     let mut is_taken = async || {
         let mut watch = client.watch(vec![b'k'; 1 << 20], None).await.expect("a stream");
         !watch.message().await.expect("it goes on").expect("an answer").canceled()
@@ -383,11 +398,13 @@ async fn flood_with_watches_and_leases(bounds: Bounds) {
         assert!(left.elapsed() < bounds.served_within, "he gets no watch again");
     }
 
-    let (quiet, share) = (Quiet::of(&cluster, bounds).await, LEASES_MAX / 2);
+    let quiet = Quiet::of(&cluster, bounds).await;
+    let share = LEASES_MAX / 2;
     let granting = tokio::spawn(ask_for_leases(&client, share, 256).join_all());
     quiet.check(&cluster, "granted leases", SHARE_MIB).await;
     assert!(!granting.is_finished(), "others were measured after his flood");
-    let (since, stop) = (Instant::now(), Arc::new(AtomicBool::new(false)));
+    let since = Instant::now();
+    let stop = Arc::new(AtomicBool::new(false));
     let writers: JoinSet<_> = (0..16).map(|_| write(client.clone(), Arc::clone(&stop))).collect();
     while since.elapsed() < Duration::from_secs(60) {
         assert!(NODES.iter().all(|node| has_leader(&cluster, node)), "load is no loss of the leader");

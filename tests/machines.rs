@@ -84,9 +84,11 @@ fn the_readme_leads_from_three_bare_machines_to_a_running_event() {
     let dir = format!("{OPERATOR}/gala");
     operate(&dir, "status").expect(0);
     let token = operate(&dir, "token issue --user 7").expect(0).out.trim().to_owned();
-    let (tls, bearer) = (Path::new(&dir).join("tls"), bearer(&token));
+    let tls = Path::new(&dir).join("tls");
+    let bearer = bearer(&token);
     let ask = |node: &str, call: &str, body: &str| {
-        let (address, request) = (format!("{node}.example.org:7001"), format!("POST /v1/{call}"));
+        let address = format!("{node}.example.org:7001");
+        let request = format!("POST /v1/{call}");
         Endpoint { address, tls: Some(tls.clone()) }.ask(&request, &[&bearer], body).json()
     };
     let ticket =

@@ -13,7 +13,8 @@ use tests::{Background, DevCluster, LIBFAKETIME, eventually, within};
 pub async fn bury(cluster: &DevCluster) {
     let described = Cluster::load(&Path::new(cluster.dir()).join("cluster.toml")).expect("a cluster");
     let settler = clients::queue(&described, &described.net_of("a1").expect("certificates"), None);
-    let (settler, second) = (settler.expect("addresses"), Duration::from_secs(1));
+    let settler = settler.expect("addresses");
+    let second = Duration::from_secs(1);
     while let Some(leased) = settler.lease(1, 60 * second, second).await.expect("it may").pop() {
         settler.nack(leased.receipt, Duration::ZERO, NackCause::Message, "rot").await.expect("it is held");
     }

@@ -131,8 +131,8 @@ fn check_names(page: &str) {
         rows.iter().flat_map(|row| names(row.split('|').nth(1).expect("a cell"))).collect();
     assert_eq!(served, explained, "a node's metrics, and those that {PAGE} explains");
 
-    let (rules, tested) =
-        (read(&format!("{ALERTS}/hongbao.yml")), read(&format!("{ALERTS}/hongbao_test.yml")));
+    let rules = read(&format!("{ALERTS}/hongbao.yml"));
+    let tested = read(&format!("{ALERTS}/hongbao_test.yml"));
     let unknown: Vec<&str> = names(&rules).difference(&served).copied().collect();
     assert!(unknown.is_empty(), "rules ask for {unknown:?}, which no node serves");
     let values = |key: &'static str| rules.lines().filter_map(move |line| line.trim().strip_prefix(key));

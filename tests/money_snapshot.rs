@@ -67,7 +67,8 @@ impl Crowd<'_> {
 
 /// Saves while packets are opened. Returns what was opened, and whether before the command began.
 fn save_under_load(crowd: &Crowd<'_>, file: &Path) -> Vec<(Opened, bool)> {
-    let (began, over) = (&AtomicBool::new(false), &AtomicBool::new(false));
+    let began = &AtomicBool::new(false);
+    let over = &AtomicBool::new(false);
     std::thread::scope(|scope| {
         let open = move |first: u64| {
             let users = (first..).step_by(OPENERS).take_while(|_| !over.load(Ordering::SeqCst));
@@ -101,7 +102,8 @@ fn check_file(file: &Path, dir: &Path) {
     let mut altered = std::fs::read(file).expect("readable");
     let middle = altered.len() / 2;
     altered[middle] ^= 1;
-    let (bad, into) = (dir.join("altered"), dir.join("none"));
+    let bad = dir.join("altered");
+    let into = dir.join("none");
     std::fs::write(&bad, altered).expect("written");
     hongbao(&["money", "snapshot", "verify", path(&bad)]).expect(8);
     hongbao(&["money", "snapshot", "restore", path(&bad), "--dir", path(&into)]).expect(8);
@@ -124,7 +126,8 @@ fn restore(old: &DevCluster, file: &Path, build: &Path) -> DevCluster {
 
 /// Plays "Rehearse it" of `docs/operating/backup.md`. Returns the packets in the copy's books.
 fn rehearse(file: &Path, build: &Path) -> usize {
-    let (into, port) = (tempfile::tempdir().expect("a directory"), free_base_port().to_string());
+    let into = tempfile::tempdir().expect("a directory");
+    let port = free_base_port().to_string();
     let words =
         ["money", "snapshot", "restore", path(file), "--dir", path(into.path()), "--base-port", &port];
     hongbao(&words).expect(0);

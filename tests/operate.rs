@@ -112,7 +112,8 @@ fn users_of_every_zone_win_in_an_event_that_is_activated_five_minutes_late() {
         text = text.replace(time, in_shanghai.expect(0).out.trim());
     }
     std::fs::write(&script, text).expect("written");
-    let (budget, build) = (planned.with_extension("csv"), planned.with_extension("late"));
+    let budget = planned.with_extension("csv");
+    let build = planned.with_extension("late");
     let files = ["--budget", path(&budget), "--script", path(&script), "--out", path(&build)];
     hongbao(&[&["plan", "build", "--scheme", "A"][..], &files].concat()).expect(0);
     for line in ["keys", "push", "activate --yes"] {
@@ -140,7 +141,8 @@ fn an_event_does_not_begin_on_a_single_copy() {
 #[test]
 fn what_must_not_begin_books_nothing() {
     let cluster = DevCluster::up();
-    let (gala, trial) = (cluster.build("gala", &[]), cluster.build("trial", &["--seed", "3"]));
+    let gala = cluster.build("gala", &[]);
+    let trial = cluster.build("trial", &["--seed", "3"]);
     for build in [&gala, &trial] {
         cluster.types("deploy keys --build BUILD", build).expect(0);
     }
@@ -297,7 +299,8 @@ fn revoke_and_activate(cluster: &DevCluster, build: &Path) {
 fn an_event_is_paused_closed_opened_again_and_ended_and_the_next_one_follows() {
     let (cluster, build) = running(600);
     let state = || cluster.json("slot list")["state"].as_str().expect("a state").to_owned();
-    let (early, late) = (cluster.user(1), cluster.user(2));
+    let early = cluster.user(1);
+    let late = cluster.user(2);
     let ticket = cluster.ticket("a1", &early);
     steer(&cluster, &build);
     plan_outcomes(&cluster, &build);
@@ -436,9 +439,12 @@ fn an_open_that_was_acknowledged_is_paid_although_refunds_begin() {
             (token, ticket)
         })
         .collect();
-    let (over, count) = (AtomicBool::new(false), AtomicUsize::new(0));
+    let over = AtomicBool::new(false);
+    let count = AtomicUsize::new(0);
     let acknowledged = std::thread::scope(|scope| {
-        let (cluster, over, count) = (&cluster, &over, &count);
+        let cluster = &cluster;
+        let over = &over;
+        let count = &count;
         let openers = tickets.chunks(80).enumerate().map(|(at, tickets)| {
             scope.spawn(move || {
                 let answers =

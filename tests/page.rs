@@ -162,12 +162,14 @@ fn shows_h5(cluster: &DevCluster, browser: &mut Browser, visit: impl Fn(&mut Bro
 
 #[test]
 fn the_page_rests_as_asked_and_shows_sponsors_from_files_that_it_keeps() {
-    let (port, dir) = (free_base_port().to_string(), tempfile::tempdir().expect("a temporary directory"));
+    let port = free_base_port().to_string();
+    let dir = tempfile::tempdir().expect("a temporary directory");
     let cluster = DevCluster::up_in(dir, &["--base-port", &port, "--demo-event"]);
     let others = "page_weight.greeting=0 page_weight.aurora-soda=0 page_weight.bluefin-air=0";
     let rules = "switch.packets=off user_interval_ms=2000 shows.page=video";
     cluster.run(&format!("rules set {rules} {others} --yes")).expect(0);
-    let (page, mut browser) = (cluster.field("a1", "page"), Browser::start());
+    let page = cluster.field("a1", "page");
+    let mut browser = Browser::start();
     browser.prepare(include_str!("page/probe.js"));
     let visit = |browser: &mut Browser| {
         browser.call("Page.navigate", json!({ "url": "about:blank" }));

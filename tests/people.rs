@@ -152,8 +152,8 @@ const PRELOAD: &[u8] = &[4, 0, 0, 0, 0, 0, 0, 0, 1];
 #[tokio::main(flavor = "current_thread")]
 async fn directly(cluster: &DevCluster, command: &[u8], packet: PacketId) -> Result<Bytes, KvError> {
     let described = Cluster::load(&Path::new(cluster.dir()).join("cluster.toml")).expect("a cluster");
-    let (kv, id) =
-        (clients::kv(&described, &described.net().expect("certificates"), None), packet.to_bytes());
+    let kv = clients::kv(&described, &described.net().expect("certificates"), None);
+    let id = packet.to_bytes();
     kv.execute(vec![(data_group(&id, kv.data_groups()), [command, &id].concat().into())], None)
         .await
         .remove(0)

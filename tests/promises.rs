@@ -67,7 +67,8 @@ struct Party {
 impl Party {
     async fn of(zones: &Zones, seed: Seed) -> Party {
         // Only nodes write the system group.
-        let (net, mut etcd) = (crate::tls::net(&zones.tls_dir(), "a1"), Vec::new());
+        let net = crate::tls::net(&zones.tls_dir(), "a1");
+        let mut etcd = Vec::new();
         for address in &zones.addresses {
             etcd.push(Etcd::at(&net, &address.etcd).await);
         }
@@ -82,8 +83,10 @@ impl Party {
     }
 
     fn client<A: Api>(&self, number: u32, asks: Option<NodeId>, api: A) -> KvClient<A> {
-        let (chance, device) = (self.seed.stream(number.into()), self.seed.stream(300 + u64::from(number)));
-        let (shared, think_ms) = (Arc::clone(&self.record), (5, 60));
+        let chance = self.seed.stream(number.into());
+        let device = self.seed.stream(300 + u64::from(number));
+        let shared = Arc::clone(&self.record);
+        let think_ms = (5, 60);
         // No device fails here.
         let device = shared.client_faults.apps.crash_chance(device);
         KvClient { number, asks, api, keys: KEYS, think_ms, chance, device, shared }
@@ -91,7 +94,8 @@ impl Party {
 
     /// Starts those who work until they are sent home.
     fn work(&self) -> JoinSet<()> {
-        let (mut working, mut numbers) = (JoinSet::new(), 0..);
+        let mut working = JoinSet::new();
+        let mut numbers = 0..;
         let mut next = || numbers.next().expect("there are more numbers");
         for (zone, (etcd, native)) in self.etcd.iter().zip(&self.native).enumerate() {
             for _ in 0..CLIENTS_PER_ZONE {
@@ -102,7 +106,8 @@ impl Party {
             working.spawn(async move { client.run().await });
         }
         for number in 0..HOLDERS {
-            let (chance, shared) = (self.seed.stream(100 + u64::from(number)), Arc::clone(&self.record));
+            let chance = self.seed.stream(100 + u64::from(number));
+            let shared = Arc::clone(&self.record);
             working.spawn(LeaseHolder { number, zones: self.etcd.clone(), chance, shared }.run());
         }
         working
@@ -149,7 +154,9 @@ async fn play(
     println!("seed {number}: {} s of faults", lasts.as_secs());
     let mut zones = Zones::up(mutant);
     let party = Party::of(&zones, Seed::from_number(number)).await;
-    let (working, watching, record) = (party.work(), party.watch(), &party.record);
+    let working = party.work();
+    let watching = party.watch();
+    let record = &party.record;
     let own = |zone: usize| party.client(NEMESIS + zone as u32, Some(node(zone)), party.etcd[zone].clone());
     let mut nemesis = Nemesis::new((0..NODES.len()).map(own).collect(), party.seed.stream(999)).await;
     let came = nemesis.run(&mut zones, record, faults, lasts, mutant.is_some()).await;

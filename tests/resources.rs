@@ -20,7 +20,8 @@ fn ask(cluster: &DevCluster, node: &str, token: &str, path: &str, more: &[&str])
 #[test]
 fn resources_reach_users_although_a_zone_is_dead_and_it_catches_up_later() {
     const MANIFEST: &str = "/v1/resources/manifest";
-    let (mut cluster, dir) = (DevCluster::up(), tempfile::tempdir().expect("tempdir"));
+    let mut cluster = DevCluster::up();
+    let dir = tempfile::tempdir().expect("tempdir");
     let card = dir.path().join("card.txt");
     std::fs::write(&card, "a red envelope").expect("written");
     let publish = format!("resource publish {} --version 7", path(dir.path()));
@@ -67,7 +68,8 @@ fn resources_reach_users_although_a_zone_is_dead_and_it_catches_up_later() {
 
 #[test]
 fn mistakes_with_versions_are_named_and_can_be_undone() {
-    let (cluster, dir) = (DevCluster::up(), tempfile::tempdir().expect("tempdir"));
+    let cluster = DevCluster::up();
+    let dir = tempfile::tempdir().expect("tempdir");
     let card = dir.path().join("card.txt");
     std::fs::write(&card, "a red envelope").expect("written");
     let as_version =

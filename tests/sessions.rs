@@ -25,7 +25,8 @@ fn countersigned(cluster: &DevCluster, token: &str) -> String {
 
 #[test]
 fn a_login_service_in_another_language_logs_users_in_until_its_key_is_retired() {
-    let (cluster, dir) = (DevCluster::up(), tempfile::tempdir().expect("tempdir"));
+    let cluster = DevCluster::up();
+    let dir = tempfile::tempdir().expect("tempdir");
     let page = std::fs::read_to_string(tests::here().join("../docs/apps/login.md")).expect("the page");
     let (_, page) = page.split_once("## Sign tokens yourself").expect("its section");
     let example = |language: &str| {
@@ -41,7 +42,8 @@ fn a_login_service_in_another_language_logs_users_in_until_its_key_is_retired() 
     let bin = path(bin.parent().expect("a folder"));
     let commands = format!("export HONGBAO_DIR={} PATH={bin}:$PATH\n{}", cluster.dir(), example("sh\n"));
     run(Command::new("sh").args(["-e", "-c", &commands]).current_dir(dir.path())).says(0, &["login.example"]);
-    let (seven, eight) = (log_in(7), log_in(8));
+    let seven = log_in(7);
+    let eight = log_in(8);
     let own = cluster.user(9);
     let checked = countersigned(&cluster, &seven);
     check(&cluster, &[&seven, &checked, &eight, &own], 200);

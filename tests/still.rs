@@ -83,7 +83,8 @@ async fn a_process_that_stood_still_gives_no_held_lock_away_and_tells_nothing_ol
     let cluster = DevCluster::up();
     // One of them leads.
     for (zone, node) in NODES.iter().enumerate() {
-        let (there, here) = (connect(&cluster, zone).await, connect(&cluster, zone + 1).await);
+        let there = connect(&cluster, zone).await;
+        let here = connect(&cluster, zone + 1).await;
         // The process before may have gone on with an election.
         let grant = |mut client: Client| async move { client.lease_grant(LEASE_S, None).await };
         let holds = answered("a lease", &here, grant).await.id();

@@ -94,7 +94,8 @@ fn two_commands_start_a_cluster_one_after_the_other_and_down_leaves_no_node() {
             .spawn()
             .expect("it starts")
     };
-    let (one, other) = (start(), start());
+    let one = start();
+    let other = start();
     let ended = [one, other].map(|child| child.wait_with_output().expect("it ends"));
     let cluster = DevCluster::up_in(dir, &[]);
     assert_eq!(nodes_of(cluster.dir()), NODES.len());
@@ -109,7 +110,8 @@ fn two_commands_start_a_cluster_one_after_the_other_and_down_leaves_no_node() {
 #[test]
 fn a_demo_that_is_told_to_stop_leaves_no_node() {
     let dir = tempfile::tempdir().expect("a temporary directory");
-    let (home, cluster) = (dir.path().join("demo"), dir.path().join("demo/cluster"));
+    let home = dir.path().join("demo");
+    let cluster = dir.path().join("demo/cluster");
     let port = free_base_port().to_string();
     let words = ["demo", "--dir", path(&home), "--base-port", &port];
     let mut demo = Background::start(Command::new(program()).args(words));

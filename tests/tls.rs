@@ -199,10 +199,14 @@ fn load(
 ) -> (Door, impl FnOnce(&Runtime) + use<>) {
     let kv = Client::new(Arc::clone(&net), ClientConfig::new(endpoints(cluster), 2));
     let ports = NODES.map(|node| ["edge", "admin", "etcd"].map(|port| cluster.field(node, port)));
-    let (login, door) = (Login::of_dev(Path::new(cluster.dir())).expect("a key"), Door::new(Some(1).into()));
-    let (seen, shut) = (Arc::clone(&door), Arc::clone(&door));
+    let login = Login::of_dev(Path::new(cluster.dir())).expect("a key");
+    let door = Door::new(Some(1).into());
+    let seen = Arc::clone(&door);
+    let shut = Arc::clone(&door);
     let loaded = runtime.spawn(async move {
-        let (mut rounds, mut opened, mut failures) = (0_u64, 0, Vec::new());
+        let mut rounds = 0_u64;
+        let mut opened = 0;
+        let mut failures = Vec::new();
         loop {
             let door = seen.lock().await;
             let Some(at) = *door else { return (opened, failures) };
@@ -257,7 +261,8 @@ fn an_authority_takes_over_from_another_without_a_failed_request() {
 #[test]
 #[ignore = "long: six restarts under load"]
 fn a_cluster_goes_over_from_plain_connections_to_tls_without_a_failed_request() {
-    let (dir, port) = (tempfile::tempdir().expect("a temporary directory"), free_base_port().to_string());
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let port = free_base_port().to_string();
     let mut cluster = DevCluster::up_in(dir, &["--base-port", &port, "--insecure"]);
     cluster.kill("a1");
     cluster.up_again();
@@ -317,7 +322,8 @@ fn an_event_runs_on_certificates_that_openssl_has_issued_through_an_intermediate
 #[test]
 fn etcdctl_and_curl_use_the_certificates_that_dev_env_names_and_users_shake_and_open() {
     let site = Site::up();
-    let (dir, admin) = (site.cluster.dir(), site.cluster.field("b1", "admin"));
+    let dir = site.cluster.dir();
+    let admin = site.cluster.field("b1", "admin");
     let script = format!(
         "eval \"$({} dev env --dir {dir})\" && etcdctl put greeting hello && etcdctl get greeting \
          && curl --silent --fail https://{admin}/v1/health \

@@ -51,8 +51,10 @@ fn plain_keys(dir: &Path) -> String {
 /// Builds a plan whose keys are wrapped.
 fn build(planner: &[String; 2], home: &Path) -> PathBuf {
     assert_eq!(plain_keys(&small_build(home, "gala", &[])).lines().count(), 4, "the search finds them");
-    let (inputs, build) = (home.join("gala"), home.join("build"));
-    let (inputs, out) = (path(&inputs), path(&build));
+    let inputs = home.join("gala");
+    let build = home.join("build");
+    let inputs = path(&inputs);
+    let out = path(&build);
     let plan = format!("plan build --scheme A --budget {inputs}.csv --script {inputs}.toml --out {out}");
     for (wrong, said) in
         [("cat", "gives no wrapped key"), ("false", "wraps keys failed"), ("base64", "set both")]
@@ -90,11 +92,15 @@ fn win_and_open(user: u32, token: &str, tls: &Path) {
 
 #[test]
 fn keys_that_age_or_a_token_wraps_run_an_event_and_a_copy_of_the_disks_shows_none() {
-    let (safe, home) = (tempfile::tempdir().expect("tempdir"), tempfile::tempdir().expect("tempdir"));
-    let (safe, home) = (safe.path(), home.path());
+    let safe = tempfile::tempdir().expect("tempdir");
+    let home = tempfile::tempdir().expect("tempdir");
+    let safe = safe.path();
+    let home = home.path();
     run(Command::new("sh").args(["-ec", SET_UP]).current_dir(safe)).expect(0);
-    let (planner, office) = (commands(safe, "planner"), home.join("office"));
-    let (build, dir) = (build(&planner, safe), path(&office));
+    let planner = commands(safe, "planner");
+    let office = home.join("office");
+    let build = build(&planner, safe);
+    let dir = path(&office);
     let plans = |line: &str| types(&planner, &format!("{line} --dir {dir}").replace("BUILD", path(&build)));
     let mut init = "cluster init --treasurers 1".to_owned();
     for (net, node) in (1..).zip(NODES) {

@@ -235,7 +235,8 @@ fn others(zone: usize) -> impl Iterator<Item = usize> {
 }
 
 fn way(from: usize, to: usize, hardware: &str) {
-    let (name, to) = (NODES[from], host(to));
+    let name = NODES[from];
+    let to = host(to);
     ip(&format!("-n {name} neigh replace {to} lladdr {hardware} dev eth0 nud permanent"));
 }
 

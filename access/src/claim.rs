@@ -73,7 +73,8 @@ pub fn holdings(roster: &Roster, node: NodeId) -> BTreeMap<SlotNo, SlotFiles> {
         let slot = slots.entry(entry.slot).or_default();
         slot.records += u64::from(entry.count);
         if let Some(place) = entry.holders.iter().position(|holder| *holder == node) {
-            let (entry, place) = (entry.clone(), place as u64);
+            let entry = entry.clone();
+            let place = place as u64;
             slot.files.push(HeldFile { entry, offset, sequence: 0, place });
         }
     }
@@ -140,7 +141,8 @@ pub struct Decision {
 pub fn next(situation: &Situation<'_>) -> Decision {
     let most = most(situation);
     let enough = most <= 2 * u64::from(situation.ready);
-    let (mut target, mut claimable_at): (Option<FreeRange>, Option<UnixMs>) = (None, None);
+    let mut target: Option<FreeRange> = None;
+    let mut claimable_at: Option<UnixMs> = None;
     for file in situation.files.files.iter().filter(|file| !situation.faulty.contains(&file.entry.no)) {
         for free in situation.claims.free(file.entry.no) {
             let first = file.offset + free.place.from;
@@ -177,7 +179,8 @@ fn most(situation: &Situation<'_>) -> u64 {
     if armed(Mutant::ClaimAllDue) {
         return u64::from(u32::MAX);
     }
-    let (start, end) = (situation.pace.start, situation.pace.end);
+    let start = situation.pace.start;
+    let end = situation.pace.end;
     let round_trip_ms = situation.round_trips.expected_ms();
     let stock_ms = situation.lead_ms.max(STOCK_MS_MIN).max(STOCK_ROUND_TRIPS * round_trip_ms);
     let stock = u128::from(situation.files.records) * u128::from(stock_ms) / u128::from(end.0 - start.0);
@@ -218,7 +221,9 @@ pub struct ClaimIntent {
 /// Makes the claim of `target` for `node`, which holds `held` records of the slot already. It depends on the
 /// records of `view`; `None` without an event or a boot record of this process.
 pub fn intent(node: NodeId, target: FreeRange, held: u32, view: &View, now: UnixMs) -> Option<ClaimIntent> {
-    let (event, boot, zone) = (view.event.as_ref()?, view.boot.as_ref()?, view.zone.as_ref());
+    let event = view.event.as_ref()?;
+    let boot = view.boot.as_ref()?;
+    let zone = view.zone.as_ref();
     let build = event.record.build;
     let record = ClaimRecord {
         format: FORMAT,

@@ -42,7 +42,8 @@ pub enum ClaimOutcome {
 /// Sends one claim. `is_in_doubt` says that an earlier sending of it has no known outcome: then only an
 /// answer of the store itself settles the claim, not that this sending did not get there.
 pub async fn claim(kv: &dyn Kv, intent: &ClaimIntent, is_in_doubt: bool) -> ClaimOutcome {
-    let (ours, event_revision) = (&intent.record, intent.event_revision);
+    let ours = &intent.record;
+    let event_revision = intent.event_revision;
     let step = Step::Claim { place: intent.place, record: ours.clone(), event_revision };
     match execute(kv, ours.node, intent.build, step).await {
         Ok(Answer::Done) => ClaimOutcome::Mine(ours.clone()),
@@ -172,7 +173,8 @@ mod tests {
 
     #[tokio::test]
     async fn what_the_store_does_not_take_is_written_after_the_next_start() {
-        let (dir, kv) = (tempfile::tempdir().expect("tempdir"), store());
+        let dir = tempfile::tempdir().expect("tempdir");
+        let kv = store();
         let build = BuildId([1; 16]);
         let place = ClaimPlace { slot: SlotNo(1), file: FileNo(2), from: 30, generation: 0 };
         let claim = br#"{"format":1,"node":"a1","boot_epoch":1,"zone_epoch":0,"to":40,"held":10,"at_ms":7}"#;
@@ -201,7 +203,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_refused_return_waits_unless_it_came_with_the_disk() {
-        let (dir, kv) = (tempfile::tempdir().expect("tempdir"), store());
+        let dir = tempfile::tempdir().expect("tempdir");
+        let kv = store();
         let build = BuildId([1; 16]);
         let place = |from| ClaimPlace { slot: SlotNo(1), file: FileNo(2), from, generation: 0 };
         let mut returns = Returns::load(&RealDisk, dir.path());

@@ -32,7 +32,8 @@ pub struct NodeConfig {
 
 impl NodeConfig {
     pub fn new(node: NodeId, data_dir: PathBuf, history_key: [u8; 32]) -> NodeConfig {
-        let (users_max, poll) = (1 << 20, Duration::from_millis(200));
+        let users_max = 1 << 20;
+        let poll = Duration::from_millis(200);
         let history_key = SharedKey(history_key);
         NodeConfig { node, data_dir, history_key, users_max, poll, issues: true }
     }

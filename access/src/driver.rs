@@ -162,7 +162,9 @@ impl Driver {
     pub async fn run(mut self, mut stopped: watch::Receiver<bool>) {
         let (looked, looks) = watch::channel(None);
         let world = (Arc::clone(&self.kv), Arc::clone(&self.clock));
-        let (node, poll, outdated) = (self.config.node, self.config.poll, Arc::clone(&self.outdated));
+        let node = self.config.node;
+        let poll = self.config.poll;
+        let outdated = Arc::clone(&self.outdated);
         tokio::select! {
             biased;
             _ = stopped.changed() => {}
@@ -257,10 +259,12 @@ impl Driver {
         problems.extend(name_key.map(|found| self.state.name_key = found).err());
         let loaded = self.load_build().await;
         if FAULT_RETRY <= self.faults_at.elapsed() {
-            (self.faults_at, self.faults) = (Instant::now(), BTreeMap::new());
+            self.faults_at = Instant::now();
+            self.faults = BTreeMap::new();
         }
         self.apply_rules();
-        let (node, ours) = (self.config.node, self.state.boot_epoch);
+        let node = self.config.node;
+        let ours = self.state.boot_epoch;
         let seen = self.view.boot.as_ref().map(|seen| seen.record.boot_epoch);
         // After an error the later epoch may be this process's own, whose answer was lost.
         if loaded.is_ok() && ours.is_some() && ours < seen && !self.state.superseded {
@@ -279,7 +283,8 @@ impl Driver {
         if is_over || self.serving.as_ref().is_some_and(|serving| serving.is_of(event)) {
             return Ok(());
         }
-        let (event, node) = (Arc::new(event.clone()), self.config.node);
+        let event = Arc::new(event.clone());
+        let node = self.config.node;
         let load = || load_build(&self.config, &*self.disk, &event).map_err(|error| error.to_string());
         let (roster, key) = off_the_scheduler(load)?;
         let signer = SigningKey::generate().map_err(|error| error.to_string())?;
@@ -288,7 +293,8 @@ impl Driver {
         let boot_epoch = issuer.boot_epoch;
         self.close(|_| true);
         self.return_last_claim();
-        (self.state.issued, self.faults) = (BTreeMap::new(), BTreeMap::new());
+        self.state.issued = BTreeMap::new();
+        self.faults = BTreeMap::new();
         assert!(0 < boot_epoch, "sealing without a boot epoch");
         let sealed_as = if armed(Mutant::BootEpochReused) { 1 } else { boot_epoch };
         let begin = || Journal::begin(event.build, issuer, signer, &*self.disk, &self.config.data_dir);
@@ -300,11 +306,13 @@ impl Driver {
             tracing::warn!(%error, "the last tickets of the last run are not known");
         }
         let (is_served, ended) = watch::channel(());
-        let (issuer, clock) = (Arc::clone(&self.issuer), Arc::clone(&self.clock));
+        let issuer = Arc::clone(&self.issuer);
+        let clock = Arc::clone(&self.clock);
         let is_running =
             move || issuer.snapshot().is_some_and(|served| phase(&served.event, clock.now()).is_ok());
         let adjusts = exposures::keep(Arc::clone(&exposures), Arc::clone(&self.kv), is_running, ended);
-        let (disk, data_dir) = (Arc::clone(&self.disk), self.config.data_dir.clone());
+        let disk = Arc::clone(&self.disk);
+        let data_dir = self.config.data_dir.clone();
         let issued = (Arc::clone(&journal), Arc::clone(&users));
         let issuer = Arc::clone(&self.issuer);
         let count_lost = move |lost| {
@@ -324,7 +332,8 @@ impl Driver {
             histories: Arc::new(HistorySealer::new(&self.config.history_key.0, &event.event, event.build)),
             event,
         };
-        let (holdings, follower) = (holdings(&roster, node), Follower::new(roster.build));
+        let holdings = holdings(&roster, node);
+        let follower = Follower::new(roster.build);
         self.state.boot_epoch = Some(boot_epoch);
         let checked = BTreeMap::new();
         self.serving = Some(Serving { roster, holdings, checked, follower, snapshot, _is_served: is_served });
@@ -408,7 +417,8 @@ impl Driver {
         // Nothing is issued of an event whose build is not loaded yet.
         self.view.event.as_ref().filter(|seen| serving.is_of(&seen.record))?;
         // The pace may have changed since the last one.
-        let (ranges, last_share) = (self.state.shelf.clone(), Arc::default());
+        let ranges = self.state.shelf.clone();
+        let last_share = Arc::default();
         Some(IssuerSnapshot { ranges, last_share, ..serving.snapshot.clone() })
     }
 

@@ -160,8 +160,10 @@ impl Refusal {
 
     /// Makes the answer. The same call may be repeated after this time, if at all.
     fn reply(self, retry_after_ms: u64) -> Reply {
-        let (status, Refusal { code, message, retryable, .. }) = (self.http_status(), self);
-        let (code, message) = (code.to_owned(), message.into_owned());
+        let status = self.http_status();
+        let Refusal { code, message, retryable, .. } = self;
+        let code = code.to_owned();
+        let message = message.into_owned();
         let after = retryable.then_some(retry_after_ms);
         let error = ErrorDetail { code, message, retryable, retry_after_ms: after };
         let mut reply = reply(status, &ErrorBody { error });
@@ -240,8 +242,10 @@ impl Edge {
     ) -> Arc<Edge> {
         let opens = Semaphore::new(config.opens_max);
         let sessions = Sessions::new(&config, Arc::clone(node.key_sets()), SESSIONS_KEPT_MAX);
-        let (admission, lists) = (Admission::default(), Semaphore::new(LISTS_MAX));
-        let (downloads, sent_at) = (Mutex::default(), Mutex::default());
+        let admission = Admission::default();
+        let lists = Semaphore::new(LISTS_MAX);
+        let downloads = Mutex::default();
+        let sent_at = Mutex::default();
         let list_turns = (0..LIST_TURNS).map(|_| Default::default()).collect();
         let edge = Edge {
             config,
@@ -358,7 +362,8 @@ impl Edge {
 
     async fn open_ticket(&self, user: User, ticket: &Sealed) -> Result<OpenedPacket, Refusal> {
         let _permit = self.opens.try_acquire().map_err(|_| OVERLOADED)?;
-        let (opener, sealed) = (Arc::clone(&self.opener), *ticket);
+        let opener = Arc::clone(&self.opener);
+        let sealed = *ticket;
         let opening = at_home(async move { opener.open(&user, &sealed).await });
         let opened = tokio::time::timeout(self.config.open_timeout, opening).await;
         let opened = opened.map_err(|_| OPEN_UNKNOWN)?;

@@ -126,7 +126,8 @@ impl Exposures {
     /// Returns the record with this node's grants as they should be, and the grant of this process by page.
     /// `recent` gives the exposures since the last adjustment.
     fn next(&self, record: &ExposureRecord, recent: &[u64], is_running: bool) -> (ExposureRecord, Vec<u64>) {
-        let (mut next, mut grants) = (record.clone(), Vec::with_capacity(recent.len()));
+        let mut next = record.clone();
+        let mut grants = Vec::with_capacity(recent.len());
         for ((name, page), recent) in self.pages.iter().zip(recent) {
             let ours = record.pages.get(name).and_then(|nodes| nodes.get(&self.node)).copied().unwrap_or(0);
             let shown = page.shown.load(Ordering::Relaxed);
@@ -234,7 +235,8 @@ mod tests {
 
     #[tokio::test]
     async fn pages_are_counted_without_a_promise_too() {
-        let (kv, nodes) = (LocalKv::new(1), ["a1", "b1"].map(start));
+        let kv = LocalKv::new(1);
+        let nodes = ["a1", "b1"].map(start);
         for at in &nodes {
             assert_eq!(show(at, "greeting", 300), 300);
             at.adjust(&kv, true).await.expect("adjusted");
@@ -244,7 +246,10 @@ mod tests {
 
     #[tokio::test]
     async fn rules_change_a_promise_while_the_event_runs() {
-        let (kv, at, mut rules, mut seen) = (LocalKv::new(1), start("a1"), Rules::default(), 0);
+        let kv = LocalKv::new(1);
+        let at = start("a1");
+        let mut rules = Rules::default();
+        let mut seen = 0;
         for (most, expected) in [("500", 500), ("2000", 2_000), ("100", 2_000), ("none", PROMISED)] {
             rules.set("exposures.card", most).expect("a rule");
             at.promise(&rules);
@@ -262,7 +267,9 @@ mod tests {
     #[tokio::test]
     async fn a_crash_costs_exposures_and_adds_none() {
         let kv = LocalKv::new(1);
-        let (mut at, mut seen, mut lost) = (start("a1"), 0, 0);
+        let mut at = start("a1");
+        let mut seen = 0;
+        let mut lost = 0;
         for second in 0..200 {
             seen += show(&at, "card", 400);
             at.adjust(&kv, true).await.expect("adjusted");

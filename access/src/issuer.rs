@@ -61,7 +61,8 @@ impl IssuerSnapshot {
         let last_ticket = SealNumber::of(&ticket.sealed);
         let history = TicketHistory { claims: state.claims, periods: state.periods, last_ticket };
         let look = self.terms.looks.get(&ticket.batch);
-        let (kind, page) = (look.map(|look| look.kind), look.and_then(|look| look.page.clone()));
+        let kind = look.map(|look| look.kind);
+        let page = look.and_then(|look| look.page.clone());
         let sponsor = look.map(|look| look.sponsor.clone());
         WonPacket { ticket: ticket.sealed, kind, page, sponsor, history: self.histories.seal(user, &history) }
     }
@@ -262,7 +263,8 @@ impl Issuer {
     }
 
     fn seal(&self, call: Call<'_>, range: &ShelfRange, index: u32, state: &mut UserState) -> Shaken {
-        let (slot, file) = (range.place.slot, range.place.file);
+        let slot = range.place.slot;
+        let file = range.place.file;
         let record = range.records.record(index).expect("a range on the shelf has all its records");
         let issue = Issue { record, slot, file, index, issued_ms: call.now };
         let Some(sealed) = call.snapshot.sealer.seal(call.user, &issue) else {

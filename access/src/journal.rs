@@ -78,7 +78,9 @@ pub async fn keep(
     count_lost: impl Fn(u64),
 ) {
     let dir = build_dir(&data_dir, journal.build);
-    let (mut chunk, mut number, mut written_at) = (Vec::new(), journal.first, Instant::now());
+    let mut chunk = Vec::new();
+    let mut number = journal.first;
+    let mut written_at = Instant::now();
     let mut is_over = false;
     loop {
         if !is_over {
@@ -149,7 +151,8 @@ mod tests {
 
     /// Returns the indices in all chunks of a journal, which must follow one another.
     fn written(dir: &Path) -> BTreeSet<u32> {
-        let (dir, mut indices) = (build_dir(dir, BUILD), BTreeSet::new());
+        let dir = build_dir(dir, BUILD);
+        let mut indices = BTreeSet::new();
         for (number, name) in (0..).zip(held_chunks(&RealDisk, &dir).expect("listed")) {
             assert_eq!(name.number, number);
             let bytes = RealDisk.read(&name.path_in(&dir)).expect("read");
@@ -184,7 +187,8 @@ mod tests {
         let journal = journal(dir.path());
         let all = 2 * u32::try_from(CHUNK_ENTRIES_MAX).expect("small");
         add(&journal, 0..all);
-        let (mut chunk, (journal, users)) = (vec![entry(0)], journal);
+        let mut chunk = vec![entry(0)];
+        let (journal, users) = journal;
         users.collect(&mut chunk);
         assert!(chunk.len() <= CHUNK_ENTRIES_MAX, "{} entries in a chunk", chunk.len());
         let mut rest = Vec::new();

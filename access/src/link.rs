@@ -226,7 +226,8 @@ impl Link {
     }
 
     fn reply(&mut self, id: u64, body: Body) {
-        let (level, interval_ms) = (self.links.edge.level().into(), self.links.edge.interval_ms());
+        let level = self.links.edge.level().into();
+        let interval_ms = self.links.edge.interval_ms();
         self.has_won |= matches!(body, Body::Packet(_));
         buffers::reserve(&mut self.output);
         put_message(&Reply { id, level, interval_ms, body: Some(body) }, &mut self.output);
@@ -257,7 +258,8 @@ impl Link {
     /// Answers requests that have come whole, as many as there is room for. Returns false if the link has to end.
     fn answer(&mut self, permit: &ConnectionPermit) -> bool {
         let input = take(&mut self.input);
-        let (mut rest, mut goes_on) = (&input[..], true);
+        let mut rest = &input[..];
+        let mut goes_on = true;
         while goes_on && self.output.len() < OUTPUT_BYTES && self.waiting < WAITING_MAX {
             match take_message(&mut rest) {
                 Ok(None) => break,
@@ -280,7 +282,8 @@ impl Link {
 
     fn serve(&mut self, Request { id, call }: Request, permit: &ConnectionPermit) -> bool {
         let Some(session) = self.session else { return self.greet(id, call, permit) };
-        let (user, edge) = (session.user, &self.links.edge);
+        let user = session.user;
+        let edge = &self.links.edge;
         let (now, uptime) = edge.clock.read();
         if let Err(refusal) = edge.check(&session, self.trusted, now) {
             self.reply(id, error(refusal, 0));
@@ -327,7 +330,8 @@ impl Link {
                 admitted.and_then(|()| session().map_err(|refusal| (refusal, RETRY_AFTER_MS)))
             }
             Some(request::Call::Hello(hello)) => {
-                let (asked, known) = (hello.format, FORMAT);
+                let asked = hello.format;
+                let known = FORMAT;
                 let message = format!("This node does not know format {asked}, but {known}.");
                 Err((bad_request(message), 0))
             }
@@ -373,7 +377,8 @@ impl Link {
         let mut id = 0;
         if let Some((asked, call)) = asked {
             self.waiting -= 1;
-            (id, self.call) = (asked, Some(call));
+            id = asked;
+            self.call = Some(call);
         }
         if let (Some(Body::Opened(opened)), Some(session)) = (&said, self.session)
             && self.tasks.len() - self.waiting < FOLLOWED_MAX

@@ -53,9 +53,11 @@ impl AccessNode {
         let salt = u64::from(config.node.as_u16());
         let issuer = Arc::new(Issuer::new(salt));
         let status = Arc::new(ArcSwap::from_pointee(StatusSnapshot::default()));
-        let (data_dir, issues) = (config.data_dir.clone(), config.issues);
+        let data_dir = config.data_dir.clone();
+        let issues = config.issues;
         let environment = (kv, Arc::clone(&disk), Arc::clone(&clock));
-        let (stopping, stop) = (AtomicBool::new(false), watch::Sender::new(false));
+        let stopping = AtomicBool::new(false);
+        let stop = watch::Sender::new(false);
         // After a panic another driver begins, as after a crash: with a boot epoch of its own.
         let arguments = (config, environment, (Arc::clone(&issuer), Arc::clone(&status)), stop.subscribe());
         let driver = persist(stop.subscribe(), arguments, |(config, environment, shared, stopped)| {

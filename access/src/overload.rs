@@ -100,7 +100,8 @@ impl Throttle {
 
     /// Returns the interval to ask for after a window as in [`Overload::level`].
     pub fn interval(&mut self, window: Duration, wait: Duration, calls: [u32; CLASSES]) -> Interval {
-        let (window_s, (of_round, of_window)) = (window.as_secs_f64(), Throttle::WEIGHTS);
+        let window_s = window.as_secs_f64();
+        let (of_round, of_window) = Throttle::WEIGHTS;
         let all_per_s = f64::from(calls.iter().sum::<u32>()) / window_s;
         // So few calls are not the cause of a line.
         let wait_s = if all_per_s < ADMITTED_MIN_PER_S { 0.0 } else { wait.as_secs_f64() };
@@ -111,8 +112,10 @@ impl Throttle {
                 return Interval::default();
             }
         }
-        let (round_s, mut error_s) = (self.interval_s + wait_s, wait_s - Throttle::WAIT_S);
-        let ((usual, most), (by_wait, by_growth)) = (Throttle::EXEMPT, Throttle::EXEMPT_GAINS);
+        let round_s = self.interval_s + wait_s;
+        let mut error_s = wait_s - Throttle::WAIT_S;
+        let (usual, most) = Throttle::EXEMPT;
+        let (by_wait, by_growth) = Throttle::EXEMPT_GAINS;
         let exempt = (usual - by_wait * error_s / round_s - by_growth * growth).clamp(0.0, most);
         let rounds = (window_s / round_s).min(1.0);
         if Throttle::BUSY_WAIT_S < wait_s {
@@ -159,7 +162,8 @@ impl Overload {
     /// Returns the lowest priority to admit after a window with these calls of each class, none of which waited less
     /// than `wait`. A line that stands holds up all of them, a time slice of another program only some.
     pub fn level(&mut self, window: Duration, wait: Duration, calls: [u32; CLASSES]) -> u16 {
-        let (window_s, wait_s) = (window.as_secs_f64(), wait.as_secs_f64());
+        let window_s = window.as_secs_f64();
+        let wait_s = wait.as_secs_f64();
         let all_per_s = f64::from(calls.iter().sum::<u32>()) / window_s;
         let before_s = std::mem::replace(&mut self.wait_s, wait_s);
         let is_late = TARGET_WAIT_S < wait_s;
@@ -267,17 +271,24 @@ mod tests {
             let mut arrivals: BinaryHeap<Reverse<(u64, u64)>> =
                 (0..self.users).map(|user| Reverse((draw(pause_ns(load[0])), user))).collect();
             arrivals.push(Reverse((0, PROBE)));
-            let (mut overload, mut level, mut now) = (Overload::default(), 0, 0);
-            let (mut began, mut shortest, mut calls, mut refused, mut rest_ns) =
-                (0, u64::MAX, [0; CLASSES], 0, 0);
-            let (mut throttle, mut interval) = (Throttle::default(), Interval::default());
+            let mut overload = Overload::default();
+            let mut level = 0;
+            let mut now = 0;
+            let mut began = 0;
+            let mut shortest = u64::MAX;
+            let mut calls = [0; CLASSES];
+            let mut refused = 0;
+            let mut rest_ns = 0;
+            let mut throttle = Throttle::default();
+            let mut interval = Interval::default();
             let mut seconds: Vec<Second> = Vec::new();
             while let Some(Reverse((arrived, user))) = arrivals.pop() {
                 now = now.max(arrived);
                 let second = usize::try_from(now / SECOND_NS).expect("small");
                 let Some(percent) = load.get(second) else { break };
                 seconds.resize_with(second + 1, Second::default);
-                let (second, wait) = (&mut seconds[second], now - arrived);
+                let second = &mut seconds[second];
+                let wait = now - arrived;
                 if user == PROBE {
                     shortest = shortest.min(wait);
                     let window = Duration::from_nanos(now - began);
@@ -288,7 +299,10 @@ mod tests {
                         second.interval_ns = interval.mean_ms * 1_000_000;
                         rest_ns = rest_ns.max(second.interval_ns);
                         second.levels.push(level);
-                        (began, shortest, calls, refused) = (now, u64::MAX, [0; CLASSES], 0);
+                        began = now;
+                        shortest = u64::MAX;
+                        calls = [0; CLASSES];
+                        refused = 0;
                     }
                     arrivals.push(Reverse((now + SECOND_NS / 100, PROBE)));
                     continue;
@@ -365,7 +379,8 @@ mod tests {
             "shakes were refused"
         );
         for Second { waits_ns, .. } in &seconds[3..7] {
-            let (served, longest_ns) = (waits_ns.len(), waits_ns.iter().max());
+            let served = waits_ns.len();
+            let longest_ns = waits_ns.iter().max();
             assert!(15_800 < served && longest_ns < Some(&(SECOND_NS / 20)), "{served}, {longest_ns:?} ns");
         }
         assert_eq!([0, 8].map(|second| seconds[second].interval_ns), [0, 0]);
@@ -375,8 +390,9 @@ mod tests {
     fn the_line_stays_short_when_the_processor_slows_down() {
         let seconds = Model { users: 8_000, slowdown_percent: 40, ..OBEDIENT }.play(&[500; 14]);
         let waits_ns = || seconds[4..].iter().flat_map(|second| &second.waits_ns);
-        let (served, longest_ns, capacity) =
-            (waits_ns().count(), waits_ns().max(), 5 * (16_000 + 16_000 * 100 / 140));
+        let served = waits_ns().count();
+        let longest_ns = waits_ns().max();
+        let capacity = 5 * (16_000 + 16_000 * 100 / 140);
         assert!(
             capacity * 9 / 10 < served && longest_ns < Some(&(SECOND_NS / 10)),
             "{served}, {longest_ns:?} ns"

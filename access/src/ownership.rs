@@ -159,7 +159,8 @@ fn change_event(
     build: BuildId,
     record: String,
 ) -> Result<Writes, Box<dyn Error>> {
-    let (before, ended) = (state.get(EVENT_KEY.as_bytes()), format!("{ENDED_PREFIX}{build}"));
+    let before = state.get(EVENT_KEY.as_bytes());
+    let ended = format!("{ENDED_PREFIX}{build}");
     lifecycle::check(change, (before.as_deref(), record.as_bytes()), build, at_ms)?;
     if state.get(ended.as_bytes()).is_some() {
         return Err(format!("the event of build {build} has ended here: build the plan again").into());

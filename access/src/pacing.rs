@@ -129,7 +129,8 @@ impl Pace {
         if !is_due(self.end.0) {
             return None;
         }
-        let (mut early, mut late) = (self.start.0, self.end.0);
+        let mut early = self.start.0;
+        let mut late = self.end.0;
         while early + 1 < late {
             let middle = early + (late - early) / 2;
             if is_due(middle) { late = middle } else { early = middle }

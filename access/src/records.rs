@@ -188,7 +188,8 @@ pub(crate) struct View {
 
 impl View {
     pub async fn read(kv: &dyn Kv, node: NodeId) -> Result<View, RecordError> {
-        let (zone, boot) = (zone_key(node.zone()), boot_key(node));
+        let zone = zone_key(node.zone());
+        let boot = boot_key(node);
         let (event, zone, boot) =
             futures_util::try_join!(bounded(event(kv)), bounded(get(kv, &zone)), bounded(get(kv, &boot)))?;
         Ok(View { event, zone, boot })
@@ -322,7 +323,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_record_is_replaced_only_by_who_has_seen_it() {
-        let (kv, node) = (LocalKv::new(1), "b1".parse().expect("a node"));
+        let kv = LocalKv::new(1);
+        let node = "b1".parse().expect("a node");
         let key = boot_key(node);
         let write = async |revision: Option<i64>, boot_epoch: u32| {
             let record = BootRecord { format: FORMAT, boot_epoch };

@@ -205,7 +205,11 @@ mod tests {
         let rules = [&[("page_weight.logo", "1"), ("claims_per_user_max", "3")][..], rules].concat();
         let terms = terms(&roster(&[]), &rules);
         let exposures = Exposures::new(node("a1"), &roster(&[]));
-        let (resources, since_last_ms, claims, quota_open, draw) = (0, None, 0, true, 0);
+        let resources = 0;
+        let since_last_ms = None;
+        let claims = 0;
+        let quota_open = true;
+        let draw = 0;
         let mut facts = Facts {
             terms: &terms,
             exposures: &exposures,
@@ -329,7 +333,10 @@ mod tests {
     }
 
     fn logos(page: &str) -> PageEntry {
-        let (batch, kind, sponsor, page) = (BatchId(3), Kind::Logo, "Acme".to_owned(), page.to_owned());
+        let batch = BatchId(3);
+        let kind = Kind::Logo;
+        let sponsor = "Acme".to_owned();
+        let page = page.to_owned();
         PageEntry { batch, sponsor_id: 1, sponsor, kind, page }
     }
 

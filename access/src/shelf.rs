@@ -123,7 +123,8 @@ impl Meter {
     pub fn read(&mut self, now_ms: u64, eligible: u64, lead_ms: u64) -> u32 {
         assert!(0 < lead_ms, "a lead without time");
         if self.last_eligible < eligible {
-            (self.last_eligible, self.risen_at_ms) = (eligible, Some(now_ms));
+            self.last_eligible = eligible;
+            self.risen_at_ms = Some(now_ms);
         }
         if self.newer.at_ms + lead_ms / 2 <= now_ms {
             self.older = self.newer;
@@ -194,7 +195,8 @@ mod tests {
 
     #[test]
     fn the_demand_follows_the_rate_and_ends_with_it() {
-        let (mut meter, mut eligible) = (Meter::default(), 0);
+        let mut meter = Meter::default();
+        let mut eligible = 0;
         assert_eq!(play(&mut meter, &mut eligible, (1_000, 2_000), 0), 0);
         let steady = play(&mut meter, &mut eligible, (2_000, 3_000), 1_000);
         assert!((180..=240).contains(&steady), "{steady} packets of a lead at 1000 a second");

@@ -99,7 +99,8 @@ impl StatusSnapshot {
             slots.entry(*slot).or_default().issued += issued;
         }
         for range in &self.shelf {
-            let (slot, position) = (slots.entry(range.place.slot).or_default(), range.position());
+            let slot = slots.entry(range.place.slot).or_default();
+            let position = range.position();
             slot.issued += u64::from(position - range.place.from);
             slot.held += u64::from(range.to - position);
         }

@@ -48,7 +48,8 @@ pub fn node(name: &str) -> NodeId {
 pub fn roster(files: &[(u16, &[&str], u32)]) -> Roster {
     let entry = |(no, &(slot, holders, count)): (u32, &(u16, &[&str], u32))| {
         let holders: Vec<NodeId> = holders.iter().map(|name| node(name)).collect();
-        let (size_bytes, digest) = (ticket::file::file_size(count), Digest::of(b""));
+        let size_bytes = ticket::file::file_size(count);
+        let digest = Digest::of(b"");
         FileEntry { no: FileNo(no), slot: SlotNo(slot), home: holders[0], holders, count, size_bytes, digest }
     };
     Roster {
@@ -74,7 +75,8 @@ pub fn page(page: &str, exposures_max: Option<u64>) -> ConsolationEntry {
 /// Returns an open event with slots of these starts and ends.
 pub fn event(slots: &[(u64, u64)]) -> EventRecord {
     let window = |(no, &(start, end)): (u16, &(u64, u64))| {
-        let (slot, id) = (SlotNo(no), format!("s{no}"));
+        let slot = SlotNo(no);
+        let id = format!("s{no}");
         SlotWindow { slot, id, start_ms: UnixMs(start), end_ms: UnixMs(end) }
     };
     EventRecord {
@@ -94,7 +96,10 @@ pub fn event(slots: &[(u64, u64)]) -> EventRecord {
 }
 
 pub async fn set_zone(kv: &LocalKv, name: &str, state: ZoneState, epoch: u64) {
-    let (epoch, reason, at_ms, operations) = (Epoch(epoch), String::new(), UnixMs(0), Vec::new());
+    let epoch = Epoch(epoch);
+    let reason = String::new();
+    let at_ms = UnixMs(0);
+    let operations = Vec::new();
     let record = ZoneRecord { format: FORMAT, state, epoch, reason, at_ms, operations };
     kv.put(zone_key(node(name).zone()).as_bytes(), &encode(&record)).await.expect("put");
 }
@@ -126,10 +131,12 @@ impl Deployment {
         let mut roster = roster(files);
         for slot in 0..=files.iter().map(|(slot, ..)| *slot).max().unwrap_or(0) {
             let start_ms = START.0 + u64::from(slot) * SLOT_MS;
-            let (start_ms, end_ms) = (UnixMs(start_ms), UnixMs(start_ms + SLOT_MS));
+            let end_ms = UnixMs(start_ms + SLOT_MS);
+            let start_ms = UnixMs(start_ms);
             let of_slot = roster.files.iter().filter(|entry| entry.slot.0 == slot);
             let count = of_slot.map(|entry| u64::from(entry.count)).sum();
-            let (slot, id) = (SlotNo(slot), format!("s{slot}"));
+            let id = format!("s{slot}");
+            let slot = SlotNo(slot);
             roster.slots.push(SlotEntry { slot, id, start_ms, end_ms, count, curve: [] });
         }
         let mut dirs = BTreeMap::new();
@@ -145,7 +152,8 @@ impl Deployment {
             }
         }
         let now = UnixMs(START.0.checked_add_signed(after_ms).expect("a time"));
-        let (kv, clock) = (store(), Arc::new(ManualClock::at(now)));
+        let kv = store();
+        let clock = Arc::new(ManualClock::at(now));
         let deployment = Deployment { roster, kv, clock, dirs };
         deployment.publish();
         deployment
@@ -173,8 +181,10 @@ impl Deployment {
             self.roster.slots.iter().map(|slot| (slot.start_ms.0, slot.end_ms.0)).collect();
         let mut event = event(&slots);
         let rules = &mut event.steering.rules.first;
-        (rules.pace_percent, rules.finish_percent) = (10_000, 1);
-        (rules.quota_per_s, rules.user_interval_ms) = (u32::MAX, 0);
+        rules.pace_percent = 10_000;
+        rules.finish_percent = 1;
+        rules.quota_per_s = u32::MAX;
+        rules.user_interval_ms = 0;
         steer(&mut event);
         self.kv.put(EVENT_KEY.as_bytes(), &encode(&event)).await.expect("put");
     }
@@ -200,7 +210,8 @@ impl Deployment {
     pub fn start_as(&self, name: &str, faults: Injector, issues: bool) -> Arc<AccessNode> {
         let config = NodeConfig::new(node(name), self.dir(name).to_owned(), [9; 32]);
         let config = NodeConfig { poll: Duration::from_millis(10), issues, ..config };
-        let (kv, clock) = (Arc::new(self.kv.through(faults)), Arc::clone(&self.clock));
+        let kv = Arc::new(self.kv.through(faults));
+        let clock = Arc::clone(&self.clock);
         AccessNode::start(config, kv, Arc::new(RealDisk), clock)
     }
 

@@ -311,7 +311,8 @@ mod tests {
     #[test]
     fn last_tickets_are_taken_once_and_a_damaged_file_not_at_all() {
         let dir = tempfile::tempdir().expect("tempdir");
-        let (path, users) = (dir.path().join(FILE_NAME), UserStates::new(1_000));
+        let path = dir.path().join(FILE_NAME);
+        let users = UserStates::new(1_000);
         users.with(UserId(8), |state, _| state.claims = 1);
         users.with(UserId(7), |state, _| (state.claims, state.pending) = (3, Some(pending(0xab))));
         users.save(&RealDisk, dir.path(), BUILD).expect("saved");

@@ -188,7 +188,8 @@ impl Client {
     }
 
     async fn write_batch(&self, request: WriteRequest) -> Vec<Result<UnitReply, KvError>> {
-        let (group, count) = (request.group, request.units.len());
+        let group = request.group;
+        let count = request.units.len();
         let are_commands = request.units.iter().all(|unit| !unit.command.is_empty());
         let effect = if are_commands { Effect::Idempotent } else { Effect::Once };
         let response = self.call(group + 1, effect, request, rpc!(write));

@@ -52,7 +52,8 @@ impl ControlMember {
         voters: Vec<(NodeId, String)>,
         first_leader: NodeId,
     ) -> Result<Arc<ControlMember>, HostError> {
-        let (member, restarts) = (RwLock::new(None), AtomicU64::new(0));
+        let member = RwLock::new(None);
+        let restarts = AtomicU64::new(0);
         let control = Arc::new(ControlMember { host, id, voters, first_leader, member, restarts });
         control.begin().await?;
         Ok(control)
@@ -60,7 +61,8 @@ impl ControlMember {
 
     /// Starts the member again whenever it has stopped. Returns why its storage refuses that.
     pub async fn run(self: Arc<Self>) -> HostError {
-        let (mut pause, mut began) = (PAUSE_MIN, Instant::now());
+        let mut pause = PAUSE_MIN;
+        let mut began = Instant::now();
         loop {
             sleep(LOOK_EVERY).await;
             let Some(reason) = self.stopped() else { continue };

@@ -214,7 +214,8 @@ impl AnswerMemory {
     ) -> Result<R, CallError> {
         let deadline = Instant::now() + ANSWER_PATIENCE;
         loop {
-            (self.wanted, self.lacks) = (0, false);
+            self.wanted = 0;
+            self.lacks = false;
             let found = {
                 let memory = RefCell::new(&mut *self);
                 read(&|bytes| memory.borrow_mut().charge(bytes))

@@ -55,7 +55,8 @@ impl LeaseManager {
     /// [`LeaseManager::run`] runs.
     pub fn new(port: ControlPort, node: NodeId, clock: Arc<dyn Clock>) -> Arc<LeaseManager> {
         let (lessor, granted) = Default::default();
-        let (renewed, expired) = (AtomicU64::new(0), AtomicU64::new(0));
+        let renewed = AtomicU64::new(0);
+        let expired = AtomicU64::new(0);
         Arc::new(LeaseManager { port, node, clock, lessor, granted, renewed, expired })
     }
 

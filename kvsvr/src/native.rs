@@ -81,7 +81,8 @@ impl data_kv_server::DataKv for NativeService {
     async fn write(&self, request: Request<WriteRequest>) -> Answer<WriteResponse> {
         check_right(&request, self.data_rights)?;
         let (WriteRequest { group, units, witness }, mut memory) = begin(request);
-        let (group, count) = (self.group(group)?, units.len());
+        let group = self.group(group)?;
+        let count = units.len();
         check_count("a write holds", count, WRITE_UNITS_MAX, "units")?;
         let witness = match &witness[..] {
             [] => None,

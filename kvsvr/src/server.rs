@@ -57,7 +57,8 @@ impl KvServer {
         state_bytes: Arc<dyn Fn() -> u64 + Send + Sync>,
         quota: Quota,
     ) -> KvServer {
-        let (system, port) = (ControlPort { group: groups.system }, ControlPort { group: groups.control });
+        let system = ControlPort { group: groups.system };
+        let port = ControlPort { group: groups.control };
         let addresses = members.iter().map(|member| (member.node, member.peer_address.clone()));
         let peers = Arc::new(Peers::new(net, addresses));
         let stopping = watch::Sender::new(false);
@@ -81,7 +82,8 @@ impl KvServer {
             port,
         };
         let KvGroups { record_rights, command_rights, data_rights, read_rights, .. } = groups;
-        let (watch, data) = (system_watch, groups.data);
+        let watch = system_watch;
+        let data = groups.data;
         let native =
             NativeService { system, record_rights, command_rights, watch, data, data_rights, read_rights };
         KvServer { native, endpoint, stopping }

@@ -106,7 +106,9 @@ impl<R: Read> Reader<R> {
     /// Begins the next file; returns its revision. The pairs of the one before must have been read.
     pub fn begin(&mut self) -> io::Result<i64> {
         assert!(self.is_over, "a file is read to its end before the next one");
-        (self.digest, self.length, self.pairs) = (Sha256::new(), 0, 0);
+        self.digest = Sha256::new();
+        self.length = 0;
+        self.pairs = 0;
         let mut head = self.read_bytes(HEAD_BYTES)?;
         if head.split_to(MAGIC.len()) != MAGIC[..] {
             return Err(wrong("this is no snapshot of a KV"));

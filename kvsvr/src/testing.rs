@@ -45,7 +45,8 @@ pub fn methods(folder: &Path) -> BTreeSet<String> {
     let files = std::fs::read_dir(folder).expect("a folder").map(|file| file.expect("a file").path());
     for file in files.filter(|file| file.extension().is_some_and(|ending| ending == "proto")) {
         let text = std::fs::read_to_string(file).expect("a text");
-        let (mut package, mut service) = ("", "");
+        let mut package = "";
+        let mut service = "";
         for line in text.lines() {
             let words = line.split([' ', '(', ';']).filter(|word| !word.is_empty());
             match words.collect::<Vec<_>>()[..] {
@@ -112,7 +113,8 @@ impl LocalKv {
     pub fn all(&self, prefix: &[u8]) -> Vec<(Bytes, Bytes)> {
         let mut found = Vec::new();
         for group in self.data.iter() {
-            let (machine, mut after) = (group.read(), None::<Bytes>);
+            let machine = group.read();
+            let mut after = None::<Bytes>;
             loop {
                 let page = data::scan(machine.view(), prefix, after.as_deref(), usize::MAX);
                 let page = page.expect("memory does not fail");

@@ -62,7 +62,8 @@ mod tests {
 
     #[test]
     fn passwords_tokens_and_seeds_are_not_shown() {
-        let (name, password) = ("ann".to_owned(), "in clear".to_owned());
+        let name = "ann".to_owned();
+        let password = "in clear".to_owned();
         let asked = AuthenticateRequest { name: name.clone(), password: password.clone() };
         let added = AuthUserAddRequest { name, password, ..AuthUserAddRequest::default() };
         let change = AuthChange { change: Some(auth_change::Change::UserAdd(added)) };

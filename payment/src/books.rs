@@ -187,8 +187,8 @@ fn reinstate(state: &dyn State, opening: &Opening) -> Verdict {
             format!("the money of {packet} has gone back to its sponsor: pay user {user} by hand").into()
         );
     }
-    let (row, evidence) =
-        (Row::of(opening, RowState::Pending), Rejection { reason, opening: former.opening() });
+    let row = Row::of(opening, RowState::Pending);
+    let evidence = Rejection { reason, opening: former.opening() };
     assert!(Transfer::of_row(&former).is_none(), "the former row of {packet} holds money");
     let mut writes = post(state, &Transfer::of_row(&row).expect("a pending row holds its amount")?)?;
     assert!(writes.len() == 2, "the amount of {packet} is posted to {} accounts", writes.len());

@@ -19,7 +19,8 @@ pub(crate) async fn execute(kv: &dyn Kv, commands: &[Command], witness: Option<&
     for part in calls.chunks(COMMANDS_PER_WRITE) {
         writes.push(kv.execute(part.to_vec(), witness));
     }
-    let (mut writes, mut answered) = (stream::iter(writes).buffered(WRITES_IN_FLIGHT), 0);
+    let mut writes = stream::iter(writes).buffered(WRITES_IN_FLIGHT);
+    let mut answered = 0;
     while let Some(answers) = writes.next().await {
         answered += answers.len();
         if let Some(error) = answers.into_iter().find_map(Result::err) {
@@ -53,7 +54,8 @@ impl<'a> Walk<'a> {
             .iter()
             .map(|(group, after)| self.kv.scan(*group, &self.prefix, after.as_deref(), PAIRS_PER_PAGE));
         let pages = join_all(pages).await;
-        let (mut found, mut left) = (Vec::new(), Vec::new());
+        let mut found = Vec::new();
+        let mut left = Vec::new();
         for ((group, _), page) in self.groups.iter().zip(pages) {
             let page = page?;
             let Some((last, _)) = page.last() else { continue };

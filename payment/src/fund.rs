@@ -55,14 +55,16 @@ pub async fn preload(
 
 /// Checks number and sum of the preloaded packets: one that the plan does not have would be credited unseen.
 pub async fn check_preloaded(kv: &dyn Kv, manifest: &Manifest) -> Result<(), FundError> {
-    let (mut found, mut found_fen) = (0u64, 0u64);
+    let mut found = 0u64;
+    let mut found_fen = 0u64;
     bulk::each(kv, keyspace::of_build(keyspace::INSTANT, manifest.build.tag()), |_, value| {
         found += 1;
         // An unreadable amount counts as none, so the sums differ.
         found_fen = found_fen.saturating_add(keyspace::parse_fen(value).unwrap_or(0));
     })
     .await?;
-    let (count, fen) = (manifest.instant.count, manifest.instant.amount_fen.get());
+    let count = manifest.instant.count;
+    let fen = manifest.instant.amount_fen.get();
     if (found, found_fen) == (count, fen) {
         return Ok(());
     }

@@ -82,7 +82,8 @@ impl Transfer {
 
     /// Returns the refund of what is left; below zero in a group in which more was opened than funded.
     pub fn refund(tag: BuildTag, batch: BatchId, left_fen: i64) -> Checked {
-        let (escrow, refunded) = (AccountKind::Escrow, AccountKind::Refunded);
+        let escrow = AccountKind::Escrow;
+        let refunded = AccountKind::Refunded;
         let way = if left_fen < 0 { [refunded, escrow] } else { [escrow, refunded] };
         Transfer::new(tag, batch, way, Fen::new(left_fen.unsigned_abs()))
     }

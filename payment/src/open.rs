@@ -136,7 +136,9 @@ impl PacketOpener {
     ) -> Result<Opening, Code> {
         let Issue { record, slot, file, index, issued_ms } = issue;
         decide::window(event, slot, opened_ms)?;
-        let (packet, key, amount) = (record.packet_id(keys.build()), record.key_id(), Fen::new(1));
+        let packet = record.packet_id(keys.build());
+        let key = record.key_id();
+        let amount = Fen::new(1);
         let opening = Opening {
             packet,
             user: user.id,

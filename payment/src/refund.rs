@@ -124,7 +124,8 @@ fn remainder(batch: &BatchEntry, spent: Part) -> Result<Part, RefundError> {
     if let (Some(fen), Some(packets)) = left {
         return Ok(Part { fen, packets });
     }
-    let (Part { fen, packets }, BatchEntry { batch, count, amount_fen, .. }) = (spent, batch);
+    let Part { fen, packets } = spent;
+    let BatchEntry { batch, count, amount_fen, .. } = batch;
     let budget = format!("a budget of {count} packets and {amount_fen} yuan");
     guard(format!("batch {batch} has {packets} credits of {fen} yuan and {budget}: reconcile"))
 }
@@ -144,7 +145,9 @@ async fn dues(kv: &dyn Kv, manifest: &Manifest) -> Result<BTreeMap<BatchId, Part
         let balance = |kind| found.balance(Account { tag, batch: batch.batch, kind });
         let booked = i128::from(balance(AccountKind::Escrow)) + i128::from(balance(AccountKind::Refunded));
         if booked != i128::from(due.fen.get()) || balance(AccountKind::Held) != 0 {
-            let (id, rows, held) = (batch.batch, due.fen.get(), balance(AccountKind::Held));
+            let id = batch.batch;
+            let rows = due.fen.get();
+            let held = balance(AccountKind::Held);
             let books = format!("its rows leave {rows} fen, its accounts {booked} fen and {held} fen held");
             return guard(format!("batch {id}: {books}; was it funded? reconcile first"));
         }
@@ -190,7 +193,8 @@ async fn sound_accounts(kv: &dyn Kv, tag: BuildTag) -> Result<Ledger, RefundErro
 
 /// Reads the accounts of a build, and says which of them cannot be read.
 pub async fn accounts(kv: &dyn Kv, tag: BuildTag) -> Result<(Ledger, Vec<String>), KvError> {
-    let (mut found, mut unreadable) = (Ledger::default(), Vec::new());
+    let mut found = Ledger::default();
+    let mut unreadable = Vec::new();
     let mut refunds: BTreeMap<Account, u32> = BTreeMap::new();
     bulk::each_family(kv, &keyspace::of_build(keyspace::ACCOUNT, tag), |key, value| {
         let Some((account, balance)) = keyspace::parse_account(key).zip(keyspace::parse_balance(value))

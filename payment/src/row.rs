@@ -207,7 +207,8 @@ impl Row {
     pub(crate) fn opening(&self) -> Opening {
         let Row { packet, user, name, amount, slot, file, index, key, node, issued_ms, opened_ms, .. } =
             *self;
-        let (mut record, proof) = (Record([0; _]), [0; _]);
+        let mut record = Record([0; _]);
+        let proof = [0; _];
         record.0[..2].copy_from_slice(&key.0.to_be_bytes());
         record.0[2..10].copy_from_slice(&packet.to_bytes()[4..]);
         Opening {
@@ -228,7 +229,8 @@ impl Row {
     }
 
     pub(crate) fn with_state(&self, state: RowState) -> Row {
-        let (packet, before) = (self.packet, self.state);
+        let packet = self.packet;
+        let before = self.state;
         assert!(before == RowState::Pending, "row {packet} leaves its final state {before:?}");
         assert!(state != RowState::Pending, "row {packet} goes back to pending");
         Row { state, ..self.clone() }

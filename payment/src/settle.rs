@@ -105,7 +105,8 @@ impl Settler {
         let names = ["credited", "pending", "again", "unread"].into_iter();
         let counters = Counters::new(names.chain(Reason::NAMES.map(|(_, name)| name)));
         let amounts = Counters::new(["credited", "pending"]);
-        let (build, claims) = (watches.keys.borrow().build(), Mutex::new(Claims::new(watches.event.clone())));
+        let build = watches.keys.borrow().build();
+        let claims = Mutex::new(Claims::new(watches.event.clone()));
         let (failures, doubtful, denied) = Default::default();
         Settler {
             kv,
@@ -206,7 +207,8 @@ impl Settler {
             Ok(Err(error)) => (none(), Some(error)),
             Err(_) => (none(), None),
         };
-        let (mut done, mut left) = (Vec::new(), Vec::new());
+        let mut done = Vec::new();
+        let mut left = Vec::new();
         for (delivery, outcome) in deliveries.into_iter().zip(outcomes) {
             match outcome {
                 Ok(()) => done.push(delivery.receipt),

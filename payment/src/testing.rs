@@ -59,7 +59,8 @@ pub struct Scene {
 
 impl Scene {
     pub async fn new() -> Scene {
-        let (kv, clock) = (LocalKv::with(BOOKS, 3), Arc::new(ManualClock::at(UnixMs(9_000))));
+        let kv = LocalKv::with(BOOKS, 3);
+        let clock = Arc::new(ManualClock::at(UnixMs(9_000)));
         let scene = Scene { test: TestBuild::new(), kv, queue: TestQueue::default(), clock };
         crate::fund::fund(&scene.kv, &scene.test.manifest).await.expect("funded");
         scene.test.preload(&scene.kv).await.expect("preloaded");
@@ -71,7 +72,8 @@ impl Scene {
 
     /// Writes a chunk of a node's journal: these packets went to these users. Node a1 has claimed all.
     pub async fn journal(&self, (node, number): (&str, u32), issues: &[(u64, usize)]) {
-        let (build, key) = (self.test.build, SigningKey::from_bytes([3; 32]));
+        let build = self.test.build;
+        let key = SigningKey::from_bytes([3; 32]);
         let issuer = Owner { node: node.parse().expect("a node"), boot_epoch: 1 };
         let record = IssuerRecord { format: FORMAT, key: key.verifying_key() };
         self.kv.put(issuer_key(build, issuer).as_bytes(), &encode(&record)).await.expect("registered");
@@ -79,15 +81,17 @@ impl Scene {
             let Opening { file, index, .. } = self.test.packets[*packet];
             JournalEntry { file, index, user: UserId(*user) }
         };
-        let (name, entries) = (ChunkName { issuer, number }, issues.iter().map(entry).collect::<Vec<_>>());
+        let name = ChunkName { issuer, number };
+        let entries = issues.iter().map(entry).collect::<Vec<_>>();
         let bytes = seal_chunk(build, name, &entries, &key);
         publish_chunk(&RealDisk, self.test.dir.path(), name, &bytes).expect("published");
     }
 
     pub fn sources(&self, faults: Injector) -> Sources {
-        let (kv, queue): (Arc<dyn Kv>, Arc<dyn Queue>) =
-            (Arc::new(self.kv.through(faults.clone())), Arc::new(self.queue.through(faults)));
-        let (build_dir, clock) = (self.test.dir.path().to_owned(), self.clock.clone());
+        let kv: Arc<dyn Kv> = Arc::new(self.kv.through(faults.clone()));
+        let queue: Arc<dyn Queue> = Arc::new(self.queue.through(faults));
+        let build_dir = self.test.dir.path().to_owned();
+        let clock = self.clock.clone();
         Sources { disk: Arc::new(RealDisk), build_dir, kv, queue, clock }
     }
 
@@ -100,10 +104,12 @@ impl Scene {
     }
 
     pub fn settler_with(&self, faults: Injector, keys: Arc<OpenKeyring>) -> Settler {
-        let (kv, queue) = (self.kv.through(faults.clone()), self.queue.through(faults));
+        let kv = self.kv.through(faults.clone());
+        let queue = self.queue.through(faults);
         let event = self.test.event(EventState::Open);
         let view = EventView { event, limits: Arc::default(), confirmed: Duration::ZERO };
-        let (event, keys) = (watch::channel(Some(Arc::new(view))).1, watch::channel(keys).1);
+        let event = watch::channel(Some(Arc::new(view))).1;
+        let keys = watch::channel(keys).1;
         let watches = EventWatches { event, keys };
         Settler::new(Arc::new(kv), Arc::new(queue), watches, self.test.proofs(), self.clock.clone())
     }
@@ -181,7 +187,8 @@ impl Scene {
 
     pub async fn refund(&self, faults: Injector, state: EventState) -> Result<Fen, RefundError> {
         self.set_event(&self.test.event(state)).await;
-        let (kv, queue) = (self.kv.through(faults.clone()), self.queue.through(faults));
+        let kv = self.kv.through(faults.clone());
+        let queue = self.queue.through(faults);
         refund(&kv, &queue, &self.test.manifest).await
     }
 
@@ -193,7 +200,8 @@ impl Scene {
     /// Reads everything and checks I4 to I6 for the openings that were acknowledged.
     pub fn audit(&self, acknowledged: &[Opening]) -> Stored {
         assert!(self.queue.drained(), "the audit is of a drained queue");
-        let (test, kv) = (&self.test, &self.kv);
+        let test = &self.test;
+        let kv = &self.kv;
         let row = |(key, value): (Bytes, Bytes)| {
             let packet = keyspace::parse_packet(keyspace::ROW, &key).expect("a row's key");
             (packet, Row::decode(packet, &value).expect("a row"))
@@ -251,7 +259,8 @@ impl Stored {
 
 /// I5: the accounts are what the rows say, to the fen.
 pub fn check_ledger(kv: &LocalKv, rows: &BTreeMap<PacketId, Row>) {
-    let (mut expected, mut found) = (Ledger::default(), Ledger::default());
+    let mut expected = Ledger::default();
+    let mut found = Ledger::default();
     for (key, value) in kv.all(keyspace::ACCOUNT) {
         let account = keyspace::parse_account(&key).expect("an account");
         found.add_found(account, keyspace::parse_balance(&value).expect("a balance")).expect("room");
@@ -304,7 +313,9 @@ impl TestQueue {
 
     pub fn force(&self, route: &[u8], body: &[u8]) {
         let name = Bytes::from(format!("forced {}", self.forced.fetch_add(1, Ordering::Relaxed)));
-        let (route, body, key) = (Bytes::copy_from_slice(route), Bytes::copy_from_slice(body), name.clone());
+        let route = Bytes::copy_from_slice(route);
+        let body = Bytes::copy_from_slice(body);
+        let key = name.clone();
         let message = NewMessage { route, key, dedup_id: name, body, ..NewMessage::default() };
         let accepted = self.queue.enqueue(vec![message]).now_or_never().expect("in memory nobody waits");
         assert_eq!(accepted, [Ok(Enqueued::New)]);

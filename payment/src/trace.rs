@@ -85,7 +85,9 @@ pub async fn trace_user(
     user: UserId,
     opened: &[Traced],
 ) -> Result<(Vec<TracedOpen>, Vec<String>), KvError> {
-    let (mut opens, mut unexplained, mut openings) = (Vec::new(), Vec::new(), Vec::new());
+    let mut opens = Vec::new();
+    let mut unexplained = Vec::new();
+    let mut openings = Vec::new();
     for message in opened {
         match named(&message.dedup_id) {
             Some((packet, proof)) => openings.push((packet, proof, message)),
@@ -137,13 +139,15 @@ fn traced_open(
 }
 
 pub async fn trace(kv: &dyn Kv, packet: PacketId) -> Result<Trace, KvError> {
-    let (tag, batch) = (packet.build_tag, packet.batch);
+    let tag = packet.build_tag;
+    let batch = packet.batch;
     let (books, _) = refund::accounts(kv, tag).await?;
     let funded_batch = books.balance(Account { tag, batch, kind: AccountKind::Sponsor }) != 0;
     let refunded_batch = books.refunded(tag, batch).is_some();
     let values = kv.read(vec![keyspace::row(packet), keyspace::instant(packet)]).await?;
     let instant = values[1].as_deref().and_then(keyspace::parse_fen).map(Fen::new);
-    let (mut rejections, mut unreadable) = (Vec::new(), Vec::new());
+    let mut rejections = Vec::new();
+    let mut unreadable = Vec::new();
     let row = values[0].as_deref().map(|bytes| Row::decode(packet, bytes));
     let row = row.and_then(|row| kept(row, &mut unreadable));
     bulk::each(kv, [keyspace::REJECTED, &packet.to_bytes()].concat(), |key, value| {

@@ -131,7 +131,8 @@ mod tests {
     #[test]
     fn names_that_share_their_end_share_their_memory() {
         for (key, dedup_id) in [("packet", "user/packet"), ("same", "same"), ("k", "id"), ("longer", "id")] {
-            let (key, dedup_id) = (Bytes::from(key), Bytes::from(dedup_id));
+            let key = Bytes::from(key);
+            let dedup_id = Bytes::from(dedup_id);
             let message = Queued { key: key.clone(), dedup_id: dedup_id.clone(), ..Queued::default() };
             let header = Header::from(&message);
             assert_eq!((&header.key, &header.dedup_id), (&key, &dedup_id));

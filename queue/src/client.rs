@@ -79,7 +79,8 @@ impl QueueClient {
         assert!(partitions > 0, "a queue has at least one partition");
         let members = Arc::new(Members::new(net, partitions, endpoints)?);
         let batcher = |partition| {
-            let (members, waiting) = (Arc::clone(&members), Mutex::default());
+            let members = Arc::clone(&members);
+            let waiting = Mutex::default();
             Arc::new(ProducerBatcher { partition, partitions, members, waiting })
         };
         let batchers = (0..partitions).map(batcher).collect();
@@ -99,7 +100,9 @@ impl QueueClient {
             each => each + usize::from(place < most % order.len()),
         };
         let shares = (0..order.len()).map(|place| self.lease_at(order[place], share(place), lease));
-        let (mut found, mut failures, mut more) = (Vec::new(), Vec::new(), Vec::new());
+        let mut found = Vec::new();
+        let mut failures = Vec::new();
+        let mut more = Vec::new();
         for (place, answer) in join_all(shares).await.into_iter().enumerate() {
             match answer {
                 Ok(deliveries) => {
@@ -425,7 +428,8 @@ impl Queue for QueueClient {
         if self.partitions() <= read.partition {
             return Err(QueueError::Refused("a receipt of another queue".to_owned()));
         }
-        let (delay_ms, reason) = (ms(delay), reason.to_owned());
+        let delay_ms = ms(delay);
+        let reason = reason.to_owned();
         let request = pb::NackRequest { receipt, delay_ms, reason, excused: cause == NackCause::Outage };
         self.ask(read.partition, Effect::Idempotent, request, rpc!(nack)).await.map(|_| ())
     }

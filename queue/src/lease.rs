@@ -193,7 +193,8 @@ impl LeaseTable {
             }
             let failures = self.failures(seq, header.attempts);
             let record = if failures == 0 { Record::None } else { Record::Awaited(duration) };
-            let (attempts, expires) = (failures + 1, moment.uptime.saturating_add(duration));
+            let attempts = failures + 1;
+            let expires = moment.uptime.saturating_add(duration);
             let lease = self.hold(caller, seq, header.key.clone(), attempts, record, expires);
             left_bytes = left_bytes.saturating_sub(header.bytes);
             granted.push(Granted { seq, lease, attempts, to_record: failures > 0 });
@@ -309,7 +310,9 @@ impl LeaseTable {
             // Nobody gets the message, but the log may count this delivery: it is taken back like
             // that of a holder who answered. Otherwise slow commits alone would make a dead letter.
             (Record::Awaited(_), Finish::Unknown) => {
-                (held.record, held.answered, held.expires) = (Record::Kept, true, uptime);
+                held.record = Record::Kept;
+                held.answered = true;
+                held.expires = uptime;
                 self.expiries.insert((uptime, seq));
             }
             (Record::Awaited(_), Finish::NotProposed) | (_, Finish::Applied) => self.release(seq),

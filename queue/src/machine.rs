@@ -137,7 +137,8 @@ impl QueueMachine {
     ) -> Result<Vec<Queued>, EngineError> {
         let key_of = if dead { table::dead_key } else { table::live_key };
         let most = usize::try_from(most).unwrap_or(usize::MAX).clamp(1, BATCH_LEN_MAX);
-        let (mut found, mut bytes) = (Vec::new(), 0);
+        let mut found = Vec::new();
+        let mut bytes = 0;
         scan(view, &key_of(from), &key_of(to), |key, value| {
             let message = table::read_message(key, Bytes::copy_from_slice(value))?;
             bytes += message.bytes();
@@ -157,7 +158,8 @@ impl QueueMachine {
         })?;
         let agrees = tally.live == backlog.len() && tally.live_bytes == backlog.bytes();
         if !agrees || !tally.conserves() {
-            let (count, bytes) = (backlog.len(), backlog.bytes());
+            let count = backlog.len();
+            let bytes = backlog.bytes();
             return Err(EngineError::Corrupt(format!(
                 "{count} messages with {bytes} bytes do not match {tally:?}"
             )));
@@ -204,7 +206,8 @@ impl QueueMachine {
 
     /// Says what is wrong with where messages were sent: elsewhere their ids and counts would be forgotten.
     fn check_place(&self, request: &EnqueueRequest) -> Result<(), String> {
-        let (known, named) = (self.tally.partitions, request.partitions);
+        let known = self.tally.partitions;
+        let named = request.partitions;
         if named == 0 || (known != 0 && known != named) {
             return Err(format!("the queue has {known} partitions, the sender believes {named}"));
         }
@@ -221,7 +224,8 @@ impl QueueMachine {
         self.tally.accepted += 1;
         let seq = self.tally.accepted;
         known.remember(txn, &route, Known { seq, dedup_id: dedup_id.clone() }, !caps.is_empty());
-        let (enqueued_ms, deliver_at_ms) = (at.now.0, at.now.0.saturating_add(delay_ms));
+        let enqueued_ms = at.now.0;
+        let deliver_at_ms = at.now.0.saturating_add(delay_ms);
         let fresh = Queued { seq, key, dedup_id, body, enqueued_ms, deliver_at_ms, ..Queued::default() };
         self.insert_live(txn, &fresh);
     }
@@ -269,7 +273,10 @@ impl QueueMachine {
         for letter in letters {
             txn.delete(table::dead_key(letter.seq));
             self.tally.dead -= 1;
-            let (attempts, deliver_at_ms, dead_ms, reason) = (0, at.now.0, 0, String::new());
+            let attempts = 0;
+            let deliver_at_ms = at.now.0;
+            let dead_ms = 0;
+            let reason = String::new();
             self.insert_live(txn, &Queued { attempts, deliver_at_ms, dead_ms, reason, ..letter });
         }
         Ok(Kind::Redriven(RedriveReply { count, next }))
@@ -285,7 +292,8 @@ impl QueueMachine {
                 txn.delete(table::dead_key(seq));
                 // No leadership gives this lease.
                 txn.put(table::acked_key(seq), store(&LeaseId::default()));
-                (self.tally.dead, self.tally.acked) = (self.tally.dead - 1, self.tally.acked + 1);
+                self.tally.dead = self.tally.dead - 1;
+                self.tally.acked = self.tally.acked + 1;
                 seqs.push(seq);
             }
         }
@@ -297,7 +305,8 @@ impl QueueMachine {
     }
 
     fn insert_live(&mut self, txn: &mut Txn<'_>, message: &Queued) {
-        let (seq, header) = (message.seq, Header::from(message));
+        let seq = message.seq;
+        let header = Header::from(message);
         assert!(seq <= self.tally.accepted, "message {seq} has a number that was not given yet");
         self.tally.live += 1;
         self.tally.live_bytes += header.bytes;

@@ -82,7 +82,9 @@ impl Partition {
         config: PartitionConfig,
         key: [u8; 32],
     ) -> Partition {
-        let (leases, leases_refused, repeated) = (Mutex::new(None), AtomicU64::new(0), AtomicU64::new(0));
+        let leases = Mutex::new(None);
+        let leases_refused = AtomicU64::new(0);
+        let repeated = AtomicU64::new(0);
         Partition { number, count, log, clock, config, key, leases, leases_refused, repeated }
     }
 
@@ -127,7 +129,8 @@ impl Partition {
             let changed = self.log.next_change();
             let epoch = self.leadership_epoch().await?;
             let (ready, event) = self.look(|machine, _| {
-                let (moment, backlog) = (self.moment(machine), machine.backlog());
+                let moment = self.moment(machine);
+                let backlog = machine.backlog();
                 self.with_leases(epoch, |leases| {
                     (leases.may_grant(caller, backlog, moment), leases.next_event(backlog, moment))
                 })
@@ -156,7 +159,8 @@ impl Partition {
         duration: Duration,
     ) -> Result<Grants, PartitionError> {
         self.look(|machine, view| {
-            let (moment, backlog) = (self.moment(machine), machine.backlog());
+            let moment = self.moment(machine);
+            let backlog = machine.backlog();
             let granted =
                 self.with_leases(epoch, |leases| leases.grant(caller, backlog, most, duration, moment))?;
             let granted = granted.map_err(|full| {
@@ -181,7 +185,8 @@ impl Partition {
         self.barrier().await?;
         self.look(|machine, _| {
             let moment = self.moment(machine);
-            let (tally, backlog) = (machine.tally(), machine.backlog());
+            let tally = machine.tally();
+            let backlog = machine.backlog();
             self.with_leases(epoch, |leases| {
                 leases.expire(moment.uptime);
                 // A message whose ack is applied may be in the table a moment longer.
@@ -223,7 +228,8 @@ impl Partition {
         let epoch = self.leadership_epoch().await?;
         // A member that was deposed does not know what its successor leases.
         self.barrier().await?;
-        let (pause, uptime) = (Duration::from_millis(request.pause_ms), self.clock.uptime());
+        let pause = Duration::from_millis(request.pause_ms);
+        let uptime = self.clock.uptime();
         self.with_leases(epoch, |leases| leases.pause(request.name, pause, uptime))
     }
 
@@ -348,7 +354,8 @@ fn traced(view: &dyn View, request: &TraceRequest) -> Result<TraceReply, EngineE
             reply.more = true;
             break;
         }
-        let (mut body, mut dead) = (None, None);
+        let mut body = None;
+        let mut dead = None;
         if let Some(message) = QueueMachine::unsettled(view, seq)? {
             bytes += message.body.len();
             dead = (message.dead_ms > 0).then_some(message.reason);

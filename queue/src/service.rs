@@ -61,7 +61,9 @@ impl Queue for Service {
     }
 
     async fn lease(&self, request: Request<pb::LeaseRequest>) -> Answer<pb::LeaseReply> {
-        let (caller, consumer, request) = (caller(&request), consumer(&request), request.into_inner());
+        let caller = caller(&request);
+        let consumer = consumer(&request);
+        let request = request.into_inner();
         let most = usize::try_from(request.most).unwrap_or(usize::MAX);
         let lease = Duration::from_millis(request.lease_ms);
         let deliveries = self.partition(request.partition)?.lease((caller, &consumer), most, lease).await?;
@@ -69,21 +71,24 @@ impl Queue for Service {
     }
 
     async fn await_ready(&self, request: Request<pb::AwaitReadyRequest>) -> Answer<pb::AwaitReadyReply> {
-        let (caller, request) = (caller(&request), request.into_inner());
+        let caller = caller(&request);
+        let request = request.into_inner();
         let wait = Duration::from_millis(request.wait_ms);
         let ready = self.partition(request.partition)?.await_ready(caller, wait).await?;
         Ok(Response::new(pb::AwaitReadyReply { ready }))
     }
 
     async fn ack(&self, request: Request<pb::AckRequest>) -> Answer<pb::AckReply> {
-        let (consumer, request) = (consumer(&request), request.into_inner());
+        let consumer = consumer(&request);
+        let request = request.into_inner();
         let results = self.partition(request.partition)?.ack(&consumer, &request.receipts).await?;
         let result = |one: Result<(), QueueError>| pb::AckResult { failure: one.err().map(Into::into) };
         Ok(Response::new(pb::AckReply { results: results.into_iter().map(result).collect() }))
     }
 
     async fn nack(&self, request: Request<pb::NackRequest>) -> Answer<pb::NackReply> {
-        let (consumer, request) = (consumer(&request), request.into_inner());
+        let consumer = consumer(&request);
+        let request = request.into_inner();
         let receipt = Receipt::from_opaque(&request.receipt).map_err(|error| refuse(error.to_string()))?;
         let cause = if request.excused { NackCause::Outage } else { NackCause::Message };
         let delay = Duration::from_millis(request.delay_ms);

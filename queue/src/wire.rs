@@ -48,7 +48,8 @@ pub fn ms(duration: Duration) -> u64 {
 
 impl From<PartitionError> for Status {
     fn from(error: PartitionError) -> Status {
-        let (text, mut metadata) = (error.to_string(), MetadataMap::new());
+        let text = error.to_string();
+        let mut metadata = MetadataMap::new();
         let (name, code, message) = match error {
             PartitionError::NotLeader { hint } => {
                 if let Some(leader) = hint {
@@ -151,7 +152,8 @@ mod tests {
 
     #[test]
     fn errors_survive_the_way_through_a_status() {
-        let (text, leader) = (|| "why".to_owned(), "b1".parse().ok());
+        let text = || "why".to_owned();
+        let leader = "b1".parse().ok();
         for (error, expected) in [
             (PartitionError::NotLeader { hint: None }, MemberError::NotLeader(None)),
             (PartitionError::NotLeader { hint: leader }, MemberError::NotLeader(leader)),

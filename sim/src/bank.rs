@@ -126,7 +126,8 @@ mod tests {
     /// Checks the answer in a failure mode, and the answer to the same request afterwards.
     fn check(fault: BankFault, then: Option<bool>, later: Option<bool>, paid: Option<bool>) {
         time::enter(1);
-        let (bank, mut chance) = (Bank::default(), Seed::from_number(1).stream(1));
+        let bank = Bank::default();
+        let mut chance = Seed::from_number(1).stream(1);
         bank.set_failure(FailureMode { fault, percent: 100, until_ms: 1 });
         let said = |reply: Reply| reply.map(|(_, paid)| paid);
         assert_eq!(said(bank.act(payment(true, 1, 5), &mut chance).0), then, "{fault:?}");
@@ -148,7 +149,8 @@ mod tests {
     #[test]
     fn what_was_cancelled_or_paid_stays_so_and_no_payment_changes_its_amount() {
         time::enter(1);
-        let (bank, mut chance) = (Bank::default(), Seed::from_number(1).stream(1));
+        let bank = Bank::default();
+        let mut chance = Seed::from_number(1).stream(1);
         let mut said =
             |is_due, serial, fen| bank.act(payment(is_due, serial, fen), &mut chance).0.map(|(_, paid)| paid);
         assert_eq!((said(false, 1, 5), said(true, 1, 5)), (Some(false), Some(false)));

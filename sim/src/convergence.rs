@@ -20,7 +20,8 @@ pub(crate) fn first_unmet(stage: &Stage, evidence: &Evidence, after_ms: u64) -> 
 
 /// Gathers the evidence of I10. States are hashed only on request, because that takes time.
 pub fn healed(stage: &Stage, evidence: &Evidence, after_ms: u64, with_states: bool) -> Healed {
-    let (mut replicas, mut members) = (Vec::new(), BTreeSet::new());
+    let mut replicas = Vec::new();
+    let mut members = BTreeSet::new();
     for site in &stage.sites {
         let Some(host) = site.groups() else { continue };
         let mut hashes = if with_states { hashes(site) } else { BTreeMap::new() };

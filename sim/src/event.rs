@@ -154,7 +154,8 @@ fn budget(knobs: &Knobs) -> String {
 }
 
 fn script(knobs: &Knobs) -> String {
-    let (mut slots, mut shares) = (String::new(), Vec::new());
+    let mut slots = String::new();
+    let mut shares = Vec::new();
     for slot in 0..knobs.slots {
         let time = |minute: &str| format!("\"2026-02-16T{:02}:{minute}:00\"", 8 + slot);
         let _ = writeln!(slots, "[[slot]]\nid = \"s{slot}\"\nstart = {}\nend = {}\n", time("00"), time("30"));

@@ -148,7 +148,8 @@ mod tests {
 
     #[test]
     fn only_an_answer_ends_an_operation_and_moments_of_one_millisecond_are_ordered() {
-        let (mut time, mut history) = (Moments::default(), History::default());
+        let mut time = Moments::default();
+        let mut history = History::default();
         let [_, given_up, answered] = [1, 2, 3].map(|client| history.invoke(time.next(5), client, None, ()));
         history.finish(time.next(5), given_up, Outcome::Unknown);
         history.finish(time.next(5), answered, Outcome::Done(()));

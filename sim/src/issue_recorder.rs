@@ -41,7 +41,9 @@ impl<S: Subscriber> Layer<S> for IssueRecorder {
         let mut fields = Fields::default();
         event.record(&mut fields);
         let Some(shared) = RUN.with_borrow(Clone::clone) else { return };
-        let (slot, file, index) = (fields.number("slot"), fields.number("file"), fields.number("index"));
+        let slot = fields.number("slot");
+        let file = fields.number("file");
+        let index = fields.number("index");
         let issue = Issue {
             at: shared.moment(),
             place: RecordPlace { slot, file, index },

@@ -142,8 +142,10 @@ fn money(stage: &Stage, evidence: &Evidence, closing: &Closing) -> Vec<Verdict> 
 }
 
 fn flowed(stage: &Stage, evidence: &Evidence, closing: &Closing, flow: Flow) -> Verdict {
-    let (manifest, rules) = (&stage.build(closing.build).manifest, first_rules());
-    let (per_user, interval_ms) = (manifest.claims_per_user_max, rules.user_interval_ms);
+    let manifest = &stage.build(closing.build).manifest;
+    let rules = first_rules();
+    let per_user = manifest.claims_per_user_max;
+    let interval_ms = rules.user_interval_ms;
     let verdict = i14_flow::check(&i14_flow::Evidence {
         files: manifest.files.iter().map(|file| file.entry.clone()).collect(),
         limits: i14_visits::Limits { per_user, interval_ms },

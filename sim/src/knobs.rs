@@ -274,7 +274,9 @@ mod tests {
 
     #[test]
     fn long_slots_are_long_enough_and_cost_no_longer_run() {
-        let (mut places, mut events, mut long) = (std::collections::BTreeSet::new(), 0, 0);
+        let mut places = std::collections::BTreeSet::new();
+        let mut events = 0;
+        let mut long = 0;
         for seed in 0..2_000 {
             let drawn = Knobs::derive(seed);
             let mut knobs = drawn.clone();

@@ -181,7 +181,8 @@ pub fn run(seed: u64, options: &Options) -> Result<Summary, OpError> {
     let invariants = judge::judge(&stage, &knobs, &ending, &nemesis.outages);
     let must = |verdict: &&Verdict| options.drill.as_ref().is_none_or(|drill| drill.wants(&verdict.id));
     let ok = invariants.iter().filter(must).all(|verdict| verdict.held);
-    let (mut faults, replay) = (nemesis.counts, options.what.replay(seed));
+    let mut faults = nemesis.counts;
+    let replay = options.what.replay(seed);
     faults.extend(stage.shared.effects());
     let story = options.drill.as_ref().map(|drill| {
         let mut story = Story::new(drill, seed, simulated_ms);
@@ -194,7 +195,8 @@ pub fn run(seed: u64, options: &Options) -> Result<Summary, OpError> {
         }));
         story.commands(&stage.shared.evidence().commands);
         story.verdicts(invariants.clone());
-        (story.faults, story.replay) = (faults.clone(), replay.clone());
+        story.faults = faults.clone();
+        story.replay = replay.clone();
         Box::new(story)
     });
     for verdict in &invariants {
@@ -204,7 +206,8 @@ pub fn run(seed: u64, options: &Options) -> Result<Summary, OpError> {
     // Its hosts may be broken: dropping them would run their code outside any host.
     std::mem::forget(stage);
     let (trace, trace_lines) = trace::end().unwrap_or_else(|error| (error.to_string(), 0));
-    let (wall_ms, cpu_ms) = (clock_ms(ClockId::Monotonic) - started.0, cpu_ms() - started.1);
+    let wall_ms = clock_ms(ClockId::Monotonic) - started.0;
+    let cpu_ms = cpu_ms() - started.1;
     Ok(Summary {
         seed,
         scenario: format!("{:?}", knobs.scenario).to_lowercase(),

@@ -122,7 +122,9 @@ impl Stage {
             setup.add_node(&mut sim, &site);
             sites.push(site);
         }
-        let (disk, mut builds, mut known) = (SimDisk::new(), BTreeMap::new(), Vec::new());
+        let disk = SimDisk::new();
+        let mut builds = BTreeMap::new();
+        let mut known = Vec::new();
         for (name, minted, knobs) in &deployed {
             let dir = Path::new("/builds").join(name.name());
             write_tree(&disk, &dir, &minted.build);
@@ -228,9 +230,11 @@ struct Setup {
 impl Setup {
     /// Adds a node's host; it is probed all the time if an oracle has to know when it was calm.
     fn add_node(self: &Arc<Self>, sim: &mut turmoil::Sim<'static>, site: &Arc<Site>) {
-        let (setup, runs) = (Arc::clone(self), Arc::clone(site));
+        let setup = Arc::clone(self);
+        let runs = Arc::clone(site);
         sim.host(site.name(), move || {
-            let (setup, site) = (Arc::clone(&setup), Arc::clone(&runs));
+            let setup = Arc::clone(&setup);
+            let site = Arc::clone(&runs);
             async move {
                 if setup.knobs.scenario == Scenario::Event {
                     let always = setup.knobs.flow.is_some() || setup.knobs.steered;
@@ -254,11 +258,14 @@ impl Setup {
         let run = async move {
             let Setup { seed, knobs, cluster, shared } = &*setup;
             let near = cluster.nodes[0].id;
-            let (kv, queue) = (setup.kv_near(near), setup.queue_near(near)?);
+            let kv = setup.kv_near(near);
+            let queue = setup.queue_near(near)?;
             spawn(Box::pin(auditor::watch(clients::kv(cluster, &sim_net(), Some(near)), Arc::clone(shared))));
             spawn(Box::pin(auditor::keep_accounts(setup.kv_near(near), Arc::clone(shared))));
-            let (clock, shared) = (Arc::new(SimClock::default()), Arc::clone(shared));
-            let (knobs, seed) = (knobs.clone(), *seed);
+            let clock = Arc::new(SimClock::default());
+            let shared = Arc::clone(shared);
+            let knobs = knobs.clone();
+            let seed = *seed;
             let tools = Arc::new(Tools { connected, builds, kv, queue, clock, shared, knobs, seed });
             spawn(Box::pin(obey(Arc::clone(&tools), given)));
             spawn(Box::pin(controller::stand_by(Arc::clone(&tools), told)));
@@ -279,7 +286,9 @@ impl Setup {
         }
         let goes_to = |node: &&Node| knobs.crowd_at.is_none_or(|zone| node.id.zone() == zone);
         let nodes = cluster.nodes.iter().filter(goes_to).cloned().collect();
-        let (knobs, audience, shared) = (knobs.clone(), cluster.name.clone(), Arc::clone(shared));
+        let knobs = knobs.clone();
+        let audience = cluster.name.clone();
+        let shared = Arc::clone(shared);
         sim.client(CROWD, CrowdHost { seed: *seed, knobs, nodes, session_key, audience, shared }.run());
     }
 
@@ -320,7 +329,8 @@ impl Setup {
     }
 
     fn queue(&self, number: u32) -> Result<QueueClient, OpError> {
-        let (queue, shared) = (self.queue_near(near(number))?, Arc::clone(&self.shared));
+        let queue = self.queue_near(near(number))?;
+        let shared = Arc::clone(&self.shared);
         Ok(QueueClient {
             line: Line { number: 100 + number, queue, shared },
             chance: stream(self.seed, Purpose::QueueClients, u64::from(number) * 1_000),
@@ -362,7 +372,9 @@ impl Setup {
             clients.push(spawn(Box::pin(client.run_and_probe(node.id))));
         }
         for number in 0..LEASE_HOLDERS {
-            let (zones, chance, shared) = (zones.to_vec(), chance(200 + number), Arc::clone(&self.shared));
+            let zones = zones.to_vec();
+            let chance = chance(200 + number);
+            let shared = Arc::clone(&self.shared);
             clients.push(spawn(Box::pin(LeaseHolder { number, zones, chance, shared }.run())));
         }
         clients
@@ -387,7 +399,8 @@ impl Setup {
         for node in &self.cluster.nodes {
             zones.push(Etcd::at(&sim_net(), &node.etcd).await);
         }
-        let (mut clients, watchers) = (self.etcd(&zones), self.watchers(&zones));
+        let mut clients = self.etcd(&zones);
+        let watchers = self.watchers(&zones);
         let pinned = u32::try_from(NODES.len()).unwrap_or(0);
         for number in 0..self.knobs.kv_clients + pinned {
             let mut client = self.kv(number)?;

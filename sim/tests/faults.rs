@@ -108,7 +108,8 @@ fn run(words: &str, least: Effects) -> Run {
 fn play((words, least): &Run) -> Option<String> {
     let ran = Command::new(env!("CARGO_BIN_EXE_hongbao-sim")).args(words).args(["-o", "json"]).output();
     let ran = ran.expect("the simulator starts");
-    let (out, err) = (String::from_utf8_lossy(&ran.stdout), String::from_utf8_lossy(&ran.stderr));
+    let out = String::from_utf8_lossy(&ran.stdout);
+    let err = String::from_utf8_lossy(&ran.stderr);
     if !ran.status.success() {
         return Some(format!("{words:?}: {}\n{out}\n{err}", ran.status));
     }
@@ -124,7 +125,8 @@ fn play((words, least): &Run) -> Option<String> {
 }
 
 fn check(runs: Vec<Run>) {
-    let (waiting, wrong) = (Mutex::new(runs), Mutex::new(Vec::new()));
+    let waiting = Mutex::new(runs);
+    let wrong = Mutex::new(Vec::new());
     std::thread::scope(|scope| {
         for _ in 0..AT_ONCE {
             scope.spawn(|| {

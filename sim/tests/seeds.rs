@@ -8,7 +8,8 @@ const PROGRAM: &str = env!("CARGO_BIN_EXE_hongbao-sim");
 /// Runs a command line, which must end with this code; returns its output, and all that it said.
 fn run(line: &str, code: i32) -> (String, String) {
     let ran = Command::new("sh").args(["-c", line]).output().expect("a shell starts");
-    let (out, err) = (String::from_utf8_lossy(&ran.stdout), String::from_utf8_lossy(&ran.stderr));
+    let out = String::from_utf8_lossy(&ran.stdout);
+    let err = String::from_utf8_lossy(&ran.stderr);
     assert_eq!(ran.status.code(), Some(code), "{line}\n{out}\n{err}");
     (out.to_string(), format!("{out}\n{err}"))
 }

@@ -51,7 +51,8 @@ async fn no_secret_is_written_down() {
     let scene = Scene::begin();
     scene.users_get_what_they_won(&[]);
     steal_as_a_settler(&scene).await;
-    let (cluster, home) = (&scene.cluster, tempfile::tempdir().expect("tempdir"));
+    let cluster = &scene.cluster;
+    let home = tempfile::tempdir().expect("tempdir");
     let [patterns, said] = ["patterns", "said"].map(|name| home.path().join(name));
     let mut find = Command::new("find");
     find.arg(cluster.dir()).args(["-name", "*.key", "-o", "-name", "*.token"]);
@@ -92,9 +93,11 @@ async fn no_secret_is_written_down() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_report_that_was_altered_is_found_by_its_signature() {
-    let (scene, home) = (Scene::begin(), tempfile::tempdir().expect("tempdir"));
+    let scene = Scene::begin();
+    let home = tempfile::tempdir().expect("tempdir");
     scene.users_get_what_they_won(&[]);
-    let (report, key) = (home.path().join("report.json"), scene.plan.dir.path.join("keys/sign.pub"));
+    let report = home.path().join("report.json");
+    let key = scene.plan.dir.path.join("keys/sign.pub");
     scene.reconcile(&format!(" --report {}", path(&report))).expect(0);
     let verify = || hongbao(&["report", "verify", path(&report), "--key", path(&key)]);
     verify().expect(0);

@@ -81,7 +81,8 @@ async fn main() -> Result<(), Box<dyn Error>> {
     // Only nodes may enqueue and write, so the shop borrows the certificate of one.
     let net = cluster.net_of("a1")?;
     // The clients find out who leads, and go on when a zone is lost.
-    let (orders, kv) = (clients::queue(&cluster, &net, None)?, clients::kv(&cluster, &net, None));
+    let orders = clients::queue(&cluster, &net, None)?;
+    let kv = clients::kv(&cluster, &net, None);
 
     // Ann has no patience and orders twice.
     for customer in CUSTOMERS.into_iter().chain(["ann"]) {

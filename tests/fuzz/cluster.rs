@@ -106,8 +106,11 @@ impl Nodes {
     /// Starts nodes that have the files of a build; if `is_active`, its first slot runs.
     pub async fn start(is_active: bool) -> Nodes {
         let dir = tempfile::tempdir().expect("a folder");
-        let (cluster, build, net) = (describe(dir.path()), mint(dir.path()), MemoryNet::default());
-        let (machine, mut running) = (Arc::new(InMemory(Instant::now())), Vec::new());
+        let cluster = describe(dir.path());
+let build = mint(dir.path());
+let net = MemoryNet::default();
+        let machine = Arc::new(InMemory(Instant::now()));
+let mut running = Vec::new();
         for node in &cluster.nodes {
             build.install_secrets(node.id, &all_roles(), &node.data_dir, None).expect("written");
             let environment = Environment {
@@ -128,7 +131,8 @@ impl Nodes {
         while build.push(&connected).await.is_err() {
             sleep(Duration::from_millis(100)).await;
         }
-        let (path, manifest) = (build.path.join("instant.bin"), &build.manifest);
+        let path = build.path.join("instant.bin");
+let manifest = &build.manifest;
         let instant =
             InstantFile::load(&RealDisk, &path, manifest.build, &manifest.instant).expect("readable");
         let money = Money::connect(&connected, &build).await.expect("the nodes answer");

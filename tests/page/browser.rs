@@ -41,7 +41,8 @@ impl Browser {
         let mut process = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("a shell");
         let input = process.stdin.take().expect("its input");
         let output = BufReader::new(process.stdout.take().expect("its output"));
-        let (_process, _profile) = (Background(process), profile);
+        let _process = Background(process);
+        let _profile = profile;
         let mut browser =
             Browser { input, output, calls: 0, session: None, errors: Vec::new(), _process, _profile };
         let page = browser.call("Target.createTarget", json!({ "url": "about:blank" }));

@@ -14,8 +14,11 @@ type Module = Vec<String>;
 /// Returns the paths that a text names, those in braces of a `use` with their beginning.
 fn paths(text: &str) -> Vec<Vec<&str>> {
     let is_name = |c: char| c.is_alphanumeric() || c == '_';
-    let (mut found, mut groups): (Vec<Vec<&str>>, Vec<Vec<&str>>) = (Vec::new(), Vec::new());
-    let (mut path, mut rest, mut goes_on) = (Vec::new(), text, false);
+    let mut found: Vec<Vec<&str>> = Vec::new();
+    let mut groups: Vec<Vec<&str>> = Vec::new();
+    let mut path = Vec::new();
+    let mut rest = text;
+    let mut goes_on = false;
     while let Some(first) = rest.chars().next() {
         let word = rest.find(|c| !is_name(c)).unwrap_or(rest.len());
         let len = if rest.starts_with("::") { 2 } else { word.max(first.len_utf8()) };
@@ -77,7 +80,8 @@ fn circles(modules: &BTreeMap<Module, String>) -> Vec<String> {
     let edges: BTreeMap<&Module, BTreeSet<Module>> =
         modules.keys().map(|own| (own, named(modules, own))).collect();
     let reached = |from: &Module| {
-        let (mut seen, mut left) = (BTreeSet::new(), vec![from.clone()]);
+        let mut seen = BTreeSet::new();
+        let mut left = vec![from.clone()];
         while let Some(next) = left.pop() {
             left.extend(edges[&next].iter().filter(|to| seen.insert((*to).clone())).cloned());
         }

@@ -118,7 +118,8 @@ const LEFTOVERS: &[&str] = &[concat!("FIX", "ME"), concat!("XX", "X"), concat!("
 
 #[test]
 fn product_code_names_nothing_that_is_banned_there() {
-    let (sources, mut findings) = (files(".rs"), Vec::new());
+    let sources = files(".rs");
+    let mut findings = Vec::new();
     for (places, others, words, cure) in BANS {
         for place in *places {
             let mut found = sources.iter().filter(|(path, _)| path.starts_with(place)).peekable();

@@ -116,7 +116,9 @@ impl Session {
         token.truncate(token.trim_end().len());
         let user =
             token::subject(&token).or_else(|| token::claimed_user(token.as_bytes())).unwrap_or_default();
-        let (near, interval, rests_until) = (user.0 as usize, Duration::ZERO, Duration::ZERO);
+        let near = user.0 as usize;
+        let interval = Duration::ZERO;
+        let rests_until = Duration::ZERO;
         Session { user, near, history: None, resources: 0, token, interval, rests_until, unanswered: None }
     }
 
@@ -267,7 +269,8 @@ impl<T: Transport> Client<T> {
         read: impl Fn(&Result<Answer, HttpError>) -> Result<A, CallError>,
     ) -> Result<A, CallError> {
         let until = self.clock.uptime().saturating_add(patience);
-        let (mut may_be_done, mut retry_after) = (false, RETRY_AFTER);
+        let mut may_be_done = false;
+        let mut retry_after = RETRY_AFTER;
         let unanswered = session.unanswered.take_if(|_| class == Class::Shake);
         let again = unanswered.map(|lost| lost.node);
         let awaited = unanswered.filter(|lost| self.clock.uptime() < lost.until).map(|lost| lost.node);
@@ -283,7 +286,8 @@ impl<T: Transport> Client<T> {
             }
             nodes.sort_by_key(|node| Some(*node) != again);
             for node in nodes {
-                let (user, body) = (session.user, body.clone());
+                let user = session.user;
+                let body = body.clone();
                 let request = Request { user, node, path, body, token: &session.token, range: range.clone() };
                 let answer = self.transport.send(&request).await;
                 let uptime = self.clock.uptime();
@@ -356,7 +360,8 @@ mod tests {
         async fn send(&mut self, request: &Request<'_>) -> Result<Answer, HttpError> {
             self.asked.push(request.node);
             self.clock.advance(Duration::from_secs(1));
-            let (address, reason) = (String::new(), String::new());
+            let address = String::new();
+            let reason = String::new();
             let script = self.answers[request.node];
             if let (Some(range), "well" | "once" | "damaged") = (request.range.clone(), script) {
                 self.answers[request.node] = if script == "once" { "lost" } else { script };
@@ -375,7 +380,8 @@ mod tests {
                 _ if request.path == "/v1/shake" => (200, r#"{"outcome":"nothing"}"#),
                 _ => (200, r#"{"status":"opened","packet_id":"0a1b2c3d-12-00000000002a","amount_fen":123}"#),
             };
-            let (headers, body) = (HeaderMap::new(), Bytes::from_static(body.as_bytes()));
+            let headers = HeaderMap::new();
+            let body = Bytes::from_static(body.as_bytes());
             Ok(Answer { status: StatusCode::from_u16(status).expect("a status"), headers, body })
         }
     }

@@ -69,7 +69,8 @@ impl NodeView {
         match answer {
             Ok(answer) => {
                 let level = header(&answer.headers, LEVEL).unwrap_or(0);
-                let (level_until, avoided_until) = (uptime + HEARD_FOR, Duration::ZERO);
+                let level_until = uptime + HEARD_FOR;
+                let avoided_until = Duration::ZERO;
                 *self = NodeView { level, level_until, avoided_until };
             }
             Err(_) => self.avoided_until = uptime + AVOIDED_FOR,
@@ -138,8 +139,10 @@ mod tests {
     #[test]
     fn an_answer_is_final_or_says_if_anything_may_have_been_done() {
         let error = |code: &str, rest: &str| format!(r#"{{"error":{{"code":"{code}","message":""{rest}}}}}"#);
-        let (again, later) = (r#","retryable":true"#, r#","retryable":true,"retry_after_ms":700"#);
-        let (code, message) = ("limit_reached".to_owned(), String::new());
+        let again = r#","retryable":true"#;
+        let later = r#","retryable":true,"retry_after_ms":700"#;
+        let code = "limit_reached".to_owned();
+        let message = String::new();
         let refused = ErrorDetail { code, message, retryable: false, retry_after_ms: None };
         let busy_ms = |ms| Err(CallError::Busy { retry_after: Duration::from_millis(ms) });
         for (status, body, expected) in [

@@ -132,7 +132,9 @@ mod tests {
     #[test]
     fn the_bytes_of_requests_are_frozen() {
         let check = |id, call, expected| check(pb::Request { id, call: Some(call) }, expected);
-        let (token, history, after) = ("T".to_owned(), "h".to_owned(), "p".to_owned());
+        let token = "T".to_owned();
+        let history = "h".to_owned();
+        let after = "p".to_owned();
         check(1, Call::Hello(pb::Hello { format: FORMAT, token }), "09 08 01 12 05 08 01 12 01 54");
         check(2, Call::Ping(pb::Ping {}), "04 08 02 1a 00");
         check(3, Call::Shake(pb::Shake { history, resources: 7 }), "09 08 03 22 05 0a 01 68 10 07");
@@ -154,7 +156,10 @@ mod tests {
         let expected = "16 08 01 22 12 08 b0 db 06 10 05 1a 01 54 22 07 08 01 18 02 20 c8 01";
         check(1, 0, Body::Welcome(welcome), expected);
         check(2, 0, Body::Pong(pb::Pong { now_ms: 5 }), "06 08 02 2a 02 08 05");
-        let (ticket, history, page, kind) = (vec![0xab_u8, 0xcd].into(), text("h"), text("p"), text("k"));
+        let ticket = vec![0xab_u8, 0xcd].into();
+        let history = text("h");
+        let page = text("p");
+        let kind = text("k");
         let packet = Body::Packet(pb::Packet { ticket, history, page, kind, sponsor: text("s") });
         check(3, 0, packet, "14 08 03 32 10 0a 02 ab cd 12 01 68 1a 01 70 22 01 6b 2a 01 73");
         let page = Body::Page(pb::Page { page: text("p"), kind: text("k"), sponsor: text("s") });
@@ -167,7 +172,9 @@ mod tests {
         check(3, 128, Body::Error(error), "10 08 03 10 80 01 1a 09 0a 01 63 12 01 6d 18 f4 03");
         let opened = Body::Opened(pb::Opened { packet_id: text("p"), amount_fen: 300 });
         check(4, 0, opened, "0a 08 04 5a 06 0a 01 70 10 ac 02");
-        let (packet_id, sponsor, state_name) = (text("p"), text("s"), text("credited"));
+        let packet_id = text("p");
+        let sponsor = text("s");
+        let state_name = text("credited");
         let row =
             pb::packet_list::Row { packet_id, amount_fen: 300, sponsor, state: state_name, opened_ms: 7 };
         let list = Body::Packets(pb::PacketList { packets: vec![row], more: true, won: None });
@@ -182,8 +189,10 @@ mod tests {
     #[test]
     fn no_session_and_no_ticket_is_shown() {
         use crate::wire::{OpenRequest, Shaken, WonPacket};
-        let (token, ticket) = (|| "777".to_owned(), || b"777".to_vec().into());
-        let (hello, open) = (pb::Hello { format: 1, token: token() }, pb::Open { ticket: ticket() });
+        let token = || "777".to_owned();
+        let ticket = || b"777".to_vec().into();
+        let hello = pb::Hello { format: 1, token: token() };
+        let open = pb::Open { ticket: ticket() };
         let welcome = pb::Welcome { token: token(), ..pb::Welcome::default() };
         let packet = pb::Packet { ticket: ticket(), ..pb::Packet::default() };
         let won = Shaken::Packet(WonPacket {

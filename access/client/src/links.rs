@@ -55,7 +55,8 @@ impl Links {
 #[async_trait]
 impl Transport for Links {
     async fn send(&mut self, request: &Request<'_>) -> Result<Answer, HttpError> {
-        let (address, place) = (&self.addresses[request.node], (request.user, request.node));
+        let address = &self.addresses[request.node];
+        let place = (request.user, request.node);
         let unreachable = |reason: String| HttpError::Unreachable { address: address.clone(), reason };
         let no_answer = |reason: String| HttpError::NoAnswer { address: address.clone(), reason };
         let call = call_of(request);
@@ -147,7 +148,9 @@ fn call_of(request: &Request<'_>) -> Option<Call> {
 fn answer(Reply { level, interval_ms, body, .. }: Reply, mut headers: HeaderMap) -> Option<Answer> {
     let named = |name: String| Some(name).filter(|name| !name.is_empty());
     let packet = |pb::Packet { ticket, history, page, kind, sponsor }| {
-        let (ticket, page, kind) = (URL_SAFE_NO_PAD.encode_to_string(&ticket), named(page), named(kind));
+        let ticket = URL_SAFE_NO_PAD.encode_to_string(&ticket);
+        let page = named(page);
+        let kind = named(kind);
         json!({
             "outcome": "packet", "ticket": ticket, "history": history, "page": page, "kind": kind,
             "sponsor": named(sponsor),
@@ -211,7 +214,8 @@ mod tests {
     #[tokio::test]
     async fn a_call_leaves_at_once_and_closes_idle_links() {
         let mut links = Links::new(&(Arc::new(TcpNet) as Arc<dyn Net>), &[String::new()]);
-        let (mut nodes, mut bytes) = (Vec::new(), [0; 64]);
+        let mut nodes = Vec::new();
+        let mut bytes = [0; 64];
         for (user, heartbeat) in [(0, Duration::MAX), (1, Duration::ZERO), (2, Duration::MAX)] {
             let (app, mut node) = duplex(bytes.len());
             node.write_all(&[0]).await.expect("an empty reply");
@@ -221,7 +225,8 @@ mod tests {
             links.open.insert((UserId(user), 0), open);
             nodes.push(node);
         }
-        let (user, body) = (UserId(0), Bytes::new());
+        let user = UserId(0);
+        let body = Bytes::new();
         let request = Request { user, node: 0, path: "/v1/packets", body, token: "", range: None };
         assert!(links.send(&request).as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
         assert_ne!(nodes[0].read(&mut bytes).await.expect("the call"), 0, "the first poll sends it");

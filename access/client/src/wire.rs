@@ -86,7 +86,8 @@ impl Shaken {
         let Shaken::Packet(WonPacket { ticket, kind, page, sponsor, history }) = self else {
             return serde_json::to_vec(self).expect("it is plain data");
         };
-        let (mut json, mut text) = (Vec::new(), [0; SEALED_LEN / 3 * 4]);
+        let mut json = Vec::new();
+        let mut text = [0; SEALED_LEN / 3 * 4];
         world::net::buffers::reserve(&mut json);
         let text = URL_SAFE_NO_PAD.encode(ticket, base64_simd::Out::from_slice(&mut text));
         json.extend_from_slice(br#"{"outcome":"packet","ticket":""#);

@@ -30,7 +30,8 @@ struct Scene {
 }
 
 fn files() -> Roster {
-    let (a, b): (&[&str], &[&str]) = (&["a1", "b1", "c1"], &["b1", "c1", "a1"]);
+    let a: &[&str] = &["a1", "b1", "c1"];
+    let b: &[&str] = &["b1", "c1", "a1"];
     roster(&[(0, a, COUNT / 2), (0, b, COUNT), (0, a, COUNT / 2)])
 }
 
@@ -49,7 +50,9 @@ fn place(file: u32, from: u32, generation: u16) -> ClaimPlace {
 }
 
 fn taken(name: &str, to: u32) -> ClaimRecord {
-    let (node, zone_epoch, at_ms) = (node(name), Epoch(0), UnixMs(0));
+    let node = node(name);
+    let zone_epoch = Epoch(0);
+    let at_ms = UnixMs(0);
     ClaimRecord { format: FORMAT, node, boot_epoch: 1, zone_epoch, to, held: to, at_ms }
 }
 
@@ -166,24 +169,28 @@ struct Held {
 /// `claim_ms`. Returns the packets that are left at the end, and the most that a1 held.
 fn play(slot_ms: u64, per_home: u32, away: std::ops::Range<u64>, claim_ms: u64) -> (u32, u32) {
     let homes: [&[&str]; 3] = [&["a1", "b1", "c1"], &["b1", "c1", "a1"], &["c1", "a1", "b1"]];
-    let (roster, event) = (
-        roster(&homes.map(|holders| (0u16, holders, per_home))),
-        testkit::event(&[(START, START + slot_ms)]),
-    );
+    let roster = roster(&homes.map(|holders| (0u16, holders, per_home)));
+    let event = testkit::event(&[(START, START + slot_ms)]);
     let pace = Pace::new(&event, &event.slots[0]);
     let files = &holdings(&roster, node("a1"))[&SlotNo(0)];
     let mut round_trips = RoundTrips::default();
     let mut claims = SlotClaims::new(SlotNo(0), roster.files.iter().map(|entry| (entry.no, entry.count)));
-    let (mut meter, mut shakes, mut claims_made, mut look_at_ms) = (Meter::default(), 0, 0, START);
-    let (mut shelf, mut sent): (Vec<Held>, Option<(FreeRange, u64)>) = (Vec::new(), None);
-    let (mut left, mut held_max) = (3 * per_home, 0);
+    let mut meter = Meter::default();
+    let mut shakes = 0;
+    let mut claims_made = 0;
+    let mut look_at_ms = START;
+    let mut shelf: Vec<Held> = Vec::new();
+    let mut sent: Option<(FreeRange, u64)> = None;
+    let mut left = 3 * per_home;
+    let mut held_max = 0;
     for now_ms in START..START + slot_ms {
         let due = pace.share(UnixMs(now_ms)).of(per_home);
         if let Some((FreeRange { place, to }, _)) = sent.take_if(|(_, written_ms)| *written_ms <= now_ms) {
             claims.claim(place, &taken("a1", to));
             round_trips.add(claim_ms);
             shelf.push(Held { place, next: place.from, to });
-            (claims_made, look_at_ms) = (claims_made + 1, now_ms);
+            claims_made = claims_made + 1;
+            look_at_ms = now_ms;
         }
         if now_ms.is_multiple_of(12) && !away.contains(&(now_ms - START)) {
             shakes += 1;
@@ -251,7 +258,8 @@ fn a_slow_store_is_made_up_for_with_larger_claims() {
 #[test]
 fn the_lead_is_a_hundredth_of_the_slot_within_bounds() {
     let lead = |slot_ms: u64, homes: u64| {
-        let (start_ms, end_ms) = (UnixMs(7), UnixMs(7 + slot_ms));
+        let start_ms = UnixMs(7);
+        let end_ms = UnixMs(7 + slot_ms);
         lead_ms(
             &SlotWindow { slot: SlotNo(0), id: String::new(), start_ms, end_ms },
             homes,
@@ -308,7 +316,9 @@ impl Actor {
 type Act = (u8, usize, u64, u32, prop::sample::Index);
 
 async fn check_acts(acts: Vec<Act>) {
-    let (kv, mut actors, mut failed) = (testkit::store(), Vec::new(), [false; 3]);
+    let kv = testkit::store();
+    let mut actors = Vec::new();
+    let mut failed = [false; 3];
     kv.put(EVENT_KEY.as_bytes(), &encode(&testkit::event(&[]))).await.expect("put");
     for name in ["a1", "b1", "c1"] {
         let boot = BootRecord { format: FORMAT, boot_epoch: 1 };

@@ -52,7 +52,8 @@ pub(super) async fn keep_looking(
         known_name_key = name_key.clone().unwrap_or(known_name_key);
         let active = view.as_ref().map_or(build, |view| view.event.as_ref().map(|seen| seen.record.build));
         if active != build {
-            (build, has_leak) = (active, read_leak(&*kv, active).await);
+            build = active;
+            has_leak = read_leak(&*kv, active).await;
         }
         let view = view.map_err(|error| format!("the store cannot be read: {error}"));
         looks.send_replace(Some(Look { view, resources, sessions, name_key, has_leak, at: clock.uptime() }));

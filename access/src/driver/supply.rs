@@ -93,7 +93,8 @@ impl Driver {
         if self.progress.slot != window.slot {
             self.progress = SlotProgress { slot: window.slot, ..SlotProgress::default() };
         }
-        let (now, lead_ms) = (self.clock.now(), lead_ms(&window, files.homes, self.round_trips));
+        let now = self.clock.now();
+        let lead_ms = lead_ms(&window, files.homes, self.round_trips);
         let uptime_ms = u64::try_from(self.clock.uptime().as_millis()).unwrap_or(u64::MAX);
         let demand = self.progress.meter.read(uptime_ms, self.issuer.counters.eligible(), lead_ms);
         let Some(pace) = serving.snapshot.terms.paces.get(&window.slot) else { return nothing };
@@ -198,7 +199,8 @@ impl Driver {
     fn own(&mut self, pending: Pending, record: &ClaimRecord) {
         self.note_claim(&pending, record);
         let Pending { intent, file, records, .. } = pending;
-        let (place, build) = (intent.place, intent.build);
+        let place = intent.place;
+        let build = intent.build;
         let current = self.serving.as_ref().map(|serving| serving.roster.build);
         if (current, self.state.boot_epoch) != (Some(build), Some(record.boot_epoch)) {
             // It was sent for an earlier build, whose files are not read any more.

@@ -49,7 +49,8 @@ impl Edge {
         let class = if armed(Mutant::OpensLast) && class == Class::Open { Class::Other } else { class };
         self.admission.calls[class as usize].fetch_add(1, Ordering::Relaxed);
         let counters = &self.node.issuer.counters;
-        let (level, priorities) = (counters.level.load(Ordering::Relaxed), class.priorities());
+        let level = counters.level.load(Ordering::Relaxed);
+        let priorities = class.priorities();
         if level <= priorities.start {
             return Ok(());
         }
@@ -109,7 +110,8 @@ pub(super) fn with_date(now: UnixMs, write: impl FnMut(&HeaderValue)) {
         if *second != now.0 / 1_000 {
             let printed = wire::date(now)
                 .and_then(|date| DateTimePrinter::new().timestamp_to_rfc9110_string(&date).ok());
-            (*second, *text) = (now.0 / 1_000, printed.and_then(|date| HeaderValue::try_from(date).ok()));
+            *second = now.0 / 1_000;
+            *text = printed.and_then(|date| HeaderValue::try_from(date).ok());
         }
         text.iter().for_each(write);
     });
@@ -117,16 +119,22 @@ pub(super) fn with_date(now: UnixMs, write: impl FnMut(&HeaderValue)) {
 
 /// Sets level and interval of `edge` for as long as it exists.
 pub(super) async fn keep_level(edge: Weak<Edge>, clock: Arc<dyn Clock>) {
-    let (mut overload, mut level, mut shed) = (Overload::default(), 0_u16, 0_u64);
+    let mut overload = Overload::default();
+    let mut level = 0_u16;
+    let mut shed = 0_u64;
     let mut rest = overload.rest(Duration::ZERO, [0; CLASSES], 0);
-    let (mut throttle, mut interval) = (Throttle::default(), Interval::default());
-    let (mut began, mut wait) = (clock.uptime(), Duration::MAX);
+    let mut throttle = Throttle::default();
+    let mut interval = Interval::default();
+    let mut began = clock.uptime();
+    let mut wait = Duration::MAX;
     loop {
         tokio::time::sleep(LOOK_EVERY).await;
         let Some(edge) = edge.upgrade() else { return };
         let line = edge.config.line.as_ref().filter(|_| !armed(Mutant::LineIgnored));
         wait = wait.min(line.map_or(Duration::ZERO, |line| line.wait()));
-        let (now, admission, counters) = (clock.uptime(), &edge.admission, &edge.node.issuer.counters);
+        let now = clock.uptime();
+        let admission = &edge.admission;
+        let counters = &edge.node.issuer.counters;
         if WINDOW <= now - began {
             let window = now - began;
             let calls = admission.calls.each_ref().map(|calls| calls.swap(0, Ordering::Relaxed));
@@ -136,7 +144,8 @@ pub(super) async fn keep_level(edge: Weak<Edge>, clock: Arc<dyn Clock>) {
             level = overload.level(window, wait, calls);
             interval = throttle.interval(window, wait, calls);
             tracing::trace!(level, ?interval, ?wait, ?calls, ?rest, "admission");
-            (began, wait) = (now, Duration::MAX);
+            began = now;
+            wait = Duration::MAX;
         }
         let status = edge.node.status.load();
         let rules = &status.rules;

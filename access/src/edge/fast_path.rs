@@ -50,7 +50,8 @@ impl FastPath for PlainCalls {
             Err(taken) => return taken,
         };
         let source = connection.map_or(source, |connection| connection.source_of(forwarded_for.into_iter()));
-        let (PlainCalls(edge), time) = (self, self.0.clock.read());
+        let PlainCalls(edge) = self;
+        let time = self.0.clock.read();
         let caller = match edge.admit(class, authorization) {
             Ok(()) => {
                 edge.authenticate(authorization, source, time).map_err(|refusal| (refusal, RETRY_AFTER_MS))
@@ -62,9 +63,11 @@ impl FastPath for PlainCalls {
         }
         let reply = match caller {
             Ok(caller) if class == Class::Open => {
-                let (edge, ticket) = (Arc::clone(edge), read_ticket(body));
+                let edge = Arc::clone(edge);
+                let ticket = read_ticket(body);
                 let answer = async move {
-                    let (reply, mut output) = (edge.answer_open(caller, ticket).await, Vec::new());
+                    let reply = edge.answer_open(caller, ticket).await;
+                    let mut output = Vec::new();
                     write(&edge, reply, edge.clock.now(), &mut output);
                     output
                 };
@@ -98,7 +101,8 @@ fn parse(input: &[u8]) -> Result<Request<'_>, Taken> {
     if head.iter().zip(&head[1..]).fold(false, |found, pair| found | is_bare(pair)) {
         return Err(Taken::Other(None));
     }
-    let (mut authorization, mut content_length) = (None, None);
+    let mut authorization = None;
+    let mut content_length = None;
     let mut forwarded_for = None;
     let mut has_several_forwarded = false;
     for header in request.headers {

@@ -59,7 +59,8 @@ pub(super) async fn object(
 ) -> Result<Response, Refusal> {
     let Path(digest) = digest.map_err(|_| NOT_FOUND)?;
     let path = object_path(&edge.node.data_dir, &digest);
-    let (disk, file) = (Arc::clone(&edge.node.disk), path.clone());
+    let disk = Arc::clone(&edge.node.disk);
+    let file = path.clone();
     let size = from_disk(move || disk.load(&file)?.len()).await.map_err(|_| NOT_FOUND)?;
     let tag = tag(&digest);
     let head = [
@@ -234,7 +235,8 @@ impl Edge {
     /// Puts a piece of this size at the end of the line; returns the time that it waits.
     pub(super) fn take_turn(&self, bytes: u64) -> Duration {
         let per_s = self.node.resources().node_bytes_per_s.max(1);
-        let (now, mut sent_at) = (self.clock.uptime(), self.sent_at.lock());
+        let now = self.clock.uptime();
+        let mut sent_at = self.sent_at.lock();
         let turn = now.max(*sent_at);
         *sent_at = turn + Duration::from_nanos(bytes * 1_000_000_000 / per_s);
         turn - now

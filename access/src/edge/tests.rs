@@ -73,7 +73,9 @@ impl Opener for TestOpener {
         assert_eq!(user.id.0, USER);
         tokio::task::yield_now().await;
         let OpenedPacket { packet, amount } = (*self.opened.lock())?;
-        let (sponsor, state, opened_ms) = ("Aurora Soda".to_owned(), "credited".to_owned(), START);
+        let sponsor = "Aurora Soda".to_owned();
+        let state = "credited".to_owned();
+        let opened_ms = START;
         let packets = vec![ListedPacket { packet, amount, sponsor, state, opened_ms }];
         Some(PacketList {
             packets,
@@ -109,19 +111,24 @@ impl Scene {
     /// Starts an edge half a second before the first slot, which has two packets.
     async fn new(change: impl FnOnce(&mut EdgeConfig)) -> Scene {
         let mut deployment = Deployment::new(&[(0, &["a1"], 2), (1, &["a1"], 1)], -500);
-        let (batch, kind, sponsor, page) = (BatchId(0), Kind::Logo, "Acme".to_owned(), String::new());
+        let batch = BatchId(0);
+        let kind = Kind::Logo;
+        let sponsor = "Acme".to_owned();
+        let page = String::new();
         deployment.roster.pages = vec![PageEntry { batch, sponsor_id: 1, sponsor, kind, page }];
         deployment.publish();
         deployment.activate(|_| {}).await;
         let (full, slow, entered, go_on) = Default::default();
-        let (unsealer, opened) = (deployment.unsealer(), Mutex::default());
+        let unsealer = deployment.unsealer();
+        let opened = Mutex::default();
         let opener = Arc::new(TestOpener { unsealer, opened, full, slow, entered, go_on });
         let session = SigningKey::from_bytes([2; 32]);
         let known = SessionRecord::new("own", session.verifying_key());
         deployment.kv.put(SESSIONS_KEY.as_bytes(), &encode(&known)).await.expect("put");
         let mut config = EdgeConfig::new(CLUSTER.to_owned(), [7; 32]);
         change(&mut config);
-        let (node, clock) = (deployment.start("a1"), Arc::clone(&deployment.clock));
+        let node = deployment.start("a1");
+        let clock = Arc::clone(&deployment.clock);
         let edge = Edge::new(config, node, Arc::clone(&opener) as Arc<dyn Opener>, clock);
         eventually("the node has read the store", || edge.node.status().boot_epoch.is_some()).await;
         Scene { router: router(Arc::clone(&edge)), edge, opener, session, deployment }
@@ -379,7 +386,8 @@ async fn every_call_wants_a_session_if_its_row_says_so() {
 async fn a_node_that_only_opens_gets_users_and_is_degraded_like_the_others() {
     let Scene { opener, deployment, .. } = Scene::new(|_| {}).await;
     let node = deployment.start_as("a1", deployment.kv.faults.clone(), false);
-    let (config, clock) = (EdgeConfig::new(CLUSTER.to_owned(), [7; 32]), Arc::clone(&deployment.clock));
+    let config = EdgeConfig::new(CLUSTER.to_owned(), [7; 32]);
+    let clock = Arc::clone(&deployment.clock);
     let edge = Edge::new(config, node, opener, clock);
     eventually("it knows the sessions", || edge.node.status().knows_sessions).await;
     assert!(health(State(Arc::clone(&edge))).await.status().is_success());
@@ -404,7 +412,8 @@ async fn a_page_of_another_origin_may_call_and_read_the_answer() {
             headers[header::ACCESS_CONTROL_ALLOW_HEADERS],
             "authorization, content-type, if-none-match, range, if-range"
         );
-        let (served, refused) = (send("POST", path, &scene.token(USER)).await, send("POST", path, "").await);
+        let served = send("POST", path, &scene.token(USER)).await;
+        let refused = send("POST", path, "").await;
         for (status, headers, _) in [&preflight, &served, &refused] {
             assert_eq!(headers[header::ACCESS_CONTROL_ALLOW_ORIGIN], "*", "{path} {status}");
         }

@@ -32,7 +32,8 @@ const USERS: u64 = 10_000;
 const RECORDS: u32 = 2 * ROUNDS as u32 * USERS as u32;
 
 fn snapshot(now: UnixMs) -> IssuerSnapshot {
-    let (deployment, node) = (Deployment::new(&[(0, &["a1"], RECORDS)], 0), node("a1"));
+    let deployment = Deployment::new(&[(0, &["a1"], RECORDS)], 0);
+    let node = node("a1");
     let mut event = event(&[(now.0 - 1_000, now.0 + 3_600_000)]);
     for (rule, value) in [
         ("finish_percent", "1"),
@@ -85,7 +86,8 @@ type Work<'a> = &'a (dyn Fn(Range<u64>) -> u64 + Sync);
 
 /// Has threads share the users, and returns the nanoseconds for each from the moment that all of them run.
 fn time(snapshot: &IssuerSnapshot, threads: u64, winners: u64, work: Work<'_>) -> f64 {
-    let (clock, ready) = (SystemClock::new(), AtomicU64::new(0));
+    let clock = SystemClock::new();
+    let ready = AtomicU64::new(0);
     let part = |thread: u64| {
         let users = thread * USERS / threads..(thread + 1) * USERS / threads;
         users.clone().for_each(|user| snapshot.users.with(UserId(user), |state, _| state.pending = None));
@@ -114,7 +116,8 @@ fn bench_a_winning_shake_costs_less_than_ten_seals() {
     let snapshot = Arc::new(snapshot(clock.now()));
     let issuer = Issuer::new(0);
     issuer.set_snapshot(Some(Arc::clone(&snapshot)));
-    let (slot, file) = (SlotNo(0), FileNo(0));
+    let slot = SlotNo(0);
+    let file = FileNo(0);
     let issue = Issue { record: record(file, 0), slot, file, index: 0, issued_ms: clock.now() };
     let history =
         TicketHistory { claims: 1, periods: Default::default(), last_ticket: SealNumber::from_nonce([0; _]) };
@@ -133,7 +136,8 @@ fn bench_a_winning_shake_costs_less_than_ten_seals() {
     let median = |mut figures: [f64; ROUNDS]| *figures.select_nth_unstable_by(ROUNDS / 2, f64::total_cmp).1;
     let [seal, win, ..] = rows.map(|(name, winners, work)| {
         let rounds = [(); ROUNDS].map(|()| [1, 2].map(|threads| time(&snapshot, threads, winners, work)));
-        let (ns, gain) = (median(rounds.map(|[one, _]| one)), median(rounds.map(|[one, two]| one / two)));
+        let ns = median(rounds.map(|[one, _]| one));
+        let gain = median(rounds.map(|[one, two]| one / two));
         eprintln!("{name}: {ns:.0} ns; two threads do {gain:.2} times as many");
         ns
     });

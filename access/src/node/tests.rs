@@ -51,10 +51,12 @@ impl Users {
 
     /// Shakes for up to `packets` packets until there are none for a while; returns their number.
     async fn take(&self, at: &AccessNode, packets: usize) -> usize {
-        let (mut came, mut missed) = (0, 0);
+        let mut came = 0;
+        let mut missed = 0;
         while came < packets && missed < MISSES {
             if self.shake(at) {
-                (came, missed) = (came + 1, 0);
+                came = came + 1;
+                missed = 0;
             } else {
                 missed += 1;
                 tokio::time::sleep(Duration::from_millis(3)).await;
@@ -67,7 +69,8 @@ impl Users {
 /// Activates an event whose first slot started `after_ms` ago.
 async fn scene(files: &[(u16, &[&str], u32)], after_ms: i64) -> (Deployment, Arc<Users>) {
     let scene = Deployment::new(files, after_ms);
-    let (unsealer, held) = (scene.unsealer(), Mutex::default());
+    let unsealer = scene.unsealer();
+    let held = Mutex::default();
     scene.activate(|_| {}).await;
     (scene, Arc::new(Users { unsealer, held, next: AtomicU64::new(0) }))
 }
@@ -128,15 +131,18 @@ async fn looks_more(faults: &Injector) {
 /// Lets users shake at two nodes at once, over slow lines that lose writes and answers.
 async fn race(round: u64) {
     const COUNT: u32 = 15;
-    let (a, b): (&[&str], &[&str]) = (&["a1", "b1"], &["b1", "a1"]);
+    let a: &[&str] = &["a1", "b1"];
+    let b: &[&str] = &["b1", "a1"];
     let files = [(0, a, COUNT), (0, b, COUNT), (0, a, COUNT), (0, b, COUNT)];
     let (scene, users) = scene(&files, 10_000).await;
     let all = files.len() * COUNT as usize;
-    let (mut tasks, mut nodes) = (Vec::new(), Vec::new());
+    let mut tasks = Vec::new();
+    let mut nodes = Vec::new();
     for (number, name) in ["a1", "b1"].into_iter().enumerate() {
         let seed = round * 2 + number as u64;
         let at = scene.start_through(name, Injector::lossy(seed));
-        let (shaken, users) = (Arc::clone(&at), Arc::clone(&users));
+        let shaken = Arc::clone(&at);
+        let users = Arc::clone(&users);
         tokio::time::sleep(Duration::from_micros(seed * 377)).await;
         tasks.push(tokio::spawn(async move {
             for _ in 0..20_000 {
@@ -456,7 +462,8 @@ async fn a_promised_page_is_shown_as_often_as_promised_and_not_once_more() {
 #[tokio::test]
 async fn a_user_who_finds_the_shelf_empty_is_asked_back_while_there_is_something_to_claim() {
     let (scene, users) = scene(&[(0, &["a1"], 1)], MOMENT_MS).await;
-    let (node, user) = (scene.start("a1"), UserId(u64::MAX));
+    let node = scene.start("a1");
+    let user = UserId(u64::MAX);
     let asked_back = Shaken::Throttled { retry_after_ms: crate::shake::CLAIMING_RETRY_MS };
     eventually("a record can be claimed", || node.issuer.demand.miss(UnixMs(u64::MAX))).await;
     assert_eq!(node.shake(user, None), asked_back);

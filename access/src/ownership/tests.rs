@@ -16,7 +16,9 @@ fn boot(boot_epoch: u32) -> Step {
 }
 
 fn record() -> ClaimRecord {
-    let (node, zone_epoch, at_ms) = (node("a1"), Epoch(4), UnixMs(7));
+    let node = node("a1");
+    let zone_epoch = Epoch(4);
+    let at_ms = UnixMs(7);
     ClaimRecord { format: FORMAT, node, boot_epoch: 2, zone_epoch, to: 40, held: 10, at_ms }
 }
 
@@ -28,7 +30,8 @@ async fn a_node_claims_once_in_the_epochs_that_stand_and_returns_what_is_its_own
         assert_eq!(send("a1", boot(boot_epoch)).await == Ok(Answer::Done), is_next, "{boot_epoch}");
     }
     assert_eq!(kv.range(ISSUER_PREFIX.as_bytes()).await.expect("read").pairs.len(), 2);
-    let (begin, event) = ((Change::Activate, UnixMs(0)), crate::testkit::event(&[]));
+    let begin = (Change::Activate, UnixMs(0));
+    let event = crate::testkit::event(&[]);
     assert_eq!(records::change_event(&kv, node("a1"), begin, None, &event).await, Ok(true));
     let event_revision = records::event(&kv).await.expect("read").expect("active").revision;
     let claim = |record| Step::Claim { place: PLACE, record, event_revision };

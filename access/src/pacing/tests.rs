@@ -81,7 +81,8 @@ fn an_event_says_from_when_and_how_fast() {
     // Paused after a quarter, until 8,500.
     event.steering.released =
         vec![Released { slot: SlotNo(0), at_ms: UnixMs(3_500), share_ppb: BILLION / 4 }];
-    (event.state, event.steering.resumes_ms) = (EventState::Paused, Some(UnixMs(8_500)));
+    event.state = EventState::Paused;
+    event.steering.resumes_ms = Some(UnixMs(8_500));
     assert_eq!([3_500, 8_499, 8_500, 9_750, 11_000].map(|now| share(&event, now)), [100, 100, 100, 250, 400]);
     event.steering.resumes_ms = None;
     assert_eq!(share(&event, 9_000), 100, "paused until somebody resumes it");

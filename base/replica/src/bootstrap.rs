@@ -230,7 +230,8 @@ mod tests {
 
     #[test]
     fn a_member_that_is_listed_or_is_no_founder_waits() {
-        let (own, founder) = (member("b1", 2), member("a1", 1));
+        let own = member("b1", 2);
+        let founder = member("a1", 1);
         check(own, false, founder, &[], "wait waits for the group to be bootstrapped");
         let leader = PeerInfo { formed: true, lists_asker: true, ..blank(founder, None) };
         check(own, false, founder, &[("a1", Ok(leader))], "wait a member of the group");

@@ -138,7 +138,8 @@ pub(crate) fn entry_to_pb(entry: &Entry) -> pb::Entry {
     let payload = match &entry.payload {
         EntryPayload::Blank => Payload::Blank(pb::Blank {}),
         EntryPayload::Normal(proposal) => {
-            let (now_ms, commands) = (proposal.now_ms, proposal.commands.clone());
+            let now_ms = proposal.now_ms;
+            let commands = proposal.commands.clone();
             Payload::Normal(pb::Proposal { now_ms, commands, level: LEVEL })
         }
         EntryPayload::Membership(membership) => Payload::Membership(membership_to_pb(membership)),

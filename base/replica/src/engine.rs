@@ -75,7 +75,8 @@ impl Batch {
 
     /// Removes every key with `from <= key < to`. Unlike in a scan, an empty `to` is an empty range.
     pub fn delete_range(&mut self, from: impl Into<Bytes>, to: impl Into<Bytes>) {
-        let (from, to) = (from.into(), to.into());
+        let from = from.into();
+        let to = to.into();
         if from < to {
             self.push(Op::DeleteRange(from, to));
         }

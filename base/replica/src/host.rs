@@ -141,14 +141,16 @@ impl Host {
             }
             self.links.configure(&voters);
             let refused = |error| refused(id, error);
-            let (engine, cache) = (Arc::clone(&self.engines.state), Arc::clone(&self.cache));
+            let engine = Arc::clone(&self.engines.state);
+            let cache = Arc::clone(&self.cache);
             let state = Arc::new(State::open(id, engine, machine, cache).map_err(refused)?);
             let log = LogStore::open(id, Arc::clone(&self.engines.log), self.engines.log_writer.clone());
             let mut log = log.map_err(refused)?;
             log.flushed_next = Some(state.flushed_next());
             check_ends(log.ends(), &state).map_err(refused)?;
             assert!(state.log.set(Arc::clone(&log.durable_next)).is_ok(), "a state has one log");
-            let (bootstrap_vote, reader) = (log.bootstrap_vote(), log.reader());
+            let bootstrap_vote = log.bootstrap_vote();
+            let reader = log.reader();
             let factory = Factory { group: id, links: Arc::clone(&self.links) };
             let store = StateStore { core: Arc::clone(&state) };
             let raft =
@@ -325,7 +327,8 @@ fn check_members(group: GroupId, voters: &[(NodeId, String)], first_leader: Node
     if group == HOST_GROUP {
         return wrong("this number stands for the host itself".to_owned());
     }
-    let (mut addresses, mut nodes) = (BTreeSet::new(), BTreeSet::new());
+    let mut addresses = BTreeSet::new();
+    let mut nodes = BTreeSet::new();
     for (node, address) in voters {
         if !addresses.insert(address) {
             return wrong(format!("{address} is given to two nodes"));

@@ -87,7 +87,8 @@ pub fn settle(
         None => {
             let member = MemberId { node, disk: DiskNo::draw()? };
             tracing::info!(%member, cluster, dir = %dir.display(), "a new disk");
-            let (cluster, disk) = (cluster.to_owned(), member.disk);
+            let cluster = cluster.to_owned();
+            let disk = member.disk;
             Kept { format: FORMAT, cluster, node, disk, starts: 0, marked: 0 }
         }
     };

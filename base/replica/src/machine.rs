@@ -233,7 +233,8 @@ fn merged<T>(
     other: impl Iterator<Item = T>,
     comes_first: impl Fn(&T, &T) -> bool,
 ) -> impl Iterator<Item = T> {
-    let (mut one, mut other) = (one.peekable(), other.peekable());
+    let mut one = one.peekable();
+    let mut other = other.peekable();
     std::iter::from_fn(move || {
         let takes_one = match (one.peek(), other.peek()) {
             (Some(first), Some(second)) => comes_first(first, second),

@@ -127,7 +127,8 @@ mod tests {
 
     #[test]
     fn two_draws_differ_and_read_back_as_text() {
-        let (one, other) = (DiskNo::draw().expect("chance"), DiskNo::draw().expect("chance"));
+        let one = DiskNo::draw().expect("chance");
+        let other = DiskNo::draw().expect("chance");
         assert_ne!(one, other);
         assert_eq!(DiskNo::parse(&one.to_string()), Some(one));
         for text in ["", "0", "000000000000", "3F2A91C0DE77", "+f2a91c0de77", "3f2a91c0de7700"] {

@@ -87,7 +87,8 @@ impl View {
         let others = |members: &BTreeSet<MemberId>| -> BTreeSet<MemberId> {
             members.iter().filter(|member| member.node == new.node && **member != new).copied().collect()
         };
-        let (old_voters, old_learners) = (others(&self.voters), others(&self.learners));
+        let old_voters = others(&self.voters);
+        let old_learners = others(&self.learners);
         if let Some(alive) = old_voters.union(&old_learners).find(|old| self.alive.contains_key(*old)) {
             return Err(MemberError::Alive { member: *alive });
         }

@@ -17,7 +17,8 @@ const PURGE_BYTES_MIN: u64 = 256 << 10;
 
 impl Group {
     pub(crate) async fn shorten_log(self: Arc<Self>, log: LogReader) {
-        let (raft, config) = (&self.raft, &self.config);
+        let raft = &self.raft;
+        let config = &self.config;
         let mut metrics = raft.metrics();
         let mut asked_at = None;
         while metrics.changed().await.is_ok() {
@@ -26,7 +27,8 @@ impl Group {
                 [metrics.purged, metrics.snapshot, metrics.last_applied]
                     .map(|id| id.map_or(0, |id| id.index + 1))
             };
-            let (from, within) = (|index| log.bytes_from(index), |bytes| log.first_within(bytes));
+            let from = |index| log.bytes_from(index);
+            let within = |bytes| log.first_within(bytes);
             let (wants_snapshot, purge_upto) = due([purged, snapshot, applied], config, from, within);
             // One snapshot at a time: the next one is asked for when the last one is there.
             if wants_snapshot && asked_at != Some(snapshot) {
@@ -65,7 +67,8 @@ mod tests {
 
     /// A log whose entries take 10 MiB each, up to index 100. `every` and `keep` are MiB.
     fn check(standing: [u64; 3], every: u64, keep: u64, expected: (bool, Option<u64>)) {
-        let (snapshot_every_bytes, keep_bytes) = (every << 20, keep << 20);
+        let snapshot_every_bytes = every << 20;
+        let keep_bytes = keep << 20;
         let config = ReplicaConfig { snapshot_every_bytes, keep_bytes, ..ReplicaConfig::default() };
         let entry = 10 << 20;
         let due = due(standing, &config, |index| (100 - index) * entry, |bytes| 100 - bytes / entry);

@@ -319,7 +319,8 @@ impl<M: Machine> Member for Local<M> {
     }
 
     fn standing(&self) -> Standing {
-        let ((term, leader), applied) = (self.lead(), *self.shared.applied.borrow());
+        let (term, leader) = self.lead();
+        let applied = *self.shared.applied.borrow();
         Standing { leader, term, last_index: applied, committed_index: applied, applied_index: applied }
     }
 
@@ -397,7 +398,8 @@ pub(crate) fn lone_host_pausing(state: Arc<SimEngine>, pause: Pause) -> Arc<Host
 /// change is the image of no moment, so it is made again until nothing changed around it.
 pub fn copy_image(from: &Path, to: &Path) {
     let copy = |name: &OsString| {
-        let (source, target) = (from.join(name), to.join(name));
+        let source = from.join(name);
+        let target = to.join(name);
         if source.is_dir() {
             copy_image(&source, &target);
             return true;

@@ -83,7 +83,8 @@ impl SlotClaims {
         let Some(claimed) = self.claims.get_mut(&place) else { return };
         if claimed.returned_from.is_none() {
             claimed.returned_from = Some(record.first);
-            let (to, counts) = (claimed.to, claimed.counts);
+            let to = claimed.to;
+            let counts = claimed.counts;
             if counts {
                 self.release(place, to);
             }
@@ -158,7 +159,9 @@ mod tests {
     }
 
     fn by(node: &str, to: u32) -> ClaimRecord {
-        let (node, zone_epoch, at_ms) = (node.parse().expect("a node"), Epoch(0), UnixMs(0));
+        let node = node.parse().expect("a node");
+        let zone_epoch = Epoch(0);
+        let at_ms = UnixMs(0);
         ClaimRecord { format: FORMAT, node, boot_epoch: 1, zone_epoch, to, held: to, at_ms }
     }
 

@@ -182,7 +182,8 @@ impl TicketFile {
 
 /// Reads the file only after its length was seen to be right, so that a wrong one costs no memory.
 fn read_checked_length(disk: &dyn Disk, path: &Path, entry: &FileEntry) -> Result<Vec<u8>, Problem> {
-    let (count, expected) = (entry.count, file_size(entry.count));
+    let count = entry.count;
+    let expected = file_size(entry.count);
     if entry.size_bytes != expected || count > FILE_RECORDS_MAX {
         let found = entry.size_bytes;
         let sizes = format!("{count} records make {expected} bytes, not {found}");
@@ -289,7 +290,8 @@ impl CheckedFile {
     pub fn read(&self, disk: &dyn Disk, range: Range<u32>) -> Result<RecordRange, FileError> {
         let read = || -> Result<Vec<u8>, Problem> {
             if range.is_empty() || self.count < range.end {
-                let (last, count) = (range.end.saturating_sub(1), self.count);
+                let last = range.end.saturating_sub(1);
+                let count = self.count;
                 return Err(format!("it has no record {last}: it holds {count}").into());
             }
             let file = disk.load(&self.path)?;

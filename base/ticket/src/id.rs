@@ -121,7 +121,9 @@ impl FromStr for PacketId {
     fn from_str(text: &str) -> Result<PacketId, TextError> {
         let parse = || -> Option<PacketId> {
             let mut parts = text.split('-');
-            let (tag, batch, serial) = (parts.next()?, parts.next()?, parts.next()?);
+            let tag = parts.next()?;
+            let batch = parts.next()?;
+            let serial = parts.next()?;
             if parts.next().is_some() || tag.len() != 8 || serial.len() != 12 {
                 return None;
             }

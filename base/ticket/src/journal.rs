@@ -200,7 +200,8 @@ mod tests {
             "00000004000000080102030405060708",
             "00000004000000090102030405060708",
         ];
-        let (content, digest) = (content.concat(), blake3::hash(&bytes[..70]));
+        let content = content.concat();
+        let digest = blake3::hash(&bytes[..70]);
         assert_eq!(HEXLOWER.encode(&bytes[..70]), content);
         assert_eq!(&bytes[70..102], digest.as_bytes());
         assert_eq!(bytes.len(), 166);
@@ -230,7 +231,8 @@ mod tests {
 
     #[test]
     fn chunks_are_found_by_their_names_and_nothing_else_is() {
-        let (dir, (_, bytes)) = (tempfile::tempdir().expect("tempdir"), chunk());
+        let dir = tempfile::tempdir().expect("tempdir");
+        let (_, bytes) = chunk();
         assert_eq!(held_chunks(&RealDisk, dir.path()).expect("listed"), BTreeSet::new());
         publish_chunk(&RealDisk, dir.path(), name(), &bytes).expect("published");
         for other in ["b2-3-58.hbj.partial", "b2-03-58.hbj", "notes", "b2-3-58-1.hbj", "../b2-3-58.hbj"] {

@@ -106,7 +106,10 @@ pub(crate) fn parse_key<const LEN: usize>(
     let line = text.trim_end_matches([' ', '\r', '\n']);
     let mut words = line.split(' ');
     let mut next = || words.next().ok_or(KeyTextError::FORMAT);
-    let (format, found, digits, check) = (next()?, next()?, next()?, next()?);
+    let format = next()?;
+    let found = next()?;
+    let digits = next()?;
+    let check = next()?;
     if words.next().is_some() || format != KEY_FORMAT {
         return Err(KeyTextError::FORMAT);
     }

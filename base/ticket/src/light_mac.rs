@@ -68,7 +68,8 @@ mod tests {
     #[test]
     #[ignore = "bench: real time"]
     fn bench_a_call_of_the_cipher_costs_little_beside_its_block() {
-        let (aes, clock) = (Aes256Enc::new(&[7; 32].into()), SystemClock::new());
+        let aes = Aes256Enc::new(&[7; 32].into());
+        let clock = SystemClock::new();
         let mut blocks = [Block::default(); 960];
         let [apart, together] = [1, blocks.len()].map(|at_once| {
             let round = |_| {

@@ -265,7 +265,8 @@ pub fn publish_signed<T: Signed>(
 /// Loads a document whose signature lies beside it and is checked before anything else is read.
 pub fn load_signed<T: Signed>(disk: &dyn Disk, path: &Path, key: &VerifyingKey) -> Result<T, FileError> {
     let read = |path: &Path| disk.read(path).map_err(|cause| FileError::new(path, cause));
-    let (bytes, signature) = (read(path)?, read(&signature_path(path))?);
+    let bytes = read(path)?;
+    let signature = read(&signature_path(path))?;
     let signature = world::text::normalized(&signature);
     let signature = std::str::from_utf8(&signature).ok().and_then(|text| text.trim_end().parse().ok());
     if signature.is_none_or(|signature: Signature| key.verify(T::DOMAIN, &bytes, &signature).is_err()) {
@@ -298,7 +299,8 @@ impl Manifest {
     pub fn keys_by_slot(&self) -> Option<Vec<u16>> {
         let mut keys = self.keys.iter();
         let of_slot = |slot: &SlotEntry| {
-            let (mut packets, mut count) = (slot.count, 0);
+            let mut packets = slot.count;
+            let mut count = 0;
             while 0 < packets {
                 packets = packets.checked_sub(keys.next()?.count)?;
                 count += 1;

@@ -109,7 +109,8 @@ impl OpenKeyring {
 
     /// Opens the record of a position. After an error nothing of it may be believed.
     pub fn open(&self, at: Position, record: &Record) -> Result<Packet, RecordError> {
-        let (cipher, mut secret) = (self.cipher(record.key_id())?, None);
+        let cipher = self.cipher(record.key_id())?;
+        let mut secret = None;
         cipher.open((at.slot, at.file), &[(at.index, *record)], |_, opened| secret = opened);
         self.packet(at, record, secret)
     }

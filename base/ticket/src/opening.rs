@@ -163,11 +163,18 @@ mod tests {
 
     fn opening(record: [u8; RECORD_LEN], build: [u8; 16], amount: u64, rest: [u64; 3]) -> Opening {
         let [user, issued, opened] = rest;
-        let (record, user, amount) = (Record(record), UserId(user), Fen::new(amount));
-        let (packet, key) = (record.packet_id(BuildId(build)), record.key_id());
-        let (slot, file) = (SlotNo((issued >> 48) as u16), FileNo((issued & 0xffff_ffff) as u32));
-        let (index, node) = ((opened >> 32) as u32, "b2".parse().expect("a node"));
-        let (issued_ms, opened_ms, proof) = (UnixMs(issued), UnixMs(opened), [build[0]; PROOF_LEN]);
+        let record = Record(record);
+        let user = UserId(user);
+        let amount = Fen::new(amount);
+        let packet = record.packet_id(BuildId(build));
+        let key = record.key_id();
+        let slot = SlotNo((issued >> 48) as u16);
+        let file = FileNo((issued & 0xffff_ffff) as u32);
+        let index = (opened >> 32) as u32;
+        let node = "b2".parse().expect("a node");
+        let issued_ms = UnixMs(issued);
+        let opened_ms = UnixMs(opened);
+        let proof = [build[0]; PROOF_LEN];
         Opening {
             packet,
             user,

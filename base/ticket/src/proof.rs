@@ -119,7 +119,8 @@ mod tests {
     #[test]
     fn everything_that_a_proof_names_changes_it() {
         let proofs = |master, event, build| Proofs::new(ProofMaster::from_bytes([master; 32]), event, build);
-        let (own, first) = (proofs(1, "spring", BUILD), opening());
+        let own = proofs(1, "spring", BUILD);
+        let first = opening();
         let mut altered = vec![
             Opening { user: UserId(8), ..first },
             Opening { slot: SlotNo(3), ..first },

@@ -159,7 +159,8 @@ impl ResourceRecord {
             }
             self.versions.pop_first();
         }
-        let (since_ms, spread_ms) = (UnixMs(0), 3_600_000);
+        let since_ms = UnixMs(0);
+        let spread_ms = 3_600_000;
         self.versions.insert(version, Rollout { manifest: digest, percent: 0, since_ms, spread_ms });
         for page in self.pages.keys() {
             self.dropped.entry(page.clone()).or_insert(version);
@@ -353,7 +354,8 @@ mod tests {
             let check = |record: &ResourceRecord, newest: u32| {
                 let needs_files = record.versions.keys().any(|version| has(*version));
                 for version in 0..=newest {
-                    let (found, expected) = (record.can_show("card", version), has(version) || !needs_files);
+                    let found = record.can_show("card", version);
+                    let expected = has(version) || !needs_files;
                     let is_forgotten = !found && !record.versions.contains_key(&version);
                     assert!(
                         found == expected || is_forgotten,
@@ -385,7 +387,9 @@ mod tests {
         let mut chosen: Vec<u64> = Vec::new();
         for percent in [10, 30, 100] {
             let rollout = record.versions.get_mut(&2).expect("there");
-            (rollout.percent, rollout.since_ms, rollout.spread_ms) = (percent, UnixMs(5_000), 1_000);
+            rollout.percent = percent;
+            rollout.since_ms = UnixMs(5_000);
+            rollout.spread_ms = 1_000;
             let has = |user: &u64| record.version_of(UserId(*user)).is_some_and(|found| found.0 == 2);
             assert!(chosen.iter().all(has), "nobody loses a version when more get it");
             chosen = (0..10_000).filter(has).collect();

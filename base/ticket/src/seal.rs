@@ -124,7 +124,8 @@ impl NodeSealer {
         let event = EventTag::of(event);
         let aes = Aes256Enc::new((&*key.seal_key(event, build)).into());
         let hash = Ghash::new(&aes);
-        let (prover, counter) = (Prover::new(&key.proof_keys(event, build)), Counter(0.into()));
+        let prover = Prover::new(&key.proof_keys(event, build));
+        let counter = Counter(0.into());
         NodeSealer { prover, aes, hash, node, boot_epoch, event, counter }
     }
 

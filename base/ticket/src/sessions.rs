@@ -311,7 +311,8 @@ mod tests {
         let mut known = SessionRecord::new("one", key(1).verifying_key());
         let [early, ahead, later] =
             [0, 9, 11].map(|s| session(&known, 1, 42, NOW.plus(Duration::from_secs(s))));
-        let (other, another) = (session(&known, 1, 7, NOW), session(&known, 1, 8, NOW));
+        let other = session(&known, 1, 7, NOW);
+        let another = session(&known, 1, 8, NOW);
         known.revoke(&BTreeSet::from([UserId(42)]), &BTreeSet::from([other.token]), NOW).expect("revoked");
         let now = NOW.plus(Duration::from_secs(12));
         let counts = [early, ahead, later, other, another].map(|session| known.vouches_for(&session, 0, now));
@@ -335,7 +336,8 @@ mod tests {
             let session = known.verifier(0, NOW).read(&token).expect("genuine");
             known.vouches_for(&session, event, NOW)
         };
-        let (spring, day) = (token::event_tag("spring"), NOW..NOW.plus(Duration::from_secs(86_400)));
+        let spring = token::event_tag("spring");
+        let day = NOW..NOW.plus(Duration::from_secs(86_400));
         assert!(counts("gala", spring, day.clone()) && counts("gala/spring", spring, day.clone()));
         assert!(counts("gala/spring", 0, day.clone()), "before the event is active");
         assert!(!counts("gala/autumn", spring, day.clone()));

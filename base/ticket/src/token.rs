@@ -89,7 +89,9 @@ impl Session {
             let bytes = claim[1 + 8 * number..].first_chunk().expect("a claim has six fields");
             u64::from_be_bytes(*bytes)
         };
-        let (user, issued, expires) = (UserId(field(0)), UnixMs(field(2)), UnixMs(field(3)));
+        let user = UserId(field(0));
+        let issued = UnixMs(field(2));
+        let expires = UnixMs(field(3));
         Some(Session { user, name, key: field(1), issued, expires, event: field(4), token: field(5) })
     }
 }

@@ -69,7 +69,8 @@ fn record(index: u32) -> Record {
 
 /// Tickets and openings carry a record whatever its tag is.
 fn issue() -> Issue {
-    let (mut record, issued_ms) = (record(0), UnixMs(1_454_855_400_123));
+    let mut record = record(0);
+    let issued_ms = UnixMs(1_454_855_400_123);
     record.0[14..].copy_from_slice(&0x889e_f89d_31a5_6419_1717_a916_u128.to_be_bytes()[4..]);
     Issue { record, slot: SLOT, file: FileNo(17), index: 70_000, issued_ms }
 }
@@ -129,8 +130,12 @@ fn ticket_file_bytes() {
 #[test]
 fn opening_bytes() {
     let Issue { record, slot, file, index, issued_ms } = issue();
-    let (packet, key, amount) = (record.packet_id(BUILD), KeyId(258), Fen::new(8_888));
-    let (user, opened_ms, node) = (UserId(1_000_001), UnixMs(1_454_855_401_456), node());
+    let packet = record.packet_id(BUILD);
+    let key = KeyId(258);
+    let amount = Fen::new(8_888);
+    let user = UserId(1_000_001);
+    let opened_ms = UnixMs(1_454_855_401_456);
+    let node = node();
     let proof = [0; PROOF_LEN];
     let mut opening = Opening {
         packet,
@@ -223,7 +228,8 @@ fn sealed_slots_bytes() {
          4d4d351cd75c37a02f05984088c82e678ac9cf5097397d8b09b2aae5d3a518cfebd54d52375bbc7325065e6ac1c1 \
          d090ab9ada3a7236e78be2214fd00ca7472757ae2174",
     );
-    let (zone, slot) = (secret().zone_key(BUILD, 1), SlotNo(1));
+    let zone = secret().zone_key(BUILD, 1);
+    let slot = SlotNo(1);
     let share = secret().zone_key(BUILD, 0).share(BUILD, slot, 1).expect("zone 0 lacks another");
     assert_eq!(
         [zone.to_text(), share.to_text()].map(|text| text.to_string()).concat(),
@@ -249,7 +255,9 @@ fn signature_text() {
 fn control_record_texts() {
     let text = |bytes: Vec<u8>| String::from_utf8(bytes).expect("JSON");
     let format = control::FORMAT;
-    let (node, zone_epoch, at_ms) = (node(), Epoch(4), UnixMs(5));
+    let node = node();
+    let zone_epoch = Epoch(4);
+    let at_ms = UnixMs(5);
     let claim = control::ClaimRecord { format, node, boot_epoch: 9, zone_epoch, to: 140, held: 150, at_ms };
     let expected = r#"{"format":1,"node":"b2","boot_epoch":9,"zone_epoch":4,"to":140,"held":150,"at_ms":5}"#;
     assert_eq!(text(control::encode(&claim)), expected);

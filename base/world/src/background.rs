@@ -49,7 +49,8 @@ pub(crate) fn when_woken_or<F: Future>(
             self.1.wake_by_ref();
         }
     }
-    let (mut future, mut bell) = (Box::pin(future), None::<Arc<Bell>>);
+    let mut future = Box::pin(future);
+    let mut bell = None::<Arc<Bell>>;
     poll_fn(move |context| {
         bell.take_if(|bell| !bell.1.will_wake(context.waker()));
         let bell = bell.get_or_insert_with(|| Arc::new(Bell(true.into(), context.waker().clone())));
@@ -94,7 +95,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_future_is_polled_when_it_was_woken_also_in_another_task() {
-        let ((tell, mut told), polls) = (tokio::sync::oneshot::channel(), Arc::new(AtomicU32::new(0)));
+        let (tell, mut told) = tokio::sync::oneshot::channel();
+        let polls = Arc::new(AtomicU32::new(0));
         let counted = Arc::clone(&polls);
         let mut waiting = when_woken(poll_fn(move |context| {
             counted.fetch_add(1, Ordering::Relaxed);
@@ -114,7 +116,8 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn work_that_panics_begins_anew_until_it_ends_or_is_stopped() {
         let (stop, stopped) = watch::channel(false);
-        let (times, began) = (AtomicU32::new(0), Instant::now());
+        let times = AtomicU32::new(0);
+        let began = Instant::now();
         let work = |faults: u32| {
             let time = times.fetch_add(1, Ordering::Relaxed);
             async move { assert!(faults <= time, "a fault") }

@@ -311,8 +311,10 @@ mod tests {
 
     #[test]
     fn what_was_open_to_others_is_narrowed_once_and_links_are_left_alone() {
-        let (dir, elsewhere) = (tempfile::tempdir().expect("tempdir"), tempfile::tempdir().expect("tempdir"));
-        let (file, shared) = (dir.path().join("log/000012.sst"), elsewhere.path().join("shared"));
+        let dir = tempfile::tempdir().expect("tempdir");
+        let elsewhere = tempfile::tempdir().expect("tempdir");
+        let file = dir.path().join("log/000012.sst");
+        let shared = elsewhere.path().join("shared");
         fs::create_dir(dir.path().join("log")).expect("made");
         for dir in [dir.path(), &dir.path().join("log")] {
             fs::set_permissions(dir, fs::Permissions::from_mode(0o755)).expect("open");

@@ -101,7 +101,8 @@ mod tests {
 
     #[test]
     fn the_text_is_what_prometheus_reads() {
-        let (mut page, waits) = (Page::default(), Histogram::default());
+        let mut page = Page::default();
+        let waits = Histogram::default();
         [10, 11, 5_000].into_iter().for_each(|ms| waits.observe(Duration::from_millis(ms)));
         page.figure("up", "It runs.", 1);
         page.by("code", "calls_total", "Calls.", [("a\"b\\\n", 2)]);

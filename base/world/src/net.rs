@@ -329,7 +329,8 @@ mod tests {
     #[tokio::test]
     async fn a_crowd_connects_while_the_node_accepts_nobody() {
         let free = std::net::TcpListener::bind("127.0.0.1:0").and_then(|taken| taken.local_addr());
-        let (address, mut crowd) = (free.expect("a port").to_string(), Vec::new());
+        let address = free.expect("a port").to_string();
+        let mut crowd = Vec::new();
         let _listener = TcpNet.listen(&address).await.expect("it is free");
         for _ in 0..500 {
             crowd.push(TcpNet.connect(&address).await.expect("it waits to be accepted"));

@@ -146,7 +146,8 @@ impl PortKind {
     pub fn right(self, kind: &str, name: &str) -> Option<Right> {
         let kind = if kind == "HEAD" { "GET" } else { kind };
         let fits = |row: &&str| {
-            let (mut parts, mut words) = (row.split('/'), name.split('/'));
+            let mut parts = row.split('/');
+            let mut words = name.split('/');
             parts.all(|part| words.next().is_some_and(|word| part == "*" || part == word))
                 && words.next().is_none()
         };

@@ -142,7 +142,8 @@ impl Subject {
         }
         let roles = query.strip_prefix("roles=")?.split('+').map(str::parse);
         let roles = roles.collect::<Result<BTreeSet<NodeRole>, _>>().ok()?;
-        let (zone, node): (ZoneId, NodeId) = (place.parse().ok()?, name.parse().ok()?);
+        let zone: ZoneId = place.parse().ok()?;
+        let node: NodeId = name.parse().ok()?;
         (node.zone() == zone).then_some(Subject::Node { zone, node, roles })
     }
 }
@@ -172,7 +173,8 @@ mod tests {
         check(Subject::node(node), "hongbao://gala/b/b2?roles=access+opener+settler+voter+control");
         let roles = BTreeSet::from([NodeRole::Voter]);
         check(Subject::Node { zone: node.zone(), node, roles }, "hongbao://gala/b/b2?roles=voter");
-        let (name, role) = ("ann@example.org".to_owned(), PersonRole::Treasurer);
+        let name = "ann@example.org".to_owned();
+        let role = PersonRole::Treasurer;
         check(Subject::Person { name, role }, "hongbao://gala/people/ann@example.org?role=treasurer");
     }
 

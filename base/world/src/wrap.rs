@@ -209,7 +209,8 @@ fn run(does: &str, command: &mut Command, input: &[u8]) -> io::Result<Text> {
     // A command that does not read has failed, which its end says better.
     let _ = child.stdin.take().map(|mut stdin| stdin.write_all(input));
     let ended = child.wait_with_output()?;
-    let (status, output) = (ended.status, Zeroizing::new(ended.stdout));
+    let status = ended.status;
+    let output = Zeroizing::new(ended.stdout);
     if status.success() {
         return Ok(output);
     }
@@ -228,7 +229,8 @@ mod tests {
 
     #[test]
     fn a_command_that_hangs_holds_up_few_threads() {
-        let (unwrapper, clock) = (Unwrapper::default(), ManualClock::at(UnixMs(0)));
+        let unwrapper = Unwrapper::default();
+        let clock = ManualClock::at(UnixMs(0));
         let open = || unwrapper.open(Command::new("echo").arg("hongbao-key-1"), b"wrapped", &clock);
         std::thread::scope(|scope| {
             let hanging = unwrapper.turn.lock();
@@ -244,7 +246,8 @@ mod tests {
 
     #[test]
     fn a_command_that_fails_is_run_ever_more_rarely_and_one_that_works_once() {
-        let (dir, clock) = (tempfile::tempdir().expect("tempdir"), ManualClock::at(UnixMs(0)));
+        let dir = tempfile::tempdir().expect("tempdir");
+        let clock = ManualClock::at(UnixMs(0));
         let unwrapper = Unwrapper::default();
         let runs_in = |seconds: u32| {
             for _ in 0..seconds {

@@ -86,7 +86,8 @@ impl Connected {
         (request, dry_run): (&impl Serialize, bool),
         cure: &str,
     ) -> Result<T> {
-        let (body, started) = (json_body(request)?, Instant::now());
+        let body = json_body(request)?;
+        let started = Instant::now();
         let mut kind = ErrorKind::Unavailable;
         loop {
             let error = match self.call_any(&after, Method::POST, path, body.clone()).await {
@@ -218,11 +219,14 @@ impl Connected {
         Box::pin(async move {
             let path = &*[path, &self.query].concat();
             let ask = |node: &'a Node| {
-                let (mut peer, method, body) = (self.client(node), method.clone(), body.clone());
+                let mut peer = self.client(node);
+                let method = method.clone();
+                let body = body.clone();
                 async move { (node.id, admin_bytes(&mut peer, method, path, body, within).await) }
             };
             let mut rest = nodes.into_iter();
-            let (mut asked, mut reasons) = (FuturesUnordered::new(), Vec::new());
+            let mut asked = FuturesUnordered::new();
+            let mut reasons = Vec::new();
             let mut kind = ErrorKind::Unavailable;
             loop {
                 if let Some(node) = rest.next() {

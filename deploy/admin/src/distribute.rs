@@ -85,10 +85,13 @@ impl BuildDir {
         data_dir: &Path,
         wrap_command: Option<&str>,
     ) -> Result<()> {
-        let (disk, build, zone) = (&*self.disk, self.manifest.build, node.zone());
+        let disk = &*self.disk;
+        let build = self.manifest.build;
+        let zone = node.zone();
         let doing = |what: &str| format!("installing {what} of build {build} on {node}");
         let plays = |role: NodeRole| roles.contains(&role);
-        let (opens, settles) = (plays(NodeRole::Opener), plays(NodeRole::Settler));
+        let opens = plays(NodeRole::Opener);
+        let settles = plays(NodeRole::Settler);
         ErrorKind::Invalid.unless(zone.index() < ZONES, || {
             format!("packets are made for the zones a, b and c, and {node} stands in {zone}")
         })?;
@@ -121,8 +124,8 @@ impl BuildDir {
         // Last: a node takes a roster only once this is there.
         files.push(("sign.pub", self.read(&keys.join("sign.pub"))?));
 
-        let (folder, own) =
-            (data_dir.join("secrets").join(build.to_string()), seal_key_path(data_dir, build, node));
+        let folder = data_dir.join("secrets").join(build.to_string());
+        let own = seal_key_path(data_dir, build, node);
         for folder in [&folder, &build_dir(data_dir, build)] {
             disk.create_dir_all(folder).context(ErrorKind::Other, doing("the folder"))?;
         }
@@ -190,7 +193,8 @@ impl BuildDir {
             let sends = group.iter().map(|no| async move {
                 let entry = self.roster.files.iter().find(|file| file.no == *no);
                 let entry = entry.context(ErrorKind::Unverified, format!("no file {no} in the roster"))?;
-                let (path, file) = (format!("/v1/builds/{build}/files/{no}"), entry.path_in(&self.path));
+                let path = format!("/v1/builds/{build}/files/{no}");
+                let file = entry.path_in(&self.path);
                 connected.call::<()>(node, Method::PUT, &path, Bytes::from(self.read(&file)?)).await
             });
             try_join_all(sends).await?;
@@ -241,8 +245,10 @@ impl BuildDir {
     /// Checks that `event` runs this very build: the manifest it names, signed by whom it names. `Refused`
     /// when it runs another build, `Unverified` when this directory is not the one that was activated.
     pub fn check_event(&self, event: &EventRecord) -> Result<()> {
-        let (ours, theirs) = (self.manifest.build, event.build);
-        let (dir, id) = (self.path.display(), &event.event);
+        let ours = self.manifest.build;
+        let theirs = event.build;
+        let dir = self.path.display();
+        let id = &event.event;
         ErrorKind::Refused.unless(ours == theirs, || {
             let held = format!("{dir} holds build {ours} of event {}", self.manifest.event);
             format!("the active event {id} runs build {theirs}, and {held}: name the directory of the active build")
@@ -307,7 +313,8 @@ mod tests {
         let key = SigningKey::from_bytes([1; 32]);
         std::fs::create_dir(dir.join("keys")).expect("made");
         key.verifying_key().publish(&dir.join("keys/sign.pub")).expect("published");
-        let (build, digest) = ("01".repeat(16), "02".repeat(32));
+        let build = "01".repeat(16);
+        let digest = "02".repeat(32);
         let manifest: Manifest = serde_json::from_value(json!({
             "format": 1, "event": "gala", "scheme": "A", "build": build, "budget_digest": digest,
             "script_digest": digest, "claims_per_user_max": 0, "claims_per_merchant_max": 0, "open_grace_ms": 0,

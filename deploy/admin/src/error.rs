@@ -62,7 +62,8 @@ impl OpError {
     /// Makes the error of a step that can be repeated: `Unknown` if that of a write beneath it is, or
     /// `Unavailable`.
     pub fn repeatable(doing: impl Display, error: &(dyn Error + 'static)) -> OpError {
-        let (mut is_unknown, mut cause) = (false, Some(error));
+        let mut is_unknown = false;
+        let mut cause = Some(error);
         while let Some(error) = cause {
             is_unknown |= matches!(error.downcast_ref::<KvError>(), Some(KvError::Unknown(_)))
                 || matches!(error.downcast_ref::<QueueError>(), Some(QueueError::Unknown(_)));

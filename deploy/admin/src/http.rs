@@ -39,8 +39,10 @@ static CODES: [(ErrorKind, StatusCode, &str); 9] = [
 impl OpError {
     pub fn into_answer(self) -> (StatusCode, ErrorBody) {
         let known = CODES.iter().find(|(kind, ..)| *kind == self.kind).unwrap_or(&CODES[0]);
-        let (retryable, (_, status, code)) = (self.is_transient(), *known);
-        let (code, message) = (code.to_owned(), self.message);
+        let retryable = self.is_transient();
+        let (_, status, code) = *known;
+        let code = code.to_owned();
+        let message = self.message;
         (status, ErrorBody { error: ErrorDetail { code, message, retryable, retry_after_ms: None } })
     }
 

@@ -41,7 +41,8 @@ impl<'a> Chunks<'a> {
         build: BuildId,
         held: BTreeSet<ChunkName>,
     ) -> Result<Chunks<'a>> {
-        let (keys, nodes) = (issuers(kv, build).await?, &connected.cluster.nodes);
+        let keys = issuers(kv, build).await?;
+        let nodes = &connected.cluster.nodes;
         let path = format!("/v1/builds/{build}/journals");
         let lists = connected.ask_all::<BTreeSet<ChunkName>>(nodes, &path, REPORT_WITHIN).await;
         ErrorKind::Unavailable.unless(lists.iter().any(|(_, listed)| listed.is_ok()), || {

@@ -171,7 +171,8 @@ pub fn note(changes: impl IntoIterator<Item = String>) {
 
 /// Reads the journal's head, and all entries that the cluster holds, as they are stored.
 pub async fn read(connected: &Connected) -> Result<(JournalHead, Vec<String>)> {
-    let (mut entries, mut from) = (Vec::new(), 0);
+    let mut entries = Vec::new();
+    let mut from = 0;
     loop {
         let page: JournalPage = connected.get(&format!("/v1/journal/{from}")).await?;
         entries.extend(page.entries);
@@ -268,7 +269,8 @@ mod tests {
 
     /// Returns a journal of these notes, as a cluster stores it.
     fn journal(notes: Vec<Note>) -> (JournalHead, Vec<String>) {
-        let (mut head, mut lines) = (JournalHead::default(), Vec::new());
+        let mut head = JournalHead::default();
+        let mut lines = Vec::new();
         for note in notes {
             let entry = head.add(UnixMs(7), "a1".parse().expect("a node"), note);
             lines.push(String::from_utf8(control::encode(&entry)).expect("JSON"));

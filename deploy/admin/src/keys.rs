@@ -101,7 +101,8 @@ fn apply(list: &KeyList, verb: Verb, KeysRequest { keys, nodes, .. }: &KeysReque
 fn report(build: BuildId, standing: &Versioned<KeyList>, changed: bool) -> KeysReport {
     let Versioned { record: list, revision } = standing;
     let usable = list.whitelist.difference(&list.blacklist).count();
-    let (revoked, nodes) = (list.blacklist.clone(), list.nodes.clone());
+    let revoked = list.blacklist.clone();
+    let nodes = list.nodes.clone();
     KeysReport { build, usable, revoked, nodes, changed, revision: *revision, named: None }
 }
 

@@ -99,7 +99,8 @@ impl<'a> Change<'a> {
                 let silent = |_| Err(OpError::new(ErrorKind::Unknown, "no answer in time"));
                 (node.id, answer.unwrap_or_else(silent))
             });
-            let (mut groups, mut silent) = (Steps::new(), Vec::new());
+            let mut groups = Steps::new();
+            let mut silent = Vec::new();
             for (node, answer) in join_all(asked).await {
                 match answer {
                     Ok(report) => groups.extend(report.groups.into_iter().map(|group| (group.group, group))),

@@ -53,7 +53,8 @@ pub struct Money {
 impl Money {
     pub fn new(kv: Arc<dyn Kv>, queue: Arc<dyn Queue>, build: &BuildDir, clock: &Arc<dyn Clock>) -> Money {
         let disk = Arc::clone(&build.disk);
-        let (build_dir, clock) = (build.path.clone(), Arc::clone(clock));
+        let build_dir = build.path.clone();
+        let clock = Arc::clone(clock);
         Money { sources: Sources { disk, build_dir, kv, queue, clock }, build: build.clone() }
     }
 
@@ -80,8 +81,10 @@ impl Money {
         &self,
         blocks: impl Iterator<Item = Result<Vec<(PacketId, Fen)>, E>>,
     ) -> Result<u64> {
-        let (kv, manifest) = (&*self.sources.kv, self.manifest());
-        let (key, list) = (control::instant_key(manifest.build), &manifest.instant);
+        let kv = &*self.sources.kv;
+        let manifest = self.manifest();
+        let key = control::instant_key(manifest.build);
+        let list = &manifest.instant;
         let record = InstantRecord { format: FORMAT, count: list.count, digest: list.digest };
         if records::get::<InstantRecord>(kv, &key).await?.is_some_and(|found| found.record == record) {
             return Ok(list.count);
@@ -99,7 +102,8 @@ impl Money {
     /// Returns the active event, if it runs this very build. `NotFound` when there is none, `Refused` when it
     /// runs another build, `Unverified` when this is not the directory that was activated.
     pub async fn active_event(&self) -> Result<EventRecord> {
-        let (kv, manifest) = (&*self.sources.kv, self.manifest());
+        let kv = &*self.sources.kv;
+        let manifest = self.manifest();
         let refused = match records::event(kv).await? {
             None => OpError::new(ErrorKind::NotFound, "no event is active"),
             Some(Versioned { record: event, .. }) => match self.build.check_event(&event) {
@@ -157,7 +161,8 @@ impl Money {
 
     /// Copies to the build directory what it lacks of the journals. What no node has is missing in the report.
     async fn collect_journals(&self, connected: &Connected) -> Result<()> {
-        let (disk, dir) = (&*self.build.disk, &self.build.path);
+        let disk = &*self.build.disk;
+        let dir = &self.build.path;
         let held = held_chunks(disk, dir).context(ErrorKind::Other, "listing the journals")?;
         let mut chunks = Chunks::list(connected, &*self.sources.kv, self.manifest().build, held).await?;
         while let Some((name, bytes)) = chunks.fetch().await {
@@ -228,7 +233,8 @@ impl Money {
             })?;
             // Before a second treasurer is asked: an approval is of no use yet.
             ErrorKind::Refused.unless(ended.state == EventState::Closed, || {
-                let (event, state) = (&ended.event, ended.state.name());
+                let event = &ended.event;
+                let state = ended.state.name();
                 format!(
                     "event {event} is {state}: only a closed event is refunded; see `hongbao deploy close`"
                 )

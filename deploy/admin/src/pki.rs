@@ -226,7 +226,8 @@ fn parameters(name: &str, hosts: &[String], days: u32) -> Result<CertificatePara
     let mut params = CertificateParams::new(hosts).context(ErrorKind::Invalid, "the host names")?;
     params.distinguished_name.push(DnType::CommonName, name);
     let now = date_time_ymd(1970, 1, 1) + Duration::from_millis(SystemClock::new().now().0);
-    (params.not_before, params.not_after) = (now - DAY, now + DAY * days);
+    params.not_before = now - DAY;
+    params.not_after = now + DAY * days;
     Ok(params)
 }
 
@@ -245,7 +246,10 @@ pub async fn revoke(kv: &dyn Kv, request: &RevokeRequest, by: &str, now: UnixMs)
         let mut record = found.map(|found| found.record).unwrap_or_default();
         record.certificates.retain(|_, revocation| now < revocation.expires_ms);
         for (certificate, Revocation { name, reason, expires_ms, .. }) in &request.certificates {
-            let (name, reason, by, expires_ms) = (short(name), short(reason), by.to_owned(), *expires_ms);
+            let name = short(name);
+            let reason = short(reason);
+            let by = by.to_owned();
+            let expires_ms = *expires_ms;
             let new = Revocation { name, reason, by, at_ms: now, expires_ms };
             let stands = record.certificates.entry(*certificate).or_insert(new);
             // Who came first may have named an early end.
@@ -279,7 +283,8 @@ mod tests {
     #[test]
     fn a_rotation_changes_the_authority_and_keeps_the_former_believed_until_its_end() {
         let dir = tempfile::tempdir().expect("tempdir");
-        let (at, files) = (dir.path().join("ca"), dir.path().join("tls"));
+        let at = dir.path().join("ca");
+        let files = dir.path().join("tls");
         let node: NodeId = "b1".parse().expect("a node");
         let hosts = ["127.0.0.1".to_owned(), "b1.example.org".to_owned()];
         let check = |authority: &Authority, believed: usize| {
@@ -353,7 +358,8 @@ mod tests {
 
     #[tokio::test]
     async fn who_fills_the_list_keeps_nobody_else_from_revoking() {
-        let (kv, more) = (LocalKv::new(1), request(REVOKED_MAX..REVOKED_MAX + 1, 100));
+        let kv = LocalKv::new(1);
+        let more = request(REVOKED_MAX..REVOKED_MAX + 1, 100);
         revoke(&kv, &request(0..REVOKED_MAX, u64::MAX), "eve", UnixMs(1)).await.expect("her share");
         revoke(&kv, &more, "eve", UnixMs(1)).await.expect_err("no more");
         revoke(&kv, &more, "ann", UnixMs(1)).await.expect("revoked");

@@ -66,7 +66,8 @@ impl ResourceDir {
         let mut files = BTreeMap::new();
         for (name, path) in paths {
             let content = read(&*disk, &path)?;
-            let (size_bytes, digest) = (content.len() as u64, Digest::of(&content));
+            let size_bytes = content.len() as u64;
+            let digest = Digest::of(&content);
             manifest.files.push(ResourceFile { name, size_bytes, digest });
             files.insert(digest, path);
         }
@@ -127,7 +128,8 @@ impl ResourceDir {
         for digest in missing {
             let path = self.files.get(&digest);
             let path = path.context(ErrorKind::Other, format_args!("{} wants another file", node.id))?;
-            let (to, content) = (format!("/v1/resources/files/{digest}"), read(&*self.disk, path)?);
+            let to = format!("/v1/resources/files/{digest}");
+            let content = read(&*self.disk, path)?;
             connected.call::<()>(node, Method::PUT, &to, Bytes::from(content)).await?;
         }
         Ok(())
@@ -149,7 +151,8 @@ fn list(dir: &Path, prefix: &str, found: &mut BTreeMap<String, PathBuf>) -> Resu
     let doing = || format!("reading {}", dir.display());
     for entry in fs::read_dir(dir).context(ErrorKind::NotFound, doing())? {
         let entry = entry.context(ErrorKind::Other, doing())?;
-        let (path, metadata) = (entry.path(), entry.metadata().context(ErrorKind::Other, doing())?);
+        let path = entry.path();
+        let metadata = entry.metadata().context(ErrorKind::Other, doing())?;
         let invalid = |why: &str| OpError::new(ErrorKind::Invalid, format!("{} {why}", path.display()));
         let name = entry.file_name().into_string().map_err(|_| invalid("has a name that is not UTF-8"))?;
         let name = format!("{prefix}{name}");
@@ -172,7 +175,10 @@ mod tests {
     use super::*;
 
     fn load(dir: &Path) -> Result<ResourceDir> {
-        let (format, version, wifi_only, min_app_version) = (1, 7, false, None);
+        let format = 1;
+        let version = 7;
+        let wifi_only = false;
+        let min_app_version = None;
         let manifest = ResourceManifest { format, version, wifi_only, min_app_version, files: Vec::new() };
         ResourceDir::load(dir, manifest, &SigningKey::from_bytes([1; 32]))
     }

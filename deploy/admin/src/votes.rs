@@ -18,7 +18,8 @@ pub fn check(voters: &[(NodeId, String)], mut reports: Vec<&mut NodeReport>) {
     let lacks: Vec<Vec<String>> = reports.iter().map(|report| lacking(voters, report, &reports)).collect();
     for (report, groups) in reports.iter_mut().zip(lacks) {
         if report.serving && !groups.is_empty() {
-            let (node, member) = (report.node, &report.member);
+            let node = report.node;
+            let member = &report.member;
             report.waiting_for = Some(format!(
                 "a vote of its disk ({member}) in {}: `hongbao kv member replace {node}`",
                 groups.join(", ")
@@ -68,7 +69,8 @@ mod tests {
             });
             serde_json::from_value(report).expect("a report")
         };
-        let (mut a1, mut c1) = (report("a1", "a1-1", leader, 5), report("c1", "c1-2", own, 6));
+        let mut a1 = report("a1", "a1-1", leader, 5);
+        let mut c1 = report("c1", "c1-2", own, 6);
         check(&nodes, vec![&mut a1, &mut c1]);
         assert!(a1.serving, "{a1:?}");
         assert_eq!(

@@ -123,7 +123,8 @@ async fn check_use_up(dir: &Path, use_up: Option<&str>) -> Result<()> {
 async fn refuse_event(connected: &Connected, but: Option<&str>, cure: impl Fn(&str) -> String) -> Result<()> {
     let kv = clients::kv(&connected.cluster, &connected.net, connected.near().await);
     let Some(Versioned { record, .. }) = records::event(&kv).await? else { return Ok(()) };
-    let (event, state) = (record.event, record.state.name());
+    let event = record.event;
+    let state = record.state.name();
     ErrorKind::Refused.unless(but == Some(&event), || {
         format!(
             "event {event} is {state} on this cluster, and a benchmark would disturb it; {}",
@@ -137,9 +138,11 @@ async fn batch(args: BatchArgs, format: Format) -> Result<()> {
     let kv: Arc<dyn Kv> = Arc::new(clients::kv(&connected.cluster, &connected.net, None));
     let run = if args.op == Op::Put { 0 } else { run_id()? };
     let value = Bytes::from(vec![b'x'; args.load.size as usize]);
-    let (op, ops) = (args.op, u64::from(args.ops));
+    let op = args.op;
+    let ops = u64::from(args.ops);
     let measured = closed_loop("data batch", &args.load, |client| {
-        let (kv, value) = (Arc::clone(&kv), value.clone());
+        let kv = Arc::clone(&kv);
+        let value = value.clone();
         // All units of a request go to one group; clients are spread over the groups.
         let partition = Bytes::from(format!("bench/{client:05}"));
         move |request| {
@@ -169,7 +172,8 @@ async fn batch(args: BatchArgs, format: Format) -> Result<()> {
         }
     });
     let requests = measured.await;
-    let (ops, rate) = (args.ops, requests.ops_per_second * f64::from(args.ops));
+    let ops = args.ops;
+    let rate = requests.ops_per_second * f64::from(args.ops);
     print(format, &json!({ "ops_per_request": ops, "ops_per_second": rate, "requests": requests }), |_| {
         let rate = grouped(rate as u64);
         format!("{rate} operations a second, {ops} a request\n{}", requests.line())
@@ -195,13 +199,19 @@ async fn enqueue_round(queue: &Arc<dyn Queue>, load: &LoadArgs, caps: u32) -> Re
     let body = Bytes::from(vec![b'x'; load.size as usize]);
     let run = run_id()?;
     let cap = |number: u32| Cap { scope: Bytes::copy_from_slice(&number.to_be_bytes()), limit: u32::MAX };
-    let (what, caps) = (format!("queue enqueue with {caps} caps"), (0..caps).map(cap).collect::<Vec<Cap>>());
+    let what = format!("queue enqueue with {caps} caps");
+    let caps = (0..caps).map(cap).collect::<Vec<Cap>>();
     let measured = closed_loop(&what, load, |client| {
-        let (queue, body, caps) = (Arc::clone(queue), body.clone(), caps.clone());
+        let queue = Arc::clone(queue);
+        let body = body.clone();
+        let caps = caps.clone();
         move |operation| {
             let queue = Arc::clone(&queue);
             let id = Bytes::from(format!("bench/{run:016x}/{client:05}/{operation:010}"));
-            let (route, key, body, caps) = (id.clone(), id.clone(), body.clone(), caps.clone());
+            let route = id.clone();
+            let key = id.clone();
+            let body = body.clone();
+            let caps = caps.clone();
             let message = NewMessage { route, key, dedup_id: id, body, delay_ms: 0, caps };
             async move {
                 match queue.enqueue(vec![message]).await.pop() {

@@ -69,8 +69,10 @@ pub(crate) fn node(id: NodeId, host: &str, ports: [u16; 6]) -> Node {
     };
     let [peers, edge, link, admin, etcd, raft] = ports.map(address);
     let listen = if ip.is_none() { Some(Ipv4Addr::UNSPECIFIED.into()) } else { None };
-    let (data_dir, link) = (PathBuf::from(id.to_string()), Some(link));
-    let (wrap_command, unwrap_command) = (None, None);
+    let data_dir = PathBuf::from(id.to_string());
+    let link = Some(link);
+    let wrap_command = None;
+    let unwrap_command = None;
     Node {
         id,
         roles: all_roles(),
@@ -98,14 +100,16 @@ impl ClusterDir {
         treasurers: u8,
         purpose: Purpose,
     ) -> Result<ClusterDir> {
-        let (insecure, wraps) = (purpose == Purpose::Dev { insecure: true }, purpose == Purpose::Production);
+        let insecure = purpose == Purpose::Dev { insecure: true };
+        let wraps = purpose == Purpose::Production;
         ErrorKind::Conflict.unless(!dir.join(CLUSTER_FILE).exists(), || {
             let cure = "name another directory, or pack its bundles again with `hongbao cluster bundle`";
             format!("{} holds a cluster: {cure}", dir.display())
         })?;
         let secret = || rng::secret_bytes().context(ErrorKind::Other, "making a secret");
         let key = || SigningKey::generate().context(ErrorKind::Other, "making a key");
-        let (session, resource) = (key()?, key()?);
+        let session = key()?;
+        let resource = key()?;
         let cluster = Cluster {
             name: name.to_owned(),
             id: Some(format!("{name}-{}", HEXLOWER.encode(&secret()?[..8]))),
@@ -218,7 +222,8 @@ impl ClusterDir {
             format!("{id} runs in {}, and its disk must have no copy: {cure}", self.dir.display())
         })?;
         RealDisk.create_dir_all(own).context(ErrorKind::Other, own.display())?;
-        let (staged, bundle) = (self.dir.join(format!("{id}.packing")), self.dir.join(format!("{id}.tar")));
+        let staged = self.dir.join(format!("{id}.packing"));
+        let bundle = self.dir.join(format!("{id}.tar"));
         let packed = self.stage(&cluster, node, &staged).and_then(|parts| {
             let own = self.inside(own)?;
             let packed = publish_with(&bundle, |archive| {
@@ -245,7 +250,8 @@ impl ClusterDir {
         let mut files = Vec::new();
         let read = |file: &Path| fs::read(file).context(ErrorKind::NotFound, file.display());
         for secret in cluster.secrets_of(node) {
-            let (found, is_own) = (read(&secret)?, secret.ends_with(format!("{}.key", node.id)));
+            let found = read(&secret)?;
+            let is_own = secret.ends_with(format!("{}.key", node.id));
             let content = match is_own && !wrap::is_plain(&found) {
                 true => found,
                 false => file_for(node, &(read_secret(&RealDisk, &secret)? + "\n"))?,
@@ -346,7 +352,8 @@ mod tests {
         let dir = tempfile::tempdir().expect("tempdir");
         let names = ["a1", "b1", "c1", "a2", "a3"];
         let mut nodes: Vec<Node> = names.map(|name| node(id(name), name, PORTS)).into();
-        (nodes[3].roles, nodes[4].roles) = ([NodeRole::Settler].into(), [NodeRole::Opener].into());
+        nodes[3].roles = [NodeRole::Settler].into();
+        nodes[4].roles = [NodeRole::Opener].into();
         let made = ClusterDir::create(dir.path(), "gala", nodes, 2, Purpose::Production).expect("made");
         for file in ["edge.crt", "edge.key"] {
             fs::write(made.certificates().join(file), file).expect("written");

@@ -225,7 +225,8 @@ async fn start_until_serving(dev: &DevDir, cluster: &Cluster) -> Result<()> {
         let tail = dev.log_tail(node);
         Err(OpError::new(kind, format!("{node} {what}; its log ends with:\n{tail}")))
     };
-    let (mut started, mut waited) = (BTreeSet::new(), Duration::ZERO);
+    let mut started = BTreeSet::new();
+    let mut waited = Duration::ZERO;
     let mut awaited = cluster.nodes.iter().peekable();
     while let Some(next) = awaited.peek().copied() {
         for node in &cluster.nodes {

@@ -11,7 +11,8 @@ use plan::InstantFile;
 /// does not take it; repeating it is safe.
 pub fn load<'a>(money: &'a Money, build: &'a BuildDir) -> BoxFuture<'a, Result<u64>> {
     Box::pin(async move {
-        let (path, manifest) = (build.path.join("instant.bin"), &build.manifest);
+        let path = build.path.join("instant.bin");
+        let manifest = &build.manifest;
         let list = InstantFile::load(&*build.disk, &path, manifest.build, &manifest.instant);
         let list = list.context(ErrorKind::Unverified, "reading the instant amounts")?;
         money.load_instant(list.blocks()).await

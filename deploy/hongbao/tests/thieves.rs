@@ -84,11 +84,15 @@ impl Event {
         let mut packets = Vec::new();
         for entry in build.manifest.files.iter().map(|file| &file.entry) {
             let file = TicketFile::load(&RealDisk, &entry.path_in(&build.path), entry).expect("sound");
-            let (slot, file_no, issued_ms) = (entry.slot, entry.no, UnixMs(0));
+            let slot = entry.slot;
+            let file_no = entry.no;
+            let issued_ms = UnixMs(0);
             let issue = |(index, record)| Issue { record, slot, file: file_no, index, issued_ms };
             packets.extend((0..).zip(file.records()).map(issue));
         }
-        let (id, count, at) = (build.manifest.build, build.manifest.key_count, build.path.join("keys"));
+        let id = build.manifest.build;
+        let count = build.manifest.key_count;
+        let at = build.path.join("keys");
         let secret = BuildSecret::load(&RealDisk, &at.join("build.key")).expect("a key");
         let seals = SealMaster::load(&RealDisk, &at.join("seal.key")).expect("a key");
         let proofs = ProofMaster::load(&RealDisk, &at.join("proof.key")).expect("a key");
@@ -107,8 +111,10 @@ impl Event {
     /// Returns the fen in packets that open with what lies in these directories, and the number of data keys there: each
     /// mints, too.
     fn opened(&self, stolen: &[&TempDir]) -> (u64, usize) {
-        let (build, count) = (self.build.manifest.build, self.build.manifest.key_count);
-        let (mut zones, mut sealed) = (Vec::new(), Vec::new());
+        let build = self.build.manifest.build;
+        let count = self.build.manifest.key_count;
+        let mut zones = Vec::new();
+        let mut sealed = Vec::new();
         for folder in stolen.iter().map(|dir| dir.path().join("secrets").join(build.to_string())) {
             for name in RealDisk.list(&folder).expect("a folder") {
                 let text = fs::read(folder.join(&name)).expect("a file");
@@ -161,19 +167,21 @@ impl Event {
         claims: &[(FileNo, u32)],
         accounts: impl Iterator<Item = UserId>,
     ) -> Vec<u64> {
-        let (manifest, a1) = (&self.build.manifest, node("a1"));
+        let manifest = &self.build.manifest;
+        let a1 = node("a1");
         let own = seal_key_path(stolen.path(), manifest.build, a1);
         let Ok(own) = NodeSealKey::load(&RealDisk, &own) else { return Vec::new() };
         let event = self.build.event(Schedule::AsPlanned);
         let clock: Arc<dyn Clock> =
             Arc::new(ManualClock::at(event.slots[0].start_ms.plus(Duration::from_secs(1))));
-        let (kv, queue) =
-            (Arc::new(LocalKv::with(BOOKS, 2)), Arc::new(LocalQueue::new(2, Arc::clone(&clock))));
+        let kv = Arc::new(LocalKv::with(BOOKS, 2));
+        let queue = Arc::new(LocalQueue::new(2, Arc::clone(&clock)));
         fund(&*kv, manifest).await.expect("funded");
         let money = Money::new(kv.clone(), queue.clone(), &self.build, &clock);
         hongbao::instant::load(&money, &self.build).await.expect("loaded");
         for &(file, to) in claims {
-            let (zone_epoch, at_ms) = (Epoch(1), clock.now());
+            let zone_epoch = Epoch(1);
+            let at_ms = clock.now();
             let claim =
                 ClaimRecord { format: FORMAT, node: a1, boot_epoch: 1, zone_epoch, to, held: to, at_ms };
             let place = ClaimPlace { slot: SlotNo(0), file, from: 0, generation: 0 }.key(manifest.build);
@@ -220,7 +228,8 @@ impl Event {
 #[tokio::test]
 async fn a_stolen_directory_opens_nothing_and_is_paid_at_most_what_its_node_had_claimed() {
     let event = Event::new();
-    let (all, claimed) = (KeyList::all(event.build.manifest.key_count), worth(&event.keys, &event.claimed()));
+    let all = KeyList::all(event.build.manifest.key_count);
+    let claimed = worth(&event.keys, &event.claimed());
     let budget = event.build.manifest.amount_fen.get();
     assert!(0 < claimed && claimed < budget / 20, "{claimed} of {budget} fen");
     for (roles, paid) in [
@@ -252,10 +261,11 @@ async fn a_stolen_directory_opens_nothing_and_is_paid_at_most_what_its_node_had_
 #[tokio::test]
 async fn a_node_that_is_taken_over_is_paid_the_slot_that_runs_if_it_has_the_accounts() {
     let event = Event::new();
-    let (manifest, stolen) = (&event.build.manifest, event.steal("a1", &[NodeRole::Access]));
+    let manifest = &event.build.manifest;
+    let stolen = event.steal("a1", &[NodeRole::Access]);
     let files = manifest.files.iter().map(|file| &file.entry).filter(|file| file.slot == SlotNo(0));
-    let (claims, all): (Vec<_>, _) =
-        (files.map(|file| (file.no, file.count)).collect(), KeyList::all(manifest.key_count));
+    let claims: Vec<_> = files.map(|file| (file.no, file.count)).collect();
+    let all = KeyList::all(manifest.key_count);
     let slot = worth(&event.keys, event.packets.iter().filter(|packet| packet.slot == SlotNo(0)));
     let many = event.credited(&stolen, all.clone(), &claims, (1..).map(UserId)).await;
     assert!(many.iter().sum::<u64>() == slot && slot < manifest.amount_fen.get(), "{many:?} of {slot} fen");

@@ -146,7 +146,8 @@ impl Running {
         let kv: Arc<dyn Kv> = Arc::new(clients::kv(&cluster, &environment.net, Some(id)));
         let queue = Arc::new(clients::queue(&cluster, &environment.net, Some(id))?);
         let store = Arc::new(TicketStore::new(Arc::clone(&environment.disk), &node.data_dir, id));
-        let (disk, clock) = (|| Arc::clone(&environment.disk), || Arc::clone(&environment.clock));
+        let disk = || Arc::clone(&environment.disk);
+        let clock = || Arc::clone(&environment.clock);
         let payments = Payments::new(Arc::clone(&kv), queue, clock(), Arc::clone(&store));
         // Before the access role takes up the last tickets, which only one start may read.
         let ports = Ports::bind(&*environment.net, &node, groups.is_some()).await?;
@@ -226,7 +227,8 @@ impl Running {
 
     async fn leave(self) -> Result<()> {
         self.access.announce_stop();
-        let (Services { peers, users, tasks }, access) = (self.services, Arc::clone(&self.access));
+        let Services { peers, users, tasks } = self.services;
+        let access = Arc::clone(&self.access);
         let served = async move {
             // First the port: a node that has stopped issuing would tell users that the event is over.
             users.end(STOP_WITHIN).await;
@@ -319,12 +321,14 @@ async fn add_groups(
         let group = group.context(ErrorKind::Other, format!("joining queue partition {number}"))?;
         let config = PartitionConfig { validate: check_envelope, ..environment.tuning.partition };
         let key = rng::secret_bytes().context(ErrorKind::Other, "making a key for receipts")?;
-        let (place, clock) = ((number, cluster.queue.partitions), Arc::clone(&environment.clock));
+        let place = (number, cluster.queue.partitions);
+        let clock = Arc::clone(&environment.clock);
         partitions.push(Arc::new(Partition::new(place, group, clock, config, key)));
     }
     let scheme = if environment.tls.is_some() { "https" } else { "http" };
     let members = cluster.nodes.iter().filter(|node| cluster.is_voter(node.id)).map(|node| {
-        let (peer_address, etcd_address) = (node.peers.clone(), node.etcd.clone());
+        let peer_address = node.peers.clone();
+        let etcd_address = node.etcd.clone();
         MemberInfo { node: node.id, peer_address, etcd_address, scheme }
     });
     // The id tells a restored cluster from the one it came from, which may share its keys.
@@ -332,7 +336,8 @@ async fn add_groups(
     digest.update(cluster.disk_mark().as_bytes()).update(&[0]).update(cluster.session_public_key.as_bytes());
     let cluster_id = u64::from_be_bytes(digest.finalize().as_bytes()[..8].try_into().expect("eight bytes"));
     let identity = Identity { cluster_id, node: id };
-    let (storage, data_dir) = (Arc::clone(&environment.storage), cluster.node(id)?.data_dir.clone());
+    let storage = Arc::clone(&environment.storage);
+    let data_dir = cluster.node(id)?.data_dir.clone();
     let kv = KvServer::new(
         identity,
         members.collect(),
@@ -397,7 +402,8 @@ struct Ports {
 
 impl Ports {
     async fn bind(net: &dyn Net, node: &Node, has_groups: bool) -> Result<Ports> {
-        let (issues, opens) = (node.plays(NodeRole::Access), node.plays(NodeRole::Opener));
+        let issues = node.plays(NodeRole::Access);
+        let opens = node.plays(NodeRole::Opener);
         let members = match has_groups {
             true => {
                 let at = |address| listen(net, node, address);
@@ -439,7 +445,8 @@ impl Services {
         let (fail, failures) = mpsc::channel(8);
         let [mut peers, mut users, mut tasks] = [(); 3].map(|()| Tasks::new(fail.clone()));
         if let (Some(groups), Some([to_raft, to_peers, to_etcd])) = (groups, ports.members) {
-            let (host, takes_two) = (&admin.host, takes_two(admin.cluster.treasurers, token.as_deref()));
+            let host = &admin.host;
+            let takes_two = takes_two(admin.cluster.treasurers, token.as_deref());
             let stores = (Arc::clone(&admin.kv), admin.payments.queue.clone() as _);
             let writes = DirectWrites::new(admin.node, stores, admin.clock.clone(), takes_two);
             peers.serve(to_raft, Checked(PortKind::Raft, host.peer_routes().prepare()), limits.raft);

@@ -50,7 +50,9 @@ impl IntoResponse for Refusal {
 
 /// All endpoints. `token` is the cluster's own; with `None` nobody needs one.
 pub fn router(admin: Arc<AdminContext>, token: Option<String>) -> Router {
-    let (kv, clock, judge) = (Arc::clone(&admin.kv), Arc::clone(&admin.clock), Arc::clone(&admin));
+    let kv = Arc::clone(&admin.kv);
+    let clock = Arc::clone(&admin.clock);
+    let judge = Arc::clone(&admin);
     let worth = move |build, keys: Option<&_>| Ok(Stake::of(&judge.manifest(build)?.0, keys));
     let guard = Guard::new((admin.node, kv, clock), token, admin.cluster.treasurers, Box::new(worth));
     Router::new().fallback(move |request: Request| async move {
@@ -61,7 +63,8 @@ pub fn router(admin: Arc<AdminContext>, token: Option<String>) -> Router {
 async fn answer(admin: Arc<AdminContext>, Call { method, path, body, by, holder }: Call) -> Result<Response> {
     match (method.as_str(), &*words(&path)) {
         ("PUT", ["builds", build, "files", file]) => {
-            let (build, file) = (parse(build)?, FileNo(parse(file)?));
+            let build = parse(build)?;
+            let file = FileNo(parse(file)?);
             take_in(off_the_scheduler(|| admin.store.receive(build, file))?, body).await?;
             local(|| admin.store.accept(build, file))
         }
@@ -71,13 +74,15 @@ async fn answer(admin: Arc<AdminContext>, Call { method, path, body, by, holder 
         }
         // From any access node: its signature says whose it is.
         ("PUT", ["builds", build, "journals", chunk]) => {
-            let (build, name): (_, ChunkName) = (parse(build)?, parse(chunk)?);
+            let build = parse(build)?;
+            let name: ChunkName = parse(chunk)?;
             let bytes = to_bytes(body, CHUNK_BYTES_MAX).await.context(ErrorKind::Invalid, "receiving it")?;
             let key = admin.journals.key(build, name.issuer).await?;
             local(|| admin.journals.take(build, name, &bytes, &key))
         }
         (_, ["builds", build, "shares", number]) => {
-            let (share, now) = ((parse(build)?, parse(number)?), admin.clock.now());
+            let share = (parse(build)?, parse(number)?);
+            let now = admin.clock.now();
             json(slot_keys::shares(&*admin.kv, &admin.store, share, holder.as_ref(), now).await?)
         }
         (_, words) if method.is_safe() => Box::pin(read(&admin, words)).await,
@@ -154,7 +159,8 @@ async fn change(
     body: &[u8],
     by: &str,
 ) -> Result<Response> {
-    let (kv, now) = (&*admin.kv, admin.clock.now());
+    let kv = &*admin.kv;
+    let now = admin.clock.now();
     let queue = || clients::queue(&admin.cluster, &admin.net, Some(admin.node));
     match (method, words) {
         ("POST", ["zones", zone, verb @ ("failover" | "restore")]) => {
@@ -188,7 +194,8 @@ async fn change(
         }
         ("POST", ["builds", build, "keys", verb @ ("revoke" | "activate")]) => {
             let verb = if *verb == "revoke" { Verb::Revoke } else { Verb::Activate };
-            let (build, request): (_, KeysRequest) = (parse(build)?, parse_json(body)?);
+            let build = parse(build)?;
+            let request: KeysRequest = parse_json(body)?;
             // A key that has leaked is revoked without it, too.
             let of = request.nodes.is_empty().then_some(&request.keys);
             let named = admin.manifest(build).ok().map(|(manifest, ..)| Stake::of(&manifest, of));
@@ -203,7 +210,8 @@ async fn change(
         ("POST", ["sessions"]) => json(sessions::change(kv, &parse_json(body)?, now).await?),
         ("POST", ["resources"]) => json(admin.resources.change(kv, &parse_json(body)?, now).await?),
         ("PUT", ["resources", "manifest"]) => {
-            let (pushed, record) = (parse_json::<SignedManifest>(body)?, resources::report(kv).await?.record);
+            let pushed = parse_json::<SignedManifest>(body)?;
+            let record = resources::report(kv).await?.record;
             local(|| admin.resources.take(&pushed, record))
         }
         _ => Err(unknown(words)),
@@ -221,7 +229,8 @@ struct PushedRoster {
 async fn take_in(mut arrival: Arrival, body: Body) -> Result<()> {
     // Each write starts a thread while those of the writes before wait for a processor, and TLS brings 16 KiB a piece.
     const WRITE_BYTES: usize = 512 << 10;
-    let (mut pieces, mut unwritten) = (body.into_data_stream(), Vec::new());
+    let mut pieces = body.into_data_stream();
+    let mut unwritten = Vec::new();
     while let Some(piece) = pieces.next().await {
         unwritten.extend_from_slice(&piece.context(ErrorKind::Invalid, "receiving the file")?);
         if WRITE_BYTES <= unwritten.len() {

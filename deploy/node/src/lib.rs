@@ -98,7 +98,8 @@ fn check_roles(node: &Node, certified: Option<Subject>) -> Result<()> {
     let has = |role: &&NodeRole| certified.as_ref().is_some_and(|subject| subject.plays(**role));
     let missing: Vec<String> = node.roles.iter().filter(|role| !has(role)).map(ToString::to_string).collect();
     ErrorKind::Denied.unless(missing.is_empty(), || {
-        let (id, missing) = (node.id, missing.join(", "));
+        let id = node.id;
+let missing = missing.join(", ");
         format!("the certificate of {id} lacks roles that it has in cluster.toml ({missing}): `hongbao tls issue {id}`")
     })
 }

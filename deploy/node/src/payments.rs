@@ -110,10 +110,13 @@ impl Payments {
         clock: Arc<dyn Clock>,
         store: Arc<TicketStore>,
     ) -> Arc<Payments> {
-        let (sponsors, opener, settler) =
-            (ArcSwapOption::empty(), ArcSwapOption::empty(), ArcSwapOption::empty());
-        let (paused, opening) = (AtomicBool::new(false), Arc::new(()));
-        let (waits_for, ended) = (Mutex::new(Some(SECRETS)), Mutex::new(None));
+        let sponsors = ArcSwapOption::empty();
+        let opener = ArcSwapOption::empty();
+        let settler = ArcSwapOption::empty();
+        let paused = AtomicBool::new(false);
+        let opening = Arc::new(());
+        let waits_for = Mutex::new(Some(SECRETS));
+        let ended = Mutex::new(None);
         let [lists, row_lists] = [queue.partitions(), kv.data_groups()]
             .map(|groups| (0..groups).map(|_| Semaphore::new(GROUP_LISTS_MAX)).collect());
         Arc::new(Payments {
@@ -165,7 +168,9 @@ impl Payments {
         // Those of a run that ended in a panic hear no more of the event.
         self.opener.store(None);
         self.settler.store(None);
-        let (mut active, mut settling, mut is_due) = (None, None, false);
+        let mut active = None;
+        let mut settling = None;
+        let mut is_due = false;
         let work = async {
             loop {
                 match self.look(&mut active, &others).await {
@@ -278,7 +283,8 @@ impl Payments {
         let ring = OpenKeyring::locked(record.build, manifest.key_count, key_list.clone());
         let limits = Arc::new(Limits::of(&manifest));
         let view = EventView { event: record.clone(), limits: Arc::clone(&limits), confirmed };
-        let (event, keys) = (watch::Sender::new(Some(Arc::new(view))), watch::Sender::new(Arc::new(ring)));
+        let event = watch::Sender::new(Some(Arc::new(view)));
+        let keys = watch::Sender::new(Arc::new(ring));
         let sponsors = manifest.batches.into_iter().map(|batch| (batch.batch, batch.sponsor)).collect();
         self.sponsors.store(Some(Arc::new((record.build, sponsors))));
         Ok(Active { build: record.build, limits, event, keys, key_list, locks })
@@ -291,7 +297,8 @@ impl Payments {
             let ring = active.keys.borrow().with_slot(&slot);
             active.keys.send_replace(Arc::new(ring));
             let watches = || EventWatches { event: active.event.subscribe(), keys: active.keys.subscribe() };
-            let (kv, queue) = (|| Arc::clone(&self.kv), || Arc::clone(&self.queue) as Arc<dyn Queue>);
+            let kv = || Arc::clone(&self.kv);
+            let queue = || Arc::clone(&self.queue) as Arc<dyn Queue>;
             if let Some(seals) = slot.seals
                 && self.opener.load().is_none()
             {
@@ -357,14 +364,16 @@ fn is_held(record: &EventRecord, now: UnixMs) -> bool {
 #[async_trait]
 impl Opener for Payments {
     async fn open(&self, user: &User, ticket: &Sealed) -> Result<OpenedPacket, OpenRefusal> {
-        let (_under_way, began) = (Arc::clone(&self.opening), self.clock.uptime());
+        let _under_way = Arc::clone(&self.opening);
+        let began = self.clock.uptime();
         let opened = match self.opener.load_full() {
             Some(opener) => opener.open(*user, ticket, (self.clock.now(), began)).await,
             None => Err(Code::Unavailable),
         };
         self.open_times.observe(self.clock.uptime().saturating_sub(began));
         let refusal = |code: Code| {
-            let (message, retryable) = (code.message().into(), code.retryable());
+            let message = code.message().into();
+            let retryable = code.retryable();
             let limit = match code {
                 Code::LimitReached(reached) => Some(reached),
                 _ => None,
@@ -419,7 +428,8 @@ mod tests {
 
     /// Returns payments whose queue and KV have two groups each, none with a leader: who gets a place waits.
     fn without_leaders() -> Arc<Payments> {
-        let (node, net): (NodeId, Arc<dyn Net>) = ("a1".parse().expect("a node"), Arc::new(TcpNet));
+        let node: NodeId = "a1".parse().expect("a node");
+        let net: Arc<dyn Net> = Arc::new(TcpNet);
         // Nobody listens there.
         let members = vec![(node, "127.0.0.1:1".to_owned())];
         let queue = QueueClient::new(&net, 2, &members).expect("an address");
@@ -430,8 +440,10 @@ mod tests {
 
     /// Returns a settler for which a message waits, and whose KV fails as it is told.
     async fn settler(faults: &Injector) -> Arc<Settler> {
-        let (build, clock) = (BuildId([1; 16]), Arc::new(SystemClock::new()));
-        let (kv, queue) = (LocalKv::new(1), LocalQueue::new(1, Arc::<SystemClock>::clone(&clock)));
+        let build = BuildId([1; 16]);
+        let clock = Arc::new(SystemClock::new());
+        let kv = LocalKv::new(1);
+        let queue = LocalQueue::new(1, Arc::<SystemClock>::clone(&clock));
         let [route, key, dedup_id] = ["user", "packet", "id"].map(Into::into);
         let message = NewMessage { route, key, dedup_id, ..NewMessage::default() };
         assert_eq!(queue.enqueue(vec![message]).await, [Ok(Enqueued::New)]);
@@ -443,7 +455,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_node_that_may_not_settle_waits_for_the_right() {
-        let (payments, faults) = (without_leaders(), Injector::default());
+        let payments = without_leaders();
+        let faults = Injector::default();
         faults.set(Some(Fault::Denied));
         let settler = settler(&faults).await;
         settler.run(std::future::ready(())).await;
@@ -453,7 +466,9 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_settler_begins_anew_after_a_panic() {
-        let (payments, faults, mut settling) = (without_leaders(), Injector::default(), None);
+        let payments = without_leaders();
+        let faults = Injector::default();
+        let mut settling = None;
         faults.panic_once();
         payments.settler.store(Some(settler(&faults).await));
         payments.settle(&mut settling, true);

@@ -47,7 +47,8 @@ impl Token {
         if rest.get_u8() != FORMAT {
             return None;
         }
-        let (password_revision, expires_ms) = (rest.get_u64(), rest.get_u64());
+        let password_revision = rest.get_u64();
+        let expires_ms = rest.get_u64();
         let user = String::from_utf8(rest.to_vec()).ok()?;
         (now_ms < expires_ms).then_some(Token { user, password_revision, expires_ms })
     }

@@ -52,7 +52,8 @@ impl Client {
     /// from now on), at whatever member answers, the nearest first.
     pub fn watch(&self, prefix: &[u8], from: Option<i64>) -> Watcher {
         let RangeRequest { key, range_end, .. } = translate::prefix_request(prefix);
-        let (peers, order) = (Arc::clone(&self.peers), self.leaders.members().to_vec());
+        let peers = Arc::clone(&self.peers);
+        let order = self.leaders.members().to_vec();
         let position = from.map(|from| from.max(1));
         Watcher { peers, order, key, range_end, position, stream: None, turn: 0 }
     }

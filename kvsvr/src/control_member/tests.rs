@@ -16,7 +16,8 @@ const SOON: Duration = Duration::from_secs(30);
 /// A host, and the group's only member, started again when it stops: at revision 2.
 async fn kept_running() -> (Arc<Host>, Arc<ControlMember>) {
     let host = lone_host();
-    let (node, address) = (host.node(), "127.0.0.1:1".to_owned());
+    let node = host.node();
+    let address = "127.0.0.1:1".to_owned();
     let member = ControlMember::start(Arc::clone(&host), GROUP, vec![(node, address)], node).await;
     let member = member.expect("a member");
     tokio::spawn(Arc::clone(&member).run());

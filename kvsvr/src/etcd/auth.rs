@@ -57,7 +57,8 @@ impl auth_server::Auth for Endpoint {
             Ok(auth::meta(access.view)?)
         });
         let (header, meta) = read.await?;
-        let (enabled, auth_revision) = (meta.enabled, meta.revision);
+        let enabled = meta.enabled;
+        let auth_revision = meta.revision;
         Ok(Response::new(AuthStatusResponse { header, enabled, auth_revision }))
     }
 

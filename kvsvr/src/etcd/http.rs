@@ -74,7 +74,8 @@ async fn probe(
     Query(parameters): Parameters,
     checks: &'static [&'static str],
 ) -> Response {
-    let (mut well, mut lines) = (true, String::new());
+    let mut well = true;
+    let mut lines = String::new();
     for check in checks {
         if parameters.iter().any(|(key, value)| key == "exclude" && value == check) {
             continue;
@@ -101,7 +102,8 @@ async fn health(State(endpoint): State<Endpoint>, Query(query): Parameters) -> R
     let healthy = endpoint.judge(values("serializable").contains(&"true"), &values("exclude")).await;
     let code = if healthy.is_ok() { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
     // etcd's field is a word, not a truth value.
-    let (word, reason) = (healthy.is_ok(), healthy.err().unwrap_or_default());
+    let word = healthy.is_ok();
+    let reason = healthy.err().unwrap_or_default();
     let reason: String = reason.chars().filter(|c| !c.is_control() && *c != '"' && *c != '\\').collect();
     json(code, format!("{{\"health\":\"{word}\",\"reason\":\"{reason}\"}}"))
 }
@@ -240,9 +242,11 @@ impl EtcdPort {
             assert!(rights::is_page(&path), "say in world::rights who may read {path}");
             own.route(&path, page)
         });
-        let (metrics, authenticator) = (Arc::clone(&endpoint.metrics), endpoint.authenticator.clone());
+        let metrics = Arc::clone(&endpoint.metrics);
+        let authenticator = endpoint.authenticator.clone();
         let calls = router.layer(from_fn(move |request: Request, next: Next| {
-            let (metrics, authenticator) = (Arc::clone(&metrics), authenticator.clone());
+            let metrics = Arc::clone(&metrics);
+            let authenticator = authenticator.clone();
             async move {
                 if !is_call(&request) {
                     return no_call(&request);

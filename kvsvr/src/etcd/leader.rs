@@ -182,7 +182,8 @@ pub(super) use execute;
 /// Answers a command that was carried out. Its caller may read slowly: an answer for which he has no memory is dropped,
 /// since it would take as much while it waits.
 pub(super) fn respond<T: Message>(extensions: &Extensions, message: T) -> Answer<T> {
-    let (caller, bytes) = (extensions.get::<Caller>(), message.encoded_len() as u64);
+    let caller = extensions.get::<Caller>();
+    let bytes = message.encoded_len() as u64;
     let Some(caller) = caller.filter(|_| UNCOUNTED_BYTES < bytes) else { return Ok(Response::new(message)) };
     let mut kept = caller.reserve();
     if kept.change(bytes) {
@@ -263,7 +264,8 @@ fn mux_status(error: mux::CallError) -> Status {
 
 /// Returns the refusal that says the same on such a stream.
 fn mux_refusal(status: &Status) -> mux::Refusal {
-    let (code, message) = (status.code() as i32, status.message().to_owned());
+    let code = status.code() as i32;
+    let message = status.message().to_owned();
     mux::Refusal { code, message, not_done: not_done(status) }
 }
 
@@ -292,7 +294,8 @@ impl control_hop_server::ControlHop for Endpoint {
     type ForwardStream = AnswerStream;
 
     async fn forward(&self, request: Request<Streaming<Calls>>) -> Answer<AnswerStream> {
-        let (port, leases) = (self.port.clone(), Arc::clone(&self.lease_manager));
+        let port = self.port.clone();
+        let leases = Arc::clone(&self.lease_manager);
         let caller: Option<Caller> = request.extensions().get().cloned();
         let counted = caller.clone();
         let answers = mux::serve(request.into_inner(), self.stopping.clone(), move |body| {

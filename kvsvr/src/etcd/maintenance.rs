@@ -49,7 +49,9 @@ impl maintenance_server::Maintenance for Endpoint {
     }
 
     async fn status(&self, _: Request<StatusRequest>) -> Answer<StatusResponse> {
-        let (group, own, leader) = (&self.port.group, self.identity.node, self.leader.leader());
+        let group = &self.port.group;
+        let own = self.identity.node;
+        let leader = self.leader.leader();
         let standing = group.standing();
         let mut errors = Vec::new();
         if leader.is_none() {

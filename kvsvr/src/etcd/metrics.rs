@@ -51,7 +51,8 @@ impl Metrics {
 
     fn write(&self, page: &mut Page) {
         let calls = self.calls.lock().clone();
-        let (mut started, mut handled) = (Vec::new(), Vec::new());
+        let mut started = Vec::new();
+        let mut handled = Vec::new();
         for (path, counts) in &calls {
             let Some((service, method)) = path.strip_prefix('/').and_then(|path| path.split_once('/')) else {
                 continue;
@@ -101,11 +102,14 @@ impl Endpoint {
     }
 
     fn write_server(&self, page: &mut Page) {
-        let (group, node) = (&self.port.group, self.identity.node);
+        let group = &self.port.group;
+        let node = self.identity.node;
         let Standing { term, committed_index, applied_index, .. } = group.standing();
         let pending = committed_index.saturating_sub(applied_index);
-        let (members, leader) = (group.members(), self.leader.leader());
-        let (changes, flag) = (self.metrics.leader_changes.load(Ordering::Relaxed), u8::from);
+        let members = group.members();
+        let leader = self.leader.leader();
+        let changes = self.metrics.leader_changes.load(Ordering::Relaxed);
+        let flag = u8::from;
         page.figure("etcd_server_has_leader", "A quorum answers to a leader.", flag(leader.is_some()));
         page.figure("etcd_server_is_leader", "This member leads.", flag(leader == Some(node)));
         page.figure("etcd_server_is_learner", "It has no vote.", flag(members.is_learner(node)));

@@ -143,7 +143,8 @@ impl Drop for Claim {
         if self.earned {
             return;
         }
-        let (hands, key) = (self.hands.clone(), self.key.clone());
+        let hands = self.hands.clone();
+        let key = self.key.clone();
         spawn(Box::pin(async move {
             if let Err(error) = hands.delete(key).await {
                 tracing::warn!(%error, "a key of a given up wait stays until its lease ends");
@@ -262,7 +263,8 @@ async fn observe(
                 }
             }
         };
-        let (key, from) = (leader.key.clone(), header.revision + 1);
+        let key = leader.key.clone();
+        let from = header.revision + 1;
         if !tell(header, leader).await {
             return Ok(());
         }

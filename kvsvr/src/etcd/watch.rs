@@ -60,7 +60,8 @@ impl WatchService {
         stopping: signal::Sender<bool>,
         authenticator: Option<Authenticator>,
     ) -> WatchService {
-        let (hub, leader) = (Hub::new(Arc::clone(&port.group)), LeaderMonitor::new(Arc::clone(&port.group)));
+        let hub = Hub::new(Arc::clone(&port.group));
+        let leader = LeaderMonitor::new(Arc::clone(&port.group));
         let progress_interval = WATCH_PROGRESS_INTERVAL;
         WatchService { port, identity, hub, leader, stopping, progress_interval, authenticator, caller: None }
     }
@@ -88,8 +89,10 @@ impl WatchService {
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         // Its watches go on once the client has said that no more requests come.
         let requests = requests.chain(stream::pending());
-        let (session, stopping) = (Session::new(seen, MESSAGE_BYTES_MAX), self.stopping.subscribe());
-        let (service, metadata) = (self.clone(), metadata.clone());
+        let session = Session::new(seen, MESSAGE_BYTES_MAX);
+        let stopping = self.stopping.subscribe();
+        let service = self.clone();
+        let metadata = metadata.clone();
         let mut driver =
             Driver { requests, session, subscription, out, leader, stopping, service, metadata, ticks };
         world::background::spawn(Box::pin(async move {

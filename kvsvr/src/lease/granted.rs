@@ -82,13 +82,15 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn who_holds_many_leases_waits_in_a_line_of_his_own() {
-        let ([greedy, other], mut granted) = (sources(), Granted::default());
+        let [greedy, other] = sources();
+        let mut granted = Granted::default();
         for id in 0..LEASES_UNPACED as i64 {
             assert!(granted.turns(greedy).is_none());
             granted.add(id, greedy);
             granted.add(-1 - id, other);
         }
-        let (since, line) = (Instant::now(), granted.turns(greedy).expect("he holds many"));
+        let since = Instant::now();
+        let line = granted.turns(greedy).expect("he holds many");
         let waiting: JoinSet<_> =
             vec![line; 257].into_iter().map(|it| async move { it.wait().await }).collect();
         tokio::time::sleep(std::time::Duration::from_millis(2)).await;
@@ -102,7 +104,8 @@ mod tests {
 
     #[test]
     fn who_has_half_of_all_leases_waits_until_some_have_ended() {
-        let ([greedy, other], mut granted) = (sources(), Granted::default());
+        let [greedy, other] = sources();
+        let mut granted = Granted::default();
         let half = LEASES_MAX as i64 / 2;
         (0..half).for_each(|id| granted.add(id, greedy));
         assert!(!granted.has_room(greedy, |_| true));

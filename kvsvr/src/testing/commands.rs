@@ -25,7 +25,8 @@ pub(crate) fn put(key: &str, value: impl Into<Bytes>) -> Command {
 }
 
 pub(crate) fn delete(key: &str, range_end: &str) -> Command {
-    let (key, range_end) = (key.to_owned().into(), range_end.to_owned().into());
+    let key = key.to_owned().into();
+    let range_end = range_end.to_owned().into();
     Command::DeleteRange(DeleteRangeRequest { key, range_end, prev_kv: false })
 }
 

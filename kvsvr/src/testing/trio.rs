@@ -54,13 +54,17 @@ impl Trio {
         let mut members = Vec::new();
         let mut listeners = Vec::new();
         for node in nodes() {
-            let (peers, etcd) = (listen().await, listen().await);
-            let (peer_address, etcd_address) = (address(&peers), address(&etcd));
+            let peers = listen().await;
+            let etcd = listen().await;
+            let peer_address = address(&peers);
+            let etcd_address = address(&etcd);
             members.push(MemberInfo { node, peer_address, etcd_address, scheme: "http" });
             listeners.push((peers, etcd));
         }
         let data = Local::new(DataMachine { procedure: WITNESS, group: 0, groups: 1 });
-        let (mut servers, mut tasks, refusals) = (Vec::new(), JoinSet::new(), Arc::default());
+        let mut servers = Vec::new();
+        let mut tasks = JoinSet::new();
+        let refusals = Arc::default();
         for (node, (peers, etcd)) in nodes().into_iter().zip(listeners) {
             let server = server(node, members.clone(), Arc::clone(&clock), (&shared, &data));
             let routes = server.peer_routes(tonic::service::Routes::default());
@@ -107,7 +111,8 @@ fn server(
 /// Returns the services of a member that leads and listens nowhere.
 pub fn lone_server(clock: Arc<dyn Clock>) -> KvServer {
     let data = Local::new(DataMachine { procedure: WITNESS, group: 0, groups: 1 });
-    let (node, nowhere) = (nodes()[0], || "127.0.0.1:1".to_owned());
+    let node = nodes()[0];
+    let nowhere = || "127.0.0.1:1".to_owned();
     let member = MemberInfo { node, peer_address: nowhere(), etcd_address: nowhere(), scheme: "http" };
     server(node, vec![member], clock, (&Local::new(ControlMachine::PLAIN), &data))
 }

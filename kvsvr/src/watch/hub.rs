@@ -88,7 +88,8 @@ impl Hub {
         shared.slot_next += 1;
         let notify = Arc::new(Notify::new());
         shared.slots.insert(id, Slot { notify: Arc::clone(&notify), ..Slot::default() });
-        let (spans, kept) = (BTreeMap::new(), caller.map(Caller::reserve));
+        let spans = BTreeMap::new();
+        let kept = caller.map(Caller::reserve);
         Ok(Subscription { hub: Arc::clone(self), id, notify, spans, kept })
     }
 

@@ -106,7 +106,8 @@ impl Session {
         // Small, whatever the client sent: a watch is kept for long.
         let known = [FilterType::Noput as i32, FilterType::Nodelete as i32];
         let filters = known.into_iter().filter(|kind| request.filters.contains(kind)).collect();
-        let (key, range_end) = (Bytes::new(), Bytes::new());
+        let key = Bytes::new();
+        let range_end = Bytes::new();
         let request = WatchCreateRequest { key, range_end, filters, ..request.clone() };
         let watch = Watch { span, next, begins, request, told: false };
         if next <= newest {

@@ -170,7 +170,8 @@ impl World {
         let (Some(span), Ok(response)) = (span, created) else { return };
         let start = if request.start_revision == 0 { self.newest + 1 } else { request.start_revision };
         let begins = if start > self.newest + 1 { start } else { start - 1 };
-        let (filters, told) = (request.filters, Vec::new());
+        let filters = request.filters;
+        let told = Vec::new();
         let wanted = Wanted { span, start, begins, filters, told, progress: 0, cancelled_at: None };
         let replaced = self.watches.insert(response.watch_id, wanted);
         assert!(replaced.is_none(), "an id was given twice");

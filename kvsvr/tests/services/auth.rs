@@ -49,7 +49,8 @@ impl Hands {
     }
 
     async fn add_user(&self, name: &str, password: &str) -> Result<(), Status> {
-        let (name, password) = (name.to_owned(), password.to_owned());
+        let name = name.to_owned();
+        let password = password.to_owned();
         let request = AuthUserAddRequest { name, password, ..AuthUserAddRequest::default() };
         self.auth().user_add(by(&self.token, request)).await.map(drop)
     }
@@ -64,7 +65,8 @@ impl Hands {
     }
 
     async fn permit(&self, role: &str, perm_type: i32, key: &str, end: &str) -> Result<(), Status> {
-        let (key, range_end) = (Bytes::from(key.to_owned()), Bytes::from(end.to_owned()));
+        let key = Bytes::from(key.to_owned());
+        let range_end = Bytes::from(end.to_owned());
         let perm = Some(Permission { perm_type, key, range_end });
         let request = AuthRoleGrantPermissionRequest { name: role.to_owned(), perm };
         self.auth().role_grant_permission(by(&self.token, request)).await.map(drop)
@@ -164,8 +166,10 @@ async fn transactions_leases_watches_and_alarms_are_no_way_round() {
 async fn locks_and_elections_take_the_rights_to_their_keys() {
     let (_trio, channel) = trio_and_channel(1).await;
     let root = guarded(channel.clone()).await;
-    let (ann, root) = (&root.as_user("ann", "a").await.token, &root.token);
-    let (mut locks, mut elections) = (LockClient::new(channel.clone()), ElectionClient::new(channel));
+    let ann = &root.as_user("ann", "a").await.token;
+    let root = &root.token;
+    let mut locks = LockClient::new(channel.clone());
+    let mut elections = ElectionClient::new(channel);
     let lock = |name: &'static str| LockRequest { name: name.into(), lease: 0 };
     locks.lock(by(ann, lock("b"))).await.expect("she may");
     denied(locks.lock(by(ann, lock("x"))).await);
@@ -190,7 +194,8 @@ async fn a_token_ends_with_its_day_its_password_its_user_and_with_authentication
     let ann = root.as_user("ann", "a").await;
     root.add_role("unrelated").await.expect("added");
     ann.put("b", 0).await.expect("a change of something else does not matter");
-    let (name, password) = ("ann".to_owned(), "new".to_owned());
+    let name = "ann".to_owned();
+    let password = "new".to_owned();
     let change = AuthUserChangePasswordRequest { name, password, ..Default::default() };
     root.auth().user_change_password(by(&root.token, change)).await.expect("changed");
     ended(ann.put("b", 0).await);
@@ -198,7 +203,8 @@ async fn a_token_ends_with_its_day_its_password_its_user_and_with_authentication
     ann.put("b", 0).await.expect("she has a new token");
     clock.advance(Duration::from_secs(24 * 3_600));
     ended(ann.put("b", 0).await);
-    let (root, ann) = (root.as_user("root", "r").await, root.as_user("ann", "new").await);
+    let ann = root.as_user("ann", "new").await;
+    let root = root.as_user("root", "r").await;
     let delete = by(&root.token, AuthUserDeleteRequest { name: "ann".to_owned() });
     root.auth().user_delete(delete).await.expect("deleted");
     ended(ann.put("b", 0).await);
@@ -244,7 +250,8 @@ async fn passwords_are_as_long_as_at_etcd() {
     let (trio, _) = trio().await;
     let root = guarded(trio.channel(0).await).await;
     for length in [71, 72, 73, 100] {
-        let (name, password) = (format!("u{length}"), "x".repeat(length));
+        let name = format!("u{length}");
+        let password = "x".repeat(length);
         root.add_user(&name, &password).await.expect("etcd takes it");
         root.log_in(&name, &password).await.expect("the password is right");
         let text = "etcdserver: authentication failed, invalid user ID or password";

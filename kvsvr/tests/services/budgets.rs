@@ -94,7 +94,8 @@ async fn snapshots_that_nobody_reads_leave_threads_to_others_and_one_that_is_rea
     let again = async || client.snapshot(SnapshotRequest {}).await.is_ok();
     eventually("who has left makes room", again).await;
     // What nobody reads fills the window of the connection that they share.
-    let (mut read, mut file) = (held.swap_remove(0), Vec::new());
+    let mut read = held.swap_remove(0);
+    let mut file = Vec::new();
     drop(held);
     while let Some(piece) = read.next().await {
         file.extend_from_slice(&piece.expect("no error").blob);
@@ -190,7 +191,8 @@ async fn a_range_may_be_longer_than_its_callers_share() {
 async fn a_lock_sees_older_keys_that_are_longer_than_a_page() {
     let (_trio, channel) = trio_with_much().await;
     let lease = LeaseClient::new(channel.clone()).lease_grant(LeaseGrantRequest { id: 0, ttl: 60 }).await;
-    let (lease, mut locks) = (lease.expect("granted").into_inner().id, LockClient::new(channel));
+    let lease = lease.expect("granted").into_inner().id;
+    let mut locks = LockClient::new(channel);
     let locked =
         timeout(Duration::from_millis(500), locks.lock(LockRequest { name: "big".into(), lease })).await;
     locked.expect_err("older keys hold the lock");

@@ -75,7 +75,8 @@ fn refused<T: std::fmt::Debug>(result: Result<T, Status>, code: Code, text: &str
 }
 
 async fn put(channel: &Channel, key: &str, value: &str, lease: i64) -> Result<i64, Status> {
-    let (key, value) = (Bytes::from(key.to_owned()), Bytes::from(value.to_owned()));
+    let key = Bytes::from(key.to_owned());
+    let value = Bytes::from(value.to_owned());
     let request = PutRequest { key, value, lease, ..PutRequest::default() };
     let response = KvClient::new(channel.clone()).put(request).await?.into_inner();
     Ok(response.header.expect("a header").revision)

@@ -77,7 +77,8 @@ async fn a_lock_needs_a_lease_in_force_and_a_wait_that_outlasts_it_fails() {
 #[tokio::test]
 async fn one_candidate_leads_until_it_resigns_and_everybody_can_see_it() {
     let (trio, _) = trio().await;
-    let (here, there) = (trio.channel(0).await, trio.channel(2).await);
+    let here = trio.channel(0).await;
+    let there = trio.channel(2).await;
     grant(&here, 0xa).await.expect("granted");
     grant(&here, 0xb).await.expect("granted");
     let name = Bytes::from("e");

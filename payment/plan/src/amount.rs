@@ -31,11 +31,13 @@ pub(crate) struct SplitScratch {
 
 /// Returns the money of one batch in each of its files: `counts[i]` packets get the i-th result.
 pub(crate) fn sub_budgets(rng: &mut Stream, batch: &Batch, total_fen: u64, counts: &[u32]) -> Vec<u64> {
-    let (min, max) = (batch.min.get(), batch.max.get());
+    let min = batch.min.get();
+    let max = batch.max.get();
     let count: u64 = counts.iter().map(|count| u64::from(*count)).sum();
     assert!(min * count <= total_fen, "{count} packets of batch {} need more than {total_fen}", batch.id);
     assert!(total_fen <= max * count, "{count} packets of batch {} hold less than {total_fen}", batch.id);
-    let (cap, excess) = (max - min, total_fen - min * count);
+    let cap = max - min;
+    let excess = total_fen - min * count;
     let cap_of = |at: usize| cap * u64::from(counts[at]);
     let mut parts = Vec::new();
     match batch.split {
@@ -92,7 +94,8 @@ pub(crate) fn amounts(
     amounts: &mut Vec<u32>,
 ) {
     let before = amounts.len();
-    let (min, max) = (batch.min.get(), batch.max.get());
+    let min = batch.min.get();
+    let max = batch.max.get();
     match &batch.split {
         Split::DoubleMean => double_mean(rng, (min, max), count, total_fen, amounts),
         Split::Lucky => {

@@ -107,7 +107,8 @@ pub(crate) fn apportion(
     }
     let packets = files.last().map_or(0, FilePlan::end);
     assert!(packets == plan.budget.count(), "{packets} packets have files of {}", plan.budget.count());
-    let (fen, total) = (files.iter().map(FilePlan::total_fen).sum::<u64>(), plan.budget.total());
+    let fen = files.iter().map(FilePlan::total_fen).sum::<u64>();
+    let total = plan.budget.total();
     assert!(fen == total.get(), "{fen} fen have files of {} fen", total.get());
     Ok(Apportionment { files, key_count: keys.finish()? })
 }
@@ -148,7 +149,8 @@ fn add_files(
 /// file gets to `drawn`.
 fn draw(rng: &mut Stream, files: &[FilePlan], counts: Vec<Share>, drawn: &mut Vec<Vec<Share>>) {
     let [_, _, ..] = files else {
-        let (sum, room) = (counts.iter().map(|(_, count)| count).sum::<u64>(), room(files));
+        let sum = counts.iter().map(|(_, count)| count).sum::<u64>();
+        let room = room(files);
         assert!(sum == room, "{sum} packets are drawn into a file of {room}");
         return drawn.push(counts);
     };
@@ -186,7 +188,8 @@ fn add_cells(
     let mut drawn: Vec<_> = drawn.into_iter().map(|shares| shares.into_iter().peekable()).collect();
     for share in shares {
         let batch = &batches[share.batch as usize];
-        let (mut homes, mut counts) = (Vec::new(), Vec::new());
+        let mut homes = Vec::new();
+        let mut counts = Vec::new();
         for (file, drawn) in files.iter_mut().zip(&mut drawn) {
             if let Some((_, count)) = drawn.next_if(|(batch, _)| *batch == share.batch) {
                 homes.push(file);
@@ -302,7 +305,8 @@ pub(crate) fn divide(plan: &Plan, scheme: &Scheme, seeds: &Seeds) -> Vec<Vec<Slo
     }
     let slots: Vec<Vec<SlotShare>> = slots.into_iter().map(|slot| slot.into_values().collect()).collect();
     let sum = |of: fn(&SlotShare) -> u64| slots.iter().flatten().map(of).sum::<u64>();
-    let (packets, fen) = (sum(|share| share.count), sum(|share| share.total_fen));
+    let packets = sum(|share| share.count);
+    let fen = sum(|share| share.total_fen);
     assert!(packets == plan.budget.count(), "{packets} packets of {} have a slot", plan.budget.count());
     assert!(fen == plan.budget.total().get(), "{fen} fen of {} yuan have a slot", plan.budget.total());
     slots
@@ -319,7 +323,8 @@ pub(crate) fn judge(plan: &Plan, scheme: &Scheme, found: &BTreeMap<(u16, u32), (
             let part = u128::from(*share);
             let off = |found: u64, all: u64| (u128::from(found) * whole).abs_diff(u128::from(all) * part);
             let share = format!("its share is {}.{:02} %", share / 100, share % 100);
-            let (mut planned, mut sum) = ((0u64, 0u64), (0u64, 0u64));
+            let mut planned = (0u64, 0u64);
+            let mut sum = (0u64, 0u64);
             for of in lines.chunk_by(|a, b| a.batch == b.batch) {
                 let count: u64 = of.iter().map(|line| line.count).sum();
                 let fen: u64 = of.iter().map(|line| line.total_fen).sum();
@@ -331,7 +336,8 @@ pub(crate) fn judge(plan: &Plan, scheme: &Scheme, found: &BTreeMap<(u16, u32), (
                 planned = (planned.0 + count, planned.1 + fen);
                 sum = (sum.0 + packets, sum.1.saturating_add(money));
             }
-            let ((packets, fen), (all, all_fen)) = (sum, planned);
+            let (packets, fen) = sum;
+            let (all, all_fen) = planned;
             if off(packets, all) > whole {
                 broken.push(format!("slot {slot} has {packets} of {all} {kind} packets: {share}"));
             }
@@ -394,7 +400,8 @@ impl KeyAssigner {
     }
 
     pub fn finish(self) -> Result<u16, BuildError> {
-        let (given, budget) = (self.given, Fen::new(self.budget_fen));
+        let given = self.given;
+        let budget = Fen::new(self.budget_fen);
         u16::try_from(given).map_err(|_| {
             let needed = format!("the event needs {given} data keys of {budget} yuan each");
             let cure = "raise seal.key_budget_yuan";
@@ -429,12 +436,14 @@ impl CellKeys {
     pub fn next(&mut self, amounts: &[u32]) -> KeyEntry {
         let key = self.next.filter(|key| *key <= self.last).expect("enough keys were reserved");
         self.next = key.checked_add(1);
-        let (mut count, mut amount_fen) = (0, 0);
+        let mut count = 0;
+        let mut amount_fen = 0;
         for amount in amounts {
             if amount_fen + u64::from(*amount) > self.budget_fen {
                 break;
             }
-            (count, amount_fen) = (count + 1, amount_fen + u64::from(*amount));
+            count = count + 1;
+            amount_fen = amount_fen + u64::from(*amount);
         }
         assert!(count > 0, "no packet is worth more than a key may protect");
         assert!(amount_fen <= self.budget_fen, "key {key} protects {amount_fen} of {}", self.budget_fen);

@@ -169,7 +169,8 @@ impl<'a> Audit<'a> {
         if flags.kind() != batch.kind {
             return Some(format!("packet {id} is a {} packet, its batch is {}", flags.kind(), batch.kind));
         }
-        let (min, max) = (batch.min, batch.max);
+        let min = batch.min;
+        let max = batch.max;
         if *amount < min || *amount > max {
             return Some(format!("packet {id} holds {amount} yuan, allowed are {min} to {max}"));
         }
@@ -193,10 +194,12 @@ impl<'a> Audit<'a> {
 
     fn settle(&self, file: &ManifestFile, scratch: &AuditScratch, instants: Multiset) {
         for (planned, found) in file.batches.iter().zip(&scratch.parts) {
-            let (no, batch) = (file.entry.no, planned.batch);
+            let no = file.entry.no;
+            let batch = planned.batch;
             let sum = (u64::from(planned.count), planned.amount_fen.get());
             self.problems.ensure(found.sum == sum, || {
-                let (found, said) = (shown(found.sum), shown(sum));
+                let found = shown(found.sum);
+                let said = shown(sum);
                 format!("file {no} holds {found} of batch {batch}, the manifest says {said}")
             });
         }
@@ -241,7 +244,9 @@ impl<'a> Audit<'a> {
 
 /// Checks that the instant list holds exactly the packets that are marked so, in order.
 fn check_instants(list: &InstantFile, marked: Multiset, manifest: &Manifest, problems: &Problems) {
-    let (mut listed, mut sum, mut last) = (Multiset::default(), (0, 0), None);
+    let mut listed = Multiset::default();
+    let mut sum = (0, 0);
+    let mut last = None;
     for block in list.blocks() {
         for (packet, amount) in problems.take(block).unwrap_or_default() {
             let ordered = last.is_none_or(|last| last < packet) && packet.build_tag == manifest.build.tag();

@@ -128,7 +128,8 @@ struct Run<'a> {
 impl Run<'_> {
     fn mint(&self, planned: Manifest) -> Result<Manifest, BuildError> {
         let write_error = |source| BuildError::write(self.dir, source);
-        let (build, key_count) = (self.seeds.build_id(), self.apportionment.key_count);
+        let build = self.seeds.build_id();
+        let key_count = self.apportionment.key_count;
         let batches = &self.plan.budget.batches;
         let min = self.plan.script.instant_min;
         let bound = |batch: &Batch| if min.is_some_and(|min| batch.max >= min) { batch.count } else { 0 };
@@ -178,14 +179,16 @@ impl Run<'_> {
         }
         minter.mint(file, scratch).map_err(|source| BuildError::write(self.dir, source))?;
         let FilePlan { no, slot, count, .. } = *file;
-        let (home, holders) = (file.holders[0], file.holders.clone());
+        let home = file.holders[0];
+        let holders = file.holders.clone();
         let mut entry = FileEntry { no, slot, home, holders, count, size_bytes: 0, digest: Digest::of(b"") };
         let event = EventTag::of(&self.plan.script.event.id);
         let header = TicketFileHeader { event, build: minter.build, slot, home, no, count };
         let path = entry.path_in(self.dir);
         let written = write_file(&path, &header, scratch.records.iter().copied());
         let written = written.map_err(|error| BuildError::write(&path, error))?;
-        (entry.size_bytes, entry.digest) = (written.size_bytes, written.digest);
+        entry.size_bytes = written.size_bytes;
+        entry.digest = written.digest;
         (self.watch.progress)(u64::from(count));
         let batches = file.cells.iter().map(|cell| FileBatch {
             batch: minter.batches[cell.batch as usize].id,
@@ -264,7 +267,8 @@ fn planned_manifest(plan: &Plan, scheme: &str) -> Manifest {
         count: batch.count,
         amount_fen: batch.total,
     });
-    let (nothing, min_fen) = (Digest::of(b""), script.instant_min.unwrap_or(Fen::MAX));
+    let nothing = Digest::of(b"");
+    let min_fen = script.instant_min.unwrap_or(Fen::MAX);
     Manifest {
         format: ticket::manifest::format_for(&script.event.period_limits),
         event: script.event.id.clone(),

@@ -157,7 +157,8 @@ fn propose(slots: &[SlotLoad], crowd: Crowd, costs: &Costs) -> Result<Proposal, 
             "the users' connections need {holders} nodes a zone, and it has {NODES_PER_ZONE_MAX} at most: {cure}"
         ));
     }
-    let (nodes_for_processors, nodes) = (narrow(nodes), nodes.max(holders));
+    let nodes_for_processors = narrow(nodes);
+    let nodes = nodes.max(holders);
     let packets_ns = (nodes * busy_ns - crowd_ns).min(busy_ns);
     assert!(opens * packet_ns <= packets_ns, "{nodes} nodes have no time for {opens} opens a second");
 
@@ -182,7 +183,9 @@ fn propose(slots: &[SlotLoad], crowd: Crowd, costs: &Costs) -> Result<Proposal, 
 /// Checks that two nodes can open what each slot releases. More nodes would not help.
 fn check_speed(slots: &[SlotLoad], open_ns: u128, busy_ns: u128) -> Result<(), String> {
     let too_fast = slots.iter().filter(|slot| busy_ns < slot.opens_per_s() * open_ns).map(|slot| {
-        let (id, opens, most) = (&slot.id, slot.opens_per_s(), busy_ns / open_ns);
+        let id = &slot.id;
+        let opens = slot.opens_per_s();
+        let most = busy_ns / open_ns;
         let minutes = (slot.length_ms() * opens * open_ns).div_ceil(busy_ns * 60_000);
         let cure = format!("let it last {minutes} minutes, or take nodes with more processors");
         format!("slot {id} releases {opens} packets a second, and two zones open {most} at most: {cure}")
@@ -193,7 +196,9 @@ fn check_speed(slots: &[SlotLoad], open_ns: u128, busy_ns: u128) -> Result<(), S
 
 /// Plays the queue through all slots: settled at once, within a second, or only between slots.
 fn settle(slots: &[SlotLoad], settled_per_s: u128, settles_later: bool) -> Vec<SlotProposal> {
-    let (settled_per_s, mut waiting, mut free_from) = (settled_per_s.max(1), 0_u128, UnixMs(0));
+    let settled_per_s = settled_per_s.max(1);
+    let mut waiting = 0_u128;
+    let mut free_from = UnixMs(0);
     let slot = |slot: &SlotLoad| {
         let opens = slot.opens_per_s();
         let pause_s = u128::from(slot.start_ms.since(free_from).as_secs());

@@ -55,7 +55,9 @@ impl InputFile {
 
     pub fn note(&self, line: usize, message: impl Into<String>, cure: impl Into<String>) {
         assert!(line > 0, "lines are counted from 1");
-        let (file, message, cure) = (self.name.clone(), message.into(), cure.into());
+        let file = self.name.clone();
+        let message = message.into();
+        let cure = cure.into();
         self.findings.borrow_mut().push(PlanError { file, line, cell: None, message, cure });
     }
 
@@ -227,7 +229,8 @@ impl<'a> TableReader<'a> {
     pub fn pairs(&self) -> Vec<(String, String, usize)> {
         let mut pairs = Vec::new();
         for (name, value) in self.table {
-            let (name, line) = (name.get_ref(), self.file.line_at(name.span().start));
+            let line = self.file.line_at(name.span().start);
+            let name = name.get_ref();
             let text = match value.get_ref() {
                 DeValue::Table(table) => {
                     let within = TableReader::new(String::new(), self.file, table, 0).pairs();

@@ -119,7 +119,8 @@ fn name_of(path: &Path) -> String {
 fn check_shares(budget: &Budget, script: &Script, file: &InputFile) {
     for scheme in &script.schemes {
         for kind in &budget.kinds {
-            let (id, name) = (&scheme.id, kind.as_str());
+            let id = &scheme.id;
+            let name = kind.as_str();
             let Some(parts) = scheme.share.get(kind) else {
                 let message = format!("scheme {id:?} has no share.{name}, but the budget has {name} packets");
                 let cure = format!("add share.{name} with percentages that add up to 100");
@@ -201,7 +202,8 @@ fn warnings(budget: &Budget, script: &Script, script_name: &str) -> Vec<PlanErro
 
 fn limits(budget: &Budget, script: &Script, warn: &mut impl FnMut(usize, String, String)) {
     let Some(each) = script.event.packets_per_sponsor_max else { return };
-    let (most, sponsors) = (script.event.packets_per_user_max, budget.sponsors.len() as u64);
+    let most = script.event.packets_per_user_max;
+    let sponsors = budget.sponsors.len() as u64;
     let reachable = u64::from(each).saturating_mul(sponsors);
     let line = script.event.limits_line;
     if reachable < u64::from(most) {
@@ -224,7 +226,8 @@ fn exposures(pages: &[Page], warn: &mut impl FnMut(usize, String, String)) {
     };
     let Some((first, least)) = promised.clone().min_by(per_weight) else { return };
     for (page, exposures) in promised {
-        let (kept, owed) = (least * u128::from(page.weight), exposures * u128::from(first.weight));
+        let kept = least * u128::from(page.weight);
+        let owed = exposures * u128::from(first.weight);
         if owed * 100 > kept * (100 + EXPOSURES_OFF_MAX) {
             let promise = format!("page {:?} is promised {exposures} exposures", page.id);
             let shown = kept / u128::from(first.weight);

@@ -264,7 +264,8 @@ mod tests {
     }
 
     fn written(packets: &[(PacketId, Fen)]) -> (Vec<u8>, InstantEntry) {
-        let (mut bytes, count) = (Vec::new(), packets.len() as u64);
+        let mut bytes = Vec::new();
+        let count = packets.len() as u64;
         let entries: Vec<u128> = packets.iter().map(|(packet, amount)| encode(*packet, *amount)).collect();
         let written = write_list(&mut bytes, BuildId([1; 16]), count, [Ok(entries)].into_iter());
         let (size_bytes, digest) = written.expect("memory");

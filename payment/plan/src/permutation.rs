@@ -59,7 +59,8 @@ fn by_halves(numbers: &mut [u64], rounds: impl FnOnce(&mut [u64], &mut [u64])) {
     let mut halves = [[0u64; AT_ONCE]; 2];
     let [lefts, rights] = halves.each_mut().map(|half| &mut half[..numbers.len()]);
     for ((number, left), right) in numbers.iter().zip(&mut *lefts).zip(&mut *rights) {
-        (*left, *right) = (*number >> HALF_BITS, *number & HALF_MASK);
+        *left = *number >> HALF_BITS;
+        *right = *number & HALF_MASK;
     }
     rounds(lefts, rights);
     for ((number, left), right) in numbers.iter_mut().zip(lefts).zip(rights) {

@@ -38,7 +38,8 @@ impl Table {
         let weights = weights.into_iter();
         let sum: u128 = weights.clone().map(u128::from).sum();
         assert!(sum > 0, "{total} for nobody");
-        let (mut rest, mut given) = (0u128, 0u128);
+        let mut rest = 0u128;
+        let mut given = 0u128;
         for weight in weights {
             let product = u128::from(total) * u128::from(weight);
             self.wholes.push(u64::try_from(product / sum).expect("a share is at most the total"));
@@ -96,7 +97,8 @@ impl Table {
 /// Goes along a path, first to the neighbour in the row: up and down in turns.
 fn follow(mates: &[Option<usize>], ups: &mut [Option<bool>], mut at: usize, up: bool) {
     loop {
-        (ups[at], ups[at ^ 1]) = (Some(up), Some(!up));
+        ups[at] = Some(up);
+        ups[at ^ 1] = Some(!up);
         match mates[at ^ 1] {
             Some(next) if ups[next].is_none() => at = next,
             _ => return,

@@ -111,8 +111,10 @@ impl Urn {
     /// Visits the support from the mode outward with each weight (the mode's is 1), until nothing
     /// that counts is left or `visit` says to stop.
     fn walk(self, mut visit: impl FnMut(u64, f64) -> bool) {
-        let (mut high, mut high_weight) = (self.mode(), 1.0);
-        let (mut low, mut low_weight) = (high, 1.0);
+        let mut high = self.mode();
+        let mut high_weight = 1.0;
+        let mut low = high;
+        let mut low_weight = 1.0;
         let mut more = visit(high, 1.0);
         while more {
             high_weight *= self.up(high);
@@ -136,7 +138,8 @@ pub(crate) fn sample(rng: &mut Stream, population: u64, successes: u64, draws: u
     assert!(population <= PACKETS_MAX, "an urn of {population} balls");
     assert!(successes <= population && draws <= population, "{successes} or {draws} of {population}");
     let urn = Urn { population, successes, draws };
-    let (least, most) = (urn.least(), urn.most());
+    let least = urn.least();
+    let most = urn.most();
     if least == most {
         return least;
     }
@@ -180,7 +183,8 @@ mod tests {
     #[test]
     fn the_logarithm_is_right_to_ten_digits() {
         for x in [1.0, 0.5, 1.0 - UNIT_STEP, UNIT_STEP, 0.707, 0.708, 0.1, 1e-9] {
-            let (ours, theirs) = (ln(x), f64::ln(x));
+            let ours = ln(x);
+            let theirs = f64::ln(x);
             assert!((ours - theirs).abs() <= 1e-10 * theirs.abs().max(1e-6), "ln {x}: {ours}, not {theirs}");
         }
     }
@@ -231,19 +235,24 @@ mod tests {
     fn check([population, successes, draws]: [u32; 3]) {
         let mut rng = Seed::from_number(11).stream(u64::from(population));
         let cells = draws.min(successes) as usize + 1;
-        let (mut ours, mut theirs) = (vec![0f64; cells], vec![0f64; cells]);
+        let mut ours = vec![0f64; cells];
+        let mut theirs = vec![0f64; cells];
         for _ in 0..20_000 {
             ours[sample(&mut rng, population.into(), successes.into(), draws.into()) as usize] += 1.0;
             theirs[by_hand(&mut rng, population, successes, draws as usize) as usize] += 1.0;
         }
-        let (mut chi_square, mut degrees) = (0.0, -1.0);
-        let (mut a, mut b) = (0.0, 0.0);
+        let mut chi_square = 0.0;
+        let mut degrees = -1.0;
+        let mut a = 0.0;
+        let mut b = 0.0;
         for (our, their) in ours.iter().zip(&theirs) {
-            (a, b) = (a + our, b + their);
+            a = a + our;
+            b = b + their;
             if a + b >= 20.0 {
                 chi_square += (a - b) * (a - b) / (a + b);
                 degrees += 1.0;
-                (a, b) = (0.0, 0.0);
+                a = 0.0;
+                b = 0.0;
             }
         }
         // Wilson and Hilferty's approximation of the 0.01 % point.
@@ -259,14 +268,18 @@ mod tests {
     }
 
     fn check_moments(population: u64, trials: u32, tolerance: f64) {
-        let (successes, draws) = (population / 3, population / 2);
+        let successes = population / 3;
+        let draws = population / 2;
         let mut rng = Seed::from_number(12).stream(population);
         let drawn: Vec<f64> =
             (0..trials).map(|_| sample(&mut rng, population, successes, draws) as f64).collect();
         let mean = drawn.iter().sum::<f64>() / f64::from(trials);
         let variance = drawn.iter().map(|k| (k - mean).powi(2)).sum::<f64>() / f64::from(trials);
-        let (n, k, d) = (population as f64, successes as f64, draws as f64);
-        let (true_mean, true_variance) = (d * k / n, d * (k / n) * (1.0 - k / n) * (n - d) / (n - 1.0));
+        let n = population as f64;
+        let k = successes as f64;
+        let d = draws as f64;
+        let true_mean = d * k / n;
+        let true_variance = d * (k / n) * (1.0 - k / n) * (n - d) / (n - 1.0);
         let error = (true_variance / f64::from(trials)).sqrt();
         assert!((mean - true_mean).abs() < 5.0 * error, "{population}: mean {mean}, not {true_mean}");
         let off = (variance / true_variance - 1.0).abs();

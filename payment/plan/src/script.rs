@@ -225,8 +225,10 @@ fn check_ids<'a>(file: &InputFile, what: &str, ids: impl Iterator<Item = (&'a St
 }
 
 fn scheme(mut table: TableReader<'_>, slots: &[Slot]) -> Scheme {
-    let (id, line) = (table.id("id").unwrap_or_default(), table.line);
-    let (mut share, mut share_lines) = (BTreeMap::new(), BTreeMap::new());
+    let id = table.id("id").unwrap_or_default();
+    let line = table.line;
+    let mut share = BTreeMap::new();
+    let mut share_lines = BTreeMap::new();
     if let Some(mut kinds) = table.table("share", Need::Required) {
         for kind in [Kind::Logo, Kind::Picture, Kind::Video] {
             let Some(mut parts) = kinds.table(kind.as_str(), Need::Optional) else { continue };
@@ -260,7 +262,8 @@ fn percent(value: &DeValue<'_>) -> Option<u32> {
 }
 
 fn page(mut table: TableReader<'_>) -> Option<Page> {
-    let (id, line) = (table.id("id"), table.line);
+    let id = table.id("id");
+    let line = table.line;
     let sponsor_id = table.number("sponsor_id", Need::Optional, 0..=u64::from(u32::MAX));
     let weight = table.number("weight", Need::Required, 1..=1_000_000);
     let exposures = table.number("exposures", Need::Optional, 1..=TOTAL_FEN_MAX);
@@ -341,8 +344,11 @@ mod tests {
 
     #[test]
     fn a_text_is_one_instant_or_refused() {
-        let (shanghai, berlin, instant) = ("Asia/Shanghai", "Europe/Berlin", Ok(1_454_842_800_000));
-        let (zone, leap) = (Err("names a time zone of its own"), Err("is a leap second"));
+        let shanghai = "Asia/Shanghai";
+        let berlin = "Europe/Berlin";
+        let instant = Ok(1_454_842_800_000);
+        let zone = Err("names a time zone of its own");
+        let leap = Err("is a leap second");
         for (place, text, expected) in [
             (shanghai, "2016-02-07T19:00:00", instant),
             (shanghai, "2016-02-07 19:00", instant),

@@ -35,7 +35,8 @@ pub(crate) struct Seeds {
 impl Seeds {
     pub fn new(seed: &Seed, plan: &Plan, scheme: &str, placement: Placement) -> Seeds {
         let mut hasher = blake3::Hasher::new_derive_key("hongbao 2026 plan v2 inputs");
-        let (nodes, records) = ([placement.nodes_per_zone], placement.file_records_max.to_be_bytes());
+        let nodes = [placement.nodes_per_zone];
+        let records = placement.file_records_max.to_be_bytes();
         for part in [&plan.budget_bytes[..], &plan.script_bytes[..], scheme.as_bytes(), &nodes, &records] {
             hasher.update(&(part.len() as u64).to_be_bytes()).update(part);
         }

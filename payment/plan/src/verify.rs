@@ -106,7 +106,8 @@ impl Check<'_> {
     /// Checks the keys and returns the build's secret. The secret ones need not leave the planning
     /// machine, but what is there must be sound.
     fn keys(&self, full: bool) -> Option<BuildSecret> {
-        let (problems, at) = (self.problems, |name: &str| self.dir.join("keys").join(name));
+        let problems = self.problems;
+        let at = |name: &str| self.dir.join("keys").join(name);
         let build = Some(at("build.key")).filter(|path| full || RealDisk.exists(path));
         let secret = build.and_then(|path| problems.take(BuildSecret::load(&RealDisk, &path)));
         if RealDisk.exists(&at("seal.key")) {
@@ -168,7 +169,8 @@ impl Check<'_> {
     /// Compares the manifest with the copies of budget and script, parsed again. Field by field, and not with
     /// what `build` makes of them: a field that is confused there would be confused here, too.
     fn inputs(&self) -> Option<Plan> {
-        let (found, problems) = (self.manifest, self.problems);
+        let found = self.manifest;
+        let problems = self.problems;
         let read = |name: &str, digest: Digest| {
             let bytes = self.read(&self.dir.join(name))?;
             let same = Digest::of(&bytes) == digest;
@@ -204,7 +206,8 @@ impl Check<'_> {
     }
 
     fn rules(&self, script: &Script) {
-        let (found, event) = (self.manifest, &script.event);
+        let found = self.manifest;
+        let event = &script.event;
         let slots = script.slots.iter().map(|slot| (&*slot.id, slot.start_ms, slot.end_ms));
         let slots = slots.eq(found.slots.iter().map(|slot| (&*slot.id, slot.start_ms, slot.end_ms)));
         self.same(slots, "slots are not those of script.toml");
@@ -342,7 +345,8 @@ pub fn show(disk: &dyn Disk, dir: &Path) -> Result<Shown, VerifyError> {
     let kinds = manifest.batches.iter().map(|batch| (batch.batch, batch.kind));
     let kinds: BTreeMap<BatchId, Kind> = kinds.collect();
     let slots = manifest.slots.iter().cloned().map(|SlotEntry { slot, id, start_ms, end_ms, .. }| {
-        let (kinds, total) = (BTreeMap::new(), Sum::default());
+        let kinds = BTreeMap::new();
+        let total = Sum::default();
         SlotRow { slot, id, start_ms, end_ms, files: 0, kinds, total }
     });
     let mut slots: Vec<SlotRow> = slots.collect();
@@ -352,7 +356,8 @@ pub fn show(disk: &dyn Disk, dir: &Path) -> Result<Shown, VerifyError> {
         let slot = &mut slots[at];
         slot.files += 1;
         for part in &file.batches {
-            let (packets, amount) = (u64::from(part.count), part.amount_fen);
+            let packets = u64::from(part.count);
+            let amount = part.amount_fen;
             slot.kinds.entry(kinds[&part.batch]).or_default().add(packets, amount);
             slot.total.add(packets, amount);
             let row = parts.entry(part.batch).or_insert_with(|| vec![Sum::default(); manifest.slots.len()]);

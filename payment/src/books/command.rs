@@ -143,9 +143,10 @@ mod tests {
 
     #[test]
     fn the_bytes_of_commands_are_frozen() {
-        let (tag, batch) = ([1, 2, 3, 4], BatchId(5));
-        let (packet, opening) =
-            (PacketId { build_tag: tag, batch, serial: 6 }, TestBuild::new().opening(1, 2));
+        let tag = [1, 2, 3, 4];
+        let batch = BatchId(5);
+        let packet = PacketId { build_tag: tag, batch, serial: 6 };
+        let opening = TestBuild::new().opening(1, 2);
         let row = Row { packet, ..Row::of(&opening, crate::row::RowState::Pending) };
         let stored = HEXLOWER.encode(&row.encode());
         let settled = [&[1u8, 7][..], &opening.encode()].concat();

@@ -33,14 +33,16 @@ async fn without_a_command_nothing_writes_a_table_of_the_books() {
 #[tokio::test(start_paused = true)]
 async fn commands_that_break_a_rule_are_refused_and_change_nothing() {
     let (scene, openings) = Scene::settled(&[(1, 0), (1, 1)]).await;
-    let (credited, pending) = (openings[0].packet, openings[1].packet);
+    let credited = openings[0].packet;
+    let pending = openings[1].packet;
     let before = scene.kv.all(b"");
     let check = async |command: Command, words: &str| {
         let error = bulk::execute(&scene.kv, &[command], Some(EVENT_KEY)).await.expect_err(words);
         assert!(matches!(&error, KvError::Refused(reason) if reason.contains(words)), "{error}");
         assert_eq!(scene.kv.all(b""), before, "{words}");
     };
-    let (tag, more) = (credited.build_tag, Fen::new(7));
+    let tag = credited.build_tag;
+    let more = Fen::new(7);
     check(Command::Finish(Row::of(&openings[0], RowState::Pending), Some(Reason::Refused)), "cannot become")
         .await;
     check(Command::Finish(Row::of(&scene.test.packets[9], RowState::Pending), None), "has no row").await;
@@ -84,7 +86,8 @@ async fn nothing_is_refunded_before_the_event_has_ended_nor_while_a_packet_is_pe
 #[tokio::test(start_paused = true)]
 async fn a_revoked_key_pays_nothing_whatever_list_a_settler_knows_or_names() {
     let scene = Scene::new().await;
-    let (opening, mut keys) = (scene.test.opening(1, 0), scene.keys());
+    let opening = scene.test.opening(1, 0);
+    let mut keys = scene.keys();
     let of_another = ticket::control::key_list_key(BuildId([0xee; 16]));
     scene.kv.put(of_another.as_bytes(), &ticket::control::encode(&keys)).await.expect("written");
     keys.blacklist.insert(opening.key);
@@ -120,7 +123,8 @@ fn rows(kv: &LocalKv) -> BTreeMap<PacketId, Row> {
 }
 
 fn command(test: &TestBuild, (kind, packet, number): (u8, usize, u64)) -> Command {
-    let (PacketId { build_tag, batch, .. }, amount) = (test.packets[packet].packet, Fen::new(100 + number));
+    let PacketId { build_tag, batch, .. } = test.packets[packet].packet;
+    let amount = Fen::new(100 + number);
     let reason = [None, Some(Reason::KeyRevoked), Some(Reason::Forged)][number as usize];
     match kind {
         0..=3 => Command::Settle(test.opening(number, packet), reason),

@@ -32,11 +32,13 @@ fn at(now: UnixMs) -> (UnixMs, Duration) {
 impl Setting {
     fn new() -> Setting {
         let test = TestBuild::new();
-        let (kv, queue) = (LocalKv::new(3), TestQueue::default());
+        let kv = LocalKv::new(3);
+        let queue = TestQueue::default();
         let (keys, keys_seen) = watch::channel(test.all_keys());
         let (event, event_seen) = watch::channel(None);
         let watches = EventWatches { event: event_seen, keys: keys_seen };
-        let (behind, books) = (Arc::new(queue.clone()), Arc::new(kv.clone()));
+        let behind = Arc::new(queue.clone());
+        let books = Arc::new(kv.clone());
         let opener = PacketOpener::new(behind, books, test.unsealer(), watches);
         let setting = Setting { test, kv, queue, keys, event, opener };
         setting.see(setting.view(EventState::Open));
@@ -106,7 +108,8 @@ async fn a_ticket_expires_after_its_slot_and_grace() {
 async fn revoked_and_unlisted_keys_are_refused_as_soon_as_the_list_changes() {
     let setting = Setting::new();
     let key = setting.test.packets[0].key;
-    let (mut revoked, mut unlisted) = (KeyList::all(KEY_COUNT), KeyList::all(KEY_COUNT));
+    let mut revoked = KeyList::all(KEY_COUNT);
+    let mut unlisted = KeyList::all(KEY_COUNT);
     revoked.blacklist.insert(key);
     unlisted.whitelist.remove(&key);
     let ticket = setting.test.ticket(1, 0);
@@ -126,11 +129,13 @@ async fn revoked_and_unlisted_keys_are_refused_as_soon_as_the_list_changes() {
 
 #[tokio::test]
 async fn an_opener_without_the_data_key_takes_the_amount_from_a_settler() {
-    let (setting, (late, mut asked)) = (Setting::new(), mpsc::channel(1));
+    let setting = Setting::new();
+    let (late, mut asked) = mpsc::channel(1);
     let locked = OpenKeyring::locked(setting.test.build, KEY_COUNT, KeyList::all(KEY_COUNT));
     setting.keys.send_replace(Arc::new(locked));
     let setting = Setting { opener: setting.opener.asking(Some(late)), ..setting };
-    let (ticket, opening) = (setting.test.ticket(1, 5), setting.test.opening(1, 5));
+    let ticket = setting.test.ticket(1, 5);
+    let opening = setting.test.opening(1, 5);
     for (told, expected) in [
         (None, Err(Code::Unavailable)),
         (Some(0), Err(Code::BadTicket)),
@@ -154,7 +159,9 @@ async fn a_closed_unknown_stale_or_other_event_opens_nothing() {
     let closed = setting.view(EventState::Closed);
     let no_longer = EventRecord { opens_until_ms: Some(NOW), ..closed.event.clone() };
     let other = EventRecord { build: BuildId([1; 16]), ..setting.view(EventState::Open).event };
-    let (now, later, late) = (at(NOW), at(UnixMs(NOW.0 + 1)), at(UnixMs(NOW.0 + STALE_MS_MAX + 1)));
+    let now = at(NOW);
+    let later = at(UnixMs(NOW.0 + 1));
+    let late = at(UnixMs(NOW.0 + STALE_MS_MAX + 1));
     for (view, time, code) in [
         (closed.clone(), now, Code::Closed),
         (EventView { event: no_longer, ..closed }, later, Code::Closed),
@@ -246,7 +253,8 @@ fn the_names_of_an_opening_in_the_queue_are_frozen() {
 async fn junk_under_the_packets_of_winners_takes_nothing_from_them() {
     let setting = Setting::new();
     let junk = |packet: usize, forged: Opening, delay_ms: u64| {
-        let (winner, packet) = (UserId(packet as u64), setting.test.packets[packet].packet);
+        let winner = UserId(packet as u64);
+        let packet = setting.test.packets[packet].packet;
         let body = Bytes::copy_from_slice(&forged.encode());
         NewMessage { body, delay_ms, ..envelope(winner, packet, &forged.proof) }
     };
@@ -263,7 +271,8 @@ async fn junk_under_the_packets_of_winners_takes_nothing_from_them() {
 #[tokio::test]
 async fn an_open_that_waits_for_settlement_is_told_so_when_the_time_is_over() {
     let setting = Setting::new();
-    let (own, unopened) = (setting.test.ticket(1, 3), setting.test.ticket(1, 4));
+    let own = setting.test.ticket(1, 3);
+    let unopened = setting.test.ticket(1, 4);
     setting.check(1, &own, NOW, Ok(false)).await;
     let late = UnixMs(2_501);
     setting.check(1, &own, late, Ok(true)).await;
@@ -278,7 +287,8 @@ async fn an_open_that_waits_for_settlement_is_told_so_when_the_time_is_over() {
 #[tokio::test]
 async fn once_settled_the_books_answer_also_when_the_time_is_over() {
     let setting = Setting::new();
-    let (own, other) = (setting.test.ticket(1, 3), setting.test.ticket(2, 3));
+    let own = setting.test.ticket(1, 3);
+    let other = setting.test.ticket(2, 3);
     setting.check(1, &own, NOW, Ok(false)).await;
     let delivery = setting.queue.lease(1, LEASE, Duration::ZERO).await.expect("leased").remove(0);
     assert!(setting.queue.ack(vec![delivery.receipt]).await[0].is_ok());

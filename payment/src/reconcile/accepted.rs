@@ -41,8 +41,8 @@ pub(super) async fn settled(
         builds.extend(keyspace::parse_fund(key).map(|(tag, _)| tag));
     })
     .await?;
-    let (mut settled, count) =
-        (vec![0; partitions], u32::try_from(partitions).expect("they have u32 numbers"));
+    let mut settled = vec![0; partitions];
+    let count = u32::try_from(partitions).expect("they have u32 numbers");
     let mut see = |packet: PacketId, user: UserId| {
         settled[partition_of(&route_of(packet.build_tag, user), count) as usize] += 1;
         if !builds.contains(&packet.build_tag) {
@@ -51,7 +51,8 @@ pub(super) async fn settled(
     };
     // Claims change between two deliveries, so an opening may leave both: evidence that it was not claimed, and a row.
     // So may a dead letter that is purged, and a duplicate that is reinstated.
-    let (mut unclaimed, mut purged) = (BTreeSet::new(), BTreeMap::new());
+    let mut unclaimed = BTreeSet::new();
+    let mut purged = BTreeMap::new();
     let said = |row: &Row| {
         let pending = Row { state: RowState::Pending, ..row.clone() }.encode();
         let mut digest = [0; 16];
@@ -98,7 +99,9 @@ pub(super) async fn settled(
 /// Compares the counts from before and after the rows were read.
 pub(super) fn compare(auditor: &mut Auditor<'_>, before: &[Stats], after: &[Stats], settled: &[u64]) {
     for (partition, ((before, after), settled)) in (0..).zip(before.iter().zip(after).zip(settled)) {
-        let (least, most, settled) = (before.acked, after.accepted, *settled);
+        let least = before.acked;
+        let most = after.accepted;
+        let settled = *settled;
         if most < settled || settled < least {
             auditor.finding(Finding::Queue { partition, least, most, settled });
         }

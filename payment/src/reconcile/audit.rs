@@ -42,7 +42,8 @@ pub struct Auditor<'a> {
 impl<'a> Auditor<'a> {
     pub fn new(manifest: &'a Manifest, at_ms: UnixMs) -> Auditor<'a> {
         let line = |entry: &BatchEntry| {
-            let (batch, sponsor) = (entry.batch, entry.sponsor.clone());
+            let batch = entry.batch;
+            let sponsor = entry.sponsor.clone();
             (batch, BatchLine { batch, sponsor, budget_fen: entry.amount_fen.get(), ..BatchLine::default() })
         };
         let report = Report {
@@ -88,7 +89,9 @@ impl<'a> Auditor<'a> {
 
     /// Feeds in a row of the slice. Returns true if it is as planned and no journal has its issue.
     pub fn row(&mut self, row: &Row, slice: &PlanSlice) -> bool {
-        let (packet, user, fen) = (row.packet, row.user, row.amount.get());
+        let packet = row.packet;
+        let user = row.user;
+        let fen = row.amount.get();
         let judged = slice.judge(row);
         if row.state == RowState::Pending
             && judged != Ok(true)
@@ -127,12 +130,16 @@ impl<'a> Auditor<'a> {
     }
 
     pub fn difference(&mut self, row: &Row, difference: Difference) {
-        let (packet, user, fen, state) = (row.packet, row.user, row.amount.get(), row.state.name());
+        let packet = row.packet;
+        let user = row.user;
+        let fen = row.amount.get();
+        let state = row.state.name();
         self.finding(Finding::Row { packet, user, fen, state, difference });
     }
 
     pub fn rejection(&mut self, packet: PacketId, user: UserId, amount: Fen, reason: Reason) {
-        let (fen, reason) = (amount.get(), reason.code());
+        let fen = amount.get();
+        let reason = reason.code();
         self.report.rejections.entry(reason).or_default().add(fen);
         if self.report.rejection_list.len() < REJECTIONS_MAX {
             self.report.rejection_list.push(RejectionLine { packet, user, fen, reason });
@@ -202,7 +209,9 @@ impl<'a> Auditor<'a> {
     }
 
     fn check_batch(&mut self, line: &mut BatchLine, complete: bool) {
-        let (batch, budget, plan) = (line.batch, signed(line.budget_fen), signed(line.plan.fen));
+        let batch = line.batch;
+        let budget = signed(line.budget_fen);
+        let plan = signed(line.plan.fen);
         let spent = [line.credited.fen, line.pending.fen, line.refunded_fen];
         let spent = spent.into_iter().fold(0, u64::saturating_add);
         line.unissued_fen = line.plan.fen.saturating_sub(spent);

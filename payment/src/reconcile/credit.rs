@@ -83,7 +83,8 @@ pub async fn credit_through(
     report: &Report,
 ) -> Result<Credited, CreditError> {
     let plan = PlanFiles::open(sources.disk.clone(), &sources.build_dir)?;
-    let (kv, build) = (&*sources.kv, plan.manifest.build);
+    let kv = &*sources.kv;
+    let build = plan.manifest.build;
     let journals = Journals::open(sources, &plan.manifest).await?;
     let mut run = Run { kv, build, backend, report, journals, credited: Credited::default() };
     for numbers in plan.slices() {
@@ -117,7 +118,8 @@ struct Run<'a> {
 impl Run<'_> {
     /// Pays or turns down pending rows, and books that.
     async fn finish(&mut self, mut rows: Vec<Row>, slice: &PlanSlice) -> Result<(), CreditError> {
-        let (keys, all) = (current_keys(self.kv, self.build).await?, rows.len());
+        let keys = current_keys(self.kv, self.build).await?;
+        let all = rows.len();
         rows.retain(|row| is_ripe(row, slice, &keys, self.report));
         self.credited.left += (all - rows.len()) as u64;
         let mut verdicts: Vec<Verdict> =
@@ -196,7 +198,8 @@ async fn turn_down_unissued(
 /// Asks the back end about every row that it has paid or may have been asked to pay; drops those it
 /// does not know about.
 async fn pay(verdicts: Vec<Verdict>, backend: &dyn PaymentBackend, credited: &mut Credited) -> Vec<Verdict> {
-    let (judged, mut left) = (verdicts.len(), 0);
+    let judged = verdicts.len();
+    let mut left = 0;
     // An earlier run may have asked for the payment, and no answer came: the key was good, or the journal not there.
     // The plan does not change: for rows that are not in it no run has ever asked.
     let (asked, mut decided): (Vec<Verdict>, Vec<Verdict>) =

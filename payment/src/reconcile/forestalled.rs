@@ -22,7 +22,8 @@ async fn blocked(
     tag: BuildTag,
     wanted: impl Fn(&Opening) -> bool,
 ) -> Result<Vec<(Opening, Row)>, KvError> {
-    let (mut walk, mut blocked) = (Walk::new(kv, keyspace::of_build(keyspace::REJECTED, tag)), Vec::new());
+    let mut walk = Walk::new(kv, keyspace::of_build(keyspace::REJECTED, tag));
+    let mut blocked = Vec::new();
     while let Some(pairs) = walk.next().await? {
         // What cannot be read is a finding elsewhere.
         let duplicates = pairs.iter().filter_map(|(key, value)| {
@@ -57,12 +58,14 @@ pub(super) async fn owners(kv: &dyn Kv, slice: &PlanSlice) -> Result<Vec<Opening
 
 /// Counts the owners whom crediting would reinstate, by the journals that were collected.
 pub async fn count(sources: &Sources) -> Result<usize, ReconcileError> {
-    let (kv, plan) = (&*sources.kv, PlanFiles::open(sources.disk.clone(), &sources.build_dir)?);
+    let kv = &*sources.kv;
+    let plan = PlanFiles::open(sources.disk.clone(), &sources.build_dir)?;
     // Mostly there is none, and the ticket files need not be read.
     if blocked(kv, plan.manifest.build.tag(), |_| true).await?.is_empty() {
         return Ok(0);
     }
-    let (mut journals, mut count) = (Journals::open(sources, &plan.manifest).await?, 0);
+    let mut journals = Journals::open(sources, &plan.manifest).await?;
+    let mut count = 0;
     for numbers in plan.slices() {
         let mut slice = plan.load(numbers).await;
         journals.fill(&mut slice);
@@ -109,7 +112,8 @@ mod tests {
     }
 
     async fn check_paid(scene: &Scene, when: &str) {
-        let (report, stored) = (scene.clean_report(when).await, scene.audit(&[]));
+        let report = scene.clean_report(when).await;
+        let stored = scene.audit(&[]);
         let own = &scene.test.packets[PACKET];
         let row = &stored.rows[&own.packet];
         assert_eq!((row.user, row.state), (UserId(1), RowState::Credited), "{when}");

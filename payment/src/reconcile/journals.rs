@@ -76,7 +76,8 @@ impl<'a> Journals<'a> {
             tracing::error!(%error, "the journals cannot be listed");
             BTreeSet::new()
         });
-        let (mut next, mut missing) = (BTreeMap::new(), BTreeSet::new());
+        let mut next = BTreeMap::new();
+        let mut missing = BTreeSet::new();
         for name in &chunks {
             let before = next.insert(name.issuer, name.number.saturating_add(1));
             if before.unwrap_or(0) != name.number {
@@ -166,7 +167,8 @@ impl<'a> Journals<'a> {
             auditor.report.unjournalled.add(row.amount.get());
             let at = row.issued_ms;
             let (first, last) = self.unjournalled.entry(owner).or_insert((at, at));
-            (*first, *last) = ((*first).min(at), (*last).max(at));
+            *first = (*first).min(at);
+            *last = (*last).max(at);
         }
         Ok(())
     }

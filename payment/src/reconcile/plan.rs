@@ -93,7 +93,8 @@ impl PlanFiles {
     /// Divides all file numbers into slices. The last one has no end, so that each row belongs to one,
     /// also if the plan has no such file.
     pub fn slices(&self) -> Vec<Range<u64>> {
-        let (mut starts, mut packets) = (vec![0], 0);
+        let mut starts = vec![0];
+        let mut packets = 0;
         for file in &self.manifest.files {
             let count = u64::from(file.entry.count);
             if 0 < packets && SLICE_PACKETS < packets + count {
@@ -194,7 +195,8 @@ impl PlanSlice {
         let file = self.files.get_mut(&entry.file).map(|(_, places)| places);
         let Some(place) = file.and_then(|places| places.get_mut(entry.index as usize)) else { return };
         if let Some(first) = place.user {
-            let (build_tag, batch) = (self.tag, BatchId(place.batch));
+            let build_tag = self.tag;
+            let batch = BatchId(place.batch);
             self.doubles.insert((PacketId { build_tag, batch, serial: place.serial }, [first, entry.user]));
         } else {
             place.user = Some(entry.user);

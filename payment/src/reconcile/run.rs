@@ -31,7 +31,8 @@ pub(super) async fn reconcile(sources: &Sources, running: BTreeSet<Owner>) -> Re
     let before = sources.queue.stats_by_partition().await?;
     let plan = PlanFiles::open(sources.disk.clone(), &sources.build_dir)?;
     let mut auditor = Auditor::new(&plan.manifest, at_ms);
-    let (kv, tag) = (&*sources.kv, plan.manifest.build.tag());
+    let kv = &*sources.kv;
+    let tag = plan.manifest.build.tag();
     let mut journals = Journals::open(sources, &plan.manifest).await?;
     // After the refund nothing moves, and what the queue holds is the next event's.
     let over = !journals.is_of_active_build() && refund::unpaid(kv, &plan.manifest).await? == 0;

@@ -44,7 +44,8 @@ async fn an_event_that_only_was_funded_is_all_unissued() {
 async fn a_sound_event_adds_up_before_and_after_crediting() {
     let (scene, openings) = Scene::settled(&MIXED).await;
     let report = scene.clean_report("at rest").await;
-    let (totals, budget) = (report.totals, scene.test.manifest.amount_fen.get());
+    let totals = report.totals;
+    let budget = scene.test.manifest.amount_fen.get();
     assert_eq!(totals.credited_fen + totals.pending_fen + totals.unissued_fen, budget);
     assert!(report.rejections.is_empty(), "{:?}", report.rejections);
     assert!(0 < totals.pending && 0 < totals.credited, "{totals:?}");
@@ -62,7 +63,8 @@ async fn a_sound_event_adds_up_before_and_after_crediting() {
 async fn insert(scene: &Scene, row: &Row) {
     let Row { packet, user, amount, slot, file, index, key, node, issued_ms, opened_ms, .. } = *row;
     let at = ticket::record::Position { slot, file, index };
-    let (record, proof) = (scene.test.counterfeit(key.0, at, packet, amount.get()), [0; PROOF_LEN]);
+    let record = scene.test.counterfeit(key.0, at, packet, amount.get());
+    let proof = [0; PROOF_LEN];
     let opening = Opening {
         packet,
         user,
@@ -88,7 +90,8 @@ async fn insert(scene: &Scene, row: &Row) {
 fn forged_rows(scene: &Scene) -> [(Row, Difference); 7] {
     let genuine = |packet| Row::of(&scene.test.opening(77, packet), RowState::Pending);
     let invented = PacketId { serial: 1 << 40, ..genuine(3).packet };
-    let (other_slot, other_key) = (SlotNo(genuine(4).slot.0 + 1), KeyId(1 + genuine(29).key.0 % 3));
+    let other_slot = SlotNo(genuine(4).slot.0 + 1);
+    let other_key = KeyId(1 + genuine(29).key.0 % 3);
     [
         (Row { amount: Fen::new(999), ..genuine(1) }, Difference::OtherAmount),
         (Row { index: 7, ..genuine(2) }, Difference::OtherPacket),
@@ -106,7 +109,9 @@ async fn a_row_that_the_plan_does_not_have_is_found_and_never_paid() {
         let (scene, openings) = Scene::settled(&[(1, 0), (2, 6)]).await;
         let (row, expected) = forged_rows(&scene)[which].clone();
         insert(&scene, &row).await;
-        let (packet, user, fen) = (row.packet, row.user, row.amount.get());
+        let packet = row.packet;
+        let user = row.user;
+        let fen = row.amount.get();
         let finding = Finding::Row { packet, user, fen, state: "pending", difference: expected };
         let findings = scene.report().await.findings;
         assert!(findings.contains(&finding), "{expected:?} not in {findings:?}");
@@ -137,7 +142,8 @@ async fn unpayable(revoked: bool) -> (Scene, Vec<Opening>, KeyList) {
 #[tokio::test(start_paused = true)]
 async fn crediting_interrupted_at_any_call_is_finished_to_the_fen() {
     for revoked in [true, false] {
-        let ((scene, _, keys), healthy) = (unpayable(revoked).await, Injector::default());
+        let (scene, _, keys) = unpayable(revoked).await;
+        let healthy = Injector::default();
         scene.credit(healthy.clone(), &keys).await.expect("credited");
         for (faults, when) in every_fault(healthy.calls() + 3) {
             let (scene, openings, keys) = unpayable(revoked).await;
@@ -184,7 +190,8 @@ impl PaymentBackend for SilentBank {
 async fn when_a_key_is_revoked_what_was_paid_is_credited_and_the_rest_turned_down() {
     for asked_before in [true, false] {
         let (scene, openings) = Scene::settled(&[(1, 1), (2, 6), (3, 9)]).await;
-        let (sources, bank) = (scene.sources(Injector::default()), SilentBank::default());
+        let sources = scene.sources(Injector::default());
+        let bank = SilentBank::default();
         let credit = async |keys: &KeyList| {
             scene.set_keys(keys).await;
             let credited = credit_through(&sources, &bank, &scene.report().await).await.expect("asked");
@@ -227,7 +234,8 @@ async fn damaged(key: &[u8], change: fn(&[u8]) -> Option<Vec<u8>>) -> Vec<Findin
 #[tokio::test(start_paused = true)]
 async fn every_kind_of_damage_in_the_books_is_found() {
     let scene = Scene::new().await;
-    let (opening, tag) = (scene.test.opening(2, 6), scene.test.build.tag());
+    let opening = scene.test.opening(2, 6);
+    let tag = scene.test.build.tag();
     let batch = opening.packet.batch;
     let row = keyspace::row(opening.packet).key;
     let rule = |found: &[Finding], of: &str| {
@@ -272,7 +280,8 @@ async fn a_damaged_ticket_file_is_found_and_nothing_is_judged_by_it() {
     *bytes.last_mut().expect("not empty") ^= 1;
     std::fs::write(&path, bytes).expect("written");
     let report = scene.report().await;
-    let (found, pending) = (report.findings, report.totals.pending);
+    let found = report.findings;
+    let pending = report.totals.pending;
     assert!(found.iter().any(|finding| matches!(finding, Finding::File { file: 1, .. })), "{found:?}");
     let error = scene.credit(Injector::default(), &scene.keys()).await.expect_err("a damaged plan");
     assert!(matches!(&error, CreditError::File(said) if said.starts_with("file 1:")), "{error}");
@@ -374,7 +383,8 @@ async fn a_key_that_is_revoked_while_crediting_runs_pays_nothing_more() {
     let (scene, _) = Scene::settled(&[(1, 1), (2, 6), (3, 30), (4, 31)]).await;
     let pending = scene.report().await.totals.pending;
     scene.set_keys(&scene.keys()).await;
-    let (sources, bank) = (scene.sources(Injector::default()), SlowBank(scene.kv.clone(), scene.test.build));
+    let sources = scene.sources(Injector::default());
+    let bank = SlowBank(scene.kv.clone(), scene.test.build);
     let credited = credit_through(&sources, &bank, &scene.report().await).await.expect("credited");
     assert_eq!(credited.count + credited.rejected, pending);
     assert!(0 < credited.count && 0 < credited.rejected, "{credited:?} of {pending}");

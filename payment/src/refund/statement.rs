@@ -70,7 +70,8 @@ pub async fn statement(kv: &dyn Kv, manifest: &Manifest) -> Result<Statement, Re
         }
         let spent = credited.get(&batch.batch).copied().unwrap_or_default();
         let shares = shares(batch, spent, found.refunded(tag, batch.batch))?;
-        let (sponsor_id, sponsor) = (batch.sponsor_id, batch.sponsor.clone());
+        let sponsor_id = batch.sponsor_id;
+        let sponsor = batch.sponsor.clone();
         let fresh = SponsorShares { sponsor_id, sponsor, shares: Shares::default() };
         let line = sponsors.entry(sponsor_id).or_insert(fresh);
         line.shares = line.shares.plus(shares);
@@ -91,7 +92,8 @@ fn shares(batch: &BatchEntry, credited: Part, refund: Option<i64>) -> Result<Sha
         None => (Part::default(), rest),
         Some(fen) if u64::try_from(fen) == Ok(rest.fen.get()) => (rest, Part::default()),
         Some(fen) => {
-            let (batch, left) = (batch.batch, rest.fen.get());
+            let batch = batch.batch;
+            let left = rest.fen.get();
             let refunded = format!("batch {batch} was refunded with {fen} fen");
             return guard(format!("{refunded}, and its credits leave {left}: reconcile"));
         }

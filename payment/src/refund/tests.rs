@@ -86,7 +86,8 @@ async fn what_each_sponsor_funded_is_credited_refunded_or_left() {
     assert_eq!(names, ["sponsor 1", "sponsor 2"]);
     assert!(after.sponsors.iter().all(|line| line.shares.left == Part::default()), "{after:?}");
 
-    let (tag, batch) = (scene.test.build.tag(), scene.test.manifest.batches[0].batch);
+    let tag = scene.test.build.tag();
+    let batch = scene.test.manifest.batches[0].batch;
     let refunded = keyspace::account(Account { tag, batch, kind: AccountKind::Refunded });
     assert!(scene.kv.tamper(&refunded, Some(&keyspace::fen_value(1))));
     for (kv, words) in [(&scene.kv, "was refunded with"), (&LocalKv::new(3), "never began here")] {
@@ -126,7 +127,8 @@ async fn books_that_do_not_add_up_are_not_refunded() {
 
 #[tokio::test(start_paused = true)]
 async fn a_refund_interrupted_at_any_call_and_repeated_is_exact() {
-    let (scene, healthy) = (credited_scene().await, Injector::default());
+    let scene = credited_scene().await;
+    let healthy = Injector::default();
     scene.refund(healthy.clone(), EventState::Ended).await.expect("refunded");
     for (faults, when) in every_fault(healthy.calls()) {
         let scene = credited_scene().await;
@@ -140,7 +142,8 @@ async fn a_refund_interrupted_at_any_call_and_repeated_is_exact() {
 async fn funding_and_preloading_are_completed_by_the_next_try_and_change_nothing_after() {
     for ((first, when), (second, _)) in every_fault(1).zip(every_fault(1)) {
         let scene = Scene::new().await;
-        let (kv, manifest) = (LocalKv::with(BOOKS, 3), &scene.test.manifest);
+        let kv = LocalKv::with(BOOKS, 3);
+        let manifest = &scene.test.manifest;
         let _ = fund(&kv.through(first), manifest).await;
         fund(&kv, manifest).await.expect("funded");
         let (books, _) = accounts(&kv, scene.test.build.tag()).await.expect("readable");
@@ -193,7 +196,8 @@ async fn a_trace_tells_what_became_of_a_packet() {
 #[tokio::test(start_paused = true)]
 async fn a_users_openings_are_explained_wherever_they_are() {
     let scene = credited_scene().await;
-    let (stolen, own) = (scene.test.opening(2, 0), scene.test.opening(2, 5));
+    let stolen = scene.test.opening(2, 0);
+    let own = scene.test.opening(2, 5);
     scene.force(&stolen);
     // Evidence beside a row does not change what the user is told.
     scene.force(&Opening { index: own.index + 1, ..own });

@@ -67,7 +67,8 @@ async fn an_opening_waits_in_the_queue_until_its_data_key_is_here() {
 async fn openers_are_told_the_amounts_of_packets_that_were_issued_and_of_no_others() {
     let scene = Scene { clock: Arc::new(ManualClock::at(NOW)), ..Scene::new().await };
     let settler = scene.settler_with(Injector::default(), scene.test.all_keys());
-    let (issued, nothing) = (scene.test.opening(1, 1), Some(Fen::new(0)));
+    let issued = scene.test.opening(1, 1);
+    let nothing = Some(Fen::new(0));
     assert_eq!(settler.amount_of(&Opening { amount: Fen::new(1), ..issued }), Some(issued.amount));
     assert_eq!(settler.amount_of(&scene.test.stolen(77, 1)), nothing);
     assert_eq!(settler.amount_of(&scene.test.opening(1, 20)), None, "its slot has not begun");
@@ -186,8 +187,10 @@ async fn damaged_claims_turn_nobody_down() {
 
 /// Openings that somebody put into the queue past the opener. Some have the proof of a stolen node key.
 fn forgeries(test: &TestBuild) -> [(Opening, Reason); 12] {
-    let (genuine, fifth) = (test.opening(9, 6), test.opening(9, 5));
-    let (mut flipped, mut other_build) = (genuine, genuine);
+    let genuine = test.opening(9, 6);
+    let fifth = test.opening(9, 5);
+    let mut flipped = genuine;
+    let mut other_build = genuine;
     flipped.record.0[20] ^= 1;
     other_build.packet.build_tag[0] ^= 1;
     let record = test.counterfeit(1, fifth.position(), fifth.packet, 160_000);
@@ -236,7 +239,8 @@ async fn mixed() -> (Scene, Vec<Opening>) {
 
 #[tokio::test(start_paused = true)]
 async fn any_fault_at_any_call_leaves_one_row_and_one_credit() {
-    let ((scene, _), healthy) = (mixed().await, Injector::default());
+    let (scene, _) = mixed().await;
+    let healthy = Injector::default();
     scene.settler(healthy.clone()).settle_once().await.expect("settled");
     let calls = healthy.calls();
     assert!(5 <= calls, "lease, claims of two files, write and ack at least, not {calls}");
@@ -318,7 +322,8 @@ async fn a_slow_kv_ends_in_an_answer_before_the_lease_does() {
 
 #[tokio::test(start_paused = true)]
 async fn openings_that_trickle_in_are_settled_together() {
-    let (scene, calls) = (Scene::new().await, Injector::default());
+    let scene = Scene::new().await;
+    let calls = Injector::default();
     let (stop, stopped) = tokio::sync::oneshot::channel::<()>();
     let settler = scene.settler(calls.clone());
     let openings = scene.test.openings(&MIXED);

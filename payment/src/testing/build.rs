@@ -60,8 +60,10 @@ fn proofs(master: [u8; 32], build: BuildId) -> Proofs {
 
 impl TestBuild {
     pub fn new() -> TestBuild {
-        let (build, secret) = (BuildId([0xab; 16]), BuildSecret::from_bytes([7; 32]));
-        let (dir, sign) = (tempfile::tempdir().expect("a directory"), SigningKey::from_bytes([9; 32]));
+        let build = BuildId([0xab; 16]);
+        let secret = BuildSecret::from_bytes([7; 32]);
+        let dir = tempfile::tempdir().expect("a directory");
+        let sign = SigningKey::from_bytes([9; 32]);
         let at = |name: &str| dir.path().join(name);
         std::fs::create_dir_all(at("files")).expect("a directory");
         std::fs::create_dir_all(at("keys")).expect("a directory");
@@ -73,7 +75,8 @@ impl TestBuild {
         publish_signed(&RealDisk, &at("manifest.json"), &manifest, &sign).expect("published");
         let key =
             SealMaster::from_bytes(SEAL_MASTER).node_key(&ProofMaster::from_bytes(PROOF_MASTER), node());
-        let (sealer, proofs) = (NodeSealer::new(key, node(), 1, EVENT, build), proofs(PROOF_MASTER, build));
+        let sealer = NodeSealer::new(key, node(), 1, EVENT, build);
+        let proofs = proofs(PROOF_MASTER, build);
         TestBuild { build, secret, manifest, packets, dir, sealer, proofs }
     }
 
@@ -178,15 +181,22 @@ fn mint(secret: &BuildSecret, build: BuildId) -> Vec<Opening> {
     let sealer = |key| RecordSealer::new(secret, build, KeyId(key));
     let sealers: Vec<_> = (1..=KEY_COUNT).map(sealer).collect();
     let opening = |serial: u32| {
-        let (file, index) = (serial / PER_FILE, serial % PER_FILE);
-        let (slot, batch) = (SlotNo((file / 2) as u16), BatchId(1 + (serial % 2) as u16));
+        let file = serial / PER_FILE;
+        let index = serial % PER_FILE;
+        let slot = SlotNo((file / 2) as u16);
+        let batch = BatchId(1 + (serial % 2) as u16);
         let large = serial.is_multiple_of(5);
         let amount = Fen::new(u64::from(if large { 1000 + serial } else { 1 + serial % 9 }));
         let sealer = &sealers[serial as usize / 3 % sealers.len()];
         let at = Position { slot, file: FileNo(file), index };
         let record = sealer.seal(at, batch, u64::from(serial), amount, Flags::new(Kind::Logo, large));
-        let (packet, key, file) = (record.packet_id(build), record.key_id(), FileNo(file));
-        let (user, node, issued_ms, opened_ms) = (UserId(0), node(), UnixMs(1_000), NOW);
+        let packet = record.packet_id(build);
+        let key = record.key_id();
+        let file = FileNo(file);
+        let user = UserId(0);
+        let node = node();
+        let issued_ms = UnixMs(1_000);
+        let opened_ms = NOW;
         let proof = [0; PROOF_LEN];
         Opening {
             packet,
@@ -210,11 +220,14 @@ fn mint(secret: &BuildSecret, build: BuildId) -> Vec<Opening> {
 fn publish_file(dir: &Path, build: BuildId, part: &[Opening]) -> ManifestFile {
     let Opening { file: no, slot, node: home, .. } = part[0];
     let header = TicketFileHeader { event: EventTag::of(EVENT), build, slot, home, no, count: PER_FILE };
-    let (holders, count, digest) = (vec![home], PER_FILE, Digest::of(b""));
+    let holders = vec![home];
+    let count = PER_FILE;
+    let digest = Digest::of(b"");
     let mut entry = FileEntry { no, slot, home, holders, count, size_bytes: 0, digest };
     let records = part.iter().map(|planned| planned.record);
     let written = write_file(&entry.path_in(dir), &header, records).expect("written");
-    (entry.size_bytes, entry.digest) = (written.size_bytes, written.digest);
+    entry.size_bytes = written.size_bytes;
+    entry.digest = written.digest;
     let batches = totals(part, |planned| planned.packet.batch).into_iter();
     let batches =
         batches.map(|(batch, (count, fen))| FileBatch { batch, count: count as u32, amount_fen: fen });
@@ -225,7 +238,8 @@ fn totals<K: Ord>(packets: &[Opening], key: impl Fn(&Opening) -> K) -> BTreeMap<
     let mut totals: BTreeMap<K, (u64, Fen)> = BTreeMap::new();
     for planned in packets {
         let (count, amount) = totals.entry(key(planned)).or_default();
-        (*count, *amount) = (*count + 1, amount.checked_add(planned.amount).expect("small"));
+        *count = *count + 1;
+        *amount = amount.checked_add(planned.amount).expect("small");
     }
     totals
 }
@@ -254,11 +268,13 @@ fn manifest(build: BuildId, files: Vec<ManifestFile>, packets: &[Opening]) -> Ma
     };
     let slot = |(slot, (count, _)): (SlotNo, (u64, Fen))| {
         let start = 1_000 * (1 + u64::from(slot.0));
-        let (start_ms, end_ms) = (UnixMs(start), UnixMs(start + 1_000));
+        let start_ms = UnixMs(start);
+        let end_ms = UnixMs(start + 1_000);
         SlotEntry { slot, id: format!("s{slot}"), start_ms, end_ms, count, curve: [] }
     };
     let key = |(key, (count, amount_fen))| KeyEntry { key, count, amount_fen };
-    let (instant, nothing) = (instant(packets), Digest::of(b""));
+    let instant = instant(packets);
+    let nothing = Digest::of(b"");
     let instant = InstantEntry {
         min_fen: INSTANT_MIN,
         count: instant.len() as u64,

@@ -111,7 +111,9 @@ impl ProducerBatcher {
     /// The next units that fit one call; `None` ends this runner.
     fn take_batch(&self) -> Option<Vec<Unit>> {
         let mut waiting = self.waiting.lock();
-        let (mut units, mut len, mut bytes) = (Vec::new(), 0, 0);
+        let mut units = Vec::new();
+        let mut len = 0;
+        let mut bytes = 0;
         while let Some(unit) = waiting.units.front() {
             let fits = len + unit.messages.len() <= BATCH_LEN_MAX && bytes + unit.bytes <= BATCH_BYTES_MAX;
             if !fits && !units.is_empty() {
@@ -133,7 +135,8 @@ impl ProducerBatcher {
 
     async fn carry(&self, messages: Vec<NewMessage>) -> Results {
         let count = messages.len();
-        let (partition, partitions) = (self.partition, self.partitions);
+        let partition = self.partition;
+        let partitions = self.partitions;
         let request = pb::EnqueueRequest { partition, messages, partitions };
         // Not patient: past the high-water mark the caller must hear it.
         let terms = Terms { patient: false, ..terms(Effect::Idempotent) };
@@ -170,7 +173,8 @@ mod tests {
 
     #[test]
     fn one_leaves_at_once_and_further_calls_begin_for_many() {
-        let (mut waiting, mut begun) = (Waiting::default(), Vec::new());
+        let mut waiting = Waiting::default();
+        let mut begun = Vec::new();
         for arrived in 1..200 {
             let (answer, _) = oneshot::channel();
             waiting.units.push_back(Unit { messages: Vec::new(), bytes: 0, answer });

@@ -56,7 +56,8 @@ fn seqs(granted: &[Granted]) -> Vec<u64> {
 
 #[test]
 fn a_redriven_message_waits_while_a_later_one_of_its_key_is_in_flight() {
-    let (mut backlog, mut table) = (backlog(), empty([100; 2]));
+    let mut backlog = backlog();
+    let mut table = empty([100; 2]);
     backlog.remove(1);
     assert_eq!(seqs(&grant(&mut table, &backlog, 1, ms(50), moment(0))), [2]);
     backlog.insert(1, header(1, 0));
@@ -65,9 +66,11 @@ fn a_redriven_message_waits_while_a_later_one_of_its_key_is_in_flight() {
 
 #[test]
 fn a_lease_expires_unless_it_is_being_settled() {
-    let (backlog, mut table) = (backlog(), empty([100; 2]));
+    let backlog = backlog();
+    let mut table = empty([100; 2]);
     let round = grant(&mut table, &backlog, 10, ms(50), moment(0));
-    let (first, third) = (round[0].lease, round[1].lease);
+    let first = round[0].lease;
+    let third = round[1].lease;
     assert!(!table.may_grant(Source::default(), &backlog, moment(0)), "both keys are in flight");
     assert_eq!(table.next_event(&backlog, moment(20)), Some(ms(30)));
     assert_eq!(table.begin(3, third, ms(49)), Ok(1));
@@ -82,7 +85,8 @@ fn a_lease_expires_unless_it_is_being_settled() {
 
 #[test]
 fn a_lease_whose_delivery_is_recorded_begins_with_the_record() {
-    let (mut backlog, mut table) = (Backlog::default(), empty([100; 2]));
+    let mut backlog = Backlog::default();
+    let mut table = empty([100; 2]);
     backlog.insert(1, Header { attempts: 1, ..header(1, 0) });
     let lease = grant(&mut table, &backlog, 1, ms(50), moment(0))[0].lease;
     assert_eq!(table.begin(1, lease, ms(1)), Err(LeaseError::Busy), "nobody has the message yet");
@@ -92,7 +96,8 @@ fn a_lease_whose_delivery_is_recorded_begins_with_the_record() {
 
 #[test]
 fn an_unknown_outcome_keeps_the_lease_for_its_grace() {
-    let (backlog, mut table) = (backlog(), empty([100; 2]));
+    let backlog = backlog();
+    let mut table = empty([100; 2]);
     let lease = grant(&mut table, &backlog, 1, ms(50), moment(0))[0].lease;
     assert_eq!(table.begin(1, lease, ms(40)), Ok(1));
     table.finish(1, lease, Finish::Unknown, ms(60));
@@ -209,7 +214,8 @@ impl World {
     /// Writes a delivery into the log.
     fn count(&mut self, table: &mut LeaseTable, granted: &Granted) {
         let mut header = self.backlog.remove(granted.seq).expect("leased messages are live");
-        (header.attempts, header.deliver_at_ms) = (granted.attempts, self.now_ms);
+        header.attempts = granted.attempts;
+        header.deliver_at_ms = self.now_ms;
         self.backlog.insert(granted.seq, header);
         table.finish(granted.seq, granted.lease, Finish::Applied, ms(self.now_ms));
     }
@@ -232,7 +238,8 @@ impl World {
     }
 
     fn run(&mut self, table: &mut LeaseTable, step: &Step) {
-        let (none, count) = (self.receipts.is_empty(), self.receipts.len());
+        let none = self.receipts.is_empty();
+        let count = self.receipts.len();
         match *step {
             Step::Settle { .. } if none => {}
             Step::Settle { pick, back_in } => self.settle(table, pick % count, back_in),

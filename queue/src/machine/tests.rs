@@ -33,7 +33,8 @@ fn cap(scope: u8, limit: u32) -> Cap {
 
 /// Of route and key `key`, without caps.
 fn message(key: u8, dedup: u8, delay_ms: u64) -> NewMessage {
-    let (key, body) = (Bytes::from(vec![key]), Bytes::from(vec![dedup; 3]));
+    let key = Bytes::from(vec![key]);
+    let body = Bytes::from(vec![dedup; 3]);
     NewMessage { route: key.clone(), key, dedup_id: id(dedup), body, delay_ms, caps: Vec::new() }
 }
 
@@ -167,7 +168,8 @@ impl Model {
     }
 
     fn redrive(&mut self, at: At, request: &RedriveRequest) -> Kind {
-        let (mut count, mut next) = (0, None);
+        let mut count = 0;
+        let mut next = None;
         for (seq, known) in (1u64..).zip(&mut self.messages) {
             let inside = request.from <= seq && seq < request.to;
             if inside && known.place == Place::Dead && count < request.most {
@@ -342,7 +344,8 @@ proptest! {
 
 #[test]
 fn a_refused_command_writes_nothing() {
-    let (mut machine, mut view) = (QueueMachine::new(), MemoryView::default());
+    let mut machine = QueueMachine::new();
+    let mut view = MemoryView::default();
     let huge = NewMessage { key: Bytes::from(vec![0; KEY_LEN_MAX + 1]), ..message(1, 1, 0) };
     let batch = bytes_of(enqueue(vec![message(1, 1, 0), huge]));
     // Format alone: a command of a kind that this version does not know reads like that.
@@ -357,7 +360,8 @@ fn a_refused_command_writes_nothing() {
 
 #[test]
 fn a_sender_that_counts_other_partitions_is_refused() {
-    let (mut machine, mut view) = (QueueMachine::new(), MemoryView::default());
+    let mut machine = QueueMachine::new();
+    let mut view = MemoryView::default();
     let route = message(1, 1, 0).route;
     let mut refused = |partition, partitions, dedup| {
         let messages = vec![message(1, dedup, 0)];
@@ -374,7 +378,8 @@ fn a_sender_that_counts_other_partitions_is_refused() {
 
 #[test]
 fn a_route_counts_a_bounded_number_of_scopes() {
-    let (mut machine, mut view) = (QueueMachine::new(), MemoryView::default());
+    let mut machine = QueueMachine::new();
+    let mut view = MemoryView::default();
     let capped = |number: usize| {
         let name = Bytes::copy_from_slice(&number.to_be_bytes());
         let caps = vec![Cap { scope: name.clone(), limit: u32::MAX }];
@@ -390,7 +395,8 @@ fn a_route_counts_a_bounded_number_of_scopes() {
 
 #[test]
 fn the_record_of_a_route_does_not_grow_with_its_messages() {
-    let (mut machine, mut view) = (QueueMachine::new(), MemoryView::default());
+    let mut machine = QueueMachine::new();
+    let mut view = MemoryView::default();
     let mut sizes = Vec::new();
     for dedup in 0..250 {
         let caps = vec![cap(1, u32::MAX), cap(2, u32::MAX)];
@@ -425,7 +431,8 @@ fn the_bytes_of_commands_are_frozen() {
 
 #[test]
 fn the_key_space_after_a_life_is_frozen() {
-    let (mut machine, mut view) = (QueueMachine::new(), MemoryView::default());
+    let mut machine = QueueMachine::new();
+    let mut view = MemoryView::default();
     let with_cap = NewMessage { caps: vec![cap(b's', 3)], ..message(b'k', 2, 5) };
     let plain = (3..6).map(|dedup| message(b'k', dedup, 0));
     let all = [message(b'k', 1, 0), with_cap].into_iter().chain(plain).collect();
@@ -454,7 +461,8 @@ fn a_key_space_of_an_earlier_format_is_refused_with_the_cure() {
 
 #[test]
 fn a_key_space_whose_counts_do_not_match_is_corrupt() {
-    let (mut machine, mut view) = (QueueMachine::new(), MemoryView::default());
+    let mut machine = QueueMachine::new();
+    let mut view = MemoryView::default();
     view.apply(&mut machine, at(1, 1), &bytes_of(enqueue(vec![message(1, 1, 0)]))).expect("apply");
     view.commit([(Bytes::from(table::live_key(1)), None)].into());
     assert!(matches!(QueueMachine::new().restore(&view), Err(EngineError::Corrupt(_))));

@@ -36,7 +36,8 @@ impl Partition {
         check_batch(request.messages.len(), request.messages.iter().map(message_bytes).sum())?;
         // The machine keeps the first number that it is told, for ever.
         if request.partitions != self.count {
-            let (known, named) = (self.count, request.partitions);
+            let known = self.count;
+            let named = request.partitions;
             let reason = format!("the queue has {known} partitions, the sender believes {named}");
             return Err(QueueError::Refused(reason).into());
         }
@@ -99,7 +100,8 @@ impl Partition {
     }
 
     fn has_room(&self, machine: &QueueMachine) -> bool {
-        let (messages, bytes) = (machine.backlog().len(), machine.backlog().bytes());
+        let messages = machine.backlog().len();
+        let bytes = machine.backlog().bytes();
         messages < self.config.high_water_messages && bytes < self.config.high_water_bytes
     }
 

@@ -98,7 +98,8 @@ impl Partition {
             NackCause::Message => attempts,
             NackCause::Outage => attempts.saturating_sub(1),
         };
-        let (dead, reason) = (self.config.attempts_max <= failures, cut_reason(reason).to_owned());
+        let dead = self.config.attempts_max <= failures;
+        let reason = cut_reason(reason).to_owned();
         let pins = vec![(receipt.seq, receipt.lease_id())];
         let back = Return { receipt: Some(receipt), attempts: failures, delay_ms, dead, reason };
         let done = self.settle(epoch, pins, Change::GiveBack(Returns { returns: vec![back] })).await?;
@@ -171,7 +172,8 @@ impl Partition {
         let uptime = self.clock.uptime();
         self.with_leases(epoch, |leases| {
             let begin = |(receipt, is_own): (Receipt, bool)| {
-                let (seq, lease) = (receipt.seq, receipt.lease_id());
+                let seq = receipt.seq;
+                let lease = receipt.lease_id();
                 (receipt, if is_own { leases.begin(seq, lease, uptime) } else { Err(LeaseError::Foreign) })
             };
             read.into_iter().map(begin).collect()

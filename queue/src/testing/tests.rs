@@ -358,7 +358,8 @@ async fn a_caller_who_holds_as_many_as_allowed_is_refused_and_counted() {
 async fn times_out_of_bounds_are_refused_and_the_bounds_are_named() {
     let (queue, _) = queue(quick());
     send(&queue, "k", "one").await;
-    let (none, endless) = (Duration::ZERO, Duration::from_millis(u64::MAX));
+    let none = Duration::ZERO;
+    let endless = Duration::from_millis(u64::MAX);
     let check = |answer: Result<(), QueueError>, expected: &str| {
         assert_eq!(answer, Err(QueueError::Refused(expected.to_owned())));
     };

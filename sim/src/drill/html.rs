@@ -40,7 +40,8 @@ pub fn page(story: &Story) -> String {
 
 fn verdict(verdict: &Verdict) -> String {
     let (class, said) = if verdict.held { ("good", "held") } else { ("bad", "broken") };
-    let (id, property) = (escape(&verdict.id), escape(&verdict.property));
+    let id = escape(&verdict.id);
+    let property = escape(&verdict.property);
     let mut seen = escape(&verdict.detail);
     if verdict.violations.len() > 1 {
         let items = verdict.violations.iter().map(|one| format!("<li>{}</li>", escape(&one.what)));
@@ -52,7 +53,8 @@ fn verdict(verdict: &Verdict) -> String {
 
 fn line(entry: &Entry) -> String {
     let (class, who, _) = entry.who.shown();
-    let (at, what) = (seconds(entry.at_ms), escape(&entry.what));
+    let at = seconds(entry.at_ms);
+    let what = escape(&entry.what);
     let who = format!("<td class=\"who\">{who}</td>");
     format!("<tr class=\"{class}\"><td class=\"at\">{at}</td>{who}<td>{what}</td></tr>\n")
 }
@@ -117,10 +119,13 @@ fn text(class: &str, x: u64, y: u64, text: &str) -> String {
 fn picture(story: &Story) -> String {
     let end_ms = story.end_ms.max(1);
     let x = |at_ms: u64| LEFT + at_ms.min(end_ms) * (WIDTH - LEFT - RIGHT) / end_ms;
-    let (upper, bottom) = (TOP - 16, top(story.zones.len()));
+    let upper = TOP - 16;
+    let bottom = top(story.zones.len());
     let mut lines = Vec::new();
     for (slot, class) in story.slots.iter().zip(["band even", "band odd"].into_iter().cycle()) {
-        let (from, to, name) = (x(slot.from_ms), x(slot.to_ms), escape(&slot.name));
+        let from = x(slot.from_ms);
+        let to = x(slot.to_ms);
+        let name = escape(&slot.name);
         let band = rect(class, (from, to - from), (upper, bottom - TOP + 8), &format!("slot {name}"));
         lines.push(band + &text("band-name", from.midpoint(to), TOP - 22, &name));
     }
@@ -133,7 +138,8 @@ fn picture(story: &Story) -> String {
         let top = top(row);
         lines.push(text("zone", LEFT - 10, top + 20, &format!("zone {zone}")));
         for spell in story.spells.iter().filter(|spell| spell.zone == *zone) {
-            let (from, width) = (x(spell.from_ms), (x(spell.to_ms) - x(spell.from_ms)).max(2));
+            let from = x(spell.from_ms);
+            let width = (x(spell.to_ms) - x(spell.from_ms)).max(2);
             let word = format!("{:?}", spell.condition).to_lowercase();
             let title = format!("zone {zone} {word}, {} to {}", span(spell.from_ms), span(spell.to_ms));
             lines.push(rect(&word, (from, width), (top, LANE), &title));
@@ -142,7 +148,8 @@ fn picture(story: &Story) -> String {
             }
         }
         for shift in story.shifts.iter().filter(|shift| shift.zone == *zone) {
-            let (from, width) = (x(shift.from_ms), (x(shift.to_ms) - x(shift.from_ms)).max(2));
+            let from = x(shift.from_ms);
+            let width = (x(shift.to_ms) - x(shift.from_ms)).max(2);
             let times = format!("{} to {}", span(shift.from_ms), span(shift.to_ms));
             let title = format!("files of zone {zone} with the other zones, {times}");
             lines.push(rect("away", (from, width), (top + LANE + 2, 7), &title));
@@ -150,7 +157,8 @@ fn picture(story: &Story) -> String {
     }
     // Commands stand below the lanes, and violations go through all of them.
     for entry in &story.timeline {
-        let (x, y) = (x(entry.at_ms), bottom + 22);
+        let x = x(entry.at_ms);
+        let y = bottom + 22;
         let title = format!("<title>{}: {}</title>", span(entry.at_ms), escape(&entry.what));
         lines.extend(match entry.who {
             Subject::Operator => Some(format!("<path class=\"operator\" d=\"M{x} {y} l6 12 h-12 z\">{title}</path>")),

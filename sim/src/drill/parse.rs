@@ -114,7 +114,8 @@ impl Reader<'_> {
     fn must_hold(&mut self, ids: Vec<Spanned<String>>, setting: &Setting) -> BTreeSet<String> {
         let judged = judged(setting);
         for id in &ids {
-            let (at, id) = (id.span().start, id.get_ref());
+            let at = id.span().start;
+            let id = id.get_ref();
             if !INVARIANTS.contains(&id.as_str()) {
                 let cure = format!("write some of {}", INVARIANTS.join(", "));
                 self.wrong(at, format!("there is no invariant {id:?}"), &cure);
@@ -170,7 +171,8 @@ impl Reader<'_> {
     }
 
     fn fault(&mut self, table: Spanned<Table>, setting: &Setting) -> Option<Fault> {
-        let (place, mut table) = (table.span().start, table.into_inner());
+        let place = table.span().start;
+        let mut table = table.into_inner();
         let from_ms = self.time(place, &mut table, setting);
         let name = table.get("kind").and_then(Value::as_str).unwrap_or_default();
         let Some(row) = Kind::TABLE.iter().find(|row| row.name == name) else {
@@ -196,7 +198,8 @@ impl Reader<'_> {
     }
 
     fn command(&mut self, table: Spanned<Table>, setting: &Setting) -> Option<Command> {
-        let (place, mut table) = (table.span().start, table.into_inner());
+        let place = table.span().start;
+        let mut table = table.into_inner();
         let at_ms = i64::try_from(self.time(place, &mut table, setting)?).ok()?;
         table.insert("at_ms".to_owned(), Value::Integer(at_ms));
         self.read(place, table)

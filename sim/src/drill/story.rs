@@ -76,7 +76,8 @@ pub struct Story {
 impl Story {
     /// Starts the story of a drill with its schedule, before anything else is known of the run.
     pub fn new(drill: &Drill, seed: u64, end_ms: u64) -> Story {
-        let (scene, schedule) = (drill.scene(), &drill.schedule);
+        let scene = drill.scene();
+        let schedule = &drill.schedule;
         let mut story = Story {
             title: drill.title.clone(),
             about: drill.about.clone(),

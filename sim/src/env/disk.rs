@@ -207,7 +207,8 @@ mod tests {
 
     /// Returns a disk with one file, `/d/f`, which holds `old`; mounted.
     fn disk_with_file() -> (SimDisk, Mounted, &'static Path) {
-        let (disk, file) = (SimDisk::new(), Path::new("/d/f"));
+        let disk = SimDisk::new();
+        let file = Path::new("/d/f");
         let mounted = disk.mount();
         mounted.create_dir_all(Path::new("/d")).expect("a directory");
         mounted.publish(file, b"old").expect("published");

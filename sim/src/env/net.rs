@@ -67,7 +67,8 @@ impl Net for SimNet {
         let (host, port) = split(address)?;
         let dialled = timeout(CONNECT_TIMEOUT, TcpStream::connect((host, port)));
         let mut stream = dialled.await.map_err(|_| io::Error::from(io::ErrorKind::TimedOut))??;
-        let (own, peer) = (stream.local_addr()?.ip(), stream.peer_addr().ok());
+        let own = stream.local_addr()?.ip();
+        let peer = stream.peer_addr().ok();
         let name = self.certificate.clone().unwrap_or_else(|| holder(own)).uri(CLUSTER);
         let length = u8::try_from(name.len()).expect("hosts have short names");
         stream.write_all(&[&[length][..], name.as_bytes()].concat()).await?;

@@ -46,7 +46,8 @@ impl Processor {
 
     /// Puts a request in line, if there is one, and returns its wait.
     fn line_up(&self) -> Option<Duration> {
-        let (mut state, now_ms) = (Some(self.0.lock()).filter(|state| state.is_slow)?, elapsed_ms());
+        let mut state = Some(self.0.lock()).filter(|state| state.is_slow)?;
+        let now_ms = elapsed_ms();
         state.free_at_us = state.free_at_us.max(1_000 * now_ms) + TURN_US;
         let wait_ms = state.free_at_us / 1_000 - now_ms;
         state.turns.push((now_ms, wait_ms));
@@ -56,7 +57,8 @@ impl Processor {
 
 impl Line for Processor {
     fn wait(&self) -> Duration {
-        let (state, now_ms) = (self.0.lock(), elapsed_ms());
+        let state = self.0.lock();
+        let now_ms = elapsed_ms();
         let served = state.turns.partition_point(|(at_ms, wait_ms)| at_ms + wait_ms <= now_ms);
         Duration::from_millis(state.turns.get(served).map_or(0, |(_, wait_ms)| *wait_ms))
     }
@@ -68,12 +70,14 @@ pub(crate) struct Served(pub Arc<dyn Net>, pub Arc<Processor>);
 #[async_trait]
 impl Net for Served {
     async fn listen(&self, address: &str) -> io::Result<Incoming> {
-        let (incoming, processor) = (self.0.listen(address).await?, Arc::clone(&self.1));
+        let incoming = self.0.listen(address).await?;
+        let processor = Arc::clone(&self.1);
         if !address.ends_with(":7001") && !address.ends_with(":7002") {
             return Ok(incoming);
         }
         Ok(Box::pin(incoming.map_ok(move |connection| {
-            let (peer, (from, to)) = (connection.peer(), tokio::io::split(connection));
+            let peer = connection.peer();
+            let (from, to) = tokio::io::split(connection);
             let from = InLine { from, processor: Arc::clone(&processor), bytes: Bytes::new(), turn: None };
             Connection::new(tokio::io::join(from, to), peer)
         })))
@@ -103,7 +107,8 @@ impl AsyncRead for InLine {
             ready!(Pin::new(&mut self.from).poll_read(cx, into))?;
             let wait = (before < into.filled().len()).then(|| self.processor.line_up());
             let Some(wait) = wait.flatten() else { return Poll::Ready(Ok(())) };
-            (self.bytes, self.turn) = (into.filled()[before..].to_vec().into(), Some(Box::pin(sleep(wait))));
+            self.bytes = into.filled()[before..].to_vec().into();
+            self.turn = Some(Box::pin(sleep(wait)));
             into.set_filled(before);
         }
         if let Some(turn) = &mut self.turn {

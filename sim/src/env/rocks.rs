@@ -167,7 +167,8 @@ impl EngineDisk for RocksDisk {
         // What it read is in a table by now.
         inner.unsynced.clear();
         inner.synced = wals(&inner.dir());
-        let (disk, life) = (self.clone(), inner.life);
+        let disk = self.clone();
+        let life = inner.life;
         Ok(Arc::new(Process { disk, life, engine }))
     }
 }
@@ -204,7 +205,8 @@ impl Inner {
             if name == "LOCK" || name == "HELD" || name.starts_with("LOG") {
                 continue;
             }
-            let (source, copy) = (from.join(&name), to.join(&name));
+            let source = from.join(&name);
+            let copy = to.join(&name);
             // A table never changes.
             let is_table = name.ends_with(".sst");
             let copied =

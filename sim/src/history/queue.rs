@@ -78,8 +78,10 @@ impl<'a> Message<'a> {
 
 /// Returns the messages of a history by dedup id, and the acks under receipts that no consumer had received.
 pub(crate) fn messages(history: &QueueHistory) -> (BTreeMap<&str, Message<'_>>, Vec<(&str, &QueueOp)>) {
-    let (mut messages, mut receipts) = (BTreeMap::<&str, Message<'_>>::new(), BTreeMap::new());
-    let (mut leases, mut strangers) = (Vec::new(), Vec::new());
+    let mut messages = BTreeMap::<&str, Message<'_>>::new();
+    let mut receipts = BTreeMap::new();
+    let mut leases = Vec::new();
+    let mut strangers = Vec::new();
     let possible = || history.ops().iter().filter(|op| op.may_have_happened());
     for op in possible() {
         match (&op.call, op.reply()) {

@@ -33,22 +33,26 @@ impl fmt::Debug for AccessRecorder {
 
 impl RequestLog for AccessRecorder {
     fn sent(&self, request: &Request<'_>) -> u64 {
-        let (user, node) = (request.user.0, self.nodes[request.node]);
+        let user = request.user.0;
+        let node = self.nodes[request.node];
         let body: Value = serde_json::from_slice(&request.body).unwrap_or_default();
         let call = match body["ticket"].as_str() {
             None => {
                 let resources = body["resources"].as_u64().and_then(|version| u32::try_from(version).ok());
-                let (shows_history, resources) = (body["history"].is_string(), resources.unwrap_or(0));
+                let shows_history = body["history"].is_string();
+                let resources = resources.unwrap_or(0);
                 AccessCall::Shake { user, shows_history, resources }
             }
             Some(ticket) => AccessCall::Open { user, ticket: ticket.to_owned() },
         };
-        let (now, client) = (self.shared.moment(), u32::try_from(user).unwrap_or(u32::MAX));
+        let now = self.shared.moment();
+        let client = u32::try_from(user).unwrap_or(u32::MAX);
         self.shared.evidence().visits.invoke(now, client, Some(node), call) as u64
     }
 
     fn answered(&self, note: u64, answer: &Result<Answer, HttpError>) {
-        let (now, number) = (self.shared.moment(), usize::try_from(note).expect("a number of a history"));
+        let now = self.shared.moment();
+        let number = usize::try_from(note).expect("a number of a history");
         let outcome = if was_shed(answer) { Outcome::Refused(SHED.to_owned()) } else { outcome(answer) };
         self.shared.evidence().visits.finish(now, number, outcome);
     }
@@ -85,8 +89,8 @@ mod tests {
 
     #[test]
     fn answers_of_the_edge_are_understood() {
-        let (packet, page) =
-            (AccessReply::Packet { ticket: "t".to_owned() }, AccessReply::Page("p".to_owned()));
+        let packet = AccessReply::Packet { ticket: "t".to_owned() };
+        let page = AccessReply::Page("p".to_owned());
         let refused = r#"{"error":{"code":"limit_reached","message":"","retryable":false}}"#;
         for (status, body, expected) in [
             (200, r#"{"outcome":"packet","ticket":"t","history":"h"}"#, Outcome::Done(packet)),
@@ -98,7 +102,8 @@ mod tests {
             (503, r#"{"error":{"code":"unknown","message":"","retryable":true}}"#, Outcome::Unknown),
         ] {
             let status = StatusCode::from_u16(status).expect("a status");
-            let (headers, bytes) = (HeaderMap::new(), Bytes::copy_from_slice(body.as_bytes()));
+            let headers = HeaderMap::new();
+            let bytes = Bytes::copy_from_slice(body.as_bytes());
             let answer = Answer { status, headers, body: bytes };
             assert_eq!(outcome(&Ok(answer)), expected, "{body}");
         }

@@ -35,7 +35,8 @@ impl Calls {
     pub fn next(&mut self, chance: &mut Stream) -> KvCall {
         self.serial += 1;
         let mut key = || format!("{}{}", self.prefix, chance.random_range(0..self.keys));
-        let (one, other) = (key(), key());
+        let one = key();
+        let other = key();
         let value = |part: &str| format!("{}.{}{part}", self.author, self.serial);
         // Percentages below which a call is a put, a read and a removal; the rest are transactions.
         let [puts, reads, removals] = match self.removals {

@@ -72,7 +72,8 @@ async fn decide_now(tools: &Tools, zone: ZoneId, verb: ZoneVerb) -> Result<Opera
     let mut operation = decide(&view, zone, &request, wanted)?;
     if operation.is_done {
         // Another controller did it just before. This one does not know, and is about to do the same.
-        (operation.record.epoch, operation.record.at_ms) = (operation.record.epoch.next(), now);
+        operation.record.epoch = operation.record.epoch.next();
+        operation.record.at_ms = now;
     }
     Ok(operation)
 }

@@ -132,12 +132,14 @@ impl CrowdHost {
         let crowd = self.start(1, self.knobs.users, WORKERS, self.knobs.shakes_per_second, self.seed);
         let links = self.nodes.iter().filter_map(|node| Some((node.id, node.link.clone()?)));
         for (user, (node, address)) in (1..).map(UserId).zip(links).filter(|_| self.knobs.linked) {
-            let (token, shared) = (self.token(user.into()), Arc::clone(&shared));
+            let token = self.token(user.into());
+            let shared = Arc::clone(&shared);
             tokio::spawn(Listener { node, address, user, token, shared }.run());
         }
         let mut bursts = shared.client_faults.bursts();
         // Users of a burst, until it ends.
-        let (mut extra, mut number): (Option<(Crowd, u64)>, u64) = (None, 0);
+        let mut extra: Option<(Crowd, u64)> = None;
+        let mut number: u64 = 0;
         let mut leaving: Vec<JoinHandle<Memory>> = Vec::new();
         while !shared.going_home() {
             let now_ms = time::elapsed_ms();

@@ -165,7 +165,8 @@ impl Ports {
                 let (of_etcd, of_raft) = self.victim.clone();
                 let any = RangeRequest { key: OWN_KEY.into(), serializable: true, ..RangeRequest::default() };
                 let header = KvClient::new(of_etcd).range(any).await?.into_inner().header.unwrap_or_default();
-                let (term, node) = (header.raft_term + terms_ahead, member_at(of_raft, &self.cluster).await?);
+                let term = header.raft_term + terms_ahead;
+                let node = member_at(of_raft, &self.cluster).await?;
                 let vote = Some(raft_pb::Vote { term, node, committed: true });
                 let request = Some(raft_pb::AppendRequest { vote, ..raft_pb::AppendRequest::default() });
                 beat(raft, &self.cluster, raft_pb::BeatRequest { group: 0, request }, node).await
@@ -391,7 +392,8 @@ fn forget_claims(chance: &mut Stream) -> TxnRequest {
 }
 
 fn command(chance: &mut Stream) -> (Option<Command>, bool) {
-    let (name, password) = ("ann".to_owned(), "in clear".to_owned());
+    let name = "ann".to_owned();
+    let password = "in clear".to_owned();
     let in_clear = AuthUserAddRequest { name, password, ..AuthUserAddRequest::default() };
     let unknown_lease = LeaseExpire { id: i64::MAX, grant: u64::MAX, term: u64::MAX, leader: u32::MAX };
     match chance.random_range(0..5) {
@@ -419,7 +421,8 @@ fn data_write(chance: &mut Stream) -> WriteRequest {
 
 fn of_queue(chance: &mut Stream) -> (Request, bool) {
     let [route, key, dedup_id] = [OWN_KEY; 3].map(Bytes::from_static);
-    let (partition, most) = (0, u32::MAX);
+    let partition = 0;
+    let most = u32::MAX;
     match chance.random_range(0..5) {
         0 => {
             let partitions = pick(chance, &[0, u32::MAX]);

@@ -97,7 +97,8 @@ impl<A: Api> KvClient<A> {
         self.run().await;
         let mut serves = false;
         for number in 0..PROBES_MAX {
-            let (key, value) = (format!("{}{node}", A::PREFIX), format!("probe.{}.{number}", self.number));
+            let key = format!("{}{node}", A::PREFIX);
+            let value = format!("probe.{}.{number}", self.number);
             serves = matches!(self.call(KvCall::Put { key, value }).await, Some(Outcome::Done(_)));
             if serves {
                 break;
@@ -215,7 +216,8 @@ async fn read_all<A: Api>(api: &mut A, shared: &RunState) -> Option<KvEnd> {
     let last = KvCall::Put { key: format!("{}last", A::PREFIX), value: format!("after {revision}") };
     A::recorded(&mut shared.evidence()).history.invoke(shared.moment(), SCANNER, None, last.clone());
     let Outcome::Done(written) = api.make(&last).await else { return None };
-    let (mut watch, mut changes) = (api.watch(1).await?, Vec::<Change>::new());
+    let mut watch = api.watch(1).await?;
+    let mut changes = Vec::<Change>::new();
     while changes.last().is_none_or(|change| change.revision < written.revision) {
         for item in A::sent(&mut watch).await? {
             if let WatchItem::Events(events) = item {

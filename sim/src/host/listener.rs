@@ -46,10 +46,13 @@ impl Listener {
     async fn listen(&self, opened: &mut usize) -> io::Result<()> {
         let open = async { Link::open(sim_net().connect(&self.address).await?, &self.token).await };
         let (mut link, welcome) = timeout(DEAD_AFTER, open).await??;
-        let (node, user, welcomed) = (self.node, self.user, welcome.state.unwrap_or_default());
+        let node = self.node;
+        let user = self.user;
+        let welcomed = welcome.state.unwrap_or_default();
         let number = self.shared.evidence().links.len();
         self.shared.evidence().links.push(LinkHistory { node, user, welcomed, sent: vec![], heard: vec![] });
-        let (mut ids, mut heard_at) = (1.., Instant::now());
+        let mut ids = 1..;
+        let mut heard_at = Instant::now();
         while !self.shared.going_home() && heard_at.elapsed() < DEAD_AFTER {
             let mut calls = Vec::new();
             if let Some(ticket) = self.opened_ticket(*opened) {
@@ -57,7 +60,8 @@ impl Listener {
                 *opened += 1;
             }
             calls.push(Call::Ping(Ping {}));
-            let (now, until) = (self.shared.moment(), Instant::now() + PING_EVERY);
+            let now = self.shared.moment();
+            let until = Instant::now() + PING_EVERY;
             self.shared.evidence().links[number].sent.extend(calls.iter().map(|call| (now, call.clone())));
             let calls = calls.into_iter().zip(&mut ids).map(|(call, id)| (id, call));
             timeout(DEAD_AFTER, link.send(calls.collect::<Vec<_>>())).await??;

@@ -155,7 +155,8 @@ impl Site {
     pub fn damage(&self, store: Store, damage: Damage, draw: Draw<'_>) -> Option<String> {
         let mut drive = self.drive.lock();
         let Drive { disk, storage, before } = &mut *drive;
-        let (log, state) = (storage.log.clone(), storage.state.clone());
+        let log = storage.log.clone();
+        let state = storage.state.clone();
         let dir = if store == Store::Log { LOG_DIR } else { STATE_DIR };
         *storage = match (store, damage) {
             (Store::Files, damage) => return damage_file(disk, before.as_ref(), damage, draw),
@@ -170,7 +171,8 @@ impl Site {
 
     /// Runs the node until it is stopped or fails, as a supervisor would.
     pub async fn run(self: Arc<Site>) -> turmoil::Result {
-        let (disk, storage) = (self.disk(), self.storage());
+        let disk = self.disk();
+        let storage = self.storage();
         self.drive.lock().before = Some(Before {
             log: storage.log.image(),
             state: storage.state.image(),

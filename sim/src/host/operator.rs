@@ -380,7 +380,8 @@ impl Tools {
         }
         let path = format!("/v1/builds/{build}/keys");
         let keys: KeysReport = self.insist("the data keys", async || self.connected.get(&path).await).await?;
-        let (bank, revoked) = (self.shared.client_faults.bank.books(), keys.revoked);
+        let bank = self.shared.client_faults.bank.books();
+        let revoked = keys.revoked;
         let slots = self.insist("the slots' figures", async || self.connected.event().await).await?.slots;
         let issues = self.shared.evidence().issues.clone();
         let out_percent = |slot: &SlotFigures| {

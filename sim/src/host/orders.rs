@@ -45,7 +45,8 @@ pub(crate) async fn obey(tools: Arc<Tools>, mut orders: mpsc::UnboundedReceiver<
 /// Carries out an order and records its outcome; returns true if it succeeded.
 async fn carry_out(tools: &Tools, call: OperatorCall) -> bool {
     use ErrorKind::{Conflict, Denied, Invalid, NotFound, Refused, Unverified};
-    let (shared, order) = (&tools.shared, call.order);
+    let shared = &tools.shared;
+    let order = call.order;
     let id = shared.evidence().commands.invoke(shared.moment(), 0, None, call);
     let outcome = match send(tools, order).await {
         Ok((changed, said)) => Outcome::Done(OperatorReply { changed, said }),

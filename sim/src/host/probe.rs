@@ -18,7 +18,8 @@ use crate::run_state::RunState;
 
 /// Returns whether a slot runs now, going by the plan.
 fn is_in_slot(shared: &RunState) -> bool {
-    let (event, now_ms) = (shared.event.lock(), time::EPOCH_MS + time::elapsed_ms());
+    let event = shared.event.lock();
+    let now_ms = time::EPOCH_MS + time::elapsed_ms();
     let mut slots = event.iter().flat_map(|event| &event.slots);
     slots.any(|slot| (slot.start_ms.0..slot.end_ms.0).contains(&now_ms))
 }

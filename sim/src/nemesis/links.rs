@@ -85,7 +85,8 @@ impl Links {
         let links: BTreeSet<Pair> = links.chain(self.told.keys().cloned()).collect();
         let mut changed = false;
         for link in links {
-            let (one, other) = (link.0.as_str(), link.1.as_str());
+            let one = link.0.as_str();
+            let other = link.1.as_str();
             let held = self.is(Impairment::Held, one, other) || self.is(Impairment::Held, other, one);
             let now = (self.is(Impairment::Cut, one, other), self.is(Impairment::Cut, other, one), held);
             let before = self.told.insert(link.clone(), now).unwrap_or_default();
@@ -144,7 +145,8 @@ impl Nemesis {
 
     /// Loses messages under way on working links, by chance; returns the time until the next draw.
     pub(super) fn lose(&mut self, stage: &Stage, fault: &Fault) -> u64 {
-        let (sim, percent) = (&stage.sim, u32::try_from(fault.amount).unwrap_or_default());
+        let sim = &stage.sim;
+        let percent = u32::try_from(fault.amount).unwrap_or_default();
         for (one, other) in aimed_at(stage, fault) {
             if !self.links.works(&one, &other) || !self.chance.random_ratio(percent, 100) {
                 continue;

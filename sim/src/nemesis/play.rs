@@ -161,7 +161,8 @@ impl Nemesis {
                 }
                 Kind::ClockJump | Kind::ClockDrift => site.clock.set_right(),
                 Kind::Surge => {
-                    let (mut evidence, turns) = (stage.shared.evidence(), site.processor.set_slow(false));
+                    let mut evidence = stage.shared.evidence();
+                    let turns = site.processor.set_slow(false);
                     evidence.conditions.note(site.id, Illness::Crowd, false, self.now_ms);
                     evidence.surges.push(Surge { node: site.id, time_ms: fault.from_ms..fault.to_ms, turns });
                 }

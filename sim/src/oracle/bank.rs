@@ -71,7 +71,8 @@ mod tests {
             (None, Some((199, Credited)), Some("has not paid it")),
             (None, Some((200, Credited)), None),
         ] {
-            let (mut bank, packet) = (BankBooks::default(), row(7, 3, 0, Pending).packet);
+            let mut bank = BankBooks::default();
+            let packet = row(7, 3, 0, Pending).packet;
             let entry = |paid| Entry { user: UserId(3), amount: Fen::new(5), paid, known_at_ms: 0 };
             bank.entries.extend(paid.map(|paid| (packet, entry(paid))));
             let rows = found.map(|(fen, state)| (packet, row(7, 3, fen, state))).into_iter().collect();

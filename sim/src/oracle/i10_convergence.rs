@@ -54,7 +54,8 @@ pub fn check(healed: &Healed) -> Verdict {
     if let Some(unmet) = unmet(healed) {
         findings.violation(None, format!("{after_ms} ms after the last fault {unmet}"));
     }
-    let (replicas, groups) = (replicas.len(), groups.len());
+    let replicas = replicas.len();
+    let groups = groups.len();
     findings.verdict(|_| {
         format!("{replicas} replicas of {groups} groups agree within {after_ms} ms, and every zone serves")
     })
@@ -124,7 +125,8 @@ fn same_progress(group: u32, replicas: &[&Replica], _: &Healed) -> Option<String
 fn same_state(group: u32, replicas: &[&Replica], _: &Healed) -> Option<String> {
     let Replica { node, applied, state_hash, .. } = replicas.first()?;
     let other = replicas.iter().find(|replica| replica.state_hash != *state_hash)?;
-    let (hash, other) = (&other.state_hash, other.node);
+    let hash = &other.state_hash;
+    let other = other.node;
     Some(format!(
         "the state of group {group} at entry {applied} is {state_hash} on {node} and {hash} on {other}"
     ))
@@ -176,13 +178,15 @@ mod tests {
         check_with(Some("b1 does not answer for group 1"), |healed| drop(healed.replicas.remove(4)));
         check_with(Some("c1 knows no leader of group 0"), |healed| healed.replicas[2].leader = None);
         check_with(Some("the replicas of group 1 follow a1 of term 3 and b1 of term 4"), |healed| {
-            (healed.replicas[3].leader, healed.replicas[3].term) = (Some(node("a1")), 3);
+            healed.replicas[3].leader = Some(node("a1"));
+            healed.replicas[3].term = 3;
         });
         check_with(Some("2 replicas say that they lead group 0"), |healed| healed.replicas[0].leads = true);
         let members = r#"b1 knows the voters {"a1", "b1"} of group 0 and 0 others; the machines hold {"a1", "b1", "c1"}"#;
         check_with(Some(members), |healed| assert!(healed.replicas[1].voters.remove("c1")));
         check_with(Some("c1 has entries up to 90 of group 0 and applied 80, of 90"), |healed| {
-            (healed.replicas[2].applied, healed.replicas[2].state_hash) = (80, "other".to_owned());
+            healed.replicas[2].applied = 80;
+            healed.replicas[2].state_hash = "other".to_owned();
         });
         check_with(Some("the state of group 1 at entry 90 is h1 on a1 and x on c1"), |healed| {
             healed.replicas[5].state_hash = "x".to_owned();

@@ -152,7 +152,8 @@ impl Conditions {
     }
 
     fn of_probes(&self, node: NodeId, within_ms: u64) -> Vec<Range<u64>> {
-        let (mut troubles, mut well_until_ms) = (Vec::new(), 0);
+        let mut troubles = Vec::new();
+        let mut well_until_ms = 0;
         for probe in self.probes.iter().filter(|probe| probe.node == node) {
             if well_until_ms < probe.asked_ms {
                 troubles.push(well_until_ms..probe.asked_ms);
@@ -168,7 +169,8 @@ impl Conditions {
     }
 
     fn of_records(&self, node: NodeId) -> Vec<Range<u64>> {
-        let (mut troubles, mut failed_from_ms) = (Vec::new(), None);
+        let mut troubles = Vec::new();
+        let mut failed_from_ms = None;
         for (revision, change) in &self.changes {
             let written = self.written(*revision);
             match change {
@@ -238,7 +240,8 @@ mod tests {
     }
 
     fn calm(probes: &[ProbeWrite], changes: &[(i64, Change)], from_ms: u64, to_ms: u64) -> bool {
-        let (probes, changes) = (probes.to_vec(), changes.to_vec());
+        let probes = probes.to_vec();
+        let changes = changes.to_vec();
         let conditions = Conditions { probes, changes, spells: Vec::new() };
         let calm = Calm::new(&conditions, &[node("a1")], (&[], 10), PROBE_WITHIN_MS);
         calm.lasted(node("a1"), from_ms, to_ms)
@@ -274,7 +277,8 @@ mod tests {
 
     #[test]
     fn illnesses_begin_and_end() {
-        let (mut conditions, node) = (Conditions::default(), node("b1"));
+        let mut conditions = Conditions::default();
+        let node = node("b1");
         for (at_ms, ill) in [(1, false), (2, true), (3, true), (4, false), (5, false), (6, true)] {
             conditions.note(node, Illness::Disk, ill, at_ms);
             conditions.note(node, Illness::Clock, false, at_ms);

@@ -65,8 +65,10 @@ pub fn check(evidence: &Evidence<'_>) -> Verdict {
     let nodes: Vec<NodeId> = nodes.into_iter().collect();
     let run = evidence.run;
     let calm = |within_ms| Calm::new(&run.conditions, &nodes, (&run.issues, evidence.quota_per_s), within_ms);
-    let (visits, all_calm) = (entitled(&run.visits, &run.issues, evidence.limits), calm(PROBE_WITHIN_MS));
-    let (slots, mut owed) = (run.conditions.slots(), 0);
+    let visits = entitled(&run.visits, &run.issues, evidence.limits);
+    let all_calm = calm(PROBE_WITHIN_MS);
+    let slots = run.conditions.slots();
+    let mut owed = 0;
     let long = |running: &&Running| running.window.start_ms + SLOT_MIN_MS <= running.window.end_ms;
     for running in slots.iter().filter(long) {
         let slot = Slot::new(evidence, *running, &nodes);
@@ -109,7 +111,8 @@ struct Stock {
 impl Stock {
     fn new(evidence: &Evidence<'_>, slot: u16, holds: impl Fn(&FileEntry) -> bool) -> Stock {
         let held = evidence.files.iter().filter(|file| file.slot.0 == slot && holds(file));
-        let (mut by_home, mut numbers) = (BTreeMap::new(), BTreeSet::new());
+        let mut by_home = BTreeMap::new();
+        let mut numbers = BTreeSet::new();
         for file in held {
             *by_home.entry(file.home).or_insert(0) += u64::from(file.count);
             numbers.insert(file.no.0);
@@ -192,7 +195,8 @@ impl Slot {
         let from_ms = window.start_ms.max(running.since_ms);
         let left_ms = window.end_ms.saturating_sub(from_ms);
         let two_leads = |lead_ms: u64| (2 * lead_ms * all.total()).div_ceil(length_ms).max(1);
-        let (bound, slow_bound) = (two_leads(lead_ms), two_leads(lead_ms.max(2 * PROBE_WITHIN_MS)));
+        let bound = two_leads(lead_ms);
+        let slow_bound = two_leads(lead_ms.max(2 * PROBE_WITHIN_MS));
         let most_held = most_held(&evidence.run.control, window.slot);
         Slot {
             running,
@@ -215,7 +219,8 @@ impl Slot {
         if at_ms <= self.from_ms {
             return 0;
         }
-        let (since_ms, span_ms) = (at_ms - self.from_ms, self.finish_ms - self.from_ms);
+        let since_ms = at_ms - self.from_ms;
+        let span_ms = self.finish_ms - self.from_ms;
         stock.sequences.iter().map(|count| count * since_ms / span_ms).sum()
     }
 
@@ -226,11 +231,13 @@ impl Slot {
 
     /// Finds runs of shakes that should have won; returns the number of shakes while packets were owed.
     fn judge_node(&self, node: NodeId, seen: &Seen<'_>, findings: &mut Findings) -> u64 {
-        let (from_ms, end_ms) =
-            (self.from_ms + WITHIN_MS, self.running.window.end_ms.min(self.running.until_ms));
-        let (stock, visits) = (&self.held[&node], seen.visits.iter().filter(|visit| visit.node == node));
+        let from_ms = self.from_ms + WITHIN_MS;
+        let end_ms = self.running.window.end_ms.min(self.running.until_ms);
+        let stock = &self.held[&node];
+        let visits = seen.visits.iter().filter(|visit| visit.node == node);
         let inside = |visit: &&Visit| from_ms <= visit.asked.at_ms && visit.answered.at_ms < end_ms;
-        let (mut times_owed, [mut starved, mut short, mut shut_out]) = (0, <[Run; 3]>::default());
+        let mut times_owed = 0;
+        let [mut starved, mut short, mut shut_out] = <[Run; 3]>::default();
         let mut asked_ms = 0;
         for visit in visits.filter(inside) {
             let until_ms = visit.answered.at_ms;
@@ -291,8 +298,10 @@ impl Slot {
     }
 
     fn blame(&self, last: &Visit, first: Moment, why: &str, findings: &mut Findings) {
-        let (node, slot) = (last.node, self.running.window.slot);
-        let (from_ms, to_ms) = (first.at_ms, last.asked.at_ms);
+        let node = last.node;
+        let slot = self.running.window.slot;
+        let from_ms = first.at_ms;
+        let to_ms = last.asked.at_ms;
         let what = format!("slot {slot}: shakes at {node} won nothing from {from_ms} to {to_ms} ms, {why}");
         findings.violation(Some(first), what);
     }

@@ -77,7 +77,8 @@ impl Person<'_> {
     fn visits(&self, limits: Limits) -> Vec<Visit> {
         let given: Vec<Given> = self.issues.iter().map(|issue| self.given(issue)).collect();
         let limit_reached = Outcome::Refused(LIMIT_REACHED.to_owned());
-        let (full, mut visits) = (self.first_open(|op| op.outcome == limit_reached), Vec::new());
+        let full = self.first_open(|op| op.outcome == limit_reached);
+        let mut visits = Vec::new();
         for (at, shake) in self.shakes.iter().enumerate() {
             let (Some(node), Some(answered), Some(reply)) = (shake.asked, shake.returned, shake.reply())
             else {

@@ -53,7 +53,8 @@ fn writes(kv: &KvHistory, pairs: &KvContents, findings: &mut Findings) {
             (None, Write::Put(..)) => unknown(&Write::Delete(key)),
         };
         findings.must(right, op.returned, || {
-            let (client, found) = (op.client, found.map_or("is not there".to_owned(), is));
+            let client = op.client;
+let found = found.map_or("is not there".to_owned(), is);
             format!("{write:?} was acknowledged to client {client} at revision {revision}; at the end the key {found}")
         });
     }
@@ -95,7 +96,8 @@ mod tests {
 
     #[test]
     fn the_last_acknowledged_write_or_a_later_unknown_one_is_accepted() {
-        let (x, y) = (put("x"), put("y"));
+        let x = put("x");
+        let y = put("y");
         check_kv(vec![wrote(&x, 5), wrote(&y, 6)], Some(("y", 6)), None);
         check_kv(vec![wrote(&x, 5), lost(&y)], Some(("y", 6)), None);
         check_kv(vec![wrote(&x, 5), lost(&y)], Some(("x", 5)), None);
@@ -105,7 +107,9 @@ mod tests {
 
     #[test]
     fn a_lost_write_is_seen_and_only_what_may_have_happened_excuses_it() {
-        let (x, y, gone) = (put("x"), put("y"), Some((r#"Put("k", "x")"#, 5)));
+        let x = put("x");
+        let y = put("y");
+        let gone = Some((r#"Put("k", "x")"#, 5));
         let refused = |call| (call, Outcome::Refused("no".to_owned()));
         check_kv(vec![wrote(&x, 5), wrote(&y, 6)], Some(("x", 5)), Some((r#"Put("k", "y")"#, 6)));
         check_kv(vec![wrote(&x, 5)], None, gone);

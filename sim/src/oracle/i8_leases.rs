@@ -70,7 +70,8 @@ fn one(life: &LeaseLife, findings: &mut Findings) {
         return;
     }
     for Look { call, there } in life.looks.iter().filter(|look| life.put_ms <= look.call.asked_ms) {
-        let (at_ms, holds_ms) = (call.answered_ms, life.holds_until(call.answered_ms));
+        let at_ms = call.answered_ms;
+        let holds_ms = life.holds_until(call.answered_ms);
         findings.must(*there == 0 || *there == keys, at(at_ms), || {
             format!("{there} of the {keys} keys of lease {id} were there at {at_ms} ms")
         });

@@ -51,7 +51,8 @@ fn calls(history: &KvHistory) -> Vec<Call<'_>> {
     let answered = history.ops().iter().filter_map(|op| Some((op.over(), op.reply()?.revision)));
     let mut told: Vec<(u64, i64)> = answered.collect();
     told.sort_unstable();
-    let (mut told, mut floor) = (told.into_iter().peekable(), 0);
+    let mut told = told.into_iter().peekable();
+    let mut floor = 0;
     let mut calls = Vec::new();
     for op in history.ops() {
         while let Some((_, revision)) = told.next_if(|(over, _)| *over < op.invoked.number) {
@@ -183,7 +184,8 @@ fn agrees(state: &State<'_>, call: &KvCall, reply: &KvReply) -> bool {
 fn scanned(state: &State<'_>, end: &KvEnd, findings: &mut Findings) {
     let keys: BTreeSet<&str> = end.contents.keys().map(String::as_str).chain(state.keys().copied()).collect();
     for key in keys {
-        let (found, left) = (end.contents.get(key), state.get(key).copied());
+        let found = end.contents.get(key);
+        let left = state.get(key).copied();
         findings.must(found == left, None, || {
             format!("at the end key {key} is {found:?}; the changes up to then made it {left:?}")
         });

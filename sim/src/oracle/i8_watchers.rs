@@ -21,7 +21,8 @@ pub fn check(end: &KvEnd, watchers: &[Watcher]) -> Verdict {
 }
 
 fn all(end: &KvEnd) -> Seen<'_> {
-    let (mut all, mut pairs) = (Seen::new(), BTreeMap::new());
+    let mut all = Seen::new();
+    let mut pairs = BTreeMap::new();
     for Change { key, revision, pair, .. } in &end.changes {
         let before = match pair {
             Some(pair) => pairs.insert(key.as_str(), pair),
@@ -35,7 +36,8 @@ fn all(end: &KvEnd) -> Seen<'_> {
 /// Judges a watcher; returns the number of changes that it was sent.
 fn hear(all: &Seen<'_>, Watcher { name, with_before, items }: &Watcher, findings: &mut Findings) -> usize {
     // It has seen everything below revision `next`.
-    let (mut next, mut count) = (1, 0);
+    let mut next = 1;
+    let mut count = 0;
     for (at, item) in items {
         let through = item.through();
         let events = match item {
@@ -71,7 +73,8 @@ fn hear(all: &Seen<'_>, Watcher { name, with_before, items }: &Watcher, findings
         for place in due.keys().chain(sent.keys()) {
             findings.must(due.get(place) == sent.get(place), Some(*at), || {
                 let (revision, key) = place;
-                let (sent, due) = (sent.get(place), due.get(place));
+                let sent = sent.get(place);
+                let due = due.get(place);
                 format!(
                     "watcher {name} was sent {sent:?} of key {key} at revision {revision}, which is {due:?}"
                 )

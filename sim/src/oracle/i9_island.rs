@@ -47,18 +47,22 @@ pub fn check(outages: &Outages, history: &KvHistory, rejoin_ms: u64) -> Verdict 
         let healed = to.unwrap_or(Moment { number: u64::MAX, at_ms: u64::MAX });
         let cuts = outages.isolations.iter().filter(|other| other.zone == *zone);
         let again = cuts.map(|cut| cut.from.number).filter(|again| healed.number < *again).min();
-        let (mut served, mut denied) = (0, 0);
+        let mut served = 0;
+        let mut denied = 0;
         findings.checked();
         for op in history.ops() {
             let (Some(node), Some(ended)) = (op.asked, op.returned) else { continue };
             if node.zone() != *zone {
                 continue;
             }
-            let (asked, answered) = (op.invoked, op.reply().is_some());
+            let asked = op.invoked;
+            let answered = op.reply().is_some();
             if from.number < asked.number && ended.number < healed.number {
                 silent += u32::from(!answered);
                 if answered {
-                    let (call, at_ms, from_ms) = (&op.call, ended.at_ms, from.at_ms);
+                    let call = &op.call;
+                    let at_ms = ended.at_ms;
+                    let from_ms = from.at_ms;
                     let what = format!(
                         "{node} answered {call:?} at {at_ms} ms, though zone {zone} was cut off from {from_ms} ms on"
                     );

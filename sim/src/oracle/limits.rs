@@ -22,7 +22,8 @@ pub fn check(books: &Books, most: u32) -> Verdict {
             format!("user {user} was credited {count} packets; the rules allow {most}")
         });
     }
-    let (users, highest) = (counts.len(), counts.values().max().copied().unwrap_or(0));
+    let users = counts.len();
+    let highest = counts.values().max().copied().unwrap_or(0);
     findings.verdict(|_| format!("{users} users were credited, none more than {highest} of {most} packets"))
 }
 

@@ -32,14 +32,18 @@ const ANSWERED_WITHIN_MS: u64 = 5_500;
 
 pub fn check(run: &Evidence, rows: &BTreeMap<PacketId, Row>) -> Verdict {
     let mut findings = Findings::new("LINK", "long links answer every request, and tell what changes");
-    let (course, slots) = (Course::of(run), run.conditions.slots());
-    let (mut states, mut credits) = (0, 0);
+    let course = Course::of(run);
+    let slots = run.conditions.slots();
+    let mut states = 0;
+    let mut credits = 0;
     for link @ LinkHistory { node, user, .. } in &run.links {
-        let (mut told, mut answered) = (link.welcomed, BTreeSet::new());
+        let mut told = link.welcomed;
+        let mut answered = BTreeSet::new();
         for (at, Reply { id, body, .. }) in &link.heard {
             let wrong = match (request(link, *id), body) {
                 (None, Some(Body::State(state))) => {
-                    (told, states) = (*state, states + 1);
+                    told = *state;
+                    states = states + 1;
                     None
                 }
                 (None, Some(Body::Credited(Credited { packet_id, amount_fen }))) => {
@@ -96,7 +100,8 @@ fn wrong_list(list: &PacketList, opened: &BTreeSet<Sealed>) -> Option<&'static s
 
 /// Compares what was told with the slots of the record that stood all this time, if the event was open.
 fn wrong_slot(told: State, slots: &[Running], (from_ms, to_ms): (u64, u64)) -> Option<&'static str> {
-    let (from_ms, to_ms) = (from_ms.saturating_sub(TIME_ERROR_MAX_MS), to_ms + TIME_ERROR_MAX_MS);
+    let from_ms = from_ms.saturating_sub(TIME_ERROR_MAX_MS);
+    let to_ms = to_ms + TIME_ERROR_MAX_MS;
     let standing = slots.iter().filter(|slot| slot.since_ms <= from_ms && to_ms < slot.until_ms);
     let mut windows = standing.map(|slot| slot.window).peekable();
     windows.peek()?;
@@ -129,10 +134,12 @@ mod tests {
     fn replies_that_are_missing_repeated_or_untrue_are_noticed() {
         let paid = row(7, 1, 5, RowState::Credited);
         let state = |degrade| State { degrade, user_interval_ms: 200, ..State::default() };
-        let (opened, told) = (|| (1, Body::Opened(Opened::default())), || (0, Body::State(state(1))));
+        let opened = || (1, Body::Opened(Opened::default()));
+        let told = || (0, Body::State(state(1)));
         let money =
             |amount_fen| (0, Body::Credited(Credited { packet_id: paid.packet.to_string(), amount_fen }));
-        let (at, pong) = (|at_ms| Moment { number: at_ms, at_ms }, |id| (id, Body::Pong(Pong::default())));
+        let at = |at_ms| Moment { number: at_ms, at_ms };
+        let pong = |id| (id, Body::Pong(Pong::default()));
         for (between, expected) in [
             (vec![opened(), money(5), told()], None),
             (vec![opened(), money(6), told()], Some("told of money")),
@@ -155,7 +162,8 @@ mod tests {
 
     #[test]
     fn a_list_that_is_behind_the_users_opens_is_noticed() {
-        let (ticket, at): (Sealed, _) = ([7; _], |at_ms| Moment { number: at_ms, at_ms });
+        let ticket: Sealed = [7; _];
+        let at = |at_ms| Moment { number: at_ms, at_ms };
         for (asked_ms, listed, waits, expected) in [
             (2, 0, true, None),
             (4, 1, false, None),

@@ -20,7 +20,8 @@ const LATE_MAX: usize = 6_000;
 
 pub fn check(run: &Evidence) -> Verdict {
     let mut findings = Findings::new("LOAD", "a crowded node keeps its line short, and serves opens first");
-    let (mut opens, mut waits_ms) = (0, Vec::new());
+    let mut opens = 0;
+    let mut waits_ms = Vec::new();
     for Surge { node, time_ms, turns } in &run.surges {
         let late = turns.split(|(_, wait_ms)| *wait_ms < WAIT_MS_MAX).map(<[_]>::len).max().unwrap_or(0);
         findings.must(late <= LATE_MAX, None, || {
@@ -41,7 +42,8 @@ pub fn check(run: &Evidence) -> Verdict {
         }
     }
     waits_ms.sort_unstable();
-    let (count, p99_ms) = (waits_ms.len(), waits_ms.get(waits_ms.len() * 99 / 100).unwrap_or(&0));
+    let count = waits_ms.len();
+    let p99_ms = waits_ms.get(waits_ms.len() * 99 / 100).unwrap_or(&0);
     findings.verdict(|_| {
         format!("{opens} opens; after the onset 99 % of {count} requests waited {p99_ms} ms at most")
     })

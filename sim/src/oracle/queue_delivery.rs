@@ -107,7 +107,8 @@ fn settled_once_and_fenced(id: &str, Message { leases, acks, .. }: &Message<'_>,
                 && Some(other.lease.over()) < first
         });
         findings.must(later.is_none(), ack.returned, || {
-            let (client, holder) = (ack.client, later.map_or(0, |other| other.lease.client));
+            let client = ack.client;
+let holder = later.map_or(0, |other| other.lease.client);
             format!(
                 "client {client} acked message {id} after its lease was over and client {holder} held the message"
             )
@@ -159,7 +160,8 @@ pub fn caps(history: &QueueHistory) -> Verdict {
             by_key.entry(key).or_default().push((dedup_id, *cap, op));
         }
     }
-    let (mut accepted, mut refused) = (0, 0);
+    let mut accepted = 0;
+    let mut refused = 0;
     for (key, enqueues) in by_key {
         let ids = |wanted: &dyn Fn(&QueueOp) -> bool| -> BTreeSet<&str> {
             enqueues.iter().filter(|(_, _, op)| wanted(op)).map(|(id, _, _)| *id).collect()
@@ -208,11 +210,14 @@ pub fn counts(readings: &[(Moment, Stats)], history: &QueueHistory, contents: &Q
     let possible = messages.values().filter(|message| !message.enqueues.is_empty()).count();
     let sure = messages.values().filter(|message| message.accepted().next().is_some()).count();
     if let Some((at, last)) = readings.last().filter(|_| possible > 0) {
-        let (least, most, accepted) = (sure as u64, possible as u64, last.accepted);
+        let least = sure as u64;
+        let most = possible as u64;
+        let accepted = last.accepted;
         findings.must((least..=most).contains(&accepted), Some(*at), || {
             format!("{accepted} messages accepted at the end; producers sent {most} and were told of {least}")
         });
-        let (live, dead) = (contents.live.len() as u64, contents.dead.len() as u64);
+        let live = contents.live.len() as u64;
+        let dead = contents.dead.len() as u64;
         let counted = last.ready + last.in_flight + last.delayed;
         findings.must(counted == live && last.dead == dead, Some(*at), || {
             format!("{counted} live and {} dead messages counted, {live} and {dead} found", last.dead)

@@ -252,7 +252,8 @@ pub(super) mod tests {
 
     /// Judges calls of one user at the node: the time of each, and its outcome.
     fn check_calls(rule: (&str, &str), calls: &[(u64, Outcome<AccessReply>)], expected: Option<&str>) {
-        let (mut run, mut moments) = (steered(rule.0, rule.1), Moments::default());
+        let mut run = steered(rule.0, rule.1);
+        let mut moments = Moments::default();
         for (at_ms, outcome) in calls {
             let call = AccessCall::Shake { user: 1, shows_history: false, resources: 0 };
             let op = run.visits.invoke(moments.next(*at_ms), 1, Some(node("a1")), call);
@@ -289,7 +290,8 @@ pub(super) mod tests {
     #[test]
     fn a_page_comes_only_to_apps_that_have_its_files() {
         for (resources, expected) in [(0, Some("showed a page to an app without its files")), (1, None)] {
-            let (mut run, mut moments) = (steered("pace_percent", "50"), Moments::default());
+            let mut run = steered("pace_percent", "50");
+            let mut moments = Moments::default();
             run.published = [(1, [("card.png".to_owned(), Digest::of(b"card"))].into())].into();
             let call = AccessCall::Shake { user: 1, shows_history: false, resources };
             let op = run.visits.invoke(moments.next(9_000), 1, Some(node("a1")), call);
@@ -314,7 +316,8 @@ pub(super) mod tests {
 
     #[test]
     fn a_shake_that_arrives_late_is_served_after_its_twin() {
-        let (mut run, mut moments) = (steered("degrade", "L2"), Moments::default());
+        let mut run = steered("degrade", "L2");
+        let mut moments = Moments::default();
         let call = AccessCall::Shake { user: 1, shows_history: false, resources: 0 };
         let [late, twin] =
             [(); 2].map(|()| run.visits.invoke(moments.next(8_500), 1, Some(node("a1")), call.clone()));
@@ -343,7 +346,8 @@ pub(super) mod tests {
 
     #[test]
     fn opens_are_never_refused_for_load() {
-        let (mut run, mut moments) = (steered("degrade", "L4"), Moments::default());
+        let mut run = steered("degrade", "L4");
+        let mut moments = Moments::default();
         let call = AccessCall::Open { user: 1, ticket: "t".to_owned() };
         let op = run.visits.invoke(moments.next(7_000), 1, Some(node("a1")), call);
         run.visits.finish(moments.next(7_000), op, Outcome::Refused(SHED.to_owned()));

@@ -18,7 +18,8 @@ pub fn check(issues: &[Issue]) -> Verdict {
         let Issue { at, node, boot, counter, .. } = issue;
         let earlier = first.insert((*node, *boot, *counter), issue);
         findings.must(earlier.is_none(), Some(*at), || {
-            let (when, again) = (earlier.map_or(0, |earlier| earlier.at.at_ms), at.at_ms);
+            let when = earlier.map_or(0, |earlier| earlier.at.at_ms);
+let again = at.at_ms;
             format!("{node} sealed two tickets under boot epoch {boot} with number {counter}, at {when} and {again} ms")
         });
         let before = epochs.insert(*node, *boot).unwrap_or(0);

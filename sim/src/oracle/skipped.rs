@@ -44,7 +44,8 @@ pub fn check(
         let issues = || issues.iter().filter(|issue| issue.place.slot == slot.0);
         for (zone, figures) in zones {
             let issued = issues().filter(|issue| issue.node.zone() == *zone).count() as u64;
-            let (given, unsure) = (figures.given, figures.frozen + figures.skipped);
+            let given = figures.given;
+            let unsure = figures.frozen + figures.skipped;
             findings.must((given..=given + unsure).contains(&issued), None, || {
                 format!(
                     "zone {zone} issued {issued} of slot {slot}: said were {given}, and perhaps {unsure} more"
@@ -83,7 +84,8 @@ mod tests {
 
     #[test]
     fn a_large_claim_that_is_lost_and_a_wrong_figure_are_noticed() {
-        let (slot, a1) = (SlotNo(0), node("a1"));
+        let slot = SlotNo(0);
+        let a1 = node("a1");
         let id = "only".to_owned();
         let window = SlotWindow { slot, id, start_ms: UnixMs(EPOCH_MS), end_ms: UnixMs(EPOCH_MS + 60_000) };
         let issues = vec![issue("a1", Moment { number: 0, at_ms: 0 }); 5];

@@ -46,7 +46,8 @@ pub fn expect_part(verdict: &Verdict, expected: Option<&str>) {
 
 /// Returns a history of calls that these clients made one after the other.
 pub fn played<C, R>(steps: impl IntoIterator<Item = (u32, C, Outcome<R>)>) -> History<C, R> {
-    let (mut moments, mut history) = (Moments::default(), History::default());
+    let mut moments = Moments::default();
+    let mut history = History::default();
     for (client, call, outcome) in steps {
         let number = history.invoke(moments.next(0), client, None, call);
         history.finish(moments.next(0), number, outcome);
@@ -69,12 +70,16 @@ pub fn issue(by: &str, at: Moment) -> Issue {
 }
 
 pub fn enqueue(id: &str, cap: Option<u32>) -> QueueCall {
-    let (key, dedup_id, body) = ("k".to_owned(), id.to_owned(), format!("b{id}"));
+    let key = "k".to_owned();
+    let dedup_id = id.to_owned();
+    let body = format!("b{id}");
     QueueCall::Enqueue { key, dedup_id, body, delay_ms: 0, cap }
 }
 
 pub fn delivery(id: &str, receipt: &str, attempts: u32, tenure: u64) -> Delivery {
-    let (receipt, key, dedup_id) = (receipt.to_owned(), "k".to_owned(), id.to_owned());
+    let receipt = receipt.to_owned();
+    let key = "k".to_owned();
+    let dedup_id = id.to_owned();
     Delivery { receipt, key, dedup_id, body: format!("b{id}"), attempts, tenure }
 }
 
@@ -141,11 +146,14 @@ pub fn carry_out(kv: &mut KvEnd, call: &KvCall) -> KvReply {
 /// Returns a linearizable history, and the KV at its end.
 pub fn kv_history(seed: u64) -> (KvHistory, KvEnd) {
     let mut chance = Seed::from_number(seed).stream(1);
-    let (mut moments, mut history, mut kv) = (Moments::default(), KvHistory::default(), KvEnd::default());
+    let mut moments = Moments::default();
+    let mut history = KvHistory::default();
+    let mut kv = KvEnd::default();
     let mut calls = Calls::new("k", "c".to_owned(), KEYS, Removals::Plain);
     // Calls under way by client, each with its outcome once that is certain.
     let mut busy = BTreeMap::<u32, _>::new();
-    let (mut given_up, mut at_ms): (Vec<KvCall>, u64) = (Vec::new(), 0);
+    let mut given_up: Vec<KvCall> = Vec::new();
+    let mut at_ms: u64 = 0;
     while history.ops.len() < OPS || !busy.is_empty() {
         at_ms += chance.random_range(0..3);
         // A call that was given up may still happen.

@@ -30,7 +30,8 @@ pub(crate) type Mix = BTreeMap<Class, u32>;
 /// Draws the mix of a seed from the classes that can be played. At least one is on, if there is any.
 pub fn mix(seed: u64, able: &[Class]) -> Mix {
     let mut chance = Seed::from_number(seed).stream(MIX_STREAM);
-    let (mut mix, mut favourite) = (Mix::new(), None);
+    let mut mix = Mix::new();
+    let mut favourite = None;
     for class in Class::ALL {
         let on = chance.random_ratio(1, ON_ONE_IN);
         // Few is as interesting as many: half of the classes that are on get one.

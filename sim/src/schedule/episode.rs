@@ -279,9 +279,11 @@ impl<'a> Builder<'a> {
         nodes.retain(|node| zones.insert(node.zone()));
         let [old, voter, new, ..] = nodes[..] else { return };
         let lead_ms = chance.random_range(ELECTED_WITHIN_MS.0..=ELECTED_WITHIN_MS.1);
-        let (down_ms, cut_off_ms) = (chance.random_range(20..=150), chance.random_range(1_500..=4_000));
+        let down_ms = chance.random_range(20..=150);
+        let cut_off_ms = chance.random_range(1_500..=4_000);
         let Some(Window { from, to }) = self.room_of(lead_ms + cut_off_ms, &nodes, chance) else { return };
-        let (at_ms, back) = (from + lead_ms, from + lead_ms + down_ms);
+        let at_ms = from + lead_ms;
+        let back = from + lead_ms + down_ms;
         self.add(Kind::Partition, Window { from, to: at_ms }, vec![Target::Zone(old.zone())], 0);
         self.add(Kind::SlowDisk, Window { from, to: back }, at(&[voter, new]), VOTER_SYNC_MS);
         self.add(Kind::PowerCut, Window { from: at_ms, to: back }, at(&[voter]), 0);

@@ -51,7 +51,8 @@ impl Schedule {
 
     /// Leaves some parts out. Commands are counted after the faults.
     fn without(&self, from: usize, to: usize) -> Schedule {
-        let (mut rest, mut places) = (self.clone(), 0..);
+        let mut rest = self.clone();
+        let mut places = 0..;
         let mut kept = || places.next().is_some_and(|place: usize| !(from..to).contains(&place));
         rest.faults.retain(|_| kept());
         rest.commands.retain(|_| kept());

@@ -44,14 +44,17 @@ pub fn validate(schedule: &Schedule, scene: &Scene) -> Vec<Problem> {
 type Found = Option<String>;
 
 fn too_late(at_ms: u64, scene: &Scene) -> Found {
-    let (ends_ms, cure) = (scene.ends_ms, "let it happen earlier, or make the run longer");
+    let ends_ms = scene.ends_ms;
+    let cure = "let it happen earlier, or make the run longer";
     let what = format!("{at_ms} ms is not before the end of all faults at {ends_ms} ms: {cure}");
     (ends_ms <= at_ms).then_some(what)
 }
 
 fn times(fault: &Fault, scene: &Scene) -> Found {
-    let (row, amount) = (fault.kind.row(), fault.amount);
-    let (name, (least, most)) = (row.name, row.amount);
+    let row = fault.kind.row();
+    let amount = fault.amount;
+    let name = row.name;
+    let (least, most) = row.amount;
     if !(least..=most).contains(&amount) {
         let cure = if most == 0 { "leave it out".to_owned() } else { format!("write {least} to {most}") };
         return Some(format!("{name} with an amount of {amount}: {cure}"));

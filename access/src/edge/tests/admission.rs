@@ -40,15 +40,16 @@ async fn a_service_too_slow_for_its_crowd_serves_opens_and_refuses_shakes_until_
     let ticket = json!({ "ticket": scene.ticket().await }).to_string();
     let Scene { router: other, edge, opener, session, deployment: _deployment } = scene;
     let turns = Arc::new(Turns::default());
-    let (config, node) =
-        (EdgeConfig { line: Some(turns.clone()), ..edge.config.clone() }, Arc::clone(&edge.node));
+    let config = EdgeConfig { line: Some(turns.clone()), ..edge.config.clone() };
+    let node = Arc::clone(&edge.node);
     drop((edge, other));
     let router = router(Edge::new(config, Arc::clone(&node), opener, Arc::new(SystemClock::new())));
     let level = || node.issuer.counters.level.load(Ordering::Relaxed);
     let now = SystemClock::new().now();
     let valid = now..now.plus(Duration::from_secs(3_600));
     let token = |user| format!("Bearer {}", token::issue(&session, CLUSTER, UserId(user), valid.clone()));
-    let (crowd_is_there, refused) = (AtomicBool::new(true), AtomicU32::new(0));
+    let crowd_is_there = AtomicBool::new(true);
+    let refused = AtomicU32::new(0);
     let shaker = async |user| {
         let token = token(user);
         while crowd_is_there.load(Ordering::Relaxed) {
@@ -92,7 +93,8 @@ async fn a_service_too_slow_for_its_crowd_serves_opens_and_refuses_shakes_until_
 #[tokio::test]
 async fn half_of_the_replies_ask_for_no_interval_once_the_line_is_short() {
     let scene = Scene::new(|_| {}).await;
-    let (turns, Edge { config, node, opener, clock, .. }) = (Arc::new(Turns::default()), &*scene.edge);
+    let turns = Arc::new(Turns::default());
+    let Edge { config, node, opener, clock, .. } = &*scene.edge;
     let config = EdgeConfig { line: Some(turns.clone()), ..config.clone() };
     let edge = Edge::new(config, Arc::clone(node), Arc::clone(opener), Arc::clone(clock));
     // The other edge would set the node's interval, too.
@@ -153,7 +155,8 @@ async fn operators_degrade_the_service_level_by_level() {
         assert!(is_served && has_page, "opens are never given up: {degrade}");
         assert!(interval_ms.contains(&told(&headers)), "{degrade}");
         assert_eq!(served("/v1/packets", USER, "").await.0, others, "{degrade}");
-        let (mut count, mut intervals) = (0, BTreeSet::new());
+        let mut count = 0;
+        let mut intervals = BTreeSet::new();
         for user in 1_000..1_000 + SHAKERS {
             let (is_served, headers) = served("/v1/shake", user, "").await;
             count += u64::from(is_served);

@@ -116,7 +116,8 @@ async fn a_degraded_node_refuses_the_same_users_on_both_ways_and_tells_time_and_
         event.steering.rules.first.set("degrade", "L3").expect("a rule");
     };
     scene.deployment.activate(steer).await;
-    let (counters, now) = (&scene.edge.node.issuer.counters, scene.deployment.clock.now());
+    let counters = &scene.edge.node.issuer.counters;
+    let now = scene.deployment.clock.now();
     eventually("it is degraded", || counters.level.load(Ordering::Relaxed) == 224).await;
     for (is_served, status) in [(true, "200 OK"), (false, "503 Service Unavailable")] {
         let is_meant = |user: &u64| (224 <= Class::Shake.priority(UserId(*user), now)) == is_served;

@@ -12,7 +12,8 @@ use super::*;
 pub(super) async fn client(scene: &Scene) -> CallsClient<Channel> {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let address = listener.local_addr().expect("bound").to_string();
-    let (fast_path, threads) = (Some(fast_path(&scene.edge)), Some(UserThreads::start(1).expect("threads")));
+    let fast_path = Some(fast_path(&scene.edge));
+    let threads = Some(UserThreads::start(1).expect("threads"));
     let port = Port { busy, fast_path, threads, ..Limits::for_people("edge").into() };
     tokio::spawn(serve(incoming(listener), scene.router.clone(), port, std::future::pending()));
     CallsClient::new(channel(&(Arc::new(TcpNet) as Arc<dyn Net>), &address).expect("an address"))
@@ -34,7 +35,8 @@ fn check_refusal(answer: Result<tonic::Response<pb::Reply>, Status>, code: Code,
 #[tokio::test]
 async fn a_user_shakes_opens_and_lists_by_grpc_and_opens_are_given_up_last() {
     let scene = Scene::new(|_| {}).await.in_slot();
-    let (mut client, token) = (client(&scene).await, scene.token(USER));
+    let mut client = client(&scene).await;
+    let token = scene.token(USER);
     let first = client.shake(by(&token, pb::Shake::default())).await.expect("served");
     assert!(first.metadata().contains_key("session-token"));
     scene.ticket().await;

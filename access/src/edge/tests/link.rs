@@ -60,7 +60,9 @@ pub(super) async fn answer(link: &mut Link, id: u64) -> Said {
 
 /// Sends requests and other bytes, in pieces; returns what came until the node ended the link, and how long that took.
 async fn until_closed(edge: &Arc<Edge>, calls: &[Call], pieces: &[&[u8]]) -> (Vec<Said>, Duration) {
-    let (mut client, mut sent, since) = (dial(edge, 1 << 16), Vec::new(), Instant::now());
+    let mut client = dial(edge, 1 << 16);
+    let mut sent = Vec::new();
+    let since = Instant::now();
     for call in calls {
         put_message(&pb::Request { id: 1, call: Some(call.clone()) }, &mut sent);
     }
@@ -70,7 +72,8 @@ async fn until_closed(edge: &Arc<Edge>, calls: &[Call], pieces: &[&[u8]]) -> (Ve
     }
     let mut read = Vec::new();
     timeout(SOON, client.read_to_end(&mut read)).await.expect("the node ends the link").expect("its end");
-    let (mut rest, mut said) = (&read[..], Vec::new());
+    let mut rest = &read[..];
+    let mut said = Vec::new();
     while let Some(reply) = take_message::<pb::Reply>(&mut rest).expect("replies") {
         said.extend(reply.body);
     }
@@ -239,7 +242,8 @@ async fn a_client_that_does_not_read_is_not_read_and_holds_up_nobody() {
     let scene = Scene::new(|config| config.opens_max = 1).await.in_slot();
     let ticket = scene.ticket().await;
     let mut client = dial(&scene.edge, 256);
-    let (mut sent, bytes) = (Vec::new(), URL_SAFE_NO_PAD.decode_to_vec(&ticket).expect("base64url"));
+    let mut sent = Vec::new();
+    let bytes = URL_SAFE_NO_PAD.decode_to_vec(&ticket).expect("base64url");
     let open = Call::Open(pb::Open { ticket: bytes.into() });
     for call in [hello(&scene.token(USER)), open] {
         put_message(&pb::Request { id: 1, call: Some(call) }, &mut sent);
@@ -275,10 +279,13 @@ async fn a_hundred_thousand_idle_links_take_less_than_8_kb_each_and_all_hear_of_
             .and_then(|rest| rest.split_whitespace().next()?.parse::<usize>().ok());
         kib.expect("a number") << 10
     };
-    let (scene, (incoming, dial)) = (Scene::new(|_| {}).await, network());
+    let scene = Scene::new(|_| {}).await;
+    let (incoming, dial) = network();
     let limits = Limits { connections: LINKS, connections_per_source: LINKS, ..Limits::for_people("link") };
     tokio::spawn(serve(Arc::clone(&scene.edge), incoming, limits.into(), pending()));
-    let (token, before, mut links) = (&scene.token(USER)["Bearer ".len()..], resident_bytes(), Vec::new());
+    let token = &scene.token(USER)["Bearer ".len()..];
+    let before = resident_bytes();
+    let mut links = Vec::new();
     for _ in 0..LINKS {
         links.push(Link::open(dial(), token).await.expect("welcome").0);
     }
@@ -299,7 +306,8 @@ async fn a_hundred_thousand_idle_links_take_less_than_8_kb_each_and_all_hear_of_
 
 #[tokio::test]
 async fn a_full_port_keeps_its_links_and_refuses_others() {
-    let (scene, (incoming, dial)) = (Scene::new(|_| {}).await, network());
+    let scene = Scene::new(|_| {}).await;
+    let (incoming, dial) = network();
     let port = Port::from(Limits { connections: 1, connections_per_source: 1, ..LIMITS });
     tokio::spawn(serve(Arc::clone(&scene.edge), incoming, port, pending()));
     let token = &scene.token(USER)["Bearer ".len()..];
@@ -350,7 +358,8 @@ async fn a_node_without_the_build_tells_slot_and_rules_too() {
     let scene = Scene::new(|_| {}).await.in_slot();
     scene.rules(&[("degrade", "L2")]).await;
     let node = scene.deployment.start_as("a1", scene.deployment.kv.faults.clone(), false);
-    let (opener, clock) = (Arc::clone(&scene.edge.opener), Arc::clone(&scene.edge.clock));
+    let opener = Arc::clone(&scene.edge.opener);
+    let clock = Arc::clone(&scene.edge.clock);
     let edge = Edge::new(scene.edge.config.clone(), node, opener, clock);
     eventually("it has read the store", || edge.node.status().knows_sessions).await;
     let (mut link, welcome) = open(&edge, &scene.token(USER)).await.expect("welcome");

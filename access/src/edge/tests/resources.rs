@@ -24,7 +24,9 @@ fn publisher() -> SigningKey {
 /// Lays version 7 with one file on the node's disk, and puts a record that has it into the store.
 async fn publish(scene: &Scene, change: impl FnOnce(&mut ResourceRecord)) {
     let dir = scene.deployment.dir("a1");
-    let (name, size_bytes, digest) = ("card.png".to_owned(), CARD.len() as u64, Digest::of(CARD));
+    let name = "card.png".to_owned();
+    let size_bytes = CARD.len() as u64;
+    let digest = Digest::of(CARD);
     RealDisk.create_dir_all(&dir.join("resources/objects")).expect("made");
     RealDisk.publish(&object_path(dir, &digest), CARD).expect("published");
     let files = vec![ResourceFile { name, size_bytes, digest }];
@@ -41,7 +43,9 @@ async fn publish(scene: &Scene, change: impl FnOnce(&mut ResourceRecord)) {
 
 fn roll_out(record: &mut ResourceRecord) {
     let rollout = record.versions.get_mut(&7).expect("version 7");
-    (rollout.percent, rollout.since_ms, rollout.spread_ms) = (100, START, SLOT_MS);
+    rollout.percent = 100;
+    rollout.since_ms = START;
+    rollout.spread_ms = SLOT_MS;
 }
 
 /// Asks for a path with these headers; returns status, headers and body.
@@ -117,7 +121,9 @@ async fn the_range_of_a_clients_request_reaches_the_node() {
     let incoming = Box::pin(stream::once(accepted).chain(stream::pending()));
     let port = Port::from(Limits::for_people("edge"));
     tokio::spawn(serve(incoming, scene.router.clone(), port, std::future::pending()));
-    let (user, path, body) = (UserId(USER), &format!("/v1/resources/{}", Digest::of(CARD)), Bytes::new());
+    let user = UserId(USER);
+    let path = &format!("/v1/resources/{}", Digest::of(CARD));
+    let body = Bytes::new();
     let request = access_client::Request { user, node: 0, path, body, token: "t", range: Some(2..9) };
     let answer = Connections::new(&(Arc::new(TcpNet) as Arc<dyn Net>), &edges).send(&request).await;
     assert_eq!(answer.expect("an answer").body, CARD[2..9]);
@@ -127,7 +133,8 @@ async fn the_range_of_a_clients_request_reaches_the_node() {
 async fn a_download_goes_on_where_it_stopped() {
     let scene = Scene::new(|_| {}).await;
     publish(&scene, |_| {}).await;
-    let (path, tag) = (format!("/v1/resources/{}", Digest::of(CARD)), format!("\"{}\"", Digest::of(CARD)));
+    let path = format!("/v1/resources/{}", Digest::of(CARD));
+    let tag = format!("\"{}\"", Digest::of(CARD));
     let check = async |headers: &[(&str, &str)], want: u16, part: &[u8], range: Option<&str>| {
         let (status, found, body) = get(&scene, &path, headers).await;
         assert_eq!((status, &*body), (want, part), "{headers:?}");
@@ -208,9 +215,11 @@ async fn a_page_that_needs_files_is_shown_only_to_who_has_them() {
     publish(&scene, |_| {}).await;
     scene.ticket().await;
     scene.rules(&[("user_interval_ms", "700"), ("page_weight.card", "1"), ("switch.packets", "off")]).await;
-    let (nothing, card) = (json!({ "outcome": "nothing" }), json!({ "outcome": "page", "page": "card" }));
+    let nothing = json!({ "outcome": "nothing" });
+    let card = json!({ "outcome": "page", "page": "card" });
     for (version, want) in [(0, &nothing), (6, &nothing), (7, &card), (8, &card)] {
-        let (body, user) = (json!({ "resources": version }).to_string(), 100 + version);
+        let body = json!({ "resources": version }).to_string();
+        let user = 100 + version;
         let (_, answer) = scene.send("POST", "/v1/shake", Some(&scene.token(user)), body.as_bytes()).await;
         assert_eq!(answer, *want, "with version {version}");
     }

@@ -78,7 +78,9 @@ fn another_token_is_another_user_however_many_are_known() {
 fn what_is_not_genuine_is_not_kept_and_stays_refused() {
     let node = NodeSessions::new(7, 5);
     // Expired, too: the signature is checked first, so it is a bad token and limited as one.
-    let (known, forged, over) = (issue(5, 1, 1_000), issue(6, 1, 5), issue(5, 1, 5));
+    let known = issue(5, 1, 1_000);
+    let forged = issue(6, 1, 5);
+    let over = issue(5, 1, 5);
     assert_eq!(node.user(&known, 9), Ok(UserId(1)));
     for _ in 0..2 {
         assert_eq!(node.user(&forged, 9), Err("unauthorized"));
@@ -105,7 +107,8 @@ fn an_address_that_sends_bad_tokens_has_to_wait_but_not_its_known_sessions() {
 
 #[test]
 fn neither_a_stranger_behind_the_same_proxy_nor_tokens_that_are_over_hold_up_a_user() {
-    let (node, proxy) = (NodeSessions::new(7, 5), Source::PROXY);
+    let node = NodeSessions::new(7, 5);
+    let proxy = Source::PROXY;
     let [over, new, other] = [(1, 5), (2, 100_000), (3, 100_000)].map(|(user, at)| issue(5, user, at));
     for _ in 0..=BAD_TOKENS_MAX {
         assert_eq!(node.user_from(proxy, "no token", 9), Err("unauthorized"));
@@ -117,7 +120,9 @@ fn neither_a_stranger_behind_the_same_proxy_nor_tokens_that_are_over_hold_up_a_u
 
 #[test]
 fn what_one_node_has_checked_no_other_checks_again() {
-    let (here, elsewhere, anybody) = (NodeSessions::new(7, 5), NodeSessions::new(7, 5), Source::default());
+    let here = NodeSessions::new(7, 5);
+    let elsewhere = NodeSessions::new(7, 5);
+    let anybody = Source::default();
     let token = issue(5, 1, 1_000);
     let (user, countersigned) = here.read(anybody, &token, 9).expect("genuine");
     let countersigned = countersigned.expect("the signature was checked");
@@ -184,7 +189,8 @@ pub(super) async fn check(scene: &Scene, token: &str, status: u16) {
 #[tokio::test]
 async fn a_session_ends_on_every_way_when_it_is_revoked_or_its_key_is_retired() {
     let scene = Scene::new(|_| {}).await;
-    let (own, login) = (scene.token(7), format!("Bearer {OF_LOGIN_SERVICE}"));
+    let own = scene.token(7);
+    let login = format!("Bearer {OF_LOGIN_SERVICE}");
     check(&scene, &login, 401).await;
     let issuer = Some("https://login.example".to_owned());
     let added = SessionKey { key: key(0x21).verifying_key(), issuer };
@@ -199,7 +205,8 @@ async fn a_session_ends_on_every_way_when_it_is_revoked_or_its_key_is_retired() 
     both(200).await;
     let (mut link, _) = link::open(&scene.edge, &countersigned).await.expect("welcome");
 
-    let (users, now) = (BTreeSet::from([UserId(USER)]), scene.deployment.clock.now());
+    let users = BTreeSet::from([UserId(USER)]);
+    let now = scene.deployment.clock.now();
     change(&scene, |known| known.revoke(&users, &BTreeSet::new(), now).expect("revoked")).await;
     both(401).await;
     link.send([(1, Call::Ping(Ping {}))]).await.expect("sent");
@@ -258,8 +265,10 @@ async fn a_session_for_one_event_counts_in_no_other() {
 
 #[tokio::test]
 async fn nobody_is_sent_to_log_in_again_by_a_node_that_does_not_know_the_keys_yet() {
-    let (scene, fresh) = (Scene::new(|_| {}).await, Deployment::new(&[(0, &["a1"], 1)], 0));
-    let (opener, clock) = (Arc::clone(&scene.opener) as Arc<dyn Opener>, Arc::clone(&fresh.clock));
+    let scene = Scene::new(|_| {}).await;
+    let fresh = Deployment::new(&[(0, &["a1"], 1)], 0);
+    let opener = Arc::clone(&scene.opener) as Arc<dyn Opener>;
+    let clock = Arc::clone(&fresh.clock);
     let edge = Edge::new(scene.edge.config.clone(), fresh.start("a1"), opener, clock);
     let refusal =
         edge.session(Some(&scene.token(USER)["Bearer ".len()..]), Source::default(), edge.clock.read()).err();

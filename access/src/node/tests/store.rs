@@ -10,10 +10,12 @@ async fn a_node_far_from_the_store_does_not_ask_for_what_others_have_taken() {
     let faults = Injector::slow(Duration::from_millis(10));
     let at = scene.start_through("a1", faults.clone());
     looks_more(&faults).await;
-    let (node, zone_epoch) = (crate::testkit::node("b1"), world::Epoch::default());
+    let node = crate::testkit::node("b1");
+    let zone_epoch = world::Epoch::default();
     let claim = |from: u32| {
         let place = ClaimPlace { slot: SlotNo(0), file: FileNo(0), from, generation: 0 };
-        let (format, to) = (FORMAT, from + 1);
+        let format = FORMAT;
+        let to = from + 1;
         let record = ClaimRecord { format, node, boot_epoch: 1, zone_epoch, to, held: 1, at_ms: START };
         records::put(place.key(BUILD), &record)
     };

@@ -128,7 +128,8 @@ fn check(
 
 fn check_rocks(mode: Mode, steps: &[Step], bounds: (&[u8], &[u8])) {
     let home = tempfile::tempdir().expect("a directory");
-    let (mut live, mut kills) = (home.path().join("live"), 0);
+    let mut live = home.path().join("live");
+    let mut kills = 0;
     let open = |path: &Path| -> Arc<dyn Engine> {
         RocksEngine::open(path, mode, SMALL).expect("what is left opens")
     };

@@ -94,7 +94,8 @@ impl RocksEngine {
             Mode::State => wal::refuse_any_record(path)?,
         }
         let db = DB::open(&options, path).map_err(|error| refusal(path, mode, &error))?;
-        let (db, large_writes) = (Arc::new(db), AtomicUsize::new(0));
+        let db = Arc::new(db);
+        let large_writes = AtomicUsize::new(0);
         Ok(Arc::new(RocksEngine { db, mode, failed: OnceLock::new(), large_writes, _lock: lock }))
     }
 

@@ -75,7 +75,8 @@ impl Batcher {
 
     /// Lets tasks run that are ready, for as long as they bring commands to those that wait.
     async fn gather(&self) {
-        let (mut waiting, mut in_vain) = (self.backlog.lock().len(), 0);
+        let mut waiting = self.backlog.lock().len();
+        let mut in_vain = 0;
         for _ in 0..GATHER_YIELDS_MAX {
             if waiting == 0 || waiting >= PROPOSAL_COMMANDS_MAX || in_vain == GATHER_YIELDS_IN_VAIN_MAX {
                 return;

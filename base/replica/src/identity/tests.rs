@@ -30,7 +30,8 @@ impl Place {
     }
 
     fn settle_on(&self, disk: &dyn Disk, cluster: &str, name: &str) -> Result<Identity, IdentityError> {
-        let (log, state) = (SimEngine::open(&self.log), SimEngine::open(&self.state));
+        let log = SimEngine::open(&self.log);
+        let state = SimEngine::open(&self.state);
         settle(disk, self.dir.path(), cluster, node(name), &*log, &*state)
     }
 
@@ -97,7 +98,8 @@ fn data_without_an_identity_is_refused() {
 
 #[test]
 fn engines_of_two_disks_are_not_mixed() {
-    let (mut one, other) = (Place::new(), Place::new());
+    let mut one = Place::new();
+    let other = Place::new();
     one.settle();
     let stranger = other.settle().member;
     one.log = other.log.clone();
@@ -112,7 +114,8 @@ fn a_part_put_back_from_an_earlier_start_is_refused() {
         place.settle();
         let path = place.dir.path().join(FILE_NAME);
         let file = std::fs::read(&path).expect("there");
-        let (log, state) = (place.log.image(), place.state.image());
+        let log = place.log.image();
+        let state = place.state.image();
         place.settle();
         match part {
             FILE_NAME => std::fs::write(&path, &file).expect("put back"),

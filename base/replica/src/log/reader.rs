@@ -49,11 +49,13 @@ impl LogReader {
     /// Returns the entries of `range` that the log holds: at least one, and no more after `bytes_max`.
     fn read(&self, range: Range<u64>, bytes_max: usize) -> Found {
         let tail = self.shared.tail.lock();
-        let (from, to) = (range.start.max(tail.first), range.end.min(tail.next()));
+        let from = range.start.max(tail.first);
+        let to = range.end.min(tail.next());
         if from >= to {
             return Ok(Vec::new());
         }
-        let (stored, mut bytes) = (from..to.min(tail.base()), 0);
+        let stored = from..to.min(tail.base());
+        let mut bytes = 0;
         // A limited read may end where the engine's part ends: the rest comes with the next one.
         let cached = if to <= tail.base() || (!stored.is_empty() && bytes_max < usize::MAX) {
             Vec::new()
@@ -77,8 +79,10 @@ impl LogReader {
 }
 
 fn read_stored(view: &dyn View, group: GroupId, range: Range<u64>, bytes_max: usize) -> Found {
-    let (mut entries, mut bytes) = (Vec::new(), 0);
-    let (from, to) = (keys::entry(group, range.start), keys::entry(group, range.end));
+    let mut entries = Vec::new();
+    let mut bytes = 0;
+    let from = keys::entry(group, range.start);
+    let to = keys::entry(group, range.end);
     scan(view, &from, &to, |key, value| {
         let expected = range.start + entries.len() as u64;
         if keys::entry_index(key) != Some(expected) {

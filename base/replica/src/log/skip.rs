@@ -110,8 +110,9 @@ pub fn carry_out(engines: &Engines, own: Identity, skips: &[Skip<'_>]) -> Result
         } else {
             tracing::warn!(%group, index, digest, "nothing is skipped here: the log has no entry with this digest");
         }
-        let (entry, digest, reason) =
-            (entry.as_ref().map(codec::entry_to_pb), digest.to_owned(), reason.to_owned());
+        let entry = entry.as_ref().map(codec::entry_to_pb);
+        let digest = digest.to_owned();
+        let reason = reason.to_owned();
         batch.put(key, codec::store(&pb::SkippedEntry { entry, reason, group: group.0, index, digest }));
     }
     if !batch.is_empty() {
@@ -162,7 +163,8 @@ mod tests {
 
     /// Returns a disk whose log has entry 5 of this term.
     fn disk(term: u64) -> Engines {
-        let (log, state) = (SimEngine::open(&SimDisk::new()), SimEngine::open(&SimDisk::new()));
+        let log = SimEngine::open(&SimDisk::new());
+        let state = SimEngine::open(&SimDisk::new());
         let engines = Engines { log_writer: LogWriter::start_at_once(log.clone()), log, state };
         let log_id = LogId::new(LeaderId::new(term, member("a1", 1).raft_id()), 5);
         let payload = EntryPayload::Normal(Proposal::pack(1, [&b"poison"[..]].into_iter()));
@@ -178,7 +180,8 @@ mod tests {
     async fn only_the_entry_that_is_named_is_skipped_and_it_is_kept_with_the_reason() {
         let own =
             || Identity { cluster: "gala".to_owned(), member: member("a1", 1), starts: 1, settings: None };
-        let (poisoned, other) = (disk(1), disk(2));
+        let poisoned = disk(1);
+        let other = disk(2);
         let entry = read(&poisoned, GROUP, 5).expect("readable");
         let digest = look(&poisoned, GROUP, 5).expect("it has commands").digest;
         let skip = Skip { group: GROUP, index: 5, digest: &digest, reason: "it ends every start" };

@@ -106,8 +106,8 @@ impl Tail {
         if gone.is_empty() {
             return None;
         }
-        let (kept, cached) =
-            (places(gone.start - self.first), places(gone.start.saturating_sub(self.base())));
+        let kept = places(gone.start - self.first);
+        let cached = places(gone.start.saturating_sub(self.base()));
         self.cached_bytes -= self.entries.drain(cached..).map(|(_, size)| size).sum::<usize>();
         self.total = self.totals[kept];
         self.totals.truncate(kept);
@@ -124,7 +124,8 @@ impl Tail {
         let cached = places(gone.end.min(self.next()).saturating_sub(self.base()));
         self.cached_bytes -= self.entries.drain(..cached).map(|(_, size)| size).sum::<usize>();
         self.totals.drain(..places(gone.end.min(self.next()) - gone.start));
-        (self.purged, self.first) = (Some(upto), gone.end);
+        self.purged = Some(upto);
+        self.first = gone.end;
         if self.totals.is_empty() {
             self.last = self.purged;
         }

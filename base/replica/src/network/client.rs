@@ -237,7 +237,8 @@ impl<S: Stream<Item = AppendRequest> + Send + Unpin> Session<S> {
     async fn send(&mut self, request: &AppendRequest) -> Result<(), String> {
         let request = append_to_pb(request);
         let size = request.encoded_len();
-        let (session, sequence) = (self.channel.session, self.window.push(size));
+        let session = self.channel.session;
+        let sequence = self.window.push(size);
         let request = Some(request);
         let frame = pb::AppendFrame { group: self.group.0, session, sequence, request, closed: Vec::new() };
         match timeout(APPEND_ANSWER_DEADLINE, self.channel.outbound.send(frame)).await {
@@ -295,8 +296,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_member_to_which_there_can_be_no_link_is_tried_after_a_pause() {
-        let (client, since) =
-            (Client { group: GroupId(1), beats: false, link: Err(String::new()) }, Instant::now());
+        let client = Client { group: GroupId(1), beats: false, link: Err(String::new()) };
+        let since = Instant::now();
         assert!(client.link().await.is_err());
         assert_eq!(since.elapsed(), LINK_RETRY_PAUSE);
     }

@@ -163,7 +163,8 @@ mod tests {
     #[test]
     fn only_what_is_meant_for_this_disk_of_this_cluster_is_taken() {
         let own = identity("spring", "c1", 7);
-        let (old_disk, elsewhere) = (identity("spring", "c1", 6).member, identity("spring", "b1", 7).member);
+        let old_disk = identity("spring", "c1", 6).member;
+        let elsewhere = identity("spring", "b1", 7).member;
         for (cluster, to, refused_with) in [
             ("spring", Some(own.member), None),
             ("spring", Some(old_disk), Some("kv member replace c1")),

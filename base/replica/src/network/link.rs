@@ -206,9 +206,11 @@ impl Link {
 
     pub(crate) fn beats(&self) -> &Mux {
         self.beats.get_or_init(|| {
-            let (control, refusal) = (self.control.clone(), Arc::clone(&self.refusal));
+            let control = self.control.clone();
+            let refusal = Arc::clone(&self.refusal);
             Mux::start(move |calls| {
-                let (mut control, refusal) = (control.clone(), Arc::clone(&refusal));
+                let mut control = control.clone();
+                let refusal = Arc::clone(&refusal);
                 async move {
                     let opened = control.beats(calls).await;
                     refusal.heard(&opened);
@@ -334,7 +336,8 @@ mod tests {
         let own = Identity { cluster: "test".to_owned(), member: member("a1", 1), starts: 1, settings: None };
         let links = Links::new(own, Arc::new(Nobody));
         let link = links.to(Some(member("b1", 1)), "b1:7000").expect("an address");
-        let (started, mut attempts) = (Instant::now(), 0u32);
+        let started = Instant::now();
+        let mut attempts = 0u32;
         while started.elapsed() < LINK_RETRY_PAUSE * 10 {
             assert!(link.open_session().await.is_err());
             attempts += 1;

@@ -92,7 +92,9 @@ impl Group {
 
     pub(super) fn append_stream(&self, requests: Appends) -> Answers {
         let refusal: Arc<Mutex<Option<String>>> = Arc::default();
-        let (raft, refused, heard_at) = (self.raft.clone(), Arc::clone(&refusal), Arc::clone(&self.heard_at));
+        let raft = self.raft.clone();
+        let refused = Arc::clone(&refusal);
+        let heard_at = Arc::clone(&self.heard_at);
         let admitted = requests.take_while(move |request| {
             let checked = check_vote(&raft, &request.vote);
             let admitted = checked.is_ok();
@@ -259,7 +261,8 @@ mod tests {
         };
         append(Vec::new(), None).await.expect("the vote is durable");
 
-        let (stalled, long) = (disk.lock().await, Duration::from_secs(1));
+        let stalled = disk.lock().await;
+        let long = Duration::from_secs(1);
         let log_id = LogId::new(vote.leader_id, 0);
         let appended = append(vec![Entry { log_id, payload: EntryPayload::Blank }], Some(log_id));
         timeout(long, appended).await.expect_err("the entry waits for its sync");
@@ -274,7 +277,8 @@ mod tests {
     #[tokio::test]
     async fn a_leader_hears_at_once_that_a_member_has_stopped() {
         let host = lone_host();
-        let (node, address) = (host.node(), "127.0.0.1:1".to_owned());
+        let node = host.node();
+        let address = "127.0.0.1:1".to_owned();
         let group = host.add_group(GroupId(1), Sums::default(), &[(node, address)], node).await;
         let group = group.expect("a member");
         group.halt().await;

@@ -198,7 +198,8 @@ impl Demux {
             for session in &frame.closed {
                 self.sessions.remove(session);
             }
-            let (session, sequence) = (frame.session, frame.sequence);
+            let session = frame.session;
+            let sequence = frame.sequence;
             if let Err(reason) = self.deliver(frame) {
                 self.sessions.remove(&session);
                 let outcome = Some(outcome_to_pb(Err(reason)));

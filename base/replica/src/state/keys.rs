@@ -53,7 +53,8 @@ fn range(group: GroupId, generation: u32) -> [u8; PREFIX_LEN] {
 
 /// Encodes the machine's writes under its prefix. Many keys share a buffer.
 pub(super) fn encode_writes(prefix: &[u8], mut writes: Staged) -> Batch {
-    let (count, emptied) = (writes.len(), std::mem::take(&mut writes.emptied));
+    let count = writes.len();
+    let emptied = std::mem::take(&mut writes.emptied);
     // Takes as much again each time it is full.
     let mut buffer = BytesMut::with_capacity(KEY_BUFFER_BYTES_MAX.min(64 * count));
     let mut under_prefix = |key: &[u8]| {

@@ -178,7 +178,8 @@ mod tests {
 
     #[test]
     fn what_is_read_again_is_not_asked_of_the_engine() {
-        let (engine, cache) = (Asked::default(), ReadCache::new(100_000));
+        let engine = Asked::default();
+        let cache = ReadCache::new(100_000);
         let view = CachedView::new(&engine, &cache);
         for _ in 0..3 {
             assert_eq!(view.get(b"key").expect("healthy"), Some(Bytes::from_static(b"value")));

@@ -103,7 +103,10 @@ impl OutgoingSnapshot {
     /// Reads a page of at most `pairs_max` pairs; returns it and its last key.
     fn read(&mut self, bytes_max: usize, pairs_max: u64) -> Result<Option<(Bytes, Bytes)>, EngineError> {
         let Some(from) = self.next.take() else { return Ok(None) };
-        let (mut page, mut last, mut pairs, mut next) = (BytesMut::new(), 0..0, 0, None);
+        let mut page = BytesMut::new();
+        let mut last = 0..0;
+        let mut pairs = 0;
+        let mut next = None;
         let view = PrefixView::new(&*self.view, self.prefix.clone());
         view.scan(&from, &[], false, &mut |key, value| {
             if page.len() >= bytes_max || pairs == pairs_max {
@@ -168,7 +171,8 @@ fn malformed(reason: &str) -> io::Error {
 
 impl StagedSnapshot {
     pub(super) fn begin(group: GroupId, engine: Arc<dyn Engine>, generation: u32) -> StagedSnapshot {
-        let (last_key, sealer) = (None, Sealer::default());
+        let last_key = None;
+        let sealer = Sealer::default();
         StagedSnapshot { group, engine, generation, last_key, sealer, sealed_ms: None, installed: false }
     }
 
@@ -209,7 +213,8 @@ impl StagedSnapshot {
     pub(crate) fn seal(&mut self, seal: &pb::SnapshotSeal) -> io::Result<()> {
         let arrived = self.sealer.seal(seal.now_ms);
         if arrived != *seal {
-            let (got, sent) = (arrived.pairs, seal.pairs);
+            let got = arrived.pairs;
+            let sent = seal.pairs;
             let text = format!("the snapshot does not match its seal: {got} pairs arrived, {sent} were sent");
             return Err(io::Error::new(io::ErrorKind::InvalidData, text));
         }

@@ -248,7 +248,8 @@ impl State {
         let view = PrefixView::new(&engine, prefix.clone());
         let mut txn = Txn::new(&view);
         let mut answers = Vec::with_capacity(run.len());
-        let (mut membership, mut room) = (None, REPLIES_BYTES_MAX);
+        let mut membership = None;
+        let mut room = REPLIES_BYTES_MAX;
         for (entry, responder) in run {
             if live.applied >= Some(entry.log_id) {
                 let text = format!("{}: {} applied after {:?}", self.group, entry.log_id, live.applied);
@@ -293,8 +294,8 @@ impl State {
 
     /// Names the entry, by which operators can skip it.
     fn panicked(&self, LogId { index, .. }: LogId) -> io::Error {
-        let (group, cure) =
-            (self.group, "if every start ends so, `hongbao kv log skip` takes it out of the logs");
+        let group = self.group;
+        let cure = "if every start ends so, `hongbao kv log skip` takes it out of the logs";
         io::Error::other(format!("the machine of {group} panicked while it applied entry {index}: {cure}"))
     }
 }
@@ -313,7 +314,8 @@ impl LiveState {
         };
         // A new leader's clock may be behind the old one's.
         self.now = self.now.max(UnixMs(proposal.now_ms));
-        let (index, term) = (log_id.index, log_id.leader_id.term);
+        let index = log_id.index;
+        let term = log_id.leader_id.term;
         let at = At { index, term, leader: leader.node, now: self.now };
         let mut replies = Vec::new();
         for command in proposal.commands() {

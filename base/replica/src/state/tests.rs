@@ -326,7 +326,8 @@ async fn a_long_command_holds_up_neither_other_tasks_nor_reads() {
 #[test]
 fn very_many_keys_are_deleted_as_one_range_and_what_is_written_later_stays() {
     let number = |number: usize| Bytes::from(format!("{number:06}"));
-    let (engine, prefix) = (SimEngine::open(&SimDisk::new()), keys::state(GROUP, keys::GENERATION_FIRST));
+    let engine = SimEngine::open(&SimDisk::new());
+    let prefix = keys::state(GROUP, keys::GENERATION_FIRST);
     let empty = MemoryView::default();
     let mut txn = Txn::new(&empty);
     (0..=10_001).for_each(|key| txn.put(number(key), ""));

@@ -147,7 +147,8 @@ pub fn run(dir: &Path, seed: u64, life: Duration) {
 
 impl Driver {
     async fn new(group: u32, mut log: LogStore, state: StateStore, chance: Stream, out: Arc<File>) -> Driver {
-        (log.flushed_next, log.cache_bytes_max) = (Some(state.handle().flushed_next()), 8 << 10);
+        log.flushed_next = Some(state.handle().flushed_next());
+        log.cache_bytes_max = 8 << 10;
         let found = log.get_log_state().await.expect("known");
         let vote = log.get_log_reader().await.read_vote().await.expect("known");
         let applied_next = state.handle().applied().map_or(0, |id| id.index + 1);

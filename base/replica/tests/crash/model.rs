@@ -140,7 +140,8 @@ impl Cluster {
             let group = self.groups.entry(number).or_default();
             let found = read_log(number, &log, &writer, when);
             let begun: Vec<Op> = group.begun.drain(..).map(|(_, op)| op).collect();
-            let (mut log, mut under_way) = (group.log.clone(), begun.iter());
+            let mut log = group.log.clone();
+            let mut under_way = begun.iter();
             while log.visible() != found {
                 let Some(op) = under_way.next() else {
                     panic!(
@@ -174,7 +175,8 @@ fn read_log(number: u32, engine: &Arc<dyn Engine>, writer: &LogWriter, when: &st
         let entries: Vec<Entry> = reader.try_get_log_entries(..).await.expect("no hole");
         let mut terms = BTreeMap::new();
         for found in entries {
-            let (index, term) = (found.log_id.index, found.log_id.leader_id.term);
+            let index = found.log_id.index;
+            let term = found.log_id.leader_id.term;
             assert_eq!(found, entry(number, index, term), "{when}: group {number}, entry {index}");
             terms.insert(index, term);
         }
@@ -188,7 +190,8 @@ fn check_state(number: u32, group: &Group, engine: &Arc<dyn Engine>, when: &str)
     let store = StateStore::open(GroupId(number), Arc::clone(engine), Sums::default());
     let handle = store.unwrap_or_else(|error| panic!("{when}: group {number}: {error}")).handle();
     let applied_next = handle.applied().map_or(0, |id| id.index + 1);
-    let (flushed_next, log_next) = (group.flushed_next, group.log.last().map_or(0, |last| last + 1));
+    let flushed_next = group.flushed_next;
+    let log_next = group.log.last().map_or(0, |last| last + 1);
     assert!(
         (flushed_next..=log_next).contains(&applied_next),
         "{when}: group {number}: flushed below {flushed_next}, logged below {log_next}, there is {applied_next}"

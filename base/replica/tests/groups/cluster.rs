@@ -165,7 +165,8 @@ pub fn open(dir: &Path, id: NodeId) -> (Engines, Identity) {
     let engine = |name: &str, mode: Mode| -> Arc<dyn Engine> {
         RocksEngine::open(&dir.join(name), mode, memory).expect("what is left opens")
     };
-    let (log, state) = (engine(LOG_DIR, Mode::Log), engine(STATE_DIR, Mode::State));
+    let log = engine(LOG_DIR, Mode::Log);
+    let state = engine(STATE_DIR, Mode::State);
     let identity = identity::settle(&RealDisk, dir, "test", id, &*log, &*state).expect("its own directory");
     let log_writer = LogWriter::start_thread(Arc::clone(&log)).expect("a thread");
     (Engines { log, log_writer, state }, identity)
@@ -180,7 +181,8 @@ pub async fn host(
     let config = HostConfig { identity, replica };
     let host = Host::start(config, Arc::clone(&net), Arc::new(SystemClock::new()), engines).expect("a host");
     let incoming = net.listen(address).await.expect("to listen");
-    let (service, limits) = (host.peer_routes().prepare(), Limits::for_programs("peers"));
+    let service = host.peer_routes().prepare();
+    let limits = Limits::for_programs("peers");
     tokio::spawn(world::net::serve(incoming, service, limits, std::future::pending()));
     host
 }
@@ -388,7 +390,8 @@ impl Cluster {
 
     /// Puts a host's new disk in the place of its lost one, by the hosts of `asked`. Returns the steps taken.
     pub async fn replace(&self, name: &str, asked: &[&str]) -> Result<usize, ChangeError> {
-        let (new, address) = (self.member(name), self.address(name));
+        let new = self.member(name);
+        let address = self.address(name);
         let mut taken = 0;
         for _ in 0..1_000 {
             let mut done = 0;

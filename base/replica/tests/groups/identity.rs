@@ -72,7 +72,8 @@ async fn a_replacement_that_is_cut_off_goes_on_where_it_stood() {
         cluster.put(GROUP, &format!("n{number}")).await;
     }
     cluster.lose_disk("c1").await;
-    let (abandoned, address) = (cluster.member("c1"), cluster.address("c1").to_owned());
+    let abandoned = cluster.member("c1");
+    let address = cluster.address("c1").to_owned();
     // Who has just died is missed a moment later, and leaders may change on a busy machine.
     for _ in 0..500 {
         let leader = cluster.leader(GROUP).await;
@@ -101,7 +102,8 @@ async fn a_replacement_that_is_cut_off_goes_on_where_it_stood() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_disk_that_answers_and_a_group_without_quorum_are_left_alone() {
     let mut cluster = Cluster::with_one_command().await;
-    let (c1, address) = (cluster.member("c1"), cluster.address("c1").to_owned());
+    let c1 = cluster.member("c1");
+    let address = cluster.address("c1").to_owned();
     let leader = cluster.leader(GROUP).await;
     assert_eq!(leader.replace(c1, &address, false).await, Ok(Step::Done), "c1 is what it should be");
     let b1 = cluster.member("b1");

@@ -103,7 +103,8 @@ pub fn runtime() -> Runtime {
 
 impl Machine {
     pub fn new(name: &'static str, faults: Faults) -> Machine {
-        let (log, state) = (SimDisk::new(), SimDisk::new());
+        let log = SimDisk::new();
+        let state = SimDisk::new();
         log.set_faults(faults);
         Machine { name, dir: tempfile::tempdir().expect("a directory"), log, state }
     }
@@ -227,7 +228,8 @@ async fn live(machines: &[Machine], ledger: &Arc<Mutex<Ledger>>, chance: &Chance
 
 /// Runs one seed; answers how many commands were acknowledged and how many batches the cuts took.
 fn run(seed: u64, faults: Faults) -> (usize, u64) {
-    let (chance, ledger) = (chance(seed), Arc::new(Mutex::new(Ledger::default())));
+    let chance = chance(seed);
+    let ledger = Arc::new(Mutex::new(Ledger::default()));
     let machines = NODES.map(|name| Machine::new(name, faults));
     for life in 0..=LIVES {
         let runtime = runtime();
@@ -244,7 +246,8 @@ fn run(seed: u64, faults: Faults) -> (usize, u64) {
 fn no_acknowledged_write_is_lost_when_all_nodes_lose_power_at_once() {
     let read = |name: &str| std::env::var(name).ok().and_then(|text| text.parse::<u64>().ok());
     let first = read("POWER_SEED").unwrap_or(0);
-    let (mut acknowledged, mut taken) = (0, 0);
+    let mut acknowledged = 0;
+    let mut taken = 0;
     for seed in first..first + read("POWER_SEEDS").unwrap_or(4) {
         let (more, lost) = run(seed, Faults::default());
         println!("seed {seed}: {more} acknowledged, {lost} unsynced batches lost");
@@ -260,7 +263,8 @@ fn no_acknowledged_write_is_lost_when_all_nodes_lose_power_at_once() {
 fn a_group_forms_whenever_the_power_fails_while_it_is_formed() {
     let mut taken = 0;
     for after_ms in 0..60 {
-        let (chance, ledger) = (chance(after_ms), Mutex::default());
+        let chance = chance(after_ms);
+        let ledger = Mutex::default();
         let machines = NODES.map(|name| Machine::new(name, Faults::default()));
         let start = async || {
             let net = MemNet::default();
@@ -316,7 +320,8 @@ fn a_log_and_a_state_of_different_moments_are_refused() {
     for (log_is_old, expected) in
         [(true, ["the log ends at index", "log-db"]), (false, ["the log begins after", "state-db"])]
     {
-        let (mut machine, ledger) = (Machine::new("a1", Faults::default()), Mutex::default());
+        let mut machine = Machine::new("a1", Faults::default());
+        let ledger = Mutex::default();
         let (old_log, old_state) = alone(&machine, &ledger, async |group| {
             let old = (machine.log.image(), machine.state.image());
             while group.status().purged_index < 200 {
@@ -342,7 +347,8 @@ fn a_failed_disk_stops_its_member_which_says_why_and_serves_again_on_a_sound_one
     let failing = Faults { fail_next_sync: true, ..Faults::default() };
     let full = Faults { full_after_bytes: Some(0), ..Faults::default() };
     for (faults, expected) in [(failing, "input/output error"), (full, "no space left")] {
-        let (machine, ledger) = (Machine::new("a1", Faults::default()), Mutex::default());
+        let machine = Machine::new("a1", Faults::default());
+        let ledger = Mutex::default();
         alone(&machine, &ledger, async |group| {
             machine.log.set_faults(faults);
             assert!(!put(group, &ledger).await, "acknowledged on a failed disk");

@@ -134,7 +134,8 @@ async fn a_follower_says_who_leads() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_follower_reads_what_was_acknowledged_elsewhere() {
     let cluster = Cluster::with_one_group().await;
-    let (leader, follower) = (cluster.group("a1", GROUP), cluster.group("c1", GROUP));
+    let leader = cluster.group("a1", GROUP);
+    let follower = cluster.group("c1", GROUP);
     for number in 0..100 {
         let command = format!("n{number}");
         leader.propose(command.clone().into()).await.expect("acknowledged");

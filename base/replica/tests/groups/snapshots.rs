@@ -44,7 +44,9 @@ fn writers(cluster: &Cluster, stop: &Arc<AtomicBool>, done: &Arc<AtomicU64>) -> 
     let leader = cluster.group("a1", GROUP);
     let mut writers = tokio::task::JoinSet::new();
     for writer in 0..8 {
-        let (leader, stop, done) = (Arc::clone(&leader), Arc::clone(stop), Arc::clone(done));
+        let leader = Arc::clone(&leader);
+        let stop = Arc::clone(stop);
+        let done = Arc::clone(done);
         writers.spawn(async move {
             for number in 0u64.. {
                 if stop.load(Ordering::Relaxed) {
@@ -66,7 +68,8 @@ async fn a_member_that_lags_behind_the_log_catches_up_while_writes_go_on() {
     let mut cluster = Cluster::with_group_like(replica).await;
     cluster.put(GROUP, "first").await;
     cluster.kill("c1").await;
-    let (stop, done) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicU64::new(0)));
+    let stop = Arc::new(AtomicBool::new(false));
+    let done = Arc::new(AtomicU64::new(0));
     let writing = writers(&cluster, &stop, &done);
     let leader = cluster.group("a1", GROUP);
     cluster.eventually("the log before c1's end is gone", || leader.status().purged_index > 200).await;
@@ -75,7 +78,8 @@ async fn a_member_that_lags_behind_the_log_catches_up_while_writes_go_on() {
     let lagging = cluster.group("c1", GROUP);
     cluster
         .eventually("c1 is within a hundred entries of a leader that is written to", || {
-            let (there, here) = (leader.status().last_index, lagging.status().applied_index);
+            let there = leader.status().last_index;
+            let here = lagging.status().applied_index;
             here > 200 && there.saturating_sub(here) < 100
         })
         .await;
@@ -96,14 +100,16 @@ async fn a_snapshot_whose_stream_breaks_goes_on_where_it_broke() {
     cluster.wait_equal(GROUP, 1).await;
     cluster.kill("c1").await;
     // 300 keys of 60 kB: a state of 18 MB, 70 pages.
-    let (count, each) = (300, 60 << 10);
+    let count = 300;
+    let each = 60 << 10;
     for number in 0..count {
         cluster.put(GROUP, &large(number, each)).await;
     }
     let total = (count * each) as u64;
     let leader = cluster.group("a1", GROUP);
     cluster.eventually("the log is gone", || leader.status().purged_index > 200).await;
-    let (a1, c1) = (cluster.address("a1").to_owned(), cluster.address("c1").to_owned());
+    let a1 = cluster.address("a1").to_owned();
+    let c1 = cluster.address("c1").to_owned();
     let before = cluster.cuts.carried(&a1, &c1);
     cluster.cuts.cut_after(&a1, &c1, before + total * 2 / 3);
     cluster.start("c1").await;

@@ -15,7 +15,8 @@ fn record(index: u32) -> Record {
 }
 
 fn header(count: u32) -> TicketFileHeader {
-    let (event, build) = (EventTag::of("spring-2016"), BuildId([7; 16]));
+    let event = EventTag::of("spring-2016");
+    let build = BuildId([7; 16]);
     let home = "b2".parse().expect("a node");
     TicketFileHeader { event, build, slot: SlotNo(3), home, no: FileNo(12), count }
 }
@@ -148,7 +149,8 @@ fn an_entry_that_cannot_be_is_refused_before_anything_is_read() {
         (FILE_RECORDS_MAX + 1, file_size(FILE_RECORDS_MAX + 1)),
         (u32::MAX, file_size(u32::MAX)),
     ] {
-        (fixture.entry.count, fixture.entry.size_bytes) = (count, size_bytes);
+        fixture.entry.count = count;
+        fixture.entry.size_bytes = size_bytes;
         check_refused(fixture.load(), "its entry in the roster cannot be");
     }
 }

@@ -72,7 +72,8 @@ impl BuildSecret {
         let secrets: Vec<&SecretBytes> =
             seals.map(|seals| &seals.0).into_iter().chain(proofs.map(|proofs| &proofs.0)).collect();
         let [zone, other] = [0, 1].map(|zone| self.zone_key(build, zone));
-        let (mut file, mut before) = ([&FORMAT.to_be_bytes()[..], &[roles]].concat(), 0);
+        let mut file = [&FORMAT.to_be_bytes()[..], &[roles]].concat();
+        let mut before = 0;
         for (slot, count) in (0..=u16::MAX).map(SlotNo).zip(data_keys) {
             let missing = other.share(build, slot, 0).expect("zone 1 lacks another part");
             let mut content =
@@ -94,7 +95,8 @@ impl BuildSecret {
 }
 
 fn context(roles: u8, slot: SlotNo, before: usize) -> ([u8; 12], [u8; 6]) {
-    let (mut nonce, mut aad) = ([0; 12], [0; 6]);
+    let mut nonce = [0; 12];
+    let mut aad = [0; 6];
     nonce[11] = roles;
     aad[..2].copy_from_slice(&slot.0.to_be_bytes());
     let before = u32::try_from(before).expect("data keys are numbered by u16");
@@ -140,7 +142,8 @@ impl ZoneKey {
         opened.ok()?;
         let mut secrets = content.as_chunks::<SECRET_LEN>().0.iter().copied().map(Zeroizing::new);
         let mut of_role = |role: u8| if sealed.roles & role == 0 { None } else { secrets.next() };
-        let (seals, proofs) = (of_role(OPENS).map(SealMaster), of_role(SETTLES).map(ProofMaster));
+        let seals = of_role(OPENS).map(SealMaster);
+        let proofs = of_role(SETTLES).map(ProofMaster);
         Some(SlotKeys { seals, proofs, before: *before, data: secrets.collect() })
     }
 
@@ -198,14 +201,16 @@ impl SealedSlots {
         if u16::from_be_bytes([*f0, *f1]) != FORMAT || !(1..=3).contains(roles) {
             return None;
         }
-        let (mut slots, mut before) = (Vec::new(), 0);
+        let mut slots = Vec::new();
+        let mut before = 0;
         while !rest.is_empty() {
             let (count, after) = rest.split_first_chunk::<2>()?;
             let count = usize::from(u16::from_be_bytes(*count));
             let keys = roles.count_ones() as usize + count;
             let (sealed, after) = after.split_at_checked(keys * SECRET_LEN + TAG_LEN)?;
             slots.push((before, sealed.to_vec()));
-            (before, rest) = (before + count, after);
+            before = before + count;
+            rest = after;
         }
         let is_possible = before <= usize::from(u16::MAX);
         is_possible.then_some(SealedSlots { roles: *roles, slots })

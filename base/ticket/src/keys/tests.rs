@@ -31,7 +31,8 @@ fn key_files_read_back_and_only_their_owner_can_read_them() {
     let loaded = NodeSealKey::load(&RealDisk, &path).expect("loads");
     assert_eq!((loaded.node(), &loaded.seal, &loaded.proof), (node("a1"), &key.seal, &key.proof));
 
-    let (secret_path, public_path) = (dir.path().join("sign.key"), dir.path().join("sign.pub"));
+    let secret_path = dir.path().join("sign.key");
+    let public_path = dir.path().join("sign.pub");
     let key = SigningKey::generate().expect("entropy");
     key.publish(&secret_path).expect("published");
     key.verifying_key().publish(&public_path).expect("published");

@@ -12,10 +12,12 @@ fn file(no: u32, slot: u16, home: &str, parts: &[(u16, u32, u64)]) -> ManifestFi
     let takers = others.into_iter().filter(|node| node.zone() != home.zone());
     let holders = [home].into_iter().chain(takers).collect();
     let count = parts.iter().map(|(_, count, _)| count).sum();
-    let (size_bytes, digest) = (crate::file::file_size(count), Digest::of(&no.to_be_bytes()));
+    let size_bytes = crate::file::file_size(count);
+    let digest = Digest::of(&no.to_be_bytes());
     let entry = FileEntry { no: FileNo(no), slot: SlotNo(slot), home, holders, count, size_bytes, digest };
     let batches = parts.iter().map(|&(batch, count, fen)| {
-        let (batch, amount_fen) = (BatchId(batch), Fen::new(fen));
+        let batch = BatchId(batch);
+        let amount_fen = Fen::new(fen);
         FileBatch { batch, count, amount_fen }
     });
     ManifestFile { entry, batches: batches.collect() }
@@ -39,14 +41,18 @@ fn batch(id: u16, count: u64, fen: u64) -> BatchEntry {
 }
 
 fn slot(no: u16, count: u64) -> SlotEntry {
-    let (slot, start_ms) = (SlotNo(no), 1_000 * u64::from(no));
-    let (start_ms, end_ms) = (UnixMs(start_ms), UnixMs(start_ms + 1_000));
+    let slot = SlotNo(no);
+    let start_ms = 1_000 * u64::from(no);
+    let end_ms = UnixMs(start_ms + 1_000);
+    let start_ms = UnixMs(start_ms);
     SlotEntry { slot, id: format!("slot-{no}"), start_ms, end_ms, count, curve: [] }
 }
 
 fn manifest() -> Manifest {
     let key = |key, count, fen| KeyEntry { key: KeyId(key), count, amount_fen: Fen::new(fen) };
-    let (min_fen, amount_fen, digest) = (Fen::new(400), Fen::new(450), Digest::of(b"instant"));
+    let min_fen = Fen::new(400);
+    let amount_fen = Fen::new(450);
+    let digest = Digest::of(b"instant");
     Manifest {
         format: MANIFEST_FORMAT,
         event: "spring".to_owned(),
@@ -212,7 +218,9 @@ fn every_contradiction_is_found_and_named() {
     check(&|m| m.slots[0].end_ms = UnixMs(1_001), "overlap");
     check(&|m| m.slots[0].end_ms = UnixMs(0), "ends before it starts");
     for (slot, start, end) in [(0, 500, 1_001), (1, 999, 1_500), (0, 500, 500), (2, 2_000, 2_500)] {
-        let (slot, start_ms, end_ms) = (SlotNo(slot), UnixMs(start), UnixMs(end));
+        let slot = SlotNo(slot);
+        let start_ms = UnixMs(start);
+        let end_ms = UnixMs(end);
         let window = || WindowEntry { slot, start_ms, end_ms, rules: BTreeMap::new() };
         check(&|m| m.windows.push(window()), "planned for a time that is not of slot");
     }

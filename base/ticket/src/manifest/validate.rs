@@ -64,7 +64,8 @@ impl Manifest {
     fn validate_batches(&self) -> Result<(), String> {
         let mut parts: BTreeMap<BatchId, (u64, Fen)> = BTreeMap::new();
         for file in &self.files {
-            let (no, holds) = (file.entry.no, u64::from(file.entry.count));
+            let no = file.entry.no;
+            let holds = u64::from(file.entry.count);
             let count: u64 = file.batches.iter().map(|part| u64::from(part.count)).sum();
             ensure!(count == holds, "the batches of file {no} make {count} packets, it holds {holds}");
             let in_order = file.batches.is_sorted_by(|a, b| a.batch < b.batch);
@@ -77,7 +78,9 @@ impl Manifest {
         }
         ensure!(self.batches.is_sorted_by(|a, b| a.batch < b.batch), "its batches are not in order");
         for batch in &self.batches {
-            let (id, planned, budget) = (batch.batch, batch.count, batch.amount_fen);
+            let id = batch.batch;
+            let planned = batch.count;
+            let budget = batch.amount_fen;
             let (count, amount) = parts.remove(&id).unwrap_or_default();
             ensure!(
                 (count, amount) == (planned, budget),
@@ -93,7 +96,9 @@ impl Manifest {
         let numbered = self.keys.iter().map(|key| key.key.0).eq(1..=self.key_count);
         ensure!(numbered, "its keys are not numbered from 1 to {}", self.key_count);
         for key in &self.keys {
-            let (id, amount, most) = (key.key, key.amount_fen, self.key_budget_fen);
+            let id = key.key;
+            let amount = key.amount_fen;
+            let most = self.key_budget_fen;
             ensure!(amount <= most, "key {id} protects {amount} yuan, more than {most}");
         }
         self.check_total("keys", self.keys.iter().map(|key| (key.count, key.amount_fen)))
@@ -102,7 +107,8 @@ impl Manifest {
     fn check_total(&self, what: &str, parts: impl Iterator<Item = (u64, Fen)> + Clone) -> Result<(), String> {
         let count = parts.clone().map(|(count, _)| count).try_fold(0, u64::checked_add).ok_or(OVERFLOW)?;
         let amount = money::sum(parts.map(|(_, amount)| amount)).ok_or(OVERFLOW)?;
-        let (all, budget) = (self.count, self.amount_fen);
+        let all = self.count;
+        let budget = self.amount_fen;
         ensure!(
             (count, amount) == (all, budget),
             "its {what} make {count} packets of {amount} yuan, the total is {all} of {budget}"

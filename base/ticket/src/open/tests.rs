@@ -58,7 +58,8 @@ fn the_blacklist_wins_over_the_whitelist_and_over_cryptography() {
 
 #[test]
 fn the_keys_of_a_slot_take_the_share_of_another_zone() {
-    let (secret, seals) = (secret(), SealMaster::from_bytes([1; 32]));
+    let secret = secret();
+    let seals = SealMaster::from_bytes([1; 32]);
     let sealed = secret.seal_slots(BUILD, (Some(&seals), None), &[1, 0, 1, 2]);
     assert!(SealedSlots::parse(&sealed[1..]).is_none() && SealedSlots::parse(&sealed[..9]).is_none());
     let sealed = SealedSlots::parse(&sealed).expect("sealed keys");

@@ -98,7 +98,8 @@ impl RuleTimeline {
             let spans = course.iter().zip(course.iter().skip(1));
             found.extend(spans.filter(|((_, value), _)| value != lasting).map(
                 |((from, value), (until, _))| {
-                    let (value, lasting) = (value_text(value), value_text(lasting));
+                    let value = value_text(value);
+                    let lasting = value_text(lasting);
                     Temporary { key: key.clone(), value, lasting, during: *from..*until }
                 },
             ));
@@ -124,7 +125,8 @@ impl RuleTimeline {
         during: Range<UnixMs>,
     ) -> Result<RuleTimeline, RuleError> {
         let next = self.changed_from(now, changes, during.start.max(now), Some(during.end))?;
-        let (before, after) = (self.courses(now), next.courses(now));
+        let before = self.courses(now);
+        let after = next.courses(now);
         let is_in_the_way = |it: &Temporary| {
             let overlaps = it.during.start < during.end && during.start < it.during.end;
             overlaps && before.get(&it.key) != after.get(&it.key)
@@ -258,7 +260,8 @@ mod tests {
         for during in [50..101, 120..130, 199..300, 0..500] {
             let refused = plan(&rules, "nothing_percent=40", 0, during);
             let during = UnixMs(100)..UnixMs(200);
-            let (key, value) = ("nothing_percent".to_owned(), "30".to_owned());
+            let key = "nothing_percent".to_owned();
+            let value = "30".to_owned();
             assert_eq!(refused, Err(RuleError::Planned { key, value, during }));
         }
         let both = plan(&rules, "nothing_percent=40", 0, 200..300).expect("one after the other");

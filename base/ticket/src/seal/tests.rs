@@ -30,7 +30,8 @@ fn unsealer() -> Unsealer {
 }
 
 fn issue() -> Issue {
-    let (record, issued_ms) = (Record([0x5a; RECORD_LEN]), UnixMs(1_454_850_000_123));
+    let record = Record([0x5a; RECORD_LEN]);
+    let issued_ms = UnixMs(1_454_850_000_123);
     Issue { record, slot: SlotNo(2), file: FileNo(17), index: 4_095, issued_ms }
 }
 

@@ -183,7 +183,8 @@ fn an_answer_that_took_too_long_is_ignored() {
     let zones = Zones::start_all();
     let (_, clock) = &zones.nodes[&zone("a")];
     let hear_after = |ms: u64| {
-        let (asked, before) = (clock.uptime(), clock.readings());
+        let asked = clock.uptime();
+        let before = clock.readings();
         zones.time_ms.fetch_add(ms, Ordering::Relaxed);
         clock.hear(zone("b"), &BTreeMap::from([(zone("b"), UnixMs(7))]), asked);
         clock.readings()[&zone("b")] < before[&zone("b")]

@@ -70,7 +70,8 @@ mod tests {
     #[test]
     fn a_source_that_fails_too_often_waits_and_no_other_does() {
         let mut throttle = AuthThrottle::new(3, SECOND);
-        let (guesser, other) = (Source(1), Source(2));
+        let guesser = Source(1);
+        let other = Source(2);
         let tries = [5, 5, 5, 5, 6, 6, 60].map(|at| throttle.begin(guesser, at * SECOND));
         assert_eq!(tries, [true, true, true, false, true, false, true]);
         assert!(throttle.begin(other, 6 * SECOND));

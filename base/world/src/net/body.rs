@@ -241,11 +241,14 @@ impl Owed {
                 self.prefix += 1;
                 bytes = &bytes[1..];
                 if self.prefix == PREFIX_BYTES {
-                    (self.left, self.length, self.prefix) = (self.length, 0, 0);
+                    self.left = self.length;
+                    self.length = 0;
+                    self.prefix = 0;
                 }
             }
             if self.prefix == 0 && self.left == 0 {
-                (self.bytes, self.unfinished) = (0, bytes.len() as u64);
+                self.bytes = 0;
+                self.unfinished = bytes.len() as u64;
             }
         }
     }

@@ -265,7 +265,8 @@ impl<C: Idle> Connections<C> {
                 && idle_since_ms.is_some_and(|since_ms| now_ms < since_ms + IN_USE_MS)
                 && *self.spared.entry(user).or_insert(id) == id
             {
-                (open.spared_for, idle_since_ms) = (Some(user), None);
+                open.spared_for = Some(user);
+                idle_since_ms = None;
             }
             if idle_since_ms.is_some_and(|since_ms| since_ms <= listed_ms) {
                 return self.remove(id);

@@ -72,7 +72,9 @@ pub(super) async fn serve(
     path: &dyn FastPath,
 ) -> io::Result<bool> {
     // When the request began whose rest is awaited, if there is one.
-    let (mut rest, mut length, mut began) = (Vec::new(), None, Instant::now());
+    let mut rest = Vec::new();
+    let mut length = None;
+    let mut began = Instant::now();
     let mut dismissed = pin!(permit.dismissed());
     let goes_on = loop {
         let is_begun = !rest.is_empty();
@@ -146,7 +148,9 @@ fn answer(
     read: &[u8],
     rest: &mut Vec<u8>,
 ) -> (Vec<u8>, Next, Option<usize>) {
-    let (mut output, mut next, mut known) = (Vec::new(), Next::Read, None);
+    let mut output = Vec::new();
+    let mut next = Next::Read;
+    let mut known = None;
     if read.is_empty() {
         return (output, Next::End, None);
     }
@@ -163,7 +167,8 @@ fn answer(
                 continue;
             }
             Taken::Expedited(length) => {
-                (input, next) = (&input[length..], Next::ReadExpedited);
+                input = &input[length..];
+                next = Next::ReadExpedited;
                 continue;
             }
             Taken::Pending(length, answer) => {

@@ -59,7 +59,8 @@ impl Clone for HttpClient {
 
 impl HttpClient {
     pub fn new(net: Arc<dyn Net>, address: &str) -> HttpClient {
-        let (address, name) = (address.to_owned(), address.to_owned());
+        let name = address.to_owned();
+        let address = address.to_owned();
         HttpClient { net, address, name, bearer: None, range: None, sender: None }
     }
 
@@ -153,7 +154,8 @@ impl HttpClient {
         {
             return Ok(sender);
         }
-        let (address, connected) = (&self.name, connect(&*self.net, &self.address).await);
+        let address = &self.name;
+        let connected = connect(&*self.net, &self.address).await;
         connected
             .map_err(|error| HttpError::Unreachable { address: address.clone(), reason: error.to_string() })
     }

@@ -141,7 +141,8 @@ impl LeaderClient {
             if left.is_zero() {
                 return Err(attempts.give_up());
             }
-            let (asked, patience) = (attempts.target, terms.attempt.min(left));
+            let asked = attempts.target;
+            let patience = terms.attempt.min(left);
             let node = self.members[asked];
             let mut pending = Pending { client: self, group, asked, suspect: terms.effect != Effect::Wait };
             let answer = timeout(patience, send(node, patience)).await;
@@ -263,7 +264,8 @@ impl Attempts<'_> {
     }
 
     fn judge(&mut self, error: MemberError) -> Next {
-        let (asked, node) = (self.target, self.members[self.target]);
+        let asked = self.target;
+        let node = self.members[self.target];
         self.asked += 1;
         self.target = (asked + 1) % self.members.len();
         match error {
@@ -311,7 +313,9 @@ impl Attempts<'_> {
 
     fn rest(&mut self) -> Next {
         let pause = self.pause;
-        (self.asked, self.silent, self.pause) = (0, None, self.terms.pause_max.min(pause * 2));
+        self.asked = 0;
+        self.silent = None;
+        self.pause = self.terms.pause_max.min(pause * 2);
         Next::Pause(pause)
     }
 
@@ -397,7 +401,8 @@ mod tests {
 
     #[tokio::test]
     async fn the_leader_is_remembered_until_it_is_silent() {
-        let (client, asked) = (LeaderClient::new(members()), RefCell::new(Vec::new()));
+        let client = LeaderClient::new(members());
+        let asked = RefCell::new(Vec::new());
         let lead = async |leader: &str| {
             let leader = node(leader);
             let send = |member: NodeId, _: Duration| {
@@ -419,7 +424,8 @@ mod tests {
 
     #[tokio::test]
     async fn answers_come_back_in_the_places_of_their_items() {
-        let (mut parts, mut answers) = (Parts::default(), [0; 5]);
+        let mut parts = Parts::default();
+        let mut answers = [0; 5];
         for (place, item) in [30, 11, 32, 23, 14].into_iter().enumerate() {
             parts.add(item / 10, place, item);
         }

@@ -85,7 +85,9 @@ impl Listener {
         let caller = self.common.caller(source, forwards.then(|| Arc::clone(&self.proxies)));
         let listener = Arc::clone(self);
         let activity = Activity::new(now_ms);
-        let (dismissal, is_kept, identity) = (Notify::new(), AtomicBool::new(false), OnceLock::new());
+        let dismissal = Notify::new();
+        let is_kept = AtomicBool::new(false);
+        let identity = OnceLock::new();
         let watch = Arc::new(Watch { listener, source, caller, identity, activity, dismissal, is_kept });
         let admitted = self.connections.lock().admit(source, Arc::clone(&watch), now_ms);
         if !matches!(admitted, Some((_, None))) {
@@ -181,7 +183,8 @@ impl ConnectionPermit {
     }
 
     async fn handshake(&self, connection: Connection) -> Option<Connection> {
-        let (watch, listener) = (&self.watch, &self.watch.listener);
+        let watch = &self.watch;
+        let listener = &self.watch.listener;
         let admitted = listener.handshakes.lock().admit(watch.source, Arc::clone(watch), listener.now_ms());
         let (id, closed) = admitted?;
         listener.shed(closed);
@@ -254,7 +257,8 @@ impl ConnectionPermit {
 
     /// Returns when the connection has waited too long: true if it was idle, false if a head is late.
     async fn exhausted(&self) -> bool {
-        let (listener, activity) = (&self.watch.listener, &self.watch.activity);
+        let listener = &self.watch.listener;
+        let activity = &self.watch.activity;
         let at = |at_ms| listener.opened + Duration::from_millis(at_ms);
         let mut alarm = pin!(sleep_until(listener.opened));
         poll_fn(|context| {
@@ -362,7 +366,8 @@ impl Frames {
             has_ended |= !self.is_owed();
             let Some((byte, rest)) = bytes[skipped..].split_first() else { return has_ended };
             self.head[usize::from(self.head_bytes)] = *byte;
-            (self.head_bytes, bytes) = ((self.head_bytes + 1) % 9, rest);
+            self.head_bytes = (self.head_bytes + 1) % 9;
+            bytes = rest;
             if let (0, [high, middle, low, kind, flags, ..]) = (self.head_bytes, self.head) {
                 self.payload_left = u32::from_be_bytes([0, high, middle, low]);
                 self.continues = matches!(kind, HEADERS | CONTINUATION) && flags & END_HEADERS == 0;

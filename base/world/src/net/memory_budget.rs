@@ -152,7 +152,8 @@ impl Caller {
 
     /// Counts a call that came inside a stream, until the answer is dropped; `None` if the caller has too many.
     pub fn begin_inner_call(&self) -> Option<impl Send + use<>> {
-        let (may_go_on, call) = (self.call_began(), InnerCall(self.clone()));
+        let may_go_on = self.call_began();
+        let call = InnerCall(self.clone());
         if !may_go_on {
             self.call_refused();
         }
@@ -217,7 +218,8 @@ impl MemoryReservation {
     /// Does the same without counting a refusal, for services that try again.
     pub fn try_change(&mut self, bytes: u64) -> bool {
         let Account { own, common, .. } = &*self.caller.0;
-        let (own, all) = ((self.counter)(own), (self.counter)(&common.used));
+        let own = (self.counter)(own);
+        let all = (self.counter)(&common.used);
         // Messages arrive whole, mostly: then nothing changes here.
         if bytes > self.bytes && !fair_share::take(own, all, bytes - self.bytes, self.caller.0.memory_share())
         {
@@ -253,7 +255,8 @@ impl MemoryReservation {
     /// Counts more that is there already, whether or not there is room.
     pub fn add(&mut self, bytes: u64) {
         let Account { own, common, .. } = &*self.caller.0;
-        let (own, all) = ((self.counter)(own), (self.counter)(&common.used));
+        let own = (self.counter)(own);
+        let all = (self.counter)(&common.used);
         fair_share::add(own, all, bytes, self.caller.0.memory_share());
         self.bytes += bytes;
     }

@@ -66,7 +66,8 @@ impl Body for Paged {
             match page {
                 Some(Ok(page)) => return Poll::Ready(Some(Ok(Frame::data(page)))),
                 Some(Err(status)) => {
-                    (self.stage, self.body) = (Stage::End, tonic::body::Body::empty());
+                    self.stage = Stage::End;
+                    self.body = tonic::body::Body::empty();
                     let mut trailers = HeaderMap::new();
                     return Poll::Ready(Some(
                         status.add_header(&mut trailers).map(|()| Frame::trailers(trailers)),
@@ -77,7 +78,8 @@ impl Body for Paged {
         }
         let frame = ready!(Pin::new(&mut self.body).poll_frame(context));
         let lengthen = |mut message: Bytes| {
-            let (compressed, length) = (message.get_u8(), message.get_u32());
+            let compressed = message.get_u8();
+            let length = message.get_u32();
             assert!(compressed == 0 && length as usize == message.len(), "tonic encodes a message whole");
             self.stage = Stage::Pages;
             [&[compressed][..], &(length + self.rest.bytes).to_be_bytes(), &message].concat().into()

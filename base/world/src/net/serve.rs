@@ -151,7 +151,8 @@ async fn accept<F: Future<Output = ()> + Send + 'static>(
     listener: Arc<Listener>,
     stopped: impl Future<Output = ()>,
 ) {
-    let (mut connections, here) = (JoinSet::new(), Handle::current());
+    let mut connections = JoinSet::new();
+    let here = Handle::current();
     let mut stopped = pin!(stopped);
     loop {
         let accepted = tokio::select! {

@@ -108,8 +108,10 @@ impl Line for UserThreads {
 
 impl Thread {
     fn start(batcher: Batcher, mut alive: watch::Receiver<()>) -> io::Result<Thread> {
-        let (home, wait_us) = (Handle::current(), Arc::<AtomicU64>::default());
-        let (told, (started, start)) = (Arc::clone(&wait_us), std::sync::mpsc::channel());
+        let home = Handle::current();
+        let wait_us = Arc::<AtomicU64>::default();
+        let told = Arc::clone(&wait_us);
+        let (started, start) = std::sync::mpsc::channel();
         std::thread::Builder::new().name("users".to_owned()).spawn(move || {
             let serve = || {
                 let mut builder = Builder::new_current_thread();

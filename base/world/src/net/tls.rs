@@ -274,7 +274,9 @@ impl Tls {
         let keys = Arc::new(files.keys(name, cluster)?);
         let loaded =
             Mutex::new(Loaded { looked: Instant::now(), files: files.digest(), is_behind: false, keys });
-        let (folder, name, cluster) = (folder.to_owned(), name.to_owned(), cluster.to_owned());
+        let folder = folder.to_owned();
+        let name = name.to_owned();
+        let cluster = cluster.to_owned();
         Ok(Arc::new(Tls { disk, folder, name, cluster, plain_too, loaded, revoked: Revoked::default() }))
     }
 
@@ -312,14 +314,16 @@ impl Tls {
             let digest = files.digest();
             if loaded.files != digest {
                 // Every handshake waits for this lock. Until the keys are unwrapped the files count as new.
-                (loaded.files, loaded.is_behind) = (blake3::Hash::from_bytes([0; 32]), true);
+                loaded.files = blake3::Hash::from_bytes([0; 32]);
+                loaded.is_behind = true;
                 if !files.are_at_hand() {
                     return Arc::clone(&loaded.keys);
                 }
                 loaded.files = digest;
                 match files.keys(&self.name, &self.cluster) {
                     Ok(keys) => {
-                        (loaded.keys, loaded.is_behind) = (Arc::new(keys), false);
+                        loaded.keys = Arc::new(keys);
+                        loaded.is_behind = false;
                         tracing::info!(name = %self.name, "the certificates have changed");
                     }
                     Err(error) => tracing::warn!(%error, "the certificates before stay in force"),
@@ -334,7 +338,8 @@ impl Tls {
         let Some(der) = shown.and_then(<[_]>::first) else { return Ok(None) };
         let certificate = Certificate::read(der)?;
         let Some(subject) = certificate.subject(&self.cluster) else { return Ok(None) };
-        let (certificate, revoked) = (certificate.fingerprint, Arc::clone(&self.revoked));
+        let certificate = certificate.fingerprint;
+        let revoked = Arc::clone(&self.revoked);
         let identity = PeerIdentity { subject, certificate, revoked };
         identity.check()?;
         Ok(Some(Arc::new(identity)))
@@ -376,7 +381,8 @@ struct Files([File; 5]);
 
 impl Files {
     fn read(disk: &dyn Disk, folder: &Path, name: &str) -> Files {
-        let (own, key) = (format!("{name}.crt"), format!("{name}.key"));
+        let own = format!("{name}.crt");
+        let key = format!("{name}.key");
         Files(["ca.crt", &own, &key, "edge.crt", "edge.key"].map(|name| {
             let path = folder.join(name);
             let bytes = disk.read(&path);
@@ -417,7 +423,8 @@ impl Files {
         let last = facts(authorities)?.iter().map(|authority| authority.expires).max();
         let expires = shown.iter().map(|certificate| certificate.expires).chain(last).min();
 
-        let (mut roots, provider) = (RootCertStore::empty(), provider());
+        let mut roots = RootCertStore::empty();
+        let provider = provider();
         for authority in chain(content(authorities)?)? {
             roots.add(authority).map_err(|error| wrong(&authorities.0, &error))?;
         }
@@ -441,7 +448,8 @@ impl Files {
         let client = client.with_client_auth_cert(chain(content(own)?)?, private_key(own_key)?);
         let mut client = client.map_err(|error| wrong(&own_key.0, &error))?;
         client.resumption = Resumption::disabled();
-        let (own, expires) = (shown[0].clone(), expires.expect("there is a certificate"));
+        let own = shown[0].clone();
+        let expires = expires.expect("there is a certificate");
         Ok(Keys { client: Arc::new(client), members, users, own, expires })
     }
 }

@@ -63,8 +63,12 @@ fn a_port_to_listen_at_is_named_like_an_address() {
 fn each_zone_plays_all_parts_and_its_first_voter_holds_the_groups() {
     let mut cluster: Cluster = toml::from_str(&text("")).expect("a cluster");
     let mut other = cluster.nodes[0].clone();
-    (other.id, other.peers, other.edge) = ("a2".parse().expect("a node"), "g:1".into(), "g:2".into());
-    (other.admin, other.etcd, other.raft) = ("g:3".into(), "g:4".into(), "g:5".into());
+    other.id = "a2".parse().expect("a node");
+    other.peers = "g:1".into();
+    other.edge = "g:2".into();
+    other.admin = "g:3".into();
+    other.etcd = "g:4".into();
+    other.raft = "g:5".into();
     cluster.nodes.push(other);
     cluster.nodes[0].roles = BTreeSet::from([NodeRole::Access]);
     assert_eq!(cluster.validate(), Ok(()));

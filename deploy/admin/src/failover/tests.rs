@@ -68,7 +68,8 @@ fn b_failed(world: &mut View) {
 }
 
 fn asked(operation: &str, force: bool) -> ZoneRequest {
-    let (reason, operation) = ("test".to_owned(), Some(operation.to_owned()));
+    let reason = "test".to_owned();
+    let operation = Some(operation.to_owned());
     ZoneRequest { reason, dry_run: false, force, operation }
 }
 

@@ -162,18 +162,22 @@ impl Bench {
 
     async fn settle(&self) -> Result<Measured> {
         let acked = self.queue.stats().await?.acked;
-        let (mut began, mut before) = (self.stage.clock.uptime(), self.stage.processor_time()?);
+        let mut began = self.stage.clock.uptime();
+        let mut before = self.stage.processor_time()?;
         let give_up = began + SETTLED_WITHIN;
         loop {
             tokio::time::sleep(LOOK_EVERY).await;
-            let (stats, now) = (self.queue.stats().await?, self.stage.clock.uptime());
+            let stats = self.queue.stats().await?;
+            let now = self.stage.clock.uptime();
             let ops = stats.acked.saturating_sub(acked);
             if ops == 0 {
-                (began, before) = (now, self.stage.processor_time()?);
+                began = now;
+                before = self.stage.processor_time()?;
             }
             if give_up <= now || stats.ready + stats.in_flight + stats.delayed == 0 {
                 let seconds = (now - began).as_secs_f64();
-                let (what, ops_per_second) = ("settled".to_owned(), ops as f64 / seconds);
+                let what = "settled".to_owned();
+                let ops_per_second = ops as f64 / seconds;
                 let taken = self.stage.processor_time()? - before;
                 let server_us_per_op = Some(taken.as_micros() as f64 / ops as f64);
                 let rates = Measured { ops_per_second, server_us_per_op, ..Measured::default() };
@@ -189,7 +193,8 @@ fn callers(stage: &Stage, count: u32) -> Vec<Arc<Mutex<Caller>>> {
     let caller = |(number, node): (u32, &Node)| {
         let first = 1 + u64::from(number) * USERS_PER_CALLER;
         let users = stage.tokens(first..first + USERS_PER_CALLER).into_iter().map(Session::new).collect();
-        let (net, edge) = (Arc::clone(net), [node.edge.clone()]);
+        let net = Arc::clone(net);
+        let edge = [node.edge.clone()];
         let client = Client::new(Arc::clone(&net), Arc::clone(&stage.clock), &edge);
         Arc::new(Mutex::new(Caller { net, edge, client, users, turn: 0, tickets: Vec::new() }))
     };

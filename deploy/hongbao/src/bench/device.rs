@@ -74,7 +74,8 @@ impl Device {
 }
 
 fn read(bytes: Vec<u8>) -> Option<Answer> {
-    let (mut lines, mut headers) = ([httparse::EMPTY_HEADER; 16], HeaderMap::new());
+    let mut lines = [httparse::EMPTY_HEADER; 16];
+    let mut headers = HeaderMap::new();
     let mut head = httparse::Response::new(&mut lines);
     let httparse::Status::Complete(length) = head.parse(&bytes).ok()? else { return None };
     for name in [SESSION_TOKEN, LEVEL, INTERVAL] {

@@ -69,9 +69,12 @@ impl KvArgs {
         };
         let measured = closed_loop(what, &self.load, |client| {
             let kv = KvClient::new(channels[client as usize % channels.len()].clone());
-            let (value, op, keys) = (value.clone(), self.op, self.keys);
+            let value = value.clone();
+            let op = self.op;
+            let keys = self.keys;
             move |operation| {
-                let (mut kv, value) = (kv.clone(), value.clone());
+                let mut kv = kv.clone();
+                let value = value.clone();
                 let key = Bytes::from(format!("bench/{client:05}/{:08}", operation % keys));
                 async move {
                     let asked = async {
@@ -98,7 +101,8 @@ impl KvArgs {
 }
 
 pub async fn run(args: KvArgs, format: Format) -> Result<()> {
-    let (mut endpoints, mut tls) = (args.endpoints.clone(), None);
+    let mut endpoints = args.endpoints.clone();
+    let mut tls = None;
     if endpoints.is_empty() {
         let cluster = connect(&args.target).await?.cluster;
         // The other side may speak no TLS.

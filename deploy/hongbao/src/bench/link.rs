@@ -81,7 +81,8 @@ pub async fn run(args: LinkArgs, format: Format) -> Result<()> {
 
     let shaker = |link| Arc::new(Mutex::new(Shaker { link, last: Packet::default(), won: 0 }));
     let busy = links.drain(..args.busy.min(args.connections) as usize).map(shaker).collect::<Vec<_>>();
-    let (mut shakes, mut packets) = (Vec::new(), Vec::new());
+    let mut shakes = Vec::new();
+    let mut packets = Vec::new();
     let thread = crowd_thread()?;
     for in_flight in [1, 16] {
         let measured = measure((pid, thread.next()), &busy, in_flight, args.seconds).await?;
@@ -98,7 +99,8 @@ pub async fn run(args: LinkArgs, format: Format) -> Result<()> {
         "connections": connections, "bytes_per_connection": bytes, "shakes": shakes, "packets": packets,
     });
     print(format, &report, |_| {
-        let (connections, bytes) = (grouped(connections.into()), grouped(bytes));
+        let connections = grouped(connections.into());
+        let bytes = grouped(bytes);
         let lines = shakes.iter().zip(&packets);
         let lines = lines.map(|(shakes, won)| format!("\n{}, {} packets", shakes.line(), grouped(*won)));
         format!("{connections} links: {bytes} bytes of the node for each{}", lines.collect::<String>())
@@ -106,9 +108,11 @@ pub async fn run(args: LinkArgs, format: Format) -> Result<()> {
 }
 
 async fn open(place: &Place, login: Login, count: u32) -> Result<Vec<Link>> {
-    let (login, mut workers) = (Arc::new(login), JoinSet::new());
+    let login = Arc::new(login);
+    let mut workers = JoinSet::new();
     for worker in 0..OPENED_AT_ONCE {
-        let (login, place) = (Arc::clone(&login), place.clone());
+        let login = Arc::clone(&login);
+        let place = place.clone();
         workers.spawn(async move {
             let mut links = Vec::new();
             for number in (worker..count).step_by(OPENED_AT_ONCE as usize) {
@@ -178,14 +182,16 @@ impl Shaker {
     async fn shake(&mut self, in_flight: u64) -> io::Result<()> {
         let shake = Shake { history: self.last.history.clone(), resources: 0 };
         self.link.send((1..=in_flight).map(|id| (id, Call::Shake(shake.clone())))).await?;
-        let (mut left, mut outcome) = (in_flight, Ok(()));
+        let mut left = in_flight;
+        let mut outcome = Ok(());
         while 0 < left {
             let reply = self.link.receive().await?;
             left -= u64::from(reply.id != 0);
             match reply.body {
                 Some(Body::Error(error)) => outcome = Err(io::Error::other(error.code)),
                 Some(Body::Packet(packet)) if packet.ticket != self.last.ticket => {
-                    (self.last, self.won) = (packet, self.won + 1);
+                    self.last = packet;
+                    self.won = self.won + 1;
                 }
                 _ => {}
             }

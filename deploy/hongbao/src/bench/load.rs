@@ -82,7 +82,8 @@ pub async fn compare(
 ) -> Result<()> {
     let mut measured = Vec::new();
     for _ in 0..rounds {
-        let (peer, ours) = (peer().await?, ours().await?);
+        let peer = peer().await?;
+        let ours = ours().await?;
         peer.check().and_then(|()| ours.check())?;
         measured.push((ours, peer));
     }
@@ -125,7 +126,8 @@ impl Measured {
         let Measured { what, clients, errors, .. } = self;
         let [p50, p99, max] = [self.p50_us, self.p99_us, self.max_us].map(|us| us as f64 / 1e3);
         let latency = format!("p50 {p50:.1} ms, p99 {p99:.1} ms, max {max:.1} ms");
-        let (rate, first) = (grouped(self.ops_per_second as u64), self.first_error.iter());
+        let rate = grouped(self.ops_per_second as u64);
+        let first = self.first_error.iter();
         let first: String = first.map(|error| format!(" (first: {error})")).collect();
         let servers: String =
             self.server_us_per_op.iter().map(|us| format!(", {us:.1} us of the servers each")).collect();
@@ -173,7 +175,8 @@ impl Tally {
     }
 
     pub(super) fn measured(self, what: &str, clients: u32, time: Duration) -> Measured {
-        let (Tally { latency_us, errors, first_error }, seconds) = (self, time.as_secs_f64());
+        let Tally { latency_us, errors, first_error } = self;
+        let seconds = time.as_secs_f64();
         Measured {
             what: what.to_owned(),
             clients,
@@ -217,18 +220,24 @@ where
     F: Future<Output = Result<(), String>> + Send,
 {
     // One for all: a histogram for each of a thousand workers takes 150 MB, and their first second to touch them.
-    let (tally, time) = (Arc::new(Mutex::new(Tally::default())), Duration::from_secs(args.seconds));
-    let (end, mut tasks) = (Instant::now() + time, JoinSet::new());
+    let tally = Arc::new(Mutex::new(Tally::default()));
+    let time = Duration::from_secs(args.seconds);
+    let end = Instant::now() + time;
+    let mut tasks = JoinSet::new();
     for number in 0..args.clients {
-        let (mut ask, tally) = (worker(number), Arc::clone(&tally));
+        let mut ask = worker(number);
+        let tally = Arc::clone(&tally);
         let work = async move {
-            let (mut asked, mut operation) = (Instant::now(), 0);
+            let mut asked = Instant::now();
+            let mut operation = 0;
             while asked < end {
-                let (answer, answered) = (ask(operation).await, Instant::now());
+                let answer = ask(operation).await;
+                let answered = Instant::now();
                 if answer.is_err() || answered <= end {
                     tally.lock().note(answer.map(|()| answered - asked));
                 }
-                (asked, operation) = (answered, operation + 1);
+                asked = answered;
+                operation = operation + 1;
             }
         };
         tasks.spawn_on(work, threads);
@@ -283,7 +292,8 @@ impl Compared {
         let Compared { rounds, ratio, ratio_min, ratio_max, p99_ratio, server_time_ratio, .. } = self;
         let servers: String = server_time_ratio.iter().map(|ratio| format!(", servers {ratio:.2}")).collect();
         let range = format!("{ratio_min:.2} to {ratio_max:.2} over {rounds} rounds");
-        let (ours, peer) = (self.ours.line(), self.peer.line());
+        let ours = self.ours.line();
+        let peer = self.peer.line();
         format!("ours  {ours}\npeer  {peer}\nratio {ratio:.2} ({range}), p99 {p99_ratio:.2}{servers}")
     }
 }

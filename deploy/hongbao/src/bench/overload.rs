@@ -209,8 +209,8 @@ impl Bench {
     /// Connects the users, and has their sessions checked. They play until the result is dropped.
     async fn gather(&self, threads: &UserThreads) -> Result<JoinSet<()>> {
         let cluster = &self.stage.connected.cluster;
-        let (tls, tokens) =
-            (cluster.tls(PERSON, false)?, self.stage.tokens(1..1 + u64::from(self.crowd.users)));
+        let tls = cluster.tls(PERSON, false)?;
+        let tokens = self.stage.tokens(1..1 + u64::from(self.crowd.users));
         let connect = async |(number, token): (u32, String)| -> Result<_> {
             let edge = &cluster.nodes[number as usize % cluster.nodes.len()].edge;
             let place = (edge.parse().context(ErrorKind::Invalid, "`edge` in cluster.toml")?, tls.clone());
@@ -237,7 +237,8 @@ impl Bench {
         full.shakes.check()?;
         self.stage.set(&[("degrade", degrade)]).await?;
         self.crowd.want(full.shakes.ops_per_second * f64::from(times));
-        let (onset, crowded) = (self.watch(ONSET).await?, self.watch(time).await?);
+        let onset = self.watch(ONSET).await?;
+        let crowded = self.watch(time).await?;
         self.stage.set(&[("degrade", "L0")]).await?;
         self.crowd.want(full.shakes.ops_per_second / 2.0);
         let served = |service: &Service| service.shakes.ops_per_second + service.opens.ops_per_second;
@@ -247,10 +248,13 @@ impl Bench {
 
     async fn watch(&self, time: Duration) -> Result<Service> {
         let resident = || self.stage.pids.iter().map(|pid| resident_bytes(*pid)).sum::<Result<u64>>();
-        let (before, taken, began) = (resident()?, self.stage.processor_time()?, Instant::now());
+        let before = resident()?;
+        let taken = self.stage.processor_time()?;
+        let began = Instant::now();
         take(&mut *self.crowd.tallies.lock());
         sleep(time).await;
-        let ([shakes, opens], time) = (take(&mut *self.crowd.tallies.lock()), began.elapsed());
+        let [shakes, opens] = take(&mut *self.crowd.tallies.lock());
+        let time = began.elapsed();
         Ok(Service {
             shakes: shakes.measured("shakes", self.crowd.users, time),
             opens: opens.measured("opens", self.crowd.users, time),
@@ -277,7 +281,8 @@ impl Bench {
     }
 
     async fn metric(&self, name: &str) -> Result<f64> {
-        let (connected, mut sum) = (&self.stage.connected, 0.0);
+        let connected = &self.stage.connected;
+        let mut sum = 0.0;
         for node in &connected.cluster.nodes {
             let mut client = HttpClient::new(Arc::clone(&connected.net), &node.admin);
             let page = client.send(Method::GET, "/metrics", Bytes::new(), ANSWER_WITHIN).await;

@@ -91,7 +91,9 @@ pub async fn run(args: ShakeArgs, format: Format) -> Result<()> {
     let net = &*TlsNet::over(Arc::new(TcpNet), cluster.tls(PERSON, true)?);
     let node = cluster.nodes.into_iter().next();
     let edge = node.context(ErrorKind::NotFound, "the cluster has no node")?.edge;
-    let (first, login, mut sessions) = (run_id()?, Login::of_dev(&args.dir)?, Vec::new());
+    let first = run_id()?;
+    let login = Login::of_dev(&args.dir)?;
+    let mut sessions = Vec::new();
     let clock: Arc<dyn Clock> = Arc::new(SystemClock::new());
     for number in 0..u64::from(args.connections) {
         let session = Session::new(login.token(first.wrapping_add(number), 1));

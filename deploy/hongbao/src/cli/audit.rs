@@ -108,7 +108,8 @@ pub(super) async fn show(connected: &Connected, found: &[Act], format: Format) -
             let by = approved_by.as_ref().map_or_else(|| by.clone(), |second| format!("{by}, {second}"));
             let outcome = format!("{:?}", end.outcome).to_lowercase();
             let changes = if end.changes.is_empty() { end.message.clone() } else { end.changes.join("\n") };
-            let (number, time) = (number.to_string(), format.time(*at_ms, &timezone));
+            let number = number.to_string();
+            let time = format.time(*at_ms, &timezone);
             [&*number, &time, &by, from, call, reason, &outcome, &changes].map(str::to_owned)
         });
         table(&["entry", "time", "by", "from", "command", "reason", "outcome", "changes"], rows)

@@ -157,7 +157,8 @@ pub async fn run(command: DeployCommand, format: Format) -> Result<()> {
 /// Installs the secrets wherever that works. A disk that refuses is named, and two zones are enough to go on.
 fn install_keys(place: &Place, only: Option<NodeId>, format: Format) -> Result<()> {
     let (connected, build) = place.open()?;
-    let (mut installed, mut refused) = (Vec::new(), Vec::new());
+    let mut installed = Vec::new();
+    let mut refused = Vec::new();
     for node in connected.cluster.nodes.iter().filter(|known| only.is_none_or(|node| node == known.id)) {
         match build.install_secrets(node.id, &node.roles, &node.data_dir, node.wrap_command.as_deref()) {
             Ok(()) => installed.push(node.id),
@@ -224,7 +225,8 @@ fn show_copies(roster: &Roster, copies: &[NodeCopies], format: Format) -> Result
 }
 
 fn show_plan(manifest: &Manifest) -> String {
-    let (orders, packets) = (grouped(manifest.batches.len() as u64), grouped(manifest.count));
+    let orders = grouped(manifest.batches.len() as u64);
+    let packets = grouped(manifest.count);
     format!("to be booked: {} yuan of {orders} orders for {packets} packets", yuan(manifest.amount_fen.get()))
 }
 

@@ -114,9 +114,11 @@ fn answered<T>(answers: Vec<(NodeId, Result<T>)>) -> Vec<(NodeId, T)> {
 
 /// Exit code 10 when a check fails; warnings leave it 0.
 pub(super) async fn run(Doctor { target, build }: Doctor, format: Format) -> Result<()> {
-    let (connected, mut checks) = (target.connect()?, Checks::default());
+    let connected = target.connect()?;
+    let mut checks = Checks::default();
     let build = build.map(|dir| BuildDir::load(Arc::new(RealDisk), &dir)).transpose()?;
-    let (cluster, now) = (&connected.cluster, SystemClock::new().now());
+    let cluster = &connected.cluster;
+    let now = SystemClock::new().now();
     let answers = connected.reports(&cluster.nodes).await;
     checks.add("nodes", "all serve", of_nodes(&answers, idle));
     let reports = answered(answers);
@@ -323,7 +325,8 @@ mod tests {
     use super::*;
 
     fn found(change: impl FnOnce(&mut MachineReport)) -> Vec<(&'static str, Verdict)> {
-        let (cluster, mut checks) = (Digest::of(b"ours"), Checks::default());
+        let cluster = Digest::of(b"ours");
+        let mut checks = Checks::default();
         let mut machine = MachineReport {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             cluster,
@@ -391,7 +394,8 @@ mod tests {
 
     #[test]
     fn what_was_not_measured_is_not_sound() {
-        let (mut checks, full) = (Checks::default(), OpError::new(ErrorKind::Other, "no space left"));
+        let mut checks = Checks::default();
+        let full = OpError::new(ErrorKind::Other, "no space left");
         check_machines(&mut checks, vec![("a1".parse().expect("a node"), Err(full))], Digest::of(b""));
         assert!(checks.0.len() == 1 && checks.0[0].verdict == Verdict::Fail, "{checks:?}");
     }
@@ -405,7 +409,8 @@ mod tests {
             };
             treasurers(&people.iter().map(person).collect(), UnixMs(1)).map(|(verdict, _)| verdict)
         };
-        let (treasurer, operator) = (PersonRole::Treasurer, PersonRole::Operator);
+        let treasurer = PersonRole::Treasurer;
+        let operator = PersonRole::Operator;
         assert_eq!(check(&[(treasurer, 90), (treasurer, 31), (treasurer, 0)]), None);
         assert_eq!(check(&[(treasurer, 90), (treasurer, 29)]), Some(Verdict::Warn));
         assert_eq!(check(&[(treasurer, 90), (treasurer, 0), (operator, 91)]), Some(Verdict::Fail));

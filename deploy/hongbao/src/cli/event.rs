@@ -172,7 +172,8 @@ fn change_sentence(report: &EventReport) -> String {
             format!("nothing is issued{until}, packets can be opened; go on with `hongbao resume`")
         }
         Closed => {
-            let (until, cure) = (event.opens_until_ms.map(time), "open it again with `hongbao resume`");
+            let until = event.opens_until_ms.map(time);
+            let cure = "open it again with `hongbao resume`";
             format!("nothing is issued, packets can be opened until {}; {cure}", until.unwrap_or_default())
         }
         Ended => "nothing is issued or opened any more".to_owned(),
@@ -193,7 +194,8 @@ pub(super) async fn standing(connected: &Connected, event: &EventRecord) -> Resu
     let money = format!(
         "{credited} yuan are credited, {waiting} yuan wait for crediting, {left} yuan are in packets that nobody has opened"
     );
-    let (event, state) = (&event.event, event.state_at(report.now_ms).name());
+    let state = event.state_at(report.now_ms).name();
+    let event = &event.event;
     Ok(format!("event {event} is {state}: {} packets were issued; {money}", grouped(issued)))
 }
 

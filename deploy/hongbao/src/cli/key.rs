@@ -80,7 +80,8 @@ async fn operate(operation: Operation, verb: &str, format: Format) -> Result<()>
     let connected = operation.target.connect()?;
     let event = connected.event().await?;
     let build = event.active()?.build;
-    let (mut keys, mut nodes) = (BTreeSet::new(), BTreeSet::new());
+    let mut keys = BTreeSet::new();
+    let mut nodes = BTreeSet::new();
     for leaked in operation.keys {
         match leaked {
             Leaked::Key(key) => keys.insert(key),
@@ -108,7 +109,8 @@ async fn operate(operation: Operation, verb: &str, format: Format) -> Result<()>
         eprintln!("{preview}");
         confirm(&format!("word {verb}"), verb)?;
     }
-    let (seen, named): (KeysReport, _) = (connected.get(&path).await?, trial.nodes.clone());
+    let seen: KeysReport = connected.get(&path).await?;
+    let named = trial.nodes.clone();
     let answer = send(&KeysRequest { revision: Some(seen.revision), dry_run: false, ..trial }).await;
     let report = answer.map_err(|error| error.if_unknown("look at `hongbao key list`, and repeat"))?;
     warn_of_silent(&connected, &event);

@@ -87,7 +87,8 @@ async fn watch(prefix: &str, from: Option<i64>, target: &Target, format: Format)
     let mut watcher = kv.watch(prefix.as_bytes(), from);
     while !pipes::is_output_closed() {
         for event in watcher.next().await.map_err(ended)?.events {
-            let (revision, key) = (event.revision(), text(event.key()));
+            let revision = event.revision();
+            let key = text(event.key());
             let (kind, value) = match &event {
                 WatchEvent::Put(pair) => ("put", Some(text(&pair.value))),
                 WatchEvent::Delete { .. } => ("delete", None),

@@ -86,7 +86,8 @@ async fn run_replace(replace: &Replace, format: Format) -> Result<()> {
     let mut groups = change.look().await?;
     let settled = settled(&groups);
     if !replace.dry_run && !settled {
-        let (name, count) = (node.id.to_string(), groups.len());
+        let name = node.id.to_string();
+        let count = groups.len();
         let loss = "the lost disk can never come back";
         eprintln!("the disk {disk} takes the place of {name}'s lost one in {count} groups; {loss}");
         if !replace.yes {
@@ -94,7 +95,9 @@ async fn run_replace(replace: &Replace, format: Format) -> Result<()> {
         }
         groups = change.until_done(Duration::from_secs(replace.timeout), |line| eprintln!("{line}")).await?;
     }
-    let (node, dry_run, groups) = (node.id, replace.dry_run, groups.into_values().collect::<Vec<_>>());
+    let node = node.id;
+    let dry_run = replace.dry_run;
+    let groups = groups.into_values().collect::<Vec<_>>();
     let changed = !settled && !dry_run;
     let replaced =
         json!({ "node": node, "disk": disk, "changed": changed, "dry_run": dry_run, "groups": groups });
@@ -113,7 +116,8 @@ fn show(members: &Members) -> String {
     let mut rows = Vec::new();
     for group in groups {
         for MemberReport { node, disk, votes, address, alive, lag } in &group.members {
-            let (votes, alive) = (if *votes { "yes" } else { "no" }, if *alive { "yes" } else { "NO" });
+            let votes = if *votes { "yes" } else { "no" };
+            let alive = if *alive { "yes" } else { "NO" };
             let lag = lag.map_or_else(|| "?".to_owned(), |lag| lag.to_string());
             let row = [&*group.name, &node.to_string(), disk, votes, alive, &lag, address];
             rows.push(row.map(str::to_owned));

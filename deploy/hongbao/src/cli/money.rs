@@ -84,7 +84,8 @@ fn objection(report: &Report, accepted: &[String]) -> Option<OpError> {
 }
 
 fn unjournalled(report: &Report) -> Option<String> {
-    let (count, fen) = (grouped(report.unjournalled.count), yuan(report.unjournalled.fen));
+    let count = grouped(report.unjournalled.count);
+    let fen = yuan(report.unjournalled.fen);
     let why = "a node that is killed loses the last second of its own";
     let cure = "if one was, and nobody has stolen its disk, say `--accept unjournalled --reason WHY`";
     let message = || format!("not complete: {count} packets of {fen} yuan are in no journal ({why}); {cure}");
@@ -200,7 +201,8 @@ fn show(report: &Report, user_ids: &UserIds, credited_now: Option<u64>) -> Strin
         line(it.batch.to_string(), &it.sponsor, fen)
     });
     let totals = &report.totals;
-    let (credited, pending) = (totals.credited_fen, totals.pending_fen);
+    let credited = totals.credited_fen;
+    let pending = totals.pending_fen;
     let all = [totals.budget_fen, credited, pending, totals.refunded_fen, totals.unissued_fen];
     let head = ["batch", "sponsor", "budget", "credited", "pending", "refunded", "unissued"];
     let rows = table(&head, batches.chain([line("all".to_owned(), "", all)]));
@@ -219,7 +221,8 @@ fn show(report: &Report, user_ids: &UserIds, credited_now: Option<u64>) -> Strin
         }
     }
     if 0 < report.skipped.count {
-        let (count, fen) = (grouped(report.skipped.count), yuan(report.skipped.fen));
+        let count = grouped(report.skipped.count);
+        let fen = yuan(report.skipped.fen);
         let what = "packets that nodes have claimed and given to nobody so far";
         text.push_str(&format!("\n{what}: {count}, of {fen} yuan"));
     }
@@ -255,7 +258,8 @@ fn verified(file: &Path, key: &Path) -> Result<Value> {
         RealDisk.read(file).context(ErrorKind::NotFound, format_args!("reading {}", file.display()))
     };
     let key = VerifyingKey::load(&RealDisk, key).context(ErrorKind::Invalid, "reading the key")?;
-    let (bytes, signature) = (read(file)?, read(&signature_path(file))?);
+    let bytes = read(file)?;
+    let signature = read(&signature_path(file))?;
     let signature = String::from_utf8_lossy(&world::text::normalized(&signature)).trim().parse::<Signature>();
     let signature = signature.context(ErrorKind::Unverified, "reading the signature")?;
     report::verify(&bytes, &signature, &key).context(ErrorKind::Unverified, file.display())?;
@@ -307,7 +311,8 @@ pub async fn refund(command: RefundCommand, format: Format) -> Result<()> {
         ))
     };
     consent.check(&event.event, Some(&build.manifest.event), preview).await?;
-    let (refunded, statement) = (money.refund(&connected).await, money.statement().await);
+    let refunded = money.refund(&connected).await;
+    let statement = money.statement().await;
     // Before the event has ended no money moves.
     if refunded.is_ok() || !money.active_event().await.is_ok_and(|event| event.state != EventState::Ended) {
         let changes = refunded.iter().zip(&statement).map(|(now, statement)| {
@@ -316,7 +321,8 @@ pub async fn refund(command: RefundCommand, format: Format) -> Result<()> {
         });
         tell(&money, &connected, MoneyStep::Refunded(End::of(&refunded, changes.collect()))).await;
     }
-    let (refunded_fen, statement) = (refunded?, statement?);
+    let refunded_fen = refunded?;
+    let statement = statement?;
     let mut refund = json!(statement);
     refund["refunded_fen"] = json!(refunded_fen);
     print(format, &refund, |_| {
@@ -362,7 +368,8 @@ mod tests {
     #[test]
     fn a_report_is_what_finance_signed_or_refused() {
         let dir = tempfile::tempdir().expect("tempdir");
-        let (file, key_file) = (dir.path().join("report.json"), dir.path().join("sign.pub"));
+        let file = dir.path().join("report.json");
+        let key_file = dir.path().join("sign.pub");
         let key = SigningKey::from_bytes([7; 32]);
         key.verifying_key().publish(&key_file).expect("published");
         let (bytes, signature) = report::sign(&report(&[], true), &key);
@@ -396,7 +403,8 @@ mod tests {
         check(lost(), &["incomplete"], None);
         check(lost(), &["unjournalled"], Some((ErrorKind::Unavailable, "b1 (start 2)")));
         let mut killed = report(&[], true);
-        (killed.unjournalled.count, killed.unjournalled.fen) = (3, 120);
+        killed.unjournalled.count = 3;
+        killed.unjournalled.fen = 120;
         check(killed.clone(), &[], Some((ErrorKind::Unavailable, "3 packets of 1.20 yuan")));
         check(killed.clone(), &["unjournalled"], None);
         check(killed, &["incomplete"], None);

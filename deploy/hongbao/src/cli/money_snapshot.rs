@@ -76,12 +76,15 @@ pub(super) async fn run(MoneyCommand::Snapshot(command): MoneyCommand, format: F
         }
         MoneySnapshotCommand::Restore { file, new } => return restore(&file, &new, format).await,
     };
-    let (bytes, mut found) = (length(&file)?, json!(contents));
-    (found["file"], found["bytes"]) = (json!(file.display().to_string()), json!(bytes));
+    let bytes = length(&file)?;
+    let mut found = json!(contents);
+    found["file"] = json!(file.display().to_string());
+    found["bytes"] = json!(bytes);
     print(format, &found, |_| {
         let groups = contents.groups.iter().map(|(group, pairs)| [group.clone(), grouped(*pairs)]);
         let rows = table(&["group", "pairs"], groups);
-        let (saved, bytes) = (format.time(contents.saved_ms, ""), grouped(bytes));
+        let saved = format.time(contents.saved_ms, "");
+        let bytes = grouped(bytes);
         let chunks = grouped(contents.journal_chunks);
         format!(
             "{rows}\n{}: as of {saved}, {chunks} chunks of journals, {bytes} bytes, digests right",
@@ -151,8 +154,9 @@ async fn restore(file: &Path, new: &NewCluster, format: Format) -> Result<()> {
     };
     let Made { dir, cluster_id, disks } = new.make(shape, fill).await?;
     let mut restored = json!(contents);
-    (restored["dir"], restored["cluster_id"], restored["disks"]) =
-        (json!(dir), json!(cluster_id), json!(disks));
+    restored["dir"] = json!(dir);
+    restored["cluster_id"] = json!(cluster_id);
+    restored["disks"] = json!(disks);
     print(format, &restored, |_| {
         let saved = format.time(contents.saved_ms, "");
         format!(

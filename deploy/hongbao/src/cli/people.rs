@@ -81,7 +81,8 @@ pub(super) async fn run(command: PersonCommand, format: Format) -> Result<()> {
     match command {
         PersonCommand::List(target) => {
             let connected = target.connect()?;
-            let (people, timezone) = (people(&connected).await?, format.timezone(&connected).await);
+            let people = people(&connected).await?;
+            let timezone = format.timezone(&connected).await;
             print(format, &people, |people| {
                 let rows = people.iter().map(|(name, person)| {
                     [name.clone(), person.role.to_string(), format.time(person.expires_ms, &timezone)]

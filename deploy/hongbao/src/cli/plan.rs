@@ -182,8 +182,10 @@ fn show_proposal(proposal: &Proposal) -> String {
 
 fn show_check(summary: &CheckSummary) -> String {
     let CheckSummary { event, name, total_fen, schemes, pages, warnings, .. } = summary;
-    let (batches, packets) = (grouped(summary.batches), grouped(summary.packets));
-    let (yuan, schemes) = (yuan(total_fen.get()), schemes.join(", "));
+    let batches = grouped(summary.batches);
+    let packets = grouped(summary.packets);
+    let yuan = yuan(total_fen.get());
+    let schemes = schemes.join(", ");
     let rest = promises(pages) + &warned(warnings);
     format!("{event} ({name}): {batches} batches, {packets} packets, {yuan} yuan; schemes {schemes}{rest}")
 }
@@ -192,7 +194,8 @@ fn show_check(summary: &CheckSummary) -> String {
 fn promises(pages: &[PageRow]) -> String {
     let promised = pages.iter().filter_map(|page| Some((page, page.exposures?, page.shakes?)));
     let line = |(page, exposures, shakes): (&PageRow, u64, u64)| {
-        let (exposures, shakes) = (grouped(exposures), grouped(shakes));
+        let exposures = grouped(exposures);
+        let shakes = grouped(shakes);
         format!("\npage {}: {exposures} exposures take {shakes} shakes that win nothing", page.page)
     };
     promised.map(line).collect()
@@ -205,7 +208,8 @@ fn warned(warnings: &[PlanError]) -> String {
 fn show_build(summary: &BuildSummary) -> String {
     let BuildSummary { event, name, scheme, records, files, bytes, keys, build, seconds, .. } = summary;
     let rate = *records as f64 / seconds.max(1e-9) / 1e6;
-    let (yuan, warnings) = (yuan(summary.total_fen.get()), warned(&summary.warnings));
+    let yuan = yuan(summary.total_fen.get());
+    let warnings = warned(&summary.warnings);
     let [records, files, keys] = [records, files, keys].map(|count| grouped(*count));
     format!(
         "{event} ({name}) scheme {scheme}: {records} packets, {yuan} yuan, in {files} files ({} MB) under {keys} keys\n\
@@ -230,7 +234,8 @@ fn show(shown: &Shown, batches: bool) -> String {
         };
         let [start, end] = [slot.start_ms, slot.end_ms].map(|at| local_time(at, &shown.timezone));
         let [logo, picture, video] = ["logo", "picture", "video"].map(|name| grouped(kind(name)));
-        let (files, packets) = (grouped(slot.files), grouped(slot.total.packets));
+        let files = grouped(slot.files);
+        let packets = grouped(slot.total.packets);
         let yuan = yuan(slot.total.amount_fen.get());
         [slot.id.clone(), start, end, files, logo, picture, video, packets, yuan]
     });
@@ -242,8 +247,10 @@ fn show(shown: &Shown, batches: bool) -> String {
     if batches {
         let rows = shown.batches.iter().map(|batch| {
             let [min, max] = [batch.min_fen, batch.max_fen].map(|fen| fen.to_string());
-            let (packets, yuan) = (grouped(batch.total.packets), yuan(batch.total.amount_fen.get()));
-            let (id, kind) = (batch.batch.to_string(), batch.kind.as_str().to_owned());
+            let packets = grouped(batch.total.packets);
+            let yuan = yuan(batch.total.amount_fen.get());
+            let id = batch.batch.to_string();
+            let kind = batch.kind.as_str().to_owned();
             [
                 id,
                 batch.sponsor.clone(),

@@ -84,7 +84,8 @@ pub async fn run(command: QueueCommand, format: Format) -> Result<()> {
         }
         QueueCommand::Peek(args) => {
             let connected = args.target.connect()?;
-            let (queue, timezone) = (queue_of(&connected).await?, format.timezone(&connected).await);
+            let queue = queue_of(&connected).await?;
+            let timezone = format.timezone(&connected).await;
             let time = |at_ms| format.time(UnixMs(at_ms), &timezone);
             print(format, &peek(&queue, &args, time).await?, show_messages)
         }
@@ -145,7 +146,8 @@ async fn peek(queue: &QueueClient, args: &PeekArgs, time: impl Fn(u64) -> String
     ErrorKind::NotFound.unless(partitions.end <= count, || {
         format!("there is no partition {}: they are numbered 0 to {}", partitions.start, count - 1)
     })?;
-    let (mut messages, mut more) = (Vec::new(), false);
+    let mut messages = Vec::new();
+    let mut more = false;
     for partition in partitions {
         let request = PeekRequest { partition, dead: args.dead, from: 0, most: args.most };
         let found = queue.peek(request).await?.messages;
@@ -235,7 +237,8 @@ mod tests {
         let address = listener.local_addr().expect("it listens").to_string();
         let routes = Service::add_to(Routes::default(), queue.partitions().to_vec()).prepare();
         tokio::spawn(serve(incoming(listener), routes, Limits::for_programs("test"), std::future::pending()));
-        let (net, node): (Arc<dyn Net>, _) = (Arc::new(TcpNet), NodeId::from_u16(1).expect("a node"));
+        let net: Arc<dyn Net> = Arc::new(TcpNet);
+        let node = NodeId::from_u16(1).expect("a node");
         QueueClient::new(&net, PARTITIONS, &[(node, address)]).expect("an address")
     }
 

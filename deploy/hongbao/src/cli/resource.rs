@@ -95,7 +95,8 @@ pub(super) async fn run(command: ResourceCommand, format: Format) -> Result<()> 
                 ResourceDir::load(&folder, manifest, &key)?.publish(&why.give(target.connect()?)).await?;
             warn(&published);
             print(format, &published, |published| {
-                let (files, bytes) = (grouped(published.files as u64), grouped(published.size_bytes));
+                let files = grouped(published.files as u64);
+                let bytes = grouped(published.size_bytes);
                 let nodes = published.nodes.len();
                 let next = format!("`hongbao resource rollout {version} --percent P` gives it to users");
                 format!("version {version}: {files} file(s) with {bytes} bytes on {nodes} nodes; {next}")
@@ -104,7 +105,8 @@ pub(super) async fn run(command: ResourceCommand, format: Format) -> Result<()> 
         ResourceCommand::Rollout { version, percent, spread, node_mbit, target, why } => {
             let connected = why.give(target.connect()?);
             let seen: ResourcesReport = connected.get("/v1/resources").await?;
-            let (spread_ms, node_bytes_per_s) = (spread.map(in_ms), node_mbit.map(|mbit| mbit * MBIT_BYTES));
+            let spread_ms = spread.map(in_ms);
+            let node_bytes_per_s = node_mbit.map(|mbit| mbit * MBIT_BYTES);
             let step = RolloutStep { version, percent, spread_ms, node_bytes_per_s };
             let request = ResourcesRequest { revision: seen.revision, step: ResourceStep::Rollout(step) };
             let changed = change(&connected, &request).await?;
@@ -145,8 +147,8 @@ fn warn(published: &Published) {
         eprintln!("hongbao: {node} may lack files: {reason}; repeat the command when it is back");
     }
     if !published.dropped.is_empty() {
-        let (pages, cure) =
-            (published.dropped.join(", "), "a version has all files, not only those that changed");
+        let pages = published.dropped.join(", ");
+        let cure = "a version has all files, not only those that changed";
         eprintln!("hongbao: warning: no files of {pages}, so its users are not shown these pages; {cure}");
     }
     if let Some(oldest) = published.displaced {
@@ -162,7 +164,8 @@ pub(super) async fn held(
 ) -> (BTreeMap<NodeId, BTreeSet<u32>>, Vec<String>) {
     let (path, within) =
         if reads { ("/v1/resources/verified", VERIFY_WITHIN) } else { ("/v1/resources/held", REPORT_WITHIN) };
-    let (mut nodes, mut lacks) = (BTreeMap::new(), Vec::new());
+    let mut nodes = BTreeMap::new();
+    let mut lacks = Vec::new();
     for (node, answer) in connected.ask_all::<BTreeSet<u32>>(&connected.cluster.nodes, path, within).await {
         match answer {
             Ok(held) => {
@@ -193,7 +196,8 @@ async fn show(target: &Target, reads: bool, format: Format) -> Result<()> {
                 0 => String::new(),
                 _ => format.time(rollout.since_ms, &timezone),
             };
-            let (users, spread) = (record.percent_of(*version), grouped(rollout.spread_ms / 1_000));
+            let users = record.percent_of(*version);
+            let spread = grouped(rollout.spread_ms / 1_000);
             [version.to_string(), format!("{users} %"), since, format!("{spread} s"), holders.join(" ")]
         });
         let versions = table(&["version", "users", "since", "spread", "nodes"], rows);

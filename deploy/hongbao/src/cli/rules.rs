@@ -233,7 +233,8 @@ pub async fn steer(
         }
         let mut what = differences(&before, &after, outcome.report.now_ms);
         what.extend(caveat.filter(|_| !what.is_empty()));
-        let (event, version) = (after.event, after.steering.version);
+        let event = after.event;
+        let version = after.steering.version;
         Ok::<_, OpError>(Steered { event, version, changed: outcome.changed, what })
     };
     if !steering.yes && !steering.dry_run {
@@ -272,7 +273,8 @@ fn sentence(steered: &Steered, dry_run: bool) -> String {
 
 async fn show(target: &Target, group: &str, format: Format) -> Result<()> {
     let (event, now) = admin::event::active(&target.connect()?).await?;
-    let (mut rules, mut then) = (BTreeMap::new(), Vec::new());
+    let mut rules = BTreeMap::new();
+    let mut then = Vec::new();
     let courses = event.steering.rules.courses(now);
     for (rule, course) in courses.into_iter().filter(|(rule, _)| rule.starts_with(group)) {
         let mut course = course.into_iter();
@@ -280,7 +282,8 @@ async fn show(target: &Target, group: &str, format: Format) -> Result<()> {
         then.extend(course.map(|(from, value)| (from, rule.clone(), value)));
     }
     then.sort_by_key(|(from, ..)| *from);
-    let (id, version) = (&event.event, event.steering.version);
+    let id = &event.event;
+    let version = event.steering.version;
     let time = |from| format.time(from, &event.timezone);
     let changes =
         then.iter().map(|(from, rule, value)| json!({ "from": time(*from), "rule": rule, "value": value }));

@@ -182,7 +182,9 @@ fn show(connected: &Connected, report: &SessionsReport, views: &[NodeView], form
         if !loaded.is_empty() {
             text = format!("{text}\n{}", table(&["node", "key set", "keys", "state"], loaded));
         }
-        let (name, users, tokens) = (&connected.cluster.name, record.users.len(), record.tokens.len());
+        let name = &connected.cluster.name;
+        let users = record.users.len();
+        let tokens = record.tokens.len();
         format!("{text}\naudience {name}; revoked: {users} users, {tokens} tokens")
     })
 }

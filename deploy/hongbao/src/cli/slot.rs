@@ -86,7 +86,9 @@ async fn list(target: &Target, format: Format) -> Result<()> {
         let none = json!({ "event": null, "open": false, "state": null, "slots": [], "pages": [] });
         return print(format, &none, |_| "no event is active; see `hongbao deploy activate`".to_owned());
     };
-    let (now, mut slots, mut rows) = (report.now_ms, Vec::new(), Vec::new());
+    let now = report.now_ms;
+    let mut slots = Vec::new();
+    let mut rows = Vec::new();
     for window in &event.slots {
         let figures = report.slots.iter().find(|figures| figures.slot == window.slot);
         let Some(figures) = figures else { continue };
@@ -106,7 +108,9 @@ async fn list(target: &Target, format: Format) -> Result<()> {
         }
         slots.push(slot);
     }
-    let (id, open, state) = (&event.event, event.issues(now), event.state_at(now).name());
+    let id = &event.event;
+    let open = event.issues(now);
+    let state = event.state_at(now).name();
     let shown = json!({ "event": id, "open": open, "state": state, "slots": slots, "pages": report.pages });
     print(format, &shown, |_| {
         let head = ["slot", "state", "start", "end", "zone", "planned", "given", "left", "frozen", "skipped"];

@@ -109,14 +109,17 @@ pub async fn run(command: SnapshotCommand, format: Format) -> Result<()> {
 }
 
 fn show(file: &Path, found: (i64, u64), from: Option<NodeId>, format: Format) -> Result<()> {
-    let (bytes, name, (revision, pairs)) = (length(file)?, file.display().to_string(), found);
+    let bytes = length(file)?;
+    let name = file.display().to_string();
+    let (revision, pairs) = found;
     let mut contents = json!({ "file": name, "bytes": bytes, "revision": revision, "pairs": pairs });
     if let Some(node) = from {
         contents["from"] = json!(node);
     }
     print(format, &contents, |_| {
         let from = from.map(|node| format!(", from {node}")).unwrap_or_default();
-        let (pairs, bytes) = (grouped(pairs), grouped(bytes));
+        let pairs = grouped(pairs);
+        let bytes = grouped(bytes);
         format!("{name}: revision {revision}, {pairs} pairs, {bytes} bytes, digest right{from}")
     })
 }
@@ -307,7 +310,8 @@ impl NewCluster {
         drop(disks);
         partial.publish().context(ErrorKind::Other, making())?;
         let disks = voters.into_iter().map(|(member, _)| member.to_string()).collect();
-        let (dir, cluster_id) = (self.dir.display().to_string(), cluster.disk_mark().to_owned());
+        let dir = self.dir.display().to_string();
+        let cluster_id = cluster.disk_mark().to_owned();
         Ok(Made { dir, cluster_id, disks })
     }
 

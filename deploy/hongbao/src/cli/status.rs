@@ -35,7 +35,8 @@ pub async fn run(target: &Target, format: Format) -> Result<()> {
     });
     let idle = answers.iter().filter(|(_, answer)| !answer.as_ref().is_ok_and(|report| report.serving));
     let idle: Vec<String> = idle.map(|(node, _)| node.to_string()).collect();
-    let (cluster, nodes) = (&connected.cluster.name, nodes.collect::<Vec<_>>());
+    let cluster = &connected.cluster.name;
+    let nodes = nodes.collect::<Vec<_>>();
     let status = json!({ "cluster": cluster, "healthy": idle.is_empty(), "nodes": nodes });
     let mut pause = String::new();
     if format == Format::Table && idle.len() < answers.len() {
@@ -59,7 +60,8 @@ pub(super) fn problem(answer: &Answer) -> Option<&String> {
 
 fn show(answers: &[(NodeId, Answer)], now: UnixMs) -> String {
     let rows = answers.iter().map(|(node, answer)| {
-        let (name, problem) = (node.to_string(), problem(answer).cloned().unwrap_or_default());
+        let name = node.to_string();
+        let problem = problem(answer).cloned().unwrap_or_default();
         let Ok(report) = answer else {
             return [&*name, "NO", "", "", "", "", &problem].map(str::to_owned);
         };

@@ -102,7 +102,8 @@ struct Shown {
 
 impl From<Certificate> for Shown {
     fn from(certificate: Certificate) -> Shown {
-        let (name, expires_ms) = (certificate.names.join(" "), certificate.expires);
+        let name = certificate.names.join(" ");
+        let expires_ms = certificate.expires;
         Shown { name, expires_ms, certificate: Digest(certificate.fingerprint) }
     }
 }
@@ -150,7 +151,8 @@ fn say(format: Format, path: &Path, what: &str) -> Result<()> {
 impl Issue {
     fn run(self, format: Format) -> Result<()> {
         let made = ClusterDir::load(&self.place.dir)?;
-        let (cluster, authority) = (made.cluster()?, Authority::open(&made.authority())?);
+        let cluster = made.cluster()?;
+        let authority = Authority::open(&made.authority())?;
         if self.names.is_empty() {
             made.issue_to_all(&authority, &cluster, self.days)?;
         }
@@ -193,7 +195,8 @@ impl Revoke {
         let connected = self.target.connect()?;
         let mut certificates = BTreeMap::new();
         for Shown { name, expires_ms, certificate } in read(&self.files)?.into_iter().map(Shown::from) {
-            let (reason, by) = (self.reason.clone(), String::new());
+            let reason = self.reason.clone();
+            let by = String::new();
             let revocation = Revocation { name, reason, by, at_ms: UnixMs(0), expires_ms };
             certificates.insert(certificate, revocation);
         }

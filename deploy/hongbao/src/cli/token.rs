@@ -43,7 +43,8 @@ pub(super) enum TokenCommand {
 
 pub(super) async fn run(command: TokenCommand, format: Format) -> Result<()> {
     let TokenCommand::Issue { target, key, user, hours, event } = command;
-    let (key, cluster) = (target.signing_key(key, ClusterDir::session_key_file)?, target.cluster()?.name);
+    let key = target.signing_key(key, ClusterDir::session_key_file)?;
+    let cluster = target.cluster()?.name;
     let audience = event.map_or(cluster.clone(), |event| format!("{cluster}/{event}"));
     let user = match user {
         user::Login::Number(id) => User::from(id),

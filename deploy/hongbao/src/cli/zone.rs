@@ -106,7 +106,8 @@ fn show(report: &ZonesReport, timezone: &str) -> String {
             (true, false) => "yes",
             (false, _) => "NO",
         };
-        let (epoch, since) = (epoch.to_string(), local_time(*at_ms, timezone));
+        let epoch = epoch.to_string();
+        let since = local_time(*at_ms, timezone);
         [&*zone.to_string(), state, &epoch, serving, &nodes.join(" "), &since, reason].map(str::to_owned)
     });
     table(&["zone", "state", "epoch", "serving", "nodes", "since", "reason"], rows)

@@ -368,7 +368,8 @@ impl Worker {
         if self.chance.random_ratio(1, THEFT_ONE_IN) {
             self.steal(place, session, ticket).await;
         }
-        let (user, started) = (session.user, self.clock.uptime());
+        let user = session.user;
+        let started = self.clock.uptime();
         match self.client.open(session, ticket, OPEN_WITHIN).await {
             Ok(opened) => {
                 let took_us = self.us_since(started);

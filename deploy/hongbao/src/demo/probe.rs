@@ -81,7 +81,8 @@ impl Probes {
         }
         let tickets = Arc::new(tickets);
         for partition in 0..partitions {
-            let (witnesses, tickets) = (Arc::clone(witnesses), Arc::clone(&tickets));
+            let witnesses = Arc::clone(witnesses);
+            let tickets = Arc::clone(&tickets);
             let target = Target::Queue(Arc::clone(queue), witnesses, tickets, partition);
             probe(format!("queue {partition}"), target);
         }

@@ -42,14 +42,18 @@ pub struct Report {
 impl Report {
     pub fn new(evidence: &Evidence<'_>) -> Report {
         let Evidence { manifest, money, loss, timeline, seconds, .. } = evidence;
-        let (memory, totals, rows) = (money.memory, &money.reconciles[1].totals, &money.books.rows);
+        let memory = money.memory;
+        let totals = &money.reconciles[1].totals;
+        let rows = &money.books.rows;
         let mut verdicts = judge::money(money);
         let violations = |id: &str| -> u64 {
             verdicts.iter().filter(|verdict| verdict.id == id).map(|verdict| verdict.violation_count).sum()
         };
-        let (double, lost) = (violations("I2"), violations("I4"));
+        let double = violations("I2");
+        let lost = violations("I4");
         let again = |of| loss.and_then(|(_, at)| writable_again_ms(evidence.traces, of, at));
-        let (kv_ms, queue_ms) = (again(ProbedService::Kv), again(ProbedService::Queue));
+        let kv_ms = again(ProbedService::Kv);
+        let queue_ms = again(ProbedService::Queue);
         let again_ms = kv_ms.zip(queue_ms).map(|(kv, queue)| kv.max(queue));
         verdicts.push(survived(evidence, lost, again_ms));
 
@@ -61,7 +65,9 @@ impl Report {
             "planned": manifest.count, "issued": sum("issued"), "skipped": sum("skipped"), "opened": rows.len(),
             "credited": totals.credited, "rejected": rejected,
         });
-        let (acked, unknown, refused) = (memory.acked.len(), memory.unknown, &memory.refused);
+        let acked = memory.acked.len();
+        let unknown = memory.unknown;
+        let refused = &memory.refused;
         let shakes = memory.shakes.iter().filter(|(outcome, _)| *outcome != "unanswered");
         let shakes: u64 = shakes.map(|(_, count)| count).sum();
         let figures = json!({
@@ -87,7 +93,8 @@ fn survived(evidence: &Evidence<'_>, lost: u64, again_ms: Option<u64>) -> Verdic
     let acked = |of: ProbedService| -> u64 {
         traces().filter(|trace| trace.of == of).map(|trace| trace.acked.len() as u64).sum()
     };
-    let (writes, again) = (acked(ProbedService::Kv), acked(ProbedService::Queue));
+    let writes = acked(ProbedService::Kv);
+    let again = acked(ProbedService::Queue);
     let mut findings = Findings::new("I7", "what was acknowledged survives the loss of a zone");
     findings.must(lost == 0, None, || format!("{lost} acknowledged opens are gone"));
     for Trace { group, last_acked, found, .. } in traces() {
@@ -122,7 +129,8 @@ fn slots(evidence: &Evidence<'_>) -> Vec<Value> {
     let rows = slots.map(|(slot, figures)| {
         assert_eq!(slot.slot, figures.slot, "slots in another order");
         let here = || evidence.money.books.rows.values().filter(|row| row.slot == slot.slot);
-        let (opened, opened_fen) = (here().count() as u64, here().map(|row| row.amount.get()).sum::<u64>());
+        let opened = here().count() as u64;
+let opened_fen = here().map(|row| row.amount.get()).sum::<u64>();
         let issuing = figures.zones.iter().filter(|(_, zone)| zone.given > 0);
         let zones: Vec<String> = issuing.map(|(zone, _)| zone.to_string()).collect();
         // What a lost process may have skipped and users opened was issued after all.
@@ -213,7 +221,8 @@ fn page(figures: &Value, timeline: &[Moment], verdicts: &[Verdict]) -> String {
         let again = format!("after {ms} ms (KV {kv} ms, queue {queue} ms)");
         page.push_str(&format!("Zone {zone}   killed; KV and queue acknowledged writes again {again}\n"));
     }
-    let (tried, succeeded) = (grouped(count("/thefts/tried")), count("/thefts/succeeded"));
+    let tried = grouped(count("/thefts/tried"));
+    let succeeded = count("/thefts/succeeded");
     page.push_str(&format!("Thieves  {tried} altered or stolen tickets presented, {succeeded} opened\n\n"));
     for Verdict { id, held, detail, .. } in verdicts {
         page.push_str(&format!("  {id:<3} {}  {detail}\n", if *held { "held  " } else { "BROKEN" }));

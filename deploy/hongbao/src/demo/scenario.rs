@@ -103,7 +103,8 @@ fn make_build(args: &DemoArgs, workspace: &Workspace, timeline: &Timeline) -> Re
         seed: None,
     })?;
     let BuildSummary { records, files, keys, seconds, .. } = summary;
-    let (packets, yuan) = (grouped(records), yuan(summary.total_fen.get()));
+    let packets = grouped(records);
+    let yuan = yuan(summary.total_fen.get());
     let speed =
         format!("{seconds:.2} s ({:.1} million records a second)", records as f64 / seconds.max(1e-9) / 1e6);
     timeline.note(format!(
@@ -158,7 +159,8 @@ fn gather_crowd(demo: &Demo<'_>, tokens: Vec<String>, witnesses: &Witnesses) -> 
 }
 
 async fn play_slots(demo: &Demo<'_>, crowd: &Crowd) -> Result<Loss> {
-    let (mut loss, mut restarted) = (None, false);
+    let mut loss = None;
+    let mut restarted = false;
     let slots = &demo.event.slots;
     let faulty = slots.len() / 2;
     for (at, slot) in slots.iter().enumerate() {
@@ -287,7 +289,8 @@ fn issues(journals: Vec<(Owner, JournalEntry)>, manifest: &Manifest) -> Vec<Issu
     let issue = |(number, (issuer, entry)): (u64, (Owner, JournalEntry))| {
         let file = &manifest.files.get(entry.file.0 as usize)?.entry;
         let place = RecordPlace { slot: file.slot.0, file: entry.file.0, index: entry.index };
-        let (at, boot) = (Moment { number, at_ms: 0 }, u64::from(issuer.boot_epoch));
+        let at = Moment { number, at_ms: 0 };
+        let boot = u64::from(issuer.boot_epoch);
         Some(Issue { at, place, node: issuer.node, boot, counter: number, user: entry.user.0 })
     };
     (0..).zip(journals).filter_map(issue).collect()
@@ -338,7 +341,9 @@ fn orders(workspace: &Workspace) -> Result<Vec<Order>> {
     let plan = plan::load(&RealDisk, &workspace.budget, &workspace.script);
     let budget = plan.context(ErrorKind::Invalid, "reading the budget")?.budget;
     let orders = budget.batches.iter().map(|order| {
-        let (batch, count, amount) = (order.id, order.count, order.total);
+        let batch = order.id;
+        let count = order.count;
+        let amount = order.total;
         Order { batch, count, amount, min: order.min, max: order.max }
     });
     Ok(orders.collect())
@@ -348,7 +353,9 @@ fn orders(workspace: &Workspace) -> Result<Vec<Order>> {
 async fn control_writes(kv: &dyn Kv) -> Result<Vec<(i64, ControlWrite)>> {
     let claims = kv.range(CLAIM_PREFIX.as_bytes()).await?.pairs;
     let last = claims.iter().map(|pair| pair.mod_revision).max().unwrap_or(0);
-    let (mut watch, mut seen, mut writes) = (kv.watch(b"hongbao/", 1), 0, Vec::new());
+    let mut watch = kv.watch(b"hongbao/", 1);
+    let mut seen = 0;
+    let mut writes = Vec::new();
     while seen < last {
         let batch = watch.next().await.context(ErrorKind::Unverified, "reading who claimed what")?;
         for event in &batch.events {

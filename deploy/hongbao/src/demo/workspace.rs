@@ -60,8 +60,8 @@ impl Workspace {
     /// Waits for `work`, SIGINT or SIGTERM, and clears everything away; data and logs of what failed are kept.
     pub async fn host<T>(&self, work: impl Future<Output = Result<T>>) -> Result<T> {
         let listen = |kind| signal(kind).context(ErrorKind::Other, "listening for signals");
-        let (mut interrupt, mut terminate) =
-            (listen(SignalKind::interrupt())?, listen(SignalKind::terminate())?);
+        let mut interrupt = listen(SignalKind::interrupt())?;
+        let mut terminate = listen(SignalKind::terminate())?;
         let interrupted = || Err(OpError::new(ErrorKind::Other, "interrupted; the cluster was stopped"));
         let done = tokio::select! {
             done = work => done,

@@ -49,7 +49,8 @@ const HOURS: u64 = 24;
 pub(super) async fn invite(dev: &DevDir, dir: &Path) -> Result<Vec<String>> {
     let _lock = process::lock(dir)?;
     let cluster = dev.cluster()?;
-    let (net, scheme) = (cluster.net()?, if cluster.tls_dir.is_some() { "https" } else { "http" });
+    let net = cluster.net()?;
+    let scheme = if cluster.tls_dir.is_some() { "https" } else { "http" };
     let connected = Connected::to(cluster, net, &RealDisk)?;
     let EventReport { event, now_ms, .. } = connected.event().await?;
     let is_on = |event: &EventRecord| {
@@ -82,7 +83,9 @@ async fn publish_pictures(connected: &Connected, dev: &DevDir, dir: &Path) -> Re
     }
     let key = SigningKey::load(&RealDisk, &dev.resource_key_file());
     let key = key.context(ErrorKind::Denied, "reading the key for resources")?;
-    let (version, wifi_only, files) = (1, false, Vec::new());
+    let version = 1;
+    let wifi_only = false;
+    let files = Vec::new();
     let manifest = ResourceManifest { format: FORMAT, version, wifi_only, min_app_version: None, files };
     match ResourceDir::load(dir, manifest, &key)?.publish(connected).await {
         Err(error) if error.kind == ErrorKind::Conflict => return Ok(()),
@@ -120,7 +123,9 @@ pub(crate) fn write_inputs(dir: &Path, budget: &str, script: &str) -> Result<(Pa
 }
 
 pub(crate) fn build((budget, script): (PathBuf, PathBuf), out: &Path) -> Result<BuildDir> {
-    let (scheme, out, placement) = ("A".to_owned(), out.to_owned(), Placement::default());
+    let scheme = "A".to_owned();
+    let out = out.to_owned();
+    let placement = Placement::default();
     let options = BuildOptions { budget, script, scheme, out, placement, jobs: 0, seed: None };
     planner::build(&options)?;
     BuildDir::load(Arc::new(RealDisk), &options.out)

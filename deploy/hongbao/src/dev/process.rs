@@ -100,7 +100,8 @@ mod tests {
     #[test]
     fn a_command_waits_for_the_one_before_it() {
         let dir = tempfile::tempdir().expect("tempdir");
-        let (first, path) = (lock(dir.path()).expect("free"), dir.path().to_owned());
+        let first = lock(dir.path()).expect("free");
+        let path = dir.path().to_owned();
         let second = thread::spawn(move || lock(&path).map(drop));
         thread::sleep(Duration::from_millis(50));
         assert!(!second.is_finished());

@@ -99,7 +99,8 @@ impl DirectWrites {
     }
 
     async fn enter(&self, by: String, from: Source) -> Result<()> {
-        let (mut entered, now) = (self.entered.lock().await, self.clock.uptime());
+        let mut entered = self.entered.lock().await;
+        let now = self.clock.uptime();
         entered.retain(|_, at| now < *at + ENTRY_FOR);
         if entered.contains_key(&by) {
             return Ok(());
@@ -135,7 +136,8 @@ impl DirectWrites {
         let Ok(answer) = port.call(Request::from_parts(head, Body::new(Full::new(body)))).await;
         let (head, body) = answer.into_parts();
         let collected = body.collect().await.context(ErrorKind::Unknown, "the queue's answer")?;
-        let (trailers, body) = (collected.trailers().cloned(), collected.to_bytes());
+        let trailers = collected.trailers().cloned();
+        let body = collected.to_bytes();
         let end = match (message(&body), Status::from_header_map(&head.headers)) {
             (Some(PurgeReply { seqs }), _) => {
                 End::of(&Ok(()), vec![format!("messages {seqs:?}: dead -> purged")])
@@ -174,7 +176,9 @@ fn message<T: Message + Default>(body: &[u8]) -> Option<T> {
 
 fn command(by: String, from: Source, call: &str) -> Command {
     let (request, reason, approved_by) = Default::default();
-    let (role, from, call) = (PersonRole::Treasurer, from.to_string(), call.to_owned());
+    let role = PersonRole::Treasurer;
+    let from = from.to_string();
+    let call = call.to_owned();
     Command { by, role, from, call, request, reason, approved_by }
 }
 
@@ -255,8 +259,10 @@ mod tests {
     use crate::authority::approvals::{Deed, DeedEnd};
 
     fn scene() -> (Arc<LocalKv>, Arc<ManualClock>, Arc<DirectWrites>) {
-        let (kv, clock) = (Arc::new(journal::tests::unguarded()), Arc::new(ManualClock::at(UnixMs(1))));
-        let (node, queue) = ("a1".parse().expect("a node"), Arc::new(LocalQueue::new(1, clock.clone())));
+        let kv = Arc::new(journal::tests::unguarded());
+        let clock = Arc::new(ManualClock::at(UnixMs(1)));
+        let node = "a1".parse().expect("a node");
+        let queue = Arc::new(LocalQueue::new(1, clock.clone()));
         (kv.clone(), clock.clone(), DirectWrites::new(node, (kv, queue), clock, true))
     }
 

@@ -143,7 +143,8 @@ impl Guard {
         F: Future<Output = Result<Response>> + Send + 'static,
     {
         let (head, body) = request.into_parts();
-        let (method, path) = (head.method.clone(), head.uri.path().to_owned());
+        let method = head.method.clone();
+        let path = head.uri.path().to_owned();
         let words = words(&path);
         let holder = rights::caller(&head.extensions).cloned();
         let right = PortKind::Admin.right(method.as_str(), &path);
@@ -217,7 +218,8 @@ impl Guard {
                 certified.or_else(|| unnamed(ADMIN))
             }
             (Some(_), Some(given)) => {
-                let (people, now) = (self.people().await?, self.clock.now());
+                let people = self.people().await?;
+                let now = self.clock.now();
                 let mut known = people.iter().map(|(name, person)| (name, &person.record));
                 let found = known.find(|(_, person)| person.token == given && now < person.expires_ms);
                 if let Some((name, person)) = found {

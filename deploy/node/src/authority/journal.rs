@@ -133,7 +133,8 @@ pub(crate) mod tests {
 
     /// Reads everything, as `admin::journal::read` does over the network.
     async fn read(kv: &LocalKv) -> (JournalHead, Vec<String>) {
-        let (mut entries, mut from) = (Vec::new(), 0);
+        let mut entries = Vec::new();
+        let mut from = 0;
         loop {
             let page = page(kv, from).await.expect("it answers");
             entries.extend(page.entries);
@@ -154,7 +155,8 @@ pub(crate) mod tests {
         let exported = join(Vec::new(), read(&kv).await).expect("sound");
         assert_eq!(exported.len() as u64, PAGE + 5);
         for number in [0, 50, PAGE + 4] {
-            let (key, sound) = (entry_key(number), exported[number as usize].as_bytes());
+            let key = entry_key(number);
+            let sound = exported[number as usize].as_bytes();
             let altered = exported[number as usize].replace("done", "failed");
             kv.put(key.as_bytes(), altered.as_bytes()).await.expect("altered");
             join(Vec::new(), read(&kv).await).expect_err("an entry was altered");
@@ -199,7 +201,8 @@ pub(crate) mod tests {
         }
         // Decided when the journal was empty; others have written since, and do so between its sendings.
         let end = End { outcome: Outcome::Failed, message: String::new(), changes: Vec::new() };
-        let (node, note) = ("b1".parse().expect("a node"), Note::Ended { of: 0, end });
+        let node = "b1".parse().expect("a node");
+        let note = Note::Ended { of: 0, end };
         let late = Append { node, at_ms: UnixMs(7), note, seen: 0 }.encode();
         for of in 1..4 {
             assert_eq!(kv.execute_control(late.clone()).await.expect("taken"), "1");
@@ -210,7 +213,8 @@ pub(crate) mod tests {
 
     #[tokio::test]
     async fn the_machine_takes_no_long_entry_and_an_honest_one_is_cut() {
-        let (kv, node) = (LocalKv::with_system(SYSTEM), "a1".parse().expect("a node"));
+        let kv = LocalKv::with_system(SYSTEM);
+        let node = "a1".parse().expect("a node");
         let end =
             End { outcome: Outcome::Done, message: String::new(), changes: vec!["x".repeat(2_000); 50] };
         let long = Append { node, at_ms: UnixMs(7), note: Note::Ended { of: 0, end }, seen: 0 };

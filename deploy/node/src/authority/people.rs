@@ -77,7 +77,8 @@ pub(crate) async fn put(kv: &dyn Kv, request: &PersonRequest, now: UnixMs) -> Re
         }
         _ => Person { format: FORMAT, role: *role, token: *token, expires_ms: UnixMs(now.0 + life_ms) },
     };
-    let (key, revision) = (format!("{PEOPLE_PREFIX}{name}"), seen.map(|seen| seen.revision));
+    let key = format!("{PEOPLE_PREFIX}{name}");
+    let revision = seen.map(|seen| seen.revision);
     let is_current = request.revision.is_none_or(|meant| meant == revision.unwrap_or(UNKNOWN_REVISION));
     if !is_current || !records::compare_and_set(kv, &key, revision, &person, Vec::new()).await? {
         // The same command may have been carried out before, or by another node.
@@ -103,7 +104,8 @@ mod tests {
 
     #[tokio::test]
     async fn to_revoke_a_token_gives_nobody_a_role_or_a_token() {
-        let (kv, token) = (LocalKv::new(1), Digest::of(b"eve"));
+        let kv = LocalKv::new(1);
+        let token = Digest::of(b"eve");
         let eve = |role, days| PersonRequest { name: "eve".to_owned(), role, token, days, revision: None };
         put(&kv, &eve(PersonRole::Treasurer, 0), UnixMs(5)).await.expect_err("nobody");
         put(&kv, &eve(PersonRole::Viewer, 1), UnixMs(5)).await.expect("added");

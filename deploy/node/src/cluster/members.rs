@@ -113,7 +113,8 @@ fn told(group: GroupId, step: Result<Step, ChangeError>) -> GroupStep {
 }
 
 pub async fn drain(host: &Host, drained: &watch::Sender<bool>, request: &DrainRequest) -> DrainReport {
-    let (node, moved) = (host.node(), Vec::new());
+    let node = host.node();
+    let moved = Vec::new();
     if request.dry_run {
         return DrainReport { node, drained: *drained.borrow(), moved, left: led(host) };
     }

@@ -213,7 +213,8 @@ struct Snapshot<R> {
 
 impl<R: Read> Snapshot<R> {
     fn open(source: R) -> io::Result<Snapshot<R>> {
-        let (mut pairs, mut groups) = (Reader::new(source), Vec::new());
+        let mut pairs = Reader::new(source);
+        let mut groups = Vec::new();
         pairs.begin()?;
         for pair in pairs.by_ref() {
             let (group, clock) = pair?;
@@ -235,8 +236,10 @@ impl<R: Read> Snapshot<R> {
 pub fn verify(source: &mut dyn Read) -> io::Result<Contents> {
     let mut source = BufReader::new(source);
     let mut snapshot = Snapshot::open(&mut source)?;
-    let (saved_ms, mut groups) = (snapshot.saved(), BTreeMap::new());
-    let (mut data_groups, mut partitions) = (0, 0);
+    let saved_ms = snapshot.saved();
+    let mut groups = BTreeMap::new();
+    let mut data_groups = 0;
+    let mut partitions = 0;
     for (group, _) in &snapshot.groups {
         snapshot.pairs.begin()?;
         let pairs = snapshot.pairs.by_ref().try_fold(0, |count, pair| pair.map(|_| count + 1))?;
@@ -272,7 +275,8 @@ pub async fn restore(
     let fence = |txn: &mut Txn<'_>| fence(txn, cluster, saved, now);
     for (group, _) in snapshot.groups {
         snapshot.pairs.begin()?;
-        let (disk, pairs) = (SnapshotBootstrap { group, voters, now }, &mut snapshot.pairs);
+        let disk = SnapshotBootstrap { group, voters, now };
+        let pairs = &mut snapshot.pairs;
         match group {
             SYSTEM_GROUP => disk.put(engines, ControlMachine::PLAIN, pairs, &fence).await?,
             CONTROL_GROUP => disk.put(engines, ControlMachine::PLAIN, pairs, &keep).await?,
@@ -351,7 +355,8 @@ mod tests {
         let chunk = (BuildId([7; 16]), "a1-3-0.hbj".parse().expect("a name"), &b"entries"[..]);
         let [part, end] = [Some(chunk), None].map(journal_part);
         let count = |parts: &[&Bytes]| {
-            let (bytes, mut count) = (parts.iter().flat_map(|part| part.to_vec()).collect::<Vec<u8>>(), 0);
+            let bytes = parts.iter().flat_map(|part| part.to_vec()).collect::<Vec<u8>>();
+            let mut count = 0;
             let read = read_journals(&bytes[..], |build, name, bytes| {
                 assert_eq!((build, name, bytes), chunk);
                 count += 1;
@@ -372,7 +377,8 @@ mod tests {
             json!({ "peers": "h:1", "edge": "h:2", "admin": "h:3", "etcd": "h:4", "raft": "h:5" });
         let node = |id: &str| {
             let mut node = addresses.clone();
-            (node["id"], node["data_dir"]) = (json!(id), json!(id));
+            node["id"] = json!(id);
+            node["data_dir"] = json!(id);
             node
         };
         let nodes = ["a1", "b1", "c1"].map(node);

@@ -70,7 +70,8 @@ impl Timekeeper {
     }
 
     fn report(&mut self) {
-        let (uptime, wrong) = (self.clock.uptime(), warning(self.clock.wall_ahead_ms()));
+        let uptime = self.clock.uptime();
+        let wrong = warning(self.clock.wall_ahead_ms());
         match (wrong, self.warned) {
             (Some(wrong), warned) if warned.is_none_or(|at| at + WARN_EVERY <= uptime) => {
                 tracing::warn!("{wrong}");

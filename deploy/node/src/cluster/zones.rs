@@ -40,7 +40,8 @@ pub async fn zones(admin: &AdminContext) -> Result<ZonesReport> {
         let all = |is_so: fn(&NodeReport) -> bool| {
             !here.is_empty() && here.iter().all(|node| nodes[node].as_ref().is_some_and(is_so))
         };
-        let (serving, drained) = (all(|report| report.serving), all(|report| report.drained));
+        let serving = all(|report| report.serving);
+        let drained = all(|report| report.drained);
         ZoneReport {
             zone,
             state: state_name(record.state).to_owned(),
@@ -108,7 +109,9 @@ async fn frozen(admin: &AdminContext, view: &View, answering: &Answering, zone: 
 async fn gather(admin: &AdminContext) -> Result<(View, Answering)> {
     let kv = &*admin.kv;
     let (zones, event, nodes) = tokio::join!(read_zones(kv), in_time(records::event(kv)), ask_nodes(admin));
-    let (zones, event, answering) = (zones?, event?.map(|event| event.record), slots::answering(&nodes));
+    let zones = zones?;
+    let event = event?.map(|event| event.record);
+    let answering = slots::answering(&nodes);
     // Without an event no file is at stake.
     let roster = event.as_ref().map(|event| admin.roster(event.build)).transpose()?;
     // A node that does not answer does not serve, whatever it said before.

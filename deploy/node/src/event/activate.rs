@@ -34,7 +34,8 @@ use crate::event::{record, steer};
 /// Makes the requested build the active event, if it is not already. `Conflict` when another event is not
 /// over, `Refused` when a guard refuses, `Unverified` when this node knows another manifest.
 pub async fn activate(admin: &AdminContext, request: &ActivateRequest) -> Result<EventOutcome> {
-    let (kv, now) = (&*admin.kv, admin.clock.now());
+    let kv = &*admin.kv;
+    let now = admin.clock.now();
     let record = &request.event;
     let (before, revision) = match records::event(kv).await? {
         None => ("none".to_owned(), None),
@@ -69,7 +70,9 @@ pub async fn activate(admin: &AdminContext, request: &ActivateRequest) -> Result
             return Err(record::changed_meanwhile());
         }
         tracing::warn!(event = %record.event, build = %record.build, "the event is active");
-        let (event, fen, count) = (&record.event, manifest.amount_fen, manifest.count);
+        let event = &record.event;
+        let fen = manifest.amount_fen;
+        let count = manifest.count;
         journal::note([format!("active event: {before} -> {event}, with {fen} yuan for {count} packets")]);
     }
     let report = record::report_after(admin, record.clone(), !request.dry_run).await?;
@@ -125,7 +128,8 @@ fn with_rules(
 /// The money of an ended event goes back through its being the active one.
 async fn check_refunded(admin: &AdminContext, ended: &EventRecord) -> Result<()> {
     let (manifest, ..) = admin.manifest(ended.build)?;
-    let (event, open) = (&ended.event, refund::unpaid(&*admin.kv, &manifest).await?);
+    let event = &ended.event;
+    let open = refund::unpaid(&*admin.kv, &manifest).await?;
     ErrorKind::Refused.unless(open == 0, || {
         let cure = "repeat `hongbao refund run` for it first";
         format!("event {event} has ended, and {open} of its orders are not refunded: {cure}")
@@ -194,7 +198,8 @@ fn check_build(admin: &AdminContext, request: &ActivateRequest) -> Result<Manife
     let same = same && (digest, signer) == (record.manifest, record.signer);
     ErrorKind::Unverified.unless(same, || {
         let cure = "install the secrets of this build directory with `hongbao deploy keys`";
-        let (node, build) = (admin.node, record.build);
+        let node = admin.node;
+        let build = record.build;
         format!("{node} has another manifest of build {build} than the one that is to be activated: {cure}")
     })?;
     ErrorKind::Refused.unless(!manifest.seeded || request.accept.contains(&Accept::Seeded), || {

@@ -66,7 +66,8 @@ pub async fn redrive(queue: &QueueClient) -> Result<u64> {
     let mut redriven = 0;
     for (partition, stats) in (0..).zip(queue.stats_by_partition().await?) {
         // Messages are numbered in the order of acceptance.
-        let (mut from, to) = (Some(0), stats.accepted + 1);
+        let mut from = Some(0);
+        let to = stats.accepted + 1;
         while let Some(start) = from.filter(|_| stats.dead > 0) {
             let request = RedriveRequest { partition, from: start, to, most: u32::MAX };
             let reply =

@@ -59,7 +59,8 @@ async fn exposures(kv: &dyn Kv, roster: &Roster, rules: &Rules) -> Result<Vec<Pa
     let record: ExposureRecord = found.map(|found| found.record).unwrap_or_default();
     let figures = |entry: &ConsolationEntry| {
         let sponsor = roster.pages.iter().find(|batch| Some(batch.sponsor_id) == entry.sponsor_id);
-        let (page, promised) = (entry.page.clone(), rules.exposures_max(&entry.page, entry.exposures_max));
+        let page = entry.page.clone();
+        let promised = rules.exposures_max(&entry.page, entry.exposures_max);
         let shown = record.total(&page);
         PageFigures { page, sponsor: sponsor.map(|batch| batch.sponsor.clone()), promised, shown }
     };
@@ -102,7 +103,8 @@ pub async fn take(
     }
     if request.version != record.steering.version {
         ErrorKind::Conflict.unless(was_taken(&record, request), || {
-            let (has, seen) = (record.steering.version, request.version);
+            let has = record.steering.version;
+            let seen = request.version;
             format!("{}; it has version {has}, not {seen}", changed_meanwhile().message)
         })?;
         return Ok((record, true));
@@ -168,7 +170,8 @@ mod tests {
     /// `pause` was sent to a node that stood still and then carried out by another; `resume` followed.
     #[tokio::test]
     async fn a_request_that_arrives_after_later_ones_changes_nothing() {
-        let (kv, node) = (LocalKv::with_system(access::ownership::OWNERSHIP), "a1".parse().expect("a node"));
+        let kv = LocalKv::with_system(access::ownership::OWNERSHIP);
+        let node = "a1".parse().expect("a node");
         let record = event(EventState::Open, None);
         let written = records::change_event(&kv, node, (Change::Activate, UnixMs(0)), None, &record).await;
         assert_eq!(written, Ok(true));

@@ -145,7 +145,8 @@ mod tests {
             })
         };
         let slots = json!([{ "slot": 0, "id": "s", "start_ms": 0, "end_ms": 1, "count": 200 }]);
-        let (slots, files) = (from_value(slots), from_value(json!([entry(0, "a1"), entry(1, "b1")])));
+        let slots = from_value(slots);
+        let files = from_value(json!([entry(0, "a1"), entry(1, "b1")]));
         Roster { slots: slots.expect("slots"), files: files.expect("files"), ..steer::tests::roster() }
     }
 
@@ -162,7 +163,10 @@ mod tests {
 
         async fn claim(&self, name: &str, boot_epoch: u32, (file, from, to): (u32, u32, u32), held: u32) {
             let place = ClaimPlace { slot: SlotNo(0), file: FileNo(file), from, generation: 0 };
-            let (format, node, zone_epoch, at_ms) = (FORMAT, node(name), Epoch(0), UnixMs(0));
+            let format = FORMAT;
+            let node = node(name);
+            let zone_epoch = Epoch(0);
+            let at_ms = UnixMs(0);
             let record = ClaimRecord { format, node, boot_epoch, zone_epoch, to, held, at_ms };
             self.put(place.key(BUILD), encode(&record)).await;
         }

@@ -44,7 +44,8 @@ pub fn after(
     }
     check_times(step, now)?;
     let until = |ttl_ms: &Option<u64>| ttl_ms.map(|ttl_ms| UnixMs(now.0 + ttl_ms));
-    let (mut next, is_closed) = (record.clone(), record.state == EventState::Closed);
+    let mut next = record.clone();
+    let is_closed = record.state == EventState::Closed;
     match step {
         Step::SetRules { rules, ttl_ms } => {
             check_promises(rules, roster)?;
@@ -66,7 +67,8 @@ pub fn after(
             })?;
             let missed = (window.end_ms <= now).then_some(window.slot);
             let length = window.end_ms.since(window.start_ms);
-            (window.start_ms, window.end_ms) = (*start_ms, start_ms.plus(length));
+            window.start_ms = *start_ms;
+            window.end_ms = start_ms.plus(length);
             if let Some(slot) = missed {
                 note_released(&mut next, Released { slot, at_ms: now, share_ppb: claimed_ppb });
             }
@@ -81,7 +83,8 @@ pub fn after(
         }
         Step::SkipSlot { slot } => {
             let window = not_over(&mut next, slot, now)?;
-            (window.start_ms, window.end_ms) = (window.start_ms.min(now), now);
+            window.start_ms = window.start_ms.min(now);
+            window.end_ms = now;
         }
         Step::Pause { .. } if is_closed => return refused(record, now, "it issues nothing anyway"),
         Step::Pause { ttl_ms } => next = paused(record, until(ttl_ms), now),
@@ -197,7 +200,8 @@ fn part(
 fn move_planned(record: &EventRecord, next: &mut EventRecord, now: UnixMs) -> Result<()> {
     for was in &record.slots {
         let Some(is) = next.slots.iter().find(|is| is.slot == was.slot && *is != was) else { continue };
-        let (was, is) = (was.start_ms..was.end_ms, is.start_ms..is.end_ms);
+        let was = was.start_ms..was.end_ms;
+        let is = is.start_ms..is.end_ms;
         let moved = next.steering.rules.moved(now, was, is);
         next.steering.rules = moved.map_err(|error| cure(&error, &record.timezone))?;
     }
@@ -380,7 +384,8 @@ pub fn differences(before: &EventRecord, after: &EventRecord, now: UnixMs) -> Ve
 }
 
 fn standing(event: &EventRecord, now: UnixMs) -> String {
-    let (state, time) = (event.state_at(now), |at| local_time(at, &event.timezone));
+    let state = event.state_at(now);
+    let time = |at| local_time(at, &event.timezone);
     let until = match state {
         EventState::Paused => event.steering.resumes_ms.map(|at| format!(" until {}", time(at))),
         EventState::Closed => event.opens_until_ms.map(|at| format!(", opens until {}", time(at))),

@@ -214,14 +214,18 @@ mod tests {
 
     #[test]
     fn a_chunk_is_taken_once_from_its_process_and_no_more_than_there_are_records() {
-        let (data, node) = (tempfile::tempdir().expect("tempdir"), "a1".parse().expect("a node"));
-        let (holders, size_bytes, digest) = (vec![node], file_size(2), Digest::of(b""));
+        let data = tempfile::tempdir().expect("tempdir");
+        let node = "a1".parse().expect("a node");
+        let holders = vec![node];
+        let size_bytes = file_size(2);
+        let digest = Digest::of(b"");
         let file =
             FileEntry { no: FileNo(0), slot: SlotNo(0), home: node, holders, count: 2, size_bytes, digest };
         deploy(data.path(), vec![file]);
         let store = Arc::new(TicketStore::new(Arc::new(RealDisk), data.path(), node));
         let journals = JournalStore::new(node, store, Arc::new(RealDisk), Arc::new(LocalKv::new(1)));
-        let (key, other) = (SigningKey::from_bytes([1; 32]), SigningKey::from_bytes([2; 32]));
+        let key = SigningKey::from_bytes([1; 32]);
+        let other = SigningKey::from_bytes([2; 32]);
         let name = |number: u32| -> ChunkName {
             format!("b{}-{}-{}.hbj", 1 + number / 100, number / 10, number % 10).parse().expect("a name")
         };
@@ -240,7 +244,8 @@ mod tests {
         assert_eq!(take(10, 1, &key), Err(ErrorKind::Refused), "another start has no more room");
         assert_eq!(journals.held(BUILD).expect("listed"), BTreeSet::from([name(0), name(1)]));
 
-        let (take, key) = (&take, &key);
+        let take = &take;
+        let key = &key;
         let taken = std::thread::scope(|scope| {
             let takers: Vec<_> = (100..108).map(|number| scope.spawn(move || take(number, 1, key))).collect();
             takers.into_iter().map(|taker| taker.join().expect("it ends")).filter(Result::is_ok).count()

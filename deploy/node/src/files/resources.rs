@@ -78,7 +78,8 @@ impl ResourceStore {
 
     /// Deletes versions before those of `record`, and files that no other has. Later versions may be on their way.
     fn forget(&self, record: &ResourceRecord) -> io::Result<()> {
-        let (dir, mut named) = (self.data_dir.join("resources"), BTreeSet::new());
+        let dir = self.data_dir.join("resources");
+        let mut named = BTreeSet::new();
         let oldest = record.versions.first_key_value().map_or(0, |(version, _)| *version);
         let names = self.disk.list(&dir)?;
         for version in names.iter().filter_map(|name| name.strip_suffix(".json")?.parse::<u32>().ok()) {
@@ -104,7 +105,8 @@ impl ResourceStore {
         ErrorKind::Refused.unless(self.disk.exists(&self.data_dir.join(OBJECTS)), || {
             format!("this node has no manifest that names file {digest}: push that first")
         })?;
-        let (path, name) = (object_path(&self.data_dir, &digest), format!("file {digest}"));
+        let path = object_path(&self.data_dir, &digest);
+        let name = format!("file {digest}");
         self.arrivals.begin(&*self.disk, path, name, (digest, FILE_BYTES_MAX))
     }
 
@@ -222,7 +224,8 @@ mod tests {
     /// A version whose files hold their own names.
     fn signed(version: u32, names: &[&str]) -> SignedManifest {
         let file = |name: &&str| {
-            let (size_bytes, digest) = (name.len() as u64, Digest::of(name.as_bytes()));
+            let size_bytes = name.len() as u64;
+            let digest = Digest::of(name.as_bytes());
             ResourceFile { name: (*name).to_owned(), size_bytes, digest }
         };
         let files = names.iter().map(file).collect();
@@ -248,7 +251,8 @@ mod tests {
     #[test]
     fn only_changed_files_are_sent_and_those_of_no_version_go() {
         let dir = tempfile::tempdir().expect("tempdir");
-        let (store, mut record) = (store(dir.path()), ResourceRecord::default());
+        let store = store(dir.path());
+        let mut record = ResourceRecord::default();
         assert_eq!(push(&store, &mut record, 1, &["a", "b"]), 2);
         assert_eq!(push(&store, &mut record, 2, &["a", "c"]), 1);
         assert_eq!(push(&store, &mut record, 2, &["a", "c"]), 0, "the same again");
@@ -271,7 +275,8 @@ mod tests {
     #[test]
     fn a_damaged_file_is_found_and_sent_again() {
         let dir = tempfile::tempdir().expect("tempdir");
-        let (store, mut record) = (store(dir.path()), ResourceRecord::default());
+        let store = store(dir.path());
+        let mut record = ResourceRecord::default();
         assert!(store.receive(Digest::of(b"a")).is_err_and(|early| early.kind == ErrorKind::Refused));
         push(&store, &mut record, 1, &["a", "b"]);
         std::fs::write(object_path(dir.path(), &Digest::of(b"b")), "rot").expect("written");
@@ -289,13 +294,15 @@ mod tests {
     #[tokio::test]
     async fn a_request_that_comes_twice_or_late_changes_nothing() {
         let dir = tempfile::tempdir().expect("tempdir");
-        let (store, kv) = (store(dir.path()), LocalKv::new(1));
+        let store = store(dir.path());
+        let kv = LocalKv::new(1);
         let send = async |revision, step: &ResourceStep, now| {
             let request = ResourcesRequest { revision, step: step.clone() };
             store.change(&kv, &request, UnixMs(now)).await.map_err(|error| error.kind)
         };
         let roll_out = |version, percent| {
-            let (spread_ms, node_bytes_per_s) = (None, None);
+            let spread_ms = None;
+            let node_bytes_per_s = None;
             ResourceStep::Rollout(RolloutStep { version, percent, spread_ms, node_bytes_per_s })
         };
         let published = send(0, &ResourceStep::Publish(signed(7, &["a"])), 1).await.expect("published");

@@ -99,7 +99,8 @@ pub(crate) struct SlotLocks {
 
 impl SlotLocks {
     pub fn load(store: &TicketStore, build: BuildId) -> Result<SlotLocks> {
-        let (sealed, zone) = (store.sealed_slots(build)?, off_the_scheduler(|| store.zone_key(build))?);
+        let sealed = store.sealed_slots(build)?;
+        let zone = off_the_scheduler(|| store.zone_key(build))?;
         Ok(SlotLocks { sealed, zone, opened: BTreeSet::new(), turn: 0 })
     }
 
@@ -170,7 +171,8 @@ mod tests {
     fn event() -> EventRecord {
         let mut event = EventRecord { open_grace_ms: 50_000, ..steer::tests::event(EventState::Open, None) };
         for (window, start) in event.slots.iter_mut().zip([100_000, 1_000_000]) {
-            (window.start_ms, window.end_ms) = (UnixMs(start), UnixMs(start + 100_000));
+            window.start_ms = UnixMs(start);
+            window.end_ms = UnixMs(start + 100_000);
         }
         event
     }
@@ -205,11 +207,13 @@ mod tests {
 
     #[test]
     fn an_opener_lacks_the_keys_of_a_slot_from_its_start_and_forgets_them_at_its_end() {
-        let (event, secret) = (event(), BuildSecret::from_bytes([1; 32]));
+        let event = event();
+        let secret = BuildSecret::from_bytes([1; 32]);
         let sealed =
             secret.seal_slots(event.build, (Some(&SealMaster::from_bytes([2; 32])), None), &[2, 1, 0]);
         let sealed = SealedSlots::parse(&sealed).expect("sealed keys");
-        let (zone, opened) = (secret.zone_key(event.build, 0), [0, 2].map(SlotNo).into());
+        let zone = secret.zone_key(event.build, 0);
+        let opened = [0, 2].map(SlotNo).into();
         let mut locks = SlotLocks { sealed, zone, opened, turn: 0 };
         assert_eq!(
             [999_999, 1_000_000].map(|now| locks.lacking(&event, UnixMs(now), Duration::ZERO).len()),

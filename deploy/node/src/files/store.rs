@@ -264,7 +264,8 @@ impl TicketStore {
     pub(crate) fn receive(&self, build: BuildId, no: FileNo) -> Result<Arrival> {
         let roster = self.roster(build)?;
         let entry = self.entry(&roster, no)?;
-        let (path, name) = (entry.path_in(&self.tickets_dir(build)), format!("file {no} of build {build}"));
+        let path = entry.path_in(&self.tickets_dir(build));
+        let name = format!("file {no} of build {build}");
         self.arrivals.begin(&*self.disk, path, name, (entry.digest, entry.size_bytes))
     }
 
@@ -366,7 +367,8 @@ pub(crate) mod tests {
 
     #[test]
     fn verified_files_count_after_a_restart_and_a_damaged_one_is_found() {
-        let (planner, data) = (tempfile::tempdir().expect("tempdir"), tempfile::tempdir().expect("tempdir"));
+        let planner = tempfile::tempdir().expect("tempdir");
+        let data = tempfile::tempdir().expect("tempdir");
         let files = planned(planner.path(), data.path());
         let running = store(data.path());
         let verified = |store: &Arc<TicketStore>| store.verified(BUILD).expect("a roster").len();
@@ -391,7 +393,8 @@ pub(crate) mod tests {
 
     #[test]
     fn a_file_that_is_another_or_does_not_end_leaves_the_old_one_and_nothing_else() {
-        let (planner, data) = (tempfile::tempdir().expect("tempdir"), tempfile::tempdir().expect("tempdir"));
+        let planner = tempfile::tempdir().expect("tempdir");
+        let data = tempfile::tempdir().expect("tempdir");
         let files = planned(planner.path(), data.path());
         let store = store(data.path());
         push(&store, 0, &files[0]).expect("taken");

@@ -24,7 +24,8 @@ static PROBE: Mutex<()> = Mutex::new(());
 /// Measures the machine; waits for its disk. `Other` when that takes no file.
 pub(crate) fn report(admin: &AdminContext) -> Result<MachineReport> {
     let node = admin.cluster.node(admin.node)?;
-    let (dir, secrets) = (&node.data_dir, admin.cluster.secrets_of(node));
+    let dir = &node.data_dir;
+    let secrets = admin.cluster.secrets_of(node);
     let plain = secrets.iter().filter(|file| RealDisk.read(file).is_ok_and(|file| is_plain(&file)));
     let doing = || format!("trying the disk of {}", dir.display());
     let disk = rustix::fs::statvfs(dir).context(ErrorKind::Other, doing())?;

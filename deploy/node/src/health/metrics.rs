@@ -35,7 +35,9 @@ pub(crate) fn count_panics() {
 impl AdminContext {
     /// Returns all metrics, as Prometheus reads them.
     pub async fn metrics(&self) -> String {
-        let (access, report, mut page) = (self.access.status(), self.report(), Page::default());
+        let access = self.access.status();
+        let report = self.report();
+        let mut page = Page::default();
         self.write_failures(&mut page, &access);
         write_packets(&mut page, &access);
         self.write_logins(&mut page, &access);
@@ -48,7 +50,8 @@ impl AdminContext {
     /// Adds the failures that retries did not heal. An answer that the rules give is none: no packet left, a limit
     /// reached, too many calls.
     fn write_failures(&self, page: &mut Page, access: &NodeStatus) {
-        let (shakes, opens) = (&access.counters.shakes, &access.counters.opens);
+        let shakes = &access.counters.shakes;
+        let opens = &access.counters.opens;
         let opens_of = |code: &str| opens.get(code).copied().unwrap_or_default();
         let failures = [
             ("access", shakes["failed"] + access.counters.spoiled),

@@ -52,7 +52,8 @@ pub(crate) fn start(others: &Neighbours, build: BuildId) -> mpsc::Sender<LateOpe
         settlers.into_iter().map(|node| client_of(Arc::clone(&connected.net), node)).collect();
     let (late, mut waiting) = mpsc::channel(WAITING_MAX);
     world::background::spawn(Box::pin(async move {
-        let (path, mut opens) = (format!("/v1/builds/{build}/amounts"), Vec::new());
+        let path = format!("/v1/builds/{build}/amounts");
+        let mut opens = Vec::new();
         while 0 < waiting.recv_many(&mut opens, WAITING_MAX).await {
             ask(&mut settlers, &path, std::mem::take(&mut opens)).await;
         }
@@ -87,7 +88,8 @@ async fn call(settler: &mut HttpClient, path: &str, opens: &[LateOpen]) -> Resul
 
 /// Tells the amounts that are known, and returns the other opens.
 fn tell(opens: Vec<LateOpen>, amounts: Vec<Option<u64>>) -> Vec<LateOpen> {
-    let (mut amounts, mut unknown) = (amounts.into_iter(), Vec::new());
+    let mut amounts = amounts.into_iter();
+    let mut unknown = Vec::new();
     for open in opens {
         match amounts.next().flatten() {
             // Its user may have gone.

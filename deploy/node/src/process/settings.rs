@@ -104,7 +104,8 @@ mod tests {
             let ports = ["peers", "edge", "admin", "etcd", "raft"].into_iter().zip(first..);
             plain.extend(ports.map(|(name, port)| format!("\n{name} = \"localhost:{port}\"")));
         }
-        let (mut section, mut text) = ("", String::new());
+        let mut section = "";
+        let mut text = String::new();
         for line in plain.lines() {
             let is_header = line.is_empty() || line.starts_with('[');
             section = if is_header { line } else { section };

@@ -37,7 +37,8 @@ impl Tasks {
     where
         F: Future<Output = ()> + Send + 'static,
     {
-        let (task, fail) = (AssertUnwindSafe(task(self.stop.subscribe()).boxed()), self.fail.clone());
+        let task = AssertUnwindSafe(task(self.stop.subscribe()).boxed());
+        let fail = self.fail.clone();
         self.tasks.push(world::background::spawn(Box::pin(async move {
             if task.catch_unwind().await.is_err() {
                 // Nobody listening means that the node is stopping.

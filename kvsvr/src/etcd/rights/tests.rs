@@ -66,7 +66,8 @@ async fn callers_without_the_right_are_refused() {
     let channel = trio.channel(1).await;
     let mut auth = auth_client::AuthClient::new(channel.clone());
     for name in ["root", "ann"] {
-        let (name, password) = (name.to_owned(), "x".to_owned());
+        let name = name.to_owned();
+        let password = "x".to_owned();
         let user = AuthUserAddRequest { name, password, ..AuthUserAddRequest::default() };
         auth.user_add(user).await.expect("added");
     }
@@ -75,7 +76,8 @@ async fn callers_without_the_right_are_refused() {
     auth.auth_enable(AuthEnableRequest {}).await.expect("enabled");
     let ann = AuthenticateRequest { name: "ann".to_owned(), password: "x".to_owned() };
     let ann = auth.authenticate(ann).await.expect("the password is right").into_inner().token;
-    let (unnamed, denied) = (Refusal::UserEmpty.text(), Refusal::PermissionDenied.text());
+    let unnamed = Refusal::UserEmpty.text();
+    let denied = Refusal::PermissionDenied.text();
     for path in methods() {
         match right(&path).expect("a row") {
             Anybody => assert_ne!(refusal(&channel, &path, "").await, unnamed, "{path}"),

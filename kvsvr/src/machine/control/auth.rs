@@ -149,7 +149,8 @@ fn edit<M: Message + Default>(
     name: &str,
     edit: impl FnOnce(&mut M) -> Result<(), Refusal>,
 ) -> Result<(), Fault> {
-    let (key, is_user) = (named(prefix, name), prefix == USERS);
+    let key = named(prefix, name);
+    let is_user = prefix == USERS;
     let missing = if is_user { Refusal::UserNotFound } else { Refusal::RoleNotFound };
     let mut record: M = load(txn, &key)?.ok_or(missing)?;
     edit(&mut record)?;

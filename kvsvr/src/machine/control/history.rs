@@ -44,7 +44,8 @@ pub(super) fn sweep(txn: &mut Txn<'_>, events_max: usize) -> Result<bool, Engine
         return Ok(true);
     }
     let end = Place { revision: compacted + 1, sub: 0 };
-    let (mut owed, mut count) = (Vec::new(), 0);
+    let mut owed = Vec::new();
+    let mut count = 0;
     scan(txn, &layout::event_key(meta.sweep_next), &layout::event_key(end), |key, value| {
         let place = layout::decode_event_key(key)?;
         let events = layout::decode_events(place, Bytes::copy_from_slice(value))?;

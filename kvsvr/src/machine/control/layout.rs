@@ -88,7 +88,8 @@ impl Meta {
     pub fn encode(&self) -> Bytes {
         assert!(self.compacted <= self.revision, "what is compacted has happened");
         let revisions = [self.revision, self.compacted, self.sweep_next.revision].map(i64::to_be_bytes);
-        let (sub, bytes) = (self.sweep_next.sub.to_be_bytes(), self.bytes.to_be_bytes());
+        let sub = self.sweep_next.sub.to_be_bytes();
+        let bytes = self.bytes.to_be_bytes();
         [&[FORMAT][..], revisions.as_flattened(), &sub, &bytes].concat().into()
     }
 
@@ -254,7 +255,9 @@ pub(crate) fn decode_events(place: Place, mut bytes: Bytes) -> Result<Vec<Event>
     let mut events = Vec::new();
     match (!bytes.is_empty()).then(|| bytes.get_u8()) {
         Some(PUT) if bytes.len() >= PUT_HEAD_BYTES => {
-            let (create_revision, version, lease) = (bytes.get_i64(), bytes.get_i64(), bytes.get_i64());
+            let create_revision = bytes.get_i64();
+            let version = bytes.get_i64();
+            let lease = bytes.get_i64();
             let key = take_key(&mut bytes).ok_or_else(unreadable)?;
             let pair = KeyValue { key, create_revision, mod_revision, version, value: bytes, lease };
             events.push(Event { pair, tombstone: false });

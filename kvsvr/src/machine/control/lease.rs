@@ -177,7 +177,8 @@ mod tests {
 
     #[test]
     fn very_many_keys_go_at_one_revision_and_keys_between_them_stay() {
-        let (many, key) = (2 * RANGE_KEYS_MIN + 1, |number: usize| format!("k{number:05}"));
+        let many = 2 * RANGE_KEYS_MIN + 1;
+        let key = |number: usize| format!("k{number:05}");
         let revoke = Command::LeaseRevoke(LeaseRevokeRequest { id: 7 });
         for (command, between) in [(revoke.clone(), "l"), (revoke, "k00005+"), (delete("k", "l"), "l")] {
             let mut machine = LocalMachine::new(ControlMachine::PLAIN);
@@ -191,7 +192,8 @@ mod tests {
             }
             let before = revision(machine.view()).expect("readable");
             apply(&mut machine, command);
-            let (view, all) = (machine.view(), mvcc::Span::From(&[]));
+            let view = machine.view();
+            let all = mvcc::Span::From(&[]);
             let store = Mvcc::read_only(view).expect("readable");
             let count = |at| store.range_at(all, 0, at, &mut |_| true).expect("readable").count as usize;
             assert_eq!([before, before + 1].map(count), [many + 1, 1], "{between}");

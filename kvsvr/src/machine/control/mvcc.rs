@@ -337,7 +337,8 @@ impl<'s, 'b> Mvcc<'s, 'b> {
 
     // Returns the first live pairs between two stored keys, and counts their bytes as removed.
     fn take_page(&mut self, from: &[u8], to: &[u8], with_values: bool) -> Result<Vec<Latest>, EngineError> {
-        let (mut dead, mut removed) = (Vec::new(), 0);
+        let mut dead = Vec::new();
+        let mut removed = 0;
         super::scan(self.view(), from, to, |key, value| {
             removed += (key.len() + value.len()) as u64;
             let wanted = |at| if with_values { Bytes::copy_from_slice(&value[at..]) } else { Bytes::new() };
@@ -355,7 +356,9 @@ impl<'s, 'b> Mvcc<'s, 'b> {
         {
             // So many mostly share a prefix. With no other key among them they go as a range, in a third of the time.
             let end = [&last[..], &[0]].concat();
-            let (span, mut expected, mut are_alone) = (Span::Between(first, &end), keys.iter(), true);
+            let span = Span::Between(first, &end);
+            let mut expected = keys.iter();
+            let mut are_alone = true;
             let (from, to) = present(span);
             super::scan(self.view(), &from, &to, |stored_key, _| {
                 are_alone = expected.next().is_some_and(|key| stored_key[1..] == key[..]);

@@ -57,7 +57,8 @@ impl Rest {
 
     /// Reads the next page, of `page_bytes` at least unless it is the last. It is empty when nothing is left.
     pub(crate) fn next_page(&mut self, view: &dyn View, page_bytes: usize) -> Result<Bytes, Fault> {
-        let (store, mut page) = (Mvcc::read_only(view)?, Vec::new());
+        let store = Mvcc::read_only(view)?;
+        let mut page = Vec::new();
         while page.len() < page_bytes
             && let Some(part) = self.0.pop_front()
         {
@@ -176,7 +177,8 @@ pub(crate) fn txn(
     fits: &Fits<'_>,
     page_bytes: usize,
 ) -> Result<(TxnResponse, Rest), Fault> {
-    let (mut cutter, mut rests) = (Cutter { page_bytes, room: page_bytes, fits }, Vec::new());
+    let mut cutter = Cutter { page_bytes, room: page_bytes, fits };
+    let mut rests = Vec::new();
     let mut store = open_for_txn(view, author, request)?.within(fits);
     let mut answer = txn::txn(&mut store, request, &mut |store, request| {
         let (beginning, rest) = cutter.range(store, request)?;

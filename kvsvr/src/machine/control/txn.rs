@@ -267,7 +267,8 @@ impl Room<'_> {
 
     /// Takes room for the pairs that a write answers as they were before it.
     fn take_before(&mut self, store: &Mvcc<'_, '_>, key: &Bytes, range_end: &Bytes) -> Result<(), Fault> {
-        let (key, range_end) = (key.clone(), range_end.clone());
+        let key = key.clone();
+        let range_end = range_end.clone();
         self.take(store, &RangeRequest { key, range_end, ..RangeRequest::default() })
     }
 }
@@ -304,14 +305,16 @@ pub(super) fn range_keeping(
         let count = store.range_at(span, 0, revision, &mut |_| true)?.count;
         return Ok(RangeResponse { header, count, ..RangeResponse::default() });
     }
-    let (order, target) = (request.sort_order(), request.sort_target());
+    let order = request.sort_order();
+    let target = request.sort_target();
     let changed = [request.min_mod_revision, request.max_mod_revision];
     let created = [request.min_create_revision, request.max_create_revision];
     // "No order" by another target than the key limits first and sorts then, as etcd does.
     let sorts_first = order == SortOrder::Descend || order == SortOrder::Ascend && target != SortTarget::Key;
     let whole = sorts_first || [changed, created] != [[0; 2]; 2];
     let keep = limit.filter(|_| !whole).map_or(usize::MAX, |limit| limit.saturating_add(1));
-    let (limit, mut wanted) = (limit.unwrap_or(usize::MAX), 0);
+    let limit = limit.unwrap_or(usize::MAX);
+    let mut wanted = 0;
     let sorts_by_value = target == SortTarget::Value;
     let mut found = store.range_at(span, keep, revision, &mut |pair| {
         let within = |revision: i64, [min, max]: [i64; 2]| {

@@ -63,7 +63,8 @@ fn put(key: &'static str) -> Unit {
 /// Counts the commands that it takes.
 fn count(state: &dyn State, command: &Bytes) -> Result<Decision, Box<dyn std::error::Error>> {
     let count = state.get(b"table/k").map_or(1, |value| value[0] + 1);
-    let (writes, answer) = (vec![(Bytes::from("table/k"), vec![count].into())], vec![count].into());
+    let writes = vec![(Bytes::from("table/k"), vec![count].into())];
+    let answer = vec![count].into();
     if command == "more" { Ok(Decision { writes, answer }) } else { Err("no".into()) }
 }
 

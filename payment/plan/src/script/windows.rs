@@ -56,8 +56,10 @@ fn window(mut table: TableReader<'_>, script: &Script, calendar: Option<&Calenda
     }
     let line = table.line;
     let window = found.and_then(|no| {
-        let (no, slot) = (u16::try_from(no).ok()?, &script.slots[no]);
-        let (start_ms, end_ms) = (start.unwrap_or(slot.start_ms), end.unwrap_or(slot.end_ms));
+        let slot = &script.slots[no];
+        let no = u16::try_from(no).ok()?;
+        let start_ms = start.unwrap_or(slot.start_ms);
+        let end_ms = end.unwrap_or(slot.end_ms);
         let is_within = slot.start_ms <= start_ms && start_ms < end_ms && end_ms <= slot.end_ms;
         // A slot without times is a finding already.
         if !is_within && slot.start_ms < slot.end_ms {

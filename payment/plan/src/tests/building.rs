@@ -33,7 +33,8 @@ fn what_is_built_is_what_was_planned() {
 fn the_sample_event_is_exact_to_the_fen() {
     let inputs = TempInputs::new();
     let mut options = inputs.options("spring");
-    (options.budget, options.script) = (sample().join("budget.csv"), sample().join("script.toml"));
+    options.budget = sample().join("budget.csv");
+    options.script = sample().join("script.toml");
     options.placement = Placement::default();
     let summary = build(&options).expect("builds");
     assert_eq!((summary.records, summary.total_fen), (1_508_000, Fen::new(188_468_958)));
@@ -111,7 +112,9 @@ fn nothing_is_overwritten_and_a_killed_run_is_cleared_away() {
 fn a_stop_leaves_nothing_behind() {
     let inputs = TempInputs::new();
     let options = inputs.options("out");
-    let (clock, stop, done) = (SystemClock::new(), AtomicBool::new(false), AtomicU64::new(0));
+    let clock = SystemClock::new();
+    let stop = AtomicBool::new(false);
+    let done = AtomicU64::new(0);
     let progress = |records: u64| {
         if done.fetch_add(records, Ordering::SeqCst) > 1000 {
             stop.store(true, Ordering::SeqCst);
@@ -231,7 +234,8 @@ fn the_nodes_of_the_other_zones_share_a_lost_zones_files_in_every_slot() {
         for ((slot, lost), takers) in taken {
             let others = nodes.iter().filter(|node| node.zone() != lost);
             let shares = others.map(|node| takers.iter().filter(|taker| *taker == node).count());
-            let (least, most) = (shares.clone().min(), shares.max());
+            let least = shares.clone().min();
+            let most = shares.max();
             assert!(most <= least.map(|least| least + 1), "slot {slot}, zone {lost}: {least:?} to {most:?}");
         }
     }

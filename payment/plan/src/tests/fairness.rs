@@ -117,7 +117,8 @@ fn over_a_thousand_seeds_every_order_meets_every_slot_zone_node_and_file() {
     }
     // What does not divide is one packet a file at most, so the sizes of files tell a favour at once.
     for (at, chance) in files.iter().enumerate() {
-        let (packets, due) = (met.iter().map(|seen| seen[at]).sum::<f64>(), chance * 50.0 * SEEDS as f64);
+        let packets = met.iter().map(|seen| seen[at]).sum::<f64>();
+        let due = chance * 50.0 * SEEDS as f64;
         let deviation = (0.25 * SEEDS as f64).sqrt();
         assert!((packets - due).abs() < 5.0 * deviation, "file {at} has {packets} packets, not {due}");
     }

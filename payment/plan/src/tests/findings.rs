@@ -124,7 +124,8 @@ fn check_each(file: &str, table: &str) {
     for case in table.trim().lines() {
         let (change, finding) = case.split_once(" | ").expect(case);
         let (old, new) = change.split_once(" => ").expect(case);
-        let (old, new) = (old.replace("\\n", "\n"), new.replace("\\n", "\n"));
+        let old = old.replace("\\n", "\n");
+        let new = new.replace("\\n", "\n");
         let (line, rest) = finding.split_once(": ").expect(case);
         let (message, cure) = rest.rsplit_once("; ").expect(case);
         let line: usize = line.parse().expect(case);
@@ -163,7 +164,8 @@ fn the_sample_event_has_no_findings() {
     assert_ne!(unquoted, SCRIPT);
     assert_eq!(findings(BUDGET.as_bytes(), unquoted.as_bytes()), None, "a time may stand without quotes");
     // As spreadsheets write them.
-    let (budget, script) = (BUDGET.replace('\n', "\r\n"), SCRIPT.replace('\n', "\r\n"));
+    let budget = BUDGET.replace('\n', "\r\n");
+    let script = SCRIPT.replace('\n', "\r\n");
     assert_eq!(findings(format!("\u{feff}{budget}").as_bytes(), script.as_bytes()), None);
 }
 

@@ -40,7 +40,8 @@ impl Built {
 
     /// Returns the first packet of a file that is as wanted, and its place.
     fn find(&self, file: usize, wanted: impl Fn(&Packet) -> bool) -> (usize, Packet) {
-        let (keys, entry) = (self.manifest.key_count, &self.manifest.files[file].entry);
+        let keys = self.manifest.key_count;
+        let entry = &self.manifest.files[file].entry;
         let at = |index| Position { slot: entry.slot, file: entry.no, index };
         let keyring = OpenKeyring::new(&self.secret(), self.manifest.build, keys, KeyList::all(keys));
         let packets = (0..).zip(self.records(file)).map(|(index, record)| keyring.open(at(index), &record));
@@ -52,9 +53,13 @@ impl Built {
     fn replace(&mut self, file: usize, records: &[Record], at: usize, record: Record) {
         let mut records = records.to_vec();
         records[at] = record;
-        let (build, event) = (self.manifest.build, EventTag::of(&self.manifest.event));
+        let build = self.manifest.build;
+        let event = EventTag::of(&self.manifest.event);
         let entry = &mut self.manifest.files[file].entry;
-        let (slot, home, no, count) = (entry.slot, entry.home, entry.no, entry.count);
+        let slot = entry.slot;
+        let home = entry.home;
+        let no = entry.no;
+        let count = entry.count;
         let header = TicketFileHeader { event, build, slot, home, no, count };
         let written = write_file(&entry.path_in(&self.dir), &header, records);
         entry.digest = written.expect("written").digest;
@@ -154,11 +159,13 @@ fn an_instant_list_with_another_packet() {
     let mut entries: Vec<u128> = packets.map(|(packet, amount)| encode(packet, amount)).collect();
     // One serial more, the same amount: sums agree, the set does not.
     entries[0] += 1 << 32;
-    let (mut bytes, count) = (Vec::new(), entries.len() as u64);
+    let mut bytes = Vec::new();
+    let count = entries.len() as u64;
     let written = write_list(&mut bytes, build, count, [Ok(entries)].into_iter());
     let (size_bytes, digest) = written.expect("memory");
     std::fs::write(&path, bytes).expect("write");
-    (forger.manifest.instant.size_bytes, forger.manifest.instant.digest) = (size_bytes, digest);
+    forger.manifest.instant.size_bytes = size_bytes;
+    forger.manifest.instant.digest = digest;
     forger.sign();
     forger.check("the instant list is not the set of packets that are marked so");
 }
@@ -246,7 +253,8 @@ fn what_is_missing_or_foreign_is_found() {
 fn files_and_documents_of_another_build_are_found() {
     let inputs = TempInputs::new();
     assert!(matches!(verify(inputs.dir.path(), false), Err(VerifyError::NotFound(_))), "no build at all");
-    let (first, mut second) = (inputs.options("first"), inputs.options("second"));
+    let first = inputs.options("first");
+    let mut second = inputs.options("second");
     second.seed = Some(Seed::from_number(8));
     build(&first).expect("builds");
     build(&second).expect("builds");

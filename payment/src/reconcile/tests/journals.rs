@@ -20,7 +20,8 @@ async fn a_packet_that_was_issued_to_another_user_is_found_and_never_credited() 
 
 #[tokio::test(start_paused = true)]
 async fn of_a_node_whose_keys_leaked_only_what_its_journal_says_is_credited() {
-    let (scene, mut keys) = (Scene::new().await, KeyList::all(3));
+    let scene = Scene::new().await;
+    let mut keys = KeyList::all(3);
     keys.nodes.insert("a1".parse().expect("a node"));
     // Both are large, and would be credited at once.
     scene.enqueue(&scene.test.openings(&[(1, 0), (2, 5)])).await;

@@ -81,7 +81,9 @@ pub fn in_order<T: Sync, R: Send>(
     let (sender, results) = mpsc::channel();
     std::thread::scope(|scope| {
         for _ in 0..jobs.max(1) {
-            let (sender, next, work) = (sender.clone(), &next, &work);
+            let sender = sender.clone();
+            let next = &next;
+            let work = &work;
             scope.spawn(move || {
                 while let Some((at, item)) = { next.lock().next() } {
                     // Without a receiver an earlier result has ended everything.
@@ -92,7 +94,8 @@ pub fn in_order<T: Sync, R: Send>(
             });
         }
         drop(sender);
-        let (mut waiting, mut due) = (BTreeMap::new(), 0);
+        let mut waiting = BTreeMap::new();
+        let mut due = 0;
         for (at, result) in results {
             waiting.insert(at, result);
             while let Some(result) = waiting.remove(&due) {

@@ -148,12 +148,14 @@ fn child(
 fn watch_over(seed: u64, options: Options) {
     // A thread that is not simulated: it sees the real clock.
     std::thread::spawn(move || {
-        let (mut reached_ms, mut since_cpu_ms) = (0, run::cpu_ms());
+        let mut reached_ms = 0;
+        let mut since_cpu_ms = run::cpu_ms();
         loop {
             std::thread::sleep(WATCH_EVERY);
             let now_ms = run::REACHED_MS.load(Ordering::Relaxed);
             if now_ms != reached_ms {
-                (reached_ms, since_cpu_ms) = (now_ms, run::cpu_ms());
+                reached_ms = now_ms;
+                since_cpu_ms = run::cpu_ms();
             } else if run::cpu_ms() - since_cpu_ms > STALLED_AFTER_CPU_MS {
                 let summary = run::stalled(seed, &options);
                 println!("{}", serde_json::to_string(&summary).unwrap_or_default());

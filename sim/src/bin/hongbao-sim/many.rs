@@ -39,7 +39,8 @@ pub fn run(args: &RunArgs) -> Result<(), OpError> {
     let bar = if person_watches() { ProgressBar::new(args.seeds.seeds) } else { ProgressBar::hidden() };
     let style = ProgressStyle::with_template("  {bar:30.red/dim} {pos}/{len} seeds, {msg}{eta} left");
     bar.set_style(style.expect("a valid template"));
-    let (mut broken, mut summaries) = (Vec::new(), Vec::new());
+    let mut broken = Vec::new();
+    let mut summaries = Vec::new();
     let work = |seed: &u64| children::run(*seed, &args.what, args.trace.as_deref());
     children::in_order(&seeds, args.jobs, work, |seed, result| {
         bar.inc(1);
@@ -87,7 +88,8 @@ fn line(summary: &Summary) -> String {
 
 fn conclude(summaries: &[Summary]) -> Result<(), OpError> {
     let sum = |of: fn(&Summary) -> u64| summaries.iter().map(of).sum::<u64>();
-    let (simulated_ms, cpu_ms) = (sum(|summary| summary.simulated_ms), sum(|summary| summary.cpu_ms));
+    let simulated_ms = sum(|summary| summary.simulated_ms);
+    let cpu_ms = sum(|summary| summary.cpu_ms);
     let mut text = format!(
         "{} seeds, {} ok, {} over RocksDB: {:.0} s simulated, {:.1} simulated seconds a processor second, {} \
          operations",
@@ -128,16 +130,19 @@ fn compare(seed: u64, what: &Deviations) -> Result<Option<String>, OpError> {
     let path = |which: char| -> PathBuf {
         std::env::temp_dir().join(format!("hongbao-sim-{}-{seed}-{which}.trace", std::process::id()))
     };
-    let (one, other) = (path('1'), path('2'));
+    let one = path('1');
+    let other = path('2');
     let ran = std::thread::scope(|scope| {
         let second = scope.spawn(|| children::run(seed, what, Some(&other)));
         let first = children::run(seed, what, Some(&one));
         (first, second.join().expect("starting a child does not panic"))
     });
-    let (first, second) = (ran.0?, ran.1?);
+    let first = ran.0?;
+    let second = ran.1?;
     let read =
         |path: &Path| std::fs::read(path).context(ErrorKind::Other, format!("reading {}", path.display()));
-    let (left, right) = (read(&one)?, read(&other)?);
+    let left = read(&one)?;
+    let right = read(&other)?;
     if left != right {
         // The traces are left for the search.
         let difference = first_difference(&String::from_utf8_lossy(&left), &String::from_utf8_lossy(&right));

@@ -78,7 +78,8 @@ fn try_one(mutant: Mutant, args: &MutantsArgs) -> Result<Row, OpError> {
         let Some(broken) = summary.invariants.into_iter().find(|verdict| !verdict.held) else { continue };
         // A seed that breaks anyway shows nothing about the mistake.
         if children::run(seed, &without, None)?.ok {
-            let (oracle, detail) = (Some(broken.id), Some(broken.detail));
+            let oracle = Some(broken.id);
+            let detail = Some(broken.detail);
             return Ok(Row { name, found: true, seeds_needed: Some(number + 1), oracle, detail });
         }
     }

@@ -92,7 +92,9 @@ pub async fn run(tools: &Tools, build: &BuildDir) -> Result<(), OpError> {
             enqueue((tools, &queue), &moved, "packets-in-the-place-of-others").await;
         }
         let Issue { place, node, user, .. } = next_issue(tools).await;
-        let (slot, file, index) = (SlotNo(place.slot), FileNo(place.file), place.index);
+        let slot = SlotNo(place.slot);
+        let file = FileNo(place.file);
+        let index = place.index;
         let squatter = steal(build, Opening { user: UserId(user), slot, file, index, node, ..forged })?;
         enqueue((tools, &queue), &squatter, "ids-of-winners-taken").await;
         ack_for_another(tools).await?;
@@ -202,14 +204,16 @@ fn forge(
     (place, owned): (ClaimPlace, Owned),
     chance: &mut Stream,
 ) -> Result<Opening, OpError> {
-    let (manifest, keys) = (&build.manifest, build.path.join("keys"));
+    let manifest = &build.manifest;
+    let keys = build.path.join("keys");
     let secret = BuildSecret::load(&*build.disk, &keys.join("build.key"));
     let secret = secret.context(ErrorKind::Other, "reading the build's key")?;
     let batch = &manifest.batches[chance.random_range(0..manifest.batches.len())];
     let key = KeyId(chance.random_range(1..=manifest.key_count));
     let amount = Fen::new(chance.random_range(1..=500));
     let sealer = RecordSealer::new(&secret, manifest.build, key);
-    let (serial, flags) = (SERIALS_FROM + u64::from(number), Flags::new(batch.kind, false));
+    let serial = SERIALS_FROM + u64::from(number);
+    let flags = Flags::new(batch.kind, false);
     // Another record has this place.
     let index = chance.random_range(place.from..owned.to);
     let record = sealer.seal(
@@ -246,7 +250,8 @@ fn prove(build: &BuildDir, opening: Opening) -> Result<Opening, OpError> {
 
 /// Puts the real packet of its place into an opening, whose proof is then wrong.
 fn steal(build: &BuildDir, opening: Opening) -> Result<Opening, OpError> {
-    let (manifest, disk) = (&build.manifest, &*build.disk);
+    let manifest = &build.manifest;
+    let disk = &*build.disk;
     let entry = &manifest.files[opening.file.0 as usize].entry;
     let file = TicketFile::load(disk, &entry.path_in(&build.path), entry);
     let file = file.context(ErrorKind::Other, "reading a ticket file")?;

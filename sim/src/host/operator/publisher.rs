@@ -23,12 +23,15 @@ const NEXT_AFTER: Duration = Duration::from_secs(4);
 const SPREAD_MS: u64 = 1_000;
 
 fn folder(version: u32, picture: &str) -> Result<ResourceDir, OpError> {
-    let (disk, mut paths) = (SimDisk::new(), BTreeMap::new());
+    let disk = SimDisk::new();
+    let mut paths = BTreeMap::new();
     for (name, content) in files_with(picture) {
         paths.insert(name.to_owned(), PathBuf::from(name));
         disk.forge(Path::new(name), Some(content.into()));
     }
-    let (wifi_only, min_app_version, files) = (false, None, Vec::new());
+    let wifi_only = false;
+    let min_app_version = None;
+    let files = Vec::new();
     let manifest = ResourceManifest { format: FORMAT, version, wifi_only, min_app_version, files };
     ResourceDir::of(Arc::new(disk.mount()), paths, manifest, &resource_key())
 }
@@ -48,7 +51,8 @@ pub(super) async fn publish(tools: &Tools, version: u32) -> Result<(), OpError> 
     let digests = files_with(&picture).map(|(name, content)| (name.into(), Digest::of(content.as_bytes())));
     tools.shared.evidence().published.insert(version, digests.into());
     folder(version, &picture)?.publish(&tools.connected).await?;
-    let (percent, spread_ms) = (if version.is_multiple_of(2) { 50 } else { 100 }, Some(SPREAD_MS));
+    let percent = if version.is_multiple_of(2) { 50 } else { 100 };
+    let spread_ms = Some(SPREAD_MS);
     take(tools, ResourceStep::Rollout(RolloutStep { version, percent, spread_ms, node_bytes_per_s: None }))
         .await
         .map(drop)

@@ -94,7 +94,8 @@ impl Play {
 
     /// Plays the slot; files give out, at their pace, what is not taken yet.
     fn verdict(&self) -> Verdict {
-        let (mut moments, mut user) = (Moments::default(), 0);
+        let mut moments = Moments::default();
+        let mut user = 0;
         let mut run = Recording { conditions: self.conditions(), ..Recording::default() };
         let mut taken = [0u32; 3];
         for at_ms in (START_MS.max(self.active_ms)..START_MS + self.length_ms - 10).step_by(50) {

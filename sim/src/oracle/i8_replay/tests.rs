@@ -58,7 +58,8 @@ fn a_life_of_a_key_is_accepted() {
 
 #[test]
 fn a_stale_read_is_seen() {
-    let (x, y) = (put("x"), put("y"));
+    let x = put("x");
+    let y = put("y");
     let stale = get(1, Some(pair("x", 1, 1, 1)));
     check_ops(&[&x, &y], vec![wrote(&x, 1), wrote(&y, 2), stale], Some("2 had been told before it began"));
     let hidden = get(2, Some(pair("x", 1, 1, 1)));
@@ -70,14 +71,16 @@ fn a_stale_read_is_seen() {
 
 #[test]
 fn an_acknowledged_write_that_is_gone_is_seen() {
-    let (x, y) = (put("x"), put("y"));
+    let x = put("x");
+    let y = put("y");
     check_ops(&[&x], vec![wrote(&x, 1), wrote(&y, 2)], Some("and 2 had been told before"));
     check_ops(&[&x, &x], vec![lost(&x), wrote(&y, 2)], Some("which changed"));
 }
 
 #[test]
 fn an_unanswered_write_happens_once_and_not_before_it_is_asked_for_and_a_refused_one_never() {
-    let (x, y) = (put("x"), put("y"));
+    let x = put("x");
+    let y = put("y");
     check_ops(&[&x, &y], vec![wrote(&x, 1), lost(&y)], None);
     check_ops(&[&x], vec![wrote(&x, 1), lost(&y)], None);
     check_ops(&[&x, &y, &y], vec![wrote(&x, 1), lost(&y)], Some("revision 3 changed"));
@@ -89,7 +92,8 @@ fn an_unanswered_write_happens_once_and_not_before_it_is_asked_for_and_a_refused
 
 #[test]
 fn of_two_unanswered_removals_the_conditional_one_comes_while_its_condition_holds() {
-    let (x, y) = (put("x"), put("y"));
+    let x = put("x");
+    let y = put("y");
     let compares = vec![Compare::ModRevision("k".to_owned(), 1)];
     let conditional = KvCall::Txn { compares, writes: vec![Write::Delete("k".to_owned())] };
     let ops = vec![lost(&delete()), lost(&conditional), wrote(&x, 1), wrote(&y, 3)];
@@ -100,7 +104,8 @@ fn of_two_unanswered_removals_the_conditional_one_comes_while_its_condition_hold
 
 #[test]
 fn a_condition_is_judged_by_revision_value_and_absence() {
-    let (x, key) = (put("x"), || "k".to_owned());
+    let x = put("x");
+    let key = || "k".to_owned();
     for (compare, holds) in [
         (Compare::Absent(key()), false),
         (Compare::ModRevision(key(), 1), true),
@@ -119,7 +124,8 @@ fn a_condition_is_judged_by_revision_value_and_absence() {
 
 #[test]
 fn two_writes_that_were_told_one_revision_are_seen() {
-    let (mut moments, mut history) = (Moments::default(), KvHistory::default());
+    let mut moments = Moments::default();
+    let mut history = KvHistory::default();
     let ids = [(); 2].map(|()| history.invoke(moments.next(0), 1, None, put("x")));
     for id in ids {
         history.finish(moments.next(0), id, wrote(&put("x"), 1).1);

@@ -8,7 +8,8 @@ use crate::oracle::testing::{expect_part, kv_history};
 fn items(end: &KvEnd) -> Vec<WatchItem> {
     let mut by_revision: BTreeMap<i64, Vec<Change>> = BTreeMap::new();
     for ((revision, key), (pair, before)) in all(end) {
-        let (pair, before) = (pair.cloned(), before.cloned());
+        let pair = pair.cloned();
+        let before = before.cloned();
         let change = Change { key: key.to_owned(), revision, pair, before };
         by_revision.entry(revision).or_default().push(change);
     }

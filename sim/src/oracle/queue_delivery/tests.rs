@@ -133,7 +133,8 @@ fn a_message_that_stays_is_seen() {
 
 /// Ends some leases, and leases the first free message of each key.
 fn lease(live: &mut [Delivery], chance: &mut Stream) -> Vec<Delivery> {
-    let (mut keys, mut deliveries) = (BTreeSet::new(), Vec::new());
+    let mut keys = BTreeSet::new();
+    let mut deliveries = Vec::new();
     for message in live {
         if chance.random_ratio(1, 8) {
             message.receipt.clear();
@@ -151,7 +152,9 @@ fn lease(live: &mut [Delivery], chance: &mut Stream) -> Vec<Delivery> {
 /// Returns a history of a queue that is right by construction, and whose answers are sometimes lost.
 fn made(seed: u64) -> QueueHistory {
     let mut chance = Seed::from_number(seed).stream(4);
-    let (mut steps, mut ids, mut given) = (Vec::new(), 0, Vec::<String>::new());
+    let mut steps = Vec::new();
+    let mut ids = 0;
+    let mut given = Vec::<String>::new();
     // Messages in order, as they were last delivered; without a receipt unless they are leased.
     let mut live: Vec<Delivery> = Vec::new();
     for _ in 0..400 {
@@ -198,7 +201,8 @@ fn made(seed: u64) -> QueueHistory {
 #[test]
 fn made_histories_are_accepted_and_spoilt_ones_found() {
     let judge = |history: &QueueHistory| check(history, &QueueContents::default(), ATTEMPTS_MAX);
-    let (mut spoilt, mut found) = (0, 0);
+    let mut spoilt = 0;
+    let mut found = 0;
     let mut spoil = |ops: Vec<QueueOp>| {
         spoilt += 1;
         found += u32::from(judge(&QueueHistory { ops }).violation_count > 0);
@@ -227,9 +231,11 @@ fn made_histories_are_accepted_and_spoilt_ones_found() {
         // A delivery comes a second time at the end.
         let acks = messages.values().flat_map(|message| &message.acks).filter(|(ack, _)| settled(ack));
         let Some((_, held)) = acks.max_by_key(|(ack, _)| ack.over()) else { continue };
-        let (mut ops, mut again) = (history.ops.clone(), held.lease.clone());
+        let mut ops = history.ops.clone();
+        let mut again = held.lease.clone();
         let late = |number| Moment { number, at_ms: 9_999 };
-        (again.invoked, again.returned) = (late(10_001), Some(late(10_002)));
+        again.invoked = late(10_001);
+        again.returned = Some(late(10_002));
         ops.push(again);
         spoil(ops);
     }
@@ -262,7 +268,8 @@ fn a_cap_that_is_reached_may_refuse_and_nothing_else() {
 fn counts_add_up_never_fall_and_agree_with_what_was_sent_and_found() {
     let one = Stats { ready: 1, accepted: 1, ..Stats::default() };
     let acked = Stats { acked: 1, accepted: 1, ..Stats::default() };
-    let (none, lost) = (Stats::default(), Stats { accepted: 1, ..Stats::default() });
+    let none = Stats::default();
+    let lost = Stats { accepted: 1, ..Stats::default() };
     let two = Stats { in_flight: 1, acked: 1, accepted: 2, ..Stats::default() };
     let three = Stats { ready: 3, accepted: 3, ..Stats::default() };
     let sum = "0 ready + 0 in flight + 0 delayed + 0 dead + 0 acked = 0, and 1 were accepted";

@@ -72,7 +72,9 @@ pub struct WalFile {
 
 /// Reads all write-ahead files of the instance in `dir`, oldest first, and changes nothing.
 fn survey(dir: &Path) -> io::Result<Vec<WalFile>> {
-    let (mut files, mut blank, mut next_sequence) = (Vec::new(), Vec::new(), 0);
+    let mut files = Vec::new();
+    let mut blank = Vec::new();
+    let mut next_sequence = 0;
     for (name, path) in names(dir)? {
         let file = File::open(path)?;
         let length = file.metadata()?.len();

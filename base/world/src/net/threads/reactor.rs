@@ -158,7 +158,8 @@ impl State {
     }
 
     fn fail(&mut self, error: Errno) {
-        (self.error, self.output) = (Some(error), Vec::new());
+        self.error = Some(error);
+        self.output = Vec::new();
         wake(&mut self.reader);
         wake(&mut self.writer);
     }
@@ -181,8 +182,9 @@ impl Reactor {
         // SAFETY: it owns the descriptor, which is never replaced.
         #[expect(unsafe_code, reason = "tokio has deprecated the safe constructors")]
         let epoll = unsafe { AsyncFd::register_with_interest(epoll, Interest::READABLE) }?;
-        let (entries, work, space) =
-            (Slab::new(), Work::default(), vec![0; BATCH_LEN_MAX * READ_BYTES].into());
+        let entries = Slab::new();
+        let work = Work::default();
+        let space = vec![0; BATCH_LEN_MAX * READ_BYTES].into();
         REACTOR.set(Some(Reactor {
             epoll,
             batcher,
@@ -274,7 +276,8 @@ impl Reactor {
             self.batcher.run(transfers.map(|(socket, space)| Transfer::Receive(socket, space)).collect());
         for ((key, result), space) in keys.iter().zip(results).zip(self.space.chunks(READ_BYTES)) {
             let state = &mut self.entries[key.place].state;
-            (state.is_in_line, state.reads_left) = (false, TURN_READS_MAX - 1);
+            state.is_in_line = false;
+            state.reads_left = TURN_READS_MAX - 1;
             state.received(result.map(|count| &space[..count]));
         }
     }
@@ -355,7 +358,8 @@ impl Reactor {
     ) -> Poll<io::Result<usize>> {
         let expedites = self.expedites;
         let (entry, work) = self.entry(key);
-        let (state, length) = (&mut entry.state, slices.iter().map(|slice| slice.len()).sum::<usize>());
+        let state = &mut entry.state;
+        let length = slices.iter().map(|slice| slice.len()).sum::<usize>();
         state.reads_left = 0;
         state.is_expedited |= expedites;
         let fits = state.output.len() + length <= BEHIND_BYTES_MAX;

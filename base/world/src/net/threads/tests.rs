@@ -51,7 +51,8 @@ async fn every_byte_comes_back_in_order_whatever_the_pieces_and_however_late_it_
     check(async |threads| {
         let client = async |number| {
             let mut chance = Seed::from_number(7).stream(number);
-            let (mut sent, mut back) = (vec![0; chance.random_range(0..600_000)], Vec::new());
+            let mut sent = vec![0; chance.random_range(0..600_000)];
+            let mut back = Vec::new();
             chance.fill_bytes(&mut sent);
             let piece = [100, 3_000, 4_097, 50_000][number as usize % 4];
             let (mut client, server) = connect(threads, |socket| echo(socket, piece)).await;
@@ -179,7 +180,8 @@ async fn calls_that_one_connection_makes_tasks_of_wait_too() {
 async fn expedited_requests_pass_the_line_and_leave_it_half_of_the_turns() {
     const COMMON: usize = 150;
     check(async |threads| {
-        let (order, mut clients) = (Arc::new(parking_lot::Mutex::new(Vec::new())), Vec::new());
+        let order = Arc::new(parking_lot::Mutex::new(Vec::new()));
+        let mut clients = Vec::new();
         for number in 0..COMMON + 64 {
             let order = Arc::clone(&order);
             let serve = async move |socket| {

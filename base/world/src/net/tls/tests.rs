@@ -94,7 +94,8 @@ async fn ask(client: &mut HttpClient) -> Result<String, HttpError> {
 
 #[tokio::test]
 async fn only_holders_of_a_certificate_of_this_cluster_are_served_and_the_service_knows_them() {
-    let (ours, others) = (Authority::new("ours"), Authority::new("others"));
+    let ours = Authority::new("ours");
+    let others = Authority::new("others");
     let dir = tempfile::tempdir().expect("tempdir");
     ours.issue(&dir, "a1", "hongbao://gala/a/a1?roles=voter", 4_000);
     let tls = load(&dir, "a1", CLUSTER, false).expect("sound files");
@@ -118,7 +119,8 @@ async fn only_holders_of_a_certificate_of_this_cluster_are_served_and_the_servic
 async fn tap(listener: TcpListener, server: String, seen: Arc<Mutex<Vec<u8>>>, alters: Arc<AtomicBool>) {
     let (mut client, _) = listener.accept().await.expect("a client");
     let mut server = TcpStream::connect(server).await.expect("it listens");
-    let ((mut asks, mut to_client), (mut answers, mut to_server)) = (client.split(), server.split());
+    let (mut asks, mut to_client) = client.split();
+    let (mut answers, mut to_server) = server.split();
     let back = async {
         let mut bytes = [0; 4_096];
         while let Ok(length @ 1..) = answers.read(&mut bytes).await {
@@ -134,14 +136,16 @@ async fn tap(listener: TcpListener, server: String, seen: Arc<Mutex<Vec<u8>>>, a
 
 #[tokio::test]
 async fn who_sits_between_two_zones_reads_nothing_and_what_he_alters_is_not_believed() {
-    let (ours, dir) = (Authority::new("ours"), tempfile::tempdir().expect("tempdir"));
+    let ours = Authority::new("ours");
+    let dir = tempfile::tempdir().expect("tempdir");
     ours.issue(&dir, "a1", "hongbao://gala/a/a1?roles=voter", 4_000);
     let tls = load(&dir, "a1", CLUSTER, false).expect("sound files");
     let server = start(Security::Members(tls), Limits::for_programs("test")).await;
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let net = net(&ours, &ours, CLUSTER, "hongbao://gala/people/annabel?role=viewer", 4_000);
     let mut client = HttpClient::new(net, &listener.local_addr().expect("its address").to_string());
-    let (seen, alters) = (Arc::default(), Arc::default());
+    let seen = Arc::default();
+    let alters = Arc::default();
     tokio::spawn(tap(listener, server, Arc::clone(&seen), Arc::clone(&alters)));
     assert_eq!(ask(&mut client).await.expect("served"), "annabel (viewer)");
     let seen = String::from_utf8_lossy(&seen.lock()).into_owned();
@@ -152,7 +156,8 @@ async fn who_sits_between_two_zones_reads_nothing_and_what_he_alters_is_not_beli
 
 #[tokio::test]
 async fn a_revoked_certificate_ends_the_connections_that_it_has() {
-    let (ours, dir) = (Authority::new("ours"), tempfile::tempdir().expect("tempdir"));
+    let ours = Authority::new("ours");
+    let dir = tempfile::tempdir().expect("tempdir");
     for name in ["a1", "b1"] {
         ours.issue(&dir, name, &format!("hongbao://gala/{}/{name}?roles=voter", &name[..1]), 4_000);
     }
@@ -169,7 +174,8 @@ async fn a_revoked_certificate_ends_the_connections_that_it_has() {
 
 #[test]
 fn a_certificate_is_revoked_whatever_signature_it_has() {
-    let (ours, dir) = (Authority::new("ours"), tempfile::tempdir().expect("tempdir"));
+    let ours = Authority::new("ours");
+    let dir = tempfile::tempdir().expect("tempdir");
     let [first, second] = [(); 2].map(|()| {
         ours.issue(&dir, "a1", "hongbao://gala/a/a1?roles=voter", 4_000);
         load(&dir, "a1", CLUSTER, false).expect("sound files").certificate()
@@ -183,7 +189,8 @@ fn a_certificate_is_revoked_whatever_signature_it_has() {
 
 #[tokio::test]
 async fn users_are_shown_the_certificate_of_the_edge_and_members_the_nodes() {
-    let (ours, public) = (Authority::new("ours"), Authority::new("public"));
+    let ours = Authority::new("ours");
+    let public = Authority::new("public");
     let dir = tempfile::tempdir().expect("tempdir");
     public.issue(&dir, "edge", "https://gala.example.org", 4_000);
     ours.issue(&dir, "a1", "hongbao://gala/a/a1?roles=voter", 4_000);
@@ -200,7 +207,8 @@ async fn users_are_shown_the_certificate_of_the_edge_and_members_the_nodes() {
 
 #[tokio::test]
 async fn a_cluster_on_its_way_to_tls_takes_and_makes_both_kinds_of_connections() {
-    let (ours, dir) = (Authority::new("ours"), tempfile::tempdir().expect("tempdir"));
+    let ours = Authority::new("ours");
+    let dir = tempfile::tempdir().expect("tempdir");
     ours.issue(&dir, "a1", "hongbao://gala/a/a1?roles=voter", 4_000);
     let tls = load(&dir, "a1", CLUSTER, true).expect("sound files");
     let net = |tls: Option<&Arc<Tls>>| TlsNet::over(Arc::new(TcpNet), tls.cloned());
@@ -221,7 +229,8 @@ async fn a_cluster_on_its_way_to_tls_takes_and_makes_both_kinds_of_connections()
 
 #[tokio::test]
 async fn changed_files_are_taken_when_they_fit_together() {
-    let (ours, dir) = (Authority::new("ours"), tempfile::tempdir().expect("tempdir"));
+    let ours = Authority::new("ours");
+    let dir = tempfile::tempdir().expect("tempdir");
     let issue = || ours.issue(&dir, "a1", "hongbao://gala/a/a1?roles=voter", 4_000);
     issue();
     let tls = load(&dir, "a1", CLUSTER, false).expect("sound files");
@@ -241,7 +250,8 @@ async fn changed_files_are_taken_when_they_fit_together() {
 
 #[tokio::test]
 async fn who_only_begins_handshakes_keeps_nobody_out() {
-    let (ours, dir) = (Authority::new("ours"), tempfile::tempdir().expect("tempdir"));
+    let ours = Authority::new("ours");
+    let dir = tempfile::tempdir().expect("tempdir");
     ours.issue(&dir, "a1", "hongbao://gala/a/a1?roles=voter", 4_000);
     let tls = load(&dir, "a1", CLUSTER, false).expect("sound files");
     let limits = Limits { connections: 8, ..Limits::for_programs("test") };
@@ -259,7 +269,8 @@ async fn who_only_begins_handshakes_keeps_nobody_out() {
 /// Servers of rustls 0.23.49 take P-384 by default, whatever the client prefers and has ready. Browsers offer it, too.
 #[tokio::test]
 async fn a_handshake_takes_the_cheap_key_exchange_that_clients_have_ready() {
-    let (ours, dir) = (Authority::new("ours"), tempfile::tempdir().expect("tempdir"));
+    let ours = Authority::new("ours");
+    let dir = tempfile::tempdir().expect("tempdir");
     ours.issue(&dir, "a1", "hongbao://gala/a/a1?roles=voter", 4_000);
     let tls = load(&dir, "a1", CLUSTER, false).expect("sound files");
     let address = start(Security::Members(tls), Limits::for_programs("test")).await;

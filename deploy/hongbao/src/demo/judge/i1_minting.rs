@@ -88,7 +88,8 @@ pub fn check(orders: &[Order], packets: &[Packet]) -> Verdict {
         let outside = packets.iter().filter(|packet| !(order.min..=order.max).contains(&packet.amount));
         let outside = outside.count();
         findings.must(outside == 0, None, || {
-            let (least, most) = (order.min.get(), order.max.get());
+            let least = order.min.get();
+            let most = order.max.get();
             format!("batch {batch}: {outside} packets hold less than {least} or more than {most} fen")
         });
         total += fen;

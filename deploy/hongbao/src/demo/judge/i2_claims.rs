@@ -90,7 +90,8 @@ pub fn check(writes: &[(i64, ControlWrite)], issues: &[Issue], rows: &[&Row]) ->
     let mut findings = Findings::new("I2", "each record has one owner, from a zone that may claim");
     let claims = follow(writes, &mut findings);
     issued_by_owners(&claims, issues, rows, &mut findings);
-    let (count, records) = (claims.len(), issues.len().max(rows.len()));
+    let count = claims.len();
+    let records = issues.len().max(rows.len());
     findings.verdict(|_| format!("{count} claims without overlap, {records} records issued by their owners"))
 }
 
@@ -112,7 +113,8 @@ pub fn follow(writes: &[(i64, ControlWrite)], findings: &mut Findings) -> Claims
         match write {
             ControlWrite::Claim { place, node, boot, zone_epoch, to, .. } => {
                 let (active, epoch) = zones.get(&node.zone()).copied().unwrap_or((true, 0));
-                let (zone, what) = (node.zone(), say(place));
+                let zone = node.zone();
+                let what = say(place);
                 findings.must(active, None, || {
                     format!("{node} claimed {what} while zone {zone} was failed over")
                 });
@@ -169,7 +171,8 @@ fn give_back(
     findings.must(fits, None, || format!("{} were returned twice or in excess", say(place)));
     if fits && let Some(records) = owners.get_mut(&(place.slot.0, place.file.0)) {
         records[first as usize..claim.to as usize].fill(None);
-        (claim.to, claim.returned) = (first, true);
+        claim.to = first;
+        claim.returned = true;
     }
 }
 

@@ -35,7 +35,8 @@ pub fn check(issues: &[Issue], opened: &[&Row], contested: u64, unrecorded: u64)
         });
         first.entry(issue.place).or_insert(issue);
     }
-    let (mut rows, mut unknown): (BTreeMap<RecordPlace, PacketId>, u64) = (BTreeMap::new(), 0);
+    let mut rows: BTreeMap<RecordPlace, PacketId> = BTreeMap::new();
+    let mut unknown: u64 = 0;
     for row in opened {
         let Row { packet, user, slot, file, index, .. } = row;
         let place = RecordPlace::of(row);
@@ -55,9 +56,11 @@ pub fn check(issues: &[Issue], opened: &[&Row], contested: u64, unrecorded: u64)
         let what = format!("{contested} openings were turned down because somebody else had the packet");
         findings.violation(None, what);
     }
-    let (records, rows) = (first.len().max(rows.len()) as u64, rows.len() as u64);
+    let records = first.len().max(rows.len()) as u64;
+    let rows = rows.len() as u64;
     findings.verdict(|_| {
-        let (records, rows) = (grouped(records), grouped(rows));
+        let records = grouped(records);
+        let rows = grouped(rows);
         format!("{records} records issued, each once; {rows} of them opened by those who got them")
     })
 }

@@ -31,7 +31,8 @@ pub fn check(
     owners: &Owners,
 ) -> Verdict {
     let mut findings = Findings::new("I4", "every acknowledged open is credited once");
-    let (mut credited, mut explained) = (0, 0);
+    let mut credited = 0;
+    let mut explained = 0;
     let lost_key = |packet: &PacketId| plan.get(packet).is_some_and(|planned| revoked.contains(&planned.key));
     for acked in &memory.acked {
         let fate = fate(acked, books, owners, lost_key);
@@ -48,7 +49,8 @@ pub fn check(
         findings.violation(None, what);
     }
     findings.verdict(|opens| {
-        let (opens, credited) = (grouped(opens), grouped(credited));
+        let opens = grouped(opens);
+        let credited = grouped(credited);
         format!("{opens} opens acknowledged: {credited} credited, {explained} explained, 0 lost")
     })
 }
@@ -93,7 +95,8 @@ mod tests {
 
     /// User 7 was told, twice, that packet 1 of 30 fen is theirs.
     fn check_row(found: Option<Row>, revoked: &[KeyId], expected: Option<&str>) {
-        let (memory, books) = (crowd(&[(7, 1, 30), (7, 1, 30)]), books(found.as_slice()));
+        let memory = crowd(&[(7, 1, 30), (7, 1, 30)]);
+        let books = books(found.as_slice());
         let plan = Packets::from([(id(1), packet(1, 30, 1))]);
         let revoked = revoked.iter().copied().collect();
         let verdict = check(&memory, &books, &plan, &revoked, &Owners::new());
@@ -125,8 +128,10 @@ mod tests {
 
     #[test]
     fn a_packet_that_was_promised_to_another_than_its_owner_is_seen() {
-        let (row, memory) = (row(1, 7, 30, RowState::Credited), crowd(&[(7, 1, 30)]));
-        let (plan, books) = (Packets::from([(id(1), packet(1, 30, 1))]), books(std::slice::from_ref(&row)));
+        let row = row(1, 7, 30, RowState::Credited);
+        let memory = crowd(&[(7, 1, 30)]);
+        let plan = Packets::from([(id(1), packet(1, 30, 1))]);
+        let books = books(std::slice::from_ref(&row));
         for (owner, held) in [(7, true), (8, false)] {
             let owners = Owners::from([(RecordPlace::of(&row), owner)]);
             let verdict = check(&memory, &books, &plan, &BTreeSet::new(), &owners);

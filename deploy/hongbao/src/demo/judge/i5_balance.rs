@@ -65,7 +65,8 @@ pub fn check(
     }
     let [_, last] = reconciles;
     let totals = &last.totals;
-    let (pending, unissued) = (totals.pending_fen, totals.unissued_fen);
+    let pending = totals.pending_fen;
+    let unissued = totals.unissued_fen;
     findings.must(last.complete && (pending, unissued) == (0, 0), None, || {
         format!(
             "the last reconcile (complete: {}) left {pending} fen pending and {unissued} fen unissued",
@@ -78,7 +79,8 @@ pub fn check(
     findings.verdict(|_| {
         let [credited, refunded, budget] =
             [totals.credited_fen, totals.refunded_fen, totals.budget_fen].map(yuan);
-        let (batches, moments) = (last.batches.len(), readings.len());
+        let batches = last.batches.len();
+        let moments = readings.len();
         format!(
             "{credited} credited + {refunded} refunded = {budget} yuan, in each of {batches} batches; \
              accounts balanced at {moments} moments"
@@ -108,7 +110,8 @@ fn paid(last: &Reading, books: &Books, findings: &mut Findings) {
         *credited.entry(packet.batch).or_default() += i128::from(row.amount.get());
     }
     for (batch, accounts) in &last.accounts {
-        let (rows, payable) = (credited.get(batch).copied().unwrap_or(0), of(accounts, AccountKind::Payable));
+        let rows = credited.get(batch).copied().unwrap_or(0);
+        let payable = of(accounts, AccountKind::Payable);
         findings.must(rows == i128::from(payable), Some(last.at), || {
             format!("the users of batch {batch} have {payable} fen, and the rows credit {rows}")
         });
@@ -154,7 +157,8 @@ fn one_batch(
         format!("the sponsor of batch {batch} paid in {paid_in} fen, not {ordered:?}")
     });
     for kind in AccountKind::ALL.into_iter().filter(|kind| *kind != AccountKind::Sponsor) {
-        let (was, is) = (of(last, kind), of(now, kind));
+        let was = of(last, kind);
+        let is = of(now, kind);
         let overdraft = if kind == AccountKind::Escrow { forged } else { 0 };
         findings.must(!reading.at_once || 0 <= is.saturating_add_unsigned(overdraft), at, || {
             format!("account {kind:?} of batch {batch} stands at {is} fen")
@@ -245,7 +249,8 @@ mod tests {
 
     fn check_line(budget_fen: u64, unissued_fen: u64, expected: &[&str]) {
         let mut line = BatchLine { batch: BATCH, budget_fen, unissued_fen, ..BatchLine::default() };
-        (line.credited.fen, line.pending.fen) = (50, 5);
+        line.credited.fen = 50;
+        line.pending.fen = 5;
         let mut findings = Findings::new("I5", PROPERTY);
         lines(&[order()], &[line], &Forged::from([(BATCH, 9)]), &mut findings);
         expect(&findings.verdict(|_| String::new()), expected);
@@ -253,10 +258,12 @@ mod tests {
 
     #[test]
     fn money_moves_along_and_whatever_else_it_does_is_seen() {
-        let (half, done) = ([-100, 40, 10, 50, 0], [-100, 0, 0, 60, 40]);
+        let half = [-100, 40, 10, 50, 0];
+        let done = [-100, 0, 0, 60, 40];
         check_accounts(&[[0; 5], [-100, 100, 0, 0, 0], half, done, done], &[]);
         // A fen that appears is seen though it is gone at the end.
-        let (more, less) = ([-100, 100, 0, 1, 0], [-100, 99, 0, 1, 0]);
+        let more = [-100, 100, 0, 1, 0];
+        let less = [-100, 99, 0, 1, 0];
         check_accounts(&[more, less], &["the accounts of batch 1 add up to 1 fen"]);
         assert_eq!(sums(&[reading(more)]).violation_count, 1);
         let said = "account Payable of batch 1 fell from 30 to 0 fen";

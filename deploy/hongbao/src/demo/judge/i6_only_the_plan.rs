@@ -63,7 +63,8 @@ pub fn check(
         findings.violation(None, what);
     }
     findings.verdict(|_| {
-        let (credits, thefts) = (grouped(credits), grouped(memory.thefts));
+        let credits = grouped(credits);
+        let thefts = grouped(memory.thefts);
         format!("{credits} credits, all planned; {thefts} altered or stolen tickets presented, 0 opened")
     })
 }

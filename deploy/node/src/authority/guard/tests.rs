@@ -42,7 +42,8 @@ async fn work(kv: Arc<LocalKv>, Call { path, body, by, .. }: Call) -> Result<Res
 impl Scene {
     /// A cluster that takes two treasurers, and has none yet. The token of each person is the name.
     fn new() -> Scene {
-        let (kv, clock) = (Arc::new(journal::tests::unguarded()), Arc::new(ManualClock::at(NOW)));
+        let kv = Arc::new(journal::tests::unguarded());
+        let clock = Arc::new(ManualClock::at(NOW));
         let worth: Worth = Box::new(|_, _| Ok(Stake { packets: 3, fen: Fen::new(900) }));
         let node = "a1".parse().expect("a node");
         let guard = Guard::new((node, kv.clone(), clock.clone()), Some(ADMIN.to_owned()), 2, worth);
@@ -65,7 +66,8 @@ impl Scene {
                     request.extension(PeerIdentity::known(Subject::Person { name, role }))
                 }
                 Err(_) => {
-                    let (node, role) = (self.guard.node, role.parse::<NodeRole>().expect("a role"));
+                    let node = self.guard.node;
+                    let role = role.parse::<NodeRole>().expect("a role");
                     let node = Subject::Node { zone: node.zone(), node, roles: [role].into() };
                     request
                         .extension(PeerIdentity::known(node))
@@ -301,7 +303,8 @@ async fn a_role_that_cannot_be_checked_is_no_denial() {
 
 #[tokio::test]
 async fn only_lists_of_files_and_keys_may_be_long() {
-    let (scene, long) = (Scene::new(), json!({ "reason": "", "more": "x".repeat(1 << 20) }));
+    let scene = Scene::new();
+    let long = json!({ "reason": "", "more": "x".repeat(1 << 20) });
     let (status, why) = scene.send(ADMIN, "POST /v1/rebalance", long.clone()).await;
     assert!(status == 400 && why.contains("at most 1 MiB"), "{status}: {why}");
     assert_eq!(scene.send(ADMIN, "PUT /v1/resources/manifest", long).await.0, 200);

@@ -145,7 +145,8 @@ fn write(key: &str, value: Bytes) -> TxnRequest {
 }
 
 fn delete(key: &str, range_end: &'static str) -> TxnRequest {
-    let (key, range_end) = (key.to_owned().into(), Bytes::from_static(range_end.as_bytes()));
+    let key = key.to_owned().into();
+    let range_end = Bytes::from_static(range_end.as_bytes());
     let delete = DeleteRangeRequest { key, range_end, ..DeleteRangeRequest::default() };
     let op = RequestOp { request: Some(Op::RequestDeleteRange(delete)) };
     TxnRequest { compare: Vec::new(), success: vec![op], failure: Vec::new() }
@@ -182,9 +183,11 @@ fn access_nodes_claim_and_control_nodes_close_in_their_own_names() {
     let entry = format!(r#"j{{"node":"a1","at_ms":1,"seen":0,"note":{note}}}"#);
     assert_eq!(may_send(entry.into()), [true, true, false, false]);
     let may = |step| may_send(Command::encode("a1".parse().expect("a node"), BuildId([7; 16]), step));
-    let (place, at_ms) = (ClaimPlace { slot: SlotNo(0), file: FileNo(0), from: 0, generation: 0 }, UnixMs(1));
+    let place = ClaimPlace { slot: SlotNo(0), file: FileNo(0), from: 0, generation: 0 };
+    let at_ms = UnixMs(1);
     assert_eq!(may(Step::Return { place, first: 0, at_ms }), [true, false, false, false]);
-    let (change, record) = (access::lifecycle::Change::Close, String::new());
+    let change = access::lifecycle::Change::Close;
+    let record = String::new();
     assert_eq!(may(Step::Event { change, revision: None, record, at_ms }), [false, true, false, false]);
 }
 

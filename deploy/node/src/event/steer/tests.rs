@@ -179,7 +179,9 @@ fn rules_are_planned_for_a_part_of_a_slot_and_move_with_it() {
     let record = event(EventState::Open, None);
     let plan = |record: &EventRecord, slot: &str, from: Option<u64>, until: Option<u64>| {
         let rules = BTreeMap::from([("nothing_percent".to_owned(), "30".to_owned())]);
-        let (slot, from_ms, until_ms) = (slot.to_owned(), from.map(UnixMs), until.map(UnixMs));
+        let slot = slot.to_owned();
+        let from_ms = from.map(UnixMs);
+        let until_ms = until.map(UnixMs);
         taken(record, Step::PlanRules { rules, slot, from_ms, until_ms }, 150)
     };
     let nothing = |event: &EventRecord, times: [u64; 4]| {
@@ -228,7 +230,8 @@ fn what_changes_nothing_is_no_change() {
 #[test]
 fn slots_move_without_overlap_and_tickets_stay_good() {
     let event = event(EventState::Open, None);
-    let (s, t) = ("s".to_owned(), "t".to_owned());
+    let s = "s".to_owned();
+    let t = "t".to_owned();
     let refused = |step: Step, kind: ErrorKind, words: &str| {
         let failure = taken(&event, step, 150).expect_err("not possible");
         assert!(failure.kind == kind && failure.message.contains(words), "{failure}");
@@ -321,7 +324,8 @@ fn a_restored_event_issues_nothing_of_slots_that_began_and_opens_what_could_be_o
 
 #[test]
 fn every_time_has_a_least_and_a_most() {
-    let (slot, never) = (|| "t".to_owned(), u64::MAX);
+    let slot = || "t".to_owned();
+    let never = u64::MAX;
     for step in [
         set("quota_per_s=5", Some(never)),
         Step::Pause { ttl_ms: Some(0) },

@@ -91,7 +91,8 @@ fn a_small_transaction_has_no_huge_answer() {
     apply(&mut machine, &logged(put("k", vec![7; 1 << 20])));
     let before = machine.view().clone();
     let txn = |ranges: usize| {
-        let (key, range_end) = (Bytes::from("a"), Bytes::from("z"));
+        let key = Bytes::from("a");
+        let range_end = Bytes::from("z");
         let range = Op::RequestRange(RangeRequest { key, range_end, ..RangeRequest::default() });
         let put = Op::RequestPut(PutRequest { key: "new".into(), ..PutRequest::default() });
         let requests = std::iter::repeat_n(range, ranges).chain([put]);
@@ -174,7 +175,8 @@ fn what_concerns_any_number_of_keys_is_known_to_take_long() {
     let check = |command: Command, long: bool| {
         assert_eq!(ControlMachine::takes_long(&(command.clone(), None)), long, "{command:?}");
     };
-    let (key, range_end) = (Bytes::from_static(b"a"), Bytes::from_static(b"b"));
+    let key = Bytes::from_static(b"a");
+    let range_end = Bytes::from_static(b"b");
     let one = DeleteRangeRequest { key: key.clone(), ..DeleteRangeRequest::default() };
     let many = DeleteRangeRequest { range_end: range_end.clone(), ..one.clone() };
     let txn =

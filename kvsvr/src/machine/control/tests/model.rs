@@ -295,7 +295,9 @@ struct Begun {
 
 impl Begun {
     fn of(view: &dyn View, request: &RangeRequest, number: usize) -> Begun {
-        let (author, page_bytes, fits) = (Author::default(), [1, 30, 70][number % 3], &|_| true);
+        let author = Author::default();
+        let page_bytes = [1, 30, 70][number % 3];
+        let fits = &|_| true;
         // In a transaction only 0 stands for the newest revision.
         let read = Op::RequestRange(RangeRequest { revision: request.revision.max(0), ..request.clone() });
         let txn = TxnRequest { success: vec![RequestOp { request: Some(read) }; 3], ..TxnRequest::default() };
@@ -325,7 +327,8 @@ fn check_pages<M: Message + Default + PartialEq + std::fmt::Debug>(
     (view, page_bytes): (&dyn View, usize),
     is_compacted: bool,
 ) {
-    let (mut sent, page_bytes_max) = (beginning.encode_to_vec(), rest.page_bytes_max(page_bytes));
+    let mut sent = beginning.encode_to_vec();
+    let page_bytes_max = rest.page_bytes_max(page_bytes);
     let told = sent.len() + rest.bytes();
     loop {
         match rest.next_page(view, page_bytes) {

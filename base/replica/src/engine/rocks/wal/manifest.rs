@@ -47,7 +47,8 @@ fn closed(mut record: &[u8]) -> Option<usize> {
             CLOSED_FILE => {
                 let length = varint(&mut record).ok()?;
                 let (file, rest) = record.split_at_checked(length)?;
-                (newest, record) = (varint(file).ok(), rest);
+                newest = varint(file).ok();
+                record = rest;
             }
             _ => break,
         }

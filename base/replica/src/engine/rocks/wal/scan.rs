@@ -110,7 +110,8 @@ fn fragment(bytes: &[u8]) -> Result<Fragment<'_>, Bad> {
 
 /// Returns the data of every sound record in `file`.
 pub(super) fn records(file: &[u8]) -> Vec<Vec<u8>> {
-    let (mut records, mut open) = (Vec::new(), Vec::new());
+    let mut records = Vec::new();
+    let mut open = Vec::new();
     for mut block in file.chunks(BLOCK) {
         while let Ok(found) = fragment(block) {
             block = &block[found.size()..];
@@ -250,7 +251,8 @@ impl<R: FnMut(u64) -> io::Result<Vec<u8>>> Blocks<R> {
                     return Ok((Some(base + at as u64), zeros_from));
                 }
             }
-            (start, look_from) = (0, 0);
+            start = 0;
+            look_from = 0;
         }
         Ok((None, zeros_from))
     }

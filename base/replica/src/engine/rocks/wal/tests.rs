@@ -59,7 +59,8 @@ fn append(written: &mut Written, mut data: &[u8]) {
         written.bytes.extend(mask(crc32c::crc32c(&summed)).to_le_bytes());
         written.bytes.extend((piece.len() as u16).to_le_bytes());
         written.bytes.extend(summed);
-        (data, first) = (rest, false);
+        data = rest;
+        first = false;
         if data.is_empty() {
             return;
         }
@@ -184,7 +185,8 @@ proptest! {
 /// A real log of durable records, as a kill leaves it.
 fn killed_log() -> (tempfile::TempDir, PathBuf, PathBuf) {
     let directory = tempfile::tempdir().expect("a directory");
-    let (live, image) = (directory.path().join("live"), directory.path().join("image"));
+    let live = directory.path().join("live");
+    let image = directory.path().join("image");
     let engine = RocksEngine::open(&live, Mode::Log, MEMORY).expect("new");
     for number in 0..50u32 {
         let value = vec![7; if number % 10 == 9 { 40_000 } else { 300 }];
@@ -291,7 +293,8 @@ fn damage_that_a_later_file_follows_is_refused() {
 #[tokio::test]
 async fn a_log_that_lost_its_newest_file_with_a_vote_is_refused_although_an_older_one_is_there() {
     let directory = tempfile::tempdir().expect("a directory");
-    let (live, image) = (directory.path().join("live"), directory.path().join("image"));
+    let live = directory.path().join("live");
+    let image = directory.path().join("image");
     let mut options = options(Mode::Log, SMALL);
     options.set_min_write_buffer_number_to_merge(2);
     let engine = RocksEngine::open_with(&live, Mode::Log, options).expect("new");
