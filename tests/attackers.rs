@@ -244,7 +244,8 @@ async fn packets_that_no_node_issued_are_enqueued() {
     let stolen = scene.plan.stolen(LATER);
     let messages = stolen.iter().take(STOLEN).map(|opening| message(opening, &Limits::default()));
     let answers = opener.queue.enqueue(messages.collect()).await;
-    assert!(answers.len() == STOLEN && answers.iter().all(Result::is_ok), "an opener may: {answers:?}");
+    assert!(answers.len() == STOLEN, "an opener may: {answers:?}");
+    assert!(answers.iter().all(Result::is_ok), "an opener may: {answers:?}");
     scene.users_get_what_they_won(&[("not_issued", STOLEN)]);
 }
 
@@ -442,7 +443,8 @@ async fn steal_as_a_settler(scene: &Scene) {
     let refusal = other.queue.ack(receipts.clone()).await.remove(0).expect_err("another's openings");
     assert!(refusal.to_string().contains("not this consumer's"), "{refusal}");
     let acked = settler.queue.ack(receipts).await;
-    assert!(!acked.is_empty() && acked.iter().all(Result::is_ok), "{acked:?}");
+    assert!(!acked.is_empty(), "{acked:?}");
+    assert!(acked.iter().all(Result::is_ok), "{acked:?}");
 
     let large = scene.plan.stolen(LATER).into_iter().find(|opening| INSTANT_FEN <= opening.amount.get());
     let large = large.expect("some are in the instant set");

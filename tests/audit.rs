@@ -41,7 +41,8 @@ fn openssl_verifies_the_signature_as_the_page_says() {
     let build = small_build(dir.path(), "gala", &[]);
     let page = std::fs::read_to_string(tests::here().join("../docs/audit/README.md")).expect("the page");
     let commands: String = page.split("```").filter_map(|part| part.strip_prefix("sh\n")).collect();
-    assert!(commands.contains("-verify") && commands.contains("-pubout"), "{commands}");
+    assert!(commands.contains("-verify"), "{commands}");
+    assert!(commands.contains("-pubout"), "{commands}");
     let follow = || {
         let mut shell = Command::new("sh");
         run(shell.args(["-e", "-c", &commands]).env("BUILD", &build).current_dir(dir.path()))

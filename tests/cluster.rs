@@ -61,7 +61,8 @@ fn a_node_listens_at_one_address_and_is_called_by_another() {
     cluster.reconfigure("data_dir = \"a1\"", "data_dir = \"a1\"\nlisten = \"0.0.0.0\"");
     assert_eq!(listening(), [true; 5]);
     let members = cluster.etcdctl("b1", "member list").expect(0).out;
-    assert!(members.contains(&cluster.field("a1", "etcd")) && !members.contains("0.0.0.0"), "{members}");
+    assert!(members.contains(&cluster.field("a1", "etcd")), "{members}");
+    assert!(!members.contains("0.0.0.0"), "{members}");
     let inner = tests::free_base_port();
     cluster.reconfigure("listen = ", &format!("listen_ports = {{ edge = {inner} }}\nlisten = "));
     assert_eq!(listening(), [true, true, false, true, true]);

@@ -33,7 +33,8 @@ fn the_doctor_finds_what_was_forgotten_before_an_event() {
     check(&complaints(&cluster, &format!(" --build {}", path(&build)), 10), &["fail files"]);
     cluster.begin(&build, 600);
     let found = complaints(&cluster, "", 0);
-    assert!(found.len() == 3 && found.iter().all(|line| line.starts_with("warn wrapping")), "{found:#?}");
+    assert_eq!(found.len(), 3, "{found:#?}");
+    assert!(found.iter().all(|line| line.starts_with("warn wrapping")), "{found:#?}");
 
     for line in ["tls issue --days 10", "zone drain b", "key revoke 2 --yes", "pause --yes --event gala"] {
         cluster.run(line).expect(0);

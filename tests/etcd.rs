@@ -121,7 +121,8 @@ pub fn compare<T: Send>(ours: &[Endpoint], theirs: &Etcd, script: impl Fn(&mut T
     let pairs = ours.iter().zip(&theirs).filter(|(ours, theirs)| ours != theirs);
     let differences: Vec<String> =
         pairs.map(|(ours, theirs)| format!("--- etcd\n{theirs}\n--- hongbao\n{ours}\n")).collect();
-    assert!(ours.len() == theirs.len() && differences.is_empty(), "{}", differences.join("\n"));
+    assert!(ours.len() == theirs.len(), "{}", differences.join("\n"));
+    assert!(differences.is_empty(), "{}", differences.join("\n"));
     result
 }
 

@@ -142,7 +142,8 @@ fn endpoints_are_healthy_name_their_leader_and_agree_in_their_hashes() {
     let status = ask("endpoint status -w json").json();
     let status: Vec<&Value> = status.as_array().expect("a list").iter().map(|zone| &zone["Status"]).collect();
     let ids: Vec<&Value> = status.iter().map(|status| &status["header"]["member_id"]).collect();
-    assert!(ids.len() == 3 && status.iter().all(|status| ids.contains(&&status["leader"])), "{status:?}");
+    assert_eq!(ids.len(), 3, "{status:?}");
+    assert!(status.iter().all(|status| ids.contains(&&status["leader"])), "{status:?}");
 
     // Each member answers for itself: once all have applied the last write they agree.
     let hashes = |line: &str| {

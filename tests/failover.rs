@@ -46,7 +46,8 @@ fn a_zone_that_stands_still_is_failed_over_and_restored() {
         let list = cluster.json("zone list");
         let found = list["zones"].as_array().expect("zones").iter().find(|zone| zone["zone"] == lost);
         let found = found.expect("the zone");
-        assert!(found["state"] == "failed" && found["serving"] == false, "{list}");
+        assert_eq!(found["state"], "failed", "{list}");
+        assert!(found["serving"] == false, "{list}");
         cluster.signal(&node, "CONT");
         eventually("the status says that it claims nothing, and what ends it", || {
             cluster.run("status").out.contains(&format!("`hongbao zone restore {lost}`")).then_some(())
@@ -115,7 +116,8 @@ fn check_without_nodes(cluster: &DevCluster) {
     for verb in ["failover", "restore", "drain", "undrain"] {
         let yes = if verb.ends_with("drain") { "" } else { " --yes" };
         let refused = cluster.run(&format!("zone {verb} z{yes}")).expect(3).err;
-        assert!(refused.contains("no zone z") && refused.contains("a, b, c"), "{verb}: {refused}");
+        assert!(refused.contains("no zone z"), "{verb}: {refused}");
+        assert!(refused.contains("a, b, c"), "{verb}: {refused}");
     }
     cluster.run("zone failover b --dry-run").says(6, &["no node could answer"]);
 }

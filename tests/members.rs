@@ -47,14 +47,17 @@ fn a_wiped_disk_stays_out_until_it_is_replaced_and_then_three_vote_again() {
     assert_eq!(again["changed"], false, "repeating it changes nothing");
     let commands = cluster.json("audit search /v1/members/c1");
     let idle = commands.as_array().expect("commands").iter().filter(|act| act["node"] == "c1").count();
-    assert!(commands[0]["node"].is_string() && idle == 0, "c1 led no group: {commands}");
+    assert!(commands[0]["node"].is_string(), "c1 led no group: {commands}");
+    assert_eq!(idle, 0, "c1 led no group: {commands}");
 
     let after = members();
     let reports = after["nodes"].as_array().expect("nodes").iter();
     for group in reports.flat_map(|report| report["leads"].as_array().expect("groups")) {
         let members = group["members"].as_array().expect("members");
         let vote = members.iter().all(|member| member["votes"] == true && member["disk"] != lost);
-        assert!(members.len() == 3 && vote && members.iter().any(|member| member["disk"] == new), "{group}");
+        assert_eq!(members.len(), 3, "{group}");
+        assert!(vote, "{group}");
+        assert!(members.iter().any(|member| member["disk"] == new), "{group}");
     }
     within(Duration::from_secs(30), "the cluster is healthy", || {
         (cluster.run("status").code == 0).then_some(())

@@ -54,7 +54,8 @@ fn a_refund_waits_for_dead_letters_until_they_are_paid_or_given_up_and_no_report
     });
     let report =
         cluster.types("reconcile run --build BUILD -o json", &build).expect(8).json()["report"].take();
-    assert!(report["totals"]["mismatches"] == 1 && report["findings"][0]["packet"] == lost, "{report}");
+    assert_eq!(report["totals"]["mismatches"], 1, "{report}");
+    assert!(report["findings"][0]["packet"] == lost, "{report}");
     let shares = cluster.types("refund show --build BUILD -o json", &build).expect(0).json();
     assert_eq!(
         ["credited", "refunded"].map(|of| shares["total"][of]["packets"].as_u64()),

@@ -140,8 +140,6 @@ fn check_names(page: &str) {
         values("- alert: ").filter(|alert| !tested.contains(&format!("alertname=\"{alert}\""))).collect();
     assert!(untested.is_empty(), "no test sees {untested:?} fire");
     let lost: Vec<&str> = values("runbook: ").filter(|link| !has_heading(link)).collect();
-    assert!(
-        lost.is_empty() && values("runbook: ").count() == values("- alert: ").count(),
-        "no such page: {lost:?}"
-    );
+    assert!(lost.is_empty(), "no such page: {lost:?}");
+    assert!(values("runbook: ").count() == values("- alert: ").count(), "no such page: {lost:?}");
 }

@@ -71,10 +71,8 @@ fn check_without(node: &str, signal: &str) {
         (ran.code == 0 && ran.err.is_empty()).then(|| ran.json())
     });
     let held = held.as_array().expect("nodes");
-    assert!(
-        held.len() == 3 && held.iter().all(|of| of["verified"] == FILES && of["expected"] == FILES),
-        "{held:?}"
-    );
+    assert_eq!(held.len(), 3, "{held:?}");
+    assert!(held.iter().all(|of| of["verified"] == FILES && of["expected"] == FILES), "{held:?}");
 }
 
 #[test]
@@ -172,7 +170,8 @@ fn what_must_not_begin_books_nothing() {
     );
     cluster.types("deploy activate --build BUILD --start-in 1 --yes --accept seeded", &trial).expect(0);
     let second = cluster.types("deploy activate --build BUILD --start-in 1 --yes", &gala).expect(4);
-    assert!(second.err.contains("trial") && !second.err.contains("close it"), "{}", second.err);
+    assert!(second.err.contains("trial"), "{}", second.err);
+    assert!(!second.err.contains("close it"), "{}", second.err);
     cluster.types("reconcile run --build BUILD", &gala).says(7, &["active event trial", "never began"]);
     cluster.types("reconcile run --earlier --build BUILD", &gala).expect(7);
 }
@@ -469,7 +468,8 @@ fn an_open_that_was_acknowledged_is_paid_although_refunds_begin() {
         over.store(true, Ordering::SeqCst);
         openers.into_iter().flat_map(|opener| opener.join().expect("it opens")).collect::<Vec<_>>()
     });
-    assert!(acknowledged.len() > 20 && acknowledged.len() < 240, "{} opens", acknowledged.len());
+    assert!(acknowledged.len() > 20, "{} opens", acknowledged.len());
+    assert!(acknowledged.len() < 240, "{} opens", acknowledged.len());
     for packet in &acknowledged {
         cluster.types(&format!("packet trace {packet} -o json"), &build).says(0, &["credited"]);
     }

@@ -99,5 +99,6 @@ fn only_root_saves_an_altered_file_is_refused_and_nothing_is_overwritten() {
     let old = std::fs::read_to_string(&described).expect("there");
     assert!(text.contains(restored["cluster_id"].as_str().expect("an id")), "{text}");
     assert!(!old.contains(restored["cluster_id"].as_str().expect("an id")), "{old}");
-    assert!(into.join("b1/member.json").exists() && into.join("c1/log-db").is_dir());
+    assert!(into.join("b1/member.json").exists());
+    assert!(into.join("c1/log-db").is_dir());
 }

@@ -38,7 +38,8 @@ fn stop(cluster: &DevCluster, node: &str, connected: &str) -> Duration {
     println!("{node} with {connected}: gone after {taken:?}");
     let log = fs::read_to_string(format!("{}/{node}/log", cluster.dir())).expect("a log");
     assert!(!log.contains("did not end"), "{log}");
-    assert!(log.contains("INFO") && !log.contains('\x1b'), "a log file has colours, or no lines: {log}");
+    assert!(log.contains("INFO"), "a log file has colours, or no lines: {log}");
+    assert!(!log.contains('\x1b'), "a log file has colours, or no lines: {log}");
     taken
 }
 

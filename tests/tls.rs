@@ -123,7 +123,8 @@ fn ports_for_members_let_in_holders_of_a_good_certificate_and_nobody_else() {
     let edge = Endpoint { address: site.cluster.field("a1", "edge"), tls: site.cluster.tls_dir() };
     run(edge.curl("/healthz").args(["--tls-max", "1.2", "--http2"])).says(0, &["HTTP/1.1 "]);
     assert!(!curl("admin", "https", "/v1/health"), "without a certificate");
-    assert!(!curl("admin", "http", "/v1/health") && !curl("edge", "http", "/"), "without TLS");
+    assert!(!curl("admin", "http", "/v1/health"), "without TLS");
+    assert!(!curl("edge", "http", "/"), "without TLS");
 
     // The first byte of a handshake. A head would have 10 s, an idle connection minutes.
     let mut begun = TcpStream::connect(site.cluster.field("a1", "edge")).expect("the node listens");
@@ -153,7 +154,8 @@ fn a_revoked_certificate_is_worth_nothing_and_one_in_use_is_not_revoked_by_mista
     eventually("eve is shut out", || is_out().then_some(()));
     assert!(!site.lets_in(&eve));
     let shown = site.cluster.run("tls show").expect(0).out;
-    assert!(shown.contains("people/eve") && shown.contains("stolen"), "{shown}");
+    assert!(shown.contains("people/eve"), "{shown}");
+    assert!(shown.contains("stolen"), "{shown}");
 
     // A node that was taken over.
     let thief = net(&site.file("tls"), "c1");
@@ -226,7 +228,8 @@ fn load(
     let check = move |runtime: &Runtime| {
         *shut.blocking_lock() = None;
         let (opened, failures) = runtime.block_on(loaded).expect("it ends");
-        assert!(failures.is_empty() && 10 < opened, "{opened} packets were opened: {failures:?}");
+        assert!(failures.is_empty(), "{opened} packets were opened: {failures:?}");
+        assert!(10 < opened, "{opened} packets were opened: {failures:?}");
     };
     (door, check)
 }

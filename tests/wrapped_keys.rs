@@ -138,7 +138,8 @@ fn keys_that_age_or_a_token_wraps_run_an_event_and_a_copy_of_the_disks_shows_non
     ["tls issue b1", "cluster bundle"].into_iter().for_each(|line| drop(plans(line).expect(0)));
     bring(home, "b1");
     let pushed = plans("deploy push --build BUILD").expect(0).err;
-    assert!(pushed.contains("unwraps keys failed") && pushed.contains("b1 may lack"), "{pushed}");
+    assert!(pushed.contains("unwraps keys failed"), "{pushed}");
+    assert!(pushed.contains("b1 may lack"), "{pushed}");
     eventually("it says so", || plans("status").out.contains("b1: its new certificates").then_some(()));
     assert_eq!(shown(), before);
     // systemd starts it again after this code.

@@ -223,7 +223,8 @@ mod tests {
                 at.adjust(&kv, true).await.expect("adjusted");
             }
             let live = recorded(&kv, "card").await;
-            assert!(seen <= live && live <= PROMISED, "{live} recorded, {seen} seen");
+            assert!(seen <= live, "{live} recorded, {seen} seen");
+            assert!(live <= PROMISED, "{live} recorded, {seen} seen");
         }
         assert!(PROMISED - PROMISED / 100 <= seen, "{seen} of {PROMISED}");
         assert!(nodes.iter().all(|at| at.may_show("greeting")), "nothing was promised of the greeting");
@@ -279,7 +280,8 @@ mod tests {
                 assert!(!at.may_show("card"), "shown before the store granted it");
             }
         }
-        assert!(0 < lost && lost <= 800, "{lost} lost");
+        assert!(0 < lost, "{lost} lost");
+        assert!(lost <= 800, "{lost} lost");
         at.adjust(&kv, false).await.expect("adjusted");
         assert_eq!(seen + lost, PROMISED);
     }

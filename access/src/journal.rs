@@ -194,7 +194,8 @@ mod tests {
         let mut rest = Vec::new();
         users.collect(&mut rest);
         let lost = journal.lost.load(Ordering::Relaxed);
-        assert!(0 < lost && !rest.is_empty(), "{lost} lost");
+        assert!(0 < lost, "{lost} lost");
+        assert!(!rest.is_empty(), "{lost} lost");
         assert_eq!(chunk.len() as u64 - 1 + rest.len() as u64 + lost, u64::from(all));
     }
 }

@@ -381,7 +381,8 @@ mod tests {
         for Second { waits_ns, .. } in &seconds[3..7] {
             let served = waits_ns.len();
             let longest_ns = waits_ns.iter().max();
-            assert!(15_800 < served && longest_ns < Some(&(SECOND_NS / 20)), "{served}, {longest_ns:?} ns");
+            assert!(15_800 < served, "{served}, {longest_ns:?} ns");
+            assert!(longest_ns < Some(&(SECOND_NS / 20)), "{served}, {longest_ns:?} ns");
         }
         assert_eq!([0, 8].map(|second| seconds[second].interval_ns), [0, 0]);
     }
@@ -393,10 +394,8 @@ mod tests {
         let served = waits_ns().count();
         let longest_ns = waits_ns().max();
         let capacity = 5 * (16_000 + 16_000 * 100 / 140);
-        assert!(
-            capacity * 9 / 10 < served && longest_ns < Some(&(SECOND_NS / 10)),
-            "{served}, {longest_ns:?} ns"
-        );
+        assert!(capacity * 9 / 10 < served, "{served}, {longest_ns:?} ns");
+        assert!(longest_ns < Some(&(SECOND_NS / 10)), "{served}, {longest_ns:?} ns");
     }
 
     #[test]
@@ -439,6 +438,8 @@ mod tests {
         assert_eq!(levels, [0; 9]);
         let held_up =
             [70; 34].map(|wait_ms| overload.level(WINDOW, Duration::from_millis(wait_ms), [0, 1_000, 0]));
-        assert!(held_up[..3] == [0, 0, 128] && held_up[32] == 128 && 128 < held_up[33], "{held_up:?}");
+        assert!(held_up[..3] == [0, 0, 128], "{held_up:?}");
+        assert_eq!(held_up[32], 128, "{held_up:?}");
+        assert!(128 < held_up[33], "{held_up:?}");
     }
 }

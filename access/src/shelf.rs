@@ -33,7 +33,8 @@ pub struct ShelfRange {
 
 impl ShelfRange {
     pub fn new(place: ClaimPlace, to: u32, file: &HeldFile, records: RecordRange) -> ShelfRange {
-        assert!(place.from < to && to <= file.entry.count, "a range outside its file");
+        assert!(place.from < to, "a range outside its file");
+        assert!(to <= file.entry.count, "a range outside its file");
         let has_all = records.record(place.from).is_some() && records.record(to - 1).is_some();
         assert!(has_all, "records are missing");
         let cursor = Cursor::new(place.from);
@@ -57,14 +58,16 @@ impl ShelfRange {
     /// Takes the next record, if one is due at this share of the slot.
     pub fn take(&self, share: Share) -> Option<u32> {
         let index = self.cursor.take(self.due_to(share))?;
-        assert!(self.place.from <= index && index < self.to, "index {index} left outside its claim");
+        assert!(self.place.from <= index, "index {index} left outside its claim");
+        assert!(index < self.to, "index {index} left outside its claim");
         Some(index)
     }
 
     /// Lets nothing leave any more; returns the first index that has not left and never will.
     pub fn close(&self) -> u32 {
         let first = self.cursor.close();
-        assert!(self.place.from <= first && first <= self.to, "a position outside the claim");
+        assert!(self.place.from <= first, "a position outside the claim");
+        assert!(first <= self.to, "a position outside the claim");
         first
     }
 

@@ -70,6 +70,7 @@ mod tests {
         let answer = AuthenticateResponse { header: None, token: "in clear".to_owned() };
         let shown = format!("{asked:?} {answer:?} {:?}", Command::Auth(change));
         assert_eq!(format!("{:?}", world::rng::Seed::from_number(7)), "Seed(secret)");
-        assert!(shown.contains("UserAdd") && !shown.contains("clear"), "{shown}");
+        assert!(shown.contains("UserAdd"), "{shown}");
+        assert!(!shown.contains("clear"), "{shown}");
     }
 }

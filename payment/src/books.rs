@@ -149,7 +149,8 @@ fn settle(state: &dyn State, opening: &Opening, reason: Option<Reason>) -> Verdi
         None => RowState::Pending,
     };
     let row = Row::of(opening, settled);
-    assert!(row.user == user && row.amount == amount, "the row of {packet} changed: {row:?}");
+    assert!(row.user == user, "the row of {packet} changed: {row:?}");
+    assert!(row.amount == amount, "the row of {packet} changed: {row:?}");
     let mut writes = vec![(keyspace::row(packet).key, row.encode())];
     if let Some(transfer) = Transfer::of_row(&row) {
         writes.extend(post(state, &transfer?)?);

@@ -187,7 +187,8 @@ mod tests {
     fn a_long_reason_is_cut_between_characters() {
         let reason = "包".repeat(REASON_LEN_MAX);
         let cut = cut_reason(&reason);
-        assert!(cut.len() <= REASON_LEN_MAX && cut.len() > REASON_LEN_MAX - 3);
+        assert!(cut.len() <= REASON_LEN_MAX);
+        assert!(cut.len() > REASON_LEN_MAX - 3);
         assert_eq!(cut_reason("short"), "short");
     }
 }

@@ -316,7 +316,8 @@ impl QueueMachine {
 
     fn remove_live(&mut self, txn: &mut Txn<'_>, seq: u64) {
         let header = self.backlog.remove(seq).expect("callers checked that the message is live");
-        assert!(self.tally.live > 0 && self.tally.live_bytes >= header.bytes, "fewer than none are live");
+        assert!(self.tally.live > 0, "fewer than none are live");
+        assert!(self.tally.live_bytes >= header.bytes, "fewer than none are live");
         self.tally.live -= 1;
         self.tally.live_bytes -= header.bytes;
         txn.delete(table::live_key(seq));

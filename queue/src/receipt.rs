@@ -83,7 +83,8 @@ mod tests {
         let sealed = receipt.seal(&[7; 32], "b1");
         assert_eq!(sealed[..sealed.len() - SEAL_BYTES], [&expected[..], b"\x2a\x20"].concat());
         assert_eq!(Receipt::from_opaque(&sealed), Ok(receipt));
-        assert!(is_sealed(&sealed, &[7; 32], "b1") && !is_sealed(&sealed, &[7; 32], "b"));
+        assert!(is_sealed(&sealed, &[7; 32], "b1"));
+        assert!(!is_sealed(&sealed, &[7; 32], "b"));
     }
 
     #[test]

@@ -262,12 +262,14 @@ mod tests {
         for seed in 0..2_000 {
             let knobs = Knobs::derive(seed);
             let (heartbeat, from, to) = knobs.raft_ms;
-            assert!(2 * heartbeat < from && from < to, "{knobs:?}");
+            assert!(2 * heartbeat < from, "{knobs:?}");
+            assert!(from < to, "{knobs:?}");
             assert!(knobs.latency_ms.0 < knobs.latency_ms.1, "{knobs:?}");
             assert!(u64::from(knobs.partitions) <= knobs.high_water, "{knobs:?}");
             assert!(knobs.syncs.min_ms <= knobs.syncs.max_ms, "{knobs:?}");
             let slots = knobs.slots_to_the_end();
-            assert!(2_000 <= slots.length_ms && slots.end_ms() <= knobs.safety_ms + LAST_SLOT_ENDS_AFTER_MS);
+            assert!(2_000 <= slots.length_ms);
+            assert!(slots.end_ms() <= knobs.safety_ms + LAST_SLOT_ENDS_AFTER_MS);
             assert!(knobs.safety_ms + 2_000 < slots.end_ms(), "no user could shake in peace: {slots:?}");
         }
     }

@@ -75,12 +75,16 @@ mod tests {
             assert_eq!(text.parse::<Target>().expect("a target").to_string(), text);
         }
         let error = "zone-b".parse::<Target>().expect_err("no such place");
-        assert!(error.contains("zone-b") && error.contains("write a zone (a)"), "{error}");
+        assert!(error.contains("zone-b"), "{error}");
+        assert!(error.contains("write a zone (a)"), "{error}");
     }
 
     #[test]
     fn a_zone_overlaps_its_nodes_and_nothing_else() {
         let [b, b1, a1] = ["b", "b1", "a1"].map(|text| text.parse::<Target>().expect("a target"));
-        assert!(b.overlaps(b1) && b1.overlaps(b) && !b.overlaps(a1) && !b.overlaps(Target::Crowd));
+        assert!(b.overlaps(b1));
+        assert!(b1.overlaps(b));
+        assert!(!b.overlaps(a1));
+        assert!(!b.overlaps(Target::Crowd));
     }
 }

@@ -189,7 +189,8 @@ mod tests {
         for (retry_after_s, round, shortest_s) in [(1, 0, 1.0), (1, 2, 4.0), (1, 9, 8.0), (30, 0, 30.0)] {
             let all = (0..100).filter_map(|user| pause(retry_after_s, round, user, Duration::MAX));
             let all: Vec<f64> = all.map(|pause| pause.as_secs_f64() / shortest_s).collect();
-            assert!(all.len() == 100 && all.iter().all(|pause| (1.0..2.0).contains(pause)), "{all:?}");
+            assert_eq!(all.len(), 100, "{all:?}");
+            assert!(all.iter().all(|pause| (1.0..2.0).contains(pause)), "{all:?}");
             let soon = all.iter().filter(|pause| **pause < 1.5).count();
             assert!((30..70).contains(&soon), "{soon} of 100 users come back in the first half");
         }

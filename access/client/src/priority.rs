@@ -41,7 +41,8 @@ mod tests {
             |at| (0..1_000).filter(move |user| Class::Open.priority(UserId(*user), at) < 2 * GROUPS + 64);
         let last =
             first_half(hour(9)).filter(|user| first_half(hour(10)).any(|other| other == *user)).count();
-        assert!((450..550).contains(&first_half(hour(9)).count()) && (200..300).contains(&last), "{last}");
+        assert!((450..550).contains(&first_half(hour(9)).count()), "{last}");
+        assert!((200..300).contains(&last), "{last}");
         assert!(first_half(hour(9)).eq(first_half(UnixMs(hour(10).0 - 8))), "the same within an hour");
     }
 }

@@ -237,10 +237,12 @@ fn play(slot_ms: u64, per_home: u32, away: std::ops::Range<u64>, claim_ms: u64) 
 fn a_crowd_that_comes_back_late_takes_what_is_due_and_a_lost_node_keeps_little() {
     // Of 180 packets 1 % may be left, and what is released in 400 ms be held.
     let (left, held) = play(10_000, 60, 6_500..8_500, 75);
-    assert!(left <= 1 && held <= 7, "{left} left, {held} held");
+    assert!(left <= 1, "{left} left, {held} held");
+    assert!(held <= 7, "{left} left, {held} held");
     // Of 1,200 packets 1 % each.
     let (left, held) = play(60_000, 400, 30_000..40_000, 75);
-    assert!(left <= 12 && held <= 12, "{left} left, {held} held");
+    assert!(left <= 12, "{left} left, {held} held");
+    assert!(held <= 12, "{left} left, {held} held");
 }
 
 #[test]
@@ -249,7 +251,8 @@ fn a_slow_store_is_made_up_for_with_larger_claims() {
     for claim_ms in [250, 350, 500] {
         let (left, held) = play(10_000, 100, 0..0, claim_ms);
         let most = 4 * claim_ms * 300 / 10_000;
-        assert!(left <= 6 && u64::from(held) <= most, "claims of {claim_ms} ms: {left} left, {held} held");
+        assert!(left <= 6, "claims of {claim_ms} ms: {left} left, {held} held");
+        assert!(u64::from(held) <= most, "claims of {claim_ms} ms: {left} left, {held} held");
     }
     let expected = |times| RoundTrips(times).expected_ms();
     assert_eq!([[9, 900], [900, 9], [300, 400], [900, 900]].map(expected), [9, 9, 300, 500]);

@@ -194,7 +194,8 @@ async fn what_a_crash_skips_is_what_the_process_held_and_a_stop_skips_nothing() 
         assert_eq!(users.take(&again, COUNT as usize).await, rest, "{first} issued, {held} held, {stops}");
         assert_eq!(again.status().boot_epoch, Some(2));
         let of_a_lead = COUNT as usize / 100;
-        assert!(held <= of_a_lead && (!stops || held == 0), "{held} skipped");
+        assert!(held <= of_a_lead, "{held} skipped");
+        assert!(!stops || held == 0, "{held} skipped");
     });
     futures_util::future::join_all(ends).await;
 }
@@ -259,7 +260,8 @@ async fn a_failed_zone_issues_what_it_holds_and_claims_again_in_the_same_slot() 
     set_zone(&scene.kv, "a1", ZoneState::Failed, 1).await;
     looks_more(&faults).await;
     let held = held(&at);
-    assert!(0 < held && held <= 40, "{held} held");
+    assert!(0 < held, "{held} held");
+    assert!(held <= 40, "{held} held");
     assert_eq!(users.take(&at, 200).await, held);
     set_zone(&scene.kv, "a1", ZoneState::Active, 2).await;
     assert_eq!(users.take(&at, 200).await, 200);
@@ -395,7 +397,8 @@ async fn a_lost_answer_costs_nothing_and_no_packet_goes_to_two() {
     assert_eq!(packet(None).await.0, second, "another user's word counts for nothing");
     at.issuer.received(UserId(7), &second);
     let (third, _) = packet(None).await;
-    assert!(third != first && third != second, "he opened it");
+    assert!(third != first, "he opened it");
+    assert!(third != second, "he opened it");
     // After the slot nothing new leaves; what is his is still given, while it can be opened.
     scene.clock.advance(Duration::from_millis(SLOT_MS));
     assert_eq!(packet(Some(later)).await.0, third);

@@ -54,7 +54,8 @@ async fn a_node_claims_once_in_the_epochs_that_stand_and_returns_what_is_its_own
     assert_eq!(again, Ok(Answer::Claimed(record())));
 
     let rest = |first| Step::Return { place: PLACE, first, at_ms: UnixMs(7) };
-    assert!(is_refused(send("b1", rest(33)).await) && is_refused(send("a1", rest(29)).await));
+    assert!(is_refused(send("b1", rest(33)).await));
+    assert!(is_refused(send("a1", rest(29)).await));
     for first in [35, 31] {
         assert_eq!(send("a1", rest(first)).await, Ok(Answer::Done));
     }

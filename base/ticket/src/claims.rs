@@ -134,7 +134,8 @@ impl SlotClaims {
     pub fn owned(&self) -> impl Iterator<Item = (ClaimPlace, Owned)> + '_ {
         self.claims.iter().filter(|(_, claimed)| claimed.counts).map(|(place, claimed)| {
             let to = claimed.returned_from.unwrap_or(claimed.to);
-            assert!(place.from <= to && to <= claimed.to, "a claim gives back more than it holds");
+            assert!(place.from <= to, "a claim gives back more than it holds");
+            assert!(to <= claimed.to, "a claim gives back more than it holds");
             (*place, Owned { owner: claimed.owner, to })
         })
     }

@@ -407,7 +407,8 @@ mod tests {
         ];
         for (bytes, reason) in cases {
             let error = decode::<BootRecord>("hongbao/boot/a1", bytes).expect_err(reason).to_string();
-            assert!(error.contains("hongbao/boot/a1") && error.contains(reason), "{error}");
+            assert!(error.contains("hongbao/boot/a1"), "{error}");
+            assert!(error.contains(reason), "{error}");
         }
     }
 

@@ -33,7 +33,12 @@ impl LightMac {
     /// Returns the tag, and has the processor do `other` work while it waits for the first block.
     #[inline(always)]
     pub(crate) fn tag_beside<const N: usize>(&self, message: &[u8; N], other: impl FnOnce()) -> [u8; 16] {
-        const { assert!(0 < N && N <= (PARTS_MAX + 1) * PART_LEN, "a message of 1 to 60 bytes") };
+        const {
+            {
+                assert!(0 < N, "a message of 1 to 60 bytes");
+                assert!(N <= (PARTS_MAX + 1) * PART_LEN, "a message of 1 to 60 bytes");
+            }
+        };
         let (parts, rest) = message.split_at((N - 1) / PART_LEN * PART_LEN);
         let mut blocks = [Block::default(); PARTS_MAX];
         let blocks = &mut blocks[..parts.len() / PART_LEN];

@@ -293,7 +293,8 @@ mod tests {
             assert!(manifest(1, &[name]).validate().is_err(), "{name:?}");
         }
         assert!(manifest(1, &[&"a".repeat(201)]).validate().is_err());
-        assert!(manifest(1, &[]).validate().is_err() && manifest(1, &["b", "a"]).validate().is_err());
+        assert!(manifest(1, &[]).validate().is_err());
+        assert!(manifest(1, &["b", "a"]).validate().is_err());
         assert_eq!(manifest(1, &["card/index.html", "card/新年.webp"]).validate(), Ok(()));
         let mut large = manifest(1, &["video.mp4"]);
         large.files[0].size_bytes = FILE_BYTES_MAX + 1;

@@ -353,7 +353,8 @@ mod tests {
         let check = |key: &str, value: &str, words: &str| {
             let mut rules = Rules::default();
             let error = rules.set(key, value).expect_err(key).to_string();
-            assert!(error.contains(words) && error.contains(key), "{error}");
+            assert!(error.contains(words), "{error}");
+            assert!(error.contains(key), "{error}");
             assert_eq!(rules, Rules::default());
         };
         check("pace", "50", "no rule");

@@ -338,7 +338,8 @@ mod tests {
         };
         let spring = token::event_tag("spring");
         let day = NOW..NOW.plus(Duration::from_secs(86_400));
-        assert!(counts("gala", spring, day.clone()) && counts("gala/spring", spring, day.clone()));
+        assert!(counts("gala", spring, day.clone()));
+        assert!(counts("gala/spring", spring, day.clone()));
         assert!(counts("gala/spring", 0, day.clone()), "before the event is active");
         assert!(!counts("gala/autumn", spring, day.clone()));
         assert!(!counts("gala", 0, NOW..NOW.plus(SESSION_MAX + AHEAD_MAX)), "too long");

@@ -123,13 +123,15 @@ mod tests {
             async move { assert!(faults <= time, "a fault") }
         };
         persist(stopped.clone(), 1, work).await;
-        assert!(times.load(Ordering::Relaxed) == 2 && PAUSE_MIN <= began.elapsed());
+        assert_eq!(times.load(Ordering::Relaxed), 2);
+        assert!(PAUSE_MIN <= began.elapsed());
         let began = Instant::now();
         let stops = async {
             tokio::time::sleep(PAUSE_MIN / 10).await;
             stop.send_replace(true);
         };
         tokio::join!(persist(stopped, u32::MAX, work), stops);
-        assert!(times.load(Ordering::Relaxed) == 3 && began.elapsed() < PAUSE_MIN);
+        assert_eq!(times.load(Ordering::Relaxed), 3);
+        assert!(began.elapsed() < PAUSE_MIN);
     }
 }

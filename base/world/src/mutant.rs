@@ -160,7 +160,8 @@ mod tests {
     fn names_read_back_and_nothing_is_armed_by_itself() {
         for mutant in Mutant::ALL {
             assert_eq!(mutant.name().parse(), Ok(*mutant));
-            assert!(!armed(*mutant) && mutant.what().ends_with('.'), "{mutant}");
+            assert!(!armed(*mutant), "{mutant}");
+            assert!(mutant.what().ends_with('.'), "{mutant}");
         }
         assert!("ack".parse::<Mutant>().is_err_and(|error| error.contains("ack-before-fsync")));
     }

@@ -132,6 +132,7 @@ mod tests {
         let answer = Err(OpError::new(ErrorKind::NotFound, "the build was not pushed to a2"));
         let opener = NodeCopies::new(node("a2"), &roster(Vec::new()), answer);
         let warnings = judge(&[opener], &roster(Vec::new())).expect("no file lacks a copy");
-        assert!(warnings.len() == 1 && warnings[0].contains("not pushed to a2"), "{warnings:?}");
+        assert_eq!(warnings.len(), 1, "{warnings:?}");
+        assert!(warnings[0].contains("not pushed to a2"), "{warnings:?}");
     }
 }

@@ -169,7 +169,8 @@ mod tests {
         assert_eq!(named("c1 (127.0.0.1:7023) cannot be reached"), "c1 (127.0.0.1:7023) cannot be reached");
         assert_eq!(named("no leader"), "c1: no leader");
         let error = OpError::from(KvError::Unavailable("no leader".to_owned()));
-        assert!(error.kind == ErrorKind::Unavailable && error.message.contains("hongbao status"), "{error}");
+        assert_eq!(error.kind, ErrorKind::Unavailable, "{error}");
+        assert!(error.message.contains("hongbao status"), "{error}");
     }
 
     #[test]

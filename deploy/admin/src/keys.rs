@@ -119,7 +119,8 @@ mod tests {
     fn a_revoked_key_is_out_of_use_until_it_is_activated_again() {
         let list = KeyList::all(3);
         let revoked = apply(&list, Verb::Revoke, &keys(&[2]));
-        assert!(revoked.check(KeyId(2)).is_err() && revoked.check(KeyId(3)).is_ok());
+        assert!(revoked.check(KeyId(2)).is_err());
+        assert!(revoked.check(KeyId(3)).is_ok());
         let standing = Versioned { record: revoked.clone(), revision: 1 };
         let report = report(BuildId([1; 16]), &standing, true);
         assert_eq!((report.usable, &*names(&report.revoked, &report.nodes)), (2, "2 a1"));

@@ -346,7 +346,11 @@ mod tests {
         let authority = Authority::create(dir.path(), "gala").expect("an authority");
         let person = |name: &str| Subject::Person { name: name.to_owned(), role: PersonRole::Viewer };
         let refused = |name: &str| authority.issue(&person(name), &[], 1).is_err();
-        assert!(refused("") && refused("..") && refused("../ca") && refused("安") && !refused("ann"));
+        assert!(refused(""));
+        assert!(refused(".."));
+        assert!(refused("../ca"));
+        assert!(refused("安"));
+        assert!(!refused("ann"));
     }
 
     fn request(numbers: std::ops::Range<usize>, expires_ms: u64) -> RevokeRequest {

@@ -200,9 +200,7 @@ mod tests {
         assert_eq!((again.manifest, again.signature), (loaded.signed.manifest, loaded.signed.signature));
         std::os::unix::fs::symlink("/etc/passwd", at("card/link")).expect("linked");
         let refused = load(dir.path()).err().expect("a link");
-        assert!(
-            refused.kind == ErrorKind::Invalid && refused.message.contains("card/link is a link"),
-            "{refused}"
-        );
+        assert_eq!(refused.kind, ErrorKind::Invalid, "{refused}");
+        assert!(refused.message.contains("card/link is a link"), "{refused}");
     }
 }

@@ -335,10 +335,8 @@ mod tests {
             let found = log_filter(Some(wish.into()), "warn").map(|filter| filter.to_string());
             assert_eq!(found.as_deref().ok(), expected, "{wish:?}");
             if let Err(refused) = found {
-                assert!(
-                    refused.kind == ErrorKind::Invalid && refused.message.contains("HONGBAO_LOG="),
-                    "{refused}"
-                );
+                assert_eq!(refused.kind, ErrorKind::Invalid, "{refused}");
+                assert!(refused.message.contains("HONGBAO_LOG="), "{refused}");
             }
         };
         check("", Some("warn"));

@@ -343,7 +343,8 @@ mod tests {
         let unpacked = ClusterDir::load(&machine).expect("a cluster's directory").cluster().expect("sound");
         assert!(unpacked.admin_token(&RealDisk).expect("readable").is_some());
         assert!(unpacked.tls("a1", false).expect("sound certificates").is_some());
-        assert!(unpacked.tls("b1", false).is_err() && unpacked.net().is_err(), "these are others'");
+        assert!(unpacked.tls("b1", false).is_err(), "these are others'");
+        assert!(unpacked.net().is_err(), "these are others'");
         assert!(unpacked.node(id("a1")).expect("itself").data_dir.ends_with("machine/a1"));
     }
 

@@ -162,7 +162,8 @@ mod tests {
     #[test]
     fn no_cell_steers_the_terminal() {
         let shown = table(&["reason"], [["red \x1b[31m\r"]]);
-        assert!(shown.contains(r"red \u{1b}[31m\r") && !shown.contains(['\x1b', '\r']), "{shown}");
+        assert!(shown.contains(r"red \u{1b}[31m\r"), "{shown}");
+        assert!(!shown.contains(['\x1b', '\r']), "{shown}");
     }
 
     #[test]
@@ -171,7 +172,8 @@ mod tests {
             json!({ "id": "noon", "opened_fen": 123_456, "left": null, "given": 7_000, "user": 8_000 });
         let shown = columns(&["slot=id", "yuan=opened_fen", "left", "given", "user"], &json!([slot]));
         let cells = ["slot", "yuan", "noon", "1,234.56", "7,000", "8000"];
-        assert!(cells.iter().all(|cell| shown.contains(cell)) && !shown.contains("null"), "{shown}");
+        assert!(cells.iter().all(|cell| shown.contains(cell)), "{shown}");
+        assert!(!shown.contains("null"), "{shown}");
     }
 
     #[test]

@@ -231,7 +231,8 @@ async fn a_stolen_directory_opens_nothing_and_is_paid_at_most_what_its_node_had_
     let all = KeyList::all(event.build.manifest.key_count);
     let claimed = worth(&event.keys, &event.claimed());
     let budget = event.build.manifest.amount_fen.get();
-    assert!(0 < claimed && claimed < budget / 20, "{claimed} of {budget} fen");
+    assert!(0 < claimed, "{claimed} of {budget} fen");
+    assert!(claimed < budget / 20, "{claimed} of {budget} fen");
     for (roles, paid) in [
         (vec![NodeRole::Access], claimed),
         (vec![NodeRole::Opener], 0),
@@ -268,7 +269,9 @@ async fn a_node_that_is_taken_over_is_paid_the_slot_that_runs_if_it_has_the_acco
     let all = KeyList::all(manifest.key_count);
     let slot = worth(&event.keys, event.packets.iter().filter(|packet| packet.slot == SlotNo(0)));
     let many = event.credited(&stolen, all.clone(), &claims, (1..).map(UserId)).await;
-    assert!(many.iter().sum::<u64>() == slot && slot < manifest.amount_fen.get(), "{many:?} of {slot} fen");
+    assert!(many.iter().sum::<u64>() == slot, "{many:?} of {slot} fen");
+    assert!(slot < manifest.amount_fen.get(), "{many:?} of {slot} fen");
     let one = event.credited(&stolen, all, &claims, std::iter::repeat(UserId(1))).await;
-    assert!(one.len() == manifest.claims_per_user_max as usize && one.len() < many.len(), "{one:?}");
+    assert!(one.len() == manifest.claims_per_user_max as usize, "{one:?}");
+    assert!(one.len() < many.len(), "{one:?}");
 }

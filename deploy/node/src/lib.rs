@@ -139,6 +139,7 @@ mod tests {
     fn a_node_does_not_start_with_a_secret_that_it_cannot_narrow() {
         // Everybody reads it, and not even root changes that.
         let refused = protect(Path::new("/proc/self/status")).expect_err("it stays open");
-        assert!(refused.kind == ErrorKind::Denied && refused.message.contains("chmod -R go="), "{refused}");
+        assert_eq!(refused.kind, ErrorKind::Denied, "{refused}");
+        assert!(refused.message.contains("chmod -R go="), "{refused}");
     }
 }

@@ -273,7 +273,8 @@ fn a_large_response_comes_in_parts_where_that_was_allowed() {
         assert_eq!(keys.len(), 10);
         assert!(keys.is_sorted(), "the parts are in order");
         let (last, others) = told.split_last().expect("something was told");
-        assert!(!last.fragment && others.iter().all(|part| part.fragment), "only the last part is the last");
+        assert!(!last.fragment, "only the last part is the last");
+        assert!(others.iter().all(|part| part.fragment), "only the last part is the last");
         let fits =
             |part: &WatchResponse| prost::Message::encoded_len(part) < bytes_max || part.events.len() == 1;
         assert!(!fragment || told.iter().all(fits), "a part is too large");

@@ -152,9 +152,11 @@ async fn transactions_leases_watches_and_alarms_are_no_way_round() {
     let told = WatchClient::new(ann.channel.clone()).watch(by(&ann.token, asks)).await;
     let mut told = told.expect("a stream").into_inner();
     let first = next(&mut told).await;
-    assert!(first.created && !first.canceled, "{first:?}");
+    assert!(first.created, "{first:?}");
+    assert!(!first.canceled, "{first:?}");
     let second = next(&mut told).await;
-    assert!(second.created && second.canceled, "{second:?}");
+    assert!(second.created, "{second:?}");
+    assert!(second.canceled, "{second:?}");
     let text = "rpc error: code = PermissionDenied desc = etcdserver: permission denied";
     assert_eq!((second.watch_id, second.cancel_reason.as_str()), (-1, text));
 

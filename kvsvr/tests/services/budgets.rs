@@ -157,7 +157,8 @@ async fn a_range_is_read_as_its_reader_takes_it_and_shows_the_revision_at_which_
     let revision =
         client.delete_range(last).await.expect("deleted").into_inner().header.expect("there").revision;
     let (message, status) = read_on(early).await;
-    assert!(status == "0" && RangeResponse::decode(&message[5..]).expect("an answer").kvs == before.kvs);
+    assert_eq!(status, "0");
+    assert!(RangeResponse::decode(&message[5..]).expect("an answer").kvs == before.kvs);
     // Had the answer been made when it was asked for, this would not concern it.
     client.compact(CompactionRequest { revision, physical: true }).await.expect("compacted");
     let (message, status) = read_on(late).await;
@@ -184,7 +185,8 @@ async fn a_range_may_be_longer_than_its_callers_share() {
         [all, newest_first].map(|range| RequestOp { request: Some(Op::RequestRange(range)) }).into();
     let answer =
         client.txn(TxnRequest { success, ..TxnRequest::default() }).await.expect("readable").into_inner();
-    assert!(answer.responses.len() == 2 && answer.responses.iter().all(|it| SHARE_BYTES < it.encoded_len()));
+    assert_eq!(answer.responses.len(), 2);
+    assert!(answer.responses.iter().all(|it| SHARE_BYTES < it.encoded_len()));
 }
 
 #[tokio::test]

@@ -252,7 +252,8 @@ async fn reflection_lists_the_services_of_the_port_and_describes_them() {
     let list = next(&mut answers).await.message_response;
     let Some(MessageResponse::ListServicesResponse(list)) = list else { panic!("no list") };
     let names: Vec<&str> = list.service.iter().map(|service| service.name.as_str()).collect();
-    assert!(names.contains(&"etcdserverpb.KV") && names.contains(&"etcdserverpb.Lease"), "{names:?}");
+    assert!(names.contains(&"etcdserverpb.KV"), "{names:?}");
+    assert!(names.contains(&"etcdserverpb.Lease"), "{names:?}");
     assert!(!names.iter().any(|name| name.contains("hongbao")), "internal services are not told: {names:?}");
     let file = next(&mut answers).await.message_response;
     assert!(matches!(file, Some(MessageResponse::FileDescriptorResponse(_))), "{file:?}");

@@ -49,7 +49,8 @@ impl Placement {
         let number = u8::try_from(round + 1).expect("a zone has at most 255 nodes");
         let zone = |steps: u8| (home.zone().index() + steps) % ZONES;
         let holders = vec![home, node(zone(first), number), node(zone(second), number)];
-        assert!(holders[1].zone() != home.zone() && holders[2].zone() != home.zone());
+        assert!(holders[1].zone() != home.zone());
+        assert!(holders[2].zone() != home.zone());
         assert!(holders[1].zone() != holders[2].zone(), "three zones hold a file");
         holders
     }

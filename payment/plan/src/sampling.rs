@@ -136,7 +136,8 @@ impl Urn {
 /// then searches the drawn point in the same order. Exact but for float rounding, below 1e-8 at the limit.
 pub(crate) fn sample(rng: &mut Stream, population: u64, successes: u64, draws: u64) -> u64 {
     assert!(population <= PACKETS_MAX, "an urn of {population} balls");
-    assert!(successes <= population && draws <= population, "{successes} or {draws} of {population}");
+    assert!(successes <= population, "{successes} or {draws} of {population}");
+    assert!(draws <= population, "{successes} or {draws} of {population}");
     let urn = Urn { population, successes, draws };
     let least = urn.least();
     let most = urn.most();

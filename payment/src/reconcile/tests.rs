@@ -48,7 +48,8 @@ async fn a_sound_event_adds_up_before_and_after_crediting() {
     let budget = scene.test.manifest.amount_fen.get();
     assert_eq!(totals.credited_fen + totals.pending_fen + totals.unissued_fen, budget);
     assert!(report.rejections.is_empty(), "{:?}", report.rejections);
-    assert!(0 < totals.pending && 0 < totals.credited, "{totals:?}");
+    assert!(0 < totals.pending, "{totals:?}");
+    assert!(0 < totals.credited, "{totals:?}");
 
     let fen = Fen::new(totals.pending_fen);
     assert_eq!(scene.credit_all().await, Credited { count: totals.pending, fen, rejected: 0, left: 0 });
@@ -317,7 +318,8 @@ async fn openings_that_somebody_took_or_that_name_no_build_of_ours_are_found() {
     let report = scene.report().await;
     let is_taken =
         matches!(report.findings[..], [Finding::Queue { least, settled, .. }] if least == settled + 1);
-    assert!(is_taken && !report.complete, "{:?}", report.findings);
+    assert!(is_taken, "{:?}", report.findings);
+    assert!(!report.complete, "{:?}", report.findings);
 
     let (scene, _) = Scene::settled(&[(1, 1)]).await;
     let mut foreign = scene.test.opening(7, 6);
@@ -387,5 +389,6 @@ async fn a_key_that_is_revoked_while_crediting_runs_pays_nothing_more() {
     let bank = SlowBank(scene.kv.clone(), scene.test.build);
     let credited = credit_through(&sources, &bank, &scene.report().await).await.expect("credited");
     assert_eq!(credited.count + credited.rejected, pending);
-    assert!(0 < credited.count && 0 < credited.rejected, "{credited:?} of {pending}");
+    assert!(0 < credited.count, "{credited:?} of {pending}");
+    assert!(0 < credited.rejected, "{credited:?} of {pending}");
 }

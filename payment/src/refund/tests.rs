@@ -185,12 +185,15 @@ async fn a_trace_tells_what_became_of_a_packet() {
     assert_eq!(told.row.as_ref().map(|row| (row.user.0, row.state)), Some((1, RowState::Credited)));
     assert_eq!((told.instant, told.rejections.len()), (Some(second.amount), 1));
     assert_eq!((told.rejections[0].user.0, told.rejections[0].reason.code()), (9, "duplicate"));
-    assert!(told.funded_batch && !told.refunded_batch);
+    assert!(told.funded_batch);
+    assert!(!told.refunded_batch);
     let shown = serde_json::to_value(&told).expect("JSON");
     assert_eq!(shown["rejections"][0]["reason"], "duplicate");
     scene.refund_all().await;
     let unopened = trace(&scene.kv, scene.test.packets[20].packet).await.expect("told");
-    assert!(unopened.row.is_none() && unopened.refunded_batch && unopened.rejections.is_empty());
+    assert!(unopened.row.is_none());
+    assert!(unopened.refunded_batch);
+    assert!(unopened.rejections.is_empty());
 }
 
 #[tokio::test(start_paused = true)]

@@ -31,7 +31,8 @@ async fn large_packets_are_credited_at_once_and_small_ones_wait() {
     assert_eq!(stored.state(&scene.test, 0), Some(RowState::Credited));
     assert_eq!(stored.state(&scene.test, 1), Some(RowState::Pending));
     let counts = settler.counters().snapshot();
-    assert!(counts.contains(&("credited", 1)) && counts.contains(&("pending", 1)), "{counts:?}");
+    assert!(counts.contains(&("credited", 1)), "{counts:?}");
+    assert!(counts.contains(&("pending", 1)), "{counts:?}");
     let [credited, pending] = openings.map(|opening| opening.amount.get());
     assert_eq!(settler.amounts().snapshot(), [("credited", credited), ("pending", pending)]);
 }
@@ -298,7 +299,8 @@ async fn a_settler_without_the_right_to_settle_blames_no_message_and_rests() {
     for call in [0, 3].repeat(25) {
         let settler = scene.settler(Injector::with([(call, Fault::Denied)]));
         settler.run(tokio::time::sleep(DENIED_PAUSE / 2)).await;
-        assert!(settler.is_denied() && settler.failures() == 1, "call {call}");
+        assert!(settler.is_denied(), "call {call}");
+        assert_eq!(settler.failures(), 1, "call {call}");
         scene.queue.expire();
     }
     let stats = scene.queue.stats().await.expect("stats");

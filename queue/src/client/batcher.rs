@@ -200,10 +200,8 @@ mod tests {
         let cut = chunks(many.clone());
         assert!(cut.len() > 5);
         for chunk in &cut {
-            assert!(
-                chunk.len() <= BATCH_LEN_MAX
-                    && chunk.iter().map(message_bytes).sum::<usize>() <= BATCH_BYTES_MAX
-            );
+            assert!(chunk.len() <= BATCH_LEN_MAX);
+            assert!(chunk.iter().map(message_bytes).sum::<usize>() <= BATCH_BYTES_MAX);
         }
         assert_eq!(cut.concat(), many);
         assert!(chunks(Vec::new()).is_empty());

@@ -75,7 +75,8 @@ fn a_lease_expires_unless_it_is_being_settled() {
     assert_eq!(table.next_event(&backlog, moment(20)), Some(ms(30)));
     assert_eq!(table.begin(3, third, ms(49)), Ok(1));
     assert_eq!(table.begin(3, third, ms(49)), Err(LeaseError::Busy), "one settling at a time");
-    assert!(table.take_lapsed(10, ms(49)).is_empty() && table.holds(1));
+    assert!(table.take_lapsed(10, ms(49)).is_empty());
+    assert!(table.holds(1));
     assert!(table.may_grant(Source::default(), &backlog, moment(50)), "a failure waits to be counted");
     assert!(!table.holds(1));
     assert_eq!(table.begin(1, first, ms(50)), Err(LeaseError::NotHeld));

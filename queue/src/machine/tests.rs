@@ -370,7 +370,8 @@ fn a_sender_that_counts_other_partitions_is_refused() {
         matches!(reply_of(reply), Kind::Refused(_))
     };
     let own = partition_of(&route, 4);
-    assert!(refused(own, 0, 1) && refused((own + 1) % 4, 4, 1));
+    assert!(refused(own, 0, 1));
+    assert!(refused((own + 1) % 4, 4, 1));
     assert!(!refused(own, 4, 1));
     assert!(refused(partition_of(&route, 5), 5, 2), "ids would be forgotten if partitions were added");
     assert!(!refused(own, 4, 2));

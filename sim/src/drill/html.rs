@@ -189,7 +189,8 @@ mod tests {
             *text = "</title></svg><script>alert('\"&\u{7}')</script>".to_owned();
         }
         let page = page(&story);
-        assert!(!page.contains("<script") && !page.contains('\u{7}'));
+        assert!(!page.contains("<script"));
+        assert!(!page.contains('\u{7}'));
         assert!(page.contains("&lt;script&gt;alert(&#39;&quot;&amp;\u{fffd}&#39;)"));
     }
 }

@@ -129,7 +129,8 @@ mod tests {
             for own in scene.zones() {
                 let mut at = 0;
                 for spell in spells.iter().filter(|spell| spell.zone == own) {
-                    assert!(spell.from_ms == at && spell.from_ms < spell.to_ms, "seed {seed}: {spells:?}");
+                    assert!(spell.from_ms == at, "seed {seed}: {spells:?}");
+                    assert!(spell.from_ms < spell.to_ms, "seed {seed}: {spells:?}");
                     at = spell.to_ms;
                 }
                 assert_eq!(at, 50_000, "seed {seed}");

@@ -166,7 +166,8 @@ mod tests {
     #[test]
     fn a_story_without_verdicts_is_not_ok() {
         let story = sample(false);
-        assert!(story.ok() && !sample(true).ok());
+        assert!(story.ok());
+        assert!(!sample(true).ok());
         assert!(!Story { verdicts: Vec::new(), ..story }.ok());
     }
 

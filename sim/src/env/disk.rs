@@ -222,7 +222,9 @@ mod tests {
         let mut draft = old.draft(path).expect("begun");
         draft.append(b"new").expect("written");
         disk.crash();
-        assert!(draft.publish().is_err() && file.len().is_err() && old.read(path).is_err());
+        assert!(draft.publish().is_err());
+        assert!(file.len().is_err());
+        assert!(old.read(path).is_err());
         assert_eq!(disk.mount().read(path).expect("read"), b"old");
     }
 
@@ -254,6 +256,7 @@ mod tests {
         disk.forge(path, Some(b"forged".to_vec()));
         assert_eq!(mounted.read(path).expect("read"), b"forged");
         disk.forge(path, None);
-        assert!(!mounted.exists(path) && disk.content(path).is_none());
+        assert!(!mounted.exists(path));
+        assert!(disk.content(path).is_none());
     }
 }

@@ -389,7 +389,8 @@ mod tests {
         with_disk(Mode::Log, |disk| {
             let dead = four(&disk);
             disk.crash(&mut |n| n - 1);
-            assert!(dead.write_durable(put(5)).is_err() && dead.get(&[1]).is_err());
+            assert!(dead.write_durable(put(5)).is_err());
+            assert!(dead.get(&[1]).is_err());
             drop(dead);
             assert_eq!(found(&disk), [1, 2, 3, 4]);
         });
@@ -400,7 +401,9 @@ mod tests {
         with_disk(Mode::Log, |disk| {
             let engine = four(&disk);
             disk.set_faults(Faults { fail_next_sync: true, ..Faults::default() });
-            assert!(engine.flush().is_err() && engine.flush().is_err() && engine.write(put(5)).is_err());
+            assert!(engine.flush().is_err());
+            assert!(engine.flush().is_err());
+            assert!(engine.write(put(5)).is_err());
             disk.crash(&mut |_| 0);
             assert_eq!(found(&disk), [1]);
         });

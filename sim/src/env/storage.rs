@@ -51,7 +51,8 @@ pub struct SimStorage {
 
 impl SimStorage {
     pub fn new(times: SyncTimes, chance: Stream, scratch: Option<&Arc<Scratch>>) -> SimStorage {
-        assert!(times.min_ms <= times.max_ms && times.stall_one_in > 0, "times that can be drawn: {times:?}");
+        assert!(times.min_ms <= times.max_ms, "times that can be drawn: {times:?}");
+        assert!(times.stall_one_in > 0, "times that can be drawn: {times:?}");
         let pace = Arc::new(Mutex::new(Pace { times, slower_by_ms: 0, chance }));
         let empty = |mode| -> EngineBackend {
             match scratch {

@@ -240,8 +240,10 @@ mod tests {
     #[test]
     fn messages_take_what_was_asked_for_on_a_link_slower_or_faster_than_the_network() {
         let (least, most) = round_trips((100, 120));
-        assert!(200 <= least && most <= 250, "{least} to {most} ms there and back");
+        assert!(200 <= least, "{least} to {most} ms there and back");
+        assert!(most <= 250, "{least} to {most} ms there and back");
         let (least, most) = round_trips((1, 2));
-        assert!(2 <= least && most < 10, "{least} to {most} ms there and back");
+        assert!(2 <= least, "{least} to {most} ms there and back");
+        assert!(most < 10, "{least} to {most} ms there and back");
     }
 }

@@ -255,7 +255,8 @@ mod tests {
         assert!(!calm(&well, &[], 1_300, 1_821), "long after the last one");
         assert!(!calm(&[well[0], well[2]], &[], 700, 1_100), "a gap");
         let late = [well[0], probe(600, 501, Some(2)), well[2]];
-        assert!(!calm(&late, &[], 900, 1_000) && calm(&late, &[], 1_200, 1_300));
+        assert!(!calm(&late, &[], 900, 1_000));
+        assert!(calm(&late, &[], 1_200, 1_300));
         assert!(!calm(&[well[0], probe(600, 9, None), well[2]], &[], 600, 700));
     }
 
@@ -268,7 +269,8 @@ mod tests {
         assert_eq!(conditions.written(5), 0..130);
         assert_eq!(conditions.written(205), 2_000..u64::MAX);
         let changed = [(105, Change::Event { slots: Vec::new(), rules: Box::default() })];
-        assert!(calm(&probes, &changed, 100, 999) && calm(&probes, &changed, 1_130, 2_000));
+        assert!(calm(&probes, &changed, 100, 999));
+        assert!(calm(&probes, &changed, 1_130, 2_000));
         assert!(!calm(&probes, &changed, 900, 1_050));
         let boot = |name| [(105, Change::Boot { node: node(name) })];
         assert!(!calm(&probes, &boot("a1"), 900, 1_050), "it was started again");

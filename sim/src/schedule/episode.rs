@@ -93,10 +93,9 @@ impl<'a> Builder<'a> {
     }
 
     fn add(&mut self, kind: Kind, window: Window, place: Vec<Target>, amount: i64) {
-        assert!(
-            self.from_ms <= window.from && window.from < window.to && window.to <= self.scene.ends_ms,
-            "{window:?} is outside of the schedule"
-        );
+        assert!(self.from_ms <= window.from, "{window:?} is outside of the schedule");
+        assert!(window.from < window.to, "{window:?} is outside of the schedule");
+        assert!(window.to <= self.scene.ends_ms, "{window:?} is outside of the schedule");
         let to_ms = if kind.row().effect == Effect::Moment { window.from } else { window.to };
         let fault = Fault { from_ms: window.from, to_ms, kind, place, and: Vec::new(), amount };
         self.schedule.faults.push(fault);

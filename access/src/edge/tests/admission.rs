@@ -61,10 +61,8 @@ async fn a_service_too_slow_for_its_crowd_serves_opens_and_refuses_shakes_until_
                     (StatusCode::SERVICE_UNAVAILABLE, &json!("overloaded"))
                 );
                 assert!(500 <= body["error"]["retry_after_ms"].as_u64().expect("a time"), "{body}");
-                assert!(
-                    headers.contains_key(LEVEL) && headers.contains_key(header::RETRY_AFTER),
-                    "{headers:?}"
-                );
+                assert!(headers.contains_key(LEVEL), "{headers:?}");
+                assert!(headers.contains_key(header::RETRY_AFTER), "{headers:?}");
                 tokio::time::sleep(Duration::from_millis(200)).await;
             }
             let began = tokio::time::Instant::now();
@@ -152,7 +150,8 @@ async fn operators_degrade_the_service_level_by_level() {
         eventually(degrade, in_force).await;
         let (is_served, headers) = served("/v1/open", USER, &ticket).await;
         let has_page = served("/page.js", USER, "").await.0;
-        assert!(is_served && has_page, "opens are never given up: {degrade}");
+        assert!(is_served, "opens are never given up: {degrade}");
+        assert!(has_page, "opens are never given up: {degrade}");
         assert!(interval_ms.contains(&told(&headers)), "{degrade}");
         assert_eq!(served("/v1/packets", USER, "").await.0, others, "{degrade}");
         let mut count = 0;

@@ -59,7 +59,8 @@ async fn a_client_rests_wins_shows_its_history_opens_and_lists() {
     let list = client.packets(&mut user, Some(opened.packet)).await.expect("a list");
     assert_eq!((list.packets[0].packet, list.packets[0].opened_ms), (opened.packet, START));
     let [first, second, ..] = &client.transport.1[..] else { panic!("few requests") };
-    assert!(first != second && second.ends_with(first.as_str()), "the countersigned token is used");
+    assert!(first != second, "the countersigned token is used");
+    assert!(second.ends_with(first.as_str()), "the countersigned token is used");
 }
 
 #[tokio::test]

@@ -217,7 +217,8 @@ async fn at_a_full_port_a_user_who_has_just_shaken_stays_and_a_stranger_makes_ro
         let port = Port { fast_path: is_fast.then(|| fast_path(&scene.edge)), ..limits.into() };
         tokio::spawn(serve(incoming, scene.router.clone(), port, pending()));
         let mut stranger = dial();
-        assert!(is_answered(&mut stranger, &[&session]).await && is_answered(&mut stranger, &[]).await);
+        assert!(is_answered(&mut stranger, &[&session]).await);
+        assert!(is_answered(&mut stranger, &[]).await);
         // The first newcomer only finds out since when the stranger is idle.
         drop(dial());
         let mut user = dial();

@@ -73,7 +73,8 @@ async fn the_page_is_asked_for_once_and_runs_nothing_but_its_own_files() {
         assert_eq!(headers[header::CACHE_CONTROL], "no-cache");
         let policy = headers[header::CONTENT_SECURITY_POLICY].to_str().expect("text");
         assert!(policy.starts_with("default-src 'none'; script-src 'self'; style-src 'self';"), "{policy}");
-        assert!(!policy.contains("unsafe") && !policy.contains('*'), "{policy}");
+        assert!(!policy.contains("unsafe"), "{policy}");
+        assert!(!policy.contains('*'), "{policy}");
         let addresses = text.matches("//").count() - text.matches("//www.w3.org/2000/svg").count();
         assert!(path == "/page.js" || addresses == 0, "{path} loads from elsewhere");
         let (status, _, text) = get(path, headers[header::ETAG].to_str().expect("text")).await;

@@ -163,7 +163,8 @@ async fn the_first_answer_of_a_session_brings_the_token_for_all_others() {
     let scene = Scene::new(|_| {}).await;
     let first = scene.token(USER);
     let second = renewed(&scene, &first).await.expect("its signature was checked");
-    assert!(second.ends_with(&first["Bearer ".len()..]) && first != second);
+    assert!(second.ends_with(&first["Bearer ".len()..]));
+    assert!(first != second);
     assert_eq!([renewed(&scene, &first).await, renewed(&scene, &second).await], [None, None]);
 }
 
@@ -247,7 +248,8 @@ async fn who_has_stolen_the_shared_key_acts_as_anybody_until_the_keys_of_a_node_
     link.send([(1, Call::Ping(Ping {}))]).await.expect("sent");
     let said = link::answer(&mut link, 1).await;
     assert!(matches!(said, Said::Error(Error { code, .. }) if code == "unavailable"));
-    assert!(link.receive().await.is_err() && link::open(&scene.edge, &forged).await.is_err());
+    assert!(link.receive().await.is_err());
+    assert!(link::open(&scene.edge, &forged).await.is_err());
     let (mut link, _) = link::open(&scene.edge, &own).await.expect("welcome");
     link.send([(1, Call::Ping(Ping {}))]).await.expect("sent");
     assert!(matches!(link::answer(&mut link, 1).await, Said::Pong(_)));

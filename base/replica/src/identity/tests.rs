@@ -69,7 +69,8 @@ fn the_disk_of_another_node_or_cluster_is_refused_with_the_cure() {
     let swapped = place.settle_as("spring", "b1").expect_err("c1's disk").to_string();
     assert!(swapped.contains("the disk of node c1, and this node is b1"), "{swapped}");
     let foreign = place.settle_as("autumn", "c1").expect_err("another cluster's disk").to_string();
-    assert!(foreign.contains("\"spring\"") && foreign.contains("\"autumn\""), "{foreign}");
+    assert!(foreign.contains("\"spring\""), "{foreign}");
+    assert!(foreign.contains("\"autumn\""), "{foreign}");
     assert!(foreign.contains("data_dir"), "{foreign}");
 }
 
@@ -80,7 +81,8 @@ fn an_engine_that_was_emptied_is_refused() {
         place.settle();
         *(if emptied == LOG_DIR { &mut place.log } else { &mut place.state }) = SimDisk::new();
         let text = place.refusal();
-        assert!(text.contains(emptied) && text.contains("member replace"), "{text}");
+        assert!(text.contains(emptied), "{text}");
+        assert!(text.contains("member replace"), "{text}");
     }
 }
 
@@ -213,6 +215,7 @@ fn a_damaged_identity_is_named_and_neither_believed_nor_replaced_by_itself() {
     for damaged in flipped.chain([Vec::new(), line.into_bytes(), newer]) {
         std::fs::write(&path, &damaged).expect("written");
         let text = place.refusal();
-        assert!(text.contains("is not a disk's identity") && text.contains("member replace"), "{text}");
+        assert!(text.contains("is not a disk's identity"), "{text}");
+        assert!(text.contains("member replace"), "{text}");
     }
 }

@@ -133,7 +133,8 @@ impl Tail {
     }
 
     pub(super) fn cached(&self, range: Range<u64>) -> impl Iterator<Item = (&Entry, usize)> {
-        assert!(self.base() <= range.start && range.end <= self.next(), "asked beyond the cache");
+        assert!(self.base() <= range.start, "asked beyond the cache");
+        assert!(range.end <= self.next(), "asked beyond the cache");
         let cached = places(range.start - self.base())..places(range.end - self.base());
         self.entries.range(cached).map(|(entry, size)| (entry, *size))
     }
@@ -191,7 +192,9 @@ mod tests {
         assert_eq!(tail.purge(id(0)), None);
         assert_eq!(tail.purge(id(20)), Some(1..21));
         assert_eq!((tail.first, tail.next(), tail.last), (21, 21, Some(id(20))));
-        assert!(!tail.accepts(20) && tail.accepts(21) && !tail.accepts(22));
+        assert!(!tail.accepts(20));
+        assert!(tail.accepts(21));
+        assert!(!tail.accepts(22));
     }
 
     #[test]

@@ -207,7 +207,8 @@ mod tests {
             check_sender(from, &request).is_ok()
         };
         let node = |name: &str| -> NodeId { name.parse().expect("a node") };
-        assert!(check(None) && check(Some(Subject::node(node("a1")))));
+        assert!(check(None));
+        assert!(check(Some(Subject::node(node("a1")))));
         assert!(!check(Some(Subject::node(node("b1")))), "another node");
         let person = Subject::Person { name: "a1".to_owned(), role: PersonRole::Treasurer };
         assert!(!check(Some(person)));

@@ -222,8 +222,15 @@ mod tests {
                 AppendRequest { vote, prev_log_id: Some(log_id(5)), entries: Vec::new(), leader_commit };
             append_from_pb(append_to_pb(&request)).is_ok()
         };
-        assert!(is_taken(2, 4) && is_taken(3, 4) && is_taken(3, 5) && is_taken(3, 9) && is_taken(4, 6));
-        assert!(!is_taken(2, 5) && !is_taken(2, 9) && !is_taken(4, 5) && !is_taken(4, 1));
+        assert!(is_taken(2, 4));
+        assert!(is_taken(3, 4));
+        assert!(is_taken(3, 5));
+        assert!(is_taken(3, 9));
+        assert!(is_taken(4, 6));
+        assert!(!is_taken(2, 5));
+        assert!(!is_taken(2, 9));
+        assert!(!is_taken(4, 5));
+        assert!(!is_taken(4, 1));
     }
 
     #[test]

@@ -96,10 +96,13 @@ mod tests {
         let inside =
             |key: &[u8]| [&below, &above].iter().any(|(from, to)| from.as_ref() <= key && key < to.as_ref());
         let key = |group, generation| [state(group, generation).as_ref(), b"\xffk"].concat();
-        assert!(inside(&key(group, 1)) && inside(&key(group, 2)));
-        assert!(inside(&key(group, 4)) && inside(&key(group, u32::MAX)));
+        assert!(inside(&key(group, 1)));
+        assert!(inside(&key(group, 2)));
+        assert!(inside(&key(group, 4)));
+        assert!(inside(&key(group, u32::MAX)));
         assert!(!inside(&key(group, 3)));
-        assert!(!inside(&key(GroupId(10), 1)) && !inside(&key(GroupId(8), u32::MAX)));
+        assert!(!inside(&key(GroupId(10), 1)));
+        assert!(!inside(&key(GroupId(8), u32::MAX)));
         assert!(!inside(&about(group, Kind::Head)));
     }
 }

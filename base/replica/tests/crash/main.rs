@@ -156,7 +156,8 @@ fn trim_what_is_refused(dir: &Path, garbage: bool, counts: &mut Counts) {
     let Err(refused) = child::open_engines(dir) else { return };
     let text = refused.to_string();
     assert!(garbage, "refused after a power cut: {text}");
-    assert!(text.contains("kv log trim") && text.contains("kv member replace"), "no cure: {text}");
+    assert!(text.contains("kv log trim"), "no cure: {text}");
+    assert!(text.contains("kv member replace"), "no cure: {text}");
     let cuts = wal::trim(&dir.join(LOG)).expect("nothing follows the last record");
     assert!(!cuts.is_empty(), "refused, and nothing to trim");
     counts.refused_and_trimmed += 1;

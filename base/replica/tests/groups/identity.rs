@@ -38,9 +38,11 @@ async fn a_wiped_disk_does_not_help_a_member_that_lacks_an_acknowledged_write_to
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     let told = cluster.host("c1").problems().join("\n");
-    assert!(told.contains("none of the group's members") && told.contains("kv member replace c1"), "{told}");
+    assert!(told.contains("none of the group's members"), "{told}");
+    assert!(told.contains("kv member replace c1"), "{told}");
     let told = cluster.host("b1").problems().join("\n");
-    assert!(told.contains("in the place of c1-") && told.contains("kv member replace c1"), "{told}");
+    assert!(told.contains("in the place of c1-"), "{told}");
+    assert!(told.contains("kv member replace c1"), "{told}");
     // With a1's disk back, two of the three disks are there, and so is the write.
     cluster.start("a1").await;
     cluster.put(GROUP, "afterwards").await;

@@ -36,7 +36,8 @@ async fn a_thousand_proposals_are_applied_once_everywhere_and_many_readers_share
     readers.join_all().await;
     let counts = leader.status().counts;
     assert_eq!((counts.commands, counts.reads), (1_000, 500));
-    assert!(counts.proposals < 500 && counts.read_rounds < 250, "they share entries and rounds: {counts:?}");
+    assert!(counts.proposals < 500, "they share entries and rounds: {counts:?}");
+    assert!(counts.read_rounds < 250, "they share entries and rounds: {counts:?}");
     assert!(leader.term_token().is_some_and(|(term, by)| term > 0 && by == node("a1")));
 }
 

@@ -30,7 +30,8 @@ fn file_of(header: &TicketFileHeader, records: impl IntoIterator<Item = Record>)
 #[track_caller]
 fn check_refused<T>(outcome: Result<T, FileError>, words: &str) {
     let error = outcome.err().expect("a refusal").to_string();
-    assert!(error.contains(words) && error.contains("000012.hbt"), "expected {words:?}: {error}");
+    assert!(error.contains(words), "expected {words:?}: {error}");
+    assert!(error.contains("000012.hbt"), "expected {words:?}: {error}");
 }
 
 /// A written file and the roster's entry of it.

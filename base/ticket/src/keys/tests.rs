@@ -50,7 +50,8 @@ fn a_key_file_of_another_kind_is_refused() {
     let path = dir.path().join("x.key");
     std::fs::write(&path, text.as_bytes()).expect("written");
     let error = BuildSecret::load(&RealDisk, &path).expect_err("another kind").to_string();
-    assert!(error.contains("x.key") && error.contains("seal key where a build key is needed"), "{error}");
+    assert!(error.contains("x.key"), "{error}");
+    assert!(error.contains("seal key where a build key is needed"), "{error}");
     let error = BuildSecret::load(&RealDisk, dir.path()).expect_err("a folder").to_string();
     assert!(error.contains("Is a directory"), "{error}");
 }

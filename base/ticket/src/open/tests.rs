@@ -61,7 +61,8 @@ fn the_keys_of_a_slot_take_the_share_of_another_zone() {
     let secret = secret();
     let seals = SealMaster::from_bytes([1; 32]);
     let sealed = secret.seal_slots(BUILD, (Some(&seals), None), &[1, 0, 1, 2]);
-    assert!(SealedSlots::parse(&sealed[1..]).is_none() && SealedSlots::parse(&sealed[..9]).is_none());
+    assert!(SealedSlots::parse(&sealed[1..]).is_none());
+    assert!(SealedSlots::parse(&sealed[..9]).is_none());
     let sealed = SealedSlots::parse(&sealed).expect("sealed keys");
     for zone in 0..ZONES {
         let own = secret.zone_key(BUILD, zone);
@@ -71,7 +72,8 @@ fn the_keys_of_a_slot_take_the_share_of_another_zone() {
         for share in &told {
             assert!(own.open(BUILD, SlotNo(2), &sealed, share).is_none(), "the share of another slot");
             let keys = own.open(BUILD, SLOT, &sealed, share).expect("two zones have all");
-            assert!(keys.seals.is_some() && keys.proofs.is_none());
+            assert!(keys.seals.is_some());
+            assert!(keys.proofs.is_none());
             let ring = OpenKeyring::locked(BUILD, KEY_COUNT, KeyList::all(KEY_COUNT)).with_slot(&keys);
             let opened = [1, 2, 3, 4].map(|key| ring.open(AT, &mint(key)).map(|packet| packet.amount));
             let locked = |key| Err(RecordError::Locked(KeyId(key)));

@@ -52,7 +52,8 @@ fn keys_of_other_programs_are_read_as_pem() {
     let key = SigningKey::parse(&private).expect("a private key");
     assert_eq!(VerifyingKey::parse(&public), Ok(key.verifying_key()));
     assert_eq!(VerifyingKey::parse(&key.verifying_key().to_text()), Ok(key.verifying_key()));
-    assert!(VerifyingKey::parse(&private).is_err() && SigningKey::parse(&public).is_err());
+    assert!(VerifyingKey::parse(&private).is_err());
+    assert!(SigningKey::parse(&public).is_err());
     for text in [public.replace("ZuE=", "Zg=="), public.replace("MCow", "MCoz")] {
         assert_eq!(VerifyingKey::parse(&text), Err(KeyTextError::NO_ED25519), "{text}");
     }

@@ -262,7 +262,8 @@ mod tests {
     fn a_plain_body_is_owed_to_its_end() {
         let mut owed = Owed::new(false);
         owed.arrived(b"\0\0\0\0\0");
-        assert!(owed.anything() && !owed.goes_on());
+        assert!(owed.anything());
+        assert!(!owed.goes_on());
         owed.arrived(&[0; BODY_BYTES_MIN as usize]);
         assert!(owed.goes_on());
         assert!(!owed.goes_on(), "what came before does not count twice");

@@ -286,7 +286,8 @@ impl<C: Idle> Connections<C> {
         open.spared_for.and_then(|user| self.spared.remove(&user));
         let of_source = self.of_source.get_mut(&open.source).expect("every open connection is listed");
         let listed = (open.listed_ms, id);
-        assert!(self.by_age.remove(&listed) && of_source.remove(&listed), "connection {id} was not listed");
+        assert!(self.by_age.remove(&listed), "connection {id} was not listed");
+        assert!(of_source.remove(&listed), "connection {id} was not listed");
         if of_source.is_empty() {
             self.of_source.remove(&open.source);
         }

@@ -102,12 +102,15 @@ mod tests {
         let [one, two, three] = &sources;
         let half = Share::of(Source(1), 100);
         let take = |own: &AtomicU64, amount: u64| take(own, &all, amount, half);
-        assert!(take(one, 30) && take(one, 20));
+        assert!(take(one, 30));
+        assert!(take(one, 20));
         assert!(!take(one, 1), "more than half");
         assert!(take(two, 50));
         assert!(!take(three, 1), "more than all");
         give_back(one, &all, 30);
-        assert!(fits(three, &all, 30, half) && !fits(three, &all, 31, half) && !fits(two, &all, 1, half));
+        assert!(fits(three, &all, 30, half));
+        assert!(!fits(three, &all, 31, half));
+        assert!(!fits(two, &all, 1, half));
         assert!(take(three, 30));
         assert!(!add(three, &all, 30, half), "what is there counts, whatever the limit");
         assert_eq!(sources.map(AtomicU64::into_inner), [20, 50, 60]);

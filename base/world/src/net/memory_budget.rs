@@ -320,7 +320,8 @@ mod tests {
             drop(frames);
         };
         let (room, ()) = tokio::join!(next.wait_for(50, Duration::from_secs(5)), written);
-        assert!(room && !next.wait_for(51, Duration::MAX).await, "half is there, and more never is");
+        assert!(room, "half is there, and more never is");
+        assert!(!next.wait_for(51, Duration::MAX).await, "half is there, and more never is");
     }
 
     #[test]

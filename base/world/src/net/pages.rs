@@ -80,7 +80,8 @@ impl Body for Paged {
         let lengthen = |mut message: Bytes| {
             let compressed = message.get_u8();
             let length = message.get_u32();
-            assert!(compressed == 0 && length as usize == message.len(), "tonic encodes a message whole");
+            assert_eq!(compressed, 0, "tonic encodes a message whole");
+            assert!(length as usize == message.len(), "tonic encodes a message whole");
             self.stage = Stage::Pages;
             [&[compressed][..], &(length + self.rest.bytes).to_be_bytes(), &message].concat().into()
         };

@@ -23,7 +23,8 @@ fn check(extra: &str, expected: &str) {
         Ok(_) => assert_eq!(expected, "", "{extra:?} was accepted"),
         Err(failure) => {
             assert_eq!(failure.kind, ErrorKind::Invalid);
-            assert!(!expected.is_empty() && failure.message.contains(expected), "{failure}");
+            assert!(!expected.is_empty(), "{failure}");
+            assert!(failure.message.contains(expected), "{failure}");
         }
     }
 }

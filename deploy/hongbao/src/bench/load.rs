@@ -324,7 +324,8 @@ mod tests {
             }
         });
         let Measured { ops, max_us, errors, .. } = measured.await;
-        assert!(ops > 0 && errors == 0, "{ops} {errors}");
+        assert!(ops > 0, "{ops} {errors}");
+        assert_eq!(errors, 0, "{ops} {errors}");
         assert!(u128::from(max_us) < late.as_micros(), "{max_us}");
     }
 

@@ -397,7 +397,8 @@ mod tests {
         let mut checks = Checks::default();
         let full = OpError::new(ErrorKind::Other, "no space left");
         check_machines(&mut checks, vec![("a1".parse().expect("a node"), Err(full))], Digest::of(b""));
-        assert!(checks.0.len() == 1 && checks.0[0].verdict == Verdict::Fail, "{checks:?}");
+        assert_eq!(checks.0.len(), 1, "{checks:?}");
+        assert!(checks.0[0].verdict == Verdict::Fail, "{checks:?}");
     }
 
     #[test]

@@ -387,7 +387,8 @@ mod tests {
             match (objection(&report, &accepted), expected) {
                 (None, None) => {}
                 (Some(failure), Some((kind, words))) => {
-                    assert!(failure.kind == kind && failure.message.contains(words), "{failure}");
+                    assert!(failure.kind == kind, "{failure}");
+                    assert!(failure.message.contains(words), "{failure}");
                 }
                 (found, expected) => panic!("{found:?} instead of {expected:?}"),
             }

@@ -90,7 +90,8 @@ mod tests {
         assert_eq!(find(&file), None, "this one was not started with it");
         start(Command::new("sleep").arg("60"), &file).expect("started");
         let pid = find(&file).expect("it lives");
-        assert!(resident_bytes(pid).is_ok() && processor_time(pid).is_ok());
+        assert!(resident_bytes(pid).is_ok());
+        assert!(processor_time(pid).is_ok());
         signal(pid, Signal::KILL).expect("sent");
         while find(&file).is_some() {
             thread::sleep(Duration::from_millis(1));

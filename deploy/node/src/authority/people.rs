@@ -110,6 +110,7 @@ mod tests {
         put(&kv, &eve(PersonRole::Treasurer, 0), UnixMs(5)).await.expect_err("nobody");
         put(&kv, &eve(PersonRole::Viewer, 1), UnixMs(5)).await.expect("added");
         let revoked = put(&kv, &eve(PersonRole::Treasurer, 0), UnixMs(9)).await.expect("revoked");
-        assert!(revoked.role == PersonRole::Viewer && revoked.token != token, "{revoked:?}");
+        assert!(revoked.role == PersonRole::Viewer, "{revoked:?}");
+        assert!(revoked.token != token, "{revoked:?}");
     }
 }

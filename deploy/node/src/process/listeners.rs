@@ -153,6 +153,7 @@ mod tests {
             assert!(ports.iter().all(|limits| limits.connections_per_source < limits.connections));
         }
         let refused = Listeners::new(DESCRIPTORS_MIN - 1, &config).expect_err("too few");
-        assert!(refused.kind == ErrorKind::Refused && refused.message.contains("LimitNOFILE"), "{refused}");
+        assert_eq!(refused.kind, ErrorKind::Refused, "{refused}");
+        assert!(refused.message.contains("LimitNOFILE"), "{refused}");
     }
 }

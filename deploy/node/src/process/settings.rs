@@ -146,7 +146,8 @@ mod tests {
             for key in keys.filter(|key| !["kv", "queue", "listeners", "node", "skipped"].contains(key)) {
                 let mut found = Vec::from(VALUES.map(|value| outcome(Some((section, key, value)))));
                 found.retain(|found| !found.contains("invalid type"));
-                assert!(!found.is_empty() && !found.contains(&plain), "{section} {key} does nothing");
+                assert!(!found.is_empty(), "{section} {key} does nothing");
+                assert!(!found.contains(&plain), "{section} {key} does nothing");
             }
         }
     }

@@ -110,7 +110,8 @@ async fn watches_of_one_stream_have_ids_and_end_one_by_one() {
     client.ask(RequestUnion::CancelRequest(WatchCancelRequest { watch_id: 9 })).await;
     client.ask(RequestUnion::CancelRequest(WatchCancelRequest { watch_id: 1 })).await;
     let told = client.told().await;
-    assert!(told.canceled && told.watch_id == 1, "a watch nobody knows is not answered: {told:?}");
+    assert!(told.canceled, "a watch nobody knows is not answered: {told:?}");
+    assert_eq!(told.watch_id, 1, "a watch nobody knows is not answered: {told:?}");
     bed.apply(put("a", "x")).await;
     assert_eq!(client.told().await.watch_id, 0);
     bed.apply(put("b", "x")).await;

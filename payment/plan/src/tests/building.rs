@@ -59,7 +59,8 @@ fn the_same_seed_gives_the_same_bytes_for_ever_at_any_number_of_threads() {
         trees.push(tree(&options.out));
     }
     assert!(trees[0].len() > 30, "{} files", trees[0].len());
-    assert!(trees[0] == trees[1] && trees[1] == trees[2], "threads changed the bytes");
+    assert!(trees[0] == trees[1], "threads changed the bytes");
+    assert!(trees[1] == trees[2], "threads changed the bytes");
     let mut hasher = blake3::Hasher::new();
     // Files and list only: the manifest may gain fields without harm to an audit.
     let minted = |name: &std::path::Path| name.starts_with("files") || name.starts_with("instant.bin");
@@ -227,7 +228,9 @@ fn the_nodes_of_the_other_zones_share_a_lost_zones_files_in_every_slot() {
         let mut taken: BTreeMap<_, Vec<_>> = BTreeMap::new();
         for file in apportioned(&plan, nodes_per_zone, 100, 1).files {
             let [home, next, last] = [0, 1, 2].map(|at| file.holders[at].zone());
-            assert!(home != next && next != last && last != home);
+            assert!(home != next);
+            assert!(next != last);
+            assert!(last != home);
             taken.entry((file.slot, home)).or_default().push(file.holders[1]);
         }
         assert_eq!(taken.len(), 9, "three slots, three zones");

@@ -190,7 +190,8 @@ fn double_mean_is_uniform_and_fair_from_the_first_to_the_last() {
     let made = split(Split::DoubleMean, 30_000, 42_000, (1, 100), 3);
     let (early, _) = mean_and_deviation(&made[..10_000]);
     let (late, _) = mean_and_deviation(&made[15_000..25_000]);
-    assert!((early - 1.4).abs() < 0.05 && (late - 1.4).abs() < 0.1, "{early} then {late}");
+    assert!((early - 1.4).abs() < 0.05, "{early} then {late}");
+    assert!((late - 1.4).abs() < 0.1, "{early} then {late}");
 }
 
 #[test]

@@ -11,7 +11,8 @@ async fn a_packet_that_was_issued_to_another_user_is_found_and_never_credited() 
     let expected = |finding: &Finding| {
         matches!(finding, Finding::Row { user: UserId(2), difference: Difference::OtherUser, .. })
     };
-    assert!(report.findings.len() == 1 && report.findings.iter().all(expected), "{:?}", report.findings);
+    assert_eq!(report.findings.len(), 1, "{:?}", report.findings);
+    assert!(report.findings.iter().all(expected), "{:?}", report.findings);
     assert_eq!(report.unjournalled.count, 0);
     let credited = scene.credit_all().await;
     assert_eq!((credited.count, credited.rejected), (1, 1));
@@ -56,7 +57,8 @@ async fn packets_that_nobody_had_claimed_or_that_were_issued_twice_are_found() {
         matches!(finding, Finding::Row { user: UserId(3), difference: Difference::NotIssued, .. })
     };
     assert_eq!(report.totals.mismatches, 2, "{:?}", report.findings);
-    assert!(report.findings.contains(&twice) && report.findings.iter().any(stolen), "{:?}", report.findings);
+    assert!(report.findings.contains(&twice), "{:?}", report.findings);
+    assert!(report.findings.iter().any(stolen), "{:?}", report.findings);
     let credited = scene.credit_all().await;
     assert_eq!((credited.count, credited.rejected), (1, 1));
 }
@@ -80,7 +82,8 @@ async fn a_report_without_all_journals_is_not_clean() {
         (report.missing_journals.clone(), report.totals.mismatches),
         (vec!["a1 (start 1)".to_owned()], 0)
     );
-    assert!(report.complete && report.verdict == Verdict::Incomplete);
+    assert!(report.complete);
+    assert!(report.verdict == Verdict::Incomplete);
     scene.journal(("a1", 1), &[]).await;
     let report = scene.clean_report("the chunk before it is there").await;
     assert_eq!((report.verdict, report.unjournalled.count), (Verdict::Incomplete, 1), "its end is lost");

@@ -127,20 +127,23 @@ impl Play {
 
     fn check_right(&self) {
         let verdict = self.verdict();
-        assert!(verdict.checked > 0 && verdict.held, "{verdict:?}");
+        assert!(verdict.checked > 0, "{verdict:?}");
+        assert!(verdict.held, "{verdict:?}");
     }
 
     /// Checks that the first violation has these parts.
     fn check_wrong(&self, parts: &[&str]) {
         let verdict = self.verdict();
         let found = parts.iter().all(|part| verdict.detail.contains(part));
-        assert!(found && !verdict.held, "{verdict:?}");
+        assert!(found, "{verdict:?}");
+        assert!(!verdict.held, "{verdict:?}");
     }
 
     fn check_nothing_to_see(&self) {
         let verdict = self.verdict();
         assert_eq!((verdict.checked, verdict.violation_count), (0, 0), "{}", verdict.detail);
-        assert!(!verdict.held && verdict.or_nothing_to_see().held);
+        assert!(!verdict.held);
+        assert!(verdict.or_nothing_to_see().held);
     }
 }
 
@@ -243,7 +246,8 @@ fn everything_is_released_when_the_nodes_have_released_it() {
         let slot = Slot::new(&evidence, running, &NODES.map(node));
         assert_eq!(slot.finish_ms, START_MS + after_ms, "since {since_ms}");
         let released = [slot.finish_ms - 1, slot.finish_ms].map(|at_ms| slot.released_by(&slot.all, at_ms));
-        assert!(released[0] < 300 && released[1] == 300, "{released:?}");
+        assert!(released[0] < 300, "{released:?}");
+        assert_eq!(released[1], 300, "{released:?}");
     }
 }
 

@@ -239,7 +239,8 @@ fn made_histories_are_accepted_and_spoilt_ones_found() {
         ops.push(again);
         spoil(ops);
     }
-    assert!(spoilt > 300 && found == spoilt, "{found} of {spoilt} were found");
+    assert!(spoilt > 300, "{found} of {spoilt} were found");
+    assert!(found == spoilt, "{found} of {spoilt} were found");
 }
 
 #[test]

@@ -279,7 +279,8 @@ async fn a_full_listener_serves_newcomers_and_whoever_is_at_work() {
     };
     let (slow, ()) = tokio::join!(slow, others);
     assert!(slow.ends_with("0 bytes"), "the call under way was cut off: {slow:?}");
-    assert!(server.refused("shed") > 0 && server.refused("no_room") == 0, "{:?}", server.refusals);
+    assert!(server.refused("shed") > 0, "{:?}", server.refusals);
+    assert_eq!(server.refused("no_room"), 0, "{:?}", server.refusals);
 }
 
 #[tokio::test]
@@ -379,7 +380,8 @@ async fn a_connection_leaves_the_fast_path_with_all_its_bytes() {
     assert_eq!(ask(&mut stream, "d*\x00").await, "*\x02cd*\x00");
     let sent = format!("*\x01e{GET}{}", GET.replace("\r\n\r\n", "\r\nconnection: close\r\n\r\n"));
     let (answer, _) = until_closed(stream, sent.as_bytes()).await;
-    assert!(answer.starts_with("*\x01eHTTP/1.1 200") && answer.matches("0 bytes").count() == 2, "{answer}");
+    assert!(answer.starts_with("*\x01eHTTP/1.1 200"), "{answer}");
+    assert_eq!(answer.matches("0 bytes").count(), 2, "{answer}");
 
     // A request whose rest is late is hyper's, too, though bytes keep coming. It knows none of this kind.
     let mut stream = connect();
@@ -404,9 +406,7 @@ async fn a_connection_comes_back_from_general_http_after_a_request_of_known_leng
     }
     let last = GET.replace("\r\n\r\n", "\r\nconnection: close\r\n\r\n");
     let (answer, _) = until_closed(stream, format!("?{LENT}{FAST}{LENT}{last}").as_bytes()).await;
-    assert!(
-        answer.starts_with("?HTTP/1.1 200") && answer.contains(&format!("2 bytes{FAST}HTTP")),
-        "{answer}"
-    );
+    assert!(answer.starts_with("?HTTP/1.1 200"), "{answer}");
+    assert!(answer.contains(&format!("2 bytes{FAST}HTTP")), "{answer}");
     assert!(answer.ends_with("0 bytes"), "{answer}");
 }

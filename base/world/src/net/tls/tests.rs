@@ -149,7 +149,9 @@ async fn who_sits_between_two_zones_reads_nothing_and_what_he_alters_is_not_beli
     tokio::spawn(tap(listener, server, Arc::clone(&seen), Arc::clone(&alters)));
     assert_eq!(ask(&mut client).await.expect("served"), "annabel (viewer)");
     let seen = String::from_utf8_lossy(&seen.lock()).into_owned();
-    assert!(100 < seen.len() && !seen.contains("annabel") && !seen.contains("HTTP"), "{seen:?}");
+    assert!(100 < seen.len(), "{seen:?}");
+    assert!(!seen.contains("annabel"), "{seen:?}");
+    assert!(!seen.contains("HTTP"), "{seen:?}");
     alters.store(true, Ordering::SeqCst);
     ask(&mut client).await.expect_err("an altered answer");
 }

@@ -119,7 +119,8 @@ mod tests {
         findings.checked();
         findings.give_up("too long".to_owned());
         let verdict = findings.verdict(|_| "all well".to_owned());
-        assert!(!verdict.held && !verdict.clone().or_nothing_to_see().held);
+        assert!(!verdict.held);
+        assert!(!verdict.clone().or_nothing_to_see().held);
         assert_eq!(verdict.detail, "undecided: too long");
     }
 

@@ -177,7 +177,8 @@ async fn a_credit_takes_a_second_treasurer_and_again_for_every_other_finding() {
     let may_credit = async || approvals::may_credit(&*scene.kv, scene.clock.now()).await.expect("read");
     for accept in [&[][..], &["row 1"]] {
         let (status, refusal) = credit(accept, 2).await;
-        assert!(status == 409 && refusal.contains("7.00 yuan for 2 packets"), "{refusal}");
+        assert_eq!(status, 409, "{refusal}");
+        assert!(refusal.contains("7.00 yuan for 2 packets"), "{refusal}");
         assert_eq!(scene.journal().await.pop().expect("an entry").end.outcome, Outcome::Asked);
         assert_eq!(may_credit().await, !accept.is_empty(), "to ask is not enough");
         assert_eq!([scene.approve("ada", &refusal).await, credit(accept, 3).await.0], [200, 200]);
@@ -197,7 +198,8 @@ async fn a_certificate_names_its_holder_who_is_no_treasurer_once_there_are_two()
     scene.close_the_event().await;
     assert_eq!(scene.end("certified operator").await.0, 403);
     let (status, refusal) = scene.send("certified control", "POST /v1/rebalance", Value::Null).await;
-    assert!(status == 403 && refusal.contains("a1 is a node"), "{refusal}");
+    assert_eq!(status, 403, "{refusal}");
+    assert!(refusal.contains("a1 is a node"), "{refusal}");
     assert_eq!(scene.end("certified treasurer").await.0, 409, "it takes a second one");
     assert_eq!(scene.add("certified treasurer", "ada", "treasurer").await.0, 200);
     let (_, refusal) = scene.add("certified treasurer", "bob", "treasurer").await;
@@ -306,6 +308,7 @@ async fn only_lists_of_files_and_keys_may_be_long() {
     let scene = Scene::new();
     let long = json!({ "reason": "", "more": "x".repeat(1 << 20) });
     let (status, why) = scene.send(ADMIN, "POST /v1/rebalance", long.clone()).await;
-    assert!(status == 400 && why.contains("at most 1 MiB"), "{status}: {why}");
+    assert_eq!(status, 400, "{status}: {why}");
+    assert!(why.contains("at most 1 MiB"), "{status}: {why}");
     assert_eq!(scene.send(ADMIN, "PUT /v1/resources/manifest", long).await.0, 200);
 }

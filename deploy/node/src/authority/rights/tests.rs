@@ -65,7 +65,8 @@ fn settlers_settle_control_nodes_book_deposits_and_treasurers_pay() {
     let given = [may(node("a1", [Settler])), may(node("a1", [Control])), may(person(Treasurer))];
     assert_eq!(given, [vec![1, 2], vec![5, 8], vec![3, 4, 6, 9]]);
     assert_eq!(given.iter().flatten().count(), KINDS.len(), "somebody may give each command");
-    assert!(may(node("a1", [Access, Opener, Voter])).is_empty() && may(person(Operator)).is_empty());
+    assert!(may(node("a1", [Access, Opener, Voter])).is_empty());
+    assert!(may(person(Operator)).is_empty());
 }
 
 #[test]
@@ -197,13 +198,12 @@ fn only_control_nodes_steer() {
     for key in
         ["hongbao/event", "hongbao/zone/a", "hongbao/people/eve", "hongbao/revoked", "hongbao/keylist/5a"]
     {
-        assert!(
-            may(&node("a1", [Control]), key) && !may(&node("a1", [Access, Opener, Settler, Voter]), key),
-            "{key}"
-        );
+        assert!(may(&node("a1", [Control]), key), "{key}");
+        assert!(!may(&node("a1", [Access, Opener, Settler, Voter]), key), "{key}");
         assert!(!may(&person(Treasurer), key), "{key}: people ask a node, which writes down that they did");
     }
-    assert!(may(&person(Treasurer), "hongbao/instant/5a") && !may(&person(Operator), "hongbao/instant/5a"));
+    assert!(may(&person(Treasurer), "hongbao/instant/5a"));
+    assert!(!may(&person(Operator), "hongbao/instant/5a"));
 }
 
 #[test]

@@ -49,7 +49,8 @@ fn check(from: Place, step: Step, now: u64, want: Result<Place, &str>) {
             assert_eq!((found.state, found.opens_until_ms), (state, until.map(UnixMs)), "{from:?} {step:?}");
         }
         (Err(failure), Err(words)) => {
-            assert!(failure.kind == ErrorKind::Refused && failure.message.contains(words), "{failure}");
+            assert_eq!(failure.kind, ErrorKind::Refused, "{failure}");
+            assert!(failure.message.contains(words), "{failure}");
         }
         (found, want) => panic!("{from:?} {step:?}: {found:?} instead of {want:?}"),
     }
@@ -141,7 +142,8 @@ fn packets_go_on_at_once_whatever_the_pace_was_and_never_more_than_all() {
         }
         let share = |now| released(&event, &event.slots[0], UnixMs(now)).ppb();
         assert!(share(160) < share(161) || share(160) == PPB, "{first}, then {second}");
-        assert!(share(200) <= PPB && (second < 100 || share(200) == PPB), "{first}, then {second}");
+        assert!(share(200) <= PPB, "{first}, then {second}");
+        assert!(second < 100 || share(200) == PPB, "{first}, then {second}");
     }
 }
 
@@ -163,7 +165,8 @@ fn rules_promise_nothing_beyond_the_plan() {
     let mut roster = roster();
     roster.claims_per_user_max = 3;
     let set = |rule| after(&event, &set(rule, None), &roster, 0, UnixMs(150)).map_err(|failure| failure.kind);
-    assert!(set("claims_per_user_max=3").is_ok() && set("claims_per_user_max=none").is_ok());
+    assert!(set("claims_per_user_max=3").is_ok());
+    assert!(set("claims_per_user_max=none").is_ok());
     assert_eq!(
         set("claims_per_user_max=4"),
         Err(ErrorKind::Invalid),
@@ -195,7 +198,8 @@ fn rules_are_planned_for_a_part_of_a_slot_and_move_with_it() {
 
     let refused = |slot, from, until, kind: ErrorKind, words: &str| {
         let failure = plan(&planned, slot, from, until).expect_err("not possible");
-        assert!(failure.kind == kind && failure.message.contains(words), "{failure}");
+        assert!(failure.kind == kind, "{failure}");
+        assert!(failure.message.contains(words), "{failure}");
     };
     refused("u", None, None, ErrorKind::NotFound, "there are s, t");
     refused("t", Some(299), None, ErrorKind::Invalid, "is no part of slot t, which runs from");
@@ -234,7 +238,8 @@ fn slots_move_without_overlap_and_tickets_stay_good() {
     let t = "t".to_owned();
     let refused = |step: Step, kind: ErrorKind, words: &str| {
         let failure = taken(&event, step, 150).expect_err("not possible");
-        assert!(failure.kind == kind && failure.message.contains(words), "{failure}");
+        assert!(failure.kind == kind, "{failure}");
+        assert!(failure.message.contains(words), "{failure}");
     };
     let start = |slot: &String, at| Step::MoveSlot { slot: slot.clone(), start_ms: UnixMs(at) };
     let extend = |slot: &String, at| Step::ExtendSlot { slot: slot.clone(), end_ms: UnixMs(at) };
@@ -276,7 +281,8 @@ fn a_missed_slot_runs_again_unless_it_was_ended_for_good() {
     let skipped = taken(&missed, Step::SkipSlot { slot: "s".to_owned() }, 150).expect("possible");
     for event in [skipped, restored(&missed, UnixMs(90), UnixMs(110))] {
         let failure = again(&event).expect_err("packets may be out that nobody knows of");
-        assert!(failure.kind == ErrorKind::Refused && failure.message.contains("for good"), "{failure}");
+        assert_eq!(failure.kind, ErrorKind::Refused, "{failure}");
+        assert!(failure.message.contains("for good"), "{failure}");
     }
 }
 
@@ -297,10 +303,8 @@ fn differences_are_said_with_what_is_to_come() {
     );
     assert_eq!(said(Step::Resume), [""; 0]);
     let unknown = taken(&event, set("pace=7", None), 150).expect_err("no rule");
-    assert!(
-        unknown.kind == ErrorKind::Invalid && unknown.message.contains("did you mean pace_percent"),
-        "{unknown}"
-    );
+    assert_eq!(unknown.kind, ErrorKind::Invalid, "{unknown}");
+    assert!(unknown.message.contains("did you mean pace_percent"), "{unknown}");
 }
 
 #[test]
@@ -334,6 +338,7 @@ fn every_time_has_a_least_and_a_most() {
         Step::ExtendSlot { slot: slot(), end_ms: UnixMs(never) },
     ] {
         let refusal = taken(&event(EventState::Open, None), step, 150).expect_err("out of bounds");
-        assert!(refusal.kind == ErrorKind::Invalid && refusal.message.contains("3650 days"), "{refusal}");
+        assert_eq!(refusal.kind, ErrorKind::Invalid, "{refusal}");
+        assert!(refusal.message.contains("3650 days"), "{refusal}");
     }
 }

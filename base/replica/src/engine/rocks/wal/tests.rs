@@ -241,7 +241,8 @@ fn garbage_in_the_last_record_is_refused_and_trimmed_on_the_operators_word() {
         bytes[from..].fill(0xa7);
     });
     let text = refused(&image, Mode::Log);
-    assert!(text.contains("kv log trim") && text.contains("kv member replace"), "{text}");
+    assert!(text.contains("kv log trim"), "{text}");
+    assert!(text.contains("kv member replace"), "{text}");
     assert_eq!(refused(&image, Mode::Log), text, "looking changes nothing");
     let cuts = trim(&image).expect("the last record");
     assert_eq!(cuts.len(), 1);
@@ -268,7 +269,8 @@ fn what_a_sound_record_follows_is_refused_with_advice_and_not_trimmed() {
         change(&wal, damage);
         let damaged = std::fs::read(&wal).expect("readable");
         let text = refused(&image, Mode::Log);
-        assert!(text.contains("a sound record follows") && !text.contains("trim"), "{text}");
+        assert!(text.contains("a sound record follows"), "{text}");
+        assert!(!text.contains("trim"), "{text}");
         assert!(text.contains("kv member replace"), "{text}");
         assert!(matches!(trim(&image), Err(TrimError::Refused(_))));
         assert_eq!(std::fs::read(&wal).expect("readable"), damaged, "a refusal changes nothing");
