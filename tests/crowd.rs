@@ -70,7 +70,7 @@ impl Phone {
     async fn cheat(mut self) -> Phone {
         for _ in 0..2 * NODES.len() {
             self.session.history = None;
-            self.session.near = self.session.near + 1;
+            self.session.near += 1;
             self.shake().await;
         }
         self

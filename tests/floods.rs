@@ -228,7 +228,7 @@ impl Quiet {
             assert!(rounds < ROUNDS_MAX, "{kind}: {wait:?} instead of {before:?}");
             sleep(Duration::from_millis(200)).await;
             wait = others_wait(cluster, &self.probes, self.bounds).await;
-            rounds = rounds + 1;
+            rounds += 1;
         }
         println!("{kind}: p99 {wait:?} after {before:?} in round {rounds}, {more} MiB more, {files} files");
         assert!(more < more_mib as u64, "{kind}: {more} MiB more");

@@ -292,8 +292,8 @@ impl QueueMachine {
                 txn.delete(table::dead_key(seq));
                 // No leadership gives this lease.
                 txn.put(table::acked_key(seq), store(&LeaseId::default()));
-                self.tally.dead = self.tally.dead - 1;
-                self.tally.acked = self.tally.acked + 1;
+                self.tally.dead -= 1;
+                self.tally.acked += 1;
                 seqs.push(seq);
             }
         }

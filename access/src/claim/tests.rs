@@ -189,7 +189,7 @@ fn play(slot_ms: u64, per_home: u32, away: std::ops::Range<u64>, claim_ms: u64) 
             claims.claim(place, &taken("a1", to));
             round_trips.add(claim_ms);
             shelf.push(Held { place, next: place.from, to });
-            claims_made = claims_made + 1;
+            claims_made += 1;
             look_at_ms = now_ms;
         }
         if now_ms.is_multiple_of(12) && !away.contains(&(now_ms - START)) {

@@ -55,7 +55,7 @@ impl Users {
         let mut missed = 0;
         while came < packets && missed < MISSES {
             if self.shake(at) {
-                came = came + 1;
+                came += 1;
                 missed = 0;
             } else {
                 missed += 1;

@@ -442,8 +442,8 @@ impl CellKeys {
             if amount_fen + u64::from(*amount) > self.budget_fen {
                 break;
             }
-            count = count + 1;
-            amount_fen = amount_fen + u64::from(*amount);
+            count += 1;
+            amount_fen += u64::from(*amount);
         }
         assert!(count > 0, "no packet is worth more than a key may protect");
         assert!(amount_fen <= self.budget_fen, "key {key} protects {amount_fen} of {}", self.budget_fen);

@@ -50,7 +50,7 @@ impl Table {
             self.fractions.push(u64::try_from(due - given).expect("a fraction is at most one"));
             given = due;
         }
-        assert!(rest % sum == 0, "the fractions of {total} do not add up to a whole number");
+        assert!(rest.is_multiple_of(sum), "the fractions of {total} do not add up to a whole number");
         assert!(self.wholes.len().is_multiple_of(self.columns), "a row has a weight for each column");
     }
 

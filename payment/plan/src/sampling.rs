@@ -247,8 +247,8 @@ mod tests {
         let mut a = 0.0;
         let mut b = 0.0;
         for (our, their) in ours.iter().zip(&theirs) {
-            a = a + our;
-            b = b + their;
+            a += our;
+            b += their;
             if a + b >= 20.0 {
                 chi_square += (a - b) * (a - b) / (a + b);
                 degrees += 1.0;

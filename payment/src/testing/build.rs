@@ -238,7 +238,7 @@ fn totals<K: Ord>(packets: &[Opening], key: impl Fn(&Opening) -> K) -> BTreeMap<
     let mut totals: BTreeMap<K, (u64, Fen)> = BTreeMap::new();
     for planned in packets {
         let (count, amount) = totals.entry(key(planned)).or_default();
-        *count = *count + 1;
+        *count += 1;
         *amount = amount.checked_add(planned.amount).expect("small");
     }
     totals

@@ -175,7 +175,7 @@ fn picture(story: &Story) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::drill::golden::{golden, sample};
+    use crate::drill::tests::{golden, sample};
 
     #[test]
     fn the_report_is_as_it_always_was() {

@@ -161,7 +161,7 @@ impl Story {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::drill::golden::sample;
+    use crate::drill::tests::sample;
 
     #[test]
     fn a_story_without_verdicts_is_not_ok() {

@@ -101,7 +101,7 @@ fn lane(out: &mut String, label: &str, letters: &[char]) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::drill::golden::{golden, sample};
+    use crate::drill::tests::{golden, sample};
 
     #[test]
     fn marks_stand_at_round_times() {

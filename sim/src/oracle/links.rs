@@ -43,7 +43,7 @@ pub fn check(run: &Evidence, rows: &BTreeMap<PacketId, Row>) -> Verdict {
             let wrong = match (request(link, *id), body) {
                 (None, Some(Body::State(state))) => {
                     told = *state;
-                    states = states + 1;
+                    states += 1;
                     None
                 }
                 (None, Some(Body::Credited(Credited { packet_id, amount_fen }))) => {

@@ -209,7 +209,7 @@ impl SealedSlots {
             let keys = roles.count_ones() as usize + count;
             let (sealed, after) = after.split_at_checked(keys * SECRET_LEN + TAG_LEN)?;
             slots.push((before, sealed.to_vec()));
-            before = before + count;
+            before += count;
             rest = after;
         }
         let is_possible = before <= usize::from(u16::MAX);

@@ -191,7 +191,7 @@ impl Shaker {
                 Some(Body::Error(error)) => outcome = Err(io::Error::other(error.code)),
                 Some(Body::Packet(packet)) if packet.ticket != self.last.ticket => {
                     self.last = packet;
-                    self.won = self.won + 1;
+                    self.won += 1;
                 }
                 _ => {}
             }

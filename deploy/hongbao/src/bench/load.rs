@@ -237,7 +237,7 @@ where
                     tally.lock().note(answer.map(|()| answered - asked));
                 }
                 asked = answered;
-                operation = operation + 1;
+                operation += 1;
             }
         };
         tasks.spawn_on(work, threads);
