@@ -1,5 +1,5 @@
 //! Attackers in the middle of an event on a real cluster with TLS, each with the certificate of one machine and more
-//! knowledge than it has: `docs/threat-model.md` names them.
+//! knowledge than it has: `docs/reference/threat-model.md` names them.
 //!
 //! Invariant: users get what they won, to the fen, and nobody else gets anything; what a role may do by itself leaves a
 //! trace that reconcile finds.

@@ -1,4 +1,4 @@
-//! Port that users talk to: calls as HTTP/JSON and gRPC, see `docs/operating/api.md`, the page that makes them, and downloads.
+//! Port that users talk to: calls as HTTP/JSON and gRPC, see `docs/apps/api.md`, the page that makes them, and downloads.
 //!
 //! Invariant: a call without a valid session token reaches neither the issuer nor the opener, and
 //! never more than `opens_max` opens are under way. A refusal never says more than its code: what was wrong with a

@@ -111,7 +111,7 @@ mod tests {
     use super::*;
 
     /// Examples for those who write a client in another language stand there.
-    const DOCS: &str = include_str!("../../../docs/operating/link.md");
+    const DOCS: &str = include_str!("../../../docs/apps/link.md");
 
     fn check<M: Message + Default + PartialEq + Debug>(message: M, expected: &str) {
         let mut bytes = Vec::new();

@@ -1,4 +1,4 @@
-//! Headers and JSON bodies of the edge port, see `docs/operating/api.md`. Nodes and clients share these definitions.
+//! Headers and JSON bodies of the edge port, see `docs/apps/api.md`. Nodes and clients share these definitions.
 
 use base64_simd::URL_SAFE_NO_PAD;
 use http::HeaderName;

@@ -1,4 +1,4 @@
-//! Requests and answers of the admin port, as nodes and commands share them. `docs/operating/admin.md` lists its
+//! Requests and answers of the admin port, as nodes and commands share them. `docs/reference/admin.md` lists its
 //! endpoints, and `world::rights` says who may call them.
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,4 +1,4 @@
-//! The admin endpoints of a node (docs/operating/admin.md): HTTP/JSON for operators and their tools.
+//! The admin endpoints of a node (docs/reference/admin.md): HTTP/JSON for operators and their tools.
 //!
 //! Invariant: whatever changes something, or tells more than how a node is, passes the guard (`guard.rs`). Changes
 //! go through KvSvr's compare-and-write, so it does not matter which node is asked.

@@ -1,4 +1,4 @@
-// The page on which people shake. It calls the edge that it came from: docs/operating/api.md.
+// The page on which people shake. It calls the edge that it came from: docs/apps/api.md.
 //
 // `kept` outlives a reload: the session, the history of the last packet, a ticket until it is opened, and the list
 // of the files that were downloaded.

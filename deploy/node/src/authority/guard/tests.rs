@@ -234,7 +234,7 @@ async fn an_unknown_outcome_is_written_as_that_and_one_that_nobody_waits_for_is_
 async fn every_call_that_is_documented_has_a_row_and_a_viewer_changes_nothing() {
     let scene = Scene::new();
     assert_eq!(scene.add(ADMIN, "vic", "viewer").await.0, 200);
-    let documented = include_str!("../../../../../docs/operating/admin.md").lines();
+    let documented = include_str!("../../../../../docs/reference/admin.md").lines();
     let documented: Vec<&str> =
         documented.filter_map(|line| line.strip_prefix("| `")?.split('`').next()).collect();
     assert_eq!(documented.len(), PortKind::Admin.calls().count());
