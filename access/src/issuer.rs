@@ -133,7 +133,7 @@ impl Issuer {
         let snapshot = self.snapshot()?;
         let state = snapshot.users.get(user)?;
         let pending = state.pending.as_deref().filter(|pending| snapshot.can_open(pending, now))?;
-        let record = snapshot.sealer.record_in(&pending.sealed);
+        let record = snapshot.sealer.record_in(user, &pending.sealed).ok()?;
         let is_it = |id: PacketId| (id.batch, id.serial) == (record.batch(), record.serial());
         (!opened.iter().any(|listed| is_it(listed.packet))).then(|| snapshot.show(user, &state, pending))
     }

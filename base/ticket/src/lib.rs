@@ -12,6 +12,7 @@ pub mod countersign;
 pub mod digest;
 mod error;
 pub mod file;
+#[cfg(any(feature = "mint", feature = "open"))]
 mod ghash;
 pub mod id;
 pub mod journal;

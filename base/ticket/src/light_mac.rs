@@ -27,18 +27,8 @@ impl LightMac {
 
     #[inline]
     pub fn tag<const N: usize>(&self, message: &[u8; N]) -> [u8; 16] {
-        self.tag_beside(message, || ())
-    }
-
-    /// Returns the tag, and has the processor do `other` work while it waits for the first block.
-    #[inline(always)]
-    pub(crate) fn tag_beside<const N: usize>(&self, message: &[u8; N], other: impl FnOnce()) -> [u8; 16] {
-        const {
-            {
-                assert!(0 < N, "a message of 1 to 60 bytes");
-                assert!(N <= (PARTS_MAX + 1) * PART_LEN, "a message of 1 to 60 bytes");
-            }
-        };
+        const { assert!(0 < N, "a message of 1 to 60 bytes") };
+        const { assert!(N <= (PARTS_MAX + 1) * PART_LEN, "a message of 1 to 60 bytes") };
         let (parts, rest) = message.split_at((N - 1) / PART_LEN * PART_LEN);
         let mut blocks = [Block::default(); PARTS_MAX];
         let blocks = &mut blocks[..parts.len() / PART_LEN];
@@ -50,7 +40,6 @@ impl LightMac {
         sum[..rest.len()].copy_from_slice(rest);
         sum[rest.len()] = 0x80;
         self.parts.encrypt_blocks(blocks);
-        other();
         for block in blocks {
             sum.iter_mut().zip(block).for_each(|(sum, byte)| *sum ^= *byte);
         }

@@ -32,9 +32,8 @@ impl Prover {
         Prover(LightMac::new([parts, sum]))
     }
 
-    /// Makes a proof beside `other` work ([`LightMac::tag_beside`]).
-    #[inline(always)]
-    pub(crate) fn prove(&self, user: UserId, issue: &Issue, other: impl FnOnce()) -> Proof {
+    #[inline]
+    pub(crate) fn prove(&self, user: UserId, issue: &Issue) -> Proof {
         let mut message = [0u8; 52];
         message[..8].copy_from_slice(&user.0.to_be_bytes());
         message[8..34].copy_from_slice(issue.record.as_bytes());
@@ -42,7 +41,7 @@ impl Prover {
         message[36..40].copy_from_slice(&issue.file.0.to_be_bytes());
         message[40..44].copy_from_slice(&issue.index.to_be_bytes());
         message[44..].copy_from_slice(&issue.issued_ms.0.to_be_bytes());
-        let [proof @ .., _, _, _, _] = self.0.tag_beside(&message, other);
+        let [proof @ .., _, _, _, _] = self.0.tag(&message);
         proof
     }
 }
@@ -81,7 +80,7 @@ impl Proofs {
         let Opening { user, record, slot, file, index, issued_ms, node, .. } = *opening;
         let prover =
             self.provers.get(node, || Prover::new(&self.master.proof_keys(node, self.event, self.build)));
-        prover.prove(user, &Issue { record, slot, file, index, issued_ms }, || ())
+        prover.prove(user, &Issue { record, slot, file, index, issued_ms })
     }
 }
 

@@ -11,8 +11,8 @@
 //!   AAD = domain (10) | bytes 0..6 | user u64 | event tag u64       the nonce is bound by GCM
 //!   key = HKDF-SHA256(ikm = node's seal key, salt = build id, info = domain | event tag u64)
 //! ```
-//! Sealing composes AES-256-GCM itself, five blocks at once (ADR 0023); unsealing is the crate `aes-gcm`, so every
-//! test of the two compares them.
+//! The cipher is AES-256-GCM from the crate `aes-gcm`. It runs in place with a detached tag, so sealing does
+//! not allocate.
 //!
 //! Numbers are big-endian. Only the named user can open it, in the named event and build; an access node that is
 //! captured loses its own key only. The opener checks the expiry, by the slot and the time of the issue.
@@ -23,13 +23,9 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use aes::cipher::BlockCipherEncrypt;
-use aes::{Aes256Enc, Block};
 use aes_gcm::{AeadInOut, Aes256Gcm, KeyInit};
-use multiversion::multiversion;
 use world::{NodeId, UnixMs};
 
-use crate::ghash::Ghash;
 use crate::id::{BuildId, EventTag, FileNo, SlotNo, UserId};
 use crate::keys::{NodeSealKey, SealMaster};
 use crate::limits::{RECORD_LEN, SEAL_COUNTER_MAX};
@@ -47,9 +43,13 @@ const SECRET_LEN: usize = RECORD_LEN + 2 + 4 + 4 + 8 + PROOF_LEN;
 const TAG_LEN: usize = 16;
 const _: () = assert!(HEADER_LEN + NONCE_LEN + SECRET_LEN + TAG_LEN == SEALED_LEN);
 
+const NONCE_AT: usize = HEADER_LEN;
+const SECRET_AT: usize = NONCE_AT + NONCE_LEN;
+const TAG_AT: usize = SECRET_AT + SECRET_LEN;
+
 const AAD_DOMAIN: &[u8; 10] = b"hb/ticket1";
 const AAD_LEN: usize = 32;
-const _: () = assert!(AAD_DOMAIN.len() + HEADER_LEN + 8 + 8 == AAD_LEN, "two GHASH blocks");
+const _: () = assert!(AAD_DOMAIN.len() + HEADER_LEN + 8 + 8 == AAD_LEN);
 
 pub type Sealed = [u8; SEALED_LEN];
 
@@ -65,7 +65,7 @@ pub struct SealNumber {
 impl SealNumber {
     /// Returns the number of a ticket, which says nothing about its being genuine.
     pub fn of(sealed: &Sealed) -> SealNumber {
-        SealNumber::from_nonce(sealed[6..18].try_into().expect("twelve bytes"))
+        SealNumber::from_nonce(sealed[NONCE_AT..SECRET_AT].try_into().expect("twelve bytes"))
     }
 
     pub fn from_nonce([n0, n1, e0, e1, e2, e3, c0, c1, c2, c3, c4, c5]: [u8; NONCE_LEN]) -> SealNumber {
@@ -94,13 +94,52 @@ fn header(event: EventTag) -> [u8; HEADER_LEN] {
     [v0, v1, e0, e1, e2, e3]
 }
 
-fn aad(header: [u8; HEADER_LEN], user: UserId, event: EventTag) -> [[u8; AAD_LEN / 2]; 2] {
-    let mut aad = [[0u8; AAD_LEN / 2]; 2];
-    aad[0][..10].copy_from_slice(AAD_DOMAIN);
-    aad[0][10..].copy_from_slice(&header);
-    aad[1][..8].copy_from_slice(&user.0.to_be_bytes());
-    aad[1][8..].copy_from_slice(&event.0);
+fn aad(user: UserId, event: EventTag) -> [u8; AAD_LEN] {
+    let mut aad = [0u8; AAD_LEN];
+    aad[..10].copy_from_slice(AAD_DOMAIN);
+    aad[10..16].copy_from_slice(&header(event));
+    aad[16..24].copy_from_slice(&user.0.to_be_bytes());
+    aad[24..].copy_from_slice(&event.0);
     aad
+}
+
+fn encode_secret(issue: &Issue, proof: &Proof) -> [u8; SECRET_LEN] {
+    let mut secret = [0u8; SECRET_LEN];
+    secret[..26].copy_from_slice(issue.record.as_bytes());
+    secret[26..28].copy_from_slice(&issue.slot.0.to_be_bytes());
+    secret[28..32].copy_from_slice(&issue.file.0.to_be_bytes());
+    secret[32..36].copy_from_slice(&issue.index.to_be_bytes());
+    secret[36..44].copy_from_slice(&issue.issued_ms.0.to_be_bytes());
+    secret[44..].copy_from_slice(proof);
+    secret
+}
+
+fn decode_secret(secret: &[u8; SECRET_LEN]) -> (Issue, Proof) {
+    let issue = Issue {
+        record: Record(secret[..26].try_into().expect("26 bytes")),
+        slot: SlotNo(u16::from_be_bytes([secret[26], secret[27]])),
+        file: FileNo(u32::from_be_bytes(secret[28..32].try_into().expect("four bytes"))),
+        index: u32::from_be_bytes(secret[32..36].try_into().expect("four bytes")),
+        issued_ms: UnixMs(u64::from_be_bytes(secret[36..44].try_into().expect("eight bytes"))),
+    };
+    (issue, secret[44..].try_into().expect("twelve bytes"))
+}
+
+/// Authenticates and decrypts a ticket. The caller checks its header.
+fn decrypt(
+    cipher: &Aes256Gcm,
+    user: UserId,
+    event: EventTag,
+    sealed: &Sealed,
+) -> Result<(Issue, Proof), NotGenuine> {
+    let nonce: [u8; NONCE_LEN] = sealed[NONCE_AT..SECRET_AT].try_into().expect("twelve bytes");
+    let mut secret: [u8; SECRET_LEN] = sealed[SECRET_AT..TAG_AT].try_into().expect("56 bytes");
+    let tag: [u8; TAG_LEN] = sealed[TAG_AT..].try_into().expect("sixteen bytes");
+    let aad = aad(user, event);
+    cipher
+        .decrypt_inout_detached((&nonce).into(), &aad, secret.as_mut_slice().into(), (&tag).into())
+        .map_err(|_| NotGenuine)?;
+    Ok(decode_secret(&secret))
 }
 
 /// Seals so far. In cache lines of its own: all processors write it, and read the keys.
@@ -109,8 +148,7 @@ struct Counter(AtomicU64);
 
 pub struct NodeSealer {
     prover: Prover,
-    aes: Aes256Enc,
-    hash: Ghash,
+    cipher: Aes256Gcm,
     node: NodeId,
     boot_epoch: u32,
     event: EventTag,
@@ -122,11 +160,10 @@ impl NodeSealer {
     pub fn new(key: NodeSealKey, node: NodeId, boot_epoch: u32, event: &str, build: BuildId) -> NodeSealer {
         assert!(key.node() == node, "node {node} was given the seal key of {}", key.node());
         let event = EventTag::of(event);
-        let aes = Aes256Enc::new((&*key.seal_key(event, build)).into());
-        let hash = Ghash::new(&aes);
+        let cipher = Aes256Gcm::new((&*key.seal_key(event, build)).into());
         let prover = Prover::new(&key.proof_keys(event, build));
         let counter = Counter(0.into());
-        NodeSealer { prover, aes, hash, node, boot_epoch, event, counter }
+        NodeSealer { prover, cipher, node, boot_epoch, event, counter }
     }
 
     /// Seals `issue` to `user`; `None` once this boot epoch has no nonce left, after 2^48 seals.
@@ -134,58 +171,29 @@ impl NodeSealer {
     pub fn seal(&self, user: UserId, issue: &Issue) -> Option<Sealed> {
         // Relaxed: only uniqueness of the number matters. It could wrap only after 2^64 calls.
         let counter = self.counter.0.fetch_add(1, Ordering::Relaxed);
-        (counter <= SEAL_COUNTER_MAX).then(|| seal(self, counter, user, issue))
+        if SEAL_COUNTER_MAX < counter {
+            return None;
+        }
+        let nonce = SealNumber { node: self.node.as_u16(), boot_epoch: self.boot_epoch, counter }.to_nonce();
+        let aad = aad(user, self.event);
+        let mut secret = encode_secret(issue, &self.prover.prove(user, issue));
+        let tag = self
+            .cipher
+            .encrypt_inout_detached((&nonce).into(), &aad, secret.as_mut_slice().into())
+            .expect("56 bytes are within the limits of AES-GCM");
+
+        let mut sealed = [0u8; SEALED_LEN];
+        sealed[..NONCE_AT].copy_from_slice(&header(self.event));
+        sealed[NONCE_AT..SECRET_AT].copy_from_slice(&nonce);
+        sealed[SECRET_AT..TAG_AT].copy_from_slice(&secret);
+        sealed[TAG_AT..].copy_from_slice(&tag);
+        Some(sealed)
     }
 
-    /// Returns the record in a ticket that this node has sealed and kept. Nothing is checked.
-    pub fn record_in(&self, sealed: &Sealed) -> Record {
-        let mut stream = counter_blocks(block(&sealed[6..18]));
-        self.aes.encrypt_blocks(&mut stream);
-        Record(std::array::from_fn(|at| sealed[18 + at] ^ stream[1 + at / 16][at % 16]))
+    /// Returns the record in a ticket that this node sealed to `user`, in any boot epoch.
+    pub fn record_in(&self, user: UserId, sealed: &Sealed) -> Result<Record, NotGenuine> {
+        decrypt(&self.cipher, user, self.event, sealed).map(|(issue, _)| issue.record)
     }
-}
-
-/// Reads up to 16 bytes as the beginning of a block.
-#[inline(always)]
-fn block(bytes: &[u8]) -> u128 {
-    let mut block = [0; 16];
-    block[..bytes.len()].copy_from_slice(bytes);
-    u128::from_be_bytes(block)
-}
-
-/// Seals a ticket. Blocks are numbers, so that they stay in registers: to read one that was written in parts takes as
-/// long as to encrypt it. Cipher and hash are inlined only where their instructions are known to exist.
-#[multiversion(targets("x86_64+avx2+aes+pclmulqdq"))]
-fn seal(sealer: &NodeSealer, counter: u64, user: UserId, issue: &Issue) -> Sealed {
-    let nonce = SealNumber { node: sealer.node.as_u16(), boot_epoch: sealer.boot_epoch, counter }.to_nonce();
-    let mut stream = counter_blocks(block(&nonce));
-    let proof = block(&sealer.prover.prove(user, issue, || sealer.aes.encrypt_blocks(&mut stream)));
-    let Issue { record: Record(record), slot, file, index, issued_ms } = issue;
-    let text = [
-        block(&stream[1]) ^ block(&record[..16]),
-        block(&stream[2]) ^ (block(&record[16..]) | u128::from(slot.0) << 32 | u128::from(file.0)),
-        block(&stream[3]) ^ (u128::from(*index) << 96 | u128::from(issued_ms.0) << 32 | proof >> 96),
-        block(&stream[4][..8]) ^ proof << 32,
-    ];
-    let header = header(sealer.event);
-    let aad = aad(header, user, sealer.event);
-    let bits = (8 * AAD_LEN as u128) << 64 | (8 * SECRET_LEN as u128);
-    let hash = sealer.hash.of([0, block(&aad[0]), block(&aad[1]), text[0], text[1], text[2], text[3], bits]);
-
-    let mut sealed = [0u8; SEALED_LEN];
-    sealed[..6].copy_from_slice(&header);
-    sealed[6..18].copy_from_slice(&nonce);
-    for (place, text) in sealed[18..].as_chunks_mut().0.iter_mut().zip(text) {
-        *place = text.to_be_bytes();
-    }
-    sealed[74..].copy_from_slice(&(hash ^ block(&stream[0])).to_be_bytes());
-    sealed
-}
-
-/// Returns the blocks whose encryptions mask the tag and encrypt the secret.
-#[inline(always)]
-fn counter_blocks(nonce: u128) -> [Block; 5] {
-    [1, 2, 3, 4, 5].map(|counter| (nonce | counter).to_be_bytes().into())
 }
 
 pub struct Unsealer {
@@ -203,33 +211,13 @@ impl Unsealer {
     /// Returns a ticket's content, the node that sealed it, and its proof of issue, which only settlement can check.
     pub fn open(&self, user: UserId, sealed: &[u8]) -> Result<(Issue, NodeId, Proof), NotGenuine> {
         let sealed: &Sealed = sealed.try_into().map_err(|_| NotGenuine)?;
-        let header = header(self.event);
-        if sealed[..HEADER_LEN] != header {
+        if sealed[..HEADER_LEN] != header(self.event) {
             return Err(NotGenuine);
         }
-        let node = NodeId::from_u16(u16::from_be_bytes([sealed[6], sealed[7]])).ok_or(NotGenuine)?;
-        let nonce: [u8; NONCE_LEN] = sealed[6..18].try_into().expect("twelve bytes");
-        let mut secret: [u8; SECRET_LEN] = sealed[18..74].try_into().expect("56 bytes");
-        let tag: [u8; TAG_LEN] = sealed[74..].try_into().expect("sixteen bytes");
-        let aad = aad(header, user, self.event);
+        let node = NodeId::from_u16(SealNumber::of(sealed).node).ok_or(NotGenuine)?;
         let make = || Aes256Gcm::new((&*self.master.seal_key(node, self.event, self.build)).into());
-        self.ciphers
-            .get(node, make)
-            .decrypt_inout_detached(
-                (&nonce).into(),
-                aad.as_flattened(),
-                secret.as_mut_slice().into(),
-                (&tag).into(),
-            )
-            .map_err(|_| NotGenuine)?;
-        let issue = Issue {
-            record: Record(secret[..26].try_into().expect("26 bytes")),
-            slot: SlotNo(u16::from_be_bytes([secret[26], secret[27]])),
-            file: FileNo(u32::from_be_bytes(secret[28..32].try_into().expect("four bytes"))),
-            index: u32::from_be_bytes(secret[32..36].try_into().expect("four bytes")),
-            issued_ms: UnixMs(u64::from_be_bytes(secret[36..44].try_into().expect("eight bytes"))),
-        };
-        Ok((issue, node, secret[44..].try_into().expect("twelve bytes")))
+        let (issue, proof) = decrypt(self.ciphers.get(node, make), user, self.event, sealed)?;
+        Ok((issue, node, proof))
     }
 }
 

@@ -124,6 +124,7 @@ proptest! {
         let sealed = sealer(name).seal(UserId(user), &issue).expect("sealed");
         let (found, sealed_by, _) = unsealer().open(UserId(user), &sealed).expect("genuine");
         prop_assert_eq!((found, sealed_by), (issue, node(name)));
-        prop_assert_eq!(sealer(name).record_in(&sealed), record);
+        prop_assert_eq!(sealer(name).record_in(UserId(user), &sealed), Ok(record));
+        prop_assert_eq!(sealer(name).record_in(UserId(user ^ 1), &sealed), Err(NotGenuine));
     }
 }
