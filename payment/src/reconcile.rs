@@ -11,6 +11,7 @@
 mod accepted;
 mod audit;
 pub mod credit;
+mod explain;
 pub mod forestalled;
 pub mod journals;
 mod plan;

@@ -14,6 +14,7 @@ use world::UnixMs;
 use super::plan::{Difference, PlanSlice};
 use super::report::{
     BatchLine, FINDINGS_MAX, FORMAT, Finding, Outstanding, REJECTIONS_MAX, RejectionLine, Report, Totals,
+    rule,
 };
 use crate::keyspace;
 use crate::ledger::{Account, AccountKind, Ledger, LedgerError, Transfer};
@@ -215,16 +216,16 @@ impl<'a> Auditor<'a> {
         let spent = [line.credited.fen, line.pending.fen, line.refunded_fen];
         let spent = spent.into_iter().fold(0, u64::saturating_add);
         line.unissued_fen = line.plan.fen.saturating_sub(spent);
-        self.equal(batch, "files hold the budget", budget, plan);
+        self.equal(batch, rule::FILES_HOLD_BUDGET, budget, plan);
         if line.plan.fen < spent {
-            self.equal(batch, "credited + pending + refunded is at most the plan", plan, signed(spent));
+            self.equal(batch, rule::SPENT_WITHIN_PLAN, plan, signed(spent));
         }
         if complete {
             let account = |kind| Account { tag: self.manifest.build.tag(), batch, kind };
             let deposit = self.booked.balance(account(AccountKind::Sponsor)).saturating_neg();
             let escrow = self.found.balance(account(AccountKind::Escrow));
-            self.equal(batch, "the deposit is the budget", budget, deposit);
-            self.equal(batch, "escrow is what nobody opened", signed(line.unissued_fen), escrow);
+            self.equal(batch, rule::DEPOSIT_IS_BUDGET, budget, deposit);
+            self.equal(batch, rule::ESCROW_IS_UNOPENED, signed(line.unissued_fen), escrow);
         }
     }
 

@@ -17,6 +17,14 @@ const DOMAIN: &str = "hongbao/report";
 pub(crate) const FINDINGS_MAX: usize = 1000;
 pub(crate) const REJECTIONS_MAX: usize = 1000;
 
+/// Values of `rule` in a finding about a batch. They appear in signed reports and must not change.
+pub(super) mod rule {
+    pub const FILES_HOLD_BUDGET: &str = "files hold the budget";
+    pub const SPENT_WITHIN_PLAN: &str = "credited + pending + refunded is at most the plan";
+    pub const DEPOSIT_IS_BUDGET: &str = "the deposit is the budget";
+    pub const ESCROW_IS_UNOPENED: &str = "escrow is what nobody opened";
+}
+
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct BatchLine {
     pub batch: BatchId,
