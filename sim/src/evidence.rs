@@ -72,8 +72,15 @@ pub struct Evidence {
 pub struct Surge {
     pub node: NodeId,
     pub time_ms: Range<u64>,
-    /// Arrival and wait of each request, in milliseconds.
-    pub turns: Vec<(u64, u64)>,
+    /// Requests, in order of arrival.
+    pub turns: Vec<Turn>,
+}
+
+/// Arrival time of one request, and how long it waited for the processor.
+#[derive(Clone, Copy, Debug)]
+pub struct Turn {
+    pub at_ms: u64,
+    pub wait_ms: u64,
 }
 
 /// Findings of the operator at the end of an event.

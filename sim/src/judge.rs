@@ -176,7 +176,7 @@ pub(crate) fn so_far(evidence: &Evidence) -> Option<Verdict> {
 /// Returns what the watch of claims has yet to report, as the end of a sentence.
 pub(crate) fn still_unseen(evidence: &Evidence) -> Option<String> {
     let claims = evidence.closing.as_ref().map_or(0, |closing| closing.claims);
-    let of_claims = |write: &&(i64, ControlWrite)| !matches!(write.1, ControlWrite::Zone { .. });
+    let of_claims = |(_, write): &&(i64, ControlWrite)| !matches!(write, ControlWrite::Zone { .. });
     let seen = evidence.control.iter().filter(of_claims).count();
     (seen < claims).then(|| format!("the watch to tell of {claims} claims and returns: it told of {seen}"))
 }

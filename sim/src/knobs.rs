@@ -3,6 +3,7 @@
 //! Invariant: the same seed gives the same knobs. A new knob is drawn last, so that it changes no other.
 
 use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
 
 use admin::config::all_roles;
 use rand::RngExt;
@@ -74,17 +75,24 @@ pub enum Flow {
     MustBeSeen,
 }
 
+/// Raft's heartbeat interval and the bounds of its election timeout.
+#[derive(Clone, Copy, Debug)]
+pub struct RaftTimes {
+    pub heartbeat_ms: u64,
+    pub election_min_ms: u64,
+    pub election_max_ms: u64,
+}
+
 #[derive(Clone, Debug)]
 pub struct Knobs {
     pub scenario: Scenario,
     pub data_groups: u32,
     pub partitions: u32,
-    /// Raft's heartbeat, and its shortest and longest election timeout.
-    pub raft_ms: (u64, u64, u64),
+    pub raft: RaftTimes,
     pub snapshot_every: u64,
     pub keep_entries: u64,
     /// Shortest and longest way of a message between two hosts.
-    pub latency_ms: (u64, u64),
+    pub latency_ms: RangeInclusive<u64>,
     pub syncs: SyncTimes,
     /// Messages in the queue beyond which producers are refused.
     pub high_water: u64,
@@ -141,10 +149,14 @@ impl Knobs {
             scenario: if chance.random_ratio(1, 4) { Scenario::Queue } else { Scenario::Event },
             data_groups: chance.random_range(1..=2),
             partitions: chance.random_range(1..=2),
-            raft_ms: (heartbeat, election, election * 2),
+            raft: RaftTimes {
+                heartbeat_ms: heartbeat,
+                election_min_ms: election,
+                election_max_ms: election * 2,
+            },
             snapshot_every: pick(chance, &[30, 100, 400, 5_000]),
             keep_entries: pick(chance, &[5, 20, 100]),
-            latency_ms: (latency_min, latency_min + chance.random_range(1..=12)),
+            latency_ms: latency_min..=latency_min + chance.random_range(1..=12),
             syncs: SyncTimes {
                 min_ms: sync_min,
                 max_ms: sync_min + chance.random_range(1..=20),
@@ -261,10 +273,10 @@ mod tests {
     fn every_seed_gives_knobs_that_a_cluster_accepts() {
         for seed in 0..2_000 {
             let knobs = Knobs::derive(seed);
-            let (heartbeat, from, to) = knobs.raft_ms;
-            assert!(2 * heartbeat < from, "{knobs:?}");
-            assert!(from < to, "{knobs:?}");
-            assert!(knobs.latency_ms.0 < knobs.latency_ms.1, "{knobs:?}");
+            let RaftTimes { heartbeat_ms, election_min_ms, election_max_ms } = knobs.raft;
+            assert!(2 * heartbeat_ms < election_min_ms, "{knobs:?}");
+            assert!(election_min_ms < election_max_ms, "{knobs:?}");
+            assert!(knobs.latency_ms.start() < knobs.latency_ms.end(), "{knobs:?}");
             assert!(u64::from(knobs.partitions) <= knobs.high_water, "{knobs:?}");
             assert!(knobs.syncs.min_ms <= knobs.syncs.max_ms, "{knobs:?}");
             let slots = knobs.slots_to_the_end();

@@ -11,8 +11,20 @@ use crate::knobs::{Knobs, Scenario};
 use crate::schedule::Class;
 use crate::schedule::derive::Mix;
 
-/// Scenario, classes of faults with the least number of episodes in half a minute, and sizes.
-type Preset = (Option<Scenario>, &'static [(Class, u32)], fn(&mut Knobs));
+struct Preset {
+    /// `None`: the seed chooses.
+    scenario: Option<Scenario>,
+    /// Fault classes, each with its minimum number of episodes per 30 seconds.
+    faults: &'static [(Class, u32)],
+    /// Sets the knobs that the mutant needs.
+    adjust: fn(&mut Knobs),
+}
+
+impl Preset {
+    fn new(scenario: Option<Scenario>, faults: &'static [(Class, u32)], adjust: fn(&mut Knobs)) -> Preset {
+        Preset { scenario, faults, adjust }
+    }
+}
 
 const ANY: Option<Scenario> = None;
 const EVENT: Option<Scenario> = Some(Scenario::Event);
@@ -24,50 +36,63 @@ fn preset(mutant: Mutant) -> Preset {
     use Class as C;
     use Mutant as M;
     match mutant {
-        M::AckBeforeFsync | M::VoteNotDurable | M::LeaderRestored => (ANY, &[(C::Amnesia, 6)], as_drawn),
-        M::ReadWithoutQuorum => (ANY, &[(C::Partition, 6)], as_drawn),
-        M::SnapshotNotFlushed => (ANY, &[(C::PowerCut, 6), (C::Snapshot, 6)], as_drawn),
-        M::CompareIgnored | M::DeleteForgotten => (ANY, &[], as_drawn),
+        M::AckBeforeFsync | M::VoteNotDurable | M::LeaderRestored => {
+            Preset::new(ANY, &[(C::Amnesia, 6)], as_drawn)
+        }
+        M::ReadWithoutQuorum => Preset::new(ANY, &[(C::Partition, 6)], as_drawn),
+        M::SnapshotNotFlushed => Preset::new(ANY, &[(C::PowerCut, 6), (C::Snapshot, 6)], as_drawn),
+        M::CompareIgnored | M::DeleteForgotten => Preset::new(ANY, &[], as_drawn),
         M::ProposeUndecoded | M::UnknownStopsApplying | M::RawMoney | M::SenderIgnored => {
-            (ANY, &[], |knobs| knobs.hostile = true)
+            Preset::new(ANY, &[], |knobs| knobs.hostile = true)
         }
-        M::UnknownIsSuccess => (QUEUE, &[(C::Partition, 6), (C::Crash, 6)], as_drawn),
-        M::DedupSkipped | M::LeaseNotFenced | M::DeadLetterDropped => (QUEUE, &[], as_drawn),
-        M::AckBeforeRow | M::BootEpochReused | M::InsertOverwrites => (EVENT, &[(C::Crash, 6)], as_drawn),
+        M::UnknownIsSuccess => Preset::new(QUEUE, &[(C::Partition, 6), (C::Crash, 6)], as_drawn),
+        M::DedupSkipped | M::LeaseNotFenced | M::DeadLetterDropped => Preset::new(QUEUE, &[], as_drawn),
+        M::AckBeforeRow | M::BootEpochReused | M::InsertOverwrites => {
+            Preset::new(EVENT, &[(C::Crash, 6)], as_drawn)
+        }
         // A claim has to arrive, and its answer not.
-        M::RequestedLength => (EVENT, &[(C::OneWay, 6), (C::Hold, 6)], Knobs::lengthen_slots),
-        M::ClaimAllDue => (EVENT, &[], Knobs::lengthen_slots),
-        M::ClaimOverwrites => (EVENT, &[(C::Zombie, 2), (C::Partition, 6)], as_drawn),
+        M::RequestedLength => Preset::new(EVENT, &[(C::OneWay, 6), (C::Hold, 6)], Knobs::lengthen_slots),
+        M::ClaimAllDue => Preset::new(EVENT, &[], Knobs::lengthen_slots),
+        M::ClaimOverwrites => Preset::new(EVENT, &[(C::Zombie, 2), (C::Partition, 6)], as_drawn),
         M::ClaimNotFenced => {
-            (EVENT, &[(C::Zombie, 6)], |knobs| knobs.slots_at = Some(knobs.slots_to_the_end()))
+            Preset::new(EVENT, &[(C::Zombie, 6)], |knobs| knobs.slots_at = Some(knobs.slots_to_the_end()))
         }
-        M::KeyListIgnored => (EVENT, &[], |knobs| knobs.revoked_key = true),
+        M::KeyListIgnored => Preset::new(EVENT, &[], |knobs| knobs.revoked_key = true),
         M::PlanNotCompared | M::ProofIgnored | M::IdWithoutProof | M::OpeningsTaken => {
-            (EVENT, &[], |knobs| knobs.forged_packets = 3)
+            Preset::new(EVENT, &[], |knobs| knobs.forged_packets = 3)
         }
-        M::LimitIgnored => (EVENT, &[], |knobs| (knobs.claims_per_user, knobs.greedy_one_in) = (3, 1)),
-        M::LoweredLimitIgnored => (EVENT, &[], |knobs| {
+        M::LimitIgnored => Preset::new(EVENT, &[], |knobs| {
+            knobs.claims_per_user = 3;
+            knobs.greedy_one_in = 1;
+        }),
+        M::LoweredLimitIgnored => Preset::new(EVENT, &[], |knobs| {
             knobs.steered = true;
             knobs.flow = None;
             knobs.greedy_one_in = 1;
         }),
-        M::LineIgnored => (EVENT, &[(C::Surge, 30)], as_drawn),
-        M::ChangeNotTold => (EVENT, &[], |knobs| knobs.linked = true),
-        M::RefundTwice => (EVENT, &[], as_drawn),
+        M::LineIgnored => Preset::new(EVENT, &[(C::Surge, 30)], as_drawn),
+        M::ChangeNotTold => Preset::new(EVENT, &[], |knobs| knobs.linked = true),
+        M::RefundTwice => Preset::new(EVENT, &[], as_drawn),
         M::QuotaIgnored | M::TtlIgnored | M::OpensLast => {
             // Many packets for each user, and no judge who wants the pace of the plan.
-            (EVENT, &[], |knobs| (knobs.steered, knobs.flow, knobs.claims_per_user) = (true, None, 50))
+            Preset::new(EVENT, &[], |knobs| {
+                knobs.steered = true;
+                knobs.flow = None;
+                knobs.claims_per_user = 50;
+            })
         }
-        M::FilesIgnored => {
-            (EVENT, &[], |knobs| (knobs.steered, knobs.flow, knobs.linked) = (true, None, false))
-        }
+        M::FilesIgnored => Preset::new(EVENT, &[], |knobs| {
+            knobs.steered = true;
+            knobs.flow = None;
+            knobs.linked = false;
+        }),
     }
 }
 
 pub fn shape(mutant: Mutant, knobs: &mut Knobs) {
-    let (scenario, _, sizes) = preset(mutant);
+    let Preset { scenario, adjust, .. } = preset(mutant);
     knobs.scenario = scenario.unwrap_or(knobs.scenario);
-    sizes(knobs);
+    adjust(knobs);
 }
 
 pub(crate) fn stir(mutant: Mutant, mix: &mut Mix) {
@@ -75,7 +100,7 @@ pub(crate) fn stir(mutant: Mutant, mix: &mut Mix) {
         // A quota is judged only after seconds of calm, and a surge needs a node that stays up.
         mix.clear();
     }
-    for (class, episodes) in preset(mutant).1 {
+    for (class, episodes) in preset(mutant).faults {
         let intensity = mix.entry(*class).or_default();
         *intensity = (*episodes).max(*intensity);
     }

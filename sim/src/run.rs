@@ -162,7 +162,8 @@ pub struct Summary {
 /// Runs a seed on this thread, which must be simulated already ([`crate::time`]). End the process
 /// afterwards: tokio's and hyper's counters belong to the process.
 pub fn run(seed: u64, options: &Options) -> Result<Summary, OpError> {
-    let started = (clock_ms(ClockId::Monotonic), cpu_ms());
+    let started_wall_ms = clock_ms(ClockId::Monotonic);
+    let started_cpu_ms = cpu_ms();
     if let Some(mutant) = options.what.mutant {
         world::mutant::arm(mutant).context(ErrorKind::Invalid, format!("arming {}", mutant.name()))?;
     }
@@ -206,8 +207,8 @@ pub fn run(seed: u64, options: &Options) -> Result<Summary, OpError> {
     // Its hosts may be broken: dropping them would run their code outside any host.
     std::mem::forget(stage);
     let (trace, trace_lines) = trace::end().unwrap_or_else(|error| (error.to_string(), 0));
-    let wall_ms = clock_ms(ClockId::Monotonic) - started.0;
-    let cpu_ms = cpu_ms() - started.1;
+    let wall_ms = clock_ms(ClockId::Monotonic) - started_wall_ms;
+    let cpu_ms = cpu_ms() - started_cpu_ms;
     Ok(Summary {
         seed,
         scenario: format!("{:?}", knobs.scenario).to_lowercase(),
@@ -270,7 +271,8 @@ pub fn unjudged(seed: u64, options: &Options, why: String) -> Summary {
 /// Returns the schedule of a seed, and the scene it is played on.
 pub fn played(seed: u64, options: &Options) -> Result<(Scene, Schedule), OpError> {
     let knobs = knobs(seed, options);
-    Ok((scene(&knobs), plan(seed, &knobs, options)?.1))
+    let (_, schedule) = plan(seed, &knobs, options)?;
+    Ok((scene(&knobs), schedule))
 }
 
 fn scene(knobs: &Knobs) -> Scene {

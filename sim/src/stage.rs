@@ -51,7 +51,7 @@ use crate::host::orders::{Given, obey};
 use crate::host::queue::{Line, QueueClient, count};
 use crate::host::{APPS, BANK, CROWD, OPERATOR, bank, probe};
 use crate::issue_recorder;
-use crate::knobs::{Knobs, Purpose, Scenario, stream};
+use crate::knobs::{Knobs, Purpose, RaftTimes, Scenario, stream};
 use crate::run_state::RunState;
 use crate::schedule::{Build, Kind, NODES, Order, Schedule, TicketDamage};
 
@@ -164,8 +164,8 @@ fn simulation(seed: u64, knobs: &Knobs) -> turmoil::Sim<'static> {
         .epoch(UNIX_EPOCH + Duration::from_millis(EPOCH_MS))
         .simulation_duration(DURATION_MAX)
         .tick_duration(TICK)
-        .min_message_latency(Duration::from_millis(knobs.latency_ms.0))
-        .max_message_latency(Duration::from_millis(knobs.latency_ms.1))
+        .min_message_latency(Duration::from_millis(*knobs.latency_ms.start()))
+        .max_message_latency(Duration::from_millis(*knobs.latency_ms.end()))
         .tcp_capacity(TCP_CAPACITY)
         .enable_random_order()
         .build()
@@ -205,7 +205,7 @@ fn cluster(knobs: &Knobs, nodes: &[NodeId], minted: &Minted) -> Cluster {
 }
 
 fn tuning(knobs: &Knobs) -> Tuning {
-    let (heartbeat_ms, election_min_ms, election_max_ms) = knobs.raft_ms;
+    let RaftTimes { heartbeat_ms, election_min_ms, election_max_ms } = knobs.raft;
     let replica = ReplicaConfig {
         heartbeat_ms,
         election_min_ms,

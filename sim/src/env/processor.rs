@@ -20,6 +20,7 @@ use tokio::time::{Sleep, sleep};
 use world::net::{Connection, Incoming, Line, Net};
 
 use super::time::elapsed_ms;
+use crate::evidence::Turn;
 
 /// Requests that it serves in a second: twice what a node always admits.
 pub(crate) const TURNS_PER_S: u32 = 2_000;
@@ -32,13 +33,13 @@ pub(crate) struct Processor(Mutex<State>);
 struct State {
     is_slow: bool,
     free_at_us: u64,
-    /// Arrival and wait of each request of this surge, in milliseconds.
-    turns: Vec<(u64, u64)>,
+    /// Requests of this surge, in order of arrival.
+    turns: Vec<Turn>,
 }
 
 impl Processor {
     /// Begins or ends a surge; returns the turns since the last call.
-    pub(crate) fn set_slow(&self, is_slow: bool) -> Vec<(u64, u64)> {
+    pub(crate) fn set_slow(&self, is_slow: bool) -> Vec<Turn> {
         let mut state = self.0.lock();
         state.is_slow = is_slow;
         take(&mut state.turns)
@@ -50,7 +51,7 @@ impl Processor {
         let now_ms = elapsed_ms();
         state.free_at_us = state.free_at_us.max(1_000 * now_ms) + TURN_US;
         let wait_ms = state.free_at_us / 1_000 - now_ms;
-        state.turns.push((now_ms, wait_ms));
+        state.turns.push(Turn { at_ms: now_ms, wait_ms });
         Some(Duration::from_millis(wait_ms))
     }
 }
@@ -59,19 +60,22 @@ impl Line for Processor {
     fn wait(&self) -> Duration {
         let state = self.0.lock();
         let now_ms = elapsed_ms();
-        let served = state.turns.partition_point(|(at_ms, wait_ms)| at_ms + wait_ms <= now_ms);
-        Duration::from_millis(state.turns.get(served).map_or(0, |(_, wait_ms)| *wait_ms))
+        let served = state.turns.partition_point(|turn| turn.at_ms + turn.wait_ms <= now_ms);
+        Duration::from_millis(state.turns.get(served).map_or(0, |turn| turn.wait_ms))
     }
 }
 
 /// A node's network, whose ports for users are served by its processor.
-pub(crate) struct Served(pub Arc<dyn Net>, pub Arc<Processor>);
+pub(crate) struct Served {
+    pub net: Arc<dyn Net>,
+    pub processor: Arc<Processor>,
+}
 
 #[async_trait]
 impl Net for Served {
     async fn listen(&self, address: &str) -> io::Result<Incoming> {
-        let incoming = self.0.listen(address).await?;
-        let processor = Arc::clone(&self.1);
+        let incoming = self.net.listen(address).await?;
+        let processor = Arc::clone(&self.processor);
         if !address.ends_with(":7001") && !address.ends_with(":7002") {
             return Ok(incoming);
         }
@@ -84,7 +88,7 @@ impl Net for Served {
     }
 
     async fn connect(&self, address: &str) -> io::Result<Connection> {
-        self.0.connect(address).await
+        self.net.connect(address).await
     }
 }
 

@@ -4,6 +4,7 @@
 
 pub mod lease;
 
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -44,7 +45,7 @@ impl Api for Etcd {
     const PREFIX: &'static str = "e/";
     const REMOVALS: Removals = Removals::Plain;
     const TELLS_BEFORE: bool = true;
-    const STAYS_MS: (u64, u64) = (500, 6_000);
+    const STAYS_MS: RangeInclusive<u64> = 500..=6_000;
     type Watch = WatchStream;
 
     fn recorded(evidence: &mut Evidence) -> &mut Recorded<KvHistory, KvEnd> {

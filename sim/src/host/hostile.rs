@@ -5,6 +5,7 @@
 //!
 //! Not here: bytes that do not decode, and callers that take more than their share (`tests/floods.rs`).
 
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -60,7 +61,7 @@ use crate::history::{HostileCall, Outcome};
 use crate::run_state::RunState;
 
 const ANSWER_WITHIN: Duration = Duration::from_millis(2_000);
-const PAUSE_MS: (u64, u64) = (20, 250);
+const PAUSE_MS: RangeInclusive<u64> = 20..=250;
 /// Errors after which a request may have been carried out.
 const UNCLEAR: [Code; 3] = [Code::Unavailable, Code::DeadlineExceeded, Code::Cancelled];
 /// Characters of a request that reports show.
@@ -85,7 +86,8 @@ struct Ports {
     raft: Channel,
     peers: Channel,
     /// Ports for etcd's API and for Raft of b1, in whose name the client speaks with the certificate of a1.
-    victim: (Channel, Channel),
+    victim_etcd: Channel,
+    victim_raft: Channel,
     edge: HttpClient,
     admin: HttpClient,
 }
@@ -116,7 +118,7 @@ impl HostileClient {
             };
             tracing::info!(target: "sim::hostile", op = id, ?outcome);
             self.shared.evidence().hostile.finish(self.shared.moment(), id, outcome);
-            pause(&mut self.chance, PAUSE_MS.0..=PAUSE_MS.1).await;
+            pause(&mut self.chance, PAUSE_MS).await;
         }
     }
 }
@@ -132,7 +134,8 @@ impl Ports {
             etcd: channel(&node.etcd)?,
             raft: channel(&node.raft)?,
             peers: channel(&node.peers)?,
-            victim: (channel(&cluster.nodes[1].etcd)?, channel(&cluster.nodes[1].raft)?),
+            victim_etcd: channel(&cluster.nodes[1].etcd)?,
+            victim_raft: channel(&cluster.nodes[1].raft)?,
             edge: HttpClient::new(Arc::clone(&net), &node.edge),
             admin: client_of(Arc::clone(&net), node),
         })
@@ -162,11 +165,11 @@ impl Ports {
             }
             Request::Beat(request) => beat(raft, &self.cluster, request, sender()).await,
             Request::BeatOfAnother { terms_ahead } => {
-                let (of_etcd, of_raft) = self.victim.clone();
+                let of_etcd = self.victim_etcd.clone();
                 let any = RangeRequest { key: OWN_KEY.into(), serializable: true, ..RangeRequest::default() };
                 let header = KvClient::new(of_etcd).range(any).await?.into_inner().header.unwrap_or_default();
                 let term = header.raft_term + terms_ahead;
-                let node = member_at(of_raft, &self.cluster).await?;
+                let node = member_at(self.victim_raft.clone(), &self.cluster).await?;
                 let vote = Some(raft_pb::Vote { term, node, committed: true });
                 let request = Some(raft_pb::AppendRequest { vote, ..raft_pb::AppendRequest::default() });
                 beat(raft, &self.cluster, raft_pb::BeatRequest { group: 0, request }, node).await

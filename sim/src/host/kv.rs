@@ -5,6 +5,7 @@
 //! that the order of numbers is never stricter than that of real time. A client whose device fails drops its call,
 //! which stays unknown, and forgets what it has read.
 
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -44,7 +45,7 @@ pub trait Api: Send + 'static {
     /// True if watchers are told of the pair before each change.
     const TELLS_BEFORE: bool;
     /// Shortest and longest time after which a watcher goes on elsewhere.
-    const STAYS_MS: (u64, u64);
+    const STAYS_MS: RangeInclusive<u64>;
     type Watch: Send;
 
     fn recorded(evidence: &mut Evidence) -> &mut Recorded<KvHistory, KvEnd>;
@@ -88,7 +89,8 @@ impl<A: Api> KvClient<A> {
                 Some(outcome) => calls.saw(&call, &outcome),
                 None => calls.forget(),
             }
-            pause(&mut self.chance, self.think_ms.0..=self.think_ms.1).await;
+            let (min_ms, max_ms) = self.think_ms;
+            pause(&mut self.chance, min_ms..=max_ms).await;
         }
     }
 
@@ -160,7 +162,7 @@ impl<A: Api> KvWatcher<A> {
     pub async fn run(mut self) {
         let mut covered = 0;
         while !self.has_all(covered) {
-            let stays_ms = self.chance.random_range(A::STAYS_MS.0..=A::STAYS_MS.1);
+            let stays_ms = self.chance.random_range(A::STAYS_MS);
             if covered > 0 {
                 self.note(WatchItem::Resumed(covered + 1));
             }
@@ -237,7 +239,7 @@ impl Api for Native {
     const REMOVALS: Removals = Removals::Conditional;
     const TELLS_BEFORE: bool = false;
     /// Longer than any run: it goes on at other nodes by itself.
-    const STAYS_MS: (u64, u64) = (3_600_000, 3_600_000);
+    const STAYS_MS: RangeInclusive<u64> = 3_600_000..=3_600_000;
     type Watch = Box<dyn api::Watch>;
 
     fn recorded(evidence: &mut Evidence) -> &mut Recorded<KvHistory, KvEnd> {

@@ -184,7 +184,7 @@ impl Site {
             line: Some(self.processor.clone()),
             clock: Arc::new(self.clock.clone()),
             outside: Arc::clone(&net),
-            net: Arc::new(Served(net, Arc::clone(&self.processor))),
+            net: Arc::new(Served { net, processor: Arc::clone(&self.processor) }),
             tls: None,
             disk: Arc::new(disk.mount()),
             storage: Arc::new(storage),

@@ -12,6 +12,7 @@ mod insider;
 mod publisher;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -65,7 +66,7 @@ const QUOTA_STANDS: Duration = Duration::from_secs(4);
 /// Share of its packets with which a slot counts as given out.
 const FULL_PERCENT: u64 = 99;
 /// Shortest and longest pause between two changes of the running event.
-const STEER_AFTER_MS: (u64, u64) = (500, 6_000);
+const STEER_AFTER_MS: Range<u64> = 500..6_000;
 
 pub fn because(reason: &str) -> ZoneRequest {
     ZoneRequest { reason: reason.to_owned(), dry_run: false, force: false, operation: None }
@@ -283,7 +284,7 @@ impl Tools {
     async fn steer_at_random(&self) {
         let mut chance = stream(self.seed, Purpose::Steering, 0);
         loop {
-            pause(&mut chance, STEER_AFTER_MS.0..STEER_AFTER_MS.1).await;
+            pause(&mut chance, STEER_AFTER_MS).await;
             let steered = self.steer_once(&mut chance).await;
             tracing::info!(target: "sim::operator", ?steered, "steered");
             if steered.is_ok_and(|changed| changed) {
@@ -371,8 +372,8 @@ impl Tools {
         let claims = claims.pairs.len();
         let damaged = self.shared.evidence().damaged_ticket_files.clone();
         for (node, slot, file) in damaged {
-            let by_another = |write: &&(i64, ControlWrite)| {
-                matches!(&write.1, ControlWrite::Claim { place, node: by, .. }
+            let by_another = |(_, write): &&(i64, ControlWrite)| {
+                matches!(write, ControlWrite::Claim { place, node: by, .. }
                     if (place.slot, place.file) == (slot, file) && *by != node)
             };
             let taken_over = self.shared.evidence().control.iter().filter(by_another).count() as u64;

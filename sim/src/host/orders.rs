@@ -80,7 +80,8 @@ async fn send(tools: &Tools, order: Order) -> Result<(bool, String), OpError> {
             (outcome.changed, format!("{} {} at epoch {}", outcome.zone, outcome.state, outcome.epoch))
         }
         Order::Revoke(key) => {
-            let report = tools.revoke(event::active(connected).await?.0.build, key).await?;
+            let (active, _) = event::active(connected).await?;
+            let report = tools.revoke(active.build, key).await?;
             (true, format!("revoked: {:?}", report.revoked))
         }
         Order::Replace(node) => {

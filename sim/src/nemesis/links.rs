@@ -3,6 +3,7 @@
 //! Invariant: reasons add up, so that two faults on one link do not heal each other: it works when none is left.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use rand::RngExt;
@@ -35,11 +36,19 @@ pub enum Impairment {
 /// One direction of a link: from, to.
 pub type Pair = (String, String);
 
+/// State of both directions of a link.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+struct LinkState {
+    cut_forward: bool,
+    cut_back: bool,
+    held: bool,
+}
+
 #[derive(Default)]
 pub struct Links {
     against: BTreeMap<Reason, BTreeSet<(Impairment, Pair)>>,
-    /// State that the simulation knows of each link: cut there, cut back, held.
-    told: BTreeMap<Pair, (bool, bool, bool)>,
+    /// State of each link as last applied to the simulation.
+    told: BTreeMap<Pair, LinkState>,
     /// True if anything was impaired or mended since this was last set to false.
     pub changed: bool,
 }
@@ -84,21 +93,23 @@ impl Links {
         let links = impaired.map(|(one, other)| (one.clone(), other.clone()));
         let links: BTreeSet<Pair> = links.chain(self.told.keys().cloned()).collect();
         let mut changed = false;
-        for link in links {
-            let one = link.0.as_str();
-            let other = link.1.as_str();
+        for (one, other) in &links {
+            let one = one.as_str();
+            let other = other.as_str();
             let held = self.is(Impairment::Held, one, other) || self.is(Impairment::Held, other, one);
-            let now = (self.is(Impairment::Cut, one, other), self.is(Impairment::Cut, other, one), held);
-            let before = self.told.insert(link.clone(), now).unwrap_or_default();
+            let cut_forward = self.is(Impairment::Cut, one, other);
+            let cut_back = self.is(Impairment::Cut, other, one);
+            let now = LinkState { cut_forward, cut_back, held };
+            let before = self.told.insert((one.to_owned(), other.to_owned()), now).unwrap_or_default();
             if before == now {
                 continue;
             }
             changed = true;
-            if before.2 {
+            if before.held {
                 sim.release(one, other);
             }
             sim.repair(one, other);
-            match now {
+            match (cut_forward, cut_back, held) {
                 (true, true, _) => sim.partition(one, other),
                 (true, false, _) => sim.partition_oneway(one, other),
                 (false, true, _) => sim.partition_oneway(other, one),
@@ -121,7 +132,7 @@ impl Nemesis {
             }
             Kind::Latency => {
                 let most_ms = fault.amount.unsigned_abs();
-                delay(stage, fault, (most_ms / 2, most_ms));
+                delay(stage, fault, &(most_ms / 2..=most_ms));
                 return !aimed.is_empty();
             }
             Kind::OneWay => (Impairment::Cut, aimed),
@@ -151,10 +162,11 @@ impl Nemesis {
             if !self.links.works(&one, &other) || !self.chance.random_ratio(percent, 100) {
                 continue;
             }
-            let ends = (sim.lookup(one.as_str()), sim.lookup(other.as_str()));
+            let from = sim.lookup(one.as_str());
+            let to = sim.lookup(other.as_str());
             let mut lost = 0;
             sim.links(|links| {
-                let here = links.filter(|link| link.pair() == ends || link.pair() == (ends.1, ends.0));
+                let here = links.filter(|link| link.pair() == (from, to) || link.pair() == (to, from));
                 lost = here.map(Iterator::count).sum();
             });
             // What is on the way when a link is cut is lost; what is sent next passes again.
@@ -184,7 +196,7 @@ fn hosts(stage: &Stage, places: &[Target]) -> Vec<String> {
 }
 
 /// Sets the shortest and longest latency of the fault's links.
-pub(super) fn delay(stage: &Stage, fault: &Fault, latency_ms: (u64, u64)) {
+pub(super) fn delay(stage: &Stage, fault: &Fault, latency_ms: &RangeInclusive<u64>) {
     for (one, other) in aimed_at(stage, fault) {
         set_latency(&stage.sim, &one, &other, latency_ms);
     }
@@ -192,7 +204,9 @@ pub(super) fn delay(stage: &Stage, fault: &Fault, latency_ms: (u64, u64)) {
 
 /// Sets the shortest and longest latency between two hosts. Setting only the longest is not enough:
 /// below the network's shortest, turmoil panics at the next message.
-fn set_latency(sim: &turmoil::Sim<'_>, one: &str, other: &str, (min, max): (u64, u64)) {
+fn set_latency(sim: &turmoil::Sim<'_>, one: &str, other: &str, latency_ms: &RangeInclusive<u64>) {
+    let min = *latency_ms.start();
+    let max = *latency_ms.end();
     assert!(min <= max, "a message takes at least {min} and at most {max} ms");
     sim.set_link_latency(one, other, Duration::from_millis(min));
     sim.set_link_max_message_latency(one, other, Duration::from_millis(max));
@@ -206,7 +220,7 @@ mod tests {
     use super::*;
 
     /// Returns the shortest and longest round trip over a link with this latency; others have 5 to 9 ms.
-    fn round_trips(latency: (u64, u64)) -> (u64, u64) {
+    fn round_trips(latency: &RangeInclusive<u64>) -> (u64, u64) {
         let mut sim = turmoil::Builder::new()
             .rng_seed(1)
             .min_message_latency(Duration::from_millis(5))
@@ -239,10 +253,10 @@ mod tests {
 
     #[test]
     fn messages_take_what_was_asked_for_on_a_link_slower_or_faster_than_the_network() {
-        let (least, most) = round_trips((100, 120));
+        let (least, most) = round_trips(&(100..=120));
         assert!(200 <= least, "{least} to {most} ms there and back");
         assert!(most <= 250, "{least} to {most} ms there and back");
-        let (least, most) = round_trips((1, 2));
+        let (least, most) = round_trips(&(1..=2));
         assert!(2 <= least, "{least} to {most} ms there and back");
         assert!(most < 10, "{least} to {most} ms there and back");
     }

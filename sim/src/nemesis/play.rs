@@ -144,7 +144,7 @@ impl Nemesis {
         let (fault, victims) = self.fault(stage, number);
         tracing::info!(target: "sim::nemesis", %fault, "ends");
         match fault.kind {
-            Kind::Latency => delay(stage, &fault, self.knobs.latency_ms),
+            Kind::Latency => delay(stage, &fault, &self.knobs.latency_ms),
             Kind::RepeatMessages => stage.shared.client_faults.send_twice(0),
             Kind::SwapDisks => drop(self.swap(stage, &victims)),
             Kind::OldController(_) => drop(stage.tasks.send(ControllerTask::Act(number))),

@@ -44,8 +44,9 @@ const WITHIN_MS: u64 = 3_000;
 const LOST_MAX: u32 = 3;
 /// Time for which all shakes may come to nothing while packets are owed.
 const LOST_FOR_MS: u64 = 1_000;
-/// Bounds of the lead with which a node claims: a hundredth of the slot between them.
-const LEAD_MS: (u64, u64) = (200, 2_000);
+/// Bounds of the lead, the time by which a node claims ahead. Between them the lead is 1% of the slot.
+const LEAD_MIN_MS: u64 = 200;
+const LEAD_MAX_MS: u64 = 2_000;
 /// Largest error of event time on a calm node.
 const TIME_ERROR_MAX_MS: u64 = 1_000;
 /// One packet in this many may be left at the slot's end.
@@ -188,7 +189,7 @@ impl Slot {
             |node: &NodeId| (*node, Stock::new(evidence, window.slot, |file| file.holders.contains(node)));
         let all = Stock::new(evidence, window.slot, |_| true);
         let length_ms = window.end_ms - window.start_ms;
-        let lead_ms = (length_ms / 100).clamp(LEAD_MS.0, LEAD_MS.1);
+        let lead_ms = (length_ms / 100).clamp(LEAD_MIN_MS, LEAD_MAX_MS);
         let mut epochs_ms: Vec<u64> =
             nodes.iter().flat_map(|node| epochs_ms(evidence, window, *node)).collect();
         epochs_ms.sort_unstable();

@@ -62,7 +62,8 @@ let found = found.map_or("is not there".to_owned(), is);
 
 fn enqueues(queue: &QueueHistory, contents: &QueueContents, findings: &mut Findings) {
     let kept: BTreeSet<&str> = contents.live.iter().chain(&contents.dead).map(String::as_str).collect();
-    for (id, message) in messages(queue).0 {
+    let (messages, _) = messages(queue);
+    for (id, message) in messages {
         let there = kept.contains(id) || !message.acks.is_empty();
         for op in message.accepted() {
             findings.must(there, op.returned, || {

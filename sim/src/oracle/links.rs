@@ -55,13 +55,14 @@ pub fn check(run: &Evidence, rows: &BTreeMap<PacketId, Row>) -> Verdict {
                 }
                 (Some(_), _) if !answered.insert(*id) => Some("answered a request twice"),
                 (Some((asked, Call::Ping(_))), Some(Body::Pong(_))) => {
-                    let time_ms = (asked.at_ms.saturating_sub(TOLD_WITHIN_MS), at.at_ms);
-                    let Some(rules) = course.rules(*node, time_ms.0, time_ms.1) else { continue };
+                    let from_ms = asked.at_ms.saturating_sub(TOLD_WITHIN_MS);
+                    let Some(rules) = course.rules(*node, from_ms, at.at_ms) else { continue };
                     if (told.degrade, told.user_interval_ms) != (rules.degrade as u32, rules.user_interval_ms)
                     {
                         Some("has not told the rules in force")
                     } else {
-                        wrong_slot(told, &slots, time_ms).or_else(|| forgotten(link, &answered, *asked))
+                        wrong_slot(told, &slots, from_ms, at.at_ms)
+                            .or_else(|| forgotten(link, &answered, *asked))
                     }
                 }
                 (Some((asked, Call::ListPackets(_))), Some(Body::Packets(list))) => {
@@ -99,7 +100,7 @@ fn wrong_list(list: &PacketList, opened: &BTreeSet<Sealed>) -> Option<&'static s
 }
 
 /// Compares what was told with the slots of the record that stood all this time, if the event was open.
-fn wrong_slot(told: State, slots: &[Running], (from_ms, to_ms): (u64, u64)) -> Option<&'static str> {
+fn wrong_slot(told: State, slots: &[Running], from_ms: u64, to_ms: u64) -> Option<&'static str> {
     let from_ms = from_ms.saturating_sub(TIME_ERROR_MAX_MS);
     let to_ms = to_ms + TIME_ERROR_MAX_MS;
     let standing = slots.iter().filter(|slot| slot.since_ms <= from_ms && to_ms < slot.until_ms);
@@ -198,7 +199,7 @@ mod tests {
         let window = Window { slot: 0, start_ms: 5_000, end_ms: 9_000 };
         let slots = [Running { window, since_ms: 0, until_ms: 20_000 }];
         let is_wrong =
-            |slot_runs, ms| wrong_slot(State { slot_runs, ..State::default() }, &slots, (ms, ms)).is_some();
+            |slot_runs, ms| wrong_slot(State { slot_runs, ..State::default() }, &slots, ms, ms).is_some();
         let times_ms = [3_000, 5_500, 7_000, 11_000, 25_000];
         assert_eq!(times_ms.map(|ms| is_wrong(true, ms)), [true, false, false, true, false]);
         assert_eq!(times_ms.map(|ms| is_wrong(false, ms)), [false, false, true, false, false]);

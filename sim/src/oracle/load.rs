@@ -23,12 +23,12 @@ pub fn check(run: &Evidence) -> Verdict {
     let mut opens = 0;
     let mut waits_ms = Vec::new();
     for Surge { node, time_ms, turns } in &run.surges {
-        let late = turns.split(|(_, wait_ms)| *wait_ms < WAIT_MS_MAX).map(<[_]>::len).max().unwrap_or(0);
+        let late = turns.split(|turn| turn.wait_ms < WAIT_MS_MAX).map(<[_]>::len).max().unwrap_or(0);
         findings.must(late <= LATE_MAX, None, || {
             format!("{late} requests in a row waited {WAIT_MS_MAX} ms or more at {node}")
         });
-        let settled = turns.iter().filter(|(at_ms, _)| time_ms.start + ONSET_MS <= *at_ms);
-        waits_ms.extend(settled.map(|(_, wait_ms)| *wait_ms));
+        let settled = turns.iter().filter(|turn| time_ms.start + ONSET_MS <= turn.at_ms);
+        waits_ms.extend(settled.map(|turn| turn.wait_ms));
         let ops = run
             .visits
             .ops()
@@ -52,6 +52,7 @@ pub fn check(run: &Evidence) -> Verdict {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::evidence::Turn;
     use crate::oracle::testing::expect;
 
     #[test]
@@ -59,7 +60,8 @@ mod tests {
         for (late, expected) in
             [(LATE_MAX, None), (LATE_MAX + 1, Some("6001 requests in a row waited 100 ms or more at a1"))]
         {
-            let turns = [vec![(0, WAIT_MS_MAX); late], vec![(0, 20), (0, 500)]].concat();
+            let turn = |wait_ms| Turn { at_ms: 0, wait_ms };
+            let turns = [vec![turn(WAIT_MS_MAX); late], vec![turn(20), turn(500)]].concat();
             let surges = vec![Surge { node: "a1".parse().expect("a node"), time_ms: 0..9_000, turns }];
             expect(&check(&Evidence { surges, ..Evidence::default() }), expected);
         }

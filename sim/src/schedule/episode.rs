@@ -13,6 +13,7 @@
 //! that finds no room is left out.
 
 use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
 
 use rand::RngExt;
 use rand::seq::{IndexedRandom, SliceRandom};
@@ -37,11 +38,11 @@ const SURGE_MS: u64 = 6_000;
 const SURGE_ONE_IN: u32 = 6;
 const EPISODE_MIN_MS: u64 = 50;
 /// Time from the loss of a leader to the power cut of a voter: about as long as an election takes.
-const ELECTED_WITHIN_MS: (u64, u64) = (500, 1_800);
+const ELECTED_WITHIN_MS: RangeInclusive<u64> = 500..=1_800;
 /// Sync time of a voter: longer than the election.
 const VOTER_SYNC_MS: i64 = 2_500;
 /// Time from the start of a pause to a slot: nodes claim files a second before they issue them.
-const BEFORE_A_SLOT_MS: (u64, u64) = (1_600, 2_600);
+const BEFORE_A_SLOT_MS: RangeInclusive<u64> = 1_600..=2_600;
 /// Most time from the end of the pause to the slot.
 const GOES_ON_BEFORE_MS: u64 = 600;
 
@@ -184,12 +185,12 @@ impl<'a> Builder<'a> {
         let mut zones = self.scene.zones();
         zones.shuffle(chance);
         let (zone, others) = zones.split_first().expect("a scene has zones");
-        let mut sides =
-            (vec![Target::Zone(*zone)], others.iter().copied().map(Target::Zone).collect::<Vec<_>>());
+        let mut place = vec![Target::Zone(*zone)];
+        let mut and: Vec<Target> = others.iter().copied().map(Target::Zone).collect();
         match chance.random_range(0..10) {
-            0 => sides.1 = vec![Target::Crowd],
-            1 => sides.1.push(Target::Crowd),
-            2..5 => sides.1.truncate(1),
+            0 => and = vec![Target::Crowd],
+            1 => and.push(Target::Crowd),
+            2..5 => and.truncate(1),
             _ => {}
         }
         let window = self.window(chance);
@@ -198,9 +199,8 @@ impl<'a> Builder<'a> {
         }
         let (kind, amount) = kind(class, chance);
         if chance.random_ratio(1, 2) {
-            sides = (sides.1, sides.0);
+            std::mem::swap(&mut place, &mut and);
         }
-        let (place, and) = sides;
         self.schedule.faults.push(Fault { from_ms: window.from, to_ms: window.to, kind, place, and, amount });
     }
 
@@ -277,7 +277,7 @@ impl<'a> Builder<'a> {
         let mut zones = BTreeSet::new();
         nodes.retain(|node| zones.insert(node.zone()));
         let [old, voter, new, ..] = nodes[..] else { return };
-        let lead_ms = chance.random_range(ELECTED_WITHIN_MS.0..=ELECTED_WITHIN_MS.1);
+        let lead_ms = chance.random_range(ELECTED_WITHIN_MS);
         let down_ms = chance.random_range(20..=150);
         let cut_off_ms = chance.random_range(1_500..=4_000);
         let Some(Window { from, to }) = self.room_of(lead_ms + cut_off_ms, &nodes, chance) else { return };
@@ -294,7 +294,7 @@ impl<'a> Builder<'a> {
         let slot = self.scene.slots_ms.choose(chance).copied().filter(|_| chance.random_ratio(3, 4));
         if let Some(slot) = slot {
             // Its claims are held back, and arrive before others make theirs.
-            let lead = chance.random_range(BEFORE_A_SLOT_MS.0..=BEFORE_A_SLOT_MS.1);
+            let lead = chance.random_range(BEFORE_A_SLOT_MS);
             let from = slot.saturating_sub(lead).max(self.from_ms);
             let goes_on = slot.saturating_sub(chance.random_range(0..=GOES_ON_BEFORE_MS));
             return Window { from, to: goes_on.max(from + 1) };

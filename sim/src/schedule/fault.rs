@@ -4,6 +4,7 @@
 //! Invariant: kinds differ only in their rows and in how they are played.
 
 use std::fmt;
+use std::ops::RangeInclusive;
 
 use serde::{Deserialize, Serialize};
 use world::NodeId;
@@ -31,7 +32,7 @@ pub enum Effect {
     Outage,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Row {
     /// Name in drill files and in counts.
     pub name: &'static str,
@@ -41,7 +42,7 @@ pub struct Row {
     pub aim: Aim,
     pub effect: Effect,
     /// Least and most amount; both 0 if the kind has none.
-    pub amount: (i64, i64),
+    pub amount: RangeInclusive<i64>,
     pub says: &'static str,
 }
 
@@ -104,37 +105,37 @@ macro_rules! kinds {
 const DAY_MS: i64 = 86_400_000;
 
 kinds! {
-    Crash = "crash", Crash, 1, Nodes, Outage, (0, 0), "crash of {where}";
-    PowerCut = "power-cut", PowerCut, 2, Nodes, Outage, (0, 100), "power cut at {where}, up to {amount} % of unsynced writes survive";
-    Pause = "pause", Pause, 19, Nodes, Spell, (0, 0), "{where} stands still";
-    Partition = "partition", Partition, 13, Links, Spell, (0, 0), "nothing passes between {where} and {and}";
-    OneWay = "one-way", OneWay, 14, Links, Spell, (0, 0), "nothing passes from {where} to {and}";
-    Flap = "flap", Flap, 15, Links, Spell, (1, 60_000), "links between {where} and {and} go down and up, each time for up to {amount} ms";
-    Hold = "hold", Hold, 15, Links, Spell, (0, 0), "messages between {where} and {and} are held back and arrive in a burst";
-    Latency = "latency", Latency, 18, Links, Spell, (1, 60_000), "messages between {where} and {and} take up to {amount} ms";
-    LoseMessages = "lose-messages", Loss, 16, Links, Spell, (1, 100), "every 100 ms, with a chance of {amount} %, what is on the way between {where} and {and} is lost";
-    RepeatMessages = "repeat-messages", Repeat, 17, All, Spell, (1, 100), "{amount} % of the requests arrive twice";
-    SlowDisk = "slow-disk", SlowDisk, 12, Nodes, Spell, (1, 60_000), "each sync at {where} takes {amount} ms longer";
-    FullDisk = "full-disk", FullDisk, 10, Nodes, Spell, (0, 0), "no space at {where}";
-    FailSync = "fail-sync", FailedSync, 11, Nodes, Moment, (0, 0), "the next sync at {where} fails";
-    BitRot(Store) = "bit-rot", BitRot, 5, Nodes, Moment, (1, 1_000_000), "{amount} bits of the {how} at {where} change";
-    FileMissing(Store) = "file-missing", DamagedFile, 7, Nodes, Outage, (0, 0), "{where} is down, and a file of the {how} goes missing";
-    FileTruncated(Store) = "file-truncated", DamagedFile, 7, Nodes, Outage, (0, 0), "{where} is down, and a file of the {how} is cut short";
-    FileRolledBack(Store) = "file-rolled-back", DamagedFile, 7, Nodes, Outage, (0, 0), "{where} is down, and a file of the {how} is replaced by an older one";
-    LoseDisk = "lose-disk", LostDisk, 8, Nodes, Outage, (0, 0), "{where} loses its disk";
-    SwapDisks = "swap-disks", SwappedDisks, 9, Pair, Outage, (0, 0), "{where} have each other's disk";
-    ClockJump = "clock-jump", Clock, 20, Nodes, Spell, (-DAY_MS, DAY_MS), "the clock of {where} is {amount} ms off";
-    ClockDrift = "clock-drift", Clock, 20, Nodes, Spell, (-500_000, 500_000), "the clock of {where} drifts by {amount} ppm";
-    Elect = "elect", Election, 22, Nodes, Moment, (0, 0), "{where} stands for election";
-    TransferLeader = "transfer-leader", Election, 22, Nodes, Moment, (0, 0), "a leader hands over to {where}";
-    Snapshot = "snapshot", Snapshot, 23, Nodes, Moment, (0, 0), "snapshots and short logs at {where}";
-    Burst = "burst", Overload, 29, All, Spell, (2, 1_000), "{amount} times as many users";
-    Surge = "surge", Surge, 29, Nodes, Spell, (2, 10), "users want {amount} times what the processor of {where} can serve";
-    StopSettlers = "stop-settlers", Backlog, 29, Nodes, Spell, (0, 0), "nothing is settled at {where}";
-    CrashCrowd = "crash-crowd", Clients, 31, All, Moment, (1, 100), "{amount} % of the users' devices fail";
-    BankFault(BankFault) = "bank-fault", Bank, 32, All, Spell, (1, 100), "the bank misbehaves ({how}) in {amount} % of the calls";
-    DamageTicketFile(TicketDamage) = "damage-ticket-file", TicketFile, 33, Nodes, Moment, (0, 0), "a ticket file at {where} is damaged ({how})";
-    OldController(ZoneVerb) = "old-controller", OldController, 34, Zone, Spell, (0, 0), "a controller decides on the {how} of {where} and stands still before it acts";
+    Crash = "crash", Crash, 1, Nodes, Outage, 0..=0, "crash of {where}";
+    PowerCut = "power-cut", PowerCut, 2, Nodes, Outage, 0..=100, "power cut at {where}, up to {amount} % of unsynced writes survive";
+    Pause = "pause", Pause, 19, Nodes, Spell, 0..=0, "{where} stands still";
+    Partition = "partition", Partition, 13, Links, Spell, 0..=0, "nothing passes between {where} and {and}";
+    OneWay = "one-way", OneWay, 14, Links, Spell, 0..=0, "nothing passes from {where} to {and}";
+    Flap = "flap", Flap, 15, Links, Spell, 1..=60_000, "links between {where} and {and} go down and up, each time for up to {amount} ms";
+    Hold = "hold", Hold, 15, Links, Spell, 0..=0, "messages between {where} and {and} are held back and arrive in a burst";
+    Latency = "latency", Latency, 18, Links, Spell, 1..=60_000, "messages between {where} and {and} take up to {amount} ms";
+    LoseMessages = "lose-messages", Loss, 16, Links, Spell, 1..=100, "every 100 ms, with a chance of {amount} %, what is on the way between {where} and {and} is lost";
+    RepeatMessages = "repeat-messages", Repeat, 17, All, Spell, 1..=100, "{amount} % of the requests arrive twice";
+    SlowDisk = "slow-disk", SlowDisk, 12, Nodes, Spell, 1..=60_000, "each sync at {where} takes {amount} ms longer";
+    FullDisk = "full-disk", FullDisk, 10, Nodes, Spell, 0..=0, "no space at {where}";
+    FailSync = "fail-sync", FailedSync, 11, Nodes, Moment, 0..=0, "the next sync at {where} fails";
+    BitRot(Store) = "bit-rot", BitRot, 5, Nodes, Moment, 1..=1_000_000, "{amount} bits of the {how} at {where} change";
+    FileMissing(Store) = "file-missing", DamagedFile, 7, Nodes, Outage, 0..=0, "{where} is down, and a file of the {how} goes missing";
+    FileTruncated(Store) = "file-truncated", DamagedFile, 7, Nodes, Outage, 0..=0, "{where} is down, and a file of the {how} is cut short";
+    FileRolledBack(Store) = "file-rolled-back", DamagedFile, 7, Nodes, Outage, 0..=0, "{where} is down, and a file of the {how} is replaced by an older one";
+    LoseDisk = "lose-disk", LostDisk, 8, Nodes, Outage, 0..=0, "{where} loses its disk";
+    SwapDisks = "swap-disks", SwappedDisks, 9, Pair, Outage, 0..=0, "{where} have each other's disk";
+    ClockJump = "clock-jump", Clock, 20, Nodes, Spell, -DAY_MS..=DAY_MS, "the clock of {where} is {amount} ms off";
+    ClockDrift = "clock-drift", Clock, 20, Nodes, Spell, -500_000..=500_000, "the clock of {where} drifts by {amount} ppm";
+    Elect = "elect", Election, 22, Nodes, Moment, 0..=0, "{where} stands for election";
+    TransferLeader = "transfer-leader", Election, 22, Nodes, Moment, 0..=0, "a leader hands over to {where}";
+    Snapshot = "snapshot", Snapshot, 23, Nodes, Moment, 0..=0, "snapshots and short logs at {where}";
+    Burst = "burst", Overload, 29, All, Spell, 2..=1_000, "{amount} times as many users";
+    Surge = "surge", Surge, 29, Nodes, Spell, 2..=10, "users want {amount} times what the processor of {where} can serve";
+    StopSettlers = "stop-settlers", Backlog, 29, Nodes, Spell, 0..=0, "nothing is settled at {where}";
+    CrashCrowd = "crash-crowd", Clients, 31, All, Moment, 1..=100, "{amount} % of the users' devices fail";
+    BankFault(BankFault) = "bank-fault", Bank, 32, All, Spell, 1..=100, "the bank misbehaves ({how}) in {amount} % of the calls";
+    DamageTicketFile(TicketDamage) = "damage-ticket-file", TicketFile, 33, Nodes, Moment, 0..=0, "a ticket file at {where} is damaged ({how})";
+    OldController(ZoneVerb) = "old-controller", OldController, 34, Zone, Spell, 0..=0, "a controller decides on the {how} of {where} and stands still before it acts";
 }
 
 /// Fault from one moment to another, in simulated milliseconds since the start.

@@ -54,8 +54,9 @@ fn times(fault: &Fault, scene: &Scene) -> Found {
     let row = fault.kind.row();
     let amount = fault.amount;
     let name = row.name;
-    let (least, most) = row.amount;
-    if !(least..=most).contains(&amount) {
+    let least = *row.amount.start();
+    let most = *row.amount.end();
+    if !row.amount.contains(&amount) {
         let cure = if most == 0 { "leave it out".to_owned() } else { format!("write {least} to {most}") };
         return Some(format!("{name} with an amount of {amount}: {cure}"));
     }

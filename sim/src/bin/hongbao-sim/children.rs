@@ -17,10 +17,7 @@ use super::options;
 
 /// A run allocates and frees small pieces all the time. These settings let glibc keep what it has instead of
 /// returning it to the kernel, which saves a tenth of a run's time.
-const ALLOCATOR: (&str, &str) = (
-    "GLIBC_TUNABLES",
-    "glibc.malloc.mmap_threshold=1073741824:glibc.malloc.trim_threshold=4294967296:glibc.malloc.top_pad=67108864",
-);
+const GLIBC_TUNABLES: &str = "glibc.malloc.mmap_threshold=1073741824:glibc.malloc.trim_threshold=4294967296:glibc.malloc.top_pad=67108864";
 
 /// Exit status of a process whose main thread panicked.
 const PANICKED: i32 = 101;
@@ -30,7 +27,7 @@ pub fn run(seed: u64, what: &Deviations, trace: Option<&Path>) -> Result<Summary
     let program = std::env::current_exe().context(ErrorKind::Other, "finding this program")?;
     let mut command = Command::new(program);
     let scratch = Scratch::place();
-    command.env(ALLOCATOR.0, ALLOCATOR.1).args(["child", "--seed", &seed.to_string(), "--scratch"]);
+    command.env("GLIBC_TUNABLES", GLIBC_TUNABLES).args(["child", "--seed", &seed.to_string(), "--scratch"]);
     command.arg(&scratch).args(what.words());
     if let Some(trace) = trace {
         command.arg("--trace").arg(trace);

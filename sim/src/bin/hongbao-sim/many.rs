@@ -132,13 +132,13 @@ fn compare(seed: u64, what: &Deviations) -> Result<Option<String>, OpError> {
     };
     let one = path('1');
     let other = path('2');
-    let ran = std::thread::scope(|scope| {
+    let (first, second) = std::thread::scope(|scope| {
         let second = scope.spawn(|| children::run(seed, what, Some(&other)));
         let first = children::run(seed, what, Some(&one));
         (first, second.join().expect("starting a child does not panic"))
     });
-    let first = ran.0?;
-    let second = ran.1?;
+    let first = first?;
+    let second = second?;
     let read =
         |path: &Path| std::fs::read(path).context(ErrorKind::Other, format!("reading {}", path.display()));
     let left = read(&one)?;
