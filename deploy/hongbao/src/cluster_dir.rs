@@ -58,35 +58,43 @@ pub(crate) struct ClusterDir {
     dir: PathBuf,
 }
 
-/// Describes a node that is called at `host`, with its ports for peers, edge, link, admin, etcd and Raft. It
-/// listens at that address or, if `host` is a name, at all of its machine: on Debian a machine's own name leads to its loopback
-/// interface.
-pub(crate) fn node(id: NodeId, host: &str, ports: [u16; 6]) -> Node {
+/// Ports on which one node listens.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Ports {
+    pub peers: u16,
+    pub edge: u16,
+    pub link: u16,
+    pub admin: u16,
+    pub etcd: u16,
+    pub raft: u16,
+}
+
+/// Describes a node that others reach at `host`.
+///
+/// If `host` is an IP address, the node listens there. If it is a name, the node listens on all interfaces,
+/// because Debian resolves a machine's own name to its loopback interface.
+pub(crate) fn node(id: NodeId, host: &str, ports: Ports) -> Node {
     let ip: Option<IpAddr> = host.parse().ok();
     let address = |port| match ip {
         Some(ip) => SocketAddr::new(ip, port).to_string(),
         None => format!("{host}:{port}"),
     };
-    let [peers, edge, link, admin, etcd, raft] = ports.map(address);
     let listen = if ip.is_none() { Some(Ipv4Addr::UNSPECIFIED.into()) } else { None };
     let data_dir = PathBuf::from(id.to_string());
-    let link = Some(link);
-    let wrap_command = None;
-    let unwrap_command = None;
     Node {
         id,
         roles: all_roles(),
         data_dir,
         listen,
         listen_ports: Default::default(),
-        raft,
-        peers,
-        edge,
-        link,
-        admin,
-        etcd,
-        wrap_command,
-        unwrap_command,
+        raft: address(ports.raft),
+        peers: address(ports.peers),
+        edge: address(ports.edge),
+        link: Some(address(ports.link)),
+        admin: address(ports.admin),
+        etcd: address(ports.etcd),
+        wrap_command: None,
+        unwrap_command: None,
     }
 }
 
@@ -299,7 +307,7 @@ mod tests {
 
     use super::*;
 
-    const PORTS: [u16; 6] = [7000, 7001, 7002, 7003, 2379, 7005];
+    const PORTS: Ports = Ports { peers: 7000, edge: 7001, link: 7002, admin: 7003, etcd: 2379, raft: 7005 };
 
     fn id(text: &str) -> NodeId {
         text.parse().expect("a node")

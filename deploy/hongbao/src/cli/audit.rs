@@ -85,7 +85,8 @@ pub(super) async fn run(command: AuditCommand, format: Format) -> Result<()> {
 }
 
 pub(super) async fn read(connected: &Connected) -> Result<Vec<Act>> {
-    Ok(acts(check(&journal::read(connected).await?.1)?))
+    let (_, entries) = journal::read(connected).await?;
+    Ok(acts(check(&entries)?))
 }
 
 /// Joins an export, if there is one, with the cluster's journal.

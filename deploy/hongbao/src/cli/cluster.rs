@@ -12,11 +12,10 @@ use clap::Subcommand;
 use world::NodeId;
 
 use super::connection::DIR_VARIABLE;
-use crate::cluster_dir::{self, ClusterDir, Purpose};
+use crate::cluster_dir::{self, ClusterDir, Ports, Purpose};
 use crate::output::{Format, print};
 
-/// Ports for peers, edge, link, admin, etcd and Raft.
-const PORTS: [u16; 6] = [7000, 7001, 7002, 7003, 2379, 7005];
+const PORTS: Ports = Ports { peers: 7000, edge: 7001, link: 7002, admin: 7003, etcd: 2379, raft: 7005 };
 
 #[derive(Debug, Subcommand)]
 pub(super) enum ClusterCommand {

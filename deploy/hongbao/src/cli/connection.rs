@@ -73,7 +73,8 @@ impl Target {
         named: Option<PathBuf>,
         own: fn(&ClusterDir) -> PathBuf,
     ) -> Result<SigningKey> {
-        let file = match (named, self.named(|name| std::env::var_os(name)).0) {
+        let (dir, _) = self.named(|name| std::env::var_os(name));
+        let file = match (named, dir) {
             (Some(file), _) => file,
             (None, Some(dir)) => own(&ClusterDir::load(&dir)?),
             (None, None) => {

@@ -293,7 +293,8 @@ async fn check_records(checks: &mut Checks, connected: &Connected, now: UnixMs) 
     checks.add_asked("queue", "it has no dead letters", dead.await);
     let lacks = async {
         let ResourcesReport { record, .. } = connected.get("/v1/resources").await?;
-        Ok(super::resource::held(connected, &record, false).await.1.into_iter().map(warning).collect())
+        let (_, lacks) = super::resource::held(connected, &record, false).await;
+        Ok(lacks.into_iter().map(warning).collect())
     };
     checks.add_asked("resources", "no node that answers lacks any", lacks.await);
     let chain = journal::read(connected).await.and_then(|held| journal::join(Vec::new(), held));

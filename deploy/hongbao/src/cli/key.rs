@@ -67,7 +67,8 @@ pub async fn run(command: KeyCommand, format: Format) -> Result<()> {
     match command {
         KeyCommand::List(target) => {
             let connected = target.connect()?;
-            let build = admin::event::active(&connected).await?.0.build;
+            let (event, _) = admin::event::active(&connected).await?;
+            let build = event.build;
             let report: KeysReport = connected.get(&format!("/v1/builds/{build}/keys")).await?;
             print(format, &report, sentence)
         }

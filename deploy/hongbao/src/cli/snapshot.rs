@@ -108,10 +108,16 @@ pub async fn run(command: SnapshotCommand, format: Format) -> Result<()> {
     }
 }
 
-fn show(file: &Path, found: (i64, u64), from: Option<NodeId>, format: Format) -> Result<()> {
+/// What a snapshot file holds.
+struct Contents {
+    revision: i64,
+    pairs: u64,
+}
+
+fn show(file: &Path, found: Contents, from: Option<NodeId>, format: Format) -> Result<()> {
     let bytes = length(file)?;
     let name = file.display().to_string();
-    let (revision, pairs) = found;
+    let Contents { revision, pairs } = found;
     let mut contents = json!({ "file": name, "bytes": bytes, "revision": revision, "pairs": pairs });
     if let Some(node) = from {
         contents["from"] = json!(node);
@@ -142,12 +148,12 @@ pub(super) fn failed(file: &Path, error: &io::Error) -> OpError {
 }
 
 /// Reads a snapshot to its end; returns its revision and the number of its pairs.
-fn read(source: &mut dyn Read) -> io::Result<(i64, u64)> {
+fn read(source: &mut dyn Read) -> io::Result<Contents> {
     let mut reader = Reader::new(source);
     let revision = reader.begin()?;
     let pairs = reader.by_ref().try_fold(0, |count, pair| pair.map(|_| count + 1))?;
     reader.end()?;
-    Ok((revision, pairs))
+    Ok(Contents { revision, pairs })
 }
 
 /// A file that is written as it arrives, and read at the same time.
@@ -192,7 +198,7 @@ pub(super) async fn receive<T: Send + 'static>(
 }
 
 /// Returns what a member gave, and which one.
-async fn save(args: &Save) -> Result<((i64, u64), NodeId)> {
+async fn save(args: &Save) -> Result<(Contents, NodeId)> {
     let connected = args.target.connect()?;
     let mut refusals = Vec::new();
     for (node, _) in connected.cluster.voters() {
@@ -244,7 +250,7 @@ fn signed<T>(message: T, token: Option<&AsciiMetadataValue>) -> Request<T> {
 
 async fn restore(args: &Restore, format: Format) -> Result<()> {
     let file = &args.file;
-    let (revision, _) = read(&mut open(file)?).map_err(|error| failed(file, &error))?;
+    let Contents { revision, .. } = read(&mut open(file)?).map_err(|error| failed(file, &error))?;
     let now = SystemClock::new().now();
     let fill = async |_: &Cluster, engines: &Engines, voters: &[(MemberId, String)]| {
         let mut pairs = Reader::new(open(file)?);

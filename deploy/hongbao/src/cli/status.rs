@@ -68,8 +68,8 @@ fn show(answers: &[(NodeId, Answer)], now: UnixMs) -> String {
         let leads = report.groups.iter().filter(|group| group.leader == Some(*node));
         let leads: Vec<&str> = leads.map(|group| group.name.as_str()).collect();
         let applied: Vec<String> = report.groups.iter().map(|g| g.applied_index.to_string()).collect();
-        let (issued, held) =
-            report.slots.values().fold((0, 0), |sum, slot| (sum.0 + slot.issued, sum.1 + slot.held));
+        let issued: u64 = report.slots.values().map(|slot| slot.issued).sum();
+        let held: u64 = report.slots.values().map(|slot| slot.held).sum();
         let serving = if report.serving { "yes" } else { "NO" }.to_owned();
         [name, serving, leads.join(", "), applied.join(" "), grouped(issued), grouped(held), problem]
     });

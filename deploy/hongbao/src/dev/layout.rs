@@ -16,7 +16,7 @@ use world::NodeId;
 use world::disk::{Disk, RealDisk};
 
 use super::process;
-use crate::cluster_dir::{self, ClusterDir};
+use crate::cluster_dir::{self, ClusterDir, Ports};
 
 const BASE_PORT: u16 = 7000;
 const PORTS_PER_NODE: u16 = 10;
@@ -129,7 +129,14 @@ fn fresh_nodes(base_port: u16) -> Result<Vec<Node>> {
         let first = base_port.checked_add(at * PORTS_PER_NODE);
         let first = first.filter(|port| *port <= u16::MAX - PORTS_PER_NODE);
         let first = first.context(ErrorKind::Invalid, format_args!("--base-port {base_port} is too high"))?;
-        let ports = [0, 1, 2, 3, 4, 5].map(|port| first + port);
+        let ports = Ports {
+            peers: first,
+            edge: first + 1,
+            link: first + 2,
+            admin: first + 3,
+            etcd: first + 4,
+            raft: first + 5,
+        };
         nodes.push(cluster_dir::node(name.parse().expect("a node name"), "127.0.0.1", ports));
     }
     Ok(nodes)

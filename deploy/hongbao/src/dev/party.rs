@@ -35,9 +35,18 @@ use crate::{instant, planner};
 const BUDGET: &str = include_str!("../../../events/party/budget.csv");
 const SCRIPT: &str = include_str!("../../../events/party/script.toml");
 const PICTURE: &str = include_str!("../../../events/party/picture.svg");
-/// Name and colour in the picture of each sponsor.
-const SPONSORS: [(&str, &str); 3] =
-    [("Aurora Soda", "#6a2fb5"), ("Bluefin Air", "#0b5fa5"), ("Cedar Bank", "#1d6b45")];
+
+/// A sponsor of the sample event, as its picture shows it.
+struct Sponsor {
+    name: &'static str,
+    colour: &'static str,
+}
+
+const SPONSORS: [Sponsor; 3] = [
+    Sponsor { name: "Aurora Soda", colour: "#6a2fb5" },
+    Sponsor { name: "Bluefin Air", colour: "#0b5fa5" },
+    Sponsor { name: "Cedar Bank", colour: "#1d6b45" },
+];
 
 const FIRST_SLOT_AFTER: Duration = Duration::from_secs(5);
 const SLOT: Duration = Duration::from_secs(270);
@@ -76,7 +85,7 @@ pub(super) async fn invite(dev: &DevDir, dir: &Path) -> Result<Vec<String>> {
 /// Gives all users a picture of each sponsor as version 1, unless the cluster has resources of its own.
 async fn publish_pictures(connected: &Connected, dev: &DevDir, dir: &Path) -> Result<()> {
     fs::create_dir_all(dir).context(ErrorKind::Other, format!("making {}", dir.display()))?;
-    for (name, colour) in SPONSORS {
+    for Sponsor { name, colour } in SPONSORS {
         let file = dir.join(name.to_lowercase().replace(' ', "-") + ".svg");
         let picture = PICTURE.replace("NAME", name).replace("COLOUR", colour);
         fs::write(file, picture).context(ErrorKind::Other, "writing a sample picture")?;
@@ -116,10 +125,11 @@ async fn begin(connected: &Connected, dir: &Path, before: Option<EventRecord>) -
 
 /// Writes a sample event to `dir`; returns the files of budget and script.
 pub(crate) fn write_inputs(dir: &Path, budget: &str, script: &str) -> Result<(PathBuf, PathBuf)> {
-    let files = (dir.join("budget.csv"), dir.join("script.toml"));
-    fs::write(&files.0, budget).context(ErrorKind::Other, "writing the sample budget")?;
-    fs::write(&files.1, script).context(ErrorKind::Other, "writing the sample script")?;
-    Ok(files)
+    let budget_file = dir.join("budget.csv");
+    let script_file = dir.join("script.toml");
+    fs::write(&budget_file, budget).context(ErrorKind::Other, "writing the sample budget")?;
+    fs::write(&script_file, script).context(ErrorKind::Other, "writing the sample script")?;
+    Ok((budget_file, script_file))
 }
 
 pub(crate) fn build((budget, script): (PathBuf, PathBuf), out: &Path) -> Result<BuildDir> {

@@ -13,15 +13,20 @@ use world::disk::{Disk, Draft, RealDisk};
 
 use super::csv_text::cell;
 
-/// Names of the columns, with their widths in a workbook.
-const COLUMNS: [(&str, u8); 7] = [
-    ("packet_id", 28),
-    ("user", 38),
-    ("amount_fen", 12),
-    ("sponsor", 24),
-    ("slot", 16),
-    ("state", 10),
-    ("opened_at", 31),
+struct Column {
+    name: &'static str,
+    /// Width in a workbook, in characters.
+    width: u8,
+}
+
+const COLUMNS: [Column; 7] = [
+    Column { name: "packet_id", width: 28 },
+    Column { name: "user", width: 38 },
+    Column { name: "amount_fen", width: 12 },
+    Column { name: "sponsor", width: 24 },
+    Column { name: "slot", width: 16 },
+    Column { name: "state", width: 10 },
+    Column { name: "opened_at", width: 31 },
 ];
 /// Mark by which Excel and WPS know that a CSV file is UTF-8.
 const BYTE_ORDER_MARK: &str = "\u{feff}";
@@ -114,7 +119,7 @@ impl Encoder {
         let mut output = BufWriter::new(Output(RealDisk.draft(path)?));
         Ok(match kind {
             FileKind::Csv => {
-                write!(output, "{BYTE_ORDER_MARK}{}\r\n", COLUMNS.map(|(name, _)| name).join(","))?;
+                write!(output, "{BYTE_ORDER_MARK}{}\r\n", COLUMNS.map(|column| column.name).join(","))?;
                 let mut builder = csv::WriterBuilder::new();
                 // All text is quoted: some spreadsheets also split at semicolons and tabs.
                 builder.quote_style(csv::QuoteStyle::NonNumeric).terminator(csv::Terminator::CRLF);
@@ -201,7 +206,7 @@ impl Sheets {
         sheet.set_name(name)?;
         sheet.set_freeze_panes(1, 0)?;
         let bold = Format::new().set_bold();
-        for (column, (name, width)) in (0..).zip(COLUMNS) {
+        for (column, Column { name, width }) in (0..).zip(COLUMNS) {
             sheet.set_column_width(column, width)?;
             sheet.write_string_with_format(0, column, name, &bold)?;
         }
