@@ -5,11 +5,12 @@
 use std::fmt::Display;
 use std::path::Path;
 
+use jiff::civil::Date;
 use serde::Serialize;
 use ticket::money::Fen;
 use world::disk::Disk;
 
-use super::budget::{self, Budget, Fault, Findings, Place};
+use super::budget::{self, Batch, Budget, Fault, Findings, Place};
 use super::error::{CheckError, PlanError, PlanErrors, capped};
 use super::input_file::{InputFile, Origin};
 use super::limits::{BUDGET_BYTES_MAX, SCRIPT_BYTES_MAX};
@@ -86,6 +87,7 @@ pub(crate) fn parse_from(
     if let Some(errors) = PlanErrors::of([budget_findings.errors(), script_file.into_findings()].concat()) {
         return Err(errors);
     }
+    warn_of_late_funding(&budget, &script, &mut budget_findings);
     let warnings = capped([budget_findings.warnings(), warnings(&budget, &script, script_name)].concat());
     Ok(Plan { budget_bytes: budget.to_csv(), script_bytes, budget, script, warnings })
 }
@@ -148,6 +150,19 @@ fn check_money(budget: &Budget, script: &Script, findings: &mut Findings) {
         let message = format!("max_yuan {} is more than seal.key_budget_yuan {most}", batch.max);
         let cure = "lower max_yuan, or raise key_budget_yuan in the script";
         findings.refuse(Place::line(batch.line), Fault::new(message, cure));
+    }
+}
+
+/// Warns of batches that are funded on a later day than the event starts.
+fn warn_of_late_funding(budget: &Budget, script: &Script, findings: &mut Findings) {
+    let Some(first_day) = script.first_day() else { return };
+    let is_late = |batch: &&Batch| batch.funded_on.parse::<Date>().is_ok_and(|day| first_day < day);
+    let mut late: Vec<&Batch> = budget.batches.iter().filter(is_late).collect();
+    late.sort_by_key(|batch| batch.line);
+    for batch in late {
+        let message = format!("funded_on {} is after the event's start on {first_day}", batch.funded_on);
+        let cure = "correct the date, or make sure that the money arrives before its packets go out";
+        findings.warn(Place::line(batch.line), Fault::new(message, cure));
     }
 }
 

@@ -10,7 +10,7 @@ mod windows;
 use std::collections::BTreeMap;
 
 use jiff::Timestamp;
-use jiff::civil::DateTime;
+use jiff::civil::{Date, DateTime};
 use jiff::tz::{AmbiguousOffset, TimeZone};
 use ticket::manifest::WindowEntry;
 use ticket::money::Fen;
@@ -95,6 +95,11 @@ pub struct Script {
 }
 
 impl Script {
+    /// Returns the date on which the first slot starts, in the event's time zone.
+    pub(crate) fn first_day(&self) -> Option<Date> {
+        Calendar::new(&self.event.timezone)?.date_of(self.slots.first()?)
+    }
+
     /// Returns the page that is shown with a sponsor's packets: the first that names the sponsor, or none.
     pub(crate) fn page_of(&self, sponsor_id: u32) -> &str {
         let page = self.pages.iter().find(|page| page.sponsor_id == Some(sponsor_id));
@@ -305,16 +310,18 @@ impl Calendar {
         since_epoch.map(UnixMs).map_err(|_| ("is before 1970", "correct the year"))
     }
 
+    /// Returns the local date on which a slot starts.
+    fn date_of(&self, slot: &Slot) -> Option<Date> {
+        let start = Timestamp::from_millisecond(i64::try_from(slot.start_ms.0).ok()?).ok()?;
+        Some(self.0.to_datetime(start).date())
+    }
+
     /// Numbers the dates on which slots start, from 0, and returns the number of each slot's date.
     fn days_of(&self, slots: &[Slot]) -> Vec<u16> {
-        let date_of = |slot: &Slot| {
-            let start = Timestamp::from_millisecond(i64::try_from(slot.start_ms.0).ok()?).ok()?;
-            Some(self.0.to_datetime(start).date())
-        };
         let mut numbers = BTreeMap::new();
         let day_of = |slot: &Slot| {
             let next = u16::try_from(numbers.len()).unwrap_or(u16::MAX);
-            *numbers.entry(date_of(slot)).or_insert(next)
+            *numbers.entry(self.date_of(slot)).or_insert(next)
         };
         slots.iter().map(day_of).collect()
     }

@@ -45,6 +45,8 @@ pub(super) struct Fields {
     pub sponsor_id: Option<u32>,
     pub sponsor_name: Option<String>,
     pub kind: Option<Kind>,
+    pub count: Option<u64>,
+    pub total: Option<Fen>,
     pub order: Option<Order>,
     account: Option<String>,
     funded_on: Option<String>,
@@ -94,15 +96,16 @@ impl<'a> RowReader<'a> {
 
     pub fn fields(&mut self) -> Fields {
         let id_cure = format!("an event has at most {BATCH_COUNT_MAX} batches, each with its own number");
-        Fields {
-            id: self.whole(Column::BatchId, 0..=u64::from(u16::MAX), &id_cure),
-            sponsor_id: self.whole(Column::SponsorId, 0..=u64::from(u32::MAX), "use the sponsor's number"),
-            sponsor_name: self.name(Column::SponsorName).map(|cell| cell.text.clone()),
-            account: self.account(),
-            kind: self.word(Column::Kind, "a kind of packet", "use logo, picture or video", words::kind),
-            order: self.order(),
-            funded_on: self.funded_on(),
-        }
+        let id = self.whole(Column::BatchId, 0..=u64::from(u16::MAX), &id_cure);
+        let sponsor_id = self.whole(Column::SponsorId, 0..=u64::from(u32::MAX), "use the sponsor's number");
+        let sponsor_name = self.name(Column::SponsorName).map(|cell| cell.text.clone());
+        let account = self.account();
+        let kind = self.word(Column::Kind, "a kind of packet", "use logo, picture or video", words::kind);
+        let count = self.count();
+        let total = self.money(Column::Total);
+        let order = self.order(count, total);
+        let funded_on = self.funded_on();
+        Fields { id, sponsor_id, sponsor_name, kind, count, total, order, account, funded_on }
     }
 
     pub fn count(&mut self) -> Option<u64> {
@@ -267,9 +270,7 @@ impl<'a> RowReader<'a> {
             .or_else(|| self.wrong(Column::FundedOn, cell, "is not a day with the year first", cure))
     }
 
-    fn order(&mut self) -> Option<Order> {
-        let count = self.count();
-        let total = self.money(Column::Total);
+    fn order(&mut self, count: Option<u64>, total: Option<Fen>) -> Option<Order> {
         let split = self.split();
         let [min, max] =
             [Column::Min, Column::Max].map(|column| self.is_given(column).then(|| self.money(column)));

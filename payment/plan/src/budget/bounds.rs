@@ -60,6 +60,11 @@ impl Order {
         faults
     }
 
+    /// Returns true if count and total contradict the split, so that one of them may be mistyped.
+    pub fn has_doubtful_total(&self) -> bool {
+        self.faults().iter().any(|(column, _)| matches!(column, Column::Total | Column::Tiers))
+    }
+
     fn admits(&self, face: Fen) -> bool {
         (self.min..=self.max).contains(&face)
     }

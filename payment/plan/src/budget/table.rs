@@ -31,6 +31,9 @@ struct Table<'a> {
     lines_by_id: BTreeMap<u16, usize>,
     names_by_sponsor: BTreeMap<u32, (String, usize)>,
     lacks_a_sponsor: bool,
+    /// True if a finding concerns what the batches add up to. Rows of sums would then differ for that same
+    /// cause, so they are not compared. Other findings, such as a rounded account, do not hide a wrong sum.
+    has_doubtful_sums: bool,
     all: Tally,
     since_last_sum: Tally,
     /// Rows of sums, each with what the batches since the one before add up to.
@@ -76,9 +79,9 @@ fn amounts<'a>(header: &'a Header, rows: &'a [Row]) -> impl Iterator<Item = &'a 
 }
 
 impl Tally {
-    fn add(&mut self, order: &Order) {
-        self.packets = self.packets.saturating_add(order.count);
-        self.fen = self.fen.saturating_add(order.total.get());
+    fn add(&mut self, count: u64, total: Fen) {
+        self.packets = self.packets.saturating_add(count);
+        self.fen = self.fen.saturating_add(total.get());
     }
 
     fn is_within_limits(self) -> bool {
@@ -95,6 +98,7 @@ impl<'a> Table<'a> {
             lines_by_id: BTreeMap::new(),
             names_by_sponsor: BTreeMap::new(),
             lacks_a_sponsor: false,
+            has_doubtful_sums: false,
             all: Tally::default(),
             since_last_sum: Tally::default(),
             sums: Vec::new(),
@@ -104,11 +108,17 @@ impl<'a> Table<'a> {
     fn title(&mut self, row: &Row) {
         self.check_unit(row);
         if names_a_kind(self.layout, row) {
-            self.lacks_a_sponsor = true;
             let fault =
                 Fault::new("this batch stands above the header", "move the header to the top of the table");
-            self.findings.refuse(Place::line(row.line), fault);
+            self.refuse_row(row, fault);
         }
+    }
+
+    /// Rejects a whole row that may be a batch. Its sponsor and its amounts stay unknown.
+    fn refuse_row(&mut self, row: &Row, fault: Fault) {
+        self.lacks_a_sponsor = true;
+        self.has_doubtful_sums = true;
+        self.findings.refuse(Place::line(row.line), fault);
     }
 
     fn remark(&mut self, row: &Row) {
@@ -123,25 +133,25 @@ impl<'a> Table<'a> {
         let Some(cell) = row.cells.iter().find(|cell| words::names_other_unit(&cell.text)) else { return };
         let message = format!("{} says that amounts are not in yuan", quoted(&cell.text));
         let fault = Fault::new(message, "write all amounts in yuan, and remove this remark");
+        self.has_doubtful_sums = true;
         self.findings.refuse(self.layout.sheet.place(row, cell.column), fault);
     }
 
     fn fragment(&mut self, row: &Row) {
-        self.lacks_a_sponsor = true;
         let cure = "complete the row, with the same delimiter as the header, or delete it";
         let fault = Fault::new("this row looks like a batch, but most of its columns are empty", cure);
-        self.findings.refuse(Place::line(row.line), fault);
+        self.refuse_row(row, fault);
     }
 
     fn batch(&mut self, head: &Row, row: &'a Row) {
         let mut reader = RowReader::new(self.layout, row);
         let fields = reader.fields();
         if let Some(fault) = shifted(head, row, !reader.faults.is_empty()) {
-            self.lacks_a_sponsor = true;
-            self.findings.refuse(Place::line(row.line), fault);
+            self.refuse_row(row, fault);
             return;
         }
         self.check_against_others(&fields, row, &mut reader);
+        self.add_to_sums(&fields, &mut reader);
         self.report(reader);
         if let Some(cell) = row.cells.iter().find(|cell| head.cell(cell.column).is_none()) {
             let message = format!("{} stands in a column without a name and is not read", quoted(&cell.text));
@@ -169,6 +179,8 @@ impl<'a> Table<'a> {
         {
             let message = format!("batch_id {id} stands on line {earlier} already");
             reader.note(Column::BatchId, message, "give each batch its own id");
+            // The row may have been pasted twice.
+            self.has_doubtful_sums = true;
         }
         if let (Some(id), Some(name)) = (fields.sponsor_id, &fields.sponsor_name) {
             let (first, line) = self.names_by_sponsor.entry(id).or_insert_with(|| (name.clone(), row.line));
@@ -177,10 +189,17 @@ impl<'a> Table<'a> {
                 reader.note(Column::SponsorName, message, "use one name per sponsor_id");
             }
         }
-        let Some(order) = &fields.order else { return };
+    }
+
+    fn add_to_sums(&mut self, fields: &Fields, reader: &mut RowReader<'_>) {
+        let Some((count, total)) = fields.count.zip(fields.total) else {
+            self.has_doubtful_sums = true;
+            return;
+        };
+        self.has_doubtful_sums |= fields.order.as_ref().is_some_and(Order::has_doubtful_total);
         let was_within = self.all.is_within_limits();
-        self.all.add(order);
-        self.since_last_sum.add(order);
+        self.all.add(count, total);
+        self.since_last_sum.add(count, total);
         if was_within && !self.all.is_within_limits() {
             let Tally { packets, fen } = self.all;
             let message =
@@ -188,6 +207,7 @@ impl<'a> Table<'a> {
             let cure =
                 format!("an event holds at most {PACKETS_MAX} packets and {} yuan", Fen::new(TOTAL_FEN_MAX));
             reader.note(Column::Total, message, cure);
+            self.has_doubtful_sums = true;
         }
     }
 
@@ -219,8 +239,7 @@ impl<'a> Table<'a> {
     }
 
     fn finish(mut self, head: &Row) -> Budget {
-        // After another finding the sums would differ for that reason.
-        if !self.findings.has_errors() {
+        if !self.has_doubtful_sums {
             for (row, sum, part) in std::mem::take(&mut self.sums) {
                 self.check_sum(row, if sum == Sum::Total { self.all } else { part });
             }

@@ -35,7 +35,8 @@ const BY_FINANCE: &str = "\
 ";
 
 pub(super) fn read(budget: impl Into<Vec<u8>>) -> Plan {
-    let script = SCRIPT.replace("claims_per_user_per_merchant = 1\n", "");
+    // The event starts on 2027-02-07, after the budgets here are funded.
+    let script = SCRIPT.replace("claims_per_user_per_merchant = 1\n", "").replace("2016-", "2027-");
     parse(("budget", budget.into()), ("script.toml", script.into()))
         .unwrap_or_else(|errors| panic!("{errors}"))
 }
@@ -215,6 +216,56 @@ fn a_total_row_is_compared_with_the_sums() {
         "cell F5: this sum says 1300 packets, but the batches have 1350",
     );
     refused(BY_FINANCE.replace("50;70.07", "50;70.00"), "cell I5: this sum says 70.00 yuan");
+}
+
+#[test]
+fn a_finding_in_another_column_does_not_hide_a_wrong_total_row() {
+    for (old, new, wanted) in [
+        ("6222021234567890123", "6.22202E+18", "cell D2: account \"6.22202E+18\" was rounded"),
+        ("2027-01-05", "05/01/2027", "cell L4: funded_on"),
+        ("lucky", "random", "cell J4: split"),
+    ] {
+        let batches = CLEAN.replacen(old, new, 1);
+        refused(format!("{batches}合计,,,,,1350,1408.45"), wanted);
+
+        let budget = format!("{batches}合计,,,,,1350,1408.46");
+        let errors = parse(("b", budget.into()), ("s", SCRIPT.into())).map(drop).expect_err(wanted);
+        assert_eq!(errors.0.len(), 2, "{errors}");
+        assert!(errors.0[0].to_string().contains(wanted), "{errors}");
+        assert!(errors.0[1].to_string().contains("cell G5: this sum says 1408.46 yuan"), "{errors}");
+    }
+}
+
+#[test]
+fn a_finding_that_changes_the_sums_is_not_repeated_at_the_total_row() {
+    let last = CLEAN.lines().last().expect("a row");
+    for (batches, wanted) in [
+        (CLEAN.replace("1200.00", "1.2E+03"), "cell G2: total_yuan"),
+        (CLEAN.replace("70.07", "7007"), "but total_yuan is 7007.00"),
+        (CLEAN.replace(last, "3,11,To"), "4: this row looks like a batch"),
+        (format!("{CLEAN}{last}\n"), "cell A5: batch_id 3"),
+    ] {
+        refused(format!("{batches}合计,,,,,1350,1408.45"), wanted);
+    }
+}
+
+#[test]
+fn funding_after_the_first_day_of_the_event_is_a_warning() {
+    warned(CLEAN.replace("2027-01-05", "2027-02-07"), &[]);
+    warned(
+        CLEAN.replace("2027-01-05", "2027-02-08"),
+        &["budget:4: funded_on 2027-02-08 is after the event's start on 2027-02-07; correct the date"],
+    );
+    warned(CLEAN.replace("2027-01-20", "2028-01-20"), &["on 2027-02-07 (likewise line 3)"]);
+}
+
+#[test]
+fn the_first_day_of_an_event_is_that_of_its_time_zone() {
+    // It is still 6 February in UTC.
+    let script = SCRIPT.replace("2016-02-07T19:00:00", "2016-02-07T00:30:00");
+    let budget = super::BUDGET.replace("2016-01-25", "2016-02-07");
+    let plan = parse(("b", budget.into()), ("s", script.into())).expect("sound");
+    assert_eq!(plan.warnings, []);
 }
 
 #[test]
