@@ -16,8 +16,9 @@ impl Counters {
     }
 
     pub(crate) fn add(&self, name: &'static str, number: u64) {
-        let counter = self.0.iter().find(|(known, _)| *known == name);
-        counter.expect("every name is there from the start").1.fetch_add(number, Ordering::Relaxed);
+        let found = self.0.iter().find(|(known, _)| *known == name);
+        let (_, counter) = found.expect("every name is there from the start");
+        counter.fetch_add(number, Ordering::Relaxed);
     }
 
     /// Returns all counts by name.

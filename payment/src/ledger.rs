@@ -92,8 +92,9 @@ impl Transfer {
     pub fn legs(&self) -> [(Account, i64); 2] {
         let side = |kind| Account { tag: self.tag, batch: self.batch, kind };
         let legs = [(side(self.from), -self.amount_fen), (side(self.to), self.amount_fen)];
-        assert!(legs[0].1 + legs[1].1 == 0, "{} fen are taken and {} given", -legs[0].1, legs[1].1);
-        assert!(legs[1].1 > 0, "a transfer moves {} fen", legs[1].1);
+        let [(_, taken), (_, given)] = legs;
+        assert!(taken + given == 0, "{} fen are taken and {given} given", -taken);
+        assert!(given > 0, "a transfer moves {given} fen");
         legs
     }
 }
@@ -114,7 +115,8 @@ impl Ledger {
             Ok((account, sum))
         });
         let after = [taken?, given?];
-        assert!(after[0].0 != after[1].0, "{:?} pays itself", after[0].0);
+        let [(payer, _), (payee, _)] = after;
+        assert!(payer != payee, "{payer:?} pays itself");
         self.balances.extend(after);
         Ok(())
     }

@@ -93,14 +93,14 @@ impl PacketOpener {
         &self,
         user: impl Into<User>,
         sealed: &[u8],
-        time: (UnixMs, Duration),
+        (now, uptime): (UnixMs, Duration),
     ) -> Result<Opened, Code> {
         let user = &user.into();
         let keys = self.watches.keys.borrow().clone();
         let view = self.watches.event.borrow().clone();
-        let view = decide::current(view.as_deref(), keys.build(), STALE_MS_MAX, time)?;
+        let view = decide::current(view.as_deref(), keys.build(), STALE_MS_MAX, (now, uptime))?;
         let issued = self.unsealer.open(user.id, sealed).map_err(|_| Code::BadTicket)?;
-        let opening = match self.verify(&view.event, &keys, user, &issued, time.0).await {
+        let opening = match self.verify(&view.event, &keys, user, &issued, now).await {
             Ok(opening) => opening,
             Err(code) if code == Code::BadTicket || code.retryable() => return Err(code),
             // It may have been opened in time.
@@ -116,7 +116,7 @@ impl PacketOpener {
             }
         };
         let packet = opening.packet;
-        let limits = view.limits.under(view.event.steering.rules.at(time.0));
+        let limits = view.limits.under(view.event.steering.rules.at(now));
         match self.enqueue(user, packet, opening.slot, message(&opening, &limits)).await? {
             Answer::New => Ok(Opened { packet, amount: opening.amount, again: false }),
             // The amount of the record, not the queue's.

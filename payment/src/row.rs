@@ -98,7 +98,8 @@ impl Reason {
 
     pub fn code(self) -> &'static str {
         let known = Reason::NAMES.iter().find(|(reason, _)| *reason == self);
-        known.expect("every reason has a name").1
+        let (_, name) = known.expect("every reason has a name");
+        name
     }
 
     pub(crate) fn from_u8(number: u8) -> Option<Reason> {

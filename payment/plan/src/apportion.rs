@@ -40,6 +40,7 @@ use super::round::Table;
 use super::sampling::sample_many;
 use super::script::{SHARE_WHOLE, Scheme};
 use super::seeds::{Purpose, Seeds};
+use super::tally::Tally;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Cell {
@@ -313,7 +314,7 @@ pub(crate) fn divide(plan: &Plan, scheme: &Scheme, seeds: &Seeds) -> Vec<Vec<Slo
 }
 
 /// Returns how `found` (by slot and place in the budget: packets, fen) breaks the scheme.
-pub(crate) fn judge(plan: &Plan, scheme: &Scheme, found: &BTreeMap<(u16, u32), (u64, u64)>) -> Vec<String> {
+pub(crate) fn judge(plan: &Plan, scheme: &Scheme, found: &BTreeMap<(u16, u32), Tally>) -> Vec<String> {
     let mut broken = Vec::new();
     let whole = u128::from(SHARE_WHOLE);
     for (kind, shares) in scheme.share.iter().filter(|(kind, _)| plan.budget.kinds.contains(*kind)) {
@@ -323,21 +324,22 @@ pub(crate) fn judge(plan: &Plan, scheme: &Scheme, found: &BTreeMap<(u16, u32), (
             let part = u128::from(*share);
             let off = |found: u64, all: u64| (u128::from(found) * whole).abs_diff(u128::from(all) * part);
             let share = format!("its share is {}.{:02} %", share / 100, share % 100);
-            let mut planned = (0u64, 0u64);
-            let mut sum = (0u64, 0u64);
+            let mut planned = Tally::default();
+            let mut sum = Tally::default();
             for of in lines.chunk_by(|a, b| a.batch == b.batch) {
                 let count: u64 = of.iter().map(|line| line.count).sum();
                 let fen: u64 = of.iter().map(|line| line.total_fen).sum();
-                let (packets, money) = found.get(&(slot, of[0].batch)).copied().unwrap_or_default();
+                let in_slot = found.get(&(slot, of[0].batch)).copied().unwrap_or_default();
+                let packets = in_slot.packets;
                 if off(packets, count) >= whole * of.len() as u128 {
                     let has = format!("batch {} has", plan.budget.batches[of[0].batch as usize].id);
                     broken.push(format!("{has} {packets} of {count} packets in slot {slot}: {share}"));
                 }
-                planned = (planned.0 + count, planned.1 + fen);
-                sum = (sum.0 + packets, sum.1.saturating_add(money));
+                planned.add(Tally { packets: count, fen });
+                sum.add(in_slot);
             }
-            let (packets, fen) = sum;
-            let (all, all_fen) = planned;
+            let Tally { packets, fen } = sum;
+            let Tally { packets: all, fen: all_fen } = planned;
             if off(packets, all) > whole {
                 broken.push(format!("slot {slot} has {packets} of {all} {kind} packets: {share}"));
             }

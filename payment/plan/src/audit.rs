@@ -18,8 +18,7 @@ use super::error::Problems;
 use super::inputs::Plan;
 use super::instant::{InstantFile, encode};
 use super::permutation::Permutation;
-
-type Sum = (u64, u64);
+use super::tally::Tally;
 
 pub(crate) struct Audit<'a> {
     manifest: &'a Manifest,
@@ -33,15 +32,18 @@ pub(crate) struct Audit<'a> {
 }
 
 struct Totals {
-    keys: Vec<Sum>,
-    batches: Vec<Sum>,
+    keys: Vec<Tally>,
+    batches: Vec<Tally>,
     tiers: Vec<Vec<u64>>,
     instants: Multiset,
 }
 
 /// A set of entries regardless of their order: their number, and the sum of their hashes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct Multiset(u64, u128);
+struct Multiset {
+    count: u64,
+    hash_sum: u128,
+}
 
 #[derive(Default)]
 pub(crate) struct AuditScratch {
@@ -50,14 +52,14 @@ pub(crate) struct AuditScratch {
     taken: Vec<bool>,
     /// By place in the file: the dense number of its packet.
     numbers: Vec<u64>,
-    keys: Vec<Sum>,
+    keys: Vec<Tally>,
     parts: Vec<Part>,
 }
 
 #[derive(Clone, Default)]
 struct Part {
     batch: usize,
-    sum: Sum,
+    sum: Tally,
     tiers: Vec<u64>,
 }
 
@@ -65,11 +67,12 @@ impl Multiset {
     fn add(&mut self, packet: PacketId, amount: Fen) {
         let hash = blake3::hash(&encode(packet, amount).to_be_bytes());
         let half = *hash.as_bytes().first_chunk::<16>().expect("a digest has 32 bytes");
-        self.merge(Multiset(1, u128::from_be_bytes(half)));
+        self.merge(Multiset { count: 1, hash_sum: u128::from_be_bytes(half) });
     }
 
     fn merge(&mut self, other: Multiset) {
-        *self = Multiset(self.0 + other.0, self.1.wrapping_add(other.1));
+        self.count += other.count;
+        self.hash_sum = self.hash_sum.wrapping_add(other.hash_sum);
     }
 }
 
@@ -81,8 +84,8 @@ impl<'a> Audit<'a> {
         });
         let tiers = |batch: &Batch| vec![0; batch.split.tiers().len()];
         let totals = Totals {
-            keys: vec![(0, 0); usize::from(manifest.key_count)],
-            batches: vec![(0, 0); plan.budget.batches.len()],
+            keys: vec![Tally::default(); usize::from(manifest.key_count)],
+            batches: vec![Tally::default(); plan.budget.batches.len()],
             tiers: plan.budget.batches.iter().map(tiers).collect(),
             instants: Multiset::default(),
         };
@@ -132,8 +135,7 @@ impl<'a> Audit<'a> {
             if let Some(what) = self.judge(&packet, &mut parts[usize::from(owners[place])]) {
                 problem(what);
             }
-            let key = &mut keys[usize::from(packet.key.0) - 1];
-            *key = (key.0 + 1, key.1 + packet.amount.get());
+            keys[usize::from(packet.key.0) - 1].add(Tally::new(1, packet.amount));
             if packet.flags.instant() {
                 instants.add(packet.id, packet.amount);
             }
@@ -149,12 +151,12 @@ impl<'a> Audit<'a> {
             let owner = u16::try_from(at).expect("a file has at most one part per batch");
             scratch.owners.extend((0..part.count).map(|_| owner));
             let tiers = vec![0; self.plan.budget.batches[batch].split.tiers().len()];
-            scratch.parts.push(Part { batch, sum: (0, 0), tiers });
+            scratch.parts.push(Part { batch, sum: Tally::default(), tiers });
         }
         scratch.taken.clear();
         scratch.taken.resize(scratch.owners.len(), false);
         scratch.keys.clear();
-        scratch.keys.resize(usize::from(self.manifest.key_count), (0, 0));
+        scratch.keys.resize(usize::from(self.manifest.key_count), Tally::default());
         assert!(scratch.owners.len() == file.entry.count as usize, "a loaded manifest agrees with itself");
         true
     }
@@ -162,7 +164,7 @@ impl<'a> Audit<'a> {
     fn judge(&self, packet: &Packet, part: &mut Part) -> Option<String> {
         let batch = &self.plan.budget.batches[part.batch];
         let Packet { id, amount, flags, .. } = packet;
-        part.sum = (part.sum.0 + 1, part.sum.1 + amount.get());
+        part.sum.add(Tally::new(1, *amount));
         if id.batch != batch.id {
             return Some(format!("packet {id} lies where one of batch {} should", batch.id));
         }
@@ -196,22 +198,20 @@ impl<'a> Audit<'a> {
         for (planned, found) in file.batches.iter().zip(&scratch.parts) {
             let no = file.entry.no;
             let batch = planned.batch;
-            let sum = (u64::from(planned.count), planned.amount_fen.get());
+            let sum = Tally::new(u64::from(planned.count), planned.amount_fen);
             self.problems.ensure(found.sum == sum, || {
-                let found = shown(found.sum);
-                let said = shown(sum);
-                format!("file {no} holds {found} of batch {batch}, the manifest says {said}")
+                format!("file {no} holds {} of batch {batch}, the manifest says {sum}", found.sum)
             });
         }
         let mut totals = self.totals.lock();
         for part in &scratch.parts {
-            add(&mut totals.batches[part.batch], part.sum);
+            totals.batches[part.batch].add(part.sum);
             for (total, found) in totals.tiers[part.batch].iter_mut().zip(&part.tiers) {
                 *total += found;
             }
         }
         for (total, found) in totals.keys.iter_mut().zip(&scratch.keys) {
-            add(total, *found);
+            total.add(*found);
         }
         totals.instants.merge(instants);
     }
@@ -220,18 +220,18 @@ impl<'a> Audit<'a> {
         let Audit { manifest, plan, problems, totals, .. } = self;
         let totals = totals.into_inner();
         for (key, found) in manifest.keys.iter().zip(&totals.keys) {
-            let planned = (key.count, key.amount_fen.get());
+            let planned = Tally::new(key.count, key.amount_fen);
             problems.ensure(*found == planned, || {
-                format!("key {} sealed {}, the manifest says {}", key.key, shown(*found), shown(planned))
+                format!("key {} sealed {found}, the manifest says {planned}", key.key)
             });
-            problems.ensure(found.1 <= plan.script.key_budget.get(), || {
+            problems.ensure(found.fen <= plan.script.key_budget.get(), || {
                 format!("key {} protects more than {} yuan", key.key, plan.script.key_budget)
             });
         }
         for ((batch, found), tiers) in plan.budget.batches.iter().zip(&totals.batches).zip(&totals.tiers) {
-            let planned = (batch.count, batch.total.get());
+            let planned = Tally::new(batch.count, batch.total);
             problems.ensure(*found == planned, || {
-                format!("batch {} holds {}, the budget says {}", batch.id, shown(*found), shown(planned))
+                format!("batch {} holds {found}, the budget says {planned}", batch.id)
             });
             let same = batch.split.tiers().iter().map(|tier| tier.count).eq(tiers.iter().copied());
             problems.ensure(same, || format!("the tiers of batch {} are not those of the budget", batch.id));
@@ -245,7 +245,7 @@ impl<'a> Audit<'a> {
 /// Checks that the instant list holds exactly the packets that are marked so, in order.
 fn check_instants(list: &InstantFile, marked: Multiset, manifest: &Manifest, problems: &Problems) {
     let mut listed = Multiset::default();
-    let mut sum = (0, 0);
+    let mut sum = Tally::default();
     let mut last = None;
     for block in list.blocks() {
         for (packet, amount) in problems.take(block).unwrap_or_default() {
@@ -253,22 +253,12 @@ fn check_instants(list: &InstantFile, marked: Multiset, manifest: &Manifest, pro
             problems.ensure(ordered, || format!("the instant list is not in order at packet {packet}"));
             last = Some(packet);
             listed.add(packet, amount);
-            add(&mut sum, (1, amount.get()));
+            sum.add(Tally::new(1, amount));
         }
     }
-    let said = (manifest.instant.count, manifest.instant.amount_fen.get());
-    problems.ensure(sum == said, || {
-        format!("the instant list holds {}, the manifest says {}", shown(sum), shown(said))
-    });
+    let said = Tally::new(manifest.instant.count, manifest.instant.amount_fen);
+    problems.ensure(sum == said, || format!("the instant list holds {sum}, the manifest says {said}"));
     problems.ensure(listed == marked, || {
         "the instant list is not the set of packets that are marked so".to_owned()
     });
-}
-
-fn add(total: &mut Sum, part: Sum) {
-    *total = (total.0 + part.0, total.1.saturating_add(part.1));
-}
-
-fn shown((count, fen): Sum) -> String {
-    format!("{count} packets of {} yuan", Fen::new(fen))
 }

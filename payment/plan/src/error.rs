@@ -122,16 +122,22 @@ pub enum VerifyError {
 /// Sentences about what is wrong with a build, from many threads. A flood of them is counted, not kept.
 #[derive(Default)]
 pub(crate) struct Problems {
-    found: Mutex<(Vec<String>, usize)>,
+    found: Mutex<Found>,
+}
+
+#[derive(Default)]
+struct Found {
+    kept: Vec<String>,
+    omitted: usize,
 }
 
 impl Problems {
     pub fn note(&self, problem: impl Into<String>) {
         let mut found = self.found.lock();
-        if found.0.len() < PROBLEMS_MAX {
-            found.0.push(problem.into());
+        if found.kept.len() < PROBLEMS_MAX {
+            found.kept.push(problem.into());
         } else {
-            found.1 += 1;
+            found.omitted += 1;
         }
     }
 
@@ -147,7 +153,7 @@ impl Problems {
 
     /// Fails with all of them, sorted, if there are any.
     pub(crate) fn into_result(self) -> Result<(), VerifyError> {
-        let (mut found, more) = self.found.into_inner();
+        let Found { kept: mut found, omitted: more } = self.found.into_inner();
         found.sort();
         found.dedup();
         if more > 0 {

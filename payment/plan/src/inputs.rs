@@ -236,8 +236,8 @@ fn limits(budget: &Budget, script: &Script, warn: &mut impl FnMut(usize, String,
 fn exposures(pages: &[Page], warn: &mut impl FnMut(usize, String, String)) {
     // Exposures for a weight of one, compared without division.
     let promised = pages.iter().filter_map(|page| Some((page, u128::from(page.exposures?))));
-    let per_weight = |a: &(&Page, u128), b: &(&Page, u128)| {
-        (a.1 * u128::from(b.0.weight)).cmp(&(b.1 * u128::from(a.0.weight)))
+    let per_weight = |(page, exposures): &(&Page, u128), (other, other_exposures): &(&Page, u128)| {
+        (exposures * u128::from(other.weight)).cmp(&(other_exposures * u128::from(page.weight)))
     };
     let Some((first, least)) = promised.clone().min_by(per_weight) else { return };
     for (page, exposures) in promised {

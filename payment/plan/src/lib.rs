@@ -27,6 +27,7 @@ mod round;
 mod sampling;
 mod script;
 mod seeds;
+mod tally;
 mod template;
 mod verify;
 

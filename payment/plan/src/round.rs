@@ -73,7 +73,10 @@ impl Table {
         for (at, cell) in odd.iter().enumerate() {
             let waiting = &mut above[cell % self.columns];
             match waiting.take() {
-                Some(mate) => (mates[at], mates[mate]) = (Some(mate), Some(at)),
+                Some(mate) => {
+                    mates[at] = Some(mate);
+                    mates[mate] = Some(at);
+                }
                 None => *waiting = Some(at),
             }
         }

@@ -202,7 +202,7 @@ fn slot(mut table: TableReader<'_>, calendar: Option<&Calendar>) -> Slot {
 fn time(table: &mut TableReader<'_>, key: &str, need: Need, calendar: Option<&Calendar>) -> Option<UnixMs> {
     let text = table.text(key, need)?;
     let instant = calendar?.instant(&text);
-    instant.map_err(|(message, cure)| table.wrong(key, format!("{text:?} {message}"), cure)).ok()
+    instant.map_err(|TimeError { message, cure }| table.wrong(key, format!("{text:?} {message}"), cure)).ok()
 }
 
 fn check_slots(file: &InputFile, slots: &[Slot]) {
@@ -278,8 +278,12 @@ fn page(mut table: TableReader<'_>) -> Option<Page> {
 
 pub(crate) struct Calendar(TimeZone);
 
-/// Reason why a text is no instant, as the end of a sentence, and the cure.
-type TimeError = (&'static str, &'static str);
+/// Reason why a text is not a valid time.
+pub(crate) struct TimeError {
+    /// End of a sentence that begins with the text.
+    message: &'static str,
+    cure: &'static str,
+}
 
 impl Calendar {
     pub fn new(name: &str) -> Option<Calendar> {
@@ -288,13 +292,14 @@ impl Calendar {
     }
 
     pub fn instant(&self, text: &str) -> Result<UnixMs, TimeError> {
-        const NO_TIME: TimeError = ("is not a time", "write it like 2016-02-07T19:00:00");
+        const NO_TIME: TimeError =
+            TimeError { message: "is not a time", cure: "write it like 2016-02-07T19:00:00" };
         if text.contains('[') {
             let cure = "leave out the brackets: times are in the event's timezone unless they have an offset";
-            return Err(("names a time zone of its own", cure));
+            return Err(TimeError { message: "names a time zone of its own", cure });
         }
         if is_leap_second(text) {
-            return Err(("is a leap second", "use the second before or after it"));
+            return Err(TimeError { message: "is a leap second", cure: "use the second before or after it" });
         }
         if text.len() > 40 || !text.is_ascii() {
             return Err(NO_TIME);
@@ -307,7 +312,7 @@ impl Calendar {
             self.local(text.parse().map_err(|_| NO_TIME)?)?
         };
         let since_epoch = u64::try_from(instant.as_millisecond());
-        since_epoch.map(UnixMs).map_err(|_| ("is before 1970", "correct the year"))
+        since_epoch.map(UnixMs).map_err(|_| TimeError { message: "is before 1970", cure: "correct the year" })
     }
 
     /// Returns the local date on which a slot starts.
@@ -327,7 +332,8 @@ impl Calendar {
     }
 
     fn local(&self, local: DateTime) -> Result<Timestamp, TimeError> {
-        let bad = |message| (message, "write it with its offset, like 2016-02-07T19:00:00+08:00");
+        let cure = "write it with its offset, like 2016-02-07T19:00:00+08:00";
+        let bad = |message| TimeError { message, cure };
         let ambiguous = self.0.to_ambiguous_timestamp(local);
         match ambiguous.offset() {
             AmbiguousOffset::Unambiguous { .. } => {
@@ -379,7 +385,7 @@ mod tests {
             (shanghai, "tomorrow", Err("is not a time")),
         ] {
             let found = Calendar::new(place).expect("a zone").instant(text);
-            assert_eq!(found.map(|at| at.0).map_err(|(message, _)| message), expected, "{text} in {place}");
+            assert_eq!(found.map(|at| at.0).map_err(|error| error.message), expected, "{text} in {place}");
         }
         assert!(Calendar::new("Mars/Base").is_none());
     }

@@ -30,6 +30,7 @@ use super::input_file::Origin;
 use super::inputs::{self, PageRow, Plan, page_rows};
 use super::instant::InstantFile;
 use super::script::Script;
+use super::tally::Tally;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct VerifyOptions {
@@ -238,13 +239,13 @@ impl Check<'_> {
             return;
         };
         let places: BTreeMap<_, u32> = plan.budget.batches.iter().map(|batch| batch.id).zip(0..).collect();
-        let mut found: BTreeMap<_, (u64, u64)> = BTreeMap::new();
+        let mut found: BTreeMap<_, Tally> = BTreeMap::new();
         for file in &self.manifest.files {
             for part in &file.batches {
                 // A batch that the budget does not have was noted already.
                 let Some(batch) = places.get(&part.batch) else { continue };
                 let sum = found.entry((file.entry.slot.0, *batch)).or_default();
-                *sum = (sum.0 + u64::from(part.count), sum.1 + part.amount_fen.get());
+                sum.add(Tally::new(u64::from(part.count), part.amount_fen));
             }
         }
         for problem in judge(plan, scheme, &found) {

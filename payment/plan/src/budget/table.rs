@@ -17,12 +17,7 @@ use super::sheet::{Cell, Form, Row, Sheet, too_many_batches};
 use super::words::{self, Sum};
 use crate::input_file::Origin;
 use crate::limits::{BATCH_COUNT_MAX, PACKETS_MAX, TOTAL_FEN_MAX};
-
-#[derive(Clone, Copy, Default)]
-struct Tally {
-    packets: u64,
-    fen: u64,
-}
+use crate::tally::Tally;
 
 struct Table<'a> {
     layout: Layout<'a>,
@@ -78,15 +73,8 @@ fn amounts<'a>(header: &'a Header, rows: &'a [Row]) -> impl Iterator<Item = &'a 
     rows.iter().flat_map(cells).map(|cell| cell.text.as_str())
 }
 
-impl Tally {
-    fn add(&mut self, count: u64, total: Fen) {
-        self.packets = self.packets.saturating_add(count);
-        self.fen = self.fen.saturating_add(total.get());
-    }
-
-    fn is_within_limits(self) -> bool {
-        self.packets <= PACKETS_MAX && self.fen <= TOTAL_FEN_MAX
-    }
+fn is_within_limits(tally: Tally) -> bool {
+    tally.packets <= PACKETS_MAX && tally.fen <= TOTAL_FEN_MAX
 }
 
 impl<'a> Table<'a> {
@@ -197,10 +185,10 @@ impl<'a> Table<'a> {
             return;
         };
         self.has_doubtful_sums |= fields.order.as_ref().is_some_and(Order::has_doubtful_total);
-        let was_within = self.all.is_within_limits();
-        self.all.add(count, total);
-        self.since_last_sum.add(count, total);
-        if was_within && !self.all.is_within_limits() {
+        let was_within = is_within_limits(self.all);
+        self.all.add(Tally::new(count, total));
+        self.since_last_sum.add(Tally::new(count, total));
+        if was_within && !is_within_limits(self.all) {
             let Tally { packets, fen } = self.all;
             let message =
                 format!("up to this line the budget has {packets} packets and {} yuan", Fen::new(fen));

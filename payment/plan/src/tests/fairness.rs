@@ -15,6 +15,7 @@ use crate::apportion::{SlotShare, apportion, divide, judge};
 use crate::budget::{Batch, Split};
 use crate::inputs::{Plan, parse};
 use crate::seeds::Seeds;
+use crate::tally::Tally;
 
 /// A plan of these lines (without id, sponsor and day) with these shares of the slots for all kinds.
 fn plan(lines: &[String], shares: [u32; 3]) -> Plan {
@@ -49,7 +50,7 @@ fn check(plan: &Plan, shares: [u32; 3], seed: u64) {
     for ((slot, share), parts) in (0u16..).zip(shares).zip(divided(plan, seed)) {
         for (at, batch) in (0u32..).zip(&plan.budget.batches) {
             let part = parts.iter().find(|part| part.batch == at).cloned().unwrap_or_default();
-            found.insert((slot, at), (part.count, part.total_fen));
+            found.insert((slot, at), Tally { packets: part.count, fen: part.total_fen });
             for (tier, face) in batch.split.tiers().iter().enumerate() {
                 let count = part.tiers.get(tier).copied().unwrap_or(0);
                 let due = face.count as f64 * f64::from(share) / 10_000.0;
