@@ -90,16 +90,20 @@ pub fn holdings(roster: &Roster, node: NodeId) -> BTreeMap<SlotNo, SlotFiles> {
 
 /// Times that the store took to answer the last two claims.
 #[derive(Clone, Copy, Default)]
-pub struct RoundTrips([u64; 2]);
+pub struct RoundTrips {
+    previous_ms: u64,
+    last_ms: u64,
+}
 
 impl RoundTrips {
     pub fn add(&mut self, took_ms: u64) {
-        self.0 = [self.0[1], took_ms];
+        self.previous_ms = self.last_ms;
+        self.last_ms = took_ms;
     }
 
     /// Returns the time to allow for the next claim. One slow answer, as in an election, does not count.
     fn expected_ms(self) -> u64 {
-        self.0[0].min(self.0[1]).min(ROUND_TRIP_MS_MAX)
+        self.previous_ms.min(self.last_ms).min(ROUND_TRIP_MS_MAX)
     }
 }
 

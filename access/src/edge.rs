@@ -275,7 +275,7 @@ impl Edge {
         let token =
             words.filter(|(scheme, _)| scheme.eq_ignore_ascii_case(b"bearer ")).map(|(_, token)| token);
         let (session, renewed) = self.session(token, source, time)?;
-        Ok(Caller(session.owner(), renewed))
+        Ok(Caller { user: session.owner(), renewed })
     }
 
     /// Checks a token. Returns its session, and the countersigned token if the signature had to be checked.
@@ -320,7 +320,8 @@ impl Edge {
     }
 
     /// Serves a shake, for the router and the fast path.
-    fn answer_shake(&self, Caller(user, renewed): Caller, body: &[u8], time: (UnixMs, Duration)) -> Reply {
+    fn answer_shake(&self, caller: Caller, body: &[u8], time: (UnixMs, Duration)) -> Reply {
+        let Caller { user, renewed } = caller;
         let request = if body.is_empty() { Ok(ShakeRequest::default()) } else { parse(body) };
         let shake = |request: ShakeRequest| {
             self.node.issuer.shake_with(user.id, request.history.as_deref(), request.resources, time)
@@ -342,8 +343,8 @@ impl Edge {
     }
 
     /// Serves an open, for the router and the fast path.
-    async fn answer_open(&self, Caller(user, renewed): Caller, ticket: Result<Sealed, Refusal>) -> Reply {
-        answer(renewed, self.open(user, ticket).await)
+    async fn answer_open(&self, caller: Caller, ticket: Result<Sealed, Refusal>) -> Reply {
+        answer(caller.renewed, self.open(caller.user, ticket).await)
     }
 
     /// Opens a ticket, and counts how that went.
@@ -402,7 +403,10 @@ type Body = Result<Bytes, BytesRejection>;
 
 /// User whose session a request carries, and the countersigned token if the signature had to be checked. Found by the
 /// head: without a session no body is read.
-struct Caller(User, Option<String>);
+struct Caller {
+    user: User,
+    renewed: Option<String>,
+}
 
 impl FromRequestParts<Arc<Edge>> for Caller {
     type Rejection = Refusal;
@@ -412,7 +416,7 @@ impl FromRequestParts<Arc<Edge>> for Caller {
         let source = parts.extensions.get().copied().unwrap_or_default();
         let caller = edge.authenticate(authorization, source, edge.clock.read())?;
         if let Some(connection) = parts.extensions.get::<net::Caller>() {
-            connection.set_user(Some(caller.0.id.0));
+            connection.set_user(Some(caller.user.id.0));
         }
         Ok(caller)
     }
@@ -435,7 +439,7 @@ struct PageQuery {
 
 async fn packets(
     State(edge): State<Arc<Edge>>,
-    Caller(user, renewed): Caller,
+    Caller { user, renewed }: Caller,
     query: Result<Query<PageQuery>, QueryRejection>,
 ) -> Response {
     let listed = match query {

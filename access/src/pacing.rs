@@ -163,7 +163,8 @@ fn since(event: &EventRecord, window: &SlotWindow) -> (UnixMs, Share) {
 
 /// Returns the share of `window` that has been released at `now`. Nothing is while the event issues nothing.
 pub fn released(event: &EventRecord, window: &SlotWindow, now: UnixMs) -> Share {
-    if event.issues(now) { Pace::new(event, window).share(now) } else { since(event, window).1 }
+    let (_, released_before) = since(event, window);
+    if event.issues(now) { Pace::new(event, window).share(now) } else { released_before }
 }
 
 /// Takes one packet from the quota. `level_at_ns` is the state; the answer is its new value, or

@@ -260,7 +260,10 @@ mod tests {
             since in proptest::option::of(0u64..400), claims in 0u32..6, quota_open: bool, draw: u64,
         ) {
             let decided = decide(&[], |facts| {
-                (facts.since_last_ms, facts.claims, facts.quota_open, facts.draw) = (since, claims, quota_open, draw);
+                facts.since_last_ms = since;
+                facts.claims = claims;
+                facts.quota_open = quota_open;
+                facts.draw = draw;
             });
             let is_soon = since.is_some_and(|ms| ms < 200);
             let may = !is_soon && claims < 3 && quota_open;

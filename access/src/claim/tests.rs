@@ -254,7 +254,7 @@ fn a_slow_store_is_made_up_for_with_larger_claims() {
         assert!(left <= 6, "claims of {claim_ms} ms: {left} left, {held} held");
         assert!(u64::from(held) <= most, "claims of {claim_ms} ms: {left} left, {held} held");
     }
-    let expected = |times| RoundTrips(times).expected_ms();
+    let expected = |[previous_ms, last_ms]: [u64; 2]| RoundTrips { previous_ms, last_ms }.expected_ms();
     assert_eq!([[9, 900], [900, 9], [300, 400], [900, 900]].map(expected), [9, 9, 300, 500]);
 }
 

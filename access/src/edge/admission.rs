@@ -168,7 +168,7 @@ pub(super) async fn admitted(State(edge): State<Arc<Edge>>, request: Request, ne
     let class = match request.uri().path() {
         _ if request.method() == Method::OPTIONS => None,
         "/healthz" => None,
-        path if page::FILES.iter().any(|(file, ..)| *file == path) => None,
+        path if page::FILES.iter().any(|file| file.path == path) => None,
         "/v1/open" => Some(Class::Open),
         "/v1/shake" => Some(Class::Shake),
         _ if method == Some("Open") => Some(Class::Open),

@@ -51,7 +51,7 @@ impl FastPath for PlainCalls {
         };
         let source = connection.map_or(source, |connection| connection.source_of(forwarded_for.into_iter()));
         let PlainCalls(edge) = self;
-        let time = self.0.clock.read();
+        let time @ (now, _) = edge.clock.read();
         let caller = match edge.admit(class, authorization) {
             Ok(()) => {
                 edge.authenticate(authorization, source, time).map_err(|refusal| (refusal, RETRY_AFTER_MS))
@@ -59,7 +59,7 @@ impl FastPath for PlainCalls {
             Err(rest_ms) => Err((OVERLOADED, rest_ms)),
         };
         if let Some(connection) = connection {
-            connection.set_user(caller.as_ref().ok().map(|caller| caller.0.id.0));
+            connection.set_user(caller.as_ref().ok().map(|caller| caller.user.id.0));
         }
         let reply = match caller {
             Ok(caller) if class == Class::Open => {
@@ -77,7 +77,7 @@ impl FastPath for PlainCalls {
             Err((refusal, retry_after_ms)) => refusal.reply(retry_after_ms),
         };
         let taken = if reply.has_packet { Taken::Expedited } else { Taken::Answered };
-        write(edge, reply, time.0, output);
+        write(edge, reply, now, output);
         taken(length)
     }
 }

@@ -19,18 +19,21 @@ pub(super) const SERVICE: &str = "/hongbao.link.v1.Calls/";
 type Answer = Result<tonic::Response<pb::Reply>, Status>;
 
 /// The calls of one user.
-struct UserCalls(Arc<Edge>, User);
+struct UserCalls {
+    edge: Arc<Edge>,
+    user: User,
+}
 
 pub(super) async fn serve(
     State(edge): State<Arc<Edge>>,
     caller: Result<Caller, Refusal>,
     request: axum::extract::Request,
 ) -> Response {
-    let Caller(user, renewed) = match caller {
+    let Caller { user, renewed } = match caller {
         Ok(caller) => caller,
         Err(refusal) => return refusal.status(RETRY_AFTER_MS).into_http(),
     };
-    let mut calls = CallsServer::new(UserCalls(edge, user)).max_decoding_message_size(BODY_LEN_MAX);
+    let mut calls = CallsServer::new(UserCalls { edge, user }).max_decoding_message_size(BODY_LEN_MAX);
     let Ok(mut response) = calls.call(request).await;
     if net::correct_oversized(response.headers_mut()) {
         response = TOO_LARGE.status(RETRY_AFTER_MS).into_http();
@@ -41,22 +44,23 @@ pub(super) async fn serve(
 impl UserCalls {
     fn reply(&self, body: Result<Body, Refusal>) -> Answer {
         let body = Some(body.map_err(|refusal| refusal.status(RETRY_AFTER_MS))?);
-        Ok(pb::Reply { id: 0, level: self.0.level().into(), interval_ms: self.0.interval_ms(), body }.into())
+        Ok(pb::Reply { id: 0, level: self.edge.level().into(), interval_ms: self.edge.interval_ms(), body }
+            .into())
     }
 }
 
 #[async_trait]
 impl Calls for UserCalls {
     async fn shake(&self, request: Request<pb::Shake>) -> Answer {
-        self.reply(Ok(self.0.shake_body(self.1.id, request.get_ref(), self.0.clock.read())))
+        self.reply(Ok(self.edge.shake_body(self.user.id, request.get_ref(), self.edge.clock.read())))
     }
 
     async fn open(&self, request: Request<pb::Open>) -> Answer {
-        self.reply(self.0.open_body(self.1, request.into_inner()).await)
+        self.reply(self.edge.open_body(self.user, request.into_inner()).await)
     }
 
     async fn list_packets(&self, request: Request<pb::ListPackets>) -> Answer {
-        self.reply(self.0.list_body(self.1, request.into_inner()).await)
+        self.reply(self.edge.list_body(self.user, request.into_inner()).await)
     }
 }
 

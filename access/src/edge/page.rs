@@ -9,14 +9,25 @@ use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, get};
 
-/// Path, type and content of each file.
-pub(super) const FILES: [(&str, &str, &str); 6] = [
-    ("/", "text/html; charset=utf-8", include_str!("page/index.html")),
-    ("/page.css", "text/css; charset=utf-8", include_str!("page/page.css")),
-    ("/notices.js", "text/javascript; charset=utf-8", include_str!("page/notices.js")),
-    ("/page.js", "text/javascript; charset=utf-8", include_str!("page/page.js")),
-    ("/worker.js", "text/javascript; charset=utf-8", include_str!("page/worker.js")),
-    (FRAME, "text/html; charset=utf-8", include_str!("page/frame.html")),
+/// A file of the page, compiled into the program.
+#[derive(Clone, Copy)]
+pub(super) struct PageFile {
+    pub path: &'static str,
+    content_type: &'static str,
+    text: &'static str,
+}
+
+const HTML: &str = "text/html; charset=utf-8";
+const CSS: &str = "text/css; charset=utf-8";
+const JAVASCRIPT: &str = "text/javascript; charset=utf-8";
+
+pub(super) const FILES: [PageFile; 6] = [
+    PageFile { path: "/", content_type: HTML, text: include_str!("page/index.html") },
+    PageFile { path: "/page.css", content_type: CSS, text: include_str!("page/page.css") },
+    PageFile { path: "/notices.js", content_type: JAVASCRIPT, text: include_str!("page/notices.js") },
+    PageFile { path: "/page.js", content_type: JAVASCRIPT, text: include_str!("page/page.js") },
+    PageFile { path: "/worker.js", content_type: JAVASCRIPT, text: include_str!("page/worker.js") },
+    PageFile { path: FRAME, content_type: HTML, text: include_str!("page/frame.html") },
 ];
 const FRAME: &str = "/frame.html";
 
@@ -27,20 +38,22 @@ const FRAME_POLICY: &str =
     "sandbox allow-scripts; default-src 'unsafe-inline' 'unsafe-eval' data: blob:; frame-ancestors 'self'";
 
 pub(super) fn routes<S: Clone + Send + Sync + 'static>() -> [(&'static str, MethodRouter<S>); FILES.len()] {
-    FILES.map(|(path, kind, text)| {
-        let tag = format!("\"{}\"", &blake3::hash(text.as_bytes()).to_hex()[..16]);
-        (path, get(move |headers: HeaderMap| ready(serve(&headers, path, kind, text, &tag))))
+    FILES.map(|file| {
+        let tag = format!("\"{}\"", &blake3::hash(file.text.as_bytes()).to_hex()[..16]);
+        (file.path, get(move |headers: HeaderMap| ready(serve(&headers, file, &tag))))
     })
 }
 
 /// Returns a file, unless the browser has this very version. It asks each time, so that the files always fit; but
 /// not for the frame, which every shake may load.
-fn serve(headers: &HeaderMap, path: &str, kind: &'static str, text: &'static str, tag: &str) -> Response {
-    let (caching, policy) = if path == FRAME { ("max-age=3600", FRAME_POLICY) } else { ("no-cache", POLICY) };
+fn serve(headers: &HeaderMap, file: PageFile, tag: &str) -> Response {
+    let PageFile { path, content_type, text } = file;
+    let caching = if path == FRAME { "max-age=3600" } else { "no-cache" };
+    let policy = if path == FRAME { FRAME_POLICY } else { POLICY };
     let known = headers.get(header::IF_NONE_MATCH).and_then(|tags| tags.to_str().ok());
     let is_known = known.is_some_and(|tags| tags.contains(tag));
     let head = [
-        (header::CONTENT_TYPE, kind),
+        (header::CONTENT_TYPE, content_type),
         (header::CACHE_CONTROL, caching),
         (header::ETAG, tag),
         (header::CONTENT_SECURITY_POLICY, policy),

@@ -158,7 +158,9 @@ proptest! {
     fn a_quota_lets_no_more_through_than_its_rate_and_one_burst(
         quota in 1u32..20_000, steps in proptest::collection::vec(0u64..2_000_000, 1..2_000),
     ) {
-        let (mut level, mut now, mut admitted) = (0, 0, 0u64);
+        let mut level = 0;
+        let mut now = 0;
+        let mut admitted = 0u64;
         for step in steps {
             now += step;
             if let Some(next) = admit(level, now, quota) {

@@ -219,14 +219,17 @@ mod tests {
                 } else if kind == 2 {
                     let open: Vec<_> = claims.claims.iter().filter(|(_, c)| c.returned_from.is_none()).collect();
                     let Some((place, claimed)) = (!open.is_empty()).then(|| open[which.index(open.len())]) else { continue };
-                    let (place, record) = (*place, rest(claimed.to.min(place.from + size - 1)));
+                    let place = *place;
+                    let record = rest(claimed.to.min(place.from + size - 1));
                     claims.give_back(place, &record);
                     written.push((place, Err(record)));
                 } else {
                     // As a node may that was taken over.
                     let owners = |claims: &SlotClaims| (0..COUNT).map(|at| claims.owner(FileNo(7), at)).collect::<Vec<_>>();
-                    let (before, from) = (owners(&claims), u32::try_from(which.index(100)).expect("small"));
-                    let (place, record) = (place(from, u16::from(size.is_multiple_of(2))), by("b1", 3 * size));
+                    let before = owners(&claims);
+                    let from = u32::try_from(which.index(100)).expect("small");
+                    let place = place(from, u16::from(size.is_multiple_of(2)));
+                    let record = by("b1", 3 * size);
                     claims.claim(place, &record);
                     written.push((place, Ok(record)));
                     let kept = before.iter().zip(owners(&claims)).all(|(was, is)| was.is_none() || *was == is);

@@ -435,8 +435,10 @@ mod tests {
             one: (u16, u32, u32, u16), other: (u16, u32, u32, u16),
         ) {
             let place = |(slot, file, from, generation)| place(slot, file, from, generation);
-            let (one, other) = (place(one), place(other));
-            let (key, returned) = (one.key(BUILD), one.return_key(BUILD));
+            let one = place(one);
+            let other = place(other);
+            let key = one.key(BUILD);
+            let returned = one.return_key(BUILD);
             prop_assert_eq!(ClaimPlace::parse(BUILD, &key), Some((one, ClaimKind::Claim)));
             prop_assert_eq!(ClaimPlace::parse(BUILD, &returned), Some((one, ClaimKind::Return)));
             prop_assert_eq!(key.cmp(&other.key(BUILD)), one.cmp(&other));

@@ -310,8 +310,12 @@ pub enum KeyRefusal {
 
 impl KeyList {
     pub fn none() -> KeyList {
-        let (whitelist, blacklist, nodes) = Default::default();
-        KeyList { format: FORMAT, whitelist, blacklist, nodes }
+        KeyList {
+            format: FORMAT,
+            whitelist: BTreeSet::new(),
+            blacklist: BTreeSet::new(),
+            nodes: BTreeSet::new(),
+        }
     }
 
     pub fn all(key_count: u16) -> KeyList {

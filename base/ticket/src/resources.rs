@@ -131,8 +131,14 @@ pub struct ResourceRecord {
 
 impl Default for ResourceRecord {
     fn default() -> ResourceRecord {
-        let (versions, pages, dropped, gaps) = Default::default();
-        ResourceRecord { format: FORMAT, node_bytes_per_s: 25_000_000, versions, pages, dropped, gaps }
+        ResourceRecord {
+            format: FORMAT,
+            node_bytes_per_s: 25_000_000,
+            versions: BTreeMap::new(),
+            pages: BTreeMap::new(),
+            dropped: BTreeMap::new(),
+            gaps: BTreeMap::new(),
+        }
     }
 }
 
@@ -146,7 +152,7 @@ impl ResourceRecord {
             Some(_) => return Err(format!("version {version} has other content or options: take a new one")),
             None => {}
         }
-        if let Some((newest, rollout)) = self.versions.last_key_value().filter(|last| version < *last.0) {
+        if let Some((newest, rollout)) = self.versions.last_key_value().filter(|(last, _)| version < **last) {
             let other_cure = format!(", or `hongbao resource withdraw {newest}` if that was mistyped");
             let other_cure = if rollout.since_ms == UnixMs(0) { other_cure.as_str() } else { "" };
             return Err(format!("version {newest} is there already: take a higher number{other_cure}"));

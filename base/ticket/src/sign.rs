@@ -24,11 +24,20 @@ use crate::text::{TextError, from_hex, hex_text};
 
 const SIGNING_KIND: &str = "sign";
 const VERIFYING_KIND: &str = "verify";
-/// Labels of Ed25519 keys in PEM, each with the DER that stands before the 32 bytes of the key (RFC 8410).
-const PRIVATE_PEM: (&str, &[u8]) =
-    ("PRIVATE KEY", b"\x30\x2e\x02\x01\x00\x30\x05\x06\x03\x2b\x65\x70\x04\x22\x04\x20");
-const PUBLIC_PEM: (&str, &[u8]) = ("PUBLIC KEY", b"\x30\x2a\x30\x05\x06\x03\x2b\x65\x70\x03\x21\x00");
 
+/// Layout of an Ed25519 key in PEM (RFC 8410).
+struct PemLayout {
+    label: &'static str,
+    /// DER bytes that precede the 32 bytes of the key.
+    der_prefix: &'static [u8],
+}
+
+const PRIVATE_PEM: PemLayout = PemLayout {
+    label: "PRIVATE KEY",
+    der_prefix: b"\x30\x2e\x02\x01\x00\x30\x05\x06\x03\x2b\x65\x70\x04\x22\x04\x20",
+};
+const PUBLIC_PEM: PemLayout =
+    PemLayout { label: "PUBLIC KEY", der_prefix: b"\x30\x2a\x30\x05\x06\x03\x2b\x65\x70\x03\x21\x00" };
 pub(crate) const SIGNATURE_LEN: usize = 64;
 
 #[derive(Clone)]
@@ -53,13 +62,14 @@ fn message(domain: &str, bytes: &[u8]) -> Vec<u8> {
     [domain.as_bytes(), &[0], bytes].concat()
 }
 
-fn parse(kind: &'static str, (label, head): (&str, &[u8]), text: &str) -> Result<SecretBytes, KeyTextError> {
+fn parse(kind: &'static str, layout: PemLayout, text: &str) -> Result<SecretBytes, KeyTextError> {
+    let PemLayout { label, der_prefix } = layout;
     let body = text.trim().strip_prefix(&format!("-----BEGIN {label}-----"));
     let Some(body) = body.and_then(|body| body.strip_suffix(&format!("-----END {label}-----"))) else {
         return parse_key(kind, text);
     };
     let der = Zeroizing::new(STANDARD.decode_to_vec(body.trim()).unwrap_or_default());
-    let key = der.strip_prefix(head).and_then(|key| <[u8; 32]>::try_from(key).ok());
+    let key = der.strip_prefix(der_prefix).and_then(|key| <[u8; 32]>::try_from(key).ok());
     key.map(Zeroizing::new).ok_or(KeyTextError::NO_ED25519)
 }
 

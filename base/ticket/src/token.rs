@@ -260,9 +260,12 @@ mod tests {
 
         #[test]
         fn every_token_reads_back(user: u64, issued: u64, expires: u64) {
-            let (user, issued, expires) = (UserId(user), UnixMs(issued), UnixMs(expires));
+            let user = UserId(user);
+            let issued = UnixMs(issued);
+            let expires = UnixMs(expires);
             let token = issue(&key(), "gala", user, issued..expires);
-            let (key, tag) = (key().verifying_key().tag(), token_tag(&token));
+            let key = key().verifying_key().tag();
+            let tag = token_tag(&token);
             let session = Session { user, name: None, key, issued, expires, event: 0, token: tag };
             prop_assert_eq!(check(&token), Some(session));
         }

@@ -163,7 +163,8 @@ proptest! {
         instant: bool,
     ) {
         let position = Position { slot: SlotNo(slot), file: FileNo(file), index };
-        let (batch, flags) = (BatchId(batch), Flags::new(kind, instant));
+        let batch = BatchId(batch);
+        let flags = Flags::new(kind, instant);
         let sealer = RecordSealer::new(&secret(), BUILD, KeyId(key));
         let record = sealer.seal(position, batch, serial, Fen::new(amount), flags);
         prop_assert_eq!((record.key_id(), record.batch(), record.serial()), (KeyId(key), batch, serial));

@@ -85,7 +85,7 @@ impl RuleTimeline {
             let value = |entries: &BTreeMap<String, Value>| entries.get(key).cloned().unwrap_or(Value::Null);
             let mut course: Vec<(UnixMs, Value)> =
                 steps.iter().map(|(from_ms, entries)| (*from_ms, value(entries))).collect();
-            course.dedup_by(|later, earlier| later.1 == earlier.1);
+            course.dedup_by(|(_, later), (_, earlier)| later == earlier);
             (key.clone(), course)
         };
         keys.into_iter().map(course).collect()

@@ -119,7 +119,10 @@ proptest! {
         name in prop::sample::select(vec!["a1", "b2", "z255"]), user: u64,
         record: [u8; RECORD_LEN], slot: u16, file: u32, index: u32, issued: u64,
     ) {
-        let (record, slot, file, issued_ms) = (Record(record), SlotNo(slot), FileNo(file), UnixMs(issued));
+        let record = Record(record);
+        let slot = SlotNo(slot);
+        let file = FileNo(file);
+        let issued_ms = UnixMs(issued);
         let issue = Issue { record, slot, file, index, issued_ms };
         let sealed = sealer(name).seal(UserId(user), &issue).expect("sealed");
         let (found, sealed_by, _) = unsealer().open(UserId(user), &sealed).expect("genuine");
