@@ -1,5 +1,5 @@
-//! Compiles every proto of this crate, without protoc. Byte fields become `Bytes`, so that what
-//! was received is stored and applied without a copy.
+//! Compiles this crate's proto files without protoc. Byte fields become `Bytes`, so that received data is
+//! stored and applied without a copy.
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     println!("cargo::rerun-if-changed=proto");

@@ -1,4 +1,4 @@
-//! Requests and answers of producers and consumers.
+//! The interface for producers and consumers: requests, results and errors.
 
 use std::time::Duration;
 
@@ -7,28 +7,27 @@ use bytes::Bytes;
 
 pub use crate::wire::pb::{Cap, Count, Message as NewMessage, Queued as Delivery, Stats, Traced};
 
-/// Outcome of an enqueue: durable on two zones either way.
+/// The outcome of a successful enqueue. In both cases the message is durable in two zones.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Enqueued {
     New,
-    /// This dedup id was accepted before; `body` is what it carried then, while still retained
-    /// (`None` once the message was acked).
+    /// This dedup id was already accepted. `body` is the original body, or `None` once the message is acked.
     Duplicate {
         body: Option<Bytes>,
     },
 }
 
-/// Reason for giving a leased message back.
+/// The reason for returning a leased message to the queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NackCause {
     /// Handling it failed. Counts towards the failures that make a dead letter.
     Message,
-    /// Something else failed: a store that cannot be reached, a shutdown. Does not count.
+    /// Something else failed, such as an unreachable store or a shutdown. Does not count as a failure.
     Outage,
 }
 
 impl Stats {
-    /// Returns the counts of both, and the age of the older.
+    /// Returns the sum of both counts, with the greater of the two ages.
     #[must_use]
     pub fn plus(&self, other: &Stats) -> Stats {
         Stats {
@@ -44,19 +43,19 @@ impl Stats {
     }
 }
 
-/// Reason for a call to have no answer.
+/// The error of a queue call.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum QueueError {
-    /// Not done, and never will be: bad request, a limit, or a lease that is no longer held.
+    /// Not done, and a retry will not help: the request is invalid, exceeds a limit, or names a lost lease.
     #[error("refused: {0}")]
     Refused(String),
-    /// Not done: the caller may not make such a call, whatever it asks for.
+    /// Not done: the caller has no permission for this kind of call.
     #[error("refused: {0}")]
     Denied(String),
-    /// Not done: as many messages of the route as this cap allows were accepted before.
+    /// Not done: the route has already accepted as many messages as this cap allows.
     #[error("refused: the cap of {} messages is reached", .0.limit)]
     Capped(Cap),
-    /// Not done: the queue is past its high-water mark or nobody leads it. Repeat later.
+    /// Not done: the queue is past its high-water mark or has no leader. Retry later.
     #[error("unavailable: {0}")]
     Unavailable(String),
     /// An enqueue or ack whose outcome is not known. Repeating is safe: both are idempotent.
@@ -64,21 +63,22 @@ pub enum QueueError {
     Unknown(String),
 }
 
-/// The queue as its users see it: over the network, or in memory for tests.
+/// The queue's interface, implemented over the network and, for tests, in memory.
 #[async_trait]
 pub trait Queue: Send + Sync + 'static {
-    /// Accepts messages; answered in order, each on its own. An `Ok` is durable on two zones.
+    /// Enqueues messages and returns one result for each, in order. An `Ok` is durable in two zones.
     async fn enqueue(&self, messages: Vec<NewMessage>) -> Vec<Result<Enqueued, QueueError>>;
 
-    /// Leases up to `most` deliverable messages for `lease`; waits up to `wait` for the first one.
-    /// Both times have bounds (`limits`). At most one message of a key is in flight at a time, so
-    /// that order within it holds.
+    /// Leases up to `most` deliverable messages for `lease`, and waits up to `wait` for the first one. Both
+    /// durations are bounded (`limits`). At most one message per key is in flight, which preserves the key's
+    /// order.
     async fn lease(&self, most: usize, lease: Duration, wait: Duration) -> Result<Vec<Delivery>, QueueError>;
 
-    /// Marks leased messages as done; answered in order. Refused when the lease is no longer held.
+    /// Marks leased messages as done and returns one result for each, in order. A lost lease is refused.
     async fn ack(&self, receipts: Vec<Bytes>) -> Vec<Result<(), QueueError>>;
 
-    /// Gives a leased message back, deliverable after `delay`; a dead letter after too many failures.
+    /// Returns a leased message to the queue, deliverable after `delay`. After too many failures it becomes a
+    /// dead letter.
     async fn nack(
         &self,
         receipt: Bytes,

@@ -1,4 +1,4 @@
-//! The order in which live messages are due: what a partition keeps in memory.
+//! A partition's in-memory index of the order in which live messages are due.
 //!
 //! ```text
 //!   live     seq -> header                     all messages that are not dead or done
@@ -6,11 +6,11 @@
 //!   heads    (deliver at, seq) of every head   the only messages that may be delivered
 //!   later    (deliver at, seq)                 messages that came with a delay, for counting
 //! ```
-//! A message waits for those of its key before it; a head that is delayed holds back its key and
-//! nothing else.
 //!
-//! Invariant: a function of the set of live headers alone: inserting them in any order, or
-//! rebuilding from the key space, gives an equal backlog.
+//! A message waits for the earlier messages of its key. A delayed head blocks only its own key.
+//!
+//! Invariant: the backlog depends only on the set of live headers. Inserting them in any order, or rebuilding
+//! from the key space, gives an equal backlog.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -30,7 +30,7 @@ pub(crate) struct Header {
 }
 
 impl From<&Queued> for Header {
-    /// Copies both names, so that neither keeps its buffer. A key that ends the dedup id takes no room.
+    /// Copies the key and the dedup id, to release their buffer. A key that is a suffix of the id shares it.
     fn from(message: &Queued) -> Header {
         let dedup_id = Bytes::copy_from_slice(&message.dedup_id);
         let key = match dedup_id.len().checked_sub(message.key.len()) {
@@ -64,12 +64,12 @@ impl Backlog {
         self.bytes
     }
 
-    /// The oldest live message; sequence numbers follow acceptance.
+    /// Returns the oldest live message. Sequence numbers follow the order of acceptance.
     pub(crate) fn oldest(&self) -> Option<&Header> {
         self.live.values().next()
     }
 
-    /// The heads of all keys with the time they are due, earliest first.
+    /// Returns the due time and number of the head of every key, earliest first.
     pub(crate) fn heads(&self) -> impl Iterator<Item = (u64, u64)> + '_ {
         self.heads.iter().copied()
     }

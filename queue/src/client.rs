@@ -1,16 +1,16 @@
-//! The queue over the network.
+//! The network client of the queue.
 //!
 //! ```text
 //!   enqueue  -> by route    -> one batcher per partition: batches form while others are on the way
 //!   ack      -> by receipt  -> one call per partition, all at once
 //!   lease    -> sweep all partitions, a fair share of each; nothing? wait at all of them, and sweep
 //! ```
-//! Waiting and leasing are separate calls: a wait that is given up costs nothing, whereas a lease
-//! that is given up while its answer is under way would hide messages until it runs out.
 //!
-//! Invariant: an outcome that may have happened is never reported as refused or unavailable.
-//! Enqueue and ack are idempotent, so they are repeated until their deadline and only then
-//! `Unknown`.
+//! Waiting and leasing are separate calls. Cancelling a wait costs nothing, but cancelling a lease while its
+//! reply is in flight would hide messages until the lease expires.
+//!
+//! Invariant: a call that may have taken effect is never reported as refused or unavailable. Enqueue and ack
+//! are idempotent, so they are retried until their deadline and only then reported as `Unknown`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -60,7 +60,46 @@ fn terms(effect: Effect) -> Terms {
     Terms { effect, deadline, attempt: ATTEMPT, pause_max: ROUND_PAUSE_MAX, patient: true }
 }
 
-/// The queue over the network. Shared by reference; connects when first used.
+/// A network client of the queue. It can be shared by reference, and connects on first use.
+///
+/// # Examples
+///
+/// Enqueue an order, then lease and ack it. `net` must present a certificate that permits these calls.
+///
+/// ```no_run
+/// use std::error::Error;
+/// use std::sync::Arc;
+/// use std::time::Duration;
+///
+/// use queue::api::{NewMessage, Queue};
+/// use queue::client::QueueClient;
+/// use world::NodeId;
+/// use world::net::Net;
+///
+/// async fn order_tea(net: &Arc<dyn Net>, members: &[(NodeId, String)]) -> Result<(), Box<dyn Error>> {
+///     let partitions = 2; // Must equal the cluster's number of queue partitions.
+///     let orders = QueueClient::new(net, partitions, members)?;
+///
+///     // The dedup id makes it safe to repeat this call after an unknown outcome.
+///     let order = NewMessage {
+///         route: "ann".into(),
+///         key: "ann".into(),
+///         dedup_id: "order-1".into(),
+///         body: "one pot of tea".into(),
+///         ..NewMessage::default()
+///     };
+///     orders.enqueue(vec![order]).await.remove(0)?;
+///
+///     // A message that is not acked before its lease expires is delivered again.
+///     let lease = Duration::from_secs(10);
+///     let wait = Duration::from_secs(1);
+///     for delivery in orders.lease(10, lease, wait).await? {
+///         println!("{}", String::from_utf8_lossy(&delivery.body));
+///         orders.ack(vec![delivery.receipt]).await.remove(0)?;
+///     }
+///     Ok(())
+/// }
+/// ```
 pub struct QueueClient {
     members: Arc<Members>,
     batchers: Vec<Arc<ProducerBatcher>>,
@@ -69,8 +108,8 @@ pub struct QueueClient {
 }
 
 impl QueueClient {
-    /// Creates a client of the queue with this many partitions, whose members are reached at
-    /// `endpoints`: the nearest first, all zones among them.
+    /// Creates a client for a queue with this many partitions. `endpoints` lists the members, nearest first,
+    /// and must include every zone.
     pub fn new(
         net: &Arc<dyn Net>,
         partitions: u32,
@@ -95,7 +134,7 @@ impl QueueClient {
     async fn sweep(&self, first: u32, most: usize, lease: Duration) -> Result<Vec<Delivery>, QueueError> {
         let order = self.members.healthy(first);
         let share = |place: usize| match most / order.len() {
-            // Fewer than partitions: the first one with messages gives them all, and nobody waits for others.
+            // With `most` below the number of partitions, the first one with messages supplies them all.
             0 => 0,
             each => each + usize::from(place < most % order.len()),
         };
@@ -143,7 +182,7 @@ impl QueueClient {
         let terms = Terms { deadline: Instant::now() + SWEEP, ..terms(Effect::Idempotent) };
         match self.members.call(partition, terms, &request, rpc!(lease)).await {
             Ok(answer) => Ok(answer.reply.deliveries),
-            // It answers: this client holds too much, and can wait there until it has room.
+            // The partition is healthy. This client holds too many messages, and can wait there for room.
             Err(error) if is_refused(&error) => Err(error),
             Err(error) => {
                 self.members.leave_out(partition);
@@ -232,7 +271,7 @@ impl QueueClient {
     }
 }
 
-/// For operators: a read that was not served is unavailable, never unknown; any call may be repeated.
+/// Calls for operators. A failed read is unavailable, never unknown. Every call is safe to retry.
 impl QueueClient {
     /// Sends a request to the leader of a partition, on the usual terms.
     async fn ask<M, T, F>(
@@ -253,7 +292,7 @@ impl QueueClient {
         Box::pin(self.ask(request.partition, Effect::Read, request, rpc!(peek)))
     }
 
-    /// Returns everything that was ever accepted of `route`.
+    /// Returns every message that was ever accepted on `route`.
     pub fn trace(&self, route: Bytes) -> BoxFuture<'_, Result<pb::TraceReply, QueueError>> {
         let partition = partition_of(&route, self.partitions());
         let mut request = pb::TraceRequest { partition, route, after: Bytes::new() };
@@ -271,8 +310,8 @@ impl QueueClient {
         })
     }
 
-    /// Has no partition deliver anything for `pause`. Returns true if none has since an earlier call with this
-    /// name.
+    /// Suspends delivery in all partitions for `pause`. Returns true if no partition has delivered anything
+    /// since an earlier call with this name.
     pub async fn pause(&self, name: u64, pause: Duration) -> Result<bool, QueueError> {
         let one = |partition| {
             let request = pb::PauseRequest { partition, name, pause_ms: ms(pause) };
@@ -287,7 +326,7 @@ impl QueueClient {
         self.ask(request.partition, Effect::Idempotent, request, rpc!(redrive)).await
     }
 
-    /// Gives dead letters of a partition up for good.
+    /// Permanently discards dead letters of a partition.
     pub async fn purge(&self, request: pb::PurgeRequest) -> Result<pb::PurgeReply, QueueError> {
         self.ask(request.partition, Effect::Idempotent, request, rpc!(purge)).await
     }
@@ -391,7 +430,7 @@ impl Queue for QueueClient {
             let swept = self.sweep(first, most, lease).await;
             match swept {
                 Ok(found) if found.is_empty() && Instant::now() < deadline => {}
-                // Waiting gives nobody a right.
+                // Waiting cannot fix a missing permission.
                 Err(error) if !matches!(error, QueueError::Denied(_)) && Instant::now() < deadline => {}
                 swept => return swept,
             }

@@ -1,4 +1,4 @@
-//! The leader's lease table of one partition.
+//! The leader's lease table for one partition.
 //!
 //! ```text
 //!                 grant                     begin                finish(Applied)
@@ -9,24 +9,25 @@
 //!    |                          v
 //!    +------ counted <------ lapsed
 //! ```
-//! A lease in `settling` has a command in the log or on the way there; it cannot expire: while its
-//! ack may still be applied, another holder would be a second one. If the outcome stays unknown the
-//! lease is held for [`UNKNOWN_GRACE`] more. In the same term the entry is applied long before that.
 //!
-//! **What counts as a failure** of a message: a nack that blames it, and a delivery without any
-//! answer, because handling the message may have ended its consumer, or the leader as well. An
-//! answer that came and could not be applied shows that the consumer is well; so does an excused
-//! nack. Neither is counted. Nor is a delivery that did not take place because nobody knows whether
-//! its record was applied: the record is taken back. A lapsed lease is counted in the log before
-//! its message is given to anybody else, so a leader without a quorum counts none.
+//! A lease in `settling` has a command in the log or on its way there. It cannot expire, because its ack may
+//! still be applied while a second consumer holds the message. If the outcome stays unknown, the lease is
+//! held for a further [`UNKNOWN_GRACE`]. Within one term, the entry is applied long before that.
 //!
-//! **No leader forgets a delivery** (docs/adr/0031). A delivery is recorded in the log, as a failure until
-//! its consumer answers, before anybody gets the message. Only the first delivery by the leadership that
-//! accepted the message is not, which is the only one of most messages. So a later leader counts one for
-//! whatever it finds without a failure.
+//! **What counts as a failure.** A nack that blames the message counts. So does a delivery that is never
+//! answered, because handling the message may have crashed the consumer, or the leader too. An excused nack
+//! does not count, and neither does an answer that arrived but could not be applied: both show that the
+//! consumer is healthy. A delivery that was withheld because the outcome of its record is unknown does not
+//! count either, and the record is reverted. A lapsed lease is counted in the log before its message is
+//! delivered again, so a leader without a quorum counts none.
 //!
-//! Invariant: at most one message of a key is in flight, and no message is held twice; a table
-//! belongs to one leadership and is never carried to another. Losing it means redelivery, never loss.
+//! **No leader forgets a delivery** (docs/design/queue.md). Before a consumer gets a message, the delivery is
+//! recorded in the log, where it counts as a failure until the consumer answers. The exception is the first
+//! delivery by the leadership that accepted the message, which for most messages is the only delivery. A
+//! later leader therefore counts one failure for every message that it finds with none.
+//!
+//! Invariant: at most one message per key is in flight, and no message is held twice. A table belongs to one
+//! leadership and is never passed to another. Losing it causes redelivery, never loss.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -43,12 +44,12 @@ use crate::receipt::{LeadershipEpoch, LeaseId};
 /// Time for which a lease stays with its holder after the outcome of its ack or nack became unknown.
 pub(crate) const UNKNOWN_GRACE: Duration = Duration::from_secs(30);
 
-/// The two readings of clocks that decide about leases.
+/// The two clock readings that leases depend on.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Moment {
     /// The log's clock: decides whether a message is due.
     pub(crate) now: UnixMs,
-    /// The leader's own: decides whether a lease has expired; a jump of the wall clock must not end leases.
+    /// The leader's uptime: decides whether a lease has expired, so that a wall clock jump expires none.
     pub(crate) uptime: Duration,
 }
 
@@ -131,7 +132,7 @@ pub(crate) struct LeaseTable {
 }
 
 impl LeaseTable {
-    /// An empty table. Earlier leaderships accepted the messages up to number `accepted_before`.
+    /// Creates an empty table. Earlier leaderships accepted the messages up to number `accepted_before`.
     pub(crate) fn new(epoch: LeadershipEpoch, accepted_before: u64, config: PartitionConfig) -> LeaseTable {
         let in_flight_max = config.in_flight_max.min(config.in_flight_per_caller_max);
         assert!(in_flight_max > 0, "something must be allowed in flight");
@@ -162,8 +163,9 @@ impl LeaseTable {
         self.held.contains_key(&seq) && !self.lapsed.contains(&seq)
     }
 
-    /// Leases up to `most` due messages for `duration`, earliest due first; stops once they hold
-    /// [`BATCH_BYTES_MAX`] bytes. Those whose last delivery went with an earlier leader lapse at once.
+    /// Leases up to `most` due messages for `duration`, earliest first, and stops once they hold
+    /// [`BATCH_BYTES_MAX`] bytes. A message whose final attempt was lost with an earlier leader lapses at
+    /// once.
     pub(crate) fn grant(
         &mut self,
         caller: Source,
@@ -240,8 +242,8 @@ impl LeaseTable {
         self.pause.is_some_and(|(_, until)| uptime < until)
     }
 
-    /// Ends leases whose time is up. A message whose holder had answered may be granted again at once, unless
-    /// the log counts its delivery: that has to be taken back.
+    /// Expires overdue leases. If the holder had answered, the message can be granted again at once, unless
+    /// the log counts its delivery; that count must be reverted first.
     pub(crate) fn expire(&mut self, uptime: Duration) {
         while let Some((expires, seq)) = self.expiries.first().copied() {
             if uptime < expires {
@@ -276,8 +278,8 @@ impl LeaseTable {
         taken
     }
 
-    /// Takes a lease that its holder settles: it cannot expire until [`LeaseTable::finish`]. Returns
-    /// the failures so far, and this delivery.
+    /// Pins a lease that its holder is settling, so that it cannot expire until [`LeaseTable::finish`].
+    /// Returns the number of earlier failures plus one for this delivery.
     pub(crate) fn begin(&mut self, seq: u64, lease: LeaseId, uptime: Duration) -> Result<u32, LeaseError> {
         self.expire(uptime);
         let found = self.find(seq, lease);
@@ -292,8 +294,8 @@ impl LeaseTable {
         Ok(held.attempts)
     }
 
-    /// Says how a command about a lease ended: its settling, or the record of its delivery. Without that
-    /// record nobody gets the message.
+    /// Reports the outcome of a command that settles a lease or records its delivery. A message whose record
+    /// failed is not delivered.
     pub(crate) fn finish(&mut self, seq: u64, lease: LeaseId, finish: Finish, uptime: Duration) {
         let current = lease.is_under(self.epoch);
         let Some(held) = self.held.get_mut(&seq).filter(|held| current && held.number == lease.number) else {

@@ -1,5 +1,5 @@
-//! The quorum queue: messages survive the loss of any zone, a dedup id of a route is one message for
-//! ever, messages of one key keep their order.
+//! A replicated queue. Messages survive the loss of any one zone, each dedup id of a route is accepted only
+//! once, and messages with the same key keep their order.
 //!
 //! ```text
 //!   client ---- hash of the route ----> partition = one Raft group, served by its leader
@@ -8,11 +8,14 @@
 //!                                         machine     replicated: table, backlog
 //!                                         lease       in the leader's memory
 //! ```
-//! Invariant: an acknowledged message is delivered until it is acked or a dead letter; nothing is
-//! ever dropped to make room. Of one route and scope, never more messages are accepted than the
-//! caps that come with them allow.
 //!
-//! Feature `server` adds everything below the client.
+//! Invariant: an acknowledged message is delivered until it is acked or becomes a dead letter. Nothing is
+//! dropped to make room: past the high-water mark, producers are told to retry later. A route and scope never
+//! accept more messages than the caps on those messages allow.
+//!
+//! The `server` feature adds everything below the client.
+//!
+//! Not here: the SQS API, replay, and pauses longer than five seconds.
 
 pub mod api;
 pub mod client;

@@ -1,7 +1,7 @@
-//! Every bound of this crate, with its reason.
+//! The limits of this crate, with their reasons.
 //!
-//! Invariant: a full batch fits one gRPC message and one Raft entry (asserted in `partition`), so nothing
-//! that passed these checks can be refused further down for its size.
+//! Invariant: a full batch fits in one gRPC message and one Raft entry (asserted in `partition`). So a
+//! request that passes these checks is never refused later for its size.
 
 use std::time::Duration;
 
@@ -18,27 +18,28 @@ pub const DEDUP_ID_LEN_MAX: usize = 256;
 pub const BODY_LEN_MAX: usize = 256 * 1024;
 pub const CAPS_MAX: usize = 4;
 pub const SCOPE_LEN_MAX: usize = 64;
-/// Most scopes that are counted for one route. All are read with every message of the route, and written
-/// with every one that has caps; a message that would begin another one is refused as capped.
+/// Maximum number of scopes per route. Every message of the route reads them all, and every message with caps
+/// writes them all. A message that would add one more is refused as capped.
 pub const SCOPES_PER_ROUTE_MAX: usize = 1024;
-/// Most messages, or receipts, in one request to one partition.
+/// Maximum number of messages, or receipts, in one request to one partition.
 pub const BATCH_LEN_MAX: usize = 1024;
-/// Most dead letters that one purge of a partition names: a journal has a line for them.
+/// Maximum number of dead letters in one purge of a partition, so that one journal line can list them.
 pub const PURGE_LEN_MAX: usize = 200;
-/// Most bytes of keys, ids and bodies in one request to one partition.
+/// Maximum bytes of keys, ids and bodies in one request to one partition.
 pub const BATCH_BYTES_MAX: usize = 1024 * 1024;
 /// Longest reason kept with a dead letter, bytes; longer ones are cut.
 pub const REASON_LEN_MAX: usize = 512;
-/// Largest delay, milliseconds: 15 minutes, as in SQS. Nothing removes a message that waits, and refunds wait for it.
+/// Longest delay, milliseconds: 15 minutes, as in SQS. A delayed message cannot be removed, and refunds wait
+/// for it.
 pub const DELAY_MS_MAX: u64 = 15 * 60_000;
 /// Longest lease, milliseconds: twelve hours, as in SQS.
 pub const LEASE_MS_MAX: u64 = 12 * 3_600_000;
 /// Longest wait for a message, milliseconds.
 pub const WAIT_MS_MAX: u64 = 30_000;
-/// Longest pause of all leases, milliseconds: opens wait for their money meanwhile.
+/// Longest pause of all leases, milliseconds. Opened packets are not credited during a pause.
 pub const PAUSE_MS_MAX: u64 = 5_000;
-/// Largest gRPC message either side accepts. An enqueue answered as duplicates, and a lease,
-/// carry bodies back: both stop once they hold [`BATCH_BYTES_MAX`].
+/// Largest gRPC message that either side accepts. Replies to leases and to duplicate enqueues carry bodies,
+/// and both stop adding them at [`BATCH_BYTES_MAX`].
 pub const GRPC_BYTES_MAX: usize = 8 * 1024 * 1024;
 
 const _: () = assert!(
@@ -51,18 +52,18 @@ const _: () = assert!(BATCH_BYTES_MAX * 4 < GRPC_BYTES_MAX);
 pub struct PartitionConfig {
     /// Failures that make a dead letter; `lease` says what counts as one.
     pub attempts_max: u32,
-    /// Messages in flight at once.
+    /// Maximum number of messages in flight.
     pub in_flight_max: usize,
-    /// The same for the consumers at one address.
+    /// Maximum number of messages in flight to the consumers at one address.
     pub in_flight_per_caller_max: usize,
-    /// Enqueueing is refused for now while this many messages are ready, delayed or in flight.
+    /// Enqueues are told to retry later while this many messages are ready, delayed or in flight.
     pub high_water_messages: u64,
-    /// The same for their bytes.
+    /// The same threshold for the bytes of those messages.
     pub high_water_bytes: u64,
     /// The longest a waiting consumer sleeps before it looks again.
     pub recheck_max: Duration,
-    /// The application's own check of a message, which the leader makes before it proposes one. The error says why it
-    /// is refused.
+    /// The application's own check, which the leader runs before it proposes a message. The error is the
+    /// reason for the refusal.
     pub validate: fn(&NewMessage) -> Result<(), String>,
 }
 
@@ -85,7 +86,7 @@ pub fn message_bytes(message: &NewMessage) -> usize {
     message.route.len() + message.key.len() + message.dedup_id.len() + message.body.len() + scopes
 }
 
-/// Says what is wrong with a message, if anything. Client, leader and machine all ask this.
+/// Validates a message. The client, the leader and the machine all call this.
 pub fn check_message(message: &NewMessage) -> Result<(), String> {
     let NewMessage { route, key, dedup_id, body, delay_ms, caps } = message;
     let names = [
@@ -117,7 +118,7 @@ pub fn check_message(message: &NewMessage) -> Result<(), String> {
     Ok(())
 }
 
-/// Says what is wrong with a request for messages, if anything. Client and leader both ask this.
+/// Validates a lease request. The client and the leader both call this.
 pub fn check_lease(most: usize, lease: Duration, wait: Duration) -> Result<(), String> {
     if most == 0 {
         return Err("a lease of no messages".to_owned());

@@ -1,4 +1,5 @@
-//! The replicated machine of one partition: accept, settle, bury, redrive, purge.
+//! The replicated state machine of one partition. It accepts, settles, dead-letters, redrives and purges
+//! messages.
 //!
 //! ```text
 //!                enqueue               ack
@@ -7,14 +8,15 @@
 //!      return, worn out       v    |  redrive         | purge
 //!                              dead ------------------'
 //! ```
-//! Leases live on the leader, in memory. A command that settles a message names its lease, and is
-//! refused unless the leadership that gave the lease is the one that proposed the entry. So a deposed
-//! leader cannot settle a message that its successor has given to another consumer.
 //!
-//! Invariant: `live + dead + acked = accepted`; a dedup id of a route is accepted once; of one route and
-//! scope never more is accepted than the caps allow that come with the messages, and a repetition is not
-//! counted again; everything durable is in the key space (`table`), and the cache equals what
-//! `restore` would build from it. Applying never fails because of what a command holds.
+//! Leases exist only in the leader's memory. A command that settles a message names its lease, and is refused
+//! unless the leadership that granted the lease also proposed the entry. So a deposed leader cannot settle a
+//! message that its successor has leased to another consumer.
+//!
+//! Invariants: `live + dead + acked = accepted`. Each dedup id of a route is accepted once. A route and scope
+//! never accept more messages than the caps on those messages allow, and a duplicate is not counted again.
+//! All durable data is in the key space (`table`), and the cache equals what `restore` would build from it.
+//! The content of a command never makes applying it fail.
 
 use bytes::Bytes;
 use prost::Message;
@@ -101,9 +103,9 @@ impl QueueMachine {
         view.get(&table::acked_key(seq))?.map(|lease| table::read("the lease of an ack", lease)).transpose()
     }
 
-    /// Returns the outcome of a message that would change nothing: its id is known, or a cap is
-    /// reached. That stays so whatever is applied later, but that the id of a capped message may be
-    /// accepted under a higher limit.
+    /// Returns the outcome of a message that would change nothing, because its id is known or a cap is
+    /// reached. Later entries cannot change that outcome, except that a capped id may be accepted under a
+    /// higher limit.
     pub(crate) fn settled(view: &dyn View, message: &NewMessage) -> Result<Option<Outcome>, EngineError> {
         Ok(verdict(view, message)?.err())
     }
@@ -204,7 +206,7 @@ impl QueueMachine {
         Ok(Kind::Enqueued(EnqueueReply { results }))
     }
 
-    /// Says what is wrong with where messages were sent: elsewhere their ids and counts would be forgotten.
+    /// Checks that messages were sent to the right partition. Any other would not know their ids and counts.
     fn check_place(&self, request: &EnqueueRequest) -> Result<(), String> {
         let known = self.tally.partitions;
         let named = request.partitions;

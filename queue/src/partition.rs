@@ -1,17 +1,18 @@
-//! One partition as its leader serves it: the machine behind a log, and the lease table beside it.
+//! One partition as its leader serves it: the replicated machine and the lease table.
 //!
 //! ```text
 //!   enqueue ----> changes nothing? answer it, else propose -> machine (replicated)
 //!   lease   ----> machine's backlog + lease table --------> deliveries; only second ones are recorded
 //!   ack     ----> lease table: held? pin it ----> propose -> machine -> unpin
 //! ```
-//! A leadership epoch begins with a read barrier: from then on everything that earlier leaders committed is
-//! applied here, so an empty lease table is a correct one, and a lease of an earlier leadership
-//! that is not settled by now never will be.
 //!
-//! Invariant: a message is delivered only under a lease of this leadership, and settled only by a
-//! command proposed while that lease was held. Dropping any of these futures at any point leaves
-//! no lease pinned.
+//! A leadership epoch begins with a read barrier. After it, everything that earlier leaders committed is
+//! applied here. So an empty lease table is correct, and a lease of an earlier leadership that is still
+//! unsettled will never be settled.
+//!
+//! Invariant: a message is delivered only under a lease of this leadership, and is settled only by a command
+//! that was proposed while that lease was held. Dropping any of these futures at any point leaves no lease
+//! pinned.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -44,7 +45,7 @@ use crate::wire::{PartitionError, ms};
 mod enqueue;
 mod settle;
 
-/// Most bytes that a message, or a receipt and the reason for its return, takes in a command beside what
+/// Maximum bytes that a message, or a receipt and its nack reason, adds to a command beyond what
 /// [`crate::limits::message_bytes`] counts.
 const OVERHEAD_BYTES_MAX: usize = 1024;
 
@@ -92,7 +93,8 @@ impl Partition {
         self.number
     }
 
-    /// Requests for messages that this member refused because too many were in flight.
+    /// Returns the number of lease requests that this member refused because too many messages were in
+    /// flight.
     pub fn leases_refused(&self) -> u64 {
         self.leases_refused.load(Ordering::Relaxed)
     }
@@ -150,7 +152,7 @@ impl Partition {
         }
     }
 
-    /// Leases messages. Nobody may get them before [`Partition::record`] has gone well.
+    /// Leases messages. They must not be delivered until [`Partition::record`] has succeeded.
     fn grant(
         &self,
         epoch: LeadershipEpoch,

@@ -1,12 +1,13 @@
-//! What a consumer holds while it holds a message: a capability for it, which no other consumer can use.
+//! Receipts. A receipt is a consumer's capability for one leased message, and no other consumer can use it.
 //!
 //! ```text
-//!   Receipt | field 5: BLAKE3, keyed by the member that leases, of what stands before and the consumer's name
+//!   Receipt | field 5: BLAKE3 of the preceding bytes and the consumer's name, under the leader's key
 //! ```
-//! To its holder a receipt is opaque, except that the client reads the partition to route it.
 //!
-//! Invariants: no two leases ever share a [`LeaseId`]. Only the member that gave a lease can seal its receipt; after
-//! its leadership the lease is worth nothing anyway.
+//! A receipt is opaque to its holder, except that the client reads the partition to route it.
+//!
+//! Invariants: no two leases share a [`LeaseId`]. Only the member that granted a lease can seal its receipt,
+//! and the lease is void once that member's leadership ends.
 
 use bytes::Bytes;
 use prost::{DecodeError, Message};
@@ -15,7 +16,7 @@ use world::NodeId;
 pub use crate::wire::pb::{LeaseId, Receipt};
 
 const SEAL_BYTES: usize = 32;
-/// Head of the field with the seal: who does not know it reads past it.
+/// The tag and length of the seal's field. A decoder that does not know the field skips it.
 const SEAL_HEAD: [u8; 2] = [(5 << 3) | 2, SEAL_BYTES as u8];
 
 /// One leadership of a partition. It fences the leases that it gives.
@@ -41,7 +42,7 @@ impl Receipt {
         self.lease.unwrap_or_default()
     }
 
-    /// Returns what the consumer of this name presents.
+    /// Returns the sealed receipt that the named consumer must present.
     pub fn seal(&self, key: &[u8; SEAL_BYTES], consumer: &str) -> Bytes {
         let mut bytes = self.encode_to_vec();
         bytes.extend_from_slice(&SEAL_HEAD);
@@ -50,7 +51,7 @@ impl Receipt {
         bytes.into()
     }
 
-    /// Reads what a consumer presents, and does not check it.
+    /// Decodes a receipt without checking its seal.
     pub fn from_opaque(bytes: &Bytes) -> Result<Receipt, DecodeError> {
         Receipt::decode(bytes.clone())
     }

@@ -1,6 +1,7 @@
-//! The gRPC face of a host's partitions: reads requests, asks the partition, writes replies.
+//! The gRPC service of a host's partitions. It decodes requests, calls the partition and encodes replies.
 //!
-//! Invariant: nothing is decided here. Who may make which call is decided before (docs/adr/0062).
+//! Invariant: this module makes no decisions. Permissions are checked before a call arrives here: openers
+//! enqueue, and settlers lease and ack (docs/design/security.md).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,7 +18,7 @@ use crate::receipt::Receipt;
 use crate::wire::pb::queue_server::{Queue, QueueServer};
 use crate::wire::{PartitionError, pb};
 
-/// The partitions of this host, led or not.
+/// The partitions on this host, whether or not it leads them.
 pub struct Service {
     partitions: BTreeMap<u32, Arc<Partition>>,
 }

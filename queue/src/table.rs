@@ -10,9 +10,10 @@
 //!                     Known         each later dedup id of the route
 //!   05 | seq u64      LeaseId       an acked message: the lease under which it was acked
 //! ```
-//! A message stands under 01, 02 or 05; its dedup id stands under 03 or 04 for ever.
 //!
-//! Invariant: table numbers are frozen; what cannot be read is corrupt, never guessed at.
+//! A message is stored under 01, 02 or 05. Its dedup id stays under 03 or 04 forever.
+//!
+//! Invariant: table numbers are frozen. An unreadable record is reported as corrupt, never guessed at.
 
 use bytes::Bytes;
 use prost::Message;
@@ -28,8 +29,8 @@ const ROUTE: u8 = 3;
 const LATER: u8 = 4;
 const ACKED: u8 = 5;
 
-/// Format of the key space, the first byte of the tally. Format 1 had dedup ids and counts elsewhere: a
-/// version that overlooks them accepts every message once more.
+/// Format of the key space, stored as the first byte of the tally. Format 1 keeps dedup ids and counts under
+/// other keys, so a version that read the wrong format would accept every message again.
 pub const FORMAT: u8 = 2;
 
 impl Tally {
@@ -45,7 +46,7 @@ impl Queued {
     }
 }
 
-/// Reads a stored value. What the disk gives back wrong is corruption, never a panic.
+/// Decodes a stored value. Bad bytes from the disk are reported as corruption and never cause a panic.
 pub(crate) fn read<M: Message + Default>(what: &str, stored: Bytes) -> Result<M, EngineError> {
     load(stored).map_err(|error| EngineError::Corrupt(format!("{what}: {error}")))
 }
@@ -60,7 +61,7 @@ pub(crate) fn read_tally(view: &dyn View) -> Result<Tally, EngineError> {
     match stored.split_first() {
         Some((&FORMAT, tally)) => Tally::decode(tally)
             .map_err(|error| EngineError::Corrupt(format!("the tally of a queue: {error}"))),
-        // Nothing is damaged: for that, operators are told to replace the disk.
+        // Not `Corrupt`, which would tell the operator to replace a disk that is not damaged.
         found => Err(EngineError::Failed(format!(
             "the queue was written in format {}, this version reads {FORMAT}: go on with the version that wrote \
              it, or stop all nodes, move their data directories away and start anew",

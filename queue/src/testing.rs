@@ -1,5 +1,5 @@
-//! The queue in one process's memory, for tests of what uses it: the very machine, lease table and
-//! partition code of the server, over groups in memory.
+//! An in-memory queue for testing code that uses the queue. It runs the server's own machine, lease table and
+//! partition code on groups in memory.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -50,12 +50,12 @@ impl LocalQueue {
         LocalQueue { groups, partitions, turn: AtomicUsize::new(0) }
     }
 
-    /// The partitions, for what the trait does not offer.
+    /// Returns the partitions, for calls that the trait does not offer.
     pub fn partitions(&self) -> &[Arc<Partition>] {
         &self.partitions
     }
 
-    /// Another leadership begins on every partition: all leases are lost.
+    /// Starts a new leadership on every partition, which loses all leases.
     pub fn depose(&self) {
         self.groups.iter().for_each(|group| group.elect(Some(group.node())));
     }

@@ -1,8 +1,8 @@
-//! The generated messages, and the one place where they meet our own types and errors.
+//! The generated messages, and their conversions to and from this crate's types and errors.
 //!
-//! Invariant: an error survives the way through a gRPC status. A status that did not come from the
-//! queue's own code reads as an unknown outcome, whatever its code says, unless the request never
-//! left or the caller has no right to make it.
+//! Invariant: an error survives a round trip through a gRPC status. A status that the queue's own code did
+//! not produce is read as an unknown outcome, whatever its code, unless the request was never sent or the
+//! caller lacks permission.
 
 use std::time::Duration;
 
@@ -24,7 +24,7 @@ use pb::failure::Kind;
 const ERROR: &str = "queue-error";
 const LEADER: &str = "queue-leader";
 
-/// Reason for a partition not to serve a call.
+/// The reason why a partition did not serve a call.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PartitionError {
     /// Another member leads. Nothing was done.
@@ -33,15 +33,15 @@ pub enum PartitionError {
         /// The leader, as far as this member knows.
         hint: Option<NodeId>,
     },
-    /// The caller, or all callers together, hold as many messages as they may. Nothing was done.
+    /// The caller, or all callers together, hold the maximum number of messages. Nothing was done.
     #[error("{0}")]
     TooManyLeases(String),
-    /// An error for every caller of the queue.
+    /// An error that is passed on to the queue's caller.
     #[error(transparent)]
     Queue(#[from] QueueError),
 }
 
-/// Returns a time in milliseconds, as many as fit.
+/// Converts a duration to milliseconds, saturating at `u64::MAX`.
 pub fn ms(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }

@@ -1,7 +1,7 @@
-//! What a disk holds before its host starts: its groups, their state, and the settings that it was written with.
+//! Access to a disk before its host starts: its groups, their state, and the settings it was written with.
 //!
-//! The settings are the caller's bytes. They lie in the log engine beside the disk's mark, so whatever guards that engine
-//! against being lost, exchanged or rolled back (`identity`) guards them, too.
+//! The settings are opaque bytes from the caller. They are stored in the log engine next to the disk's mark,
+//! so the checks that detect a lost, swapped or rolled-back engine (`identity`) protect them too.
 //!
 //! Invariant: only [`record_settings`] writes.
 

@@ -1,6 +1,7 @@
-//! Commands that wait to be proposed: bounded, in order, and each can be withdrawn until it is taken. Pure.
+//! A bounded, ordered queue of commands that wait to be proposed. Pure.
 //!
-//! Invariant: a command is taken or withdrawn, never both: a caller knows whether it was proposed.
+//! Invariant: a command is either taken for a proposal or withdrawn, never both. Its caller therefore knows
+//! whether it was proposed.
 
 use std::collections::VecDeque;
 
@@ -41,7 +42,7 @@ impl<T> Backlog<T> {
         Backlog { bounds, waiting: VecDeque::new(), bytes: 0, first: 0, closed: false }
     }
 
-    /// Lets a command wait. After an error nothing has changed.
+    /// Queues a command. An error changes nothing.
     pub(crate) fn push(&mut self, command: Bytes, caller: T) -> Result<Place, Full> {
         if self.closed {
             return Err(Full::Closed);
@@ -56,7 +57,7 @@ impl<T> Backlog<T> {
         Ok(place)
     }
 
-    /// Takes a command back. `false` when it has been taken for a proposal already.
+    /// Withdraws a command. Returns false if it was already taken for a proposal.
     pub(crate) fn withdraw(&mut self, place: Place) -> bool {
         let position = place.0.checked_sub(self.first).and_then(|position| usize::try_from(position).ok());
         let found = position.and_then(|position| self.waiting.get_mut(position));
@@ -65,7 +66,7 @@ impl<T> Backlog<T> {
         true
     }
 
-    /// The commands of the next proposal, in order. The first command is taken whatever its size.
+    /// Takes the commands of the next proposal, in order. The first command is taken whatever its size.
     pub(crate) fn take(&mut self) -> Vec<(Bytes, T)> {
         let mut taken = Vec::new();
         let mut bytes = 0usize;
@@ -88,7 +89,7 @@ impl<T> Backlog<T> {
         taken
     }
 
-    /// Takes no more commands and gives back the callers that still wait.
+    /// Stops accepting commands and returns the callers that are still waiting.
     pub(crate) fn close(&mut self) -> Vec<T> {
         self.closed = true;
         self.bytes = 0;

@@ -1,14 +1,15 @@
-//! Bootstraps a new group, and finds out why a member without a group has none.
+//! Bootstraps a new group, and explains why a member has not joined its group.
 //!
 //! ```text
 //!   founder:   handshake with every voter: who are you, do you know the group, do I have your vote?
-//!                all there, the group unknown, all vote  ->  bootstrap it; its first entry names their disks
+//!                all answer, group unknown, all vote     ->  bootstrap it; its first entry names their disks
 //!                one voter knows the group               ->  this disk is too late: never bootstrap
 //!   others:    until the group reaches them, the same handshake without asking for the vote
 //! ```
-//! Invariant: a group is bootstrapped only by a founder that has the vote of every voter, so at most once,
-//! whatever restarts and lost disks there are. All voters must be there for it; afterwards a majority is
-//! enough.
+//!
+//! Invariant: a founder bootstraps a group only with the vote of every voter. A group is therefore
+//! bootstrapped at most once, even if nodes restart or lose their disks. Bootstrapping needs all voters;
+//! afterwards a majority is enough.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,7 +24,7 @@ use crate::member_id::{MemberId, shown};
 use crate::network::link::Answer;
 use crate::types::Peer;
 
-/// Pause between two rounds of handshakes: of a founder, and of every other member.
+/// Pause between two rounds of handshakes, for a founder and for every other member.
 const FOUNDER_PAUSE: Duration = Duration::from_millis(50);
 const MEMBER_PAUSE: Duration = Duration::from_millis(500);
 
@@ -35,7 +36,7 @@ pub(crate) struct Obstacles {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Obstacle {
-    /// True if an operator must act; otherwise it will pass by itself.
+    /// True if an operator must act; otherwise the obstacle clears by itself.
     stuck: bool,
     text: String,
 }

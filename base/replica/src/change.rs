@@ -1,6 +1,6 @@
-//! Carrying out changes of a group's members on its leader.
+//! Applies membership changes on a group's leader.
 //!
-//! Invariant: no change starts that [`crate::members`] does not allow.
+//! Invariant: a change starts only if [`crate::members`] allows it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -18,7 +18,7 @@ use crate::types::Peer;
 /// Time after which the outcome of one step of a change is unknown.
 const CHANGE_DEADLINE: Duration = Duration::from_secs(10);
 
-/// Error of a change of members. But for `Unknown` nothing was done.
+/// Error of a membership change. Nothing was changed, unless the error is `Unknown`.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ChangeError {
     #[error("not the leader; {}", .hint.map_or("no leader is known".to_owned(), |l| format!("try {l}")))]
@@ -32,8 +32,9 @@ pub enum ChangeError {
 }
 
 impl Group {
-    /// Takes the next step in replacing a node's other disks by `new`, at `address`, and returns it. Call it
-    /// until [`Step::Done`]; interruptions do no harm. With `look` it only returns the step.
+    /// Takes the next step in replacing a node's other disks with `new`, at `address`, and returns that step.
+    /// Call it until it returns [`Step::Done`]; it is safe to interrupt. With `look`, it only reports the
+    /// step.
     pub async fn replace(&self, new: MemberId, address: &str, look: bool) -> Result<Step, ChangeError> {
         if !self.is_leader() {
             return Err(ChangeError::NotLeader { hint: self.leader() });
@@ -46,7 +47,7 @@ impl Group {
             members.iter().map(|member| member.raft_id()).collect()
         };
         let change = match &step {
-            // Nothing but the end of the change whose leader was lost between its two entries.
+            // An empty change completes a joint change whose leader was lost between its two entries.
             Step::FinishChange => ChangeMembers::AddVoterIds(BTreeSet::new()),
             Step::AddLearner => {
                 let peer = Peer { addr: address.to_owned() };

@@ -1,6 +1,7 @@
-//! Raft values as protobuf: on the disk behind a format byte, on the wire inside a gRPC frame.
+//! Encodes Raft values as protobuf: after a format byte on disk, and inside a gRPC frame on the wire.
 //!
-//! Invariant: decoding gives what was encoded, or an error, never a panic. Numbers and format are frozen.
+//! Invariant: decoding returns the encoded value or an error, and never panics. Field numbers and the format
+//! are frozen.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,10 +23,10 @@ pub mod pb {
 
 pub const FORMAT: u8 = 1;
 
-/// Feature level of the entries that this version writes, and the highest one it takes.
+/// Feature level of the entries that this version writes, and the highest level that it accepts.
 pub(crate) const LEVEL: u32 = 0;
 
-/// Bytes or messages that are not what their place requires.
+/// Error for bytes or messages that cannot be decoded or are invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CodecError {
     #[error("{0} is missing")]
@@ -132,7 +133,7 @@ pub(crate) fn snapshot_meta_from_pb(meta: pb::SnapshotMeta) -> Result<SnapshotMe
     })
 }
 
-/// Commands are shared, not copied.
+/// Encodes an entry. Its commands are shared, not copied.
 pub(crate) fn entry_to_pb(entry: &Entry) -> pb::Entry {
     use pb::entry::Payload;
     let payload = match &entry.payload {
@@ -147,7 +148,7 @@ pub(crate) fn entry_to_pb(entry: &Entry) -> pb::Entry {
     pb::Entry { log_id: Some(log_id_to_pb(&entry.log_id)), payload: Some(payload) }
 }
 
-/// An entry from the wire. Commands are slices of the buffer it was decoded from.
+/// Decodes an entry. Its commands are slices of the buffer that it was read from.
 pub fn entry_from_pb(entry: pb::Entry) -> Result<Entry, CodecError> {
     use pb::entry::Payload;
     let log_id = log_id_from_pb(&entry.log_id.ok_or(CodecError::Missing("log_id"))?)?;

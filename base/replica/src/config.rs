@@ -1,8 +1,8 @@
-//! What an operator may set about replication, and the Raft configuration made from it.
+//! The operator's replication settings, and the Raft configuration derived from them.
 //!
-//! Invariant: the options that keep acknowledged writes are not among the settings. Pre-vote is
-//! on; a restarted leader never leads again without an election (with log entries that were not
-//! yet durable it would write others under the same ids); a follower whose log went backwards is an error.
+//! Invariant: the options that protect acknowledged writes cannot be configured. Pre-vote is on. A restarted
+//! leader needs a new election to lead, because it may have lost entries that were not yet durable and would
+//! reuse their ids. A follower whose log went backwards is an error.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,25 +12,25 @@ use world::mutant::{Mutant, armed};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReplicaConfig {
-    /// A leader says at least this often that it is there.
+    /// Maximum interval between a leader's heartbeats.
     pub heartbeat_ms: u64,
-    /// A follower that hears nothing stands for election after `election_max_ms` plus a random
-    /// time between the two. At least ten round trips between zones.
+    /// Lower bound of the election timeout; at least ten round trips between zones. A follower that hears
+    /// nothing starts an election after `election_max_ms` plus a random time between the two bounds.
     pub election_min_ms: u64,
-    /// See `election_min_ms`; also how long a leader's lease lasts.
+    /// Upper bound of the election timeout, and the duration of a leader's lease.
     pub election_max_ms: u64,
     /// A snapshot (a flush of the state) is taken after this many log entries.
     pub snapshot_every_entries: u64,
-    /// As above, after this many bytes of log: a few huge entries fill a disk as well as many small ones.
+    /// A snapshot is also taken after this many bytes of log, because a few huge entries can fill a disk.
     pub snapshot_every_bytes: u64,
-    /// Log entries kept although a snapshot covers them, for followers that are a little behind.
+    /// Number of log entries kept although a snapshot covers them, for followers that lag a little.
     pub keep_entries: u64,
-    /// Bytes of such entries at most.
+    /// Maximum size of those entries.
     pub keep_bytes: u64,
     /// Time after which the outcome of a proposal is unknown.
     pub propose_deadline: Duration,
     pub read_deadline: Duration,
-    /// Deadline of a leader transfer, the rescue of a failed one included.
+    /// Deadline of a leader transfer, including the recovery from a failed one.
     pub transfer_deadline: Duration,
     /// A leader transfer is refused when the target lacks more log entries than this.
     pub transfer_lag_entries_max: u64,
@@ -55,7 +55,7 @@ impl Default for ReplicaConfig {
 }
 
 impl ReplicaConfig {
-    /// Checks the settings and makes openraft's configuration of them.
+    /// Validates the settings and returns openraft's configuration.
     pub(crate) fn raft(&self) -> Result<Arc<Config>, String> {
         let times = self.heartbeat_ms > 0
             && self.heartbeat_ms.saturating_mul(2) < self.election_min_ms
@@ -88,7 +88,7 @@ impl ReplicaConfig {
             // Entries that are still there are cheaper than a snapshot of everything.
             replication_lag_threshold: self.snapshot_every_entries.saturating_mul(4).max(100_000),
             install_snapshot_timeout: 10_000,
-            // Runs to apply that wait for a long one. When the queue is full Raft itself waits, heartbeats too.
+            // Holds the runs that wait behind a slow one. If it fills up, Raft stalls, and so do heartbeats.
             state_machine_channel_size: Some(65_536),
             backoff: "50ms 100ms 200ms ..200ms".to_owned(),
             ..Config::default()

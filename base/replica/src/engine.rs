@@ -1,8 +1,8 @@
-//! Ordered key-value storage: RocksDB, and a simulated one that can lose what was not made durable.
+//! Ordered key-value storage: RocksDB, and a simulated engine that can lose writes that are not durable.
 //!
-//! Invariant: a batch is atomic; what survives a crash is a prefix of the batches, up to the last durable
-//! point or beyond. After a failed write or sync the engine answers nothing but that failure: the page cache
-//! may have dropped the data, so a second sync that succeeds proves nothing. The process must stop.
+//! Invariant: a batch is atomic. A crash leaves a prefix of the batches that reaches at least the last
+//! durable point. After a failed write or sync, the engine returns that failure for every call and the
+//! process must stop: the page cache may have dropped the data, so a later successful sync proves nothing.
 
 pub mod rocks;
 pub mod sim;
@@ -58,7 +58,7 @@ impl Batch {
         Batch { ops: Vec::with_capacity(ops), size_bytes: 0 }
     }
 
-    /// A batch of the operations that `fill` adds.
+    /// Returns a batch of the operations that `fill` adds.
     pub fn with(fill: impl FnOnce(&mut Batch)) -> Batch {
         let mut batch = Batch::with_capacity(1);
         fill(&mut batch);
@@ -112,7 +112,7 @@ impl Batch {
     }
 }
 
-/// Called with each pair of a scan, in its order, until it breaks.
+/// A callback that receives each pair of a scan in order, until it breaks.
 pub type Visit<'v> = &'v mut (dyn FnMut(&[u8], &[u8]) -> ControlFlow<()> + 'v);
 
 pub trait View: Send + Sync {
@@ -147,7 +147,7 @@ pub fn is_empty(view: &dyn View, from: &[u8], to: &[u8]) -> Result<bool, EngineE
     Ok(!found)
 }
 
-/// A key space that can be written. Reads see every write that returned. An error is returned ever after.
+/// A writable key space. Reads see every write that has returned. After one error, every call fails.
 pub trait Engine: View + 'static {
     /// Applies `batch` atomically. It survives a power cut once a durable point has passed it.
     fn write(&self, batch: Batch) -> Result<(), EngineError>;
@@ -155,13 +155,13 @@ pub trait Engine: View + 'static {
     /// Applies `batch` atomically and makes it, and everything before it, durable.
     fn write_durable(&self, batch: Batch) -> Result<(), EngineError>;
 
-    /// A durable point: returns when everything written before survives a power cut.
+    /// Makes every earlier write survive a power cut. This is a durable point.
     fn flush(&self) -> Result<(), EngineError>;
 
-    /// The key space as it is now. Holding it keeps old versions on disk, so it should be dropped in time.
+    /// Returns a view of the key space as it is now. Drop it soon: it keeps old versions on disk.
     fn snapshot(&self) -> Arc<dyn View>;
 
-    /// Returns an error also if something failed while nobody waited for an answer.
+    /// Returns an error if the engine has failed, even in background work that no caller waited for.
     fn check(&self) -> Result<(), EngineError> {
         Ok(())
     }

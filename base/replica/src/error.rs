@@ -1,19 +1,19 @@
-//! How a proposal, a read or a transfer of the leadership can end. Unknown is no failure: the command may
+//! Errors of proposals, reads and leader transfers. An unknown outcome is not a failure: the command may
 //! still be applied.
 
 use world::NodeId;
 
 use crate::members::MemberError;
 
-/// Reason for a proposal to have no reply. But for `Unknown` nothing was proposed.
+/// The reason why a proposal has no reply. Nothing was proposed, unless the error is `Unknown`.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProposeError {
     #[error("not the leader; {}", .hint.map_or("no leader is known".to_owned(), |l| format!("try {l}")))]
     NotLeader { hint: Option<NodeId> },
-    /// Too large, or the machine cannot decode it: repeating is useless.
+    /// The command is too large, or the machine cannot decode it. Retrying does not help.
     #[error("invalid: {0}")]
     Invalid(String),
-    /// Overloaded or shutting down. It may be proposed again.
+    /// The member is overloaded or shutting down. The command may be proposed again.
     #[error("refused: {0}")]
     Refused(String),
     #[error("outcome unknown: {0}")]
@@ -29,7 +29,7 @@ pub enum ReadError {
     Unavailable(String),
 }
 
-/// Error of a leader transfer. When it says `NotLeader` or `Refused` nothing was done.
+/// Error of a leader transfer. After `NotLeader` or `Refused`, nothing has changed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TransferError {
     #[error("not the leader; {}", .hint.map_or("no leader is known".to_owned(), |l| format!("try {l}")))]
@@ -38,7 +38,7 @@ pub enum TransferError {
     Refused(#[from] MemberError),
     #[error("{leader} leads instead")]
     Elsewhere { leader: NodeId },
-    /// The group had no leader at the deadline. The members go on trying by themselves.
+    /// The group had no leader at the deadline. Its members keep trying to elect one.
     #[error("no leader within {waited_ms} ms")]
     NoLeader { waited_ms: u64 },
 }

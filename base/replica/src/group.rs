@@ -1,6 +1,7 @@
-//! One member of one Raft group: what the machine's owner talks to.
+//! One member of one Raft group. The owner of the state machine proposes and reads through it.
 //!
-//! Invariant: nothing here acknowledges what is not committed and applied; no read passes without a quorum.
+//! Invariant: a command is acknowledged only after it is committed and applied. Every read barrier needs a
+//! quorum.
 
 pub(crate) mod batcher;
 pub(crate) mod reads;
@@ -45,7 +46,7 @@ use crate::types::{LogId, TypeConfig};
 pub struct Group {
     pub(crate) id: GroupId,
     pub(crate) own: MemberId,
-    /// The leader when all is well.
+    /// The preferred leader.
     pub(crate) preferred: NodeId,
     pub(crate) config: ReplicaConfig,
     pub(crate) raft: Raft<TypeConfig, StateStore>,
@@ -58,15 +59,15 @@ pub struct Group {
     pub(crate) clock: GroupClock,
     pub(crate) batcher: Batcher,
     pub(crate) gate: ReadGate,
-    /// Passed by followers too.
+    /// The read gate that followers can pass too.
     pub(crate) member_gate: ReadGate,
     pub(crate) counts: Mutex<Counts>,
-    /// They hold the group until it is stopped.
+    /// Background tasks. They keep the group alive until it is stopped.
     pub(crate) tasks: Mutex<Vec<JoinHandle<()>>>,
 }
 
 impl Group {
-    /// The state as applied by this member. Reads of it are linearizable only after a read barrier.
+    /// Returns the state that this member has applied. Reads are linearizable only after a read barrier.
     pub fn state(&self) -> &Arc<State> {
         &self.state
     }
@@ -103,7 +104,7 @@ impl Group {
     pub fn status(&self) -> GroupStatus {
         let mut metrics = self.raft.metrics();
         let mut status = self.report(&metrics.borrow_and_update());
-        // When Raft's task panics it says nothing any more: only its end of the metrics is gone.
+        // If Raft's task panics, the only sign is that its end of the metrics channel closes.
         if let Some(Err(_)) = metrics.changed().now_or_never() {
             status.stopped.get_or_insert_with(|| "Raft panicked".to_owned());
         }

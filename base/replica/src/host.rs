@@ -1,7 +1,7 @@
-//! A node's share in all of its groups: what they have in common and how they start and stop.
+//! A node's members of all its groups: the resources that they share, and how they start and stop.
 //!
-//! Invariant: all groups of a host are members under one id. A group is formed once, by its first leader with
-//! the vote of every voter (`bootstrap`). A member that has data keeps its own knowledge of the group.
+//! Invariant: a host has the same member id in all its groups. A group is formed once, by its first leader,
+//! with the vote of every voter (`bootstrap`). A member that has data takes the membership from that data.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -113,10 +113,11 @@ impl Host {
         Routes::new(PeerService::server(self.own.clone(), Arc::clone(&self.registry)))
     }
 
-    /// Starts this node's member of a group and returns at once. When the group is new, its first leader
-    /// forms it as soon as every voter is there; every other member waits to hear from a leader. Safe to
-    /// repeat at every start. `voters` form the group; later the log names its members, and `voters` only say
-    /// where their nodes are.
+    /// Starts this node's member of a group and returns immediately. It is safe to call at every start.
+    ///
+    /// If the group is new, `first_leader` forms it from `voters` as soon as all of them answer, and the
+    /// other members wait to hear from a leader. Afterwards the log defines the members, and `voters` only
+    /// supplies their addresses.
     pub async fn add_group(
         &self,
         id: GroupId,
@@ -201,8 +202,8 @@ impl Host {
         group
     }
 
-    /// Stops this node's member of a group and forgets it, so that it can be added again. Never ends while
-    /// the caller keeps the [`Group`]: two members over one log would contradict each other.
+    /// Stops and removes this node's member of a group, so that it can be added again. Waits until the caller
+    /// has dropped the [`Group`], because two members on one log would contradict each other.
     pub async fn remove_group(&self, id: GroupId) -> Result<(), HostError> {
         if let Some(group) = self.registry.remove(id) {
             let released = group.released();
@@ -214,7 +215,7 @@ impl Host {
         settled.map_err(|error| refused(id, EngineError::Failed(error.to_string())))
     }
 
-    /// Returns an error if the storage has failed, also while no group wrote.
+    /// Returns an error if the storage has failed, even if no group was writing.
     pub fn check_storage(&self) -> Result<(), EngineError> {
         self.engines.log.check()?;
         self.engines.state.check()
@@ -224,7 +225,7 @@ impl Host {
         self.registry.all().values().map(|group| group.status()).collect()
     }
 
-    /// Returns the reasons that keep this host out of its groups, or others from it, for people.
+    /// Returns human-readable reasons why this host cannot join its groups or reach their members.
     pub fn problems(&self) -> Vec<String> {
         let mut problems = self.obstacles.list();
         let status = self.status();
@@ -236,8 +237,9 @@ impl Host {
         problems
     }
 
-    /// Takes the next step in replacing the other disks of a node by `new`, at `address`, in every group led
-    /// here. Call it on every host until every group returns [`Step::Done`]. `look` changes nothing.
+    /// Takes the next step in replacing a node's other disks with `new`, at `address`, in every group that
+    /// this host leads. Call it on every host until every group returns [`Step::Done`]. With `look`, it
+    /// changes nothing.
     pub fn replace<'a>(
         &'a self,
         new: MemberId,
@@ -260,7 +262,7 @@ impl Host {
         })
     }
 
-    /// Hands one group to another member; `None` when the group is not on this host.
+    /// Transfers a group's leadership. Returns `None` if the group is not on this host.
     pub async fn transfer(&self, group: GroupId, to: NodeId) -> Option<Result<(), TransferError>> {
         Some(self.registry.get(group)?.transfer_leader(to).await)
     }
@@ -273,7 +275,7 @@ impl Host {
         Ok(group.state.pin())
     }
 
-    /// Makes this host's member of a group stand for election now, even if the leader is well.
+    /// Makes this host's member of a group start an election now, even if the leader is healthy.
     pub async fn stand_for_election(&self, group: GroupId) {
         if let Some(group) = self.registry.get(group) {
             let _ = group.elect(false).await; // Fails only when the replica has stopped.
@@ -307,13 +309,14 @@ impl Host {
         join_all(moves).await
     }
 
-    /// Stops all groups and makes their state durable; after an error the log has it. [`Host::drain`] first.
+    /// Stops all groups and flushes their state. If the flush fails, the log still has the data. Call
+    /// [`Host::drain`] first.
     pub async fn shutdown(&self) -> Result<(), EngineError> {
         self.halt().await;
         self.engines.state.flush()
     }
 
-    /// Stops all groups at once, handing nothing over: what a crash leaves to the others.
+    /// Stops all groups without transferring leadership. To the other members this looks like a crash.
     pub async fn halt(&self) {
         for group in self.registry.stop().into_values() {
             group.halt().await;
@@ -343,7 +346,7 @@ fn check_members(group: GroupId, voters: &[(NodeId, String)], first_leader: Node
     Ok(())
 }
 
-/// Checks that log and state reach each other: openraft would go on without the promises between them.
+/// Checks that the log and the state fit together. openraft would silently ignore a gap between them.
 fn check_ends((purged, last): (Option<LogId>, Option<LogId>), state: &State) -> Result<(), EngineError> {
     let applied = state.applied();
     if applied < purged {
@@ -354,7 +357,8 @@ fn check_ends((purged, last): (Option<LogId>, Option<LogId>), state: &State) -> 
             at(purged)
         )));
     }
-    // Entries that others made durable, and snapshots, may put the state ahead, but not of what the log had.
+    // Entries that other members made durable, and snapshots, can put the state ahead of the log. But the log
+    // must still hold what it once held durably.
     if last.map_or(0, |last| last.index + 1) < state.logged_next {
         return Err(EngineError::Corrupt(format!(
             "the log ends at {} although it held all entries below {}: {LOG_DIR} is an older copy, or its end \

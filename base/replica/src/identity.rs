@@ -1,17 +1,19 @@
-//! Which disk this is: the guard against a wiped, swapped, foreign or rolled-back data directory.
+//! The identity of a disk, which detects a wiped, swapped, foreign or rolled-back data directory.
 //!
 //! ```text
 //!   DIR/member.json   cluster, node, disk, starts, marked     whole, with a check (`world::checksummed`)
 //!   log engine        mark: cluster, member, starts           durable
 //!   state engine      mark: cluster, member, starts           durable
 //! ```
-//! A disk is numbered once, when it is first used. Every start counts up in all three places, so
-//! that an engine that was emptied, exchanged, or put back from an older copy does not fit the file
-//! beside it. The number is part of the node's Raft id ([`crate::member_id`]).
 //!
-//! Invariant: a node takes part in Raft only with the disk on which its promises lie, all of it.
+//! A disk gets its number when it is first used. The number is part of the node's Raft id
+//! ([`crate::member_id`]). Every start increments a counter in all three places. An engine that was emptied,
+//! swapped or restored from an older copy then no longer matches the file.
 //!
-//! Not here: what peers do about another disk (`network`), and a whole directory put back (docs/adr/0012).
+//! Invariant: a node takes part in Raft only with the complete disk that holds its votes and entries.
+//!
+//! Not here: how peers treat a different disk (`network`). A whole data directory that was restored from a
+//! backup is not detected. Never restore one; replace the member instead (docs/design/replication.md).
 
 mod decide;
 
@@ -47,7 +49,7 @@ pub struct Identity {
     pub cluster: String,
     pub member: MemberId,
     pub starts: u64,
-    /// Settings that all members must share, as people read them. A member that names none meets any other.
+    /// Human-readable settings that all members must share. A member with `None` accepts any peer.
     pub settings: Option<String>,
 }
 
@@ -68,8 +70,8 @@ pub enum IdentityError {
     Entropy(#[from] EntropyError),
 }
 
-/// Makes sure that `dir`, with the two engines kept in it, is this node's disk and complete, and counts this
-/// start. An empty directory becomes a new disk. After an error the node must not take part in any group.
+/// Checks that `dir` and its two engines are this node's complete disk, and counts this start. An empty
+/// directory becomes a new disk. After an error, the node must not take part in any group.
 pub fn settle(
     disk: &dyn Disk,
     dir: &Path,
@@ -93,7 +95,7 @@ pub fn settle(
         }
     };
     if kept.marked < kept.starts {
-        // The last start was cut off between its marks; finished first, no two of them are two starts apart.
+        // The last start was interrupted between its marks. Finishing it keeps them at most one start apart.
         put_marks(&kept, log, state)?;
         kept.marked = kept.starts;
     }

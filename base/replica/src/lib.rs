@@ -5,10 +5,12 @@
 //!                            |
 //!                            '-> state (one batch: the machine's writes and the applied id) -> reply
 //! ```
-//! Invariant: what is acknowledged was synced by a majority of zones and applied here.
 //!
-//! Openraft is generic, and crates do not share the generic code that they compile. So it is driven by functions
-//! that are not generic, and async ones that other crates await return boxed futures: it is compiled here only.
+//! Invariant: an acknowledged command was synced by a majority of zones and applied on this member.
+//!
+//! openraft is generic, and each crate compiles its own copy of the generic code that it uses. To compile it
+//! only here, this crate calls it from non-generic functions, and the async functions that other crates await
+//! return boxed futures.
 
 pub mod at_rest;
 mod backlog;

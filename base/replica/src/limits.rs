@@ -1,22 +1,23 @@
-//! Every bound of a replica: what may queue, what may be in flight, how long a call may take.
+//! The limits of a replica: queue lengths, work in flight, and deadlines.
 //!
-//! Invariant: a command fits into a proposal, that into a frame, and that into a message (checked below).
+//! Invariant: a command fits in a proposal, a proposal in a frame, and a frame in a message (checked below).
 
 use std::time::Duration;
 
-/// The largest command. A larger one is refused before it is proposed.
+/// Maximum size of a command. A larger one is refused before it is proposed.
 pub const COMMAND_BYTES_MAX: usize = 3 << 20;
 /// Commands in one proposal (one Raft log entry).
 pub(crate) const PROPOSAL_COMMANDS_MAX: usize = 2_048;
 /// Bytes of commands after which a proposal takes no further one.
 pub(crate) const PROPOSAL_BYTES_MAX: usize = 1 << 20;
-/// Bytes of the commands of one entry, which so fits a frame and a batch.
+/// Maximum size of the commands in one entry, so that the entry fits in a frame and in a batch.
 pub(crate) const ENTRY_BYTES_MAX: usize = 8 << 20;
-/// Proposals of one group that are appended and not yet applied: while one is on its way, the next is made.
+/// Maximum proposals of one group that are appended but not applied. The next is built while one is in
+/// flight.
 pub(crate) const PROPOSALS_IN_FLIGHT_MAX: usize = 2;
-/// Times that other tasks go first before a proposal is made, when the one before it was shared.
+/// Maximum yields to other tasks before a proposal is built, if the previous one held several commands.
 pub(crate) const GATHER_YIELDS_MAX: usize = 32;
-/// Times in a row that they go first and bring nothing.
+/// Maximum consecutive yields that add no command.
 pub(crate) const GATHER_YIELDS_IN_VAIN_MAX: usize = 4;
 /// Commands of one group that wait to be proposed; the next one is refused.
 pub(crate) const BACKLOG_COMMANDS_MAX: usize = 16_384;
@@ -25,28 +26,29 @@ pub(crate) const BACKLOG_BYTES_MAX: usize = 64 << 20;
 /// Readers of one group that wait for a barrier; the next one is refused.
 pub(crate) const READERS_WAITING_MAX: usize = 65_536;
 
-/// Silence after which a leader, or its quorum, counts as lost. Elections are far shorter, and a loaded cluster
-/// is late and has a leader.
+/// Silence after which a leader, or its quorum, counts as lost. It is far longer than an election, so that a
+/// busy cluster does not appear to have no leader.
 pub const LEADER_LOST_AFTER: Duration = Duration::from_millis(3_000);
 
-/// Append requests to one peer for one group not yet answered. At most 64: openraft pipelines no more.
+/// Maximum unanswered append requests per peer and group. openraft pipelines at most 64.
 pub(crate) const APPEND_WINDOW_FRAMES: usize = 32;
-/// Bytes of the same. One frame may always be in flight, however large.
+/// Maximum size of those requests. One frame may always be in flight, however large.
 pub(crate) const APPEND_WINDOW_BYTES: usize = 8 << 20;
 pub(crate) const LINK_FRAMES_MAX: usize = 256;
 pub(crate) const LINK_SESSIONS_MAX: usize = 4_096;
 pub const MESSAGE_BYTES_MAX: usize = 32 << 20;
 
-/// Terms and indexes are below this. Raft adds one to whatever a peer names, and an overflow ends it.
+/// Exclusive upper bound of terms and indexes. Raft adds one to numbers from peers, and an overflow stops it.
 pub const NUMBER_END: u64 = 1 << 62;
-/// Greatest distance of a peer's term ahead of a member's own: an election every 150 ms for twenty years. A
-/// member keeps the highest term it hears of, so that one term near the end would be the last.
+/// Maximum lead of a peer's term over a member's own: one election every 150 ms for twenty years. A member
+/// adopts the highest term that it sees, so a single term near [`NUMBER_END`] would prevent further
+/// elections.
 pub const TERM_AHEAD_MAX: u64 = 1 << 32;
 
 pub(crate) const HANDSHAKE_DEADLINE: Duration = Duration::from_millis(1_000);
 pub(crate) const LINK_OPEN_DEADLINE: Duration = Duration::from_millis(1_000);
 pub(crate) const LINK_RETRY_PAUSE: Duration = Duration::from_millis(50);
-/// Deadline for the answer to the oldest append request: it comes after an fsync, and disks have tails.
+/// Deadline for the reply to the oldest append request. The reply waits for an fsync, which can be slow.
 pub(crate) const APPEND_ANSWER_DEADLINE: Duration = Duration::from_millis(3_000);
 pub(crate) const SNAPSHOT_PAGE_DEADLINE: Duration = Duration::from_millis(10_000);
 pub(crate) const SNAPSHOT_INSTALL_DEADLINE: Duration = Duration::from_secs(120);
@@ -54,7 +56,7 @@ pub(crate) const SNAPSHOT_PAGE_BYTES: usize = 256 << 10;
 /// Snapshot pages read ahead of the network, on either side.
 pub(crate) const SNAPSHOT_PAGES_AHEAD: usize = 4;
 
-/// Memory for pairs of the state that were read lately, of all groups of a node.
+/// Size of the cache of recently read pairs, shared by all groups of a node.
 pub(crate) const READ_CACHE_BYTES_MAX: u64 = 64 << 20;
 
 const _: () = assert!(COMMAND_BYTES_MAX + PROPOSAL_BYTES_MAX < MESSAGE_BYTES_MAX / 4);

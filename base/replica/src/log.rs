@@ -1,8 +1,9 @@
-//! The Raft logs of all groups of a process in one engine, written by one writer.
+//! The Raft logs of all groups of a process, stored in one engine and written by one writer.
 //!
-//! While one fsync runs, what arrives shares the next one. What is appended can be read at once, from memory.
+//! Writes that arrive during one fsync share the next one. Appended entries are readable from memory at once.
 //!
-//! Invariant: what a callback or `save_vote` confirmed, and all queued before, no power cut takes back.
+//! Invariant: a write that a callback or `save_vote` confirmed survives a power cut, and so does every write
+//! that was queued before it.
 
 mod keys;
 mod reader;

@@ -1,12 +1,12 @@
-//! A replicated state machine's promises, and the transaction it writes through.
+//! The contract of a replicated state machine, and the transaction that it writes through.
 //!
-//! A machine keeps everything durable in the key space handed to it (its group's own range of the state
-//! engine) and may hold caches that it can rebuild. The replica commits the writes of a run of commands
-//! together with the applied index in one atomic batch, and snapshots need no help of the machine.
+//! A machine keeps all durable data in the key space that it is given, which is its group's range of the
+//! state engine. It may also hold caches that it can rebuild. The replica commits the writes of a run of
+//! commands and the applied index in one atomic batch, and takes snapshots without the machine's help.
 //!
-//! Invariant: `apply` is a function of the key space, the caches and the command. It reads no clock, draws no
-//! random number, does input and output only through `Txn`. A command that cannot be decoded or carried out
-//! is refused by its reply, the same on every member (docs/adr/0029).
+//! Invariant: `apply` depends only on the key space, the caches and the command. It reads no clock, uses no
+//! randomness, and does input and output only through `Txn`. A command that cannot be decoded or executed
+//! gets a refusal as its reply, the same on every member (docs/design/replication.md).
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
@@ -39,10 +39,12 @@ pub trait Machine: Send + Sync + 'static {
     /// Decodes a command: before it is proposed, and again when it is applied.
     fn decode(command: &Bytes) -> Result<Self::Command, String>;
 
-    /// Carries out a command and returns its reply. A refused one writes nothing. An error stops the replica.
+    /// Executes a command and returns its reply. A refused command writes nothing. An error stops the
+    /// replica.
     fn carry_out(&mut self, txn: &mut Txn<'_>, at: At, command: Self::Command) -> Result<Bytes, EngineError>;
 
-    /// Returns true if the command may take long however short it is: off the scheduler (docs/adr/0032).
+    /// Returns true if the command can be slow even when it is small. It then runs off the async scheduler,
+    /// so that it does not delay other tasks.
     fn takes_long(_command: &Self::Command) -> bool {
         false
     }
@@ -60,7 +62,7 @@ pub trait Machine: Send + Sync + 'static {
         Self::decode(command).map(drop)
     }
 
-    /// Applies a command as it stands in the log.
+    /// Decodes and applies a command from the log.
     fn apply(&mut self, txn: &mut Txn<'_>, at: At, command: &Bytes) -> Result<Bytes, EngineError> {
         match Self::decode(command) {
             Ok(command) if Self::takes_long(&command) => {
@@ -72,10 +74,11 @@ pub trait Machine: Send + Sync + 'static {
     }
 }
 
-/// Keys from which on a range is deleted as one. Every read looks at those that are not compacted, so they must be few.
+/// Minimum number of keys for a range deletion. Every read checks the range deletions that are not yet
+/// compacted, so they must be rare.
 pub const RANGE_KEYS_MIN: usize = 10_000;
 
-/// Writes over a [`View`]: reads see them, the view does not change.
+/// Uncommitted writes on top of a [`View`]. Reads see them, and the view does not change.
 pub struct Txn<'a> {
     base: &'a dyn View,
     writes: Staged,
@@ -94,7 +97,8 @@ impl<'a> Txn<'a> {
         self.writes.insert(key.into(), None);
     }
 
-    /// Deletes all keys with `from <= key < to`, at a cost that does not grow with them. For [`RANGE_KEYS_MIN`] or more.
+    /// Deletes all keys with `from <= key < to`, at a cost that is independent of their number. Use it for
+    /// [`RANGE_KEYS_MIN`] keys or more.
     pub fn delete_range(&mut self, from: Bytes, to: Bytes) {
         if to <= from {
             return;
@@ -159,15 +163,16 @@ impl View for Txn<'_> {
 /// A key with its new value, or `None` for a removal.
 type Write = (Bytes, Option<Bytes>);
 
-/// Writes of a transaction in key order. Machines write the keys of each kind (one first byte) mostly in
-/// ascending order: those are appended to the kind's run. One large map would cost much searching.
+/// The writes of a transaction in key order. Machines mostly write the keys of one kind (the same first byte)
+/// in ascending order, so these are appended to that kind's run. This is cheaper than searching one large
+/// map.
 ///
-/// Invariant: no key stands in both `runs` and `late`: a late one is less than the last of its run.
+/// Invariant: no key is in both `runs` and `late`. A late key is less than the last key of its run.
 #[derive(Debug, Default)]
 pub(crate) struct Staged {
     runs: BTreeMap<Option<u8>, Vec<Write>>,
     late: BTreeMap<Bytes, Option<Bytes>>,
-    /// Ranges of which every key was deleted at some moment. What stands there now was written later.
+    /// Ranges that were deleted as a whole. Any key that is in one now was written later.
     pub(crate) emptied: Vec<(Bytes, Bytes)>,
 }
 
@@ -282,7 +287,7 @@ impl View for PrefixView<'_> {
     }
 }
 
-/// The smallest key after all that begin with `prefix`; empty (no bound) when the prefix is all ones.
+/// Returns the smallest key after all keys with `prefix`. It is empty (no bound) if the prefix is all ones.
 pub fn prefix_end(prefix: &[u8]) -> Bytes {
     let mut end = prefix.to_vec();
     while let Some(last) = end.pop() {

@@ -1,6 +1,8 @@
-//! A member of a replicated group, as services see it: of Raft, or in memory ([`crate::testing::Local`]).
+//! The interface that services use for a member of a replicated group. Raft implements it, and so does a
+//! group in memory ([`crate::testing::Local`]).
 //!
-//! Invariant: `propose` answers only what is applied; reads after a barrier see what was acknowledged before.
+//! Invariant: `propose` returns a reply only after the command is applied. A read after a barrier sees
+//! everything that was acknowledged before the barrier.
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -16,7 +18,7 @@ use crate::status::Standing;
 
 #[async_trait]
 pub trait Member: Send + Sync + 'static {
-    /// Has a command replicated and applied; answers the machine's reply.
+    /// Replicates and applies a command, and returns the machine's reply.
     async fn propose(&self, command: Bytes) -> Result<Bytes, ProposeError>;
 
     /// Returns when this member has proved that it leads and a read that follows is linearizable.
@@ -25,35 +27,35 @@ pub trait Member: Send + Sync + 'static {
     /// Returns when a read that follows is linearizable, on any member: a follower asks the leader first.
     async fn read_barrier_anywhere(&self) -> Result<(), ReadError>;
 
-    /// Shows the state as applied by this member, at one index.
+    /// Calls `visit` with the state that this member has applied, at one index.
     fn read(&self, visit: &mut dyn FnMut(&dyn View));
 
-    /// Shows the same for a read that may take long: what is applied meanwhile does not wait for it.
+    /// Works like [`Member::read`], for a slow read. It does not block applying.
     fn read_long(&self, visit: &mut dyn FnMut(&dyn View));
 
-    /// Index up to which this member has applied, told whenever it changes.
+    /// Returns a receiver of this member's applied index.
     fn applied(&self) -> watch::Receiver<u64>;
 
     /// Resolves when something was applied, or the leadership moved, after this call.
     fn next_change(&self) -> BoxFuture<'static, ()>;
 
-    /// Leader and indexes, cheap enough for every answer.
+    /// Returns the leader and the indexes. It is cheap enough to call for every response.
     fn standing(&self) -> Standing;
 
-    /// Returns true if this member has heard from a leader lately, or leads and has heard from a quorum. Without
-    /// one, [`Standing::leader`] goes on naming the last.
+    /// Returns true if this member has recently heard from a leader, or leads and has heard from a quorum.
+    /// [`Standing::leader`] keeps naming the last leader even when this is false.
     fn is_led(&self) -> bool;
 
-    /// Term and node of this member's leadership, for fencing; `None` when it does not lead.
+    /// Returns the term and node of this member's leadership, for fencing, or `None` if it does not lead.
     fn term_token(&self) -> Option<(u64, NodeId)>;
 
-    /// The group's clock: never before what is applied here.
+    /// Returns the group's clock, which is never earlier than an entry that is applied here.
     fn now(&self) -> UnixMs;
 
-    /// The group's members, as far as this one knows.
+    /// Returns the group's members, as far as this member knows them.
     fn members(&self) -> members::View;
 
-    /// Makes what is applied durable, so that the log before it can go.
+    /// Makes the applied state durable, so that the log before it can be purged.
     async fn snapshot(&self) -> Result<(), ReadError>;
 
     async fn transfer_leader(&self, to: NodeId) -> Result<(), TransferError>;
@@ -61,16 +63,17 @@ pub trait Member: Send + Sync + 'static {
 
 /// A member whose machine is an `M`.
 pub trait MemberOf<M: Machine>: Member {
-    /// Shows the state and the machine, for those that keep something in memory. Applying waits meanwhile.
+    /// Calls `visit` with the machine and its state, for machines that keep data in memory. It blocks
+    /// applying.
     fn look(&self, visit: &mut dyn FnMut(&M, &dyn View));
 }
 
-/// Reads something off a member's state.
+/// Reads a member's state and returns the result.
 pub fn read_with<R>(member: &(impl Member + ?Sized), read: impl FnOnce(&dyn View) -> R) -> R {
     shown(read, |visit| member.read(visit))
 }
 
-/// The same for a read that may take long.
+/// Works like [`read_with`], for a slow read.
 pub fn read_long_with<R>(member: &(impl Member + ?Sized), read: impl FnOnce(&dyn View) -> R) -> R {
     shown(read, |visit| member.read_long(visit))
 }

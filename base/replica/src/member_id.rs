@@ -1,14 +1,15 @@
-//! Who a Raft member is: a node, and which disk that node had when it became one.
+//! The id of a Raft member: a node, and the disk that the node had when it joined.
 //!
 //! ```text
-//!   raft id u64 = node u16 | disk u48          disk: drawn at random once, when the disk is first used
+//!   raft id u64 = node u16 | disk u48          disk: generated at random, when the disk is first used
 //!   shown as    c1-3f2a91c0de77
 //! ```
 //!
-//! What a member has promised (votes, entries) lies on its disk. A node that comes back with another disk has
-//! promised nothing, so it is another member, under a number that was never used before.
+//! A member's votes and entries are on its disk. A node that returns with a different disk has none of them,
+//! so it is a new member with an id that was never used.
 //!
-//! Invariant: the node stands in the high bits. Raft orders leaders as (term, node) orders fencing tokens.
+//! Invariant: the node is in the high bits, so Raft orders leaders the same way as (term, node) orders
+//! fencing tokens.
 
 use std::fmt;
 
@@ -40,7 +41,7 @@ impl DiskNo {
         }
     }
 
-    /// The disk with this number; `None` when it is 0 or has more than 48 bits.
+    /// Returns the disk with this number, or `None` if the number is 0 or has more than 48 bits.
     pub fn new(number: u64) -> Option<DiskNo> {
         (number != 0 && number <= DISK_MASK).then_some(DiskNo(number))
     }
@@ -56,7 +57,7 @@ impl MemberId {
         u64::from(self.node.as_u16()) << DISK_BITS | self.disk.0
     }
 
-    /// The member behind a Raft number; `None` for a number no member has.
+    /// Returns the member with this Raft id, or `None` if the id is invalid.
     pub(crate) fn from_raft_id(raft_id: u64) -> Option<MemberId> {
         let node = u16::try_from(raft_id >> DISK_BITS).ok().and_then(NodeId::from_u16)?;
         let disk = DiskNo::new(raft_id & DISK_MASK)?;
@@ -94,7 +95,7 @@ pub(crate) fn node_of(raft_id: u64) -> Option<NodeId> {
     MemberId::from_raft_id(raft_id).map(|member| member.node)
 }
 
-/// A Raft number for people, whether a member has it or not.
+/// Formats a Raft id for people, even if it is invalid.
 pub(crate) fn shown(raft_id: u64) -> String {
     MemberId::from_raft_id(raft_id).map_or_else(|| format!("{raft_id:#x}"), |member| member.to_string())
 }

@@ -1,11 +1,12 @@
-//! Legal changes of a group's members, and the next step in replacing one. Pure.
+//! Decides which membership changes are allowed, and the next step in replacing a member. Pure.
 //!
 //! ```text
 //!   replace a node's disk:   new disk in as learner --(caught up)--> old out, new in, in one change
 //! ```
-//! Invariant: after every allowed change the voters that are known to be alive and caught up are a
-//! majority, so the change cannot be what takes the group away. A voter that answers is not replaced: it
-//! has not lost anything. No voter is removed without another in its place.
+//!
+//! Invariant: after every allowed change, a majority of the voters is known to be alive and caught up, so a
+//! change cannot make the group unavailable. A voter that answers is never replaced, because it has lost
+//! nothing. A voter is removed only when another takes its place.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,9 +18,10 @@ use crate::member_id::MemberId;
 pub struct View {
     pub voters: BTreeSet<MemberId>,
     pub learners: BTreeSet<MemberId>,
-    /// Sets of voters that each need a majority: two during a change, and then `voters` is all of them.
+    /// The sets of voters that each need a majority. During a change there are two, and `voters` is their
+    /// union.
     pub majorities: Vec<BTreeSet<MemberId>>,
-    /// True if the newest of these sets is not known to be committed: it may be taken back.
+    /// True if the newest of these sets is not known to be committed, so it may be rolled back.
     pub pending: bool,
     pub last_index: u64,
     /// The last index each member that answers is known to hold, the leader included.
@@ -28,7 +30,8 @@ pub struct View {
     pub lag_entries_max: u64,
 }
 
-/// Next step in replacing a node's disk. The new one lacks `lag` entries; `None` while it has not answered.
+/// The next step in replacing a node's disk. `lag` is the number of entries that the new disk lacks, or
+/// `None` until it answers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
     FinishChange,
@@ -77,10 +80,11 @@ impl View {
         Ok(())
     }
 
-    /// Returns the next step until the disk `new` votes and no other of its node does. Ask again after each.
+    /// Returns the next step towards making `new` its node's only disk and a voter. Call it again after each
+    /// step.
     pub(crate) fn next_step(&self, new: MemberId) -> Result<Step, MemberError> {
         if self.majorities.len() > 1 {
-            // Each by itself: of both together two disks of one node may be lost, the old and the next.
+            // Each set is checked alone, because their union may hold two lost disks of one node.
             self.majorities.iter().try_for_each(|voters| self.check_quorum(voters))?;
             return Ok(Step::FinishChange);
         }
@@ -129,7 +133,7 @@ impl View {
     }
 }
 
-/// Voter to lead next: it answers and lacks the fewest entries; of equals everybody picks the lowest id.
+/// Returns the voter that should lead next: one that answers and lags least. The lowest id breaks ties.
 pub(crate) fn best_successor(view: &View, leader: MemberId) -> Option<MemberId> {
     let candidates =
         view.voters.iter().filter(|voter| **voter != leader && view.check_caught_up(**voter).is_ok());

@@ -1,4 +1,4 @@
-//! How the members of groups reach each other.
+//! The connections between members of groups.
 //!
 //! ```text
 //!            leader's host                                    follower's host
@@ -8,13 +8,14 @@
 //!   heartbeats of all groups: one stream; votes, transfers: one call each  control connection
 //!   snapshots: one stream of pages each                                    bulk connection
 //! ```
-//! Three connections, so that neither a full append stream nor a snapshot delays the heartbeat
-//! that keeps the leader in office.
 //!
-//! Invariant: answers of one session come in the order of its requests. A call reaches only the member it is
-//! meant for. Every wait has a deadline. Raft pauses before it tries an unreachable peer again.
+//! There are three connections, so that neither a full append stream nor a snapshot delays the heartbeats
+//! that prevent an election.
 //!
-//! Not here: keepalive and dialling (`world::net`), encryption, and who is a member.
+//! Invariant: the replies of a session arrive in the order of its requests. A call reaches only the member
+//! that it is addressed to. Every wait has a deadline. Raft pauses before it retries an unreachable peer.
+//!
+//! Not here: keepalive and dialling (`world::net`), encryption, and membership.
 
 pub(crate) mod client;
 mod envelope;

@@ -1,9 +1,10 @@
-//! Bootstraps a group from a snapshot: on the new disks of all its voters, before any of them starts.
+//! Bootstraps a group from a snapshot, on the new disks of all its voters, before any of them starts.
 //!
-//! Each disk looks as if the group had been loaded and compacted: the state holds the pairs, applied at entry
-//! 0, and the log is purged up to there. No founder and no bootstrap vote: the caller names all disks.
+//! Each disk then looks as if the group had been loaded and compacted: the state holds the pairs, applied at
+//! entry 0, and the log is purged up to that entry. No founder or bootstrap vote is needed, because the
+//! caller names all disks.
 //!
-//! Invariant: a group is bootstrapped on disks that know nothing of it, or not at all.
+//! Invariant: a group is bootstrapped only on disks that hold nothing of it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -32,8 +33,8 @@ pub struct SnapshotBootstrap<'p> {
 }
 
 impl SnapshotBootstrap<'_> {
-    /// Puts the group on one disk, durably, unless the disk knows it already. `amend` has to do the same on
-    /// every disk.
+    /// Durably writes the group to one disk, unless the disk already holds it. `amend` must make the same
+    /// changes on every disk.
     pub async fn put<M: Machine>(
         &self,
         engines: &Engines,

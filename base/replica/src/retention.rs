@@ -1,6 +1,7 @@
-//! Keeps the log short by bytes, as openraft keeps it short by entries.
+//! Limits the log by bytes; openraft limits it only by entries.
 //!
-//! Invariant: no more is purged than a flushed snapshot covers; the log refuses it as well (`log::store`).
+//! Invariant: only entries that a flushed snapshot covers are purged. The log enforces this too
+//! (`log::store`).
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,11 +1,13 @@
-//! The applied state of a group: a range of the state engine, and the machine over it.
+//! The applied state of a group: a range of the state engine, and the machine on top of it.
 //!
-//! The state engine keeps no write-ahead log: the Raft log is one. After a power cut openraft applies again
-//! from some earlier index. So the log may be purged only below a flushed snapshot.
+//! The state engine has no write-ahead log, because the Raft log serves as one. After a power cut, openraft
+//! applies entries again from an earlier index. So the log may be purged only below a flushed snapshot.
 //!
-//! A snapshot is a pinned view of the range. One received is a next generation, put in force by one batch.
+//! A snapshot is a pinned view of the range. A received snapshot is written as a new generation, and one
+//! batch makes that generation current.
 //!
-//! Invariant: machine writes, applied id, membership and clock change in one atomic batch, before any reply.
+//! Invariant: the machine's writes, the applied id, the membership and the clock change in one atomic batch,
+//! before any reply is sent.
 
 mod keys;
 mod live;

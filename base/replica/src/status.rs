@@ -1,6 +1,6 @@
-//! What a group can say about itself. Rates and histograms are computed from its counts elsewhere.
+//! The status that a group reports about itself. Other crates compute rates and histograms from its counts.
 //!
-//! Invariant: a status is a report, not a permission. Only a proposal or a read barrier proves leadership.
+//! Invariant: a status is only a report. Only a proposal or a read barrier proves leadership.
 
 use world::{GroupId, NodeId};
 
@@ -10,7 +10,7 @@ use crate::member_id::MemberId;
 pub struct GroupStatus {
     pub group: GroupId,
     pub node: NodeId,
-    /// Reason for the member's end, if it has stopped: storage failed, or it was shut down.
+    /// The reason why the member stopped, if it did: its storage failed, or it was shut down.
     pub stopped: Option<String>,
     pub leader: Option<NodeId>,
     pub is_leader: bool,
@@ -56,11 +56,11 @@ pub struct Counts {
     pub commands: u64,
     /// Proposals (log entries) that carried them.
     pub proposals: u64,
-    /// Commands refused before they were proposed, leadership aside.
+    /// Commands refused before they were proposed, except for lack of leadership.
     pub refused: u64,
     /// Commands whose outcome was given as unknown.
     pub unknown: u64,
     pub reads: u64,
-    /// Rounds to a quorum that those barriers took.
+    /// Quorum rounds that the read barriers needed.
     pub read_rounds: u64,
 }

@@ -1,6 +1,6 @@
-//! Groups in memory, for tests here and in the crates above: a real machine, no Raft, no disk.
+//! Groups in memory for tests in this and other crates: a real machine without Raft or a disk.
 //!
-//! Invariant: what is proposed is applied at once, and every member reads it after that.
+//! Invariant: a proposal is applied immediately, and every member can then read it.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -134,7 +134,7 @@ impl<M: Machine> LocalMachine<M> {
         &self.view
     }
 
-    /// Changes a pair past the machine.
+    /// Changes a pair without going through the machine.
     pub fn tamper(&mut self, key: Bytes, value: Option<Bytes>) {
         self.view.commit(BTreeMap::from([(key, value)]));
     }
@@ -205,27 +205,27 @@ impl<M: Machine> Local<M> {
         self.shared.applied.send_modify(|_| {});
     }
 
-    /// Takes the leader away as soon as `entries` more are applied.
+    /// Removes the leader as soon as `entries` more entries are applied.
     pub fn depose_after(&self, entries: u64) {
         self.shared.lead.lock().until = *self.shared.applied.borrow() + entries;
     }
 
-    /// Has this many of the next proposals fail without being proposed.
+    /// Makes the next `count` proposals fail without being proposed.
     pub fn fail_proposals(&self, count: u32) {
         self.shared.failing.store(count, Ordering::SeqCst);
     }
 
-    /// Has this many of the next proposals applied, and their replies lost.
+    /// Applies the next `count` proposals but loses their replies.
     pub fn lose_replies(&self, count: u32) {
         self.shared.losing.store(count, Ordering::SeqCst);
     }
 
-    /// Has a quorum confirm reads after this time, or not at all. Members go on to believe in their leader.
+    /// Sets the time that a quorum takes to confirm a read; `None` means never. Members keep their leader.
     pub fn set_quorum(&self, confirms_after: Option<Duration>) {
         *self.shared.quorum.lock() = confirms_after;
     }
 
-    /// Puts another state in force, as an installed snapshot does.
+    /// Replaces the state, as installing a snapshot does.
     pub fn install(&self, machine: LocalMachine<M>) {
         let applied = machine.applied;
         *self.shared.machine.write() = machine;
@@ -393,9 +393,9 @@ pub(crate) fn lone_host_pausing(state: Arc<SimEngine>, pause: Pause) -> Arc<Host
     Host::start(config, Arc::new(TcpNet), Arc::new(SystemClock::new()), engines).expect("a host")
 }
 
-/// Copies a directory as the disk holds it while a process has RocksDB open there: what a kill at this moment
-/// would leave. RocksDB flushes, compacts and deletes in the background meanwhile. A copy made across such a
-/// change is the image of no moment, so it is made again until nothing changed around it.
+/// Copies a directory that RocksDB has open, as a kill at this moment would leave it. RocksDB flushes,
+/// compacts and deletes in the background, and a copy made across such a change is inconsistent. So the copy
+/// is repeated until nothing changes during it.
 pub fn copy_image(from: &Path, to: &Path) {
     let copy = |name: &OsString| {
         let source = from.join(name);

@@ -1,7 +1,7 @@
-//! Moving a group's leadership on purpose.
+//! Transfers a group's leadership on request.
 //!
-//! Invariant: leadership is handed over only to a voter that answers and has caught up. Handing over stops
-//! the old leader's writes for good, so an election follows a transfer that fails.
+//! Invariant: leadership goes only to a voter that answers and has caught up. A transfer permanently stops
+//! the old leader's writes, so a failed transfer is followed by an election.
 
 use std::time::Duration;
 

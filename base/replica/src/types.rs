@@ -1,16 +1,18 @@
-//! The types openraft is instantiated with, fixed once for the whole crate.
+//! The types that openraft is instantiated with, for the whole crate.
 //!
 //! ```text
 //!   Proposal = group's clock | commands: (length u32 be, bytes) (length u32 be, bytes) ...
 //! ```
-//! Many commands share one log entry: it costs a round trip and a share of an fsync, a command four bytes.
 //!
-//! Invariant: a Raft node id is a [`crate::member_id::MemberId`] as a number, and nothing else.
+//! Many commands share one log entry. An entry costs a round trip and a share of an fsync; a command adds
+//! four bytes.
+//!
+//! Invariant: a Raft node id is always the number of a [`crate::member_id::MemberId`].
 
 use std::fmt;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-/// A member's address for Raft when it joined.
+/// The Raft address that a member had when it joined.
 pub use openraft::BasicNode as Peer;
 use openraft::type_config::alias;
 
@@ -44,7 +46,7 @@ pub struct Proposal {
     pub commands: Bytes,
 }
 
-/// Commands that are not framed as a proposal frames them.
+/// Error for a proposal whose commands are framed incorrectly.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("a proposal's commands break off after {at} of {len} bytes")]
 pub struct FrameError {
@@ -66,7 +68,7 @@ impl Proposal {
         Proposal { now_ms, commands: framed.freeze() }
     }
 
-    /// The commands in order, as slices of the same buffer. Ends after the first error.
+    /// Returns the commands in order, as slices of the same buffer. Stops after the first error.
     pub fn commands(&self) -> impl Iterator<Item = Result<Bytes, FrameError>> {
         let mut rest = self.commands.clone();
         let len = rest.len();

@@ -1,10 +1,10 @@
-//! Batches of enqueues for one partition: what arrives while calls are under way shares the next one.
+//! Batches enqueues for one partition. Messages that arrive while calls are in flight share the next call.
 //!
-//! No timer: when nothing is under way, a message leaves at once; the busier the partition, the
-//! larger the batches. A call costs the same whatever is in it, so further ones need many that wait.
+//! There is no timer. A message is sent at once if no call is in flight, and batches grow with load. A call
+//! costs the same whatever it holds, so a further call starts only when many callers are waiting.
 //!
-//! Invariant: messages of one `enqueue` leave in their order, each only after those before it were
-//! accepted; so a key keeps its order whatever fails.
+//! Invariant: the messages of one `enqueue` are sent in order, and a batch is sent only after the earlier
+//! ones were accepted. So a key keeps its order whatever fails.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

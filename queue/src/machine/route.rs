@@ -1,10 +1,10 @@
-//! All that a partition remembers of a route for ever: the counts for its caps, and its dedup ids.
+//! What a partition permanently remembers about a route: the counts for its caps, and its dedup ids.
 //!
-//! Both stand in one record, so a message with caps is accepted with one read and one write, like one
-//! without (docs/adr/0040).
+//! Both are in one record, so accepting a message takes one read and one write, with or without caps
+//! (docs/design/queue.md).
 //!
-//! Invariant: the record is bounded whatever the route brings. It holds the first [`FIRST_MAX`] dedup ids;
-//! later ones have records of their own, and exist only if it is full.
+//! Invariant: the record's size is bounded. It holds the first [`FIRST_MAX`] dedup ids. Later ids have their
+//! own records, which exist only if the route's record is full.
 
 use bytes::Bytes;
 use replica::codec::store;
@@ -16,8 +16,8 @@ use crate::limits::{BATCH_LEN_MAX, SCOPES_PER_ROUTE_MAX};
 use crate::table;
 use crate::wire::pb::{Count, Known, Route};
 
-/// Dedup ids in the record of a route: more than most users of an event open packets. The whole record is
-/// written with each of these messages.
+/// Maximum dedup ids in a route's record; most users open fewer packets in an event. Each of these messages
+/// rewrites the whole record.
 const FIRST_MAX: usize = 4;
 
 impl Route {
@@ -65,8 +65,8 @@ impl Route {
         Ok(found)
     }
 
-    /// Counts a message towards all its caps. Returns the first one that has no room; then nothing of this
-    /// may be written.
+    /// Counts a message towards all its caps. The error is the first cap without room; the record must then
+    /// not be written.
     pub(crate) fn count<'c>(&mut self, caps: &'c [Cap]) -> Result<(), &'c Cap> {
         for cap in caps {
             let scopes = self.counts.len();

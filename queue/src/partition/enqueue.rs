@@ -1,19 +1,21 @@
-//! Enqueue: what is applied answers messages that would change nothing, the log decides about the others.
+//! Enqueues messages. The applied state answers those that would change nothing, and the log decides the
+//! rest.
 //!
-//! Why such an answer is linearizable. It stays true: an id that was accepted is known for ever,
-//! and counts never fall, so a message that finds its cap reached never finds room again (a higher
-//! limit comes with another message). It could only be out of date. A member that was deposed does
-//! not know what its successor accepted: it would refuse, for a cap, an id that was accepted since
-//! then under a higher one, and an island would acknowledge. So it leaves only if the member led
-//! when it looked. The barrier of the leadership epoch proves that everything accepted by earlier
-//! leaders was applied here by then; an entry or a read round that a quorum grants after the look,
-//! under the same epoch, proves that nobody else accepted anything up to the look.
+//! An answer from the applied state stays true. An accepted id is known forever, and counts never fall, so a
+//! message that finds its cap reached never finds room later (a higher limit arrives with a different
+//! message).
 //!
-//! Under a cap of 0 a caller asks only whether an id is known. A "no" has to cover what is on its
-//! way, too, so it comes from the log.
+//! Such an answer could still be stale, because a deposed member does not know what its successor accepted.
+//! It might refuse as capped an id that was since accepted under a higher limit, or acknowledge while it is
+//! cut off. To stay linearizable, the answer is sent only if the member led when it read the state. The
+//! barrier that starts the leadership epoch proves that everything earlier leaders accepted was applied
+//! before the read. An entry or a read round that a quorum grants after the read, in the same epoch, proves
+//! that no other leader accepted anything before the read.
 //!
-//! Invariant: a repeated message costs no entry of the log and no fsync, nor does one beyond a cap
-//! that is not 0.
+//! With a cap of 0, a caller only asks whether an id is known. A "no" must also cover messages in flight, so
+//! it goes through the log.
+//!
+//! Invariant: a duplicate costs no log entry and no fsync. Neither does a message over a cap other than 0.
 
 use std::sync::atomic::Ordering;
 

@@ -1,11 +1,11 @@
-//! Ack, nack, and counting deliveries: before some of them, and after leases that lapsed.
+//! Ack and nack, and the counting of deliveries: before a redelivery, and after a lease lapses.
 //!
-//! A consumer that ends leaves all that it held, and nobody can say which message ended it. So
-//! after some failures each message comes back at a time of its own ([`pause_ms`]): those that are
-//! well are acked then, and only the one that ends its consumers becomes a dead letter.
+//! A consumer that crashes abandons all its messages, and the queue cannot tell which one caused the crash.
+//! So after several failures, each message returns after its own delay ([`pause_ms`]). The harmless messages
+//! are then acked, and only the one that crashes its consumers becomes a dead letter.
 //!
-//! Invariant: a lease is pinned from the check that it is held until the outcome of the command
-//! is known. [`Pins`] ends that also when the future is dropped half way.
+//! Invariant: a lease is pinned from the check that it is held until the outcome of the command is known.
+//! [`Pins`] unpins it even if the future is dropped halfway.
 
 use std::time::Duration;
 
@@ -23,7 +23,7 @@ use crate::receipt::{LeaseId, is_sealed};
 use crate::wire::ms;
 use crate::wire::pb::{Acks, Return, Returns};
 
-/// Failures after which messages that were lost together come back apart: far fewer than a dead letter has.
+/// Failures after which messages that were lost together return separately. A dead letter has far more.
 const TOGETHER_MAX: u32 = 5;
 /// Longest pause before a lost message comes back.
 const PAUSE_MS_MAX: u64 = 30_000;
@@ -39,7 +39,7 @@ fn pause_ms(dedup_id: &[u8], failures: u32) -> u64 {
 /// A receipt, and the failures of its message with this delivery if its consumer holds it.
 type Begun = (Receipt, Result<u32, LeaseError>);
 
-/// Leases that are being settled. Dropped without a word, their outcome is unknown.
+/// Leases that are being settled. If no outcome is set before the drop, it counts as unknown.
 struct Pins<'a> {
     partition: &'a Partition,
     epoch: LeadershipEpoch,
@@ -60,7 +60,7 @@ impl Drop for Pins<'_> {
 }
 
 impl Partition {
-    /// Marks messages as done that this consumer holds. Answers for each receipt.
+    /// Marks this consumer's messages as done. Returns one result for each receipt.
     pub(crate) async fn ack(
         &self,
         consumer: &str,
@@ -113,7 +113,7 @@ impl Partition {
         self.count(epoch, &lapsed, true).await.map(|_| ())
     }
 
-    /// Records the deliveries that a later leader has to know of, if any. After an error nobody may get them.
+    /// Records the deliveries that a later leader must know about. After an error they must not be delivered.
     pub(super) async fn record(
         &self,
         epoch: LeadershipEpoch,
@@ -124,9 +124,8 @@ impl Partition {
         if recorded.contains(&false) { Err(self.not_leader()) } else { Ok(()) }
     }
 
-    /// Counts deliveries as failures, in one entry of the log, and has their messages come back: at
-    /// once if they are `over`, else should nothing be heard of them any more. Returns for each
-    /// whether it was counted.
+    /// Counts deliveries as failures in one log entry. Their messages return now if the deliveries are
+    /// `over`, and otherwise only if no answer arrives. Returns for each delivery whether it was counted.
     async fn count(
         &self,
         epoch: LeadershipEpoch,
@@ -205,7 +204,7 @@ impl Partition {
         }
     }
 
-    /// An ack under a lease that is not in the table: fine if it was acked, and its answer was lost.
+    /// Answers an ack whose lease is not in the table. It succeeds if it repeats an ack whose reply was lost.
     fn acked_before(&self, receipt: &Receipt) -> Result<(), QueueError> {
         let lease = self.look(|_, view| QueueMachine::acked_under(view, receipt.seq))?;
         if lease == Some(receipt.lease_id()) { Ok(()) } else { Err(LeaseError::NotHeld.into()) }

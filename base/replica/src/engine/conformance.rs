@@ -1,4 +1,5 @@
-//! One suite over every engine: it is like a map, and a crash takes only a suffix of what was not durable.
+//! One test suite for every engine: it behaves like a map, and a crash loses only a suffix of the writes that
+//! were not durable.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;

@@ -1,4 +1,4 @@
-//! RocksDB behind the [`Engine`] trait, in the two ways a node uses it.
+//! RocksDB behind the [`Engine`] trait, in the two modes that a node uses.
 //!
 //! ```text
 //!            WAL    write          write_durable   flush
@@ -6,10 +6,11 @@
 //!   State    off    memory only    write + flush   memtable to disk (all of it, atomically)
 //! ```
 //!
-//! Invariant: the log is opened only if every record up to its torn end reads back as it was written
-//! ([`wal`]). RocksDB's default recovery would stop at the first bad record and silently drop the rest.
+//! Invariant: the log opens only if every record before its torn end is intact ([`wal`]). RocksDB's default
+//! recovery would stop at the first bad record and silently drop the rest.
 //!
-//! Not here: compression (entries are opaque and short-lived), column families (one key space, cut by prefixes).
+//! Not here: compression (entries are opaque and short-lived) and column families (prefixes divide the one
+//! key space).
 
 pub mod wal;
 
@@ -32,13 +33,13 @@ use world::blocking::off_the_scheduler;
 pub enum Mode {
     /// Raft logs and votes: a write-ahead log, recovered strictly.
     Log,
-    /// Applied state: no write-ahead log, the Raft log is one.
+    /// Applied state. It has no write-ahead log, because the Raft log serves as one.
     State,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Memory {
-    /// One memtable; up to four exist while flushes lag.
+    /// Size of one memtable. Up to four exist while flushes lag.
     pub write_buffer_bytes: usize,
     pub block_cache_bytes: usize,
 }
@@ -53,9 +54,9 @@ pub const OPEN_FILES_MAX: i32 = 1_024;
 /// Bytes of write-ahead log beyond which RocksDB flushes memtables to shorten it.
 const WAL_BYTES_MAX: u64 = 512 << 20;
 const WRITE_BUFFERS_MAX: i32 = 4;
-/// Bytes from which on a batch takes long to write. Writes for all other groups wait for it.
+/// Size from which a batch is slow to write. Writes of all other groups wait for it.
 const LARGE_BATCH_BYTES: usize = 1 << 20;
-/// Of a memtable, for the filter that answers "not in it": some ten bits a record of 50 bytes.
+/// Share of a memtable that its Bloom filter takes: about ten bits per record of 50 bytes.
 const MEMTABLE_FILTER_SHARE: f64 = 0.025;
 
 pub struct RocksEngine {
@@ -72,7 +73,7 @@ impl RocksEngine {
         RocksEngine::open_with(path, mode, options(mode, memory))
     }
 
-    /// Opens an instance without compaction in the background: its files follow from the calls alone.
+    /// Opens an instance without background compaction, so that its files depend only on the calls made.
     pub fn open_uncompacted(dir: &Path, mode: Mode, memory: Memory) -> Result<Arc<RocksEngine>, EngineError> {
         let mut options = options(mode, memory);
         options.set_disable_auto_compactions(true);
@@ -168,7 +169,7 @@ impl Engine for RocksEngine {
         Arc::new(Pinned::take(&self.db))
     }
 
-    // RocksDB tries again by itself, at times for ever, and lets writes wait when its memory is full.
+    // RocksDB retries failed background work, sometimes forever, and stalls writes when its memory is full.
     fn check(&self) -> Result<(), EngineError> {
         let failure = match self.db.property_int_value(BACKGROUND_ERRORS) {
             Ok(None | Some(0)) => return self.healthy(),
@@ -239,7 +240,7 @@ fn options(mode: Mode, memory: Memory) -> Options {
         }
         Mode::State => {
             options.set_atomic_flush(true);
-            // A new key is looked up before it is written: without this, among all of the memtable.
+            // A new key is looked up before it is written. The filter saves searching the whole memtable.
             options.set_memtable_whole_key_filtering(true);
             options.set_memtable_prefix_bloom_ratio(MEMTABLE_FILTER_SHARE);
             table.set_bloom_filter(10.0, false);
@@ -262,7 +263,7 @@ fn write_batch(batch: Batch) -> WriteBatch {
     ops
 }
 
-/// Read options for `[from, to)`; `None` when the range is empty.
+/// Returns the read options for `[from, to)`, or `None` if the range is empty.
 fn bounds(from: &[u8], to: &[u8]) -> Option<ReadOptions> {
     let mut options = ReadOptions::default();
     options.set_iterate_lower_bound(from);

@@ -1,10 +1,10 @@
-//! A simulated engine: a disk that forgets what was not synced, and can fail in the usual ways.
+//! A simulated engine on a disk that loses unsynced writes and can fail in the usual ways.
 //!
-//! The disk outlives the engine: [`SimDisk::crash`] cuts off every engine opened before it.
+//! The disk outlives the engine. [`SimDisk::crash`] disables every engine that was opened before it.
 //!
-//! Invariant: without faults it keeps the promises of [`Engine`]; no time, thread or chance of its own.
+//! Invariant: without faults, it keeps the guarantees of [`Engine`]. It has no clock, thread or randomness.
 //!
-//! Not here: how long a sync takes. Delays belong to the caller (`log::LogWriter::start_task`).
+//! Not here: the duration of a sync. The caller adds delays (`log::LogWriter::start_task`).
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -26,9 +26,9 @@ type Keys = BTreeMap<Bytes, Stored>;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Faults {
     pub fail_next_sync: bool,
-    /// Syncs claim success and do nothing: the lie that every test of durability must notice.
+    /// Syncs report success and do nothing. Every durability test must detect this.
     pub ignore_syncs: bool,
-    /// The process dies after this many more batches and syncs. Heeded by [`SimEngine`] alone.
+    /// The process dies after this many more batches and syncs. Only [`SimEngine`] honours it.
     pub steps_left: Option<usize>,
     /// Writes fail once this many bytes of keys and values were written in total.
     pub full_after_bytes: Option<u64>,
@@ -71,15 +71,15 @@ impl SimDisk {
         self.state.lock().usage
     }
 
-    /// Another disk that holds what this one could not lose now: a copy for a backup, or a swap.
+    /// Returns a new disk with the durable contents of this one, to simulate a backup or a swap.
     pub fn image(&self) -> SimDisk {
         let durable = self.state.lock().durable.clone();
         let live = Arc::new(durable.clone());
         SimDisk { state: Arc::new(Mutex::new(DiskState { durable, live, ..DiskState::default() })) }
     }
 
-    /// Cuts the power: of the unsynced batches a random prefix stays, the one after it is torn, the rest is
-    /// gone. `draw(n)` answers a random number below `n`. Returns how many batches were lost.
+    /// Cuts the power. A random prefix of the unsynced batches survives, the next one is torn, and the rest
+    /// are lost. `draw(n)` must return a random number below `n`. Returns the number of lost batches.
     pub fn crash(&self, draw: &mut dyn FnMut(usize) -> usize) -> usize {
         let mut state = self.state.lock();
         let unsynced = std::mem::take(&mut state.unsynced);
@@ -133,8 +133,8 @@ impl SimEngine {
         Arc::new(SimEngine { state: Arc::clone(&disk.state), epoch, failed: Mutex::new(None) })
     }
 
-    /// Opens the disk as RocksDB opens one with a write-ahead log: whatever the new process has read, a sync
-    /// that failed in the old one included, is durable before anything is written behind it.
+    /// Opens the disk as RocksDB opens one with a write-ahead log. Everything that the new process can read
+    /// becomes durable before it writes, including data whose sync failed in the old process.
     pub fn recover(disk: &SimDisk) -> Arc<SimEngine> {
         let mut state = disk.state.lock();
         if !state.faults.ignore_syncs {
@@ -217,7 +217,7 @@ impl View for SimEngine {
 }
 
 impl Engine for SimEngine {
-    // As RocksDB's does: a node ends also after a failed write that no group waited for (seed 360224).
+    // As with RocksDB, a node must stop even after a failed write that no group waited for.
     fn check(&self) -> Result<(), EngineError> {
         self.failed.lock().clone().map_or(Ok(()), Err)
     }

@@ -1,12 +1,12 @@
-//! Turns many small commands into few large proposals, without a timer.
+//! Batches many small commands into a few large proposals, without a timer.
 //!
-//! The backlog fills up while earlier proposals are on their way and ready tasks bring more: batches grow
-//! with load, and a lone command never waits. A proposal costs the same whatever is in it.
+//! Commands collect in the backlog while earlier proposals are in flight and while other ready tasks run. So
+//! batches grow with load, and a single command never waits. A proposal costs the same whatever it holds.
 //!
-//! Invariant: a command is answered exactly once, and "refused" or "not the leader" only when it
-//! certainly was not appended to any log. Everything else that is not a reply is "unknown".
+//! Invariant: each command is answered exactly once. The answer is "refused" or "not the leader" only if the
+//! command certainly reached no log. Every other failure is "unknown".
 //!
-//! Not here: retries. Only the caller knows whether its command may be repeated.
+//! Not here: retries. Only the caller knows whether its command is safe to repeat.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -73,7 +73,7 @@ impl Batcher {
         self.arrived.notify_one();
     }
 
-    /// Lets tasks run that are ready, for as long as they bring commands to those that wait.
+    /// Yields to ready tasks for as long as they add commands to the backlog.
     async fn gather(&self) {
         let mut waiting = self.backlog.lock().len();
         let mut in_vain = 0;

@@ -1,11 +1,13 @@
-//! Linearizable reads: one round to a quorum serves everybody who waits for one.
+//! Linearizable reads. One quorum round serves all readers that are waiting.
 //!
-//! In a round a quorum confirms the leader, and what was committed by then is applied here; a follower has the
-//! leader make it. A group has two gates: one proves leadership, any member passes the other.
+//! In a round, a quorum confirms the leader, and this member applies everything that was committed by then. A
+//! follower asks the leader to run the round. A group has two gates: one proves that this member leads, and
+//! the other works on any member.
 //!
-//! Invariant: a reader passes only on a round that began after it arrived, so it sees what was acknowledged.
+//! Invariant: a reader passes only after a round that began after it arrived, so it sees every acknowledged
+//! write.
 //!
-//! Not here: leases. They would save the round and rest on clocks.
+//! Not here: leader leases. They would save the round, but they depend on clocks.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -62,7 +64,7 @@ impl ReadGate {
 }
 
 impl Group {
-    /// Makes rounds for the readers at a gate. With `anywhere` a follower has the leader make the round.
+    /// Runs rounds for the readers at a gate. With `anywhere`, a follower asks the leader to run them.
     pub(crate) async fn serve_readers(self: Arc<Self>, anywhere: bool) {
         let gate = if anywhere { &self.member_gate } else { &self.gate };
         loop {

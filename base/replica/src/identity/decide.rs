@@ -1,11 +1,13 @@
-//! Decides whether a file and the marks of two engines are what this node left behind. Pure.
+//! Decides whether the identity file and the marks of the two engines are the ones that this node wrote.
+//! Pure.
 //!
 //! ```text
 //!   a start:   file n, marked n-1  ->  log n  ->  state n  ->  file n, marked n
 //! ```
-//! A crash between two of these steps leaves an engine one start behind, and the file says so.
 //!
-//! Invariant: what is allowed is exactly what a crash at any moment of a start can leave.
+//! A crash between two of these steps leaves an engine one start behind, and the file records that.
+//!
+//! Invariant: the check accepts exactly the states that a crash during a start can leave.
 
 use serde::{Deserialize, Serialize};
 use world::NodeId;
@@ -22,7 +24,7 @@ pub(super) struct Kept {
     pub(super) node: NodeId,
     pub(super) disk: DiskNo,
     pub(super) starts: u64,
-    /// The last start of which both engines bear the mark.
+    /// The last start that is recorded in both engines.
     pub(super) marked: u64,
 }
 
@@ -43,7 +45,7 @@ pub(super) enum EngineMark {
 pub(crate) const REPLACE: &str = "Move the whole data directory away, start the node on an empty one, and run \
                        `hongbao kv member replace` for it; the other zones hold the data";
 
-/// Checks that this node may start on what was found; the error says what does not fit, and the cure.
+/// Checks that this node may start on this disk. The error describes the mismatch and the fix.
 pub(super) fn check(
     kept: Option<&Kept>,
     log: &EngineMark,

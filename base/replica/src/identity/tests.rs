@@ -1,4 +1,4 @@
-//! A data directory that is this node's and whole is taken, after any crash as well; others are refused.
+//! A node accepts its own complete data directory, even after a crash, and rejects every other one.
 
 use std::io;
 use std::sync::atomic::{AtomicUsize, Ordering};

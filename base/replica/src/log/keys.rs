@@ -9,7 +9,7 @@
 //!   kind 4  entry       its own   pb::Entry         written once, purged from the front,
 //!                                                   truncated from the back
 //!   kind 5  bootstrap   index 0   pb::BootstrapVote  written once, before the group is formed
-//!   kinds 6 and 7                                   were attachments (docs/adr/0021)
+//!   kinds 6 and 7                                   retired; do not reuse
 //!   kind 8  skipped     its own   pb::SkippedEntry  of the host, then group and digest; kept
 //! ```
 //!
@@ -32,7 +32,7 @@ pub(super) enum Kind {
     Skipped = 8,
 }
 
-/// The key of a value of which a group has one.
+/// Returns the key of a value that exists once per group.
 pub(super) fn single(group: GroupId, kind: Kind) -> [u8; KEY_LEN] {
     assert!(!matches!(kind, Kind::Entry | Kind::Skipped), "a group has more than one of these");
     encode(group, kind, 0)

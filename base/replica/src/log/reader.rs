@@ -1,7 +1,7 @@
-//! Reading a group's log: newest entries from memory, older ones from the engine.
+//! Reads a group's log: the newest entries from memory, and older ones from the engine.
 //!
-//! Invariant: the two halves fit, also while entries move out of the cache: the engine's state is pinned
-//! under the lock that guards eviction.
+//! Invariant: the two parts join without a gap, even while entries leave the cache. To ensure this, the
+//! engine's state is pinned under the lock that guards eviction.
 
 use std::fmt::Debug;
 use std::io;
@@ -21,7 +21,7 @@ use crate::log::keys;
 use crate::log::tail::Tail;
 use crate::types::{Entry, TypeConfig, Vote};
 
-/// Bytes that one limited read answers: an append request stays well below a frame.
+/// Size limit of one limited read, which keeps an append request well below the frame size.
 pub(super) const READ_BYTES_MAX: usize = 1 << 20;
 
 type Found = Result<Vec<Entry>, EngineError>;
@@ -137,7 +137,7 @@ impl RaftLogReader<TypeConfig> for LogReader {
         Ok(self.read(start..end, READ_BYTES_MAX)?)
     }
 
-    /// In pages: what is to be applied after a restart may be the whole log.
+    /// Streams in pages, because a restart may have to apply the whole log.
     async fn entries_stream<RB>(
         &mut self,
         range: RB,

@@ -1,12 +1,13 @@
-//! Skipping entries of the groups' logs, on all members alike.
+//! Skips log entries, in the same way on all members.
 //!
-//! Applying never fails because of what an entry holds (docs/adr/0029). Should a bug make it fail all the
-//! same, the entry ends every member at every start. This is the way out: a blank entry in its place.
+//! The content of an entry must never make applying it fail (docs/design/replication.md). If a bug breaks
+//! that rule, the entry stops every member at every start. Skipping recovers from this by replacing the entry
+//! with a blank one.
 //!
-//! Which entries are skipped is part of a cluster's description. Each member carries that out when it starts, and
-//! members whose descriptions differ in it refuse each other's calls.
+//! The cluster's description lists the skipped entries, and each member skips them when it starts. Members
+//! with different lists reject each other's calls.
 //!
-//! Invariant: no member runs that has applied an entry which another one that it talks to has skipped.
+//! Invariant: a running member has never applied an entry that a member it talks to has skipped.
 
 use std::collections::BTreeMap;
 
@@ -46,12 +47,12 @@ pub enum SkipError {
 pub struct Skip<'s> {
     pub group: GroupId,
     pub index: u64,
-    /// As its [`Summary`] has it. Another entry at that place was never committed, and stays.
+    /// The digest from its [`Summary`]. A different entry at this index was never committed, and is kept.
     pub digest: &'s str,
     pub reason: &'s str,
 }
 
-/// Returns what an entry holds that may be skipped.
+/// Returns the summary of an entry that can be skipped.
 pub fn look(engines: &Engines, group: GroupId, index: u64) -> Result<Summary, SkipError> {
     let refused = |reason: &str| SkipError::Refused(format!("entry {index} of {group} {reason}"));
     if is_applied(engines, group, index)? {
@@ -62,10 +63,10 @@ pub fn look(engines: &Engines, group: GroupId, index: u64) -> Result<Summary, Sk
     summary(&entry).map_err(refused)
 }
 
-/// Puts blank entries in the place of these, durably, and keeps those beside the log. Safe to repeat at every start.
-/// Returns the identity under which this member meets only those that have skipped the same.
+/// Durably replaces these entries with blank ones, and saves the originals next to the log. It is safe to
+/// call at every start. Returns an identity that accepts only members that skip the same entries.
 ///
-/// Refuses a disk that has applied one of them, or has skipped another one.
+/// Rejects a disk that has applied one of the entries, or has skipped an entry that is not listed.
 pub fn carry_out(engines: &Engines, own: Identity, skips: &[Skip<'_>]) -> Result<Identity, SkipError> {
     let mut skips: BTreeMap<Vec<u8>, &Skip<'_>> =
         skips.iter().map(|skip| (keys::skipped(skip.group, skip.index, skip.digest), skip)).collect();

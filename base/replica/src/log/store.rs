@@ -1,6 +1,7 @@
 //! One group's log, as openraft writes it.
 //!
-//! Invariant: entries are readable when `append` returns, acknowledged when durable, and without a hole.
+//! Invariant: entries are readable when `append` returns, and are acknowledged once they are durable. The log
+//! has no holes.
 
 use std::io;
 use std::sync::Arc;
@@ -182,8 +183,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 }
 
-/// The member that may bootstrap the group by this member's vote. It never changes: of two founders (a disk
-/// was exchanged, or two nodes disagree) at most one gets the votes of all voters.
+/// This member's vote for the founder of the group. It never changes. If there are two founders, because a
+/// disk was swapped or two nodes disagree, at most one gets the votes of all voters.
 pub(crate) struct BootstrapVote {
     shared: Arc<Shared>,
     writer: LogWriter,
@@ -214,7 +215,7 @@ fn put_single<M: Message>(group: GroupId, kind: Kind, message: &M) -> Batch {
     Batch::with(|batch| batch.put(keys::single(group, kind).to_vec(), codec::store(message)))
 }
 
-/// Reads all of the group's log: a hole or a flipped bit is found before anything is promised on it.
+/// Reads the group's whole log, to find a hole or a flipped bit before the member relies on it.
 fn recover(group: GroupId, view: &dyn View) -> Result<Tail, EngineError> {
     let mut tail = Tail::purged(load_log_id(group, Kind::Purged, view)?);
     scan(view, &keys::entry(group, 0), &keys::entries_end(group), |key, value| {

@@ -1,13 +1,14 @@
-//! Content of a group's log, and its newest entries in memory.
+//! The extent of a group's log, and a cache of its newest entries.
 //!
 //! ```text
 //!   purged | first ...................... base ............ next
 //!          |  only in the engine, durable  |  cached, the end |
 //!                                             perhaps not durable
 //! ```
-//! Invariant: the log holds the indexes `first..next` without a hole, the cache holds
-//! `base..next`, and everything below `base` is durable. So an entry is always in at least one of
-//! the two places, whatever the writer is doing.
+//!
+//! Invariant: the log holds the indexes `first..next` without a hole, the cache holds `base..next`, and
+//! everything below `base` is durable. So every entry is in at least one of the two places, whatever the
+//! writer is doing.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -32,7 +33,7 @@ pub(super) struct Tail {
     cached_bytes: usize,
     /// Bytes of all entries, purged ones included.
     total: u64,
-    /// The same total before each entry of the log: how long any end of it is.
+    /// The value of `total` before each entry of the log. It gives the size of any suffix.
     totals: VecDeque<u64>,
 }
 
@@ -41,7 +42,7 @@ fn places(indexes: u64) -> usize {
 }
 
 impl Tail {
-    /// A log of which nothing is left but what was purged.
+    /// Returns an empty log that is purged up to `purged`.
     pub(super) fn purged(purged: Option<LogId>) -> Tail {
         Tail { first: purged.map_or(0, |id| id.index + 1), last: purged, purged, ..Tail::default() }
     }
@@ -100,7 +101,7 @@ impl Tail {
         }
     }
 
-    /// Forgets everything after `keep`. Returns the range of indexes that went.
+    /// Removes every entry after `keep`. Returns the range of removed indexes.
     pub(super) fn truncate_after(&mut self, keep: Option<LogId>) -> Option<Range<u64>> {
         let gone = keep.map_or(0, |id| id.index + 1).max(self.first)..self.next();
         if gone.is_empty() {

@@ -1,7 +1,7 @@
-//! Promises of the log: group commit, acknowledgement after durability, reads; openraft's own storage suite;
-//! and any one damaged file of a real log, which is refused or loses nothing.
+//! Tests of the log: group commit, acknowledgement after durability, reads, and openraft's storage suite.
+//! Damage to any one file of a real log must be rejected or lose nothing.
 //!
-//! Not here: crashes. `tests/crash` has those, over real files.
+//! Not here: crashes. `tests/crash` covers them on real files.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -366,7 +366,7 @@ fn damage(file: &Path, older: &Path, kind: Damage) -> bool {
 }
 
 /// A lost end of the newest write-ahead file looks like a torn tail. `host::check_ends` finds it if the state
-/// has been flushed beyond it; otherwise nothing does (docs/adr/0012).
+/// has been flushed beyond it; otherwise nothing does (docs/design/replication.md).
 fn looks_like_a_torn_tail(name: &str, newest_wal: &str, kind: Damage) -> bool {
     name == newest_wal && matches!(kind, Damage::CutInHalf | Damage::Emptied | Damage::PutBack)
 }

@@ -1,10 +1,12 @@
-//! The one writer of the log engine. A round is a batch of all that waits, a durable point, the callbacks.
+//! The only writer of the log engine. Each round writes all waiting requests as one batch, makes the batch
+//! durable, and runs the callbacks.
 //!
-//! Rounds run in a thread of their own, because fsync blocks; in the simulator in a task, as nothing may.
+//! Rounds run on their own thread, because fsync blocks. In the simulator, where nothing may block, they run
+//! in a task.
 //!
-//! Invariant: no completion is reported before the round it belongs to is durable; after a failed round every
-//! completion is that failure. Every round has a durable point of its own, and the next begins after it: what
-//! a power cut can take apart is the last round alone (`engine::rocks::wal` rests on this).
+//! Invariant: a completion is reported only after its round is durable. After a failed round, every
+//! completion reports that failure. A round starts only after the previous one is durable, so a power cut can
+//! tear only the last round (`engine::rocks::wal` relies on this).
 
 use std::io;
 use std::pin::Pin;
@@ -26,13 +28,13 @@ const ROUND_BYTES_MAX: usize = 16 << 20;
 /// Bytes of lazy requests that wait for the next round; more make a round of their own.
 const LAZY_BYTES_MAX: usize = 1 << 20;
 
-/// Waits as long as a sync takes; asked once per durable point by the simulator's driver.
+/// A delay that stands for one sync. The simulated writer awaits it once per durable point.
 pub type Pause = Arc<dyn Fn() -> Pin<Box<dyn Future<Output = ()> + Send>> + Send + Sync>;
 
 /// Indexes below this are durable. Set in queue order: a truncation lowers it before appends raise it.
 pub(crate) type DurableNext = Arc<AtomicU64>;
 
-/// Entries below this index are applied in the state as a power cut would leave it.
+/// The first index that is not durably applied. Entries below it stay applied after a power cut.
 #[derive(Clone, Debug, Default)]
 pub struct FlushedNext(Arc<AtomicU64>);
 
@@ -54,7 +56,7 @@ enum Message {
     Stop,
 }
 
-/// Access to the writer; clones share it. It stops when told to, or when the last is dropped.
+/// A handle to the writer; clones share it. The writer stops on request, or when the last handle is dropped.
 #[derive(Clone)]
 pub struct LogWriter {
     queue: UnboundedSender<Message>,

@@ -1,9 +1,11 @@
-//! Calls of Raft to its peers. One group's append stream to one follower is a session on the shared stream.
+//! Raft's calls to its peers. One group's appends to one follower form a session on the shared stream.
 //!
-//! Invariant: whatever goes wrong between the hosts is `Unreachable`. Raft then pauses before it tries again;
-//! its `Network` error would make it try again at once, in a tight loop. The answer that a session hands on
-//! is the answer to the oldest unanswered request. When a session is dropped, so is Raft's request stream, at
-//! once: Raft keeps a lock inside it that its next session needs, which is why no task of its own feeds it.
+//! Invariant: every failure between hosts is reported as `Unreachable`, which makes Raft pause before it
+//! retries. Its `Network` error would make it retry in a tight loop. Each reply that a session returns
+//! belongs to the oldest unanswered request.
+//!
+//! Dropping a session immediately drops Raft's request stream, which holds a lock that the next session
+//! needs. For that reason no separate task feeds the session.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -47,7 +49,7 @@ pub(crate) struct Client {
     group: GroupId,
     /// True if it is for heartbeats, which share another stream than replication.
     beats: bool,
-    /// The error text when there can be no link: the address is none, or the number.
+    /// The link, or an error text if the address or the member id is invalid.
     link: Result<Arc<Link>, String>,
 }
 

@@ -1,4 +1,4 @@
-//! From whom to whom a call goes, and the refusal of what is meant for another.
+//! Adds the sender and the receiver to each call, and rejects calls that are meant for another member.
 //!
 //! ```text
 //!   metadata   x-hongbao-cluster-bin   the cluster's name
@@ -6,13 +6,14 @@
 //!              x-hongbao-from          Raft id, 16 hex digits
 //!              x-hongbao-to            Raft id, 16 hex digits; absent only when asking who is there
 //! ```
-//! The members of a group are Raft ids, agreed on in its log; so a node that comes back with another disk is
-//! asked for nothing and counts for nothing: what is sent to the old disk is refused by the new one.
 //!
-//! Invariant: nothing reaches a group that was not sent to this very disk from this very cluster, by the node that the
-//! connection's certificate names. Networks without certificates name nobody.
+//! A group's members are Raft ids that are agreed in its log. A node that returns with a different disk
+//! rejects the calls to its old disk, so it does not count towards any quorum.
 //!
-//! Not here: roles. Raft's port takes the calls of voters only.
+//! Invariant: a call reaches a group only if it is addressed to this disk, comes from this cluster, and comes
+//! from the node that the connection's certificate names. Without certificates, the last check is skipped.
+//!
+//! Not here: roles. The Raft port accepts calls only from voters.
 
 use std::sync::Arc;
 
@@ -73,7 +74,7 @@ fn member(metadata: &MetadataMap, key: &str) -> Option<MemberId> {
     u64::from_str_radix(text, 16).ok().and_then(MemberId::from_raft_id)
 }
 
-/// Takes a call from a member of the same cluster, also one for another member; returns the sender.
+/// Accepts a call from the same cluster, even one that is addressed to another member. Returns the sender.
 pub(super) fn admit_anybody(own: &Identity, metadata: &MetadataMap) -> Result<MemberId, Status> {
     let from = member(metadata, FROM)
         .ok_or_else(|| Status::invalid_argument("the call does not say which member it comes from"))?;
@@ -101,7 +102,7 @@ pub(super) fn admit_anybody(own: &Identity, metadata: &MetadataMap) -> Result<Me
     Ok(from)
 }
 
-/// Takes a call that is meant for this member; returns the sender.
+/// Accepts a call that is addressed to this member. Returns the sender.
 pub(super) fn admit(own: &Identity, metadata: &MetadataMap) -> Result<MemberId, Status> {
     let from = admit_anybody(own, metadata)?;
     let to = member(metadata, TO)
@@ -117,7 +118,7 @@ pub(super) fn admit(own: &Identity, metadata: &MetadataMap) -> Result<MemberId, 
     Err(Status::failed_precondition(format!("this is {}, not {to}: {cure}", own.member)))
 }
 
-/// Refuses a call that says it comes from another member than the certificate of its connection.
+/// Rejects a call whose stated sender does not match the certificate of its connection.
 pub(super) fn check_sender<T>(from: MemberId, request: &Request<T>) -> Result<(), Status> {
     match request.extensions().get::<Arc<PeerIdentity>>() {
         Some(identity) if !identity.subject.is_node(from.node) => {
@@ -129,7 +130,7 @@ pub(super) fn check_sender<T>(from: MemberId, request: &Request<T>) -> Result<()
     }
 }
 
-/// Refuses the vote of another member than the sender: a leader or a candidate speaks for itself.
+/// Rejects a vote that names a member other than the sender. A leader or candidate sends only its own vote.
 pub(super) fn check_own_vote(from: MemberId, vote: Option<&pb::Vote>) -> Result<(), Status> {
     match vote {
         Some(vote) if vote.node != from.raft_id() => {

@@ -1,7 +1,7 @@
-//! Everything that leads to one member: three connections and the append stream shared by all groups.
+//! The link to one member: three connections, and the append stream that all groups share.
 //!
-//! Invariant: a reply goes to the session that asked or nowhere. When the stream breaks every session on it
-//! learns so. When another member answers at an address, that is remembered and said aloud.
+//! Invariant: a reply goes to the session that sent the request, or is dropped. When the stream breaks, every
+//! session on it is told. If the wrong member answers at an address, the link records and logs that.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -64,8 +64,8 @@ impl Links {
         self.addresses.lock().extend(voters.iter().cloned());
     }
 
-    /// The link to `member`, at its node's configured address or else at `address`; made when it is asked for the first
-    /// time, connected when used.
+    /// Returns the link to `member`, at its node's configured address or else at `address`. A link is created
+    /// on the first request and connects on first use.
     pub(crate) fn to(&self, member: Option<MemberId>, address: &str) -> Result<Arc<Link>, AddressError> {
         let configured = member.and_then(|member| self.addresses.lock().get(&member.node).cloned());
         let target = (configured.unwrap_or_else(|| address.to_owned()), member);
@@ -78,8 +78,8 @@ impl Links {
         Ok(link)
     }
 
-    /// Asks who answers at `address`, and what it knows of the group; with `found`, for its bootstrap vote
-    /// too.
+    /// Asks which member answers at `address` and what it knows of the group. With `found`, also asks for its
+    /// bootstrap vote.
     pub(crate) async fn handshake(&self, address: &str, group: GroupId, found: bool) -> Answer {
         let link = self.to(None, address).map_err(|error| error.to_string())?;
         let mut calls = link.control.clone();
@@ -96,7 +96,7 @@ impl Links {
         Ok(PeerInfo { member, formed: reply.formed, lists_asker: reply.named, bootstrap_vote })
     }
 
-    /// Members at whose address another one answers, and what that one said.
+    /// Returns the members at whose address a different member answers, each with that member's refusal.
     pub(crate) fn refusals(&self) -> BTreeMap<MemberId, String> {
         let links = self.links.lock();
         let refusals = links.iter().filter_map(|((_, member), link)| {
@@ -221,8 +221,8 @@ impl Link {
         })
     }
 
-    /// Opens a session, and the stream first when there is none. A caller soon after an attempt waits: Raft
-    /// tries again at once, and a peer that is away would be asked as fast as the processor can.
+    /// Opens a session, and first the stream if there is none. A call soon after a dial attempt waits,
+    /// because Raft retries at once and would otherwise dial an absent peer in a tight loop.
     pub(crate) async fn open_session(&self) -> Result<SessionChannel, String> {
         let session = self.next_session.fetch_add(1, Ordering::Relaxed);
         let arrived = Instant::now();
@@ -231,7 +231,7 @@ impl Link {
             if let Some(channel) = dial.stream.as_ref().and_then(|stream| stream.channel(session)) {
                 return Ok(channel);
             }
-            // All groups come here at once when a peer goes away: one dials, the others believe it.
+            // All groups arrive here when a peer goes away. One dials, and the others use its result.
             if let Some(reason) = dial.failed.as_ref().filter(|_| dial.tried > Some(arrived)) {
                 return Err(reason.clone());
             }

@@ -1,6 +1,7 @@
-//! The groups on this host, and what their peers ask of them.
+//! The groups on this host, and the handlers of their peers' requests.
 //!
-//! Invariant: requests of peers go to Raft as they came, but for votes that no peer has: those are refused.
+//! Invariant: requests from peers reach Raft unchanged, except that requests with impossible votes are
+//! rejected.
 
 use std::collections::BTreeMap;
 use std::future::ready;
@@ -33,9 +34,8 @@ pub(crate) type Appends = BoxStream<'static, AppendRequest>;
 /// The last answer says why the stream ended.
 pub(crate) type Answers = BoxStream<'static, Result<AppendResult, String>>;
 
-/// Refuses a vote that no peer has: one for this member itself, which would lead by it without having
-/// been elected, and one of a term that elections do not reach. The error is for people. Returns true unless a
-/// later term has begun.
+/// Rejects a vote that no peer can have: one for this member, which would then lead without an election, or
+/// one with a term that elections cannot reach. Returns true unless a later term has begun.
 fn check_vote(raft: &Raft<TypeConfig, StateStore>, vote: &Vote) -> Result<bool, String> {
     let metrics = raft.metrics();
     let metrics = metrics.borrow_watched();
@@ -51,7 +51,7 @@ fn unavailable(error: impl ToString) -> Status {
 }
 
 impl Group {
-    /// Returns true for a node that has a member, as far as this one knows: without data it knows none.
+    /// Returns true if the node is known to have a member in the group, or if this member has no data yet.
     fn admits(&self, node: NodeId) -> bool {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
@@ -60,13 +60,13 @@ impl Group {
         members.peek().is_none() || members.any(|member| member == Some(node))
     }
 
-    /// The voter that could lead next, when this member leads.
+    /// Returns the voter that could lead next, if this member leads.
     pub(crate) fn successor(&self) -> Option<NodeId> {
         let leads = self.is_leader();
         leads.then(|| best_successor(&self.members(), self.own)).flatten().map(|member| member.node)
     }
 
-    /// Refuses what is new, then stops Raft, then the tasks around it.
+    /// Stops accepting work, then stops Raft, then stops the background tasks.
     pub(crate) fn halt(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             self.batcher.close();
@@ -85,7 +85,7 @@ impl Group {
         Box::pin(async move { while applied.changed().await.is_ok() {} })
     }
 
-    /// Stands for election; with `asking`, only if others would vote: a leader that is well stays then.
+    /// Starts an election. With `asking`, it runs a pre-vote first, so a healthy leader stays.
     pub(crate) fn elect(&self, asking: bool) -> BoxFuture<'_, Result<(), Status>> {
         Box::pin(async move { self.raft.trigger().elect(asking).await.map_err(unavailable) })
     }
@@ -134,7 +134,7 @@ impl Group {
         Ok(pb::TransferReply { refused: answer.err().map(|refused| refused.to_string()).unwrap_or_default() })
     }
 
-    /// With `found`, a member without data first gives `asker` the bootstrap vote.
+    /// Answers a handshake. With `found`, a member without data first gives `asker` its bootstrap vote.
     pub(crate) async fn handshake(&self, asker: MemberId, found: bool) -> Result<PeerInfo, Status> {
         // Asks Raft itself: its metrics lag behind when a member has just started.
         if found && !self.raft.is_initialized().await.map_err(unavailable)? {
@@ -210,7 +210,8 @@ impl Registry {
         self.get(id).ok_or_else(|| Status::unavailable(format!("{id} is not served here")))
     }
 
-    /// Returns a group to one of its members. Nodes stay the same when disks are replaced, so that one who lags knows them.
+    /// Returns a group if the caller's node is a member. It compares nodes, not disks, so that a lagging
+    /// member still accepts a peer whose disk was replaced.
     pub(super) fn group_of(&self, from: MemberId, group: u32) -> Result<Arc<Group>, Status> {
         let found = self.group(group)?;
         match found.admits(from.node) {

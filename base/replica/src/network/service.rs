@@ -1,7 +1,8 @@
-//! The peer's side: what other members ask of the groups on this host.
+//! The gRPC service that receives other members' requests for the groups on this host.
 //!
-//! Invariant: only what is meant for this member is taken (`envelope`). One slow group delays no other: a
-//! session's queue holds its window. A peer that exceeds it loses the session.
+//! Invariant: it accepts only calls that are addressed to this member (`envelope`). A slow group delays no
+//! other group, because each session's queue holds a full window. A peer that exceeds the window loses its
+//! session.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,10 +1,10 @@
-//! A snapshot on its way: a header, pages, and a seal that says what must have arrived.
+//! Transfers a snapshot as a header, pages, and a seal that summarises what must have arrived.
 //!
-//! When the stream breaks the receiver keeps what has come, and the next stream begins behind it.
+//! If the stream breaks, the receiver keeps the pages that it has, and the next stream resumes after them.
 //!
-//! Invariant: only a snapshot that arrived whole is installed: the seal covers every pair, whichever
-//! stream brought it. One stream writes at a time: the sender may give one up before the receiver notices, so
-//! a query for kept pages ends it first. A group keeps at most one unfinished snapshot, the newest.
+//! Invariant: only a complete snapshot is installed; the seal covers every pair, whichever stream carried it.
+//! Only one stream writes at a time. The sender may abandon a stream before the receiver notices, so a query
+//! for kept pages first ends that stream. A group keeps only its newest unfinished snapshot.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -140,7 +140,7 @@ async fn feed(
     send(pb::SnapshotPart { seal: Some(snapshot.seal()), ..Default::default() }).await
 }
 
-/// Takes a snapshot in and installs it in the group that `find` returns; answers the member's vote.
+/// Receives a snapshot and installs it in the group that `find` returns. Returns the member's vote.
 pub(super) async fn receive(
     from: MemberId,
     mut parts: Parts,
@@ -154,7 +154,7 @@ pub(super) async fn receive(
     let (group, receiver) = find(header.group)?;
     let mut kept = receiver.turn().await?;
     let last = meta.last_log_id;
-    // What does not go on is deleted now: up to a whole state lies there.
+    // Kept pages that cannot be resumed are deleted now, because they can be as large as the whole state.
     let resumed = kept.take().filter(|kept| kept.last == last && kept.staged.position() == header.from);
     *kept = match resumed {
         None if header.from.is_some() => return Err(Status::aborted("this was not kept; begin again")),

@@ -1,6 +1,7 @@
-//! Raft's requests and answers as messages, and back.
+//! Converts Raft's requests and replies to and from protobuf messages.
 //!
-//! Invariant: a message that lacks a part, or that no member sends, is an error: Raft believes everything.
+//! Invariant: a message that is incomplete, or that no correct member would send, is an error. Raft itself
+//! trusts its input.
 
 use openraft::errors::{RPCError, Unreachable};
 use openraft::raft::StreamAppendError;
@@ -26,7 +27,7 @@ pub(super) fn unreachable(reason: impl ToString) -> RPCError<TypeConfig> {
     RPCError::Unreachable(Unreachable::from_string(reason))
 }
 
-/// Commands are shared with the log's cache, not copied.
+/// Encodes an append request. Its commands are shared with the log's cache, not copied.
 pub(super) fn append_to_pb(request: &AppendRequest) -> pb::AppendRequest {
     pb::AppendRequest {
         vote: Some(vote_to_pb(&request.vote)),
@@ -70,8 +71,8 @@ fn check_order(request: &AppendRequest) -> Result<Option<LogId>, CodecError> {
     Ok(last)
 }
 
-/// Checks that what is committed can be in one log with the last entry sent. Raft applies up to the lesser of the two,
-/// and compares their leaders first.
+/// Checks that the committed entry and the last entry sent can be in the same log. Raft applies up to the
+/// lesser of the two, and compares their leaders first.
 fn check_commit(commit: Option<LogId>, last: Option<LogId>) -> Result<(), CodecError> {
     match commit.zip(last) {
         Some((commit, last)) if commit.cmp(&last) != commit.index.cmp(&last.index) => {
@@ -81,7 +82,7 @@ fn check_commit(commit: Option<LogId>, last: Option<LogId>) -> Result<(), CodecE
     }
 }
 
-/// Checks that a leader sends it, and that no later one wrote any of it.
+/// Checks that the sender is a leader, and that no later leader wrote any of the entries.
 pub(super) fn check_leader(vote: &Vote, last: Option<LogId>) -> Result<(), CodecError> {
     if vote.committed && last.is_none_or(|last| last.leader_id <= vote.leader_id) {
         return Ok(());
@@ -89,7 +90,7 @@ pub(super) fn check_leader(vote: &Vote, last: Option<LogId>) -> Result<(), Codec
     Err(CodecError::Impossible(format!("{vote} sends entries up to {last:?}")))
 }
 
-/// The answer to a frame. `Err` carries why the session ends.
+/// Encodes the reply to a frame. `Err` carries the reason why the session ends.
 pub(super) fn outcome_to_pb(result: Result<AppendResult, String>) -> pb::append_reply::Outcome {
     use pb::append_reply::Outcome;
     match result {

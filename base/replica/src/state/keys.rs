@@ -1,4 +1,4 @@
-//! Keys of the state engine, and a machine's writes under its prefix.
+//! Keys of the state engine, and the encoding of a machine's writes under its prefix.
 //!
 //! ```text
 //!   group u32 be | 0 u32       | kind u8       about the group (8 + 1 bytes)
@@ -9,7 +9,8 @@
 //!   kind 3  snapshot    pb::LogId              the last snapshot that was reported
 //! ```
 //!
-//! Invariant: the generation that the head names is in force; others go at start. Numbers are frozen.
+//! Invariant: the head names the current generation, and other generations are deleted at start. The numbers
+//! are frozen.
 
 use bytes::{Bytes, BytesMut};
 use world::GroupId;
@@ -32,7 +33,7 @@ pub(super) fn about(group: GroupId, kind: Kind) -> Bytes {
     [range(group, 0).as_slice(), &[kind as u8]].concat().into()
 }
 
-/// The prefix of everything the machine wrote in this generation.
+/// Returns the prefix of everything that the machine wrote in this generation.
 pub(super) fn state(group: GroupId, generation: u32) -> Bytes {
     assert!(generation >= GENERATION_FIRST, "generation 0 holds what is about the group");
     Bytes::copy_from_slice(&range(group, generation))

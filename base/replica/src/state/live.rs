@@ -1,6 +1,7 @@
-//! What is in force: the machine, where it stands, and what store, snapshots and readers share.
+//! The current state of a group: the machine and its applied position, shared by the store, snapshots and
+//! readers.
 //!
-//! Invariant: `LiveState` is what the engine holds in force; both change only under the write lock.
+//! Invariant: `LiveState` matches the engine's current generation. Both change only under the write lock.
 
 use std::any::Any;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
@@ -85,15 +86,16 @@ pub struct State {
     pub(super) cache: Arc<ReadCache>,
     pub(super) flushed_next: FlushedNext,
     pub(super) current: Mutex<Option<Pinned>>,
-    /// First index that is not durable in the log: recorded, so that a log that lost its end is found out.
+    /// The first index that is not durable in the log. The state records it to detect a log that lost its
+    /// tail.
     pub(crate) log: OnceLock<DurableNext>,
-    /// The log durably held every entry below this when the state was written that was found at start.
+    /// The log durably held every entry below this index, according to the state that was found at start.
     pub(crate) logged_next: u64,
     announced: watch::Sender<u64>,
     generation_next: AtomicU32,
-    /// `LiveState::generation`, for readers that must not wait. Set before the old generation is deleted.
+    /// A copy of `LiveState::generation` for readers that must not wait. Set before the old one is deleted.
     pub(super) in_force: AtomicU32,
-    /// `LiveState::now`, for the same.
+    /// A copy of `LiveState::now` for the same readers.
     applied_ms: AtomicU64,
 }
 
@@ -142,7 +144,7 @@ impl State {
         })
     }
 
-    /// Entries below this are applied, so committed, and durable in the log: they stay.
+    /// Returns the index below which entries are both applied and durable in the log, so never truncated.
     pub(super) fn logged(&self, applied: Option<LogId>) -> u64 {
         let applied_next = applied.map_or(0, |id| id.index + 1);
         self.log.get().map_or(0, |log| log.load(Ordering::Acquire).min(applied_next))
@@ -154,7 +156,8 @@ impl State {
         assert!(before <= live.now.0, "{}: the clock went back from {before} to {}", self.group, live.now);
     }
 
-    /// Tells how far the state is. What is told can be read: call it after the engine has taken the batch.
+    /// Publishes the applied index. Call it after the engine has taken the batch, so that the index is
+    /// readable.
     pub(super) fn announce(&self) {
         let applied = self.live.read().applied.map_or(0, |id| id.index);
         let before = self.announced.send_replace(applied);
@@ -183,7 +186,8 @@ impl State {
         self.show(&live, |view| read(machine, view))
     }
 
-    /// Reads the durable state at one applied index, without the machine; during a long run the one before.
+    /// Reads the state at one applied index, without the machine. During a long run, it reads the state from
+    /// before the run.
     pub fn view<R>(&self, read: impl FnOnce(&dyn View) -> R) -> R {
         match self.live.try_read_for(RUN_PATIENCE) {
             Some(live) => self.show(&live, read),
@@ -191,7 +195,7 @@ impl State {
         }
     }
 
-    /// The durable state at one applied index: for long reads, which neither wait for applying nor hold it up.
+    /// Pins the state at one applied index, for long reads. They neither wait for applying nor block it.
     pub fn pin(&self) -> PinnedState {
         loop {
             let generation = self.in_force.load(Ordering::Acquire);
@@ -207,12 +211,12 @@ impl State {
         self.live.read().applied
     }
 
-    /// The last applied index, whenever it changes. Closed when the group's state is released.
+    /// Returns a receiver of the applied index. The channel closes when the group's state is released.
     pub(crate) fn announcements(&self) -> watch::Receiver<u64> {
         self.announced.subscribe()
     }
 
-    /// The largest clock of any applied proposal. Does not wait for what is being applied.
+    /// Returns the latest clock of any applied proposal, without waiting for a run in progress.
     pub fn now(&self) -> UnixMs {
         UnixMs(self.applied_ms.load(Ordering::Acquire))
     }
@@ -222,7 +226,7 @@ impl State {
         self.flushed_next.clone()
     }
 
-    /// Begins to receive a snapshot. Nothing changes until it is installed; dropping it gives up.
+    /// Starts receiving a snapshot. Nothing changes until it is installed, and dropping it abandons it.
     pub fn stage_snapshot(&self) -> StagedSnapshot {
         let generation = self.generation_next.fetch_add(1, Ordering::Relaxed);
         assert!(generation < u32::MAX, "a group receives far fewer than 2^32 snapshots");
@@ -234,7 +238,7 @@ impl State {
 pub struct PinnedState {
     view: Arc<dyn View>,
     prefix: Bytes,
-    /// The group's clock: not before anything in the state.
+    /// The group's clock. It is not earlier than anything in the state.
     pub now: UnixMs,
 }
 

@@ -1,10 +1,11 @@
-//! Pairs of the state that were read lately, in memory: what an engine answers in microseconds.
+//! A cache of recently read pairs, which saves the microseconds that an engine lookup takes.
 //!
-//! A pair is kept because it was read, never because it was written. All groups of a node share the memory.
+//! Only reads add pairs to the cache; writes never do. All groups of a node share its memory.
 //!
-//! Invariant: what this epoch keeps of a generation in force is what the engine holds: both change under the lock.
+//! Invariant: a pair of the current epoch and a current generation equals what the engine holds. Both change
+//! under the group's lock.
 //!
-//! Not here: scans, and views pinned at an earlier moment; they go to the engine.
+//! Not here: scans and pinned views, which read from the engine.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
@@ -37,9 +38,10 @@ impl Weighter<Bytes, Kept> for Bytewise {
 
 pub(crate) struct ReadCache {
     pairs: Cache<Bytes, Kept, Bytewise>,
-    /// Pairs of earlier epochs count as gone, and make room when it is needed: to remove them all takes a tenth of a second.
+    /// Pairs of earlier epochs are ignored, and evicted as room is needed. Removing them all would take 0.1
+    /// s.
     epoch: AtomicU64,
-    /// Kinds of keys of which one was ever kept. Of the others none is looked for when a batch is written.
+    /// The kinds of keys that were ever cached. Writing a batch skips the lookup for all other kinds.
     kinds: [AtomicBool; 256],
 }
 
@@ -93,14 +95,14 @@ fn kind(key: &[u8]) -> usize {
     key.get(keys::PREFIX_LEN).copied().map_or(0, usize::from)
 }
 
-/// The state engine, with the kept pairs before it.
+/// The state engine with the cache in front of it.
 pub(super) struct CachedView<'a> {
     engine: &'a dyn View,
     cache: &'a ReadCache,
 }
 
 impl<'a> CachedView<'a> {
-    /// To be dropped before the group's lock is.
+    /// Creates a view, which must be dropped before the group's lock is released.
     pub(super) fn new(engine: &'a dyn View, cache: &'a ReadCache) -> CachedView<'a> {
         CachedView { engine, cache }
     }

@@ -1,12 +1,13 @@
-//! Snapshots: the group's range in pages, on their way out and on their way in.
+//! Outgoing and incoming snapshots: a group's range, cut into pages.
 //!
 //! ```text
 //!   page = (key length u32 be | key | value length u32 be | value) ...    whole pairs, ascending
 //!   seal = pairs in all | BLAKE3 of (all pages in order | pairs u64 be | now u64 be) | now
 //! ```
-//! Invariant: all pages together are the range as it was when the snapshot was taken. Nothing of a received
-//! one is visible before it is installed, and only a sealed one can be; one that is given up is deleted. A
-//! page that is not well formed is an error, never a panic: it comes from the network.
+//!
+//! Invariant: the pages together equal the range at the time of the snapshot. A received snapshot is
+//! invisible until it is installed, and only a sealed one can be installed. An abandoned one is deleted.
+//! Pages come from the network, so a malformed page is an error and never a panic.
 
 use std::io;
 use std::ops::ControlFlow;
@@ -25,7 +26,7 @@ use crate::types::TypeConfig;
 /// Bytes that are read at once where a snapshot is passed over.
 const SKIPPED_BYTES: usize = 1 << 20;
 
-/// Changes a state before anybody reads it.
+/// A function that changes a state before anything reads it.
 pub(crate) type Amend<'a> = &'a dyn Fn(&mut Txn<'_>) -> io::Result<()>;
 
 pub(crate) type StateSnapshot = SnapshotOf<TypeConfig, SnapshotData>;
@@ -39,7 +40,7 @@ pub enum SnapshotData {
 
 #[derive(Clone, Default)]
 pub(super) struct Sealer {
-    /// Apart, because it is 1.9 KB: openraft's messages are as large as the largest, which holds a snapshot.
+    /// Boxed because it takes 1.9 KB. Every openraft message is as large as the one that holds a snapshot.
     hasher: Box<blake3::Hasher>,
     pairs: u64,
 }
@@ -79,7 +80,7 @@ fn parse(mut page: Bytes) -> Option<Vec<(Bytes, Bytes)>> {
     Some(pairs)
 }
 
-/// Pages of a pinned view, from the first. Clones read on independently.
+/// A reader of the pages of a pinned view. Clones read independently.
 #[derive(Clone)]
 pub struct OutgoingSnapshot {
     view: Arc<dyn View>,
@@ -124,8 +125,8 @@ impl OutgoingSnapshot {
         Ok((pairs > 0).then(|| (page.clone(), page.slice(last))))
     }
 
-    /// Passes over what a receiver has kept from an earlier stream. It counts for the seal all the same.
-    /// `false`, and back at the beginning, when that is no place in this snapshot.
+    /// Skips the pairs that a receiver kept from an earlier stream; the seal still covers them. If the
+    /// position is not in this snapshot, rewinds to the beginning and returns false.
     pub(crate) fn skip(&mut self, kept: &pb::SnapshotPosition) -> Result<bool, EngineError> {
         let beginning = self.clone();
         let mut last = Bytes::new();
@@ -152,7 +153,7 @@ pub(super) fn delete_generation(engine: &dyn Engine, group: GroupId, generation:
     Ok(engine.write(Batch::with(|batch| batch.delete_range(prefix, end)))?)
 }
 
-/// A snapshot being received, in a generation that is not in force.
+/// A snapshot that is being received into a generation that is not yet current.
 #[must_use = "a snapshot that is dropped is given up"]
 pub struct StagedSnapshot {
     group: GroupId,
@@ -195,7 +196,7 @@ impl StagedSnapshot {
         Ok(self.engine.write(batch)?)
     }
 
-    /// Changes what the pages brought. The seal does not tell of it.
+    /// Changes the received pairs. The seal does not cover the change.
     pub(super) fn amend(&self, change: Amend<'_>) -> io::Result<()> {
         let prefix = keys::state(self.group, self.generation);
         let view = PrefixView::new(&*self.engine, prefix.clone());

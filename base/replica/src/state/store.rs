@@ -1,11 +1,11 @@
-//! openraft's view of the state: apply runs of entries, build a snapshot, install one.
+//! openraft's interface to the state: it applies runs of entries, and builds and installs snapshots.
 //!
-//! Invariant: after a reply, and for every reader under the lock, the state contains the whole run of
-//! entries. A run is one batch, so that a pinned view contains all of it or nothing. The clock handed to the
-//! machine never runs backwards along the log. Only the engines make applying fail, never what an entry
-//! holds: engines verify checksums, so what they return was written, and it is the same on every member.
+//! Invariant: after a reply, and for every reader under the lock, the state contains the whole run. A run is
+//! one batch, so a pinned view contains all of it or none of it. The machine's clock never runs backwards
+//! along the log. Only an engine failure makes applying fail, never the content of an entry: engines verify
+//! checksums, so an entry reads back as it was written, the same on every member.
 //!
-//! A snapshot is reported only when a power cut would leave a state as new: then the log below it can go.
+//! A snapshot is reported only once the state is durable up to it. The log below it can then be purged.
 
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -53,7 +53,7 @@ pub struct StateStore {
 }
 
 impl StateStore {
-    /// Opens the group's state as it survived, and restores the machine from it.
+    /// Opens the group's stored state, and restores the machine from it.
     pub fn open(
         group: GroupId,
         engine: Arc<dyn Engine>,
@@ -240,7 +240,7 @@ where
 }
 
 impl State {
-    /// Applies a run and answers what to reply. Nothing of it is visible before all of it is.
+    /// Applies a run atomically and returns the replies.
     fn apply_run(&self, run: Vec<EntryResponder<TypeConfig>>) -> io::Result<Vec<Answer>> {
         let mut live = self.live.write();
         let prefix = keys::state(self.group, live.generation);

@@ -1,6 +1,6 @@
-//! The process that is killed: three groups work on log and state as Raft does, and say what is durable.
+//! The process that is killed. Three groups write log and state as Raft does, and report what is durable.
 //!
-//! Each [`Line`] is one write to the pipe: it is there whole or not at all.
+//! Each [`Line`] is one write to the pipe, so it arrives whole or not at all.
 
 use std::collections::BTreeMap;
 use std::fs::File;

@@ -4,7 +4,7 @@
 //! A kill leaves what the process has handed to the kernel. A power cut leaves of that what was synced, and
 //! of the rest anything: the child's engine reports, after every durable point, how long each write-ahead
 //! file was then, and the parent shortens, zeroes and overwrites only beyond that. Tables and manifests are
-//! left as they are: RocksDB syncs them before it refers to them (docs/adr/0013).
+//! left as they are: RocksDB syncs them before it refers to them.
 //!
 //! More: `CRASH_RESTARTS=2000 CRASH_SEED=7 cargo nextest run --profile long -p replica --test crash`.
 

@@ -1,6 +1,7 @@
-//! What was said against what is there.
+//! Compares what the child reported with what is on disk.
 //!
-//! Invariant: per group, the disk holds what was acknowledged and a prefix of what was begun, each whole.
+//! Invariant: for each group, the disk holds every acknowledged write and a prefix of the started ones, each
+//! complete.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::path::Path;

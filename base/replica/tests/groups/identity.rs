@@ -1,6 +1,6 @@
-//! Disks that are lost, wiped, swapped or put back, under running groups: a member that has forgotten its
-//! votes does not vote, and a lost disk is replaced. What no member can have sent is refused before Raft
-//! hears of it: one heartbeat of the last term there is once ended a group for good.
+//! Disks that are lost, wiped, swapped or restored under running groups. A member that has lost its votes
+//! does not vote, and a lost disk can be replaced. Impossible messages are rejected before they reach Raft,
+//! because one heartbeat with the highest term would stop a group permanently.
 
 use std::time::Duration;
 

@@ -1,7 +1,7 @@
-//! How long a group takes to form, to replace its leader and to hand over, on a paused clock.
+//! The time that a group takes to form, to replace its leader and to transfer leadership, on a paused clock.
 //!
-//! Disks and network are those of `power`, so a busy machine changes no result. openraft draws its election timeouts
-//! itself: the limits leave room for several rounds of split votes.
+//! The disks and network are those of `power`, so a busy machine changes no result. openraft picks its own
+//! random election timeouts, so the limits leave room for several rounds of split votes.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,13 +1,13 @@
-//! The write-ahead files of a RocksDB instance, read by ourselves before RocksDB reads them.
+//! Checks the write-ahead files of a RocksDB instance before RocksDB opens them.
 //!
-//! RocksDB's tolerant recovery knows a tail that was cut off. It refuses one that a power cut left full of
-//! zeros, and it skips a hole of zeros between two records in silence. Here an end without an acknowledgement
-//! is cut off, and everything else that does not read back is refused.
+//! RocksDB's tolerant recovery handles a truncated tail. But it rejects a tail that a power cut filled with
+//! zeros, and it silently skips a run of zeros between two records. This module truncates a tail that was
+//! never acknowledged, and rejects all other damage.
 //!
-//! Invariant: nothing is cut off behind which a sound record stands, and nothing without a copy of it
-//! beside. Files change only while this process holds the instance ([`InstanceLock`]).
+//! Invariant: bytes are truncated only if no valid record follows them, and only after a copy is saved next
+//! to the file. Files change only while this process holds the [`InstanceLock`].
 //!
-//! Not here: tables and manifests, whose blocks RocksDB checks itself. A manifest is read for one thing only:
+//! Not here: tables and manifests, whose blocks RocksDB checks itself. The manifest is read only to detect
 //! the loss of the newest write-ahead file ([`manifest`]).
 
 mod manifest;
@@ -27,12 +27,12 @@ pub use scan::{Damage, Kind};
 
 /// The file that a process locks while it works on an instance. It holds nothing.
 const LOCK_FILE: &str = "HELD";
-/// A process that is ending, or a fork that has not yet become another program, holds it a moment longer.
+/// Attempts to take the lock. An exiting process, or a fork before its exec, can hold it briefly.
 const LOCK_TRIES: u32 = 50;
 const LOCK_RETRY_PAUSE: Duration = Duration::from_millis(10);
 
-/// Held from before the first look at an instance's files until the instance is closed. RocksDB's own lock
-/// begins too late: a second process would take the record that the first is writing for a torn one.
+/// A lock held from before the first read of an instance's files until the instance is closed. RocksDB takes
+/// its own lock too late: a second process would mistake a record that is being written for a torn one.
 #[derive(Debug)]
 pub(super) struct InstanceLock {
     _file: File,
@@ -89,7 +89,7 @@ fn survey(dir: &Path) -> io::Result<Vec<WalFile>> {
         blank.push(scan.blank);
         files.push(WalFile { name, length, records: scan.records, damage: scan.damage });
     }
-    // What is written into a file is written when all files before are synced.
+    // A file is written only after all earlier files are synced.
     let mut later_began = false;
     for (file, blank) in files.iter_mut().zip(blank).rev() {
         if let Some(damage) = file.damage.as_mut()
@@ -141,7 +141,7 @@ pub enum TrimError {
     Disk { path: PathBuf, source: io::Error },
 }
 
-/// Cuts off the ends that a power cut took apart, and refuses everything else that does not read back.
+/// Truncates tails that a power cut tore, and rejects all other damage.
 pub(super) fn repair(dir: &Path, _held: &InstanceLock) -> Result<(), EngineError> {
     let failed = |error: io::Error| EngineError::Failed(format!("{}: {error}", dir.display()));
     let cuts = cut_damage(dir, |kind| kind == Kind::Torn).map_err(failed)?;
@@ -168,8 +168,8 @@ pub fn inspect(dir: &Path) -> Result<Vec<WalFile>, TrimError> {
     survey(dir).map_err(failed)
 }
 
-/// Cuts off what does not read back at the end of the log in `dir`, torn or not, on the word of an
-/// operator who knows that this machine lost power. Returns what was cut off. An error means that nothing was.
+/// Truncates a damaged tail of the log in `dir`, even if it is not clearly torn. This is for an operator who
+/// knows that the machine lost power. Returns what was removed. After an error, nothing was removed.
 pub fn trim(dir: &Path) -> Result<Vec<Cut>, TrimError> {
     let failed = |source| TrimError::Disk { path: dir.to_owned(), source };
     let held = InstanceLock::take(dir).map_err(failed)?;
@@ -188,7 +188,7 @@ fn cut_damage(dir: &Path, may_go: impl Fn(Kind) -> bool) -> io::Result<Result<Ve
     damaged().map(|(file, damage)| cut(dir, file, damage)).collect::<io::Result<_>>().map(Ok)
 }
 
-/// Refuses an instance whose write-ahead files hold anything, where none is ever written.
+/// Rejects an instance that never writes a write-ahead log if its write-ahead files are not empty.
 pub(super) fn refuse_any_record(dir: &Path) -> Result<(), EngineError> {
     let files = survey(dir).map_err(|error| EngineError::Failed(format!("{}: {error}", dir.display())))?;
     match files.iter().find(|file| file.length > 0) {

@@ -1,4 +1,4 @@
-//! A network whose links can be cut: bytes stop, nobody is told, as when a cable is pulled.
+//! A network whose links can be cut. Bytes stop without notice, as when a cable is pulled.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;

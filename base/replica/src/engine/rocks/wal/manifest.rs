@@ -1,17 +1,20 @@
-//! Finds the loss of the newest write-ahead file. RocksDB does not: its manifest names closed files only.
+//! Detects the loss of the newest write-ahead file. RocksDB cannot, because its manifest lists only closed
+//! files.
 //!
 //! ```text
 //!   manifest = records, as in a log file (`scan`)
 //!   record   = fields: tag varint | number varint                                tags 2, 3, 4, 9 and 10
 //!                      8199 varint | length varint | number of a file varint | …  that file is closed
-//!                      others, which never stand in a record with the last
+//!                      others, which never share a record with tag 8199
 //! ```
-//! A file is closed in the manifest after the next one and its name are durable, and before the first durable
-//! write to that one returns. So the newest file on disk is newer than every closed one, or votes and entries
-//! were lost with it. This needs the log's one writer: a sync (`SyncWAL`) beside a write that begins a file
-//! closes the one before too early, and a power cut then would look like a loss.
 //!
-//! Not here: the end of the newest file, which may be cut off where a record begins (docs/adr/0012).
+//! The manifest marks a file as closed after the next file and its name are durable, and before the first
+//! durable write to that next file returns. So the newest file on disk must be newer than every closed file;
+//! otherwise votes and entries were lost. This relies on the log having one writer. A sync (`SyncWAL`) during
+//! a write that starts a new file would close the previous file too early, and a power cut would then look
+//! like a loss.
+//!
+//! Not here: a newest file that was truncated exactly at a record boundary (docs/design/replication.md).
 
 use std::path::Path;
 
@@ -19,12 +22,12 @@ use prost::decode_length_delimiter as varint;
 
 use super::{names, scan};
 
-/// The manifest of an instance that was never opened to the end: a whole start replaces it.
+/// The manifest of an instance whose first open never finished. A complete open replaces it.
 const MANIFEST_OF_NONE: &str = "MANIFEST-000001";
 const CLOSED_FILE: usize = 8199;
 
-/// Returns true if the instance in `dir` has lost its newest write-ahead file. There always is one, except
-/// after a process that was killed in its very first start.
+/// Returns true if the instance in `dir` has lost its newest write-ahead file. An instance always has one,
+/// unless its process was killed during the very first start.
 pub(in crate::engine::rocks) fn lost_the_newest(dir: &Path) -> bool {
     let Ok(current) = std::fs::read_to_string(dir.join("CURRENT")) else { return false };
     let current = current.trim_end();

@@ -1,4 +1,4 @@
-//! The records of a RocksDB log file, and what is wrong with its end. Pure: blocks come from a function.
+//! Parses the records of a RocksDB log file and classifies damage. Pure: a function supplies the blocks.
 //!
 //! ```text
 //!   file     = blocks of 32 KiB
@@ -8,20 +8,22 @@
 //!   data of a record = a write batch: sequence u64 le | count u32 le | operations
 //!
 //!    whole records | damaged record | what follows it
-//!                  ^from  ^at (the first fragment that is not right)
+//!                  ^from  ^at (the first fragment that is invalid)
 //!
-//!    a record begins after it                            -> Followed   rot: what follows was synced later
+//!    a record begins after it                            -> Followed   corrupt: a later record was synced
 //!    the file ends inside it, or all is zero from a
-//!      sector's boundary (or from `at`) to the end       -> Torn       a write that a power cut took apart
-//!    anything else, and where one bit explains it        -> Unclear    perhaps torn, perhaps rot
+//!      sector's boundary (or from `at`) to the end       -> Torn       a write that a power cut interrupted
+//!    anything else, and where one bit explains it        -> Unclear    either torn or corrupt
 //! ```
-//! The one writer of a log syncs each record before it begins the next (`log::writer`). So only the last
-//! record can be one without an acknowledgement.
 //!
-//! Invariant: a fragment has a right sum. `Torn` is never said of a record that one flipped bit explains, nor
-//! where a record begins later; every byte but padding has a right sum or is damage.
+//! The log's only writer syncs each record before it starts the next (`log::writer`). So only the last record
+//! can be unacknowledged.
 //!
-//! Not here: recycled and compressed logs, which we do not write.
+//! Invariant: a `Fragment` has a valid checksum. A record is never classified as `Torn` if one flipped bit
+//! explains the damage, or if another record starts after it. Every byte except padding is either covered by
+//! a valid checksum or reported as damage.
+//!
+//! Not here: recycled and compressed logs, which hongbao does not write.
 
 use std::io;
 
@@ -29,7 +31,7 @@ use crc32c::crc32c;
 
 pub(super) const BLOCK: usize = 32 << 10;
 pub(super) const HEADER: usize = 7;
-/// A type with this bit may be skipped by who does not know it.
+/// A reader may skip an unknown type that has this bit set.
 const IGNORABLE: u8 = 0x80;
 /// The polynomial of CRC-32C, its bits reversed.
 const POLYNOMIAL: u32 = 0x82f6_3b78;
@@ -86,7 +88,7 @@ impl Fragment<'_> {
     }
 }
 
-/// Masks a sum: it is stored among the bytes it is a sum of, and must not annul itself.
+/// Masks a checksum as RocksDB does, so that data with embedded checksums is still checked reliably.
 pub(super) fn mask(sum: u32) -> u32 {
     sum.rotate_right(15).wrapping_add(MASK_DELTA)
 }
@@ -108,7 +110,7 @@ fn fragment(bytes: &[u8]) -> Result<Fragment<'_>, Bad> {
     Ok(Fragment { part, data: &summed[1..] })
 }
 
-/// Returns the data of every sound record in `file`.
+/// Returns the data of every valid record in `file`.
 pub(super) fn records(file: &[u8]) -> Vec<Vec<u8>> {
     let mut records = Vec::new();
     let mut open = Vec::new();
@@ -124,8 +126,8 @@ pub(super) fn records(file: &[u8]) -> Vec<Vec<u8>> {
     records
 }
 
-/// Returns the place in a fragment of the one bit that, flipped back, makes its sum right; `None` when no
-/// single one does. The length is taken for right.
+/// Returns the offset in a fragment of the single flipped bit that explains its wrong checksum, or `None` if
+/// there is no such bit. Assumes that the length is correct.
 fn one_flipped_bit(bytes: &[u8]) -> Option<usize> {
     let (stored, length, _) = header(bytes)?;
     let summed = bytes.get(HEADER - 1..HEADER + length)?;
@@ -151,17 +153,17 @@ fn one_flipped_bit(bytes: &[u8]) -> Option<usize> {
 pub enum Kind {
     /// The last write did not reach the disk as a whole, and was not acknowledged.
     Torn,
-    /// The last record is full of something else: torn, or rotten.
+    /// The last record holds unexpected bytes. It may be torn or corrupted.
     Unclear,
-    /// A sound record follows `at` this offset, or in a later file: what is damaged was synced.
+    /// A valid record follows `at` this offset, or in a later file. So the damaged record was synced.
     Followed { at: Option<u64> },
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Damage {
-    /// Offset of the damaged record: all before is sound.
+    /// Offset of the damaged record. Everything before it is valid.
     pub from: u64,
-    /// The first bytes that do not check out.
+    /// Offset of the first invalid bytes.
     pub at: u64,
     pub kind: Kind,
 }
@@ -210,7 +212,7 @@ impl<R: FnMut(u64) -> io::Result<Vec<u8>>> Blocks<R> {
         Ok(scan)
     }
 
-    /// Returns true if only a write that a power cut took apart explains the end, which nothing follows.
+    /// Returns true if only a torn write explains the damaged tail. No record follows the tail.
     fn is_torn(&self, stop: &Stop, block: &[u8], zeros_from: u64) -> bool {
         let bytes = &block[stop.at as usize % BLOCK..];
         let torn_at = if zeros_from <= stop.at { stop.at } else { zeros_from.next_multiple_of(SECTOR) };
@@ -229,7 +231,7 @@ impl<R: FnMut(u64) -> io::Result<Vec<u8>>> Blocks<R> {
         }
     }
 
-    /// The first sound beginning of a later record, at any offset; and from where on all is zero.
+    /// Returns the offset of the first valid later record, and the offset from which all bytes are zero.
     fn look_behind(&mut self, walk: &Walk, stop: &Stop, first: &[u8]) -> io::Result<(Option<u64>, u64)> {
         let mut zeros_from = stop.at;
         let mut start = stop.at as usize % BLOCK;
