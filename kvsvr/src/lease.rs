@@ -54,7 +54,8 @@ impl LeaseManager {
     /// A manager over the node's member of the control group. It ends leases only while
     /// [`LeaseManager::run`] runs.
     pub fn new(port: ControlPort, node: NodeId, clock: Arc<dyn Clock>) -> Arc<LeaseManager> {
-        let (lessor, granted) = Default::default();
+        let lessor = Mutex::default();
+        let granted = Mutex::default();
         let renewed = AtomicU64::new(0);
         let expired = AtomicU64::new(0);
         Arc::new(LeaseManager { port, node, clock, lessor, granted, renewed, expired })

@@ -56,7 +56,8 @@ impl Refusal {
 
     /// Returns the text of etcd's answer.
     pub fn text(self) -> &'static str {
-        self.answer().1
+        let (_code, text) = self.answer();
+        text
     }
 
     pub fn status(self) -> Status {

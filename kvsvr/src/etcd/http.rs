@@ -37,11 +37,20 @@ use crate::wire::etcdserverpb::kv_server::{Kv, KvServer};
 use crate::wire::grpc_health::health_check_response::ServingStatus;
 use crate::wire::grpc_health::*;
 
+/// A health page and the checks that it runs.
+struct Probe {
+    path: &'static str,
+    checks: &'static [&'static str],
+}
+
 /// Checks of each page, by etcd's names. What only a restart mends makes `/livez` fail, so that a lost
 /// quorum restarts nobody.
-const PROBES: [(&str, &[&str]); 2] = [
-    ("/livez", &["serializable_read"]),
-    ("/readyz", &["data_corruption", "serializable_read", "linearizable_read", "non_learner"]),
+const PROBES: [Probe; 2] = [
+    Probe { path: "/livez", checks: &["serializable_read"] },
+    Probe {
+        path: "/readyz",
+        checks: &["data_corruption", "serializable_read", "linearizable_read", "non_learner"],
+    },
 ];
 
 /// Parameters behind a path's question mark, in order.
@@ -233,7 +242,7 @@ impl EtcdPort {
     pub(crate) fn new(kv: KvServer<Endpoint>, router: Router, endpoint: Endpoint) -> EtcdPort {
         let pages = [("/health", get(health)), ("/version", get(version)), ("/metrics", get(measured))];
         let mut pages = Vec::from(pages.map(|(path, page)| (path.to_owned(), page)));
-        for (path, checks) in PROBES {
+        for Probe { path, checks } in PROBES {
             let page = |checks| get(move |endpoint, parameters| probe(endpoint, parameters, checks));
             pages.push((path.to_owned(), page(checks)));
             pages.extend(checks.chunks(1).map(|one| (format!("{path}/{}", one[0]), page(one))));

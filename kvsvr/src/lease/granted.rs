@@ -13,10 +13,17 @@ use crate::limits::{LEASES_MAX, LEASES_UNPACED};
 /// than a grant.
 const LOOKED_AT_MAX: usize = 16;
 
+/// The number of leases that one source holds, and the queue of its requests for more.
+#[derive(Debug, Default)]
+struct Holder {
+    leases: usize,
+    turns: Turns,
+}
+
 #[derive(Debug, Default)]
 pub(crate) struct Granted {
     leases: BTreeMap<i64, Source>,
-    of_source: BTreeMap<Source, (usize, Turns)>,
+    of_source: BTreeMap<Source, Holder>,
     // Of those who hold no lease and find the node full.
     common: Turns,
     // Where the next look begins.
@@ -39,13 +46,14 @@ impl Granted {
 
     /// Returns the line in which a source waits for another lease; `None` if he holds few and there is room.
     pub(crate) fn turns(&self, source: Source) -> Option<Turns> {
-        let (own, turns) =
-            self.of_source.get(&source).map_or((0, &self.common), |(own, turns)| (*own, turns));
+        let holder = self.of_source.get(&source);
+        let own = holder.map_or(0, |holder| holder.leases);
+        let turns = holder.map_or(&self.common, |holder| &holder.turns);
         (LEASES_UNPACED <= own || self.is_full(source)).then(|| turns.clone())
     }
 
     fn is_full(&self, source: Source) -> bool {
-        let own = self.of_source.get(&source).map_or(0, |(own, _)| *own);
+        let own = self.of_source.get(&source).map_or(0, |holder| holder.leases);
         own >= LEASES_MAX / 2 || self.leases.len() >= LEASES_MAX
     }
 
@@ -53,15 +61,15 @@ impl Granted {
         // An id that was used before: its first lease has ended.
         self.remove(id);
         self.leases.insert(id, source);
-        self.of_source.entry(source).or_default().0 += 1;
+        self.of_source.entry(source).or_default().leases += 1;
     }
 
     /// Takes out a lease that has ended, if it is here.
     pub fn remove(&mut self, id: i64) {
         let Some(source) = self.leases.remove(&id) else { return };
-        let (left, _) = self.of_source.get_mut(&source).expect("every source of a lease is counted");
-        *left -= 1;
-        if *left == 0 {
+        let holder = self.of_source.get_mut(&source).expect("every source of a lease is counted");
+        holder.leases -= 1;
+        if holder.leases == 0 {
             self.of_source.remove(&source);
         }
     }

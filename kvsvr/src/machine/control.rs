@@ -132,7 +132,8 @@ impl Machine for ControlMachine {
         at: At,
         (command, author): (Command, Option<Author>),
     ) -> Result<Bytes, EngineError> {
-        let reply = match perform(self.0, txn, at, author.as_ref(), &command) {
+        let ControlMachine(procedure) = *self;
+        let reply = match perform(procedure, txn, at, author.as_ref(), &command) {
             Ok(reply) => reply,
             Err(Fault::Refused(refusal)) => Reply::Refused(refusal as i32),
             Err(Fault::Engine(error)) => return Err(error),

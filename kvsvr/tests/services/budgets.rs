@@ -30,7 +30,14 @@ const WINDOW_BYTES: u32 = 65_535;
 /// Length of a key or value that makes few of them enough.
 const LARGE: usize = 100_000;
 /// Call that reads all below `big/`.
-const RANGE: (&str, &str) = ("/etcdserverpb.KV/Range", "\n\x04big/\x12\x04big0");
+const RANGE: Call = Call { path: "/etcdserverpb.KV/Range", message: "\n\x04big/\x12\x04big0" };
+
+/// A gRPC method and an encoded request for it.
+#[derive(Clone, Copy, Debug)]
+struct Call {
+    path: &'static str,
+    message: &'static str,
+}
 
 /// Posts a message from an address of its own, and reads no more than the head of the answer.
 async fn post(
@@ -59,7 +66,7 @@ async fn post(
 }
 
 /// Asks for the 12 MB below `big/` in one of these ways. Returns the answer, and true if it is none.
-async fn ask_and_pause(trio: &Trio, own: &str, (path, message): (&str, &str)) -> (Response<Incoming>, bool) {
+async fn ask_and_pause(trio: &Trio, own: &str, Call { path, message }: Call) -> (Response<Incoming>, bool) {
     let answer = post(trio, own, path, &[("content-type", "application/grpc")], message).await;
     let refused = answer.headers().contains_key("grpc-status");
     (answer, refused)
@@ -67,7 +74,8 @@ async fn ask_and_pause(trio: &Trio, own: &str, (path, message): (&str, &str)) ->
 
 /// Returns the figure of `hongbao_refusals_total` for a reason.
 fn counted(trio: &Trio, reason: &str) -> u64 {
-    trio.refusals.counts().find(|(name, _)| *name == reason).expect("a reason").1
+    let (_, count) = trio.refusals.counts().find(|(name, _)| *name == reason).expect("a reason");
+    count
 }
 
 /// Members that store 12 MB.
@@ -112,7 +120,10 @@ async fn snapshots_that_nobody_reads_leave_threads_to_others_and_one_that_is_rea
 async fn answers_that_nobody_reads_take_no_more_than_their_callers_share() {
     let (trio, _channel) = trio_with_much().await;
     // The same range, and a put of x: what a command answers is made whole.
-    let txn = ("/etcdserverpb.KV/Txn", "\x12\x0e\n\x0c\n\x04big/\x12\x04big0\x12\x05\x12\x03\n\x01x");
+    let txn = Call {
+        path: "/etcdserverpb.KV/Txn",
+        message: "\x12\x0e\n\x0c\n\x04big/\x12\x04big0\x12\x05\x12\x03\n\x01x",
+    };
     // A range takes three pages and a send buffer, however long it is.
     let of_range = (3 * (1_000_000 + (256 << 10)) + SEND_BUFFER_BYTES).next_multiple_of(64 << 10);
     for (own, others, read, bytes) in
@@ -122,9 +133,13 @@ async fn answers_that_nobody_reads_take_no_more_than_their_callers_share() {
         let served = held.iter().filter(|(_, refused)| !refused).count();
         assert_eq!(served, SHARE_BYTES / bytes, "{read:?}");
         assert!((14 - served) as u64 <= counted(&trio, "memory"));
-        assert!(!ask_and_pause(&trio, others, read).await.1, "another address has its own share");
+        let (_, refused) = ask_and_pause(&trio, others, read).await;
+        assert!(!refused, "another address has its own share");
         drop(held);
-        let again = async || !ask_and_pause(&trio, own, read).await.1;
+        let again = async || {
+            let (_, refused) = ask_and_pause(&trio, own, read).await;
+            !refused
+        };
         eventually("who has left makes room", again).await;
     }
 }
@@ -148,7 +163,8 @@ async fn a_range_is_read_as_its_reader_takes_it_and_shows_the_revision_at_which_
     let mut library = tonic::client::Grpc::new(trio.channel(0).await).max_decoding_message_size(usize::MAX);
     library.ready().await.expect("the member listens");
     let codec = SmallCodec::<RangeRequest, RangeResponse>::default();
-    let asked = library.server_streaming(tonic::Request::new(all), RANGE.0.parse().expect("a path"), codec);
+    let asked =
+        library.server_streaming(tonic::Request::new(all), RANGE.path.parse().expect("a path"), codec);
     let mut paused = asked.await.expect("an answer begins").into_inner();
     for key in ["big/20", "big/205"] {
         put(&channel, key, "new", 0).await.expect("written");

@@ -70,7 +70,8 @@ fn key() -> impl Strategy<Value = Vec<u8>> {
 proptest! {
     #[test]
     fn versions_sort_by_key_then_place(a in key(), b in key(), r in 0i64..4, s in 0i64..4, i in 0u32..3, j in 0u32..3) {
-        let (first, second) = (Place { revision: r, sub: i }, Place { revision: s, sub: j });
+        let first = Place { revision: r, sub: i };
+        let second = Place { revision: s, sub: j };
         let stored = version_key(&a, first).cmp(&version_key(&b, second));
         prop_assert_eq!(stored, (&a, first).cmp(&(&b, second)));
         let (read_key, read_place) = decode_version_key(&version_key(&a, first)).expect("a version key");
