@@ -394,7 +394,7 @@ fn of_each<T: Clone>(count: usize, answers: Vec<Result<T, QueueError>>) -> Vec<R
     if answers.len() == count {
         return answers;
     }
-    vec![Err(QueueError::Unknown("the server answered another number of items".to_owned())); count]
+    vec![Err(QueueError::Unknown("the server returned the wrong number of results".to_owned())); count]
 }
 
 fn is_refused(error: &QueueError) -> bool {
@@ -465,7 +465,7 @@ impl Queue for QueueClient {
     ) -> Result<(), QueueError> {
         let read = Receipt::from_opaque(&receipt).map_err(|error| QueueError::Refused(error.to_string()))?;
         if self.partitions() <= read.partition {
-            return Err(QueueError::Refused("a receipt of another queue".to_owned()));
+            return Err(QueueError::Refused("the receipt belongs to another queue".to_owned()));
         }
         let delay_ms = ms(delay);
         let reason = reason.to_owned();

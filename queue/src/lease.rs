@@ -79,7 +79,7 @@ pub(crate) enum LeaseError {
     #[error("the lease is no longer held")]
     NotHeld,
     /// The receipt was given to another consumer, or to nobody.
-    #[error("the receipt is not this consumer's")]
+    #[error("the receipt does not belong to this consumer")]
     Foreign,
     /// An ack or nack of it is on its way; its outcome decides.
     #[error("an earlier ack or nack of this lease is still under way")]
@@ -88,9 +88,9 @@ pub(crate) enum LeaseError {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum NoRoom {
-    #[error("the caller holds {0} messages of the partition, the most for one address: ack or nack some")]
+    #[error("the caller holds {0} messages of the partition, the maximum for one address; ack or nack some")]
     Caller(usize),
-    #[error("{0} messages of the partition are in flight, the most that may be")]
+    #[error("the partition has reached its maximum of {0} messages in flight")]
     Partition(usize),
 }
 

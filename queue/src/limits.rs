@@ -121,7 +121,7 @@ pub fn check_message(message: &NewMessage) -> Result<(), String> {
 /// Validates a lease request. The client and the leader both call this.
 pub fn check_lease(most: usize, lease: Duration, wait: Duration) -> Result<(), String> {
     if most == 0 {
-        return Err("a lease of no messages".to_owned());
+        return Err("a lease must ask for at least one message".to_owned());
     }
     check_time("lease", ms(lease), 1, LEASE_MS_MAX)?;
     check_time("wait", ms(wait), 0, WAIT_MS_MAX)

@@ -162,8 +162,10 @@ impl QueueMachine {
         if !agrees || !tally.conserves() {
             let count = backlog.len();
             let bytes = backlog.bytes();
+            let Tally { accepted, live, live_bytes, dead, acked, .. } = tally;
             return Err(EngineError::Corrupt(format!(
-                "{count} messages with {bytes} bytes do not match {tally:?}"
+                "the partition holds {count} live messages with {bytes} bytes, but its counters say {live} \
+                 with {live_bytes} bytes ({accepted} accepted, {acked} acked, {dead} dead)"
             )));
         }
         Ok(QueueMachine { tally, backlog })
@@ -211,11 +213,13 @@ impl QueueMachine {
         let known = self.tally.partitions;
         let named = request.partitions;
         if named == 0 || (known != 0 && known != named) {
-            return Err(format!("the queue has {known} partitions, the sender believes {named}"));
+            return Err(format!(
+                "the queue has {known} partitions, but the sender is configured for {named}"
+            ));
         }
         let astray = |message: &&NewMessage| partition_of(&message.route, named) != request.partition;
         match request.messages.iter().find(astray) {
-            Some(_) => Err(format!("a message belongs to another partition than {}", request.partition)),
+            Some(_) => Err(format!("a message does not belong to partition {}", request.partition)),
             None => Ok(()),
         }
     }
@@ -286,7 +290,7 @@ impl QueueMachine {
 
     fn purge(&mut self, txn: &mut Txn<'_>, named: Vec<u64>) -> Result<Kind, EngineError> {
         if PURGE_LEN_MAX < named.len() {
-            return Ok(Kind::Refused(format!("a purge names at most {PURGE_LEN_MAX} dead letters")));
+            return Ok(Kind::Refused(format!("a purge can name at most {PURGE_LEN_MAX} dead letters")));
         }
         let mut seqs = Vec::new();
         for seq in named {

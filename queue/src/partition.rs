@@ -303,7 +303,12 @@ impl Partition {
             Ok(Reply { kind: Some(Kind::Refused(why)) }) => Err(QueueError::Refused(why).into()),
             Ok(Reply { kind: Some(kind) }) => Ok(kind),
             // This host's own fault, and what was applied is not known.
-            other => Err(QueueError::Unknown(format!("the machine answered {other:?}")).into()),
+            Ok(Reply { kind: None }) => {
+                Err(QueueError::Unknown("the state machine's reply is empty".to_owned()).into())
+            }
+            Err(error) => {
+                Err(QueueError::Unknown(format!("cannot decode the state machine's reply: {error}")).into())
+            }
         }
     }
 
@@ -372,11 +377,18 @@ fn check_batch(len: usize, bytes: usize) -> Result<(), QueueError> {
     if len <= BATCH_LEN_MAX && bytes <= BATCH_BYTES_MAX {
         return Ok(());
     }
-    let allowed = format!("{BATCH_LEN_MAX} and {BATCH_BYTES_MAX} bytes are allowed");
-    Err(QueueError::Refused(format!("a batch of {len} with {bytes} bytes; {allowed}")))
+    let allowed = format!("the maximum is {BATCH_LEN_MAX} items and {BATCH_BYTES_MAX} bytes");
+    Err(QueueError::Refused(format!("the batch has {len} items and {bytes} bytes; {allowed}")))
 }
 
 /// This host's own fault: the answer belongs to another command, and what was applied is not known.
 fn unexpected(reply: &Kind) -> PartitionError {
-    QueueError::Unknown(format!("the machine answered {reply:?}")).into()
+    let kind = match reply {
+        Kind::Enqueued(_) => "enqueue",
+        Kind::Settled(_) => "ack or nack",
+        Kind::Redriven(_) => "redrive",
+        Kind::Purged(_) => "purge",
+        Kind::Refused(_) => "refusal",
+    };
+    QueueError::Unknown(format!("the state machine's {kind} reply does not match the command")).into()
 }

@@ -63,8 +63,8 @@ pub(crate) fn read_tally(view: &dyn View) -> Result<Tally, EngineError> {
             .map_err(|error| EngineError::Corrupt(format!("the tally of a queue: {error}"))),
         // Not `Corrupt`, which would tell the operator to replace a disk that is not damaged.
         found => Err(EngineError::Failed(format!(
-            "the queue was written in format {}, this version reads {FORMAT}: go on with the version that wrote \
-             it, or stop all nodes, move their data directories away and start anew",
+            "the queue was written in format {}, but this version reads format {FORMAT}. Run the version \
+             that wrote it, or stop all nodes, move their data directories away and start again",
             found.map_or(0, |(format, _)| *format)
         ))),
     }
@@ -76,7 +76,7 @@ pub(crate) fn read_message(key: &[u8], stored: Bytes) -> Result<Queued, EngineEr
     if key[1..] == message.seq.to_be_bytes() {
         return Ok(message);
     }
-    Err(EngineError::Corrupt(format!("queued message {} stands in another's place", message.seq)))
+    Err(EngineError::Corrupt(format!("queued message {} is stored under the wrong key", message.seq)))
 }
 
 fn named(table: u8, name: &[u8]) -> Vec<u8> {

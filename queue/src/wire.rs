@@ -141,7 +141,7 @@ impl From<pb::EnqueueResult> for Result<Enqueued, QueueError> {
             Some(Outcome::Duplicate(duplicate)) => Ok(Enqueued::Duplicate { body: duplicate.body }),
             Some(Outcome::Capped(cap)) => Err(QueueError::Capped(cap)),
             Some(Outcome::Failure(failure)) => Err(failure.into()),
-            None => Err(QueueError::Unknown("the server answered nothing".to_owned())),
+            None => Err(QueueError::Unknown("the server's reply has no outcome".to_owned())),
         }
     }
 }

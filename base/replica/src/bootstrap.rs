@@ -103,7 +103,7 @@ impl Group {
         let named: Vec<String> = members.keys().map(|id| shown(*id)).collect();
         match self.raft.initialize(members).await {
             Ok(()) => {
-                tracing::info!(group = %self.id, members = named.join(" "), "formed");
+                tracing::info!(group = %self.id, members = named.join(" "), "formed the Raft group");
                 Ok(())
             }
             // A leader's request arrived between the handshakes and the call, or the replica stops.
@@ -123,29 +123,30 @@ fn judge(
     let peers = || answers.values().flatten();
     if let Some(peer) = peers().find(|peer| peer.formed && !peer.lists_asker) {
         return Err(stuck(format!(
-            "this disk ({own}) is none of the group's members, as {} knows them. If it takes the place of a \
-             lost one, run `hongbao kv member replace {}`; if it is an old one that was replaced, take it away",
+            "this disk ({own}) is not a member of the group, according to {}. If it replaces a lost disk, \
+             run `hongbao kv member replace {}`. If it is an old disk that was replaced, remove it",
             peer.member, own.node
         )));
     }
     if peers().any(|peer| peer.formed) {
-        return waiting("a member of the group; waits for its leader");
+        return waiting("this node is a member of the group and is waiting for its leader");
     }
     if !found {
-        return waiting("waits for the group to be bootstrapped");
+        return waiting("this node is waiting for the group to be bootstrapped");
     }
     let mut members = BTreeMap::new();
     for (node, address) in voters {
         let peer = match answers.get(node) {
             Some(Ok(peer)) => peer,
             Some(Err(reason)) => {
-                return waiting(&format!("to bootstrap the group, every voter must be there: {reason}"));
+                return waiting(&format!("cannot bootstrap the group until every voter answers: {reason}"));
             }
             None => return waiting(&format!("{node} was not asked")),
         };
         if peer.member.node != *node {
             return Err(stuck(format!(
-                "{address} should be {node} and answers as {}: correct the raft addresses in cluster.toml",
+                "{address} should be node {node} but answers as {}. Correct the raft addresses in \
+                 cluster.toml",
                 peer.member.node
             )));
         }
@@ -153,13 +154,13 @@ fn judge(
             Some(founder) if founder == own.raft_id() => {}
             Some(founder) => {
                 return Err(stuck(format!(
-                    "{} has voted for {} to bootstrap the group. If that disk is gone: nothing was ever stored \
-                     in this group, so stop all nodes, move their data directories away and start anew",
+                    "{} has voted for {} to bootstrap the group. If that disk is gone, stop all nodes, move \
+                     their data directories away and start again. The group holds no data yet",
                     peer.member,
                     shown(founder)
                 )));
             }
-            None => return waiting(&format!("{} has not voted", peer.member)),
+            None => return waiting(&format!("{} has not voted to bootstrap the group", peer.member)),
         }
         members.insert(peer.member.raft_id(), Peer { addr: address.clone() });
     }
@@ -210,9 +211,10 @@ mod tests {
         let own = member("a1", 1);
         check(own, true, own, &[], "bootstrap a1-000000000001 b1-000000000002 c1-000000000003");
         let missing = ("c1", Err("c1:7000 does not answer".to_owned()));
-        check(own, true, own, &[missing], "wait to bootstrap the group, every voter must be there: c1:7000");
+        let expected = "wait cannot bootstrap the group until every voter answers: c1:7000";
+        check(own, true, own, &[missing], expected);
         let stranger = ("b1", Ok(blank(member("c1", 3), Some(own))));
-        check(own, true, own, &[stranger], "stuck b1:7000 should be b1 and answers as c1");
+        check(own, true, own, &[stranger], "stuck b1:7000 should be node b1 but answers as c1");
         // A vote for another founder is final.
         let voted = ("c1", Ok(blank(member("c1", 3), Some(member("a1", 9)))));
         check(own, true, own, &[voted], "stuck c1-000000000003 has voted for a1-000000000009");
@@ -223,7 +225,7 @@ mod tests {
         let own = member("a1", 9);
         let knows: (&str, Answer) = ("b1", Ok(PeerInfo { formed: true, ..blank(member("b1", 2), None) }));
         let answers = [knows, ("c1", Err("silent".to_owned()))];
-        let expected = "stuck this disk (a1-000000000009) is none of the group's members";
+        let expected = "stuck this disk (a1-000000000009) is not a member of the group";
         check(own, true, own, &answers[..1], expected);
         check(own, true, own, &answers, expected);
         check(own, false, own, &answers, expected);
@@ -233,8 +235,8 @@ mod tests {
     fn a_member_that_is_listed_or_is_no_founder_waits() {
         let own = member("b1", 2);
         let founder = member("a1", 1);
-        check(own, false, founder, &[], "wait waits for the group to be bootstrapped");
+        check(own, false, founder, &[], "wait this node is waiting for the group to be bootstrapped");
         let leader = PeerInfo { formed: true, lists_asker: true, ..blank(founder, None) };
-        check(own, false, founder, &[("a1", Ok(leader))], "wait a member of the group");
+        check(own, false, founder, &[("a1", Ok(leader))], "wait this node is a member of the group");
     }
 }

@@ -59,7 +59,9 @@ impl Group {
         };
         // Members that the change leaves without a vote are members no longer.
         let written = tokio::time::timeout(CHANGE_DEADLINE, self.raft.change_membership(change, false)).await;
-        let written = written.map_err(|_| ChangeError::Unknown("not done within the deadline".to_owned()))?;
+        let written = written.map_err(|_| {
+            ChangeError::Unknown("the membership change did not finish within the deadline".to_owned())
+        })?;
         // New voters take two log entries, into the joint configuration and out of it: either may fail.
         let nothing_done = !matches!(step, Step::SetVoters(_));
         match written {

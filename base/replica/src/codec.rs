@@ -31,13 +31,13 @@ pub(crate) const LEVEL: u32 = 0;
 pub enum CodecError {
     #[error("{0} is missing")]
     Missing(&'static str),
-    #[error("not a message: {0}")]
+    #[error("cannot decode the message: {0}")]
     Malformed(String),
-    #[error("format {found} is not known (this version writes {FORMAT})")]
+    #[error("unknown format {found}; this version writes format {FORMAT}")]
     Format { found: u8 },
-    #[error("feature level {found} is not known (this version knows {LEVEL}): start a newer version here")]
+    #[error("unknown feature level {found}; this version supports up to {LEVEL}. Upgrade this node")]
     Level { found: u32 },
-    #[error("no member says this: {0}")]
+    #[error("invalid Raft message: {0}")]
     Impossible(String),
     #[error("membership is inconsistent: {0}")]
     Membership(String),
@@ -74,7 +74,11 @@ pub(crate) fn log_id_to_pb(id: &LogId) -> pb::LogId {
 }
 
 fn number(what: &str, number: u64) -> Result<u64, CodecError> {
-    if number < NUMBER_END { Ok(number) } else { Err(CodecError::Impossible(format!("{what} {number}"))) }
+    if number < NUMBER_END {
+        Ok(number)
+    } else {
+        Err(CodecError::Impossible(format!("{what} {number} is too large")))
+    }
 }
 
 pub(crate) fn log_id_from_pb(id: &pb::LogId) -> Result<LogId, CodecError> {

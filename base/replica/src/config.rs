@@ -63,7 +63,8 @@ impl ReplicaConfig {
             && self.election_max_ms < 3_600_000;
         if !times {
             return Err(format!(
-                "heartbeat {} ms, election {} to {} ms: needs 2 * heartbeat < min < max",
+                "the heartbeat is {} ms and the election timeout is {} to {} ms; set them so that 2 * \
+                 heartbeat < min < max < 1 hour",
                 self.heartbeat_ms, self.election_min_ms, self.election_max_ms
             ));
         }

@@ -36,9 +36,9 @@ pub enum TransferError {
     NotLeader { hint: Option<NodeId> },
     #[error("refused: {0}")]
     Refused(#[from] MemberError),
-    #[error("{leader} leads instead")]
+    #[error("{leader} became the leader instead")]
     Elsewhere { leader: NodeId },
     /// The group had no leader at the deadline. Its members keep trying to elect one.
-    #[error("no leader within {waited_ms} ms")]
+    #[error("no leader was elected within {waited_ms} ms")]
     NoLeader { waited_ms: u64 },
 }

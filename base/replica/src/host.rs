@@ -57,11 +57,11 @@ pub enum HostError {
     Engine { group: GroupId, error: EngineError },
     #[error("{group}: {error}. {REPLACE}")]
     Damaged { group: GroupId, error: EngineError },
-    #[error("{0} is on this host already")]
+    #[error("{0} already runs on this host")]
     Duplicate(GroupId),
     #[error("{group}: {reason}")]
     Members { group: GroupId, reason: String },
-    #[error("{group} stopped at start: {reason}")]
+    #[error("{group} failed to start: {reason}")]
     Stopped { group: GroupId, reason: String },
 }
 
@@ -233,7 +233,7 @@ impl Host {
             status.iter().flat_map(|group| &group.members).any(|named| named.member == member)
         };
         let refusals = self.links.refusals().into_iter().filter(|(member, _)| is_named(*member));
-        problems.extend(refusals.map(|(member, said)| format!("in the place of {member}: {said}")));
+        problems.extend(refusals.map(|(member, said)| format!("cannot reach member {member}: {said}")));
         problems
     }
 
@@ -328,16 +328,16 @@ impl Host {
 fn check_members(group: GroupId, voters: &[(NodeId, String)], first_leader: NodeId) -> Result<(), HostError> {
     let wrong = |reason: String| Err(HostError::Members { group, reason });
     if group == HOST_GROUP {
-        return wrong("this number stands for the host itself".to_owned());
+        return wrong("this group number is reserved for the host".to_owned());
     }
     let mut addresses = BTreeSet::new();
     let mut nodes = BTreeSet::new();
     for (node, address) in voters {
         if !addresses.insert(address) {
-            return wrong(format!("{address} is given to two nodes"));
+            return wrong(format!("two nodes have the address {address}"));
         }
         if !nodes.insert(*node) {
-            return wrong(format!("{node} is given twice"));
+            return wrong(format!("node {node} is listed twice"));
         }
     }
     if !nodes.contains(&first_leader) {
@@ -351,7 +351,7 @@ fn check_ends((purged, last): (Option<LogId>, Option<LogId>), state: &State) -> 
     let applied = state.applied();
     if applied < purged {
         return Err(EngineError::Corrupt(format!(
-            "the state ends at {} and the log begins after {}: {STATE_DIR} is an older copy, or a part of it \
+            "the state ends at {} but the log begins after {}: {STATE_DIR} is an older copy, or part of it \
              is lost",
             at(applied),
             at(purged)
@@ -361,8 +361,8 @@ fn check_ends((purged, last): (Option<LogId>, Option<LogId>), state: &State) -> 
     // must still hold what it once held durably.
     if last.map_or(0, |last| last.index + 1) < state.logged_next {
         return Err(EngineError::Corrupt(format!(
-            "the log ends at {} although it held all entries below {}: {LOG_DIR} is an older copy, or its end \
-             is lost, and with it votes and entries this node has promised",
+            "the log ends at {} although it held all entries below {}: {LOG_DIR} is an older copy, or its \
+             end is lost. Votes and entries that this node acknowledged are missing",
             at(last),
             state.logged_next
         )));

@@ -58,11 +58,11 @@ pub enum IdentityError {
     #[error("{dir}: {reason}")]
     Misfit { dir: PathBuf, reason: String },
     #[error(
-        "{path} is not a disk's identity: {reason}. Without it the owner of this log is unknown: move the \
-         data directory away, start the node, and run `hongbao kv member replace`"
+        "{path} is not a valid disk identity: {reason}. The owner of this log is unknown without it. Move \
+         the data directory away, start the node, and run `hongbao kv member replace`"
     )]
     Damaged { path: PathBuf, reason: String },
-    #[error("the disk's identity cannot be kept in {path}: {source}")]
+    #[error("cannot read or write the disk's identity in {path}: {source}")]
     Disk { path: PathBuf, source: io::Error },
     #[error(transparent)]
     Engine(#[from] EngineError),
@@ -88,7 +88,7 @@ pub fn settle(
         Some(kept) => kept,
         None => {
             let member = MemberId { node, disk: DiskNo::draw()? };
-            tracing::info!(%member, cluster, dir = %dir.display(), "a new disk");
+            tracing::info!(%member, cluster, dir = %dir.display(), "initializing a new disk");
             let cluster = cluster.to_owned();
             let disk = member.disk;
             Kept { format: FORMAT, cluster, node, disk, starts: 0, marked: 0 }
@@ -133,10 +133,16 @@ fn load(disk: &dyn Disk, path: &Path) -> Result<Option<Kept>, IdentityError> {
     let line = checksummed::open(CHECK_CONTEXT, &bytes).map_err(|error| damaged(error.to_string()))?;
     let kept: Kept = serde_json::from_slice(line).map_err(|error| damaged(error.to_string()))?;
     if kept.format != FORMAT {
-        return Err(damaged(format!("its format is {}, this program reads {FORMAT}", kept.format)));
+        return Err(damaged(format!(
+            "its format is {}, but this program reads format {FORMAT}",
+            kept.format
+        )));
     }
     if kept.starts == 0 || !(kept.starts - 1..=kept.starts).contains(&kept.marked) {
-        return Err(damaged(format!("{} starts, {} of them marked", kept.starts, kept.marked)));
+        return Err(damaged(format!(
+            "its start counters are inconsistent: {} begun, {} completed",
+            kept.starts, kept.marked
+        )));
     }
     Ok(Some(kept))
 }

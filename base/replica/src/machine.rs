@@ -54,7 +54,7 @@ pub trait Machine: Send + Sync + 'static {
     fn check(command: &Bytes) -> Result<(), String> {
         let size = command.len();
         if size > COMMAND_BYTES_MAX {
-            return Err(format!("a command of {size} bytes; the limit is {COMMAND_BYTES_MAX}"));
+            return Err(format!("the command has {size} bytes; the limit is {COMMAND_BYTES_MAX}"));
         }
         if armed(Mutant::ProposeUndecoded) {
             return Ok(());

@@ -44,9 +44,9 @@ pub enum Step {
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MemberError {
-    #[error("another change of members is under way")]
+    #[error("another membership change is in progress")]
     InProgress,
-    #[error("{member} is a voter already")]
+    #[error("{member} is already a voter")]
     AlreadyVoter { member: MemberId },
     #[error("{node} is not a voter")]
     NotVoter { node: NodeId },
@@ -54,7 +54,7 @@ pub enum MemberError {
     Behind { member: MemberId, lag: u64, lag_max: u64 },
     #[error("{member} does not answer")]
     Silent { member: MemberId },
-    #[error("{member} answers, so its disk is not lost; stop that node if it shall be replaced")]
+    #[error("{member} still answers, so its disk is not lost; stop that node before you replace it")]
     Alive { member: MemberId },
     #[error("only {alive} of {count} voters would be alive and caught up")]
     NoQuorum { alive: usize, count: usize },

@@ -45,7 +45,7 @@ impl SnapshotBootstrap<'_> {
         let mut log = LogStore::open(self.group, Arc::clone(&engines.log), engines.log_writer.clone())?;
         let mut state = StateStore::open(self.group, Arc::clone(&engines.state), machine)?;
         if log.ends() != (None, None) || state.handle().applied().is_some() {
-            return Err(EngineError::Failed(format!("this disk knows {} already", self.group)));
+            return Err(EngineError::Failed(format!("this disk already holds {}", self.group)));
         }
         let (founder, _) = self.voters.first().expect("a group has voters");
         let leader = LeaderId::new(TERM, founder.raft_id());
@@ -58,8 +58,9 @@ impl SnapshotBootstrap<'_> {
     fn meta(&self, id: LogId) -> Result<SnapshotMeta, EngineError> {
         let peers = self.voters.iter().map(|(member, addr)| (member.raft_id(), Peer { addr: addr.clone() }));
         let peers: BTreeMap<u64, Peer> = peers.collect();
-        let membership = Membership::new(vec![peers.keys().copied().collect()], peers)
-            .map_err(|error| EngineError::Failed(format!("these voters make no group: {error}")))?;
+        let membership = Membership::new(vec![peers.keys().copied().collect()], peers).map_err(|error| {
+            EngineError::Failed(format!("these voters do not form a valid group: {error}"))
+        })?;
         let last_membership = StoredMembership::new(Some(id), membership);
         Ok(SnapshotMeta { last_log_id: Some(id), last_membership })
     }

@@ -57,7 +57,7 @@ impl Group {
         let deadline = Duration::from_millis(self.config.election_min_ms);
         let asked = tokio::time::timeout(deadline, control.elect(message)).await;
         if !matches!(asked, Ok(Ok(_))) {
-            tracing::warn!(group = %self.id, %candidate, "could not be asked to stand for election");
+            tracing::warn!(group = %self.id, %candidate, "cannot ask the candidate to start an election");
         }
     }
 }

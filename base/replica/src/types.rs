@@ -48,7 +48,7 @@ pub struct Proposal {
 
 /// Error for a proposal whose commands are framed incorrectly.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("a proposal's commands break off after {at} of {len} bytes")]
+#[error("a proposal's commands are truncated after {at} of {len} bytes")]
 pub struct FrameError {
     at: usize,
     len: usize,

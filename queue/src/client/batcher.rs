@@ -78,7 +78,10 @@ impl ProducerBatcher {
         {
             let mut waiting = self.waiting.lock();
             if WAITING_BYTES_MAX < waiting.bytes + bytes {
-                return vec![Err(unavailable("too much waits for this partition already")); count];
+                return vec![
+                    Err(unavailable("too many messages are already waiting for this partition"));
+                    count
+                ];
             }
             waiting.bytes += bytes;
             waiting.units.push_back(Unit { messages, bytes, answer });
@@ -90,7 +93,10 @@ impl ProducerBatcher {
         // The wait in the batcher and the call each have a deadline's time.
         match tokio::time::timeout(CALL_DEADLINE * 2, answered).await {
             Ok(Ok(results)) => results,
-            _ => vec![Err(QueueError::Unknown("no answer came".to_owned())); count],
+            _ => vec![
+                Err(QueueError::Unknown("the queue did not answer within the deadline".to_owned()));
+                count
+            ],
         }
     }
 

@@ -40,7 +40,8 @@ impl Partition {
         if request.partitions != self.count {
             let known = self.count;
             let named = request.partitions;
-            let reason = format!("the queue has {known} partitions, the sender believes {named}");
+            let reason =
+                format!("the queue has {known} partitions, but the sender is configured for {named}");
             return Err(QueueError::Refused(reason).into());
         }
         // Begins the leadership epoch, so that it knows the messages that it accepts.
@@ -68,7 +69,7 @@ impl Partition {
         let results = foreseen.into_iter().map(|outcome| match outcome {
             None => decided.next().expect("one answer for each message was checked"),
             Some(Outcome::Duplicate(_) | Outcome::Capped(_)) if !confirmed => {
-                failed(unavailable("the leadership changed meanwhile")).into()
+                failed(unavailable("the leadership changed during the call")).into()
             }
             Some(outcome) => outcome.into(),
         });

@@ -144,7 +144,7 @@ impl Partition {
                 let delay_ms = pause_ms(&dedup_id, attempts);
                 let receipt = Some(Receipt { partition: self.number, seq, lease: Some(lease), dedup_id });
                 let dead = over && self.config.attempts_max <= attempts;
-                let why = || format!("failed {attempts} times; at last its consumer never answered");
+                let why = || format!("failed {attempts} times; the last consumer never answered");
                 let reason = dead.then(why).unwrap_or_default();
                 Return { receipt, attempts, delay_ms, dead, reason }
             };
@@ -167,7 +167,8 @@ impl Partition {
             Some((receipt, is_own))
         };
         let read: Option<Vec<(Receipt, bool)>> = receipts.iter().map(read).collect();
-        let read = read.ok_or_else(|| QueueError::Refused("no receipt of this partition".to_owned()))?;
+        let read = read
+            .ok_or_else(|| QueueError::Refused("a receipt does not belong to this partition".to_owned()))?;
         let uptime = self.clock.uptime();
         self.with_leases(epoch, |leases| {
             let begin = |(receipt, is_own): (Receipt, bool)| {

@@ -410,7 +410,10 @@ async fn a_receipt_is_worth_nothing_to_another_consumer_nor_one_that_was_made_up
     let made_up = Receipt::from_opaque(&receipt).expect("a receipt").seal(&[1; 32], "a1");
     for (consumer, presented) in [("b1", &receipt), ("", &receipt), ("a1", &made_up)] {
         let refused = partition.ack(consumer, std::slice::from_ref(presented)).await.expect("answered");
-        assert_eq!(refused, [Err(QueueError::Refused("the receipt is not this consumer's".to_owned()))]);
+        assert_eq!(
+            refused,
+            [Err(QueueError::Refused("the receipt does not belong to this consumer".to_owned()))]
+        );
         let nacked = partition.nack((consumer, presented), Duration::ZERO, NackCause::Message, "mine").await;
         assert!(nacked.is_err());
     }

@@ -173,7 +173,10 @@ impl Engine for RocksEngine {
     fn check(&self) -> Result<(), EngineError> {
         let failure = match self.db.property_int_value(BACKGROUND_ERRORS) {
             Ok(None | Some(0)) => return self.healthy(),
-            Ok(Some(_)) => format!("a flush or compaction; {}/LOG says why", self.db.path().display()),
+            Ok(Some(_)) => format!(
+                "a RocksDB flush or compaction failed; see {}/LOG for the cause",
+                self.db.path().display()
+            ),
             Err(error) => error.to_string(),
         };
         Err(self.failed.get_or_init(|| EngineError::Failed(failure)).clone())
@@ -314,8 +317,8 @@ fn damage(path: &Path, mode: Mode, error_text: &str) -> EngineError {
         Mode::State => "the state",
     };
     EngineError::Corrupt(format!(
-        "{what} in {path} is damaged ({error_text}). What this node has acknowledged may be missing, so it \
-         must not go on with it. {REPLACE}"
+        "{what} in {path} is damaged ({error_text}). Writes that this node acknowledged may be missing, so \
+         it cannot start. {REPLACE}"
     ))
 }
 

@@ -288,7 +288,7 @@ fn verified<'s>(key: &[u8], stored: &'s Stored) -> Result<&'s Bytes, EngineError
     if digest(&stored.value) == stored.digest {
         return Ok(&stored.value);
     }
-    Err(EngineError::Corrupt(format!("checksum mismatch under key {key:02x?}")))
+    Err(EngineError::Corrupt(format!("checksum mismatch under key {}", key.escape_ascii())))
 }
 
 fn digest(value: &[u8]) -> u64 {

@@ -59,9 +59,9 @@ impl Batcher {
         let unknown = |reason: &str| Err(ProposeError::Unknown(reason.to_owned()));
         match tokio::time::timeout(deadline, &mut reply).await {
             Ok(outcome) => outcome.unwrap_or_else(|_| unknown("the replica stopped")),
-            Err(_) if self.backlog.lock().withdraw(place) => {
-                Err(ProposeError::Refused("overloaded: not proposed within its deadline".to_owned()))
-            }
+            Err(_) if self.backlog.lock().withdraw(place) => Err(ProposeError::Refused(
+                "overloaded: the command was not proposed within its deadline".to_owned(),
+            )),
             // Taken between the deadline and the withdrawal: the answer may be there already.
             Err(_) => reply.try_recv().unwrap_or_else(|_| unknown("no reply within the deadline")),
         }
@@ -154,7 +154,7 @@ fn answer_all(callers: Vec<Caller>, error: &ProposeError) {
 
 fn refusal(full: Full) -> ProposeError {
     ProposeError::Refused(match full {
-        Full::Backlog => "overloaded: too many commands wait".to_owned(),
+        Full::Backlog => "overloaded: too many commands are waiting".to_owned(),
         Full::Closed => "shutting down".to_owned(),
     })
 }

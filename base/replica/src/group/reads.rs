@@ -47,7 +47,7 @@ impl ReadGate {
         let (reader, passed) = oneshot::channel();
         match &mut *self.waiting.lock() {
             Some(waiting) if waiting.len() < READERS_WAITING_MAX => waiting.push(reader),
-            Some(_) => return unavailable("overloaded: too many readers wait"),
+            Some(_) => return unavailable("overloaded: too many reads are waiting"),
             None => return unavailable("shutting down"),
         }
         self.arrived.notify_one();
@@ -133,7 +133,8 @@ impl Group {
         let index = match link.control.clone().read_index(request).await {
             Ok(reply) => reply.into_inner().applied,
             Err(status) => {
-                tracing::debug!(group = %self.id, ?leader, %status, "the leader gave no read index");
+                let leader = leader.map(tracing::field::display);
+                tracing::debug!(group = %self.id, leader, %status, "the leader gave no read index");
                 return Err(unknown);
             }
         };

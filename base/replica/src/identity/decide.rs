@@ -42,8 +42,8 @@ pub(super) enum EngineMark {
 }
 
 /// Advice for a disk that may have lost votes or acknowledged entries.
-pub(crate) const REPLACE: &str = "Move the whole data directory away, start the node on an empty one, and run \
-                       `hongbao kv member replace` for it; the other zones hold the data";
+pub(crate) const REPLACE: &str = "Move the whole data directory away, start the node on an empty one, and run `hongbao kv member \
+     replace` for it. The other zones hold the data";
 
 /// Checks that this node may start on this disk. The error describes the mismatch and the fix.
 pub(super) fn check(
@@ -58,21 +58,21 @@ pub(super) fn check(
             return Ok(());
         }
         return Err(format!(
-            "there is a log or state here, and no {FILE_NAME} that says whose. Put the file back if you have it. \
-             Otherwise: {REPLACE}"
+            "the directory has a log or state but no {FILE_NAME} to identify it. Restore that file if you \
+             have it. Otherwise: {REPLACE}"
         ));
     };
     if kept.cluster != cluster {
         return Err(format!(
-            "this is a disk of cluster {:?}, and this node serves cluster {cluster:?}. Name the right data_dir \
+            "this disk belongs to cluster {:?}, but this node serves cluster {cluster:?}. Correct data_dir \
              in cluster.toml, or mount the right disk there",
             kept.cluster
         ));
     }
     if kept.node != node {
         return Err(format!(
-            "this is the disk of node {}, and this node is {node}. Put the disks back where they belong, or name \
-             the right data_dir in cluster.toml",
+            "this is the disk of node {}, and this node is {node}. Mount the right disk, or correct \
+             data_dir in cluster.toml",
             kept.node
         ));
     }
@@ -84,24 +84,24 @@ fn check_engine(kept: &Kept, engine: &str, marked: &EngineMark) -> Result<(), St
     let member = kept.member();
     let exchanged = |whose: String| {
         Err(format!(
-            "{engine} {whose}, and {FILE_NAME} belongs to disk {member}. Put back what belongs together. If that \
-             is lost: {REPLACE}"
+            "{engine} {whose}, but {FILE_NAME} belongs to disk {member}. Restore the files of the same \
+             disk. If they are lost: {REPLACE}"
         ))
     };
     let rolled_back = |part: &str, found: u64, expected: u64| {
         Err(format!(
-            "{part} is an older copy: it has seen start {found} of this disk, the rest start {expected}. Votes \
-             and entries this node has promised may be missing. {REPLACE}"
+            "{part} is an older copy: it is from start {found} of this disk, but the other files are from \
+             start {expected}. Votes and entries that this node acknowledged may be missing. {REPLACE}"
         ))
     };
     match marked {
         // The very first start was cut off before it marked this engine.
         EngineMark::Empty if kept.marked == 0 => Ok(()),
         EngineMark::Empty => Err(format!(
-            "{engine} of disk {member} is empty, although the disk was in use: what {member} has promised is \
-             lost. {REPLACE}"
+            "{engine} of disk {member} is empty, although the disk was in use. The votes and entries that \
+             it acknowledged are lost. {REPLACE}"
         )),
-        EngineMark::Unmarked => exchanged("holds data that bears no mark".to_owned()),
+        EngineMark::Unmarked => exchanged("holds data of an unknown disk".to_owned()),
         EngineMark::Marked(mark) if mark.member != member.raft_id() || mark.cluster != kept.cluster => {
             exchanged(format!("belongs to disk {}", shown(mark.member)))
         }

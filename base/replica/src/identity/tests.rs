@@ -215,7 +215,7 @@ fn a_damaged_identity_is_named_and_neither_believed_nor_replaced_by_itself() {
     for damaged in flipped.chain([Vec::new(), line.into_bytes(), newer]) {
         std::fs::write(&path, &damaged).expect("written");
         let text = place.refusal();
-        assert!(text.contains("is not a disk's identity"), "{text}");
+        assert!(text.contains("is not a valid disk identity"), "{text}");
         assert!(text.contains("member replace"), "{text}");
     }
 }

@@ -90,7 +90,10 @@ fn read_stored(view: &dyn View, group: GroupId, range: Range<u64>, bytes_max: us
         }
         let entry = decode(value)?;
         if entry.index() != expected {
-            return Err(EngineError::Corrupt(format!("entry {} under {expected}", entry.index())));
+            return Err(EngineError::Corrupt(format!(
+                "log entry {} is stored under index {expected}",
+                entry.index()
+            )));
         }
         bytes += value.len();
         entries.push(entry);

@@ -56,10 +56,10 @@ pub struct Skip<'s> {
 pub fn look(engines: &Engines, group: GroupId, index: u64) -> Result<Summary, SkipError> {
     let refused = |reason: &str| SkipError::Refused(format!("entry {index} of {group} {reason}"));
     if is_applied(engines, group, index)? {
-        return Err(refused("was applied here, so it does not end every node"));
+        return Err(refused("was applied on this node, so it is not an entry that crashes every node"));
     }
     let entry =
-        read(engines, group, index)?.ok_or_else(|| refused("is not in this log: try another node's"))?;
+        read(engines, group, index)?.ok_or_else(|| refused("is not in this node's log. Try another node"))?;
     summary(&entry).map_err(refused)
 }
 
@@ -74,7 +74,7 @@ pub fn carry_out(engines: &Engines, own: Identity, skips: &[Skip<'_>]) -> Result
     for Skip { group, index, digest, .. } in skips.values() {
         cluster = format!("{cluster}, which skips entry {index} of {group} ({digest})");
     }
-    let replace = format!("put a new disk in its place with `hongbao kv member replace {}`", own.member.node);
+    let replace = format!("replace this disk with `hongbao kv member replace {}`", own.member.node);
     let mut unnamed = None;
     let [from, to] = [0, u64::MAX].map(|index| keys::encode(HOST_GROUP, Kind::Skipped, index));
     scan(&*engines.log, &from, &to, |key, value| {
@@ -87,19 +87,22 @@ pub fn carry_out(engines: &Engines, own: Identity, skips: &[Skip<'_>]) -> Result
     })?;
     if let Some(entry) = unnamed {
         let cure = format!(
-            "keep it under [[skipped]] on all machines, beside any other; if others have applied it, {replace}"
+            "Add the entry under [[skipped]] on all machines, and keep any others there. If other nodes \
+             have applied it, {replace}"
         );
         return Err(SkipError::Refused(format!(
-            "this disk has run with a skip of {entry}, which cluster.toml lacks: {cure}"
+            "this disk has skipped {entry}, but cluster.toml does not list that entry. {cure}"
         )));
     }
     let mut batch = Batch::new();
     for (key, &Skip { group, index, digest, reason }) in skips {
         if is_applied(engines, group, index)? {
-            let take_out = "take it out of the file, and replace only a disk that has skipped it";
+            let take_out =
+                "remove the entry from cluster.toml, and replace only the disks that have skipped it";
             let what = format!("this disk has applied entry {index} of {group}, which cluster.toml skips");
             return Err(SkipError::Refused(format!(
-                "{what}: if two other nodes serve with that, {replace}. If not, {take_out}"
+                "{what}. If two other nodes are serving with the entry skipped, {replace}. Otherwise, \
+                 {take_out}"
             )));
         }
         let entry =
@@ -107,9 +110,9 @@ pub fn carry_out(engines: &Engines, own: Identity, skips: &[Skip<'_>]) -> Result
         if let Some(Entry { log_id, .. }) = entry {
             let blank = Entry { log_id, payload: EntryPayload::Blank };
             batch.put(keys::entry(group, index).to_vec(), codec::store(&codec::entry_to_pb(&blank)));
-            tracing::warn!(%group, index, reason, "the entry is skipped");
+            tracing::warn!(%group, index, reason, "skipped the log entry");
         } else {
-            tracing::warn!(%group, index, digest, "nothing is skipped here: the log has no entry with this digest");
+            tracing::warn!(%group, index, digest, "skipped nothing: this node's log has no entry with this digest");
         }
         let entry = entry.as_ref().map(codec::entry_to_pb);
         let digest = digest.to_owned();
@@ -134,8 +137,10 @@ fn read(engines: &Engines, group: GroupId, index: u64) -> Result<Option<Entry>, 
 fn summary(entry: &Entry) -> Result<Summary, &'static str> {
     let proposal = match &entry.payload {
         EntryPayload::Normal(proposal) => proposal,
-        EntryPayload::Blank => return Err("is blank: it was skipped before, or a leader began with it"),
-        EntryPayload::Membership(_) => return Err("says who the members are, and cannot be skipped"),
+        EntryPayload::Blank => {
+            return Err("is blank: it was already skipped, or it is the first entry of a leader's term");
+        }
+        EntryPayload::Membership(_) => return Err("is a membership change and cannot be skipped"),
     };
     let LogId { leader_id, index } = entry.log_id;
     let mut digest = blake3::Hasher::new();
@@ -200,7 +205,7 @@ mod tests {
         look(&other, GROUP, 5).expect_err("now it is gone, too");
         for skips in [&[][..], &[Skip { digest: "00", ..skip }]] {
             let refusal = carry_out(&other, own(), skips).expect_err("a skip is not taken back").to_string();
-            assert!(refusal.contains("a skip of entry 5 of g1"), "{refusal}");
+            assert!(refusal.contains("has skipped entry 5 of g1"), "{refusal}");
         }
     }
 }

@@ -144,7 +144,10 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             for (entry, size) in entries.into_iter().zip(sizes) {
                 let index = entry.index();
                 if !tail.accepts(index) {
-                    let text = format!("entry {index} would leave a hole, expected {}", tail.next());
+                    let text = format!(
+                        "entry {index} would leave a hole in the log; expected entry {}",
+                        tail.next()
+                    );
                     return Err(io::Error::other(text));
                 }
                 tail.push(entry, size);
@@ -233,14 +236,14 @@ fn follows(group: GroupId, tail: &Tail, key: &[u8], value: &[u8]) -> Result<LogI
     let id = reader::decode(value)?.log_id();
     let corrupt = |text: String| Err(EngineError::Corrupt(format!("{group}: {text}")));
     if keys::entry_index(key) != Some(id.index) {
-        return corrupt(format!("entry {id} under another index"));
+        return corrupt(format!("entry {id} is stored under another index"));
     }
     match tail.last {
         Some(last) if last.index + 1 != id.index => {
             corrupt(format!("entry {} is missing from the log", last.index + 1))
         }
         Some(last) if last.leader_id > id.leader_id => {
-            corrupt(format!("entry {id} follows {last}, which is of a later leader"))
+            corrupt(format!("entry {id} follows {last}, which a later leader wrote"))
         }
         _ => Ok(id),
     }

@@ -70,7 +70,7 @@ impl LogWriter {
         let thread = std::thread::Builder::new()
             .name("log-writer".to_owned())
             .spawn(move || rounds.now_or_never().expect("without a pause it waits by blocking"))
-            .map_err(|error| EngineError::Failed(format!("no thread for the log: {error}")))?;
+            .map_err(|error| EngineError::Failed(format!("cannot start the log writer's thread: {error}")))?;
         *writer.thread.lock() = Some(thread);
         Ok(writer)
     }

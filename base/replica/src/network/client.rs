@@ -57,7 +57,7 @@ impl Factory {
     fn client(&self, beats: bool, target: u64, peer: &Peer) -> Client {
         let link = match MemberId::from_raft_id(target) {
             Some(member) => self.links.to(Some(member), &peer.addr).map_err(|error| error.to_string()),
-            None => Err(format!("{target:#x} is no member's number")),
+            None => Err(format!("{target:#x} is not a valid member id")),
         };
         Client { group: self.group, beats, link }
     }
@@ -246,7 +246,7 @@ impl<S: Stream<Item = AppendRequest> + Send + Unpin> Session<S> {
         match timeout(APPEND_ANSWER_DEADLINE, self.channel.outbound.send(frame)).await {
             Ok(Ok(())) => Ok(()),
             Ok(Err(_)) => Err("the append stream broke".to_owned()),
-            Err(_) => Err("the append stream does not move".to_owned()),
+            Err(_) => Err("the append stream is stalled".to_owned()),
         }
     }
 
@@ -254,7 +254,7 @@ impl<S: Stream<Item = AppendRequest> + Send + Unpin> Session<S> {
         let reply = reply.ok_or_else(|| unreachable("the append stream broke"))?;
         let outcome = outcome_from_pb(reply.outcome).map_err(unreachable)?;
         if !self.window.pop(reply.sequence) {
-            return Err(unreachable("an answer out of order"));
+            return Err(unreachable("the follower answered out of order"));
         }
         Ok(outcome)
     }

@@ -81,8 +81,8 @@ pub(super) fn admit_anybody(own: &Identity, metadata: &MetadataMap) -> Result<Me
     let cluster = metadata.get_bin(CLUSTER).and_then(|value| value.to_bytes().ok()).unwrap_or_default();
     if cluster.as_ref() != own.cluster.as_bytes() {
         return Err(Status::failed_precondition(format!(
-            "{} belongs to cluster {:?}, and the call comes from {from} of cluster {:?}: the cluster.toml of one \
-             of the two has a wrong raft address, or lacks an entry that the other skips",
+            "{} belongs to cluster {:?}, but the call comes from {from} of cluster {:?}. Check both \
+             cluster.toml files for a wrong raft address or for different [[skipped]] entries",
             own.member,
             own.cluster,
             String::from_utf8_lossy(&cluster)
@@ -123,7 +123,8 @@ pub(super) fn check_sender<T>(from: MemberId, request: &Request<T>) -> Result<()
     match request.extensions().get::<Arc<PeerIdentity>>() {
         Some(identity) if !identity.subject.is_node(from.node) => {
             let shown = &identity.subject;
-            let message = format!("the certificate is that of {shown}, and the call says {}", from.node);
+            let message =
+                format!("the certificate belongs to {shown}, but the call claims to come from {}", from.node);
             Err(Status::failed_precondition(message))
         }
         _ => Ok(()),
@@ -133,9 +134,10 @@ pub(super) fn check_sender<T>(from: MemberId, request: &Request<T>) -> Result<()
 /// Rejects a vote that names a member other than the sender. A leader or candidate sends only its own vote.
 pub(super) fn check_own_vote(from: MemberId, vote: Option<&pb::Vote>) -> Result<(), Status> {
     match vote {
-        Some(vote) if vote.node != from.raft_id() => {
-            Err(Status::failed_precondition(format!("{from} sends the vote of {}", shown(vote.node))))
-        }
+        Some(vote) if vote.node != from.raft_id() => Err(Status::failed_precondition(format!(
+            "{from} sends the vote of {} instead of its own",
+            shown(vote.node)
+        ))),
         _ => Ok(()),
     }
 }

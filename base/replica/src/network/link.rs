@@ -90,8 +90,9 @@ impl Links {
             .map_err(|_| format!("{address} does not answer"))?;
         link.refusal.heard(&answer);
         let reply = answer.map_err(|status| format!("{address}: {}", status.message()))?.into_inner();
-        let member = MemberId::from_raft_id(reply.member)
-            .ok_or_else(|| format!("{address} calls itself {}", shown(reply.member)))?;
+        let member = MemberId::from_raft_id(reply.member).ok_or_else(|| {
+            format!("{address} answered with the invalid member id {}", shown(reply.member))
+        })?;
         let bootstrap_vote = (reply.promised != 0).then_some(reply.promised);
         Ok(PeerInfo { member, formed: reply.formed, lists_asker: reply.named, bootstrap_vote })
     }
@@ -147,7 +148,7 @@ impl Refusal {
             return;
         }
         if let Some(reason) = &refused {
-            tracing::error!(address = %self.address, %reason, "another member answers");
+            tracing::error!(address = %self.address, %reason, "the peer at this address rejects this node's calls");
         }
         *known = refused;
     }
@@ -244,7 +245,9 @@ impl Link {
             let opened = self.open_stream().await;
             *dial = Dial { stream: opened.as_ref().ok().cloned(), tried: Some(Instant::now()), failed: None };
             let channel = opened.and_then(|stream| {
-                stream.channel(session).ok_or_else(|| "the stream broke at once".to_owned())
+                stream
+                    .channel(session)
+                    .ok_or_else(|| "the append stream broke right after it opened".to_owned())
             });
             dial.failed = channel.as_ref().err().cloned();
             return channel;
@@ -263,7 +266,7 @@ impl Link {
         let mut client = self.append.clone();
         let opened = timeout(LINK_OPEN_DEADLINE, client.append(frames))
             .await
-            .map_err(|_| "no answer to opening the append stream".to_owned())?;
+            .map_err(|_| "timed out opening the append stream".to_owned())?;
         self.refusal.heard(&opened);
         let replies = opened.map_err(|status| format!("append stream refused: {status}"))?.into_inner();
         tokio::spawn(read_replies(replies, Arc::clone(&routes)));

@@ -43,7 +43,7 @@ fn check_vote(raft: &Raft<TypeConfig, StateStore>, vote: &Vote) -> Result<bool, 
     if reachable && vote.leader_id.node_id != metrics.id {
         return Ok(metrics.current_term <= vote.leader_id.term);
     }
-    Err(format!("no peer has the vote {vote}; this member is in term {}", metrics.current_term))
+    Err(format!("no peer can have the vote {vote}; this member is in term {}", metrics.current_term))
 }
 
 fn unavailable(error: impl ToString) -> Status {
@@ -107,7 +107,9 @@ impl Group {
         let answers =
             self.raft.stream_append(admitted).map(|answer| answer.map_err(|fatal| fatal.to_string()));
         // Without a last answer the leader would wait until its deadline.
-        let reason = move || refusal.lock().take().unwrap_or_else(|| "this member takes no more".to_owned());
+        let reason = move || {
+            refusal.lock().take().unwrap_or_else(|| "this member has stopped accepting entries".to_owned())
+        };
         answers.chain(stream::once(async move { Err(reason()) })).boxed()
     }
 
@@ -216,7 +218,9 @@ impl Registry {
         let found = self.group(group)?;
         match found.admits(from.node) {
             true => Ok(found),
-            false => Err(Status::failed_precondition(format!("{from} is no member of {}", GroupId(group)))),
+            false => {
+                Err(Status::failed_precondition(format!("{from} is not a member of {}", GroupId(group))))
+            }
         }
     }
 

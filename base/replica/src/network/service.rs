@@ -232,7 +232,9 @@ impl Demux {
         let Some(session) = self.sessions.get(&frame.session) else { return Ok(()) };
         match session.try_send(request) {
             Ok(()) | Err(TrySendError::Closed(_)) => Ok(()),
-            Err(TrySendError::Full(_)) => Err("more frames than the window holds".to_owned()),
+            Err(TrySendError::Full(_)) => {
+                Err("the leader sent more frames than the window allows".to_owned())
+            }
         }
     }
 }

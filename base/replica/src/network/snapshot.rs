@@ -73,7 +73,7 @@ pub(super) async fn send(
     Snapshot { meta, snapshot }: StateSnapshot,
 ) -> Result<SnapshotResponse<TypeConfig>, RpcError> {
     let SnapshotData::Outgoing(mut snapshot) = snapshot else {
-        return Err(unreachable("a snapshot that is still coming in cannot be sent"));
+        return Err(unreachable("cannot send a snapshot that is still being received"));
     };
     let from = ask_kept(link, group, &meta, &mut snapshot).await.map_err(unreachable)?;
     let (parts, outgoing) = mpsc::channel(SNAPSHOT_PAGES_AHEAD);
@@ -97,7 +97,7 @@ pub(super) async fn send(
         }
     };
     let vote = reply.map_err(unreachable)?.into_inner().vote;
-    let vote = vote.ok_or_else(|| unreachable("an answer without a vote"))?;
+    let vote = vote.ok_or_else(|| unreachable("the reply to the snapshot has no vote"))?;
     Ok(SnapshotResponse::new(vote_from_pb(&vote).map_err(unreachable)?))
 }
 
@@ -111,13 +111,14 @@ async fn ask_kept(
     let mut bulk = link.bulk.clone();
     let query = pb::SnapshotQuery { group: group.0, last: meta.last_log_id.as_ref().map(log_id_to_pb) };
     let answer = timeout(SNAPSHOT_PAGE_DEADLINE, bulk.snapshot_kept(query)).await;
-    let answer = answer.map_err(|_| "no answer to what was kept of the snapshot".to_owned())?;
+    let answer =
+        answer.map_err(|_| "the receiver did not report how much of the snapshot it has".to_owned())?;
     link.refusal.heard(&answer);
     let kept = answer.map_err(|status| status.to_string())?.into_inner();
     if kept.pairs == 0 || !snapshot.skip(&kept).map_err(|error| error.to_string())? {
         return Ok(None);
     }
-    tracing::info!(%group, pairs = kept.pairs, "a snapshot goes on where its stream broke");
+    tracing::info!(%group, pairs = kept.pairs, "resuming an interrupted snapshot transfer");
     Ok(Some(kept))
 }
 
@@ -130,7 +131,7 @@ async fn feed(
         match timeout(SNAPSHOT_PAGE_DEADLINE, parts.send(part)).await {
             Ok(Ok(())) => Ok(()),
             Ok(Err(_)) => Err("the snapshot stream broke".to_owned()),
-            Err(_) => Err("the receiver takes no page".to_owned()),
+            Err(_) => Err("the receiver has stopped accepting snapshot pages".to_owned()),
         }
     };
     send(pb::SnapshotPart { header: Some(header), ..Default::default() }).await?;
@@ -157,14 +158,18 @@ pub(super) async fn receive(
     // Kept pages that cannot be resumed are deleted now, because they can be as large as the whole state.
     let resumed = kept.take().filter(|kept| kept.last == last && kept.staged.position() == header.from);
     *kept = match resumed {
-        None if header.from.is_some() => return Err(Status::aborted("this was not kept; begin again")),
+        None if header.from.is_some() => {
+            return Err(Status::aborted(
+                "the receiver no longer has the earlier pages; send the snapshot from the start",
+            ));
+        }
         None => Some(Kept { last, staged: group.stage_snapshot() }),
         resumed => resumed,
     };
     let seal = loop {
         let part = tokio::select! {
             biased;
-            () = receiver.interrupt.notified() => return Err(Status::aborted("another stream brings it")),
+            () = receiver.interrupt.notified() => return Err(Status::aborted("a newer snapshot stream has replaced this one")),
             part = next(&mut parts) => part?,
         };
         if let Some(seal) = part.seal {
@@ -184,7 +189,7 @@ pub(super) async fn receive(
 async fn next(parts: &mut Parts) -> Result<pb::SnapshotPart, Status> {
     match timeout(SNAPSHOT_PAGE_DEADLINE, parts.next()).await {
         Ok(Some(part)) => part,
-        Ok(None) => Err(Status::data_loss("the snapshot broke off")),
-        Err(_) => Err(Status::deadline_exceeded("no page within the deadline")),
+        Ok(None) => Err(Status::data_loss("the snapshot stream ended early")),
+        Err(_) => Err(Status::deadline_exceeded("no snapshot page arrived within the deadline")),
     }
 }

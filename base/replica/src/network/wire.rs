@@ -64,7 +64,8 @@ fn check_order(request: &AppendRequest) -> Result<Option<LogId>, CodecError> {
             None => id.index == 0,
         };
         if !follows {
-            return Err(CodecError::Impossible(format!("entry {id} after {last:?}")));
+            let last = last.map_or_else(|| "the start of the log".to_owned(), |last| last.to_string());
+            return Err(CodecError::Impossible(format!("entry {id} cannot follow {last}")));
         }
         last = Some(id);
     }
@@ -76,7 +77,7 @@ fn check_order(request: &AppendRequest) -> Result<Option<LogId>, CodecError> {
 fn check_commit(commit: Option<LogId>, last: Option<LogId>) -> Result<(), CodecError> {
     match commit.zip(last) {
         Some((commit, last)) if commit.cmp(&last) != commit.index.cmp(&last.index) => {
-            Err(CodecError::Impossible(format!("{commit} and {last} in one log")))
+            Err(CodecError::Impossible(format!("entries {commit} and {last} cannot be in the same log")))
         }
         _ => Ok(()),
     }
@@ -87,7 +88,8 @@ pub(super) fn check_leader(vote: &Vote, last: Option<LogId>) -> Result<(), Codec
     if vote.committed && last.is_none_or(|last| last.leader_id <= vote.leader_id) {
         return Ok(());
     }
-    Err(CodecError::Impossible(format!("{vote} sends entries up to {last:?}")))
+    let sent = last.map_or_else(|| "leader requests".to_owned(), |last| format!("entries up to {last}"));
+    Err(CodecError::Impossible(format!("a member with vote {vote} cannot send {sent}")))
 }
 
 /// Encodes the reply to a frame. `Err` carries the reason why the session ends.
@@ -110,7 +112,7 @@ pub(super) fn outcome_from_pb(outcome: Option<pb::append_reply::Outcome>) -> Res
             vote_from_pb(&vote).map(|vote| Err(StreamAppendError::HigherVote(vote)))
         }
         Some(Outcome::Ended(reason)) => return Err(reason),
-        None => return Err("an answer without an outcome".to_owned()),
+        None => return Err("the reply has no outcome".to_owned()),
     };
     outcome.map_err(|error| error.to_string())
 }

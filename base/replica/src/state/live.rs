@@ -109,7 +109,9 @@ impl State {
         let first = pb::StateHead { generation: keys::GENERATION_FIRST, ..pb::StateHead::default() };
         let head: pb::StateHead = load(&*engine, group, Kind::Head)?.unwrap_or(first);
         if head.generation < keys::GENERATION_FIRST {
-            return Err(EngineError::Corrupt(format!("{group}: the head names no generation")));
+            return Err(EngineError::Corrupt(format!(
+                "{group}: the state's head record has no valid generation"
+            )));
         }
         let membership = load(&*engine, group, Kind::Membership)?;
         let membership = membership.map(codec::stored_membership_from_pb).transpose()?.unwrap_or_default();

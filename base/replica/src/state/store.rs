@@ -251,8 +251,9 @@ impl State {
         let mut membership = None;
         let mut room = REPLIES_BYTES_MAX;
         for (entry, responder) in run {
-            if live.applied >= Some(entry.log_id) {
-                let text = format!("{}: {} applied after {:?}", self.group, entry.log_id, live.applied);
+            if let Some(applied) = live.applied.filter(|applied| *applied >= entry.log_id) {
+                let text =
+                    format!("{}: entry {} cannot be applied after {applied}", self.group, entry.log_id);
                 return Err(io::Error::other(text));
             }
             let log_id = entry.log_id;
@@ -295,7 +296,8 @@ impl State {
     /// Names the entry, by which operators can skip it.
     fn panicked(&self, LogId { index, .. }: LogId) -> io::Error {
         let group = self.group;
-        let cure = "if every start ends so, `hongbao kv log skip` takes it out of the logs";
+        let cure =
+            "if this happens at every start, remove the entry from the logs with `hongbao kv log skip`";
         io::Error::other(format!("the machine of {group} panicked while it applied entry {index}: {cure}"))
     }
 }

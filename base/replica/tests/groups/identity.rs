@@ -38,10 +38,10 @@ async fn a_wiped_disk_does_not_help_a_member_that_lacks_an_acknowledged_write_to
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     let told = cluster.host("c1").problems().join("\n");
-    assert!(told.contains("none of the group's members"), "{told}");
+    assert!(told.contains("not a member of the group"), "{told}");
     assert!(told.contains("kv member replace c1"), "{told}");
     let told = cluster.host("b1").problems().join("\n");
-    assert!(told.contains("in the place of c1-"), "{told}");
+    assert!(told.contains("cannot reach member c1-"), "{told}");
     assert!(told.contains("kv member replace c1"), "{told}");
     // With a1's disk back, two of the three disks are there, and so is the write.
     cluster.start("a1").await;
@@ -212,7 +212,7 @@ async fn what_no_member_can_have_sent_is_refused_and_the_group_goes_on() {
         ] {
             let request = pb::AppendRequest { vote: Some(vote), entries, ..pb::AppendRequest::default() };
             let reason = member.append(request).await;
-            assert!(reason.contains("no member says this"), "{reason}");
+            assert!(reason.contains("invalid Raft message"), "{reason}");
         }
         // Nothing else is wrong with this vote than that its node has no member.
         member.from = disk_of("c9");

@@ -49,7 +49,7 @@ async fn a_group_forms_once_whatever_the_order_of_starts() {
     tokio::time::sleep(Duration::from_millis(400)).await;
     assert!(!cluster.group("b1", GROUP).is_leader(), "formed without a voter whose disk nobody knows");
     let problems = cluster.host("b1").problems();
-    assert!(problems.iter().any(|problem| problem.contains("every voter must be there")), "{problems:?}");
+    assert!(problems.iter().any(|problem| problem.contains("until every voter answers")), "{problems:?}");
     cluster.start("c1").await;
     cluster.put(GROUP, "first").await;
     let before = cluster.wait_equal(GROUP, 1).await;

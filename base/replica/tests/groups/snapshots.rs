@@ -164,7 +164,7 @@ async fn a_disk_that_knows_a_group_is_not_bootstrapped_with_it_again() {
     let cluster = Cluster::new(ReplicaConfig::default(), &[]);
     cluster.bootstrap(GROUP, &pairs).await.expect("empty disks");
     let again = cluster.bootstrap(GROUP, &pairs).await.expect_err("twice");
-    assert!(again.to_string().contains("knows g1"), "{again}");
+    assert!(again.to_string().contains("already holds g1"), "{again}");
     let mut disordered = pairs;
     disordered.reverse();
     let refused = cluster.bootstrap(GroupId(2), &disordered).await.expect_err("keys do not ascend");

@@ -151,8 +151,7 @@ pub(super) fn repair(dir: &Path, _held: &InstanceLock) -> Result<(), EngineError
             from = cut.length,
             bytes = cut.cut_bytes,
             copy = %cut.copy.display(),
-            "the last record of the log was torn by a power cut, before anything was acknowledged on it; it \
-             is cut off"
+            "truncated the last record of the Raft log, which a power cut tore before it was acknowledged"
         );
     }
     Ok(())
@@ -194,7 +193,7 @@ pub(super) fn refuse_any_record(dir: &Path) -> Result<(), EngineError> {
     match files.iter().find(|file| file.length > 0) {
         None => Ok(()),
         Some(file) => Err(EngineError::Corrupt(format!(
-            "{} holds {} bytes, and this node never writes there: they are not its own. {REPLACE}",
+            "{} holds {} bytes, but this node never writes there, so the data is foreign. {REPLACE}",
             dir.join(&file.name).display(),
             file.length
         ))),
@@ -204,23 +203,24 @@ pub(super) fn refuse_any_record(dir: &Path) -> Result<(), EngineError> {
 fn refusal(dir: &Path, file: &WalFile, damage: Damage) -> String {
     let Damage { from, at, kind } = damage;
     let place = format!(
-        "the Raft log in {} is damaged: the record at {from} of {} bytes in {} does not read back from {at} on",
+        "the Raft log in {} is damaged: the record at offset {from} of the {}-byte file {} is invalid from \
+         offset {at}",
         dir.display(),
         file.length,
         dir.join(&file.name).display()
     );
     match kind {
         Kind::Followed { at: next } => {
-            let next = next.map_or("in a later file".to_owned(), |next| format!("at {next}"));
+            let next = next.map_or("in a later file".to_owned(), |next| format!("at offset {next}"));
             format!(
-                "{place}, and a sound record follows {next}. So it was durable, what this node has \
-                 acknowledged is missing, and it must not go on without it. {REPLACE}"
+                "{place}, and a valid record follows {next}. The damaged record was therefore durable, and \
+                 this node cannot start without the writes that it acknowledged. {REPLACE}"
             )
         }
         Kind::Torn | Kind::Unclear => format!(
-            "{place}. It is the last one: torn by a power cut before it was acknowledged, or rotten since. \
-             When you know that this machine has just lost power, look with `hongbao kv log inspect` and cut it off with \
-             `hongbao kv log trim`. Otherwise: {REPLACE}"
+            "{place}. This is the last record. Either a power cut tore it before it was acknowledged, or it \
+             was corrupted later. If you know that this machine has just lost power, check the record with \
+             `hongbao kv log inspect` and remove it with `hongbao kv log trim`. Otherwise: {REPLACE}"
         ),
     }
 }

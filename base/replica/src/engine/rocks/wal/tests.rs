@@ -269,7 +269,7 @@ fn what_a_sound_record_follows_is_refused_with_advice_and_not_trimmed() {
         change(&wal, damage);
         let damaged = std::fs::read(&wal).expect("readable");
         let text = refused(&image, Mode::Log);
-        assert!(text.contains("a sound record follows"), "{text}");
+        assert!(text.contains("a valid record follows"), "{text}");
         assert!(!text.contains("trim"), "{text}");
         assert!(text.contains("kv member replace"), "{text}");
         assert!(matches!(trim(&image), Err(TrimError::Refused(_))));
