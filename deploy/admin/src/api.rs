@@ -1,5 +1,5 @@
-//! Requests and answers of the admin port, as nodes and commands share them. `docs/reference/admin.md` lists its
-//! endpoints, and `world::rights` says who may call them.
+//! Requests and responses of the admin port, shared by nodes and commands. `docs/reference/admin.md` lists
+//! the endpoints, and `world::rights` says who may call them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -25,16 +25,16 @@ pub struct GroupReport {
     pub name: String,
     /// `None` while no quorum answers.
     pub leader: Option<NodeId>,
-    /// Reason why this node's member stopped: its storage failed.
+    /// Why this node's member of the group stopped, if its storage failed.
     pub stopped: Option<String>,
     pub term: u64,
     pub applied_index: u64,
     pub last_index: u64,
-    /// Disks that vote in it, as far as this node knows: `c1-3f2a91c0de77`.
+    /// Disks that vote in the group, as far as this node knows: `c1-3f2a91c0de77`.
     pub voters: Vec<String>,
 }
 
-/// Cause of waiting that only an operator can end: the node was away when the event's files were pushed.
+/// The `waiting_for` of a node that was down when the event's files were pushed. Commands compare this text.
 pub const EVENT_FILES: &str = "the event's files: repeat `hongbao deploy push`";
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -48,10 +48,10 @@ pub struct NodeReport {
     pub node: NodeId,
     /// The node and its disk, as it is named among a group's voters.
     pub member: String,
-    /// True if its groups have leaders that it can reach and that count its disk's vote, and it may seal.
+    /// True if the node can seal tickets, and each group has a reachable leader that counts its disk's vote.
     pub serving: bool,
     pub waiting_for: Option<String>,
-    /// True while it hands over what it leads, and settles nothing.
+    /// True while the node hands over its leaderships and settles nothing.
     #[serde(default)]
     pub drained: bool,
     /// True while its zone is failed over: it claims no packets until the zone is restored.
@@ -63,11 +63,12 @@ pub struct NodeReport {
     pub problems: Vec<String>,
     pub slots: BTreeMap<SlotNo, SlotStatus>,
     pub verified: Vec<FileNo>,
-    /// Build whose end this node has seen, with no open of it under way: it acknowledges none any more.
+    /// Build that this node has seen end, with no open in flight. It acknowledges no more opens of that
+    /// build.
     pub ended: Option<BuildId>,
     /// Milliseconds by which the machine's wall clock is ahead of the nearest other zone's.
     pub wall_ahead_ms: i64,
-    /// True if its program reads openings and rows of users who have names.
+    /// True if the node can read openings and rows of users who have names.
     #[serde(default)]
     pub reads_names: bool,
     /// Absent if the node speaks no TLS.
@@ -78,35 +79,35 @@ pub struct NodeReport {
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct TlsReport {
-    /// Certificate that the node shows.
+    /// Fingerprint of the certificate that the node presents.
     pub certificate: Digest,
-    /// Moment at which the first of its certificates ends.
+    /// Earliest expiry of its certificates.
     pub expires_ms: UnixMs,
-    /// True if it takes connections without TLS as well.
+    /// True if it also accepts connections without TLS.
     pub takes_plain: bool,
-    /// True if it has other files than those that it uses.
+    /// True if the certificate files on its disk differ from those in use.
     #[serde(default)]
     pub is_behind: bool,
 }
 
-/// A node's machine, as `hongbao doctor` judges it.
+/// Measurements of a node's machine, for `hongbao doctor`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct MachineReport {
     /// Version of the program that runs.
     pub version: String,
-    /// [`Cluster::digest`](crate::config::Cluster::digest) of the file with which it has started.
+    /// [`Cluster::digest`](crate::config::Cluster::digest) of the file that the node started with.
     pub cluster: Digest,
-    /// Files and connections that it may have open.
+    /// Maximum number of open files and connections.
     pub descriptors: u64,
     pub disk_bytes: u64,
     pub disk_free_bytes: u64,
     /// Median time to make a small file durable, with its folder.
     pub sync_us: u64,
-    /// Keys that lie on its disk unwrapped.
+    /// Number of keys stored unwrapped on its disk.
     pub plain_keys: usize,
 }
 
-/// Certificates that nobody shall believe any more. The time of each is set by the node that is asked.
+/// Certificates to revoke. The node that handles the request sets the time of each revocation.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct RevokeRequest {
@@ -117,7 +118,7 @@ pub struct RevokeRequest {
 pub struct ZoneReport {
     pub zone: ZoneId,
     pub state: String,
-    /// Raised by every operation.
+    /// Incremented by every operation.
     pub epoch: Epoch,
     pub reason: String,
     pub at_ms: UnixMs,
@@ -140,14 +141,14 @@ pub struct ZoneRequest {
     pub dry_run: bool,
     #[serde(default)]
     pub force: bool,
-    /// Drawn once for a command, however often it is sent. Without it a repetition seems to change nothing.
+    /// Id generated once per command and kept across retries. Without it, a retry reports no change.
     pub operation: Option<String>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct DrainRequest {
-    /// Hand them over, or take them again.
+    /// True to hand leaderships over, false to take them back.
     pub drain: bool,
     pub reason: String,
     #[serde(default)]
@@ -173,9 +174,9 @@ pub struct ZoneOutcome {
     pub zone: ZoneId,
     pub state: String,
     pub epoch: Epoch,
-    /// False when it was so already, or for a dry run.
+    /// False if the zone was already in this state, and for a dry run.
     pub changed: bool,
-    /// Most packets of the running slot that the zone's silent nodes hold; `None` if the store does not say.
+    /// Maximum number of the running slot's packets held by the zone's silent nodes; `None` if unknown.
     pub frozen_packets: Option<u64>,
 }
 
@@ -187,7 +188,7 @@ pub struct MemberReport {
     pub votes: bool,
     pub address: String,
     pub alive: bool,
-    /// Log entries it lacks, when it is known.
+    /// Number of log entries that the member lacks, if known.
     pub lag: Option<u64>,
 }
 
@@ -209,7 +210,7 @@ pub struct MembersReport {
     pub problems: Vec<String>,
 }
 
-/// Next step of putting a disk in the place of its node's others, in the groups that the asked node leads.
+/// Request for the next step in replacing a node's disk, in each group that the called node leads.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct MemberRequest {
@@ -239,7 +240,7 @@ pub struct StepsReport {
 pub struct KeysReport {
     pub build: BuildId,
     pub usable: usize,
-    /// Keys that may not, although they were made for this build.
+    /// Revoked data keys of this build.
     pub revoked: BTreeSet<KeyId>,
     /// Nodes whose packets are credited only if a journal names the user.
     #[serde(default)]
@@ -253,7 +254,7 @@ pub struct KeysReport {
     pub named: Option<Stake>,
 }
 
-/// Packets that a command is about.
+/// Number and value of the packets that a command affects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Stake {
     pub packets: u64,
@@ -261,7 +262,7 @@ pub struct Stake {
 }
 
 impl Stake {
-    /// Sums up the packets of a build: those under these data keys, or all.
+    /// Sums the packets of a build: those under these data keys, or all.
     pub fn of(manifest: &Manifest, keys: Option<&BTreeSet<KeyId>>) -> Stake {
         let named = || manifest.keys.iter().filter(|entry| keys.is_none_or(|keys| keys.contains(&entry.key)));
         let fen =
@@ -282,8 +283,8 @@ pub struct KeysRequest {
     pub keys: BTreeSet<KeyId>,
     #[serde(default)]
     pub nodes: BTreeSet<NodeId>,
-    /// Revision of the list that the caller saw, so that a request that arrives after later ones brings no
-    /// revoked key back. Without it the list may be any.
+    /// Revision of the list that the caller saw, so that a delayed request cannot reactivate a revoked key.
+    /// Without it, any revision matches.
     pub revision: Option<i64>,
     #[serde(default)]
     pub reason: String,
@@ -291,16 +292,16 @@ pub struct KeysRequest {
     pub dry_run: bool,
 }
 
-/// The first dead letters of each partition, to be given up.
+/// Request to write off the first dead letters of each partition.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct PurgeRequest {
-    /// Nothing is purged if they are others by now.
+    /// The letters that the caller saw. Nothing is purged if they have changed.
     pub letters: Letters,
     pub reason: String,
 }
 
-/// Some dead letters: the digest of their partitions and numbers, and what they say they are worth.
+/// A set of dead letters: the digest of their partitions and numbers, and the value that they claim.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Letters {
     pub digest: Digest,
@@ -312,14 +313,14 @@ pub type SessionsReport = Versioned<SessionRecord>;
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub enum SessionsRequest {
-    /// Let a key vouch for sessions. The revision is the one that the caller saw, so that a request that
-    /// arrives after later ones brings no retired key back.
+    /// Trusts a key to sign sessions. The revision is the one that the caller saw, so that a delayed request
+    /// cannot bring back a retired key.
     Add { id: String, key: SessionKey, revision: i64 },
-    /// The same for a login service, with all its keys.
+    /// Does the same for a login service, with all its keys.
     AddIssuer { id: String, issuer: IssuerSettings, revision: i64 },
-    /// Take a key away, with all sessions that it vouched for.
+    /// Removes a key, which ends all sessions that it signed.
     Retire { id: String },
-    /// Void the sessions of users, and single tokens by their tags.
+    /// Revokes all sessions of these users, and single tokens by their tags.
     Revoke { users: BTreeSet<UserId>, tokens: BTreeSet<u64> },
 }
 
@@ -347,15 +348,15 @@ pub struct PageFigures {
     pub shown: u64,
 }
 
-/// Packets of one slot, or of one zone in it. They add up to those planned, but for those issued meanwhile.
+/// Packets of one slot, or of one zone in it. They sum to the plan, except for packets issued meanwhile.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Figures {
     pub given: u64,
     /// Free, or held by a process that answers.
     pub left: u64,
-    /// Most that a node holds which does not answer. It may still issue them.
+    /// Upper bound of the packets held by nodes that do not answer. Those nodes may still issue them.
     pub frozen: u64,
-    /// Most that processes held which ended. They are refunded.
+    /// Upper bound of the packets held by processes that have exited. They are refunded.
     pub skipped: u64,
 }
 
@@ -365,19 +366,19 @@ pub struct SlotFigures {
     pub planned: u64,
     #[serde(flatten)]
     pub all: Figures,
-    /// Packets by the zone whose nodes claimed them; free ones by that of their home.
+    /// Packets by the zone that claimed them. Unclaimed packets count towards their home zone.
     pub zones: BTreeMap<ZoneId, Figures>,
 }
 
-/// A guard of activation that an operator may set aside.
+/// An activation check that an operator may override.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Accept {
-    /// A build made with --seed: its keys follow from the seed. For trials
+    /// The build was made with --seed, so its keys are predictable. For trials only.
     Seeded,
-    /// Slots that are over already: their packets go back to the sponsors
+    /// Some slots are already over. Their packets are refunded to the sponsors.
     PastSlots,
-    /// An access node was revoked in the event before: history.key has been replaced since
+    /// An access node was revoked in the previous event, and history.key has since been replaced.
     HistoryKey,
 }
 
@@ -400,9 +401,9 @@ pub enum Step {
     Resume,
     /// Issue nothing more; packets can be opened for this long, or as long as the plan says.
     Close { grace_ms: Option<u64> },
-    /// Open nothing more, so that refunds can begin.
+    /// Stop accepting opens, so that the refund can begin.
     End,
-    /// Set rules by their keys, for this long or for good.
+    /// Set rules by their keys, for this long or indefinitely.
     SetRules { rules: BTreeMap<String, String>, ttl_ms: Option<u64> },
     /// Set rules while a slot runs, or for a part of it.
     PlanRules {
@@ -411,7 +412,7 @@ pub enum Step {
         from_ms: Option<UnixMs>,
         until_ms: Option<UnixMs>,
     },
-    /// Start a slot that is to come, or was missed, at another time; it stays as long as it is.
+    /// Start a future or missed slot at another time. Its length stays the same.
     MoveSlot { slot: String, start_ms: UnixMs },
     /// End a slot later.
     ExtendSlot { slot: String, end_ms: UnixMs },
@@ -422,17 +423,17 @@ pub enum Step {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct EventRequest {
-    /// Id of the event that is meant. Another one is left alone.
+    /// Id of the intended event. The request is refused if another event is active.
     pub event: String,
-    /// Build that is meant. Without it the event may run any.
+    /// The intended build. Without it, any build of the event matches.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub build: Option<BuildId>,
-    /// Version of the event that the caller saw: a request that arrives after later ones names an old one.
+    /// Version of the event that the caller saw, so that a delayed request changes nothing.
     pub version: u64,
     pub step: Step,
     #[serde(default)]
     pub reason: String,
-    /// Drawn once for a command, however often it is sent and to however many nodes.
+    /// Id generated once per command, and kept across retries and nodes.
     #[serde(default)]
     pub operation: String,
     #[serde(default)]
@@ -443,13 +444,13 @@ pub struct EventRequest {
 pub struct EventOutcome {
     #[serde(flatten)]
     pub report: EventReport,
-    /// False when it was so already, and for a dry run.
+    /// False if there was nothing to change, and for a dry run.
     pub changed: bool,
-    /// Copies that are missing, with the cure; the event runs nevertheless.
+    /// Missing copies of files, with the fix. The event runs without them.
     pub warnings: Vec<String>,
 }
 
-/// A manifest of resources in the very bytes that were signed.
+/// A manifest of resources, in the exact bytes that were signed.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct SignedManifest {
@@ -460,7 +461,7 @@ pub struct SignedManifest {
 /// The revision is 0 before the first version.
 pub type ResourcesReport = Versioned<ResourceRecord>;
 
-/// Share of the users that get a version. What is absent stays as it is.
+/// Share of the users who get a version. An absent field keeps its value.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct RolloutStep {
@@ -468,7 +469,7 @@ pub struct RolloutStep {
     pub percent: u8,
     /// Time over which the downloads are spread.
     pub spread_ms: Option<u64>,
-    /// Most that one node sends, all versions together.
+    /// Maximum rate at which one node sends resources, over all versions.
     pub node_bytes_per_s: Option<u64>,
 }
 
@@ -478,14 +479,14 @@ pub enum ResourceStep {
     /// Add a version that no user gets yet.
     Publish(SignedManifest),
     Rollout(RolloutStep),
-    /// Take the newest version off the list, unless it was ever rolled out.
+    /// Remove the newest version, unless it was ever rolled out.
     Withdraw(u32),
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ResourcesRequest {
-    /// Revision that the caller saw: a request that arrives after later ones names an old one.
+    /// Revision that the caller saw, so that a delayed request changes nothing.
     pub revision: i64,
     pub step: ResourceStep,
 }

@@ -1,4 +1,4 @@
-//! Connections to the KV and the queue of a cluster, the nearest node first.
+//! Clients of a cluster's KV and queue that try the nearest node first.
 
 use std::sync::Arc;
 

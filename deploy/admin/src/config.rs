@@ -1,7 +1,7 @@
 //! `cluster.toml`: one file that describes all zones and nodes of a cluster.
 //!
-//! Invariant: unknown keys are errors, and a value that cannot work is refused with the line's key,
-//! the value and the cure before anything starts. Secrets are never here, only paths to them.
+//! Invariant: unknown keys are errors. An invalid value is refused before anything starts, and the error
+//! names the key, the value and the fix. The file holds no secrets, only paths to them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
@@ -27,7 +27,7 @@ pub const DATA_GROUPS_MAX: u32 = 64;
 pub const PARTITIONS_MAX: u32 = 64;
 /// Bytes that the keys of etcd's clients may take when the file sets no quota.
 const QUOTA_BYTES_DEFAULT: u64 = 2 << 30;
-/// Name of the files with the certificate of the person who gives commands on a machine.
+/// File name, without extension, of the certificate and key of the person who runs commands on a machine.
 pub const PERSON: &str = "person";
 
 pub fn group_name(group: GroupId) -> String {
@@ -43,24 +43,24 @@ pub fn group_name(group: GroupId) -> String {
 #[serde(deny_unknown_fields)]
 pub struct Cluster {
     pub name: String,
-    /// Mark of this cluster's disks; the name if absent. Cannot change once the cluster holds data.
+    /// Id written to this cluster's disks; the name by default. Cannot change once the cluster holds data.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub id: Option<String>,
-    /// Session key that a new cluster begins with. Afterwards `hongbao session keys` changes them.
+    /// Session key of a new cluster. After the first start, `hongbao session keys` manages the keys.
     pub session_public_key: String,
     /// Key that signs what apps download. Without one nothing can be published.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub resource_public_key: Option<String>,
-    /// Folder with the certificates of those who are on this machine. Without one connections are plain, and a node
-    /// starts only if told `--insecure`.
+    /// Folder with this machine's certificates. Without it, connections are unencrypted and a node starts
+    /// only with `--insecure`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tls_dir: Option<PathBuf>,
-    /// File with the token that operators present. Without one, a node starts only if told `--insecure`.
+    /// File with the token that operators present. Without it, a node starts only with `--insecure`.
     pub admin_token_file: Option<PathBuf>,
-    /// Treasurers who have to agree on what moves or ends money: 2, or 1 where there is a single one.
+    /// Number of treasurers who must agree to move or write off money: 2, or 1 if there is only one.
     #[serde(default = "two")]
     pub treasurers: u8,
-    /// Authenticates the claim histories users carry, in a file: the same on every node that issues packets.
+    /// File with the key that authenticates users' claim histories. The same on every access node.
     pub history_key_file: Option<PathBuf>,
     #[serde(default)]
     pub kv: Kv,
@@ -70,7 +70,7 @@ pub struct Cluster {
     pub listeners: Listeners,
     #[serde(rename = "node")]
     pub nodes: Vec<Node>,
-    /// Written by `hongbao kv log skip`, and kept for good once a node has started with it.
+    /// Written by `hongbao kv log skip`. An entry must stay once a node has started with it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub skipped: Vec<Skipped>,
 }
@@ -90,7 +90,7 @@ pub struct Skipped {
 pub struct Kv {
     /// Raft groups for data, beside the control group. Cannot change once the cluster holds data.
     pub data_groups: u32,
-    /// Bytes that etcd's clients may fill before alarm NOSPACE; 0 for no bound. The same on every node.
+    /// Bytes that etcd clients may store before the NOSPACE alarm; 0 for no limit. The same on every node.
     pub quota_bytes: u64,
 }
 
@@ -104,14 +104,14 @@ pub struct Queue {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Listeners {
-    /// Time for the head of a request, and then for its body, which may take longer while it keeps coming.
+    /// Timeout for a request's head, and again for its body. A body that keeps arriving may take longer.
     pub request_timeout_ms: u64,
-    /// Time after which a connection without a call is closed. Longer than that of proxies before the node.
+    /// Time after which an idle connection is closed. Must exceed the idle timeout of any proxy.
     pub idle_timeout_ms: u64,
-    /// Addresses and networks of the proxies before users' ports that name their clients in `X-Forwarded-For`.
+    /// Addresses and networks of HTTP proxies that name users in `X-Forwarded-For`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub proxies: Vec<Network>,
-    /// The same of balancers that pass bytes on unread. Whatever header comes through them is the client's own.
+    /// Addresses and networks of TCP balancers. Headers that come through them are the client's own.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub tcp_proxies: Vec<Network>,
     /// Version of HTTP that the edge chooses when a client offers both; HTTP/1.1 if absent.
@@ -119,21 +119,21 @@ pub struct Listeners {
     pub preferred_protocol: Option<HttpVersion>,
 }
 
-/// One machine, with the addresses by which others call it. Without `listen` it listens there itself.
+/// One machine, with the addresses at which others call it. Without `listen`, it listens at those addresses.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Node {
     /// Zone letter and number: `a1`.
     pub id: NodeId,
-    /// Parts that it plays, which its certificate names as well; all without this key.
+    /// The node's roles, which its certificate must also name. All roles by default.
     #[serde(default = "all_roles", skip_serializing_if = "is_all")]
     pub roles: BTreeSet<NodeRole>,
-    /// Everything the node keeps. Relative paths start at the file's folder.
+    /// Folder for all of the node's data. A relative path starts at the folder of `cluster.toml`.
     pub data_dir: PathBuf,
     /// IP address to listen at: `0.0.0.0` for all.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub listen: Option<IpAddr>,
-    /// Ports to listen at where they are not those of the addresses below, by the names of these: `{ edge = 7001 }`.
+    /// Ports to listen at, by address name, where they differ from the addresses below: `{ edge = 7001 }`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub listen_ports: BTreeMap<String, u16>,
     /// Consensus: for the other voters.
@@ -142,7 +142,7 @@ pub struct Node {
     pub peers: String,
     /// Shake and open: for users.
     pub edge: String,
-    /// The same on connections that stay open: for users. Without it the node has no such port.
+    /// Shake and open over long links: for users. Without it, the node has no link port.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub link: Option<String>,
     /// Status and operations: for operators.
@@ -167,7 +167,7 @@ impl Node {
         self.plays(NodeRole::Access) || self.plays(NodeRole::Opener)
     }
 
-    /// Returns the holder of its certificate.
+    /// Returns the subject of the node's certificate.
     pub fn subject(&self) -> Subject {
         Subject::Node { zone: self.id.zone(), node: self.id, roles: self.roles.clone() }
     }
@@ -181,7 +181,7 @@ impl Node {
         ["raft", "peers", "edge", "admin", "etcd", "link"].into_iter().zip(addresses.chain(&self.link))
     }
 
-    /// Returns the names and IP addresses by which it is called, those on its own machine among them.
+    /// Returns the host names and IP addresses of the node, including `localhost`.
     pub fn hosts(&self) -> Vec<String> {
         let hosts = self.addresses().filter_map(|address| address.rsplit_once(':'));
         let hosts: BTreeSet<&str> = hosts.map(|(host, _)| host.trim_matches(['[', ']'])).collect();
@@ -192,15 +192,15 @@ impl Node {
         for (name, port) in &self.listen_ports {
             let wrong = |cure| format!("node {}: listen_ports.{name} = {port}: {cure}", self.id);
             let own = self.named_addresses().find(|(known, _)| known == name);
-            let place = self.listens_at(own.ok_or_else(|| wrong("name one of its addresses, like edge"))?.1);
+            let place = self.listens_at(own.ok_or_else(|| wrong("the node has no such address"))?.1);
             if *port == 0 || 1 < self.addresses().filter(|other| self.listens_at(other) == place).count() {
-                return Err(wrong("name a port from 1 on that none of its other addresses has"));
+                return Err(wrong("use a port above 0 that no other address of the node uses"));
             }
         }
         Ok(())
     }
 
-    /// Returns the place at which it listens for calls to one of its addresses.
+    /// Returns the local address at which the node listens for one of its advertised addresses.
     pub fn listens_at(&self, address: &str) -> String {
         let Some((host, advertised)) = address.rsplit_once(':') else { return address.to_owned() };
         let name = self.named_addresses().find(|(_, named)| *named == address).map(|(name, _)| name);
@@ -217,7 +217,7 @@ fn two() -> u8 {
     2
 }
 
-/// Returns the parts of a node that plays them all.
+/// Returns every node role.
 pub fn all_roles() -> BTreeSet<NodeRole> {
     NodeRole::ALL.iter().copied().collect()
 }
@@ -250,14 +250,14 @@ impl Default for Listeners {
     }
 }
 
-/// Says what is wrong with the file, and what to do about a key that nothing reads.
+/// Describes a parse error, with the fix for a missing or unknown key.
 fn unreadable(path: &Path, error: &toml::de::Error) -> OpError {
     let cure = match error.message() {
         "missing field `raft`" => {
             "\nRaft has a port of its own: give each node one, like raft = \"HOST:7005\""
         }
         unknown if unknown.starts_with("unknown field `") => {
-            "\nnothing reads this key: delete the line, or correct its name"
+            "\nhongbao does not know this key: delete the line, or correct its name"
         }
         _ => "",
     };
@@ -265,7 +265,7 @@ fn unreadable(path: &Path, error: &toml::de::Error) -> OpError {
     OpError::new(ErrorKind::Invalid, format!("{}: {}{cure}", path.display(), error.trim_end()))
 }
 
-/// Tells a key that cannot be unwrapped just now from one that is wrong: only for the first is a node started again.
+/// Returns `Unavailable` if an unwrap command failed, so that the node is restarted, and else `Denied`.
 fn kind_of<T>(read: &std::io::Result<T>) -> ErrorKind {
     match read {
         Err(error) if error.kind() == wrap::FAILED => ErrorKind::Unavailable,
@@ -273,20 +273,21 @@ fn kind_of<T>(read: &std::io::Result<T>) -> ErrorKind {
     }
 }
 
-/// Reads a token, a key in hex digits or one in PEM, which may be wrapped. `Denied` when its file cannot be read.
+/// Reads a token, a hex key or a PEM key, and unwraps it if needed. `Denied` if the file cannot be read.
 pub fn read_secret(disk: &dyn Disk, path: &Path) -> Result<String> {
     let doing = || format!("reading {}", path.display());
     let text = disk.read(path).and_then(|file| wrap::unwrapped(&file));
     let kind = kind_of(&text);
     let text = text.context(kind, doing())?;
     let text = str::from_utf8(&text).ok().filter(|_| wrap::is_plain(&text));
-    let text =
-        text.ok_or_else(|| format!("it is no key, nor a token of at most 64 characters; {}", wrap::CURE));
+    let text = text.ok_or_else(|| {
+        format!("it holds neither a key nor a token of at most 64 characters; {}", wrap::CURE)
+    });
     Ok(text.context(ErrorKind::Invalid, doing())?.trim().to_owned())
 }
 
 impl Cluster {
-    /// Reads and checks the file. `Invalid`, naming the file, the key and the cure.
+    /// Reads and checks the file. `Invalid` errors name the file, the key and the fix.
     pub fn load(path: &Path) -> Result<Cluster> {
         let text = world::text::read(&RealDisk, path)
             .context(ErrorKind::Invalid, format!("reading {}", path.display()))?;
@@ -302,7 +303,7 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// Checks every value, as [`Cluster::load`] does. The error names the key, the value and the cure.
+    /// Checks every value, as [`Cluster::load`] does. The error names the key, the value and the fix.
     pub fn validate(&self) -> Result<(), String> {
         let within = |what: &str, value: u64, least: u64, most: u64| {
             let fits = least <= value && value <= most;
@@ -316,12 +317,14 @@ impl Cluster {
         within("listeners.idle_timeout_ms", self.listeners.idle_timeout_ms, 100, 86_400_000)?;
         self.check_keys()?;
         if self.disk_mark().is_empty() || self.disk_mark().len() > 128 {
-            return Err("id and name: give the cluster one of 1 to 128 bytes".to_owned());
+            return Err(
+                "the cluster's id, or its name if it has no id, must be 1 to 128 bytes long".to_owned()
+            );
         }
         if self.tls_dir.is_some() && !is_name(&self.name) {
             let cure =
                 "use letters, digits and ._@- only, and keep the old one as `id` if the cluster holds data";
-            return Err(format!("name: certificates hold it; {cure}"));
+            return Err(format!("name: it appears in certificates, so {cure}"));
         }
         let mut ids = BTreeSet::new();
         let mut addresses = BTreeSet::new();
@@ -348,19 +351,19 @@ impl Cluster {
         }
         match self.zones().len() {
             3 => self.check_roles(),
-            zones => Err(format!("the nodes stand in {zones} zones: a data centre has exactly 3")),
+            zones => Err(format!("the nodes are in {zones} zones, but a cluster needs exactly 3")),
         }
     }
 
-    /// Checks that any two zones can do without the third.
+    /// Checks that every zone has every role, so that any two zones can serve without the third.
     fn check_roles(&self) -> Result<(), String> {
         if let Some(node) = self.nodes.iter().find(|node| node.roles.is_empty()) {
-            return Err(format!("node {}: roles = []: name one, or leave the key out for all", node.id));
+            return Err(format!("node {}: roles = []: list a role, or omit the key for all roles", node.id));
         }
         for zone in self.zones() {
             let nodes = || self.nodes.iter().filter(move |node| node.id.zone() == zone);
             if let Some(role) = NodeRole::ALL.iter().find(|role| !nodes().any(|node| node.plays(**role))) {
-                let why = "each zone needs one, since the others may be lost";
+                let why = "every zone needs each role, so that the cluster survives the loss of a zone";
                 return Err(format!("roles: no node of zone {zone} has the role {role}: {why}"));
             }
         }
@@ -369,22 +372,22 @@ impl Cluster {
 
     fn check_keys(&self) -> Result<(), String> {
         let parse = |name: &str, key: &String| {
-            let wrong = |_| format!("{name}: expected the public half of a key, as its file has it");
+            let wrong = |_| format!("{name}: expected a public key, copied from its .pub file");
             VerifyingKey::parse(key).map_err(wrong)
         };
         let session = parse("session_public_key", &self.session_public_key)?;
         let resource = self.resource_public_key.as_ref().map(|key| parse("resource_public_key", key));
         if resource.transpose()? == Some(session) {
-            let why = "who has the session key can act as any user";
-            return Err(format!("resource_public_key: make another key: {why}"));
+            let why = "the holder of the session key can act as any user";
+            return Err(format!("resource_public_key: it must differ from the session key, because {why}"));
         }
         match self.name.contains('/') {
-            true => Err("name: leave the slash out: in session tokens the event stands behind it".to_owned()),
+            true => Err("name: remove the slash; session tokens use it as a separator".to_owned()),
             false => Ok(()),
         }
     }
 
-    /// Returns the digest of all that has to be the same on every machine: everything but paths.
+    /// Returns the digest of the settings that must be equal on every machine: everything but paths.
     pub fn digest(&self) -> Digest {
         let mut same =
             Cluster { tls_dir: None, admin_token_file: None, history_key_file: None, ..self.clone() };
@@ -392,8 +395,8 @@ impl Cluster {
         Digest::of(&ticket::control::encode(&same))
     }
 
-    /// Returns the files with the secrets that a node has apart from builds. Who has the history key can shake as anybody,
-    /// so openers have none.
+    /// Returns the files with a node's secrets, except those of builds. The holder of the history key can
+    /// shake as any user, so only access nodes get it.
     pub fn secrets_of(&self, node: &Node) -> Vec<PathBuf> {
         let history_key = self.history_key_file.iter().filter(|_| node.plays(NodeRole::Access));
         let in_tls = |name: String| self.tls_dir.as_ref().map(|folder| folder.join(name));
@@ -406,8 +409,8 @@ impl Cluster {
         self.id.as_deref().unwrap_or(&self.name)
     }
 
-    /// Loads the certificates of a node or of [`PERSON`]; `None` if this cluster has none. With `plain_too`, connections
-    /// without TLS are made and taken as well. `Denied`, naming the file, when one is missing or wrong.
+    /// Loads the certificates of a node or of [`PERSON`]; `None` if the cluster has none. With `plain_too`,
+    /// connections without TLS are also allowed. `Denied`, naming the file, if one is missing or invalid.
     pub fn tls(&self, name: &str, plain_too: bool) -> Result<Option<Arc<Tls>>> {
         let Some(folder) = &self.tls_dir else { return Ok(None) };
         let tls = Tls::load(Arc::new(RealDisk), folder, name, &self.name, plain_too);
@@ -416,12 +419,12 @@ impl Cluster {
         Ok(Some(tls.context(kind, format_args!("loading certificates{cure}"))?))
     }
 
-    /// Returns the network in which commands reach the nodes.
+    /// Returns the network over which commands reach the nodes.
     pub fn net(&self) -> Result<Arc<dyn Net>> {
         self.net_of(PERSON)
     }
 
-    /// Returns the network of whoever has these certificates: of a node, for programs on its machine that do its work.
+    /// Returns a network that uses the certificates of `name`, for programs that do a node's work.
     pub fn net_of(&self, name: &str) -> Result<Arc<dyn Net>> {
         Ok(TlsNet::over(Arc::new(TcpNet), self.tls(name, false)?))
     }
@@ -441,15 +444,15 @@ impl Cluster {
         let zones = self.zones();
         ErrorKind::NotFound.unless(zones.contains(&zone), || {
             let known: Vec<String> = zones.iter().map(ToString::to_string).collect();
-            format!("no zone {zone} in cluster.toml; there are {}", known.join(", "))
+            format!("cluster.toml has no zone {zone}; its zones are {}", known.join(", "))
         })
     }
 
-    /// The node with this id. `NotFound`, naming the nodes there are.
+    /// Returns the node with this id. `NotFound`, listing the known nodes.
     pub fn node(&self, id: NodeId) -> Result<&Node> {
         self.nodes.iter().find(|node| node.id == id).ok_or_else(|| {
             let known: Vec<String> = self.nodes.iter().map(|node| node.id.to_string()).collect();
-            let message = format!("no node {id} in cluster.toml; there are {}", known.join(", "));
+            let message = format!("cluster.toml has no node {id}; its nodes are {}", known.join(", "));
             OpError::new(ErrorKind::NotFound, message)
         })
     }
@@ -460,8 +463,8 @@ impl Cluster {
         [SYSTEM_GROUP, CONTROL_GROUP].into_iter().chain(data).chain(partitions).collect()
     }
 
-    /// The nodes that hold a copy of every group: the first of each zone with this role, one voter a zone. Each
-    /// with its address for Raft.
+    /// Returns the first node with the voter role in each zone, with its Raft address. Each holds every
+    /// group.
     pub fn voters(&self) -> Vec<(NodeId, String)> {
         let first = |zone| {
             let may = self.nodes.iter().filter(|node| node.id.zone() == zone && node.plays(NodeRole::Voter));
@@ -471,8 +474,8 @@ impl Cluster {
         voters.map(|node| (node.id, node.raft.clone())).collect()
     }
 
-    /// Returns true if people's tokens are sent to a node. Who has taken one over could collect them: voters and control nodes
-    /// can do more than that anyway, and to the others a certificate says who calls.
+    /// Returns true if commands send people's tokens to this node. A compromised node could collect them, so
+    /// with TLS only voters and control nodes get them: those already have more power than a token gives.
     pub fn shows_tokens_to(&self, node: &Node) -> bool {
         self.tls_dir.is_none() || node.plays(NodeRole::Control) || self.is_voter(node.id)
     }

@@ -1,7 +1,6 @@
-//! A cluster as operators reach it: through the admin endpoints of whichever nodes answer.
+//! A client for a whole cluster, which calls the admin ports of whichever nodes answer.
 //!
-//! Invariant: a node that stands still holds nothing up, and an unknown outcome is never reported as a
-//! failure.
+//! Invariant: a stalled node blocks no command, and an unknown outcome is never reported as a failure.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -41,7 +40,7 @@ const _: () = assert!(
 );
 /// Time after which a node that answers nothing counts as away. Longer than an election.
 const REACH_WITHIN: Duration = Duration::from_millis(1_200);
-/// Silence after which a node may stand still: the next one is asked beside it.
+/// Silence after which a node may have stalled, and the next node is asked in parallel.
 const ASK_NEXT_AFTER: Duration = Duration::from_millis(800);
 
 pub const REPORT_WITHIN: Duration = Duration::from_secs(2);
@@ -64,21 +63,21 @@ impl Connected {
         Ok(Connected { token: cluster.admin_token(disk)?, ..Connected::without_token(cluster, net) })
     }
 
-    /// The same for calls that need no token, as nodes make them: an operator's rights are no node's.
+    /// Connects without a token, as nodes do: a node must not use an operator's rights.
     pub fn without_token(cluster: Cluster, net: Arc<dyn Net>) -> Connected {
         Connected { cluster, net, token: None, query: String::new(), silent: Mutex::default() }
     }
 
-    /// Returns the same, whose commands have this reason in the journal.
+    /// Sets the reason that the journal records for this connection's commands.
     #[must_use]
     pub fn because(self, reason: Option<&str>) -> Connected {
         let query = reason.map(|reason| format!("?reason={}", utf8_percent_encode(reason, NON_ALPHANUMERIC)));
         Connected { query: query.unwrap_or_default(), ..self }
     }
 
-    /// Has a node carry out a command that has a name of its own, so that it can be sent again, to any node,
-    /// until its outcome is known. `cure` says how to find out one that stays unknown. A `dry_run` is sent
-    /// once. As [`Connected::call_any`].
+    /// Sends a command that carries an operation id, and retries at any node until its outcome is known.
+    /// `cure` tells the operator how to check an outcome that stays unknown. A `dry_run` is sent once. Fails
+    /// as [`Connected::call_any`] does.
     pub async fn command<T: DeserializeOwned>(
         &self,
         after: impl Fn(NodeId) -> bool,
@@ -116,7 +115,7 @@ impl Connected {
         Box::pin(self.get::<EventReport>("/v1/event"))
     }
 
-    /// Asks nodes at once how they are. One whose disk lacks a vote does not serve.
+    /// Asks the nodes for their status in parallel. A node whose disk lacks a vote counts as not serving.
     pub async fn reports(&self, nodes: &[Node]) -> Vec<(NodeId, Result<NodeReport>)> {
         let mut answers = self.ask_all::<NodeReport>(nodes, "/v1/status", REPORT_WITHIN).await;
         let reports = answers.iter_mut().filter_map(|(_, answer)| answer.as_mut().ok());
@@ -144,7 +143,7 @@ impl Connected {
         client
     }
 
-    /// Checks that a node answers at all. `Unavailable` when it does not, soon.
+    /// Checks that a node answers at all. Fails quickly with `Unavailable` if it does not.
     pub async fn reach(&self, node: &Node) -> Result<()> {
         let mut client = client_of(Arc::clone(&self.net), node);
         let answer = client.send(Method::GET, "/v1/health", Bytes::new(), REACH_WITHIN).await;
@@ -155,9 +154,9 @@ impl Connected {
         answer.map(drop).map_err(|error| OpError::new(ErrorKind::Unavailable, error.to_string()))
     }
 
-    /// Finds a member of all groups that answers, among those not known to be silent, for clients of KV and
-    /// queue to begin with: a write sent to a node that stands still has no outcome for seconds. By the time
-    /// such a node is given up, the others have elected leaders.
+    /// Finds a voter that answers, for KV and queue clients to try first: a write sent to a stalled node has
+    /// no outcome for seconds. Voters known to be silent are skipped. By the time this gives up on a node,
+    /// the others have elected leaders.
     pub async fn near(&self) -> Option<NodeId> {
         let silent = self.silent.lock().clone();
         let is_asked = |node: &&Node| self.cluster.is_voter(node.id) && !silent.contains(&node.id);
@@ -177,7 +176,7 @@ impl Connected {
         admin_call(&mut self.client(node), method, &[path, &self.query].concat(), body, within).await
     }
 
-    /// Downloads a long answer of one node; its pieces are sent on as they come.
+    /// Downloads a long response from one node, and forwards its pieces as they arrive.
     pub async fn download(&self, node: &Node, path: &str, pieces: mpsc::Sender<Bytes>) -> Result<()> {
         admin_download(&mut self.client(node), path, CALL_WITHIN, pieces).await
     }
@@ -186,10 +185,12 @@ impl Connected {
         self.call_any(|_| false, Method::GET, path, Bytes::new()).await
     }
 
-    /// Calls the control nodes in turn until one answers. A node that stands still holds nobody up: after a
-    /// moment the next one is asked beside it, and the first answer counts. `after` are tried last, because they
-    /// are the ones the call is about. The call must bear to be carried out twice. Fails with the refusal of the
-    /// node that answered, `Unavailable` when none did, `Unknown` if one may have acted on it.
+    /// Calls the control nodes in turn until one answers. If a node is slow, the next is asked in parallel
+    /// and the first answer counts, so the call must be idempotent. Nodes that match `after` are tried last,
+    /// because the call is about them.
+    ///
+    /// Fails with the refusal of the node that answered, with `Unavailable` if none did, or with `Unknown` if
+    /// one may have acted.
     pub async fn call_any<T: DeserializeOwned>(
         &self,
         after: impl Fn(NodeId) -> bool,
@@ -199,11 +200,12 @@ impl Connected {
     ) -> Result<T> {
         let answer = self.send_any(&after, method, path, body);
         let answer = answer.await?;
-        serde_json::from_slice(&answer).context(ErrorKind::Other, format!("{path} answered something else"))
+        serde_json::from_slice(&answer)
+            .context(ErrorKind::Other, format!("cannot parse the response to {path}"))
     }
 
-    /// Returns the answer to a [`Connected::call_any`]. Boxed, so that it is compiled here once, and not for each type
-    /// of answer.
+    /// Returns the answer to a [`Connected::call_any`]. Boxed, so that it is compiled here once, and not for
+    /// each type of answer.
     fn send_any<'a>(
         &'a self,
         after: &dyn Fn(NodeId) -> bool,
@@ -251,7 +253,7 @@ impl Connected {
                         return outcome;
                     }
                     Some(None) => {
-                        let cure = "start what has ended, mend what others name, and repeat the command";
+                        let cure = "start the nodes that are down, fix the problems below, and try again";
                         let message = format!("no node could answer: {cure}\n{}", reasons.join("\n"));
                         return Err(OpError::new(kind, message));
                     }
@@ -265,8 +267,8 @@ fn time_for(body: &Bytes) -> Duration {
     CALL_WITHIN + Duration::from_millis(body.len() as u64 / SENT_PER_MS)
 }
 
-/// Draws the name under which nodes recognise a command that arrives again.
+/// Generates the id by which nodes recognise a retried command.
 pub(crate) fn operation_name() -> Result<String> {
-    let bytes = rng::secret_bytes().context(ErrorKind::Other, "naming the command")?;
+    let bytes = rng::secret_bytes().context(ErrorKind::Other, "generating an id for the command")?;
     Ok(HEXLOWER.encode(&bytes[..16]))
 }

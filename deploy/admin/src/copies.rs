@@ -1,7 +1,7 @@
-//! Which nodes hold which files of a build, and whether that is enough to issue them.
+//! Checks which nodes hold which files of a build, and whether there are enough copies.
 //!
-//! Invariant: a build is fit for an event when every file has verified copies in two zones, so that the loss
-//! of one zone ends no packet.
+//! Invariant: a build can be activated only if every file has verified copies in two zones, so that losing
+//! one zone loses no packet.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -22,9 +22,9 @@ const ASK_WITHIN: Duration = Duration::from_millis(1_500);
 pub struct NodeCopies {
     pub node: NodeId,
     pub expected: usize,
-    /// Files it holds and has verified, as far as it could be asked.
+    /// Number of files that the node holds and has verified; 0 if it did not answer.
     pub verified: usize,
-    /// Reason why it could not be asked, or did not take its files.
+    /// Why the node did not answer, or did not accept its files.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub problem: Option<String>,
     #[serde(skip)]
@@ -63,8 +63,8 @@ pub async fn ask(connected: &Connected, roster: &Roster) -> Vec<NodeCopies> {
     answers.map(|(node, answer)| NodeCopies::new(node, roster, answer)).collect()
 }
 
-/// Answers a warning for each node that lacks files or does not know the build. `Refused` when a file has fewer than
-/// two copies.
+/// Returns a warning for each node that lacks files or does not know the build. `Refused` if a file has fewer
+/// than two copies.
 pub fn judge(copies: &[NodeCopies], roster: &Roster) -> Result<Vec<String>> {
     let mut held: BTreeMap<FileNo, usize> = BTreeMap::new();
     for no in copies.iter().flat_map(|node| &node.files) {
@@ -74,11 +74,12 @@ pub fn judge(copies: &[NodeCopies], roster: &Roster) -> Result<Vec<String>> {
     let short = roster.files.iter().filter(|file| too_few(&file.no)).count();
     let lacking = copies.iter().filter_map(NodeCopies::lack);
     if short == 0 {
-        let cure = "every file has two verified copies; repeat `hongbao deploy push` when it is back";
+        let cure = "every file has two verified copies; repeat `hongbao deploy push` when the node is ready";
         return Ok(lacking.map(|lack| format!("{lack}; {cure}")).collect());
     }
     let mut lines = vec![format!(
-        "{short} of {} files would have fewer than two verified copies: repeat `hongbao deploy push` when this is mended",
+        "{short} of {} files would have fewer than two verified copies: fix the problems below and repeat \
+         `hongbao deploy push`",
         roster.files.len()
     )];
     lines.extend(lacking);

@@ -1,8 +1,8 @@
-//! A build directory, and what it is for: each node gets the keys of its roles, files go to their homes and to one node
-//! in each other zone, verified where they arrive; then it becomes the active event.
+//! Deploys a build directory. Each node gets the keys that its roles need. Each file goes to its home node
+//! and to one node in each other zone, which verify it. Then the build becomes the active event.
 //!
-//! Invariant: only the directory whose manifest and signer an event names may move that event's money. The secret with
-//! which packets are minted stays in it.
+//! Invariants: only the directory whose manifest and signer an event names may move that event's money. The
+//! secret that mints packets never leaves the directory.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -50,11 +50,11 @@ pub struct BuildDir {
 pub enum Schedule {
     /// At the plan's times.
     AsPlanned,
-    /// The same slots in quick succession, for trying things out.
+    /// The same slots in quick succession, for trials.
     Compressed { first: UnixMs, slot: Duration, gap: Duration },
 }
 
-/// Reads a manifest, with the digest of its file. `Unverified` when it is not what `signer` signed.
+/// Reads a manifest and the digest of its file. `Unverified` if `signer` did not sign it.
 pub fn load_manifest(disk: &dyn Disk, path: &Path, signer: &VerifyingKey) -> Result<(Manifest, Digest)> {
     let doing = || format!("reading {}", path.display());
     let manifest: Manifest = load_signed(disk, path, signer).context(ErrorKind::Unverified, doing())?;
@@ -76,8 +76,8 @@ impl BuildDir {
         Ok(BuildDir { disk, path: path.to_owned(), manifest, digest, signer, roster })
     }
 
-    /// Gives a node what its roles need of this build's secrets, and takes away what they do not. Its disk has to be this
-    /// machine's. Keys are wrapped by `wrap_command`, if there is one.
+    /// Installs the secrets of this build that a node's roles need, and deletes the others. `data_dir` must
+    /// be on this machine. Keys are wrapped by `wrap_command`, if given.
     pub fn install_secrets(
         &self,
         node: NodeId,
@@ -93,7 +93,7 @@ impl BuildDir {
         let opens = plays(NodeRole::Opener);
         let settles = plays(NodeRole::Settler);
         ErrorKind::Invalid.unless(zone.index() < ZONES, || {
-            format!("packets are made for the zones a, b and c, and {node} stands in {zone}")
+            format!("{node} is in zone {zone}, but builds support only the zones a, b and c")
         })?;
         let keys = self.path.join("keys");
         let secret = BuildSecret::load(disk, &keys.join("build.key"));
@@ -146,9 +146,9 @@ impl BuildDir {
         Ok(())
     }
 
-    /// Brings roster and files to every node that can be reached, all at once. Files that are there are not
-    /// sent again, so repeating it brings a node that was away up to date. [`judge`](crate::copies::judge)
-    /// says whether it is enough. Fails when no node took anything, with an unknown outcome if one node's is.
+    /// Sends the roster and files to all reachable nodes in parallel. Only missing files are sent, so a
+    /// repeat catches up a node that was down. [`judge`](crate::copies::judge) says whether the copies
+    /// suffice. Fails if every node failed, with `Unknown` if any node's outcome is unknown.
     pub fn push<'a>(&'a self, connected: &'a Connected) -> BoxFuture<'a, Result<Vec<NodeCopies>>> {
         Box::pin(async move {
             self.check_holders(connected)?;
@@ -178,8 +178,8 @@ impl BuildDir {
         let idle = nodes.find(|node| !node.plays(NodeRole::Access));
         ErrorKind::Refused.unless(idle.is_none(), || {
             let id = idle.map(|node| node.id.to_string()).unwrap_or_default();
-            let cure = "in each zone, give the role to the nodes with the first numbers";
-            format!("the build has files for {id}, which has no role access in cluster.toml: {cure}")
+            let cure = "in each zone, give that role to the lowest-numbered nodes";
+            format!("the build has files for {id}, which lacks the role access in cluster.toml: {cure}")
         })
     }
 
@@ -202,9 +202,8 @@ impl BuildDir {
         connected.call(node, Method::GET, &format!("/v1/builds/{build}"), Bytes::new()).await
     }
 
-    /// Has a node make this build the active event; for one that is active it answers how things stand.
-    /// `Refused` when a guard refuses, `Conflict` when another event is not over, `Unverified` for another
-    /// manifest.
+    /// Makes this build the active event, or reports its state if it already is. `Refused` if a check fails,
+    /// `Conflict` if another event has not ended, `Unverified` if the nodes hold another manifest.
     pub fn activate<'a>(
         &'a self,
         connected: &'a Connected,
@@ -215,11 +214,11 @@ impl BuildDir {
         let request = ActivateRequest { event: self.event(schedule), accept: accept.clone(), dry_run };
         Box::pin(async move {
             ErrorKind::Refused.unless(!self.disk.exists(&self.begun()), || {
-                let why = "its users have tickets, and would be paid here, too";
-                format!("build {} has begun before: {why}. Build the plan again", self.manifest.build)
+                let why = "its winners hold tickets that this cluster would pay again";
+                format!("build {} was activated before: {why}. Build the plan again", self.manifest.build)
             })?;
             let answer = connected.call_any(|_| false, Method::PUT, "/v1/event", json_body(&request)?).await;
-            let cure = "look at `hongbao slot list`, or repeat the command, which does nothing twice";
+            let cure = "check `hongbao slot list`, or repeat the command, which is safe";
             let outcome: EventOutcome = answer.map_err(|error: OpError| error.of_command(dry_run, cure))?;
             if outcome.changed {
                 self.note_begun();
@@ -232,18 +231,18 @@ impl BuildDir {
         self.path.join("begun")
     }
 
-    /// Notes that the build has begun. In another cluster its packets would go out once more, under the same keys and
-    /// nonces. A build made with a seed is for trials, and may begin anywhere.
+    /// Marks the build as activated. A second cluster would issue its packets again, under the same keys and
+    /// nonces. A seeded build is for trials and is not marked.
     pub fn note_begun(&self) {
         if !self.manifest.seeded
             && let Err(error) = self.disk.publish(&self.begun(), b"")
         {
-            tracing::warn!(%error, "the build directory does not say that it has begun: activate it nowhere else");
+            tracing::warn!(%error, "cannot mark the build directory as activated; do not activate it in another cluster");
         }
     }
 
-    /// Checks that `event` runs this very build: the manifest it names, signed by whom it names. `Refused`
-    /// when it runs another build, `Unverified` when this directory is not the one that was activated.
+    /// Checks that `event` runs this build, with the same manifest and signer. `Refused` if it runs another
+    /// build, `Unverified` if this is not the directory that was activated.
     pub fn check_event(&self, event: &EventRecord) -> Result<()> {
         let ours = self.manifest.build;
         let theirs = event.build;
@@ -251,11 +250,11 @@ impl BuildDir {
         let id = &event.event;
         ErrorKind::Refused.unless(ours == theirs, || {
             let held = format!("{dir} holds build {ours} of event {}", self.manifest.event);
-            format!("the active event {id} runs build {theirs}, and {held}: name the directory of the active build")
+            format!("the active event {id} runs build {theirs}, but {held}: pass the directory of the active build")
         })?;
         ErrorKind::Unverified.unless((self.digest, self.signer) == (event.manifest, event.signer), || {
             let why = format!("its manifest or signer differs from what event {id} names");
-            let cure = "take the directory from where it was built";
+            let cure = "use the original directory from `hongbao plan build`";
             format!("{dir} is not the build directory that was activated: {why}; {cure}")
         })
     }
@@ -293,7 +292,8 @@ impl BuildDir {
     }
 }
 
-/// Returns the first error whose outcome is unknown, or else the first: one node that may have acted is enough.
+/// Returns the first error whose outcome is unknown, or else the first: one node that may have acted is
+/// enough.
 fn worst(failures: impl Iterator<Item = OpError>) -> OpError {
     failures.min_by_key(|failure| failure.kind != ErrorKind::Unknown).expect("a cluster has nodes")
 }

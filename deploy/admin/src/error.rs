@@ -1,7 +1,7 @@
-//! What can go wrong when a cluster is operated: the same error on nodes, on the wire and in commands.
+//! The error type of cluster operations, shared by nodes, the admin API and commands.
 //!
-//! Invariant: every message says what is wrong and, where a person can mend it, how. An unknown outcome stays
-//! [`ErrorKind::Unknown`] from the answer of KV, queue or network to the exit code.
+//! Invariants: every message says what is wrong and, if a person can fix it, how. An unknown outcome stays
+//! [`ErrorKind::Unknown`] all the way from the KV, queue or network to the exit code.
 //!
 //! Not here: its form in HTTP (`http.rs`), and exit codes (crate `hongbao`).
 
@@ -13,7 +13,7 @@ use kvsvr::api::KvError;
 use queue::api::QueueError;
 use world::NodeId;
 
-/// The cure when a replicated service does not answer.
+/// Advice for when a replicated service does not answer.
 const WITHOUT_QUORUM: &str = "; two of three zones must serve: `hongbao status` names those that do not";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -48,7 +48,7 @@ pub struct OpError {
 }
 
 impl ErrorKind {
-    /// Fails with this kind unless a condition `holds`.
+    /// Fails with this kind unless the condition `holds`.
     pub fn unless(self, holds: bool, message: impl FnOnce() -> String) -> Result<()> {
         if holds { Ok(()) } else { Err(OpError::new(self, message())) }
     }
@@ -59,8 +59,7 @@ impl OpError {
         OpError { kind, message: message.into() }
     }
 
-    /// Makes the error of a step that can be repeated: `Unknown` if that of a write beneath it is, or
-    /// `Unavailable`.
+    /// Wraps the error of a repeatable step: `Unknown` if an underlying write is unknown, else `Unavailable`.
     pub fn repeatable(doing: impl Display, error: &(dyn Error + 'static)) -> OpError {
         let mut is_unknown = false;
         let mut cause = Some(error);
@@ -71,24 +70,24 @@ impl OpError {
         }
         let kind = if is_unknown { ErrorKind::Unknown } else { ErrorKind::Unavailable };
         let error = OpError::new(kind, format!("{doing}: {error}"));
-        error.if_unknown("repeat the command, which does nothing twice")
+        error.if_unknown("repeat the command, which is safe")
     }
 
-    /// Names the node that it comes from, unless it does so already.
+    /// Prefixes the message with the node that it comes from, unless it already starts with it.
     pub fn of(self, node: NodeId) -> OpError {
         let is_named = self.message.starts_with(&format!("{node} "));
         if is_named { self } else { OpError { message: format!("{node}: {}", self.message), ..self } }
     }
 
-    /// True if another node, or the same one later, may give another answer.
+    /// Returns true if another node, or the same one later, may answer differently.
     pub fn is_transient(&self) -> bool {
         matches!(self.kind, ErrorKind::Unavailable | ErrorKind::Unknown)
     }
 
-    /// Adds to an unknown outcome how to find it out.
+    /// Appends advice on how to check the outcome, if it is unknown.
     pub fn if_unknown(mut self, cure: &str) -> OpError {
         if self.kind == ErrorKind::Unknown {
-            self.message.push_str(&format!("\nwhether it was done is not known: {cure}"));
+            self.message.push_str(&format!("\nThe command may or may not have taken effect: {cure}"));
         }
         self
     }
@@ -107,7 +106,7 @@ impl OpError {
 
 /// Adds what was being done to an error from below.
 pub trait Context<T> {
-    /// `doing` is a phrase like `reading cluster.toml`; of an absent value the whole message.
+    /// Wraps the error. `doing` is a phrase like `reading cluster.toml`; for `None` it is the whole message.
     fn context(self, kind: ErrorKind, doing: impl Display) -> Result<T>;
 }
 

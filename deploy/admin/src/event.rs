@@ -1,4 +1,4 @@
-//! The active event as operators read and change it.
+//! Reads and changes the active event.
 
 use futures_util::future::BoxFuture;
 use ticket::control::EventRecord;
@@ -31,16 +31,19 @@ impl EventRequest {
 impl EventReport {
     /// Returns the active event. `NotFound` when there is none.
     pub fn active(&self) -> Result<&EventRecord> {
-        self.event.as_ref().context(ErrorKind::NotFound, "no event is active; see `hongbao deploy activate`")
+        self.event.as_ref().context(
+            ErrorKind::NotFound,
+            "no event is active; activate a build with `hongbao deploy activate`",
+        )
     }
 }
 
-/// Has a node change the active event. `NotFound` when none is active, `Conflict` when it was changed
-/// meanwhile, `Refused` when another one is meant or the step is not possible; see [`Connected::command`].
+/// Changes the active event. `NotFound` if none is active, `Conflict` if it changed meanwhile, `Refused` if
+/// another event is active or the step is not possible. See also [`Connected::command`].
 pub fn change(connected: &Connected, request: EventRequest) -> BoxFuture<'_, Result<EventOutcome>> {
     Box::pin(async move {
         let request = EventRequest { operation: operation_name()?, ..request };
-        let cure = "look at `hongbao rules history` before you repeat it";
+        let cure = "check `hongbao rules history` before you repeat it";
         connected.command(|_| false, "/v1/event", (&request, request.dry_run), cure).await
     })
 }

@@ -1,7 +1,7 @@
-//! Which zone operations are safe now, and what they write. Pure.
+//! Decides whether a zone can safely be failed over or restored, and what to write. Pure.
 //!
-//! The nodes of a failed zone keep what they claimed and claim nothing more; the others claim whatever falls
-//! due.
+//! The nodes of a failed zone keep what they claimed and claim nothing more. The other zones claim the
+//! packets that fall due.
 //!
 //! Invariant: at most one zone is failed over at a time; nothing here ever moves a claim.
 
@@ -16,12 +16,12 @@ use world::{NodeId, UnixMs, ZoneId};
 use crate::api::ZoneRequest;
 use crate::error::{ErrorKind, OpError};
 
-/// Commands whose names a zone's record keeps. A sending that is later than that is taken for a new one.
+/// Number of operation ids that a zone's record keeps. An older retry is treated as a new command.
 const OPERATIONS_KEPT: usize = 8;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NodeView {
-    /// It answered and serves, and its disk votes in every group.
+    /// True if the node answered and serves, and its disk votes in every group.
     pub serving: bool,
     pub waiting_for: Option<String>,
     pub verified: Vec<FileNo>,
@@ -42,7 +42,7 @@ pub struct Operation {
     pub record: ZoneRecord,
     /// Revisions of all zone records; the write is void if one changed.
     pub unchanged: BTreeMap<ZoneId, i64>,
-    /// True if it is so already, by this record.
+    /// True if the zone is already in the wanted state; `record` is then its current record.
     pub is_done: bool,
 }
 
@@ -51,26 +51,25 @@ pub enum Guard {
     #[error("there is no zone {0}")]
     UnknownZone(ZoneId),
     #[error(
-        "zone {0} serves: failing it over would only keep its users from packets; if that is what you want, add --force"
+        "zone {0} is serving, so a failover would only keep packets from its users; add --force to do it \
+         anyway"
     )]
     Serves(ZoneId),
-    #[error("zone {open} is failed over already: a data centre of three can spare one; restore {open} first")]
+    #[error("zone {open} is already failed over, and only one zone can be at a time; restore {open} first")]
     AnotherOpen { open: ZoneId },
-    /// It was carried out, and others were since: this is a late sending of it.
-    #[error(
-        "this command was carried out before, and zone {0} has been operated on since; nothing was changed"
-    )]
+    /// A delayed retry of a command that ran before other operations on the zone.
+    #[error("this command already ran, and another has changed zone {0} since; nothing was changed")]
     Superseded(ZoneId),
-    #[error(
-        "only {healthy} of the other zones serve: failing {zone} over would leave no quorum of healthy zones{why}"
-    )]
+    #[error("cannot fail zone {zone} over: both other zones must serve, and only {healthy} of them do{why}")]
     TooFewHealthy { zone: ZoneId, healthy: usize, why: String },
     #[error(
-        "{missing} files of slot {slot} are not verified on the nodes that would take them over (first: file {file} on {node}); repeat `deploy push`"
+        "{missing} files of slot {slot} are not verified on the nodes that would take them over (first: \
+         file {file} on {node}); repeat `hongbao deploy push`"
     )]
     CopiesUnverified { slot: String, missing: usize, file: FileNo, node: NodeId },
     #[error(
-        "zone {zone} does not serve yet: start its nodes and wait until `hongbao status` shows them{why}"
+        "zone {zone} does not serve yet: start its nodes and wait until `hongbao status` shows them \
+         serving{why}"
     )]
     NotServing { zone: ZoneId, why: String },
 }
@@ -86,7 +85,7 @@ impl From<Guard> for OpError {
     }
 }
 
-/// Decides how a zone gets into the `wanted` state.
+/// Decides whether a zone may enter the `wanted` state, and returns the record to write.
 pub fn decide(
     view: &View,
     zone: ZoneId,

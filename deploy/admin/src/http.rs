@@ -1,7 +1,7 @@
-//! Calls of the admin port, and errors on the wire.
+//! The HTTP client of the admin port, and the wire form of errors.
 //!
-//! Invariant: a request whose answer did not arrive is [`ErrorKind::Unknown`] to operators: the node may have acted on
-//! it.
+//! Invariant: a write whose response did not arrive is [`ErrorKind::Unknown`], because the node may have
+//! acted.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -66,13 +66,13 @@ fn kind_of(code: &str, status: StatusCode) -> ErrorKind {
     known.map_or(ErrorKind::Other, |(kind, ..)| *kind)
 }
 
-/// Makes the body of a request. Never fails for the types of `api.rs`.
+/// Encodes the body of a request. Never fails for the types of `api.rs`.
 pub fn json_body(request: &impl Serialize) -> Result<Bytes> {
     Ok(Bytes::from(serde_json::to_vec(request).context(ErrorKind::Other, "making the request")?))
 }
 
-/// Calls an admin endpoint and reads its JSON answer. `Unavailable` when it cannot be reached, `Unknown` when
-/// it does not answer a request that may have changed something; otherwise the error that it answers.
+/// Calls an admin endpoint and parses its JSON response. `Unavailable` if the node cannot be reached,
+/// `Unknown` if it does not answer a write; otherwise the error that it returns.
 pub async fn admin_call<T: DeserializeOwned>(
     client: &mut HttpClient,
     method: Method,
@@ -81,10 +81,11 @@ pub async fn admin_call<T: DeserializeOwned>(
     deadline: Duration,
 ) -> Result<T> {
     let answer = admin_bytes(client, method, path, body, deadline).await?;
-    serde_json::from_slice(&answer).context(ErrorKind::Other, format_args!("{path} answered something else"))
+    serde_json::from_slice(&answer)
+        .context(ErrorKind::Other, format_args!("cannot parse the response to {path}"))
 }
 
-/// The same for an answer that is no JSON.
+/// Does the same as [`admin_call`], but returns the raw response.
 pub(crate) async fn admin_bytes(
     client: &mut HttpClient,
     method: Method,
@@ -102,7 +103,7 @@ pub(crate) async fn admin_bytes(
     Err(if is_read { error.of_read() } else { error })
 }
 
-/// Calls an admin endpoint whose answer is long, and sends its pieces on as they come. Fails as [`admin_call`].
+/// Calls an admin endpoint and forwards its long response piece by piece. Fails as [`admin_call`] does.
 pub(crate) async fn admin_download(
     client: &mut HttpClient,
     path: &str,

@@ -1,6 +1,6 @@
-//! Journals of issue, fetched from whichever nodes hold them.
+//! Fetches journals of issue from whichever nodes hold them.
 //!
-//! Invariant: a chunk is handed on once, and only as its process has signed it.
+//! Invariant: each chunk is returned once, and only with a valid signature of the process that wrote it.
 //!
 //! Not here: the journal of commands (`journal.rs`).
 
@@ -33,8 +33,8 @@ pub struct Chunks<'a> {
 }
 
 impl<'a> Chunks<'a> {
-    /// Asks all nodes what they have beyond the chunks that are `held`. Those that do not answer are left out;
-    /// `Unavailable` when none does.
+    /// Asks all nodes which chunks they have beyond those `held`. Nodes that do not answer are skipped.
+    /// `Unavailable` if none answers.
     pub async fn list(
         connected: &'a Connected,
         kv: &dyn Kv,
@@ -46,19 +46,21 @@ impl<'a> Chunks<'a> {
         let path = format!("/v1/builds/{build}/journals");
         let lists = connected.ask_all::<BTreeSet<ChunkName>>(nodes, &path, REPORT_WITHIN).await;
         ErrorKind::Unavailable.unless(lists.iter().any(|(_, listed)| listed.is_ok()), || {
-            "no node says which journals it has: repeat the command".to_owned()
+            "no node listed its journals of issue: check `hongbao status` and repeat the command".to_owned()
         })?;
         let mut copies = VecDeque::new();
         for (node, (_, listed)) in nodes.iter().zip(lists) {
             match listed {
                 Ok(listed) => copies.extend(listed.difference(&held).map(|name| (node, *name))),
-                Err(failure) => tracing::warn!(%failure, "journals that {} alone has are left out", node.id),
+                Err(failure) => {
+                    tracing::warn!(%failure, "{} did not list its journals; those that only it holds are left out", node.id)
+                }
             }
         }
         Ok(Chunks { connected, build, keys, held, copies, clients: BTreeMap::new() })
     }
 
-    /// Returns the next chunk of which some node has a sound copy.
+    /// Returns the next chunk of which some node has a valid copy.
     pub async fn fetch(&mut self) -> Option<(ChunkName, Bytes)> {
         while let Some((node, name)) = self.copies.pop_front() {
             if self.held.contains(&name) {
@@ -70,8 +72,8 @@ impl<'a> Chunks<'a> {
                     return Some((name, bytes));
                 }
                 Err(failure) => {
-                    tracing::warn!(%name, node = %node.id, %failure, "a part of a journal was not copied");
-                    // A node that stands still would be waited for once a chunk.
+                    tracing::warn!(%name, node = %node.id, %failure, "cannot copy a part of a journal from this node");
+                    // Otherwise a stalled node would cost one timeout per chunk.
                     if failure.is_transient() {
                         self.copies.retain(|(holder, _)| holder.id != node.id);
                     }
@@ -82,11 +84,12 @@ impl<'a> Chunks<'a> {
     }
 
     async fn read(&mut self, node: &Node, name: ChunkName) -> Result<Bytes> {
-        let key = self.keys.get(&name.issuer).context(ErrorKind::Unverified, "nobody may have signed it")?;
+        let key =
+            self.keys.get(&name.issuer).context(ErrorKind::Unverified, "its issuer has no registered key")?;
         let path = format!("/v1/builds/{}/journals/{name}", self.build);
         let client = self.clients.entry(node.id).or_insert_with(|| self.connected.client(node));
         let bytes = admin_bytes(client, Method::GET, &path, Bytes::new(), CALL_WITHIN).await?;
-        open_chunk(self.build, name, &bytes, key).context(ErrorKind::Unverified, "checking it")?;
+        open_chunk(self.build, name, &bytes, key).context(ErrorKind::Unverified, "verifying the chunk")?;
         Ok(bytes)
     }
 }

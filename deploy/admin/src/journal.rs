@@ -1,19 +1,20 @@
-//! The journal of what people do to a cluster: its format, its chain, and how it is read.
+//! The audit journal of people's commands: its format, its hash chain, and how to read it.
 //!
 //! ```text
 //!   hongbao/journal            JournalHead    number of the next entry, digest of the newest
-//!   hongbao/journal/<place>    JournalEntry   names the digest of the entry before; a ring, in which new ones replace the oldest
+//!   hongbao/journal/<place>    JournalEntry   holds the previous entry's digest; a ring buffer
 //! ```
-//! A command has two entries: one before it acts, one with its outcome. The outcome of a command without the
-//! second is unknown: its node ended, or it is still under way.
+//! A command has two entries: one before it acts, and one with its outcome. Without the second, the outcome
+//! is unknown: the node stopped, or the command is still running.
 //!
-//! Invariant: an entry that is altered, removed or put in between breaks the chain. Who writes the whole chain
-//! anew is found by an export that lies elsewhere.
+//! Invariant: altering, removing or inserting an entry breaks the chain. A rewrite of the whole chain is
+//! detected by comparing it with an export kept elsewhere.
 //!
 //! Not here: writing (crate `node`).
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::fmt;
 
 use serde::{Deserialize, Serialize};
 use ticket::control::{self, FORMAT};
@@ -25,12 +26,12 @@ use crate::connection::Connected;
 use crate::error::{Context, ErrorKind, OpError, Result};
 
 pub const HEAD_KEY: &str = "hongbao/journal";
-/// Newest entries that the cluster keeps. Older ones are in an export only.
+/// Number of newest entries that the cluster keeps. Older ones exist only in exports.
 pub const ENTRIES_KEPT: u64 = 5_000;
-/// Entries that are read at once: those whose keys differ in the last two digits only.
+/// Number of entries read at once: those whose keys differ only in the last two digits.
 pub const PAGE: u64 = 100;
 
-/// Places of the ring. More than a page may not come while a reader goes from page to page.
+/// Size of the ring. The spare page lets a reader keep paging while up to a page of new entries arrives.
 pub const STORED_MAX: u64 = ENTRIES_KEPT + PAGE;
 
 /// Returns the key of an entry. Keys of one page sort by number.
@@ -52,7 +53,7 @@ impl Default for JournalHead {
 }
 
 impl JournalHead {
-    /// Puts a note at the end of the chain, and returns its entry.
+    /// Appends a note to the chain, and returns its entry.
     pub fn add(&mut self, at_ms: UnixMs, node: NodeId, note: Note) -> JournalEntry {
         let entry =
             JournalEntry { format: FORMAT, number: self.next, previous: self.digest, at_ms, node, note };
@@ -62,12 +63,13 @@ impl JournalHead {
     }
 }
 
-/// An entry. It may not grow, nor may its parts: the system group's machine encodes it, the same in every version (ADR 0029).
+/// A stored entry. Neither it nor its parts may gain fields: the system group's state machine encodes it, and
+/// replicas of every version must produce the same bytes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JournalEntry {
     pub format: u32,
     pub number: u64,
-    /// Digest of the entry before, as it is stored.
+    /// Digest of the previous entry, as stored.
     pub previous: Digest,
     pub at_ms: UnixMs,
     pub node: NodeId,
@@ -89,7 +91,7 @@ pub enum Note {
 pub struct Command {
     pub by: String,
     pub role: PersonRole,
-    /// Address that it came from.
+    /// Address of the caller.
     pub from: String,
     /// Method and path.
     pub call: String,
@@ -105,8 +107,19 @@ pub enum Outcome {
     Done,
     Failed,
     Unknown,
-    /// Nothing was done yet: a second treasurer has to agree.
+    /// Nothing was done yet: a second treasurer must approve.
     Asked,
+}
+
+impl fmt::Display for Outcome {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Outcome::Done => "done",
+            Outcome::Failed => "failed",
+            Outcome::Unknown => "unknown",
+            Outcome::Asked => "asked",
+        })
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -116,6 +129,14 @@ pub struct End {
     pub message: String,
     /// Differences, each with the state before and after.
     pub changes: Vec<String>,
+}
+
+impl fmt::Display for End {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}", self.outcome)?;
+        let mut details = [&self.message].into_iter().chain(&self.changes).filter(|it| !it.is_empty());
+        details.try_for_each(|detail| write!(f, "; {detail}"))
+    }
 }
 
 impl End {
@@ -154,7 +175,7 @@ tokio::task_local! {
     static CHANGES: RefCell<Vec<String>>;
 }
 
-/// Runs a command, and returns the changes that it has noted.
+/// Runs a command, and returns its result with the changes that it recorded by [`note`].
 pub async fn noted<T>(command: impl Future<Output = T>) -> (T, Vec<String>) {
     let work = async {
         let done = command.await;
@@ -163,7 +184,7 @@ pub async fn noted<T>(command: impl Future<Output = T>) -> (T, Vec<String>) {
     CHANGES.scope(RefCell::default(), work).await
 }
 
-/// Notes what this task's command has changed, before and after, for its entry in the journal.
+/// Records a change by the current task's command, for its journal entry.
 pub fn note(changes: impl IntoIterator<Item = String>) {
     // Without a command there is no entry.
     let _ = CHANGES.try_with(|noted| noted.borrow_mut().extend(changes));
@@ -183,7 +204,7 @@ pub async fn read(connected: &Connected) -> Result<(JournalHead, Vec<String>)> {
     }
 }
 
-/// Reads entries that follow each other. `Unverified`, naming the place, if one is altered or missing.
+/// Parses consecutive entries and checks their chain. `Unverified`, naming the entry, if it is broken.
 pub fn check(lines: &[String]) -> Result<Vec<JournalEntry>> {
     let mut entries: Vec<JournalEntry> = Vec::with_capacity(lines.len());
     let mut previous = JournalHead::default().digest;
@@ -198,7 +219,7 @@ pub fn check(lines: &[String]) -> Result<Vec<JournalEntry>> {
         ErrorKind::Unverified.unless(follows, || {
             let number = entry.number;
             format!(
-                "entry {number} does not follow the one before it: one of them was altered, or others removed"
+                "journal entry {number} does not follow the one before it: an entry was altered or removed"
             )
         })?;
         previous = Digest::of(line.as_bytes());
@@ -207,13 +228,14 @@ pub fn check(lines: &[String]) -> Result<Vec<JournalEntry>> {
     Ok(entries)
 }
 
-/// Adds what the cluster holds to exported entries, and checks the whole. `Unverified` if either was altered or cut.
+/// Appends the cluster's entries to an export and checks the whole. `Unverified` if either was altered or
+/// cut.
 pub fn join(exported: Vec<String>, (head, held): (JournalHead, Vec<String>)) -> Result<Vec<String>> {
     let first = check(&exported)?.first().map_or(0, |entry| entry.number);
     let entries = check(&held)?;
     let oldest = entries.first().map_or(head.next, |entry| entry.number);
     ErrorKind::Unverified.unless(oldest <= head.next.saturating_sub(ENTRIES_KEPT), || {
-        format!("entries before {oldest} were removed from the cluster")
+        format!("journal entries before {oldest} were removed from the cluster")
     })?;
     let mut joined = exported;
     for (entry, line) in entries.into_iter().zip(&held) {
@@ -221,7 +243,7 @@ pub fn join(exported: Vec<String>, (head, held): (JournalHead, Vec<String>)) -> 
         match place.and_then(|place| joined.get(place)) {
             Some(exported) if exported != line => {
                 let message =
-                    format!("entry {} is another one in the export than in the cluster", entry.number);
+                    format!("journal entry {} differs between the export and the cluster", entry.number);
                 return Err(OpError::new(ErrorKind::Unverified, message));
             }
             Some(_) => {}
@@ -233,18 +255,22 @@ pub fn join(exported: Vec<String>, (head, held): (JournalHead, Vec<String>)) -> 
     // What the cluster lost may stand in the export.
     let is_whole = held.last() == joined.last() && (next, digest) == (head.next, head.digest);
     ErrorKind::Unverified.unless(is_whole, || {
-        format!("the cluster's newest entries, before {}, were removed or are others than it says", head.next)
+        format!(
+            "the newest journal entries in the cluster, before number {}, were removed or altered",
+            head.next
+        )
     })?;
     Ok(joined)
 }
 
-/// Brings each command together with its outcome, in the order in which they began.
+/// Pairs each command with its outcome, in the order in which the commands began.
 pub fn acts(entries: Vec<JournalEntry>) -> Vec<Act> {
     let mut acts: BTreeMap<u64, Act> = BTreeMap::new();
     for JournalEntry { number, at_ms, node, note, .. } in entries {
         match note {
             Note::Begun(command) => {
-                let message = "it has no outcome: it is under way, or its node ended".to_owned();
+                let message =
+                    "no outcome was recorded: the command is still running, or its node stopped".to_owned();
                 let end = End { outcome: Outcome::Unknown, message, changes: Vec::new() };
                 acts.insert(number, Act { number, at_ms, node, command, end });
             }

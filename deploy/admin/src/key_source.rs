@@ -29,7 +29,7 @@ pub enum LoadError {
     Content(#[from] KeyFileError),
 }
 
-/// Place from which keys can be loaded.
+/// A source of a login service's keys.
 #[derive(Debug)]
 pub enum KeyLocation {
     File(PathBuf),
@@ -62,7 +62,7 @@ impl KeyLocation {
         }))
     }
 
-    /// Loads the keys that are there now. `net` must not add the cluster's TLS.
+    /// Loads the current keys. `net` must not add the cluster's TLS.
     pub async fn load(&self, net: &dyn Net, disk: &dyn Disk) -> Result<Vec<PublicKey>, LoadError> {
         match self {
             KeyLocation::File(path) => off_the_scheduler(|| read_key_file(disk, path)),
@@ -71,7 +71,7 @@ impl KeyLocation {
     }
 }
 
-/// Reads the keys of a file. One that is too large is not read.
+/// Reads the keys in a file. An oversized file is refused without being read.
 pub fn read_key_file(disk: &dyn Disk, path: &Path) -> Result<Vec<PublicKey>, LoadError> {
     if (KEY_FILE_BYTES_MAX as u64) < disk.load(path)?.len()? {
         return Err(KeyFileError::TooLarge.into());

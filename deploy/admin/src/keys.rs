@@ -1,7 +1,8 @@
-//! The key list of a build in KvSvr: which data keys may be used, which were revoked, and which nodes' keys leaked.
+//! The key list of a build in KvSvr: which data keys may be used, which were revoked, and which nodes' keys
+//! leaked.
 //!
-//! Invariant: every change is conditional on the list that was read; a list is never replaced by the one that
-//! was built.
+//! Invariant: every change is conditional on the list that was read. The build's initial list never replaces
+//! a stored one.
 
 use std::collections::BTreeSet;
 
@@ -21,7 +22,8 @@ const ATTEMPTS_MAX: u32 = 8;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verb {
-    /// Nothing under them is opened, settled or credited any more; of a node, only what a journal gives to its user.
+    /// Stops opens, settlement and credits under these keys. Of a revoked node's packets, only those that a
+    /// journal assigns to their user are credited.
     Revoke,
     Activate,
 }
@@ -36,7 +38,7 @@ pub async fn show(kv: &dyn Kv, build: BuildId) -> Result<KeysReport> {
     Ok(report(build, &current(kv, build).await?, false))
 }
 
-/// Puts a build's first list there; a list that is there stays as it is.
+/// Stores a build's initial key list, unless it already has one.
 pub async fn install(kv: &dyn Kv, build: BuildId, list: &KeyList) -> Result<KeysReport> {
     let key = control::key_list_key(build);
     if let Some(standing) = records::get(kv, &key).await? {
@@ -46,8 +48,8 @@ pub async fn install(kv: &dyn Kv, build: BuildId, list: &KeyList) -> Result<Keys
     Ok(report(build, &current(kv, build).await?, installed))
 }
 
-/// Revokes keys, or lets them be used again. `Invalid` when the build has no such key, `NotFound` when it has
-/// no list, `Conflict` when others keep changing it.
+/// Revokes or reactivates keys. `Invalid` if the build has no such key, `NotFound` if it has no list,
+/// `Conflict` if others keep changing it.
 pub async fn change(kv: &dyn Kv, build: BuildId, verb: Verb, request: &KeysRequest) -> Result<KeysReport> {
     for _ in 0..ATTEMPTS_MAX {
         let Versioned { record: list, revision } = current(kv, build).await?;
@@ -68,16 +70,18 @@ pub async fn change(kv: &dyn Kv, build: BuildId, verb: Verb, request: &KeysReque
         }
         let key = control::key_list_key(build);
         if records::compare_and_set(kv, &key, Some(revision), &changed, Vec::new()).await? {
-            let revoked = [&list, &changed].map(|list| names(&list.blacklist, &list.nodes));
-            journal::note([format!("revoked keys: {} -> {}", revoked[0], revoked[1])]);
+            let listed =
+                |list: &KeyList| Some(names(&list.blacklist, &list.nodes)).filter(|it| !it.is_empty());
+            let [before, after] = [&list, &changed].map(|list| listed(list).unwrap_or("none".to_owned()));
+            journal::note([format!("revoked keys: {before} -> {after}")]);
             return Ok(report(build, &Versioned { record: changed, revision }, true));
         }
     }
-    let message = "others changed the key list at the same time: look at it and repeat";
+    let message = "another command changed the key list at the same time: check the list and try again";
     Err(OpError::new(ErrorKind::Conflict, message))
 }
 
-/// Returns data keys and nodes as people name them: `3 7 a1`.
+/// Formats data keys and nodes as operators type them: `3 7 a1`.
 pub fn names(keys: &BTreeSet<KeyId>, nodes: &BTreeSet<NodeId>) -> String {
     let names = keys.iter().map(ToString::to_string).chain(nodes.iter().map(ToString::to_string));
     names.collect::<Vec<String>>().join(" ")

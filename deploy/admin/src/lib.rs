@@ -1,7 +1,7 @@
-//! A cluster from its operators' side: its configuration, the admin API with its client, and the steps that
-//! operators take, as a library for commands, nodes and tests.
+//! The operator's side of a cluster: its configuration, the admin API and its client, and the operators'
+//! steps. Commands, nodes and tests use this library.
 //!
-//! Invariant: nothing here runs on a node by itself or asks a person; each step can be repeated.
+//! Invariants: nothing here runs in the background or prompts a person. Every step is safe to repeat.
 //!
 //! Not here: the endpoints (crate `node`), and options, tables and exit codes (crate `hongbao`).
 

@@ -1,8 +1,8 @@
-//! Putting a node's new disk in the place of its lost one, in every group: asking every node for the next
-//! step, until nothing is left.
+//! Replaces a node's lost disk with its new one in every Raft group. It asks every node for the next step
+//! until none is left.
 //!
-//! Invariant: nothing is kept here. Interrupted at any point and repeated, from wherever, a change goes on
-//! where the groups stand, and repeated after the end it changes nothing.
+//! Invariant: this module keeps no state. An interrupted change can be repeated from any machine and resumes
+//! where the groups are. Repeating a finished change does nothing.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -31,15 +31,15 @@ pub fn disk_of(connected: &Connected, node: NodeId) -> BoxFuture<'_, Result<Stri
         let asked = connected.call(known, Method::GET, "/v1/members", Bytes::new()).await;
         let report: MembersReport = asked.map_err(|failure| {
             let cure = format!("start {node} on an empty data directory first");
-            let message = format!("{cure}: the disk that shall be a member must be there ({failure})");
+            let message = format!("cannot ask {node} for its new disk ({failure}): {cure}");
             OpError::new(failure.kind, message)
         })?;
         Ok(report.disk)
     })
 }
 
-/// Puts the disk that `node` runs on in the place of its lost one, in every group; returns it, and true if
-/// anything had to change. `Refused` when a guard refuses, `Unavailable` when the time is up.
+/// Replaces the lost disk of `node` with the one it runs on, in every group. Returns that disk, and true if
+/// anything had to change. `Refused` if a safety check fails, `Unavailable` on timeout.
 pub async fn replace(
     connected: &Connected,
     node: NodeId,
@@ -64,13 +64,13 @@ pub struct Change<'a> {
 }
 
 impl<'a> Change<'a> {
-    /// A change that gives `disk` the place of the others of `node`. `NotFound` when there is no such node,
-    /// `Refused` when it holds no groups.
+    /// Prepares to make `disk` the only disk of `node`. `NotFound` if there is no such node, `Refused` if it
+    /// is not a voter.
     pub fn new(connected: &'a Connected, node: NodeId, disk: String, reason: &'a str) -> Result<Change<'a>> {
         connected.cluster.node(node)?;
         let holds = connected.cluster.is_voter(node);
         ErrorKind::Refused
-            .unless(holds, || format!("{node} holds no groups: the first node of each zone does"))?;
+            .unless(holds, || format!("{node} holds no groups: only the voter of each zone does"))?;
         let groups = connected.cluster.groups().into_iter().map(|group| group.0).collect();
         Ok(Change { connected, node, disk, reason, groups })
     }
@@ -117,7 +117,8 @@ impl<'a> Change<'a> {
         })
     }
 
-    /// Returns the next step of every group. `Refused` when a guard refuses, `Unavailable` when nobody leads.
+    /// Returns the next step of every group. `Refused` if a safety check fails, `Unavailable` without
+    /// leaders.
     pub async fn look(&self) -> Result<Steps> {
         let started = Instant::now();
         loop {
@@ -130,8 +131,8 @@ impl<'a> Change<'a> {
         }
     }
 
-    /// Goes on until every group is as wished. `Refused` when a guard refused to the end, `Unavailable` when
-    /// the time is up; the groups keep what was done.
+    /// Takes steps until every group is done. On timeout it fails with `Refused` if a safety check still
+    /// fails, and else with `Unavailable`. The groups keep their progress.
     pub async fn until_done(&self, within: Duration, progress: impl Fn(String)) -> Result<Steps> {
         let started = Instant::now();
         let mut shown = BTreeMap::new();
@@ -151,7 +152,7 @@ impl<'a> Change<'a> {
                 refused(&groups)?;
                 let done = groups.values().filter(|group| group.step == "done").count();
                 let open = self.groups.len() - done;
-                let message = format!("{open} groups are not done yet; repeat the command to go on");
+                let message = format!("{open} groups are not done yet; repeat the command to continue");
                 return Err(OpError::new(ErrorKind::Unavailable, message));
             }
             tokio::time::sleep(ROUND_PAUSE).await;
@@ -176,7 +177,7 @@ fn name_leaderless(groups: &mut Steps, every: &[u32]) {
             group: *group,
             name: group_name(GroupId(*group)),
             step: "unknown".to_owned(),
-            detail: "no leader now".to_owned(),
+            detail: "the group has no leader".to_owned(),
         });
     }
 }
@@ -190,8 +191,7 @@ mod tests {
         (group, GroupStep { group, name, step: step.to_owned(), detail: String::new() })
     }
 
-    /// Found by seed 50299: the command called a replacement finished because the one group that was not had
-    /// no leader when it looked.
+    /// A replacement is not finished while a group cannot report on it.
     #[test]
     fn a_group_that_nobody_leads_is_not_done() {
         let mut groups = BTreeMap::from([said(0, "done"), said(100, "done")]);

@@ -1,6 +1,6 @@
-//! The steps that move money, over one cluster and one build: load, reconcile, credit, refund.
+//! The steps that move the money of one build in one cluster: load, reconcile, credit and refund.
 //!
-//! Invariant: only the build directory that the active event names moves money; nothing is refunded while an
+//! Invariants: only the build directory that the active event names moves money. Nothing is refunded while an
 //! open may still be acknowledged, the queue holds openings, or packets are pending.
 
 use std::error::Error;
@@ -58,7 +58,7 @@ impl Money {
         Money { sources: Sources { disk, build_dir, kv, queue, clock }, build: build.clone() }
     }
 
-    /// Over connections of its own, to nodes that answer.
+    /// Opens its own KV and queue connections, starting with a node that answers.
     pub async fn connect(connected: &Connected, build: &BuildDir) -> Result<Money> {
         let near = connected.near().await;
         let kv = Arc::new(clients::kv(&connected.cluster, &connected.net, near));
@@ -95,12 +95,13 @@ impl Money {
         if recorded.map_err(|error| OpError::repeatable("loading the instant amounts", &error))? {
             return Ok(list.count);
         }
-        let message = format!("another list of instant amounts was loaded for build {}", manifest.build);
+        let message =
+            format!("a different list of instant amounts is already loaded for build {}", manifest.build);
         Err(OpError::new(ErrorKind::Unverified, message))
     }
 
-    /// Returns the active event, if it runs this very build. `NotFound` when there is none, `Refused` when it
-    /// runs another build, `Unverified` when this is not the directory that was activated.
+    /// Returns the active event, if it runs this build. `NotFound` if there is none, `Refused` if it runs
+    /// another build, `Unverified` if this is not the directory that was activated.
     pub async fn active_event(&self) -> Result<EventRecord> {
         let kv = &*self.sources.kv;
         let manifest = self.manifest();
@@ -115,14 +116,14 @@ impl Money {
         let keys = batch.map(|batch| keyspace::fund(manifest.build.tag(), batch.batch)).into_iter().collect();
         let funded = kv.read(keys).await?.iter().any(Option::is_some);
         let came = match funded {
-            true => "was funded here before; `hongbao reconcile run --earlier` compares what was refunded",
-            false => "never began here",
+            true => "was funded here before; use `hongbao reconcile run --earlier` to check a refunded build",
+            false => "was never activated in this cluster",
         };
         let message = format!("{refused}; build {} of event {} {came}", manifest.build, manifest.event);
         Err(OpError::new(refused.kind, message))
     }
 
-    /// Checks that this build is the active event's or, if `earlier`, that of a refunded one.
+    /// Checks that this build is the active one or, if `earlier`, a refunded one.
     pub async fn check_meant(&self, earlier: bool) -> Result<()> {
         let checked = self.active_event().await.map(drop);
         let another = checked.as_ref().is_err_and(|failure| failure.kind == ErrorKind::Refused);
@@ -132,7 +133,7 @@ impl Money {
         checked
     }
 
-    /// Collects the journals of issue from the nodes that answer, and compares everything.
+    /// Collects the journals of issue from the nodes that answer, and reconciles the build.
     pub fn reconcile<'a>(&'a self, connected: &'a Connected) -> BoxFuture<'a, Result<Report>> {
         Box::pin(async move {
             let report = self.compare(connected).await?;
@@ -159,7 +160,8 @@ impl Money {
         }
     }
 
-    /// Copies to the build directory what it lacks of the journals. What no node has is missing in the report.
+    /// Copies to the build directory what it lacks of the journals. What no node has is missing in the
+    /// report.
     async fn collect_journals(&self, connected: &Connected) -> Result<()> {
         let disk = &*self.build.disk;
         let dir = &self.build.path;
@@ -167,24 +169,24 @@ impl Money {
         let mut chunks = Chunks::list(connected, &*self.sources.kv, self.manifest().build, held).await?;
         while let Some((name, bytes)) = chunks.fetch().await {
             if let Err(error) = publish_chunk(disk, dir, name, &bytes) {
-                tracing::warn!(%name, %error, "a part of a journal cannot be written to the build directory");
+                tracing::warn!(%name, %error, "cannot write a part of a journal to the build directory");
             }
         }
         Ok(())
     }
 
-    /// Returns every issue that the collected journals tell of: by which process, and to whom.
+    /// Returns every issue in the collected journals, with the process that made it.
     pub async fn issues(&self) -> Result<Vec<(Owner, JournalEntry)>> {
         journals::issues(&self.sources).await.context(ErrorKind::Unavailable, "reading the journals")
     }
 
-    /// Credits the pending packets that match the plan, as far as a journal or this report has them; answers how many.
-    /// Repeating it goes on from there.
+    /// Credits the pending packets that match the plan and that a journal or this report covers. Returns
+    /// their number. A repeat resumes where the last call stopped.
     pub async fn credit_pending(&self, report: &Report) -> Result<u64> {
         Ok(self.credit_through(&EmbeddedLedger, report).await?.count)
     }
 
-    /// The same, through another payment back end; answers what became of them.
+    /// Does the same through another payment back end, and returns what became of the packets.
     pub fn credit_through<'a>(
         &'a self,
         backend: &'a dyn PaymentBackend,
@@ -201,27 +203,27 @@ impl Money {
         })
     }
 
-    /// Writes to the cluster's journal what this machine does with the money. `Refused` while a second treasurer has to
-    /// agree to it.
+    /// Records a money step of this machine in the cluster's journal. `Refused` until a second treasurer has
+    /// approved it, if it needs one.
     pub async fn announce(&self, connected: &Connected, step: MoneyStep, reason: &str) -> Result<()> {
         let request = MoneyRequest { build: self.manifest().build, step, reason: reason.to_owned() };
         connected.call_any(|_| false, Method::POST, "/v1/money", json_body(&request)?).await
     }
 
-    /// Returns what a refund would give back now. `Refused` when openings or pending packets are in the way.
+    /// Returns what a refund would give back now. `Refused` while openings are queued or packets are pending.
     pub async fn outlook(&self) -> Result<Outlook> {
         let Sources { kv, queue, .. } = &self.sources;
         refund::outlook(&**kv, &**queue, self.manifest()).await.map_err(refund_error)
     }
 
-    /// Returns how the money of each sponsor stands. `Refused` when the books say nothing certain.
+    /// Returns each sponsor's totals. `Refused` if the books are inconsistent.
     pub async fn statement(&self) -> Result<Statement> {
         refund::statement(&*self.sources.kv, self.manifest()).await.map_err(refund_error)
     }
 
-    /// Ends the closed event, waits until no opener acknowledges anything, and gives every batch's remainder
-    /// back; answers how much. Repeating it pays nothing more. `Refused` when it is too early; the event has
-    /// not ended then, unless it had before.
+    /// Ends the closed event, waits until no opener acknowledges opens, and refunds every batch's remainder.
+    /// Returns the refunded fen. A repeat pays nothing more. `Refused` if it is too early; the event's state
+    /// is then unchanged.
     pub async fn refund(&self, connected: &Connected) -> Result<u64> {
         let mut ended = self.active_event().await?;
         if ended.state != EventState::Ended {
@@ -229,7 +231,7 @@ impl Money {
             let owners =
                 forestalled::count(&self.sources).await.context(ErrorKind::Unavailable, "reconciling")?;
             ErrorKind::Refused.unless(owners == 0, || {
-                format!("{owners} packets wait for owners whom a thief had forestalled: `hongbao reconcile run --credit` first")
+                format!("{owners} stolen packets have not been credited to their rightful winners: run `hongbao reconcile run --credit` first")
             })?;
             // Before a second treasurer is asked: an approval is of no use yet.
             ErrorKind::Refused.unless(ended.state == EventState::Closed, || {
@@ -276,7 +278,7 @@ async fn await_openers(connected: &Connected, ended: &EventRecord) {
         if !told && REPORT_WITHIN <= started.elapsed() {
             let nodes: Vec<String> = waiting.iter().map(|node| node.id.to_string()).collect();
             let most = OPENERS_STALE_AFTER.as_secs();
-            tracing::warn!("{} may still accept opens: waiting, {most} s at most", nodes.join(", "));
+            tracing::warn!("{} may still accept opens; waiting up to {most} s", nodes.join(", "));
             told = true;
         }
         tokio::time::sleep(ASK_AGAIN_AFTER).await;

@@ -1,8 +1,8 @@
-//! People who operate a cluster: their roles, the tokens that prove them, and what two treasurers agree on.
+//! The people who operate a cluster: their roles, their tokens, and approvals by a second treasurer.
 //!
-//! Invariant: only its owner has a token; the cluster has its digest.
+//! Invariant: only its owner has a token; the cluster stores its digest.
 //!
-//! Not here: what takes which role (crate `node`, `guard.rs`).
+//! Not here: which call needs which role (`world::rights`, enforced by crate `node`).
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -20,7 +20,7 @@ use crate::journal::End;
 pub const PEOPLE_PREFIX: &str = "hongbao/people/";
 pub const APPROVAL_PREFIX: &str = "hongbao/approval/";
 
-/// Time for which a request for approval holds, and with it the approval.
+/// Lifetime of a request and its approval, counted from the request.
 const APPROVAL_FOR: Duration = Duration::from_secs(3_600);
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -38,9 +38,9 @@ pub struct PersonRequest {
     pub name: String,
     pub role: PersonRole,
     pub token: Digest,
-    /// Time for which the token holds; 0 revokes it.
+    /// Lifetime of the token in days; 0 revokes it.
     pub days: u32,
-    /// Revision that the person's record must have, 0 if there must be none. Without it the record may be any.
+    /// Revision that the person's record must have; 0 if there must be none. Without it, any matches.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub revision: Option<i64>,
 }
@@ -50,7 +50,7 @@ pub struct PersonRequest {
 pub enum ApprovalState {
     Waiting,
     Approved,
-    /// The asker has begun the deed. It is under way, has failed, or its outcome is unknown.
+    /// The requester has started the action. It is running, has failed, or its outcome is unknown.
     InUse,
     Spent,
     /// Stored by version 0.1.0, which does not record whether an approval was used. It allows nothing.
@@ -70,12 +70,12 @@ impl fmt::Display for ApprovalState {
     }
 }
 
-/// A request for a second treasurer's approval. The fields from `state` on are optional within format 1, so that nodes of
-/// version 0.1.0 can still read the record while a cluster is upgraded.
+/// A request for a second treasurer's approval. The fields from `state` on are optional within format 1, so
+/// that nodes of version 0.1.0 can read the record during an upgrade.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Approval {
     pub format: u32,
-    /// Sentence that says what is to be done. A command that would do anything else is not covered.
+    /// Sentence that describes the action. The approval covers no other action.
     pub deed: String,
     /// The `--reason` of the command that made the request.
     #[serde(default)]
@@ -85,13 +85,13 @@ pub struct Approval {
     pub approved_by: Option<String>,
     #[serde(default)]
     pub state: ApprovalState,
-    /// Number of the asker's earlier requests for the same deed.
+    /// Number of the requester's earlier requests for the same action.
     #[serde(default)]
     pub round: u32,
-    /// Version of the record that the deed changes, from the first use on.
+    /// Version of the record that the action changes, set at the first use.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<i64>,
-    /// Dead letters that are written off under this approval and not purged yet: their numbers, by partition.
+    /// Numbers, by partition, of the dead letters written off under this approval and not yet purged.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub letters: BTreeMap<u32, Vec<u64>>,
 }
@@ -108,11 +108,11 @@ impl Approval {
     }
 }
 
-/// Work on the money that runs on a treasurer's machine, where the build directory is.
+/// A money step that runs on a treasurer's machine, where the build directory is.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub enum MoneyStep {
-    /// Pending packets are about to be credited, in spite of these findings.
+    /// Pending packets are about to be credited, despite these findings.
     Credit { accept: Vec<String>, pending: Stake },
     /// Outcome of crediting.
     Credited(End),

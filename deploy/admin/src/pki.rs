@@ -1,11 +1,11 @@
-//! Certificates: an authority for clusters that have none of their own, and the list of those that were revoked.
+//! A certificate authority (CA) for clusters that have none, and the list of revoked certificates.
 //!
 //! ```text
-//!   DIR/ca.crt          certificates that are believed: this authority's, and during a rotation the one before it
-//!   DIR/ca.key          key of the authority; it is needed to issue, and by no node
-//!   DIR/issued/         everything that was issued, to revoke it by
+//!   DIR/ca.crt          trusted certificates: this CA's and, during a rotation, the previous CA's
+//!   DIR/ca.key          the CA's key; needed to issue certificates, and by no node
+//!   DIR/issued/         every issued certificate, kept so that it can be revoked
 //! ```
-//! Invariant: a key leaves this module only towards its holder's files, and no file is readable by others.
+//! Invariants: a key is written only to its holder's files. No file is readable by other users.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -34,7 +34,8 @@ use crate::journal;
 
 const AUTHORITY_DAYS: u32 = 3_650;
 const DAY: Duration = Duration::from_secs(86_400);
-/// Most certificates that one person has on the list, so that nobody fills it for others. Those that have ended leave it.
+/// Maximum revocations per person, so that nobody can fill the list. Expired certificates are dropped from
+/// it.
 const REVOKED_MAX: usize = 256;
 /// Characters of a holder's name, and of a reason, that the list keeps.
 const TEXT_MAX: usize = 100;
@@ -42,7 +43,8 @@ const TEXT_MAX: usize = 100;
 const ATTEMPTS_MAX: u32 = 8;
 /// Beginning and end of the URI that names a cluster's authority.
 const URI_PARTS: [&str; 2] = ["hongbao://", "/authority"];
-/// Kind of all keys. On P-384, rcgen's default, ring has no fast code, and a crowd that connects keeps nodes busy.
+/// Kind of all keys. On P-384, rcgen's default, ring has no fast code, and a crowd that connects keeps nodes
+/// busy.
 static KEYS: &SignatureAlgorithm = &PKCS_ECDSA_P256_SHA256;
 const PEM_END: &str = "-----END CERTIFICATE-----\n";
 
@@ -50,7 +52,7 @@ const PEM_END: &str = "-----END CERTIFICATE-----\n";
 pub struct Authority {
     dir: PathBuf,
     cluster: String,
-    /// Certificates that are believed, in PEM.
+    /// Trusted certificates, in PEM.
     believed: String,
     issuer: Issuer<'static, KeyPair>,
 }
@@ -62,11 +64,12 @@ pub struct Issued {
 }
 
 impl Authority {
-    /// Makes an authority for the cluster of this name. `Conflict` if the folder holds one.
+    /// Creates a CA for the cluster of this name. `Conflict` if the folder already holds one.
     pub fn create(dir: &Path, cluster: &str) -> Result<Authority, OpError> {
         ErrorKind::Conflict.unless(!dir.join("ca.key").exists(), || {
             format!(
-                "{} holds an authority already: `hongbao tls issue` makes certificates by it",
+                "{} already holds a certificate authority: use `hongbao tls issue` to issue certificates \
+                 from it",
                 dir.display()
             )
         })?;
@@ -85,14 +88,16 @@ impl Authority {
         let believed = String::from_utf8_lossy(&world::text::normalized(&read("ca.crt")?)).into_owned();
         let key = wrap::unwrapped(&read("ca.key")?).context(ErrorKind::Denied, doing())?;
         ErrorKind::Invalid.unless(wrap::is_plain(&key), || {
-            format!("{}: ca.key is not in PEM; if it is wrapped, name a command in HONGBAO_UNWRAP", doing())
+            format!("{}: ca.key is not in PEM; if it is wrapped, set HONGBAO_UNWRAP to the command that unwraps it", doing())
         })?;
         let key = String::from_utf8_lossy(&key);
         let key = KeyPair::from_pem(&key).context(ErrorKind::Invalid, doing())?;
         let all = Certificate::read_all(believed.as_bytes()).context(ErrorKind::Invalid, doing())?;
         let own = all.into_iter().find(|certificate| is_of(certificate, &key));
-        let own =
-            own.context(ErrorKind::Invalid, format_args!("{}: no certificate fits the key", doing()))?;
+        let own = own.context(
+            ErrorKind::Invalid,
+            format_args!("{}: no certificate in ca.crt matches ca.key", doing()),
+        )?;
         let cluster = own
             .names
             .iter()
@@ -103,12 +108,12 @@ impl Authority {
         Ok(Authority { dir: dir.to_owned(), cluster, believed, issuer })
     }
 
-    /// Draws a key, believed beside those `before`.
+    /// Generates a CA key, and trusts it in addition to the certificates `before`.
     fn begin(dir: &Path, cluster: &str, before: &str) -> Result<Authority> {
         ErrorKind::Invalid.unless(is_name(cluster), || {
-            format!("{cluster:?} cannot stand in certificates: name the cluster by letters, digits and ._@-")
+            format!("the cluster name {cluster:?} cannot be used in certificates: use only letters, digits and ._@-")
         })?;
-        let doing = "making an authority";
+        let doing = "creating a certificate authority";
         let number = rng::secret_bytes().context(ErrorKind::Other, doing)?;
         // No two authorities have the same name: programs would try the wrong key.
         let name = format!("hongbao {cluster} {}", HEXLOWER.encode(&number[..4]));
@@ -121,30 +126,30 @@ impl Authority {
         let believed = format!("{}{before}", certificate.pem());
         let was_wrapped = std::fs::read(dir.join("ca.key")).is_ok_and(|file| !wrap::is_plain(&file));
         ErrorKind::Refused.unless(!was_wrapped || wrap::is_wanted(), || {
-            "ca.key is wrapped, and the next one would not be: name a command in HONGBAO_WRAP".to_owned()
+            "ca.key is wrapped, but the new key would not be: set HONGBAO_WRAP to the command that wraps it".to_owned()
         })?;
         let file = wrap::wrapped(&key.serialize_pem());
         let file = file.context(ErrorKind::Other, doing)?;
-        // The certificate first: what others do not believe yet issues nothing.
+        // The certificate first: a key must not issue anything before it can be trusted.
         write(&dir.join("ca.crt"), &believed)?;
         write(&dir.join("ca.key"), file)?;
         let issuer = Issuer::new(params, key);
         Ok(Authority { dir: dir.to_owned(), cluster: cluster.to_owned(), believed, issuer })
     }
 
-    /// Returns the certificates that everybody in the cluster has to believe.
+    /// Returns the CA certificates that every machine must trust.
     pub fn certificate_pem(&self) -> String {
         self.believed.clone()
     }
 
-    /// Issues a certificate for `days`, by which its holder is also found at these host names and IP addresses.
+    /// Issues a certificate that is valid for `days`, and for these host names and IP addresses.
     pub fn issue(&self, subject: &Subject, hosts: &[String], days: u32) -> Result<Issued, OpError> {
         let name = match subject {
             Subject::Node { node, .. } => node.to_string(),
             Subject::Person { name, .. } => name.clone(),
         };
         ErrorKind::Invalid.unless(is_name(&name), || {
-            format!("{name:?} cannot stand in a certificate: use letters, digits and ._@-")
+            format!("the name {name:?} cannot be used in a certificate: use only letters, digits and ._@-")
         })?;
         let doing = || format!("issuing a certificate for {name}");
         let mut params = parameters(&name, hosts, days)?;
@@ -172,8 +177,8 @@ impl Authority {
         self.believed.split_inclusive(PEM_END).filter(is_own).collect()
     }
 
-    /// Puts a new authority in this one's place, which stays believed until [`Authority::finish_rotation`]. Changes
-    /// nothing if that was done already.
+    /// Replaces this CA with a new one. The old CA stays trusted until [`Authority::finish_rotation`]. Does
+    /// nothing if a rotation is already under way.
     pub fn rotate(self) -> Result<Authority> {
         let own = self.own_pem();
         // After an attempt that was stopped half-way a certificate without a key stands first.
@@ -181,7 +186,7 @@ impl Authority {
         if is_under_way { Ok(self) } else { Authority::begin(&self.dir, &self.cluster, &own) }
     }
 
-    /// Believes no authority but this one any more. Certificates that others issued are worth nothing then.
+    /// Stops trusting every other CA, which invalidates the certificates that they issued.
     pub fn finish_rotation(self) -> Result<Authority> {
         let believed = self.own_pem();
         write(&self.dir.join("ca.crt"), &believed)?;
@@ -190,13 +195,12 @@ impl Authority {
 }
 
 impl Issued {
-    /// Writes what `name` needs in the folder that `tls_dir` names: its certificate, its key, and the certificates that
-    /// it believes.
+    /// Writes the certificate and key of `name`, and the trusted CA certificates, to a `tls_dir` folder.
     pub fn install(&self, folder: &Path, name: &str, believed: &str) -> Result<()> {
         self.install_as(self.key_pem.as_bytes(), folder, name, believed)
     }
 
-    /// Does the same with the file that wrapping has made of the key.
+    /// Does the same with a key that is already wrapped.
     pub fn install_as(&self, key: &[u8], folder: &Path, name: &str, believed: &str) -> Result<()> {
         RealDisk.create_dir_all(folder).context(ErrorKind::Other, folder.display())?;
         write(&folder.join("ca.crt"), believed)?;
@@ -237,7 +241,7 @@ pub async fn revoked(kv: &dyn Kv) -> Result<RevokedRecord> {
     Ok(found.map(|found| found.record).unwrap_or_default())
 }
 
-/// Revokes certificates, for good. `Conflict` when others keep changing the list.
+/// Revokes certificates permanently. `Conflict` if others keep changing the list.
 pub async fn revoke(kv: &dyn Kv, request: &RevokeRequest, by: &str, now: UnixMs) -> Result<RevokedRecord> {
     let short = |text: &str| text.chars().filter(|it| !it.is_control()).take(TEXT_MAX).collect();
     for _ in 0..ATTEMPTS_MAX {
@@ -252,21 +256,21 @@ pub async fn revoke(kv: &dyn Kv, request: &RevokeRequest, by: &str, now: UnixMs)
             let expires_ms = *expires_ms;
             let new = Revocation { name, reason, by, at_ms: now, expires_ms };
             let stands = record.certificates.entry(*certificate).or_insert(new);
-            // Who came first may have named an early end.
+            // An earlier request may have understated the expiry.
             stands.expires_ms = stands.expires_ms.max(expires_ms);
         }
         let own = record.certificates.values().filter(|revocation| revocation.by == by);
         ErrorKind::Refused.unless(own.count() <= REVOKED_MAX, || {
-            let cure = "have another person do it, or replace the authority (`hongbao tls rotate`)";
-            format!("the list holds at most {REVOKED_MAX} certificates that {by} has revoked: {cure}")
+            let cure = "ask another person to revoke it, or replace the authority with `hongbao tls rotate`";
+            format!("{by} has reached the limit of {REVOKED_MAX} revoked certificates: {cure}")
         })?;
         if records::compare_and_set(kv, REVOKED_KEY, revision, &record, Vec::new()).await? {
-            let revoked = |one: &Revocation| format!("certificate of {}: believed -> revoked", one.name);
+            let revoked = |one: &Revocation| format!("certificate of {}: trusted -> revoked", one.name);
             journal::note(request.certificates.values().map(revoked));
             return Ok(record);
         }
     }
-    let message = "others changed the list of revoked certificates at the same time: repeat the command";
+    let message = "another command changed the list of revoked certificates at the same time: try again";
     Err(OpError::new(ErrorKind::Conflict, message))
 }
 

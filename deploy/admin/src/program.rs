@@ -1,6 +1,6 @@
 //! A build of the program: its version, its commit and the data formats that it writes.
 //!
-//! Not here: the values of the running program (crate `node`, `program.rs`).
+//! Not here: the values of the running program (crate `node`, `health/program.rs`).
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,8 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Program {
     pub version: String,
-    /// First digits of the git commit, with `-modified` if the sources differed. `None` for a build outside git.
+    /// First digits of the git commit, with `-modified` if the sources differed. `None` for a build outside
+    /// git.
     pub commit: Option<String>,
     /// Newest number of each data format that it writes, by the format's name.
     pub formats: BTreeMap<String, u32>,

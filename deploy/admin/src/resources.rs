@@ -1,4 +1,4 @@
-//! A folder of resources, and its way to the nodes as a version: `ticket::resources` has the formats.
+//! Publishes a folder of resources to the nodes as a version. `ticket::resources` defines the formats.
 //!
 //! Invariant: a version enters the cluster's record only when the nodes of two zones have all of its files.
 
@@ -39,24 +39,24 @@ pub struct Published {
     pub size_bytes: u64,
     /// Nodes that have all files.
     pub nodes: Vec<NodeId>,
-    /// The others, with the reason.
+    /// The other nodes, each with its error.
     pub lacking: BTreeMap<NodeId, String>,
     /// Pages that have files in an earlier version and none in this one.
     pub dropped: Vec<String>,
-    /// Oldest version, if it has left the list to make room.
+    /// The oldest version, if it was dropped to make room.
     pub displaced: Option<u32>,
 }
 
 impl ResourceDir {
-    /// Reads a folder, and adds its files to a `manifest` without any. `Invalid` for links, for names that mean
-    /// something else elsewhere, and for more than apps should download.
+    /// Reads a folder, and adds its files to an empty `manifest`. `Invalid` for links, for names that are not
+    /// portable, and for more than apps should download.
     pub fn load(dir: &Path, manifest: ResourceManifest, key: &SigningKey) -> Result<ResourceDir> {
         let mut paths = BTreeMap::new();
         list(dir, "", &mut paths)?;
         ResourceDir::of(Arc::new(RealDisk), paths, manifest, key)
     }
 
-    /// Adds files on a disk, by their names in the version, to a `manifest` without any.
+    /// Adds files on a disk, by their names in the version, to an empty `manifest`.
     pub fn of(
         disk: Arc<dyn Disk>,
         paths: BTreeMap<String, PathBuf>,
@@ -77,9 +77,9 @@ impl ResourceDir {
         Ok(ResourceDir { manifest, signed: SignedManifest { manifest: text, signature }, disk, files })
     }
 
-    /// Brings the version to every node that can be reached, and then into the cluster's record. Files that are there
-    /// are not sent again, so repeating it brings a node that was away up to date. `Conflict` when the version has
-    /// other content, `Refused` when fewer than two zones have it all.
+    /// Sends the version to every reachable node, then adds it to the cluster's record. Only missing files
+    /// are sent, so a repeat catches up a node that was down. `Conflict` if the version exists with other
+    /// content, `Refused` if fewer than two zones have all files.
     pub async fn publish(&self, connected: &Connected) -> Result<Published> {
         let ResourcesReport { revision, mut record } = connected.get("/v1/resources").await?;
         let digest = Digest::of(self.signed.manifest.as_bytes());
@@ -112,7 +112,7 @@ impl ResourceDir {
         let zones: BTreeSet<ZoneId> = published.nodes.iter().map(|node| node.zone()).collect();
         ErrorKind::Refused.unless(zones.len() >= 2, || {
             let reasons: Vec<&str> = published.lacking.values().map(String::as_str).collect();
-            let cure = "repeat the command when this is mended";
+            let cure = "fix the problems below and repeat the command";
             format!("fewer than two zones have all files: {cure}\n{}", reasons.join("\n"))
         })?;
         let request = ResourcesRequest { revision, step: ResourceStep::Publish(self.signed.clone()) };
@@ -127,7 +127,10 @@ impl ResourceDir {
             connected.call(node, Method::PUT, "/v1/resources/manifest", manifest).await?;
         for digest in missing {
             let path = self.files.get(&digest);
-            let path = path.context(ErrorKind::Other, format_args!("{} wants another file", node.id))?;
+            let path = path.context(
+                ErrorKind::Other,
+                format_args!("{} asked for a file that is not in this version", node.id),
+            )?;
             let to = format!("/v1/resources/files/{digest}");
             let content = read(&*self.disk, path)?;
             connected.call::<()>(node, Method::PUT, &to, Bytes::from(content)).await?;
@@ -139,7 +142,7 @@ impl ResourceDir {
 /// Changes the cluster's record through any node.
 pub async fn change(connected: &Connected, request: &ResourcesRequest) -> Result<ResourcesReport> {
     let answer = connected.call_any(|_| false, Method::POST, "/v1/resources", json_body(request)?).await;
-    answer.map_err(|error: OpError| error.if_unknown("repeat the command, which does nothing twice"))
+    answer.map_err(|error: OpError| error.if_unknown("repeat the command, which is safe"))
 }
 
 fn read(disk: &dyn Disk, path: &Path) -> Result<Vec<u8>> {
@@ -159,10 +162,12 @@ fn list(dir: &Path, prefix: &str, found: &mut BTreeMap<String, PathBuf>) -> Resu
         if metadata.is_dir() {
             list(&path, &format!("{name}/"), found)?;
         } else if !metadata.is_file() {
-            return Err(invalid("is a link or no file: put a copy there, since links may lead anywhere"));
+            return Err(invalid(
+                "is a link or a special file: replace it with a copy, since a link may lead anywhere",
+            ));
         } else if FILE_BYTES_MAX < metadata.len() || found.len() == FILES_MAX {
             // An operator who names the wrong folder does not wait until all of it is read.
-            return Err(invalid("is too much: apps download at most 1,000 files of 64 MiB"));
+            return Err(invalid("exceeds the limits of a version: at most 1,000 files, each at most 64 MiB"));
         } else {
             found.insert(name, path);
         }

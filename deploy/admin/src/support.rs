@@ -1,12 +1,13 @@
-//! Questions of support: what one user won and opened, what became of one packet, how the sponsors' money stands.
+//! Queries for support staff: what a user won and opened, what became of a packet, and each sponsor's totals.
 //!
 //! ```text
 //!   operator, treasurer --------------------------> books and queue
 //!   viewer --> admin port of a control node ------> books and queue     the same functions; only the answer leaves
-//!   anybody of them --> admin port of every node --> its journals of issue
+//!   any of them ------> admin port of every node --> its journals of issue
 //! ```
-//! Books and queue hold the large amounts before they are won, and the proofs of openings, so a viewer's certificate reads
-//! neither. Other people read them directly, which costs no node a scan and works with nodes of any version.
+//! The books and the queue hold the large amounts before they are won, and the proofs of openings, so a
+//! viewer's certificate can read neither. Other roles read them directly, which costs no node a scan and
+//! works with nodes of any version.
 //!
 //! Invariant: nothing here writes.
 
@@ -49,7 +50,8 @@ pub struct Opens {
     pub packets: Vec<TracedOpen>,
     /// Opens that the queue accepted and that cannot be explained, as sentences.
     pub problems: Vec<String>,
-    /// File and index of all opens under the user's number, which two names may share. Journals know only numbers.
+    /// File and index of all opens under the user's number, which two names may share. Journals know only
+    /// numbers.
     records: BTreeSet<(FileNo, u32)>,
     counts: Vec<ScopeCount>,
 }
@@ -81,7 +83,7 @@ impl Opens {
     }
 }
 
-/// Reads how the money of each sponsor stands. `Refused` when the books say nothing certain.
+/// Reads each sponsor's totals. `Refused` if the books are inconsistent.
 pub async fn statement(kv: &dyn Kv, manifest: &Manifest) -> Result<Statement> {
     refund::statement(kv, manifest).await.map_err(refund_error)
 }
@@ -94,7 +96,7 @@ pub struct Won {
     pub unsearched: Vec<(NodeId, String)>,
 }
 
-/// A cluster as support asks it, with any role.
+/// A client for support queries that works with any role.
 pub struct Support<'a> {
     connected: &'a Connected,
     kv: KvClient,
@@ -148,7 +150,7 @@ impl<'a> Support<'a> {
         self.or_through_node(direct, &format!("/v1/packets/{packet}")).await
     }
 
-    /// Has every node search its journals for a user's wins.
+    /// Asks every node to search its journals for a user's wins.
     pub async fn won(&self, build: BuildId, user: UserId) -> Result<Won> {
         let issuers = issuers(&self.kv, build).await?;
         let path = format!("/v1/builds/{build}/wins/{user}");
@@ -182,14 +184,16 @@ impl<'a> Support<'a> {
         }
     }
 
-    /// Has one control node make the statement of a build, or of the active one, from the manifest that it holds.
+    /// Asks one control node for the statement of a build, or of the active one, from the node's own
+    /// manifest.
     pub async fn statement_by_node(&self, build: Option<BuildId>) -> Result<Statement> {
         let build = match build {
             Some(build) => build,
             None => event::active(self.connected).await?.0.build,
         };
         let has_begun = self.builds().await?.contains(&build);
-        ErrorKind::NotFound.unless(has_begun, || format!("build {build} never began in this cluster"))?;
+        ErrorKind::NotFound
+            .unless(has_begun, || format!("build {build} was never activated in this cluster"))?;
         let path = format!("/v1/builds/{build}/statement");
         let mut failure =
             OpError::new(ErrorKind::Unavailable, "no control node answers: see `hongbao status`");
@@ -207,7 +211,8 @@ impl<'a> Support<'a> {
         Err(failure)
     }
 
-    /// Returns what was read directly or, if the caller's role may not do that, what a node answers at `path`.
+    /// Returns what was read directly or, if the caller's role may not do that, what a node answers at
+    /// `path`.
     async fn or_through_node<T: DeserializeOwned>(&self, direct: Result<T>, path: &str) -> Result<T> {
         match direct {
             Err(error) if error.kind == ErrorKind::Denied => self.connected.get(path).await,

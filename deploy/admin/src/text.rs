@@ -1,4 +1,4 @@
-//! Times and words as operators read and write them.
+//! Formats times and durations for operators, and suggests corrections for mistyped words.
 
 use jiff::tz::{TimeZone, TimeZoneDatabase};
 use jiff::{SignedDuration, Timestamp};
@@ -6,17 +6,17 @@ use world::UnixMs;
 
 pub use access_client::wire::date as timestamp;
 
-/// Returns an instant as people read it, in the time of a zone with this IANA name; in UTC without one.
+/// Formats an instant for people, in the time zone with this IANA name, or else in UTC.
 pub fn local_time(at: UnixMs, timezone: &str) -> String {
     shown(at, |at| at.to_zoned(self::timezone(timezone)).strftime("%Y-%m-%d %H:%M:%S %:z").to_string())
 }
 
-/// Returns an instant as programs read it: RFC 3339 in UTC, with milliseconds.
+/// Formats an instant for programs: RFC 3339 in UTC, with milliseconds.
 pub fn rfc3339(at: UnixMs) -> String {
     shown(at, |at| format!("{at:.3}"))
 }
 
-/// Returns a length of time as people write it: `24h`, `1m 30s`.
+/// Formats a duration for people: `24h`, `1m 30s`.
 pub fn span(ms: u64) -> String {
     format!("{:#}", SignedDuration::from_millis(i64::try_from(ms).unwrap_or(i64::MAX)))
 }

@@ -1,4 +1,4 @@
-//! Users' ids in reports that hold only their numbers.
+//! Adds users' ids to reports that hold only their numbers.
 //!
 //! Invariant: a number is given a name only if the books have exactly one for it.
 
@@ -11,7 +11,7 @@ use ticket::user::Login;
 
 use crate::error::Result;
 
-/// Returns an id for a terminal. Users may choose their names, so line breaks and other control characters are spelt out.
+/// Formats an id for a terminal. Users may choose their names, so control characters are escaped.
 pub fn shown(login: Login) -> String {
     let spell =
         |sign: char| if sign.is_control() { sign.escape_default().to_string() } else { sign.to_string() };
@@ -23,7 +23,7 @@ pub fn shown(login: Login) -> String {
 pub struct UserIds(pub BTreeMap<UserId, Login>);
 
 impl UserIds {
-    /// Looks up every user that stands in a field `user` or `users`, at any depth.
+    /// Looks up every user in a field `user` or `users`, at any depth.
     pub async fn of(kv: &dyn Kv, report: &Value) -> Result<UserIds> {
         let mut users = BTreeSet::new();
         collect(report, &mut users);
@@ -35,7 +35,8 @@ impl UserIds {
         self.0.get(&user).map_or_else(|| format!("with number {user}"), |login| shown(*login))
     }
 
-    /// Puts `user_id` beside every `user`, and `user_ids` beside every `users`: JavaScript and jq round large numbers.
+    /// Puts `user_id` beside every `user`, and `user_ids` beside every `users`: JavaScript and jq round large
+    /// numbers.
     pub fn add_to(&self, report: &mut Value) {
         match report {
             Value::Array(items) => items.iter_mut().for_each(|item| self.add_to(item)),

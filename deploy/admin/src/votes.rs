@@ -1,9 +1,9 @@
-//! The part of a node's health that it cannot judge alone: its disk votes in every Raft group that it should.
+//! Checks that a voter's disk has a vote in every Raft group, which a node cannot tell on its own.
 //!
-//! A member of a group is a node *and its disk* (ADR 0012). A process may answer and follow every leader on a
-//! disk that no majority counts on; taking another zone away then takes the quorum away.
+//! A member of a group is a node *and its disk* (docs/design/replication.md). A process may answer and follow
+//! every leader on a disk that has no vote. Losing another zone would then lose the quorum.
 //!
-//! Invariant: readiness, `status` and the guards all judge by [`check`]. Of several views of a group the
+//! Invariant: readiness, `status` and the safety checks all use [`check`]. If views of a group differ, the
 //! leader's counts, so that a disk cannot vouch for itself.
 
 use std::borrow::Borrow;
@@ -12,8 +12,8 @@ use world::NodeId;
 
 use crate::api::NodeReport;
 
-/// Marks nodes that report that they serve, but whose disk lacks a vote, as waiting for that vote. `voters`
-/// are the nodes whose disks should vote in every group ([`crate::config::Cluster::voters`]).
+/// Marks a serving node as not serving if its disk lacks a vote. `voters` are the nodes whose disks should
+/// vote in every group ([`crate::config::Cluster::voters`]).
 pub fn check(voters: &[(NodeId, String)], mut reports: Vec<&mut NodeReport>) {
     let lacks: Vec<Vec<String>> = reports.iter().map(|report| lacking(voters, report, &reports)).collect();
     for (report, groups) in reports.iter_mut().zip(lacks) {
@@ -21,7 +21,7 @@ pub fn check(voters: &[(NodeId, String)], mut reports: Vec<&mut NodeReport>) {
             let node = report.node;
             let member = &report.member;
             report.waiting_for = Some(format!(
-                "a vote of its disk ({member}) in {}: `hongbao kv member replace {node}`",
+                "a vote for its disk ({member}) in {}: run `hongbao kv member replace {node}`",
                 groups.join(", ")
             ));
             report.serving = false;
@@ -86,8 +86,8 @@ mod tests {
     fn a_node_serves_when_the_leader_counts_the_disk_it_runs_on() {
         check_c1(["c1-2", "c1-2"], None);
         check_c1(["c1-2", "c1-1"], None);
-        check_c1(["c1-1", "c1-1"], Some("(c1-2) in data 1: `hongbao kv member replace c1`"));
-        // An old disk that was put back believes that it votes still.
+        check_c1(["c1-1", "c1-1"], Some("(c1-2) in data 1: run `hongbao kv member replace c1`"));
+        // An old disk that was put back still lists itself as a voter.
         check_c1(["c1-3", "c1-2"], Some("data 1"));
     }
 }

@@ -1,7 +1,7 @@
-//! What operators do to a zone: fail it over, restore it, drain it before it is worked on.
+//! Zone operations: fail a zone over, restore it, or drain it for maintenance.
 //!
-//! Invariant: a zone is drained only if all nodes of the other zones serve, vote and are not drained
-//! themselves: a zone that is taken away afterwards must not take the last quorum with it.
+//! Invariant: a zone is drained only if all nodes of the other zones serve, vote and are not drained, so that
+//! stopping the zone cannot lose the quorum.
 
 use bytes::Bytes;
 use http::Method;
@@ -14,7 +14,7 @@ use crate::connection::{Connected, operation_name};
 use crate::error::{ErrorKind, OpError, Result};
 use crate::http::json_body;
 
-/// Has a node carry out `failover` or `restore`. `Refused` when a guard refuses; see [`Connected::command`].
+/// Sends `failover` or `restore`. `Refused` if a safety check fails; see also [`Connected::command`].
 pub async fn request(
     connected: &Connected,
     zone: ZoneId,
@@ -23,7 +23,7 @@ pub async fn request(
 ) -> Result<ZoneOutcome> {
     connected.cluster.check_zone(zone)?;
     let request = ZoneRequest { operation: Some(operation_name()?), ..request };
-    let cure = format!("look at `hongbao zone list`, or repeat `zone {verb} {zone}`");
+    let cure = format!("check `hongbao zone list`, or repeat `hongbao zone {verb} {zone}`");
     let last = |node: NodeId| node.zone() == zone;
     connected.command(last, &format!("/v1/zones/{zone}/{verb}"), (&request, request.dry_run), &cure).await
 }
@@ -31,17 +31,17 @@ pub async fn request(
 #[derive(Debug, Serialize)]
 pub struct Drained {
     pub zone: ZoneId,
-    /// True if it was asked to hand over, not to take leaders again.
+    /// True for a drain, false for an undrain.
     pub drained: bool,
     pub dry_run: bool,
     pub moved: Vec<GroupMove>,
-    /// Groups that the zone leads still, or would hand over.
+    /// Groups that the zone still leads or, in a dry run, would hand over.
     pub left: Vec<String>,
 }
 
-/// Asks a zone's nodes to drain, or to take leaders again, and then the others to give them back. `NotFound`
-/// when there is no such zone, `Refused` when the others are not well, `Unavailable` or `Unknown` when one of
-/// its nodes does not answer. A group that cannot move is reported, not an error.
+/// Drains a zone's nodes, or undrains them and asks the other nodes to hand leaderships back. `NotFound` if
+/// there is no such zone, `Refused` if the other zones are unhealthy, `Unavailable` or `Unknown` if one of
+/// the zone's nodes does not answer. A group that cannot move is reported, and is not an error.
 pub async fn drain(connected: &Connected, zone: ZoneId, request: &DrainRequest) -> Result<Drained> {
     connected.cluster.check_zone(zone)?;
     let (here, elsewhere): (Vec<Node>, Vec<Node>) =
@@ -54,7 +54,7 @@ pub async fn drain(connected: &Connected, zone: ZoneId, request: &DrainRequest) 
     let mut outcome = Drained { zone, drained: drain, dry_run, moved: Vec::new(), left: Vec::new() };
     for node in &here {
         let report = connected.call(node, Method::POST, "/v1/drain", body.clone()).await;
-        let cure = "look at `hongbao zone list`, or repeat the command";
+        let cure = "check `hongbao zone list`, or repeat the command";
         let report: DrainReport = report.map_err(|error: OpError| error.of_command(dry_run, cure))?;
         outcome.moved.extend(report.moved);
         outcome.left.extend(report.left);
@@ -72,7 +72,7 @@ pub async fn drain(connected: &Connected, zone: ZoneId, request: &DrainRequest) 
 async fn check_well(connected: &Connected, nodes: &[Node]) -> Result<()> {
     let wrong = connected.reports(nodes).await.into_iter().filter_map(|(node, answer)| match answer {
         Ok(NodeReport { drained: true, .. }) => {
-            Some(format!("{node} is drained itself: undrain its zone first"))
+            Some(format!("{node} is already drained: undrain its zone first"))
         }
         Ok(report) if report.serving => None,
         Ok(report) => {
@@ -82,7 +82,7 @@ async fn check_well(connected: &Connected, nodes: &[Node]) -> Result<()> {
     });
     let wrong: Vec<String> = wrong.collect();
     ErrorKind::Refused.unless(wrong.is_empty(), || {
-        let why = "a drained zone is about to be taken away; all others must be well before";
+        let why = "A zone can be drained only while all nodes of the other zones serve.";
         format!("{}\n{why}", wrong.join("\n"))
     })
 }

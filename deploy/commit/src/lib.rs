@@ -1,10 +1,11 @@
 //! The git commit from which a program is built.
 //!
-//! This is a macro because a build script would have cargo compile its whole package again after every commit, and
-//! all that depends on it. The macro's expansion includes the files in which git keeps the current commit, so cargo
-//! compiles only the crate that calls it: call it from a `main.rs`.
+//! This is a macro because a build script would make cargo recompile its package, and all dependents, after
+//! every commit. The expansion includes the files in which git keeps the current commit, so cargo recompiles
+//! only the calling crate. Call it from a `main.rs`.
 //!
-//! Invariant: the expansion changes with the commit, and with the checkout when several share a target directory.
+//! Invariant: the expansion changes with the commit, and with the checkout when several share a target
+//! directory.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -13,8 +14,8 @@ use proc_macro::TokenStream;
 
 const DIGITS: usize = 12;
 
-/// Expands to an `Option<&'static str>`: the commit's first digits, followed by `-modified` if tracked files differ
-/// from it. `None` for a build outside git.
+/// Expands to an `Option<&'static str>`: the commit's first digits, followed by `-modified` if tracked files
+/// differ from it. `None` for a build outside git.
 #[proc_macro]
 pub fn current(_: TokenStream) -> TokenStream {
     let package = PathBuf::from(std::env::var_os("CARGO_MANIFEST_DIR").unwrap_or_default());
@@ -22,7 +23,8 @@ pub fn current(_: TokenStream) -> TokenStream {
     let files = if commit.is_some() { watched_files(&package) } else { Vec::new() };
     let includes: String =
         files.iter().map(|file| format!("const _: &[u8] = include_bytes!({file:?});")).collect();
-    // .cargo/config.toml sets this variable to the checkout's path, and cargo compares it with the last build's.
+    // .cargo/config.toml sets this variable to the checkout's path, and cargo compares it with the last
+    // build's.
     let checkout = r#"const _: Option<&str> = option_env!("HONGBAO_CHECKOUT");"#;
     format!("{{ {checkout} {includes} {commit:?} }}").parse().expect("the expansion is Rust")
 }
@@ -56,7 +58,8 @@ fn watched_files(package: &Path) -> Vec<PathBuf> {
     let branch = git(package, &["rev-parse", "--symbolic-full-name", "HEAD"]);
     match branch.and_then(|branch| existing(&branch)) {
         Some(branch) => files.push(branch),
-        // The branch has no file of its own. Its next commit makes one, which only the reflog and the index show.
+        // The branch has no file of its own. Its next commit makes one, which only the reflog and the index
+        // show.
         None => {
             files.extend(existing("logs/HEAD").or_else(|| existing("index")));
             files.extend(existing("packed-refs"));

@@ -1,14 +1,13 @@
-//! A node's roles, assembled: replica host, KV, queue, access, payment roles, listeners.
+//! Assembles a node from its roles: replica host, KV, queue, access, opener, settler and listeners.
 //!
 //! ```text
-//!   voter              copies of the groups; ports for Raft, peers and etcd's clients; only the first one of a zone
+//!   voter              replicas of all groups; Raft, peers and etcd ports; only a zone's first voter
 //!   access, opener     edge; with both also long links
 //!   settler            takes openings from the queue
-//!   control            first records of its zone
+//!   control            writes its zone's initial records
 //!   all                admin port
 //! ```
-//! Invariant: what a role needs of the outside world it gets from [`Environment`]; the simulator hands in
-//! others.
+//! Invariant: roles reach the outside world only through [`Environment`], which the simulator replaces.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -74,31 +73,31 @@ const LOOK_AT_STORAGE_EVERY: Duration = Duration::from_millis(500);
 
 #[derive(Clone)]
 pub struct Environment {
-    /// The machine's clocks; what runs on a node is handed event time instead.
+    /// The machine's clocks. The node's roles get event time instead.
     pub clock: Arc<dyn Clock>,
     pub net: Arc<dyn Net>,
     /// The same network without the cluster's TLS, for calls to other services.
     pub outside: Arc<dyn Net>,
-    /// Certificates for the ports; without them the network may name the callers itself.
+    /// Certificates for the ports. Without them, the network itself may identify callers.
     pub tls: Option<Arc<Tls>>,
     pub disk: Arc<dyn Disk>,
     pub storage: Arc<dyn Storage>,
-    /// Files and connections that this process may have open.
+    /// Maximum number of open files and connections.
     pub descriptors: u64,
     /// Threads for users' connections; without them these share the node's.
     pub threads: Option<Arc<UserThreads>>,
-    /// Line in which users' requests wait: that of these threads, or of a simulated processor.
+    /// Queue in which users' requests wait: that of these threads, or of a simulated processor.
     pub line: Option<Arc<dyn Line>>,
     /// The defaults, except in tests.
     pub tuning: Tuning,
 }
 
-/// Times, distances and bounds that must fit each other, and so are nobody's to set in `cluster.toml`.
+/// Timeouts and limits that depend on each other, and so cannot be set in `cluster.toml`.
 #[derive(Clone, Debug, Default)]
 pub struct Tuning {
     pub replica: ReplicaConfig,
     pub partition: PartitionConfig,
-    /// Size of the pages of long ranges, in place of the ports' own.
+    /// Page size for long ranges, overriding the ports' default.
     pub page_bytes: Option<usize>,
 }
 
@@ -126,7 +125,7 @@ impl Running {
         id: NodeId,
         environment: Environment,
     ) -> BoxFuture<'static, Result<Running>> {
-        // Boxed here, so that whoever starts nodes does not compile all of a node again.
+        // Boxed, so that calling crates do not compile the whole node again.
         Box::pin(Running::assemble(cluster, id, environment))
     }
 
@@ -202,7 +201,7 @@ impl Running {
         Ok(Running { host, access, payments, kv: groups.map(|groups| groups.kv), writer, services, failures })
     }
 
-    /// The groups on this node; what an operator's tools, and a simulator, look at and push.
+    /// Returns the host of this node's Raft groups, for tools and the simulator.
     pub fn host(&self) -> &Arc<Host> {
         &self.host
     }
@@ -211,7 +210,7 @@ impl Running {
         &self.payments
     }
 
-    /// Resolves when something has failed that the node cannot go on without.
+    /// Waits for a failure that the node cannot survive.
     pub async fn failed(&mut self) -> OpError {
         match self.failures.recv().await {
             Some(failure) => failure,
@@ -219,8 +218,8 @@ impl Running {
         }
     }
 
-    /// Leaves in good order: nothing more goes out, leaderships are handed over, storage is flushed. Fails
-    /// when storage could not be flushed; nothing acknowledged is lost then either.
+    /// Stops gracefully: stops issuing, hands over leaderships, and flushes storage. Fails if the flush
+    /// fails; even then, nothing acknowledged is lost.
     pub fn stop(self) -> BoxFuture<'static, Result<()>> {
         Box::pin(self.leave())
     }
@@ -238,23 +237,24 @@ impl Running {
         let handed_over = tokio::time::timeout(HANDOVER_WITHIN, self.host.drain());
         let ((), handed_over) = tokio::join!(served, handed_over);
         if handed_over.is_err() {
-            tracing::info!("some groups were not handed over: the other nodes elect their leaders");
+            tracing::info!("some groups were not handed over; the other nodes will elect new leaders");
         }
         if let Some(kv) = &self.kv {
             kv.end_streams();
         }
         if !tasks.end(STOP_WITHIN).await {
-            tracing::warn!("some tasks did not end in time");
+            tracing::warn!("some tasks did not stop in time and were aborted");
         }
         let flushed = self.host.shutdown().await;
-        // Streams of other nodes end with the groups that they are for. Who is cut off asks another node.
+        // Other nodes' streams end with their groups. A caller who is cut off asks another node.
         peers.end(PART_WITHIN).await;
         self.writer.stop();
         flushed.context(ErrorKind::Other, "flushing the state")
     }
 }
 
-/// Asks the other voters for the time and for their layout, both at once: a silent one delays the start only once.
+/// Asks the other voters for the time and for their layout, both at once: a silent one delays the start only
+/// once.
 async fn ask_voters(cluster: &Cluster, id: NodeId, environment: &Environment) -> (Timekeeper, Witnesses) {
     let Environment { net, clock, .. } = environment;
     tokio::join!(Timekeeper::start(cluster, id, net, clock), Witnesses::at_start(cluster, id, net))
@@ -365,7 +365,7 @@ async fn watch_groups(host: Arc<Host>, control: Arc<ControlMember>, fail: mpsc::
     let message = tokio::select! {
         biased;
         message = stopped_member(&host) => message,
-        error = control.run() => format!("control cannot be started again: {error}"),
+        error = control.run() => format!("cannot restart the control group: {error}"),
     };
     // Nobody listening means that the node is stopping.
     let _ = fail.send(OpError::new(ErrorKind::Other, message)).await;
@@ -378,7 +378,7 @@ async fn stopped_member(host: &Host) -> String {
         let mut needed = host.status().into_iter().filter(|group| group.group != CONTROL_GROUP);
         let stopped = needed.find_map(|group| Some((group.group, group.stopped?)));
         if let Some((group, reason)) = stopped {
-            return format!("{} stopped: {reason}", group_name(group));
+            return format!("Raft group {} stopped: {reason}", group_name(group));
         }
         if let Err(error) = host.check_storage() {
             return error.to_string();

@@ -1,4 +1,4 @@
-//! Who may do what: people, their approvals, the rights of certificates, and the journal of their commands.
+//! Authorisation: people, approvals, the rights of certificates, and the audit journal.
 
 pub(crate) mod approvals;
 pub(crate) mod certificates;

@@ -1,4 +1,4 @@
-//! Everything of a node that its admin endpoints work with.
+//! The parts of a node that its admin endpoints use.
 
 use std::sync::Arc;
 
@@ -32,7 +32,7 @@ pub(super) async fn receive(words: &[&str], body: Body) -> Result<Bytes> {
         ["builds", _, "roster" | "keys"] | ["resources", "manifest"] => 64,
         _ => 1,
     };
-    let what = format!("receiving the request, of at most {mebibytes_max} MiB");
+    let what = format!("receiving the request (at most {mebibytes_max} MiB)");
     to_bytes(body, mebibytes_max << 20).await.context(ErrorKind::Invalid, what)
 }
 
@@ -46,7 +46,7 @@ pub struct AdminContext {
     pub journals: Arc<JournalStore>,
     pub resources: Arc<ResourceStore>,
     pub host: Arc<Host>,
-    /// Only with copies of the groups.
+    /// `None` unless the node is a voter.
     pub control: Option<Arc<ControlMember>>,
     pub partitions: Vec<Arc<Partition>>,
     pub access: Arc<AccessNode>,
@@ -59,8 +59,8 @@ pub struct AdminContext {
 }
 
 impl AdminContext {
-    /// Reads the roster of a build. `Unavailable` when this node has none that is genuine: another node may,
-    /// so the caller goes on to the next one.
+    /// Reads the roster of a build. `Unavailable` if this node has no valid one, so that the caller tries the
+    /// next node.
     pub fn roster(&self, build: BuildId) -> Result<Roster> {
         self.store.roster(build).map_err(|error| self.elsewhere(&error))
     }
@@ -70,10 +70,10 @@ impl AdminContext {
     }
 
     fn elsewhere(&self, error: &OpError) -> OpError {
-        OpError::new(ErrorKind::Unavailable, format!("{} cannot judge this build: {error}", self.node))
+        OpError::new(ErrorKind::Unavailable, format!("{} cannot read this build: {error}", self.node))
     }
 }
 
 pub(super) fn parse_json<T: DeserializeOwned>(body: &[u8]) -> Result<T> {
-    serde_json::from_slice(body).context(ErrorKind::Invalid, "the body")
+    serde_json::from_slice(body).context(ErrorKind::Invalid, "invalid request body")
 }

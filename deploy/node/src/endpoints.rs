@@ -1,7 +1,7 @@
 //! The admin endpoints of a node (docs/reference/admin.md): HTTP/JSON for operators and their tools.
 //!
-//! Invariant: whatever changes something, or tells more than how a node is, passes the guard (`guard.rs`). Changes
-//! go through KvSvr's compare-and-write, so it does not matter which node is asked.
+//! Invariant: every call that changes something, or reveals more than a node's health, is checked by the
+//! guard (`authority/guard.rs`). Changes use KvSvr's compare-and-write, so any node can be asked.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -48,7 +48,7 @@ impl IntoResponse for Refusal {
     }
 }
 
-/// All endpoints. `token` is the cluster's own; with `None` nobody needs one.
+/// Returns the router for all endpoints. `token` is the cluster's own; with `None`, callers need no token.
 pub fn router(admin: Arc<AdminContext>, token: Option<String>) -> Router {
     let kv = Arc::clone(&admin.kv);
     let clock = Arc::clone(&admin.clock);
@@ -76,7 +76,8 @@ async fn answer(admin: Arc<AdminContext>, Call { method, path, body, by, holder 
         ("PUT", ["builds", build, "journals", chunk]) => {
             let build = parse(build)?;
             let name: ChunkName = parse(chunk)?;
-            let bytes = to_bytes(body, CHUNK_BYTES_MAX).await.context(ErrorKind::Invalid, "receiving it")?;
+            let bytes =
+                to_bytes(body, CHUNK_BYTES_MAX).await.context(ErrorKind::Invalid, "receiving a journal")?;
             let key = admin.journals.key(build, name.issuer).await?;
             local(|| admin.journals.take(build, name, &bytes, &key))
         }
@@ -88,10 +89,12 @@ async fn answer(admin: Arc<AdminContext>, Call { method, path, body, by, holder 
         (_, words) if method.is_safe() => Box::pin(read(&admin, words)).await,
         call => {
             let body = receive(call.1, body).await?;
-            // Letters that are written off and then stay in the queue could be paid twice: by hand, and after a redrive.
+            // Letters that are written off and then stay in the queue could be paid twice: by hand, and after
+            // a redrive.
             if let (["queue", "purge"], Some(holder)) = (call.1, &holder) {
-                let allowed =
-                    crate::authority::rights::permit((&[], Some(Treasurer)), holder, || "a purge".to_owned());
+                let allowed = crate::authority::rights::permit((&[], Some(Treasurer)), holder, || {
+                    "purge dead letters".to_owned()
+                });
                 allowed.map_err(|denied| OpError::new(ErrorKind::Denied, denied))?;
             }
             Box::pin(change(&admin, call, &body, &by)).await
@@ -190,7 +193,10 @@ async fn change(
         }
         ("PUT", ["builds", build, "keys"]) => {
             let list = control::decode::<KeyList>("the key list", body);
-            json(keys::install(kv, parse(build)?, &list.context(ErrorKind::Invalid, "the body")?).await?)
+            json(
+                keys::install(kv, parse(build)?, &list.context(ErrorKind::Invalid, "invalid request body")?)
+                    .await?,
+            )
         }
         ("POST", ["builds", build, "keys", verb @ ("revoke" | "activate")]) => {
             let verb = if *verb == "revoke" { Verb::Revoke } else { Verb::Activate };
@@ -227,7 +233,8 @@ struct PushedRoster {
 
 /// Writes a file as it comes: however many are pushed, none is held in memory.
 async fn take_in(mut arrival: Arrival, body: Body) -> Result<()> {
-    // Each write starts a thread while those of the writes before wait for a processor, and TLS brings 16 KiB a piece.
+    // Each write starts a thread while those of the writes before wait for a processor, and TLS brings 16 KiB
+    // a piece.
     const WRITE_BYTES: usize = 512 << 10;
     let mut pieces = body.into_data_stream();
     let mut unwritten = Vec::new();

@@ -1,7 +1,7 @@
 //! One node: what `hongbao serve` runs.
 //!
-//! Invariant: a node answers that it serves only when every group of it has a leader, its disk votes in each,
-//! its access role may seal, and opener and settler have the keys of the slots that have begun.
+//! Invariant: a node reports that it serves only if each of its groups has a leader, its disk votes in each,
+//! its access role can seal tickets, and its opener and settler have the keys of the slots that have begun.
 
 pub mod assembly;
 pub mod authority;
@@ -31,8 +31,8 @@ use world::subject::{NodeRole, Subject};
 use crate::assembly::{Environment, Running, Tuning};
 use crate::process::storage::RocksStorage;
 
-/// Runs one node until it is told to stop. Only an `insecure` one starts without certificates or an admin token, or takes
-/// connections without TLS.
+/// Runs one node until it is told to stop. Only an `insecure` node starts without certificates or an admin
+/// token, or accepts connections without TLS.
 pub async fn run(cluster_file: &Path, id: NodeId, insecure: bool) -> Result<()> {
     health::metrics::count_panics();
     let cluster = Cluster::load(cluster_file)?;
@@ -42,21 +42,21 @@ pub async fn run(cluster_file: &Path, id: NodeId, insecure: bool) -> Result<()> 
     let tls = cluster.tls(&id.to_string(), insecure)?;
     ErrorKind::Denied.unless(tls.is_some() || insecure, || {
         let why = "anyone who reaches a port could read and change everything";
-        let cure = "make some with `hongbao tls`, name their folder as tls_dir in cluster.toml, or start with --insecure";
-        format!("there are no certificates, so that {why}: {cure}")
+        let cure = "create them with `hongbao tls` and set tls_dir in cluster.toml, or start with --insecure";
+        format!("there are no certificates, so {why}: {cure}")
     })?;
     if let Some(tls) = &tls {
         check_roles(cluster.node(id)?, tls.certificate().subject(&cluster.name))?;
     }
     if insecure {
         tracing::warn!(
-            "started with --insecure: this node takes connections without TLS, from anyone who reaches it"
+            "started with --insecure: this node accepts connections without TLS from anyone who reaches it"
         );
     }
     ErrorKind::Denied.unless(cluster.admin_token(&RealDisk)?.is_some() || insecure, || {
         let why = "anyone who reaches the admin port could operate the cluster";
-        let cure = "name a file that holds one as admin_token_file in cluster.toml, or start with --insecure";
-        format!("there is no admin token, so that {why}: {cure}")
+        let cure = "set admin_token_file in cluster.toml, or start with --insecure";
+        format!("there is no admin token, so {why}: {cure}")
     })?;
     let secrets = [&cluster.admin_token_file, &cluster.history_key_file, &cluster.tls_dir];
     secrets.into_iter().flatten().chain([&cluster.node(id)?.data_dir]).try_for_each(|path| protect(path))?;
@@ -92,30 +92,31 @@ pub async fn run(cluster_file: &Path, id: NodeId, insecure: bool) -> Result<()> 
     ended
 }
 
-/// Checks that a node's certificate names the roles that `cluster.toml` gives it: without them others would refuse its
-/// calls.
+/// Checks that a node's certificate names the roles that `cluster.toml` gives it: without them others would
+/// refuse its calls.
 fn check_roles(node: &Node, certified: Option<Subject>) -> Result<()> {
     let has = |role: &&NodeRole| certified.as_ref().is_some_and(|subject| subject.plays(**role));
     let missing: Vec<String> = node.roles.iter().filter(|role| !has(role)).map(ToString::to_string).collect();
     ErrorKind::Denied.unless(missing.is_empty(), || {
         let id = node.id;
-let missing = missing.join(", ");
-        format!("the certificate of {id} lacks roles that it has in cluster.toml ({missing}): `hongbao tls issue {id}`")
+        let missing = missing.join(", ");
+        let fix = format!("run `hongbao tls issue {id}`");
+        format!("the certificate of {id} lacks roles that it has in cluster.toml ({missing}): {fix}")
     })
 }
 
-/// Takes away what others may do with a node's data or secrets. `Denied` if that is not possible.
+/// Removes other users' access to a node's data or secrets. `Denied` if that fails.
 pub fn protect(path: &Path) -> Result<()> {
     let shown = path.display();
     match make_private(path) {
         Ok(0) => {}
         Ok(count) => {
-            tracing::warn!(path = %shown, count, "others had access to these files; now they have not")
+            tracing::warn!(path = %shown, count, "removed other users' access to these files")
         }
         // A node that starts for the first time has no data.
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
         Err(error) => {
-            let cure = "give it to the node's user (`chown -R`), and run `chmod -R go=` on it";
+            let cure = "make the node's user its owner (`chown -R`), and run `chmod -R go=` on it";
             return Err(error)
                 .context(ErrorKind::Denied, format!("others may have access to {shown}: {cure}"));
         }
@@ -123,7 +124,7 @@ pub fn protect(path: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Raises the number of files that this process may open as far as the system lets it; returns it.
+/// Raises this process's limit on open files as far as the system allows, and returns the limit.
 pub fn raise_descriptors() -> u64 {
     let limit = getrlimit(Resource::Nofile);
     // Where this fails the old limit stays, and is judged next.

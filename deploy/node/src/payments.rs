@@ -1,8 +1,8 @@
-//! The opener and the settler of a node, from the moment the keys of the active build's first slot are here.
+//! Runs a node's opener and settler, once it has the keys of the active build's first slot.
 //!
-//! Invariant: they work for the build that is active, under the key list that stands in KvSvr: a revoked key
-//! is refused within a second, without a restart. Once a node says that a build has ended for it, it
-//! acknowledges no open of that build: refunds rely on it.
+//! Invariants: both work for the active build, under the current key list in KvSvr. A revoked key is refused
+//! within a second, without a restart. Once a node reports that a build has ended, it acknowledges no open of
+//! that build; refunds rely on this.
 
 pub(crate) mod late_opens;
 
@@ -45,10 +45,12 @@ use crate::files::store::TicketStore;
 
 const LOOK_EVERY: Duration = Duration::from_millis(250);
 
-/// Reasons for opener and settler to wait, for `hongbao status`.
-const SECRETS: &str = "the secrets of the event's build: run `hongbao deploy keys`, and bring it its bundle";
-const SHARE: &str = "the share of the slot's keys that another zone has to tell it";
-const RIGHT: &str = "a certificate with the role settler: run `hongbao tls issue`, and bring it its new one";
+/// What the opener and settler may wait for, as `hongbao status` shows it.
+const SECRETS: &str =
+    "the secrets of the event's build: run `hongbao deploy keys` and install the node's new bundle";
+const SHARE: &str = "another zone to send its share of the slot's keys: check that the other zones serve";
+const RIGHT: &str =
+    "a certificate with the role settler: run `hongbao tls issue` and install the new certificate";
 
 /// Packets in one page of a user's list.
 const LISTED_MAX: usize = 20;
@@ -75,7 +77,7 @@ pub struct Payments {
     /// Cloned by every open while it is under way.
     opening: Arc<()>,
     ended: Mutex<Option<BuildId>>,
-    /// Times that opens took.
+    /// Durations of opens.
     pub open_times: Histogram,
 }
 
@@ -95,7 +97,7 @@ impl Active {
         let fewer = self.locks.close(&self.keys.borrow(), &view.event, now);
         if let Some(ring) = fewer {
             self.keys.send_replace(Arc::new(ring));
-            tracing::info!("the keys of slots that are over are forgotten");
+            tracing::info!("dropped the keys of slots that are over");
         }
     }
 }
@@ -137,17 +139,17 @@ impl Payments {
         })
     }
 
-    /// Lets the settler take nothing more from the queue, or go on. The batch it has is finished.
+    /// Pauses or resumes the settler. It finishes its current batch first.
     pub fn pause_settling(&self, paused: bool) {
         self.paused.store(paused, Ordering::Relaxed);
     }
 
-    /// The build whose end this node has seen, with no open of it under way.
+    /// Returns the build that this node has seen end, once no open of it is in flight.
     pub fn ended(&self) -> Option<BuildId> {
         *self.ended.lock()
     }
 
-    /// Returns what a node that opens or settles lacks for packets that are out; `None` if it can.
+    /// Returns what the opener or settler lacks for issued packets; `None` if nothing.
     pub(crate) fn waits_for(&self) -> Option<&'static str> {
         let is_denied = self.settler().is_some_and(|settler| settler.is_denied());
         if is_denied { Some(RIGHT) } else { *self.waits_for.lock() }
@@ -157,8 +159,8 @@ impl Payments {
         self.settler.load_full()
     }
 
-    /// Waits for a build, then keeps opener and settler going until `stopped`.
-    /// While the node is `drained` nothing is settled here; what was taken before is finished.
+    /// Waits for a build, then runs the opener and settler until `stopped`. While the node is `drained`, the
+    /// settler finishes its batch and takes no more.
     pub(super) async fn run(
         self: Arc<Self>,
         others: Arc<Neighbours>,
@@ -176,7 +178,7 @@ impl Payments {
                 match self.look(&mut active, &others).await {
                     Ok(due) => is_due = due,
                     Err(failure) => {
-                        tracing::warn!(%failure, "the payment roles cannot be brought up to date")
+                        tracing::warn!(%failure, "cannot update the opener and settler; retrying")
                     }
                 }
                 // Also while KvSvr does not answer.
@@ -349,13 +351,15 @@ impl Payments {
         let places = groups.map(|group| self.row_lists[group as usize].try_acquire());
         let Ok(_places) = places.collect::<Result<Vec<_>, _>>() else { return Ok(None) };
         let (opens, unexplained) = trace_user(&*self.kv, user, opened).await?;
-        unexplained.iter().for_each(|problem| tracing::error!(%user, %problem, "an open is unexplained"));
+        unexplained
+            .iter()
+            .for_each(|problem| tracing::error!(%user, %problem, "cannot explain an open in a user's list"));
         Ok(Some(opens))
     }
 }
 
-/// Returns true while settlement is switched off. The switch ends when nothing can be opened any more: users wait
-/// for their money, and a refund for an empty queue.
+/// Returns true while settlement is switched off. The switch ends when nothing can be opened any more: users
+/// wait for their money, and a refund for an empty queue.
 fn is_held(record: &EventRecord, now: UnixMs) -> bool {
     let can_open = record.accepts_opens(now) && now <= record.last_ticket_ends();
     can_open && !record.steering.rules.at(now).switches.settling
@@ -426,7 +430,7 @@ mod tests {
         check(EventState::Closed, Some(410), 410);
     }
 
-    /// Returns payments whose queue and KV have two groups each, none with a leader: who gets a place waits.
+    /// Returns payments whose queue and KV have two groups each, none with a leader, so every list waits.
     fn without_leaders() -> Arc<Payments> {
         let node: NodeId = "a1".parse().expect("a node");
         let net: Arc<dyn Net> = Arc::new(TcpNet);

@@ -4,13 +4,14 @@
 //!   the command        approve           the command again      its deed is done
 //!   ----------> waiting ------> approved ----------------> in use ---------------> spent
 //! ```
-//! An approval cannot be spent in the same write that does the deed, and one command may reach several nodes at once. So
-//! the first use ties the approval to the version of the record that the deed changes, and every deed is a write that is
-//! conditional on that version. However many requests pass with the approval, at most one of them changes anything, even
-//! if no node lives to mark it as spent.
+//! A deed is an action that needs two treasurers. An approval cannot be spent in the same write that does the
+//! deed, and one command may reach several nodes at once. So the first use ties the approval to the version
+//! of the record that the deed changes, and every deed is a write conditional on that version. However many
+//! requests pass with the approval, at most one changes anything, even if no node survives to mark it as
+//! spent.
 //!
-//! Invariants: nobody approves their own deed. A request only moves forward, by conditional writes. Asking for the same
-//! deed again makes a request with another id, so that a late `approve` does not reach it.
+//! Invariants: nobody approves their own deed. A request only moves forward, by conditional writes. Asking
+//! for the same deed again makes a request with a new id, so that a late `approve` does not reach it.
 //!
 //! Not here: which commands are deeds, and what they name (`deeds.rs`).
 
@@ -33,22 +34,24 @@ const ATTEMPTS_MAX: u32 = 8;
 /// Expired requests that a new one clears away.
 const CLEARED_MAX: usize = 16;
 
-/// Something that takes two treasurers.
+/// An action that needs two treasurers.
 #[derive(Clone, Debug)]
 pub(crate) struct Deed {
-    /// Names everything that the deed acts on. A repeated command has the same sentence.
+    /// Names everything that the deed acts on. It is hashed into the request's id, so it is the deed's
+    /// identity: rewording it voids pending approvals, and nodes of two versions would disagree.
     pub sentence: String,
-    /// Figures for the approver that may differ when the command is repeated.
+    /// Figures for the approver. They are not part of the identity, and may differ when the command is
+    /// repeated.
     pub figures: Option<String>,
     pub end: DeedEnd,
 }
 
-/// Place at which a deed is completed.
+/// Where a deed is completed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum DeedEnd {
     /// The endpoint writes one record, if that still has this version.
     Write { version: i64 },
-    /// The treasurer's machine goes on at the peers port, for as long as the approval is in use.
+    /// The treasurer's machine continues at the peers port, for as long as the approval is in use.
     PeersPort,
 }
 
@@ -108,7 +111,7 @@ fn newest<'r>(
     same.max_by_key(|(_, request)| request.record.round)
 }
 
-/// Returns the version for which a person has last used an approval of this deed.
+/// Returns the version at which a person last used an approval of this deed.
 pub(crate) async fn used_at(kv: &dyn Kv, asker: &str, sentence: &str, now: UnixMs) -> Result<Option<i64>> {
     let requests = all(kv).await?;
     Ok(newest(&requests, asker, sentence, now).and_then(|(_, request)| request.record.version))
@@ -129,13 +132,14 @@ fn next(request: &Approval, end: DeedEnd) -> Next {
         ApprovalState::Waiting => Next::Wait,
         ApprovalState::Approved => Next::Begin,
         ApprovalState::InUse if is_same_attempt => Next::Continue,
-        // Another node has done the write since this one read the version, so this one's write will do nothing.
+        // Another node has done the write since this one read the version, so this one's write will do
+        // nothing.
         ApprovalState::Spent if is_same_attempt && end != DeedEnd::PeersPort => Next::Continue,
         ApprovalState::InUse | ApprovalState::Spent | ApprovalState::Obsolete => Next::AskAgain,
     }
 }
 
-/// Takes the approval of a deed into use. `Refused`, with the id to approve, as long as there is none.
+/// Starts using the approval of a deed. `Refused`, with the id to approve, until there is one.
 pub(crate) async fn take(kv: &dyn Kv, asker: &str, deed: &Deed, reason: &str, now: UnixMs) -> Result<Permit> {
     for _ in 0..ATTEMPTS_MAX {
         let requests = all(kv).await?;
@@ -203,15 +207,21 @@ async fn ask(kv: &dyn Kv, requests: &Requests, deed: &Deed, request: Approval) -
 
 fn waiting(deed: &Deed, id: &str) -> OpError {
     let fix = format!("Ask one to run `hongbao approve {id}`, then repeat this command.");
-    OpError::new(ErrorKind::Refused, format!("it takes a second treasurer to {}.\n{fix}", described(deed)))
+    OpError::new(
+        ErrorKind::Refused,
+        format!("a second treasurer must approve this request: {}.\n{fix}", described(deed)),
+    )
 }
 
 fn contended() -> OpError {
-    OpError::new(ErrorKind::Conflict, "others keep changing this request: see `hongbao approvals`")
+    OpError::new(
+        ErrorKind::Conflict,
+        "another command changed this request at the same time: check `hongbao approvals`",
+    )
 }
 
-/// Records a treasurer's approval. `NotFound` if there is no such request, `Denied` for its asker, `Conflict` if it does
-/// not wait for one.
+/// Records a treasurer's approval. `NotFound` if there is no such request, `Denied` for its requester,
+/// `Conflict` if it is not waiting.
 pub(crate) async fn approve(kv: &dyn Kv, id: &str, by: &str, now: UnixMs) -> Result<Approval> {
     let seen = records::get::<Approval>(kv, &key(id)).await?.filter(|seen| seen.record.holds(now));
     let missing = format!("there is no request {id}: see `hongbao approvals`. Requests expire after an hour");
@@ -224,9 +234,9 @@ pub(crate) async fn approve(kv: &dyn Kv, id: &str, by: &str, now: UnixMs) -> Res
         ApprovalState::Waiting => None,
         ApprovalState::Approved if approver == by => return Ok(record),
         ApprovalState::Approved => Some(format!("{approver} has approved it already")),
-        ApprovalState::InUse | ApprovalState::Spent => {
-            Some(format!("{asker} has used the approval of {approver}. Another deed takes a new request"))
-        }
+        ApprovalState::InUse | ApprovalState::Spent => Some(format!(
+            "{asker} has already used the approval of {approver}. Another action needs a new request"
+        )),
         ApprovalState::Obsolete => {
             Some(format!("an earlier version of hongbao stored it. Ask {asker} to repeat the command"))
         }
@@ -272,7 +282,8 @@ async fn in_use(kv: &dyn Kv, beginning: &str, now: UnixMs) -> Result<BTreeMap<St
     Ok(found)
 }
 
-/// Returns the beginning of every deed that credits packets of this build.
+/// Returns the prefix of every deed that credits packets of this build. Nodes of every version find a stored
+/// approval by these words, so they must not change.
 pub(crate) fn credit_of(build: BuildId) -> String {
     format!("credit or turn down all pending packets of build {build}")
 }
@@ -293,12 +304,13 @@ pub(crate) async fn end_credit(kv: &dyn Kv, asker: &str, build: BuildId, now: Un
     Ok(())
 }
 
-/// Returns the beginning of the deed that purges the dead letters with this digest.
+/// Returns the prefix of the deed that purges the dead letters with this digest. Stored approvals are found
+/// by these words, so they must not change.
 pub(crate) fn purge_of(letters: Digest) -> String {
     format!("purge the dead letters with digest {letters}")
 }
 
-/// Lets the approval to purge the letters with this digest cover their numbers, which are given by partition.
+/// Records, by partition, the numbers of the letters that the approval for this digest covers.
 pub(crate) async fn begin_purge(
     kv: &dyn Kv,
     digest: Digest,
@@ -323,7 +335,7 @@ pub(crate) async fn may_purge(
     Ok(covering.and_then(|(id, approval)| Permit::of(id, approval)))
 }
 
-/// Takes purged letters off an approval, and spends it with the last one.
+/// Removes purged letters from an approval, and spends it with the last one.
 pub(crate) async fn note_purged(kv: &dyn Kv, id: &str, partition: u32, seqs: &[u64]) -> Result<()> {
     let take_off = |approval: &mut Approval| {
         approval.letters.entry(partition).or_default().retain(|seq| !seqs.contains(seq));

@@ -1,7 +1,7 @@
-//! A node's certificates: what it says of them, and the list of those that nobody believes any more.
+//! Reports on a node's certificates, and keeps its list of revoked certificates current.
 //!
-//! Invariant: a certificate that is revoked in KvSvr is worth nothing at a node within two seconds; a node that is cut off
-//! keeps the list that it knows.
+//! Invariant: a node rejects a certificate within two seconds of its revocation in KvSvr. A node that is cut
+//! off keeps the last list that it read.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,14 +14,16 @@ use world::net::Tls;
 
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
-/// Keeps the list of revoked certificates up to date, and has new files read although nobody connects. Does not
-/// return.
+/// Polls the list of revoked certificates, and reloads changed certificate files even if nobody connects.
+/// Never returns.
 pub(crate) async fn follow_revoked(kv: Arc<dyn Kv>, tls: Option<Arc<Tls>>) {
     let Some(tls) = tls else { return std::future::pending().await };
     loop {
         match pki::revoked(&*kv).await {
             Ok(list) => tls.revoke(list.certificates.keys().map(|certificate| certificate.0).collect()),
-            Err(error) => tracing::debug!(%error, "the list of revoked certificates stays as it is"),
+            Err(error) => {
+                tracing::debug!(%error, "cannot read the list of revoked certificates; keeping the last one")
+            }
         }
         tls.is_behind();
         tokio::time::sleep(LOOK_EVERY).await;

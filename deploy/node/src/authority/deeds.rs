@@ -1,11 +1,11 @@
-//! The commands that take two treasurers, and what each of them acts on.
+//! The commands that need two treasurers ("deeds"), and what each acts on.
 //!
-//! To add one, give it a variant of [`Proposal`], an arm in [`recognise`] and one in [`Judge::judge`]. Its endpoint must
-//! write only if the record still has the version that the request names.
+//! To add one, give it a variant of [`Proposal`], an arm in [`recognise`] and one in [`Judge::judge`]. Its
+//! endpoint must write only if the record still has the version that the request names.
 //!
-//! Invariants: a deed's sentence names everything that it acts on. A request goes on without an approval only if it
-//! cannot change anything: it names a version that is gone, or asks for what that version has already. That is how a
-//! command is repeated after its answer was lost.
+//! Invariants: a deed's sentence names everything that it acts on. A request proceeds without an approval
+//! only if it cannot change anything: it names an outdated version, or asks for what is already so. That lets
+//! a caller repeat a command whose response was lost.
 //!
 //! Not here: the life of an approval (`approvals.rs`).
 
@@ -72,7 +72,7 @@ pub(crate) enum Proposal {
     AddTreasurer(PersonRequest),
 }
 
-/// Finds out whether a command is one that takes two treasurers.
+/// Returns the proposal in a command, or `None` if the command needs only one person.
 pub(crate) async fn recognise(kv: &dyn Kv, call: (&str, &[&str]), body: &[u8]) -> Result<Option<Proposal>> {
     Ok(match call {
         ("PUT", ["event"]) => Some(Proposal::Activate(parse_json(body)?)),
@@ -86,7 +86,7 @@ pub(crate) async fn recognise(kv: &dyn Kv, call: (&str, &[&str]), body: &[u8]) -
             takes_two.then_some(Proposal::Event(request))
         }
         ("POST", ["builds", build, "keys", "activate"]) => {
-            let build = build.parse().context(ErrorKind::Invalid, "the build")?;
+            let build = build.parse().context(ErrorKind::Invalid, "invalid build id")?;
             Some(Proposal::ActivateKeys(build, parse_json(body)?))
         }
         ("POST", ["money"]) => match parse_json(body)? {
@@ -114,18 +114,19 @@ pub(crate) async fn recognise(kv: &dyn Kv, call: (&str, &[&str]), body: &[u8]) -
     })
 }
 
-/// Returns true if a request to resume may meet a closed event. A version that is still to come may be a closed one.
+/// Returns true if a request to resume may meet a closed event. A version that is still to come may be a
+/// closed one.
 async fn may_reopen(kv: &dyn Kv, request: &EventRequest) -> Result<bool> {
     let Some(active) = records::event(kv).await? else { return Ok(false) };
     Ok(active.record.state == EventState::Closed || active.record.steering.version < request.version)
 }
 
-/// Conditions under which a proposal goes on to its endpoint.
+/// Conditions under which a proposal proceeds to its endpoint.
 #[derive(Default)]
 pub(crate) struct Verdict {
     /// Deed that has to be approved first.
     pub deed: Option<Deed>,
-    /// Request in place of the caller's: the same, tied to the state that was judged.
+    /// Replacement for the caller's request, tied to the state that was judged.
     pub request: Option<Bytes>,
 }
 
@@ -209,7 +210,7 @@ impl Judge<'_> {
         let mut escrow = books.iter().filter(|(account, _)| account.kind == AccountKind::Escrow);
         let left = escrow.try_fold(0_i64, |sum, (_, fen)| sum.checked_add(fen))?;
         let left = Fen::new(left.try_into().ok()?);
-        Some(format!("of {worth}, {left} yuan were unopened at the time of the request"))
+        Some(format!("the build holds {worth}; {left} yuan were unopened at the time of the request"))
     }
 
     /// Judges the return of revoked keys. The sentence names the list, so that no later revocation is undone.
@@ -226,7 +227,8 @@ impl Judge<'_> {
             };
             let names = keys::names(&request.keys, &request.nodes);
             let sentence = format!(
-                "put the revoked keys {names} of build {build} back into use (key list {seen}); they cover {worth}"
+                "put the revoked keys {names} of build {build} back into use (key list {seen}); they cover \
+                 {worth}"
             );
             deed = Some(Deed { sentence, figures: None, end: DeedEnd::Write { version: seen } });
         }
@@ -282,8 +284,8 @@ impl Judge<'_> {
     }
 }
 
-/// Returns true if a request names the revision that a record has, and false if it names one that is gone. `Conflict` for
-/// one that is still to come: nobody can judge what the request would do then.
+/// Returns true if a request names the revision that a record has, and false if it names one that is gone.
+/// `Conflict` for one that is still to come: nobody can judge what the request would do then.
 fn is_current(seen: i64, revision: i64) -> Result<bool> {
     if revision < seen {
         let message =
@@ -293,7 +295,8 @@ fn is_current(seen: i64, revision: i64) -> Result<bool> {
     Ok(seen == revision)
 }
 
-/// Says what a step does to an event. `None` if it changes nothing in this state, or needs only one person there.
+/// Says what a step does to an event. `None` if it changes nothing in this state, or needs only one person
+/// there.
 fn event_sentence(active: &EventRecord, step: &Step) -> Option<String> {
     let event = format!("event {} (build {})", active.event, active.build);
     match (step, active.state) {
@@ -313,12 +316,12 @@ fn credit(build: BuildId, findings: &[String], pending: Stake) -> Deed {
     if !findings.is_empty() {
         sentence.push_str(&format!(", in spite of these findings: {}", findings.join(", ")));
     }
-    let figures = Some(format!("the asker counted {pending} at the time of the request"));
+    let figures = Some(format!("the requester counted {pending} at the time of the request"));
     Deed { sentence, figures, end: DeedEnd::PeersPort }
 }
 
-/// Spends the approval of a credit when the treasurer's machine reports it done. After any other outcome the command can
-/// be repeated.
+/// Spends the approval of a credit when the treasurer's machine reports success. After any other outcome, the
+/// command can be repeated.
 pub(crate) async fn conclude(kv: &dyn Kv, by: &str, request: &MoneyRequest, now: UnixMs) -> Result<()> {
     match &request.step {
         MoneyStep::Credited(end) if end.outcome == Outcome::Done => {

@@ -1,12 +1,13 @@
-//! People's writes to the data groups and purges of the queue, in the journal of commands: they pass the peers port, and no guard.
+//! Journals and checks people's direct writes to the data groups, and their purges of the queue. These arrive
+//! at the peers port, so the admin port's guard never sees them.
 //!
-//! Treasurers preload, credit, refund and purge from their own machines, and `hongbao` announces that at the admin port.
-//! Another program need not.
+//! Treasurers preload, credit, refund and purge from their own machines. `hongbao` announces that at the
+//! admin port, but another program might not.
 //!
-//! Invariants: a person's write is proposed only if the journal has an entry of this person and node that is less than a
-//! minute old; a purge, only after an entry that names its messages. Where money takes two treasurers, credits are taken
-//! only while an approved one is under way, and a purge only of the letters that were approved. No node takes a refund
-//! while the queue holds an opening.
+//! Invariants: a person's write is proposed only if the journal has an entry for that person and node that is
+//! less than a minute old. A purge runs only after an entry that names its messages. With two treasurers,
+//! credits are accepted only during an approved credit, and a purge only for the approved letters. No node
+//! accepts a refund while the queue holds an opening.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -89,12 +90,14 @@ impl DirectWrites {
     async fn no_refund(&self) -> Result<Option<String>> {
         // The end comes first: until then the queue fills again.
         if records::event(&*self.kv).await?.is_none_or(|event| event.record.state != EventState::Ended) {
-            return Ok(Some("the event has not ended: `hongbao refund run` ends it".to_owned()));
+            return Ok(Some(
+                "the event has not ended: use `hongbao refund run`, which ends it first".to_owned(),
+            ));
         }
         // A queue that is silent holds up refunds, and nothing else.
         Ok(match tokio::time::timeout(COUNTED_WITHIN, check_drained(&*self.queue)).await {
             Ok(drained) => drained.err().map(|why| why.to_string()),
-            Err(_) => Some("the queue does not say whether it is empty: repeat the command".to_owned()),
+            Err(_) => Some("cannot check that the queue is empty: repeat the command".to_owned()),
         })
     }
 
@@ -106,7 +109,7 @@ impl DirectWrites {
             return Ok(());
         }
         let of = self.write(Note::Begun(command(by.clone(), from, "write to the books"))).await?;
-        let message = format!("the holder of this certificate may try at {} for a minute", self.node);
+        let message = format!("this certificate may write to the books through {} for one minute", self.node);
         self.write(Note::Ended { of, end: End { outcome: Outcome::Unknown, message, changes: Vec::new() } })
             .await?;
         entered.insert(by, now);
@@ -124,12 +127,11 @@ impl DirectWrites {
         let body =
             axum::body::to_bytes(axum::body::Body::new(body), PURGE_BYTES_MAX).await.unwrap_or_default();
         let PurgeRequest { partition, seqs } =
-            message(&body).context(ErrorKind::Invalid, "this is no purge")?;
-        entry.request = format!("messages {seqs:?} of partition {partition}");
+            message(&body).context(ErrorKind::Invalid, "the request is not a valid purge")?;
+        entry.request = format!("messages {} of partition {partition}", listed(&seqs));
         let permit = approvals::may_purge(&*self.kv, partition, &seqs, self.clock.now()).await?;
         ErrorKind::Denied.unless(!self.takes_two || permit.is_some(), || {
-            "to purge these letters takes a second treasurer: `hongbao queue purge` asks for an approval"
-                .to_owned()
+            "a second treasurer must approve this purge: request that with `hongbao queue purge`".to_owned()
         })?;
         entry.approved_by = permit.as_ref().map(|permit| permit.approver.clone());
         let of = self.write(Note::Begun(entry)).await?;
@@ -140,7 +142,7 @@ impl DirectWrites {
         let body = collected.to_bytes();
         let end = match (message(&body), Status::from_header_map(&head.headers)) {
             (Some(PurgeReply { seqs }), _) => {
-                End::of(&Ok(()), vec![format!("messages {seqs:?}: dead -> purged")])
+                End::of(&Ok(()), vec![format!("messages {}: dead -> purged", listed(&seqs))])
             }
             (None, status) => {
                 let status = status.unwrap_or_else(|| Status::unknown("the queue's answer cannot be read"));
@@ -152,10 +154,10 @@ impl DirectWrites {
         if let Some(permit) = permit.filter(|_| end.outcome == Outcome::Done)
             && let Err(error) = approvals::note_purged(&*self.kv, &permit.id, partition, &seqs).await
         {
-            tracing::warn!(approval = permit.id, %error, "an approval still names letters that are purged");
+            tracing::warn!(approval = permit.id, %error, "cannot remove the purged letters from their approval");
         }
         if let Err(error) = self.write(Note::Ended { of, end: end.clone() }).await {
-            tracing::error!(entry = of, ?end, %error, "the journal lacks the outcome of a purge");
+            tracing::error!(entry = of, %end, %error, "cannot write the outcome of a purge to the journal");
         }
         let body = match trailers {
             Some(trailers) => Body::new(Full::new(body).with_trailers(ready(Some(Ok(trailers))))),
@@ -169,7 +171,12 @@ impl DirectWrites {
     }
 }
 
-/// Decodes a body of gRPC with one message that is not compressed.
+fn listed(seqs: &[u64]) -> String {
+    let numbers: Vec<String> = seqs.iter().map(ToString::to_string).collect();
+    if numbers.is_empty() { "(none)".to_owned() } else { numbers.join(", ") }
+}
+
+/// Decodes a gRPC body with one uncompressed message.
 fn message<T: Message + Default>(body: &[u8]) -> Option<T> {
     T::decode(body.get(5..).filter(|rest| body[..5] == (rest.len() as u64).to_be_bytes()[3..])?).ok()
 }
@@ -182,7 +189,7 @@ fn command(by: String, from: Source, call: &str) -> Command {
     Command { by, role, from, call, request, reason, approved_by }
 }
 
-/// Services of the peers port.
+/// The services of the peers port, with people's writes journalled.
 #[derive(Clone)]
 pub(crate) struct Journalled(pub Checked, pub Arc<DirectWrites>);
 
@@ -214,7 +221,8 @@ impl Service<Request<Body>> for Journalled {
                 // It ends although its caller has gone, so that its outcome is known.
                 let entry = command(by, from, "purge dead letters");
                 let purged = tokio::spawn(async move { writes.purge(entry, request, checked).await }).await;
-                let purged = purged.context(ErrorKind::Unknown, "the purge ended in a panic").flatten();
+                let purged =
+                    purged.context(ErrorKind::Unknown, "the purge panicked; see the node's log").flatten();
                 return Ok(purged.unwrap_or_else(|error| match error.kind {
                     ErrorKind::Denied | ErrorKind::Invalid => {
                         Status::permission_denied(error.message).into_http()
@@ -222,7 +230,8 @@ impl Service<Request<Body>> for Journalled {
                     _ => Status::unavailable(error.message).into_http(),
                 }));
             }
-            // Consent is that of the moment at which the write is here: a caller may keep a call silent for days.
+            // Consent is that of the moment at which the write is here: a caller may keep a call silent for
+            // days.
             let (head, body) = request.into_parts();
             let Ok(body) = axum::body::to_bytes(axum::body::Body::new(body), WRITE_BYTES_MAX).await else {
                 return Ok(CallError::Unavailable(String::new()).status().into_http());
@@ -234,7 +243,7 @@ impl Service<Request<Body>> for Journalled {
                     checked.call(request).await
                 }
                 _ => {
-                    tracing::warn!("a write to the books is refused: the journal of commands takes no entry");
+                    tracing::warn!("refused a write to the books: cannot journal or check it");
                     Ok(CallError::Unavailable(String::new()).status().into_http())
                 }
             }
@@ -351,7 +360,7 @@ mod tests {
         let acts = acts(check(&journal::page(&*kv, 0).await.expect("read").entries).expect("sound"));
         let told: Vec<_> =
             acts.iter().map(|it| (&*it.command.request, it.command.approved_by.as_deref())).collect();
-        assert_eq!(told, [("messages [7, 9] of partition 3", Some("bob"))]);
+        assert_eq!(told, [("messages 7, 9 of partition 3", Some("bob"))]);
         clock.advance(Duration::from_secs(3_601));
         assert_eq!(purge(ada(PersonRole::Treasurer)).await, Code::PermissionDenied);
     }

@@ -1,10 +1,11 @@
-//! Decides who may do what on the admin port, and has every command leave its entries in the journal.
+//! Authorises calls to the admin port, and records every command in the audit journal.
 //!
 //! ```text
-//!   request -> its row in world::rights -> identify -> a deed for two treasurers? -> entry -> work -> entry with the outcome
+//!   request -> look up right -> identify caller -> check approval -> entry -> work -> outcome entry
 //! ```
-//! Invariants: a call without a row reaches no endpoint. A caller is judged by the head before a byte of the body is read. No command acts before its entry
-//! stands. It ends although its caller has gone, so that its outcome is known.
+//! Invariants: a call without a row in `world::rights` reaches no endpoint. The caller is checked from the
+//! request's head, before any of the body is read. No command acts before its entry is stored. A command runs
+//! to its end even if the caller disconnects, so that its outcome is known.
 //!
 //! Not here: which commands are deeds (`deeds.rs`).
 
@@ -63,7 +64,7 @@ pub(crate) struct Guard {
     clock: Arc<dyn Clock>,
     /// The cluster's own token. With `None` nobody needs one.
     token: Option<String>,
-    /// True if what moves or ends money takes two treasurers.
+    /// True if moving or writing off money needs two treasurers.
     takes_two: bool,
     worth: Worth,
     known: tokio::sync::Mutex<Known>,
@@ -77,7 +78,7 @@ struct Known {
     people: Option<Arc<People>>,
 }
 
-/// A call that its caller may make.
+/// An authorised call.
 pub(crate) struct Call {
     pub method: Method,
     pub path: String,
@@ -96,18 +97,19 @@ struct Caller {
     name: String,
     role: PersonRole,
     from: Source,
-    /// True if the caller is a treasurer unless the cluster has two, and this node cannot read whether it has.
+    /// True if the caller is a treasurer unless the cluster has two, and this node cannot read whether it
+    /// has.
     may_be_treasurer: bool,
 }
 
 impl Caller {
     fn check(&self, least: PersonRole) -> Result<()> {
         ErrorKind::Unavailable.unless(least <= self.role || !self.may_be_treasurer, || {
-            "your role cannot be checked: repeat the command when two of three zones serve".to_owned()
+            "this node cannot check your role: try again when two of three zones serve".to_owned()
         })?;
         ErrorKind::Denied.unless(least <= self.role, || {
             let Caller { name, role, .. } = self;
-            format!("{name} is {role}, and this takes the role {least}: see `hongbao person list`")
+            format!("{name} has the role {role}, but this command needs the role {least}: see `hongbao person list`")
         })
     }
 }
@@ -133,7 +135,7 @@ impl Guard {
         Arc::new(Guard { node, kv, clock, token, takes_two, worth, known, wrong, last_wrong })
     }
 
-    /// Has `work` done for a request, if its caller may make it.
+    /// Authorises a request, and runs `work` on it.
     pub async fn pass<F>(
         self: Arc<Guard>,
         request: Request,
@@ -152,7 +154,7 @@ impl Guard {
             Some(Right::Unrecorded(role) | Right::Command(role)) => role,
             Some(Right::Anybody | Right::Certified(..)) => {
                 if let (Some(Right::Certified(nodes, people)), Some(caller)) = (right, &holder) {
-                    let allowed = rights::permit((nodes, people), caller, || format!("{method} {path}"));
+                    let allowed = rights::permit((nodes, people), caller, || format!("call {method} {path}"));
                     allowed.map_err(|denied| OpError::new(ErrorKind::Denied, denied))?;
                 }
                 return work(Call { method, path, body, by: ANYBODY.to_owned(), holder }).await;
@@ -161,7 +163,7 @@ impl Guard {
         };
         let caller = self.identify(&head).await?;
         if let Err(denied) = caller.check(role) {
-            // Adding the second treasurer takes the role from who does it, who may still have to repeat the command.
+            // Adding the second treasurer demotes the cluster's token, whose holder may still need to retry.
             if !(self.takes_two && caller.role == Operator && method == Method::PUT && words == ["people"]) {
                 return Err(denied);
             }
@@ -187,18 +189,19 @@ impl Guard {
         }
         let acting =
             async move { self.carry_out(caller, (proposal, asked.reason), (call, body), work).await };
-        tokio::spawn(acting).await.context(ErrorKind::Other, "the command ended in a panic")?
+        tokio::spawn(acting).await.context(ErrorKind::Other, "the command panicked; see the node's log")?
     }
 
-    /// Turns the identity that a caller proves into a name and a role: by a token of one's own, by a certificate, or by the
-    /// cluster's token. Every way to prove one belongs here.
+    /// Turns the identity that a caller proves into a name and a role: by a token of one's own, by a
+    /// certificate, or by the cluster's token. Every way to prove one belongs here.
     async fn identify(&self, head: &Parts) -> Result<Caller> {
         let from: Source = head.extensions.get().copied().unwrap_or_default();
         let certified = match head.extensions.get::<Arc<PeerIdentity>>().map(|identity| &identity.subject) {
             Some(Subject::Person { name, role }) => Some((name.clone(), *role)),
             // Whoever has broken into a machine has the cluster's token, too.
             Some(Subject::Node { node, .. }) if self.token.is_some() => {
-                let message = format!("{node} is a node, and people give commands: use your own certificate");
+                let message =
+                    format!("node {node} may not run operators' commands: use your own certificate");
                 return Err(OpError::new(ErrorKind::Denied, message));
             }
             _ => None,
@@ -208,7 +211,7 @@ impl Guard {
         let given = given.and_then(|value| value.strip_prefix("Bearer ")).map(|it| Digest::of(it.as_bytes()));
         let is_held_up = given.is_some() && self.wrong.lock().is_held_up(from, self.clock.uptime());
         ErrorKind::Unavailable.unless(!is_held_up, || {
-            format!("too many wrong tokens came from {from}: end what sends them, and repeat in a second")
+            format!("too many wrong tokens came from {from}: stop the program that sends them, and try again in a second")
         })?;
         let unnamed = |name: &str| Some((name.to_owned(), Treasurer));
         let found = match (&self.token, given) {
@@ -241,8 +244,8 @@ impl Guard {
                            HONGBAO_TOKEN_FILE to the file with yours";
             return Err(OpError::new(ErrorKind::Denied, message));
         };
-        // Every node has the cluster's token, and who has the authority's key can issue any certificate: they make
-        // treasurers, and are none once there are two.
+        // Every node has the cluster's token, and the holder of the CA's key can issue any certificate. So
+        // both can appoint treasurers, but count only as operators once there are two.
         let mut caller = Caller { name, role, from, may_be_treasurer: false };
         if role == Treasurer && self.takes_two {
             // Reads take no treasurer, and need not wait for KvSvr.
@@ -255,8 +258,8 @@ impl Guard {
         Ok(caller)
     }
 
-    /// Counts a wrong token, unless it came a short while ago: a script that repeats an expired one guesses nothing, and
-    /// must not keep the operators on its machine from `pause`.
+    /// Counts a wrong token, unless it came a short while ago: a script that repeats an expired one guesses
+    /// nothing, and must not keep the operators on its machine from `pause`.
     fn count_guess(&self, token: Digest, from: Source) {
         let mut last = self.last_wrong.lock();
         if last.contains(&token) {
@@ -265,7 +268,7 @@ impl Guard {
         last.truncate(WRONG_TOKENS_KEPT - 1);
         last.push_front(token);
         if self.wrong.lock().begin(from, self.clock.uptime()) {
-            tracing::warn!(source = %from, "a request with a wrong token was refused");
+            tracing::warn!(source = %from, "refused a request with a wrong token");
         }
     }
 
@@ -275,18 +278,19 @@ impl Guard {
         if known.read_at.is_none_or(|at| at + KNOWN_FOR <= self.clock.uptime()) {
             match tokio::time::timeout(READ_WITHIN, people::all(&*self.kv)).await {
                 Ok(Ok(people)) => known.people = Some(Arc::new(people)),
-                _ => tracing::info!("KvSvr does not say who operates this cluster"),
+                _ => tracing::info!("cannot read the list of people from KvSvr"),
             }
             known.read_at = Some(self.clock.uptime());
         }
-        let cure = "repeat the command when two of three zones serve";
+        let cure = "try again when two of three zones serve";
         known
             .people
             .clone()
             .context(ErrorKind::Unavailable, format_args!("your token cannot be checked: {cure}"))
     }
 
-    /// Returns a request to add a treasurer in a form that can change nothing, if `asker` has carried it out already.
+    /// Returns a request to add a treasurer in a form that can change nothing, if `asker` has carried it out
+    /// already.
     async fn repetition(&self, asker: &str, words: &[&str], body: Body) -> Option<Bytes> {
         let body = receive(words, body).await.ok()?;
         let proposal = deeds::recognise(&*self.kv, ("PUT", words), &body).await.ok()??;
@@ -338,7 +342,7 @@ impl Guard {
         };
         // Whatever became of the entry, nothing else has been done.
         let written = tokio::time::timeout(BEGUN_WITHIN, self.write(Note::Begun(begun))).await;
-        let late = |_| Err(KvError::Unavailable("the journal takes no entry".to_owned()).into());
+        let late = |_| Err(KvError::Unavailable("cannot write to the audit journal".to_owned()).into());
         let of = written.unwrap_or_else(late).map_err(OpError::of_read)?;
         let elsewhere =
             if call.path == "/v1/money" { parse_json(&body).ok().map(end_elsewhere) } else { None };
@@ -352,7 +356,7 @@ impl Guard {
         if let Some((Permit { id, .. }, DeedEnd::Write { .. })) = permit.filter(|_| answer.is_ok())
             && let Err(error) = approvals::spend(&*self.kv, &id).await
         {
-            tracing::warn!(approval = id, %error, "an approval is not marked as spent");
+            tracing::warn!(approval = id, %error, "cannot mark an approval as spent");
         }
         let End { outcome, message, changes } =
             elsewhere.filter(|_| answer.is_ok()).unwrap_or_else(|| End::of(&answer, changes));
@@ -361,7 +365,7 @@ impl Guard {
         let outcome = if is_asked { Outcome::Asked } else { outcome };
         let end = End { outcome, message: beginning(message), changes };
         if let Err(error) = self.write(Note::Ended { of, end: end.clone() }).await {
-            tracing::error!(entry = of, ?end, %error, "the journal lacks the outcome of a command");
+            tracing::error!(entry = of, %end, %error, "cannot write a command's outcome to the journal");
         }
         answer
     }
@@ -376,7 +380,8 @@ fn end_elsewhere(request: MoneyRequest) -> End {
     match request.step {
         MoneyStep::Credited(end) | MoneyStep::Refunded(end) => end,
         MoneyStep::Credit { .. } => {
-            let message = "it goes on at the treasurer's machine: a later entry says how it ended".to_owned();
+            let message =
+                "crediting continues on the treasurer's machine; a later entry has the outcome".to_owned();
             End { outcome: Outcome::Unknown, message, changes: Vec::new() }
         }
     }

@@ -1,7 +1,7 @@
-//! Writes and serves the journal of commands; its format and the check of its chain are in `admin::journal`.
+//! Writes and serves the audit journal. `admin::journal` defines its format and checks its chain.
 //!
-//! Invariant: only the system group's machine writes the journal, and only at its end. So no node changes an entry, or keeps
-//! another from writing one (ADR 0069).
+//! Invariant: only the system group's state machine writes the journal, and it only appends. So no node can
+//! change an entry, or keep another node from writing one.
 
 use std::error::Error;
 
@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use ticket::control::{decode, encode};
 use world::{NodeId, UnixMs};
 
-/// Procedure of the system group: the commands of `access::ownership`, and new entries of the journal.
+/// The system group's procedure: the commands of `access::ownership`, and journal appends.
 pub const SYSTEM: Procedure = Procedure { tables: &TABLES, decide };
 
 const TABLES: [&[u8]; OWNERSHIP.tables.len() + 1] = {
@@ -26,9 +26,10 @@ const TABLES: [&[u8]; OWNERSHIP.tables.len() + 1] = {
 };
 /// First byte of an [`Append`], before its JSON. Other commands begin with a brace.
 const APPEND: &[u8] = b"j";
-/// Longest [`Append`]: a page of entries is read at once, also by the machine. It may not change (ADR 0029).
+/// Maximum size of an [`Append`], since the state machine reads a page of entries at once. It must not
+/// change: replicas of every version must decide a committed command alike.
 const APPEND_BYTES_MAX: usize = 32 << 10;
-/// Last change of an entry that has no room for all.
+/// Marker that replaces the changes that do not fit in an entry.
 pub(crate) const LEFT_OUT: &str = "more changes are left out";
 
 /// Command that adds an entry.
@@ -101,7 +102,7 @@ pub(crate) async fn write(kv: &dyn Kv, node: NodeId, at_ms: UnixMs, note: Note) 
 /// Reads entries from this number on, or from the oldest one that is kept.
 pub(crate) async fn page(kv: &dyn Kv, from: u64) -> Result<JournalPage> {
     let head = head(kv).await?;
-    // The entries before those that are kept make way next. Who is on his way through them goes on.
+    // Entries older than those kept are overwritten next, but a reader who is among them may continue.
     let is_lost = from == 0 || from < head.next.saturating_sub(STORED_MAX);
     let from = if is_lost { head.next.saturating_sub(ENTRIES_KEPT) } else { from };
     let until = (from / PAGE).saturating_add(1).saturating_mul(PAGE).min(head.next);

@@ -1,7 +1,7 @@
-//! Who operates this cluster, as records in KvSvr.
+//! The people who operate this cluster, as records in KvSvr.
 //!
-//! Invariant: a treasurer stays one, also when the token has expired: otherwise one treasurer could take the other's
-//! place.
+//! Invariant: a treasurer stays a treasurer, even after the token expires. Otherwise one treasurer could take
+//! the other's place.
 
 use std::collections::BTreeMap;
 
@@ -17,14 +17,16 @@ use world::subject::PersonRole;
 
 use crate::event::steer::{DAY_MS, check_span};
 
-/// Names of those who have no record: who presents the cluster's own token, and everybody if there is none.
+/// Names for callers without a record: the holder of the cluster's token, and any caller if there is no
+/// token.
 pub(crate) const ADMIN: &str = "admin";
 pub(crate) const ANYBODY: &str = "anybody";
 
 /// Revision by which a request says that a person has no record.
 pub(crate) const UNKNOWN_REVISION: i64 = 0;
 
-/// Returns true if what moves or ends money takes two treasurers. Without tokens nobody can be told from anybody else.
+/// Returns true if moving or writing off money needs two treasurers. Without tokens, callers cannot be told
+/// apart.
 pub(crate) fn takes_two(treasurers: u8, token: Option<&str>) -> bool {
     treasurers > 1 && token.is_some()
 }
@@ -44,34 +46,39 @@ pub(crate) fn is_as_requested(person: &Person, request: &PersonRequest) -> bool 
     request.days > 0 && person.role == request.role && person.token == request.token
 }
 
-/// Gives a person a role and a token, or another one. `Invalid` for a name or a token that cannot be, `Refused` for a
-/// treasurer who is to become something else.
+/// Sets a person's role and token. `Invalid` for an invalid name or token, `Refused` for a change of a
+/// treasurer's role.
 pub(crate) async fn put(kv: &dyn Kv, request: &PersonRequest, now: UnixMs) -> Result<Person> {
     let PersonRequest { name, role, token, days, .. } = request;
     let is_name = name.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b"-._".contains(&b));
     let is_free = ![ADMIN, ANYBODY].contains(&name.as_str());
     ErrorKind::Invalid.unless(is_name && is_free && (1..=32).contains(&name.len()), || {
         format!(
-            "{name:?} is no name: write 1 to 32 of a-z, 0-9, -, . and _, but neither {ADMIN} nor {ANYBODY}"
+            "{name:?} is not a valid name: use 1 to 32 of a-z, 0-9, -, . and _; {ADMIN} and {ANYBODY} are \
+             reserved"
         )
     })?;
     let life_ms = u64::from(*days) * DAY_MS;
-    check_span("a token's life", 0, life_ms)?;
+    check_span("a token's lifetime", 0, life_ms)?;
     let people = all(kv).await?;
     let other = people.iter().find(|(other, person)| *other != name && person.record.token == *token);
     ErrorKind::Invalid.unless(other.is_none() || *days == 0, || {
-        "this token is another person's: draw a new one".to_owned()
+        "this token belongs to another person: generate a new one with `hongbao person token`".to_owned()
     })?;
     let seen = people.get(name);
     let was_treasurer = seen.is_some_and(|seen| seen.record.role == PersonRole::Treasurer);
     ErrorKind::Refused.unless(!was_treasurer || *role == PersonRole::Treasurer, || {
         format!(
-            "{name} is a treasurer and stays one: revoke the token, and choose another name for another role"
+            "{name} is a treasurer, and that role cannot be changed: revoke the token, and add the person \
+             under another name"
         )
     })?;
     let person = match (days, seen) {
-        (0, None) => return Err(OpError::new(ErrorKind::NotFound, format!("nobody is called {name}"))),
-        // This takes no second treasurer, so it gives nothing: no role, and no token that a slower clock still takes.
+        (0, None) => {
+            return Err(OpError::new(ErrorKind::NotFound, format!("there is no person named {name}")));
+        }
+        // This takes no second treasurer, so it gives nothing: no role, and no token that a slower clock
+        // still takes.
         (0, Some(seen)) => {
             Person { expires_ms: now.min(seen.record.expires_ms), token: Digest([0; 32]), ..seen.record }
         }
@@ -86,7 +93,7 @@ pub(crate) async fn put(kv: &dyn Kv, request: &PersonRequest, now: UnixMs) -> Re
         let changed = || {
             OpError::new(
                 ErrorKind::Conflict,
-                format!("another treasurer has changed {name}: look and repeat"),
+                format!("another command changed {name}: check `hongbao person list` and try again"),
             )
         };
         return stands.filter(|stands| is_as_requested(stands, request)).ok_or_else(changed);

@@ -1,5 +1,5 @@
-//! Rights of certificates: to calls between nodes, by the rows of [`world::rights`], and to the records and commands that
-//! these hold.
+//! Checks what a certificate may do: which calls between nodes it may make, by the rows of [`world::rights`],
+//! and which records and commands those calls may carry.
 //!
 //! ```text
 //!   ports raft and peers   ---> Checked ------> its service
@@ -8,11 +8,11 @@
 //!                                                 '-- a write --------> check_commands: each command of the books
 //!   admin port, of a node  ---> guard.rs ---> its endpoint
 //! ```
-//! Invariants: a call without a row reaches no service. The system group's commands come from the node that they name.
-//! Networks without certificates name nobody, and there everything is allowed.
+//! Invariants: a call without a row reaches no service. A command of the system group must come from the node
+//! that it names. A network without certificates identifies nobody, so everything is allowed on it.
 //!
-//! Not here: the member that a Raft call comes from (`replica`), commands of people (`guard.rs`), users of the etcd API
-//! (`kvsvr`).
+//! Not here: the member that a Raft call comes from (`replica`), commands of people (`guard.rs`), users of
+//! the etcd API (`kvsvr`).
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;
@@ -50,8 +50,8 @@ pub(crate) const INSTANT_PREFIX: &str = "hongbao/instant/";
 const RECORDS: &str = "records";
 const BOOKS: &str = "books";
 
-/// Books or records; what is done there; beginning of the records that this concerns, of which the longest counts; roles
-/// of nodes; least role of people.
+/// Books or records; what is done there; beginning of the records that this concerns, of which the longest
+/// counts; roles of nodes; least role of people.
 type Row = (&'static str, &'static [&'static str], &'static str, &'static [NodeRole], Option<PersonRole>);
 
 const ROWS: &[Row] = &[
@@ -63,63 +63,72 @@ const ROWS: &[Row] = &[
     (RECORDS, &["Write"], INSTANT_PREFIX, &[], Some(Treasurer)),
 ];
 
-/// Refuses a command of the books, or a change of a record, to a caller who may not make it. The error is for people.
+/// Refuses a command of the books, or a change of a record, to a caller who may not make it. The error is for
+/// people.
 fn check(path: &str, record: &str, caller: &Subject) -> Result<(), String> {
     let (service, call) = path[1..].split_once('/').unwrap_or_default();
     let fits = |row: &&Row| row.0 == service && row.1.contains(&call) && record.starts_with(row.2);
     let Some((.., nodes, people)) = ROWS.iter().filter(fits).max_by_key(|row| row.2.len()) else {
-        return Err(format!("{path} is no call that this version knows"));
+        return Err(format!("this version of hongbao does not know the call {path}"));
     };
-    permit((nodes, *people), caller, || {
-        [&path[1..], if record.is_empty() { "" } else { " of " }, record].concat()
+    permit((nodes, *people), caller, || match service {
+        BOOKS => format!("run the command {call:?} on the books"),
+        _ => format!("{} the record {record}", call.to_lowercase()),
     })
 }
 
 /// Refuses a call at a port between nodes to a caller who may not make it.
 fn check_call(port: PortKind, path: &str, caller: &Subject) -> Result<(), String> {
     let Some(Right::Certified(nodes, people)) = port.method_right(path) else {
-        return Err(format!("{path} is no call that this version knows at this port"));
+        return Err(format!("this version of hongbao does not serve the call {path} at this port"));
     };
-    // A package says nothing to people.
-    permit((nodes, people), caller, || path.rsplit('.').next().unwrap_or(path).to_owned())
+    permit((nodes, people), caller, || describe_call(path))
 }
 
-/// Refuses `what` to a caller who has none of these roles. The error names them, and the cure.
+/// Says what a gRPC call does, as words that follow "may not". The method's name stays, for searching logs.
+fn describe_call(path: &str) -> String {
+    let method = path.rsplit('.').next().unwrap_or(path);
+    match method.split_once('/') {
+        Some(("DataKv", "Write")) => format!("write to the books ({method})"),
+        Some(("DataKv", "Scan" | "BatchGet")) => format!("read the books ({method})"),
+        Some(("Queue", _)) => format!("use the queue ({method})"),
+        _ => format!("call {method}"),
+    }
+}
+
+/// Checks that a caller has one of these roles. `what` returns the words that follow "may not" in the error,
+/// which names only the roles that this kind of caller can have.
 pub(crate) fn permit(
     (nodes, people): (&[NodeRole], Option<PersonRole>),
     caller: &Subject,
     what: impl FnOnce() -> String,
 ) -> Result<(), String> {
-    let may = match caller {
-        Subject::Node { .. } => nodes.iter().any(|role| caller.plays(*role)),
-        Subject::Person { role, .. } => people.is_some_and(|least| least <= *role),
-    };
-    if may {
-        return Ok(());
-    }
-    let roles = nodes.iter().map(|role| format!("nodes with the role {role}"));
-    let allowed: Vec<String> =
-        roles.chain(people.map(|role| format!("people with the role {role}"))).collect();
-    let cure = match caller {
-        _ if allowed.is_empty() => "it stays as it is".to_owned(),
-        Subject::Node { node, .. } if !nodes.is_empty() => {
-            format!(
-                "name the role in cluster.toml and run `hongbao tls issue {node}`, or have another node do it"
-            )
+    let why = match (caller, people) {
+        (Subject::Node { .. }, _) if nodes.iter().any(|role| caller.plays(*role)) => return Ok(()),
+        (Subject::Person { role, .. }, Some(least)) if least <= *role => return Ok(()),
+        (Subject::Person { .. }, Some(least)) => {
+            format!("that needs a certificate with the role {least}. Ask a person who has one")
         }
-        _ if people.is_some() => "have somebody with that role do it".to_owned(),
-        _ => "people do this by commands of `hongbao`, if at all".to_owned(),
+        (_, None) if nodes.is_empty() => "no role allows that".to_owned(),
+        (Subject::Person { .. }, None) => "only nodes may do that".to_owned(),
+        (Subject::Node { .. }, Some(least)) if nodes.is_empty() => {
+            format!("only a person with the role {least} may do that")
+        }
+        (Subject::Node { node, .. }, _) => {
+            let roles: Vec<String> = nodes.iter().map(ToString::to_string).collect();
+            let fix = format!("Add the role in cluster.toml and run `hongbao tls issue {node}`");
+            format!("that needs the role {}. {fix}, or use another node", roles.join(" or "))
+        }
     };
-    let allowed = if allowed.is_empty() { "nobody".to_owned() } else { allowed.join(" and ") };
-    Err(format!("{} is for {allowed}, and the certificate is that of {caller}: {cure}", what()))
+    Err(format!("{caller} may not {}: {why}", what()))
 }
 
-/// Returns the caller of a request, if its connection names one.
+/// Returns the caller of a request, if its connection identifies one.
 pub(crate) fn caller(request: &Extensions) -> Option<&Subject> {
     request.get::<Arc<PeerIdentity>>().map(|identity| &identity.subject)
 }
 
-/// Services of a port between nodes, for those who may call them.
+/// The services of a port between nodes, behind a check of the caller's rights.
 #[derive(Clone)]
 pub(crate) struct Checked(pub PortKind, pub Routes);
 
@@ -155,7 +164,9 @@ fn check_records(caller: &Subject, txn: &TxnRequest) -> Result<(), String> {
             Some(Op::RequestDeleteRange(delete)) if delete.range_end.is_empty() => {
                 check(DELETE, &String::from_utf8_lossy(&delete.key), caller)?;
             }
-            Some(Op::RequestDeleteRange(_)) => return Err("records are deleted one by one".to_owned()),
+            Some(Op::RequestDeleteRange(_)) => {
+                return Err("records cannot be deleted by range; delete them one by one".to_owned());
+            }
             Some(Op::RequestTxn(inner)) => check_records(caller, inner)?,
             Some(Op::RequestRange(_)) | None => {}
         }
@@ -163,21 +174,21 @@ fn check_records(caller: &Subject, txn: &TxnRequest) -> Result<(), String> {
     Ok(())
 }
 
-/// Refuses a read of other tables than those of users' packets to an opener: the books know the large amounts beforehand.
+/// Lets an opener read only the tables of users' packets: the others hold large amounts that are not yet won.
 pub(crate) fn check_read(request: &Extensions, read: &BatchGetRequest) -> Result<(), String> {
     let is_of_packets = read.keys.iter().all(|key| key.starts_with(ROW) || key.starts_with(REJECTED));
     let Some(caller) = caller(request).filter(|_| !is_of_packets) else { return Ok(()) };
-    permit((&[Settler, Control], Some(Operator)), caller, || "a read of this table".to_owned())
+    permit((&[Settler, Control], Some(Operator)), caller, || "read this table of the books".to_owned())
 }
 
-/// Limits of a treasurer's write that no data group can see.
+/// Limits on a treasurer's write that depend on state outside the data groups.
 #[derive(Clone)]
 pub(crate) struct Consent {
-    /// True if a second treasurer has agreed to credits, or none has to.
+    /// True if a second treasurer has approved credits, or none has to.
     pub credits: bool,
     /// Reason why nothing may be refunded now.
     pub no_refund: Option<String>,
-    /// Builds whose instant amounts are loaded: further ones would be credited without that.
+    /// Builds whose instant amounts are loaded. Amounts added later would be credited without an approval.
     pub loaded: Vec<BuildId>,
 }
 
@@ -190,14 +201,14 @@ pub(crate) fn check_commands(request: &Extensions, write: &WriteRequest) -> Resu
     kinds.iter().try_for_each(|kind| check(&format!("/{BOOKS}/{kind}"), "", caller))?;
     let Some(Consent { credits, no_refund, loaded }) = request.get() else { return Ok(()) };
     if (kinds.contains("finish") || kinds.contains("reinstate")) && !credits {
-        let cure = "`hongbao reconcile run --credit` asks for an approval";
-        return Err(format!("to credit takes a second treasurer: {cure}"));
+        let cure = "request that with `hongbao reconcile run --credit`";
+        return Err(format!("a second treasurer must approve credits: {cure}"));
     }
     if let Some(why) = no_refund.as_ref().filter(|_| kinds.contains("refund")) {
         return Err(why.clone());
     }
     match loaded.iter().find(|build| commands().any(|command| preloads(command, **build))) {
-        Some(build) => Err(format!("the instant amounts of build {build} are loaded, and stay as they are")),
+        Some(build) => Err(format!("the instant amounts of build {build} are loaded and cannot change")),
         None => Ok(()),
     }
 }
@@ -207,11 +218,11 @@ pub(crate) fn check_owner(request: &Extensions, unit: &Unit) -> Result<(), Strin
     let (owner, roles, what) = match Append::decode(&unit.command) {
         // Each node writes down what people do there.
         Some(append) => {
-            (append.map_err(|error| error.to_string())?.node, NodeRole::ALL, "an entry of the journal")
+            (append.map_err(|error| error.to_string())?.node, NodeRole::ALL, "write to the audit journal")
         }
         None => match Command::decode(&unit.command).map_err(|error| error.to_string())? {
-            Command { node, step: Step::Event { .. }, .. } => (node, &[Control][..], "a change of the event"),
-            Command { node, .. } => (node, &[Access][..], "a start, a claim or a return"),
+            Command { node, step: Step::Event { .. }, .. } => (node, &[Control][..], "change the event"),
+            Command { node, .. } => (node, &[Access][..], "register a start, or claim or return packets"),
         },
     };
     match caller(request) {
@@ -219,7 +230,9 @@ pub(crate) fn check_owner(request: &Extensions, unit: &Unit) -> Result<(), Strin
         Some(own @ Subject::Node { node, .. }) if *node == owner => {
             permit((roles, None), own, || what.to_owned())
         }
-        Some(other) => Err(format!("only {owner} acts as {owner}, and the certificate is that of {other}")),
+        Some(other) => {
+            Err(format!("{other} may not act as node {owner}: that needs the certificate of {owner}"))
+        }
     }
 }
 

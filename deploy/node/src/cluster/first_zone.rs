@@ -1,6 +1,6 @@
-//! The record that a zone begins with.
+//! Writes a zone's initial record.
 //!
-//! Invariant: a record that is there stays as it is.
+//! Invariant: an existing record is never overwritten.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,7 +25,7 @@ pub(crate) async fn register((kv, zone, now): (Arc<dyn Kv>, ZoneId, UnixMs)) {
         operations: Vec::new(),
     };
     while let Err(error) = records::compare_and_set(&*kv, &key, None, &record, Vec::new()).await {
-        tracing::info!(%key, %error, "a first record is not written yet");
+        tracing::info!(%key, %error, "cannot write the zone's initial record yet; retrying");
         tokio::time::sleep(TRY_AGAIN_AFTER).await;
     }
 }

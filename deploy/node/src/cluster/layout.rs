@@ -1,17 +1,19 @@
-//! The settings that decide where data lies: `kv.data_groups` and `queue.partitions`. With other values a node would look
-//! for packets and limits in the wrong group, and find nothing.
+//! Guards the settings that decide where data lives: `kv.data_groups` and `queue.partitions`. With other
+//! values, a node would look for packets and limits in the wrong group, and find nothing.
 //!
 //! ```text
-//!   the disk holds data or queue groups     its record decides; without one (version 0.1.0, a restore) its groups do
-//!   it holds none (new, or no voter's)      the voters decide, at the start or as soon as one of them answers
+//!   the disk holds data or queue groups     its record decides; without one (0.1.0, a restore), its groups
+//!   it holds none (new, or not a voter)     the voters decide, at the start or when the first answers
 //!
 //!   the record     {"format":1,"data_groups":2,"partitions":2}
 //! ```
-//! Voters also name their values in every Raft call, so a group is never formed or joined with different ones.
+//! Voters also name their values in every Raft call, so a group is never formed or joined with different
+//! ones.
 //!
 //! Invariant: the record changes only while the disk holds no group that depends on it.
 //!
-//! Not here: the cluster's and the node's id (`replica::identity`), and skipped entries (`replica::log::skip`).
+//! Not here: the cluster's and the node's id (`replica::identity`), and skipped entries
+//! (`replica::log::skip`).
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -66,7 +68,7 @@ impl Layout {
         Layout { data_groups: cluster.kv.data_groups, partitions: cluster.queue.partitions }
     }
 
-    /// Names the settings in which this differs from `other`, with their values here.
+    /// Lists the settings that differ from `other`, with this layout's values.
     pub fn unlike(self, other: Layout) -> String {
         let mut settings = Vec::new();
         if self.data_groups != other.data_groups {
@@ -84,14 +86,15 @@ impl Layout {
             let configured = self.unlike(actual);
             let actual = actual.unlike(self);
             format!(
-                "cluster.toml has {configured}, but {whose} {actual}. With another value, packets and limits would \
-                 not be found.\nSet {actual} in cluster.toml and start the node again. Another value takes a new cluster."
+                "cluster.toml has {configured}, but {whose} {actual}. With another value, packets and \
+                 limits would not be found.\nSet {actual} in cluster.toml and start the node again. To \
+                 change the value, set up a new cluster."
             )
         })
     }
 }
 
-/// Layouts of the other voters, as far as they have answered and all their groups are formed.
+/// Layouts of the other voters that have answered and whose groups are all formed.
 #[derive(Default)]
 pub(crate) struct Witnesses(BTreeMap<NodeId, Layout>);
 
@@ -109,7 +112,8 @@ impl Witnesses {
         Witnesses(answers.filter_map(|(node, report)| Some((node, formed(&report.ok()?.groups)?))).collect())
     }
 
-    /// Returns true if a voter confirms a layout, and false if none has answered. `Refused` if they have another.
+    /// Returns true if a voter confirms a layout, and false if none has answered. `Refused` if they have
+    /// another.
     fn confirm(&self, configured: Layout) -> Result<bool> {
         if self.0.values().any(|layout| *layout == configured) {
             return Ok(true);
@@ -130,8 +134,9 @@ fn formed(groups: &[GroupReport]) -> Option<Layout> {
     groups.iter().all(|group| !group.voters.is_empty()).then_some(Layout { data_groups, partitions })
 }
 
-/// Checks the layout of `cluster.toml` against the disk in `dir` or else the witnesses, and records it. Returns false if
-/// neither could confirm it: then [`confirm_later`] has to. `Refused`, with both values, if it is another one.
+/// Checks the layout of `cluster.toml` against the disk in `dir`, or else the witnesses, and records it.
+/// Returns false if neither could confirm it; the caller must then use [`confirm_later`]. `Refused`, with
+/// both values, if they differ.
 pub(crate) fn settle(
     engines: &Engines,
     dir: &Path,
@@ -158,13 +163,13 @@ pub(crate) fn settle(
     Ok(is_confirmed)
 }
 
-/// Derives a layout from the groups on a disk; `None` if it holds neither data nor queue groups. If it holds only one of
-/// the two kinds, the other value is the `configured` one.
+/// Derives a layout from the groups on a disk; `None` if it holds neither data nor queue groups. If it holds
+/// only one of the two kinds, the other value is the `configured` one.
 fn held(engines: &Engines, configured: Layout) -> Result<Option<Layout>, EngineError> {
     let data_groups = count_held(engines, 1, DATA_GROUPS_MAX)?;
     let mut partitions = count_held(engines, QUEUE_GROUPS_FROM, PARTITIONS_MAX)?;
-    // A partition knows by which number its messages were routed. That counts for more than the groups: version 0.1.0
-    // leaves a surplus one behind if it ever ran with too high a value.
+    // A partition knows by which number its messages were routed. That counts for more than the groups:
+    // version 0.1.0 leaves a surplus one behind if it ever ran with too high a value.
     for number in 0..partitions.unwrap_or(0) {
         let group = GroupId(QUEUE_GROUPS_FROM + number);
         if let Some(routed_by) = at_rest::read_state(engines, group, QueueMachine::partitions_of)? {
@@ -188,8 +193,8 @@ fn count_held(engines: &Engines, first: u32, count_max: u32) -> Result<Option<u3
     Ok(None)
 }
 
-/// Starts a task that asks the voters until one confirms the layout of `cluster.toml`. If they have another, it ends the
-/// node.
+/// Starts a task that asks the voters until one confirms the layout of `cluster.toml`. It stops the node if
+/// they have another layout.
 pub(crate) fn confirm_later(tasks: &mut Tasks, cluster: &Cluster, own: NodeId, net: &Arc<dyn Net>) {
     let connected = Arc::new(Connected::without_token(cluster.clone(), Arc::clone(net)));
     tasks.run((connected, tasks.failures()), move |(connected, failures)| async move {

@@ -1,12 +1,11 @@
-//! Raft groups for operators: who their members are, one step of changing them, and leaderships that a node
-//! hands over before it is worked on.
+//! Operators' actions on Raft groups: list members, take one step of a disk replacement, and drain a node.
 //!
-//! A drained node settles nothing, and hands over whatever it is elected for. It still votes, stores, serves
-//! reads, shakes and opens, until it is told otherwise or starts anew.
+//! A drained node settles nothing, and hands over any group that elects it. It still votes, stores, and
+//! serves reads, shakes and opens. It stays drained until it is undrained or restarted.
 //!
-//! Invariants: a node acts only in the groups that it leads. Which step comes next follows from where the
-//! group stands, so that a repeated command goes on where the last one stopped. Draining hands over, it does not
-//! resign: no group loses the last leader it could have.
+//! Invariants: a node acts only in the groups that it leads. The next step follows from the group's state, so
+//! a repeated command resumes where the last one stopped. Draining hands over and never resigns, so no group
+//! loses its last possible leader.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -65,8 +64,8 @@ fn members_of(group: &GroupStatus, leader: MemberId, cluster: &Cluster) -> Group
     }
 }
 
-/// Does the next step for `node` in every group that this node leads.
-/// `Invalid` for a disk that is none, `Refused` when another disk answers at the node's address.
+/// Takes the next step for `node` in every group that this node leads. `Invalid` for a malformed disk id,
+/// `Refused` if another disk answers at the node's address.
 pub async fn change(host: &Host, node: &Node, request: &MemberRequest) -> Result<StepsReport> {
     let wrong = format!("{:?} is not a disk: expected 12 hex digits", request.disk);
     let new =
@@ -81,7 +80,7 @@ pub async fn change(host: &Host, node: &Node, request: &MemberRequest) -> Result
             step = group.step,
             detail = group.detail,
             reason = request.reason,
-            "change of members"
+            "changing the members of a group"
         );
         journal::note([format!("{}: {}", group.name, group.detail)]);
     }
@@ -90,7 +89,7 @@ pub async fn change(host: &Host, node: &Node, request: &MemberRequest) -> Result
 
 fn told(group: GroupId, step: Result<Step, ChangeError>) -> GroupStep {
     let (step, detail) = match step {
-        Ok(Step::FinishChange) => ("finish_change", "a change that was cut off is finished".to_owned()),
+        Ok(Step::FinishChange) => ("finish_change", "finishing an interrupted change".to_owned()),
         Ok(Step::AddLearner) => ("add_learner", "the new disk is added without a vote".to_owned()),
         Ok(Step::Wait { lag: Some(lag) }) => ("wait", format!("the new disk lacks {lag} entries")),
         Ok(Step::Wait { lag: None }) => ("wait", "the new disk has not answered yet".to_owned()),
@@ -102,7 +101,7 @@ fn told(group: GroupId, step: Result<Step, ChangeError>) -> GroupStep {
             let old: Vec<String> = old.iter().map(ToString::to_string).collect();
             ("remove_learners", format!("{} never voted and is removed", old.join(", ")))
         }
-        Ok(Step::Done) => ("done", "the members are as wished".to_owned()),
+        Ok(Step::Done) => ("done", "the members are up to date".to_owned()),
         // Neither says that nothing can be done: the present leader is asked next.
         Err(error @ (ChangeError::Unknown(_) | ChangeError::NotLeader { .. })) => {
             ("unknown", error.to_string())
@@ -120,8 +119,13 @@ pub async fn drain(host: &Host, drained: &watch::Sender<bool>, request: &DrainRe
     }
     let mut report = DrainReport { node, drained: request.drain, moved, left: Vec::new() };
     if drained.send_replace(request.drain) != request.drain {
-        tracing::warn!(drain = request.drain, reason = request.reason, "draining was asked for");
-        journal::note([format!("{node} is drained: {} -> {}", !request.drain, request.drain)]);
+        tracing::warn!(
+            drain = request.drain,
+            reason = request.reason,
+            "an operator drained or undrained this node"
+        );
+        let change = if request.drain { "in service -> drained" } else { "drained -> in service" };
+        journal::note([format!("{node}: {change}")]);
     }
     if !request.drain {
         return report;
@@ -142,7 +146,7 @@ pub async fn rebalance(host: &Host) -> Vec<GroupMove> {
     moves.into_iter().filter(|(_, _, moved)| moved.is_ok()).map(|(group, to, _)| named(group, to)).collect()
 }
 
-/// Hands over what a drained node was elected for, for ever.
+/// Keeps handing over the groups that elect this node while it is drained. Never returns.
 pub(crate) async fn keep_drained(host: Arc<Host>, drained: watch::Receiver<bool>) {
     loop {
         tokio::time::sleep(LOOK_EVERY).await;
@@ -156,7 +160,9 @@ async fn hand_over(host: &Host, moved: &mut Vec<GroupMove>) {
     for (group, to, outcome) in host.drain().await {
         match outcome {
             Ok(()) => moved.push(named(group, to)),
-            Err(error) => tracing::info!(%error, group = group_name(group), %to, "not handed over yet"),
+            Err(error) => {
+                tracing::info!(%error, group = group_name(group), %to, "cannot hand over a group yet")
+            }
         }
     }
 }

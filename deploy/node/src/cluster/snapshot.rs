@@ -1,17 +1,17 @@
-//! All groups of a cluster as one file, taken while it runs, and what a cluster made of it begins with.
+//! Saves all groups of a running cluster as one file, and restores a cluster from it.
 //!
 //! ```text
 //!   list, group, ..., chunk, ..., end     each as `kvsvr::snapshot` writes a group
 //!   list     group u32 -> its clock u64, in the order in which the groups follow
 //!   chunk    "<build>/<name>" -> a chunk of a journal of issue
-//!   end      no pair. What a node gives ends with the groups: no node has all journals
+//!   end      no pair. A node's stream stops after the groups, since no node has all journals
 //! ```
-//! Groups are pinned one after another, while money moves between them. An opening goes through the queue into
-//! the books, so the queue is pinned first, and delivers nothing until the books are pinned as well.
+//! Groups are pinned one after another while money moves between them. An opening goes through the queue into
+//! the books, so the queue is pinned first, and delivers nothing until the books are pinned too.
 //!
-//! Invariant: every opening that the queue holds as acked has its row, and every row an opening that the queue
-//! holds. A restored cluster issues no record that the old one may have issued after the snapshot, and no
-//! process of it has the number of one of the old one's.
+//! Invariants: every opening that the queue holds as acked has its row, and every row has an opening in the
+//! queue. A restored cluster issues no record that the old one may have issued after the snapshot, and reuses
+//! none of the old cluster's boot epochs.
 
 use std::collections::BTreeMap;
 use std::io::{self, BufRead, BufReader, Read};
@@ -71,7 +71,7 @@ const START_MS_MIN: u64 = 100;
 
 type Pinned = Vec<(GroupId, PinnedState)>;
 
-/// Returns a snapshot while it is being written. `Unavailable` when another node may be able to give one.
+/// Streams a snapshot as it is written. `Unavailable` if another node may be able to provide one.
 pub(crate) async fn save(admin: &AdminContext) -> Result<Body> {
     let groups = pin_together(admin).await?;
     let (pieces, arriving) = mpsc::channel(PIECES_WAITING_MAX);
@@ -85,7 +85,7 @@ pub(crate) async fn save(admin: &AdminContext) -> Result<Body> {
         };
         let written = write(&groups, &mut |piece| send(Ok(piece)));
         if let Err(error) = written {
-            tracing::error!(%error, "a snapshot broke off");
+            tracing::error!(%error, "cannot finish writing a snapshot");
             // Breaks the connection, so that its reader asks another node.
             send(Err(error.into()));
         }
@@ -101,7 +101,7 @@ pub(crate) async fn save(admin: &AdminContext) -> Result<Body> {
 async fn pin_together(admin: &AdminContext) -> Result<Pinned> {
     let queue = clients::queue(&admin.cluster, &admin.net, Some(admin.node))?;
     for _ in 0..TRIES {
-        let name = rng::secret_bytes().context(ErrorKind::Other, "naming the pause")?;
+        let name = rng::secret_bytes().context(ErrorKind::Other, "generating an id for the queue's pause")?;
         let name = u64::from_be_bytes(name[..8].try_into().expect("eight bytes"));
         let before = permissions(&*admin.kv).await?;
         queue.pause(name, PAUSE).await?;
@@ -112,7 +112,8 @@ async fn pin_together(admin: &AdminContext) -> Result<Pinned> {
             return pinned;
         }
     }
-    let message = format!("leaders or the event changed during each of {TRIES} tries: repeat the command");
+    let message =
+        format!("a leader or the event changed during each of {TRIES} attempts: repeat the command");
     Err(OpError::new(ErrorKind::Unavailable, message))
 }
 
@@ -123,8 +124,8 @@ async fn permissions(kv: &dyn Kv) -> Result<(Option<i64>, Option<i64>)> {
     Ok((Some(event.revision), keys.map(|keys| keys.revision)))
 }
 
-/// Pins the queue, then claims and event, then the books: a packet is claimed before it is opened, and sponsors'
-/// money is booked before the event begins.
+/// Pins the queue, then claims and event, then the books: a packet is claimed before it is opened, and
+/// sponsors' money is booked before the event begins.
 async fn pin(admin: &AdminContext) -> Result<Pinned> {
     let Cluster { kv, queue, .. } = &admin.cluster;
     let partitions = (0..queue.partitions).map(|number| GroupId(QUEUE_GROUPS_FROM + number)).collect();
@@ -152,7 +153,7 @@ fn write(groups: &[(GroupId, PinnedState)], sink: Sink<'_>) -> Result<(), Engine
     Ok(())
 }
 
-/// Returns what follows the groups for a chunk of a journal or, for `None`, at the end.
+/// Encodes a journal chunk as a part of a snapshot or, for `None`, the end marker.
 pub fn journal_part(chunk: Option<(BuildId, ChunkName, &[u8])>) -> Bytes {
     let mut part = Vec::new();
     let mut sink = |piece: Bytes| {
@@ -167,7 +168,8 @@ pub fn journal_part(chunk: Option<(BuildId, ChunkName, &[u8])>) -> Bytes {
     part.into()
 }
 
-/// Reads what follows the groups, and hands on each chunk whose digest is right. Returns false if nothing follows.
+/// Reads what follows the groups, and hands on each chunk whose digest is right. Returns false if nothing
+/// follows.
 fn read_journals(
     mut source: impl BufRead,
     mut take: impl FnMut(BuildId, ChunkName, &[u8]) -> io::Result<()>,
@@ -186,22 +188,24 @@ fn read_journals(
             let key = String::from_utf8_lossy(&key);
             let place =
                 key.split_once('/').and_then(|(build, name)| build.parse().ok().zip(name.parse().ok()));
-            let wrong = || io::Error::new(io::ErrorKind::InvalidData, "more follows than journals of issue");
+            let wrong = || {
+                io::Error::new(io::ErrorKind::InvalidData, "the snapshot has unknown data after its groups")
+            };
             let (build, name) = place.ok_or_else(wrong)?;
             take(build, name, &bytes)?;
         }
     }
 }
 
-/// Content of a snapshot whose digests are right.
+/// Summary of a verified snapshot.
 #[derive(Debug, Serialize)]
 pub struct Contents {
     pub saved_ms: UnixMs,
-    /// Pairs by group.
+    /// Number of pairs in each group.
     pub groups: BTreeMap<String, u64>,
     pub data_groups: u32,
     pub partitions: u32,
-    /// Chunks of journals of issue.
+    /// Number of chunks of journals of issue.
     pub journal_chunks: u64,
 }
 
@@ -219,7 +223,7 @@ impl<R: Read> Snapshot<R> {
         for pair in pairs.by_ref() {
             let (group, clock) = pair?;
             let (Ok(group), Ok(clock)) = (group[..].try_into(), clock[..].try_into()) else {
-                let what = "this is no snapshot of all groups of a cluster";
+                let what = "the file is not a snapshot of a whole cluster";
                 return Err(io::Error::new(io::ErrorKind::InvalidData, what));
             };
             groups.push((GroupId(u32::from_be_bytes(group)), UnixMs(u64::from_be_bytes(clock))));
@@ -232,7 +236,7 @@ impl<R: Read> Snapshot<R> {
     }
 }
 
-/// Reads a snapshot to its end. The error says what is wrong with it.
+/// Reads a whole snapshot and verifies its digests. The error says what is wrong.
 pub fn verify(source: &mut dyn Read) -> io::Result<Contents> {
     let mut source = BufReader::new(source);
     let mut snapshot = Snapshot::open(&mut source)?;
@@ -261,7 +265,8 @@ pub fn verify(source: &mut dyn Read) -> io::Result<Contents> {
     contents.ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "the snapshot is cut off"))
 }
 
-/// Puts all groups on one new disk, and the journals on all. `now` has to be the same for all disks of the new cluster.
+/// Writes all groups to one new disk, and the journals to every voter's. `now` must be the same for all disks
+/// of the new cluster.
 pub async fn restore(
     mut source: impl BufRead,
     cluster: &Cluster,
@@ -324,7 +329,7 @@ fn fence(txn: &mut Txn<'_>, cluster: &Cluster, saved: UnixMs, now: UnixMs) -> io
         from: String::new(),
         call: "money snapshot restore".to_owned(),
         request: String::new(),
-        reason: format!("the cluster begins as of {}", local_time(saved, "")),
+        reason: format!("restored from the snapshot of {}", local_time(saved, "")),
         approved_by: None,
     };
     let end = End { outcome: Outcome::Done, message: String::new(), changes };

@@ -1,4 +1,4 @@
-//! Keeps a node's event time: asks a node in each other zone what the zones' wall clocks show.
+//! Keeps a node's event time, by asking a node in each other zone for the zones' wall clocks.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,7 +26,7 @@ pub(crate) struct Timekeeper {
 }
 
 impl Timekeeper {
-    /// Asks the other zones before anything can act by this machine's wall clock, which may be wrong.
+    /// Asks the other zones first, so that nothing acts on this machine's wall clock, which may be wrong.
     pub async fn start(
         cluster: &Cluster,
         id: NodeId,
@@ -78,7 +78,7 @@ impl Timekeeper {
                 self.warned = Some(uptime);
             }
             (None, Some(_)) => {
-                tracing::info!("the wall clock of this machine is right again");
+                tracing::info!("this machine's wall clock agrees with the other zones again");
                 self.warned = None;
             }
             _ => {}
@@ -86,14 +86,15 @@ impl Timekeeper {
     }
 }
 
-/// Says what is wrong with a wall clock that is this far ahead, with the cure; `None` if it is right.
+/// Describes a wall clock that is this far ahead, with the fix; `None` if it is within tolerance.
 pub fn warning(ahead_ms: i64) -> Option<String> {
     let off = Duration::from_millis(ahead_ms.unsigned_abs());
+    let amount = admin::text::span(ahead_ms.unsigned_abs());
     let side = if ahead_ms < 0 { "behind" } else { "ahead of" };
     (AGREE_WITHIN < off).then(|| {
         format!(
-            "the wall clock is {off:?} {side} the other zones'; slots keep to the time on which two zones agree. To \
-             set it right, see `chronyc tracking` or `timedatectl timesync-status`"
+            "the wall clock is {amount} {side} the other zones' clocks. Slots follow the time on which two \
+             zones agree. Check `chronyc tracking` or `timedatectl timesync-status`"
         )
     })
 }
@@ -105,7 +106,7 @@ mod tests {
     #[test]
     fn only_a_wrong_clock_makes_a_warning() {
         assert_eq!((warning(250), warning(-250)), (None, None));
-        assert!(warning(-3_600_000).is_some_and(|text| text.contains("3600s behind the other zones'")));
+        assert!(warning(-3_600_000).is_some_and(|text| text.contains("1h behind the other zones'")));
         assert!(warning(251).is_some_and(|text| text.contains("251ms ahead of")));
     }
 }

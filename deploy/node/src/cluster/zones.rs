@@ -1,8 +1,8 @@
-//! Zone operations on whichever node is asked: gather a view, let [`admin::failover`] decide, commit.
+//! Runs a zone operation on any node: gathers a view, lets [`admin::failover`] decide, and commits.
 //!
-//! Invariant: the write names the revision of every zone record the decision was made from; when one changed
-//! in between, nothing is written and the operator has to look again. So the same write may be sent again
-//! while its outcome is unknown: its conditions hold once.
+//! Invariant: the write is conditional on the revision of every zone record that the decision used. If one
+//! has changed, nothing is written and the operator must look again. The conditions hold only once, so the
+//! write can be retried while its outcome is unknown.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -27,7 +27,7 @@ use crate::event::slots::{self, Answering};
 
 /// Time for a node's report. A dead one must not hold a failover up.
 const ASK_WITHIN: Duration = Duration::from_millis(700);
-/// Time for one read. The KV's client gives a node that stands still a second of it.
+/// Timeout for one read. The KV client spends up to a second of it on a stalled node.
 const READ_WITHIN: Duration = Duration::from_millis(2_500);
 /// Time for the other zones to elect leaders after a loss. Meanwhile they say that they do not serve.
 const HEALTHY_WITHIN: Duration = Duration::from_millis(2_500);
@@ -56,8 +56,8 @@ pub async fn zones(admin: &AdminContext) -> Result<ZonesReport> {
     Ok(ZonesReport { zones: zones.collect() })
 }
 
-/// Fails a zone over or restores it, or says why not. `Refused` when a guard refuses, `Conflict` when a zone
-/// record changed meanwhile, `Unavailable` without a quorum.
+/// Fails a zone over or restores it. `Refused` if a safety check fails, `Conflict` if a zone record changed
+/// meanwhile, `Unavailable` without a quorum.
 pub async fn operate(
     admin: &AdminContext,
     zone: ZoneId,
@@ -80,7 +80,7 @@ pub async fn operate(
         operation.record.clone()
     } else {
         let record = commit(&*admin.kv, &operation).await?;
-        tracing::warn!(%zone, state = state_name(record.state), epoch = %record.epoch, reason = %request.reason, "zone operation");
+        tracing::warn!(%zone, state = state_name(record.state), epoch = %record.epoch, reason = %request.reason, "an operator changed the state of a zone");
         let before = view.zones.get(&zone).map_or("none", |seen| state_name(seen.record.state));
         let after = state_name(record.state);
         journal::note([format!("zone {zone}: {before} -> {after}, epoch {}", record.epoch)]);
@@ -122,7 +122,10 @@ async fn gather(admin: &AdminContext) -> Result<(View, Answering)> {
 }
 
 async fn in_time<T>(read: impl Future<Output = Result<T, RecordError>>) -> Result<T> {
-    let late = |_| OpError::new(ErrorKind::Unavailable, format!("KvSvr: no answer within {READ_WITHIN:?}"));
+    let late = |_| {
+        let message = format!("KvSvr did not answer within {} ms", READ_WITHIN.as_millis());
+        OpError::new(ErrorKind::Unavailable, message)
+    };
     Ok(tokio::time::timeout(READ_WITHIN, read).await.map_err(late)??)
 }
 
@@ -130,7 +133,8 @@ pub async fn read_zones(kv: &dyn Kv) -> Result<BTreeMap<ZoneId, Versioned<ZoneRe
     in_time(records::range(kv, control::ZONE_PREFIX)).await
 }
 
-/// Asks all nodes for their reports at once; `None` if one does not answer. Without a vote none serves.
+/// Asks all nodes for their reports in parallel; `None` for a silent one. A voter without a vote does not
+/// serve.
 pub(crate) async fn ask_nodes(admin: &AdminContext) -> BTreeMap<NodeId, Option<NodeReport>> {
     let asks = admin.cluster.nodes.iter().map(|node| async move {
         if node.id == admin.node {
@@ -145,9 +149,9 @@ pub(crate) async fn ask_nodes(admin: &AdminContext) -> BTreeMap<NodeId, Option<N
     nodes
 }
 
-/// Writes the zone's record, unless a zone's record has changed since the decision. Answers the one that
-/// stands: it may be that of another sending of the same command, by another node. `Conflict` when one has
-/// changed, `Unavailable` without a quorum.
+/// Writes the zone's record, unless any zone's record has changed since the decision. Returns the stored
+/// record, which another node may have written for the same command. `Conflict` if a record has changed,
+/// `Unavailable` without a quorum.
 pub async fn commit(kv: &dyn Kv, operation: &Operation) -> Result<ZoneRecord> {
     let zones = operation.unchanged.iter();
     let compares = zones.map(|(zone, revision)| unchanged(control::zone_key(*zone), Some(*revision)));
@@ -167,7 +171,7 @@ fn standing(outcome: &TxnOutcome, operation: &Operation) -> Result<ZoneRecord> {
         let same = (found.state, found.epoch) == (operation.record.state, operation.record.epoch);
         *found == operation.record || (same && name.is_some() && name == operation.record.operations.last())
     };
-    let late = "another zone operation came in between: look at `hongbao zone list` and repeat";
+    let late = "another zone operation ran at the same time: check `hongbao zone list` and try again";
     found.filter(ours).context(ErrorKind::Conflict, late)
 }
 

@@ -1,13 +1,13 @@
-//! Making a build the active event, on whichever node is asked.
+//! Makes a build the active event, on any node.
 //!
 //! ```text
-//!   another event is not over, or had a leak?  slots?  manifest and signer as installed here?  made with a seed?
-//!   money gone back?  instant amounts loaded?  two copies of every file?          nothing is changed
+//!   check: previous event refunded, no leaked key, slots, manifest and signer, seed,
+//!          not run before, instant amounts loaded, two copies of every file      changes nothing
 //!     |
 //!     v
-//!   sponsors' money booked -> first key list -> the event's record                each once, however often asked
+//!   book the sponsors' money -> initial key list -> the event's record           each at most once
 //! ```
-//! Invariant: nothing is booked before every check has passed, and the event begins only after all is booked.
+//! Invariant: nothing is booked before every check has passed, and the event starts only after all is booked.
 
 use std::time::Duration;
 
@@ -31,8 +31,8 @@ use world::{Clock, NodeId, UnixMs};
 use crate::context::AdminContext;
 use crate::event::{record, steer};
 
-/// Makes the requested build the active event, if it is not already. `Conflict` when another event is not
-/// over, `Refused` when a guard refuses, `Unverified` when this node knows another manifest.
+/// Makes the requested build the active event, unless it already is. `Conflict` if another event has not
+/// ended, `Refused` if a check fails, `Unverified` if this node holds another manifest.
 pub async fn activate(admin: &AdminContext, request: &ActivateRequest) -> Result<EventOutcome> {
     let kv = &*admin.kv;
     let now = admin.clock.now();
@@ -82,8 +82,8 @@ pub async fn activate(admin: &AdminContext, request: &ActivateRequest) -> Result
 /// Returns the refusal to activate a build while another one is active.
 pub(crate) fn not_ended(active: &EventRecord) -> OpError {
     let message = format!(
-        "event {} (build {}) is {}; a cluster runs one event after another, and the next one can begin when that one \
-         has ended",
+        "event {} (build {}) is {}, and a cluster runs one event at a time. End it first: run `hongbao \
+         deploy close`, `hongbao reconcile run --credit` and `hongbao refund run`, in that order",
         active.event,
         active.build,
         active.state.name()
@@ -95,8 +95,8 @@ pub fn first_rules() -> Rules {
     Rules { quota_per_s: 50_000, user_interval_ms: 100, ..Rules::default() }
 }
 
-/// Returns the event with its first rules, and what the plan lays down for parts of its slots. What is left of a slot
-/// that runs already is released from now on.
+/// Returns the event with its first rules, and what the plan lays down for parts of its slots. What is left
+/// of a slot that runs already is released from now on.
 fn with_rules(
     record: &EventRecord,
     slots: &[SlotEntry],
@@ -132,7 +132,7 @@ async fn check_refunded(admin: &AdminContext, ended: &EventRecord) -> Result<()>
     let open = refund::unpaid(&*admin.kv, &manifest).await?;
     ErrorKind::Refused.unless(open == 0, || {
         let cure = "repeat `hongbao refund run` for it first";
-        format!("event {event} has ended, and {open} of its orders are not refunded: {cure}")
+        format!("event {event} has ended, but {open} of its orders are not refunded: {cure}")
     })
 }
 
@@ -143,9 +143,9 @@ async fn check_no_leak(admin: &AdminContext, ended: &EventRecord, request: &Acti
         |node: &&NodeId| admin.cluster.node(**node).map_or(true, |node| node.plays(NodeRole::Access));
     let Some(node) = revoked.iter().find(had_it) else { return Ok(()) };
     ErrorKind::Refused.unless(request.accept.contains(&Accept::HistoryKey), || {
-        let cure = "replace that file at all nodes, restart them, and say --accept history-key";
+        let cure = "replace that file on all nodes, restart them, and add --accept history-key";
         format!(
-            "{node} was revoked in event {}, and who has its history.key can shake as any user: {cure}",
+            "{node} was revoked in event {}, and anyone with its history.key can shake as any user: {cure}",
             ended.event
         )
     })
@@ -163,7 +163,7 @@ fn check_same(record: &EventRecord, known: &EventRecord) -> Result<()> {
 fn check_slots(record: &EventRecord, now: UnixMs) -> Result<()> {
     let is_open = record.state == EventState::Open && record.opens_until_ms.is_none();
     let begins = is_open && !record.slots.is_empty();
-    ErrorKind::Invalid.unless(begins, || "an event begins open and with slots".to_owned())?;
+    ErrorKind::Invalid.unless(begins, || "a new event must be open and have at least one slot".to_owned())?;
     for slot in &record.slots {
         let ahead_ms = slot.end_ms.0.saturating_sub(now.0);
         steer::check_span(&format!("the time from now to the end of slot {}", slot.id), 0, ahead_ms)?;
@@ -183,11 +183,14 @@ fn check_not_past(request: &ActivateRequest, now: UnixMs) -> Result<()> {
     let cure = match everything {
         true => "start them now with --start-in SECONDS, or build the plan with other times",
         false => {
-            "start all slots now with --start-in SECONDS, or run the others only with --accept past-slots: the \
-             packets of these go back to the sponsors, unless `hongbao slot move` lets them run later"
+            "start all slots now with --start-in SECONDS, or run only the others with --accept past-slots. \
+             The packets of past slots are refunded, unless you reschedule them with `hongbao slot move`"
         }
     };
-    Err(OpError::new(ErrorKind::Refused, format!("over already: slot {}; {cure}", over.join(", "))))
+    Err(OpError::new(
+        ErrorKind::Refused,
+        format!("these slots are already over: {}; {cure}", over.join(", ")),
+    ))
 }
 
 fn check_build(admin: &AdminContext, request: &ActivateRequest) -> Result<Manifest> {
@@ -200,11 +203,11 @@ fn check_build(admin: &AdminContext, request: &ActivateRequest) -> Result<Manife
         let cure = "install the secrets of this build directory with `hongbao deploy keys`";
         let node = admin.node;
         let build = record.build;
-        format!("{node} has another manifest of build {build} than the one that is to be activated: {cure}")
+        format!("{node} holds a different manifest of build {build} than this directory: {cure}")
     })?;
     ErrorKind::Refused.unless(!manifest.seeded || request.accept.contains(&Accept::Seeded), || {
-        let why = "its keys and packets follow from the seed";
-        let cure = "build the plan again without it, or say --accept seeded for a trial without real money";
+        let why = "anyone with the seed can derive its keys and packets";
+        let cure = "build the plan again without it, or add --accept seeded for a trial without real money";
         format!("the build was made with --seed, and {why}; {cure}")
     })?;
     Ok(manifest)
@@ -215,7 +218,7 @@ async fn check_money(kv: &dyn Kv, manifest: &Manifest, treasurers: u8) -> Result
     let is_over = refund::unpaid(kv, manifest).await? == 0;
     ErrorKind::Refused.unless(!is_over, || {
         let build = manifest.build;
-        format!("build {build} ran before and its money went back to the sponsors: build the plan again")
+        format!("build {build} has already run and been refunded: build the plan again")
     })?;
     let found = records::get::<InstantRecord>(kv, &control::instant_key(manifest.build)).await?;
     let is_loaded = found.is_some_and(|found| found.record.digest == manifest.instant.digest);

@@ -1,6 +1,7 @@
-//! Dead letters, delivered again for operators or written off for treasurers. Nodes do it, so that it stands in the journal.
+//! Redelivers dead letters for operators, or writes them off for treasurers. A node does this so that the
+//! audit journal records it.
 //!
-//! Not here: the purge itself, which takes a treasurer's certificate (`direct_writes.rs`).
+//! Not here: the purge itself, which needs a treasurer's certificate (`authority/direct_writes.rs`).
 
 use std::collections::BTreeMap;
 
@@ -19,10 +20,10 @@ use world::UnixMs;
 
 use crate::authority::approvals;
 
-/// Way to find out an outcome that is not known.
-pub const CURE: &str = "look at `hongbao queue stats`, or repeat the command";
+/// Advice for an unknown outcome.
+pub const CURE: &str = "check `hongbao queue stats`, or repeat the command";
 
-/// Returns the dead letters that one purge takes, by partition and as requests name them.
+/// Returns the dead letters that one purge covers, by partition, and their summary for the request.
 pub async fn first(queue: &QueueClient) -> Result<(Vec<Vec<Queued>>, Letters)> {
     let mut letters = Vec::new();
     for partition in 0..queue.partitions() {
@@ -44,11 +45,12 @@ pub fn numbers(letters: &[Vec<Queued>]) -> BTreeMap<u32, Vec<u64>> {
     found.map(|(partition, letters)| (partition, letters.iter().map(|letter| letter.seq).collect())).collect()
 }
 
-/// Has the books keep the first dead letters as evidence, and returns how many. `Conflict` unless they were `meant`.
+/// Copies the first dead letters into the books as evidence, and returns their number. `Conflict` unless they
+/// are the ones `meant`.
 pub async fn write_off(queue: &QueueClient, kv: &dyn Kv, meant: Letters, now: UnixMs) -> Result<u64> {
     let (letters, found) = first(queue).await?;
     ErrorKind::Conflict.unless(found == meant, || {
-        format!("these dead letters are purged already, or there are others by now: {CURE}")
+        format!("these dead letters were purged already, or the set has changed: {CURE}")
     })?;
     let all = (0..).zip(&letters).flat_map(|(partition, letters)| {
         letters.iter().map(move |letter| (partition, letter.seq, letter.body.clone()))
@@ -61,7 +63,7 @@ pub async fn write_off(queue: &QueueClient, kv: &dyn Kv, meant: Letters, now: Un
     Ok(found.stake.packets)
 }
 
-/// Redrives what is dead now, and returns how many: what dies again meanwhile stays where it is.
+/// Redrives the current dead letters, and returns their number. A letter that dies again is not retried.
 pub async fn redrive(queue: &QueueClient) -> Result<u64> {
     let mut redriven = 0;
     for (partition, stats) in (0..).zip(queue.stats_by_partition().await?) {

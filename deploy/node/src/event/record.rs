@@ -1,7 +1,7 @@
-//! The active event in KvSvr: show it, and change it.
+//! Reads and changes the active event's record in KvSvr.
 //!
-//! Invariant: every change is conditional on what was read, names the event that is meant, and leaves the name
-//! of its command.
+//! Invariant: every change is conditional on what was read, names the intended event, and records the id of
+//! its command.
 
 use access::lifecycle::Change;
 use access::records::{self, Versioned};
@@ -41,7 +41,7 @@ pub async fn report(admin: &AdminContext) -> Result<EventReport> {
     Ok(EventReport { event: Some(event), slots, pages, silent, now_ms })
 }
 
-/// Reports on an event after a step. When that cannot be done after it was `changed`, the outcome is unknown.
+/// Reports on an event after a step. If that fails after the event was `changed`, the error is `Unknown`.
 pub(crate) async fn report_after(
     admin: &AdminContext,
     event: EventRecord,
@@ -67,7 +67,8 @@ async fn exposures(kv: &dyn Kv, roster: &Roster, rules: &Rules) -> Result<Vec<Pa
     Ok(roster.consolations.iter().map(figures).collect())
 }
 
-/// Takes the active event a step further, and reports on it. As [`take`]; `NotFound` for a quota of an unknown place.
+/// Applies a step to the active event, and reports on it. Fails as [`take`] does, and with `NotFound` for a
+/// quota of an unknown zone or node.
 pub async fn change(admin: &AdminContext, request: &EventRequest) -> Result<EventOutcome> {
     if let Step::SetRules { rules, .. } | Step::PlanRules { rules, .. } = &request.step {
         for place in rules.keys().filter_map(|key| key.strip_prefix("quota_per_s.")) {
@@ -81,9 +82,9 @@ pub async fn change(admin: &AdminContext, request: &EventRequest) -> Result<Even
     Ok(EventOutcome { report, changed, warnings: Vec::new() })
 }
 
-/// Takes the active event a step further; returns it, and whether it was changed. Fine when it is there
-/// already. `Invalid` for a rule or a time that cannot be, `NotFound` when no event is active, `Conflict`
-/// when it was changed meanwhile, `Refused` when another event is meant or the step is not possible now.
+/// Applies a step to the active event. Returns the event, and whether it changed; a step with no effect
+/// succeeds. `Invalid` for an invalid rule or time, `NotFound` if no event is active, `Conflict` if it
+/// changed meanwhile, `Refused` if another event is active or the step is not possible now.
 pub async fn take(
     kv: &dyn Kv,
     node: NodeId,
@@ -105,7 +106,7 @@ pub async fn take(
         ErrorKind::Conflict.unless(was_taken(&record, request), || {
             let has = record.steering.version;
             let seen = request.version;
-            format!("{}; it has version {has}, not {seen}", changed_meanwhile().message)
+            format!("{} (the event has version {has}, not {seen})", changed_meanwhile().message)
         })?;
         return Ok((record, true));
     }
@@ -132,7 +133,8 @@ pub async fn take(
         _ => Change::Steer,
     };
     if records::change_event(kv, node, (change, now), Some(revision), &next).await? {
-        tracing::warn!(event = %next.event, version = next.steering.version, ?what, "the event was changed");
+        let changes = what.join("; ");
+        tracing::warn!(event = %next.event, version = next.steering.version, changes, "the event was changed");
         journal::note(
             what.into_iter().chain([format!("version: {} -> {}", request.version, next.steering.version)]),
         );
@@ -155,7 +157,7 @@ fn was_taken(record: &EventRecord, request: &EventRequest) -> bool {
 }
 
 pub(crate) fn changed_meanwhile() -> OpError {
-    let message = "the event was changed meanwhile: look at `hongbao rules history`, and repeat";
+    let message = "another command changed the event meanwhile: check `hongbao rules history` and try again";
     OpError::new(ErrorKind::Conflict, message)
 }
 
@@ -167,7 +169,7 @@ mod tests {
     use super::*;
     use crate::event::steer::tests::{event, roster};
 
-    /// `pause` was sent to a node that stood still and then carried out by another; `resume` followed.
+    /// `pause` was sent to a node that stalled and then carried out by another; `resume` followed.
     #[tokio::test]
     async fn a_request_that_arrives_after_later_ones_changes_nothing() {
         let kv = LocalKv::with_system(access::ownership::OWNERSHIP);

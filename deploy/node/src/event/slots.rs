@@ -1,4 +1,5 @@
-//! What became of each slot's packets, as far as the store and the nodes can tell. Pure but for `report`.
+//! Counts what became of each slot's packets, from the claims in KvSvr and the nodes' reports. Pure, except
+//! for the functions that read KvSvr.
 //!
 //! ```text
 //!   free ............................ left
@@ -7,7 +8,7 @@
 //!     whose node does not answer .... held: frozen     the rest: given; its last claim says how much
 //!     that has ended ................ held: skipped     the process had not issued then
 //! ```
-//! Invariant: what a process may not have issued is never called given.
+//! Invariant: a packet that may not have been issued is never counted as given.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,8 +1,7 @@
-//! What operators may do to a running event, as decisions. Pure.
+//! Decides how an operator's step changes a running event. Pure.
 //!
-//! Invariants: a change applies from now on: what was released stays released, and what is left neither
-//! bursts out nor stands still. A ticket can be opened as long as it could when it was given out. `ended` is
-//! final.
+//! Invariants: a change applies from now on. Released packets stay released, and the rest neither bursts out
+//! nor stalls. A ticket can be opened for as long as it could when it was issued. `ended` is final.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -23,15 +22,16 @@ use world::UnixMs;
 const SPAN_DAYS_MAX: u64 = 3_650;
 pub(crate) const DAY_MS: u64 = 86_400_000;
 
-/// Checks a span of time from an operator. `Invalid`, naming the bounds.
+/// Checks a duration from an operator. `Invalid`, naming the bounds.
 pub(crate) fn check_span(what: &str, least_ms: u64, ms: u64) -> Result<()> {
     ErrorKind::Invalid.unless((least_ms..=SPAN_DAYS_MAX * DAY_MS).contains(&ms), || {
-        format!("{what} is at least {least_ms} ms and at most {SPAN_DAYS_MAX} days, not {ms} ms")
+        format!("{what} must be at least {least_ms} ms and at most {SPAN_DAYS_MAX} days, not {ms} ms")
     })
 }
 
-/// Returns the event after a step. `claimed_ppb` is the part of the slot to be moved that nodes have claimed. `Invalid`
-/// for a rule or a time that cannot be, `NotFound` for a slot that does not exist, `Refused` when it is not possible now.
+/// Returns the event after a step. For a move, `claimed_ppb` is the share of the slot that nodes have
+/// claimed. `Invalid` for an invalid rule or time, `NotFound` for an unknown slot, `Refused` if the step is
+/// not possible now.
 pub fn after(
     record: &EventRecord,
     step: &Step,
@@ -40,7 +40,7 @@ pub fn after(
     now: UnixMs,
 ) -> Result<EventRecord> {
     if record.state == EventState::Ended && !matches!(step, Step::Close { .. } | Step::End) {
-        return refused(record, now, "its money has gone back or is about to, and there is no way back");
+        return refused(record, now, "its refund has begun, so it can no longer be changed");
     }
     check_times(step, now)?;
     let until = |ttl_ms: &Option<u64>| ttl_ms.map(|ttl_ms| UnixMs(now.0 + ttl_ms));
@@ -63,7 +63,7 @@ pub fn after(
             let window = movable(&mut next, slot, now)?;
             ErrorKind::Invalid.unless(now <= *start_ms, || {
                 let start = local_time(*start_ms, &record.timezone);
-                format!("{start} is over: a slot starts now or later")
+                format!("{start} is in the past: a slot must start now or later")
             })?;
             let missed = (window.end_ms <= now).then_some(window.slot);
             let length = window.end_ms.since(window.start_ms);
@@ -86,7 +86,9 @@ pub fn after(
             window.start_ms = window.start_ms.min(now);
             window.end_ms = now;
         }
-        Step::Pause { .. } if is_closed => return refused(record, now, "it issues nothing anyway"),
+        Step::Pause { .. } if is_closed => {
+            return refused(record, now, "it issues no packets, so there is nothing to pause");
+        }
         Step::Pause { ttl_ms } => next = paused(record, until(ttl_ms), now),
         Step::Resume => next = in_state(record, EventState::Open),
         Step::Close { grace_ms } => next = closed(record, *grace_ms, now),
@@ -102,9 +104,9 @@ pub fn after(
     Ok(next)
 }
 
-/// Returns the event as it begins in a cluster that was restored at `now`. Packets of which it knows nothing may
-/// have gone out after its snapshot was `saved`: slots that have begun issue no more, and their packets can be
-/// opened for the whole grace again. The event waits for people who know what else was changed.
+/// Returns the event for a cluster restored at `now`. The old cluster may have issued packets after the
+/// snapshot was `saved`. So slots that have begun issue no more, and their packets get the full grace period
+/// again. An open event is paused, so that operators can first redo any lost changes.
 pub fn restored(record: &EventRecord, saved: UnixMs, now: UnixMs) -> EventRecord {
     let mut next = match record.state {
         EventState::Open | EventState::Paused => in_state(record, EventState::Paused),
@@ -131,9 +133,9 @@ pub fn restored(record: &EventRecord, saved: UnixMs, now: UnixMs) -> EventRecord
 fn check_times(step: &Step, now: UnixMs) -> Result<()> {
     match *step {
         Step::SetRules { ttl_ms: Some(ms), .. } | Step::Pause { ttl_ms: Some(ms) } => {
-            check_span("a ttl", 1, ms)
+            check_span("the ttl", 1, ms)
         }
-        Step::Close { grace_ms: Some(ms) } => check_span("a grace", 0, ms),
+        Step::Close { grace_ms: Some(ms) } => check_span("the grace period", 0, ms),
         Step::MoveSlot { start_ms: at, .. } | Step::ExtendSlot { end_ms: at, .. } => {
             check_span("the time from now to a slot's start or end", 0, at.0.saturating_sub(now.0))
         }
@@ -149,13 +151,14 @@ fn check_promises(rules: &BTreeMap<String, String>, roster: &Roster) -> Result<(
     let known: Vec<&str> = roster.consolations.iter().map(|entry| entry.page.as_str()).collect();
     let mut pages = rules.keys().filter_map(|key| page_of(key));
     if let Some(page) = pages.find(|page| !known.contains(page)) {
-        let message = format!("the plan has no page {page}; there are {}", known.join(", "));
+        let message = format!("the plan has no page {page}; its pages are {}", known.join(", "));
         return Err(OpError::new(ErrorKind::NotFound, message));
     }
     Ok(())
 }
 
-/// Checks that a rule lowers a limit of the plan. Without one, the packets that users have opened so far were not counted.
+/// Checks that a rule lowers a limit of the plan. Without one, the packets that users have opened so far were
+/// not counted.
 fn check_limit(kind: LimitKind, wanted: u32, roster: &Roster) -> Result<()> {
     let rule = kind.rule_key();
     match roster.user_limits().of(kind) {
@@ -177,7 +180,8 @@ fn check_limit(kind: LimitKind, wanted: u32, roster: &Roster) -> Result<()> {
     }
 }
 
-/// Returns the time between two moments of a slot, each by default the slot's own. `Invalid` for any other time.
+/// Returns the time between two moments of a slot, each by default the slot's own. `Invalid` for any other
+/// time.
 fn part(
     window: &SlotWindow,
     [start, end]: [Option<UnixMs>; 2],
@@ -190,9 +194,9 @@ fn part(
         [part.start, part.end, window.start_ms, window.end_ms].map(|at| local_time(at, timezone));
     let slot = &window.id;
     ErrorKind::Invalid.unless(is_within, || {
-        format!("{from} to {until} is no part of slot {slot}, which runs from {start} to {end}")
+        format!("{from} to {until} is not within slot {slot}, which runs from {start} to {end}")
     })?;
-    ErrorKind::Refused.unless(now < part.end, || format!("{from} to {until} is over"))?;
+    ErrorKind::Refused.unless(now < part.end, || format!("{from} to {until} is in the past"))?;
     Ok(part)
 }
 
@@ -217,7 +221,7 @@ pub(crate) fn check_apart<'a>(slots: impl Iterator<Item = &'a SlotWindow>, timez
         {
             let [end, start] = [earlier.end_ms, slot.start_ms].map(|at| local_time(at, timezone));
             let what = format!("slots {} and {} overlap: {end} is after {start}", earlier.id, slot.id);
-            let message = format!("{what}; give one of them other times first");
+            let message = format!("{what}; move one of them first");
             return Err(OpError::new(ErrorKind::Invalid, message));
         }
     }
@@ -235,8 +239,8 @@ fn in_state(record: &EventRecord, state: EventState) -> EventRecord {
     next
 }
 
-/// Returns the event in a pause that lasts `until` then, or longer: whoever paused before may have a reason that this
-/// caller does not know.
+/// Returns the event in a pause that lasts `until` then, or longer: whoever paused before may have a reason
+/// that this caller does not know.
 fn paused(record: &EventRecord, until: Option<UnixMs>, now: UnixMs) -> EventRecord {
     let mut next = in_state(record, EventState::Paused);
     next.steering.resumes_ms = match record.state_at(now) {
@@ -264,11 +268,11 @@ fn ended(record: &EventRecord, now: UnixMs) -> Result<EventRecord> {
         EventState::Closed if !record.accepts_opens(now) => Ok(in_state(record, EventState::Ended)),
         EventState::Closed => {
             let until = record.opens_until_ms.map(|at| local_time(at, &record.timezone)).unwrap_or_default();
-            let why = format!("its packets can be opened until {until}; refunds begin after that");
+            let why = format!("its packets can be opened until {until}; run the refund after that");
             refused(record, now, &why)
         }
         EventState::Open | EventState::Paused => {
-            refused(record, now, "only a closed event is refunded; see `hongbao deploy close`")
+            refused(record, now, "only a closed event can be refunded; run `hongbao deploy close` first")
         }
     }
 }
@@ -276,7 +280,7 @@ fn ended(record: &EventRecord, now: UnixMs) -> Result<EventRecord> {
 pub fn index_of(event: &EventRecord, id: &str) -> Result<usize> {
     event.slots.iter().position(|window| window.id == id).ok_or_else(|| {
         let known: Vec<&str> = event.slots.iter().map(|window| window.id.as_str()).collect();
-        let message = format!("event {} has no slot {id}; there are {}", event.event, known.join(", "));
+        let message = format!("event {} has no slot {id}; its slots are {}", event.event, known.join(", "));
         OpError::new(ErrorKind::NotFound, message)
     })
 }
@@ -291,20 +295,21 @@ fn not_over<'a>(event: &'a mut EventRecord, id: &str, now: UnixMs) -> Result<&'a
     Ok(window)
 }
 
-/// Returns a slot that may start at another time. One that was missed may: what nodes claimed of it stays theirs. But
-/// a slot that was skipped is over for good, and of one that had begun before a restore nobody knows what is out.
+/// Returns a slot that may start at another time. One that was missed may: what nodes claimed of it stays
+/// theirs. But a slot that was skipped is over for good, and of one that had begun before a restore nobody
+/// knows what is out.
 fn movable<'a>(event: &'a mut EventRecord, id: &str, now: UnixMs) -> Result<&'a mut SlotWindow> {
     let index = index_of(event, id)?;
     let window = &event.slots[index];
     let is_over = window.end_ms <= now;
     ErrorKind::Refused.unless(is_over || now < window.start_ms, || {
-        format!("slot {id} runs already: give it more time with `hongbao slot extend {id} --by 5m`")
+        format!("slot {id} is already running: to give it more time, use `hongbao slot extend {id} --by 5m`")
     })?;
     let mut former = event.steering.former_ends.iter().filter(|former| former.slot == window.slot);
     let is_final = former.any(|former| window.end_ms < former.end_ms) || event.may_lack_claims(window.slot);
     ErrorKind::Refused.unless(!is_over || !is_final, || {
         let why = "it was skipped or moved forward, or had begun before the cluster was restored";
-        format!("slot {id} is over for good: {why}. What is left of it goes back to the sponsors")
+        format!("slot {id} cannot run again: {why}. Its remaining packets will be refunded")
     })?;
     Ok(&mut event.slots[index])
 }
@@ -314,7 +319,8 @@ fn cure(error: &RuleError, timezone: &str) -> OpError {
         RuleError::Unknown(key) => format!("; did you mean {}?", nearest(&KEYS.map(|(key, _)| key), key)),
         RuleError::Planned { during, .. } => {
             let [start, end] = [during.start, during.end].map(|at| local_time(at, timezone));
-            let cure = "choose another time, or set it without a time first, which ends what was planned";
+            let cure =
+                "choose another time, or first set the rule without a time, which cancels what was planned";
             format!(", from {start} to {end}: {cure}")
         }
         RuleError::Value { .. } | RuleError::TooMany { .. } => String::new(),
@@ -353,7 +359,7 @@ fn note_released(event: &mut EventRecord, released: Released) {
     event.steering.released.push(released);
 }
 
-/// Says what differs from `now` on between two versions of an event, a sentence for each change.
+/// Describes each difference between two versions of an event, from `now` on.
 pub fn differences(before: &EventRecord, after: &EventRecord, now: UnixMs) -> Vec<String> {
     let time = |at: UnixMs| local_time(at, &after.timezone);
     let change = |what: &str, [before, after]: [String; 2]| {

@@ -1,7 +1,7 @@
-//! Answers to the questions of support (`admin::support`), which a viewer may ask.
+//! Serves the support queries (`admin::support`) that a viewer may make.
 //!
-//! Invariants: no answer holds a record, a proof, or the amount of a packet that nobody has opened. A node runs one search
-//! of its journals and one statement at a time, so that viewers cannot take its processors from users.
+//! Invariants: no response holds a record, a proof, or the amount of an unopened packet. A node runs one
+//! journal search and one statement at a time, so that viewers cannot take its processors from users.
 
 use admin::clients;
 use admin::error::{Context, ErrorKind, Result};
@@ -18,10 +18,10 @@ use world::blocking::off_the_scheduler;
 
 use crate::context::AdminContext;
 
-/// Returns the opens of the user whose id stands percent-encoded in a path.
+/// Returns the opens of the user with this percent-encoded id.
 pub(crate) async fn opens(admin: &AdminContext, build: BuildId, encoded: &str) -> Result<Opens> {
-    let text = percent_decode_str(encoded).decode_utf8().context(ErrorKind::Invalid, "the path")?;
-    let login = text.parse::<Login>().context(ErrorKind::Invalid, "the path")?;
+    let text = percent_decode_str(encoded).decode_utf8().context(ErrorKind::Invalid, "invalid user id")?;
+    let login = text.parse::<Login>().context(ErrorKind::Invalid, "invalid user id")?;
     let Some(user) = names::find(&*admin.kv, login).await? else { return Ok(Opens::default()) };
     let queue = clients::queue(&admin.cluster, &admin.net, Some(admin.node))?;
     Opens::read(&*admin.kv, &queue, build, &user).await

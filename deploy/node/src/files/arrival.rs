@@ -1,7 +1,6 @@
-//! Pushed files on their way to the disk: written as they come, so that their size costs no memory.
+//! Writes pushed files to disk as they arrive, so that their size costs no memory.
 //!
-//! Invariant: nobody sees a file before its digest was found to be the expected one; until then, and when it
-//! never is, the old one stays.
+//! Invariant: a file becomes visible only after its digest is verified. Until then, the old file stays.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -12,13 +11,13 @@ use parking_lot::Mutex;
 use ticket::digest::Digest;
 use world::disk::{Disk, Draft};
 
-/// Places of the files that are under way: one draft at a time for each.
+/// Paths of the files being received. Each has one draft at a time.
 #[derive(Default)]
 pub(crate) struct Arrivals(Mutex<BTreeSet<PathBuf>>);
 
 impl Arrivals {
-    /// Begins to take a file with this digest and at most `bytes_max` bytes. `Conflict` when it is being pushed
-    /// already.
+    /// Starts receiving a file with this digest and at most `bytes_max` bytes. `Conflict` if it is already
+    /// being pushed.
     pub fn begin(
         self: &Arc<Self>,
         disk: &dyn Disk,
@@ -27,7 +26,7 @@ impl Arrivals {
         (expected, bytes_max): (Digest, u64),
     ) -> Result<Arrival> {
         ErrorKind::Conflict.unless(self.0.lock().insert(path.clone()), || {
-            format!("{name} is being pushed by another command: repeat this one when that is done")
+            format!("another command is pushing {name}: try again when it has finished")
         })?;
         let turn = Turn { arrivals: Arc::clone(self), path };
         let draft = disk.draft(&turn.path).context(ErrorKind::Other, format_args!("writing {name}"))?;
@@ -57,7 +56,7 @@ impl Drop for Turn {
 }
 
 impl Arrival {
-    /// Writes the next bytes. `Unverified` when there are more than the file has.
+    /// Writes the next bytes. `Unverified` if they exceed the expected size.
     pub fn append(mut self, bytes: &[u8]) -> Result<Arrival> {
         self.digest.update(bytes);
         if self.digest.count() > self.bytes_max {
@@ -67,7 +66,7 @@ impl Arrival {
         Ok(self)
     }
 
-    /// Puts the file in its place, if it is the expected one. `Unverified` otherwise.
+    /// Publishes the file if its digest is the expected one. `Unverified` otherwise.
     pub fn finish(self) -> Result<()> {
         if Digest::from(self.digest.finalize()) != self.expected {
             return Err(self.another());
@@ -76,7 +75,7 @@ impl Arrival {
     }
 
     fn another(&self) -> OpError {
-        let message = format!("{} has another content than was signed: copy or build it again", self.name);
+        let message = format!("{} differs from what was signed: copy or build it again", self.name);
         OpError::new(ErrorKind::Unverified, message)
     }
 }

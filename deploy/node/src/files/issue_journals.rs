@@ -4,11 +4,11 @@
 //!   access writes a chunk --> ship: what the other node lacks --> take: signed by whom it names? --> its disk
 //!                                            all nodes --> `hongbao reconcile run` --> the build directory
 //! ```
-//! Shipping compares what is here with what is there, so whatever was cut off is made up for.
+//! Shipping compares the chunks on both sides, so it catches up after any interruption.
 //!
-//! Invariants: a chunk is taken only from the process that it names, by the key that this process registered in KvSvr, and
-//! of no process more entries than its build has records. Chunks name users: only operators read them,
-//! and a viewer may ask for the entries of one user.
+//! Invariants: a chunk is accepted only if signed by the process that it names, with the key that the process
+//! registered in KvSvr. No process may ship more entries than its build has records. Chunks name users, so
+//! only operators may read them; a viewer may ask for the entries of one user.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -58,7 +58,7 @@ impl JournalStore {
         JournalStore { node, store, disk, kv, room: Mutex::default(), search_turn: Default::default() }
     }
 
-    /// Returns the chunks of a build that are here, also damaged ones.
+    /// Returns the chunks of a build on this disk, including damaged ones.
     pub fn held(&self, build: BuildId) -> Result<BTreeSet<ChunkName>> {
         held_chunks(&*self.disk, &self.store.tickets_dir(build)).context(ErrorKind::Other, "listing journals")
     }
@@ -86,18 +86,21 @@ impl JournalStore {
         })
     }
 
-    /// Returns the key that verifies the journal of a process. `NotFound` when no such process has begun one.
+    /// Returns the key that verifies a process's journal. `NotFound` if the process has registered none.
     pub async fn key(&self, build: BuildId, issuer: Owner) -> Result<VerifyingKey> {
         let found = records::get::<IssuerRecord>(&*self.kv, &issuer_key(build, issuer)).await?;
         let Versioned { record, .. } = found.context(
             ErrorKind::NotFound,
-            format_args!("start {} of {} issues nothing of build {build}", issuer.boot_epoch, issuer.node),
+            format_args!(
+                "start {} of {} has registered no journal key for build {build}",
+                issuer.boot_epoch, issuer.node
+            ),
         )?;
         Ok(record.key)
     }
 
-    /// Takes a chunk that another node ships. `Unverified` when the process that it names did not sign it, `Refused`
-    /// when its node says that it issued more than there is.
+    /// Stores a chunk from another node. `Unverified` if the process that it names did not sign it, `Refused`
+    /// if its node reports more issues than the build has records.
     pub fn take(&self, build: BuildId, name: ChunkName, bytes: &[u8], key: &VerifyingKey) -> Result<()> {
         let dir = self.store.tickets_dir(build);
         // One chunk after another: those that come at once count together.
@@ -106,7 +109,7 @@ impl JournalStore {
             return Ok(());
         }
         let entries =
-            open_chunk(build, name, bytes, key).context(ErrorKind::Unverified, "taking a journal")?;
+            open_chunk(build, name, bytes, key).context(ErrorKind::Unverified, "verifying a journal")?;
         let (room, starts) = match rooms.get(&(build, name.issuer.node)) {
             Some(room) => *room,
             None => {
@@ -115,17 +118,20 @@ impl JournalStore {
         };
         // Only the first chunk may be empty for nothing: there would be no end of them.
         let taken = entries.len().max(usize::from(0 < name.number));
-        let room = room.checked_sub(taken as u64).zip(starts.checked_sub(u64::from(name.number == 0))).context(
-            ErrorKind::Refused,
-            format_args!("{name}: its node says that it issued more records than the build has, or starts without end"),
-        )?;
+        let room =
+            room.checked_sub(taken as u64).zip(starts.checked_sub(u64::from(name.number == 0))).context(
+                ErrorKind::Refused,
+                format_args!(
+                    "{name}: its node reports more packets than the build has, or too many restarts"
+                ),
+            )?;
         publish_chunk(&*self.disk, &dir, name, bytes)
             .context(ErrorKind::Other, format_args!("writing {name}"))?;
         rooms.insert((build, name.issuer.node), room);
         Ok(())
     }
 
-    /// Ships the journals of this node to another one, for ever.
+    /// Keeps shipping this node's journals to another node. Never returns.
     pub(crate) async fn ship(self: Arc<Self>, mut client: HttpClient, access: Arc<AccessNode>) {
         // Builds of this run, and the chunks of each that the other node has said to have.
         let mut builds: BTreeMap<BuildId, Option<BTreeSet<ChunkName>>> = BTreeMap::new();
@@ -136,7 +142,7 @@ impl JournalStore {
             }
             for (build, there) in &mut builds {
                 if let Err(failure) = self.ship_missing(&mut client, *build, there).await {
-                    tracing::debug!(%build, %failure, "the journal is not in another zone yet");
+                    tracing::debug!(%build, %failure, "cannot copy the journal to another zone yet");
                     // It may answer with another disk.
                     *there = None;
                 }
@@ -164,7 +170,7 @@ impl JournalStore {
             match admin_call::<()>(client, Method::PUT, &path, bytes, SHIPPED_WITHIN).await {
                 // It is damaged here, which must not keep the next ones back.
                 Err(failure) if matches!(failure.kind, ErrorKind::Unverified | ErrorKind::Refused) => {
-                    tracing::error!(%name, %failure, "a part of the journal is taken by no other node");
+                    tracing::error!(%name, %failure, "another node rejected a part of this node's journal");
                 }
                 taken => taken?,
             }
@@ -188,8 +194,8 @@ pub(crate) fn start_shipping(
     }
 }
 
-/// Returns a node in each other zone, of those that may. Those of turn 0 keep copies of this one's journals; each turn has
-/// others.
+/// Picks one node that satisfies `may` in each other zone. The nodes of turn 0 keep copies of this node's
+/// journals; later turns rotate through the others.
 pub fn keepers(cluster: &Cluster, node: NodeId, turn: usize, may: impl Fn(&Node) -> bool) -> Vec<&Node> {
     let mut zones: BTreeMap<ZoneId, Vec<&Node>> = BTreeMap::new();
     for other in cluster.nodes.iter().filter(|other| other.id.zone() != node.zone() && may(other)) {

@@ -1,8 +1,8 @@
-//! Resources on this node's disk, and the cluster's record of them in KvSvr. `ticket::resources` has both formats; the
-//! edge serves them.
+//! Stores resources on this node's disk, and changes the cluster's record of them in KvSvr.
+//! `ticket::resources` defines both formats; the edge serves the files.
 //!
-//! Invariants: a version keeps its content while the record has it; what only versions before its oldest
-//! one name is deleted with the next one that is published.
+//! Invariants: a version's content is fixed while the record lists it. Files that only dropped versions use
+//! are deleted when the next version is published.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -42,16 +42,15 @@ impl ResourceStore {
         ResourceStore { disk, data_dir, signer, arrivals: Arc::default() }
     }
 
-    /// Checks that a manifest is signed and can be published after those of `record`. `Refused` if no key may sign it,
-    /// else `Unverified` or `Conflict`.
+    /// Checks that a manifest is signed and can be published after those of `record`. `Refused` if no key may
+    /// sign it, else `Unverified` or `Conflict`.
     fn check(&self, pushed: &SignedManifest, record: &mut ResourceRecord) -> Result<ResourceManifest> {
         let bytes = pushed.manifest.as_bytes();
-        let missing =
-            "no key may sign resources: name its public half as resource_public_key in cluster.toml";
+        let missing = "the cluster has no key for resources: set resource_public_key in cluster.toml";
         let signer = self.signer.context(ErrorKind::Refused, missing)?;
         let verified = signer.verify(ResourceManifest::DOMAIN, bytes, &pushed.signature);
         ErrorKind::Unverified.unless(verified.is_ok(), || {
-            "the manifest is not signed by the key for resources of this cluster: name that with --key"
+            "the manifest is not signed by this cluster's key for resources: pass that key with --key"
                 .to_owned()
         })?;
         let manifest: ResourceManifest =
@@ -61,9 +60,11 @@ impl ResourceStore {
         Ok(manifest)
     }
 
-    /// Takes a version that comes after those of `record`, and returns the files of it that are missing here.
+    /// Stores the manifest of a version newer than those of `record`, and returns the files that are missing
+    /// here.
     pub fn take(&self, pushed: &SignedManifest, record: ResourceRecord) -> Result<BTreeSet<Digest>> {
-        // On a copy: if publishing fails, the version that this one would displace stays listed and needs its files.
+        // On a copy: if publishing fails, the version that this one would displace stays listed and needs its
+        // files.
         let manifest = self.check(pushed, &mut record.clone())?;
         let path = manifest_path(&self.data_dir, manifest.version);
         let write = || {
@@ -76,7 +77,8 @@ impl ResourceStore {
         Ok(self.missing(&manifest, false))
     }
 
-    /// Deletes versions before those of `record`, and files that no other has. Later versions may be on their way.
+    /// Deletes versions before those of `record`, and files that no other has. Later versions may be on their
+    /// way.
     fn forget(&self, record: &ResourceRecord) -> io::Result<()> {
         let dir = self.data_dir.join("resources");
         let mut named = BTreeSet::new();
@@ -100,7 +102,7 @@ impl ResourceStore {
         Ok(())
     }
 
-    /// Begins to take a file. `Conflict` when it is being pushed already, `Refused` before any manifest.
+    /// Starts receiving a file. `Conflict` if it is already being pushed, `Refused` before any manifest.
     pub(crate) fn receive(&self, digest: Digest) -> Result<Arrival> {
         ErrorKind::Refused.unless(self.disk.exists(&self.data_dir.join(OBJECTS)), || {
             format!("this node has no manifest that names file {digest}: push that first")
@@ -110,8 +112,8 @@ impl ResourceStore {
         self.arrivals.begin(&*self.disk, path, name, (digest, FILE_BYTES_MAX))
     }
 
-    /// Returns the versions of `record` that are whole on this disk. If `reads`, all files are read again, and damaged
-    /// ones deleted, so that they are pushed again.
+    /// Returns the versions of `record` that are complete on this disk. If `reads`, it verifies every file
+    /// and deletes damaged ones, so that they are pushed again.
     pub fn held(&self, record: &ResourceRecord, reads: bool) -> BTreeSet<u32> {
         let is_whole = |(version, rollout): &(&u32, &Rollout)| {
             let path = manifest_path(&self.data_dir, **version);
@@ -142,8 +144,9 @@ impl ResourceStore {
         missing.into_iter().map(|(digest, _)| digest).collect()
     }
 
-    /// Takes the cluster's record a step further. `Conflict` when it was changed meanwhile or has the version with
-    /// other content, `NotFound` for the rollout of one that it does not have, `Refused` for one that cannot be withdrawn.
+    /// Applies a step to the cluster's record. `Conflict` if the record changed meanwhile or has the version
+    /// with other content, `NotFound` for a rollout of an unknown version, `Refused` if a version cannot be
+    /// withdrawn.
     pub async fn change(
         &self,
         kv: &dyn Kv,
@@ -164,18 +167,17 @@ impl ResourceStore {
                 return Ok(ResourcesReport { revision, record });
             }
             ErrorKind::Conflict.unless(revision == request.revision, || {
-                "the versions were changed meanwhile: look at `hongbao resource status`, and repeat"
+                "another command changed the versions: check `hongbao resource status` and try again"
                     .to_owned()
             })?;
             let seen = Some(revision).filter(|revision| *revision != 0);
             // If not, another request was faster, perhaps this very one.
             if records::compare_and_set(kv, RESOURCES_KEY, seen, &next, Vec::new()).await? {
                 let [before, after] = [&record, &next].map(|record| {
-                    let shares = record
-                        .versions
-                        .iter()
-                        .map(|(version, to)| format!("{version} to {} % in {} ms", to.percent, to.spread_ms));
-                    let cap = format!("{} bytes/s a node", record.node_bytes_per_s);
+                    let shares = record.versions.iter().map(|(version, to)| {
+                        format!("{version} to {}% of users over {} ms", to.percent, to.spread_ms)
+                    });
+                    let cap = format!("{} bytes/s per node", record.node_bytes_per_s);
                     shares.chain([cap]).collect::<Vec<_>>().join(", ")
                 });
                 journal::note([format!("versions: {before} -> {after}")]);
@@ -187,7 +189,9 @@ impl ResourceStore {
 
 fn roll_out(record: &mut ResourceRecord, step: &RolloutStep, now: UnixMs) -> Result<()> {
     let RolloutStep { version, percent, spread_ms, node_bytes_per_s } = *step;
-    ErrorKind::Invalid.unless(percent <= 100, || format!("{percent} percent are more than all users"))?;
+    ErrorKind::Invalid.unless(percent <= 100, || {
+        format!("the share of users must be at most 100 percent, not {percent}")
+    })?;
     crate::event::steer::check_span("the spread of downloads", 0, spread_ms.unwrap_or_default())?;
     let rollout = record.versions.get_mut(&version);
     let rollout = rollout.context(ErrorKind::NotFound, format_args!("version {version} is not published"))?;

@@ -1,14 +1,14 @@
-//! Keys with which this node opens and settles packets, slot by slot. They lie sealed on its disk; with the share of
-//! another zone they open when the slot begins, in memory only.
+//! The per-slot keys with which this node opens and settles packets. They are stored sealed. When a slot
+//! begins, a share from another zone unseals them, in memory only.
 //!
 //! ```text
 //!   a node in another zone --share of each slot that begins--> zone.key + slots.keys --> opener, settler
 //! ```
-//! An open needs two zones anyway, and the planner's machine none of this.
+//! An open needs two zones anyway, and this needs nothing from the planner's machine.
 //!
-//! Invariant: a node tells its zone's share of a slot only when the slot has begun or is about to. A node that
-//! opens and does not settle is told it, and keeps the keys, only while that slot runs; for later opens it asks a
-//! settler (`late_opens`).
+//! Invariants: a node reveals its zone's share of a slot only when the slot has begun or is about to. An
+//! opener that does not settle gets the share, and keeps the keys, only while that slot runs. For later opens
+//! it asks a settler (`late_opens`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -31,7 +31,8 @@ use world::{NodeId, UnixMs};
 use crate::files::issue_journals::keepers;
 use crate::files::store::TicketStore;
 
-/// Times before a slot at which a node that settles asks for its shares, and at which it is told them: clocks differ.
+/// Times before a slot at which a node that settles asks for its shares, and at which it is told them: clocks
+/// differ.
 const SETTLERS_AHEAD: (Duration, Duration) = (Duration::from_secs(50), Duration::from_secs(60));
 /// The same for a node that only opens. If its keys are late, settlers tell it the amounts.
 const OPENERS_AHEAD: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(2));
@@ -40,8 +41,8 @@ const ANSWERED_WITHIN: Duration = Duration::from_secs(1);
 /// Shares as their key texts.
 type Shares = BTreeMap<SlotNo, String>;
 
-/// Returns share `number` of the slots that begin, as far as this node's zone has it. `NotFound` when another build is
-/// active, `Denied` when this node neither opens nor settles.
+/// Returns this zone's share `number` of each slot that has begun or is about to. `NotFound` if another build
+/// is active, `Denied` if this node neither opens nor settles.
 pub(crate) async fn shares(
     kv: &dyn Kv,
     store: &TicketStore,
@@ -66,8 +67,9 @@ fn told(event: &EventRecord, key: &ZoneKey, number: u8, settles: bool, now: Unix
     slots.into_iter().filter_map(share).collect()
 }
 
-/// Returns the slots whose keys a node needs at some moment of a time. One that settles needs all that have begun, since
-/// openings may wait in the queue for long. One that does not needs those that run, and the blank one.
+/// Returns the slots whose keys a node needs at some moment of a time. One that settles needs all that have
+/// begun, since openings may wait in the queue for long. One that does not needs those that run, and the
+/// blank one.
 fn needed(event: &EventRecord, settles: bool, time: Range<UnixMs>) -> BTreeSet<SlotNo> {
     let begun = || event.slots.iter().filter(|window| event.has_begun(window.slot, time.end));
     if settles {
@@ -82,18 +84,19 @@ fn needed(event: &EventRecord, settles: bool, time: Range<UnixMs>) -> BTreeSet<S
     begun().filter(runs).map(|window| window.slot).chain(blank).collect()
 }
 
-/// This node, and its way to the others.
+/// This node's id, and its connection to the other nodes.
 pub(crate) struct Neighbours {
     pub node: NodeId,
     pub connected: Connected,
 }
 
-/// Sealed keys of the active build, and the slots that were opened.
+/// The sealed keys of the active build, and the slots that are unsealed.
 pub(crate) struct SlotLocks {
     sealed: SealedSlots,
     zone: ZoneKey,
     opened: BTreeSet<SlotNo>,
-    /// Number of times that others were asked: each time others are, so that none can keep the keys from this node.
+    /// Number of times that others were asked: each time others are, so that none can keep the keys from this
+    /// node.
     turn: usize,
 }
 
@@ -109,13 +112,13 @@ impl SlotLocks {
         needed(event, self.sealed.settles(), now..now.plus(ahead)).difference(&self.opened).copied().collect()
     }
 
-    /// Returns true if packets are out whose keys this node should have, and has not.
+    /// Returns true if this node lacks keys for packets that may have been issued.
     pub fn waits(&self, event: &EventRecord, now: UnixMs) -> bool {
         let has_begun = event.slots.iter().any(|window| event.has_begun(window.slot, now));
         has_begun && !self.lacking(event, now, Duration::ZERO).is_empty()
     }
 
-    /// Returns the keyring without the keys that are needed no more; `None` if it has none of those.
+    /// Returns the keyring without the keys that are no longer needed; `None` if there are none to drop.
     pub fn close(&mut self, keys: &OpenKeyring, event: &EventRecord, now: UnixMs) -> Option<OpenKeyring> {
         if self.sealed.settles() {
             return None;
@@ -127,7 +130,7 @@ impl SlotLocks {
         over.iter().copied().fold((!over.is_empty()).then(|| keys.clone()), without)
     }
 
-    /// Returns the keys of the slots that begin and were not opened yet, as far as another zone answers.
+    /// Unseals the keys of the slots that are due, if another zone provides its share, and returns them.
     pub async fn open(&mut self, others: &Neighbours, event: &EventRecord, now: UnixMs) -> Vec<SlotKeys> {
         let (ahead, _) = if self.sealed.settles() { SETTLERS_AHEAD } else { OPENERS_AHEAD };
         let due = self.lacking(event, now, ahead);
@@ -150,8 +153,8 @@ impl SlotLocks {
                 keys.push(opened);
             } else if self.turn.is_power_of_two() {
                 let why = answers.iter().find_map(|(_, answer)| answer.as_ref().err());
-                let why = why.map_or("none of their shares is right".to_owned(), ToString::to_string);
-                tracing::warn!(%slot, %why, "packets cannot be opened here: no other zone tells its share of the keys");
+                let why = why.map_or("no other zone returned a valid share".to_owned(), ToString::to_string);
+                tracing::warn!(%slot, %why, "cannot open this slot's packets: no other zone has sent its share of the keys");
             }
         }
         keys
@@ -167,7 +170,8 @@ mod tests {
     use super::*;
     use crate::event::steer;
 
-    /// Returns an event with slots from 100 to 200 s and from 1,000 to 1,100 s, whose tickets live 50 s longer.
+    /// Returns an event with slots from 100 to 200 s and from 1,000 to 1,100 s, whose tickets live 50 s
+    /// longer.
     fn event() -> EventRecord {
         let mut event = EventRecord { open_grace_ms: 50_000, ..steer::tests::event(EventState::Open, None) };
         for (window, start) in event.slots.iter_mut().zip([100_000, 1_000_000]) {

@@ -4,15 +4,15 @@
 //!   DATA/tickets/<build>/roster.json .sig  files/000012.hbt    pushed by operators, verified on arrival
 //!                        verified                              digest of the roster whose files are all here
 //!                        seal-a1.key                           this node's own key, for seals and proofs
-//!   DATA/secrets/<build>/sign.pub                              every node: whose rosters it trusts
+//!   DATA/secrets/<build>/sign.pub                              every node: the key that signs rosters
 //!                        manifest.json .sig                    nodes that open, settle or activate
 //!                        slots.keys                            nodes that open or settle: keys of the slots, sealed
 //!                        zone.key                              the same: its zone's part of what unseals them
 //! ```
-//! Invariant: a file counts as verified only after its digest in the signed roster was found equal, on this
-//! disk. After a start the files are read again, a little with every question about them, so that no question
-//! waits for gigabytes; until then the mark of the earlier run counts. Of the secrets only shares of slots' keys travel
-//! through the admin endpoints (`slot_keys.rs`).
+//! Invariants: a file counts as verified only after its digest on this disk has matched the signed roster.
+//! After a restart the files are verified again, a few with each query, so that no query waits for gigabytes.
+//! Until then, the previous run's mark counts. The only secrets that pass through the admin endpoints are
+//! shares of slot keys (`slot_keys.rs`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -68,8 +68,8 @@ impl TicketStore {
         self.data_dir.join("secrets").join(build.to_string())
     }
 
-    /// The signed roster of a build. `NotFound` when it was not pushed, `Denied` when its secrets are not
-    /// installed, `Unverified` when it is not signed by the key that is trusted.
+    /// Returns the signed roster of a build. `NotFound` if it was not pushed, `Denied` if the build's secrets
+    /// are not installed, `Unverified` if the trusted key did not sign it.
     pub fn roster(&self, build: BuildId) -> Result<Roster> {
         let path = self.tickets_dir(build).join("roster.json");
         let is_there = self.disk.exists(&path);
@@ -78,22 +78,24 @@ impl TicketStore {
         let roster: Roster =
             load_signed(&*self.disk, &path, &trusted).context(ErrorKind::Unverified, "reading the roster")?;
         let found = roster.build;
-        ErrorKind::Unverified.unless(found == build, || format!("the roster is of build {found}"))?;
+        ErrorKind::Unverified
+            .unless(found == build, || format!("the roster belongs to another build, {found}"))?;
         Ok(roster)
     }
 
-    /// The signed manifest of a build as `deploy keys` installed it, the digest of its file, and its signer.
-    /// `Denied` when the secrets are not installed, `Unverified` when the manifest is not what was signed.
+    /// Returns the manifest that `deploy keys` installed, the digest of its file, and its signer. `Denied` if
+    /// the secrets are not installed, `Unverified` if the signature does not match.
     pub fn manifest(&self, build: BuildId) -> Result<(Manifest, Digest, VerifyingKey)> {
         let signer = self.trusted_key(build)?;
         let path = self.secrets_dir(build).join("manifest.json");
         let (manifest, digest) = load_manifest(&*self.disk, &path, &signer)?;
         let found = manifest.build;
-        ErrorKind::Unverified.unless(found == build, || format!("the manifest is of build {found}"))?;
+        ErrorKind::Unverified
+            .unless(found == build, || format!("the manifest belongs to another build, {found}"))?;
         Ok((manifest, digest, signer))
     }
 
-    /// Returns true if this node opens or settles packets of a build: `deploy keys` brought what it takes.
+    /// Returns true if `deploy keys` has installed the keys to open or settle packets of a build.
     pub(crate) fn has_slot_keys(&self, build: BuildId) -> bool {
         let secrets = self.secrets_dir(build);
         ["sign.pub", "slots.keys"].iter().all(|name| self.disk.exists(&secrets.join(name)))
@@ -109,14 +111,15 @@ impl TicketStore {
         ZoneKey::load(&*self.disk, &path).context(ErrorKind::Denied, "reading the zone's key")
     }
 
-    /// Returns for this node's own key and for its zone's whether it is wrapped; `None` for one that is not here.
+    /// Returns for this node's own key and for its zone's whether it is wrapped; `None` for one that is not
+    /// here.
     fn wrapped_keys(&self, build: BuildId) -> [Option<bool>; 2] {
         let paths =
             [seal_key_path(&self.data_dir, build, self.node), self.secrets_dir(build).join("zone.key")];
         paths.map(|path| self.disk.read(&path).ok().map(|file| !is_plain(&file)))
     }
 
-    /// Counts the keys of all builds that a copy of this disk would show.
+    /// Counts the unwrapped keys of all builds, which a copy of this disk would reveal.
     pub(crate) fn plain_keys(&self) -> usize {
         let builds = self.disk.list(&self.data_dir.join("secrets")).unwrap_or_default();
         let keys =
@@ -124,11 +127,13 @@ impl TicketStore {
         keys.filter(|is_wrapped| *is_wrapped == Some(false)).count()
     }
 
-    /// Unwraps the keys of a build now, so that nobody learns at its first slot that they cannot be.
+    /// Unwraps the keys of a build now, so that a failure shows before the first slot.
     pub(crate) fn unwrap_keys(&self, build: BuildId) -> Result<()> {
         let [own, zone] = self.wrapped_keys(build);
-        let cure = "if they are wrapped for another, repeat `hongbao deploy keys`";
-        let doing = format!("running its unwrap_command, which has 10 s and writes to its log ({cure})");
+        let cure = "if the keys were wrapped for another node, repeat `hongbao deploy keys`";
+        let doing = format!(
+            "running the node's unwrap_command (it has 10 s, and its errors are in the node's log; {cure})"
+        );
         if own == Some(true) {
             let key = NodeSealKey::load(&*self.disk, &seal_key_path(&self.data_dir, build, self.node));
             key.context(ErrorKind::Denied, &doing)?;
@@ -139,8 +144,7 @@ impl TicketStore {
         Ok(())
     }
 
-    /// Takes a pushed roster, and returns the files that this node lacks. When it is not genuine, what was there before
-    /// stays.
+    /// Stores a pushed roster, and returns the files that this node lacks. An invalid roster changes nothing.
     pub(crate) fn put_roster(
         &self,
         build: BuildId,
@@ -171,7 +175,7 @@ impl TicketStore {
         roster.files.iter().filter(move |file| file.holders.contains(&self.node))
     }
 
-    /// The verified files of a build. Only the first call after a start reads the roster.
+    /// Returns the verified files of a build. Only the first call after a start reads the roster.
     pub fn verified(&self, build: BuildId) -> Result<BTreeSet<FileNo>> {
         if let Some(known) = self.verified.lock().get_mut(&build) {
             self.read_again(build, known);
@@ -219,7 +223,7 @@ impl TicketStore {
             if self.disk.exists(&mark)
                 && let Err(error) = self.disk.remove(&mark)
             {
-                tracing::warn!(%build, %error, "the mark of verified files stays behind");
+                tracing::warn!(%build, %error, "cannot delete the mark that says all files are verified");
             }
         }
     }
@@ -245,7 +249,7 @@ impl TicketStore {
         let marked = self.mark(roster.build);
         let marked = marked.and_then(|mark| self.disk.publish(&self.mark_path(roster.build), &mark));
         if let Err(error) = marked {
-            tracing::warn!(build = %roster.build, %error, "the verified files were not marked");
+            tracing::warn!(build = %roster.build, %error, "cannot mark the files as verified; the next start reads them all");
         }
     }
 
@@ -259,8 +263,8 @@ impl TicketStore {
         self.tickets_dir(build).join("verified")
     }
 
-    /// Begins to take a pushed file. `Invalid` when it does not belong here, `Conflict` when it is being
-    /// pushed already; as [`TicketStore::roster`].
+    /// Starts receiving a pushed file. `Invalid` if it does not belong on this node, `Conflict` if it is
+    /// already being pushed. Also fails as [`TicketStore::roster`] does.
     pub(crate) fn receive(&self, build: BuildId, no: FileNo) -> Result<Arrival> {
         let roster = self.roster(build)?;
         let entry = self.entry(&roster, no)?;
@@ -274,7 +278,7 @@ impl TicketStore {
         let roster = self.roster(build)?;
         let entry = self.entry(&roster, no)?;
         TicketFile::load(&*self.disk, &entry.path_in(&self.tickets_dir(build)), entry)
-            .context(ErrorKind::Unverified, "reading it back")?;
+            .context(ErrorKind::Unverified, "verifying the received file")?;
         self.note_verified(&roster, no);
         Ok(())
     }
@@ -292,10 +296,11 @@ impl TicketStore {
         let path = self.secrets_dir(build).join("sign.pub");
         ErrorKind::Denied.unless(self.disk.exists(&path), || {
             let cure =
-                "run `hongbao deploy keys`, and bring another machine its new `hongbao cluster bundle`";
+                "run `hongbao deploy keys`; for a node on another machine, also install a new `hongbao \
+                 cluster bundle`";
             format!("{} has no secrets of build {build}: {cure}", self.node)
         })?;
-        let doing = "reading sign.pub, which `hongbao deploy keys` and the node's bundle bring";
+        let doing = "reading sign.pub (installed by `hongbao deploy keys` or the node's bundle)";
         VerifyingKey::load(&*self.disk, &path).context(ErrorKind::Denied, doing)
     }
 }

@@ -1,6 +1,6 @@
-//! The machine that a node runs on, measured for `hongbao doctor`.
+//! Measures a node's machine for `hongbao doctor`.
 //!
-//! Not here: what is good enough (the command), and simulated machines, which nobody asks.
+//! Not here: the thresholds, which the command applies. Simulated machines are never measured.
 
 use std::io;
 use std::path::Path;
@@ -21,16 +21,16 @@ const SYNCS: usize = 5;
 /// Held by whoever writes the file that is timed.
 static PROBE: Mutex<()> = Mutex::new(());
 
-/// Measures the machine; waits for its disk. `Other` when that takes no file.
+/// Measures the machine, blocking on its disk. `Other` if a test file cannot be written.
 pub(crate) fn report(admin: &AdminContext) -> Result<MachineReport> {
     let node = admin.cluster.node(admin.node)?;
     let dir = &node.data_dir;
     let secrets = admin.cluster.secrets_of(node);
     let plain = secrets.iter().filter(|file| RealDisk.read(file).is_ok_and(|file| is_plain(&file)));
-    let doing = || format!("trying the disk of {}", dir.display());
+    let doing = || format!("testing the disk of {}", dir.display());
     let disk = rustix::fs::statvfs(dir).context(ErrorKind::Other, doing())?;
     let _alone =
-        PROBE.try_lock().context(ErrorKind::Unavailable, "its disk is being timed: repeat the command")?;
+        PROBE.try_lock().context(ErrorKind::Unavailable, "another command is testing its disk: try again")?;
     let sync = time_syncs(&dir.join("probe"), &*admin.clock).context(ErrorKind::Other, doing())?;
     Ok(MachineReport {
         version: env!("CARGO_PKG_VERSION").to_owned(),

@@ -1,8 +1,8 @@
-//! The metrics of a node, for `GET /metrics` on the admin port: few, and each answers a question that is asked
-//! during an event. `docs/operating/metrics.md` explains them.
+//! A node's metrics, for `GET /metrics` on the admin port. Each answers a question that comes up during an
+//! event. The operating manual explains them.
 //!
-//! Invariants: what is measured is read off the state, or counted where it happens, and counted once. No label
-//! names a user, a packet or a key. What all nodes know is told by one of them, so that sums are right.
+//! Invariants: a value is read from the state, or counted once where it happens. No label names a user, a
+//! packet or a key. A figure that all nodes know is reported by only one, so that sums are right.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -23,7 +23,7 @@ const QUEUE_WITHIN: Duration = Duration::from_secs(1);
 
 static PANICS: AtomicU64 = AtomicU64::new(0);
 
-/// Has this process count its panics, wherever they end.
+/// Installs a hook that counts every panic of this process, caught or not.
 pub(crate) fn count_panics() {
     let report = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
@@ -33,7 +33,7 @@ pub(crate) fn count_panics() {
 }
 
 impl AdminContext {
-    /// Returns all metrics, as Prometheus reads them.
+    /// Returns all metrics in Prometheus's text format.
     pub async fn metrics(&self) -> String {
         let access = self.access.status();
         let report = self.report();
@@ -47,8 +47,8 @@ impl AdminContext {
         page.into_text()
     }
 
-    /// Adds the failures that retries did not heal. An answer that the rules give is none: no packet left, a limit
-    /// reached, too many calls.
+    /// Adds the failures that retries did not heal. An answer that the rules give is none: no packet left, a
+    /// limit reached, too many calls.
     fn write_failures(&self, page: &mut Page, access: &NodeStatus) {
         let shakes = &access.counters.shakes;
         let opens = &access.counters.opens;
@@ -58,7 +58,7 @@ impl AdminContext {
             ("opener", opens_of("unavailable") + opens_of("unknown")),
             ("settler", self.payments.settler().map_or(0, |settler| settler.failures())),
         ];
-        let help = "Requests that failed for a fault of the system, after all retries.";
+        let help = "Requests that failed because of a system fault, after all retries.";
         page.by("service", "hongbao_final_system_failures_total", help, failures);
     }
 
@@ -70,7 +70,7 @@ impl AdminContext {
         page.by(
             "name",
             "hongbao_key_set_failing",
-            "The last attempt to load an issuer's keys failed.",
+            "1 if the last attempt to load an issuer's keys failed.",
             failing,
         );
     }
@@ -83,7 +83,12 @@ impl AdminContext {
         let help = "Time from an open to its answer.";
         page.histogram("hongbao_open_duration_seconds", help, &self.payments.open_times);
         page.by("outcome", "hongbao_settled_openings_total", "Openings settled by this node.", openings);
-        page.by("state", "hongbao_settled_fen_total", "Money that became users' by them, in fen.", amounts);
+        page.by(
+            "state",
+            "hongbao_settled_fen_total",
+            "Money that this node settled for users, in fen.",
+            amounts,
+        );
     }
 
     /// Returns the counts of the partitions that this node leads; `None` if it leads none.
@@ -101,8 +106,8 @@ impl AdminContext {
             refusals.counts().map(move |(reason, count)| (labels(reason), count))
         });
         let leases_refused: u64 = self.partitions.iter().map(|partition| partition.leases_refused()).sum();
-        page.figure("hongbao_serving", "This node serves in all its roles.", u8::from(report.serving));
-        page.figure("hongbao_panics_total", "Crashes within this node.", PANICS.load(Ordering::Relaxed));
+        page.figure("hongbao_serving", "1 if this node serves in all its roles.", u8::from(report.serving));
+        page.figure("hongbao_panics_total", "Panics in this process.", PANICS.load(Ordering::Relaxed));
         let restarts = self.control.as_ref().map_or(0, |control| control.restarts());
         page.figure(
             "hongbao_control_restarts_total",
@@ -110,37 +115,37 @@ impl AdminContext {
             restarts,
         );
         page.figure("hongbao_groups_without_vote", "Raft groups that lack the vote of this disk.", voteless);
-        page.figure("hongbao_wall_clock_ahead_seconds", "Lead over the nearest other zone.", ahead);
+        page.figure("hongbao_wall_clock_ahead_seconds", "Offset from the nearest zone's clock.", ahead);
         let expires = self.tls.iter().map(|tls| {
             let left_ms = tls.expires().0 as f64 - self.clock.now().0 as f64;
             (String::new(), left_ms / 1_000.0)
         });
-        let help = "Time until the first certificate of this node ends.";
+        let help = "Time until this node's earliest certificate expiry.";
         page.labelled("hongbao_certificate_expires_seconds", help, expires);
-        page.labelled("hongbao_refusals_total", "Callers turned away by this node's ports.", refusals);
-        let help = "Requests for messages by consumers that held too many.";
+        page.labelled("hongbao_refusals_total", "Callers rejected by this node's ports.", refusals);
+        let help = "Lease requests rejected because the consumer held too many messages.";
         page.figure("hongbao_queue_leases_refused_total", help, leases_refused);
     }
 }
 
 fn write_packets(page: &mut Page, access: &NodeStatus) {
     let slots = || access.slots.iter();
-    let help = "A slot runs, and has packets that are still to be released.";
+    let help = "1 if a slot is running and still has packets to release.";
     page.figure("hongbao_slot_running", help, u8::from(access.releases));
     let issued = slots().map(|(slot, at)| (slot, at.issued));
-    page.by("slot", "hongbao_packets_issued_total", "Packets that left for users.", issued);
+    page.by("slot", "Packets issued to users.", "Packets that left for users.", issued);
     let held = slots().map(|(slot, at)| (slot, at.held));
     page.by("slot", "hongbao_packets_held", "Packets claimed and not issued yet.", held);
-    let help = "Packets that left without an entry in the journal.";
+    let help = "Packets issued without an entry in the journal of issue.";
     page.figure("hongbao_unjournalled_total", help, access.counters.unjournalled);
     page.by("outcome", "hongbao_shakes_total", "Shakes at this node.", &access.counters.shakes);
     page.by("outcome", "hongbao_claims_total", "Attempts to claim packets.", &access.counters.claims);
-    page.by("class", "hongbao_shed_total", "Calls refused to save the rest.", &access.counters.shed);
-    let help = "Lowest priority that is served now: 0 serves all calls.";
+    page.by("class", "hongbao_shed_total", "Calls shed under overload.", &access.counters.shed);
+    let help = "Lowest priority currently served; 0 serves all calls.";
     page.figure("hongbao_admission_level", help, access.counters.level);
-    let help = "Time that users are asked to leave between two shakes now.";
+    let help = "Current interval that users are asked to leave between shakes.";
     page.figure("hongbao_shake_interval_seconds", help, access.counters.interval_ms as f64 / 1e3);
-    let help = "Lists of a user's packets that were admitted and not made.";
+    let help = "Admitted requests for a user's packet list that failed.";
     page.figure("hongbao_lists_failed_total", help, access.counters.lists_failed);
     let help = "Calls without a valid session token.";
     page.figure("hongbao_unauthorized_total", help, access.counters.unauthorized);
@@ -158,7 +163,7 @@ fn write_queue(page: &mut Page, queue: Option<Stats>) {
     let help = "Openings that are not settled, in the partitions that this node leads.";
     page.by("state", "hongbao_queue_messages", help, messages);
     let age = queue.iter().map(|queue| (String::new(), queue.oldest_age_ms as f64 / 1_000.0));
-    page.labelled("hongbao_queue_oldest_age_seconds", "Age of the oldest of them.", age);
+    page.labelled("Age of the oldest unsettled opening.", "Age of the oldest of them.", age);
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! The program that runs in this process, as `--version` and a node's status describe it.
 //!
-//! Invariant: each format's number is the newest constant that its writer uses. `docs/operating/install.md` says what each
-//! format holds.
+//! Invariant: each format's number is the newest constant that its writer uses. The manual's installation
+//! page says what each format holds.
 
 use std::sync::OnceLock;
 
@@ -9,7 +9,7 @@ use admin::program::Program;
 
 static COMMIT: OnceLock<&str> = OnceLock::new();
 
-/// Notes the commit from which this process was built. It is handed in, so that a new commit compiles no library.
+/// Records the commit of this build. The caller passes it in, so that a new commit recompiles no library.
 pub fn set_commit(commit: &'static str) {
     COMMIT.get_or_init(|| commit);
 }

@@ -1,4 +1,6 @@
-//! What a node says about itself: whether it serves, and if not, what it waits for.
+//! A node's report on itself: whether it serves and, if not, what it waits for.
+//!
+//! Each `waiting_for` completes the words "the node waits for", and then says what to do.
 
 use access::status::NodeStatus;
 use admin::api::{EVENT_FILES, GroupReport, NodeReport};
@@ -10,6 +12,8 @@ use world::subject::NodeRole::{Opener, Settler};
 use crate::authority::certificates;
 use crate::context::AdminContext;
 use crate::health::program;
+
+const CHECK_ZONES: &str = "check that the other zones are up, and that they and this node can reach each other at the addresses in cluster.toml";
 
 impl AdminContext {
     pub fn report(&self) -> NodeReport {
@@ -34,7 +38,7 @@ impl AdminContext {
         let unwraps = self.cluster.node(self.node).is_ok_and(|node| node.unwrap_command.is_some());
         let may_hang = unwraps && access.boot_epoch.is_none() && groups.iter().all(|it| it.leader.is_some());
         let waiting_for = waiting_for.map(|what| match may_hang {
-            true => format!("{what}; or for its unwrap_command: see its log"),
+            true => format!("{what}. Its unwrap_command may be hanging: check its log"),
             false => what,
         });
         let mut report = NodeReport {
@@ -67,24 +71,25 @@ fn waiting_for(
     has_files: bool,
 ) -> Option<String> {
     if access.stopping {
-        return Some("nothing: this node stops".to_owned());
+        return Some("its shutdown to finish".to_owned());
     }
     if let Some(stopped) = groups.iter().find_map(|group| group.stopped.as_ref()) {
-        return Some(format!("a restart: {stopped}"));
+        return Some(format!("a restart, because a Raft group stopped: {stopped}"));
     }
-    let leaderless: Vec<&str> =
-        groups.iter().filter(|g| g.leader.is_none()).map(|g| g.name.as_str()).collect();
-    if !leaderless.is_empty() {
-        let why = problems.first().map(|problem| format!(" ({problem})")).unwrap_or_default();
-        return Some(format!("a leader of {}{why}", leaderless.join(", ")));
+    if let Some(leaders) = missing_leaders(groups, problems) {
+        return Some(leaders);
     }
     if access.superseded {
-        return Some("nothing: this node was started again elsewhere".to_owned());
+        return Some("an operator to stop it: the same node was started again elsewhere".to_owned());
     }
     match access.view_age_ms {
-        None => return Some("a first look at KvSvr".to_owned()),
-        Some(age_ms) if access.is_cut_off() => return Some(format!("KvSvr, silent for {age_ms} ms")),
-        Some(_) if !access.knows_sessions => return Some("the first session key".to_owned()),
+        None => return Some("its first answer from KvSvr".to_owned()),
+        Some(age_ms) if access.is_cut_off() => {
+            return Some(format!("KvSvr, which has not answered for {age_ms} ms: {CHECK_ZONES}"));
+        }
+        Some(_) if !access.knows_sessions => {
+            return Some("a control node to store the first session key".to_owned());
+        }
         Some(_) => {}
     }
     // Without an event there is nothing to seal, and so nothing to wait for.
@@ -93,7 +98,51 @@ fn waiting_for(
             return Some(EVENT_FILES.to_owned());
         }
         let why = access.problems.first().cloned();
-        return Some(why.unwrap_or_else(|| "its boot epoch from KvSvr".to_owned()));
+        return Some(why.unwrap_or_else(|| "KvSvr to register this start of the node".to_owned()));
     }
     None
+}
+
+/// Describes the groups without a leader; `None` if every group has one.
+fn missing_leaders(groups: &[GroupReport], problems: &[String]) -> Option<String> {
+    let leaderless = groups.iter().filter(|group| group.leader.is_none());
+    let names: Vec<&str> = leaderless.map(|group| group.name.as_str()).collect();
+    let which = match names[..] {
+        [] => return None,
+        [name] => format!("Raft group {name} has no leader"),
+        _ if names.len() == groups.len() => format!("none of its {} Raft groups has a leader", names.len()),
+        _ => format!("Raft groups {} have no leader", names.join(", ")),
+    };
+    let why = problems.first().map(|problem| format!(" ({problem})")).unwrap_or_default();
+    Some(format!("an election: {which}{why}. If this lasts, {CHECK_ZONES}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn check(has_leader: [bool; 3], expected: Option<&str>) {
+        let group = |(name, has_leader): (&str, bool)| GroupReport {
+            group: 0,
+            name: name.to_owned(),
+            leader: has_leader.then(|| "a1".parse().expect("a node")),
+            stopped: None,
+            term: 1,
+            applied_index: 0,
+            last_index: 0,
+            voters: Vec::new(),
+        };
+        let groups: Vec<_> =
+            ["control", "data 1", "queue 0"].into_iter().zip(has_leader).map(group).collect();
+        let expected = expected.map(|which| format!("an election: {which}. If this lasts, {CHECK_ZONES}"));
+        assert_eq!(missing_leaders(&groups, &[]), expected);
+    }
+
+    #[test]
+    fn a_node_says_which_groups_have_no_leader_and_what_to_check() {
+        check([true, true, true], None);
+        check([true, false, true], Some("Raft group data 1 has no leader"));
+        check([true, false, false], Some("Raft groups data 1, queue 0 have no leader"));
+        check([false, false, false], Some("none of its 3 Raft groups has a leader"));
+    }
 }

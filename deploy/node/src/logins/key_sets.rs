@@ -1,11 +1,12 @@
-//! Keeps this node's copies of the keys that login services publish: loads each set every minute, and sooner after a
-//! failure or when the edge has seen a token that no key verifies.
+//! Keeps this node's copies of the keys that login services publish: loads each set every minute, and sooner
+//! after a failure or when the edge has seen a token that no key verifies.
 //!
 //! ```text
 //!   DATA_DIR/key-sets.json    {"format":1,"sets":{"login":{"url":"…","keys":[…],"loaded_at_ms":…,"error":null}}}
 //! ```
-//! Invariants: only a set with a usable key replaces the last good copy, and that copy outlives a restart. Callers cannot
-//! make a node load a set more often than every [`RETRY_AFTER`]. A slow issuer holds up no other one.
+//! Invariants: only a set with a usable key replaces the last good copy, and that copy survives a restart.
+//! Callers cannot make a node load a set more often than every [`RETRY_AFTER`]. A slow issuer delays no
+//! other.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -82,7 +83,7 @@ impl KeyLoader {
         KeyLoader { net: Arc::clone(net), disk, clock, file: data_dir.join(FILE_NAME) }
     }
 
-    /// Has the key sets kept fresh until the node stops, if it serves users.
+    /// Keeps the key sets fresh until the node stops, if it serves users.
     pub fn start(self, tasks: &mut Tasks, node: &Node, access: &Arc<AccessNode>) {
         if node.has_users() {
             tasks.run((self, Arc::clone(access)), |(loader, access)| async move {
@@ -138,7 +139,7 @@ impl Keeper {
     fn new(loader: KeyLoader) -> Keeper {
         let file = &loader.file;
         let sets = read_stored(&*loader.disk, file).unwrap_or_else(|error| {
-            tracing::warn!(file = %file.display(), %error, "the stored key sets cannot be read and are loaded again");
+            tracing::warn!(file = %file.display(), %error, "cannot read the stored key sets; loading them from their issuers");
             KeySets::new()
         });
         Keeper { loader, sets, schedules: BTreeMap::new() }
@@ -193,7 +194,7 @@ impl Keeper {
             }
             Err(error) => {
                 if set.error.is_none() {
-                    tracing::warn!(%name, url = %source.url, %error, "cannot load a key set; its last good copy stays");
+                    tracing::warn!(%name, url = %source.url, %error, "cannot load a key set; keeping its last good copy");
                 }
                 set.error = Some(error.to_string());
                 schedule.is_urgent = true;

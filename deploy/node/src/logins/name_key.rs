@@ -1,8 +1,8 @@
-//! First records about users: the session keys, and the key that derives users' numbers from their names.
+//! Writes the initial records about users: the session keys, and the key that derives numbers from names.
 //!
-//! A node of release 0.1.0 cannot read an opening with a name: as a settler it would drop the money, as a voter it would
-//! disagree with the others. So a cluster that was upgraded gets its name key only when every node says that it reads
-//! names. A new cluster gets it at once.
+//! A node of release 0.1.0 cannot read an opening with a name: as a settler it would drop the money, and as a
+//! voter it would diverge. So an upgraded cluster gets its name key only when every node reports that it
+//! reads names. A new cluster gets it at once.
 //!
 //! Invariant: the name key is written once.
 
@@ -30,17 +30,17 @@ pub(crate) struct FirstRecords {
 }
 
 impl FirstRecords {
-    /// Ends when the cluster has both records.
+    /// Writes the records, and returns once the cluster has both.
     pub async fn register(self, kv: Arc<dyn Kv>, others: Arc<Neighbours>) {
         while let Err(error) = self.write_into_new_cluster(&*kv).await {
-            tracing::info!(%error, "the first session key is not written yet");
+            tracing::info!(%error, "cannot store the first session key yet; retrying");
             tokio::time::sleep(TRY_AGAIN_AFTER).await;
         }
         loop {
             match self.write_after_upgrade(&*kv, &others.connected).await {
                 Ok(true) => return,
                 Ok(false) => {}
-                Err(error) => tracing::info!(%error, "the name key is not written yet"),
+                Err(error) => tracing::info!(%error, "cannot store the name key yet; retrying"),
             }
             tokio::time::sleep(ASK_AGAIN_AFTER).await;
         }
@@ -68,7 +68,7 @@ impl FirstRecords {
             return Ok(false);
         }
         records::compare_and_set(kv, NAME_KEY, None, &self.name_key_record(), Vec::new()).await?;
-        tracing::info!("every node reads users' names: the cluster accepts them");
+        tracing::info!("every node supports user names, so the cluster accepts them from now on");
         Ok(true)
     }
 }

@@ -22,7 +22,7 @@ pub async fn report(kv: &dyn Kv) -> Result<SessionsReport> {
     records::get(kv, SESSIONS_KEY).await?.context(ErrorKind::Unavailable, starting)
 }
 
-/// Returns all by which this node judges tokens.
+/// Returns the keys and revocations against which this node checks tokens.
 pub fn view(access: &AccessNode) -> Result<SessionView> {
     let starting = "this node has not read the session keys yet: repeat the command in a moment";
     access.session_view().context(ErrorKind::Unavailable, starting)
@@ -36,8 +36,8 @@ fn validate(issuer: &IssuerSettings) -> Result<()> {
     Ok(())
 }
 
-/// Changes the record. `Conflict` if an added key is another's or others keep changing the record, `Refused` if nobody
-/// could log in afterwards or too much would be revoked.
+/// Changes the record. `Conflict` if an added key clashes with an existing one or others keep changing the
+/// record. `Refused` if nobody could log in afterwards, or if too much would be revoked.
 pub async fn change(kv: &dyn Kv, request: &SessionsRequest, now: UnixMs) -> Result<SessionsReport> {
     for _ in 0..ATTEMPTS_MAX {
         let SessionsReport { revision, record } = report(kv).await?;
@@ -76,8 +76,7 @@ pub async fn change(kv: &dyn Kv, request: &SessionsRequest, now: UnixMs) -> Resu
             return report(kv).await;
         }
     }
-    let message =
-        "others changed the session keys at the same time: look at `hongbao session keys list`, and repeat";
+    let message = "another command changed the session keys: check `hongbao session keys list` and try again";
     Err(OpError::new(ErrorKind::Conflict, message))
 }
 

@@ -1,10 +1,10 @@
-//! Opens of slots that are over, at a node that opens and does not settle: it has forgotten their data keys, and asks
-//! settlers for the amounts.
+//! Handles opens of finished slots on an opener that does not settle. Such a node has dropped the slot's data
+//! keys, so it asks settlers for the amounts.
 //!
 //! ```text
 //!   opens that wait --one call, one connection--> POST /v1/builds/{b}/amounts --> what is left: the next settler
 //! ```
-//! Invariant: every open that is taken is answered or dropped within [`SETTLERS_ASKED`] times [`ANSWERED_WITHIN`].
+//! Invariant: every accepted open is answered or dropped within [`SETTLERS_ASKED`] times [`ANSWERED_WITHIN`].
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -27,22 +27,26 @@ use crate::files::slot_keys::Neighbours;
 
 /// Opens that wait for a call, and that one call takes: some 140 KB.
 const WAITING_MAX: usize = 1_024;
-/// Settlers that are asked for one open. Two that follow each other are in different zones, if those have as many.
+/// Settlers that are asked for one open. Two that follow each other are in different zones, if those have as
+/// many.
 const SETTLERS_ASKED: usize = 3;
 const ANSWERED_WITHIN: Duration = Duration::from_secs(1);
 
-/// Answers a call: for each opening, in base64, its amount in fen as [`Settler::amount_of`] knows it.
+/// Returns the amount in fen of each base64 opening, as [`Settler::amount_of`] knows it.
 pub(crate) fn amounts(settler: &Settler, openings: &[String]) -> Result<Vec<Option<u64>>> {
-    ErrorKind::Invalid.unless(openings.len() <= WAITING_MAX, || format!("at most {WAITING_MAX} openings"))?;
+    ErrorKind::Invalid.unless(openings.len() <= WAITING_MAX, || {
+        format!("a call may hold at most {WAITING_MAX} openings")
+    })?;
     let amount = |text: &String| {
-        let bytes = BASE64.decode(text.as_bytes()).context(ErrorKind::Invalid, "an opening")?;
-        let opening = Opening::decode(&bytes).context(ErrorKind::Invalid, "an opening")?;
+        let bytes = BASE64.decode(text.as_bytes()).context(ErrorKind::Invalid, "invalid opening")?;
+        let opening = Opening::decode(&bytes).context(ErrorKind::Invalid, "invalid opening")?;
         Ok(settler.amount_of(&opening).map(Fen::get))
     };
     openings.iter().map(amount).collect()
 }
 
-/// Starts to ask for the opens of a build that are sent; ends when the sender is gone.
+/// Starts a task that asks settlers for the amounts of the opens sent to it. It ends when the sender is
+/// dropped.
 pub(crate) fn start(others: &Neighbours, build: BuildId) -> mpsc::Sender<LateOpen> {
     let connected = &others.connected;
     let mut settlers: Vec<&Node> =
@@ -61,12 +65,12 @@ pub(crate) fn start(others: &Neighbours, build: BuildId) -> mpsc::Sender<LateOpe
     late
 }
 
-/// Asks settlers in turn until all amounts are known. Who knew the last of them is asked first the next time.
+/// Asks settlers in turn until all amounts are known. The last one to succeed is asked first next time.
 async fn ask(settlers: &mut VecDeque<HttpClient>, path: &str, mut opens: Vec<LateOpen>) {
     for _ in 0..settlers.len().min(SETTLERS_ASKED) {
         match call(&mut settlers[0], path, &opens).await {
             Ok(amounts) => opens = tell(opens, amounts),
-            Err(failure) => tracing::info!(%failure, "a settler does not tell what packets are worth"),
+            Err(failure) => tracing::info!(%failure, "cannot get packets' amounts from a settler"),
         }
         if opens.is_empty() {
             return;
@@ -75,15 +79,15 @@ async fn ask(settlers: &mut VecDeque<HttpClient>, path: &str, mut opens: Vec<Lat
     }
     tracing::warn!(
         opens = opens.len(),
-        "packets of a slot that is over cannot be opened: no settler knows them"
+        "cannot open packets of a finished slot: no settler returned their amounts"
     );
 }
 
 async fn call(settler: &mut HttpClient, path: &str, opens: &[LateOpen]) -> Result<Vec<Option<u64>>> {
-    tracing::debug!(opens = opens.len(), "asking a settler what packets are worth");
+    tracing::debug!(opens = opens.len(), "asking a settler for packets' amounts");
     let openings: Vec<String> = opens.iter().map(|open| BASE64.encode(&open.opening.encode())).collect();
     let answer = admin_call(settler, Method::POST, path, json_body(&openings)?, ANSWERED_WITHIN);
-    tokio::time::timeout(ANSWERED_WITHIN, answer).await.context(ErrorKind::Unavailable, "asking")?
+    tokio::time::timeout(ANSWERED_WITHIN, answer).await.context(ErrorKind::Unavailable, "asking a settler")?
 }
 
 /// Tells the amounts that are known, and returns the other opens.

@@ -1,8 +1,7 @@
-//! How a node's file descriptors are shared out: storage, the node's own work and Raft first, then the ports that
-//! others reach.
+//! Divides a node's file descriptors: first storage, the node's own work and Raft, then the other ports.
 //!
-//! Invariant: callers of one port take nothing from another one, nor from storage; and one address takes at
-//! most half of what a port has, unless it is a named proxy's.
+//! Invariants: callers of one port take no descriptors from another port or from storage. One address gets at
+//! most half of a port's connections, unless it is a configured proxy.
 
 use std::sync::Arc;
 
@@ -19,8 +18,8 @@ const OWN_WORK: u64 = 512;
 /// For the other two voters, which need a few each, however large the cluster and its crowd are.
 const RAFT: usize = 128;
 const RESERVED: u64 = STORAGE + OWN_WORK + RAFT as u64;
-/// Connections beyond which a port would need more memory than descriptors. Long links, which need least, have twice
-/// as many.
+/// Connections beyond which a port would need more memory than descriptors. Long links, which need least,
+/// have twice as many.
 const CONNECTIONS_MAX: u64 = 65_536;
 
 const _: () = assert!(RESERVED + 1_024 <= DESCRIPTORS_MIN, "the least leaves room for callers");
@@ -46,11 +45,13 @@ pub(crate) struct Listeners {
 }
 
 impl Listeners {
-    /// Shares out the descriptors that this process may open. `Refused` when they are too few for a node.
+    /// Divides the descriptors that this process may open. `Refused` if they are too few for a node.
     pub fn new(descriptors: u64, config: &config::Listeners) -> Result<Listeners> {
         ErrorKind::Refused.unless(DESCRIPTORS_MIN <= descriptors, || {
             let cure = "raise LimitNOFILE of the service, or the hard limit of the shell (`ulimit -Hn`)";
-            format!("this process may open {descriptors} files and a node needs {DESCRIPTORS_MIN}: {cure}")
+            format!(
+                "this process may open only {descriptors} files, but a node needs {DESCRIPTORS_MIN}: {cure}"
+            )
         })?;
         let share = |sixteenths: u64, connections_max: u64| {
             let connections =
@@ -83,7 +84,7 @@ impl Listeners {
         })
     }
 
-    /// Has all ports show certificates, and those that are not for users ask for them.
+    /// Enables TLS on all ports, and requires client certificates on those that are not for users.
     pub(crate) fn secure(mut self, tls: Option<&Arc<Tls>>) -> Listeners {
         let Some(tls) = tls else { return self };
         for port in [&mut self.raft, &mut self.peers, &mut self.etcd, &mut self.admin] {
@@ -95,7 +96,7 @@ impl Listeners {
         self
     }
 
-    /// Has ranges answered in pages of another size, if one is given.
+    /// Overrides the page size of range responses, if one is given.
     pub(crate) fn paged(mut self, page_bytes: Option<usize>) -> Listeners {
         for port in [&mut self.peers, &mut self.etcd] {
             port.limits.page_bytes = page_bytes.unwrap_or(port.limits.page_bytes);

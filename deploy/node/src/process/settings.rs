@@ -1,4 +1,4 @@
-//! What `cluster.toml` means to the parts of a node.
+//! Turns `cluster.toml` into the settings of a node's parts.
 //!
 //! Invariant: every key of the file changes something, or is refused. A test sets each of them.
 
@@ -33,7 +33,7 @@ pub(crate) struct Settings {
 }
 
 impl Settings {
-    /// Has users' ports served by these threads, and admission watch this line.
+    /// Serves users' ports on these threads, and makes admission control watch this queue.
     pub(crate) fn for_users(
         mut self,
         threads: Option<&Arc<UserThreads>>,
@@ -59,7 +59,7 @@ impl Settings {
             edge,
             first_records: FirstRecords {
                 sessions: SessionRecord::new("cluster.toml", parse(&cluster.session_public_key)?),
-                name_key: NameKey(rng::secret_bytes().context(ErrorKind::Other, "making a name key")?),
+                name_key: NameKey(rng::secret_bytes().context(ErrorKind::Other, "generating a name key")?),
             },
             resource_key: cluster.resource_public_key.as_ref().map(parse).transpose()?,
             listeners: Listeners::new(descriptors, &cluster.listeners)?,
@@ -67,11 +67,11 @@ impl Settings {
     }
 }
 
-/// Reads the key that authenticates claim histories and countersigns sessions. Nodes that share none do not accept each
-/// other's.
+/// Reads the key that authenticates claim histories and countersigns sessions. Nodes that share none do not
+/// accept each other's.
 fn history_key(disk: &dyn Disk, file: Option<&Path>) -> Result<[u8; 32]> {
     let Some(path) = file else {
-        return rng::secret_bytes().context(ErrorKind::Other, "making a key for claim histories");
+        return rng::secret_bytes().context(ErrorKind::Other, "generating a key for claim histories");
     };
     let text = read_secret(disk, path)?;
     let parsed = HEXLOWER_PERMISSIVE.decode(text.as_bytes()).ok().and_then(|key| key.try_into().ok());

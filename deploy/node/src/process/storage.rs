@@ -1,7 +1,7 @@
-//! A node's engines: where Raft logs and applied state are kept, and who writes the log.
+//! A node's storage engines, for Raft logs and applied state, and the log writer.
 //!
-//! Invariant: what is opened here keeps the promises of `replica::engine`; an acknowledgement rests on the log
-//! writer's durable points and on nothing else.
+//! Invariant: the engines keep the guarantees of `replica::engine`. An acknowledgement depends only on the
+//! log writer's durable points.
 
 use std::path::Path;
 
@@ -21,7 +21,8 @@ use world::disk::Disk;
 use crate::cluster::layout::Layout;
 
 pub trait Storage: Send + Sync + 'static {
-    /// Opens what an earlier run left, or begins anew. Called inside the runtime that will run the node.
+    /// Opens the engines of an earlier run, or creates them. Called inside the runtime that will run the
+    /// node.
     fn open(&self, data_dir: &Path) -> Result<Engines>;
 
     /// Returns the bytes that the state of all groups takes, for display; 0 if unknown.
@@ -30,7 +31,7 @@ pub trait Storage: Send + Sync + 'static {
     }
 }
 
-/// RocksDB, its log written by a thread of its own.
+/// RocksDB, with a dedicated thread that writes the log.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct RocksStorage;
 
@@ -60,15 +61,15 @@ impl Storage for RocksStorage {
     }
 }
 
-/// Makes sure that the engines are this node's, and carries out the skips of `cluster.toml`. Returns the identity under
-/// which the node meets the other voters.
+/// Checks that the engines belong to this node, and applies the skips of `cluster.toml`. Returns the identity
+/// that the node presents to the other voters.
 pub(crate) fn identify(
     engines: &Engines,
     disk: &dyn Disk,
     cluster: &Cluster,
     node: &Node,
 ) -> Result<Identity> {
-    const REFUSAL: &str = "this node does not start on its data directory";
+    const REFUSAL: &str = "the node cannot start on its data directory";
     let identity =
         identity::settle(disk, &node.data_dir, cluster.disk_mark(), node.id, &*engines.log, &*engines.state);
     let identity = identity.context(ErrorKind::Refused, REFUSAL)?;

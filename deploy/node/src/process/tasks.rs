@@ -1,6 +1,6 @@
 //! Tasks of a node that are told to stop together.
 //!
-//! Invariant: no task ends unnoticed in a panic: it begins anew, or the node ends.
+//! Invariant: no panic goes unnoticed. Either the task restarts, or the node stops.
 
 use std::convert::Infallible;
 use std::panic::AssertUnwindSafe;
@@ -26,13 +26,13 @@ impl Tasks {
         Tasks { stop: watch::Sender::new(false), tasks: Vec::new(), fail }
     }
 
-    /// Returns the sender by which a task ends the node.
+    /// Returns the sender by which a task stops the node.
     pub fn failures(&self) -> mpsc::Sender<OpError> {
         self.fail.clone()
     }
 
-    /// Starts a task that ends by itself when its receiver turns true or loses its sender. Its panic ends the node: a
-    /// port that is gone with its task comes back only by a start.
+    /// Starts a task that must end by itself when its receiver turns true or loses its sender. A panic in it
+    /// stops the node, because only a restart brings back a port that died with its task.
     pub fn spawn<F>(&mut self, task: impl FnOnce(watch::Receiver<bool>) -> F)
     where
         F: Future<Output = ()> + Send + 'static,
@@ -42,13 +42,14 @@ impl Tasks {
         self.tasks.push(world::background::spawn(Box::pin(async move {
             if task.catch_unwind().await.is_err() {
                 // Nobody listening means that the node is stopping.
-                let _ =
-                    fail.send(OpError::new(ErrorKind::Other, "a port ended in a panic: see the log")).await;
+                let _ = fail
+                    .send(OpError::new(ErrorKind::Other, "a listener panicked: see the node's log"))
+                    .await;
             }
         })));
     }
 
-    /// Has work done until it ends or the node stops. After a panic it begins anew.
+    /// Runs `work` until it ends or the node stops, and restarts it after a panic.
     pub fn run<A, F>(&mut self, arguments: A, work: impl Fn(A) -> F + Send + 'static)
     where
         A: Clone + Send + 'static,
@@ -74,7 +75,7 @@ impl Tasks {
         self.spawn(|stopped| world::net::serve(incoming, service, port, stop_of(stopped)));
     }
 
-    /// Tells all tasks to stop. Those that go on after `patience` are aborted; false if there were any.
+    /// Tells all tasks to stop, and aborts those still running after `patience`. Returns false if any were.
     pub async fn end(mut self, patience: Duration) -> bool {
         self.stop.send_replace(true);
         let ended = futures_util::future::join_all(&mut self.tasks);

@@ -93,6 +93,15 @@ async fn an_approval_expires_after_an_hour_and_is_cleared_away() {
     assert_eq!(states, [ApprovalState::Waiting]);
 }
 
+/// During an upgrade, nodes of two versions look for the same stored approvals by these words.
+#[test]
+fn the_words_that_identify_a_credit_and_a_purge_are_frozen() {
+    let build = BuildId([7; 16]);
+    let digest = Digest::of(b"letters");
+    assert_eq!(credit_of(build), format!("credit or turn down all pending packets of build {build}"));
+    assert_eq!(purge_of(digest), format!("purge the dead letters with digest {digest}"));
+}
+
 /// Version 0.1.0 does not record whether an approval was used.
 #[tokio::test]
 async fn an_approval_of_version_0_1_0_is_listed_and_allows_nothing() {

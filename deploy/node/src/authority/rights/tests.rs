@@ -107,7 +107,7 @@ fn no_role_has_the_rights_of_another_and_a_refusal_names_call_role_and_cure() {
                 continue;
             }
             let refusal = checked.expect_err("another role");
-            for part in [call, &allowed[0].to_string(), "is that of a2", "hongbao tls issue a2"] {
+            for part in [call, &allowed[0].to_string(), "a2 may not ", "hongbao tls issue a2"] {
                 assert!(refusal.contains(part), "{part:?} is not in {refusal}");
             }
         }
@@ -115,6 +115,14 @@ fn no_role_has_the_rights_of_another_and_a_refusal_names_call_role_and_cure() {
         assert_eq!(may, call == "DataKv/Write", "{call} of people");
         assert!(check_call(port, &path, &person(Operator)).is_err(), "{call} of operators");
     }
+}
+
+#[test]
+fn a_person_is_told_only_of_the_role_that_a_person_needs() {
+    let refusal = check_call(Peers, "/hongbao.kvsvr.v1.DataKv/Scan", &person(PersonRole::Viewer));
+    let expected = "ada (viewer) may not read the books (DataKv/Scan): that needs a certificate with the role \
+                    operator. Ask a person who has one";
+    assert_eq!(refusal, Err(expected.to_owned()));
 }
 
 #[test]

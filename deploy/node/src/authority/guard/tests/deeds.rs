@@ -1,5 +1,5 @@
-//! Every kind of deed, through the guard and its real endpoint: it takes an approval, can be repeated, and cannot be done
-//! a second time with that approval.
+//! Every kind of deed, through the guard and its real endpoint: it takes an approval, can be repeated, and
+//! cannot be done a second time with that approval.
 
 use std::collections::BTreeMap;
 
@@ -162,8 +162,8 @@ impl Office {
         json!(EventRequest::new(&self.event().await, step))
     }
 
-    /// Does a deed with bob's approval. Its first attempt is lost on the way, the second meets `fate`, and a third must
-    /// succeed and change nothing. `command` makes each request anew, as the command line does.
+    /// Does a deed with bob's approval. Its first attempt is lost on the way, the second meets `fate`, and a
+    /// third must succeed and change nothing. `command` makes each request anew, as the command line does.
     async fn do_once(&self, call: &str, command: impl AsyncFn() -> Value, fate: Fate) {
         let before = self.records().await;
         let id = self.approve(call, &command().await).await;
