@@ -213,7 +213,14 @@ impl Money {
     /// Returns what a refund would give back now. `Refused` while openings are queued or packets are pending.
     pub async fn outlook(&self) -> Result<Outlook> {
         let Sources { kv, queue, .. } = &self.sources;
-        refund::outlook(&**kv, &**queue, self.manifest()).await.map_err(refund_error)
+        let outlook = refund::outlook(&**kv, &**queue, self.manifest()).await.map_err(refund_error);
+        // While the event is open, new openings undo whatever the operator does about these.
+        if outlook.as_ref().is_err_and(|error| error.kind == ErrorKind::Refused)
+            && let Ok(event) = self.active_event().await
+        {
+            check_closed(&event)?;
+        }
+        outlook
     }
 
     /// Returns each sponsor's totals. `Refused` if the books are inconsistent.
@@ -227,19 +234,13 @@ impl Money {
     pub async fn refund(&self, connected: &Connected) -> Result<u64> {
         let mut ended = self.active_event().await?;
         if ended.state != EventState::Ended {
+            // Before a second treasurer is asked: an approval is of no use yet.
+            check_closed(&ended)?;
             self.outlook().await?;
             let owners =
                 forestalled::count(&self.sources).await.context(ErrorKind::Unavailable, "reconciling")?;
             ErrorKind::Refused.unless(owners == 0, || {
                 format!("{owners} stolen packets have not been credited to their rightful winners: run `hongbao reconcile run --credit` first")
-            })?;
-            // Before a second treasurer is asked: an approval is of no use yet.
-            ErrorKind::Refused.unless(ended.state == EventState::Closed, || {
-                let event = &ended.event;
-                let state = ended.state.name();
-                format!(
-                    "event {event} is {state}: only a closed event is refunded; see `hongbao deploy close`"
-                )
             })?;
             let changed = event::change(connected, EventRequest::new(&ended, Step::End)).await?.report.event;
             ended = changed.context(ErrorKind::NotFound, "no event is active")?;
@@ -251,6 +252,20 @@ impl Money {
         let refunded = refund::refund(&**kv, &**queue, self.manifest()).await;
         refunded.map(Fen::get).map_err(refund_error)
     }
+}
+
+/// Refuses to refund an event that is open or paused, and lists the missing steps in their order.
+fn check_closed(event: &EventRecord) -> Result<()> {
+    ErrorKind::Refused.unless(matches!(event.state, EventState::Closed | EventState::Ended), || {
+        format!(
+            "event {} is {}, and only a closed event can be refunded. Do these steps in order:\n\
+             1. Close it with `hongbao deploy close`, and wait for its grace period to end.\n\
+             2. Credit its pending packets with `hongbao reconcile run --credit`.\n\
+             3. Repeat `hongbao refund run`.",
+            event.event,
+            event.state.name()
+        )
+    })
 }
 
 pub(crate) fn refund_error(error: RefundError) -> OpError {
