@@ -12,6 +12,8 @@
 //!
 //! Not here: writing (crate `node`).
 
+mod action;
+
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::fmt;
@@ -165,6 +167,8 @@ pub struct Act {
     pub number: u64,
     pub at_ms: UnixMs,
     pub node: NodeId,
+    /// What the command asked for, in words: `pause the event`. For people; programs use `call` and `request`.
+    pub action: String,
     #[serde(flatten)]
     pub command: Command,
     #[serde(flatten)]
@@ -272,7 +276,8 @@ pub fn acts(entries: Vec<JournalEntry>) -> Vec<Act> {
                 let message =
                     "no outcome was recorded: the command is still running, or its node stopped".to_owned();
                 let end = End { outcome: Outcome::Unknown, message, changes: Vec::new() };
-                acts.insert(number, Act { number, at_ms, node, command, end });
+                let action = action::describe(&command.call, &command.request);
+                acts.insert(number, Act { number, at_ms, node, action, command, end });
             }
             Note::Ended { of, end } => {
                 // No other node knows.
@@ -357,6 +362,7 @@ mod tests {
         let end = r#""note":{"ended":{"of":0,"end":{"outcome":"done","message":"","changes":[]}}}}"#;
         assert!(lines[2].ends_with(end), "{}", lines[2]);
         let acts = acts(check(&lines).expect("sound"));
+        assert_eq!(acts[0].action, "change the event");
         let outcomes: Vec<_> = acts.iter().map(|act| (act.number, act.end.outcome)).collect();
         assert_eq!(outcomes, [(0, Outcome::Done), (1, Outcome::Unknown)]);
     }
