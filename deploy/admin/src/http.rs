@@ -24,23 +24,30 @@ pub fn client_of(net: Arc<dyn Net>, node: &Node) -> HttpClient {
     HttpClient::new(net, &node.admin).named(format!("{} ({})", node.id, node.admin))
 }
 
-static CODES: [(ErrorKind, StatusCode, &str); 9] = [
-    (ErrorKind::Other, StatusCode::INTERNAL_SERVER_ERROR, "error"),
-    (ErrorKind::Invalid, StatusCode::BAD_REQUEST, "bad_request"),
-    (ErrorKind::NotFound, StatusCode::NOT_FOUND, "not_found"),
-    (ErrorKind::Conflict, StatusCode::CONFLICT, "conflict"),
-    (ErrorKind::Denied, StatusCode::FORBIDDEN, "denied"),
-    (ErrorKind::Unavailable, StatusCode::SERVICE_UNAVAILABLE, "unavailable"),
-    (ErrorKind::Unknown, StatusCode::GATEWAY_TIMEOUT, "unknown"),
-    (ErrorKind::Refused, StatusCode::CONFLICT, "guard"),
-    (ErrorKind::Unverified, StatusCode::UNPROCESSABLE_ENTITY, "unverified"),
+/// The HTTP status and error code of one kind of error.
+struct WireError {
+    kind: ErrorKind,
+    status: StatusCode,
+    code: &'static str,
+}
+
+static CODES: [WireError; 9] = [
+    WireError { kind: ErrorKind::Other, status: StatusCode::INTERNAL_SERVER_ERROR, code: "error" },
+    WireError { kind: ErrorKind::Invalid, status: StatusCode::BAD_REQUEST, code: "bad_request" },
+    WireError { kind: ErrorKind::NotFound, status: StatusCode::NOT_FOUND, code: "not_found" },
+    WireError { kind: ErrorKind::Conflict, status: StatusCode::CONFLICT, code: "conflict" },
+    WireError { kind: ErrorKind::Denied, status: StatusCode::FORBIDDEN, code: "denied" },
+    WireError { kind: ErrorKind::Unavailable, status: StatusCode::SERVICE_UNAVAILABLE, code: "unavailable" },
+    WireError { kind: ErrorKind::Unknown, status: StatusCode::GATEWAY_TIMEOUT, code: "unknown" },
+    WireError { kind: ErrorKind::Refused, status: StatusCode::CONFLICT, code: "guard" },
+    WireError { kind: ErrorKind::Unverified, status: StatusCode::UNPROCESSABLE_ENTITY, code: "unverified" },
 ];
 
 impl OpError {
     pub fn into_answer(self) -> (StatusCode, ErrorBody) {
-        let known = CODES.iter().find(|(kind, ..)| *kind == self.kind).unwrap_or(&CODES[0]);
+        let known = CODES.iter().find(|known| known.kind == self.kind).unwrap_or(&CODES[0]);
         let retryable = self.is_transient();
-        let (_, status, code) = *known;
+        let WireError { status, code, .. } = *known;
         let code = code.to_owned();
         let message = self.message;
         (status, ErrorBody { error: ErrorDetail { code, message, retryable, retry_after_ms: None } })
@@ -61,9 +68,9 @@ fn kind_of(code: &str, status: StatusCode) -> ErrorKind {
         422 => 400,
         status => status,
     };
-    let by_code = CODES.iter().find(|(.., known)| *known == code);
-    let known = by_code.or_else(|| CODES.iter().find(|(_, known, _)| known.as_u16() == alike));
-    known.map_or(ErrorKind::Other, |(kind, ..)| *kind)
+    let by_code = CODES.iter().find(|known| known.code == code);
+    let known = by_code.or_else(|| CODES.iter().find(|known| known.status.as_u16() == alike));
+    known.map_or(ErrorKind::Other, |known| known.kind)
 }
 
 /// Encodes the body of a request. Never fails for the types of `api.rs`.
@@ -125,7 +132,7 @@ mod tests {
 
     #[test]
     fn errors_keep_their_kind_on_the_wire() {
-        for (kind, ..) in &CODES {
+        for WireError { kind, .. } in &CODES {
             let (status, body) = OpError::new(*kind, "because").into_answer();
             let answer = Answer { status, headers: HeaderMap::new(), body: json_body(&body).expect("JSON") };
             let read = OpError::from_answer("/v1/zones", &answer);

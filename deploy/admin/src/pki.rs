@@ -41,8 +41,9 @@ const REVOKED_MAX: usize = 256;
 const TEXT_MAX: usize = 100;
 /// Attempts while other operators change the list at the same time.
 const ATTEMPTS_MAX: u32 = 8;
-/// Beginning and end of the URI that names a cluster's authority.
-const URI_PARTS: [&str; 2] = ["hongbao://", "/authority"];
+/// The URI of a cluster's authority is this prefix, the cluster's name, and the suffix.
+const URI_PREFIX: &str = "hongbao://";
+const URI_SUFFIX: &str = "/authority";
 /// Kind of all keys. On P-384, rcgen's default, ring has no fast code, and a crowd that connects keeps nodes
 /// busy.
 static KEYS: &SignatureAlgorithm = &PKCS_ECDSA_P256_SHA256;
@@ -101,7 +102,7 @@ impl Authority {
         let cluster = own
             .names
             .iter()
-            .find_map(|uri| uri.strip_prefix(URI_PARTS[0])?.strip_suffix(URI_PARTS[1]).map(str::to_owned));
+            .find_map(|uri| uri.strip_prefix(URI_PREFIX)?.strip_suffix(URI_SUFFIX).map(str::to_owned));
         let cluster = cluster.context(ErrorKind::Invalid, format_args!("{} names no cluster", doing()))?;
         let issuer = Issuer::from_ca_cert_der(&own.der.as_slice().into(), key);
         let issuer = issuer.context(ErrorKind::Invalid, doing())?;
@@ -120,7 +121,7 @@ impl Authority {
         let mut params = parameters(&name, &[], AUTHORITY_DAYS)?;
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-        params.subject_alt_names.push(uri_name(&URI_PARTS.join(cluster))?);
+        params.subject_alt_names.push(uri_name(&format!("{URI_PREFIX}{cluster}{URI_SUFFIX}"))?);
         let key = KeyPair::generate_for(KEYS).context(ErrorKind::Other, doing)?;
         let certificate = params.self_signed(&key).context(ErrorKind::Other, doing)?;
         let believed = format!("{}{before}", certificate.pem());

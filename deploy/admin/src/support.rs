@@ -34,11 +34,11 @@ use ticket::user::User;
 use world::NodeId;
 use world::subject::NodeRole;
 
+use crate::clients;
 use crate::config::Node;
 use crate::connection::{CALL_WITHIN, Connected};
 use crate::error::{ErrorKind, OpError, Result};
 use crate::money::refund_error;
-use crate::{clients, event};
 
 /// Time in which a node reads all rows of a build for a statement.
 const STATEMENT_WITHIN: Duration = Duration::from_secs(600);
@@ -189,7 +189,7 @@ impl<'a> Support<'a> {
     pub async fn statement_by_node(&self, build: Option<BuildId>) -> Result<Statement> {
         let build = match build {
             Some(build) => build,
-            None => event::active(self.connected).await?.0.build,
+            None => self.connected.event().await?.active()?.build,
         };
         let has_begun = self.builds().await?.contains(&build);
         ErrorKind::NotFound

@@ -302,7 +302,10 @@ async fn add_groups(
     quota: Quota,
 ) -> Result<Groups> {
     let voters = cluster.voters();
-    let first_leader = |number: u32| voters[number as usize % voters.len()].0;
+    let first_leader = |number: u32| {
+        let (node, _) = voters[number as usize % voters.len()];
+        node
+    };
     let system = host.add_group(SYSTEM_GROUP, ControlMachine(SYSTEM), &voters, first_leader(2)).await;
     let system = system.context(ErrorKind::Other, "joining the system group")?;
     let control =
@@ -449,12 +452,10 @@ impl Services {
             let takes_two = takes_two(admin.cluster.treasurers, token.as_deref());
             let stores = (Arc::clone(&admin.kv), admin.payments.queue.clone() as _);
             let writes = DirectWrites::new(admin.node, stores, admin.clock.clone(), takes_two);
-            peers.serve(to_raft, Checked(PortKind::Raft, host.peer_routes().prepare()), limits.raft);
-            peers.serve(
-                to_peers,
-                Journalled(Checked(PortKind::Peers, peer_routes(groups)), writes),
-                limits.peers,
-            );
+            let raft = Checked { port: PortKind::Raft, routes: host.peer_routes().prepare() };
+            peers.serve(to_raft, raft, limits.raft);
+            let checked = Checked { port: PortKind::Peers, routes: peer_routes(groups) };
+            peers.serve(to_peers, Journalled { checked, writes }, limits.peers);
             tasks.serve(to_etcd, groups.kv.etcd_port(), limits.etcd);
             tasks.run(groups.kv.clone(), KvServer::run);
             let arguments = (Arc::clone(host), Arc::clone(&groups.control), fail);

@@ -53,7 +53,10 @@ pub fn router(admin: Arc<AdminContext>, token: Option<String>) -> Router {
     let kv = Arc::clone(&admin.kv);
     let clock = Arc::clone(&admin.clock);
     let judge = Arc::clone(&admin);
-    let worth = move |build, keys: Option<&_>| Ok(Stake::of(&judge.manifest(build)?.0, keys));
+    let worth = move |build, keys: Option<&_>| {
+        let (manifest, ..) = judge.manifest(build)?;
+        Ok(Stake::of(&manifest, keys))
+    };
     let guard = Guard::new((admin.node, kv, clock), token, admin.cluster.treasurers, Box::new(worth));
     Router::new().fallback(move |request: Request| async move {
         guard.pass(request, |call| answer(admin, call)).await.map_err(Refusal)
@@ -87,11 +90,11 @@ async fn answer(admin: Arc<AdminContext>, Call { method, path, body, by, holder 
             json(slot_keys::shares(&*admin.kv, &admin.store, share, holder.as_ref(), now).await?)
         }
         (_, words) if method.is_safe() => Box::pin(read(&admin, words)).await,
-        call => {
-            let body = receive(call.1, body).await?;
+        call @ (_, words) => {
+            let body = receive(words, body).await?;
             // Letters that are written off and then stay in the queue could be paid twice: by hand, and after
             // a redrive.
-            if let (["queue", "purge"], Some(holder)) = (call.1, &holder) {
+            if let (["queue", "purge"], Some(holder)) = (words, &holder) {
                 let allowed = crate::authority::rights::permit((&[], Some(Treasurer)), holder, || {
                     "purge dead letters".to_owned()
                 });

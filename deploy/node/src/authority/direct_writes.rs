@@ -182,16 +182,18 @@ fn message<T: Message + Default>(body: &[u8]) -> Option<T> {
 }
 
 fn command(by: String, from: Source, call: &str) -> Command {
-    let (request, reason, approved_by) = Default::default();
     let role = PersonRole::Treasurer;
     let from = from.to_string();
     let call = call.to_owned();
-    Command { by, role, from, call, request, reason, approved_by }
+    Command { by, role, from, call, request: String::new(), reason: String::new(), approved_by: None }
 }
 
 /// The services of the peers port, with people's writes journalled.
 #[derive(Clone)]
-pub(crate) struct Journalled(pub Checked, pub Arc<DirectWrites>);
+pub(crate) struct Journalled {
+    pub checked: Checked,
+    pub writes: Arc<DirectWrites>,
+}
 
 type Answer = Result<Response<Body>, Infallible>;
 
@@ -201,7 +203,7 @@ impl Service<Request<Body>> for Journalled {
     type Future = Either<BoxFuture<'static, Answer>, <Checked as Service<Request<Body>>>::Future>;
 
     fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
-        self.0.poll_ready(context)
+        self.checked.poll_ready(context)
     }
 
     fn call(&mut self, request: Request<Body>) -> Self::Future {
@@ -212,10 +214,10 @@ impl Service<Request<Body>> for Journalled {
             {
                 name.clone()
             }
-            _ => return Either::Right(self.0.call(request)),
+            _ => return Either::Right(self.checked.call(request)),
         };
         let from: Source = request.extensions().get().copied().unwrap_or_default();
-        let Journalled(mut checked, writes) = self.clone();
+        let Journalled { mut checked, writes } = self.clone();
         Either::Left(Box::pin(async move {
             if request.uri().path() == PURGE {
                 // It ends although its caller has gone, so that its outcome is known.
@@ -267,6 +269,11 @@ mod tests {
     use super::*;
     use crate::authority::approvals::{Deed, DeedEnd};
 
+    fn peers_port(writes: Arc<DirectWrites>) -> Journalled {
+        let checked = Checked { port: world::rights::PortKind::Peers, routes: Routes::default() };
+        Journalled { checked, writes }
+    }
+
     fn scene() -> (Arc<LocalKv>, Arc<ManualClock>, Arc<DirectWrites>) {
         let kv = Arc::new(journal::tests::unguarded());
         let clock = Arc::new(ManualClock::at(UnixMs(1)));
@@ -292,7 +299,7 @@ mod tests {
     #[tokio::test]
     async fn a_persons_write_has_an_entry_of_that_minute_or_is_not_done() {
         let (kv, clock, writes) = scene();
-        let mut port = Journalled(Checked(world::rights::PortKind::Peers, Routes::default()), writes);
+        let mut port = peers_port(writes);
         let mut write = async |name: &str, role| {
             let caller = PeerIdentity::known(Subject::Person { name: name.to_owned(), role });
             let request = Request::builder().uri(WRITE).extension(caller).body(Body::empty());
@@ -319,7 +326,7 @@ mod tests {
     #[tokio::test]
     async fn a_write_is_judged_when_all_of_it_is_here() {
         let (kv, _, writes) = scene();
-        let mut port = Journalled(Checked(world::rights::PortKind::Peers, Routes::default()), writes);
+        let mut port = peers_port(writes);
         let caller =
             PeerIdentity::known(Subject::Person { name: "ada".to_owned(), role: PersonRole::Treasurer });
         let silent =
@@ -334,7 +341,7 @@ mod tests {
     async fn a_purge_takes_a_treasurer_an_approval_and_an_entry_that_names_its_messages() {
         let (kv, clock, writes) = scene();
         let node = writes.node;
-        let mut port = Journalled(Checked(world::rights::PortKind::Peers, Routes::default()), writes);
+        let mut port = peers_port(writes);
         let message = PurgeRequest { partition: 3, seqs: vec![7, 9] }.encode_to_vec();
         let mut purge = async |caller: Subject| {
             let body = axum::body::Body::from([&[0, 0, 0, 0, message.len() as u8], &message[..]].concat());

@@ -131,7 +131,8 @@ impl Guard {
     ) -> Arc<Guard> {
         let wrong = Mutex::new(AuthThrottle::new(WRONG_TOKENS_MAX, WRONG_TOKEN_EVERY));
         let takes_two = people::takes_two(treasurers, token.as_deref());
-        let (known, last_wrong) = Default::default();
+        let known = tokio::sync::Mutex::default();
+        let last_wrong = Mutex::default();
         Arc::new(Guard { node, kv, clock, token, takes_two, worth, known, wrong, last_wrong })
     }
 

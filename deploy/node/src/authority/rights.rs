@@ -50,25 +50,40 @@ pub(crate) const INSTANT_PREFIX: &str = "hongbao/instant/";
 const RECORDS: &str = "records";
 const BOOKS: &str = "books";
 
-/// Books or records; what is done there; beginning of the records that this concerns, of which the longest
-/// counts; roles of nodes; least role of people.
-type Row = (&'static str, &'static [&'static str], &'static str, &'static [NodeRole], Option<PersonRole>);
+/// The roles that may give some commands of the books, or change some records.
+struct Row {
+    /// [`BOOKS`] or [`RECORDS`].
+    service: &'static str,
+    calls: &'static [&'static str],
+    /// Prefix of the records' keys. The row with the longest matching prefix applies.
+    prefix: &'static str,
+    nodes: &'static [NodeRole],
+    /// Lowest role that a person needs; `None` if no person may.
+    people: Option<PersonRole>,
+}
 
 const ROWS: &[Row] = &[
-    (BOOKS, &["settle", "keep"], "", &[Settler], None),
-    (BOOKS, &["fund", "purge"], "", &[Control], None),
-    (BOOKS, &["preload", "finish", "reinstate", "refund"], "", &[], Some(Treasurer)),
-    (RECORDS, &["Write", "Delete"], "", &[Control], None),
-    (RECORDS, &["Write"], EXPOSURES_PREFIX, &[Access], None),
-    (RECORDS, &["Write"], INSTANT_PREFIX, &[], Some(Treasurer)),
+    Row { service: BOOKS, calls: &["settle", "keep"], prefix: "", nodes: &[Settler], people: None },
+    Row { service: BOOKS, calls: &["fund", "purge"], prefix: "", nodes: &[Control], people: None },
+    Row {
+        service: BOOKS,
+        calls: &["preload", "finish", "reinstate", "refund"],
+        prefix: "",
+        nodes: &[],
+        people: Some(Treasurer),
+    },
+    Row { service: RECORDS, calls: &["Write", "Delete"], prefix: "", nodes: &[Control], people: None },
+    Row { service: RECORDS, calls: &["Write"], prefix: EXPOSURES_PREFIX, nodes: &[Access], people: None },
+    Row { service: RECORDS, calls: &["Write"], prefix: INSTANT_PREFIX, nodes: &[], people: Some(Treasurer) },
 ];
 
 /// Refuses a command of the books, or a change of a record, to a caller who may not make it. The error is for
 /// people.
 fn check(path: &str, record: &str, caller: &Subject) -> Result<(), String> {
     let (service, call) = path[1..].split_once('/').unwrap_or_default();
-    let fits = |row: &&Row| row.0 == service && row.1.contains(&call) && record.starts_with(row.2);
-    let Some((.., nodes, people)) = ROWS.iter().filter(fits).max_by_key(|row| row.2.len()) else {
+    let fits =
+        |row: &&Row| row.service == service && row.calls.contains(&call) && record.starts_with(row.prefix);
+    let Some(Row { nodes, people, .. }) = ROWS.iter().filter(fits).max_by_key(|row| row.prefix.len()) else {
         return Err(format!("this version of hongbao does not know the call {path}"));
     };
     permit((nodes, *people), caller, || match service {
@@ -130,7 +145,10 @@ pub(crate) fn caller(request: &Extensions) -> Option<&Subject> {
 
 /// The services of a port between nodes, behind a check of the caller's rights.
 #[derive(Clone)]
-pub(crate) struct Checked(pub PortKind, pub Routes);
+pub(crate) struct Checked {
+    pub port: PortKind,
+    pub routes: Routes,
+}
 
 impl Service<Request<Body>> for Checked {
     type Response = Response<Body>;
@@ -139,14 +157,14 @@ impl Service<Request<Body>> for Checked {
         Either<Ready<Result<Response<Body>, Infallible>>, <Routes as Service<Request<Body>>>::Future>;
 
     fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
-        Service::<Request<Body>>::poll_ready(&mut self.1, context)
+        Service::<Request<Body>>::poll_ready(&mut self.routes, context)
     }
 
     fn call(&mut self, request: Request<Body>) -> Self::Future {
         match caller(request.extensions())
-            .map_or(Ok(()), |caller| check_call(self.0, request.uri().path(), caller))
+            .map_or(Ok(()), |caller| check_call(self.port, request.uri().path(), caller))
         {
-            Ok(()) => Either::Right(self.1.call(request)),
+            Ok(()) => Either::Right(self.routes.call(request)),
             Err(denied) => Either::Left(ready(Ok(Status::permission_denied(denied).into_http()))),
         }
     }

@@ -31,11 +31,15 @@ use world::{NodeId, UnixMs};
 use crate::files::issue_journals::keepers;
 use crate::files::store::TicketStore;
 
-/// Times before a slot at which a node that settles asks for its shares, and at which it is told them: clocks
-/// differ.
-const SETTLERS_AHEAD: (Duration, Duration) = (Duration::from_secs(50), Duration::from_secs(60));
-/// The same for a node that only opens. If its keys are late, settlers tell it the amounts.
-const OPENERS_AHEAD: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(2));
+/// Times before a slot from which its shares travel. They are told earlier than asked, since clocks differ.
+struct LeadTimes {
+    asked: Duration,
+    told: Duration,
+}
+
+const SETTLERS_AHEAD: LeadTimes = LeadTimes { asked: Duration::from_secs(50), told: Duration::from_secs(60) };
+/// For a node that only opens. If its keys are late, settlers tell it the amounts.
+const OPENERS_AHEAD: LeadTimes = LeadTimes { asked: Duration::from_secs(1), told: Duration::from_secs(2) };
 const ANSWERED_WITHIN: Duration = Duration::from_secs(1);
 
 /// Shares as their key texts.
@@ -60,7 +64,7 @@ pub(crate) async fn shares(
 }
 
 fn told(event: &EventRecord, key: &ZoneKey, number: u8, settles: bool, now: UnixMs) -> Shares {
-    let until = now.plus(if settles { SETTLERS_AHEAD.1 } else { OPENERS_AHEAD.1 });
+    let until = now.plus(if settles { SETTLERS_AHEAD.told } else { OPENERS_AHEAD.told });
     let mut slots = needed(event, false, now..until);
     slots.extend(needed(event, settles, now..until));
     let share = |slot| Some((slot, key.share(event.build, slot, number)?.to_text().to_string()));
@@ -79,7 +83,7 @@ fn needed(event: &EventRecord, settles: bool, time: Range<UnixMs>) -> BTreeSet<S
     let goes_on = matches!(event.state, EventState::Open | EventState::Paused);
     let runs = |window: &&SlotWindow| goes_on && window.start_ms <= time.end && time.start < window.end_ms;
     // It has no data keys, and without it no ticket is read: it comes early.
-    let is_near = |window: &&SlotWindow| event.has_begun(window.slot, time.end.plus(SETTLERS_AHEAD.0));
+    let is_near = |window: &&SlotWindow| event.has_begun(window.slot, time.end.plus(SETTLERS_AHEAD.asked));
     let blank = event.slots.iter().find(is_near).and(u16::try_from(event.slots.len()).ok()).map(SlotNo);
     begun().filter(runs).map(|window| window.slot).chain(blank).collect()
 }
@@ -123,7 +127,7 @@ impl SlotLocks {
         if self.sealed.settles() {
             return None;
         }
-        let needed = needed(event, false, now..now.plus(OPENERS_AHEAD.0));
+        let needed = needed(event, false, now..now.plus(OPENERS_AHEAD.asked));
         let over: Vec<SlotNo> = self.opened.extract_if(.., |slot| !needed.contains(slot)).collect();
         let without =
             |keys: Option<OpenKeyring>, slot| keys.map(|keys| keys.without_slot(&self.sealed, slot));
@@ -132,7 +136,7 @@ impl SlotLocks {
 
     /// Unseals the keys of the slots that are due, if another zone provides its share, and returns them.
     pub async fn open(&mut self, others: &Neighbours, event: &EventRecord, now: UnixMs) -> Vec<SlotKeys> {
-        let (ahead, _) = if self.sealed.settles() { SETTLERS_AHEAD } else { OPENERS_AHEAD };
+        let ahead = if self.sealed.settles() { SETTLERS_AHEAD.asked } else { OPENERS_AHEAD.asked };
         let due = self.lacking(event, now, ahead);
         if due.is_empty() {
             return Vec::new();

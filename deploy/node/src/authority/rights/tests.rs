@@ -134,7 +134,10 @@ fn a_call_without_the_right_ends_as_denied_and_plain_connections_may_make_all() 
             None => request,
         };
         let request = request.body(Body::empty()).expect("a request");
-        let answer = Checked(Peers, Routes::default()).call(request).now_or_never().expect("nobody waits");
+        let answer = Checked { port: Peers, routes: Routes::default() }
+            .call(request)
+            .now_or_never()
+            .expect("nobody waits");
         let Ok(answer) = answer;
         Status::from_header_map(answer.headers()).map(|status| status.code())
     };
