@@ -9,6 +9,8 @@
 //! ```
 //! Invariant: roles reach the outside world only through [`Environment`], which the simulator replaces.
 
+mod background;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,7 +18,6 @@ use access::edge::Edge;
 use access::node::AccessNode;
 use admin::clients;
 use admin::config::{CONTROL_GROUP, Cluster, Node, QUEUE_GROUPS_FROM, SYSTEM_GROUP, group_name};
-use admin::connection::Connected;
 use admin::error::{Context, ErrorKind, OpError, Result};
 use futures_util::future::BoxFuture;
 use kvsvr::api::Kv;
@@ -34,29 +35,25 @@ use replica::log::LogWriter;
 use replica::member::Member;
 use tokio::sync::{mpsc, watch};
 use tonic::service::Routes;
-use world::background::{persist, stop_of};
+use world::background::stop_of;
 use world::disk::Disk;
 use world::net::{Incoming, Line, Net, Port, Tls, UserThreads};
 use world::rights::PortKind;
 use world::subject::NodeRole;
 use world::{Clock, GroupId, NodeId, rng};
 
-use crate::authority::certificates;
+use self::background::Background;
 use crate::authority::direct_writes::{DirectWrites, Journalled};
 use crate::authority::journal::SYSTEM;
 use crate::authority::people::takes_two;
 use crate::authority::rights::{Checked, check_commands, check_owner, check_read, check_txn};
-use crate::cluster::first_zone;
 use crate::cluster::layout::{self, Layout, Witnesses};
-use crate::cluster::members;
 use crate::cluster::timekeeper::Timekeeper;
 use crate::context::AdminContext;
 use crate::endpoints;
-use crate::files::issue_journals::{self, JournalStore};
+use crate::files::issue_journals::JournalStore;
 use crate::files::resources::ResourceStore;
-use crate::files::slot_keys::Neighbours;
 use crate::files::store::TicketStore;
-use crate::logins::key_sets::KeyLoader;
 use crate::payments::Payments;
 use crate::process::listeners::Listeners;
 use crate::process::settings::Settings;
@@ -158,12 +155,12 @@ impl Running {
         let (drained, is_drained) = watch::channel(false);
         let context = Arc::new(AdminContext {
             node: id,
-            cluster: cluster.clone(),
+            cluster,
             net: Arc::clone(&environment.net),
             clock: timekeeper.clock.clone(),
-            kv: Arc::clone(&kv),
+            kv,
             store,
-            journals: Arc::clone(&journals),
+            journals,
             resources: Arc::new(resources),
             host: Arc::clone(&host),
             control: groups.as_ref().map(|groups| Arc::clone(&groups.control)),
@@ -177,27 +174,11 @@ impl Running {
         });
 
         let limits = settings.listeners.secure(environment.tls.as_ref()).paged(environment.tuning.page_bytes);
-        let admin = (context, admin_token);
+        let admin = (Arc::clone(&context), admin_token);
         let (mut services, failures) = Services::open(ports, limits, groups.as_ref(), &edge, admin);
-        let tasks = &mut services.tasks;
-        let connected = Connected::without_token(cluster.clone(), Arc::clone(&environment.net));
-        let others = Arc::new(Neighbours { node: id, connected });
-        tasks.spawn(|stopped| {
-            let arguments = (Arc::clone(&payments), Arc::clone(&others), stopped.clone(), is_drained.clone());
-            persist(stopped, arguments, |(own, others, stopped, drained)| own.run(others, stopped, drained))
-        });
-        if !is_confirmed {
-            layout::confirm_later(tasks, &cluster, id, &environment.net);
-        }
-        tasks.run(timekeeper, Timekeeper::run);
-        KeyLoader::new(&environment.outside, disk(), clock(), &node.data_dir).start(tasks, &node, &access);
-        tasks.run((Arc::clone(&kv), environment.tls), |(kv, tls)| certificates::follow_revoked(kv, tls));
-        issue_journals::start_shipping(tasks, &cluster, id, &environment.net, (&journals, &access));
-        tasks.run((Arc::clone(&host), is_drained), |(host, drained)| members::keep_drained(host, drained));
-        if node.plays(NodeRole::Control) {
-            tasks.run((Arc::clone(&kv), id.zone(), environment.clock.now()), first_zone::register);
-            tasks.run((settings.first_records, kv, others), |(first, kv, others)| first.register(kv, others));
-        }
+        let background =
+            Background { timekeeper, first_records: settings.first_records, is_confirmed, is_drained };
+        background.start(&mut services.tasks, &context, &node, &environment);
         Ok(Running { host, access, payments, kv: groups.map(|groups| groups.kv), writer, services, failures })
     }
 

@@ -5,30 +5,28 @@
 //! that build; refunds rely on this.
 
 pub(crate) mod late_opens;
+mod lists;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use access::edge::LISTS_MAX;
-use access::opener::{ListedPacket, OpenRefusal, OpenedPacket, Opener, PacketList};
+use access::opener::{OpenRefusal, OpenedPacket, Opener, PacketList};
 use access::records::{self, Versioned};
-use admin::error::{Context, ErrorKind, Result};
+use admin::error::Result;
 use arc_swap::ArcSwapOption;
 use async_trait::async_trait;
 use kvsvr::api::Kv;
 use parking_lot::Mutex;
 use payment::limits::Limits;
 use payment::open::decide::{Code, EventView};
-use payment::open::{EventWatches, PacketOpener, route_of};
+use payment::open::{EventWatches, PacketOpener};
 use payment::settle::Settler;
-use payment::trace::{TracedOpen, groups_of, newest, trace_user};
-use queue::api::{Queue, Traced};
+use queue::api::Queue;
 use queue::client::QueueClient;
-use queue::partitioner::partition_of;
 use ticket::control::{EventRecord, EventState, key_list_key};
-use ticket::id::{BatchId, BuildId, PacketId, UserId};
+use ticket::id::{BatchId, BuildId, PacketId};
 use ticket::keys::KeyList;
 use ticket::open::OpenKeyring;
 use ticket::proof::Proofs;
@@ -40,6 +38,7 @@ use world::background::{persist, stop_of};
 use world::metrics::Histogram;
 use world::{Clock, UnixMs};
 
+use self::lists::GROUP_LISTS_MAX;
 use crate::files::slot_keys::{Neighbours, SlotLocks};
 use crate::files::store::TicketStore;
 
@@ -51,12 +50,6 @@ const SECRETS: &str =
 const SHARE: &str = "another zone to send its share of the slot's keys: check that the other zones serve";
 const RIGHT: &str =
     "a certificate with the role settler: run `hongbao tls issue` and install the new certificate";
-
-/// Packets in one page of a user's list.
-const LISTED_MAX: usize = 20;
-
-/// Lists that ask one Raft group at once. Without a leader they wait, and others need places.
-const GROUP_LISTS_MAX: usize = LISTS_MAX / 4;
 
 pub struct Payments {
     kv: Arc<dyn Kv>,
@@ -322,42 +315,6 @@ impl Payments {
     }
 }
 
-impl Payments {
-    /// Makes a page of a user's list; `None` while too many wait for the same group.
-    async fn list(&self, user: &User, after: Option<PacketId>) -> Result<Option<PacketList>> {
-        let active = self.sponsors.load_full().context(ErrorKind::Unavailable, "no build is active here")?;
-        let (build, sponsors) = &*active;
-        let route = route_of(build.tag(), user.id);
-        let places = &self.lists[partition_of(&route, self.queue.partitions()) as usize];
-        let Ok(place) = places.try_acquire() else { return Ok(None) };
-        let mut opened = self.queue.trace(route).await?.messages;
-        drop(place);
-        let more = newest(&mut opened, after, LISTED_MAX);
-        let Some(mut opens) = self.trace(user.id, &opened).await? else { return Ok(None) };
-        // Another name may have the same number.
-        opens.retain(|open| open.row.owner() == *user);
-        let listed = |TracedOpen { row, .. }: TracedOpen| ListedPacket {
-            packet: row.packet,
-            amount: row.amount,
-            sponsor: sponsors.get(&row.packet.batch).cloned().unwrap_or_default(),
-            state: row.state.name().to_owned(),
-            opened_ms: row.opened_ms,
-        };
-        Ok(Some(PacketList { packets: opens.into_iter().map(listed).collect(), more, won: None }))
-    }
-
-    async fn trace(&self, user: UserId, opened: &[Traced]) -> Result<Option<Vec<TracedOpen>>> {
-        let groups = groups_of(&*self.kv, opened).into_iter();
-        let places = groups.map(|group| self.row_lists[group as usize].try_acquire());
-        let Ok(_places) = places.collect::<Result<Vec<_>, _>>() else { return Ok(None) };
-        let (opens, unexplained) = trace_user(&*self.kv, user, opened).await?;
-        unexplained
-            .iter()
-            .for_each(|problem| tracing::error!(%user, %problem, "cannot explain an open in a user's list"));
-        Ok(Some(opens))
-    }
-}
-
 /// Returns true while settlement is switched off. The switch ends when nothing can be opened any more: users
 /// wait for their money, and a refund for an empty queue.
 fn is_held(record: &EventRecord, now: UnixMs) -> bool {
@@ -399,122 +356,4 @@ impl Opener for Payments {
 }
 
 #[cfg(test)]
-mod tests {
-    use std::path::Path;
-
-    use futures_util::FutureExt;
-    use kvsvr::client::{Client, ClientConfig};
-    use kvsvr::testing::{Fault, Injector, LocalKv};
-    use queue::api::{Enqueued, NewMessage};
-    use queue::testing::LocalQueue;
-    use ticket::keys::ProofMaster;
-    use ticket::limits::PROOF_LEN;
-    use world::NodeId;
-    use world::clock::SystemClock;
-    use world::disk::RealDisk;
-    use world::net::{Net, TcpNet};
-
-    use super::*;
-    use crate::event::steer::tests::event;
-
-    #[test]
-    fn settlement_that_is_switched_off_goes_on_when_nothing_can_be_opened_any_more() {
-        let check = |state, until, last: u64| {
-            let mut record = event(state, until);
-            let held = |record: &EventRecord| [last, last + 1].map(|now| is_held(record, UnixMs(now)));
-            assert_eq!(held(&record), [false, false]);
-            record.steering.rules.first.switches.settling = false;
-            assert_eq!(held(&record), [true, false]);
-        };
-        check(EventState::Open, None, 450);
-        check(EventState::Closed, Some(410), 410);
-    }
-
-    /// Returns payments whose queue and KV have two groups each, none with a leader, so every list waits.
-    fn without_leaders() -> Arc<Payments> {
-        let node: NodeId = "a1".parse().expect("a node");
-        let net: Arc<dyn Net> = Arc::new(TcpNet);
-        // Nobody listens there.
-        let members = vec![(node, "127.0.0.1:1".to_owned())];
-        let queue = QueueClient::new(&net, 2, &members).expect("an address");
-        let kv = Client::new(net, ClientConfig::new(members, 2));
-        let store = Arc::new(TicketStore::new(Arc::new(RealDisk), Path::new("unused"), node));
-        Payments::new(Arc::new(kv), Arc::new(queue), Arc::new(SystemClock::new()), store)
-    }
-
-    /// Returns a settler for which a message waits, and whose KV fails as it is told.
-    async fn settler(faults: &Injector) -> Arc<Settler> {
-        let build = BuildId([1; 16]);
-        let clock = Arc::new(SystemClock::new());
-        let kv = LocalKv::new(1);
-        let queue = LocalQueue::new(1, Arc::<SystemClock>::clone(&clock));
-        let [route, key, dedup_id] = ["user", "packet", "id"].map(Into::into);
-        let message = NewMessage { route, key, dedup_id, ..NewMessage::default() };
-        assert_eq!(queue.enqueue(vec![message]).await, [Ok(Enqueued::New)]);
-        let keys = watch::channel(Arc::new(OpenKeyring::locked(build, 1, KeyList::all(1)))).1;
-        let watches = EventWatches { event: watch::channel(None).1, keys };
-        let proofs = Proofs::new(ProofMaster::from_bytes([1; 32]), "gala", build);
-        Arc::new(Settler::new(Arc::new(kv.through(faults.clone())), Arc::new(queue), watches, proofs, clock))
-    }
-
-    #[tokio::test]
-    async fn a_node_that_may_not_settle_waits_for_the_right() {
-        let payments = without_leaders();
-        let faults = Injector::default();
-        faults.set(Some(Fault::Denied));
-        let settler = settler(&faults).await;
-        settler.run(std::future::ready(())).await;
-        payments.settler.store(Some(settler));
-        assert_eq!(payments.waits_for(), Some(RIGHT));
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn a_settler_begins_anew_after_a_panic() {
-        let payments = without_leaders();
-        let faults = Injector::default();
-        let mut settling = None;
-        faults.panic_once();
-        payments.settler.store(Some(settler(&faults).await));
-        payments.settle(&mut settling, true);
-        tokio::time::sleep(Duration::from_secs(120)).await;
-        assert!(0 < faults.calls(), "the call that panics is not counted, and no other one came");
-        assert!(settling.is_some_and(|(_, task)| !task.is_finished()));
-    }
-
-    #[tokio::test]
-    async fn users_whose_rows_have_no_leader_leave_places_to_others() {
-        let payments = without_leaders();
-        let [same, other] = [0, 1].map(|group| {
-            let packet = |serial| PacketId { build_tag: [1; 4], batch: BatchId(1), serial };
-            let id = |serial| [packet(serial).to_bytes(), [0; PROOF_LEN]].concat().into();
-            let opened = |serial| [Traced { dedup_id: id(serial), ..Traced::default() }];
-            let is_there = |opened: &[Traced; 1]| groups_of(&*payments.kv, opened).contains(&group);
-            (0..).map(opened).find(is_there).expect("there are many")
-        });
-        let list = |opened| Box::pin(payments.trace(UserId(1), opened));
-        let mut waiting: Vec<_> = (0..GROUP_LISTS_MAX).map(|_| list(&same)).collect();
-        assert!(waiting.iter_mut().all(|list| list.now_or_never().is_none()));
-        assert!(matches!(list(&same).now_or_never(), Some(Ok(None))), "no place is left for the same group");
-        assert!(list(&other).now_or_never().is_none(), "rows of another group have one");
-    }
-
-    #[tokio::test]
-    async fn users_whose_partition_has_no_leader_leave_places_to_others() {
-        let payments = without_leaders();
-        let build = BuildId([1; 16]);
-        payments.sponsors.store(Some(Arc::new((build, BTreeMap::new()))));
-        let users = |partition| {
-            let is_there = move |user: &UserId| partition_of(&route_of(build.tag(), *user), 2) == partition;
-            (0..).map(UserId).filter(is_there)
-        };
-        let first: Vec<User> = users(0).take(GROUP_LISTS_MAX).map(User::from).collect();
-        let mut waiting: Vec<_> = first.iter().map(|user| payments.packets(user, None)).collect();
-        assert!(waiting.iter_mut().all(|list| list.now_or_never().is_none()));
-        let [same, other] = [0, 1].map(|partition| {
-            let user = users(partition).nth(GROUP_LISTS_MAX).expect("there are many");
-            payments.packets(&user.into(), None).now_or_never()
-        });
-        assert_eq!(same, Some(None), "no place is left to users of the same partition");
-        assert_eq!(other, None, "a user of another partition has one");
-    }
-}
+mod tests;

@@ -1,0 +1,59 @@
+//! Starts the tasks that a node runs beside its ports.
+
+use std::sync::Arc;
+
+use admin::config::Node;
+use admin::connection::Connected;
+use tokio::sync::watch;
+use world::background::persist;
+use world::subject::NodeRole;
+
+use super::Environment;
+use crate::authority::certificates;
+use crate::cluster::timekeeper::Timekeeper;
+use crate::cluster::{first_zone, layout, members};
+use crate::context::AdminContext;
+use crate::files::issue_journals;
+use crate::files::slot_keys::Neighbours;
+use crate::logins::key_sets::KeyLoader;
+use crate::logins::name_key::FirstRecords;
+use crate::process::tasks::Tasks;
+
+/// What the tasks need beyond the node's [`AdminContext`].
+pub(super) struct Background {
+    pub timekeeper: Timekeeper,
+    pub first_records: FirstRecords,
+    /// True if the disk or a voter has confirmed the layout of `cluster.toml`.
+    pub is_confirmed: bool,
+    pub is_drained: watch::Receiver<bool>,
+}
+
+impl Background {
+    /// Starts every task. Their order is part of a simulated run, so changing it changes what a seed does.
+    pub fn start(self, tasks: &mut Tasks, context: &AdminContext, node: &Node, environment: &Environment) {
+        let Background { timekeeper, first_records, is_confirmed, is_drained } = self;
+        let AdminContext { cluster, kv, host, access, payments, journals, .. } = context;
+        let Environment { net, outside, disk, clock, tls, .. } = environment;
+        let connected = Connected::without_token(cluster.clone(), Arc::clone(net));
+        let others = Arc::new(Neighbours { node: node.id, connected });
+        tasks.spawn(|stopped| {
+            let arguments = (Arc::clone(payments), Arc::clone(&others), stopped.clone(), is_drained.clone());
+            persist(stopped, arguments, |(own, others, stopped, drained)| own.run(others, stopped, drained))
+        });
+        if !is_confirmed {
+            layout::confirm_later(tasks, cluster, node.id, net);
+        }
+        tasks.run(timekeeper, Timekeeper::run);
+        KeyLoader::new(outside, Arc::clone(disk), Arc::clone(clock), &node.data_dir)
+            .start(tasks, node, access);
+        tasks.run((Arc::clone(kv), tls.clone()), |(kv, tls)| certificates::follow_revoked(kv, tls));
+        issue_journals::start_shipping(tasks, cluster, node.id, net, (journals, access));
+        tasks.run((Arc::clone(host), is_drained), |(host, drained)| members::keep_drained(host, drained));
+        if node.plays(NodeRole::Control) {
+            tasks.run((Arc::clone(kv), node.id.zone(), clock.now()), first_zone::register);
+            tasks.run((first_records, Arc::clone(kv), others), |(first, kv, others)| {
+                first.register(kv, others)
+            });
+        }
+    }
+}

@@ -1,0 +1,123 @@
+//! The settler's life cycle, and users' lists while some groups have no leader.
+
+use std::path::Path;
+
+use futures_util::FutureExt;
+use kvsvr::client::{Client, ClientConfig};
+use kvsvr::testing::{Fault, Injector, LocalKv};
+use payment::open::route_of;
+use payment::trace::groups_of;
+use queue::api::{Enqueued, NewMessage, Traced};
+use queue::partitioner::partition_of;
+use queue::testing::LocalQueue;
+use ticket::id::UserId;
+use ticket::keys::ProofMaster;
+use ticket::limits::PROOF_LEN;
+use world::NodeId;
+use world::clock::SystemClock;
+use world::disk::RealDisk;
+use world::net::{Net, TcpNet};
+
+use super::*;
+use crate::event::steer::tests::event;
+
+#[test]
+fn settlement_that_is_switched_off_goes_on_when_nothing_can_be_opened_any_more() {
+    let check = |state, until, last: u64| {
+        let mut record = event(state, until);
+        let held = |record: &EventRecord| [last, last + 1].map(|now| is_held(record, UnixMs(now)));
+        assert_eq!(held(&record), [false, false]);
+        record.steering.rules.first.switches.settling = false;
+        assert_eq!(held(&record), [true, false]);
+    };
+    check(EventState::Open, None, 450);
+    check(EventState::Closed, Some(410), 410);
+}
+
+/// Returns payments whose queue and KV have two groups each, none with a leader, so every list waits.
+fn without_leaders() -> Arc<Payments> {
+    let node: NodeId = "a1".parse().expect("a node");
+    let net: Arc<dyn Net> = Arc::new(TcpNet);
+    // Nobody listens there.
+    let members = vec![(node, "127.0.0.1:1".to_owned())];
+    let queue = QueueClient::new(&net, 2, &members).expect("an address");
+    let kv = Client::new(net, ClientConfig::new(members, 2));
+    let store = Arc::new(TicketStore::new(Arc::new(RealDisk), Path::new("unused"), node));
+    Payments::new(Arc::new(kv), Arc::new(queue), Arc::new(SystemClock::new()), store)
+}
+
+/// Returns a settler for which a message waits, and whose KV fails as it is told.
+async fn settler(faults: &Injector) -> Arc<Settler> {
+    let build = BuildId([1; 16]);
+    let clock = Arc::new(SystemClock::new());
+    let kv = LocalKv::new(1);
+    let queue = LocalQueue::new(1, Arc::<SystemClock>::clone(&clock));
+    let [route, key, dedup_id] = ["user", "packet", "id"].map(Into::into);
+    let message = NewMessage { route, key, dedup_id, ..NewMessage::default() };
+    assert_eq!(queue.enqueue(vec![message]).await, [Ok(Enqueued::New)]);
+    let keys = watch::channel(Arc::new(OpenKeyring::locked(build, 1, KeyList::all(1)))).1;
+    let watches = EventWatches { event: watch::channel(None).1, keys };
+    let proofs = Proofs::new(ProofMaster::from_bytes([1; 32]), "gala", build);
+    Arc::new(Settler::new(Arc::new(kv.through(faults.clone())), Arc::new(queue), watches, proofs, clock))
+}
+
+#[tokio::test]
+async fn a_node_that_may_not_settle_waits_for_the_right() {
+    let payments = without_leaders();
+    let faults = Injector::default();
+    faults.set(Some(Fault::Denied));
+    let settler = settler(&faults).await;
+    settler.run(std::future::ready(())).await;
+    payments.settler.store(Some(settler));
+    assert_eq!(payments.waits_for(), Some(RIGHT));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_settler_begins_anew_after_a_panic() {
+    let payments = without_leaders();
+    let faults = Injector::default();
+    let mut settling = None;
+    faults.panic_once();
+    payments.settler.store(Some(settler(&faults).await));
+    payments.settle(&mut settling, true);
+    tokio::time::sleep(Duration::from_secs(120)).await;
+    assert!(0 < faults.calls(), "the call that panics is not counted, and no other one came");
+    assert!(settling.is_some_and(|(_, task)| !task.is_finished()));
+}
+
+#[tokio::test]
+async fn users_whose_rows_have_no_leader_leave_places_to_others() {
+    let payments = without_leaders();
+    let [same, other] = [0, 1].map(|group| {
+        let packet = |serial| PacketId { build_tag: [1; 4], batch: BatchId(1), serial };
+        let id = |serial| [packet(serial).to_bytes(), [0; PROOF_LEN]].concat().into();
+        let opened = |serial| [Traced { dedup_id: id(serial), ..Traced::default() }];
+        let is_there = |opened: &[Traced; 1]| groups_of(&*payments.kv, opened).contains(&group);
+        (0..).map(opened).find(is_there).expect("there are many")
+    });
+    let list = |opened| Box::pin(payments.trace(UserId(1), opened));
+    let mut waiting: Vec<_> = (0..GROUP_LISTS_MAX).map(|_| list(&same)).collect();
+    assert!(waiting.iter_mut().all(|list| list.now_or_never().is_none()));
+    assert!(matches!(list(&same).now_or_never(), Some(Ok(None))), "no place is left for the same group");
+    assert!(list(&other).now_or_never().is_none(), "rows of another group have one");
+}
+
+#[tokio::test]
+async fn users_whose_partition_has_no_leader_leave_places_to_others() {
+    let payments = without_leaders();
+    let build = BuildId([1; 16]);
+    payments.sponsors.store(Some(Arc::new((build, BTreeMap::new()))));
+    let users = |partition| {
+        let is_there = move |user: &UserId| partition_of(&route_of(build.tag(), *user), 2) == partition;
+        (0..).map(UserId).filter(is_there)
+    };
+    let first: Vec<User> = users(0).take(GROUP_LISTS_MAX).map(User::from).collect();
+    let mut waiting: Vec<_> = first.iter().map(|user| payments.packets(user, None)).collect();
+    assert!(waiting.iter_mut().all(|list| list.now_or_never().is_none()));
+    let [same, other] = [0, 1].map(|partition| {
+        let user = users(partition).nth(GROUP_LISTS_MAX).expect("there are many");
+        payments.packets(&user.into(), None).now_or_never()
+    });
+    assert_eq!(same, Some(None), "no place is left to users of the same partition");
+    assert_eq!(other, None, "a user of another partition has one");
+}
