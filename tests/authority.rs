@@ -1,6 +1,7 @@
-//! Calls over HTTP/2 whose `:authority` is no address: the edge and the etcd port serve them as with `localhost`.
+//! The edge and the etcd port serve HTTP/2 calls whose `:authority` is not an address.
 
 use admin::config::PERSON;
+use compcol::hpack::huffman;
 use tests::DevCluster;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
@@ -8,10 +9,22 @@ use world::net::Connection;
 
 /// Preface of a client, and its settings.
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
-/// Each port with the head of a call that it serves, in HPACK: GET of the page; a Range. Neither changes the table.
-const CALLS: [(&str, &[u8], &[u8]); 2] = [
-    ("edge", b"\x82\x86\x84", b""),
-    ("etcd", b"\x83\x86\x04\x16/etcdserverpb.KV/Range", b"\x0f\x10\x10application/grpc"),
+
+/// A call that a port serves, as the HPACK fields before and after `:authority`. None changes the table.
+struct Call {
+    port: &'static str,
+    before: &'static [u8],
+    after: &'static [u8],
+}
+
+/// A GET of the page, and a Range.
+const CALLS: [Call; 2] = [
+    Call { port: "edge", before: b"\x82\x86\x84", after: b"" },
+    Call {
+        port: "etcd",
+        before: b"\x83\x86\x04\x16/etcdserverpb.KV/Range",
+        after: b"\x0f\x10\x10application/grpc",
+    },
 ];
 
 /// Values of `:authority` that clients of gRPC and etcd send.
@@ -31,26 +44,11 @@ const AUTHORITIES: [&[u8]; 10] = [
 const CODED_AUTHORITY: &[u8] = b"\x2a\x49\x22\xc5\xaa\x4a\xce\x6a\x92\x8b\x8c\x30\x0f\x24\x00\x00\
     \x16\x9c\x00\x00\xc0\x44\xea\xe0\x5c\x0b\x86\xe0\x99\x75\xff";
 
-#[expect(dead_code, unreachable_pub, reason = "of HPACK's tables only the codes are needed")]
-mod hpack {
-    include!("../base/h2/src/hpack/huffman/table.rs");
-}
-
-/// Writes a value in HPACK's Huffman code (RFC 7541, 5.2).
-fn coded(value: &[u8]) -> Vec<u8> {
-    let bits = value.iter().map(|byte| usize::from(*byte)).flat_map(|byte| {
-        (0..hpack::ENCODE_CODE_LENGTHS[byte]).rev().map(move |bit| hpack::ENCODE_CODES[byte] >> bit & 1 == 1)
-    });
-    let padded =
-        |bits: &[bool]| (0..8).fold(0, |byte, at| byte << 1 | u8::from(bits.get(at) != Some(&false)));
-    bits.collect::<Vec<_>>().chunks(8).map(padded).collect()
-}
-
-/// Counts the calls answered with status 200 over one connection, each with such a field between the two parts of its head.
-async fn answered(mut connection: Connection, (before, after): (&[u8], &[u8]), fields: &[&[u8]]) -> usize {
+/// Makes the call once with each `:authority` field, on one connection. Counts the answers with status 200.
+async fn answered(mut connection: Connection, call: &Call, fields: &[&[u8]]) -> usize {
     let mut sent = PREFACE.to_vec();
     for (stream, field) in (1_u8..).step_by(2).zip(fields) {
-        let head = [before, field, after].concat();
+        let head = [call.before, field, call.after].concat();
         sent.extend([0, 0, u8::try_from(head.len()).expect("a short head"), 1, 5, 0, 0, 0, stream]);
         sent.extend(head);
     }
@@ -64,7 +62,10 @@ async fn answered(mut connection: Connection, (before, after): (&[u8], &[u8]), f
         connection.read_exact(&mut payload).await.expect("its payload");
         match head[3] {
             // HEADERS: `:status` 200 comes first, as one byte.
-            1 => (good, ended) = (good + usize::from(payload[0] == 0x88), ended + 1),
+            1 => {
+                good += usize::from(payload[0] == 0x88);
+                ended += 1;
+            }
             // RST_STREAM and GOAWAY.
             3 | 7 => return good,
             _ => {}
@@ -81,14 +82,17 @@ async fn a_call_is_served_whatever_its_authority() {
         let bytes = ticket::digest::Digest::of(&number.to_be_bytes()).0;
         bytes[1..][..usize::from(bytes[0] % 31)].to_vec()
     });
-    assert_eq!(coded(AUTHORITIES[9]), CODED_AUTHORITY);
+    assert_eq!(huffman::encode(AUTHORITIES[9]), CODED_AUTHORITY);
     let values: Vec<Vec<u8>> = AUTHORITIES.map(<[u8]>::to_vec).into_iter().chain(random).collect();
-    for (port, before, after) in CALLS {
+    for call in &CALLS {
+        let port = call.port;
         let answered = async |fields: &[&[u8]]| {
             let connection = net.connect(&cluster.field("a1", port)).await.expect("the node listens");
-            answered(connection, (before, after), fields).await
+            answered(connection, call, fields).await
         };
-        for (flag, value) in values.iter().flat_map(|value| [(0x80, coded(value)), (0, value.clone())]) {
+        for (flag, value) in
+            values.iter().flat_map(|value| [(0x80, huffman::encode(value)), (0, value.clone())])
+        {
             let length = flag | u8::try_from(value.len()).expect("below 127");
             let literal = |name: u8| [&[name, length], &value[..]].concat();
             // Left out of the table; put into it and taken from there.

@@ -4,12 +4,14 @@
 //! one. Without that a partition that heals leaves a stream hanging for ever.
 
 mod auth_throttle;
+mod authority;
 mod body;
 pub mod buffers;
 mod connections;
 mod fair_share;
 mod fast_path;
 mod fetch;
+mod frames;
 mod http_client;
 pub mod leader;
 mod listener;

@@ -22,6 +22,7 @@ use tonic::body::Body;
 use super::connections::{Activity, Connections, Idle, Limits, Patience, Source};
 use super::fair_share::Reason;
 use super::fast_path::FastPath;
+use super::frames::{FramePosition, PREFACE};
 use super::memory_budget::{Caller, Common};
 use super::proxies::Proxies;
 use super::serve::Port;
@@ -36,7 +37,6 @@ const HANDSHAKE_WITHIN: Duration = Duration::from_secs(5);
 /// Handshakes under way at one listener, or half of its connections if that is less; half of them for one source. Beyond
 /// them the oldest one ends: a caller who only begins them keeps nobody out.
 const HANDSHAKES_MAX: usize = 4_096;
-pub(super) const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
 pub(super) struct Listener {
     pub limits: Limits,
@@ -309,12 +309,12 @@ pub(super) struct ReadObserver {
     watch: Arc<Watch>,
     /// Bytes of HTTP/2's preface that came; `None` if the connection began with anything else.
     preface: Option<usize>,
-    frames: Frames,
+    frames: FramePosition,
 }
 
 impl ReadObserver {
     pub fn new(watch: &Arc<Watch>, preface: Option<usize>) -> ReadObserver {
-        ReadObserver { watch: Arc::clone(watch), preface, frames: Frames::default() }
+        ReadObserver { watch: Arc::clone(watch), preface, frames: FramePosition::default() }
     }
 
     pub fn observe(&mut self, bytes: &[u8]) {
@@ -335,43 +335,6 @@ impl ReadObserver {
             true if has_ended || !was_owed => activity.frame_began(Some(listener.now_ms())),
             false if was_owed => activity.frame_began(None),
             _ => {}
-        }
-    }
-}
-
-/// Place in a stream of HTTP/2's frames (RFC 9113, 4.1). A frame of any kind has the time of a head.
-#[derive(Default)]
-struct Frames {
-    head: [u8; 9],
-    head_bytes: u8,
-    payload_left: u32,
-    /// True while a request's head goes on in another frame.
-    continues: bool,
-}
-
-impl Frames {
-    fn is_owed(&self) -> bool {
-        self.head_bytes > 0 || self.payload_left > 0 || self.continues
-    }
-
-    /// Returns true if these bytes passed a place at which nothing is owed.
-    fn arrived(&mut self, mut bytes: &[u8]) -> bool {
-        const HEADERS: u8 = 1;
-        const CONTINUATION: u8 = 9;
-        const END_HEADERS: u8 = 4;
-        let mut has_ended = false;
-        loop {
-            let skipped = bytes.len().min(self.payload_left as usize);
-            self.payload_left -= skipped as u32;
-            has_ended |= !self.is_owed();
-            let Some((byte, rest)) = bytes[skipped..].split_first() else { return has_ended };
-            self.head[usize::from(self.head_bytes)] = *byte;
-            self.head_bytes = (self.head_bytes + 1) % 9;
-            bytes = rest;
-            if let (0, [high, middle, low, kind, flags, ..]) = (self.head_bytes, self.head) {
-                self.payload_left = u32::from_be_bytes([0, high, middle, low]);
-                self.continues = matches!(kind, HEADERS | CONTINUATION) && flags & END_HEADERS == 0;
-            }
         }
     }
 }

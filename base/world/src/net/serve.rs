@@ -32,11 +32,13 @@ use tonic::body::Body;
 use tonic::codegen::{Service, StdError};
 use tower::ServiceExt;
 
+use super::authority::AuthorityFilter;
 use super::body::{Answer, TimedBody, call_deadline, exceeded};
 use super::connections::Limits;
 use super::fair_share::RefusalCounters;
 use super::fast_path::{self, FastPath};
-use super::listener::{Call, ConnectionPermit, Listener, PREFACE, ReadObserver, Watch};
+use super::frames::PREFACE;
+use super::listener::{Call, ConnectionPermit, Listener, ReadObserver, Watch};
 use super::oversized::correct_oversized;
 use super::pages::{Pages, SEND_BUFFER_BYTES};
 use super::proxies::{FORWARDED_FOR, Proxies};
@@ -245,23 +247,25 @@ async fn drive(
             return;
         }
     }
-    tokio::select! {
+    let is_http2 = tokio::select! {
         biased;
-        () = gather_preface(&mut connection) => {}
+        is_http2 = gather_preface(&mut connection) => is_http2,
         _ = permit.dismissed() => return,
-    }
-    finish(pin!(http.serve_connection(TokioIo::new(connection), calls).into_owned()), &permit).await;
+    };
+    let io = TokioIo::new(AuthorityFilter::new(connection, is_http2));
+    finish(pin!(http.serve_connection(io, calls).into_owned()), &permit).await;
 }
 
-/// Reads ahead until HTTP/2's preface is whole, or is none. hyper-util 0.1.22 answers 400 to a part of it
-/// (findings/hyper-util-split-preface.sh).
-async fn gather_preface(connection: &mut Connection) {
+/// Reads ahead, and returns true if the connection begins with the preface of HTTP/2. hyper must see the
+/// preface in one piece: hyper-util 0.1.22 answers 400 if it arrives in two.
+async fn gather_preface(connection: &mut Connection) -> bool {
     let mut read = Vec::with_capacity(PREFACE.len());
     while read.len() < PREFACE.len() && PREFACE.starts_with(&read) {
         // hyper finds the end, too.
         let Ok(1..) = connection.read_buf(&mut read).await else { break };
     }
     connection.put_back(&read);
+    read.starts_with(PREFACE)
 }
 
 /// Drives general HTTP to its end, or until its connection is dismissed. Returns true if it ended well by itself.

@@ -18,7 +18,7 @@ use tonic::body::Body;
 
 use super::*;
 use crate::disk::RealDisk;
-use crate::net::listener::PREFACE;
+use crate::net::frames::PREFACE;
 use crate::net::{HttpClient, HttpError, Limits, Port, TcpNet, incoming, serve};
 
 const CLUSTER: &str = "gala";
