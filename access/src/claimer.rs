@@ -94,7 +94,7 @@ impl Returns {
             Err(error) => Err(error),
         };
         let waiting: Vec<ReturnedRange> = waiting.unwrap_or_else(|error| {
-            tracing::warn!(path = %path.display(), %error, "ranges of the last run are not given back");
+            tracing::warn!(path = %path.display(), %error, "cannot read the previous run's unissued packets; they are skipped");
             Vec::new()
         });
         Returns { path, is_saved: !waiting.is_empty(), inherited: waiting.len(), waiting }
@@ -129,12 +129,12 @@ impl Returns {
                     if 0 < self.inherited
                         && !matches!(error, KvError::Unknown(_) | KvError::Unavailable(_)) =>
                 {
-                    tracing::error!(%slot, %file, first, %error, "ranges of the last run are skipped");
+                    tracing::error!(%slot, %file, first, %error, "the store rejected the previous run's unissued packets; they are skipped");
                     self.waiting.drain(..std::mem::take(&mut self.inherited));
                 }
                 Err(error) => {
-                    let cure = "if the store goes on refusing, restart this node, which skips them";
-                    return Err(format!("ranges are not given back yet: {error}; {cure}"));
+                    let cure = "if the store keeps rejecting them, restart this node to skip them";
+                    return Err(format!("cannot return unissued packets to the store yet: {error}; {cure}"));
                 }
             }
         }
@@ -143,7 +143,7 @@ impl Returns {
             && let Err(error) = disk.remove(&self.path)
             && error.kind() != io::ErrorKind::NotFound
         {
-            tracing::warn!(path = %self.path.display(), %error, "it is written again at the next start");
+            tracing::warn!(path = %self.path.display(), %error, "cannot remove the file of returned packets; the next start sends them again");
         }
         Ok(())
     }

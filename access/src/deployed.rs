@@ -67,14 +67,14 @@ pub(crate) fn load_build(
     let trusted = VerifyingKey::load(disk, &trusted_key_path(&config.data_dir, event.build))?;
     let roster: Roster = load_signed(disk, &dir.join("roster.json"), &trusted)?;
     if roster.build != event.build || roster.event != event.event {
-        let found = format!("the roster in {} is of build {}", dir.display(), roster.build);
+        let found = format!("the roster in {} belongs to build {}", dir.display(), roster.build);
         return Err(format!("{found} of event {}: deploy the right build there", roster.event).into());
     }
     let path = seal_key_path(&config.data_dir, event.build, config.node);
     let key = NodeSealKey::load(disk, &path)?;
     if key.node() != config.node {
         let found = format!("{} is the seal key of {}", path.display(), key.node());
-        return Err(format!("{found}: deploy this node's own").into());
+        return Err(format!("{found}: deploy this node's own key").into());
     }
     Ok((roster, key))
 }

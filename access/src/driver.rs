@@ -123,7 +123,9 @@ impl Drop for Driver {
     fn drop(&mut self) {
         if std::thread::panicking() {
             self.issuer.set_snapshot(None);
-            let problems = vec!["the driver ended in a panic and begins anew: see the log".to_owned()];
+            let problems = vec![
+                "the task that claims packets panicked and is restarting: see the node's log".to_owned(),
+            ];
             self.status.store(Arc::new(StatusSnapshot { problems, ..StatusSnapshot::default() }));
         }
     }
@@ -268,7 +270,7 @@ impl Driver {
         let seen = self.view.boot.as_ref().map(|seen| seen.record.boot_epoch);
         // After an error the later epoch may be this process's own, whose answer was lost.
         if loaded.is_ok() && ours.is_some() && ours < seen && !self.state.superseded {
-            tracing::error!(%node, ours, seen, "a later start of this node runs");
+            tracing::error!(%node, ours, seen, "a newer process of this node is running, so this one stops serving");
             self.state.superseded = true;
         }
         problems.extend(loaded.err());
@@ -289,7 +291,7 @@ impl Driver {
         let (roster, key) = off_the_scheduler(load)?;
         let signer = SigningKey::generate().map_err(|error| error.to_string())?;
         let taken = take_boot_epoch(&*self.kv, node, (event.build, signer.verifying_key())).await;
-        let issuer = taken.map_err(|error| format!("no boot epoch from the store: {error}"))?;
+        let issuer = taken.map_err(|error| format!("cannot get a boot epoch from the store: {error}"))?;
         let boot_epoch = issuer.boot_epoch;
         self.close(|_| true);
         self.return_last_claim();
@@ -303,7 +305,7 @@ impl Driver {
         let users = Arc::new(UserStates::new(self.config.users_max));
         let restored = off_the_scheduler(|| users.restore(&*self.disk, &self.config.own_dir(), event.build));
         if let Err(error) = restored {
-            tracing::warn!(%error, "the last tickets of the last run are not known");
+            tracing::warn!(%error, "cannot load the unopened tickets that the previous run saved");
         }
         let (is_served, ended) = watch::channel(());
         let issuer = Arc::clone(&self.issuer);
@@ -436,7 +438,7 @@ impl Driver {
             && let Err(error) =
                 off_the_scheduler(|| users.save(&*self.disk, &self.config.own_dir(), event.build))
         {
-            tracing::warn!(%error, "tickets whose answers were lost are not given again after the next start");
+            tracing::warn!(%error, "cannot save unopened tickets; users who lost an answer will not get theirs again");
         }
         self.close(|_| true);
         self.return_last_claim();
@@ -453,7 +455,7 @@ impl Driver {
         if tokio::time::timeout(SHUTDOWN_WITHIN, returned).await.is_err()
             && let Err(error) = off_the_scheduler(|| self.returns.save(&*self.disk))
         {
-            tracing::error!(%error, "what was claimed and not issued is skipped");
+            tracing::error!(%error, "cannot return or save the claimed but unissued packets; they are skipped");
         }
         // The issuer stays closed.
         self.publish_status();

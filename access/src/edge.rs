@@ -76,7 +76,7 @@ const TOKEN_EXPIRED: Refusal = never("token_expired", "The session token has exp
 /// The store has not told which sessions count.
 const STARTING: Refusal = later("unavailable", "This node is starting: try again in a moment.");
 const KEY_PENDING: Refusal = later("unavailable", "The login cannot be checked yet: try again in a moment.");
-const SHOW_AGAIN: Refusal = later("unavailable", "The session has to be checked anew: connect again.");
+const SHOW_AGAIN: Refusal = later("unavailable", "The session must be checked again: reconnect.");
 const TOO_MANY_ATTEMPTS: Refusal = later(
     "too_many_attempts",
     "Too many invalid session tokens came from this address: try again in a moment.",
@@ -381,7 +381,7 @@ impl Edge {
     /// Lists a page of the user's packets, newest first: those behind packet `after`, if it names one.
     pub(crate) async fn packets(&self, user: User, after: &str) -> Result<PacketList, Refusal> {
         let after = (!after.is_empty()).then(|| after.parse::<PacketId>()).transpose();
-        let after = after.map_err(|_| bad_request("`after` names no packet.".to_owned()))?;
+        let after = after.map_err(|_| bad_request("`after` is not a packet id.".to_owned()))?;
         let listing = async {
             let _turn = self.list_turns[(world::rng::mix(user.id.0) % LIST_TURNS) as usize].lock().await;
             let _permit = self.lists.try_acquire().map_err(|_| OVERLOADED)?;

@@ -119,7 +119,7 @@ impl Exposures {
             }
             return Ok(());
         }
-        let reason = format!("{key}: other nodes wrote {WRITES_MAX} times in between");
+        let reason = format!("{key}: {WRITES_MAX} writes in a row conflicted with those of other nodes");
         Err(KvError::Unavailable(reason).into())
     }
 
@@ -148,8 +148,8 @@ impl Exposures {
     async fn adjust_in_time(&self, kv: &dyn Kv, is_running: bool) {
         match tokio::time::timeout(ADJUST_EVERY, self.adjust(kv, is_running)).await {
             Ok(Ok(())) => {}
-            Ok(Err(error)) => tracing::debug!(%error, "exposures are not adjusted"),
-            Err(_) => tracing::debug!("exposures are not adjusted: no answer"),
+            Ok(Err(error)) => tracing::debug!(%error, "cannot adjust the grants of page views"),
+            Err(_) => tracing::debug!("cannot adjust the grants of page views: the store did not answer"),
         }
     }
 }

@@ -270,7 +270,7 @@ impl Issuer {
         let Some(sealed) = call.snapshot.sealer.seal(call.user, &issue) else {
             // The record is skipped, never repeated.
             let reason = "this node has sealed 2^48 tickets since it started: restart it";
-            tracing::error!(%slot, index, reason, "a record was spoiled");
+            tracing::error!(%slot, index, reason, "a record could not be sealed and was skipped");
             self.counters.spoiled.fetch_add(1, Ordering::Relaxed);
             return Shaken::Throttled { retry_after_ms: CLAIMING_RETRY_MS };
         };

@@ -57,7 +57,9 @@ impl Journal {
         let begun =
             publish_chunk(disk, &build_dir(data_dir, build), name, &seal_chunk(build, name, &[], &key));
         // Packets go out all the same, and their entries wait for the disk.
-        let begun = begun.inspect_err(|error| tracing::warn!(%name, %error, "the journal has not begun"));
+        let begun = begun.inspect_err(
+            |error| tracing::warn!(%name, %error, "cannot write the first chunk of the issue journal"),
+        );
         Journal { build, issuer, key, lost: AtomicU64::new(0), first: u32::from(begun.is_ok()) }
     }
 
@@ -101,11 +103,13 @@ pub async fn keep(
                     chunk.clear();
                 }
                 Err(error) if is_over => {
-                    tracing::error!(%name, %error, "the end of the journal is lost");
+                    tracing::error!(%name, %error, "cannot write the last chunk of the issue journal; its entries are lost");
                     lost += chunk.len() as u64;
                     chunk.clear();
                 }
-                Err(error) => tracing::warn!(%name, %error, "entries of the journal wait for the disk"),
+                Err(error) => {
+                    tracing::warn!(%name, %error, "cannot write a chunk of the issue journal; retrying")
+                }
             }
             written_at = Instant::now();
         } else if is_over {
@@ -115,7 +119,7 @@ pub async fn keep(
             count_lost(lost);
             tracing::error!(
                 lost,
-                "packets left without an entry in the journal: the disk is full or too slow"
+                "packets were issued without a journal entry: the disk is full or too slow"
             );
         }
     }

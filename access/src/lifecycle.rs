@@ -29,6 +29,17 @@ pub enum Change {
     End,
 }
 
+impl std::fmt::Display for Change {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(match self {
+            Change::Activate => "activate",
+            Change::Steer => "steer",
+            Change::Close => "close",
+            Change::End => "end",
+        })
+    }
+}
+
 /// Part of the event's record that is checked. It may not grow: old logs are read by later versions.
 #[derive(Deserialize)]
 struct Part {
@@ -86,7 +97,7 @@ pub(crate) fn check(
     }
     let told = |it: &Part| format!("{} ({}, version {})", it.event, it.state.name(), it.steering.version);
     let was = was.as_ref().map_or_else(|| "no event".to_owned(), told);
-    Err(format!("{change:?} does not lead from {was} to this record of {}", told(&is)).into())
+    Err(format!("the step `{change}` cannot change {was} into {}", told(&is)).into())
 }
 
 #[cfg(test)]

@@ -270,7 +270,7 @@ impl Link {
                     permit.answered();
                 }
                 Err(broken) => {
-                    self.reply(0, error(bad_request(format!("This is no request: {broken}.")), 0));
+                    self.reply(0, error(bad_request(format!("The request is not valid: {broken}.")), 0));
                     goes_on = false;
                 }
             }
@@ -332,7 +332,7 @@ impl Link {
             Some(request::Call::Hello(hello)) => {
                 let asked = hello.format;
                 let known = FORMAT;
-                let message = format!("This node does not know format {asked}, but {known}.");
+                let message = format!("This node supports format {known}, not format {asked}.");
                 Err((bad_request(message), 0))
             }
             _ => Err((UNAUTHORIZED, 0)),

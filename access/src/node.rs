@@ -142,7 +142,7 @@ impl AccessNode {
         if let Some(driver) = driver
             && let Err(error) = driver.await
         {
-            tracing::error!(%error, "the access node ended badly");
+            tracing::error!(%error, "the access node's driver task failed");
         }
     }
 }

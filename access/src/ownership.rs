@@ -113,7 +113,8 @@ fn decide(state: &dyn State, command: &Bytes) -> Result<Decision, Box<dyn Error>
         }
         Step::Claim { place, record, event_revision } => {
             if (record.format, record.node) != (FORMAT, node) || record.to <= place.from {
-                return Err(format!("{node} claims at least one record, in its own name").into());
+                let rule = "must cover at least one record and be in its own name";
+                return Err(format!("a claim by {node} {rule}").into());
             }
             if let Some(stands) = read(state, &place.key(build))?.filter(|_| !armed(Mutant::ClaimOverwrites))
             {
@@ -134,7 +135,7 @@ fn decide(state: &dyn State, command: &Bytes) -> Result<Decision, Box<dyn Error>
             let key = place.return_key(build);
             match read::<ClaimRecord>(state, &place.key(build))? {
                 Some(claim) if claim.node != node || first < place.from => {
-                    return Err(format!("{key} is not {node}'s to write like this").into());
+                    return Err(format!("{node} cannot write {key}: it does not own this range").into());
                 }
                 Some(_) if state.get(key.as_bytes()).is_none() => {
                     vec![(key, encode(&ReturnRecord { format: FORMAT, first, at_ms }))]
@@ -163,7 +164,10 @@ fn change_event(
     let ended = format!("{ENDED_PREFIX}{build}");
     lifecycle::check(change, (before.as_deref(), record.as_bytes()), build, at_ms)?;
     if state.get(ended.as_bytes()).is_some() {
-        return Err(format!("the event of build {build} has ended here: build the plan again").into());
+        return Err(format!(
+            "the event of build {build} has already ended in this cluster: build the plan again"
+        )
+        .into());
     }
     let mut writes = vec![(EVENT_KEY.to_owned(), record.into_bytes())];
     writes.extend((change == Change::End).then_some((ended, Vec::new())));

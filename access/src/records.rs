@@ -83,7 +83,7 @@ pub async fn range<K: FromStr + Ord, T: DeserializeOwned>(
     for pair in &pairs {
         let key = String::from_utf8_lossy(&pair.key);
         let name = key.strip_prefix(prefix).and_then(|name| name.parse().ok());
-        let name = name.ok_or_else(|| unreadable(format!("{key} names no record")))?;
+        let name = name.ok_or_else(|| unreadable(format!("{key} is not a valid record key")))?;
         records.insert(name, Versioned::read(pair)?);
     }
     Ok(records)
@@ -160,7 +160,7 @@ pub async fn resend<T, F: Future<Output = Result<T, KvError>>>(send: impl Fn() -
         let error = match tokio::time::timeout(WRITE_WITHIN, send()).await {
             Ok(Err(error @ (KvError::Unavailable(_) | KvError::Unknown(_)))) => error,
             Ok(known) => return known,
-            Err(_) => KvError::Unknown(format!("no answer within {WRITE_WITHIN:?}")),
+            Err(_) => KvError::Unknown(format!("no answer within {} ms", WRITE_WITHIN.as_millis())),
         };
         // What may have been done once stays unknown, however surely the next sending failed.
         if !matches!((&failure, &error), (KvError::Unknown(_), KvError::Unavailable(_))) {
@@ -213,11 +213,11 @@ pub(crate) async fn take_boot_epoch(
     let seen = bounded(get::<BootRecord>(kv, &boot_key(node))).await?;
     let stored = seen.map_or(0, |seen| seen.record.boot_epoch);
     let refused = |reason: &str| KvError::Refused(reason.to_owned());
-    let boot_epoch = stored.checked_add(1).ok_or_else(|| refused("the boot epoch is at its end"))?;
+    let boot_epoch = stored.checked_add(1).ok_or_else(|| refused("this node has used up its boot epochs"))?;
     if execute(kv, node, build, Step::Boot { boot_epoch, key }).await? == Answer::Done {
         return Ok(Owner { node, boot_epoch });
     }
-    Err(refused("another start of this node took a boot epoch at the same moment").into())
+    Err(refused("another process of this node took a boot epoch at the same moment").into())
 }
 
 pub(crate) struct Follower {
@@ -279,14 +279,14 @@ impl Follower {
             let Some((place, _)) = ClaimPlace::parse(self.build, &key) else { continue };
             let Some(claims) = self.slots.get_mut(&place.slot) else { continue };
             if let Err(error) = claims.add_pair(self.build, &key, &pair.value) {
-                tracing::error!(slot = %place.slot, %error, "the slot's claims are read again");
+                tracing::error!(slot = %place.slot, %error, "a claim is unreadable; reloading the slot's claims");
                 self.slots.remove(&place.slot);
             }
         }
     }
 
     fn start_over(&mut self, end: &WatchEnd) {
-        tracing::warn!(%end, "the claims are read again");
+        tracing::warn!(%end, "the watch on claims ended; reloading them");
         self.slots.clear();
         self.watch = None;
     }

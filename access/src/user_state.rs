@@ -186,7 +186,8 @@ impl UserStates {
         }
         let bytes = disk.read(&path)?;
         disk.remove(&path)?;
-        let (saved_for, users) = decode(&bytes).ok_or_else(|| io::Error::other("it is damaged"))?;
+        let (saved_for, users) =
+            decode(&bytes).ok_or_else(|| io::Error::other("the file of saved tickets is damaged"))?;
         for (user, saved) in users.into_iter().filter(|_| saved_for == build) {
             self.with(user, |state, _| *state = saved);
         }

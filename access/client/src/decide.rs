@@ -32,13 +32,13 @@ const AVOIDED_FOR: Duration = Duration::from_secs(5);
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CallError {
     /// Nothing was done: all nodes are busy or away, or the user has to rest between two shakes.
-    #[error("not done: all nodes are busy or away, or the user has to rest; repeat it in {retry_after:?}")]
+    #[error("the call was not served: all nodes are busy or unreachable, or the user must wait between shakes; retry in {} ms", .retry_after.as_millis())]
     Busy { retry_after: Duration },
     /// Refused for good, for the reason that `code` names.
     #[error("{}: {}", .0.code, .0.message)]
     Refused(ErrorDetail),
     /// No certain answer in time. The call may have been done: the same call again finds out.
-    #[error("no certain answer in time, and the call may have been done: repeat it to find out")]
+    #[error("no definite answer came in time, and the call may have succeeded: repeat it to find out")]
     Unknown,
 }
 

@@ -65,7 +65,11 @@ impl Link {
         match reply.body {
             Some(Body::Welcome(welcome)) => Ok((link, welcome)),
             Some(Body::Error(error)) if error.code == "overloaded" => Err(ErrorKind::ResourceBusy.into()),
-            answer => Err(Error::new(ErrorKind::PermissionDenied, format!("not welcome: {answer:?}"))),
+            Some(Body::Error(pb::Error { code, message, .. })) => {
+                let reason = format!("the node rejected the link: {code}: {message}");
+                Err(Error::new(ErrorKind::PermissionDenied, reason))
+            }
+            _ => Err(Error::new(ErrorKind::PermissionDenied, "the node did not answer with a welcome")),
         }
     }
 

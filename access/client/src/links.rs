@@ -60,7 +60,8 @@ impl Transport for Links {
         let unreachable = |reason: String| HttpError::Unreachable { address: address.clone(), reason };
         let no_answer = |reason: String| HttpError::NoAnswer { address: address.clone(), reason };
         let call = call_of(request);
-        let call = call.ok_or_else(|| unreachable(format!("{} is not for links", request.path)))?;
+        let call =
+            call.ok_or_else(|| unreachable(format!("{} is not available over a long link", request.path)))?;
         let mut headers = HeaderMap::new();
         // It is put back with its reply: whoever stops waiting leaves no link on which another one is due.
         let known = self.open.remove(&place).and_then(OpenLink::catch_up);
@@ -73,13 +74,16 @@ impl Transport for Links {
             Some(open) => OpenLink { used_at: now, ..open },
             None => {
                 let greeted = timeout(ANSWER_WITHIN, greet(&*self.net, address, request.token)).await;
-                let greeted = greeted.map_err(|_| unreachable("no welcome in time".to_owned()))?;
+                let greeted = greeted
+                    .map_err(|_| unreachable("the node did not answer the hello in time".to_owned()))?;
                 let (link, reply) = greeted.map_err(|error| unreachable(error.to_string()))?;
                 let welcome = match reply.body {
                     Some(Body::Welcome(welcome)) => welcome,
                     body => {
                         let refusal = answer(Reply { body, ..reply }, headers);
-                        return refusal.ok_or_else(|| unreachable("no welcome".to_owned()));
+                        return refusal.ok_or_else(|| {
+                            unreachable("the node sent an unexpected answer to the hello".to_owned())
+                        });
                     }
                 };
                 if let Ok(token) = HeaderValue::try_from(welcome.token)
@@ -92,11 +96,11 @@ impl Transport for Links {
             }
         };
         let reply = timeout(ANSWER_WITHIN, open.ask(call)).await;
-        let reply = reply.map_err(|_| no_answer("no reply in time".to_owned()))?;
+        let reply = reply.map_err(|_| no_answer("the node did not reply in time".to_owned()))?;
         let reply = reply.map_err(|error| no_answer(error.to_string()))?;
         let answer = answer(reply, headers);
         self.open.insert(place, open);
-        answer.ok_or_else(|| no_answer("its reply is none".to_owned()))
+        answer.ok_or_else(|| no_answer("the node sent an unexpected reply".to_owned()))
     }
 }
 

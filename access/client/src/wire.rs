@@ -213,7 +213,7 @@ fn write_ticket<S: Serializer>(ticket: &Sealed, serializer: S) -> Result<S::Ok, 
 }
 
 fn read_ticket<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Sealed, D::Error> {
-    ticket_of(&String::deserialize(deserializer)?).ok_or_else(|| D::Error::custom("this is no ticket"))
+    ticket_of(&String::deserialize(deserializer)?).ok_or_else(|| D::Error::custom("the text is not a ticket"))
 }
 
 fn write_date<S: Serializer>(at: &UnixMs, serializer: S) -> Result<S::Ok, S::Error> {

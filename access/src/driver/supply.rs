@@ -137,7 +137,7 @@ impl Driver {
         match off_the_scheduler(|| serving.read(at, &file.entry, target.place.from..target.to)) {
             Ok(records) => self.pending = Some(Pending { intent, file, records, is_in_doubt: false }),
             Err(error) => {
-                tracing::error!(slot = %target.place.slot, file = %target.place.file, %error, "not claimed");
+                tracing::error!(slot = %target.place.slot, file = %target.place.file, %error, "cannot read a ticket file; its packets are not claimed");
                 self.faults.insert(target.place.file, error.to_string());
             }
         }
@@ -159,7 +159,7 @@ impl Driver {
                 self.pending = None;
                 self.progress.claims_made += 1;
             }
-            return Err(format!("whether records of slot {slot} are claimed is not known yet: {reason}"));
+            return Err(format!("the outcome of a claim in slot {slot} is not known yet: {reason}"));
         }
         let Some(pending) = self.pending.take() else { return Ok(()) };
         match outcome {
@@ -170,14 +170,14 @@ impl Driver {
                 // A record that cannot be read is not asked for again and again.
                 let is_fresh = |at: Duration| self.clock.uptime() < at + 2 * self.config.poll;
                 let outdated = format!(
-                    "no records of slot {slot} are claimed: the event, the zone or the boot record changed"
+                    "cannot claim packets of slot {slot}: the event, the zone or the boot record changed"
                 );
                 return self.state.viewed_at.is_some_and(is_fresh).then_some(()).ok_or(outdated);
             }
             ClaimOutcome::NotMade(reason) | ClaimOutcome::Unknown(reason) => {
                 // The store is in trouble: look before the next one.
                 self.look_again();
-                return Err(format!("no records of slot {slot} are claimed: {reason}"));
+                return Err(format!("cannot claim packets of slot {slot}: {reason}"));
             }
         }
         Ok(())

@@ -143,7 +143,18 @@ pub(super) async fn keep_level(edge: Weak<Edge>, clock: Arc<dyn Clock>) {
             rest = overload.rest(window, calls, u32::try_from(shed - before).unwrap_or(u32::MAX));
             level = overload.level(window, wait, calls);
             interval = throttle.interval(window, wait, calls);
-            tracing::trace!(level, ?interval, ?wait, ?calls, ?rest, "admission");
+            let [others, shakes, opens] = calls;
+            tracing::trace!(
+                level,
+                interval_ms = interval.mean_ms,
+                exempt_percent = interval.exempt_percent,
+                wait_us = wait.as_micros(),
+                others,
+                shakes,
+                opens,
+                rest_ms = rest.as_millis(),
+                "admission"
+            );
             began = now;
             wait = Duration::MAX;
         }

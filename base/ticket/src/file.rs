@@ -186,14 +186,16 @@ fn read_checked_length(disk: &dyn Disk, path: &Path, entry: &FileEntry) -> Resul
     let expected = file_size(entry.count);
     if entry.size_bytes != expected || count > FILE_RECORDS_MAX {
         let found = entry.size_bytes;
-        let sizes = format!("{count} records make {expected} bytes, not {found}");
-        return Err(format!("its entry in the roster cannot be: {sizes}; build the plan again").into());
+        let sizes = format!("{count} records take {expected} bytes, not {found}");
+        return Err(format!("its entry in the roster is invalid: {sizes}; build the plan again").into());
     }
     let file = disk.load(path)?;
     let found = file.len()?;
     if found != expected {
-        let sizes = format!("it has {found} bytes, the roster says {expected}");
-        return Err(format!("{sizes}: it was cut or grew; copy it again from another holder").into());
+        let sizes = format!("it has {found} bytes, but the roster says {expected}");
+        return Err(
+            format!("{sizes}: it was truncated or extended; copy it again from another holder").into()
+        );
     }
     let mut bytes = vec![0u8; usize::try_from(expected).expect("at most half a gigabyte")];
     file.read_exact_at(&mut bytes, 0)?;
@@ -205,12 +207,12 @@ fn check_header(bytes: &[u8], entry: &FileEntry) -> Result<TicketFileHeader, Pro
     let u16_at = |at: usize| u16::from_be_bytes([bytes[at], bytes[at + 1]]);
     let u32_at = |at: usize| u32::from_be_bytes(bytes[at..at + 4].try_into().expect("four bytes"));
     if bytes[..8] != MAGIC {
-        return Err("it is no ticket file: remove it and copy the right one from another holder".into());
+        return Err("it is not a ticket file: remove it and copy the right one from another holder".into());
     }
     let version = u16_at(8);
     if version != FILE_VERSION {
         let reads = format!("this program reads {FILE_VERSION}: use the version that built it");
-        return Err(format!("it has version {version}, {reads}").into());
+        return Err(format!("it has version {version}, but {reads}").into());
     }
     let home = NodeId::from_u16(u16_at(42))
         .map_or_else(|| format!("number {}", u16_at(42)), |node| node.to_string());
@@ -224,8 +226,10 @@ fn check_header(bytes: &[u8], entry: &FileEntry) -> Result<TicketFileHeader, Pro
     ];
     for (field, found, expected) in fields {
         if found != expected {
-            let differs = format!("its {field} is {found}, the roster says {expected}");
-            return Err(format!("it is another one: {differs}; put the right file in its place").into());
+            let differs = format!("its {field} is {found}, but the roster says {expected}");
+            return Err(
+                format!("it is the wrong ticket file: {differs}; put the right file in its place").into()
+            );
         }
     }
     Ok(TicketFileHeader {
@@ -256,8 +260,10 @@ fn check_digests(bytes: &[u8], header: &TicketFileHeader, entry: &FileEntry) -> 
     }
     whole.update(trailer);
     if Digest::from(whole.finalize()) != entry.digest {
-        let other =
-            format!("it is sound but not the one in the signed roster (it is of build {})", header.build);
+        let other = format!(
+            "it is intact, but it is not the file in the signed roster (it belongs to build {})",
+            header.build
+        );
         return Err(format!("{other}: copy the right one from another holder").into());
     }
     Ok(())
@@ -292,7 +298,7 @@ impl CheckedFile {
             if range.is_empty() || self.count < range.end {
                 let last = range.end.saturating_sub(1);
                 let count = self.count;
-                return Err(format!("it has no record {last}: it holds {count}").into());
+                return Err(format!("it has no record {last}: it holds only {count} records").into());
             }
             let file = disk.load(&self.path)?;
             let mut bytes = Vec::with_capacity(range.len() * RECORD_LEN);

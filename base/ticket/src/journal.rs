@@ -130,7 +130,7 @@ pub fn open_chunk(
     key: &VerifyingKey,
 ) -> Result<Vec<JournalEntry>, ChunkError> {
     let error = |problem| ChunkError { name, problem };
-    let cut = || error("it has another length than any chunk");
+    let cut = || error("its length is not that of a valid chunk");
     let (content, signature) = bytes.split_last_chunk::<SIGNATURE_LEN>().ok_or_else(cut)?;
     let (content, digest) = content.split_last_chunk::<DIGEST_LEN>().ok_or_else(cut)?;
     let (found, body) = content.split_first_chunk::<HEAD_LEN>().ok_or_else(cut)?;
@@ -139,7 +139,7 @@ pub fn open_chunk(
         return Err(cut());
     }
     if *found != head(build, name, entries.len()) {
-        return Err(error("it is another one, or of another version"));
+        return Err(error("its header names a different chunk, build or format version"));
     }
     if blake3::hash(content).as_bytes() != digest {
         return Err(error("it is damaged"));
@@ -215,8 +215,8 @@ mod tests {
             let error = open_chunk(build, name, bytes, &key.verifying_key()).expect_err(expected);
             assert!(error.problem.contains(expected), "{error}");
         };
-        check(BuildId([1; 16]), name(), &bytes, &key(), "another one");
-        check(BUILD, ChunkName { number: 58, ..name() }, &bytes, &key(), "another one");
+        check(BuildId([1; 16]), name(), &bytes, &key(), "names a different chunk");
+        check(BUILD, ChunkName { number: 58, ..name() }, &bytes, &key(), "names a different chunk");
         check(BUILD, name(), &bytes, &SigningKey::from_bytes([8; 32]), "did not sign");
         for at in 38..102 {
             let mut altered = bytes.clone();

@@ -76,12 +76,13 @@ pub struct KeyTextError(Cow<'static, str>);
 impl KeyTextError {
     const FORMAT: KeyTextError = KeyTextError(Cow::Borrowed(
         "it is not a key file of this program: expected one line that starts with \"hongbao-key-1\". If it is \
-         wrapped, name the command that unwraps it: in HONGBAO_UNWRAP, or as a node's unwrap_command",
+         wrapped, set HONGBAO_UNWRAP or the node's unwrap_command to the command that unwraps it",
     ));
-    pub(crate) const DAMAGED: KeyTextError =
-        KeyTextError(Cow::Borrowed("the key in it is damaged: copy the file again from where it was made"));
+    pub(crate) const DAMAGED: KeyTextError = KeyTextError(Cow::Borrowed(
+        "the key in it is damaged: copy the file again from the machine that generated it",
+    ));
     pub(crate) const NO_ED25519: KeyTextError = KeyTextError(Cow::Borrowed(
-        "it holds no Ed25519 key: `openssl genpkey -algorithm ed25519` makes one",
+        "it holds no Ed25519 key: generate one with `openssl genpkey -algorithm ed25519`",
     ));
 }
 

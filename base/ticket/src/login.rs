@@ -69,7 +69,7 @@ pub struct IssuerSettings {
 pub enum SettingsError {
     #[error("{0} must have 1 to {TEXT_BYTES_MAX} bytes")]
     Length(&'static str),
-    #[error("an issuer may have {AUDIENCES_MAX} audiences")]
+    #[error("an issuer can have at most {AUDIENCES_MAX} audiences")]
     TooManyAudiences,
     #[error("an issuer must have 1 to {KEYS_MAX} keys")]
     KeyCount,

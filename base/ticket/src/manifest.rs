@@ -270,7 +270,7 @@ pub fn load_signed<T: Signed>(disk: &dyn Disk, path: &Path, key: &VerifyingKey) 
     let signature = world::text::normalized(&signature);
     let signature = std::str::from_utf8(&signature).ok().and_then(|text| text.trim_end().parse().ok());
     if signature.is_none_or(|signature: Signature| key.verify(T::DOMAIN, &bytes, &signature).is_err()) {
-        let cure = "take it from the planning machine again, or name the right key";
+        let cure = "copy it from the planning machine again, or name the right key";
         return Err(FileError::new(path, format!("it is not signed by the key {key}: {cure}")));
     }
     let formats = MANIFEST_FORMAT..=MANIFEST_FORMAT_WITH_PERIODS;

@@ -35,7 +35,7 @@ pub enum RecordError {
     #[error("key {0} is not whitelisted")]
     NotWhitelisted(KeyId),
     /// Nothing is known of the record: its slot has not begun, as far as this machine knows.
-    #[error("key {0} is not here yet")]
+    #[error("key {0} is not available on this node yet")]
     Locked(KeyId),
     /// The record was altered, forged, or is of another build or position.
     #[error("the record is not genuine under key {0}")]

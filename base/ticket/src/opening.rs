@@ -85,11 +85,13 @@ impl Opening {
     fn validate(self) -> Result<Opening, OpeningError> {
         if self.amount.is_zero() || self.amount.get() > AMOUNT_FEN_MAX {
             let amount = self.amount;
-            return refused(format!("the opening's amount of {amount} yuan is none a packet can have"));
+            return refused(format!(
+                "the opening's amount of {amount} yuan is outside the range of a packet"
+            ));
         }
         let named = (self.packet.batch, self.packet.serial, self.key);
         if named != (self.record.batch(), self.record.serial(), self.record.key_id()) {
-            return refused("the opening's packet or key is not its record's");
+            return refused("the opening's packet id or key does not match its record");
         }
         Ok(self)
     }
@@ -118,7 +120,7 @@ impl Opening {
     /// Reads back what [`Opening::encode`] has written, and nothing else.
     pub fn decode(bytes: &[u8]) -> Result<Opening, OpeningError> {
         let len = bytes.len();
-        let wrong_length = || refused(format!("an opening has {OPENING_LEN} bytes, this has {len}"));
+        let wrong_length = || refused(format!("an opening has {OPENING_LEN} bytes, but this one has {len}"));
         let Some((bytes, name)) = bytes.split_first_chunk::<OPENING_LEN>() else { return wrong_length() };
         let u16_at = |at: usize| u16::from_be_bytes([bytes[at], bytes[at + 1]]);
         let u32_at = |at: usize| u32::from_be_bytes(bytes[at..at + 4].try_into().expect("four bytes"));
@@ -132,7 +134,7 @@ impl Opening {
             },
             format => {
                 let known = format!("{OPENING_FORMAT} and {NAMED_OPENING_FORMAT}");
-                return refused(format!("the opening has format {format}, this program reads {known}"));
+                return refused(format!("the opening has format {format}, but this program reads {known}"));
             }
         };
         let Some(node) = NodeId::from_u16(u16_at(84)) else { return refused("the opening names no node") };
@@ -203,17 +205,17 @@ mod tests {
             let mut other = bytes.to_vec();
             other.resize(len, 0);
             let error = Opening::decode(&other).expect_err("another length").to_string();
-            assert_eq!(error, format!("an opening has 98 bytes, this has {len}"));
+            assert_eq!(error, format!("an opening has 98 bytes, but this one has {len}"));
         }
         let cases: [(usize, &[u8], &str); 8] = [
             (0, &[0, 1], "has format 1"),
             (22, &[0; 8], "amount of 0.00 yuan"),
             (26, &[1, 0, 0, 0], "amount of 167772.16 yuan"),
             (84, &[0, 0], "names no node"),
-            (6, &[0], "is not its record's"),
-            (13, &[0], "is not its record's"),
-            (40, &[0], "is not its record's"),
-            (42, &[0], "is not its record's"),
+            (6, &[0], "does not match its record"),
+            (13, &[0], "does not match its record"),
+            (40, &[0], "does not match its record"),
+            (42, &[0], "does not match its record"),
         ];
         for (at, value, expected) in cases {
             let mut other = bytes.clone();

@@ -59,19 +59,24 @@ impl Signed for ResourceManifest {
 
     fn validate(&self) -> Result<(), String> {
         if let Some(file) = self.files.iter().find(|file| !is_plain(&file.name)) {
-            let cure = format!("no hidden files, none of \" : \\, at most {NAME_BYTES_MAX} bytes");
-            return Err(format!("{:?} is no name for every device: {cure}", file.name));
+            let cure = format!("use no hidden files, none of \" : \\, and at most {NAME_BYTES_MAX} bytes");
+            return Err(format!("{:?} is not a portable file name: {cure}", file.name));
         }
         if let Some(file) = self.files.iter().find(|file| FILE_BYTES_MAX < file.size_bytes) {
-            return Err(format!("{} has {} bytes, at most {FILE_BYTES_MAX}", file.name, file.size_bytes));
+            return Err(format!(
+                "{} has {} bytes; the maximum is {FILE_BYTES_MAX}",
+                file.name, file.size_bytes
+            ));
         }
         if !self.files.is_sorted_by(|one, next| one.name < next.name) {
             return Err("its files are not in order".to_owned());
         }
         let bytes = self.files.iter().fold(0_u64, |sum, file| sum.saturating_add(file.size_bytes));
         if !(1..=FILES_MAX).contains(&self.files.len()) || VERSION_BYTES_MAX < bytes {
-            let found = format!("{} files with {bytes} bytes", self.files.len());
-            return Err(format!("{found}: 1 to {FILES_MAX} fit, with {VERSION_BYTES_MAX} bytes"));
+            let found = format!("the version has {} files with {bytes} bytes", self.files.len());
+            return Err(format!(
+                "{found}; it must have 1 to {FILES_MAX} files with at most {VERSION_BYTES_MAX} bytes"
+            ));
         }
         let is_short = self.min_app_version.as_ref().is_none_or(|version| version.len() <= 32);
         if is_short { Ok(()) } else { Err("the app's version is longer than 32 bytes".to_owned()) }
@@ -149,13 +154,17 @@ impl ResourceRecord {
         let version = manifest.version;
         match self.versions.get(&version) {
             Some(known) if known.manifest == digest => return Ok(()),
-            Some(_) => return Err(format!("version {version} has other content or options: take a new one")),
+            Some(_) => {
+                return Err(format!(
+                    "version {version} already exists with other content or options: use a new version number"
+                ));
+            }
             None => {}
         }
         if let Some((newest, rollout)) = self.versions.last_key_value().filter(|(last, _)| version < **last) {
-            let other_cure = format!(", or `hongbao resource withdraw {newest}` if that was mistyped");
+            let other_cure = format!(", or run `hongbao resource withdraw {newest}` if that was mistyped");
             let other_cure = if rollout.since_ms == UnixMs(0) { other_cure.as_str() } else { "" };
-            return Err(format!("version {newest} is there already: take a higher number{other_cure}"));
+            return Err(format!("version {newest} already exists: use a higher number{other_cure}"));
         }
         if self.versions.len() == VERSIONS_MAX {
             let mut percents = self.versions.values().map(|rollout| rollout.percent);
@@ -187,7 +196,7 @@ impl ResourceRecord {
         let Some(rollout) = self.versions.get(&version) else { return Ok(()) };
         // Apps know a version by its number: they would not download another one under the same.
         if rollout.since_ms != UnixMs(0) {
-            let cure = format!("`hongbao resource rollout {version} --percent 0` takes it back");
+            let cure = format!("roll it back with `hongbao resource rollout {version} --percent 0`");
             return Err(format!("version {version} was rolled out, so apps may have it: {cure}"));
         }
         if let Some(newest) = self.versions.keys().next_back().filter(|newest| version < **newest) {

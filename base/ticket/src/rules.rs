@@ -28,8 +28,8 @@ const DEGRADED_INTERVAL_MS: u64 = 2_000;
 /// Part of each quota that is left from [`Degrade::L3`] on, as a divisor.
 const DEGRADED_QUOTA_DIVISOR: u32 = 10;
 
-const LIMIT: &str = "a number up to the plan's, or none for the plan's";
-const SHOWS: &str = "logo, picture or video: what apps are to show; or none for the packet's own kind";
+const LIMIT: &str = "a number up to the planned limit, or none to use the planned limit";
+const SHOWS: &str = "logo, picture or video as the kind that apps show, or none to keep the planned kind";
 
 /// Every key with what it accepts. `PLACE` and `PAGE` stand for a name.
 pub const KEYS: [(&str, &str); 21] = [
@@ -38,21 +38,27 @@ pub const KEYS: [(&str, &str); 21] = [
     ("claims_per_user_per_slot_max", LIMIT),
     ("claims_per_user_per_sponsor_max", LIMIT),
     ("degrade", "L0 to L4: L0 is normal service, L4 serves opens only"),
-    ("exposures.PAGE", "a number, for all nodes and since the event began, or none for the plan's"),
-    ("finish_percent", "1 to 100: part of the slot in which everything is released; the rest is a reserve"),
-    ("nothing_percent", "0 to 100: part of the shakes without a packet that show no page either"),
+    (
+        "exposures.PAGE",
+        "the total number of views over all nodes since the event began, or none to use the plan",
+    ),
+    ("finish_percent", "1 to 100: the percentage of the slot within which all packets are released"),
+    ("nothing_percent", "0 to 100: the percentage of losing shakes that show no page"),
     ("pace_percent", "a number up to 10000: 100 is as planned, 0 releases nothing"),
-    ("page_weight.PAGE", "a number, or none for the plan's"),
-    ("quota_per_s", "a number of packets, for each node"),
-    ("quota_per_s.PLACE", "a number of packets for this node, or each node of this zone; or none"),
+    ("page_weight.PAGE", "a number, or none to use the planned weight"),
+    ("quota_per_s", "a number of packets per second for each node"),
+    (
+        "quota_per_s.PLACE",
+        "a number of packets per second for this node or for each node of this zone, or none",
+    ),
     ("shows.logo", SHOWS),
     ("shows.page", SHOWS),
     ("shows.picture", SHOWS),
     ("shows.video", SHOWS),
-    ("switch.opens", "on, or off: opens are told to come again"),
-    ("switch.packets", "on, or off: shakes bring pages only"),
-    ("switch.pages", "on, or off: who wins no packet gets nothing"),
-    ("switch.settling", "on, or off: openings wait in the queue while packets can be opened"),
+    ("switch.opens", "on, or off to ask users to retry their opens later"),
+    ("switch.packets", "on, or off to answer shakes with pages only"),
+    ("switch.pages", "on, or off to show no page for losing shakes"),
+    ("switch.settling", "on, or off to hold openings in the queue while packets can still be opened"),
     ("user_interval_ms", "a number up to 3600000"),
 ];
 
@@ -85,6 +91,12 @@ pub enum Degrade {
     L3,
     /// Opens only.
     L4,
+}
+
+impl std::fmt::Display for Degrade {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "L{}", *self as u8)
+    }
 }
 
 /// Rules in force at one time. A rule that a record does not name is at its default: records outlive versions.
@@ -152,7 +164,7 @@ pub enum RuleError {
     Value { key: String, value: String, accepts: &'static str },
     #[error("more than {most} {what}; remove some first")]
     TooMany { what: &'static str, most: usize },
-    #[error("{key} is {value} for a part of this time already")]
+    #[error("{key} is already set to {value} for part of this time")]
     Planned { key: String, value: String, during: Range<UnixMs> },
 }
 
@@ -164,7 +176,7 @@ impl Rules {
             ("claims_per_user_per_day_max", self.claims_per_user_per_day_max.into()),
             ("claims_per_user_per_slot_max", self.claims_per_user_per_slot_max.into()),
             ("claims_per_user_per_sponsor_max", self.claims_per_user_per_sponsor_max.into()),
-            ("degrade", format!("{:?}", self.degrade).into()),
+            ("degrade", self.degrade.to_string().into()),
             ("finish_percent", self.finish_percent.into()),
             ("nothing_percent", self.nothing_percent.into()),
             ("pace_percent", self.pace_percent.into()),
@@ -365,7 +377,7 @@ mod tests {
         check("pace_percent", "fast", "100 is as planned");
         check("pace_percent", "99999", "up to 10000");
         check("degrade", "L5", "L0 to L4");
-        check("switch.packets", "maybe", "shakes bring pages only");
+        check("switch.packets", "maybe", "answer shakes with pages only");
         check("quota_per_s.b", "-1", "or none");
         check("nothing_percent", "101", "0 to 100");
         check("shows.logo", "banner", "logo, picture or video");

@@ -124,7 +124,7 @@ impl SessionRecord {
         }
         if self.names().count() == KEYS_MAX || id.is_empty() || KEY_ID_LEN_MAX < id.len() {
             return Err(format!(
-                "there may be {KEYS_MAX} session keys, with ids of 1 to {KEY_ID_LEN_MAX} bytes"
+                "a cluster can have at most {KEYS_MAX} session keys, each with an id of 1 to {KEY_ID_LEN_MAX} bytes"
             ));
         }
         Ok(())
@@ -186,7 +186,7 @@ impl SessionRecord {
 }
 
 fn taken(name: &str) -> String {
-    format!("there is a session key {name} already: retire it, or add another one")
+    format!("session key {name} already exists: retire it, or add a different key under a different id")
 }
 
 #[cfg(test)]

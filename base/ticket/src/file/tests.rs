@@ -89,7 +89,10 @@ fn a_file_cut_anywhere_or_grown_is_refused_by_its_length() {
     let sizes = body_edges.into_iter().chain(edges).flat_map(|edge| [edge - 1, edge, edge + 1]);
     for size in sizes.filter(|size| *size != len) {
         let loaded = fixture.load_changed(|bytes| bytes.resize(size, 0));
-        check_refused(loaded, &format!("it has {size} bytes, the roster says {len}: it was cut or grew"));
+        check_refused(
+            loaded,
+            &format!("it has {size} bytes, but the roster says {len}: it was truncated or extended"),
+        );
     }
     assert!(fixture.load().is_ok());
 }
@@ -100,9 +103,9 @@ fn a_bit_flipped_anywhere_is_found_and_named() {
     let len = fixture.entry.size_bytes as usize;
     for bit in 0..len * 8 {
         let words = match bit / 8 {
-            0..8 => "no ticket file",
+            0..8 => "not a ticket file",
             8..10 => "has version",
-            10..16 | 40..52 => "is another one",
+            10..16 | 40..52 => "is the wrong ticket file",
             byte if (FILE_HEADER_LEN..len - DIGEST_LEN).contains(&byte) => "damaged in records 0 to 4",
             _ => "damaged outside its records",
         };
@@ -129,15 +132,17 @@ fn a_file_in_anothers_place_is_refused_by_what_differs() {
         change(&mut header);
         check_refused(fixture.load_changed(|old| *old = file_of(&header, (0..5).map(record))), expected);
     };
-    check(&|header| header.slot = SlotNo(4), "its slot is 4, the roster says 3");
-    check(&|header| header.home = "a1".parse().expect("a node"), "its home node is a1, the roster says b2");
-    check(&|header| header.no = FileNo(13), "its file number is 13, the roster says 12");
-    let other_build =
-        "sound but not the one in the signed roster (it is of build 08080808080808080808080808080808)";
+    check(&|header| header.slot = SlotNo(4), "its slot is 4, but the roster says 3");
+    check(
+        &|header| header.home = "a1".parse().expect("a node"),
+        "its home node is a1, but the roster says b2",
+    );
+    check(&|header| header.no = FileNo(13), "its file number is 13, but the roster says 12");
+    let other_build = "intact, but it is not the file in the signed roster (it belongs to build 08080808080808080808080808080808)";
     check(&|header| header.build = BuildId([8; 16]), other_build);
-    check(&|header| header.event = EventTag::of("spring-2017"), "sound but not the one");
+    check(&|header| header.event = EventTag::of("spring-2017"), "intact, but it is not the file");
     let other_records = fixture.load_changed(|old| *old = file_of(&header(5), (1..6).map(record)));
-    check_refused(other_records, "sound but not the one");
+    check_refused(other_records, "intact, but it is not the file");
 }
 
 #[test]
@@ -152,7 +157,7 @@ fn an_entry_that_cannot_be_is_refused_before_anything_is_read() {
     ] {
         fixture.entry.count = count;
         fixture.entry.size_bytes = size_bytes;
-        check_refused(fixture.load(), "its entry in the roster cannot be");
+        check_refused(fixture.load(), "its entry in the roster is invalid");
     }
 }
 

@@ -172,7 +172,7 @@ fn signed_nonsense_is_refused_by_what_is_wrong_with_it() {
     check_signed_text(&unknown, "it cannot be read: unknown field `surprise`");
     let wrong = good.replacen("\"amount_fen\": 1000", "\"amount_fen\": 1001", 1);
     assert_ne!(wrong, good);
-    check_signed_text(&wrong, "it contradicts itself: its batches make");
+    check_signed_text(&wrong, "it contradicts itself: its batches add up to");
 }
 
 #[test]
@@ -185,18 +185,27 @@ fn every_contradiction_is_found_and_named() {
         assert!(reason.contains(expected), "expected {expected:?}, found {reason:?}");
     };
     // Totals, to the fen and to the packet.
-    check(&|m| m.amount_fen = Fen::new(999), "make 15 packets of 10.00 yuan, the total is 15 of 9.99");
+    check(
+        &|m| m.amount_fen = Fen::new(999),
+        "add up to 15 packets of 10.00 yuan, but the total is 15 of 9.99",
+    );
     check(&|m| m.count = 16, "the total is 16");
-    check(&|m| m.batches[0].amount_fen = Fen::new(701), "9 packets of 7.01 yuan, its files hold 9 of 7.00");
+    check(
+        &|m| m.batches[0].amount_fen = Fen::new(701),
+        "9 packets of 7.01 yuan, but its files hold 9 of 7.00",
+    );
     check(&|m| m.batches[1].count = 7, "batch 2 has 7 packets");
     check(&|m| m.files[0].batches[0].amount_fen = Fen::new(301), "its files hold 9 of 7.01");
     check(&|m| m.files[0].batches[0].amount_fen = Fen::MAX, "larger than any budget");
-    check(&|m| m.files[0].batches[0].count = 3, "the batches of file 0 make 4 packets, it holds 5");
-    check(&|m| m.slots[1].count = 6, "slot 1 has 6 packets, its files hold 5");
-    check(&|m| m.keys[0].count = 9, "its keys make 16 packets");
-    check(&|m| m.keys[1].amount_fen = Fen::new(349), "its keys make 15 packets of 9.99");
-    check(&|m| m.instant.count = 16, "more is credited at once than there is");
-    check(&|m| m.instant.amount_fen = Fen::new(1_001), "more is credited at once than there is");
+    check(
+        &|m| m.files[0].batches[0].count = 3,
+        "the batches of file 0 add up to 4 packets, but the file holds 5",
+    );
+    check(&|m| m.slots[1].count = 6, "slot 1 has 6 packets, but its files hold 5");
+    check(&|m| m.keys[0].count = 9, "its keys add up to 16 packets");
+    check(&|m| m.keys[1].amount_fen = Fen::new(349), "its keys add up to 15 packets of 9.99");
+    check(&|m| m.instant.count = 16, "instantly credited packets exceed the total");
+    check(&|m| m.instant.amount_fen = Fen::new(1_001), "instantly credited packets exceed the total");
     // Keys.
     check(&|m| m.key_budget_fen = Fen::new(649), "key 1 protects 6.50 yuan, more than 6.49");
     check(&|m| m.key_count = 3, "numbered from 1 to 3");
@@ -204,17 +213,17 @@ fn every_contradiction_is_found_and_named() {
     // Places and order.
     check(&|m| m.batches.swap(0, 1), "its batches are not in order");
     check(&|m| m.batches[1].batch = BatchId(1), "its batches are not in order");
-    check(&|m| m.batches[1].batch = BatchId(3), "batch 3 has 6 packets of 3.00 yuan, its files hold 0");
+    check(&|m| m.batches[1].batch = BatchId(3), "batch 3 has 6 packets of 3.00 yuan, but its files hold 0");
     check(&|m| m.files[0].batches.swap(0, 1), "the batches of file 0 are not in order");
     let unlisted = FileBatch { batch: BatchId(7), count: 0, amount_fen: Fen::ZERO };
     check(&|m| m.files[1].batches.push(unlisted), "a batch that it does not list");
-    check(&|m| m.files.swap(0, 1), "file 1 stands in place 0");
+    check(&|m| m.files.swap(0, 1), "file 1 is listed at position 0");
     check(&|m| m.files[2].entry.slot = SlotNo(2), "slot 2, which does not exist");
     check(&|m| m.files[1].entry.size_bytes += 1, "the size of file 1");
     check(&|m| m.files[1].entry.holders[0] = "a1".parse().expect("a node"), "not its home");
     check(&|m| m.files[1].entry.holders.clear(), "not its home");
-    check(&|m| m.files[1].entry.holders.push("b2".parse().expect("a node")), "stand in one zone");
-    check(&|m| m.slots.swap(0, 1), "slot 1 stands in place 0");
+    check(&|m| m.files[1].entry.holders.push("b2".parse().expect("a node")), "are in the same zone");
+    check(&|m| m.slots.swap(0, 1), "slot 1 is listed at position 0");
     check(&|m| m.slots[0].end_ms = UnixMs(1_001), "overlap");
     check(&|m| m.slots[0].end_ms = UnixMs(0), "ends before it starts");
     for (slot, start, end) in [(0, 500, 1_001), (1, 999, 1_500), (0, 500, 500), (2, 2_000, 2_500)] {
@@ -222,7 +231,7 @@ fn every_contradiction_is_found_and_named() {
         let start_ms = UnixMs(start);
         let end_ms = UnixMs(end);
         let window = || WindowEntry { slot, start_ms, end_ms, rules: BTreeMap::new() };
-        check(&|m| m.windows.push(window()), "planned for a time that is not of slot");
+        check(&|m| m.windows.push(window()), "planned for a time outside slot");
     }
 }
 

@@ -49,12 +49,12 @@ impl Signed for Manifest {
                 slot.is_some_and(|slot| slot.start_ms <= window.start_ms && window.end_ms <= slot.end_ms);
             ensure!(
                 is_within && window.start_ms < window.end_ms,
-                "rules are planned for a time that is not of slot {}",
+                "rules are planned for a time outside slot {}",
                 window.slot
             );
         }
         let is_part = self.instant.count <= self.count && self.instant.amount_fen <= self.amount_fen;
-        ensure!(is_part, "more is credited at once than there is");
+        ensure!(is_part, "its instantly credited packets exceed the total");
         Ok(())
     }
 }
@@ -67,7 +67,10 @@ impl Manifest {
             let no = file.entry.no;
             let holds = u64::from(file.entry.count);
             let count: u64 = file.batches.iter().map(|part| u64::from(part.count)).sum();
-            ensure!(count == holds, "the batches of file {no} make {count} packets, it holds {holds}");
+            ensure!(
+                count == holds,
+                "the batches of file {no} add up to {count} packets, but the file holds {holds}"
+            );
             let in_order = file.batches.is_sorted_by(|a, b| a.batch < b.batch);
             ensure!(in_order, "the batches of file {no} are not in order");
             for part in &file.batches {
@@ -84,7 +87,7 @@ impl Manifest {
             let (count, amount) = parts.remove(&id).unwrap_or_default();
             ensure!(
                 (count, amount) == (planned, budget),
-                "batch {id} has {planned} packets of {budget} yuan, its files hold {count} of {amount}"
+                "batch {id} has {planned} packets of {budget} yuan, but its files hold {count} of {amount}"
             );
         }
         ensure!(parts.is_empty(), "its files hold a batch that it does not list");
@@ -111,7 +114,7 @@ impl Manifest {
         let budget = self.amount_fen;
         ensure!(
             (count, amount) == (all, budget),
-            "its {what} make {count} packets of {amount} yuan, the total is {all} of {budget}"
+            "its {what} add up to {count} packets of {amount} yuan, but the total is {all} of {budget}"
         );
         Ok(())
     }
@@ -119,7 +122,7 @@ impl Manifest {
 
 fn validate_slots(slots: &[SlotEntry]) -> Result<(), String> {
     for (place, slot) in slots.iter().enumerate() {
-        ensure!(usize::from(slot.slot.0) == place, "slot {} stands in place {place}", slot.slot);
+        ensure!(usize::from(slot.slot.0) == place, "slot {} is listed at position {place}", slot.slot);
         ensure!(slot.start_ms < slot.end_ms, "slot {} ends before it starts", slot.slot);
     }
     ensure!(slots.is_sorted_by(|a, b| a.end_ms <= b.start_ms), "its slots overlap or are not in order");
@@ -137,23 +140,34 @@ fn validate_files<'a>(slots: &[SlotEntry], files: impl Iterator<Item = &'a FileE
     let mut counts = vec![0u64; slots.len()];
     for (place, file) in files.enumerate() {
         let no = file.no;
-        ensure!(u32::try_from(place).is_ok_and(|place| place == no.0), "file {no} stands in place {place}");
+        ensure!(
+            u32::try_from(place).is_ok_and(|place| place == no.0),
+            "file {no} is listed at position {place}"
+        );
         ensure!(file.holders.first() == Some(&file.home), "the first holder of file {no} is not its home");
         ensure!(file.holders.len() <= FILE_HOLDERS_MAX, "file {no} has too many holders");
         let mut zones: Vec<_> = file.holders.iter().map(|holder| holder.zone()).collect();
         zones.sort_unstable();
-        ensure!(zones.is_sorted_by(|a, b| a < b), "two holders of file {no} stand in one zone");
+        ensure!(zones.is_sorted_by(|a, b| a < b), "two holders of file {no} are in the same zone");
         ensure!(file.count <= FILE_RECORDS_MAX, "file {no} holds too many records");
-        ensure!(file.size_bytes == file_size(file.count), "the size of file {no} is not that of its count");
+        ensure!(
+            file.size_bytes == file_size(file.count),
+            "the size of file {no} does not match its record count"
+        );
         ensure!(
             usize::from(file.slot.0) < slots.len(),
-            "file {no} is of slot {}, which does not exist",
+            "file {no} belongs to slot {}, which does not exist",
             file.slot
         );
         counts[usize::from(file.slot.0)] += u64::from(file.count);
     }
     for (slot, count) in slots.iter().zip(counts) {
-        ensure!(slot.count == count, "slot {} has {} packets, its files hold {count}", slot.slot, slot.count);
+        ensure!(
+            slot.count == count,
+            "slot {} has {} packets, but its files hold {count}",
+            slot.slot,
+            slot.count
+        );
     }
     Ok(())
 }

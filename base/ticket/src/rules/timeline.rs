@@ -59,7 +59,9 @@ impl<'de> Deserialize<'de> for RuleTimeline {
             }
         }
         if !timeline.then.is_sorted_by_key(|step| step.from_ms) {
-            return Err(serde::de::Error::custom("the steps of the rules are not in order of time"));
+            return Err(serde::de::Error::custom(
+                "the scheduled rule changes are not in chronological order",
+            ));
         }
         Ok(timeline)
     }
@@ -194,7 +196,7 @@ impl RuleTimeline {
         let mut last = next.first.clone();
         next.then.retain(|step| std::mem::replace(&mut last, step.rules.clone()) != step.rules);
         if STEPS_MAX < next.then.len() {
-            return Err(RuleError::TooMany { what: "changes are to come", most: STEPS_MAX });
+            return Err(RuleError::TooMany { what: "changes are scheduled", most: STEPS_MAX });
         }
         Ok(next)
     }

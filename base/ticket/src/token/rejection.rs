@@ -39,7 +39,7 @@ pub enum Rejection {
     #[error("{0}")]
     BadUser(LoginError),
     #[error(
-        "its user has a name, and the cluster takes only numbers until every node is upgraded and answers"
+        "its user id is a name, and the cluster accepts only numbers until every node is upgraded and reachable"
     )]
     NamesPending,
     #[error("it becomes valid in {seconds} s: check the clock of the login service")]
