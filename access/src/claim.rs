@@ -1,4 +1,8 @@
-//! Decides what a node claims next (ADR 0026). Pure; `claimer` writes the claim.
+//! Decides what a node claims next. This module is pure; `claimer` writes the claim.
+//!
+//! A crash skips the records that a node holds, so a node claims only what its users are about to ask for.
+//! The *lead* is how far it looks ahead. A restart, a late start or a lost zone costs at most this stock. If
+//! a claim takes half a second, a slot of a few seconds ends with packets left. See `docs/design/claims.md`.
 //!
 //! ```text
 //!   sequence of home a, in the order of its release
@@ -8,8 +12,8 @@
 //!                              a1 claims once this is due within half a lead;
 //!                              b1 once it is half a lead late, c1 once it is a whole lead late
 //! ```
-//! Invariant: a record has one owner, whatever is decided here: the store decides every claim (`ownership`).
-//! Clocks and these rules only say who goes first.
+//! Invariant: a record has one owner whatever this module decides, because the store decides every claim (see
+//! `ownership`). Clocks and these rules only determine which node goes first.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,24 +27,24 @@ use world::{Epoch, NodeId, UnixMs};
 use crate::pacing::Pace;
 use crate::records::View;
 
-/// Shortest lead: below it a claim's round trip would show.
+/// Minimum lead. With less, users would notice the round trip of a claim.
 const LEAD_MS_MIN: u64 = 200;
-/// Longest lead with few nodes: what a lost node holds is kept from users this long.
+/// Maximum lead in a small cluster. The records that a lost node holds are kept from users for this long.
 const LEAD_MS_MAX: u64 = 2_000;
 /// Claims per second that all nodes together may ask of the store.
 const CLAIMS_PER_S: u64 = 150;
-/// Shortest time whose release a node may hold: in short slots users take a lead's worth before the next claim is
-/// written. The oracle of I14 allows each process two leads.
+/// Minimum stock, as a time of release. In short slots, users take a lead's worth of records before the next
+/// claim is written. The oracle of I14 allows each process two leads.
 const STOCK_MS_MIN: u64 = 2 * LEAD_MS_MIN;
-/// Round trips whose release a node may hold. One claim is under way at a time, and brings half of the stock: so the
-/// node can hand out twice the release, and catch up.
+/// Stock, in round trips of release. One claim is in flight at a time and refills half of the stock, so the
+/// node can issue at twice the release rate and catch up.
 const STOCK_ROUND_TRIPS: u64 = 4;
-/// Longest round trip that a node makes up for with larger claims: that of a calm node (I14).
+/// Longest round trip that a node compensates for with larger claims. I14 assumes a node this responsive.
 const ROUND_TRIP_MS_MAX: u64 = 500;
-/// Round trips whose demand a node holds at least. It claims when half is left, and users come unevenly: with the mean
-/// demand of one round trip left, it would run dry before every other answer.
+/// Minimum stock, in round trips of demand. A node claims when half of its stock is left, and users arrive
+/// unevenly. With only one round trip of mean demand left, it would run dry half of the time.
 const DEMAND_ROUND_TRIPS: u64 = 6;
-/// Part of its stock that a process may claim first, as a divisor: a node in a crash loop burns this much each time.
+/// A process's first claim is its stock divided by this. A node in a crash loop loses that much each time.
 const FIRST_CLAIM_DIVISOR: u64 = 8;
 
 #[derive(Clone, Debug)]
@@ -107,8 +111,10 @@ impl RoundTrips {
     }
 }
 
-/// Returns how far ahead of demand a node claims in this slot: 1 % of it, within bounds. It is at least two round trips,
-/// so that holders take their turns a round trip apart, and no range is returned for a pause that ends before that is done.
+/// Returns how far ahead of demand a node claims in this slot: 1% of the slot, within bounds.
+///
+/// The lead is at least two round trips. So holders take their turns a round trip apart, and a range is not
+/// returned for a lull that is shorter than the return itself.
 pub fn lead_ms(window: &SlotWindow, homes: u64, round_trips: RoundTrips) -> u64 {
     let hundredth = window.end_ms.0.saturating_sub(window.start_ms.0) / 100;
     // Each node claims about twice a lead.
@@ -124,7 +130,7 @@ pub struct Situation<'a> {
     pub faulty: &'a BTreeSet<FileNo>,
     pub lead_ms: u64,
     pub round_trips: RoundTrips,
-    /// Packets that users will ask this node for within a lead, if they go on as they do; 0 when nobody asks.
+    /// Packets that users will request within one lead at their current rate; 0 if nobody is asking.
     pub demand: u32,
     /// Records on the shelf that are due and not issued.
     pub ready: u32,
@@ -141,7 +147,7 @@ pub struct Decision {
     pub claimable_at: Option<UnixMs>,
 }
 
-/// Decides what this node claims next: of all ranges open to it the one that yields most.
+/// Decides what this node claims next: the largest of the ranges that are open to it.
 pub fn next(situation: &Situation<'_>) -> Decision {
     let most = most(situation);
     let enough = most <= 2 * u64::from(situation.ready);
@@ -177,8 +183,10 @@ fn claimable(file: &HeldFile, due: UnixMs, situation: &Situation<'_>) -> UnixMs 
     }
 }
 
-/// Returns how many due records the node should hold: what users ask for within the time of its stock, at first less,
-/// and with what falls due later no more than all nodes release in that time. 0 without demand.
+/// Returns how many due records the node should hold; 0 without demand.
+///
+/// The target is the demand during the stock time. A new process starts lower and doubles with each claim.
+/// Together with the records that fall due later, it never exceeds what all nodes release in that time.
 fn most(situation: &Situation<'_>) -> u64 {
     if armed(Mutant::ClaimAllDue) {
         return u64::from(u32::MAX);
@@ -222,8 +230,8 @@ pub struct ClaimIntent {
     pub event_revision: i64,
 }
 
-/// Makes the claim of `target` for `node`, which holds `held` records of the slot already. It depends on the
-/// records of `view`; `None` without an event or a boot record of this process.
+/// Builds the claim of `target` for `node`, which already holds `held` records of the slot. The claim is
+/// conditional on the records in `view`. Returns `None` without an event or a boot record.
 pub fn intent(node: NodeId, target: FreeRange, held: u32, view: &View, now: UnixMs) -> Option<ClaimIntent> {
     let event = view.event.as_ref()?;
     let boot = view.boot.as_ref()?;

@@ -1,12 +1,12 @@
-//! Writes claims and returns to the store, and finds out what became of them.
+//! Writes claims and returns to the store, and determines their outcomes.
 //!
 //! ```text
 //!   close a range -> note its rest here -> write to the store -> done
 //!                                       `- the node stops first: saved to disk, written at the next start
 //! ```
-//! Invariants: a node owns what the store shows under its boot epoch, not what it asked for. The same claim may be
-//! sent any number of times: it is written once. What is returned was closed before and is never issued again.
-//! A return is written once, so an old or copied file changes nothing.
+//! Invariants: a node owns what the store shows under its boot epoch, not what it asked for. A claim may be
+//! sent any number of times and is written once. A range is closed before it is returned, and this process
+//! never issues from it again. A return is written once, so an old or copied file changes nothing.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -39,8 +39,8 @@ pub enum ClaimOutcome {
     Unknown(String),
 }
 
-/// Sends one claim. `is_in_doubt` says that an earlier sending of it has no known outcome: then only an
-/// answer of the store itself settles the claim, not that this sending did not get there.
+/// Sends one claim. `is_in_doubt` means that an earlier attempt has an unknown outcome. Then only an answer
+/// from the store settles the claim; a failure to send this attempt does not.
 pub async fn claim(kv: &dyn Kv, intent: &ClaimIntent, is_in_doubt: bool) -> ClaimOutcome {
     let ours = &intent.record;
     let event_revision = intent.event_revision;
@@ -76,13 +76,14 @@ struct ReturnedRange {
 pub struct Returns {
     path: PathBuf,
     waiting: Vec<ReturnedRange>,
-    /// Number of the first ones that an earlier process left.
+    /// Number of leading entries of `waiting` that an earlier process left.
     inherited: usize,
     is_saved: bool,
 }
 
 impl Returns {
-    /// Loads what the last process could not write. The records of a damaged file are skipped, never issued twice.
+    /// Loads the returns that the previous process could not write. If the file is damaged, its records are
+    /// skipped, never issued twice.
     pub fn load(disk: &dyn Disk, dir: &Path) -> Returns {
         let path = dir.join(FILE_NAME);
         let waiting = match disk.read(&path) {
@@ -111,8 +112,8 @@ impl Returns {
         self.waiting.is_empty()
     }
 
-    /// Writes the waiting returns to the store, each after the one before: that of a process's last claim tells
-    /// operators that it keeps nothing. Unconfirmed ones wait on.
+    /// Writes the waiting returns to the store, in order. The order matters: the return of a process's last
+    /// claim tells operators that it holds nothing. Unconfirmed returns keep waiting.
     pub async fn write(&mut self, node: NodeId, kv: &dyn Kv, disk: &dyn Disk) -> Result<(), String> {
         while let Some(&ReturnedRange { build, slot, file, from, generation, first, at_ms }) =
             self.waiting.first()
@@ -123,8 +124,9 @@ impl Returns {
                     self.waiting.remove(0);
                     self.inherited = self.inherited.saturating_sub(1);
                 }
-                // A copied disk names another node's claims: that is refused for ever, and would keep this node from
-                // claiming. The later ones go as well, so that all of them count as skipped.
+                // A copied disk names another node's claims. The store always rejects those, which would keep
+                // this node from claiming. Drop the later inherited returns too, so that all count as
+                // skipped.
                 Err(error)
                     if 0 < self.inherited
                         && !matches!(error, KvError::Unknown(_) | KvError::Unavailable(_)) =>

@@ -26,7 +26,7 @@ pub struct NodeConfig {
     pub(crate) history_key: SharedKey,
     pub users_max: usize,
     pub poll: Duration,
-    /// False if the node only knows the event and its sessions, for a service that it passes calls on to.
+    /// False if the node only checks sessions and forwards opens and lists.
     pub issues: bool,
 }
 
@@ -48,7 +48,7 @@ pub fn build_dir(data_dir: &Path, build: BuildId) -> PathBuf {
     data_dir.join("tickets").join(build.to_string())
 }
 
-/// Returns the path of the key that verifies a roster. It is never pushed with what it verifies.
+/// Returns the path of the key that verifies a roster. The key is never pushed together with the roster.
 pub(crate) fn trusted_key_path(data_dir: &Path, build: BuildId) -> PathBuf {
     data_dir.join("secrets").join(build.to_string()).join("sign.pub")
 }

@@ -1,4 +1,5 @@
-//! Loop behind an access node: reads the store, claims ranges by need, returns what is left.
+//! The background loop of an access node. It reads the store, claims ranges on demand and returns what is
+//! left.
 //!
 //! ```text
 //!   each turn:  view of the last look (or the last good one)
@@ -8,10 +9,11 @@
 //!               snapshots for issuer and status: swapped whole
 //!   woken by:   a look at the store, a shake that found nothing, a change of claims
 //! ```
-//! What belongs to a build ends with it: its users, its journal and its exposures, the latter two with a task each.
+//! Per-build state is dropped with the build: its users, its journal and its exposures. The journal and the
+//! exposures each have a task.
 //!
-//! Invariants: a range is on the shelf only if the store showed a claim naming this node and the boot epoch
-//! of this process; it is closed before it is returned; while the outcome of a claim is unknown, no other
+//! Invariants: a range is on the shelf only if the store showed a claim with this node and this process's
+//! boot epoch. A range is closed before it is returned. While the outcome of a claim is unknown, no other
 //! claim is made.
 
 mod look;
@@ -57,7 +59,7 @@ use world::blocking::off_the_scheduler;
 const SHUTDOWN_WITHIN: Duration = Duration::from_millis(1_000);
 /// Time between two attempts to read a damaged file.
 const FAULT_RETRY: Duration = Duration::from_secs(2);
-/// A store that was not read for this long is out of reach.
+/// The store counts as unreachable if it has not been read for this long.
 const STORE_SILENT: Duration = Duration::from_secs(1);
 /// Shortest pause between two turns, so that a crowd that finds nothing costs little.
 const TURN_PAUSE_MIN: Duration = Duration::from_millis(5);
@@ -92,7 +94,7 @@ struct SlotProgress {
     slot: SlotNo,
     claims_made: u32,
     meter: Meter,
-    /// Last claim, and where it ends, while the store cannot see that nothing of it is held any more.
+    /// The last claim and its end, until the store can see that none of it is still held.
     last: Option<(ClaimPlace, u32)>,
 }
 
@@ -108,7 +110,7 @@ pub struct Driver {
     returns: Returns,
     view: View,
     state: StatusSnapshot,
-    /// True from a claim that the store did not take until the next look, which `outdated` asks for.
+    /// True between a claim that the store rejected and the next look, which `outdated` requests.
     is_outdated: bool,
     outdated: Arc<Notify>,
     serving: Option<Serving>,
@@ -277,8 +279,9 @@ impl Driver {
         problems
     }
 
-    /// Loads the event's build, unless it is in use or the node issues nothing, and takes a boot epoch for it. After a
-    /// later start of this node it takes none: that would end the claims of the later one.
+    /// Loads the event's build and takes a boot epoch for it, unless the build is loaded or the node does not
+    /// issue. A superseded process takes no epoch, because that would invalidate the claims of the newer
+    /// process.
     async fn load_build(&mut self) -> Result<(), String> {
         let Some(event) = self.view.event.as_ref().map(|seen| &seen.record) else { return Ok(()) };
         let is_over = !self.config.issues || self.state.superseded;
@@ -375,7 +378,8 @@ impl Driver {
         }
     }
 
-    /// Returns nothing of the last claim, so that a crash after the slot does not count as a loss in it.
+    /// Writes an empty return for the last claim, so that a crash after the slot is not counted as a loss in
+    /// it.
     fn return_last_claim(&mut self) {
         let Some(build) = self.serving.as_ref().map(|serving| serving.roster.build) else { return };
         if let Some((place, to)) = self.progress.last.take() {

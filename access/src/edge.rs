@@ -1,11 +1,11 @@
-//! Port that users talk to: calls as HTTP/JSON and gRPC, see `docs/apps/api.md`, the page that makes them, and downloads.
+//! The edge: the port that users talk to. It serves calls as HTTP/JSON and gRPC (see `docs/apps/api.md`), the
+//! web page that makes them, and downloads.
 //!
-//! Invariant: a call without a valid session token reaches neither the issuer nor the opener, and
-//! never more than `opens_max` opens are under way. A refusal never says more than its code: what was wrong with a
-//! ticket is for the log and the counters. An address that sends bad tokens, also through a proxy that names it, costs at most a
-//! hundredth of a processor, and holds up no session that is known. A session ends when it is revoked or its key is
-//! retired, however its token was checked before. At most [`LISTS_MAX`] lists are being made, and they take no place of
-//! an open.
+//! Invariants: a call without a valid session token reaches neither the issuer nor the opener. A refusal
+//! reveals only its code; details go to the log and the counters. An address that sends bad tokens, directly
+//! or through a proxy, costs at most 1% of a processor and delays no known session. Revoking a session or
+//! retiring its key also invalidates cached checks. At most `opens_max` opens and, separately, [`LISTS_MAX`]
+//! lists are in flight.
 
 mod admission;
 mod fast_path;
@@ -57,23 +57,23 @@ use crate::status::StatusSnapshot;
 use admission::{Admission, keep_level};
 use sessions::{Sessions, refusal_of};
 
-/// Sessions whose signatures are not checked again.
+/// Maximum number of verified sessions in the cache.
 const SESSIONS_KEPT_MAX: usize = 131_072;
-/// Most bytes of a body that are read: a token and a ticket are a hundred characters each.
+/// Maximum length of a body. A token and a ticket have about a hundred characters each.
 const BODY_LEN_MAX: usize = 4_096;
-/// Bad tokens that an address may send at once. Many users share one when their network has it.
+/// Burst of bad tokens that one address may send. Many users may share an address.
 const BAD_TOKENS_MAX: u32 = 1_000;
-/// Time after which it may send another one. To find out that a token is bad takes about 0.1 ms.
+/// Time after which the address may send one more. Rejecting a token takes about 0.1 ms.
 const BAD_TOKEN_EVERY: Duration = Duration::from_millis(10);
 pub(crate) const RETRY_AFTER_MS: u64 = 1_000;
-/// Lists of packets that an edge makes at once.
+/// Maximum number of packet lists that an edge builds at once.
 pub const LISTS_MAX: usize = 128;
-/// Locks by which the lists of a user take turns, so that nobody has all places. Few users who ask at once share one.
+/// Number of locks that serialize each user's lists, so that one user cannot take all permits.
 const LIST_TURNS: u64 = 4_096;
 
 pub(crate) const UNAUTHORIZED: Refusal = never("unauthorized", "A valid session token is needed.");
 const TOKEN_EXPIRED: Refusal = never("token_expired", "The session token has expired: log in again.");
-/// The store has not told which sessions count.
+/// The node has not read the session keys from the store yet.
 const STARTING: Refusal = later("unavailable", "This node is starting: try again in a moment.");
 const KEY_PENDING: Refusal = later("unavailable", "The login cannot be checked yet: try again in a moment.");
 const SHOW_AGAIN: Refusal = later("unavailable", "The session must be checked again: reconnect.");
@@ -158,7 +158,7 @@ impl Refusal {
         }
     }
 
-    /// Makes the answer. The same call may be repeated after this time, if at all.
+    /// Builds the reply. A retryable call may be repeated after `retry_after_ms`.
     fn reply(self, retry_after_ms: u64) -> Reply {
         let status = self.http_status();
         let Refusal { code, message, retryable, .. } = self;
@@ -180,7 +180,7 @@ impl Refusal {
     }
 }
 
-/// Answers a call beyond those that the port may have under way.
+/// Returns the response for a call that exceeds the port's limit of calls in flight.
 pub fn busy(is_grpc: bool) -> http::Response<tonic::body::Body> {
     overloaded(is_grpc, RETRY_AFTER_MS).map(tonic::body::Body::new)
 }
@@ -194,14 +194,14 @@ fn overloaded(is_grpc: bool, retry_after_ms: u64) -> Response {
 
 #[derive(Clone, Debug)]
 pub struct EdgeConfig {
-    /// Name of the cluster, for which session tokens have to be.
+    /// Name of the cluster, which session tokens must name as their audience.
     pub cluster: String,
     /// Countersigns sessions.
     pub(crate) shared_key: SharedKey,
-    /// Opens under way at once; more are shed.
+    /// Maximum opens in flight; more are shed.
     pub opens_max: usize,
     pub open_timeout: Duration,
-    /// Line in which requests wait before the edge sees them. Without one only operators set a level.
+    /// Queue in which requests wait before the edge sees them. Without one, only operators set a level.
     pub line: Option<Arc<dyn Line>>,
 }
 
@@ -228,7 +228,7 @@ pub struct Edge {
     lists: Semaphore,
     list_turns: Vec<tokio::sync::Mutex<()>>,
     downloads: Mutex<resources::Places>,
-    /// Uptime at which the node has sent what was taken of [`resources`] so far.
+    /// Uptime at which the download pieces scheduled so far will have been sent.
     sent_at: Mutex<Duration>,
 }
 
@@ -299,13 +299,13 @@ impl Edge {
         })
     }
 
-    /// Returns true while countersignatures count.
+    /// Returns true while countersignatures are trusted.
     pub(crate) fn trusts(&self) -> bool {
         self.node.status.load().trusts
     }
 
-    /// Checks that a session which was valid still is. One that was read while countersignatures counted has to be shown
-    /// again when they do not.
+    /// Checks that a session is still valid. If it was accepted while countersignatures were trusted and they
+    /// no longer are, the client must present its token again.
     pub(crate) fn check(&self, session: &Session, trusted: bool, now: UnixMs) -> Result<(), Refusal> {
         let known = self.node.status.load();
         if trusted && !known.trusts {
@@ -378,7 +378,7 @@ impl Edge {
         opened
     }
 
-    /// Lists a page of the user's packets, newest first: those behind packet `after`, if it names one.
+    /// Lists a page of the user's packets, newest first, starting after the packet `after` if one is given.
     pub(crate) async fn packets(&self, user: User, after: &str) -> Result<PacketList, Refusal> {
         let after = (!after.is_empty()).then(|| after.parse::<PacketId>()).transpose();
         let after = after.map_err(|_| bad_request("`after` is not a packet id.".to_owned()))?;
@@ -401,8 +401,8 @@ impl Edge {
 
 type Body = Result<Bytes, BytesRejection>;
 
-/// User whose session a request carries, and the countersigned token if the signature had to be checked. Found by the
-/// head: without a session no body is read.
+/// The authenticated user of a request, and the countersigned token if the signature had to be verified. It
+/// is extracted from the headers, so no body is read without a session.
 struct Caller {
     user: User,
     renewed: Option<String>,

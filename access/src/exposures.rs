@@ -1,11 +1,12 @@
-//! Exposures of pages, counted by all nodes together over the whole event, and promises of them kept.
+//! Counts page views (exposures) over all nodes and the whole event, and keeps them within what sponsors were
+//! promised.
 //!
-//! A node shows a promised page only as often as the store granted it. Once a second it asks for what its users see
-//! in two, and returns the rest. Idle nodes hold half a percent of a promise together, or one exposure each, until
-//! the slot ends. The plan promises, and rules change that at any time.
+//! A node shows a promised page only as often as the store has granted. Once a second, it requests two
+//! seconds' worth of views and returns the rest. Until the slot ends, idle nodes together hold 0.5% of a
+//! promise, or at least one view each. The plan sets the promises, and rules can change them at any time.
 //!
-//! Invariant: no node is granted more than what is left of the promise. A crash costs the sponsor what the node
-//! held for two seconds, and never adds an exposure.
+//! Invariant: no node is granted more than the remainder of the promise. A crash costs the sponsor the node's
+//! two seconds' worth of views, and never adds a view.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -64,7 +65,7 @@ impl Exposures {
         exposures
     }
 
-    /// Promises from now on what these rules say. What was granted beyond it is returned with the next adjustment.
+    /// Applies the promises of these rules. The next adjustment returns any grants beyond them.
     pub fn promise(&self, rules: &Rules) {
         for (name, page) in &self.pages {
             let promised = rules.exposures_max(name, page.planned).unwrap_or(ANY);
@@ -88,8 +89,8 @@ impl Exposures {
         }
     }
 
-    /// Has the store grant the exposures that users will see until after the next adjustment; none while no
-    /// slot runs. After an error the node goes on with its present grants.
+    /// Obtains grants for the views that are expected until after the next adjustment, or none while no slot
+    /// runs. After an error, the node keeps its current grants.
     async fn adjust(&self, kv: &dyn Kv, is_running: bool) -> Result<(), RecordError> {
         if self.pages.is_empty() {
             return Ok(());
@@ -154,15 +155,14 @@ impl Exposures {
     }
 }
 
-/// Returns how many exposures a node should have ready, of the `left` that nobody was granted: what its users
-/// see in two adjustments, at least a small reserve, at most its part.
+/// Returns how many of the `left` ungranted views a node should hold. That is two adjustments' worth, at
+/// least a small reserve, and at most the node's equal share.
 fn ready(promised: u64, left: u64, recent: u64, nodes: u64) -> u64 {
     let reserve = (promised / RESERVE_DIVISOR / nodes).max(1);
     reserve.max(recent.saturating_mul(2)).min(left.div_ceil(nodes))
 }
 
-/// Adjusts the grants until the pages are not served any more, and then returns the unused ones. `is_running` tells whether
-/// a slot runs.
+/// Adjusts the grants until `ended`, then returns the unused ones. `is_running` says whether a slot runs.
 pub async fn keep(
     exposures: Arc<Exposures>,
     kv: Arc<dyn Kv>,

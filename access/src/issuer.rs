@@ -1,9 +1,11 @@
-//! Serves shakes: gathers the facts, lets `shake` decide, takes the record and seals it.
+//! Serves shakes: gathers the facts, lets `shake` decide, then takes a record and seals it.
 //!
-//! Nothing here waits: no call and no sync. A user's shakes are served one at a time (the
-//! lock of their shard is held), so the limit per user is exact on this node. An answer can get lost: a user's last
-//! ticket is issued again, the same bytes, until the user has opened it or carries a history that names it. Users
-//! without a history open their packet before they win another.
+//! Nothing here waits for the network or the disk. A shake holds the lock of its user's shard, so the
+//! per-user limits are exact on this node.
+//!
+//! An answer can get lost. So the node sends a user's last ticket again, byte for byte, until the user opens
+//! it or presents a history that names it. A user without a history must open one packet before winning
+//! another.
 //!
 //! Invariant: a record that was taken is sealed to at most one user.
 
@@ -32,10 +34,10 @@ use crate::status::Counters;
 use crate::ticket_history::{HistorySealer, TicketHistory};
 use crate::user_state::{PendingTicket, UserState, UserStates};
 
-/// Log target of one event per record that leaves, at level `debug`.
+/// Log target that gets one `debug` event for each issued record.
 pub const ISSUED: &str = "access::issued";
 
-/// Everything that shakes are served from at one moment. Replaced whole, never changed.
+/// Everything that is needed to serve shakes at one moment. It is immutable and replaced as a whole.
 #[derive(Clone)]
 pub struct IssuerSnapshot {
     pub event: Arc<EventRecord>,
@@ -82,7 +84,7 @@ pub struct Issuer {
     snapshot: ArcSwapOption<IssuerSnapshot>,
     idle: AtomicBool,
     quota_level_ns: AtomicU64,
-    /// Differs between nodes, so that their draws do.
+    /// Differs between nodes, so that they make different random choices.
     salt: u64,
     pub counters: Counters,
     pub demand: Demand,
@@ -114,8 +116,8 @@ impl Issuer {
         self.snapshot.load_full()
     }
 
-    /// Serves a shake of a client with this version of the resources; 0 for none. `time` is what the clock has
-    /// just shown: a call reads it once, for its session, its shake and its answer.
+    /// Serves a shake. `resources` is the client's version of the resources, or 0 for none. `time` is the one
+    /// clock reading that a call uses for its session, its shake and its answer.
     pub(crate) fn shake_with(
         &self,
         user: UserId,
@@ -128,7 +130,7 @@ impl Issuer {
         shaken
     }
 
-    /// Returns the ticket that this node would issue to `user` again, unless it is among those `opened` at any node.
+    /// Returns the ticket that this node would send to `user` again, unless its packet is among `opened`.
     pub(crate) fn won(&self, user: UserId, opened: &[ListedPacket], now: UnixMs) -> Option<WonPacket> {
         let snapshot = self.snapshot()?;
         let state = snapshot.users.get(user)?;
@@ -145,8 +147,8 @@ impl Issuer {
         }
     }
 
-    /// Notes how many packets the queue has counted for `user`, so that none is issued in vain. Counts never shrink, but a
-    /// limit that a rule has lowered may rise again.
+    /// Records how many packets the queue has counted for `user`, so that the node issues none that cannot be
+    /// opened. Counts never shrink, but a limit that a rule has lowered may rise again.
     pub(crate) fn note_limit(&self, user: UserId, reached: ReachedLimit, now: UnixMs) {
         let guard = self.snapshot.load();
         let Some(snapshot) = guard.as_ref() else { return };
@@ -242,8 +244,9 @@ impl Issuer {
                     snapshot.terms.has_room(state.claims, &state.periods),
                     "a packet beyond the user's limit"
                 );
-                // A lost race lets one packet more than planned through: the quota protects capacity, not money. A level
-                // that is not ahead of now says nothing, so without a quota all processors only read it.
+                // A lost race lets one extra packet through, which is harmless: the quota protects capacity,
+                // not money. A level that is not ahead of now limits nothing and is not stored. So while the
+                // quota is far from binding, the cores only read it.
                 let next = |level_ns| quota(level_ns).filter(|next_ns| uptime_ns < *next_ns);
                 let _ = self.quota_level_ns.fetch_update(Ordering::Relaxed, Ordering::Relaxed, next);
                 snapshot.journal.add(issued, JournalEntry { file: range.place.file, index, user });
@@ -288,7 +291,8 @@ impl Issuer {
         packet(call, state, &pending)
     }
 
-    /// Returns the user's last ticket and counts it as issued again, if it may be lost and can still be opened.
+    /// Returns the user's last ticket if it may have been lost and can still be opened, and counts the
+    /// repeat.
     fn issue_again<'a>(&self, call: Call<'_>, state: &'a UserState) -> Option<&'a PendingTicket> {
         let pending = state.pending.as_ref().filter(|pending| call.snapshot.can_open(pending, call.now))?;
         self.counters.repeated.fetch_add(1, Ordering::Relaxed);

@@ -1,16 +1,18 @@
-//! The node's journal: which user got which record. Reconcile compares the books with it (ADR 0056).
+//! The node's journal of which user got which record. Reconcile compares the books with it, to detect packets
+//! that were credited to anyone else. See `docs/design/tickets.md`.
 //!
 //! ```text
 //!   shakes --> user states --> every 100 ms --> a chunk --> signed, published --> the other zones (crate node)
 //! ```
-//! A shake adds an entry beside its user's state, whose lock it has, and never waits for the disk. A chunk is written when
-//! it is half full, or a second after the one before.
+//! A shake appends an entry under the lock that it already holds, and never waits for the disk. A chunk is
+//! written when it is half full, or one second after the previous chunk.
 //!
-//! Lost are: when the process is killed, the entries of its last second; and entries for which the buffers have no room,
-//! because the disk takes nothing or more records leave than it can write. Those are counted.
+//! Entries can be lost in two ways. A killed process loses those of its last second. Entries are also
+//! dropped, and counted, when the buffers are full because the disk is failing or too slow.
 //!
-//! Invariants: the entry is there before the ticket leaves; a process keeps one journal of each build, and the key that signs
-//! it is in no file. A journal begins with an empty chunk, so that one which is gone is told from one that ends early.
+//! Invariants: an entry is buffered before its ticket is sent. A process keeps one journal per build, and its
+//! signing key is never written to disk. A journal begins with an empty chunk, so a missing journal can be
+//! distinguished from one that ends early.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -29,9 +31,9 @@ use crate::deployed::build_dir;
 use crate::user_state::{SHARDS, UserStates};
 
 const COLLECT_EVERY: Duration = Duration::from_millis(100);
-/// Time after which a chunk is written though it is not half full: what a crash loses.
+/// Time after which a chunk is written even if it is not half full. A crash loses this much.
 const WRITE_EVERY: Duration = Duration::from_secs(1);
-/// Entries of one shard that may wait: an empty chunk takes those of all.
+/// Maximum buffered entries per shard, so that an empty chunk can take those of all shards.
 const WAITING_MAX: usize = CHUNK_ENTRIES_MAX / SHARDS;
 const _: () = assert!(WAITING_MAX * SHARDS == CHUNK_ENTRIES_MAX);
 
@@ -73,7 +75,7 @@ impl Journal {
     }
 }
 
-/// Writes a journal of what `users` are issued until no snapshot names it any more, and so nothing is added.
+/// Writes the journal entries of `users` until no snapshot refers to the journal, so that none can be added.
 pub async fn keep(
     (mut journal, users): (Arc<Journal>, Arc<UserStates>),
     (disk, data_dir): (Arc<dyn Disk>, PathBuf),

@@ -1,7 +1,7 @@
 //! This node's copies of the keys that login services publish. The edge reads them, and a task of the node
 //! replaces them.
 //!
-//! Invariant: the edge never waits for a key. It only leaves word that one may be missing.
+//! Invariant: the edge never waits for a key. It only signals that one may be missing.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -40,7 +40,7 @@ impl SharedKeySets {
     }
 }
 
-/// Everything by which a node judges tokens, so that `hongbao session check` comes to the node's own verdict.
+/// Everything that a node uses to verify tokens, so that `hongbao session check` reaches the same verdict.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct SessionView {
     /// Event time.

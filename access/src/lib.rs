@@ -1,4 +1,4 @@
-//! The access node: where users shake, and where opens pass through.
+//! The access node. It serves users' shakes and forwards their opens.
 //!
 //! ```text
 //!           users (HTTP/JSON, long links)
@@ -9,10 +9,11 @@
 //!     |                driver <─────┘ claims in KvSvr what users will ask for, returns the rest
 //!     └────── open ── Opener (another crate's: holds the keys this node must not have)
 //! ```
-//! This crate cannot know the amount of a record.
+//! A shake takes the next packet from a local file and seals it to the user, without a call to another
+//! machine. This crate holds no key that decrypts a record, so it cannot know a packet's amount.
 //!
-//! Invariants: each record is owned by one process of one node at a time (I2), and leaves at most once,
-//! whatever crashes (I3); while a slot runs, what is due goes out wherever users ask (I14).
+//! Invariants: each record is owned by one process of one node at a time (I2). It is issued at most once,
+//! whatever crashes (I3). While a slot runs, due packets are issued at whichever nodes users ask (I14).
 
 mod claim;
 mod claimer;

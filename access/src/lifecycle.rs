@@ -1,4 +1,5 @@
-//! The life of an event, as every member of the system group checks it (ADR 0067). Pure.
+//! The state transitions of an event, which every member of the system group checks. This module is pure. See
+//! `docs/design/money.md`.
 //!
 //! ```text
 //!   change     of an event that is            to one that is
@@ -7,9 +8,11 @@
 //!   close      open, paused or closed         closed, with a last moment for opens
 //!   end        closed, and that has passed    ended
 //! ```
-//! Invariants: an event keeps its build, manifest and signer. Its version rises by one. `ended` is final: refunds rest on it.
+//! Invariants: an event keeps its build, manifest and signer. Each change increments its version. `ended` is
+//! final, because refunds depend on it.
 //!
-//! Not here: slots and rules (crate `node`), which later versions may extend; and who has agreed to a change.
+//! This module does not check who approved a change. Nor does it check slots and rules (crate `node`), which
+//! later releases may extend.
 
 use std::error::Error;
 
@@ -40,7 +43,8 @@ impl std::fmt::Display for Change {
     }
 }
 
-/// Part of the event's record that is checked. It may not grow: old logs are read by later versions.
+/// The checked part of the event's record. Do not add fields: later releases must replay old logs
+/// identically.
 #[derive(Deserialize)]
 struct Part {
     build: BuildId,
@@ -65,7 +69,7 @@ impl Part {
     }
 }
 
-/// Checks that a change, which was decided `at_ms`, leads from the record `before` to one of `build`.
+/// Checks that a change decided at `at_ms` may turn the record `before` into `after`, a record of `build`.
 pub(crate) fn check(
     change: Change,
     (before, after): (Option<&[u8]>, &[u8]),

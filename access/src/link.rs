@@ -1,15 +1,16 @@
-//! The long link: one connection for all calls of a user, on which the node speaks by itself, too.
+//! The long link: one connection for all calls of a user, over which the node also pushes notifications.
 //!
 //! ```text
 //!   requests ── hello, ping, shake ──────────────> replies
 //!            └─ open, list: a task each, at most 64 ──┘ │
 //!   what has changed of the event, money that arrived ──┘
 //! ```
-//! Invariant: calls are admitted and answered by the functions that answer them over HTTP. An idle link is one task
-//! without a buffer. No client makes a link keep more than 8 KiB and a reply, and what 64 waiting requests bring.
+//! Invariants: the same functions admit and answer calls here as over HTTP. An idle link is one task without
+//! a buffer. A client cannot make a link buffer more than 8 KiB, one reply, and the replies to 64 waiting
+//! requests.
 //!
-//! Not here: deadlines for the hello, for the rest of a request and for heartbeats. They are those of every connection
-//! (`world::net::serve_streams`).
+//! The deadlines for the hello, for the rest of a request and for heartbeats are those of every connection.
+//! See `world::net::serve_streams`.
 
 use std::future::poll_fn;
 use std::io;
@@ -39,7 +40,7 @@ use crate::edge::{Edge, OVERLOADED, RETRY_AFTER_MS, UNAUTHORIZED, bad_request};
 use crate::opener::{OpenRefusal, PacketList};
 use crate::shake::phase;
 
-/// Requests of one link that may wait for other nodes. At this number the link reads no further ones.
+/// Maximum requests of one link that wait for other nodes. At this number, the link stops reading.
 const WAITING_MAX: usize = 64;
 /// Bytes of replies after which they are written before more requests are answered.
 const OUTPUT_BYTES: usize = 8 << 10;
@@ -49,14 +50,14 @@ const WRITE_WITHIN: Duration = Duration::from_secs(10);
 /// Heartbeats that fit into the time after which a silent link ends.
 const HEARTBEATS: u32 = 3;
 const LOOK_AT_EVENT_EVERY: Duration = Duration::from_millis(100);
-/// Parts of all links that are told of a change one after the other.
+/// Number of groups of links. The groups are notified of a change one after another.
 const PARTS: usize = 64;
-/// Pause for each link that was told: at most 20,000 a second.
+/// Pause per notified link, which limits notifications to 20,000 a second.
 const TELL_EVERY: Duration = Duration::from_micros(50);
-/// Pauses before the looks for the money of an opened packet. What arrives later is not told.
+/// Pauses between the checks whether an opened packet is credited. A later credit is not announced.
 const LOOK_FOR_CREDIT_AFTER: [Duration; 3] =
     [Duration::from_secs(1), Duration::from_secs(3), Duration::from_secs(9)];
-/// Packets of one link whose money is looked for at once.
+/// Maximum packets of one link whose credit is being awaited.
 const FOLLOWED_MAX: usize = 20;
 
 /// Serves long links until `stopped`.
@@ -85,7 +86,7 @@ impl Links {
         Arc::new(Links { edge, parts, count: AtomicUsize::new(0) })
     }
 
-    /// Tells the links whatever changes. Not all at once: calls would have to wait for that.
+    /// Notifies the links of each change. Notifying all at once would delay calls.
     async fn tell_changes(&self) {
         let mut told = State::default();
         loop {
@@ -115,13 +116,13 @@ impl Links {
     }
 }
 
-/// Result of a task: the request that waited for it, by its id, and what to say. News answer no request.
+/// Result of a task: the waiting request with its id, and the message to send. A notification has no request.
 type Done = (Option<(u64, Call)>, Option<Body>);
 
 struct Link {
     links: Arc<Links>,
     session: Option<Session>,
-    /// True if countersignatures counted when the session was read.
+    /// True if countersignatures were trusted when the session was read.
     trusted: bool,
     /// State of the event, as the client was told last.
     state: watch::Receiver<State>,
@@ -188,7 +189,8 @@ async fn drive(mut connection: Connection, permit: ConnectionPermit, links: Arc<
     let _ = timeout(WRITE_WITHIN, connection.shutdown()).await;
 }
 
-/// Waits for a change. It outlasts the calls of its link: to begin and to end such a wait takes a lock each.
+/// Waits for a change. The link keeps this future across calls, because creating and dropping it takes a
+/// lock.
 fn next_change(mut state: watch::Receiver<State>) -> impl Future<Output = watch::Receiver<State>> {
     when_woken(async move {
         state.changed().await.expect("a link keeps the senders");
@@ -356,7 +358,7 @@ impl Link {
         true
     }
 
-    /// Has a request wait for `work` in a task, so that neither it nor a client that does not read holds up others.
+    /// Runs `work` in a task, so that neither the request nor a client that does not read delays others.
     fn wait(
         &mut self,
         id: u64,
@@ -401,7 +403,7 @@ impl Link {
     }
 }
 
-/// Looks for the money of an opened packet, and returns the news once it has arrived.
+/// Polls until an opened packet is credited, and returns the notification.
 async fn follow(edge: Arc<Edge>, user: User, packet_id: String) -> Option<Body> {
     for pause in LOOK_FOR_CREDIT_AFTER {
         sleep(pause).await;

@@ -1,7 +1,7 @@
 //! An access node as a service.
 //!
-//! Invariant: nothing is sealed before the store gave a boot epoch, and nothing leaves a file
-//! before the store showed this process's claim of it.
+//! Invariant: the node seals nothing before the store has granted a boot epoch. It issues no record before
+//! the store has shown this process's claim of it.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -88,7 +88,8 @@ impl AccessNode {
         self.status.load().sessions.clone()
     }
 
-    /// Returns all by which this node judges tokens; `None` before the store has shown the session keys.
+    /// Returns everything that this node uses to verify tokens, or `None` before it has read the session
+    /// keys.
     pub fn session_view(&self) -> Option<SessionView> {
         let status = self.status.load();
         Some(SessionView {
@@ -130,7 +131,7 @@ impl AccessNode {
         }
     }
 
-    /// Shows in the status that the node stops, and serves on: users who are still connected lose nothing.
+    /// Marks the node as stopping but keeps serving, so that connected users lose nothing.
     pub fn announce_stop(&self) {
         self.stopping.store(true, Ordering::Relaxed);
     }

@@ -1,5 +1,5 @@
-//! Interface between an access node and the service that opens packets and knows who opened which. Access nodes hold
-//! no key that opens a record, so they can only pass the sealed ticket on.
+//! The interface between an access node and the service that opens and lists packets. Access nodes hold no
+//! key that decrypts a record, so they can only forward the sealed ticket.
 
 use std::borrow::Cow;
 
@@ -19,7 +19,7 @@ pub struct OpenRefusal {
     pub message: Cow<'static, str>,
     /// True if the same request may succeed later, also when the outcome is unknown: an open is idempotent.
     pub retryable: bool,
-    /// Limit that stands in the way, if one does: the node issues nothing more that it would refuse.
+    /// The limit that caused the refusal, if any. The node then stops issuing packets that would exceed it.
     pub limit: Option<ReachedLimit>,
 }
 
@@ -28,7 +28,7 @@ pub trait Opener: Send + Sync + 'static {
     /// Opens `ticket` for `user`. `Ok` means durable on two zones.
     async fn open(&self, user: &User, ticket: &Sealed) -> Result<OpenedPacket, OpenRefusal>;
 
-    /// Lists what `user` opened in the active event: a page, which begins behind packet `after`. `None` if that
-    /// cannot be found out now.
+    /// Lists one page of what `user` opened in the active event, starting after the packet `after`. Returns
+    /// `None` if the list is unavailable right now.
     async fn packets(&self, user: &User, after: Option<PacketId>) -> Option<PacketList>;
 }

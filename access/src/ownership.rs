@@ -1,16 +1,18 @@
-//! Commands that say who may issue which records, and the system group's procedure that decides them (ADR 0066). Pure.
+//! The commands that determine who may issue which records, and the system group's procedure that decides
+//! them. This module is pure. See `docs/design/claims.md`.
 //!
 //! ```text
-//!   boot     the node's next boot epoch, with the key of its journal
-//!   claim    a place that nobody has claimed: by the node's last start, in the epoch of its active zone, for the event as it is
-//!   return   the rest of a claim of this node; the first one counts
-//!   event    activate, steer, close or end, by the rules of `lifecycle`, if the record is still the one that was seen
+//!   boot     takes the node's next boot epoch, and registers the key of its journal
+//!   claim    takes an unclaimed place, if the boot epoch, the active zone's epoch and the event are current
+//!   return   gives back the rest of this node's claim; only the first return counts
+//!   event    activates, steers, closes or ends the event (see `lifecycle`), if its record is unchanged
 //! ```
-//! Invariant: in a running group nothing else changes these records, and the machine encodes them. Every version
-//! has to read them, and the record of a zone, as this one does (ADR 0029).
+//! Invariant: in a running group, only this procedure changes these records, and the state machine encodes
+//! them. Members of different releases apply the same log. So every release must interpret these records, and
+//! a zone's record, exactly as this one does.
 //!
-//! Not here: whether a command comes from the node that it names (crate `node`), and whether ranges fit each other
-//! (`ticket::claims`).
+//! The crate `node` checks that a command comes from the node that it names. `ticket::claims` resolves
+//! overlapping ranges.
 
 use std::error::Error;
 
@@ -42,7 +44,7 @@ pub const OWNERSHIP: Procedure = Procedure {
     decide,
 };
 
-/// Command as it stands in the log: JSON, like the records.
+/// A command as stored in the log. Like the records, it is JSON.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Command {
@@ -66,9 +68,9 @@ pub enum Step {
 #[serde(rename_all = "lowercase")]
 pub enum Answer {
     Done,
-    /// Claim that stands at this place already, perhaps from an earlier sending.
+    /// The claim that already exists at this place, possibly from an earlier attempt.
     Claimed(ClaimRecord),
-    /// Not done, and never will be: the event, the zone or the node's boot epoch is another.
+    /// Not done, and never will be: the event, the zone or the node's boot epoch has changed.
     Outdated,
 }
 

@@ -1,14 +1,17 @@
-//! How fast packets leave: the release of a slot and the quota of a node, as arithmetic.
+//! The arithmetic of how fast packets are issued: the release of a slot, and the quota of a node.
 //!
-//! Packets leave evenly, and `finish_percent` says by when everything is out. A change of pace applies to what is
-//! left, from the moment of the change on: no jump, no standstill.
+//! Packets are released evenly, and `finish_percent` says by when all of them are out. A change of pace
+//! applies to the remaining packets from that moment on, so the release neither jumps nor stalls.
 //!
-//! It runs over a *sequence*: all records of one home node in one slot, file after file. Record p of n is due when
-//! the released share reaches p/n. The quota is the generic cell rate algorithm: one number, the time at which the
-//! bucket would be level again, moves forward by the emission interval with every packet.
+//! The release runs over a *sequence*: all records of one home node in one slot, file after file. Record p of
+//! n is due when the released share reaches p/n.
 //!
-//! Invariant: what is released never exceeds the sequence and never shrinks while the event's record and the clock
-//! stand; a quota of `n` lets at most `n` packets and one burst through per second.
+//! The quota is a leaky bucket, implemented as the generic cell rate algorithm. Its state is one number: the
+//! time at which the bucket would be empty again. Each packet moves that time forward by the emission
+//! interval.
+//!
+//! Invariants: the released share never exceeds the sequence, and never shrinks unless the event's record
+//! changes or the clock goes back. A quota of `n` lets at most `n` packets plus one burst through per second.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -25,7 +28,7 @@ const BILLION: u64 = 1_000_000_000;
 pub struct Pace {
     pub start: UnixMs,
     pub end: UnixMs,
-    /// Time from which records are released, and the share that was before.
+    /// Time from which records are released, and the share that was released before it.
     since: (UnixMs, Share),
     /// Speeds in order of time. The first holds from the beginning.
     legs: Vec<Leg>,
@@ -49,7 +52,8 @@ impl Share {
         self.0
     }
 
-    /// Returns this share of `count` records, rounded up: a single one is not held back until the end.
+    /// Returns this share of `count` records. It rounds up, so that a lone record is not held back until the
+    /// end.
     pub fn of(self, count: u32) -> u32 {
         // At most 2^32 times a billion, which fits.
         let records = (self.0 * u64::from(count)).div_ceil(BILLION);
@@ -59,7 +63,7 @@ impl Share {
     }
 }
 
-/// Share of one pace at the millisecond that was last asked for: a crowd asks hundreds of times in each.
+/// Cache of the share in the most recent millisecond. A crowd asks for it hundreds of times a millisecond.
 #[derive(Debug, Default)]
 pub(crate) struct LastShare(AtomicU64);
 
@@ -79,7 +83,7 @@ impl LastShare {
 }
 
 impl Pace {
-    /// Returns the release of `window` as `event` says.
+    /// Returns the release schedule of `window` under the rules of `event`.
     pub fn new(event: &EventRecord, window: &SlotWindow) -> Pace {
         let steering = &event.steering;
         let leg = |from, rules: &Rules| {
@@ -104,7 +108,7 @@ impl Pace {
         released
     }
 
-    /// Returns the share at `now` if what was left at `at` is released at one speed since.
+    /// Returns the share at `now`, if the remainder at `at` has been released at one speed since.
     fn run(&self, leg: Leg, (at, released): (UnixMs, Share), now: UnixMs) -> Share {
         assert!(at < now, "a release that runs backwards");
         let left_ms = self.end.0.saturating_sub(at.0);
@@ -139,9 +143,11 @@ impl Pace {
     }
 }
 
-/// Returns how long it takes at the speed of the plan to release what is left, in a slot of `length_ms` that ends
-/// in `left_ms`. The reserve at the slot's end stays where it is, whatever was changed meanwhile; what begins within
-/// or shortly before it takes half of the time that is left.
+/// Returns how long it takes to release the remaining packets at the planned pace. The slot lasts `length_ms`
+/// and ends in `left_ms`.
+///
+/// The reserve at the end of the slot stays in place, whatever was changed. A release that begins in the
+/// reserve, or shortly before it, takes half of the remaining time.
 pub fn release_ms(length_ms: u64, left_ms: u64, finish_percent: u32) -> u64 {
     assert!(finish_percent <= 100, "everything is released within the slot: {finish_percent} %");
     let part = |whole_ms: u64, percent: u32| {
@@ -161,14 +167,15 @@ fn since(event: &EventRecord, window: &SlotWindow) -> (UnixMs, Share) {
     (event.steering.resumes_ms.map_or(at, |resumes| at.max(resumes)), share)
 }
 
-/// Returns the share of `window` that has been released at `now`. Nothing is while the event issues nothing.
+/// Returns the share of `window` that has been released at `now`. It does not grow while the event issues
+/// nothing.
 pub fn released(event: &EventRecord, window: &SlotWindow, now: UnixMs) -> Share {
     let (_, released_before) = since(event, window);
     if event.issues(now) { Pace::new(event, window).share(now) } else { released_before }
 }
 
-/// Takes one packet from the quota. `level_at_ns` is the state; the answer is its new value, or
-/// nothing when the quota is used up for now. Times count from any fixed moment.
+/// Takes one packet from the quota. `level_at_ns` is the bucket's state. Returns the new state, or `None` if
+/// the quota is exhausted for now. Times count from any fixed moment.
 #[must_use]
 pub fn admit(level_at_ns: u64, now_ns: u64, quota_per_s: u32) -> Option<u64> {
     if quota_per_s == 0 {

@@ -1,6 +1,8 @@
-//! Packets of one user in the running slot and on its day, by which a shake holds back what could not be opened.
+//! Counts one user's packets in the running slot and on its day. A shake uses the counts to withhold packets
+//! that the user could not open.
 //!
-//! Invariant: counts are never too high. Those of another slot or day are forgotten; the queue still has them.
+//! Invariant: the counts are never too high. Counts of another slot or day are dropped; the queue still has
+//! them.
 
 use ticket::id::SlotNo;
 use ticket::user_limits::UserLimits;

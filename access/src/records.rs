@@ -1,12 +1,12 @@
-//! The cluster's own records in KvSvr, and the [`View`] of them that an access node decides by.
+//! Reads and writes the cluster's own records in KvSvr. An access node decides by a [`View`] of them.
 //!
-//! A view is read whole or not at all: if any part fails, the old one stays and grows older. Its parts may stem from
-//! different revisions; that is enough, because each write names the revisions that it was decided from. Claims are
-//! too many to be read again and again: they are loaded at one revision and followed from there.
+//! A view is read completely or not at all: if any part fails, the old view stays. Its parts may come from
+//! different revisions. That is safe, because each write is conditional on the revisions that it saw. There
+//! are too many claims to poll, so they are loaded at one revision and watched from there.
 //!
-//! Invariants: a value that cannot be read is never taken for an absent one, and no write replaces a record that its
-//! writer has not seen. A boot epoch is used by one process only: it owns the process's claims, and is the part of
-//! every seal's nonce that no other start shares.
+//! Invariants: an unreadable value is never treated as absent. No write replaces a record that its writer has
+//! not seen. Only one process uses a boot epoch. The epoch owns that process's claims, and makes its nonces
+//! differ from those of every other start.
 
 use std::collections::BTreeMap;
 use std::str::FromStr;
@@ -49,7 +49,7 @@ pub struct Versioned<T> {
 pub enum RecordError {
     #[error(transparent)]
     Kv(#[from] KvError),
-    /// A key or a value makes no sense.
+    /// A key or a value cannot be parsed.
     #[error("{0}")]
     Unreadable(String),
 }
@@ -104,7 +104,7 @@ pub async fn slot_claims(
     Ok((claims, page))
 }
 
-/// Returns the condition that a record is still the one of this revision; `None` for absent.
+/// Returns the condition that a record still has this revision. `None` requires it to be absent.
 pub fn unchanged(key: impl Into<Bytes>, revision: Option<i64>) -> Compare {
     match revision {
         Some(revision) => Compare::ModRevision(key.into(), revision),
@@ -116,7 +116,7 @@ pub fn put<T: Serialize>(key: impl Into<Bytes>, record: &T) -> ControlOp {
     ControlOp::Put(key.into(), encode(record).into())
 }
 
-/// Writes `record` and `others` if the record is still the one of `revision`. Returns true if it stands there now.
+/// Writes `record` and `others` if the key still has `revision`. Returns true if `record` is now stored.
 pub async fn compare_and_set<T: Serialize>(
     kv: &dyn Kv,
     key: &str,
@@ -132,15 +132,15 @@ pub async fn compare_and_set<T: Serialize>(
     Ok(outcome.succeeded || found.is_some_and(|pair| pair.value == encode(record)))
 }
 
-/// Makes a conditional write, and sends it again while it is not answered. [`KvError::Unavailable`] says that no
-/// sending was done, [`KvError::Unknown`] that one may have been.
+/// Makes a conditional write, and retries it while it is unanswered. [`KvError::Unavailable`] means that no
+/// attempt took effect, and [`KvError::Unknown`] that one may have.
 pub async fn write(kv: &dyn Kv, compares: Vec<Compare>, ops: Vec<ControlOp>) -> Result<TxnOutcome, KvError> {
     assert!(!compares.is_empty(), "a write without a condition may not be sent again");
     resend(|| kv.txn(compares.clone(), ops.clone())).await
 }
 
-/// Has the system group change the event, if its record is still the one of `revision`; as [`write()`] sends it. Returns true
-/// if `record` stands there now.
+/// Asks the system group to change the event if its record still has `revision`, retrying as [`write()`]
+/// does. Returns true if `record` is now stored.
 pub async fn change_event(
     kv: &dyn Kv,
     node: NodeId,
@@ -153,7 +153,7 @@ pub async fn change_event(
     Ok(resend(|| execute(kv, node, record.build, step.clone())).await? == Answer::Done)
 }
 
-/// Sends a write again while its outcome is not known, or the store away. It must do nothing twice.
+/// Retries a write while its outcome is unknown or the store is unavailable. The write must be idempotent.
 pub async fn resend<T, F: Future<Output = Result<T, KvError>>>(send: impl Fn() -> F) -> Result<T, KvError> {
     let mut failure = KvError::Unavailable("the write was never sent".to_owned());
     for _ in 0..WRITES_MAX {
@@ -203,8 +203,8 @@ pub async fn execute(kv: &dyn Kv, node: NodeId, build: BuildId, step: Step) -> R
         .map_err(|error| KvError::Unknown(format!("the answer cannot be read: {error}")))
 }
 
-/// Takes the next boot epoch of `node`, and registers the `key` of its journal of `build`. Only a definite success counts:
-/// after an error the next attempt reads again.
+/// Takes the next boot epoch of `node`, and registers the `key` that verifies its journal of `build`. Only a
+/// definite success counts. After an error, the next attempt reads the epoch again.
 pub(crate) async fn take_boot_epoch(
     kv: &dyn Kv,
     node: NodeId,
@@ -226,8 +226,8 @@ pub(crate) struct Follower {
     watch: Option<BoxStream<'static, Result<WatchBatch, WatchEnd>>>,
 }
 
-/// Keeps the call of a watch that is under way. One that is given up begins to connect anew, and a busy driver would
-/// give up each before its answer.
+/// Turns a watch into a stream that keeps its pending call. A cancelled call would reconnect, and a busy
+/// driver would cancel each one before its answer arrived.
 fn batches(watch: Box<dyn Watch>) -> BoxStream<'static, Result<WatchBatch, WatchEnd>> {
     stream::unfold(watch, async |mut watch| Some((watch.next().await, watch))).boxed()
 }
@@ -256,7 +256,7 @@ impl Follower {
         }
     }
 
-    /// Waits for claims of others and takes them in. May be given up and called again.
+    /// Waits for other nodes' claims and applies them. This is cancel-safe.
     pub async fn follow(&mut self) {
         let Some(watch) = &mut self.watch else { return std::future::pending().await };
         match watch.next().await.expect("the stream has no end") {

@@ -1,4 +1,5 @@
-//! Rules of one shake, which `issuer` applies in this order. Pure: all they depend on is in [`Facts`] and its [`Terms`].
+//! The rules of one shake, which `issuer` applies in this order. They are pure: they depend only on [`Facts`]
+//! and its [`Terms`].
 //!
 //! ```text
 //!   no slot runs ................ closed, and when the next one starts
@@ -10,8 +11,8 @@
 //!   records are being claimed ... throttled for a moment
 //!   otherwise ................... a packet
 //! ```
-//! The order matters: what costs nothing and protects most comes first, so a crowd outside the
-//! slot or a hammering client never reaches the records.
+//! The cheapest and most protective checks come first. So a crowd outside a slot, or a client that shakes too
+//! fast, never reaches the records.
 //!
 //! Invariant: a packet is issued only while a slot runs, to a user below the limits of event, day and slot.
 
@@ -41,10 +42,10 @@ pub(crate) struct Look {
     pub sponsor: String,
 }
 
-/// Rules and plan as they are now. Made again when either changes or a time passes at which they do, never for a shake.
+/// The current rules combined with the plan. They are rebuilt when either changes, never for a single shake.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Terms {
-    /// Rules in force, less what their degrade level gives up.
+    /// The rules in force, with their degrade level applied.
     pub rules: Rules,
     /// Limits of the plan, as the rules lower them.
     pub limits: UserLimits,
@@ -60,7 +61,7 @@ pub struct Terms {
 }
 
 impl Terms {
-    /// Completes the rules that `event` has at `now` by what `roster` says.
+    /// Combines the rules of `event` at `now` with the plan in `roster`.
     pub fn new(event: &EventRecord, roster: &Roster, node: NodeId, now: UnixMs) -> Terms {
         let rules = event.steering.rules.at(now).degraded();
         let mut pages = BTreeMap::new();
@@ -104,7 +105,7 @@ impl Terms {
             || armed(Mutant::FilesIgnored)
     }
 
-    /// Returns the page for a draw among those that may be shown; `None` is plain nothing.
+    /// Picks a page by weight among those that may be shown. `draw` is a random number. `None` means no page.
     pub fn consolation(&self, draw: u64, may_show: impl Fn(&str) -> bool) -> Option<&str> {
         let (percent, draw) = split(draw, 100);
         if percent < u64::from(self.rules.nothing_percent) || self.pages.is_empty() {
@@ -133,7 +134,7 @@ fn page_sponsors(roster: &Roster) -> BTreeMap<String, String> {
     named.collect()
 }
 
-/// Draws one of `count` numbers, and returns the chance that is left as another draw.
+/// Picks one of `count` numbers with `draw`. Also returns the remaining randomness as a new draw.
 fn split(draw: u64, count: u64) -> (u64, u64) {
     // The high bits of a 64-bit draw scale without the bias of a remainder.
     let scaled = u128::from(draw) * u128::from(count);
@@ -150,12 +151,12 @@ pub struct Facts<'a> {
     pub resources: u32,
     /// Time since this user's last shake, if the node remembers it.
     pub since_last_ms: Option<u64>,
-    /// Packets this user has had: the most that the node or the user's own history says.
+    /// Packets that this user has had: the higher of the node's count and the user's history.
     pub claims: u32,
     /// Part of them in the running slot, and on its day.
     pub periods: PeriodClaims,
     pub quota_open: bool,
-    /// 64 bits of chance, for the page.
+    /// 64 random bits that select the page.
     pub draw: u64,
 }
 
@@ -182,7 +183,7 @@ pub fn is_eligible(facts: &Facts<'_>) -> bool {
         && facts.quota_open
 }
 
-/// Returns the page for a shake that wins no packet; `None` is plain nothing.
+/// Returns the page for a shake that wins no packet. `None` means no page.
 pub fn consolation<'a>(facts: &Facts<'a>) -> Option<&'a str> {
     let may_show = |page: &str| facts.terms.can_show(page, facts.resources) && facts.exposures.may_show(page);
     facts.terms.consolation(facts.draw, may_show)

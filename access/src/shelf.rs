@@ -1,12 +1,13 @@
-//! Stock and demand between issuer and driver: ranges this node issues from, in memory, and what users ask for.
+//! The stock and the demand that the issuer and the driver share. The shelf holds the claimed ranges in
+//! memory.
 //!
 //! The claim in the store is the reservation, so a crash skips what was not issued and never repeats a record.
 //!
-//! An *eligible* shake is one that wins if the node has stock. Its rate decides how much the node claims; an
-//! eligible shake that found nothing although something could be claimed wakes the driver at once.
+//! An *eligible* shake is one that wins if the node has stock. The rate of such shakes decides how much the
+//! node claims. If one finds no stock although some could be claimed, it wakes the driver at once.
 //!
-//! Invariants: an index leaves once, only while it is due, and never after the range was closed. Without an eligible
-//! shake during two leads the demand is 0.
+//! Invariants: an index is issued at most once, only when it is due, and never after its range is closed. The
+//! demand is 0 after two leads without an eligible shake.
 
 mod cursor;
 
@@ -45,12 +46,12 @@ impl ShelfRange {
         self.cursor.position()
     }
 
-    /// Returns the number of records that are due at this share of the slot and have not left.
+    /// Returns the number of unissued records that are due at this share of the slot.
     pub fn ready(&self, share: Share) -> u32 {
         self.due_to(share).saturating_sub(self.position())
     }
 
-    /// Returns the number of records that have not left and fall due after this share of the slot.
+    /// Returns the number of unissued records that fall due after this share of the slot.
     pub fn ahead(&self, share: Share) -> u32 {
         self.to - self.due_to(share).max(self.position())
     }
@@ -63,7 +64,7 @@ impl ShelfRange {
         Some(index)
     }
 
-    /// Lets nothing leave any more; returns the first index that has not left and never will.
+    /// Closes the range, and returns the first index that was not issued from it.
     pub fn close(&self) -> u32 {
         let first = self.cursor.close();
         assert!(self.place.from <= first, "a position outside the claim");
@@ -96,7 +97,7 @@ impl Demand {
         claimable
     }
 
-    /// Sets when something could be claimed next; `None`: nothing, or the store does not answer.
+    /// Sets when the next claim is possible. `None` means that nothing is left or the store does not answer.
     pub fn set_claimable_at(&self, at: Option<UnixMs>) {
         self.claimable_at_ms.store(at.map_or(0, |at| at.0.max(1)), Ordering::Relaxed);
     }
@@ -121,8 +122,8 @@ struct Mark {
 }
 
 impl Meter {
-    /// Returns how many packets users will ask for within a lead, if they go on as they did during the last
-    /// one. Call it at least twice a lead. Times count from any fixed moment.
+    /// Returns how many packets users will request within one lead, at the rate of the last lead. Call it at
+    /// least twice per lead. Times count from any fixed moment.
     pub fn read(&mut self, now_ms: u64, eligible: u64, lead_ms: u64) -> u32 {
         assert!(0 < lead_ms, "a lead without time");
         if self.last_eligible < eligible {

@@ -1,7 +1,7 @@
 //! Status of an access node, for people and for other nodes.
 //!
-//! Invariants: every shake and every open that was answered is counted once, under its answer or as shed; `issued`
-//! counts what this process sealed; what a crash skipped is never in it.
+//! Invariants: every answered shake and open is counted once, under its outcome or as shed. `issued` counts
+//! what this process sealed, and never includes records that a crash skipped.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -32,7 +32,7 @@ pub struct SlotStatus {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct NodeStatus {
-    /// False if it only passes calls on to a service that opens packets.
+    /// False if the node only forwards calls to a service that opens packets.
     pub issues: bool,
     /// Epoch that its claims and tickets name; none while it cannot seal.
     pub boot_epoch: Option<u32>,
@@ -45,7 +45,7 @@ pub struct NodeStatus {
     pub build: Option<BuildId>,
     /// Age of its last reading of the store; none before the first.
     pub view_age_ms: Option<u64>,
-    /// True once it knows which sessions count.
+    /// True once the node has read the session keys.
     pub knows_sessions: bool,
     pub slot: Option<SlotNo>,
     /// True while packets of that slot are still to be released.
@@ -74,19 +74,19 @@ pub(crate) struct StatusSnapshot {
     pub build: Option<BuildId>,
     /// Record of that event, also while its build is not loaded here.
     pub record: Option<Arc<EventRecord>>,
-    /// Rules in force, less what their degrade level gives up. Nodes that only open have them, too.
+    /// The rules in force, with their degrade level applied. Nodes that only open have them too.
     pub rules: Rules,
     /// `None` before the first version is published.
     pub resources: Option<Arc<ResourceRecord>>,
-    /// `None` before the store has shown which sessions count.
+    /// `None` before the node has read the session keys.
     pub sessions: Option<Arc<SessionRecord>>,
     /// `None` while the cluster takes no users with names.
     pub name_key: Option<NameKey>,
-    /// True if countersigned sessions count: the store has shown that no node's keys have leaked.
+    /// True if countersignatures are trusted: the store has shown that no node's keys have leaked.
     pub trusts: bool,
     /// Uptime at the last good reading of the store.
     pub viewed_at: Option<Duration>,
-    /// Records that left from ranges which are gone from the shelf.
+    /// Records issued from ranges that are no longer on the shelf.
     pub issued: BTreeMap<SlotNo, u64>,
     pub shelf: Vec<Arc<ShelfRange>>,
     pub problems: Vec<String>,
@@ -126,7 +126,7 @@ pub(crate) struct Counters {
     claims: [AtomicU64; CLAIMS.len()],
     pub repeated: AtomicU64,
     pub spoiled: AtomicU64,
-    /// Records that left without an entry in the journal.
+    /// Records that were issued without a journal entry.
     pub unjournalled: AtomicU64,
     pub history_rejected: AtomicU64,
     /// By reason, see [`Rejection::REASONS`].
@@ -150,14 +150,14 @@ pub struct CounterReadings {
     /// Lost tickets that were issued again; their shakes count as packets, too.
     pub repeated: u64,
     pub spoiled: u64,
-    /// Records that left without an entry in the journal, because the disk took none.
+    /// Records that were issued without a journal entry, because the disk was full or too slow.
     pub unjournalled: u64,
     pub history_rejected: u64,
     /// Calls without a valid session token.
     pub unauthorized: u64,
     /// The same calls, by reason.
     pub token_rejections: BTreeMap<&'static str, u64>,
-    /// Lists of packets that were admitted and not made.
+    /// Requests for a packet list that were admitted but failed.
     pub lists_failed: u64,
     /// Calls that were not admitted, by class.
     pub shed: BTreeMap<&'static str, u64>,

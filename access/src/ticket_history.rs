@@ -1,4 +1,5 @@
-//! Ticket history: the client carries a count of its packets, so that any node can keep to the limit without a call.
+//! The ticket history. The client carries a signed count of its packets, so any node can enforce the limits
+//! without a remote call.
 //!
 //! ```text
 //!   0  version 3 | 1  claims u32 | 5  last ticket: node u16, boot epoch u32, counter u48 | 17  MAC 16    = 33 bytes
@@ -9,9 +10,10 @@
 //! ```
 //! Version 4 is for events that limit slots or days.
 //!
-//! Sent to clients as base64url without padding. A history that names a ticket shows that its user received it: both
-//! travel in one answer. A client may drop it or bring an old one; then the node's own user state and the settlement
-//! keep to the limit.
+//! Clients receive it as base64url without padding. A history and its ticket travel in one answer, so a
+//! history that names a ticket proves that the user received it. A client may drop its history or present an
+//! old one. The node's user state and settlement then enforce the limits. Such a user may win one packet at
+//! each node, and learns of the limit when opening it.
 //!
 //! Invariant: a history that verifies was written by a node of this event for this user.
 
@@ -77,7 +79,8 @@ impl HistorySealer {
         URL_SAFE_NO_PAD.encode_to_string(&bytes[..body_len + MAC_LEN])
     }
 
-    /// Reads the text that a client carried; `None` when it is altered, or of another user, event or build.
+    /// Verifies and decodes a client's history. Returns `None` if it was altered, or belongs to another user,
+    /// event or build.
     pub fn open(&self, user: UserId, text: &str) -> Option<TicketHistory> {
         if HISTORY_LEN_MAX / 3 * 4 < text.len() {
             return None;

@@ -1,6 +1,8 @@
-//! State that a node keeps per user of a build. Each shard keeps two generations of at most half its share: when the
-//! young one is full it becomes the old one, and the old one is forgotten whole, at constant cost and without a list to
-//! maintain. What the shard's users were issued waits here for the journal, so that a shake takes one lock.
+//! The state that a node keeps for each user of a build.
+//!
+//! Each shard keeps a young and an old generation, each with up to half of the shard's capacity. When the
+//! young generation is full, it replaces the old one. This evicts users at constant cost and without an LRU
+//! list. A shard also buffers its users' journal entries, so a shake takes only one lock.
 //!
 //! A clean stop saves the last tickets, for users who lost an answer right before it:
 //! ```text
@@ -8,8 +10,9 @@
 //! ```
 //! Numbers are big-endian. The check is the beginning of BLAKE3 over everything before it.
 //!
-//! Invariant: memory is at most the capacity it was made with; what is forgotten only loosens this node's limit, never
-//! the settlement's. A file is read by one start only: a later one would give out tickets that were opened since.
+//! Invariants: memory never exceeds the configured capacity. Evicting a user loosens only this node's limits,
+//! never those of settlement. Only one start reads a saved file, because a later start would resend tickets
+//! that have been opened since.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasherDefault, Hasher};
@@ -46,7 +49,7 @@ pub struct UserState {
     pub pending: Option<Box<PendingTicket>>,
 }
 
-/// Ticket that a node issues again until the user has opened it or has shown that it was received.
+/// A ticket that the node resends until the user opens it or shows that it arrived.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PendingTicket {
     /// Its bytes, the same each time.
@@ -73,8 +76,8 @@ impl UserState {
     }
 }
 
-/// Hash of a user, cheaper than that of the standard library: login services number users, who cannot choose to meet in
-/// one place of a table.
+/// A cheaper hash than the standard library's. It is safe because users cannot choose their numbers to cause
+/// collisions.
 #[derive(Default)]
 struct UserHash(u64);
 
@@ -118,7 +121,7 @@ impl UserStates {
         UserStates { shards: (0..SHARDS).map(|_| Locked::default()).collect(), generation_max }
     }
 
-    /// Calls `change` with the state of a user and what waits for the journal, and remembers both.
+    /// Calls `change` with a user's state and the shard's pending journal entries, under the shard's lock.
     #[inline]
     pub fn with<R>(
         &self,
@@ -178,7 +181,7 @@ impl UserStates {
         disk.publish(&dir.join(FILE_NAME), &encode(build, &users))
     }
 
-    /// Remembers the users of `build` whose tickets were saved in `dir`; the file is gone then.
+    /// Restores the pending tickets of `build` that were saved in `dir`, and deletes the file.
     pub fn restore(&self, disk: &dyn Disk, dir: &Path, build: BuildId) -> io::Result<()> {
         let path = dir.join(FILE_NAME);
         if !disk.exists(&path) {

@@ -1,8 +1,12 @@
-//! Client of the edge: knows the nodes of all zones, and speaks for one user or many.
+//! The client of the edge. It knows the nodes of all zones, and acts for one user or many.
 //!
-//! Invariants: no shake leaves before its user has rested as long as the nodes asked for; a ticket is opened for whom
-//! it was issued to, or the node refuses it, so an open may be repeated anywhere; of downloads only what the cluster's
-//! key has signed is reported as complete.
+//! If a node is unreachable, silent or busy, the client asks another. A shake is not repeated after a lost
+//! answer, because another node would issue another packet. Instead, the user's next shake goes to the same
+//! node, which resends the lost ticket. The user waits up to 30 seconds for that node while it is busy.
+//!
+//! Invariants: no shake is sent before its user has waited as long as the nodes asked. A ticket opens only
+//! for its user, so an open may be repeated at any node. A download is reported as complete only if the
+//! cluster's key signed its digest.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -32,19 +36,19 @@ use crate::wire::{
 
 /// Time that a node has for one answer.
 pub(crate) const ANSWER_WITHIN: Duration = Duration::from_secs(3);
-/// Bytes of a file that one request asks for: as many as a node sends in one turn. At a busy node a second turn would
-/// not come within [`ANSWER_WITHIN`].
+/// Bytes that one download request asks for, which is one piece at the node. A busy node would not send a
+/// second piece within [`ANSWER_WITHIN`].
 const RANGE_BYTES: u64 = 64 << 10;
 /// Longest time for which a user waits for a busy node that may hold a lost ticket. A node's level can exclude the same
 /// users for an hour.
 const LOST_TICKET_WAIT_MAX: Duration = Duration::from_secs(30);
-/// Has another node asked, since this one's answer is of no use.
+/// Error that makes the client ask another node, because this node's answer is unusable.
 const ELSEWHERE: CallError = CallError::Busy { retry_after: RETRY_AFTER };
 
 /// One request to one node.
 pub struct Request<'a> {
     pub user: UserId,
-    /// Place of the node among the client's edges.
+    /// Index of the node among the client's edges.
     pub node: usize,
     pub path: &'a str,
     /// JSON; empty for a `GET`.
@@ -54,7 +58,7 @@ pub struct Request<'a> {
     pub range: Option<Range<u64>>,
 }
 
-/// Way by which requests reach the nodes.
+/// The means by which requests reach the nodes. Implement it to observe or alter every request.
 #[async_trait]
 pub trait Transport: Send {
     async fn send(&mut self, request: &Request<'_>) -> Result<Answer, HttpError>;
@@ -85,7 +89,7 @@ impl Transport for Connections {
 pub struct Session {
     /// The user's number, or a stand-in if the token shows none. It spreads users over nodes and links.
     pub user: UserId,
-    /// Place of the node that is asked first, counted around. Without a change users are spread over all.
+    /// Index of the node that is asked first, modulo their number. The default spreads users over all nodes.
     pub near: usize,
     /// Shows nodes which packets the user has received.
     pub history: Option<String>,
@@ -99,7 +103,7 @@ pub struct Session {
     unanswered: Option<LostAnswer>,
 }
 
-/// Lost answer to a shake. Only its node can give that ticket again, so the next shake goes there.
+/// A lost answer to a shake. Only the same node can resend that ticket, so the next shake goes there.
 #[derive(Clone, Copy)]
 struct LostAnswer {
     node: usize,
@@ -143,7 +147,7 @@ struct Call<'a> {
     class: Class,
     path: &'a str,
     body: Bytes,
-    /// Time for which the call is repeated while it is not known if it was done.
+    /// Time for which the call is retried while its outcome is unknown.
     patience: Duration,
     range: Option<Range<u64>>,
     /// Number of nodes from the user's nearest to the one that is asked first.
@@ -151,24 +155,26 @@ struct Call<'a> {
 }
 
 impl Client {
-    /// Makes a client of nodes with these edges (`host:port`), some in each zone.
+    /// Creates a client for these edge addresses (`host:port`). Include some from each zone.
+    ///
+    /// For TLS, pass an `AppNet` with the edges' CA. For a cluster with `--insecure`, pass `TcpNet` itself.
     pub fn new(net: Arc<dyn Net>, clock: Arc<dyn Clock>, edges: &[String]) -> Client {
         Client::over(Connections::new(&net, edges), edges.len(), clock)
     }
 }
 
 impl<T: Transport> Client<T> {
-    /// Makes a client of a number of `nodes`, which `transport` reaches.
+    /// Creates a client for `nodes` nodes that `transport` reaches.
     pub fn over(transport: T, nodes: usize, clock: Arc<dyn Clock>) -> Client<T> {
         Client { transport, nodes: vec![NodeView::default(); nodes], clock }
     }
 
-    /// Returns the time for which the user has to rest before the next shake.
+    /// Returns how long the user must wait before the next shake.
     pub fn rest(&self, session: &Session) -> Duration {
         session.rests_until.saturating_sub(self.clock.uptime())
     }
 
-    /// Shakes once. [`CallError::Busy`] if the user has to rest, also without asking a node.
+    /// Shakes once. Returns [`CallError::Busy`] without contacting a node if the user must still wait.
     pub async fn shake(&mut self, session: &mut Session) -> Result<Shaken, CallError> {
         let retry_after = self.rest(session);
         if !retry_after.is_zero() {
@@ -194,7 +200,8 @@ impl<T: Transport> Client<T> {
         shaken
     }
 
-    /// Opens a packet, and asks again for as long as `patience` while no node has confirmed or refused it.
+    /// Opens a packet, and retries for up to `patience` until a node confirms or refuses it. After
+    /// [`CallError::Unknown`], keep the ticket and open it again later.
     pub async fn open(
         &mut self,
         session: &mut Session,
@@ -205,7 +212,7 @@ impl<T: Transport> Client<T> {
         self.call(session, Call { class: Class::Open, body, patience, ..Call::to("/v1/open") }, read).await
     }
 
-    /// Lists the packets that the user opened, from the newest or from the one behind `after`.
+    /// Lists the packets that the user opened, newest first, starting after `after` if it is given.
     pub async fn packets(
         &mut self,
         session: &mut Session,
@@ -215,9 +222,10 @@ impl<T: Transport> Client<T> {
         self.call(session, Call::to(&format!("/v1/packets{query}")), read).await
     }
 
-    /// Returns the manifest of the resources that the user gets, and the time until the user's turn to download them.
-    /// `signer` is the cluster's `resource_public_key`. Refused with `not_found` as long as there are none. Links do not
-    /// carry resources.
+    /// Returns the user's resource manifest, and the time until the user should download its files.
+    ///
+    /// `signer` is the cluster's `resource_public_key`. The call is refused with `not_found` until resources
+    /// are rolled out. It is not available over links.
     pub async fn resources(
         &mut self,
         session: &mut Session,
@@ -227,8 +235,8 @@ impl<T: Transport> Client<T> {
         self.call(session, call, |answer| signed(served(answer)?, signer).ok_or(ELSEWHERE)).await
     }
 
-    /// Downloads the rest of a file of a manifest into `content`, range by range from any node, and checks its digest.
-    /// After [`CallError::Busy`], `content` is an unchecked prefix: pass it again to resume.
+    /// Downloads the rest of a file into `content`, in ranges of 64 KiB from any node, and checks its digest.
+    /// After [`CallError::Busy`], `content` is an unchecked prefix: wait, then pass it again to resume.
     pub async fn download(
         &mut self,
         session: &mut Session,
@@ -296,7 +304,7 @@ impl<T: Transport> Client<T> {
                 match read(&answer) {
                     Err(CallError::Unknown) => {
                         may_be_done = true;
-                        // Once in a row: a node that stands still must not keep the user from the others.
+                        // Only once in a row: a stalled node must not keep the user from the others.
                         if class == Class::Shake && silent != Some(node) {
                             let until = uptime + LOST_TICKET_WAIT_MAX;
                             session.unanswered = Some(LostAnswer { node, until, is_silent: true });

@@ -1,12 +1,12 @@
-//! Decides how a call goes on: whom to ask, what an answer settles, when to ask again.
+//! Decides how a call proceeds: which node to ask, what an answer means, and when to retry.
 //!
 //! ```text
-//!   answered, or refused for good .... done
-//!   busy, or not reached ............. the next node is asked
-//!   lost ............................. it may have been done: an open is repeated until its time is up, since it has
-//!                                      one result everywhere; another call ends, since another node may do it again
+//!   answered, or refused permanently ... done
+//!   busy or unreachable ................ ask the next node
+//!   answer lost, in an open ............ retry until the time is up: every node gives the same result
+//!   answer lost, in another call ....... stop: another node might perform it a second time
 //! ```
-//! Invariant: a call that may have been done never ends as [`CallError::Busy`].
+//! Invariant: a call that may have taken effect never ends as [`CallError::Busy`].
 
 use std::str::FromStr;
 use std::time::Duration;
@@ -19,11 +19,11 @@ use world::rng::mix;
 
 use crate::wire::{ErrorBody, ErrorDetail, LEVEL, UNKNOWN};
 
-/// Shortest time after which a call is repeated that all nodes have failed to answer.
+/// Minimum pause before a call that no node served is retried.
 pub(crate) const RETRY_AFTER: Duration = Duration::from_secs(1);
-/// That time doubles so often.
+/// Number of times that the pause doubles.
 const DOUBLINGS_MAX: u32 = 3;
-/// Time for which a node's level is believed: then one call finds out again.
+/// Time for which a node's level is trusted. After that, a call probes the node again.
 const HEARD_FOR: Duration = Duration::from_secs(1);
 /// Time for which a node that did not answer is asked after all others.
 const AVOIDED_FOR: Duration = Duration::from_secs(5);
@@ -31,19 +31,19 @@ const AVOIDED_FOR: Duration = Duration::from_secs(5);
 /// Reason why a call has no result.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CallError {
-    /// Nothing was done: all nodes are busy or away, or the user has to rest between two shakes.
+    /// Nothing was done: all nodes are busy or unreachable, or the user must wait between two shakes.
     #[error("the call was not served: all nodes are busy or unreachable, or the user must wait between shakes; retry in {} ms", .retry_after.as_millis())]
     Busy { retry_after: Duration },
-    /// Refused for good, for the reason that `code` names.
+    /// The call was refused permanently, for the reason that `code` names.
     #[error("{}: {}", .0.code, .0.message)]
     Refused(ErrorDetail),
-    /// No certain answer in time. The call may have been done: the same call again finds out.
+    /// No definite answer came in time. The call may have taken effect; repeat it to find out.
     #[error("no definite answer came in time, and the call may have succeeded: repeat it to find out")]
     Unknown,
 }
 
-/// Returns the pause before all nodes are asked again: longer after each round, and never the same for all users. The
-/// last round begins when the time is up; after it there is none.
+/// Returns the pause before all nodes are asked again. It grows with each round and has per-user jitter. The
+/// last round begins when the time is up, and after it the result is `None`.
 pub(crate) fn pause(retry_after: Duration, round: u32, user: UserId, left: Duration) -> Option<Duration> {
     let pause = retry_after.max(RETRY_AFTER * (1 << round.min(DOUBLINGS_MAX)));
     let percent = mix(user.0 ^ mix(round.into())) % 100;
@@ -82,8 +82,8 @@ pub(crate) fn header<T: FromStr>(headers: &HeaderMap, name: HeaderName) -> Optio
     headers.get(name)?.to_str().ok()?.parse().ok()
 }
 
-/// Returns the nodes that would admit a call, in the order in which to ask them: around from `near`, and last those
-/// that did not answer a moment ago.
+/// Returns the nodes that would admit a call, in the order in which to ask them. The order starts at `near`
+/// and wraps around. Nodes that recently failed to answer come last.
 pub(crate) fn order(nodes: &[NodeView], near: usize, priority: u16, uptime: Duration) -> Vec<usize> {
     let around = (0..nodes.len()).map(|step| (near % nodes.len() + step) % nodes.len());
     let mut order: Vec<usize> = around.filter(|node| nodes[*node].admits(priority, uptime)).collect();
@@ -91,12 +91,12 @@ pub(crate) fn order(nodes: &[NodeView], near: usize, priority: u16, uptime: Dura
     order
 }
 
-/// Reads an answer. One that no node can have given leaves open what was done.
+/// Parses an answer. A malformed one is [`CallError::Unknown`], because the call may have taken effect.
 pub fn read<T: DeserializeOwned>(answer: &Result<Answer, HttpError>) -> Result<T, CallError> {
     serde_json::from_slice(&served(answer)?.body).map_err(|_| CallError::Unknown)
 }
 
-/// Returns an answer that is no refusal.
+/// Returns the answer if it is a success, and otherwise the matching error.
 pub(crate) fn served(answer: &Result<Answer, HttpError>) -> Result<&Answer, CallError> {
     let answer = match answer {
         Ok(answer) => answer,

@@ -1,11 +1,11 @@
-//! What apps and nodes say to each other, and a client that says it.
+//! The messages between apps and access nodes, and a client that sends them.
 //!
 //! ```text
 //!   app ┬ client ┬ over HTTP, or over links ── edge of a node (crate access)
 //!       |        └ decide: whom to ask, what an answer settles, when to ask again
-//!       └ link ── a connection that stays open, on which the same node speaks by itself, too
+//!       └ link ── a connection that stays open, over which the node also pushes notifications
 //! ```
-//! Invariant: a call that may have been done is [`CallError::Unknown`], never an error that says it was not.
+//! Invariant: a call that may have taken effect ends as [`CallError::Unknown`], never as a definite failure.
 
 mod client;
 mod decide;

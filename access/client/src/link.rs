@@ -1,8 +1,8 @@
-//! The long link: its messages (`proto/link.proto`), how they stand one behind the other, and an app's end.
+//! The long link: its messages (`proto/link.proto`), their framing, and the app's end of the connection.
 //!
 //! Invariant: no side reads more of a message than [`MESSAGE_BYTES_MAX`].
 //!
-//! Not here: choosing a node, and coming back when a link ends.
+//! Choosing a node and reconnecting are left to the caller.
 
 use std::io::{Error, ErrorKind, Result};
 
@@ -28,7 +28,7 @@ pub const MESSAGE_BYTES_MAX: usize = 16 << 10;
 const LENGTH_BYTES_MAX: usize = 3;
 const READ_BYTES: usize = 4 << 10;
 
-/// Takes the first message off `input`; `None` while its rest is awaited.
+/// Removes and returns the first message of `input`. Returns `None` while that message is incomplete.
 pub fn take_message<M: Message + Default>(input: &mut &[u8]) -> Result<Option<M>> {
     // The length, too, may have come in part.
     if input.len() < LENGTH_BYTES_MAX && input.iter().all(|byte| 0x80 <= *byte) {
@@ -45,12 +45,12 @@ pub fn take_message<M: Message + Default>(input: &mut &[u8]) -> Result<Option<M>
     Ok(Some(M::decode(message)?))
 }
 
-/// Appends a message behind its length.
+/// Appends a message, preceded by its length.
 pub fn put_message(message: &impl Message, output: &mut Vec<u8>) {
     message.encode_length_delimited(output).expect("memory takes it");
 }
 
-/// An app's end of a link that was welcomed.
+/// The app's end of a link that the node has accepted.
 pub struct Link {
     connection: Connection,
     /// Replies that were not asked for yet.
@@ -58,8 +58,8 @@ pub struct Link {
 }
 
 impl Link {
-    /// Says hello on a fresh connection. `ResourceBusy` if the node has no time now, `PermissionDenied` with its reason
-    /// if the hello is not welcome.
+    /// Sends the hello on a new connection. Fails with `ResourceBusy` if the node is overloaded, and with
+    /// `PermissionDenied` and the reason if it rejects the hello.
     pub async fn open(connection: Connection, token: &str) -> Result<(Link, pb::Welcome)> {
         let (link, reply) = Link::greet(connection, token).await?;
         match reply.body {
@@ -91,7 +91,7 @@ impl Link {
         self.connection.flush().await
     }
 
-    /// Returns the next reply, or what the node says by itself. Who stops waiting loses nothing.
+    /// Returns the next reply or notification. This is cancel-safe.
     pub async fn receive(&mut self) -> Result<pb::Reply> {
         loop {
             let mut rest = &self.input[..];

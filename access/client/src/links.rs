@@ -1,9 +1,10 @@
-//! Long links as the way of a client's requests: one for each user at each node, opened when needed. They
-//! send no heartbeats: a link that was idle for the time of one, dead or alive, is closed during a later call.
+//! A transport that sends a client's requests over long links. It opens one link per user and node, on
+//! demand. It sends no heartbeats: a link that has been idle for one heartbeat period is closed during a
+//! later call.
 //!
 //! Invariant: an answer says what the node would have said over HTTP.
 //!
-//! Not here: what nodes say by themselves. An app that wants to know holds a [`Link`].
+//! This transport ignores notifications. An app that needs them holds a [`Link`] itself.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -46,7 +47,7 @@ struct OpenLink {
 }
 
 impl Links {
-    /// Makes a way to nodes that take links at these addresses (`host:port`).
+    /// Creates a transport to nodes that accept links at these addresses (`host:port`).
     pub fn new(net: &Arc<dyn Net>, addresses: &[String]) -> Links {
         Links { net: Arc::clone(net), addresses: addresses.to_vec(), open: BTreeMap::new(), swept_at: None }
     }
@@ -63,7 +64,7 @@ impl Transport for Links {
         let call =
             call.ok_or_else(|| unreachable(format!("{} is not available over a long link", request.path)))?;
         let mut headers = HeaderMap::new();
-        // It is put back with its reply: whoever stops waiting leaves no link on which another one is due.
+        // The link is put back only with its reply. So a cancelled call leaves no link with a reply pending.
         let known = self.open.remove(&place).and_then(OpenLink::catch_up);
         let now = Instant::now();
         if self.swept_at.is_none_or(|at| SWEEP_EVERY <= now - at) {
@@ -109,7 +110,7 @@ async fn greet(net: &dyn Net, address: &str, token: &str) -> io::Result<(Link, R
 }
 
 impl OpenLink {
-    /// Skips what the node has said by itself. Returns `None` if it has ended the link.
+    /// Skips pending notifications. Returns `None` if the node has closed the link.
     fn catch_up(mut self) -> Option<OpenLink> {
         loop {
             // A timeout of zero would wait for the timer's next tick.

@@ -1,4 +1,5 @@
-//! Priorities of calls, by which a busy node chooses whom to serve, and the level by which it says so (ADR 0045).
+//! Priorities of calls. A busy node serves only calls at or above its level, and tells callers that level.
+//! See `docs/design/edge.md`.
 
 use ticket::id::UserId;
 use world::UnixMs;
@@ -8,7 +9,7 @@ use world::rng::mix;
 pub const GROUPS: u16 = 128;
 const HOUR_MS: u64 = 3_600_000;
 
-/// Classes of calls, those first that are refused first.
+/// Classes of calls, in the order in which they are refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Class {
     Other,

@@ -11,7 +11,7 @@ use ticket::record::Kind;
 use ticket::seal::{SEALED_LEN, Sealed};
 use world::UnixMs;
 
-/// Header of the answer to a call whose signature was checked: the token for all further calls, at any node.
+/// Reply header with the countersigned token. Use that token for all further calls, at any node.
 pub const SESSION_TOKEN: HeaderName = HeaderName::from_static("session-token");
 /// Lowest priority that the node admits. A reply without it comes from a node that admits all.
 pub const LEVEL: HeaderName = HeaderName::from_static("hongbao-level");
@@ -20,10 +20,10 @@ pub const INTERVAL: HeaderName = HeaderName::from_static("hongbao-interval-ms");
 
 /// Signature of the manifest of resources, as hex.
 pub const SIGNATURE: HeaderName = HeaderName::from_static("hongbao-signature");
-/// Time until this user's download of them begins.
+/// Time until this user should start to download the resources.
 pub const BEGIN: HeaderName = HeaderName::from_static("hongbao-begin-in-ms");
 
-/// Error code of an open that may have been done. After all others that may be repeated nothing was done.
+/// Error code of an open that may have taken effect. With any other retryable code, nothing was done.
 pub const UNKNOWN: &str = "unknown";
 
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -80,8 +80,8 @@ pub enum Shaken {
 }
 
 impl Shaken {
-    /// Returns the JSON that serde writes. A packet is put together here, without a look for characters to escape in its
-    /// ticket; a history must have none either.
+    /// Returns the same JSON as serde. A packet is assembled by hand, without escaping its ticket or history,
+    /// so the history must not contain characters that need escaping.
     pub fn to_json(&self) -> Vec<u8> {
         let Shaken::Packet(WonPacket { ticket, kind, page, sponsor, history }) = self else {
             return serde_json::to_vec(self).expect("it is plain data");
@@ -123,7 +123,7 @@ impl Shaken {
     }
 }
 
-/// Packet that was opened: it is the user's.
+/// A packet that was opened and belongs to the user.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "status", rename = "opened")]
 pub struct OpenedPacket {
@@ -139,7 +139,7 @@ pub struct PacketList {
     pub packets: Vec<ListedPacket>,
     /// True if the user has older ones.
     pub more: bool,
-    /// Only in a list of one page, and only at the node that issued it.
+    /// A packet that is won but not opened. Only the issuing node reports it, and only in a single-page list.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub won: Option<WonPacket>,
 }
@@ -198,12 +198,12 @@ pub fn ticket_text(ticket: &Sealed) -> String {
     URL_SAFE_NO_PAD.encode_to_string(ticket)
 }
 
-/// Reads a ticket; `None` if the text is none.
+/// Parses a ticket. Returns `None` if the text is not one.
 pub fn ticket_of(text: &str) -> Option<Sealed> {
     URL_SAFE_NO_PAD.decode_to_vec(text).ok()?.try_into().ok()
 }
 
-/// Returns the date of an instant; `None` beyond the calendar.
+/// Converts a time to a timestamp. Returns `None` if it is out of range.
 pub fn date(at: UnixMs) -> Option<Timestamp> {
     Timestamp::from_millisecond(i64::try_from(at.0).ok()?).ok()
 }

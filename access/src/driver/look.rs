@@ -1,6 +1,7 @@
-//! Reads of the records that a node follows. They run beside the driver's turns: no claim waits for one.
+//! Polls the records that a node follows. One poll is called a look. Looks run beside the driver's turns, so
+//! no claim waits for one.
 //!
-//! Invariant: one look at a time, so none is older than the one before it.
+//! Invariant: only one look runs at a time, so the results never go back in time.
 
 use std::sync::Arc;
 use std::time::Duration;

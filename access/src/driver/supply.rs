@@ -1,5 +1,5 @@
-//! The part of the driver that claims: what users ask for, one claim at a time. Records are read before they are
-//! claimed, and a claim whose outcome is unknown is sent again.
+//! The part of the driver that claims records to meet demand, one claim at a time. Records are read before
+//! they are claimed. A claim whose outcome is unknown is sent again.
 //!
 //! Invariant: no claim is decided while the outcome of the last one is unknown.
 
@@ -28,7 +28,7 @@ use world::blocking::off_the_scheduler;
 const LOAD_AHEAD_MS: u64 = 3_000;
 
 impl Serving {
-    /// Reads a range before it is claimed. The first range of a file costs a look at all of it.
+    /// Reads a range before it is claimed. The first read of a file verifies the whole file.
     fn read(
         &mut self,
         (disk, data_dir): (&dyn Disk, &Path),
@@ -49,7 +49,7 @@ impl Serving {
 }
 
 impl Driver {
-    /// Claims what users ask for; returns how long it lasts.
+    /// Claims records to meet the demand. Returns the time until the next decision.
     pub(super) async fn supply(&mut self) -> Result<Duration, String> {
         self.load_claims().await?;
         if self.is_outdated {
@@ -80,7 +80,7 @@ impl Driver {
         Ok(())
     }
 
-    /// Decides about the next claim, and how long nothing is to be decided.
+    /// Returns the next claim, if any, and the time until the next decision.
     fn decide(&mut self) -> (Decision, Duration) {
         let nothing = (Decision { target: None, claimable_at: None }, self.config.poll);
         let Some(window) = self.running().cloned() else { return nothing };
@@ -118,7 +118,8 @@ impl Driver {
             let pause = Duration::from_millis(lead_ms / 4).min(self.config.poll);
             return (decision, if claimable_in.is_zero() { pause } else { pause.min(claimable_in) });
         }
-        // Nobody asked for two leads: others shall have it. Without the store nobody else could.
+        // No user has asked for two leads, so return the stock to other nodes. If the store is unreachable
+        // they could not claim it, so keep it.
         if self.store_answers() && !armed(Mutant::ClaimAllDue) {
             self.close(|_| true);
         }
@@ -207,9 +208,9 @@ impl Driver {
             return self.returns.add(build, place, place.from, self.clock.now());
         }
         self.progress.claims_made += 1;
-        // The store decides the length. It is the one that was asked for, because no other claim is sent while
-        // one is in doubt. Were it another, by a thief of our certificate, only records that are ours and were read would
-        // leave.
+        // The store decides the length. It equals the requested one, because no other claim is sent while one
+        // is in doubt. If a stolen certificate wrote a different length, the clamp still issues only records
+        // that this node owns and has read.
         let to = record.to.clamp(place.from + 1, intent.record.to);
         tracing::debug!(slot = %place.slot, file = %place.file, from = place.from, to, "claimed");
         self.progress.last = Some((place, to));

@@ -1,9 +1,9 @@
 //! Admission at the edge: counts calls, measures how long they wait, and refuses those below the level.
 //!
-//! The wait is that in the line of users' sockets. The node's other threads have lines of their own, which fewer shakes
-//! do not shorten; where they take the processor, this one grows, too.
+//! The wait is measured in the queue of users' sockets. The node's other threads have their own queues, which
+//! fewer shakes would not shorten. If those threads take the processor, this queue grows too.
 //!
-//! Not seen: waits for other nodes. Opens under way have a limit of their own.
+//! Waits for other nodes are not measured. Opens in flight have their own limit.
 
 use std::cell::RefCell;
 use std::sync::Weak;
@@ -24,7 +24,7 @@ use crate::overload::{CLASSES, Interval, Overload, Throttle, WINDOW, floor};
 
 const LOOK_EVERY: Duration = Duration::from_millis(10);
 
-/// State of admission besides level and interval, which stand among the node's counters.
+/// Admission state other than the level and the interval, which are among the node's counters.
 #[derive(Default)]
 pub(super) struct Admission {
     /// Time that refused callers should rest at least.
@@ -38,13 +38,14 @@ pub(super) struct Admission {
 }
 
 impl Edge {
-    /// Counts a call and admits it, or returns the milliseconds after which its caller may ask again. The session is
-    /// read only if the level divides its class, and not checked: that comes later, and costs more.
+    /// Counts a call and admits it, or returns the milliseconds after which its caller may retry. The token
+    /// is read only if the level falls within the call's class. It is verified later, because that costs
+    /// more.
     pub(super) fn admit(&self, class: Class, authorization: Option<&[u8]>) -> Result<(), u64> {
         self.admit_user(class, || token::claimed_user(authorization?.rsplit(|byte| *byte == b' ').next()?))
     }
 
-    /// Does the same for a user that is known, or found when needed.
+    /// Admits a call as [`Edge::admit`] does. `user` is called only if the priority depends on it.
     pub(crate) fn admit_user(&self, class: Class, user: impl FnOnce() -> Option<UserId>) -> Result<(), u64> {
         let class = if armed(Mutant::OpensLast) && class == Class::Open { Class::Other } else { class };
         self.admission.calls[class as usize].fetch_add(1, Ordering::Relaxed);
@@ -60,7 +61,7 @@ impl Edge {
         }
         counters.shed[class as usize].fetch_add(1, Ordering::Relaxed);
         let rest_ms = self.admission.rest_ms.load(Ordering::Relaxed).max(1);
-        // They come back one by one.
+        // Add jitter, so that the callers do not return together.
         Err(rest_ms + mix(self.clock.uptime().as_nanos() as u64) % rest_ms)
     }
 
@@ -83,14 +84,14 @@ impl Edge {
         interval.of_reply(rule_ms.load(Ordering::Relaxed), draw)
     }
 
-    /// Adds what callers have to know of the node to a reply: its load, and event time, by which they wait for a slot.
+    /// Adds the node's load and the event time to a reply. Clients use the time to wait for a slot.
     pub(super) fn tell_state(&self, headers: &mut HeaderMap) {
         self.tell_load(headers);
         // Without it hyper tells the time of this machine, whose clock may be wrong.
         with_date(self.clock.now(), |date| drop(headers.insert(header::DATE, date.clone())));
     }
 
-    /// Adds the node's load if there is a reason.
+    /// Adds the level and the interval, unless they are zero.
     pub(super) fn tell_load(&self, headers: &mut HeaderMap) {
         for (name, value) in [(LEVEL, self.level().into()), (INTERVAL, self.interval_ms())] {
             if value != 0 {
@@ -171,8 +172,8 @@ pub(super) async fn keep_level(edge: Weak<Edge>, clock: Arc<dyn Clock>) {
     }
 }
 
-/// Admits requests before anything else looks at them. Probes, browsers' preflights and the page always pass: people
-/// open there what they have won, and to refuse a file costs as much as to send it.
+/// Admits or refuses a request before anything else looks at it. Health probes, preflights and the web page
+/// always pass: users need the page to open what they won, and refusing a file costs as much as sending it.
 pub(super) async fn admitted(State(edge): State<Arc<Edge>>, request: Request, next: Next) -> Response {
     let method = request.uri().path().strip_prefix(grpc::SERVICE);
     let is_grpc = method.is_some();

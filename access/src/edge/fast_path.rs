@@ -1,10 +1,11 @@
-//! The fast path of the edge: shakes and opens as apps send them, read and answered by their bytes.
+//! The fast path of the edge: parses and answers typical shakes and opens directly, without the router.
 //!
-//! Plain is a `POST` over HTTP/1.1 with a short body of a stated length, on a connection that goes on. Everything else is
-//! the router's; such a connection comes back from it after other requests of this kind, but not after odd ones.
+//! A *plain* request is an HTTP/1.1 `POST` with a short body of a stated length, on a keep-alive connection.
+//! The router handles everything else. It hands the connection back after an ordinary request to another
+//! path, but not after one with unusual framing.
 //!
-//! Invariant: a request gets the same bytes here as from the router: both ask the same functions of [`Edge`], and only
-//! the writing of a [`Reply`] is done here again.
+//! Invariant: a request gets the same bytes here as from the router. Both call the same functions of
+//! [`Edge`]; only the serialization of a [`Reply`] is duplicated here.
 
 use std::mem::MaybeUninit;
 use std::sync::Arc;
@@ -82,7 +83,7 @@ impl FastPath for PlainCalls {
     }
 }
 
-/// Returns the bytes that the fast path takes for the request that `input` begins with, or why it takes none.
+/// Returns the length of the plain request at the start of `input`, or why the fast path does not take it.
 pub fn plain_length(input: &[u8]) -> Result<usize, Taken> {
     parse(input).map(|request| request.length)
 }
@@ -142,7 +143,7 @@ fn number(digits: &[u8]) -> Option<usize> {
     is_short.then(|| digits.iter().fold(0, |number, digit| 10 * number + usize::from(digit - b'0')))
 }
 
-/// Writes a reply as the router's goes out: what [`Edge::tell_state`] adds comes last.
+/// Writes a reply exactly as the router does. The headers of [`Edge::tell_state`] come last.
 fn write(edge: &Edge, mut reply: Reply, now: UnixMs, output: &mut Vec<u8>) {
     edge.tell_load(&mut reply.headers);
     buffers::reserve(output);

@@ -1,6 +1,6 @@
-//! The calls in protobuf: their answers, which long links share, and gRPC at the edge's port.
+//! The calls in protobuf: gRPC on the edge's port, and the replies that it shares with long links.
 //!
-//! Invariant: a call is admitted and its session checked before its body is read, as those in JSON are.
+//! Invariant: as with JSON, a call is admitted and its session is checked before its body is read.
 
 use access_client::link::pb;
 use access_client::link::pb::calls_server::{Calls, CallsServer};
@@ -65,7 +65,7 @@ impl Calls for UserCalls {
 }
 
 impl Refusal {
-    /// Makes the status of gRPC. The same call may be repeated after this time, if at all.
+    /// Builds the gRPC status. A retryable call may be repeated after `retry_after_ms`.
     pub(super) fn status(self, retry_after_ms: u64) -> Status {
         let code = match self.http_status().as_u16() {
             _ if self.code == UNKNOWN => Code::Unknown,

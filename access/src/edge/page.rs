@@ -1,7 +1,7 @@
-//! The page on which people shake, and its files. Their source is in `page/`; it needs no build step.
+//! Serves the web page on which people shake, at `/`. Its source is in `page/` and needs no build step.
 //!
-//! Invariant: nothing but these files runs where the session is, and they call nobody but this edge. Sponsors' scripts
-//! run in a frame without an origin.
+//! Invariant: only these files run with access to the session, and they call only this edge. Sponsors'
+//! scripts run in a frame without an origin.
 
 use std::future::ready;
 
@@ -44,8 +44,8 @@ pub(super) fn routes<S: Clone + Send + Sync + 'static>() -> [(&'static str, Meth
     })
 }
 
-/// Returns a file, unless the browser has this very version. It asks each time, so that the files always fit; but
-/// not for the frame, which every shake may load.
+/// Returns a file, unless the browser already has this version. Browsers revalidate each time, so the files
+/// always match each other. The frame is cached instead, because every shake may load it.
 fn serve(headers: &HeaderMap, file: PageFile, tag: &str) -> Response {
     let PageFile { path, content_type, text } = file;
     let caching = if path == FRAME { "max-age=3600" } else { "no-cache" };

@@ -1,11 +1,12 @@
 //! `GET /v1/resources/…`: what apps download before the event.
 //!
-//! The manifest says which version a user gets, and when this user's download begins. Files are asked for by the digest
-//! of their content: they never change, so any node goes on where another one stopped, and caches keep them for good.
-//! They need no session, since digests cannot be guessed.
+//! The manifest says which version a user gets, and when that user's download begins. Files are requested by
+//! their content digest. They never change, so any node can resume a download and caches can keep them
+//! forever. They need no session, because digests cannot be guessed.
 //!
-//! Invariant: a node sends no more bytes a second than the cluster's record allows, piece by piece, and holds one piece
-//! of each download. No address has more than its share of the downloads; a proxy that names no clients has no share.
+//! Invariants: a node paces its pieces to the rate that the cluster's record allows, and buffers one piece
+//! per download. Each address gets a limited number of downloads, except for a proxy that does not name its
+//! clients.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -29,13 +30,14 @@ use world::blocking::off_the_scheduler;
 use super::*;
 
 const PIECE_BYTES: u64 = 64 << 10;
-/// Downloads at once. Who does not read keeps a call under way: other calls must not run out of places.
+/// Maximum concurrent downloads. A client that does not read keeps its call in flight, and must not starve
+/// other calls.
 pub(super) const DOWNLOADS_MAX: usize = 512;
-/// Downloads at once of one address that is no proxy's.
+/// Maximum concurrent downloads of one address that is not a proxy.
 pub(super) const DOWNLOADS_PER_SOURCE_MAX: usize = 32;
-/// Time that a client has to take a piece. After it, a new download that finds no free place takes this one's.
+/// Time that a client has to read a piece. After that, a new download may evict this one if no place is free.
 const TAKEN_WITHIN: Duration = Duration::from_secs(10);
-/// Longest time that pieces wait for their turn while new downloads are admitted.
+/// Backlog of pieces above which new downloads are refused.
 const LINE_MAX: Duration = Duration::from_secs(2);
 
 const NOTHING_YET: Refusal = never("not_found", "There is nothing to download yet.");
@@ -97,7 +99,7 @@ pub(super) async fn object(
     })
 }
 
-/// Waits for the disk where no shake has to wait for that.
+/// Runs a disk read on a thread where it delays no shake.
 async fn from_disk<T: Send + 'static>(read: impl FnOnce() -> T + Send + 'static) -> T {
     at_home(async { off_the_scheduler(read) }).await
 }
@@ -117,9 +119,9 @@ fn has(asked: &HeaderMap, tag: &str) -> bool {
 
 /// Returns the part that is asked for, or everything; `None` if the content has no such part.
 fn part(asked: &HeaderMap, tag: &str, size: u64) -> Option<Range<u64>> {
-    // Who has the beginning of something else needs everything.
+    // A client whose prefix is of different content needs the whole file.
     let goes_on = text(asked, header::IF_RANGE).is_none_or(|begun| begun == tag);
-    // Who asks for several parts gets everything: the parser compares each with all others.
+    // A request for several ranges gets the whole file, because validating them takes quadratic time.
     let range = text(asked, header::RANGE).filter(|range| goes_on && size > 0 && !range.contains(','));
     let Some(range) = range.and_then(|range| parse_range_header(range).ok()) else {
         return Some(0..size);
@@ -232,7 +234,7 @@ impl Edge {
         self.sent_at.lock().saturating_sub(self.clock.uptime())
     }
 
-    /// Puts a piece of this size at the end of the line; returns the time that it waits.
+    /// Queues a piece of this size, and returns how long it must wait.
     pub(super) fn take_turn(&self, bytes: u64) -> Duration {
         let per_s = self.node.resources().node_bytes_per_s.max(1);
         let now = self.clock.uptime();

@@ -1,6 +1,6 @@
 //! Paths of the edge, with the answers to browsers' preflights and load balancers' probes.
 //!
-//! Invariant: every route has a row in [`world::rights`], and wants a session if that says so.
+//! Invariant: every route has a row in [`world::rights`], and requires a session if that row says so.
 
 use std::sync::Arc;
 

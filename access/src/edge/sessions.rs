@@ -2,10 +2,12 @@
 
 use super::*;
 
-/// Sessions whose tokens were found genuine: a user who shakes a hundred times has the signature checked once, at one
-/// node, whose countersignature the others know. For clients that do not use it, each node remembers the tokens that it
-/// has checked. Those that are not genuine are not kept: they must not be able to push others out.
-/// All access nodes can countersign, so that counts for nothing once the keys of any node are revoked.
+/// Verifier of session tokens, with a cache.
+///
+/// One node verifies a token's signature and countersigns it, and the other nodes accept the
+/// countersignature. For clients that ignore it, each node also caches the tokens that it has verified.
+/// Invalid tokens are not cached, so they cannot evict valid ones. Every access node can countersign, so
+/// countersignatures are ignored once any node's keys are revoked.
 pub(super) struct Sessions {
     cluster: String,
     countersigner: Countersigner,
@@ -31,8 +33,8 @@ impl Sessions {
         }
     }
 
-    /// Returns the session that `token` proves, unless `source` has sent too many bad ones; and the countersigned token
-    /// if the signature had to be checked.
+    /// Returns the session that `token` proves, and the countersigned token if the signature had to be
+    /// verified. Does not verify signatures for a `source` that has sent too many bad tokens.
     pub fn read(
         &self,
         token: &[u8],
@@ -117,7 +119,7 @@ impl Sessions {
     }
 }
 
-/// Returns what a caller is told of a rejection: only what to do next.
+/// Returns the refusal for a rejected token. It tells the caller only what to do next.
 pub(super) fn refusal_of(rejection: &Rejection) -> Refusal {
     match rejection {
         Rejection::Expired { .. } => TOKEN_EXPIRED,

@@ -1,8 +1,9 @@
-//! The price of a shake without HTTP, beside the seal in it. `make bench` prints it.
+//! Benchmark of a shake without HTTP, compared with the seal in it. `make bench` prints the results.
 //!
-//! Users shake in turn and open what they won, so that each shake takes a new record. A call has read the clock before its
-//! shake; that is timed apart. So is a seal by the crate `aes-gcm` alone, without a proof of issue. Two threads share nothing
-//! for those, so they show what the machine allows. A user stays with one thread, as a connection does.
+//! Users shake in turn and open what they won, so each shake takes a new record. Two baselines are timed
+//! separately: reading the clock, and a seal by `aes-gcm` without a proof of issue. Threads share nothing in
+//! the baselines, so these show how well the machine itself scales. Each user stays on one thread, as a
+//! connection does.
 
 use std::hint::{black_box, spin_loop};
 use std::ops::Range;
@@ -22,7 +23,7 @@ use super::*;
 use crate::deployed::seal_key_path;
 use crate::testkit::{BUILD, Deployment, EVENT, event, node, record};
 
-/// That of the program.
+/// The allocator that the program uses.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

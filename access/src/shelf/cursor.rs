@@ -1,16 +1,16 @@
-//! Position in a claimed range, from which all cores take at once.
+//! The position in a claimed range. All cores take indices from it concurrently.
 //!
-//! Invariant: indices leave one by one, in order, each once, and none after the close.
+//! Invariant: indices are taken in order, each at most once, and none after the close.
 //!
 //! `tests/orders.rs` compiles this file once more, over the atomics of a model checker.
 
 use super::{AtomicU64, Ordering};
 
-/// Set when nothing may leave any more.
+/// Flag that is set once the cursor is closed.
 const CLOSED: u64 = 1 << 63;
 
-/// Next index to leave; with [`CLOSED`] set, the first that never will. In cache lines of its own: all processors
-/// write it, and read what stands around it.
+/// The next index to take; with [`CLOSED`] set, the first that never will be. It has its own cache lines,
+/// because every core writes it and also reads its neighbours.
 #[repr(align(128))]
 pub(super) struct Cursor(AtomicU64);
 
@@ -29,7 +29,7 @@ impl Cursor {
         self.0.fetch_update(Ordering::AcqRel, Ordering::Acquire, step).ok().map(index)
     }
 
-    /// Lets nothing leave any more; returns the first index that has not left.
+    /// Closes the cursor, and returns the first index that was not taken.
     pub(super) fn close(&self) -> u32 {
         index(self.0.fetch_or(CLOSED, Ordering::AcqRel))
     }

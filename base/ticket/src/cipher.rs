@@ -1,18 +1,21 @@
-//! The cipher of records, shared by minting and opening and reachable only through them: AES-256-GCM with a
-//! 96-bit tag, byte for byte as the crate `aes-gcm` computes it. What is the same for every record is done once
-//! per key, and the rest for many records at once (ADR 0023):
+//! The cipher for records: AES-256-GCM with a 96-bit tag. Only minting and opening can reach it.
+//!
+//! It produces the same bytes as the crate `aes-gcm`, but is several times as fast for the millions of tiny
+//! records in a build. Work that all records share is done once per key, and the rest is done in batches:
 //! ```text
 //!   counter blocks 1 and 2 of 32 records --AES, together--> mask and stream of each
 //!   ciphertext = secret ^ stream
 //!   tag        = mask ^ GHASH(domain, slot, file, index | ciphertext | lengths)
 //! ```
-//! GHASH is linear over its message: the hash of what a file's records share plus, for each group of four of the 64 other
-//! bits, a row of a table made once per key (Shoup 1996). Rows are chosen by public bits, never by a secret.
+//! GHASH is linear in its message, so a record's hash can be assembled from precomputed parts (Shoup 1996).
+//! One part covers what all records of a file share. Each group of four of the other 64 bits adds one row of
+//! a per-key table. Rows are selected by public bits, never by a secret.
 //!
-//! A forged record passes a 96-bit tag with probability 2^-94 per try; shorter tags would let one reveal the hash key.
+//! A forged record passes a 96-bit tag with probability 2^-94 per attempt. With much shorter tags, forgeries
+//! could reveal the hash key.
 //!
-//! Invariant: nonce and associated data are made here and nowhere else, of fixed width, so that no two field values
-//! can give the same bytes.
+//! Invariant: only this module builds the nonce and the associated data. Their fields have fixed widths, so
+//! different values never produce the same bytes.
 
 use aes::cipher::{BlockCipherEncrypt, KeyInit};
 use aes::{Aes256Enc, Block};
@@ -27,13 +30,13 @@ use crate::limits::{RECORD_SECRET_LEN, RECORD_TAG_LEN};
 #[cfg(feature = "open")]
 use crate::record::Record;
 
-/// Six bytes, so that the associated data is exactly one block of the hash. The key id is bound by the key that it
-/// chooses, the batch by the nonce.
+/// Six bytes, so that the associated data fills exactly one hash block. The key id is authenticated through
+/// the key that it selects, and the batch through the nonce.
 const AAD_DOMAIN: &[u8; 6] = b"hb/rec";
 const AAD_LEN: usize = 16;
 const _: () = assert!(AAD_DOMAIN.len() + 2 + 4 + 4 == AAD_LEN, "one GHASH block");
 
-/// Records whose blocks pass through AES together: more than any processor has under way at once.
+/// Number of records that pass through AES together. It is large enough to fill any processor's pipeline.
 pub(crate) const LANES: usize = 32;
 
 /// A record's amount and flags, in clear or encrypted.
@@ -122,8 +125,9 @@ impl RecordCipher {
         }
     }
 
-    /// Decrypts up to [`LANES`] records of one file that name this key, each beside its index. `put` receives the
-    /// number of each and its secret, or `None` when the tag does not match.
+    /// Decrypts up to [`LANES`] records of one file that use this key. Each comes with its index in the file.
+    /// `put` receives each record's position in `records` and its secret, or `None` if the tag does not
+    /// match.
     #[cfg(feature = "open")]
     #[inline]
     pub(crate) fn open(
@@ -144,7 +148,7 @@ impl RecordCipher {
             let secret = u32::from_be_bytes([s0, s1, s2, s3]);
             let hash = shared ^ sum(&self.indexes, *index) ^ sum(&self.secrets, secret);
             let expected = (hash ^ u128::from_be_bytes((*mask).into())).to_be_bytes();
-            // Every byte is looked at, so that the time does not tell where a forgery went wrong.
+            // Compare every byte, so that timing does not reveal where a forgery differs.
             let tag = record.0[RECORD_LEN - RECORD_TAG_LEN..].iter();
             let wrong = expected.iter().zip(tag).fold(0, |wrong, (a, b)| wrong | (a ^ b));
             put(at, (wrong == 0).then_some((secret ^ high(stream)).to_be_bytes()));
@@ -160,7 +164,7 @@ impl Drop for RecordCipher {
     }
 }
 
-/// Makes the rows of a linear function of a word: it is asked for the single bits only.
+/// Builds the lookup table of a linear function of a 32-bit word. Calls `of` only for single bits.
 fn rows(of: impl Fn(u32) -> u128) -> Rows {
     std::array::from_fn(|group| {
         let mut row = [0u128; 16];

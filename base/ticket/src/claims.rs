@@ -1,18 +1,20 @@
-//! How the claims and returns of one slot add up: which records are free, and who owns the others.
+//! Combines the claims and returns of one slot to find the free records and the owners of the others.
 //!
 //! ```text
 //!   generation 0   |-- a1 ------------|-- b1 --|................ free ................|
 //!                            returned
 //!   generation 1             |- c1 -|..|  free
 //! ```
-//! A claim takes the first records of a free range. What its owner returns is a free range of the next
-//! generation. So claims of one generation never overlap, and a record has one owner at a time.
+//! A claim takes the first records of a free range. Records that its owner returns form a free range of the
+//! next generation. So claims of one generation never overlap, and a record has one owner at a time.
 //!
-//! A node that was taken over may write anything in its own name. A claim counts from the moment at which a free range
-//! begins at its place, and takes one record at least and the range at most. Until then it takes nothing from anybody.
+//! A compromised node can write any claim in its own name. So a claim takes effect only once a free range
+//! begins at its place. It then takes at least one record and at most that range. Until then it has no
+//! effect.
 //!
-//! Invariants: every record of the slot is free or owned by exactly one claim that did not return it. The order in which
-//! claims are added, each before its return, does not matter, and none takes a record from its owner.
+//! Invariants: every record of the slot is either free or owned by exactly one claim that has not returned
+//! it. Claims may be added in any order, provided that each precedes its return. No claim takes a record from
+//! its owner.
 
 use std::collections::BTreeMap;
 
@@ -57,8 +59,8 @@ impl SlotClaims {
         SlotClaims { slot, claims: BTreeMap::new(), free }
     }
 
-    /// Adds a pair of the control records, if it is a claim or return of this build and slot. A pair that
-    /// was added before, or that is an error, changes nothing.
+    /// Adds a key and value from the control group, if they are a claim or return of this build and slot. A
+    /// repeated or invalid pair changes nothing.
     pub fn add_pair(&mut self, build: BuildId, key: &str, value: &[u8]) -> Result<(), ControlError> {
         match ClaimPlace::parse(build, key).filter(|(place, _)| place.slot == self.slot) {
             Some((place, ClaimKind::Claim)) => self.claim(place, &decode(key, value)?),
@@ -68,7 +70,7 @@ impl SlotClaims {
         Ok(())
     }
 
-    /// Adds a claim. Of a place the first one stands.
+    /// Adds a claim. The first claim of a place wins.
     pub fn claim(&mut self, place: ClaimPlace, record: &ClaimRecord) {
         let owner = Owner { node: record.node, boot_epoch: record.boot_epoch };
         let claimed = Claimed { owner, to: record.to, returned_from: None, counts: false };
@@ -78,7 +80,7 @@ impl SlotClaims {
         }
     }
 
-    /// Adds a return: its records are free under the next generation. Of a claim the first one stands.
+    /// Adds a return, which frees its records in the next generation. The first return of a claim wins.
     pub fn give_back(&mut self, place: ClaimPlace, record: &ReturnRecord) {
         let Some(claimed) = self.claims.get_mut(&place) else { return };
         if claimed.returned_from.is_none() {
@@ -91,7 +93,8 @@ impl SlotClaims {
         }
     }
 
-    /// Gives a range to the claim of its place. Free is what that leaves and returns, or all without one.
+    /// Hands a range to the claim at its place, and frees what that claim leaves or returns. Without such a
+    /// claim, the whole range is free.
     fn release(&mut self, place: ClaimPlace, to: u32) {
         let mut ranges = vec![(place, to)];
         while let Some((place, to)) = ranges.pop() {
@@ -121,7 +124,7 @@ impl SlotClaims {
         of_file.map(|(place, to)| FreeRange { place: *place, to: *to })
     }
 
-    /// Returns who may issue a record; `None` while it is free.
+    /// Returns the process that may issue a record, or `None` while the record is free.
     pub fn owner(&self, file: FileNo, index: u32) -> Option<Owner> {
         let place = |from, generation| ClaimPlace { slot: self.slot, file, from, generation };
         let mut before = self.claims.range(place(0, 0)..=place(index, u16::MAX));

@@ -1,13 +1,13 @@
-//! What stands in the control group of the KV: who may issue what, and when.
+//! The records in the KV's control group. They say who may issue which packets, and when.
 //!
 //! ```text
 //!   hongbao/event                      EventRecord   the active build, its slots in wall time, state and rules
-//!   hongbao/ended/<build>              its event has ended, and does not begin again; no value
+//!   hongbao/ended/<build>              marks a build whose event has ended; no value
 //!   hongbao/keylist/<build>            KeyList       data keys that may be used, and those that were revoked
 //!   hongbao/instant/<build>            InstantRecord the build's instant amounts are loaded
 //!   hongbao/exposures/<build>          ExposureRecord  how often pages were shown
 //!   hongbao/resources                  ResourceRecord  versions of the resources, and who gets which
-//!   hongbao/revoked                    RevokedRecord   certificates that no node believes any more
+//!   hongbao/revoked                    RevokedRecord   certificates that no node trusts any more
 //!   hongbao/sessions                   SessionRecord   keys that vouch for users' sessions, and revoked sessions
 //!   hongbao/name-key                   NameKeyRecord   derives users' numbers from their names, written once
 //!   hongbao/zone/<z>                   ZoneRecord    active or failed, and the epoch that fences it
@@ -17,12 +17,12 @@
 //!   hongbao/claim/<build tag>/<slot>/<file>/<from>/<generation>            ClaimRecord   written once
 //!   hongbao/claim/<build tag>/<slot>/<file>/<from>/<generation>/returned   ReturnRecord  written once
 //! ```
-//! A claim is the right to issue a range of one ticket file; what its owner returns is claimed again
-//! under the next generation. How claims and returns add up: see `claims`.
+//! A claim is the right to issue a range of one ticket file. Records that the owner returns can be claimed
+//! again in the next generation. See `claims` for how claims and returns combine.
 //!
 //! Values are JSON objects with a `format` field, so that a person can read them with `hongbao kv get`.
 //!
-//! Invariant: every write names the epoch or the revision that it was decided under.
+//! Invariant: every write is conditional on the epoch or revision that its writer saw.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -90,13 +90,13 @@ pub fn file_claims_prefix(build: BuildId, slot: SlotNo, file: FileNo) -> String 
     format!("{}{:010}/", slot_claims_prefix(build, slot), file.0)
 }
 
-/// Place of a range: the record it begins with, and how often that record was returned before.
+/// Identity of a range: its first record, and how often that record has been returned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct ClaimPlace {
     pub slot: SlotNo,
     pub file: FileNo,
     pub from: u32,
-    /// 0 for records that nobody claimed before; one more for each return since.
+    /// 0 for records that were never claimed; each return adds one.
     pub generation: u16,
 }
 
@@ -118,7 +118,7 @@ impl ClaimPlace {
         format!("{}{RETURNED}", self.key(build))
     }
 
-    /// Reads a key of `build` back; `None` for any text but the canonical one.
+    /// Parses a claim or return key of `build`. Returns `None` unless the text is canonical.
     pub fn parse(build: BuildId, key: &str) -> Option<(ClaimPlace, ClaimKind)> {
         let mut parts = key.strip_prefix(&claims_prefix(build))?.split('/');
         let place = ClaimPlace {
@@ -190,38 +190,41 @@ impl EventState {
 }
 
 impl EventRecord {
-    /// Returns the state at `now`: a pause may have ended by itself.
+    /// Returns the state at `now`, taking into account that a pause may have expired.
     pub fn state_at(&self, now: UnixMs) -> EventState {
         let has_resumed = self.steering.resumes_ms.is_some_and(|at_ms| at_ms <= now);
         if self.state == EventState::Paused && has_resumed { EventState::Open } else { self.state }
     }
 
-    /// Returns true if packets may be claimed and issued at `now` if a slot runs.
+    /// Returns true if the state at `now` allows claims and issues. A slot must be running as well.
     pub fn issues(&self, now: UnixMs) -> bool {
         self.state_at(now) == EventState::Open
     }
 
-    /// Returns the slot whose time is `now`, whether packets are issued or not.
+    /// Returns the slot that contains `now`, whether or not packets are being issued.
     pub fn running(&self, now: UnixMs) -> Option<&SlotWindow> {
         self.slots.iter().find(|window| window.start_ms <= now && now < window.end_ms)
     }
 
-    /// Returns true if packets of `slot` may be out at `now`. Those of a closed event are: its other slots never begin,
-    /// and refunds wait for the queue. So are those of a missed slot that is to run again.
+    /// Returns true if users may hold packets of `slot` at `now`.
+    ///
+    /// Every slot of a closed event counts as begun, because its remaining slots never start and refunds wait
+    /// for the queue. So does a missed slot that is scheduled to run again.
     pub fn has_begun(&self, slot: SlotNo, now: UnixMs) -> bool {
         matches!(self.state, EventState::Closed | EventState::Ended)
             || self.steering.released.iter().any(|released| released.slot == slot)
             || self.slots.iter().any(|window| window.slot == slot && window.start_ms <= now)
     }
 
-    /// Returns true if packets of `slot` may be out that no claim names: it had begun when the cluster was restored.
+    /// Returns true if users may hold packets of `slot` that no claim covers. That is possible if the slot
+    /// had begun when the cluster was restored.
     pub fn may_lack_claims(&self, slot: SlotNo) -> bool {
         let began =
             |restored| self.slots.iter().any(|window| window.slot == slot && window.start_ms <= restored);
         self.steering.restored_ms.is_some_and(began)
     }
 
-    /// Returns the last moment at which tickets of `window` can be opened. It never moves to an earlier one.
+    /// Returns the last moment at which tickets of `window` can be opened. This time never moves earlier.
     pub fn tickets_end(&self, window: &SlotWindow) -> UnixMs {
         let former = self.steering.former_ends.iter().find(|former| former.slot == window.slot);
         let end_ms = former.map_or(window.end_ms, |former| former.end_ms.max(window.end_ms));
@@ -232,7 +235,7 @@ impl EventRecord {
         self.slots.iter().map(|window| self.tickets_end(window)).max().unwrap_or(UnixMs(self.open_grace_ms))
     }
 
-    /// Returns true if an open may be acknowledged at `now`. Each ticket has its own end besides.
+    /// Returns true if an open may be acknowledged at `now`. Each ticket also has its own expiry.
     pub fn accepts_opens(&self, now: UnixMs) -> bool {
         match self.state {
             EventState::Open | EventState::Paused => true,
@@ -242,7 +245,8 @@ impl EventRecord {
     }
 }
 
-/// The instant amounts of a build, verified in the data groups. Activation reads this instead of loading them.
+/// Evidence that a build's instant amounts are loaded and verified in the data groups. Activation reads this
+/// record instead of loading them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct InstantRecord {
     pub format: u32,
@@ -253,7 +257,8 @@ pub struct InstantRecord {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ExposureRecord {
     pub format: u32,
-    /// By page and node: exposures that users saw, and the few that the node may show before it writes again.
+    /// By page and node: the exposures shown so far, plus the few that the node may show before its next
+    /// write.
     pub pages: BTreeMap<String, BTreeMap<NodeId, u64>>,
 }
 
@@ -270,7 +275,7 @@ impl ExposureRecord {
     }
 }
 
-/// Certificates that were revoked and have not ended by themselves, by their digests.
+/// Revoked certificates that have not expired yet, by digest.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RevokedRecord {
     pub format: u32,
@@ -292,7 +297,7 @@ pub struct Revocation {
     #[serde(default)]
     pub by: String,
     pub at_ms: UnixMs,
-    /// End of the certificate's life: nobody believes it after that anyway.
+    /// Expiry of the certificate. After that, nobody trusts it anyway.
     pub expires_ms: UnixMs,
 }
 
@@ -301,7 +306,7 @@ pub struct Revocation {
 #[serde(rename_all = "lowercase")]
 pub enum ZoneState {
     Active,
-    /// Its nodes claim nothing more; the other zones claim its files as they fall due.
+    /// The zone's nodes stop claiming. The other zones claim its files as they fall due.
     Failed,
 }
 
@@ -313,7 +318,7 @@ pub struct ZoneRecord {
     pub epoch: Epoch,
     pub reason: String,
     pub at_ms: UnixMs,
-    /// Names of the last commands, the one that wrote this record last: a command that arrives again finds itself here.
+    /// Ids of the most recent commands, newest last. They make a repeated command idempotent.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub operations: Vec<String>,
 }
@@ -325,7 +330,7 @@ pub struct BootRecord {
     pub boot_epoch: u32,
 }
 
-/// Key that verifies the journal of one process. The other half never leaves the process's memory.
+/// Public key that verifies the journal of one process. The private key never leaves the process's memory.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct IssuerRecord {
     pub format: u32,
@@ -341,7 +346,7 @@ pub struct ClaimRecord {
     pub boot_epoch: u32,
     pub zone_epoch: Epoch,
     pub to: u32,
-    /// Records that the owner holds with this claim: the most that is skipped if its process ends now.
+    /// Unissued records that the owner holds, including this claim. A crash skips at most this many.
     pub held: u32,
     pub at_ms: UnixMs,
 }

@@ -1,4 +1,4 @@
-//! The countersigned session token: one node checks the signature, and no other node has to.
+//! The countersigned session token. One node verifies the signature, so that the other nodes need not.
 //!
 //! ```text
 //!   off len field
@@ -9,10 +9,10 @@
 //!            as base64url without padding, 87 characters without a name; then "~" and the token itself
 //!   key = BLAKE3 derive_key( key that the nodes share | name of the cluster )
 //! ```
-//! The check is one short hash. A node with another key falls back on the token.
+//! Checking a countersignature takes one short hash. A node with a different key verifies the token itself.
 //!
-//! Invariant: a countersignature says what the signature said, and no more. So a session ends with its key, however its
-//! user shows it.
+//! Invariant: a countersignature asserts only what the signature asserted. So retiring a key invalidates its
+//! sessions, whether or not their tokens are countersigned.
 
 use base64_simd::{AsOut, URL_SAFE_NO_PAD};
 
@@ -25,7 +25,7 @@ const BYTES_LEN: usize = CLAIM_LEN + MAC_LEN;
 const TEXT_LEN: usize = (BYTES_LEN * 4).div_ceil(3);
 const BYTES_LEN_MAX: usize = BYTES_LEN + LOGIN_LEN_MAX;
 const TEXT_LEN_MAX: usize = (BYTES_LEN_MAX * 4).div_ceil(3);
-/// Part of bearer tokens, but neither of base64url nor of JSON Web Tokens.
+/// A character that is legal in bearer tokens, but occurs in neither base64url nor JSON Web Tokens.
 const DIVIDER: char = '~';
 
 pub struct Countersigner {

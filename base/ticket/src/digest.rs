@@ -21,7 +21,7 @@ impl From<blake3::Hash> for Digest {
     }
 }
 
-/// Compares in a time that does not depend on where the difference is.
+/// Compares two byte strings in constant time.
 pub fn equal(one: &[u8], other: &[u8]) -> bool {
     one.len() == other.len() && one.iter().zip(other).fold(0, |found, (a, b)| found | (a ^ b)) == 0
 }

@@ -1,4 +1,4 @@
-//! Reason why a file of a build is not believed.
+//! The error for a file of a build that cannot be read or trusted.
 
 use std::error::Error;
 use std::path::{Path, PathBuf};
@@ -13,7 +13,7 @@ pub struct FileError {
 }
 
 impl FileError {
-    /// `problem` is a sentence about the file, with its cure.
+    /// Creates the error. `problem` says what is wrong with the file and how to fix it.
     pub fn new(path: &Path, problem: impl Into<Problem>) -> FileError {
         FileError { path: path.to_owned(), problem: problem.into() }
     }

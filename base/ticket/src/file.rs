@@ -20,10 +20,10 @@
 //! Numbers are big-endian. The digest in the roster is BLAKE3 of the whole file, trailer included,
 //! so `b3sum` can check a copy.
 //!
-//! Invariant: a [`TicketFile`] in memory is byte for byte the file the roster names, which is
-//! signed. It is read once and never mapped, so a file replaced later changes nothing.
+//! Invariant: a [`TicketFile`] in memory is byte for byte the file that the signed roster names. It is read
+//! once and never memory-mapped, so replacing the file later changes nothing.
 //!
-//! Not here: sums of money. A stolen file tells how many packets it holds, not their worth.
+//! The file holds no sums of money. A stolen file reveals how many packets it holds, but not their value.
 
 use std::io::{self, Write};
 use std::ops::Range;
@@ -180,7 +180,7 @@ impl TicketFile {
     }
 }
 
-/// Reads the file only after its length was seen to be right, so that a wrong one costs no memory.
+/// Checks the length before reading, so that a wrong file costs no memory.
 fn read_checked_length(disk: &dyn Disk, path: &Path, entry: &FileEntry) -> Result<Vec<u8>, Problem> {
     let count = entry.count;
     let expected = file_size(entry.count);
@@ -269,8 +269,8 @@ fn check_digests(bytes: &[u8], header: &TicketFileHeader, entry: &FileEntry) -> 
     Ok(())
 }
 
-/// Ticket file that was found to be the one in the roster, to read ranges of it when they are needed. Keeps the digests
-/// of its chunks: a file that is changed later gives no other records.
+/// A ticket file that was verified against the roster, from which ranges are read on demand. It keeps the
+/// chunk digests, so later changes to the file are detected.
 pub struct CheckedFile {
     path: PathBuf,
     count: u32,
@@ -292,7 +292,8 @@ impl CheckedFile {
         Ok(CheckedFile { path: path.to_owned(), count: file.count(), digests: digests.into() })
     }
 
-    /// Reads a range of records, unless it ends past the file or the file was altered since it was checked.
+    /// Reads a range of records. Fails if the range ends past the file, or if the file changed after it was
+    /// checked.
     pub fn read(&self, disk: &dyn Disk, range: Range<u32>) -> Result<RecordRange, FileError> {
         let read = || -> Result<Vec<u8>, Problem> {
             if range.is_empty() || self.count < range.end {

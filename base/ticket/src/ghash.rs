@@ -1,6 +1,7 @@
 //! GHASH, the hash of AES-GCM, over blocks that are big-endian numbers.
 //!
-//! It is POLYVAL with the bytes reversed (RFC 8452, appendix A), which costs nothing for numbers.
+//! GHASH is POLYVAL with the bytes reversed (RFC 8452, appendix A). Reversing an integer's bytes is nearly
+//! free.
 
 use aes::cipher::BlockCipherEncrypt;
 use aes::{Aes256Enc, Block};
@@ -22,7 +23,7 @@ impl Ghash {
         hash
     }
 
-    /// Hashes a message. Four blocks take hardly longer than one, and zeros in front change nothing.
+    /// Hashes a message. Leading zero blocks do not change the result.
     #[inline(always)]
     pub(crate) fn of<const N: usize>(&self, message: [u128; N]) -> u128 {
         let mut hash = self.0.clone();

@@ -1,7 +1,8 @@
-//! Names of things in an event. They stand in files, seals, rows and messages, so their widths are frozen.
+//! Identifiers of the things in an event. They appear in files, seals, rows and messages, so their widths are
+//! frozen.
 //!
-//! Invariant: a [`PacketId`] names one packet for ever: build tag, batch and serial are exactly
-//! the AES-GCM nonce of its record, so two packets with one id cannot exist under one key.
+//! Invariant: a [`PacketId`] identifies one packet forever. Its build tag, batch and serial are exactly the
+//! AES-GCM nonce of the record, so two packets with one id cannot exist under one key.
 
 use std::fmt;
 use std::str::FromStr;
@@ -48,21 +49,21 @@ pub const SERIAL_MAX: u64 = (1 << 48) - 1;
 pub struct BuildId(pub [u8; 16]);
 
 impl BuildId {
-    /// Returns the first four bytes, which stand in nonces and packet ids.
+    /// Returns the first four bytes, which are used in nonces and packet ids.
     pub fn tag(self) -> [u8; 4] {
         let [a, b, c, d, ..] = self.0;
         [a, b, c, d]
     }
 }
 
-/// A process of an access node: its node, and the number of the node's starts.
+/// One process of an access node: the node and its boot epoch, which counts the node's starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Owner {
     pub node: NodeId,
     pub boot_epoch: u32,
 }
 
-/// An event's id as eight bytes, which stand in file headers and are bound into seals.
+/// An eight-byte hash of an event's id. File headers contain it, and seals authenticate it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct EventTag(pub [u8; 8]);
 

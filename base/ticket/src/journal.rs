@@ -12,10 +12,11 @@
 //!         32  digest           BLAKE3 of everything before it
 //!         64  signature        Ed25519 over the digest, by the key in the process's `IssuerRecord`
 //! ```
-//! Numbers are big-endian. A journal is a row of chunks; each is a file of its own, `journals/a1-3-57.hbj` in the folder
-//! of the build, so that it appears whole or not at all and is shipped as it is.
+//! Numbers are big-endian. A journal is a sequence of chunks. Each chunk is a separate file in the build's
+//! folder, such as `journals/a1-3-57.hbj`, so it appears atomically and can be copied unchanged.
 //!
-//! Invariant: what [`open_chunk`] returns was written by the process that the chunk names, for this build and number.
+//! Invariant: the entries that [`open_chunk`] returns were written by the process that the chunk names, for
+//! this build and chunk number.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -32,7 +33,7 @@ use crate::limits::DIGEST_LEN;
 use crate::sign::{SIGNATURE_LEN, Signature, SigningKey, VerifyingKey};
 use crate::text::TextError;
 
-/// Entries of one chunk: a megabyte.
+/// Maximum entries in one chunk. They take one megabyte.
 pub const CHUNK_ENTRIES_MAX: usize = 1 << 16;
 pub const CHUNK_BYTES_MAX: usize = HEAD_LEN + CHUNK_ENTRIES_MAX * ENTRY_LEN + DIGEST_LEN + SIGNATURE_LEN;
 
@@ -50,7 +51,7 @@ pub struct JournalEntry {
     pub user: UserId,
 }
 
-/// Place of a chunk. As text the name of its file: `a1-3-57.hbj`.
+/// Identity of a chunk. Its text form is the file name, such as `a1-3-57.hbj`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct ChunkName {
@@ -106,7 +107,7 @@ fn head(build: BuildId, name: ChunkName, count: usize) -> [u8; HEAD_LEN] {
     head
 }
 
-/// Returns the bytes of a chunk. `key` is the one that its process registered.
+/// Encodes and signs a chunk. `key` must be the key that the process registered.
 pub fn seal_chunk(build: BuildId, name: ChunkName, entries: &[JournalEntry], key: &SigningKey) -> Vec<u8> {
     assert!(entries.len() <= CHUNK_ENTRIES_MAX, "{} entries make no chunk", entries.len());
     let mut bytes = head(build, name, entries.len()).to_vec();
@@ -122,7 +123,7 @@ pub fn seal_chunk(build: BuildId, name: ChunkName, entries: &[JournalEntry], key
     bytes
 }
 
-/// Reads what [`seal_chunk`] has written under this name for this build, and nothing else.
+/// Verifies and decodes a chunk that [`seal_chunk`] wrote for this build and name.
 pub fn open_chunk(
     build: BuildId,
     name: ChunkName,
@@ -154,13 +155,13 @@ pub fn open_chunk(
     Ok(entries.iter().map(entry).collect())
 }
 
-/// Puts a chunk into the folder of its build, whole and durably.
+/// Writes a chunk into its build's folder, atomically and durably.
 pub fn publish_chunk(disk: &dyn Disk, build_dir: &Path, name: ChunkName, bytes: &[u8]) -> io::Result<()> {
     disk.create_dir_all(&build_dir.join(FOLDER))?;
     disk.publish(&name.path_in(build_dir), bytes)
 }
 
-/// Returns the chunks in the folder of a build, whether or not they are sound.
+/// Lists the chunks in a build's folder, without verifying them.
 pub fn held_chunks(disk: &dyn Disk, build_dir: &Path) -> io::Result<BTreeSet<ChunkName>> {
     let dir = build_dir.join(FOLDER);
     let names = if disk.exists(&dir) { disk.list(&dir)? } else { Vec::new() };

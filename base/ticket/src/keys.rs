@@ -7,18 +7,20 @@
 //!   ProofMaster  --HKDF(info domain|node)--'-> NodeSealKey  (one node's tickets, and its proofs of issue in them)
 //!   KeyList      whitelist and blacklist of data keys, nodes whose keys leaked; public, changed while the event runs
 //! ```
-//! Each key stands in a file of one line. Its kind keeps one key from being used as another; its check finds a
-//! lost or mistyped digit.
+//! Each key is stored in a one-line file. The kind prevents one key from being used as another, and the
+//! checksum detects a lost or mistyped digit.
 //! ```text
 //!   hongbao-key-1 build 000102…1f 9a8b7c6d
 //!   `-- format --' kind  key, hex  first four bytes of BLAKE3(kind | key)
 //! ```
-//! The planning machine has all keys, and [`BuildSecret`] never leaves it. An access node has its own [`NodeSealKey`]
-//! alone. Openers get data keys and [`SealMaster`], settlers data keys and [`ProofMaster`], when slots begin.
+//! The planning machine has all keys, and [`BuildSecret`] never leaves it. An access node has only its own
+//! [`NodeSealKey`]. When a slot begins, openers get its data keys and [`SealMaster`], and settlers get its
+//! data keys and [`ProofMaster`].
 //!
-//! Invariants: a data key belongs to one slot of one build, so building again never reuses a nonce; a node's key says
-//! nothing about another node's, nor one master about the other; secrets are wiped when dropped and never shown, not even
-//! by an error. Key files are their owner's alone, as all that `world::disk` publishes.
+//! Invariants: a data key belongs to one slot of one build, so rebuilding never reuses a nonce. A node's key
+//! reveals nothing about another node's, and neither master reveals anything about the other. Secrets are
+//! wiped when dropped and never printed, not even in errors. Like every file that `world::disk` publishes, a
+//! key file is readable only by its owner.
 
 #[cfg(feature = "open")]
 pub mod slots;
@@ -59,7 +61,7 @@ fn derive(ikm: &SecretBytes, salt: &[u8], info: &[&[u8]]) -> SecretBytes {
     okm
 }
 
-/// Derives what one node has of a secret that all nodes' keys come from.
+/// Derives one node's secret from a master secret.
 fn of_node(master: &SecretBytes, info: &[u8], node: NodeId) -> SecretBytes {
     derive(master, &[], &[info, &node.as_u16().to_be_bytes()])
 }
@@ -68,7 +70,7 @@ const KEY_FORMAT: &str = "hongbao-key-1";
 const CHECK_CONTEXT: &str = "hongbao 2026 key file check";
 const CHECK_LEN: usize = 4;
 
-/// Text that is not the key it was taken for. Never shows the text.
+/// The error for text that is not a key of the expected kind. It never includes the text.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct KeyTextError(Cow<'static, str>);
@@ -137,7 +139,8 @@ pub(crate) fn load_key<T>(
     text.and_then(parse).map_err(|cause| FileError::new(path, cause))
 }
 
-/// Gives a key its file, whose text the key's own `to_text` and `parse` write and read. `$file` makes the bytes.
+/// Implements `load` and `publish` for a key type, using its `to_text` and `parse`. `$file` turns the text
+/// into the file's bytes.
 macro_rules! key_file {
     ($key:ident) => {
         crate::keys::key_file!($key, world::wrap::wrapped);
@@ -203,7 +206,7 @@ secrets! {
     SealMaster: "seal";
     /// Secret that every node's proofs of issue derive from. Openers do not have it.
     ProofMaster: "proof";
-    /// Share of the key of one slot, which the nodes of two zones can tell those of the third.
+    /// One share of a slot's key. The nodes of two zones have it and can send it to the third zone.
     SlotShare: "share";
 }
 
@@ -240,8 +243,8 @@ fn proof_keys(secret: &SecretBytes, event: EventTag, build: BuildId) -> [SecretB
     PROOF_KEY_INFOS.map(|info| derive(secret, &build.0, &[info, &event.0]))
 }
 
-/// One node's secrets, for seals and for proofs. Deliberately not `Clone`: two sealers that count nonces under one key
-/// would repeat them.
+/// One node's secrets for seals and proofs. It is deliberately not `Clone`: two sealers with one key would
+/// repeat nonces.
 pub struct NodeSealKey {
     node: NodeId,
     seal: SecretBytes,
@@ -294,9 +297,9 @@ pub struct KeyList {
     pub format: u32,
     /// Keys that may be used. Empty means none.
     pub whitelist: BTreeSet<KeyId>,
-    /// Keys that may not, whatever the whitelist says.
+    /// Revoked keys. This list overrides the whitelist.
     pub blacklist: BTreeSet<KeyId>,
-    /// Nodes whose keys leaked: a packet of theirs is credited only if a journal names its user.
+    /// Nodes whose keys leaked. A packet that they issued is credited only if a journal names its user.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub nodes: BTreeSet<NodeId>,
 }
@@ -323,7 +326,7 @@ impl KeyList {
         KeyList { whitelist: (1..=key_count).map(KeyId).collect(), ..KeyList::none() }
     }
 
-    /// Checks that `key` may be used. The blacklist counts first.
+    /// Checks that `key` may be used. The blacklist takes precedence.
     pub fn check(&self, key: KeyId) -> Result<(), KeyRefusal> {
         if armed(Mutant::KeyListIgnored) {
             return Ok(());

@@ -1,8 +1,9 @@
-//! Formats and cryptography of packets: what planning, access and payment agree on in bytes.
+//! Formats and cryptography of packets: the bytes that planning, access and payment agree on. The crate has
+//! no network code and no async code.
 //!
-//! Invariants: money is whole fen with checked arithmetic; every persisted format begins with a
-//! format number and is pinned by a golden-bytes test; minting and opening are separate features
-//! with separate keyrings, and an access node, which enables neither, cannot make or read money.
+//! Invariants: money is whole fen with checked arithmetic. Every persisted format begins with a format number
+//! and is pinned by a golden-bytes test. Minting and opening are separate features with separate keyrings. An
+//! access node enables neither, so it can neither create nor read amounts.
 
 #[cfg(any(feature = "mint", feature = "open"))]
 mod cipher;

@@ -3,9 +3,10 @@
 //! ```text
 //!   tag = E2( E1(1 | bytes 0..15) ^ E1(2 | 15..30) ^ ... ^ (the last 1 to 15 bytes | 0x80 | zeros) )
 //! ```
-//! It needs no nonce, and its caller waits for two blocks of AES, however many there are (ADR 0055).
+//! LightMAC needs no nonce. The parts are encrypted in parallel, so a tag takes the time of two AES blocks
+//! whatever the length of the message.
 //!
-//! Invariant: a message has one length for each pair of keys, so that none is the beginning of another.
+//! Invariant: all messages under one pair of keys have the same length, so none is a prefix of another.
 
 use aes::cipher::{BlockCipherEncrypt, KeyInit};
 use aes::{Aes256Enc, Block};
@@ -57,8 +58,9 @@ mod tests {
 
     use super::*;
 
-    /// With VAES, aes 0.9.4 widens all round keys in each call, which takes as long as 15 blocks
-    /// (`findings/aes-short-calls.sh`).
+    /// Guards the pin of the crate `aes`. With VAES, version 0.9.4 widens all round keys in every call, which
+    /// takes as long as 15 blocks, and a winning shake makes several short calls. The slowdown shows only on
+    /// processors with AVX-512.
     #[test]
     #[ignore = "bench: real time"]
     fn bench_a_call_of_the_cipher_costs_little_beside_its_block() {

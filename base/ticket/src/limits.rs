@@ -1,6 +1,6 @@
 //! Sizes of everything this crate writes, and how they relate.
 //!
-//! Invariant: the relations hold at compile time. A number that changes here changes a persisted format.
+//! Invariant: the relations are checked at compile time. Changing a number here changes a persisted format.
 
 use crate::id::{PACKET_ID_LEN, SERIAL_MAX};
 
@@ -19,23 +19,23 @@ pub const AMOUNT_FEN_MAX: u64 = (1 << 24) - 1;
 /// Records per chunk of a ticket file; each chunk has its own digest.
 pub const CHUNK_RECORDS: u32 = 4_096;
 pub const CHUNK_LEN: usize = CHUNK_RECORDS as usize * RECORD_LEN;
-/// Records one ticket file may hold: bounds what a node loads into memory at once.
+/// Maximum records in one ticket file. This bounds what a node loads into memory at once.
 pub const FILE_RECORDS_MAX: u32 = 16 << 20;
 pub const FILE_HEADER_LEN: usize = 64;
 pub const DIGEST_LEN: usize = 32;
-/// Nodes that may hold one ticket file: its home and takers-over.
+/// Maximum holders of one ticket file: its home node and the nodes that can take over.
 pub const FILE_HOLDERS_MAX: usize = 8;
 
 /// Bytes of the proof that an access node issued a record.
 pub const PROOF_LEN: usize = 12;
 /// Bytes of a ticket sealed to a user; 120 characters as base64.
 pub const SEALED_LEN: usize = 90;
-/// Seals one node may make in one boot epoch: the counter of the nonce is 48 bits wide.
+/// Largest counter in a ticket's nonce. The counter has 48 bits and restarts with each boot epoch.
 pub const SEAL_COUNTER_MAX: u64 = (1 << 48) - 1;
 
 pub const OPENING_LEN: usize = 98;
 pub const TOKEN_LEN: usize = 140;
-/// Characters of a login service's JSON Web Token: it comes with every call.
+/// Maximum length of a login service's JSON Web Token. It is sent with every call.
 pub const JWT_LEN_MAX: usize = 8_192;
 
 const _: () = assert!(2 + 2 + 6 + RECORD_SECRET_LEN + RECORD_TAG_LEN == RECORD_LEN, "key, batch and serial");

@@ -7,7 +7,7 @@
 //! Invariant: the cluster's record says where an issuer publishes its keys, never what a node found there. Each node
 //! loads them for itself, so that no node can make another one trust a key.
 //!
-//! Not here: loading (`admin::key_source`), and when to load again (`node::key_sets`).
+//! `admin::key_source` loads the keys, and `node::key_sets` decides when to reload them.
 
 mod key_file;
 mod public_key;
@@ -55,7 +55,7 @@ pub enum KeySource {
 pub struct IssuerSettings {
     /// Value of the claim `iss`.
     pub issuer: String,
-    /// Values of which the claim `aud` has to hold one. Empty for the cluster's name.
+    /// Accepted values of the claim `aud`. If this is empty, the cluster's name is accepted.
     pub audiences: BTreeSet<String>,
     /// Name of the claim that holds the user's id.
     pub user_claim: String,

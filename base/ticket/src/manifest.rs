@@ -1,4 +1,4 @@
-//! What a build consists of: the manifest for finance, the roster for access nodes.
+//! The description of a build: the manifest for finance, and the roster for access nodes.
 //!
 //! ```text
 //!   manifest.json      everything: files, batches, sums, keys     planning, payment, reconcile
@@ -8,8 +8,8 @@
 //! Both are JSON with a `format` field and without unknown fields. Format 2 adds `period_limits`; a build without such
 //! limits has format 1.
 //!
-//! Invariant: a loaded one is signed by the planner and agrees with itself: every total equals the
-//! sum of its parts to the fen and to the packet, and each file has one holder per zone at most.
+//! Invariant: a loaded document is signed by the planner and consistent. Every total equals the sum of its
+//! parts, to the fen and to the packet, and each file has at most one holder per zone.
 
 mod validate;
 
@@ -43,11 +43,11 @@ pub fn format_for(period_limits: &PeriodLimits) -> u32 {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct FileEntry {
-    /// Its number: its place in the list.
+    /// The file's number, which is its index in the list.
     pub no: FileNo,
     pub slot: SlotNo,
     pub home: NodeId,
-    /// Nodes that hold it: the home first, then those that take over, in this order; one per zone.
+    /// Nodes that hold the file, at most one per zone: the home node, then the others in takeover order.
     pub holders: Vec<NodeId>,
     pub count: u32,
     pub size_bytes: u64,
@@ -55,7 +55,7 @@ pub struct FileEntry {
 }
 
 impl FileEntry {
-    /// Returns the place of the file in a build directory: `files/000012.hbt`.
+    /// Returns the file's path in a build directory, such as `files/000012.hbt`.
     pub fn path_in(&self, dir: &Path) -> PathBuf {
         dir.join("files").join(format!("{:06}.hbt", self.no.0))
     }
@@ -69,7 +69,7 @@ pub struct SlotEntry {
     pub start_ms: UnixMs,
     pub end_ms: UnixMs,
     pub count: u64,
-    /// Part of the format, without a meaning: packets leave evenly.
+    /// Unused, but part of the format. Packets are always released evenly.
     #[serde(default)]
     pub curve: [u32; 0],
 }
@@ -99,7 +99,7 @@ pub struct ConsolationEntry {
     pub exposures_max: Option<u64>,
 }
 
-/// Rules for a part of a slot. They begin with the event, as changes to come.
+/// Rules for part of a slot. Activating the event schedules them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct WindowEntry {
@@ -174,7 +174,7 @@ pub struct ManifestFile {
 pub struct KeyEntry {
     pub key: KeyId,
     pub count: u64,
-    /// Money sealed with it: the most that is lost with the key.
+    /// Money sealed with this key, which is the maximum loss if the key leaks.
     pub amount_fen: Fen,
 }
 
@@ -232,7 +232,7 @@ pub trait Signed: Serialize + DeserializeOwned {
     /// Domain of the signature, which no other kind of document has.
     const DOMAIN: &str;
 
-    /// Checks that the document agrees with itself; the error names two parts that do not.
+    /// Checks that the document is consistent. The error names the two parts that disagree.
     fn validate(&self) -> Result<(), String>;
 }
 
@@ -241,7 +241,7 @@ pub fn signature_path(path: &Path) -> PathBuf {
     path.with_added_extension("sig")
 }
 
-/// Returns the bytes of a document to sign. Panics when it contradicts itself: the planner made it so.
+/// Returns the bytes of a document to sign. Panics if it is inconsistent, which is a bug in the planner.
 pub fn encode<T: Signed>(document: &T) -> Vec<u8> {
     document.validate().expect("a document that contradicts itself would be signed");
     let mut bytes = serde_json::to_vec_pretty(document).expect("it holds nothing JSON cannot express");
@@ -249,7 +249,7 @@ pub fn encode<T: Signed>(document: &T) -> Vec<u8> {
     bytes
 }
 
-/// Publishes a document, its signature first, so that a document without one was never finished.
+/// Publishes a document. The signature is written first, so a finished document always has one.
 pub fn publish_signed<T: Signed>(
     disk: &dyn Disk,
     path: &Path,
@@ -262,7 +262,7 @@ pub fn publish_signed<T: Signed>(
     disk.publish(path, &bytes)
 }
 
-/// Loads a document whose signature lies beside it and is checked before anything else is read.
+/// Loads a document, and verifies the signature beside it before parsing anything.
 pub fn load_signed<T: Signed>(disk: &dyn Disk, path: &Path, key: &VerifyingKey) -> Result<T, FileError> {
     let read = |path: &Path| disk.read(path).map_err(|cause| FileError::new(path, cause));
     let bytes = read(path)?;
@@ -295,7 +295,7 @@ impl Manifest {
         UserLimits::planned(self.claims_per_user_max, self.claims_per_sponsor_max, &self.period_limits)
     }
 
-    /// Returns the number of data keys of each slot, which begins a new one. `None` if slots share one.
+    /// Returns the number of data keys of each slot, or `None` if two slots share a key.
     pub fn keys_by_slot(&self) -> Option<Vec<u16>> {
         let mut keys = self.keys.iter();
         let of_slot = |slot: &SlotEntry| {

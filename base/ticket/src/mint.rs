@@ -1,7 +1,7 @@
-//! Minting: amounts become records. Only the planning machine enables this.
+//! Minting turns amounts into records. Only the planning machine enables this module.
 //!
-//! Invariant: what is sealed can be paid: an amount from 1 fen to 24 bits, a serial of 48 bits.
-//! Breaking it is a fault of the plan and stops the build.
+//! Invariant: every sealed record is payable. Its amount is at least 1 fen and fits 24 bits, and its serial
+//! fits 48 bits. A violation is a bug in the plan and stops the build.
 
 pub use crate::cipher::Draft;
 use crate::cipher::RecordCipher;
@@ -12,7 +12,8 @@ use crate::money::Fen;
 use crate::record::{Flags, Position, Record};
 
 impl Draft {
-    /// Returns the packet for this index of a file: an amount of 1 fen to 24 bits, a serial of 48 bits.
+    /// Returns the packet for this index of a file. Panics unless the amount is positive and fits 24 bits,
+    /// and the serial fits 48 bits.
     #[inline]
     pub fn new(index: u32, serial: u64, amount: Fen, flags: Flags) -> Draft {
         assert!(!amount.is_zero(), "a packet of nothing");
@@ -28,7 +29,7 @@ pub struct RecordSealer {
 }
 
 impl RecordSealer {
-    /// Makes a sealer under one data key. Making it costs as much as sealing some hundred records: keep it.
+    /// Creates a sealer for one data key. This costs as much as sealing a few hundred records, so reuse it.
     pub fn new(secret: &BuildSecret, build: BuildId, key: KeyId) -> RecordSealer {
         RecordSealer { cipher: RecordCipher::new(&secret.data_key(build, key), build, key) }
     }
@@ -49,8 +50,8 @@ impl RecordSealer {
         sealed
     }
 
-    /// Seals many packets of one file and batch, which costs a tenth of sealing each alone. `put`
-    /// receives each record with its index, in order.
+    /// Seals many packets of one file and batch, at a tenth of the cost of sealing each alone. `put` receives
+    /// each record with its index, in order.
     #[inline]
     pub fn seal_all(
         &self,

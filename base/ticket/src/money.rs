@@ -1,7 +1,7 @@
 //! Money: whole fen, never a fraction, never a float.
 //!
-//! Invariant: arithmetic is checked. There are no operators on [`Fen`], so money cannot be added
-//! up by accident or wrap in silence; who adds says what happens on overflow.
+//! Invariant: arithmetic is checked. [`Fen`] has no operators, so money cannot be added by accident or
+//! overflow silently. A caller who adds amounts must handle the overflow.
 
 use std::fmt;
 

@@ -1,11 +1,11 @@
-//! Opening: records become amounts. Only the payment side enables this.
+//! Opening turns records into amounts. Only the payment side enables this module.
 //!
 //! ```text
 //!   record -> revoked? -> a key of the build? -> whitelisted? -> AES-256-GCM -> sane? -> Packet
 //!             `--------- decided by the clear key id alone ---------'
 //! ```
-//! Invariant: the clear key id chooses the one key that is tried, and a key that is revoked or not
-//! whitelisted is refused before any cryptography. An empty whitelist refuses everything.
+//! Invariant: the clear key id selects the only key that is tried. A key that is revoked or not whitelisted
+//! is rejected before any cryptography runs. An empty whitelist rejects everything.
 
 use std::sync::Arc;
 
@@ -34,13 +34,13 @@ pub enum RecordError {
     UnknownKey(KeyId),
     #[error("key {0} is not whitelisted")]
     NotWhitelisted(KeyId),
-    /// Nothing is known of the record: its slot has not begun, as far as this machine knows.
+    /// The record cannot be checked yet: as far as this machine knows, its slot has not begun.
     #[error("key {0} is not available on this node yet")]
     Locked(KeyId),
-    /// The record was altered, forged, or is of another build or position.
+    /// The record was altered or forged, or belongs to another build or position.
     #[error("the record is not genuine under key {0}")]
     BadTag(KeyId),
-    /// A genuine record whose content no plan may hold: a fault of the minting side.
+    /// The record is genuine, but no plan may contain it. This is a bug in minting.
     #[error("the record under key {0} is genuine but holds no valid packet")]
     BadContent(KeyId),
 }
@@ -60,7 +60,7 @@ impl OpenKeyring {
         OpenKeyring { build, list, ciphers: (1..=key_count).map(KeyId).map(cipher).collect() }
     }
 
-    /// Returns a keyring of `build` in which all keys are missing yet.
+    /// Returns a keyring of `build` that holds no keys yet.
     pub fn locked(build: BuildId, key_count: u16, list: KeyList) -> OpenKeyring {
         OpenKeyring { build, list, ciphers: vec![None; usize::from(key_count)] }
     }
@@ -84,7 +84,7 @@ impl OpenKeyring {
         ring
     }
 
-    /// Returns the same keys under another list; for when a key is revoked while the event runs.
+    /// Returns the same keys with a new key list, such as after a revocation during the event.
     #[must_use]
     pub fn with_list(&self, list: KeyList) -> OpenKeyring {
         OpenKeyring { list, ..self.clone() }
@@ -107,7 +107,7 @@ impl OpenKeyring {
         Ok(cipher)
     }
 
-    /// Opens the record of a position. After an error nothing of it may be believed.
+    /// Opens the record at a position. After an error, no field of the record can be trusted.
     pub fn open(&self, at: Position, record: &Record) -> Result<Packet, RecordError> {
         let cipher = self.cipher(record.key_id())?;
         let mut secret = None;
@@ -115,8 +115,8 @@ impl OpenKeyring {
         self.packet(at, record, secret)
     }
 
-    /// Opens all records of a file, which costs a tenth of opening each alone. `put` receives the index and the outcome
-    /// of each, key by key and batch by batch.
+    /// Opens all records of a file, at a tenth of the cost of opening each alone. `put` receives each
+    /// record's index and outcome, grouped by key and then by batch.
     pub fn open_all(
         &self,
         (slot, file): (SlotNo, FileNo),

@@ -19,7 +19,7 @@
 //! ```
 //! Numbers are big-endian.
 //!
-//! Invariant: packet, key and record name the same packet, in memory and in bytes.
+//! Invariant: the packet id, the key and the record all describe the same packet, in memory and in bytes.
 
 use world::{NodeId, UnixMs};
 
@@ -41,7 +41,7 @@ const _: () =
 pub struct Opening {
     pub packet: PacketId,
     pub user: UserId,
-    /// Name that the user's number was derived from, by the opener's word.
+    /// The name that the user's number was derived from, as the opener reports it.
     pub name: Option<UserName>,
     pub amount: Fen,
     pub slot: SlotNo,
@@ -57,7 +57,8 @@ pub struct Opening {
     pub proof: [u8; PROOF_LEN],
 }
 
-/// Shows no proof: it names the opening in the queue, where another message could take its place.
+/// Omits the proof. It identifies the opening in the queue, so anyone who knew it could enqueue another
+/// message in its place.
 impl std::fmt::Debug for Opening {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let Opening { packet, user, amount, key, node, .. } = self;
@@ -96,7 +97,7 @@ impl Opening {
         Ok(self)
     }
 
-    /// Returns the bytes. Panics when its fields contradict each other: the opener takes them from one record.
+    /// Encodes the opening. Panics if its fields are inconsistent: the opener takes them all from one record.
     pub fn encode(&self) -> Vec<u8> {
         assert!(self.validate().is_ok(), "an opening that contradicts itself: {self:?}");
         let mut bytes = [0u8; OPENING_LEN];
@@ -117,7 +118,7 @@ impl Opening {
         [&bytes[..], self.name.as_ref().map_or(&[][..], UserName::as_bytes)].concat()
     }
 
-    /// Reads back what [`Opening::encode`] has written, and nothing else.
+    /// Decodes the output of [`Opening::encode`], and rejects anything else.
     pub fn decode(bytes: &[u8]) -> Result<Opening, OpeningError> {
         let len = bytes.len();
         let wrong_length = || refused(format!("an opening has {OPENING_LEN} bytes, but this one has {len}"));

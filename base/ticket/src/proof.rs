@@ -1,5 +1,5 @@
-//! The proof of issue: an access node leaves it in a ticket for settlement. An opener passes it on, and can neither
-//! make nor check it.
+//! The proof of issue. An access node puts it into a ticket, and settlement checks it. An opener passes it
+//! on, but can neither create nor check it.
 //!
 //! ```text
 //!   message = user u64 | record 26 | slot u16 | file u32 | index u32 | issued u64 (ms)            52 bytes
@@ -8,7 +8,7 @@
 //! ```
 //! Numbers are big-endian.
 //!
-//! Invariant: who changes anything that a proof names needs the proof secret of the node that it names.
+//! Invariant: changing any field that a proof covers requires the proof secret of the issuing node.
 
 use std::sync::OnceLock;
 
@@ -46,7 +46,7 @@ impl Prover {
     }
 }
 
-/// A value for each node, made when the node is first met. Forged numbers cannot grow it without bound.
+/// One lazily created value per node. The table has a fixed size, so forged node numbers cannot grow it.
 pub(crate) struct PerNode<T>(Box<[OnceLock<Box<T>>]>);
 
 impl<T> Default for PerNode<T> {
@@ -62,7 +62,7 @@ impl<T> PerNode<T> {
     }
 }
 
-/// Proofs of all nodes in one event and build, as settlement knows them.
+/// Settlement's source of the expected proofs of all nodes, for one event and build.
 pub struct Proofs {
     master: ProofMaster,
     event: EventTag,
@@ -75,7 +75,7 @@ impl Proofs {
         Proofs { master, event: EventTag::of(event), build, provers: PerNode::default() }
     }
 
-    /// Returns the proof that an opening has if its node issued the record like this.
+    /// Returns the proof that an opening must carry if its node really issued it.
     pub fn of(&self, opening: &Opening) -> Proof {
         let Opening { user, record, slot, file, index, issued_ms, node, .. } = *opening;
         let prover =

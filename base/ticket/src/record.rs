@@ -1,4 +1,4 @@
-//! The record: one packet in 26 bytes, as it stands in a ticket file.
+//! The record: one packet in 26 bytes, as stored in a ticket file.
 //!
 //! ```text
 //!   off len field
@@ -26,7 +26,7 @@ use crate::id::{BatchId, BuildId, FileNo, KeyId, PacketId, SlotNo};
 pub use crate::limits::{AMOUNT_FEN_MAX, RECORD_LEN};
 use crate::text::TextError;
 
-/// One packet as bytes. Its content is not to be trusted until it was opened.
+/// One packet as bytes. Do not trust its content until it has been opened.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Record(pub [u8; RECORD_LEN]);
 
@@ -65,7 +65,7 @@ impl std::fmt::Debug for Record {
     }
 }
 
-/// Place of a record in the files of its build. The record's tag covers it (ADR 0068).
+/// Position of a record in its build's files. The record's tag covers it, so a moved record does not open.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Position {
     pub slot: SlotNo,

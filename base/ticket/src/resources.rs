@@ -5,10 +5,11 @@
 //!                  objects/<digest>     each content once, however many versions have it
 //!   hongbao/resources                   ResourceRecord: the versions, and who gets which
 //! ```
-//! A page has the files whose names begin with its id and `.` or `/`: `aurora-card.webp`, `aurora-card/index.html`.
+//! A page owns the files whose names begin with its id and `.` or `/`, such as `aurora-card.webp` and
+//! `aurora-card/index.html`.
 //!
-//! Invariants: a version never changes once it was rolled out; no name in it leads out of the folder that an app
-//! unpacks it in; a user who gets a version gets it at any higher percentage, too.
+//! Invariants: a version never changes once it is rolled out. No file name escapes the folder into which an
+//! app unpacks it. A user who gets a version at one percentage also gets it at any higher percentage.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -90,7 +91,8 @@ fn is_plain(name: &str) -> bool {
     name.len() <= NAME_BYTES_MAX && name.split('/').all(is_part)
 }
 
-/// Returns the ids of the pages that a file may belong to: their own may hold dots.
+/// Returns the ids of the pages that a file may belong to. There can be several, because ids may contain
+/// dots.
 fn pages_of(name: &str) -> impl Iterator<Item = &str> {
     let folder = name.find('/').unwrap_or(name.len());
     let ends = name.match_indices(['.', '/']).map(|(at, _)| at).take_while(move |at| *at <= folder);
@@ -113,7 +115,7 @@ pub struct Rollout {
     pub manifest: Digest,
     /// Share of the users who get it.
     pub percent: u8,
-    /// Begin of the time over which their downloads are spread.
+    /// Start of the period over which the downloads are spread.
     pub since_ms: UnixMs,
     pub spread_ms: u64,
 }
@@ -121,15 +123,15 @@ pub struct Rollout {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ResourceRecord {
     pub format: u32,
-    /// Most that one node sends, all downloads together.
+    /// Maximum rate at which one node sends, over all downloads.
     pub node_bytes_per_s: u64,
     pub versions: BTreeMap<u32, Rollout>,
-    /// First version with files of each page that has some in any of `versions`.
+    /// For each page that has files in any of `versions`, the first version that has them.
     pub pages: BTreeMap<String, u32>,
     /// Version since which a page of `pages` has no files, if the newest one lacks it.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub dropped: BTreeMap<String, u32>,
-    /// Versions without files of a page between two that have some, oldest first.
+    /// For each page, the ranges of versions that lack its files between two that have them, oldest first.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub gaps: BTreeMap<String, Vec<Range<u32>>>,
 }
@@ -148,8 +150,7 @@ impl Default for ResourceRecord {
 }
 
 impl ResourceRecord {
-    /// Adds a version that no user gets yet. One that is there stays as it is; the error says why another cannot be
-    /// added.
+    /// Adds a version that no user gets yet. Adding the same version again changes nothing.
     pub fn add(&mut self, manifest: &ResourceManifest, digest: Digest) -> Result<(), String> {
         let version = manifest.version;
         match self.versions.get(&version) {
@@ -190,8 +191,8 @@ impl ResourceRecord {
         Ok(())
     }
 
-    /// Takes the newest version off the list, so that its number and lower ones are free again. One that is not listed
-    /// stays so; the error says why another cannot be withdrawn.
+    /// Removes the newest version, so that its number and lower ones can be used again. Withdrawing an
+    /// unknown version changes nothing.
     pub fn withdraw(&mut self, version: u32) -> Result<(), String> {
         let Some(rollout) = self.versions.get(&version) else { return Ok(()) };
         // Apps know a version by its number: they would not download another one under the same.
@@ -233,8 +234,8 @@ impl ResourceRecord {
             && self.gaps.get(page).is_none_or(|gaps| !gaps.iter().any(|gap| gap.contains(&version)))
     }
 
-    /// Returns the share of the users who get `version`, rounded up: its own, less those who get a later one.
-    /// Version 0 stands for none.
+    /// Returns the percentage of users who get `version` and no later one, rounded up. Version 0 means no
+    /// version.
     pub fn percent_of(&self, version: u32) -> u64 {
         let own = self.versions.get(&version).map_or(0, |rollout| rollout.percent.into());
         let own = if version == 0 { 100 } else { own };

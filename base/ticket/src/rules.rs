@@ -1,8 +1,8 @@
-//! Rules of an event: what operators may change while it runs.
+//! The rules of an event: settings that operators may change while it runs.
 //!
-//! Every rule has one key, by which it is shown, set and explained. When each holds: see `timeline`.
+//! Each rule has one key, under which it is shown, set and explained. See `timeline` for changes over time.
 //!
-//! Invariant: rules that were read from a record are within the bounds of their keys.
+//! Invariant: rules that were read from a record are within their allowed ranges.
 
 mod timeline;
 
@@ -17,21 +17,21 @@ pub use self::timeline::{RuleStep, RuleTimeline};
 use crate::record::Kind;
 use crate::user_limits::UserLimits;
 
-/// Most pages, and most exceptions from the quota, that rules may name.
+/// Maximum number of entries in each group of named rules, such as pages or quota exceptions.
 pub const NAMES_MAX: usize = 1_024;
 pub const INTERVAL_MS_MAX: u32 = 3_600_000;
-/// A hundred times as fast as planned: more is a slip of the finger.
+/// A hundred times the planned pace. Anything higher is probably a typing mistake.
 const PACE_PERCENT_MAX: u32 = 10_000;
 
-/// Least interval between a user's shakes from [`Degrade::L2`] on.
+/// Minimum interval between a user's shakes at [`Degrade::L2`] and above.
 const DEGRADED_INTERVAL_MS: u64 = 2_000;
-/// Part of each quota that is left from [`Degrade::L3`] on, as a divisor.
+/// Divisor of each quota at [`Degrade::L3`] and above.
 const DEGRADED_QUOTA_DIVISOR: u32 = 10;
 
 const LIMIT: &str = "a number up to the planned limit, or none to use the planned limit";
 const SHOWS: &str = "logo, picture or video as the kind that apps show, or none to keep the planned kind";
 
-/// Every key with what it accepts. `PLACE` and `PAGE` stand for a name.
+/// Every key, with a description of the values that it accepts. `PLACE` and `PAGE` are placeholders.
 pub const KEYS: [(&str, &str); 21] = [
     ("claims_per_user_max", LIMIT),
     ("claims_per_user_per_day_max", LIMIT),
@@ -68,7 +68,7 @@ pub struct Switches {
     pub packets: bool,
     pub pages: bool,
     pub opens: bool,
-    /// Settlement of openings. Off, it leaves its processor time to the opens.
+    /// Whether openings are settled. Switching this off leaves more processor time for opens.
     pub settling: bool,
 }
 
@@ -78,16 +78,16 @@ impl Default for Switches {
     }
 }
 
-/// Service that operators give up to save the rest. Each level gives up what those before it do, too.
+/// How much service operators give up to protect the rest. Each level includes the lower ones.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Degrade {
     #[default]
     L0,
-    /// Only packets: no pages for shakes that win none, and no calls but shakes and opens.
+    /// Losing shakes show no page, and only shakes and opens are served.
     L1,
     /// Users shake less often.
     L2,
-    /// Fewer packets, and shakes of a quarter of the users.
+    /// Quotas are lower, and only a quarter of the users may shake.
     L3,
     /// Opens only.
     L4,
@@ -99,19 +99,21 @@ impl std::fmt::Display for Degrade {
     }
 }
 
-/// Rules in force at one time. A rule that a record does not name is at its default: records outlive versions.
+/// The rules in force at one time. A rule that a record lacks has its default, so older records stay
+/// readable.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Rules {
     /// Speed at which the rest of a slot is released: 100 is as planned, 0 stops it.
     pub pace_percent: u32,
-    /// Part of the slot in which everything is released, 1..=100. The rest is a reserve for late files and slow users.
+    /// Percentage of the slot within which all packets are released, 1..=100. The remainder is a reserve for
+    /// late files and slow users.
     pub finish_percent: u32,
     pub quota_per_s: u32,
-    /// The same for single zones and nodes, by name. A node's own comes first.
+    /// Quotas of single zones and nodes, by name. A node's entry overrides its zone's.
     pub quota_exceptions: BTreeMap<String, u32>,
     pub user_interval_ms: u64,
-    /// Packets that one user may open in the event; none, or more than the plan says, is as the plan says.
+    /// Packets that one user may open in the event. The plan's limit applies if this is absent or higher.
     pub claims_per_user_max: Option<u32>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub claims_per_user_per_sponsor_max: Option<u32>,
@@ -124,9 +126,9 @@ pub struct Rules {
     /// Exposures of pages since the event began, in place of those that the plan promises.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub exposures: BTreeMap<String, u32>,
-    /// Part of the shakes without a packet that show no page either.
+    /// Percentage of losing shakes that show no page.
     pub nothing_percent: u32,
-    /// Outcome kinds that apps are told, by the kind of packet, and for `page`.
+    /// Overrides of the kind that apps are told to show, by the packet's own kind or `page`.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub shows: BTreeMap<String, Kind>,
     pub switches: Switches,
@@ -169,7 +171,7 @@ pub enum RuleError {
 }
 
 impl Rules {
-    /// Returns every rule by its key. `null` is none of its own.
+    /// Returns every rule by its key. `null` means that the rule is not set.
     pub fn entries(&self) -> BTreeMap<String, Value> {
         let fixed = [
             ("claims_per_user_max", self.claims_per_user_max.into()),
@@ -200,7 +202,7 @@ impl Rules {
         entries
     }
 
-    /// Sets one rule as people write it. After an error the rules are as they were.
+    /// Sets one rule from its text form. An error leaves the rules unchanged.
     pub fn set(&mut self, key: &str, value: &str) -> Result<(), RuleError> {
         let unknown = || RuleError::Unknown(key.to_owned());
         let (group, name) = key.split_once('.').map_or((key, None), |(group, name)| (group, Some(name)));
@@ -253,7 +255,7 @@ impl Rules {
         Ok(())
     }
 
-    /// Returns these rules less what their degrade level gives up.
+    /// Returns these rules with their degrade level applied.
     #[must_use]
     pub fn degraded(&self) -> Rules {
         let mut rules = self.clone();
@@ -268,8 +270,8 @@ impl Rules {
         rules
     }
 
-    /// Returns how often all nodes may show a page in the event: as `planned`, unless a rule says how often. `None` is
-    /// any number.
+    /// Returns how often all nodes together may show a page in the event. A rule overrides `planned`. `None`
+    /// means no limit.
     pub fn exposures_max(&self, page: &str, planned: Option<u64>) -> Option<u64> {
         self.exposures.get(page).map(|most| u64::from(*most)).or(planned)
     }
@@ -296,7 +298,7 @@ pub fn page_of(key: &str) -> Option<&str> {
     key.strip_prefix("exposures.").or_else(|| key.strip_prefix("page_weight."))
 }
 
-/// Returns a value of [`Rules::entries`] as [`Rules::set`] takes it.
+/// Formats a value of [`Rules::entries`] as the text that [`Rules::set`] accepts.
 pub fn value_text(value: &Value) -> String {
     match value {
         Value::Null => "none".to_owned(),

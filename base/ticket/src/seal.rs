@@ -1,4 +1,4 @@
-//! The sealed ticket: what a user is given by a shake and brings back to open it.
+//! The sealed ticket. A user receives it from a winning shake and sends it back to open the packet.
 //!
 //! ```text
 //!   off len field
@@ -14,12 +14,13 @@
 //! The cipher is AES-256-GCM from the crate `aes-gcm`. It runs in place with a detached tag, so sealing does
 //! not allocate.
 //!
-//! Numbers are big-endian. Only the named user can open it, in the named event and build; an access node that is
-//! captured loses its own key only. The opener checks the expiry, by the slot and the time of the issue.
+//! Numbers are big-endian. A ticket opens only for the named user, in the named event and build. A
+//! compromised access node reveals only its own key. The opener checks the expiry from the slot and the time
+//! of issue.
 //!
-//! Invariant: no nonce is used twice under one key. The node number is unique, the boot epoch is raised in the KV at
-//! every start, the counter lives in memory and refuses to wrap, and a sealer consumes its key. So neither a restored
-//! disk nor a cloned machine can repeat one.
+//! Invariant: no nonce is used twice under one key. The node number is unique. The boot epoch is incremented
+//! in the KV at every start. The counter lives in memory and never wraps, and a sealer consumes its key. So
+//! neither a restored disk nor a cloned machine can repeat a nonce.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -53,7 +54,7 @@ const _: () = assert!(AAD_DOMAIN.len() + HEADER_LEN + 8 + 8 == AAD_LEN);
 
 pub type Sealed = [u8; SEALED_LEN];
 
-/// Nonce of a ticket, as numbers. It stands in clear and is never the same twice.
+/// Fields of a ticket's nonce. The nonce is sent in clear and never repeats.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct SealNumber {
     pub node: u16,
@@ -63,7 +64,7 @@ pub struct SealNumber {
 }
 
 impl SealNumber {
-    /// Returns the number of a ticket, which says nothing about its being genuine.
+    /// Reads the nonce of a ticket without authenticating it.
     pub fn of(sealed: &Sealed) -> SealNumber {
         SealNumber::from_nonce(sealed[NONCE_AT..SECRET_AT].try_into().expect("twelve bytes"))
     }
@@ -142,7 +143,7 @@ fn decrypt(
     Ok(decode_secret(&secret))
 }
 
-/// Seals so far. In cache lines of its own: all processors write it, and read the keys.
+/// Number of seals so far. It has its own cache lines, because every core writes it and also reads the keys.
 #[repr(align(128))]
 struct Counter(AtomicU64);
 
@@ -156,7 +157,7 @@ pub struct NodeSealer {
 }
 
 impl NodeSealer {
-    /// Makes the sealer of `node` with its own key. Make exactly one per key and boot epoch.
+    /// Creates the sealer of `node` from that node's key. Create exactly one per key and boot epoch.
     pub fn new(key: NodeSealKey, node: NodeId, boot_epoch: u32, event: &str, build: BuildId) -> NodeSealer {
         assert!(key.node() == node, "node {node} was given the seal key of {}", key.node());
         let event = EventTag::of(event);
@@ -166,7 +167,7 @@ impl NodeSealer {
         NodeSealer { prover, cipher, node, boot_epoch, event, counter }
     }
 
-    /// Seals `issue` to `user`; `None` once this boot epoch has no nonce left, after 2^48 seals.
+    /// Seals `issue` to `user`. Returns `None` once this boot epoch has used all of its 2^48 nonces.
     #[inline]
     pub fn seal(&self, user: UserId, issue: &Issue) -> Option<Sealed> {
         // Relaxed: only uniqueness of the number matters. It could wrap only after 2^64 calls.
@@ -208,7 +209,8 @@ impl Unsealer {
         Unsealer { master, event: EventTag::of(event), build, ciphers: PerNode::default() }
     }
 
-    /// Returns a ticket's content, the node that sealed it, and its proof of issue, which only settlement can check.
+    /// Returns a ticket's content, the node that sealed it and its proof of issue. Only settlement can check
+    /// the proof.
     pub fn open(&self, user: UserId, sealed: &[u8]) -> Result<(Issue, NodeId, Proof), NotGenuine> {
         let sealed: &Sealed = sealed.try_into().map_err(|_| NotGenuine)?;
         if sealed[..HEADER_LEN] != header(self.event) {

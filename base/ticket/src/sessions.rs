@@ -1,4 +1,4 @@
-//! Keys that vouch for users' sessions, and sessions that were revoked.
+//! The keys that sign users' sessions, and the sessions that were revoked.
 //!
 //! ```text
 //!   {"format":1,
@@ -7,12 +7,12 @@
 //!    "users":{"42":1771243200000},                                          sessions issued until then are void
 //!    "tokens":{"9054…":1771243200000}}                                      tags of single tokens
 //! ```
-//! `keys` holds single Ed25519 keys, whose JSON Web Tokens name the cluster as `aud` and the user as `sub`. Every other
-//! login service stands under `"issuers":{"name":{…}}` (see `login`). A record with issuers has format 2, so that a
-//! version which does not know them cannot drop them when it writes the record.
+//! `keys` holds single Ed25519 keys. Their JSON Web Tokens name the cluster in `aud` and the user in `sub`.
+//! Every other login service is listed under `"issuers":{"name":{…}}` (see `login`). A record with issuers
+//! has format 2, so that an older release cannot drop them by rewriting the record.
 //!
-//! Invariants: there is always a key or an issuer; an issuer has one user claim; what was revoked stays void until it has
-//! expired.
+//! Invariants: there is always at least one key or issuer. An issuer has exactly one user claim. A revoked
+//! session stays revoked until it expires.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -27,12 +27,12 @@ use crate::login::{DEFAULT_USER_CLAIM, Issuer, IssuerSettings};
 use crate::sign::VerifyingKey;
 use crate::token::{AHEAD_MAX, Session};
 
-/// Longest session. Revocations are kept as long.
+/// Maximum lifetime of a session. Revocations are kept for the same time.
 pub const SESSION_MAX: Duration = Duration::from_secs(30 * 24 * 3_600);
-/// Keys and issuers together.
+/// Maximum number of keys and issuers together.
 const KEYS_MAX: usize = 8;
 const KEY_ID_LEN_MAX: usize = 64;
-/// Every node reads the record five times a second.
+/// Maximum number of revocations. It is small because every node reads the record five times a second.
 const REVOKED_MAX: usize = 1_000;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -47,9 +47,9 @@ pub struct SessionKey {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SessionRecord {
     pub format: u32,
-    /// By the id that JSON Web Tokens name as `kid`.
+    /// Keys by the id that JSON Web Tokens give as `kid`.
     pub keys: BTreeMap<String, SessionKey>,
-    /// By a name that no key has.
+    /// Issuers by name. Keys and issuers share one namespace.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub issuers: BTreeMap<String, Issuer>,
     pub users: BTreeMap<UserId, UnixMs>,
@@ -88,7 +88,7 @@ impl SessionRecord {
             || self.tokens.contains_key(&session.token)
     }
 
-    /// Adds a key, unless it is there. The error says why it cannot be added.
+    /// Adds a key. Adding the same key again changes nothing.
     pub fn add(&mut self, id: &str, key: &SessionKey) -> Result<(), String> {
         if self.keys.get(id) == Some(key) {
             return Ok(());
@@ -105,7 +105,7 @@ impl SessionRecord {
         Ok(())
     }
 
-    /// Adds an issuer, unless it is there. The error says why it cannot be added.
+    /// Adds an issuer. Adding the same issuer again changes nothing.
     pub fn add_issuer(&mut self, id: &str, settings: &IssuerSettings) -> Result<(), String> {
         if self.issuers.get(id).map(Issuer::settings) == Some(settings) {
             return Ok(());
@@ -152,7 +152,7 @@ impl SessionRecord {
         ))
     }
 
-    /// Takes a key or an issuer away, if it is there: the sessions that it vouched for are void.
+    /// Removes a key or an issuer, if it exists. The sessions that it signed become invalid.
     pub fn retire(&mut self, id: &str) -> Result<(), String> {
         if self.names().eq([id]) {
             return Err(format!("{id} is the only session key: add another one first, or nobody can log in"));
@@ -165,7 +165,7 @@ impl SessionRecord {
         Ok(())
     }
 
-    /// Voids all sessions of `users`, and the tokens with these tags.
+    /// Revokes all sessions of `users`, and the tokens with these tags.
     pub fn revoke(
         &mut self,
         users: &BTreeSet<UserId>,

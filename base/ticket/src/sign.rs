@@ -3,7 +3,7 @@
 //! ```text
 //!   signed message = domain | 0x00 | bytes      domain: what kind of thing it is, never with a zero
 //! ```
-//! The domain keeps a signature on one kind of thing from standing under another.
+//! The domain prevents a signature on one kind of document from being valid for another kind.
 //!
 //! Keys are read from files of this program (see `keys`) and from those of other programs, in PEM.
 //!
@@ -126,7 +126,7 @@ impl VerifyingKey {
         self.0.is_weak()
     }
 
-    /// Returns the first bytes, by which sessions name the key that vouches for them.
+    /// Returns the key's first eight bytes, by which a session identifies its signing key.
     pub(crate) fn tag(&self) -> u64 {
         u64::from_be_bytes(*self.0.as_bytes().first_chunk().expect("8 of 32 bytes"))
     }

@@ -1,6 +1,6 @@
-//! What operators may change of a running event.
+//! The part of a running event that operators may change.
 //!
-//! Invariant: a change raises the version by one, and leaves the name of its command.
+//! Invariant: each change increments the version and records the id of its command.
 
 use serde::{Deserialize, Serialize};
 use world::UnixMs;
@@ -18,7 +18,7 @@ pub struct Released {
     pub share_ppb: u64,
 }
 
-/// End that a slot had before it was moved to an earlier one.
+/// The previous end of a slot whose end was moved earlier.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FormerEnd {
     pub slot: SlotNo,
@@ -27,19 +27,19 @@ pub struct FormerEnd {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Steering {
-    /// Number of changes since the event began. Each change names the version that it was decided from.
+    /// Number of changes since the event began. Each change is conditional on the version that it saw.
     pub version: u64,
     pub rules: RuleTimeline,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub resumes_ms: Option<UnixMs>,
-    /// Parts released before the last change, of slots that had begun by then.
+    /// Shares released before the last change, for the slots that had begun by then.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub released: Vec<Released>,
-    /// Slots whose packets can be opened for longer than their present end says.
+    /// Slots whose packets can be opened for longer than their current end implies.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub former_ends: Vec<FormerEnd>,
-    /// Names of the commands that made the last versions, the newest last. One that arrives again, by whichever
-    /// node, finds itself here.
+    /// Ids of the most recent commands, newest last. They make a repeated command idempotent, whichever node
+    /// receives it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub operations: Vec<String>,
     /// Time at which the cluster was restored, if this event had begun before.

@@ -1,4 +1,4 @@
-//! Values that people and JSON see as text. Only the canonical text reads back.
+//! Text forms of values, for people and for JSON. Only the canonical form can be parsed.
 
 use data_encoding::HEXLOWER;
 
@@ -23,7 +23,7 @@ pub(crate) fn from_hex<const LEN: usize>(text: &str) -> Option<[u8; LEN]> {
     HEXLOWER.decode_mut(text.as_bytes(), &mut bytes).is_ok().then_some(bytes)
 }
 
-/// Gives a newtype of bytes its text, hex digits, also for serde.
+/// Implements `Display`, `FromStr` and serde for a newtype of bytes, as hex digits.
 macro_rules! hex_text {
     ($type:ident, $expected:literal) => {
         impl std::fmt::Display for $type {

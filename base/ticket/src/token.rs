@@ -1,4 +1,4 @@
-//! The session token: who a caller is, checked without asking anyone.
+//! The session token. It identifies a caller, and a node verifies it without contacting anyone.
 //!
 //! ```text
 //!   off len field
@@ -12,8 +12,8 @@
 //!   105      as base64url without padding: 140 characters
 //!   105      name            in version 3 only. The signature covers its length and its bytes, before the cluster's name
 //! ```
-//! Login services may issue JSON Web Tokens instead (`jwt`). Which keys count and who was logged out: `sessions`.
-//! Whether a token counts: `verifier`.
+//! Login services may issue JSON Web Tokens instead (see `jwt`). `sessions` holds the trusted keys and the
+//! revocations, and `verifier` decides whether a token is valid.
 //!
 //! Invariant: a token stands for one session of one cluster.
 
@@ -35,7 +35,8 @@ use crate::login::DEFAULT_USER_CLAIM;
 use crate::sign::{SIGNATURE_LEN, Signature, SigningKey, VerifyingKey};
 use crate::user::{Login, User, UserName};
 
-/// Most that a login service's clock may be ahead. A user whose sessions were revoked can log in again after this time.
+/// Maximum time by which a login service's clock may be ahead. A user whose sessions were revoked can log in
+/// again after this time.
 pub(crate) const AHEAD_MAX: Duration = Duration::from_secs(10);
 const VERSION: u8 = 2;
 pub const NAMED_VERSION: u8 = 3;
@@ -45,7 +46,7 @@ pub(crate) const CLAIM_LEN: usize = SIGNED_LEN + 8;
 const SIGNED_LEN: usize = 41;
 const _: () = assert!((SIGNED_LEN + SIGNATURE_LEN) / 3 * 4 == TOKEN_LEN);
 
-/// Session that a genuine token names. [`crate::verifier::Verifier::check`] says if it counts.
+/// The session that a genuine token describes. [`crate::verifier::Verifier::check`] decides if it is valid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Session {
     pub user: UserId,
@@ -78,7 +79,8 @@ impl Session {
         claim
     }
 
-    /// Reads what a signature or a countersignature vouches for; `None` unless version and name fit each other.
+    /// Parses the bytes that a signature or countersignature covers. Returns `None` if the version and the
+    /// name do not match.
     pub(crate) fn from_claim(claim: &[u8; CLAIM_LEN], name: &[u8]) -> Option<Session> {
         let name = match claim[0] {
             VERSION if name.is_empty() => None,
@@ -101,7 +103,8 @@ pub fn event_tag(event: &str) -> u64 {
     u64::from_be_bytes(EventTag::of(event).0)
 }
 
-/// Returns the number by which a single token is revoked. A JSON Web Token with a `jti` has that of the `jti`.
+/// Returns the tag by which a single token is revoked. For a JSON Web Token with a `jti`, it is derived from
+/// the `jti`.
 pub fn token_tag(token: &str) -> u64 {
     match Jwt::parse(token) {
         Ok(jwt) => tag_of_name(&jwt.name()),
@@ -121,7 +124,7 @@ pub(crate) fn split_audience(audience: &str) -> (&str, u64) {
     }
 }
 
-/// Signs a token for an audience: a cluster's name, and perhaps an event of it behind a slash.
+/// Signs a token for an audience: a cluster's name, optionally followed by a slash and an event.
 pub fn issue(key: &SigningKey, audience: &str, user: impl Into<User>, valid: Range<UnixMs>) -> String {
     let (cluster, event) = split_audience(audience);
     let User { id, name } = user.into();
@@ -163,10 +166,11 @@ pub(crate) fn read<'k>(
     verified.map(|()| session).map_err(|_| Rejection::BadSignature)
 }
 
-/// Returns the user that a token names, genuine or not: enough to choose whom to serve first, never to serve.
+/// Returns the user that a token claims, without verifying it. Use this only to prioritize calls, never to
+/// authorize them.
 ///
-/// Our own tokens and countersigned ones begin with the user's number. For a bare JSON Web Token the end of its
-/// signature stands in, so that the cost is the same for a token of any length.
+/// Our own tokens and countersigned tokens begin with the user's number. For a bare JSON Web Token, the end
+/// of its signature is used instead, so that the cost does not depend on the token's length.
 pub fn claimed_user(token: &[u8]) -> Option<UserId> {
     /// Characters that hold the version and the user.
     const HEAD_LEN: usize = 12;
@@ -178,7 +182,7 @@ pub fn claimed_user(token: &[u8]) -> Option<UserId> {
     }
 }
 
-/// Returns the number in the claim `sub` of a JSON Web Token, genuine or not. It parses the whole token.
+/// Returns the number in the claim `sub` of a JSON Web Token, without verifying it. Parses the whole token.
 pub fn subject(token: &str) -> Option<UserId> {
     let subject = Jwt::parse(token).ok()?.identifier(DEFAULT_USER_CLAIM).ok()?;
     let login: Login = subject.parse().ok()?;

@@ -4,9 +4,10 @@
 //!   login "42"            a number as programs write it    user 42
 //!   login "oQx7k5Tn2L"    any other text: a name           user = first 8 bytes of BLAKE3, keyed with the name key
 //! ```
-//! Tickets, journals and limits use the number, which has a fixed width. The name travels with each opening and stands in
-//! its row, so money belongs to the name: if two names happen to have one number, they share limits and no money. The key
-//! is secret from users, so that nobody can search for a name that has another user's number.
+//! Tickets, journals and limits use the number, which has a fixed width. The name travels with each opening
+//! and is stored in its row, so money belongs to the name. If two names happen to map to one number, they
+//! share limits but not money. Users do not know the key, so they cannot search for a name that maps to
+//! another user's number.
 //!
 //! Invariant: a cluster's name key never changes.
 
@@ -37,7 +38,7 @@ pub struct UserName {
 }
 
 impl UserName {
-    /// Reads a stored name; `None` for bytes that no login gives as a name.
+    /// Parses a stored name. Returns `None` if the bytes are not a valid name.
     pub fn from_bytes(bytes: &[u8]) -> Option<UserName> {
         str::from_utf8(bytes).ok()?.parse::<Login>().ok()?.name()
     }
@@ -132,7 +133,7 @@ impl User {
         self.name.map_or(Login::Number(self.id), Login::Name)
     }
 
-    /// Returns true if the number is the name's, or there is no name.
+    /// Returns true if the number is derived from the name, or if there is no name.
     pub fn is_genuine(&self, key: Option<&NameKey>) -> bool {
         self.login().user(key) == Some(*self)
     }

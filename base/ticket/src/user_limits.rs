@@ -1,7 +1,7 @@
 //! Limits on the packets of one user: in the event, of one sponsor, in one slot and on one day.
 //!
-//! The plan sets them, and rules may lower them while the event runs. Access nodes hold packets back by them. The
-//! queue counts them where an open is acknowledged, and only that count is binding.
+//! The plan sets the limits, and rules may lower them while the event runs. Access nodes use them to withhold
+//! packets. The queue counts packets when it acknowledges an open, and only that count is binding.
 //!
 //! Invariant: a limit in force is never above the plan's.
 
@@ -30,7 +30,7 @@ impl LimitKind {
         }
     }
 
-    /// Returns the key of a script that plans the limit.
+    /// Returns the key that sets this limit in a script.
     pub fn script_key(self) -> &'static str {
         match self {
             LimitKind::Event => "claims_per_user",
@@ -80,7 +80,7 @@ impl UserLimits {
         }
     }
 
-    /// Returns the stricter of both, limit by limit.
+    /// Returns the stricter of the two values for each limit.
     #[must_use]
     pub fn lowered(&self, by: &UserLimits) -> UserLimits {
         let lower = |kind| [self.of(kind), by.of(kind)].into_iter().flatten().min();
@@ -93,7 +93,7 @@ impl UserLimits {
     }
 }
 
-/// Limit that has refused an open.
+/// The limit that caused an open to be refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ReachedLimit {
     pub kind: LimitKind,

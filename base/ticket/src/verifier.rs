@@ -1,4 +1,4 @@
-//! Decides whether a session token counts, and says why not.
+//! Decides whether a session token is valid, and gives the reason if it is not.
 //!
 //! ```text
 //!   token --read--> Session --check--> valid now
@@ -23,20 +23,20 @@ use crate::token::jwt::Jwt;
 use crate::token::{self, AHEAD_MAX, Rejection, Session};
 use crate::user::{Login, NameKey};
 
-/// Keys that are tried when no `kid` singles one out.
+/// Maximum number of keys that are tried when no `kid` selects one.
 const SIGNATURE_CHECKS_MAX: usize = 4;
 /// Time by which a token's `iat` may precede the publication of its key: issuers round it down, and clocks differ.
 const PUBLICATION_LAG: Duration = Duration::from_secs(2);
-/// Event of a session that counts in every event, and of a cluster without an active one.
+/// Event tag of a session that is valid in every event, and of a cluster without an active event.
 const ANY_EVENT: u64 = 0;
 static NO_AUDIENCES: BTreeSet<String> = BTreeSet::new();
 
-/// Everything by which one node judges tokens at one moment.
+/// Everything that one node uses to verify tokens at one moment.
 #[derive(Clone, Copy)]
 pub struct Verifier<'a> {
     pub record: &'a SessionRecord,
     pub key_sets: &'a KeySets,
-    /// `None` while the cluster takes no users with names.
+    /// `None` while the cluster accepts only numeric user ids.
     pub name_key: Option<&'a NameKey>,
     /// Name of the cluster.
     pub cluster: &'a str,
@@ -68,7 +68,7 @@ impl Candidate<'_> {
 }
 
 impl<'a> Verifier<'a> {
-    /// Reads a genuine token of either kind. Whether its session counts now is for [`Verifier::check`].
+    /// Authenticates a token of either kind. [`Verifier::check`] decides whether its session is valid now.
     pub fn read(&self, token: &str) -> Result<Session, Rejection> {
         if token.is_empty() {
             return Err(Rejection::Missing);
@@ -89,7 +89,7 @@ impl<'a> Verifier<'a> {
         Ok(session)
     }
 
-    /// Checks that the session of a genuine token counts now.
+    /// Checks that the session of a genuine token is valid now.
     pub fn check(&self, session: &Session) -> Result<(), Rejection> {
         if session.expires <= self.now {
             return Err(Rejection::Expired { seconds: self.now.since(session.expires).as_secs() });

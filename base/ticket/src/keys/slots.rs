@@ -1,8 +1,9 @@
-//! Keys with which nodes open and settle, sealed slot by slot under keys that no zone has alone.
+//! The keys that nodes need to open and settle. They are encrypted slot by slot, under keys that no single
+//! zone can derive.
 //!
 //! ```text
 //!   part 0, 1, 2   HKDF-SHA256(ikm = build secret, salt = build id, info = domain | number)    zone n lacks part n
-//!   share n        HKDF-SHA256(ikm = part n, salt = build id, info = domain | slot u16)        others tell it zone n
+//!   share n        HKDF-SHA256(ikm = part n, salt = build id, info = domain | slot u16)        sent to zone n by others
 //!   slot's key     share 0 ^ share 1 ^ share 2
 //!
 //!   off len
@@ -14,11 +15,13 @@
 //!        16  tag               of AES-256-GCM
 //!   nonce = 11 zeros | roles      AAD = slot u16 | number of data keys before u32
 //! ```
-//! Behind the last slot stands a blank one, without data keys: it opens the secrets while no slot runs.
+//! A blank slot without data keys follows the last one. It unlocks the master secrets while no slot is
+//! running.
 //!
-//! Numbers are big-endian. All that is sealed follows from the build, so one key and nonce never meet two contents.
+//! Numbers are big-endian. The plaintext is determined by the build, so one key and nonce never encrypt two
+//! different contents.
 //!
-//! Invariant: the disks of one zone open nothing, however many there are; those of two zones open everything.
+//! Invariant: all disks of one zone together decrypt nothing. The disks of two zones decrypt everything.
 
 use std::path::Path;
 
@@ -44,7 +47,7 @@ const TAG_LEN: usize = 16;
 const ZONE_KIND: &str = "zone";
 const ZONE_LEN: usize = 1 + 2 * SECRET_LEN;
 
-/// Parts of the slots' keys that the nodes of one zone have.
+/// The two of the three key parts that one zone's nodes hold.
 pub struct ZoneKey {
     /// Number of the zone, from 0, and of the part that it lacks.
     zone: u8,
@@ -60,8 +63,8 @@ impl BuildSecret {
         ZoneKey { zone, parts: [part(1), part(2)] }
     }
 
-    /// Seals what a node needs of a build whose slots have so many data keys each. It opens with the secret of seals, and
-    /// settles with that of proofs.
+    /// Encrypts the keys that a node needs for a build. `data_keys` gives the number of data keys of each
+    /// slot. A node that opens needs `seals`, and a node that settles needs `proofs`.
     pub fn seal_slots(
         &self,
         build: BuildId,
@@ -109,7 +112,7 @@ impl ZoneKey {
         self.zone
     }
 
-    /// Returns share `number` of a slot's key; `None` if this zone lacks it, too.
+    /// Returns share `number` of a slot's key, or `None` if it is the share that this zone lacks.
     pub fn share(&self, build: BuildId, slot: SlotNo, number: u8) -> Option<SlotShare> {
         let steps = if number < ZONES { (number + ZONES - self.zone) % ZONES } else { 0 };
         let part = self.parts.get(usize::from(steps).checked_sub(1)?)?;
@@ -124,7 +127,7 @@ impl ZoneKey {
         Aes256Gcm::new((&*key).into())
     }
 
-    /// Opens what is sealed for a slot with the share that this zone lacks; `None` if that is not the right one.
+    /// Decrypts a slot's keys, given the share that this zone lacks. Returns `None` if the share is wrong.
     pub fn open(
         &self,
         build: BuildId,
@@ -169,7 +172,7 @@ impl ZoneKey {
 
 key_file!(ZoneKey);
 
-/// Keys of all slots as they lie on a node's disk.
+/// The encrypted keys of all slots, as stored on a node's disk.
 pub struct SealedSlots {
     roles: u8,
     /// Number of data keys of the slots before, and the slot's keys with their tag.
@@ -187,7 +190,7 @@ impl SealedSlots {
         self.roles & SETTLES != 0
     }
 
-    /// Returns the places of a slot's data keys among all.
+    /// Returns the positions of a slot's data keys among all data keys.
     #[cfg(feature = "open")]
     pub(crate) fn places(&self, slot: SlotNo) -> std::ops::Range<usize> {
         let secrets = self.roles.count_ones() as usize;

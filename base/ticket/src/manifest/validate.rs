@@ -1,6 +1,6 @@
-//! Checks that a manifest or roster agrees with itself, before it is signed and when it is loaded.
+//! Checks that a manifest or roster is consistent, before it is signed and when it is loaded.
 //!
-//! Invariant: what passes has every total equal to the sum of its parts, to the fen and the packet.
+//! Invariant: in a valid document, every total equals the sum of its parts, to the fen and to the packet.
 
 use std::collections::BTreeMap;
 

@@ -1,13 +1,13 @@
-//! Rules over time: those in force, and how they will change by themselves.
+//! Rules over time: the rules in force and their scheduled changes.
 //!
 //! ```text
-//!   changed   from now on, for good or until a time         wins over what was planned for that time
-//!   planned   for a time to come                            refused if something else is planned then
+//!   changed   from now on, permanently or until a time      overrides what was planned for that time
+//!   planned   for a future period                           rejected if it conflicts with another plan
 //!   moved     with the slot for which they were planned
 //! ```
-//! The end of a temporary change is written with the change: no process has to be alive then.
+//! A temporary change is stored together with its end, so no process has to be running to undo it.
 //!
-//! Invariant: whatever is not changed for good has its lasting value again after the last step.
+//! Invariant: after the last step, every temporarily changed rule has its permanent value again.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -18,7 +18,7 @@ use world::UnixMs;
 
 use super::{RuleError, Rules, value_text};
 
-/// Most changes to come that a record holds.
+/// Maximum number of scheduled changes in a record.
 const STEPS_MAX: usize = 64;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -27,7 +27,7 @@ pub struct RuleStep {
     pub rules: Rules,
 }
 
-/// Rules now, and how they will change by themselves.
+/// The current rules and their scheduled changes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct RuleTimeline {
     pub first: Rules,
@@ -35,7 +35,7 @@ pub struct RuleTimeline {
     pub then: Vec<RuleStep>,
 }
 
-/// Value that a rule has for a time only.
+/// A value that a rule has for a limited time.
 struct Temporary {
     key: String,
     value: String,
@@ -76,7 +76,8 @@ impl RuleTimeline {
         std::iter::once(&self.first).chain(self.then.iter().map(|step| &step.rules))
     }
 
-    /// Returns the values of each rule from `now` on, with the time from which each holds. `null` is none of its own.
+    /// Returns each rule's values from `now` on, with the time at which each takes effect. `null` means that
+    /// the rule is not set.
     pub fn courses(&self, now: UnixMs) -> BTreeMap<String, Vec<(UnixMs, Value)>> {
         let to_come = self.then.iter().filter(|step| now < step.from_ms);
         let to_come = to_come.map(|step| (step.from_ms, step.rules.entries()));
@@ -109,7 +110,7 @@ impl RuleTimeline {
         found
     }
 
-    /// Sets rules from `now` on. With `until`, what would have held without the change holds again from then on.
+    /// Sets rules from `now` on. With `until`, the previous schedule resumes at that time.
     pub fn changed(
         &self,
         changes: &BTreeMap<String, String>,
@@ -119,7 +120,8 @@ impl RuleTimeline {
         self.changed_from(now, changes, now, until)
     }
 
-    /// Sets rules for a time to come. Fails if one of them is to have another value in a part of it already.
+    /// Schedules rules for a future period. Fails if one of them already has a different temporary value in
+    /// part of it.
     pub fn planned(
         &self,
         changes: &BTreeMap<String, String>,
@@ -139,7 +141,7 @@ impl RuleTimeline {
         }
     }
 
-    /// Moves what is planned for the time of a slot along with the slot, or with its end.
+    /// Moves the changes that are scheduled within a slot when the slot or its end moves.
     pub fn moved(
         &self,
         now: UnixMs,
@@ -149,7 +151,7 @@ impl RuleTimeline {
         let follow = |at: UnixMs| if at == slot.end { to.end } else { to.start.plus(at.since(slot.start)) };
         let mut planned = self.temporary(now);
         planned.retain_mut(|it| {
-            // What is in force already is of the slot only if it begins and ends with it or within.
+            // A change that is already in force belongs to the slot only if it lies entirely within it.
             let is_of_slot =
                 now < it.during.start || (slot.start <= it.during.start && it.during.end <= slot.end);
             it.during = it.during.start.max(slot.start)..it.during.end.min(slot.end);
@@ -174,7 +176,7 @@ impl RuleTimeline {
         from: UnixMs,
         until: Option<UnixMs>,
     ) -> Result<RuleTimeline, RuleError> {
-        // Also if the time is over: a mistake is never taken for no change.
+        // Validate even if the period is over, so that a mistake is never reported as "no change".
         changes.iter().try_for_each(|(key, value)| Rules::default().set(key, value))?;
         let mut next = RuleTimeline {
             first: self.at(now).clone(),

@@ -10,7 +10,7 @@
 //! `nbf` and `jti` are optional, and other claims are ignored. The crate `jsonwebtoken` verifies signatures. It does not
 //! judge the claims, because it would read the machine's clock, and nodes go by event time.
 //!
-//! Not here: whether a token counts (`verifier`).
+//! Whether a token is valid is decided in `verifier`.
 
 use base64_simd::URL_SAFE_NO_PAD;
 use serde::Deserialize;
