@@ -12,6 +12,7 @@ mod drill;
 mod event;
 mod export;
 mod findings;
+mod help;
 mod key;
 mod kv;
 mod log;
@@ -56,10 +57,18 @@ const LOG_VARIABLE: &str = "HONGBAO_LOG";
 
 /// Hands out red packets to a crowd in bursts, right to the fen, through the loss of any one zone.
 #[derive(Debug, Parser)]
-#[command(name = "hongbao", version, max_term_width = 100, arg_required_else_help = true, after_help = exit::HELP)]
+#[command(name = "hongbao", version, max_term_width = 100, arg_required_else_help = true)]
 struct Cli {
-    /// A table for people or one JSON object for programs
-    #[arg(short, long, global = true, value_enum, default_value_t)]
+    /// Output format: `table` for people, or `json` for programs
+    #[arg(
+        short,
+        long,
+        global = true,
+        value_enum,
+        default_value_t,
+        value_name = "FORMAT",
+        hide_possible_values = true
+    )]
     output: Format,
     #[command(subcommand)]
     command: Command,
@@ -202,7 +211,7 @@ pub fn main() -> ExitCode {
     let _ = setrlimit(Resource::Core, Rlimit { current: Some(0), maximum: Some(0) });
     // Linux ignores that limit where dumps go to a program (core(5)). With this filter they hold no memory.
     let _ = std::fs::write("/proc/self/coredump_filter", "0");
-    let matches = without_empty_variables(with_version(Cli::command())).get_matches();
+    let matches = without_empty_variables(with_version(command())).get_matches();
     let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     let filter = match log_filter(std::env::var_os(LOG_VARIABLE), default_log(&cli.command)) {
         Ok(filter) => filter,
@@ -225,6 +234,11 @@ pub fn main() -> ExitCode {
         outcome
     });
     outcome.map_or_else(|failure| fail(&failure), |()| ExitCode::SUCCESS)
+}
+
+/// Returns the definition of the whole command line, with its help.
+fn command() -> clap::Command {
+    help::complete(Cli::command())
 }
 
 fn fail(failure: &OpError) -> ExitCode {
@@ -326,7 +340,7 @@ mod tests {
 
     #[test]
     fn the_command_line_is_consistent() {
-        Cli::command().debug_assert();
+        command().debug_assert();
     }
 
     #[test]

@@ -1,14 +1,24 @@
-//! Exit codes: an interface on which scripts branch.
+//! Exit codes. Scripts depend on them, so a code never changes its meaning.
 
 use std::process::ExitCode;
 
 use admin::error::ErrorKind;
 
-/// Shown below the help text.
-pub(crate) const HELP: &str = "Exit codes: 0 done, 1 error, 2 wrong usage or input, 3 not found, 4 conflict, \
-    5 denied, 6 unavailable (repeat it later), 7 refused by a guard, 8 verification failed, 10 unhealthy, \
-    11 invariant broken, 12 the outcome is unknown (the message says how to find out)";
+/// The list of exit codes in `--help`.
+pub(crate) const HELP: &str = "   0  Success
+   1  Any other error
+   2  Wrong usage or invalid input
+   3  Not found
+   4  Conflict with the present state
+   5  Permission denied
+   6  Unavailable; try again later
+   7  Refused by a safety check, or waiting for a second treasurer
+   8  Verification failed
+  10  The cluster is unhealthy
+  11  An invariant is broken
+  12  The outcome is unknown; the message says how to find out";
 
+/// Returns the exit code for a kind of error.
 pub fn code(kind: ErrorKind) -> ExitCode {
     ExitCode::from(match kind {
         ErrorKind::Other => 1,

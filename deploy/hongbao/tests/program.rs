@@ -1,7 +1,7 @@
-//! The program as a script sees it: its help names every exit code, and wrong usage has one.
+//! The program as a script sees it: its help names every exit code, and wrong usage exits with 2.
 //!
-//! Cargo builds a package's program for its integration tests, with the features of all tests. So `make test`
-//! compiles everything once, and the tests in `tests/` start the program that this one needs.
+//! Cargo builds a package's program for its integration tests, with the features of all tests. This test
+//! therefore makes `make test` compile the program once, for the tests in the top-level `tests/` as well.
 
 use std::process::{Command, Output};
 
@@ -13,9 +13,9 @@ fn hongbao(word: &str) -> Output {
 fn the_help_names_every_exit_code() {
     let help = hongbao("--help");
     assert!(help.status.success(), "{help:?}");
-    let text = String::from_utf8(help.stdout).expect("text").split_whitespace().collect::<Vec<_>>().join(" ");
-    let codes = text.split_once("Exit codes: 0 done, ").expect("they stand below the commands").1;
-    let numbers = codes.split(", ").filter_map(|code| code.split(' ').next()?.parse().ok());
-    assert_eq!(numbers.collect::<Vec<u8>>(), [1, 2, 3, 4, 5, 6, 7, 8, 10, 11, 12]);
+    let text = String::from_utf8(help.stdout).expect("text");
+    let (_, codes) = text.split_once("Exit codes:").expect("the help lists them after the commands");
+    let numbers = codes.lines().filter_map(|line| line.split_whitespace().next()?.parse().ok());
+    assert_eq!(numbers.collect::<Vec<u8>>(), [0, 1, 2, 3, 4, 5, 6, 7, 8, 10, 11, 12]);
     assert_eq!(hongbao("no-such-command").status.code(), Some(2));
 }

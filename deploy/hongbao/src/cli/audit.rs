@@ -2,15 +2,18 @@
 //!
 //! Invariant: an export grows only by entries that follow those it has, unaltered.
 
+mod action;
+
 use std::path::{Path, PathBuf};
 
 use admin::connection::Connected;
 use admin::error::{Context, ErrorKind, Result};
-use admin::journal::{self, Act, Command, acts, check, join};
+use admin::journal::{self, Act, Command, Outcome, acts, check, join};
 use clap::Subcommand;
 use serde_json::json;
 use world::disk::{Disk, RealDisk};
 
+use self::action::action;
 use super::connection::Target;
 use crate::output::{Format, grouped, print, table};
 
@@ -60,7 +63,7 @@ pub(super) async fn run(command: AuditCommand, format: Format) -> Result<()> {
             let connected = target.connect()?;
             let mut found = read(&connected).await?;
             found.retain(|act| {
-                let text = json!(act).to_string();
+                let text = format!("{} {}", action(&act.command.call, &act.command.request), json!(act));
                 words.iter().all(|word| text.contains(word.as_str()))
             });
             show(&connected, &found, format).await
@@ -105,13 +108,19 @@ pub(super) async fn show(connected: &Connected, found: &[Act], format: Format) -
     let timezone = format.timezone(connected).await;
     print(format, &found, |found| {
         let rows = found.iter().map(|Act { number, at_ms, command, end, .. }| {
-            let Command { by, from, call, reason, approved_by, .. } = command;
+            let Command { by, from, call, request, reason, approved_by, .. } = command;
             let by = approved_by.as_ref().map_or_else(|| by.clone(), |second| format!("{by}, {second}"));
-            let outcome = format!("{:?}", end.outcome).to_lowercase();
+            let action = action(call, request);
+            let outcome = match end.outcome {
+                Outcome::Done => "done",
+                Outcome::Failed => "failed",
+                Outcome::Unknown => "unknown",
+                Outcome::Asked => "asked for approval",
+            };
             let changes = if end.changes.is_empty() { end.message.clone() } else { end.changes.join("\n") };
             let number = number.to_string();
             let time = format.time(*at_ms, &timezone);
-            [&*number, &time, &by, from, call, reason, &outcome, &changes].map(str::to_owned)
+            [&*number, &time, &by, from, &action, reason, outcome, &changes].map(str::to_owned)
         });
         table(&["entry", "time", "by", "from", "command", "reason", "outcome", "changes"], rows)
     })

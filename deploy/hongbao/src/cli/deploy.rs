@@ -9,15 +9,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use admin::api::{Accept, EventOutcome, EventReport, Step};
-use admin::connection::Connected;
+use admin::connection::{Connected, REPORT_WITHIN};
 use admin::copies::{self, NodeCopies};
 use admin::distribute::{BuildDir, Schedule};
-use admin::error::{ErrorKind, Result};
+use admin::error::{ErrorKind, OpError, Result};
 use admin::money::Money;
 use admin::text::local_time;
 use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 use clap::{Args, Subcommand};
 use ticket::control::EventRecord;
+use ticket::id::FileNo;
 use ticket::manifest::{Manifest, Roster};
 use world::disk::RealDisk;
 use world::{NodeId, ZoneId};
@@ -26,6 +27,10 @@ use super::connection::{Place, Target, Why};
 use super::event::{self, Change, Consent, duration, in_ms};
 use crate::instant;
 use crate::output::{Format, grouped, print, table, yuan};
+
+const NOT_DEPLOYED: &str = "this build has not been deployed, so it cannot be activated yet\n\
+    Run `hongbao deploy keys` first. If nodes run on other machines, bring them a new `hongbao cluster bundle`.\n\
+    Then run `hongbao deploy push`, and repeat this command.";
 
 #[derive(Debug, Subcommand)]
 pub enum DeployCommand {
@@ -174,13 +179,48 @@ fn install_keys(place: &Place, only: Option<NodeId>, format: Format) -> Result<(
     for (node, failure) in refused {
         eprintln!("hongbao: {node} has no secrets of this build: {failure}; repeat with --node {node}");
     }
-    if connected.cluster.nodes.iter().any(|node| node.wrap_command.is_some()) {
-        eprintln!(
-            "hongbao: only the nodes can open their keys: when they have them, try that by `deploy push`"
-        );
-    }
+    let is_wrapped = connected.cluster.nodes.iter().any(|node| node.wrap_command.is_some());
     let shown = serde_json::json!({ "installed": installed });
-    print(format, &shown, |_| format!("installed on {} nodes", installed.len()))
+    print(format, &shown, |_| show_installed(installed.len(), is_wrapped))
+}
+
+fn show_installed(nodes: usize, is_wrapped: bool) -> String {
+    let check = if is_wrapped { " It also checks that each node can unwrap its keys." } else { "" };
+    format!(
+        "Installed the build's keys for {nodes} nodes.\n\
+    If nodes run on other machines, run `hongbao cluster bundle` and unpack each bundle on its machine.\n\
+    Then run `hongbao deploy push`.{check}"
+    )
+}
+
+/// Activates a build, or only checks that it could.
+async fn try_activate(
+    connected: &Connected,
+    build: &BuildDir,
+    times: Times,
+    accept: &BTreeSet<Accept>,
+    dry_run: bool,
+) -> Result<EventOutcome> {
+    match build.activate(connected, times.schedule(connected).await?, accept, dry_run).await {
+        // A node without the build's keys answers "unavailable", so that the next node is asked.
+        Err(failure) if failure.kind == ErrorKind::Unavailable => {
+            let path = format!("/v1/builds/{}", build.manifest.build);
+            let files = connected.ask_all(&connected.cluster.nodes, &path, REPORT_WITHIN).await;
+            Err(explain_unavailable(failure, &files))
+        }
+        outcome => outcome,
+    }
+}
+
+/// Names the missing steps if the nodes that answer do not know the build. `files` is what each node has of it.
+fn explain_unavailable(failure: OpError, files: &[(NodeId, Result<Vec<FileNo>>)]) -> OpError {
+    let is_known = files.iter().any(|(_, answer)| answer.is_ok());
+    let is_missing = |error: &OpError| error.kind == ErrorKind::NotFound;
+    let is_unknown = files.iter().any(|(_, answer)| answer.as_ref().is_err_and(is_missing));
+    if is_known || !is_unknown {
+        return failure;
+    }
+    OpError::new(failure.kind, NOT_DEPLOYED)
 }
 
 async fn activate(
@@ -200,13 +240,13 @@ async fn activate(
         return print(format, &outcome, |it| format!("nothing changed: {}", show_event(&it.report)));
     }
     let preview = async {
-        let would = build.activate(connected, times.schedule(connected).await?, accept, true).await?;
+        let would = try_activate(connected, build, times, accept, true).await?;
         would.warnings.iter().for_each(|line| eprintln!("hongbao: {line}"));
         Ok(format!("{}\nthen: {}", show_plan(&build.manifest), show_event(&would.report)))
     };
     let event = &build.manifest.event;
     consent.check(event, Some(event), preview).await?;
-    let outcome = build.activate(connected, times.schedule(connected).await?, accept, false).await?;
+    let outcome = try_activate(connected, build, times, accept, false).await?;
     outcome.warnings.iter().for_each(|line| eprintln!("hongbao: {line}"));
     print(format, &outcome, |outcome| show_event(&outcome.report))
 }
@@ -239,4 +279,34 @@ fn show_event(report: &EventReport) -> String {
     });
     let EventRecord { event, scheme, build, .. } = event;
     format!("event {event} scheme {scheme} build {build} is {state}{}", slots.collect::<String>())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_activation_before_the_keys_names_the_missing_steps() {
+        let check = |kinds: [Option<ErrorKind>; 2], expected: &str| {
+            let node: NodeId = "a1".parse().expect("a node");
+            let files =
+                kinds.map(|kind| (node, kind.map_or(Ok(Vec::new()), |kind| Err(OpError::new(kind, "")))));
+            let failure = explain_unavailable(OpError::new(ErrorKind::Unavailable, "no answer"), &files);
+            assert_eq!(failure.kind, ErrorKind::Unavailable);
+            assert_eq!(failure.message, expected);
+        };
+        let missing = Some(ErrorKind::NotFound);
+        let down = Some(ErrorKind::Unavailable);
+        check([missing, missing], NOT_DEPLOYED);
+        check([missing, down], NOT_DEPLOYED);
+        check([down, down], "no answer");
+        check([missing, None], "no answer");
+    }
+
+    #[test]
+    fn installed_keys_are_reported_as_a_success_with_the_next_step() {
+        let shown = show_installed(3, true);
+        assert!(shown.starts_with("Installed the build's keys for 3 nodes.\n"), "{shown}");
+        assert!(shown.contains("\nThen run `hongbao deploy push`."), "{shown}");
+    }
 }

@@ -31,7 +31,9 @@ use world::disk::RealDisk;
 use world::{Clock, NodeId, UnixMs};
 
 use super::connection::Target;
-use super::status::{FIRST_RELEASE, WARN_DAYS, certificate_warning, problem, rule_warnings, zone_warning};
+use super::status::{
+    FIRST_RELEASE, WARN_DAYS, certificate_warning, problem_sentence, rule_warnings, zone_warning,
+};
 use crate::output::{Format, columns, grouped, print};
 
 /// Time in which a node has timed its disk.
@@ -104,8 +106,7 @@ fn warning(what: String) -> Finding {
 }
 
 fn idle(answer: &Result<NodeReport>) -> Option<Finding> {
-    let waits = if answer.is_ok() { "it waits for " } else { "" };
-    Some((Verdict::Fail, format!("{waits}{}", problem(answer)?)))
+    Some((Verdict::Fail, problem_sentence(answer)?))
 }
 
 fn answered<T>(answers: Vec<(NodeId, Result<T>)>) -> Vec<(NodeId, T)> {

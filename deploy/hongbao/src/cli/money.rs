@@ -4,23 +4,22 @@
 //! Invariant: nothing is credited that the plan does not hold, or while reconcile finds what was not
 //! accepted.
 
+mod statement;
+
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
 use admin::api::Stake;
 use admin::connection::Connected;
-use admin::distribute::BuildDir;
 use admin::error::{Context, ErrorKind, OpError, Result};
 use admin::journal::End;
 use admin::money::Money;
 use admin::people::MoneyStep;
-use admin::support::Support;
 use admin::users::UserIds;
 use clap::Subcommand;
 use clap::builder::{NonEmptyStringValueParser, PossibleValuesParser};
 use payment::reconcile::Report;
 use payment::reconcile::report::{self, Accepted, Finding};
-use payment::refund::{Outlook, Part, Shares, Statement};
+use payment::refund::Outlook;
 use serde_json::{Value, json};
 use ticket::control::EventState;
 use ticket::manifest::signature_path;
@@ -28,6 +27,7 @@ use ticket::money::Fen;
 use ticket::sign::{Signature, SigningKey, VerifyingKey};
 use world::disk::{Disk, RealDisk};
 
+use self::statement::SponsorStatement;
 use super::connection::{Place, Target, Why};
 use super::event::Consent;
 use super::findings::describe;
@@ -292,13 +292,15 @@ pub async fn refund(command: RefundCommand, format: Format) -> Result<()> {
     let (place, consent, why) = match command {
         RefundCommand::Run { place, consent, why } => (place, consent, why),
         RefundCommand::Show { target, build } => {
-            return print(format, &statement(&target, build.as_deref()).await?, show_statement);
+            let statement = SponsorStatement::read(&target, build.as_deref()).await?;
+            return print(format, &statement.to_json(), |_| statement.to_table());
         }
     };
     let (connected, build) = place.open()?;
     let money = Money::connect(&connected, &build).await?;
     let connected = why.give(connected);
     let event = money.active_event().await?;
+    check_closed(&event.event, event.state)?;
     let preview = async {
         let Outlook { fen, packets, batches } = money.outlook().await?;
         Ok(format!(
@@ -322,36 +324,23 @@ pub async fn refund(command: RefundCommand, format: Format) -> Result<()> {
         tell(&money, &connected, MoneyStep::Refunded(End::of(&refunded, changes.collect()))).await;
     }
     let refunded_fen = refunded?;
-    let statement = statement?;
-    let mut refund = json!(statement);
+    let statement = SponsorStatement::with_accounts(statement?, &build.manifest);
+    let mut refund = statement.to_json();
     refund["refunded_fen"] = json!(refunded_fen);
-    print(format, &refund, |_| {
-        format!("{}\n{} yuan refunded", show_statement(&statement), yuan(refunded_fen))
+    print(format, &refund, |_| format!("{}\n{} yuan refunded", statement.to_table(), yuan(refunded_fen)))
+}
+
+/// Refuses to refund an event that is not closed. This check comes first, because closing is the first step:
+/// while the event runs, crediting leaves new packets pending.
+fn check_closed(event: &str, state: EventState) -> Result<()> {
+    ErrorKind::Refused.unless(matches!(state, EventState::Closed | EventState::Ended), || {
+        format!(
+            "event {event} is not closed, so it cannot be refunded yet\n\
+             1. Run `hongbao deploy close`, and wait until its grace period is over.\n\
+             2. Run `hongbao reconcile run --credit`.\n\
+             3. Repeat this command."
+        )
     })
-}
-
-/// Reads the statement of a build. Support names the build by its id: its directory holds the keys of all packets.
-async fn statement(target: &Target, build: Option<&Path>) -> Result<Statement> {
-    let connected = target.connect()?;
-    let support = Support::connect(&connected).await?;
-    let Some(build) = build else { return support.statement_by_node(None).await };
-    match build.to_str().and_then(|text| text.parse().ok()) {
-        Some(id) if !RealDisk.exists(build) => support.statement_by_node(Some(id)).await,
-        _ => support.statement(&BuildDir::load(Arc::new(RealDisk), build)?.manifest).await,
-    }
-}
-
-fn show_statement(statement: &Statement) -> String {
-    let head =
-        ["sponsor", "funded", "packets", "credited", "packets", "refunded", "packets", "left", "packets"];
-    let lines = statement.sponsors.iter().map(|line| (line.sponsor.as_str(), &line.shares));
-    let rows = lines.chain([("all", &statement.total)]).map(|(name, shares)| {
-        let Shares { funded, credited, refunded, left } = shares;
-        let cells = |part: &Part| [yuan(part.fen.get()), grouped(part.packets)];
-        let parts = [funded, credited, refunded, left].into_iter().flat_map(cells);
-        [name.to_owned()].into_iter().chain(parts).collect::<Vec<_>>()
-    });
-    table(&head, rows)
 }
 
 #[cfg(test)]
@@ -363,6 +352,19 @@ mod tests {
     fn report(mismatches: &[(&'static str, u64)], complete: bool) -> Report {
         let mismatches = mismatches.iter().copied().collect();
         Report { event: "e".to_owned(), complete, mismatches, ..Report::default() }
+    }
+
+    #[test]
+    fn a_refund_of_a_running_event_asks_to_close_before_it_asks_to_credit() {
+        for state in [EventState::Open, EventState::Paused] {
+            let refusal = check_closed("gala", state).expect_err("it still runs");
+            assert_eq!(refusal.kind, ErrorKind::Refused);
+            let (_, after_close) = refusal.message.split_once("deploy close").expect("the first step");
+            assert!(after_close.contains("reconcile run --credit"), "{refusal}");
+        }
+        for state in [EventState::Closed, EventState::Ended] {
+            check_closed("gala", state).expect("it is closed");
+        }
     }
 
     #[test]

@@ -3,19 +3,24 @@
 //! Invariant: every command that changes a rule is a form of `rules set`; it says what it will do and asks
 //! first.
 
+mod limits;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use admin::api::{EventReport, EventRequest, Step};
+use admin::connection::Connected;
 use admin::error::{ErrorKind, OpError, Result};
 use clap::{Args, Subcommand};
 use node::event::steer::{differences, index_of};
 use serde::Serialize;
 use serde_json::{Value, json};
 use ticket::control::EventRecord;
+use ticket::manifest::Roster;
 use ticket::rules::value_text;
-use world::{NodeId, ZoneId};
+use world::{NodeId, UnixMs, ZoneId};
 
+use self::limits::Limit;
 use super::audit;
 use super::connection::Target;
 use super::event::{Because, duration, in_ms, moment, warn_of_silent};
@@ -271,8 +276,22 @@ fn sentence(steered: &Steered, dry_run: bool) -> String {
     format!("event {event} (version {version}) {tense}:\n  {}", what.join("\n  "))
 }
 
+/// Reads the limits per user. If no node can give the plan, it warns and returns `None`: the rules are still shown.
+async fn read_limits(connected: &Connected, event: &EventRecord, now: UnixMs) -> Option<Vec<Limit>> {
+    match connected.get::<Roster>(&format!("/v1/builds/{}/roster", event.build)).await {
+        Ok(roster) => Some(limits::list(&roster.user_limits(), &event.steering.rules.at(now).user_limits())),
+        Err(failure) => {
+            eprintln!("hongbao: warning: cannot read the plan's limits per user: {failure}");
+            None
+        }
+    }
+}
+
+/// Shows the rules whose keys begin with `group`. If that is empty, it also shows the limits per user.
 async fn show(target: &Target, group: &str, format: Format) -> Result<()> {
-    let (event, now) = admin::event::active(&target.connect()?).await?;
+    let connected = target.connect()?;
+    let (event, now) = admin::event::active(&connected).await?;
+    let limits = if group.is_empty() { read_limits(&connected, &event, now).await } else { None };
     let mut rules = BTreeMap::new();
     let mut then = Vec::new();
     let courses = event.steering.rules.courses(now);
@@ -288,14 +307,19 @@ async fn show(target: &Target, group: &str, format: Format) -> Result<()> {
     let changes =
         then.iter().map(|(from, rule, value)| json!({ "from": time(*from), "rule": rule, "value": value }));
     let changes: Vec<Value> = changes.collect();
-    print(format, &json!({ "event": id, "version": version, "rules": rules, "then": changes }), |_| {
+    let mut shown = json!({ "event": id, "version": version, "rules": rules, "then": changes });
+    if let Some(limits) = &limits {
+        shown["user_limits"] = json!(limits);
+    }
+    print(format, &shown, |_| {
+        let limits = limits.as_ref().map(|list| format!("\n{}", limits::show(list))).unwrap_or_default();
         let rows =
             table(&["rule", "value"], rules.iter().map(|(rule, value)| [rule.clone(), value_text(value)]));
         let then = then.iter();
         let then =
             then.map(|(at, rule, value)| format!("\nfrom {} on: {rule} {}", time(*at), value_text(value)));
         format!(
-            "event {id}, version {version}\n{rows}{}{}",
+            "event {id}, version {version}\n{rows}{}{limits}{}",
             then.collect::<String>(),
             pause_warning(&event, now)
         )

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use admin::api::{NodeReport, TlsReport};
+use admin::api::{GroupReport, NodeReport, TlsReport};
 use admin::error::{ErrorKind, Result};
 use admin::program::Program;
 use admin::text::local_time;
@@ -54,26 +54,46 @@ pub async fn run(target: &Target, format: Format) -> Result<()> {
     })
 }
 
-pub(super) fn problem(answer: &Answer) -> Option<&String> {
+fn problem(answer: &Answer) -> Option<&String> {
     answer.as_ref().map_or_else(|error| Some(&error.message), |report| report.waiting_for.as_ref())
 }
 
+/// Describes why a node does not serve; `None` if it does.
+pub(super) fn problem_sentence(answer: &Answer) -> Option<String> {
+    let waits = if answer.is_ok() { "waiting for " } else { "" };
+    Some(format!("{waits}{}", problem(answer)?))
+}
+
+/// Counts the log entries that another node has applied and this one has not, over all of this node's groups.
+fn entries_behind(own: &[GroupReport], all: &[&GroupReport]) -> u64 {
+    let behind = |own: &GroupReport| {
+        let members = all.iter().filter(|member| member.group == own.group);
+        let newest = members.map(|member| member.applied_index).max().unwrap_or_default();
+        newest.saturating_sub(own.applied_index)
+    };
+    own.iter().map(behind).sum()
+}
+
 fn show(answers: &[(NodeId, Answer)], now: UnixMs) -> String {
+    let answered = answers.iter().filter_map(|(_, answer)| answer.as_ref().ok());
+    let groups: Vec<&GroupReport> = answered.flat_map(|report| &report.groups).collect();
     let rows = answers.iter().map(|(node, answer)| {
         let name = node.to_string();
-        let problem = problem(answer).cloned().unwrap_or_default();
+        let problem = problem_sentence(answer).unwrap_or_default();
         let Ok(report) = answer else {
             return [&*name, "NO", "", "", "", "", &problem].map(str::to_owned);
         };
         let leads = report.groups.iter().filter(|group| group.leader == Some(*node));
         let leads: Vec<&str> = leads.map(|group| group.name.as_str()).collect();
-        let applied: Vec<String> = report.groups.iter().map(|g| g.applied_index.to_string()).collect();
+        let behind = grouped(entries_behind(&report.groups, &groups));
         let issued: u64 = report.slots.values().map(|slot| slot.issued).sum();
         let held: u64 = report.slots.values().map(|slot| slot.held).sum();
         let serving = if report.serving { "yes" } else { "NO" }.to_owned();
-        [name, serving, leads.join(", "), applied.join(" "), grouped(issued), grouped(held), problem]
+        [name, serving, leads.join(", "), behind, grouped(issued), grouped(held), problem]
     });
-    let rows = table(&["node", "serving", "leads", "applied", "issued", "held", "problem"], rows);
+    let head =
+        ["node", "serving", "leader of", "log entries behind", "packets issued", "packets held", "problem"];
+    let rows = table(&head, rows);
     let reports = answers.iter().filter_map(|(node, answer)| Some((node, answer.as_ref().ok()?)));
     let warnings = reports.flat_map(|(node, report)| {
         warnings(report, now).into_iter().map(move |warning| format!("\nwarning: {node}: {warning}"))
@@ -157,6 +177,26 @@ mod tests {
     use ticket::digest::Digest;
 
     use super::*;
+
+    #[test]
+    fn a_node_is_behind_by_what_others_have_applied_in_its_groups() {
+        let member = |group, applied_index| GroupReport {
+            group,
+            name: String::new(),
+            leader: None,
+            stopped: None,
+            term: 1,
+            applied_index,
+            last_index: applied_index,
+            voters: Vec::new(),
+        };
+        let a1 = [member(0, 10), member(1, 200)];
+        let b1 = [member(0, 7), member(1, 195)];
+        let all: Vec<&GroupReport> = a1.iter().chain(&b1).collect();
+        assert_eq!(entries_behind(&a1, &all), 0);
+        assert_eq!(entries_behind(&b1, &all), 8);
+        assert_eq!(entries_behind(&[], &all), 0);
+    }
 
     #[test]
     fn a_node_without_tls_or_soon_without_a_certificate_makes_a_warning() {

@@ -15,6 +15,9 @@ use super::views;
 use crate::cli::connection::Target;
 use crate::output::{Format, print, printable};
 
+/// The claims that nodes read besides the one with the user's id.
+const OTHER_CLAIMS: [&str; 6] = ["iss", "aud", "exp", "nbf", "iat", "jti"];
+
 #[derive(Clone, PartialEq, Serialize)]
 struct Verdict {
     valid: bool,
@@ -89,7 +92,7 @@ fn judge(view: &SessionView, cluster: &str, token: &str) -> Verdict {
             });
             format!("{rejection}{}", failures.collect::<String>())
         }
-        Err(rejection) => rejection.to_string(),
+        Err(rejection) => explain(rejection),
     };
     let genuine = read.ok();
     Verdict {
@@ -101,7 +104,18 @@ fn judge(view: &SessionView, cluster: &str, token: &str) -> Verdict {
     }
 }
 
-/// Writes one line for all nodes that have the same reason.
+/// Describes a rejection. If the claim for the user's id is missing, it says how to name another claim.
+fn explain(rejection: &Rejection) -> String {
+    match rejection {
+        Rejection::BadClaim { name, .. } if !OTHER_CLAIMS.contains(&name.as_str()) => format!(
+            "{rejection}; if another claim holds the user's id, retire the issuer (`hongbao session keys retire`) \
+             and add it again with `--user-claim CLAIM`"
+        ),
+        _ => rejection.to_string(),
+    }
+}
+
+/// Writes one line for each reason, with the nodes that give it.
 fn describe(report: &Report) -> String {
     let mut groups: Vec<(&Verdict, Vec<NodeId>)> = Vec::new();
     for NodeVerdict { node, verdict } in &report.nodes {
@@ -115,4 +129,21 @@ fn describe(report: &Report) -> String {
         Some(reason) => format!("rejected at {} as {reason}: {}\n", list(nodes), verdict.message),
     });
     printable(&lines.collect::<String>())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_missing_user_claim_suggests_another_one() {
+        let check = |claim: &str, suggests: bool| {
+            let message = explain(&Rejection::BadClaim { name: claim.to_owned(), expected: "a string" });
+            assert_eq!(message.contains("--user-claim"), suggests, "{message}");
+        };
+        check("sub", true);
+        check("openid", true);
+        check("exp", false);
+        check("aud", false);
+    }
 }

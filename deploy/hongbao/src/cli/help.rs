@@ -1,0 +1,159 @@
+//! The parts of `--help` that clap cannot derive: the groups of commands, the examples and the closing notes.
+//!
+//! Invariant: every command is in exactly one group, and every example is a valid command line.
+
+#[cfg(test)]
+mod reference;
+#[cfg(test)]
+mod tests;
+
+use clap::Command;
+
+use crate::exit;
+
+/// Commands that serve one task.
+struct Group {
+    title: &'static str,
+    /// Names of top-level commands, in the order in which people need them.
+    commands: &'static [&'static str],
+}
+
+const GROUPS: &[Group] = &[
+    Group {
+        title: "Run an event",
+        commands: &["plan", "resource", "deploy", "reconcile", "export", "refund", "report"],
+    },
+    Group {
+        title: "Steer a running event",
+        commands: &["slot", "pause", "resume", "pace", "quota", "switch", "degrade", "rules"],
+    },
+    Group { title: "Support users", commands: &["user", "packet", "session"] },
+    Group {
+        title: "Operate a cluster",
+        commands: &["cluster", "serve", "status", "doctor", "zone", "queue", "money", "kv"],
+    },
+    Group { title: "Control access", commands: &["person", "approvals", "approve", "audit", "tls", "key"] },
+    Group { title: "Try and test", commands: &["demo", "dev", "token", "drill", "bench"] },
+    Group { title: "Set up your shell", commands: &["completions"] },
+];
+
+/// Each example appears in the help of its command, and of that command's parents.
+const EXAMPLES: &[&str] = &[
+    "hongbao plan init gala --xlsx",
+    "hongbao plan check --budget budget.xlsx --script script.toml",
+    "hongbao plan build --budget budget.xlsx --script script.toml --scheme A --out build",
+    "hongbao plan verify build --full",
+    "hongbao plan show build --batches",
+    "hongbao plan capacity --budget budget.xlsx --script script.toml --scheme A --users 1000000",
+    "hongbao resource publish pictures --version 1",
+    "hongbao resource rollout 1 --percent 100 --spread 2h",
+    "hongbao deploy keys --build build",
+    "hongbao deploy push --build build",
+    "hongbao deploy activate --build build",
+    "hongbao deploy activate --build build --start-in 5 --slot 600 --yes",
+    "hongbao deploy close --build build --grace 1h",
+    "hongbao reconcile run --build build --credit --report report.json",
+    "hongbao export winners --build build --out winners.xlsx",
+    "hongbao refund run --build build",
+    "hongbao refund show --build build",
+    "hongbao report verify report.json --key build/keys/sign.pub",
+    "hongbao slot list",
+    "hongbao slot move midnight --start +10m",
+    "hongbao slot extend midnight --by 5m",
+    "hongbao pause --event gala --ttl 10m --reason \"the broadcast is late\"",
+    "hongbao resume --event gala",
+    "hongbao pace 50 --ttl 10m --reason \"the queue is long\"",
+    "hongbao quota 2000 --zone b",
+    "hongbao switch set settling off --ttl 30m",
+    "hongbao degrade set L1 --ttl 5m",
+    "hongbao rules show",
+    "hongbao rules set claims_per_user_max=1 --reason \"more users than planned\"",
+    "hongbao user show 7",
+    "hongbao packet trace 0a1b2c3d-1-00000000002a",
+    "hongbao session keys add login keys.json --issuer https://login.example --audience app",
+    "hongbao session check \"$TOKEN\"",
+    "hongbao session revoke 7 --reason \"the phone was stolen\"",
+    "hongbao cluster init --dir gala --node a1=10.0.1.1 --node b1=10.0.2.1 --node c1=10.0.3.1",
+    "hongbao cluster bundle --dir gala",
+    "hongbao serve --cluster /var/lib/hongbao/cluster.toml --node a1",
+    "hongbao status --dir gala",
+    "hongbao doctor --dir gala --build build",
+    "hongbao zone failover b --reason \"power failure\"",
+    "hongbao zone restore b",
+    "hongbao queue stats",
+    "hongbao queue peek --dead",
+    "hongbao money snapshot save money.snapshot",
+    "hongbao kv member replace b1 --reason \"the disk failed\"",
+    "hongbao person token ada.token",
+    "hongbao approve a6297986ef8a08f28924a8617c95db6a",
+    "hongbao audit search ada close",
+    "hongbao audit export journal.jsonl",
+    "hongbao tls issue --dir gala sue --role viewer",
+    "hongbao key revoke a1 --reason \"its disk was stolen\"",
+    "hongbao demo --users 100000 --fault none",
+    "hongbao dev up --insecure --demo-event",
+    "hongbao token issue --user 7",
+    "hongbao completions bash",
+];
+
+const ENVIRONMENT: &str = "  HONGBAO_DIR         Cluster directory, instead of --dir
+  HONGBAO_CLUSTER     Path of cluster.toml, instead of --cluster
+  HONGBAO_TOKEN_FILE  File with your personal token
+  HONGBAO_LOG         Log level: off, error, warn, info, debug or trace, or a filter such as
+                      info,kvsvr=debug. The default is warn, and info for `serve`";
+
+/// Adds the groups, the examples and the closing notes to the help of the whole program.
+pub(super) fn complete(program: Command) -> Command {
+    let groups: String = GROUPS.iter().map(|group| list(&program, group)).collect();
+    let options = heading(&program, "Options");
+    let template =
+        format!("{{about}}\n\n{{usage-heading}} {{usage}}\n\n{groups}{options}\n{{options}}{{after-help}}");
+    let notes = format!(
+        "{}\n{ENVIRONMENT}\n\n{}\n{}\n\nRun `hongbao COMMAND --help` for a command's options and examples.",
+        heading(&program, "Environment"),
+        heading(&program, "Exit codes"),
+        exit::HELP
+    );
+    let name = program.get_name().to_owned();
+    program.help_template(template).after_help(notes).mut_subcommands(|command| add_examples(command, &name))
+}
+
+/// Formats a heading as clap formats its own. clap removes the style unless it writes to a terminal.
+fn heading(command: &Command, title: &str) -> String {
+    let style = command.get_styles().get_header();
+    format!("{style}{title}:{style:#}")
+}
+
+/// Lists the commands of a group, each with its purpose.
+fn list(program: &Command, group: &Group) -> String {
+    let style = program.get_styles().get_literal();
+    let width = program.get_subcommands().map(|command| command.get_name().len()).max().unwrap_or_default();
+    let commands = group.commands.iter().filter_map(|name| program.find_subcommand(name));
+    let lines = commands
+        .map(|command| format!("  {style}{:<width$}{style:#}  {}\n", command.get_name(), purpose(command)));
+    format!("{}\n{}\n", heading(program, group.title), lines.collect::<String>())
+}
+
+fn purpose(command: &Command) -> String {
+    command.get_about().map(ToString::to_string).unwrap_or_default()
+}
+
+/// Adds examples to a command and its subcommands. `parent` is the command line before the command's name.
+fn add_examples(command: Command, parent: &str) -> Command {
+    let path = format!("{parent} {}", command.get_name());
+    let command = command.mut_subcommands(|child| add_examples(child, &path));
+    let examples: Vec<&str> = examples_of(&path).collect();
+    let title = match examples.len() {
+        0 => return command,
+        1 => heading(&command, "Example"),
+        _ => heading(&command, "Examples"),
+    };
+    command.after_help(format!("{title}\n  {}", examples.join("\n  ")))
+}
+
+/// Returns the examples that begin with the words of `path`, such as `hongbao deploy`.
+fn examples_of(path: &str) -> impl Iterator<Item = &'static str> {
+    EXAMPLES.iter().copied().filter(move |example| {
+        example.strip_prefix(path).is_some_and(|rest| rest.is_empty() || rest.starts_with(' '))
+    })
+}

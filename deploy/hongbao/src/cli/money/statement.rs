@@ -1,0 +1,137 @@
+//! The statement that `refund show` and `refund run` print: each sponsor's money, and the accounts to refund it to.
+//!
+//! The accounts come from the build directory. A node's statement, which viewers may read, does not have them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+use std::sync::Arc;
+
+use admin::distribute::BuildDir;
+use admin::error::Result;
+use admin::support::Support;
+use payment::refund::{Part, Shares, Statement};
+use serde_json::{Value, json};
+use ticket::manifest::Manifest;
+use world::disk::{Disk, RealDisk};
+
+use crate::cli::connection::Target;
+use crate::output::{grouped, table, yuan};
+
+const NO_ACCOUNTS: &str = "To see the sponsors' accounts, add --build with the build directory.";
+const SEVERAL_ACCOUNTS: &str = "A sponsor has several accounts. `hongbao reconcile run` shows the refund of each \
+    batch, and `hongbao plan show --batches` shows its account.";
+
+pub(super) struct SponsorStatement {
+    statement: Statement,
+    /// Accounts by sponsor id; `None` without the build directory.
+    accounts: Option<BTreeMap<u32, BTreeSet<String>>>,
+}
+
+impl SponsorStatement {
+    pub fn with_accounts(statement: Statement, manifest: &Manifest) -> SponsorStatement {
+        let mut accounts: BTreeMap<u32, BTreeSet<String>> = BTreeMap::new();
+        for batch in &manifest.batches {
+            accounts.entry(batch.sponsor_id).or_default().insert(batch.account.clone());
+        }
+        SponsorStatement { statement, accounts: Some(accounts) }
+    }
+
+    /// Reads the statement of a build, by default the active one. `build` is a directory or an id: support staff
+    /// use the id, because the directory holds the keys of all packets.
+    pub async fn read(target: &Target, build: Option<&Path>) -> Result<SponsorStatement> {
+        let connected = target.connect()?;
+        let support = Support::connect(&connected).await?;
+        let id = build.filter(|path| !RealDisk.exists(path)).and_then(|path| path.to_str()?.parse().ok());
+        match (build, id) {
+            (Some(dir), None) => {
+                let manifest = BuildDir::load(Arc::new(RealDisk), dir)?.manifest;
+                Ok(SponsorStatement::with_accounts(support.statement(&manifest).await?, &manifest))
+            }
+            (_, id) => {
+                Ok(SponsorStatement { statement: support.statement_by_node(id).await?, accounts: None })
+            }
+        }
+    }
+
+    /// Returns a sponsor's accounts; `None` without the build directory.
+    fn accounts_of(&self, sponsor_id: u32) -> Option<Vec<&str>> {
+        let accounts = self.accounts.as_ref()?.get(&sponsor_id);
+        Some(accounts.into_iter().flatten().map(String::as_str).collect())
+    }
+
+    pub fn to_json(&self) -> Value {
+        let mut shown = json!(self.statement);
+        for (at, sponsor) in self.statement.sponsors.iter().enumerate() {
+            shown["sponsors"][at]["accounts"] = json!(self.accounts_of(sponsor.sponsor_id));
+        }
+        shown
+    }
+
+    pub fn to_table(&self) -> String {
+        let mut head = vec!["sponsor"];
+        head.extend(self.accounts.is_some().then_some("account"));
+        head.extend(["funded", "packets", "credited", "packets", "refunded", "packets", "left", "packets"]);
+        let sponsors = self.statement.sponsors.iter().map(|line| {
+            let accounts = self.accounts_of(line.sponsor_id).map(|accounts| accounts.join("\n"));
+            row(&line.sponsor, accounts, &line.shares)
+        });
+        let total = row("all", self.accounts.is_some().then(String::new), &self.statement.total);
+        let rows = table(&head, sponsors.chain([total]));
+        match &self.accounts {
+            None => format!("{rows}\n{NO_ACCOUNTS}"),
+            Some(accounts) if accounts.values().any(|own| 1 < own.len()) => {
+                format!("{rows}\n{SEVERAL_ACCOUNTS}")
+            }
+            Some(_) => rows,
+        }
+    }
+}
+
+fn row(sponsor: &str, accounts: Option<String>, shares: &Shares) -> Vec<String> {
+    let Shares { funded, credited, refunded, left } = shares;
+    let cells = |part: &Part| [yuan(part.fen.get()), grouped(part.packets)];
+    let parts = [funded, credited, refunded, left].into_iter().flat_map(cells);
+    [sponsor.to_owned()].into_iter().chain(accounts).chain(parts).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use payment::refund::SponsorShares;
+
+    use super::*;
+
+    const ACCOUNT: &str = "6222020200112233445";
+
+    fn of_acme(accounts: Option<&[&str]>) -> SponsorStatement {
+        let acme = SponsorShares { sponsor_id: 4, sponsor: "Acme".to_owned(), shares: Shares::default() };
+        let statement = Statement { sponsors: vec![acme], total: Shares::default() };
+        let accounts =
+            accounts.map(|own| BTreeMap::from([(4, own.iter().map(ToString::to_string).collect())]));
+        SponsorStatement { statement, accounts }
+    }
+
+    #[test]
+    fn a_sponsors_account_is_shown_beside_its_money() {
+        let statement = of_acme(Some(&[ACCOUNT]));
+        let shown = statement.to_table();
+        let line = shown.lines().find(|line| line.contains("Acme")).expect("a row");
+        assert!(line.contains(ACCOUNT), "{shown}");
+        assert!(!shown.contains(SEVERAL_ACCOUNTS), "{shown}");
+        assert_eq!(statement.to_json()["sponsors"][0]["accounts"], json!([ACCOUNT]));
+    }
+
+    #[test]
+    fn several_accounts_of_one_sponsor_are_all_shown() {
+        let shown = of_acme(Some(&[ACCOUNT, "M-77"])).to_table();
+        for expected in [ACCOUNT, "M-77", SEVERAL_ACCOUNTS] {
+            assert!(shown.contains(expected), "{shown}");
+        }
+    }
+
+    #[test]
+    fn without_the_build_directory_the_statement_says_how_to_get_the_accounts() {
+        let statement = of_acme(None);
+        assert!(statement.to_table().ends_with(NO_ACCOUNTS));
+        assert_eq!(statement.to_json()["sponsors"][0]["accounts"], Value::Null);
+    }
+}
