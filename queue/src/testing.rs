@@ -127,7 +127,8 @@ impl Queue for LocalQueue {
                 let left = deadline.saturating_duration_since(Instant::now());
                 Box::pin(partition.await_ready(Source::default(), left))
             });
-            futures_util::future::select_all(waits).await.0.map_err(plain)?;
+            let (first_done, _, _) = futures_util::future::select_all(waits).await;
+            first_done.map_err(plain)?;
         }
     }
 

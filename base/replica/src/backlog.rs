@@ -164,7 +164,8 @@ mod tests {
             steps in proptest::collection::vec((0u8..3, 0usize..12), 1..200)
         ) {
             let mut backlog = Backlog::new(BOUNDS);
-            let (mut pushed, mut gone) = (Vec::new(), Vec::new());
+            let mut pushed = Vec::new();
+            let mut gone = Vec::new();
             for (caller, (step, number)) in (0u32..).zip(steps) {
                 match step {
                     0 => {

@@ -182,7 +182,8 @@ impl Staged {
         if run.last().is_none_or(|(last, _)| *last < key) {
             run.push((key, value));
         } else if let Ok(at) = run.binary_search_by(|(written, _)| written.cmp(&key)) {
-            run[at].1 = value;
+            let (_, staged) = &mut run[at];
+            *staged = value;
         } else {
             self.late.insert(key, value);
         }
@@ -195,7 +196,7 @@ impl Staged {
     fn get(&self, key: &[u8]) -> Option<&Option<Bytes>> {
         let run = self.runs.get(&key.first().copied()).map(Vec::as_slice).unwrap_or_default();
         match run.binary_search_by(|(written, _)| written.as_ref().cmp(key)) {
-            Ok(at) => Some(&run[at].1),
+            Ok(at) => run.get(at).map(|(_, value)| value),
             Err(_) => self.late.get(key),
         }
     }
@@ -210,11 +211,11 @@ impl Staged {
         let upper = if to.is_empty() { Bound::Unbounded } else { Bound::Excluded(to) };
         let late = self.late.range::<[u8], _>((Bound::Included(from), upper));
         let runs = self.runs.values().flat_map(move |run| &run[span(run, from, to)]);
-        let runs = runs.map(|write| (&write.0, &write.1));
+        let runs = runs.map(|(key, value)| (key, value));
         if reverse {
-            Box::new(merged(runs.rev(), late.rev(), |one, other| one.0 > other.0))
+            Box::new(merged(runs.rev(), late.rev(), |(one, _), (other, _)| one > other))
         } else {
-            Box::new(merged(runs, late, |one, other| one.0 < other.0))
+            Box::new(merged(runs, late, |(one, _), (other, _)| one < other))
         }
     }
 
@@ -223,7 +224,7 @@ impl Staged {
     }
 
     pub(crate) fn into_sorted(self) -> impl Iterator<Item = Write> {
-        merged(self.runs.into_values().flatten(), self.late.into_iter(), |one, other| one.0 < other.0)
+        merged(self.runs.into_values().flatten(), self.late.into_iter(), |(one, _), (other, _)| one < other)
     }
 }
 

@@ -292,7 +292,8 @@ impl<M: Machine> Member for Local<M> {
     }
 
     async fn read_barrier_anywhere(&self) -> Result<(), ReadError> {
-        self.lead().1.ok_or(ReadError::NotLeader { hint: None })?;
+        let (_, leader) = self.lead();
+        leader.ok_or(ReadError::NotLeader { hint: None })?;
         self.confirm().await
     }
 

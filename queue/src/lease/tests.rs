@@ -260,7 +260,8 @@ proptest! {
     fn whoever_holds_a_lease_holds_it_alone_and_only_they_may_settle(
         steps in prop::collection::vec(steps(), 1..120)
     ) {
-        let (mut world, mut table) = (World::default(), empty([1_000; 2]));
+        let mut world = World::default();
+        let mut table = empty([1_000; 2]);
         for step in &steps {
             world.run(&mut table, step);
         }

@@ -309,7 +309,9 @@ proptest! {
     fn the_machine_answers_as_the_model_does_wherever_it_is_restored(
         steps in prop::collection::vec((changes(), 1u64..3, any::<bool>()), 1..60)
     ) {
-        let (mut model, mut machine, mut view) = (Model::default(), QueueMachine::new(), MemoryView::default());
+        let mut model = Model::default();
+        let mut machine = QueueMachine::new();
+        let mut view = MemoryView::default();
         for (index, (change, term, restore)) in (1u64..).zip(steps) {
             let change = aim(&model, change);
             let at = at(index, term);
@@ -331,7 +333,8 @@ proptest! {
         steps in prop::collection::vec((changes(), any::<prop::sample::Index>(), any::<u8>()), 1..20),
         noise in prop::collection::vec(any::<u8>(), 0..100),
     ) {
-        let (mut machine, mut view) = (QueueMachine::new(), MemoryView::default());
+        let mut machine = QueueMachine::new();
+        let mut view = MemoryView::default();
         view.apply(&mut machine, at(1, 1), &noise.into()).expect("a bad command is a reply, not an error");
         for (index, (change, place, byte)) in (2u64..).zip(steps) {
             let mut bytes = bytes_of(change).to_vec();

@@ -40,8 +40,9 @@ pub(super) fn state(group: GroupId, generation: u32) -> Bytes {
 }
 
 pub(super) fn other_generations(group: GroupId, current: u32) -> [(Bytes, Bytes); 2] {
-    let below = (state(group, GENERATION_FIRST), state(group, current));
-    let above = (prefix_end(&below.1), prefix_end(&group.0.to_be_bytes()));
+    let current_prefix = state(group, current);
+    let above = (prefix_end(&current_prefix), prefix_end(&group.0.to_be_bytes()));
+    let below = (state(group, GENERATION_FIRST), current_prefix);
     [below, above]
 }
 

@@ -231,7 +231,8 @@ where
     while bytes < RUN_BYTES_MAX && run.len() < RUN_ENTRIES_MAX {
         let Some(item) = entries.next().await else { break };
         let item = item?;
-        if let EntryPayload::Normal(proposal) = &item.0.payload {
+        let (entry, _) = &item;
+        if let EntryPayload::Normal(proposal) = &entry.payload {
             bytes += proposal.commands.len();
         }
         run.push(item);

@@ -146,7 +146,8 @@ async fn a_snapshot_travels_in_pages_goes_on_behind_what_was_kept_and_replaces_t
         while let Some(page) = again.next_page(200).expect("readable") {
             staged.write_page(page).expect("in order");
         }
-        assert_eq!(seen(&follower).0, [("old".to_owned(), 9)], "visible before it is installed");
+        let (sums, _, _) = seen(&follower);
+        assert_eq!(sums, [("old".to_owned(), 9)], "visible before it is installed");
         staged.seal(&again.seal()).expect("both parts together are the snapshot");
         follower.install_snapshot(&snapshot.meta, SnapshotData::Incoming(staged)).await.expect("installed");
         assert_eq!(seen(&follower), expected);
@@ -221,7 +222,8 @@ async fn a_crash_at_any_step_of_installing_leaves_the_old_state_or_the_new_one()
             assert!(result.is_err() || left == new, "installed, and then lost");
             outcomes.insert(left == new);
             // Whatever was staged is gone after the restart.
-            let stale = keys_in(&*SimEngine::open(&disk)) - left.0.len();
+            let (sums, _, _) = &left;
+            let stale = keys_in(&*SimEngine::open(&disk)) - sums.len();
             assert!(stale <= 3, "{stale} keys besides the state");
         }
     }

@@ -92,12 +92,18 @@ impl Machine for Chain {
     }
 }
 
-/// Returns the number of commands a member holds, and their digest.
-pub fn held(member: &Group) -> (u64, Bytes) {
+/// The number of commands that a member holds, and their digest.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Held {
+    pub count: u64,
+    digest: Bytes,
+}
+
+pub fn held(member: &Group) -> Held {
     member.state().read(|chain: &Chain, view| {
         let count = number(view.get(b"count").expect("readable"));
         assert_eq!(count, chain.count, "a consistent cut");
-        (count, view.get(b"digest").expect("readable").unwrap_or_default())
+        Held { count, digest: view.get(b"digest").expect("readable").unwrap_or_default() }
     })
 }
 
@@ -380,10 +386,10 @@ impl Cluster {
     }
 
     /// Waits until every running member holds the same, at least `count` commands of it.
-    pub async fn wait_equal(&self, group: GroupId, count: u64) -> (u64, Bytes) {
+    pub async fn wait_equal(&self, group: GroupId, count: u64) -> Held {
         let equal = |members: &[Arc<Group>]| {
-            let held: Vec<(u64, Bytes)> = members.iter().map(|member| held(member)).collect();
-            (held.iter().all(|one| one == &held[0]) && held[0].0 >= count).then(|| held[0].clone())
+            let held: Vec<Held> = members.iter().map(|member| held(member)).collect();
+            (held.iter().all(|one| one == &held[0]) && held[0].count >= count).then(|| held[0].clone())
         };
         self.wait("equal", group, equal).await
     }

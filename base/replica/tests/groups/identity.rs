@@ -47,7 +47,11 @@ async fn a_wiped_disk_does_not_help_a_member_that_lacks_an_acknowledged_write_to
     cluster.start("a1").await;
     cluster.put(GROUP, "afterwards").await;
     assert_eq!(times(&*cluster.leader(GROUP).await, "on two disks"), 1);
-    assert_eq!(held(&cluster.group("c1", GROUP)).0, 0, "the wiped disk was filled without being admitted");
+    assert_eq!(
+        held(&cluster.group("c1", GROUP)).count,
+        0,
+        "the wiped disk was filled without being admitted"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

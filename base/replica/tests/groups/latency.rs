@@ -60,7 +60,8 @@ impl Trio {
     }
 
     fn group(&self, name: &str) -> &Group {
-        &self.member(name).1
+        let (_, group) = self.member(name);
+        group
     }
 
     /// Cuts a member off as a power cut does: its connections stay open and silent.

@@ -192,7 +192,7 @@ async fn heal(groups: &[Arc<Group>], ledger: &Mutex<Ledger>, when: &str) {
                 Some(leader) => leader.read_barrier().await.is_ok(),
                 None => false,
             };
-            let states: Vec<(u64, Bytes)> = groups.iter().map(|group| held(group)).collect();
+            let states: Vec<_> = groups.iter().map(|group| held(group)).collect();
             if served && states.iter().all(|state| *state == states[0]) {
                 return;
             }

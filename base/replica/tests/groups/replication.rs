@@ -26,7 +26,7 @@ async fn a_thousand_proposals_are_applied_once_everywhere_and_many_readers_share
     }
     let replies: BTreeSet<Bytes> = proposals.join_all().await.into_iter().collect();
     assert_eq!(replies.len(), 1_000, "each command has a reply of its own");
-    let (count, _) = cluster.wait_equal(GROUP, 1_000).await;
+    let count = cluster.wait_equal(GROUP, 1_000).await.count;
     assert_eq!(count, 1_000);
     let mut readers = tokio::task::JoinSet::new();
     for _ in 0..500 {
@@ -58,7 +58,7 @@ async fn a_group_forms_once_whatever_the_order_of_starts() {
     let after = cluster.wait_equal(GROUP, 1).await;
     assert_eq!(before, after, "a restarted first leader forms nothing new");
     cluster.put(GROUP, "second").await;
-    assert_eq!(cluster.wait_equal(GROUP, 2).await.0, 2);
+    assert_eq!(cluster.wait_equal(GROUP, 2).await.count, 2);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -81,7 +81,7 @@ async fn a_killed_leader_costs_nothing_that_was_acknowledged() {
         });
     }
     // Of the commands that are applied, each writer may still wait for the answer to one.
-    cluster.eventually("enough writes", || 100 + 16 < held(&leader).0).await;
+    cluster.eventually("enough writes", || 100 + 16 < held(&leader).count).await;
     drop(leader);
     cluster.kill("a1").await;
     cluster.put(GROUP, "after").await;
@@ -195,7 +195,7 @@ async fn a_member_starts_again_while_its_host_and_the_others_go_on() {
         cluster.restart_member(name).await;
     }
     cluster.put(GROUP, "last").await;
-    let (count, _) = cluster.wait_equal(GROUP, 81).await;
+    let count = cluster.wait_equal(GROUP, 81).await.count;
     assert!(count < 100, "{count} commands where 81 were acknowledged");
 }
 

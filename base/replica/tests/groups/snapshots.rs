@@ -115,7 +115,7 @@ async fn a_snapshot_whose_stream_breaks_goes_on_where_it_broke() {
     cluster.start("c1").await;
     cluster.eventually("the stream breaks", || cluster.cuts.is_cut(&a1, &c1)).await;
     let follower = cluster.group("c1", GROUP);
-    assert_eq!(held(&follower).0, 1, "half a snapshot is in force");
+    assert_eq!(held(&follower).count, 1, "half a snapshot is in force");
     tokio::time::sleep(Duration::from_millis(500)).await;
     let broken_at = cluster.cuts.carried(&a1, &c1);
     cluster.cuts.heal();

@@ -16,8 +16,15 @@ type Wire = (String, String);
 #[derive(Default)]
 pub struct Cuts {
     cut: watch::Sender<BTreeSet<Wire>>,
-    /// Bytes carried from who dialled to who answered, and the number after which the link is cut.
-    carried: Mutex<BTreeMap<Wire, (u64, Option<u64>)>>,
+    carried: Mutex<BTreeMap<Wire, Traffic>>,
+}
+
+#[derive(Default)]
+struct Traffic {
+    /// Bytes carried from the end that dialled to the end that answered.
+    bytes: u64,
+    /// The number of bytes after which the link is cut.
+    budget: Option<u64>,
 }
 
 fn link(one: &str, other: &str) -> Wire {
@@ -34,12 +41,12 @@ impl Cuts {
 
     /// Cuts the link as soon as it has carried `bytes` in all.
     pub fn cut_after(&self, one: &str, other: &str, bytes: u64) {
-        self.carried.lock().entry(link(one, other)).or_default().1 = Some(bytes);
+        self.carried.lock().entry(link(one, other)).or_default().budget = Some(bytes);
     }
 
     /// Bytes the link has carried, from either end.
     pub fn carried(&self, one: &str, other: &str) -> u64 {
-        self.carried.lock().get(&link(one, other)).map_or(0, |(bytes, _)| *bytes)
+        self.carried.lock().get(&link(one, other)).map_or(0, |traffic| traffic.bytes)
     }
 
     pub fn is_cut(&self, one: &str, other: &str) -> bool {
@@ -48,10 +55,11 @@ impl Cuts {
 
     fn count(&self, wire: &Wire, bytes: usize) {
         let mut carried = self.carried.lock();
-        let (carried, budget) = carried.entry(wire.clone()).or_default();
+        let Traffic { bytes: carried, budget } = carried.entry(wire.clone()).or_default();
         *carried += bytes as u64;
         if budget.take_if(|budget| *carried >= *budget).is_some() {
-            self.cut(&wire.0, &wire.1);
+            let (one, other) = wire;
+            self.cut(one, other);
         }
     }
 
