@@ -17,7 +17,7 @@ const FILES: [&str; 9] = [
     "grpc/health.proto",
 ];
 
-/// Messages with passwords or keys, which nothing may show: `src/wire.rs` hides them.
+/// Messages that hold passwords or keys. `src/wire.rs` gives them a `Debug` that hides their fields.
 const SECRETS: [&str; 7] = [
     ".etcdserverpb.AuthenticateRequest",
     ".etcdserverpb.AuthenticateResponse",

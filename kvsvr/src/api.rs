@@ -1,17 +1,20 @@
-//! Requests and answers of the KV, for its clients: *control* is the etcd data model on the system group, of
-//! which etcd's clients see nothing; *data* is atomic units of conditional operations on many groups, for
-//! volume, and commands of a stored procedure.
+//! The native API of KvSvr. It has two halves:
 //!
-//! [`Kv`] is implemented by the network client and, for tests, by an in-memory store that runs the same
-//! machines.
+//! - *Control* calls use etcd's data model on the system group, which etcd's clients cannot see.
+//!
+//! - *Data* calls write atomic units of conditional operations, or commands of a stored procedure, to the
+//!   data groups, which share the load.
+//!
+//! The network client implements [`Kv`]. So does an in-memory store for tests, which runs the same machines.
 
 use async_trait::async_trait;
 use bytes::Bytes;
 
 pub use crate::wire::mvccpb::KeyValue;
-/// Error of a call. `Unknown` is not a failure: the write may have happened or may still.
+/// Error of a call. `Unknown` is not a failure: the write may have been applied, or may still be.
 pub use world::net::leader::GroupError as KvError;
 
+/// A condition of a transaction on the system group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Compare {
     Absent(Bytes),
@@ -21,10 +24,11 @@ pub enum Compare {
     Value(Bytes, Bytes),
 }
 
+/// A write of a transaction on the system group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ControlOp {
     Put(Bytes, Bytes),
-    /// Removes a key; fine when it is not there.
+    /// Deletes a key. A missing key is not an error.
     Delete(Bytes),
 }
 
@@ -34,11 +38,11 @@ pub struct TxnOutcome {
     pub succeeded: bool,
     /// The store's revision after the transaction.
     pub revision: i64,
-    /// When it did not succeed: the keys of the conditions as they were, in order; `None` if absent.
+    /// If the transaction failed, the current pair for each condition, in order; `None` for an absent key.
     pub found: Vec<Option<KeyValue>>,
 }
 
-/// A range of the control group at one revision.
+/// A range of the system group at one revision.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RangePage {
     /// The pairs in key order.
@@ -46,7 +50,7 @@ pub struct RangePage {
     pub revision: i64,
 }
 
-/// One operation of a data unit. Keys of one unit live in one group: that of its partition key.
+/// One operation of a data unit. All keys of a unit are stored in the group of its partition key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DataOp {
     /// Fails the unit when the key exists.
@@ -55,7 +59,7 @@ pub enum DataOp {
     Put { key: Bytes, value: Bytes },
 }
 
-/// Operations that happen together or not at all.
+/// Operations that are applied together or not at all.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Unit {
     /// Chooses the group. Reads and writes of a key must always name the same partition key.
@@ -66,9 +70,9 @@ pub struct Unit {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum UnitOutcome {
-    /// All operations were made.
+    /// All operations were applied.
     Done,
-    /// Nothing was made: the key of operation `op`, from 0, exists.
+    /// Nothing was applied, because the key of operation `op` (counted from 0) exists.
     Conflict { op: usize },
 }
 
@@ -85,21 +89,21 @@ pub enum WatchEvent {
     Delete { key: Bytes, revision: i64 },
 }
 
-/// Whole revisions, in order.
+/// The events of one or more whole revisions, in order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WatchBatch {
     /// At least one.
     pub events: Vec<WatchEvent>,
-    /// Every event of the watch through this revision has been handed out.
+    /// Every event of the watch up to and including this revision has been delivered.
     pub through: i64,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum WatchEnd {
     /// The next events were compacted away before they could be read.
-    #[error("compacted: history begins at revision {revision}")]
+    #[error("the watched events were compacted; history begins at revision {revision}")]
     Compacted { revision: i64 },
-    /// The watch itself is not taken.
+    /// The server rejected the watch request.
     #[error("refused: {0}")]
     Refused(String),
 }
@@ -120,59 +124,59 @@ impl WatchEvent {
     }
 }
 
-/// A watch of control records that goes on until it is dropped.
+/// A watch of records in the system group. It runs until it is dropped.
 #[async_trait]
 pub trait Watch: Send {
-    /// Waits for the next events. May be given up and called again: nothing is lost. After an error the
-    /// watch is over: who watches reads the present and watches from there.
+    /// Waits for the next events. Cancelling the call loses no event. An error ends the watch; the caller
+    /// then reads the current state and starts a new watch from that revision.
     async fn next(&mut self) -> Result<WatchBatch, WatchEnd>;
 }
 
-/// The KV as its users see it. All reads are linearizable unless they say otherwise.
+/// The key-value store as its callers see it. Reads are linearizable unless their docs say otherwise.
 #[async_trait]
 pub trait Kv: Send + Sync + 'static {
-    /// One key of the control group.
+    /// Reads one key of the system group.
     async fn get(&self, key: &[u8]) -> Result<Option<KeyValue>, KvError>;
 
-    /// All keys of the control group that begin with `prefix`, in order.
+    /// Reads all keys of the system group that begin with `prefix`, in order.
     async fn range(&self, prefix: &[u8]) -> Result<RangePage, KvError>;
 
-    /// If all `compares` hold, makes all `writes`, atomically. Answers what it found otherwise.
+    /// Applies all `writes` atomically if all `compares` hold. Otherwise returns the compared pairs.
     async fn txn(&self, compares: Vec<Compare>, writes: Vec<ControlOp>) -> Result<TxnOutcome, KvError>;
 
-    /// Has the system group's procedure carry out a command, once at most. Returns its answer.
+    /// Runs a command of the system group's procedure, at most once, and returns its result.
     async fn execute_control(&self, command: Bytes) -> Result<Bytes, KvError>;
 
-    /// Watches the keys of the control group that begin with `prefix`, from revision `from` on.
+    /// Watches the keys of the system group that begin with `prefix`, from revision `from` on.
     fn watch(&self, prefix: &[u8], from: i64) -> Box<dyn Watch>;
 
-    /// Sets a key of the control group; answers the revision.
+    /// Sets a key of the system group and returns the new revision.
     async fn put(&self, key: &[u8], value: &[u8]) -> Result<i64, KvError> {
         let write = ControlOp::Put(Bytes::copy_from_slice(key), Bytes::copy_from_slice(value));
         Ok(self.txn(Vec::new(), vec![write]).await?.revision)
     }
 
-    /// Makes many units; they are independent of each other and answered in order. Each group
-    /// gets one proposal per call. Repeating a unit is the caller's decision.
+    /// Writes independent units and returns their outcomes in order. Each group gets one proposal per call,
+    /// unless its units exceed the size of one. The caller decides whether to retry a unit.
     async fn write(&self, units: Vec<Unit>) -> Vec<Result<UnitOutcome, KvError>>;
 
-    /// Has the data groups' procedure carry out commands, each in the group that stands beside it. Returns its answers in
-    /// order. It sees the record of the control group under the key `witness`, if one is named. Commands may arrive more
-    /// than once.
+    /// Runs commands of the data groups' procedure, each in the group that it is paired with, and returns the
+    /// results in order. If `witness` names a record of the system group, the procedure can read that record.
+    /// A command may arrive more than once.
     async fn execute(
         &self,
         commands: Vec<(u32, Bytes)>,
         witness: Option<&str>,
     ) -> Vec<Result<Bytes, KvError>>;
 
-    /// Reads many values, answered in order.
+    /// Reads many values and returns them in order.
     async fn read(&self, keys: Vec<DataKey>) -> Result<Vec<Option<Bytes>>, KvError>;
 
-    /// Returns the number of data groups: `scan` takes 0..this.
+    /// Returns the number of data groups. They are numbered from 0.
     fn data_groups(&self) -> u32;
 
-    /// A page of data group `group`: pairs whose key begins with `prefix` and is greater than
-    /// `after` (when given), at most `limit`, in key order. An empty page is the end.
+    /// Reads up to `limit` pairs of data group `group`, in key order. Their keys begin with `prefix` and are
+    /// greater than `after`, if given. An empty page marks the end.
     async fn scan(
         &self,
         group: u32,

@@ -1,7 +1,14 @@
-//! Authentication: tokens, passwords, and the author of a request.
+//! Authentication: issues tokens, hashes passwords, and identifies the author of a request.
 //!
-//! Invariant: a token is valid on every member, without asking another, for as long as the user's
-//! password stays, authentication stays enabled, and a day at most.
+//! Passwords are hashed with bcrypt, as in etcd, on the node that receives them and off the serving threads.
+//! The key that signs tokens is generated when authentication is enabled and is part of the replicated state.
+//! Anyone who can read a disk or a snapshot can therefore sign tokens, but could read the data anyway.
+//!
+//! Invariant: every member can verify a token without asking another. A token is valid for at most a day, and
+//! only while its user exists, the password is unchanged and authentication stays enabled.
+//!
+//! A lagging follower may accept a token whose password has just changed. A write with that token carries an
+//! old auth revision and is rejected. A serializable read may see what the user could read before the change.
 
 mod token;
 
@@ -22,17 +29,17 @@ use crate::machine::control::{Fault, auth};
 use crate::outcome::CallError;
 use crate::wire::*;
 
-/// Metadata keys of a token: of gRPC clients, and of those that come through a gateway.
+/// Metadata keys that may carry a token: the first from gRPC clients, the second from gateways.
 const TOKEN_KEYS: [&str; 2] = ["token", "authorization"];
-/// Lifetime of a token. etcd's simple tokens last while they are used; these cannot be prolonged,
-/// so they last long. Clients that authenticate again by themselves do not notice.
+/// Lifetime of a token. Using an etcd simple token extends it; these tokens cannot be extended, so they last
+/// long. Clients that log in again automatically do not notice the difference.
 const TOKEN_TTL: Duration = Duration::from_secs(24 * 3_600);
-/// Passwords hashed at once; the others wait. Each takes a core for a while, and a caller who guesses
-/// passwords must not take all of them.
+/// Maximum number of passwords that are hashed at once. Each hash occupies a core, and a caller who guesses
+/// passwords must not occupy all cores.
 const HASHES_AT_ONCE: usize = 2;
-/// Logins of one address that may fail at once.
+/// Burst of failed logins that one address is allowed.
 const FAILED_LOGINS_MAX: u32 = 50;
-/// Time after which another one may.
+/// Interval at which an address is allowed one more failed login.
 const FAILED_LOGIN_EVERY: Duration = Duration::from_secs(1);
 /// Rounds of bcrypt, as a power of two; etcd's default.
 const BCRYPT_COST: u32 = if cfg!(fuzzing) { 4 } else { 10 };
@@ -52,8 +59,8 @@ impl Authenticator {
         Authenticator { port, clock, hashing, logins: Arc::new(Mutex::new(logins)) }
     }
 
-    /// Returns the author of a request with this metadata; an unnamed one while authentication is
-    /// not enabled.
+    /// Returns the author of a request with this metadata. The author is anonymous while authentication is
+    /// disabled.
     pub(crate) fn author(&self, metadata: &MetadataMap) -> Result<Author, Status> {
         let sent = TOKEN_KEYS.iter().find_map(|key| metadata.get(*key));
         let (true, Some(sent)) = (self.port.read(auth::is_enabled)?, sent) else {
@@ -72,7 +79,7 @@ impl Authenticator {
         Ok(Author { user: token.user, auth_revision: meta.revision })
     }
 
-    /// Checks the request's author, and reads what `check` wants, on the state that this member has applied.
+    /// Authenticates the request and runs `check` on the state that this member has applied.
     pub(crate) fn check<R>(
         &self,
         metadata: &MetadataMap,
@@ -95,7 +102,8 @@ impl Authenticator {
         if !meta.enabled {
             return Err(refused(Refusal::AuthNotEnabled));
         }
-        // Logins count as failed from their turn on, not while they wait: many honest ones may come at once.
+        // A login counts as failed from the start of its turn, not while it waits, because many valid logins
+        // may arrive at once.
         let turn = self.turn().await;
         if !self.logins.lock().begin(source, self.clock.uptime()) {
             return Err(CallError::Overloaded("too many logins failed".to_owned()).status());
@@ -113,14 +121,15 @@ impl Authenticator {
             return Err(refused(Refusal::AuthFailed));
         }
         self.logins.lock().succeeded(source);
-        let key = token_key(&meta).ok_or_else(|| Status::internal("the token key is missing"))?;
+        let key = token_key(&meta)
+            .ok_or_else(|| Status::internal("cannot sign a token: the auth store has no signing key"))?;
         let expires_ms = self.clock.now().plus(TOKEN_TTL).0;
         let token = Token { user: name.to_owned(), password_revision: user.password_revision, expires_ms };
         Ok(token.sign(&key))
     }
 
-    /// Returns the hash of a password, in the form etcd keeps. As there, a password may be longer
-    /// than the 72 bytes that count.
+    /// Hashes a password in etcd's format. As in etcd, a password may be longer than 72 bytes, but only the
+    /// first 72 count.
     pub(crate) async fn hash_password(&self, password: String) -> Result<String, Status> {
         let hashed = hashed(self.turn().await, move || bcrypt::hash(password, BCRYPT_COST)).await?;
         hashed.map_err(|error| Status::unknown(format!("bcrypt: {error}")))
@@ -136,7 +145,7 @@ async fn hashed<R: Send + 'static>(
     work: impl FnOnce() -> R + Send + 'static,
 ) -> Result<R, Status> {
     let done = tokio::task::spawn_blocking(work).await;
-    done.map_err(|error| Status::internal(format!("hashing a password: {error}")))
+    done.map_err(|error| Status::internal(format!("cannot hash the password: {error}")))
 }
 
 fn token_key(meta: &StoredAuth) -> Option<[u8; 32]> {

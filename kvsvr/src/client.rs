@@ -1,8 +1,9 @@
-//! The KV over the network: splits requests by group, and calls each group's leader ([`world::net::leader`]).
+//! The network client. It splits requests by group and calls each group's leader ([`world::net::leader`]).
 //!
-//! Invariant: a write is sent a second time only if the first one surely was not done. So no write of one
-//! call happens twice, and none is called failed that may have happened. Whether to repeat one is the
-//! caller's decision. Commands of data groups are repeated until they are answered: each does once what it does.
+//! Invariant: the client resends a write only if the first attempt was certainly not applied. So one call
+//! never applies a write twice, and never reports a write as failed that may have been applied. The caller
+//! decides whether to retry such a write. Commands of data groups are idempotent, so the client retries them
+//! until they are answered or the deadline passes.
 
 #[cfg(all(test, feature = "server"))]
 mod tests;
@@ -37,31 +38,32 @@ use crate::translate::{self, malformed};
 use crate::wire::native::data_kv_client::DataKvClient;
 use crate::wire::{BatchGetRequest, RangeRequest, ScanRequest, Unit as WireUnit, UnitReply, WriteRequest};
 
-/// Number of the system group among the groups whose leaders are remembered. Data groups follow.
+/// Index of the system group in the client's table of leaders. The data groups follow it.
 const SYSTEM_GROUP: u32 = 0;
-/// Time after which a read is asked of another node. Longer than an election.
+/// Time after which the client sends a read to another node. It is longer than an election.
 const READ_PATIENCE: Duration = Duration::from_millis(1_000);
-/// The same for a command.
+/// Time after which the client sends a command to another node.
 const COMMAND_PATIENCE: Duration = Duration::from_millis(2_000);
 
+/// The cluster that a [`Client`] calls, and the deadline of its calls.
 #[derive(Clone, Debug)]
 pub struct ClientConfig {
     /// Every node of the KV and its peer address (`host:port`), the nearest first.
     pub endpoints: Vec<(NodeId, String)>,
     /// Number of the cluster's data groups. Fixed for its life.
     pub data_groups: u32,
-    /// Time that one call may take in all.
+    /// Maximum duration of one call, including retries.
     pub deadline: Duration,
 }
 
 impl ClientConfig {
-    /// Returns a configuration with the usual deadline.
+    /// Returns a configuration with the default deadline.
     pub fn new(endpoints: Vec<(NodeId, String)>, data_groups: u32) -> ClientConfig {
         ClientConfig { endpoints, data_groups, deadline: CALL_DEADLINE }
     }
 }
 
-/// One gRPC channel per node, dialled when first used and kept: it reconnects by itself.
+/// One gRPC channel per node. A channel connects on first use and reconnects automatically.
 pub(crate) struct Peers {
     net: Arc<dyn Net>,
     addresses: BTreeMap<NodeId, String>,
@@ -73,7 +75,7 @@ impl Peers {
         Peers { net, addresses: addresses.into_iter().collect(), channels: Mutex::default() }
     }
 
-    /// The channel to a node; `None` when the node is not known or its address is no address.
+    /// Returns the channel to a node, or `None` if the node is unknown or its address is invalid.
     pub(crate) fn channel(&self, node: NodeId) -> Option<Channel> {
         let mut channels = self.channels.lock();
         if let Some(channel) = channels.get(&node) {
@@ -85,7 +87,33 @@ impl Peers {
     }
 }
 
-/// Trait [`Kv`] over the native service.
+/// The network implementation of [`Kv`]. It finds each group's leader and follows leader changes.
+///
+/// ```no_run
+/// use std::sync::Arc;
+///
+/// use kvsvr::api::{DataOp, Kv, Unit, UnitOutcome};
+/// use kvsvr::client::{Client, ClientConfig};
+/// use world::NodeId;
+/// use world::net::Net;
+///
+/// // `net` presents the certificate of a node that may write. `nodes` are the voters' peers addresses.
+/// async fn sell(
+///     net: Arc<dyn Net>,
+///     nodes: Vec<(NodeId, String)>,
+/// ) -> Result<(), Box<dyn std::error::Error>> {
+///     let data_groups = 2; // As in the cluster's configuration.
+///     let kv = Client::new(net, ClientConfig::new(nodes, data_groups));
+///
+///     let insert = DataOp::InsertIfAbsent { key: "shop/pot/1".into(), value: "ann".into() };
+///     let unit = Unit { partition: "shop".into(), ops: vec![insert] };
+///     match kv.write(vec![unit]).await.remove(0)? {
+///         UnitOutcome::Done => println!("sold to ann"),
+///         UnitOutcome::Conflict { .. } => println!("already sold"),
+///     }
+///     Ok(())
+/// }
+/// ```
 pub struct Client {
     peers: Arc<Peers>,
     leaders: LeaderClient,
@@ -94,8 +122,11 @@ pub struct Client {
 }
 
 impl Client {
-    /// Creates a client that dials when first used. Panics without an endpoint or a data group: a
-    /// configuration without them is refused earlier.
+    /// Creates a client that connects on first use.
+    ///
+    /// # Panics
+    ///
+    /// Panics if `config` has no endpoint or no data group.
     pub fn new(net: Arc<dyn Net>, config: ClientConfig) -> Client {
         let ClientConfig { endpoints, data_groups, deadline } = config;
         assert!(data_groups > 0, "a cluster has at least one data group");
@@ -123,7 +154,7 @@ impl Client {
         let terms = Terms { effect, deadline, attempt, pause_max: RETRY_PAUSE, patient: true };
         let send = |node: NodeId, patience: Duration| {
             let mut request = Request::new(message.clone());
-            // The server ends what its caller does not wait for.
+            // The server cancels a call that its caller no longer waits for.
             request.set_timeout(patience);
             let sent = self.peers.channel(node).map(|channel| {
                 let client = DataKvClient::new(channel)
@@ -133,7 +164,9 @@ impl Client {
             });
             async move {
                 let Some(sent) = sent else {
-                    return Err(MemberError::Unreachable("its address is no host:port".to_owned()));
+                    return Err(MemberError::Unreachable(
+                        "the node's address is not of the form host:port".to_owned(),
+                    ));
                 };
                 sent.await.map(Response::into_inner).map_err(|status| member_error(&status))
             }
@@ -146,9 +179,9 @@ impl Client {
         translate::range_page(response.await?).map_err(KvError::Unavailable)
     }
 
-    /// Sends units to their groups, all groups at once; answered in order.
+    /// Sends units to all their groups at once and returns the replies in order.
     async fn send(&self, units: Vec<(u32, WireUnit)>, witness: &Bytes) -> Vec<Result<UnitReply, KvError>> {
-        let mut replies = vec![Err(KvError::Unknown("no answer".to_owned())); units.len()];
+        let mut replies = vec![Err(KvError::Unknown("the group did not answer".to_owned())); units.len()];
         let mut parts = Parts::default();
         for (place, (group, unit)) in units.into_iter().enumerate() {
             parts.add(group, place, unit);
@@ -169,7 +202,7 @@ impl Client {
         while let Some(first) = rest.next() {
             let mut batch_bytes = first.encoded_len();
             if batch_bytes > WRITE_BYTES_MAX {
-                let reason = format!("a unit of {batch_bytes} bytes; at most {WRITE_BYTES_MAX} are allowed");
+                let reason = format!("the unit has {batch_bytes} bytes; the maximum is {WRITE_BYTES_MAX}");
                 outcomes.push(Err(KvError::Refused(reason)));
                 continue;
             }
@@ -195,7 +228,7 @@ impl Client {
         let response = self.call(group + 1, effect, request, rpc!(write));
         match response.await {
             Ok(response) if response.replies.len() == count => response.replies.into_iter().map(Ok).collect(),
-            Ok(_) => vec![Err(KvError::Unknown(malformed("another number of outcomes than units"))); count],
+            Ok(_) => vec![Err(KvError::Unknown(malformed("it does not have one outcome per unit"))); count],
             Err(error) => vec![Err(error); count],
         }
     }
@@ -210,7 +243,7 @@ impl Client {
             let response = self.call(group + 1, Effect::Read, request, rpc!(batch_get));
             let page = response.await?.values;
             if page.is_empty() || page.len() > asked {
-                return Err(KvError::Unavailable(malformed("another number of values than keys")));
+                return Err(KvError::Unavailable(malformed("it has no values, or more values than keys")));
             }
             values.extend(page.into_iter().map(|value| value.value));
         }

@@ -1,7 +1,7 @@
-//! The control group as a service sees it: a request in, an answer or a [`CallError`] out.
+//! The services' interface to the control group. It takes a request and returns a response or a
+//! [`CallError`].
 //!
-//! Invariant: what writes goes through the log; what only reads never does. A request that fails its checks
-//! is not proposed.
+//! Invariant: writes go through the log, and reads never do. A request that fails its checks is not proposed.
 
 use std::cell::RefCell;
 use std::sync::Arc;
@@ -22,12 +22,12 @@ use crate::machine::control::{self, Fault, Fits, check};
 use crate::outcome::CallError;
 use crate::wire::*;
 
-/// The longest name that an author can have: tokens come in headers, which are shorter.
+/// Upper bound on an author's name. Tokens arrive in headers, which are shorter than this.
 const AUTHOR_BYTES_MAX: usize = 64 * 1024;
 
 const _: () = assert!(CONTROL_REQUEST_BYTES_MAX + AUTHOR_BYTES_MAX < replica::limits::COMMAND_BYTES_MAX);
 
-/// Members whose answer to a linearizable read counts.
+/// The members that may answer a linearizable read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Readers {
     /// Only the leader: the caller wants to learn who leads.
@@ -43,7 +43,7 @@ pub struct ControlPort {
 }
 
 impl ControlPort {
-    /// Reads something off the state that this member has applied.
+    /// Runs `read` on the state that this member has applied.
     pub(crate) fn read<R, E>(&self, read: impl FnOnce(&dyn View) -> Result<R, E>) -> Result<R, CallError>
     where
         CallError: From<E>,
@@ -51,7 +51,7 @@ impl ControlPort {
         Ok(read_with(&*self.group, read)?)
     }
 
-    /// Answers a range request. The answer takes `memory`.
+    /// Answers a range request and charges the response to `memory`.
     pub(crate) async fn range(
         &self,
         author: &Author,
@@ -76,7 +76,7 @@ impl ControlPort {
         found.await
     }
 
-    /// Returns the beginning of an answer, and leaves its pages with `memory`.
+    /// Returns the first part of a response and stores its remaining pages in `memory`.
     async fn in_pages<R>(
         &self,
         begin: &(impl Fn(&dyn View, &Fits<'_>) -> Result<(R, Rest), Fault> + Sync),
@@ -92,7 +92,8 @@ impl ControlPort {
         let (beginning, mut rest) = begun.await?;
         let bytes = i32::try_from(rest.bytes()).map_err(|_| {
             CallError::Invalid(
-                "the answer is longer than the 2 GiB that clients take: ask with a limit".to_owned(),
+                "the response exceeds the 2 GiB that gRPC clients accept; set a limit on the range"
+                    .to_owned(),
             )
         })?;
         if 0 < bytes {
@@ -127,14 +128,19 @@ impl ControlPort {
         found.await
     }
 
-    /// Executes a command and what has to follow it. Returns the machine's reply, refusals included.
+    /// Executes a command, and then the sweep if it is a physical compaction. Returns the machine's reply,
+    /// which may be a refusal.
     pub(crate) async fn execute(&self, command: ControlCommand) -> Result<Reply, CallError> {
         let physical = matches!(&command.command, Some(Command::Compact(request)) if request.physical);
         let reply = self.propose_command(command).await?;
         if physical && !matches!(reply, Reply::Refused(_)) {
-            // An error that promises that nothing was done would have the compaction made once more, and
-            // refused as made before.
-            let open = |error: CallError| CallError::Unknown(format!("compacted, but not swept: {error}"));
+            // An error that says "not done" would make the caller retry, and the retry would be rejected as
+            // already compacted.
+            let open = |error: CallError| {
+                CallError::Unknown(format!(
+                    "the store was compacted, but its space is not freed yet: {error}"
+                ))
+            };
             self.sweep().await.map_err(open)?;
         }
         Ok(reply)
@@ -149,25 +155,25 @@ impl ControlPort {
         Ok(())
     }
 
-    /// Executes a command of this member's own. Returns the machine's reply, refusals included.
+    /// Executes a command that has no author. Returns the machine's reply, which may be a refusal.
     pub(crate) async fn propose(&self, command: Command) -> Result<Reply, CallError> {
         self.propose_command(ControlCommand { command: Some(command), author: None }).await
     }
 
     async fn propose_command(&self, command: ControlCommand) -> Result<Reply, CallError> {
         let Some(kind) = &command.command else {
-            return Err(CallError::Invalid("a command of a kind this program does not know".to_owned()));
+            return Err(CallError::Invalid("this release does not know the command's type".to_owned()));
         };
         if !armed(Mutant::ProposeUndecoded) {
             control::check_command(kind)?;
         }
         let reply = self.group.propose(store(&command)).await?;
         let reply = ControlReply::decode(reply).ok().and_then(|reply| reply.reply);
-        reply.ok_or_else(|| CallError::Unknown("the machine's reply cannot be read".to_owned()))
+        reply.ok_or_else(|| CallError::Unknown("cannot decode the state machine's reply".to_owned()))
     }
 
-    // Proposes sweeps until nothing is owed. Every one moves on, so this ends; the caller's
-    // deadline bounds it besides.
+    // Proposes sweeps until nothing is left to sweep. Every sweep makes progress, so the loop ends. The
+    // caller's deadline also bounds it.
     pub(crate) async fn sweep(&self) -> Result<(), CallError> {
         while let Reply::Swept(Swept { clean: false }) = self.propose(Command::Sweep(Sweep {})).await? {}
         Ok(())
@@ -177,19 +183,19 @@ impl ControlPort {
 /// Bytes by which the memory for an answer grows.
 const STEP_BYTES: u64 = 64 << 10;
 
-/// Memory for one answer: of what callers ask for, no more is in memory than their listener allows, however
-/// slowly they read. It has no bound without a caller: then the node asks itself.
+/// The memory budget of one response. Responses never take more memory than the listener allows, however
+/// slowly callers read. Requests of the node itself have no caller and no bound.
 pub struct AnswerMemory {
     kept: Option<MemoryReservation>,
     wanted: u64,
     lacks: bool,
-    /// `None` if the answer is made whole.
+    /// `None` if the response is built in one piece.
     page_bytes: Option<usize>,
     pages: Option<Pages>,
 }
 
 impl AnswerMemory {
-    /// Returns memory of this caller, with none of it in use yet.
+    /// Returns an empty reservation in this caller's budget.
     pub fn of(caller: Option<&Caller>) -> AnswerMemory {
         AnswerMemory {
             kept: caller.map(Caller::reserve),
@@ -200,14 +206,14 @@ impl AnswerMemory {
         }
     }
 
-    /// Does the same for an answer that goes to the caller's connection as it is. A long one is only begun: its pages
-    /// follow the response of [`AnswerMemory::respond`].
+    /// Returns an empty reservation for a response that is sent unchanged to the caller's connection. Only
+    /// the start of a long response is built; its pages follow the response of [`AnswerMemory::respond`].
     pub(crate) fn in_pages(caller: Option<&Caller>) -> AnswerMemory {
         AnswerMemory { page_bytes: caller.map(Caller::page_bytes), ..AnswerMemory::of(caller) }
     }
 
-    /// Reads an answer, which asks for every part before it keeps it. Waits and reads again if
-    /// there is no memory.
+    /// Builds a response with `read`, which requests memory for each part before it keeps the part. If memory
+    /// runs out, waits for more and runs `read` again.
     pub(crate) async fn fill<R>(
         &mut self,
         read: impl Fn(&dyn Fn(usize) -> bool) -> Result<R, CallError>,
@@ -228,12 +234,14 @@ impl AnswerMemory {
             let wanted = self.wanted.next_multiple_of(STEP_BYTES);
             let kept = self.kept.as_mut().expect("only a caller's memory can lack");
             if !kept.wait_for(wanted, patience).await {
-                return Err(CallError::Overloaded("unread answers take all memory".to_owned()));
+                return Err(CallError::Overloaded(
+                    "unread responses have used up the memory budget".to_owned(),
+                ));
             }
         }
     }
 
-    /// Makes a response that takes its memory and its pages along.
+    /// Returns a response that owns the reserved memory and the remaining pages.
     pub(crate) fn respond<T>(self, message: T) -> Response<T> {
         let mut response = match self.kept {
             Some(kept) => kept.respond(message),
@@ -245,7 +253,8 @@ impl AnswerMemory {
         response
     }
 
-    /// Takes memory for one more part; after the first that does not fit only adds up how much is wanted.
+    /// Reserves memory for one more part. After the first part that does not fit, only adds up the bytes
+    /// needed.
     fn charge(&mut self, bytes: usize) -> bool {
         self.wanted += bytes as u64;
         let Some(kept) = &mut self.kept else { return true };
@@ -284,7 +293,7 @@ impl From<Fault> for CallError {
     }
 }
 
-/// A failed engine makes this member unavailable for a moment. Corrupt bytes stay so.
+/// A failed engine makes this member temporarily unavailable. Corruption is permanent.
 impl From<EngineError> for CallError {
     fn from(error: EngineError) -> CallError {
         match error {

@@ -1,7 +1,7 @@
-//! The etcd v3 API over the control group. Every member answers reads and watches; followers forward writes
+//! The etcd v3 API over the control group. Every member serves reads and watches. A follower forwards a write
 //! once, to the leader's peers port.
 //!
-//! Invariant: a client cannot tell the member it asked from the leader, but by the member id in the header.
+//! Invariant: only the member id in the header tells a client whether a follower or the leader answered.
 
 mod auth;
 mod http;
@@ -40,10 +40,10 @@ use crate::wire::*;
 
 /// The etcd release whose behaviour is served.
 pub const ETCD_VERSION: &str = "3.5.21";
-/// The version all members agree on: etcd tells it without the patch.
+/// The cluster version. etcd reports it without the patch level.
 const CLUSTER_VERSION: &str = "3.5.0";
 
-/// Services of the etcd port that have a health and are listed by reflection.
+/// Services of the etcd port that report health and are listed by reflection.
 pub(crate) const SERVICES: [&str; 8] = [
     "etcdserverpb.KV",
     "etcdserverpb.Watch",
@@ -70,7 +70,7 @@ pub struct MemberInfo {
 pub(crate) type Answer<T> = Result<Response<T>, Status>;
 pub(crate) type Answers<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
-/// This node as clients of etcd meet it. Each service is a trait that it implements, in a file of its own.
+/// This node's etcd endpoint. It implements one trait for each gRPC service.
 #[derive(Clone)]
 pub struct Endpoint {
     pub(crate) identity: Identity,
@@ -86,7 +86,7 @@ pub struct Endpoint {
     pub(crate) metrics: Arc<Metrics>,
     /// Returns the bytes that the node's state takes on its disk.
     pub(crate) state_bytes: Arc<dyn Fn() -> u64 + Send + Sync>,
-    /// Places for snapshots that are being read.
+    /// Permits for snapshots that are being sent.
     pub(crate) snapshots: Arc<Semaphore>,
     /// Turns true when streams have to end.
     pub(crate) stopping: signal::Receiver<bool>,
@@ -100,7 +100,7 @@ pub struct Identity {
 }
 
 impl Identity {
-    /// Completes a header; the revision stays.
+    /// Fills in every field of a header except the revision.
     pub(crate) fn fill(&self, header: &mut ResponseHeader, port: &ControlPort) {
         header.cluster_id = self.cluster_id;
         header.member_id = member_id(self.node);
@@ -108,16 +108,17 @@ impl Identity {
     }
 }
 
-/// Returns true for a client that wants neither answers nor streams from a member without a leader.
+/// Returns true if the client sent `hasleader`, so that a member without a leader must not serve it.
 fn leader_wanted(metadata: &MetadataMap) -> bool {
     metadata.get("hasleader").is_some_and(|value| value.as_bytes() == b"true")
 }
 
+/// Returns the member id under which etcd's clients see a node.
 pub fn member_id(node: NodeId) -> u64 {
     u64::from(node.as_u16())
 }
 
-/// Refuses a call at a cap, and counts that among its port's refusals.
+/// Rejects a call that exceeds a limit, and counts the rejection in the port's metrics.
 fn at_cap<T>(request: &Request<T>, why: &str) -> Status {
     request.extensions().get().into_iter().for_each(world::net::Caller::call_refused);
     CallError::Overloaded(why.to_owned()).status()

@@ -1,16 +1,36 @@
-//! When leases end: the leader's part.
+//! The leader's side of leases: it tracks deadlines, renews leases and proposes their expiry.
 //!
 //! ```text
 //!   every tick, on the leader:   barrier and all leases, once a term
 //!                                --> grants since the last tick --> what is due --> proposals
 //!   keep-alive:                  barrier --> the lease as the log has it --> lessor
 //! ```
-//! As at etcd, prolonging a lease costs no log entry: deadlines live in the leader's memory, and a new leader
-//! gives every lease its whole time again and a little more.
 //!
-//! Invariant: a lease ends only by an entry of the log, and never before its time has passed since it was
-//! granted or since the last acknowledged keep-alive began, whichever members led meanwhile (argued in
-//! `docs/adr/0014-leases.md`).
+//! As in etcd, renewing a lease costs no log entry. Deadlines live in the leader's memory, and a new leader
+//! gives every lease its full TTL plus `LEASE_EXTENSION`.
+//!
+//! Invariant: only a log entry ends a lease. A lease never expires before its TTL has passed since the grant,
+//! or since the last acknowledged keep-alive began, whichever members led in between.
+//!
+//! Proof: let leader L in term T acknowledge a keep-alive that began at time t. The entry that expires the
+//! lease was decided in one of three terms.
+//!
+//! - In T, by L. L moved the deadline to at least t + TTL before it acknowledged, and it does not decide
+//!   before the deadline. Had it decided earlier, the lease would have been due and the keep-alive not
+//!   acknowledged.
+//!
+//! - In an earlier term. The barrier proved that L led after the keep-alive arrived, and that L had applied
+//!   every entry of earlier terms that can ever commit. The lease still existed then. An expiry that an
+//!   earlier leader proposes later is ignored, because the entry's term is not the term of the decision. The
+//!   entry also names the leader, because two leaders may share a term number.
+//!
+//! - In a later term. That leader was elected after L's barrier was confirmed, and gave the lease its full
+//!   TTL from then on. Each leader uses its own monotonic clock; clocks of two nodes are never compared.
+//!
+//! Not here: checkpoints of a lease's remaining time. Without them, a dead client's lease survives as long as
+//! leaders change more often than its TTL. They would break the third case unless a renewal first cleared the
+//! checkpoint through the log, also while the checkpoint's outcome is unknown, and unless checkpoints were
+//! fenced by term like expiries. A mistake there would give a lock two holders.
 
 mod granted;
 mod lessor;
@@ -46,12 +66,12 @@ pub struct LeaseManager {
     pub(crate) granted: Mutex<Granted>,
     /// Renewals since this node started.
     pub(crate) renewed: AtomicU64,
-    /// Leases that ended since then because their time was up.
+    /// Leases that this node has expired since it started.
     pub(crate) expired: AtomicU64,
 }
 
 impl LeaseManager {
-    /// A manager over the node's member of the control group. It ends leases only while
+    /// Returns a manager over the node's member of the control group. Leases expire only while
     /// [`LeaseManager::run`] runs.
     pub fn new(port: ControlPort, node: NodeId, clock: Arc<dyn Clock>) -> Arc<LeaseManager> {
         let lessor = Mutex::default();
@@ -61,11 +81,11 @@ impl LeaseManager {
         Arc::new(LeaseManager { port, node, clock, lessor, granted, renewed, expired })
     }
 
-    /// Looks after leases for ever.
+    /// Expires leases whose deadlines have passed. Never returns.
     pub async fn run(self: Arc<Self>) {
         loop {
             if let Err(error) = self.tick().await {
-                tracing::debug!(%error, "leases are not looked after for now");
+                tracing::debug!(%error, "cannot check lease deadlines; retrying at the next tick");
             }
             tokio::time::sleep(LEASE_TICK).await;
         }
@@ -115,8 +135,10 @@ impl LeaseManager {
                 self.lessor.lock().forget(id, grant);
             }
             Ok(_) => {}
-            // It is told again later.
-            Err(error) => tracing::debug!(%error, lease = id, "the end of a lease is not in the log yet"),
+            // The lessor reports the lease as due again later.
+            Err(error) => {
+                tracing::debug!(%error, lease = id, "cannot commit the expiry of a lease; retrying later")
+            }
         }
     }
 
@@ -139,8 +161,8 @@ impl LeaseManager {
             .read(|view| Ok::<_, EngineError>((lease::granted_after(view, grant)?, lease::last_grant(view)?)))
     }
 
-    /// Decides whether a caller may ask this node for one more lease. Who holds many or is refused waits for his
-    /// turn, so that he keeps no processor busy.
+    /// Returns true if a caller may request another lease from this node. A caller who holds many leases, or
+    /// who is over a limit, first waits for a turn, so that it cannot keep a processor busy.
     pub(crate) async fn has_room(&self, source: Source) -> bool {
         let turns = self.granted.lock().turns(source);
         if let Some(turns) = turns {
@@ -150,8 +172,7 @@ impl LeaseManager {
         self.granted.lock().has_room(source, is_in_force)
     }
 
-    /// Lets go of what this node knows of a lease that was revoked. Without this its deadline would
-    /// stay until its time is up.
+    /// Forgets a revoked lease. Otherwise its deadline would stay in memory until it passed.
     pub fn revoked(&self, id: i64) {
         self.granted.lock().remove(id);
         // The state is read under the lock: a grant of the same id that was learned before is either
@@ -165,8 +186,8 @@ impl LeaseManager {
         }
     }
 
-    /// Keeps a lease alive, on the leader. Returns its seconds; 0 when it is not in force. After an error it may
-    /// or may not have its whole time again.
+    /// Renews a lease on the leader. Returns its TTL in seconds, or 0 if it does not exist. After an error
+    /// the lease may or may not be renewed.
     pub(crate) async fn renew(&self, id: i64) -> Result<i64, CallError> {
         loop {
             let term = self.lead().await?;
@@ -182,7 +203,8 @@ impl LeaseManager {
         }
     }
 
-    /// Returns the time that a lease has left, on the leader; as at etcd, -1 seconds when it is not in force.
+    /// Returns a lease's remaining time, on the leader. As in etcd, the TTL is -1 if the lease does not
+    /// exist.
     pub(crate) async fn time_to_live(
         &self,
         request: &LeaseTimeToLiveRequest,
@@ -202,7 +224,7 @@ impl LeaseManager {
         Ok(LeaseTimeToLiveResponse { header, id, ttl, granted_ttl: lease.ttl_s, keys })
     }
 
-    /// The leases in force, on the leader, those that end first before the others.
+    /// Lists the leases on the leader, earliest deadline first.
     pub async fn leases(&self) -> Result<LeaseLeasesResponse, CallError> {
         self.lead().await?;
         let (leases, _) = self.granted_after(0)?;

@@ -1,4 +1,4 @@
-//! KvSvr: the quorum key-value store.
+//! KvSvr: the replicated key-value store. `docs/design/kv.md` explains the design.
 //!
 //! ```text
 //!   etcd clients          our programs (trait api::Kv)
@@ -9,7 +9,9 @@
 //!   machine::control    the same       machine::data (conditional units, stored procedure)
 //!   --------------------- replica: one Raft group each ---------------------
 //! ```
-//! Invariant: only the machines decide what a request means; services and client carry it there.
+//!
+//! Invariant: only the state machines decide what a request means. The services and the client only carry
+//! requests to them.
 
 pub mod api;
 #[cfg(feature = "server")]

@@ -1,62 +1,64 @@
-//! Every bound of this crate in one place, with the reason for its size.
+//! The limits of this crate, each with the reason for its value.
 //!
-//! Invariant: the relations between them are checked when the crate is compiled.
+//! Invariant: the compiler checks the relations between them.
 
 use std::time::Duration;
 
-/// Operations in one list of a control transaction, nested ones counted in; etcd's default.
+/// Maximum operations in one list of a control transaction, including nested ones; etcd's default.
 pub const TXN_OPS_MAX: usize = 128;
-/// Levels of transactions within a transaction. etcd's clients nest one or two. A command that is
-/// nested deeper than protobuf decoders read could be proposed and not applied.
+/// Maximum nesting depth of transactions. etcd's clients nest one or two levels. A command that is nested
+/// deeper than protobuf decoders read could be proposed but not applied.
 pub const TXN_DEPTH_MAX: usize = 8;
-/// Bytes of pairs that a command may answer. Every member makes that answer, and makes it again when it replays
-/// its log.
+/// Maximum bytes of pairs in the response to a command. Every member builds that response, and builds it
+/// again when it replays its log.
 pub const COMMAND_ANSWER_BYTES_MAX: usize = 32 * 1024 * 1024;
-/// Pairs, each asked for by its key, that are not counted: to look for so few costs more than they do.
+/// Single-key reads of a command that do not count towards that maximum. Measuring so few pairs would cost
+/// more than returning them.
 pub const UNCOUNTED_KEYS: usize = 8;
-/// Size of a store whose ranges are not counted, for the same reason.
+/// Store size below which ranges do not count towards that maximum, for the same reason.
 pub const UNCOUNTED_STORE_BYTES: usize = 64 * 1024;
-/// Encoded size of one control request; etcd's default (1.5 MiB).
+/// Maximum encoded size of one control request; etcd's default (1.5 MiB).
 pub const CONTROL_REQUEST_BYTES_MAX: usize = 1_536 * 1024;
-/// Largest gRPC message taken from a client: a request, and etcd's allowance for its envelope.
+/// Largest gRPC message that the server accepts: a request plus etcd's allowance for its envelope.
 pub const MESSAGE_BYTES_MAX: usize = CONTROL_REQUEST_BYTES_MAX + 512 * 1024;
-/// Largest gRPC answer our client takes. A server answers ranges of any length that its caller has
-/// memory for.
+/// Largest gRPC response that the native client accepts. The server returns a range of any length that fits
+/// the caller's memory budget.
 pub const ANSWER_BYTES_MAX: usize = 64 * 1024 * 1024;
-/// Longest wait of an answer for memory that slow readers hold.
+/// Maximum time that a response waits for memory that slow readers hold.
 pub const ANSWER_PATIENCE: Duration = Duration::from_secs(2);
-/// Leases in force that callers asked of one node; half of them for one address.
+/// Maximum live leases that were requested from one node. One address may hold half of them.
 pub const LEASES_MAX: usize = 131_072;
-/// Leases that one address may hold before its requests for more take turns.
+/// Leases that one address may hold before its requests for more are paced.
 pub(crate) const LEASES_UNPACED: usize = 1_024;
-/// Time between two such turns, and the requests of one. They share an entry and a sync. At 500 grants a second others
-/// waited three to four times as long as on a quiet node of two cores.
+/// Interval between two turns of paced lease requests. The requests of one turn share a log entry and a sync.
+/// Twice this rate slows other callers noticeably on a node with two cores.
 pub(crate) const LEASE_TURN_EVERY: Duration = Duration::from_millis(128);
+/// Paced lease requests that pass in one turn.
 pub(crate) const LEASES_A_TURN: u32 = 32;
-/// Snapshots that one node sends at once. Each has a thread for as long as its reader takes.
+/// Maximum snapshots that one node sends at once. Each occupies a thread until its reader has finished.
 pub const SNAPSHOTS_MAX: usize = 8;
-/// Memory of a watch beside its keys.
+/// Memory that is charged for a watch, in addition to its keys.
 pub const WATCH_BYTES: u64 = 1_024;
 
-/// Units in one native write: what one Raft entry should carry at most.
+/// Maximum units in one native write, which is one Raft entry.
 pub const WRITE_UNITS_MAX: usize = 4_096;
-/// Encoded size of all units in one native write, and so of one unit. Two of the longest values fit.
+/// Maximum encoded size of one native write, and therefore of one unit. Two of the longest values fit.
 pub const WRITE_BYTES_MAX: usize = 2 * DATA_VALUE_BYTES_MAX + 64 * 1024;
-/// Operations in one unit.
+/// Maximum operations in one unit.
 pub const UNIT_OPS_MAX: usize = 256;
-/// Length of a data key.
+/// Maximum length of a data key.
 pub const DATA_KEY_BYTES_MAX: usize = 4 * 1024;
-/// Length of a data value.
+/// Maximum length of a data value.
 pub const DATA_VALUE_BYTES_MAX: usize = 1024 * 1024;
-/// Keys in one native batch get.
+/// Maximum keys in one native batch get.
 pub const BATCH_GET_KEYS_MAX: usize = 16_384;
-/// Pairs in one page of a scan, whatever was asked for.
+/// Maximum pairs in one page of a scan, whatever limit the caller sets.
 pub const SCAN_PAIRS_MAX: usize = 4_096;
 /// Bytes after which a page of a scan ends early.
 pub const SCAN_PAGE_BYTES_MAX: usize = 4 * 1024 * 1024;
 
-/// Events that each control command sweeps while a compaction is owed: enough to catch up with
-/// the writes that make events, little enough not to be felt.
+/// Events that each control command sweeps after a compaction. The number is high enough to keep up with
+/// writes and low enough not to slow them.
 pub const SWEEP_EVENTS_PER_COMMAND: usize = 64;
 /// Events that one explicit sweep command covers.
 pub const SWEEP_EVENTS_PER_SWEEP: usize = 4_096;
@@ -66,34 +68,35 @@ pub const LEASE_TTL_MAX_S: i64 = 9_000_000_000;
 /// The shortest lease, in seconds; etcd's at its default election timeout. A lease must outlive an
 /// election, or nobody could keep it alive.
 pub const LEASE_TTL_MIN_S: i64 = 2;
-/// Pause between a leader's looks for leases whose time is up. Half of etcd's, so that a lease ends no
-/// later after its time than there.
+/// Interval at which the leader checks for due leases. It is half of etcd's, so that a lease expires no later
+/// than it would in etcd.
 pub const LEASE_TICK: Duration = Duration::from_millis(250);
-/// Leases that one look ends at most; etcd's rate of a thousand a second.
+/// Maximum leases that one check expires; etcd's rate of a thousand a second.
 pub const LEASE_EXPIRIES_PER_TICK: usize = 250;
-/// Time after which the end of a lease is proposed again if the outcome is unknown.
+/// Time after which an expiry with an unknown outcome is proposed again.
 pub const LEASE_EXPIRY_RETRY: Duration = Duration::from_secs(3);
-/// Time that a new leader adds to every lease: at least that in which no client could keep them alive.
+/// Time that a new leader adds to every lease. It covers the election, during which clients could not renew.
 pub const LEASE_EXTENSION: Duration = Duration::from_secs(1);
 
 /// Bytes of newest history that a group's member keeps in memory for its watches. A watch that is
 /// farther behind reads from the store.
 pub const WATCH_RING_BYTES: usize = 16 * 1024 * 1024;
-/// Bytes of history a watch is given at once, but for one large revision.
+/// Bytes of history that a watch receives at once. A single larger revision is not split.
 pub const WATCH_PAGE_BYTES: usize = 256 * 1024;
-/// Responses that wait for one watch stream's client. When they are that many, the stream waits.
+/// Maximum responses that are queued for the client of one watch stream. When the queue is full, the stream
+/// waits.
 pub const WATCH_RESPONSES_QUEUED_MAX: usize = 16;
 /// Pause between progress notifications of a watch that wants them; etcd's default.
 pub const WATCH_PROGRESS_INTERVAL: Duration = Duration::from_secs(600);
 
-/// Longest time of a client call, repeats included.
+/// Maximum duration of a client call, including retries.
 pub const CALL_DEADLINE: Duration = Duration::from_secs(5);
-/// Longest time of a server for one request. Shorter than a client's patience, so that the client
-/// hears the outcome rather than its own clock.
+/// Maximum time that a server spends on one request. It is shorter than the client's deadline, so that the
+/// client receives the outcome instead of timing out.
 pub const SERVE_DEADLINE: Duration = Duration::from_millis(4_500);
-/// Longest wait of a client for a member to open a watch, before it asks another.
+/// Maximum time that a client waits for a member to open a watch before it tries another.
 pub const WATCH_OPEN_PATIENCE: Duration = Duration::from_millis(1_000);
-/// Pause before a client asks around again when nobody led the group.
+/// Pause before a client tries the members again after none of them led the group.
 pub const RETRY_PAUSE: Duration = Duration::from_millis(40);
 
 /// Nested messages that prost decodes; it does not export the number.

@@ -1,7 +1,7 @@
-//! The native service: data groups in batches, and the system group for our own client.
+//! The native service. It serves batches for the data groups, and the system group for hongbao's own client.
 //!
-//! Invariant: a member answers calls only for groups it leads; watches it serves always. The caller follows
-//! leaders itself, for it talks to many groups at once and forwarding would double the traffic.
+//! Invariant: a member answers calls only for groups that it leads, but it always serves watches. The client
+//! finds the leaders itself, because it calls many groups at once and forwarding would double the traffic.
 
 use std::sync::Arc;
 
@@ -26,7 +26,7 @@ use crate::wire::*;
 // One log entry takes a whole write. In a command each unit has a tag and a length besides.
 const _: () = assert!(WRITE_BYTES_MAX + 8 * WRITE_UNITS_MAX < replica::limits::COMMAND_BYTES_MAX);
 
-/// Refuses a request to a caller who may not write or read what it names; the error is for people.
+/// A check that the caller may read or write what a request names. Its error is shown to people.
 pub(crate) type Rights<T> = fn(&Extensions, &T) -> Result<(), String>;
 
 #[derive(Clone)]
@@ -50,11 +50,11 @@ impl NativeService {
     }
 }
 
-fn check_count(what: &str, count: usize, most: usize, items: &str) -> Result<(), CallError> {
-    if (1..=most).contains(&count) {
+fn check_count(what: &str, count: usize, max: usize, items: &str) -> Result<(), CallError> {
+    if (1..=max).contains(&count) {
         return Ok(());
     }
-    Err(CallError::Invalid(format!("{what} 1 to {most} {items}, this one {count}")))
+    Err(CallError::Invalid(format!("the {what} has {count} {items}; it must have 1 to {max}")))
 }
 
 fn check_right<T>(request: &Request<T>, rights: Rights<T>) -> Result<(), Status> {
@@ -83,10 +83,10 @@ impl data_kv_server::DataKv for NativeService {
         let (WriteRequest { group, units, witness }, mut memory) = begin(request);
         let group = self.group(group)?;
         let count = units.len();
-        check_count("a write holds", count, WRITE_UNITS_MAX, "units")?;
+        check_count("write", count, WRITE_UNITS_MAX, "units")?;
         let witness = match &witness[..] {
             [] => None,
-            // Read here: a caller could make it up.
+            // The server reads the record itself, because a caller could forge it.
             key => {
                 let record = translate::get_request(key);
                 let found =
@@ -97,7 +97,7 @@ impl data_kv_server::DataKv for NativeService {
         let command = store(&DataCommand { units, witness });
         let reply = group.propose(command).await.map_err(CallError::from)?;
         let whole = WriteResponse::decode(reply).ok().filter(|reply| reply.replies.len() == count);
-        let unreadable = || CallError::Unknown("the machine's reply cannot be read".to_owned());
+        let unreadable = || CallError::Unknown("cannot decode the state machine's reply".to_owned());
         Ok(memory.respond(whole.ok_or_else(unreadable)?))
     }
 
@@ -105,7 +105,7 @@ impl data_kv_server::DataKv for NativeService {
         check_right(&request, self.read_rights)?;
         let (BatchGetRequest { group, keys }, mut memory) = begin(request);
         let group = self.group(group)?;
-        check_count("a batch holds", keys.len(), BATCH_GET_KEYS_MAX, "keys")?;
+        check_count("batch", keys.len(), BATCH_GET_KEYS_MAX, "keys")?;
         group.read_barrier().await.map_err(CallError::from)?;
         let page = |view: &dyn View, fits: &dyn Fn(usize) -> bool| {
             let mut values = Vec::with_capacity(keys.len());
@@ -156,7 +156,7 @@ impl data_kv_server::DataKv for NativeService {
         let command = ControlCommand { command: Some(Command::Txn(request)), author: Some(author) };
         match accepted(self.system.execute(command).await?)? {
             Reply::Txn(response) => Ok(memory.respond(response)),
-            other => Err(another(&other)),
+            _ => Err(mismatched_reply()),
         }
     }
 
@@ -164,11 +164,11 @@ impl data_kv_server::DataKv for NativeService {
         check_right(&request, self.command_rights)?;
         match accepted(self.system.propose(Command::Execute(request.into_inner().command)).await?)? {
             Reply::Execute(reply) => Ok(Response::new(reply)),
-            other => Err(another(&other)),
+            _ => Err(mismatched_reply()),
         }
     }
 }
 
-fn another(reply: &Reply) -> Status {
-    CallError::Unknown(format!("the machine answered another command: {reply:?}")).into()
+fn mismatched_reply() -> Status {
+    CallError::Unknown("the state machine's reply does not match the command".to_owned()).into()
 }

@@ -1,13 +1,14 @@
 //! The errors of calls, and their form on the wire.
 //!
 //! ```text
-//!   metadata kv-not-done: 1      promise: nothing was done and nothing will be
-//!   metadata kv-leader: a1       who leads, when the member knows
+//!   metadata kv-not-done: 1      guarantee: nothing was done and nothing will be
+//!   metadata kv-leader: a1       the leader, if the member knows it
 //! ```
-//! A caller may repeat a write only on that promise. A status without it leaves the outcome open, whatever
-//! its code: it may stem from a proxy, a lost connection, a deadline.
 //!
-//! Invariant: `Unknown` never carries the promise.
+//! A caller may safely retry a write only if the status carries `kv-not-done`. Any other status leaves the
+//! outcome unknown, whatever its code, because it may come from a proxy, a lost connection or a deadline.
+//!
+//! Invariant: `Unknown` never carries `kv-not-done`.
 
 use tonic::metadata::{Ascii, MetadataValue};
 use tonic::{Code, Status};
@@ -19,10 +20,10 @@ use crate::refusal::Refusal;
 const NOT_DONE_KEY: &str = "kv-not-done";
 const LEADER_KEY: &str = "kv-leader";
 
-/// Message of a member that knows the leader and is not it.
+/// The error text of a follower that knows the leader.
 pub const NOT_LEADER: &str = "etcdserver: not leader";
 
-/// Reason for a call to have no answer.
+/// Reason why a call failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CallError {
     /// The request itself is refused, with etcd's code and text.
@@ -37,7 +38,7 @@ pub enum CallError {
         /// The leader, as far as this member knows.
         hint: Option<NodeId>,
     },
-    /// Too much to do, or shutting down; nothing was done.
+    /// The member is overloaded or shutting down; nothing was done.
     #[error("overloaded: {0}")]
     Overloaded(String),
     /// A read that no quorum confirmed in time, or whose store does not answer.
@@ -75,19 +76,19 @@ impl CallError {
     }
 }
 
-/// Has a status promise that nothing was or will be done.
+/// Marks a status with the guarantee that nothing was or will be done.
 pub(crate) fn done_nothing(mut status: Status) -> Status {
     status.metadata_mut().insert(NOT_DONE_KEY, MetadataValue::from_static("1"));
     status
 }
 
-/// Returns true if a status promises that nothing was or will be done: the server said so, or the
-/// request never left.
+/// Returns true if a status guarantees that nothing was or will be done: the server said so, or the request
+/// was never sent.
 pub fn not_done(status: &Status) -> bool {
     status.metadata().contains_key(NOT_DONE_KEY) || never_sent(status)
 }
 
-/// Reads why a member did not answer a native call.
+/// Converts the status of a failed native call to a [`MemberError`].
 pub(crate) fn member_error(status: &Status) -> MemberError {
     let reason = status.message().to_owned();
     if never_sent(status) {

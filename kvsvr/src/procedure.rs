@@ -1,7 +1,9 @@
-//! Stored procedures: tables of a group that only commands change, and the code that decides those commands.
+//! Stored procedures. A procedure owns tables of a group that only its commands can change, and it decides
+//! the effect of each command.
 //!
-//! Invariants: a decision follows from command, state and witness alone. What a command does, it does once, however often
-//! it arrives. What was refused once is refused in every later version (docs/adr/0029).
+//! Invariants: a decision depends only on the command, the state and the witness. A command takes effect
+//! once, however often it arrives. A logged command that was rejected is rejected by every later release,
+//! because members replay their logs and must reach the same state.
 
 use std::any::Any;
 use std::cell::OnceCell;
@@ -9,7 +11,7 @@ use std::error::Error;
 
 use bytes::Bytes;
 
-/// State of one group when its turn comes to carry out a command.
+/// The state of one group at the moment when it applies a command.
 pub trait State {
     fn get(&self, key: &[u8]) -> Option<Bytes>;
 
@@ -18,16 +20,17 @@ pub trait State {
         None
     }
 
-    /// Returns true if this is the group of a partition key.
+    /// Returns true if this group stores the given partition key.
     fn holds(&self, partition: &[u8]) -> bool;
 
-    /// Returns the record of the system group that was named with the command, if one was and it exists.
+    /// Returns the record of the system group that the request named, if it named one and the record exists.
     fn witness(&self) -> Option<&Witness> {
         None
     }
 }
 
-/// Record of the system group in an entry of a data group. A server has read it, after the commands had arrived.
+/// A record of the system group that is copied into a data group's log entry. The server read it after the
+/// commands arrived.
 pub struct Witness {
     pub key: Bytes,
     pub value: Bytes,
@@ -39,12 +42,14 @@ impl Witness {
         Witness { key, value, decoded: OnceCell::new() }
     }
 
-    /// Returns what `decode` makes of it, once for all commands of the entry. `None` if it was decoded as another type.
+    /// Decodes the record once for all commands of the entry. Returns `None` if it was already decoded as
+    /// another type.
     pub fn decoded<T: 'static>(&self, decode: fn(&Witness) -> T) -> Option<&T> {
         self.decoded.get_or_init(|| Box::new(decode(self))).downcast_ref()
     }
 }
 
+/// The writes of an accepted command, and the result for its sender.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Decision {
     pub writes: Vec<(Bytes, Bytes)>,
@@ -56,14 +61,17 @@ type Decide = fn(&dyn State, &Bytes) -> Result<Decision, Box<dyn Error>>;
 /// One procedure and its tables.
 #[derive(Clone, Copy)]
 pub struct Procedure {
-    /// Beginnings of the keys that nothing else writes.
+    /// Prefixes of the keys that only this procedure may write.
     pub tables: &'static [&'static [u8]],
-    /// Decides a command. The error tells its sender why it is refused; then nothing is written.
+    /// The function that decides a command. An error rejects the command, writes nothing, and is returned to
+    /// the sender.
     pub decide: Decide,
 }
 
 impl Procedure {
-    /// Knows no command, and has no tables.
-    pub const NONE: Procedure =
-        Procedure { tables: &[], decide: |_, _| Err("this group takes no commands".into()) };
+    /// A procedure without commands or tables.
+    pub const NONE: Procedure = Procedure {
+        tables: &[],
+        decide: |_, _| Err("this group has no procedure, so it accepts no commands".into()),
+    };
 }

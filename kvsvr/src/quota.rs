@@ -1,20 +1,21 @@
-//! Quota of the keys of etcd's clients, and the alarm that a member raises when they exceed it. As at etcd
-//! the member that was asked looks, before it proposes; what is under way at once may pass the quota by that
-//! much. While the alarm stands every member refuses (`machine::control::alarm`), until an operator disarms
-//! it.
+//! The storage quota of etcd's clients, and the alarm that a member raises when they exceed it.
 //!
-//! Invariant: what frees space is never refused: deletes, compactions, the end of leases.
+//! As in etcd, the member that receives a write checks the quota before it proposes. Concurrent writes can
+//! therefore exceed the quota by their combined size. While the alarm is raised, every member rejects writes
+//! that need space (`machine::control::alarm`), until an operator disarms it.
+//!
+//! Invariant: commands that free space are never rejected: deletes, compactions, and the end of leases.
 
 use replica::engine::{EngineError, View};
 
 use crate::machine::control::{self, alarm};
 use crate::wire::*;
 
-/// etcd's estimates of what it keeps beside a key and a value, and for a lease.
+/// etcd's estimates of its overhead for a pair and for a lease.
 const KEY_OVERHEAD_BYTES: u64 = 256;
 const LEASE_OVERHEAD_BYTES: u64 = 64;
 
-/// Most bytes that the keys and their history may take.
+/// Maximum bytes of the keys and their history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Quota {
     /// 0 for no bound.
@@ -24,9 +25,9 @@ pub struct Quota {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Room {
     Left,
-    /// There is not, and nobody has been told yet.
+    /// The quota is exceeded and the alarm is not raised yet.
     Exceeded,
-    /// There is not, as the alarm says.
+    /// The quota is exceeded and the alarm is raised.
     Alarmed,
 }
 
@@ -36,7 +37,7 @@ impl Quota {
         Quota { bytes }
     }
 
-    /// Returns the room that a state has for a command.
+    /// Checks whether a command fits the quota.
     pub(crate) fn room(self, view: &dyn View, command: &Command) -> Result<Room, EngineError> {
         let cost = cost(command);
         if self.bytes == 0 || cost == 0 || control::read_meta(view)?.bytes.saturating_add(cost) < self.bytes {

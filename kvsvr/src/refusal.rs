@@ -1,6 +1,6 @@
-//! Reasons of the control group to refuse a request: one gRPC code and one text each.
+//! The reasons for which the control group rejects a request. Each has one gRPC code and one text.
 //!
-//! Invariant: codes and texts are etcd's, to the letter. Its clients map errors by their text.
+//! Invariant: the codes and texts are exactly etcd's, because its clients recognize errors by their text.
 
 use tonic::Code::{
     self, DataLoss, FailedPrecondition, InvalidArgument, NotFound, OutOfRange, PermissionDenied,
@@ -54,12 +54,13 @@ impl Refusal {
         }
     }
 
-    /// Returns the text of etcd's answer.
+    /// Returns etcd's error text.
     pub fn text(self) -> &'static str {
         let (_code, text) = self.answer();
         text
     }
 
+    /// Returns etcd's gRPC status.
     pub fn status(self) -> Status {
         let (code, text) = self.answer();
         Status::new(code, text)

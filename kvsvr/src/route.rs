@@ -1,13 +1,13 @@
-//! The data group of a partition key: FNV-1a, 64 bit, then a multiply-shift mix, for FNV's low bits alone are
-//! weak for short keys, modulo the number of groups.
+//! Maps a partition key to its data group: 64-bit FNV-1a, then a multiply-shift mix, modulo the number of
+//! groups. The mix is needed because FNV's low bits are weak for short keys.
 //!
-//! Invariant: the function is frozen, and the number of data groups is fixed for a cluster's life.
+//! Invariant: this function is frozen, and the number of data groups is fixed for the life of a cluster.
 
 const FNV_OFFSET: u64 = 0xcbf2_9ce4_8422_2325;
 const FNV_PRIME: u64 = 0x0000_0100_0000_01b3;
 const MIX: u64 = 0xff51_afd7_ed55_8ccd;
 
-/// Returns the data group of `partition`: less than `data_groups`, which are one at least.
+/// Returns the data group of `partition`, a number below `data_groups`. Panics if `data_groups` is 0.
 pub fn data_group(partition: &[u8], data_groups: u32) -> u32 {
     assert!(data_groups > 0, "a cluster without data groups takes no data");
     let mut hash = FNV_OFFSET;

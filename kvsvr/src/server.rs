@@ -1,11 +1,12 @@
-//! Assembles this crate's services over a node's members of the groups, which both ports serve.
+//! Assembles the services of both ports from a node's members of the groups.
 //!
 //! ```text
 //!   peers port   native DataKv (system group, data groups), ControlHop (commands that followers forward)
 //!   etcd port    etcd KV, Watch, Lease, Auth, Cluster, Maintenance, Lock, Election;
 //!                gRPC health and reflection; HTTP /health /livez /readyz /version /metrics
 //! ```
-//! Not here: ports, listeners, shutting down; the binary owns those.
+//!
+//! Not here: listeners and shutdown. The binary owns those.
 
 use std::sync::Arc;
 
@@ -25,6 +26,7 @@ use crate::native::{NativeService, Rights};
 use crate::quota::Quota;
 use crate::wire::*;
 
+/// The KV services of one node.
 #[derive(Clone)]
 pub struct KvServer {
     native: NativeService,
@@ -32,12 +34,13 @@ pub struct KvServer {
     stopping: watch::Sender<bool>,
 }
 
+/// A node's members of the groups, and the rights checks for native calls.
 pub struct KvGroups {
     /// Group of the cluster's own records.
     pub system: Arc<dyn Member>,
     pub record_rights: Rights<TxnRequest>,
     pub command_rights: Rights<Unit>,
-    /// Group 0, of etcd's clients.
+    /// Group 0, which holds the keys of etcd's clients.
     pub control: Arc<dyn Member>,
     /// The data groups in order of their numbers.
     pub data: Vec<Arc<dyn Member>>,
@@ -89,12 +92,12 @@ impl KvServer {
         KvServer { native, endpoint, stopping }
     }
 
-    /// Ends leases and counts leaders; has to run as long as the services serve.
+    /// Expires leases and counts leader changes. Must run as long as the services do.
     pub async fn run(self) {
         tokio::join!(Arc::clone(&self.endpoint.lease_manager).run(), self.endpoint.count_leaders());
     }
 
-    /// Ends the streams that would go on for ever; a server cannot shut down gracefully before.
+    /// Ends the streams that never end by themselves. A graceful shutdown waits for them otherwise.
     pub fn end_streams(&self) {
         self.stopping.send_replace(true);
     }

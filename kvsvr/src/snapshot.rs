@@ -1,15 +1,16 @@
-//! A group's whole state as a file.
+//! The file format for the whole state of a group.
 //!
 //! ```text
 //!   "hongbaoK" | format u8 = 1 | revision i64 | pair* | end | zeros up to a multiple of 512 | SHA-256
 //!   pair   1 | key length u32 | value length u32 | key | value
 //!   end    0 | pairs u64
 //! ```
-//! etcdctl insists on the last two. It does not read the rest: that is no bbolt database. The revision is that
-//! of the control group, and 0 elsewhere.
 //!
-//! Invariant: of a file that reads back without an error, digest, end and number of pairs agree. Neither side
-//! keeps more in memory than a pair.
+//! etcdctl requires the padding and the digest. It cannot read the rest, which is not a bbolt database. The
+//! revision is the control group's, and 0 for other groups.
+//!
+//! Invariant: if a file is read without an error, its digest, end marker and pair count are correct. Reader
+//! and writer stream the file, so their memory is bounded by one pair and a small buffer.
 
 use std::io::{self, Read};
 use std::ops::ControlFlow;
@@ -27,7 +28,7 @@ const BLOCK_BYTES: usize = 512;
 const DIGEST_BYTES: usize = 32;
 const PIECE_BYTES: usize = 64 * 1024;
 
-/// Takes pieces of a file; returns false when no more are wanted.
+/// A callback that receives the chunks of a file. It returns false to stop the writer.
 pub type Sink<'s> = &'s mut (dyn FnMut(Bytes) -> bool + 's);
 
 struct Writer<'s> {
@@ -47,7 +48,7 @@ impl Writer<'_> {
     }
 }
 
-/// Writes a file, piece by piece. `scan` shows the pairs.
+/// Writes a snapshot to `sink` in chunks. `scan` supplies the pairs.
 pub fn write(
     revision: i64,
     sink: Sink<'_>,
@@ -84,8 +85,8 @@ pub fn write(
     Ok(())
 }
 
-/// Reads files back that lie one behind the other. The pairs of one count only when it has ended without an
-/// error.
+/// A reader of one or more concatenated snapshots. A snapshot's pairs are valid only after it has been read
+/// to its end without an error.
 pub struct Reader<R> {
     source: R,
     digest: Sha256,
@@ -103,7 +104,7 @@ impl<R: Read> Reader<R> {
         Reader { source, digest: Sha256::new(), length: 0, pairs: 0, is_over: true }
     }
 
-    /// Begins the next file; returns its revision. The pairs of the one before must have been read.
+    /// Starts the next snapshot and returns its revision. All pairs of the previous one must have been read.
     pub fn begin(&mut self) -> io::Result<i64> {
         assert!(self.is_over, "a file is read to its end before the next one");
         self.digest = Sha256::new();
@@ -111,21 +112,23 @@ impl<R: Read> Reader<R> {
         self.pairs = 0;
         let mut head = self.read_bytes(HEAD_BYTES)?;
         if head.split_to(MAGIC.len()) != MAGIC[..] {
-            return Err(wrong("this is no snapshot of a KV"));
+            return Err(wrong("the file is not a KvSvr snapshot"));
         }
         let format = head.get_u8();
         if format != FORMAT {
-            return Err(wrong(format!("a snapshot of format {format}; this program reads {FORMAT}")));
+            return Err(wrong(format!(
+                "the snapshot has format {format}, but this release reads format {FORMAT}"
+            )));
         }
         self.is_over = false;
         Ok(head.get_i64())
     }
 
-    /// Returns an error if anything follows.
+    /// Returns an error if more data follows.
     pub fn end(&mut self) -> io::Result<()> {
         match self.source.read(&mut [0])? {
             0 => Ok(()),
-            _ => Err(wrong("more follows than a snapshot of this kind holds")),
+            _ => Err(wrong("the snapshot ends but more follows; the file may be another kind of snapshot")),
         }
     }
 
@@ -152,10 +155,10 @@ impl<R: Read> Reader<R> {
         self.read_bytes(self.length.next_multiple_of(BLOCK_BYTES) - self.length)?;
         let expected = self.digest.clone().finalize();
         if self.read_bytes(DIGEST_BYTES)? != expected[..] {
-            return Err(wrong("the snapshot's digest does not match: it was altered"));
+            return Err(wrong("the snapshot's digest does not match, so the file was damaged or altered"));
         }
         if count != self.pairs {
-            return Err(wrong(format!("the snapshot holds {} pairs and says {count}", self.pairs)));
+            return Err(wrong(format!("the snapshot holds {} pairs but declares {count}", self.pairs)));
         }
         Ok(None)
     }

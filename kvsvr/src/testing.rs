@@ -1,8 +1,8 @@
-//! A KV in this process's memory, for the tests of its users: the real machines, one replica, no Raft, no
-//! network, nothing on disk.
+//! An in-memory KV for the tests of its callers. It runs the real machines on one replica, without Raft,
+//! network or disk.
 //!
-//! Invariant: it answers what a healthy cluster answers, in every detail but time. It fails only when told to
-//! (`faults`).
+//! Invariant: it returns what a healthy cluster returns, apart from timing and the simplified watch. It fails
+//! only when a test injects a fault (`faults`).
 
 #[cfg(test)]
 pub(crate) mod commands;
@@ -36,7 +36,7 @@ use crate::translate;
 use crate::unserved::{self, failed};
 use crate::wire::*;
 
-/// Pause between two looks of a watch.
+/// Interval at which a watch polls.
 const WATCH_EVERY: Duration = Duration::from_millis(2);
 
 /// Returns the paths of all methods in the protocol files of a folder.
@@ -61,8 +61,8 @@ pub fn methods(folder: &Path) -> BTreeSet<String> {
     paths
 }
 
-/// Does what the peers port does with a command that a member forwards: decodes, checks and encodes
-/// it. `None` if the port refuses it.
+/// Decodes, checks and encodes a forwarded command as the peers port does. Returns `None` if the port rejects
+/// it.
 pub fn forwarded(body: Bytes) -> Option<Bytes> {
     let command = ControlCommand::decode(body).ok()?;
     control::check_command(command.command.as_ref()?).ok()?;
@@ -73,12 +73,12 @@ pub fn forwarded(body: Bytes) -> Option<Bytes> {
 
 type DataGroup = RwLock<LocalMachine<DataMachine>>;
 
-/// Trait [`Kv`] over machines in memory, as one process sees it. Clones share everything.
+/// The in-memory implementation of [`Kv`], as one process sees it. Clones share all state.
 #[derive(Clone)]
 pub struct LocalKv {
     control: Arc<RwLock<LocalMachine<ControlMachine>>>,
     data: Arc<[DataGroup]>,
-    /// Decides which calls go wrong.
+    /// The faults to inject into calls.
     pub faults: Injector,
 }
 
@@ -109,7 +109,7 @@ impl LocalKv {
         LocalKv { faults, ..self.clone() }
     }
 
-    /// All pairs of all data groups whose key begins with `prefix`.
+    /// Returns the pairs of all data groups whose keys begin with `prefix`.
     pub fn all(&self, prefix: &[u8]) -> Vec<(Bytes, Bytes)> {
         let mut found = Vec::new();
         for group in self.data.iter() {
@@ -126,12 +126,12 @@ impl LocalKv {
         found
     }
 
-    /// Stores a value whatever stands there, as a fault of the store would.
+    /// Overwrites a value without any check, as a storage fault would.
     pub fn overwrite(&self, DataKey { partition, key }: DataKey, value: Bytes) {
         self.group_of(&partition).write().tamper(data::stored(&key), Some(value));
     }
 
-    /// Changes what is stored, as a fault of the store would. Answers whether the key was there.
+    /// Changes or deletes an existing value, as a storage fault would. Returns true if the key existed.
     pub fn tamper(&self, key: &[u8], value: Option<&[u8]>) -> bool {
         let holds =
             |group: &&DataGroup| data::get(group.read().view(), key).expect("memory does not fail").is_some();
@@ -160,7 +160,7 @@ fn apply(group: &DataGroup, unit: native::Unit, witness: Option<KeyValue>) -> Re
     Ok(replies.pop().expect("a unit has a reply"))
 }
 
-/// Watch over a machine in memory. Tells of the newest write of each key only, and of no deletion.
+/// A watch over an in-memory machine. It reports only the newest write of each key, and no deletes.
 struct LocalWatch {
     kv: LocalKv,
     prefix: Bytes,

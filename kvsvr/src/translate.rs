@@ -1,7 +1,7 @@
-//! Between the words of `api` and the messages on the wire, for the client and the in-memory store alike.
+//! Converts between the types of `api` and the wire messages, for both the client and the in-memory store.
 //!
-//! Invariant: what the API promises is asked of the machine here, in the request; nothing is decided after
-//! the answer.
+//! Invariant: every guarantee of the API is expressed in the request, so the machine enforces it. Nothing is
+//! decided after the response.
 
 use bytes::Bytes;
 
@@ -11,9 +11,9 @@ use crate::wire::native::op::{InsertIfAbsent, Op as Kind, Put};
 use crate::wire::native::unit_reply::Outcome;
 use crate::wire::*;
 
-/// An answer that is not what the protocol says. The other side runs another program.
+/// Describes a response that breaks the protocol, which means that the server is a different program.
 pub(crate) fn malformed(what: &str) -> String {
-    format!("the answer is malformed: {what}")
+    format!("the server's response is malformed: {what}")
 }
 
 pub(crate) fn get_request(key: &[u8]) -> RangeRequest {
@@ -38,7 +38,7 @@ fn prefix_end(prefix: &[u8]) -> Bytes {
     end.into()
 }
 
-/// A control transaction: on failure it reads the keys of the conditions.
+/// Builds a control transaction whose failure branch reads the keys of the conditions.
 pub(crate) fn txn_request(compares: &[Compare], writes: &[ControlOp]) -> TxnRequest {
     let compare = compares.iter().map(compare_to_wire).collect();
     let success = writes.iter().map(|write| RequestOp {
@@ -84,7 +84,7 @@ fn compare_to_wire(compare: &Compare) -> etcdserverpb::Compare {
 
 /// Reads the answer to a control transaction; the error says how it is malformed.
 pub(crate) fn txn_outcome(response: TxnResponse) -> Result<TxnOutcome, String> {
-    let header = response.header.ok_or_else(|| malformed("no header"))?;
+    let header = response.header.ok_or_else(|| malformed("it has no header"))?;
     let mut found = Vec::new();
     if !response.succeeded {
         for op in response.responses {
@@ -98,11 +98,11 @@ pub(crate) fn txn_outcome(response: TxnResponse) -> Result<TxnOutcome, String> {
 }
 
 pub(crate) fn range_page(response: RangeResponse) -> Result<RangePage, String> {
-    let header = response.header.ok_or_else(|| malformed("no header"))?;
+    let header = response.header.ok_or_else(|| malformed("it has no header"))?;
     Ok(RangePage { pairs: response.kvs, revision: header.revision })
 }
 
-/// A unit; its partition has done its work by then.
+/// Converts a unit. Its partition key is dropped, because it only selects the group.
 pub(crate) fn unit_to_wire(unit: &api::Unit) -> Unit {
     let ops = unit.ops.iter().cloned().map(|op| native::Op {
         op: Some(match op {
@@ -126,7 +126,7 @@ pub(crate) fn command_answer(reply: UnitReply) -> Result<Bytes, KvError> {
     match reply.outcome {
         Some(Outcome::Answer(answer)) => Ok(answer),
         Some(Outcome::Refused(reason)) => Err(KvError::Refused(reason)),
-        _ => Err(KvError::Unknown(malformed("a command has no answer"))),
+        _ => Err(KvError::Unknown(malformed("a command has no result"))),
     }
 }
 

@@ -1,6 +1,7 @@
-//! Control records of a state that no group serves: of a machine in memory, or before a restored cluster starts.
+//! Reads and writes control records in a state that no Raft group serves: an in-memory machine, or a restored
+//! cluster before it starts.
 //!
-//! Invariant: the same machine answers and writes as in a group.
+//! Invariant: these functions use the same machine as a group does.
 
 use bytes::Bytes;
 use prost::Message;
@@ -15,14 +16,17 @@ use crate::outcome::CallError;
 use crate::translate;
 use crate::wire::*;
 
+/// Reads one key.
 pub fn get(view: &dyn View, key: &[u8]) -> Result<Option<KeyValue>, KvError> {
     Ok(answer(view, &translate::get_request(key))?.pairs.into_iter().next())
 }
 
+/// Reads all keys that begin with `prefix`.
 pub fn range(view: &dyn View, prefix: &[u8]) -> Result<RangePage, KvError> {
     answer(view, &translate::prefix_request(prefix))
 }
 
+/// Applies `writes` at one revision.
 pub fn write(txn: &mut Txn<'_>, at: At, writes: &[ControlOp]) -> Result<(), KvError> {
     execute(&[], writes, |command| { ControlMachine::PLAIN }.apply(txn, at, command)).map(drop)
 }
@@ -39,7 +43,7 @@ pub(crate) fn execute(
 ) -> Result<TxnOutcome, KvError> {
     match reply(Command::Txn(translate::txn_request(compares, writes)), apply)? {
         Reply::Txn(response) => translate::txn_outcome(response).map_err(KvError::Unknown),
-        other => Err(KvError::Unknown(translate::malformed(&format!("{other:?}")))),
+        _ => Err(KvError::Unknown(translate::malformed("it does not belong to a transaction"))),
     }
 }
 

@@ -6,11 +6,13 @@
 //!     '--replay--> Session, one per stream: which events, to which watch, from where on
 //!                       '--> `etcd::watch`: requests, bounded queue, the client's pace
 //! ```
-//! A watch is a position in history and nothing else. What comes next is taken from the ring if that still
-//! holds it, otherwise from the store. So a watch that keeps up, one from the past, one whose client is slow
-//! and one whose member was sent a snapshot go on in one way, and none holds up what is applied.
 //!
-//! Invariant: a watch gets every event it asked for once, in order, and a revision as a whole.
+//! A watch is only a position in history. Its next events come from the ring if the ring still holds them,
+//! and otherwise from the store. One mechanism therefore serves a current watch, a watch from the past, a
+//! slow client, and a member that has installed a snapshot. No watch delays applying.
+//!
+//! Invariant: a watch receives every event that it asked for once and in order, and a revision is never
+//! split.
 
 mod hub;
 mod ring;
@@ -29,14 +31,14 @@ use std::sync::{Arc, OnceLock};
 use crate::machine::control::Event;
 use crate::wire::KeyValue;
 
-/// An event as watches share it, with the pair before it once a watch has asked for that.
+/// An event that watches share. It caches the previous pair once a watch has requested that.
 #[derive(Debug)]
 pub struct Change {
     pub(crate) event: Event,
     before: OnceLock<Option<KeyValue>>,
 }
 
-/// All events of the revisions up to `through` that are not in a page before this one.
+/// The events after the previous page, up to and including revision `through`.
 #[derive(Clone, Debug)]
 pub struct Page {
     pub(crate) changes: Vec<Arc<Change>>,

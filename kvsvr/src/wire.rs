@@ -1,5 +1,5 @@
-//! The protocol messages, as generated: etcd's (`proto/etcd`) and our own (`proto/kvsvr.proto`), in modules
-//! that nest as the packages do, and short names for those that are needed everywhere.
+//! The generated protocol messages: etcd's (`proto/etcd`) and the native ones (`proto/kvsvr.proto`). The
+//! modules nest like the protobuf packages. Frequently used types are re-exported under short names.
 
 #![allow(clippy::all, clippy::pedantic)] // Generated; the .proto files are the documentation.
 

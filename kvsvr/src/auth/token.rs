@@ -1,11 +1,12 @@
-//! Tokens: user, expiry and signature. A new password ends a token early, and so does disabling
-//! authentication.
+//! Tokens: a user, an expiry time and a signature. Changing the password or disabling authentication
+//! invalidates a token early.
 //!
 //! ```text
 //!   hex of   format u8 = 1 | password revision u64 | expires, Unix milliseconds u64 | user | MAC 32
 //!   MAC      BLAKE3 keyed with the token key, over everything before it
 //! ```
-//! Invariant: what does not verify says nothing about why.
+//!
+//! Invariant: a failed verification does not reveal why it failed.
 
 use bytes::{Buf, BufMut};
 use data_encoding::HEXLOWER;
@@ -34,7 +35,7 @@ impl Token {
         HEXLOWER.encode(&bytes)
     }
 
-    /// Reads a token, if it was signed with this key and has not expired.
+    /// Returns the token if it was signed with this key and has not expired.
     pub(super) fn verify(text: &str, key: &[u8; 32], now_ms: u64) -> Option<Token> {
         let bytes = HEXLOWER.decode(text.as_bytes()).ok()?;
         let (body, mac) = bytes.split_at_checked(bytes.len().checked_sub(MAC_BYTES)?)?;

@@ -1,6 +1,7 @@
-//! The client against the services of three members.
+//! Tests the client against the services of three members.
 //!
-//! Not here: watches that go from member to member, and calls while leaders change. `tests/promises` has them.
+//! Not here: watches that move between members, and calls during leader changes. `tests/promises` covers
+//! them.
 
 use replica::member::Member;
 use tokio::time::timeout;

@@ -1,7 +1,8 @@
-//! A watch that outlives the member that serves it: the next one is asked for what follows its position.
+//! A watch that survives the loss of the member that serves it. It resumes from its position at the next
+//! member.
 //!
-//! Invariant: every event of the watch is handed out once, in order, and a revision as a whole, whatever
-//! happens to connections, members and leaders. If the next revision was compacted away, the watch ends and
+//! Invariant: every event is delivered once and in order, and a revision is never split, whatever happens to
+//! connections, members and leaders. If the next revision was compacted, the watch ends with an error that
 //! says so.
 
 use futures_util::stream;
@@ -17,7 +18,7 @@ use crate::limits::WATCH_OPEN_PATIENCE;
 use crate::outcome::CallError;
 use crate::wire::*;
 
-/// The first revision that a watch still wants; `None` until a member has said when "now" is.
+/// The next revision that a watch needs; `None` until a member has reported the current revision.
 type Position = Option<i64>;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -25,11 +26,11 @@ enum Meaning {
     Events(WatchBatch),
     Nothing,
     End(WatchEnd),
-    // The stream is of no use any more; another one may be.
+    // This stream has failed; a stream to another member may work.
     Broken(String),
 }
 
-/// A watch of the control records of the cluster. Made by [`Client::watch`].
+/// A watch of the cluster's own records, created by [`Client::watch`].
 pub struct Watcher {
     peers: Arc<Peers>,
     order: Vec<NodeId>,
@@ -48,8 +49,8 @@ struct Open {
 }
 
 impl Client {
-    /// Watches the control records whose key begins with `prefix`: from revision `from` on (`None`:
-    /// from now on), at whatever member answers, the nearest first.
+    /// Watches the records of the system group whose key begins with `prefix`. The watch starts at revision
+    /// `from`, or now if that is `None`. It uses any member that answers, the nearest first.
     pub fn watch(&self, prefix: &[u8], from: Option<i64>) -> Watcher {
         let RangeRequest { key, range_end, .. } = translate::prefix_request(prefix);
         let peers = Arc::clone(&self.peers);
@@ -72,7 +73,7 @@ impl Watcher {
                 key: self.key.clone(),
                 range_end: self.range_end.clone(),
                 start_revision: self.position.unwrap_or(0),
-                // Moves the position on while nothing happens: what is behind it may be compacted.
+                // Advances the position while there are no events, so that a compaction does not overtake it.
                 progress_notify: true,
                 ..WatchCreateRequest::default()
             };
@@ -108,7 +109,8 @@ impl Watch for Watcher {
                 Meaning::Nothing => failures = 0,
                 Meaning::End(end) => return Err(end),
                 Meaning::Broken(reason) => {
-                    tracing::debug!(node = %self.order[self.turn], reason, "a watch goes on elsewhere");
+                    let node = self.order[self.turn];
+                    tracing::debug!(%node, reason, "a watch stream broke; resuming at the next node");
                     self.stream = None;
                     self.turn = (self.turn + 1) % self.order.len();
                     failures += 1;
@@ -126,10 +128,10 @@ fn heard(response: Option<Result<WatchResponse, Status>>) -> Result<WatchRespons
     response.unwrap_or_else(|| Err(Status::unavailable("the stream ended")))
 }
 
-/// Moves the position on.
+/// Interprets a response and advances the position.
 fn meaning(position: &mut Position, response: WatchResponse) -> Meaning {
     let Some(header) = response.header else {
-        return Meaning::Broken(malformed("no header"));
+        return Meaning::Broken(malformed("it has no header"));
     };
     if response.compact_revision != 0 {
         return Meaning::End(WatchEnd::Compacted { revision: response.compact_revision });
@@ -142,16 +144,16 @@ fn meaning(position: &mut Position, response: WatchResponse) -> Meaning {
         return Meaning::Nothing;
     }
     let Some(next) = *position else {
-        return Meaning::Broken(malformed("events before the watch was created"));
+        return Meaning::Broken(malformed("events came before the watch was created"));
     };
     let events: Option<Vec<WatchEvent>> = response.events.into_iter().map(event).collect();
     let Some(mut events) = events else {
-        return Meaning::Broken(malformed("an event without a pair"));
+        return Meaning::Broken(malformed("an event has no key"));
     };
     events.retain(|event| event.revision() >= next);
     let newest = events.last().map_or(0, WatchEvent::revision);
     if !events.is_sorted_by_key(WatchEvent::revision) || newest > header.revision {
-        return Meaning::Broken(malformed("events out of order"));
+        return Meaning::Broken(malformed("the events are out of order"));
     }
     *position = Some(next.max(header.revision + 1));
     if events.is_empty() {

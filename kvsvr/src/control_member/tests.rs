@@ -1,4 +1,4 @@
-//! A member that has stopped comes back by itself, with what it held, whatever its readers do.
+//! Tests that a stopped member restarts by itself with its data, whatever its readers do.
 
 use replica::member::{read_long_with, read_with};
 use replica::testing::lone_host;

@@ -1,7 +1,7 @@
 //! The Auth service.
 //!
-//! Invariant: passwords leave this node only as hashes. What changes users and roles goes through the log;
-//! what tells of them is read after a barrier, by who may.
+//! Invariant: passwords leave this node only as hashes. Changes to users and roles go through the log. Reads
+//! of them pass a read barrier and a permission check.
 
 use super::*;
 use crate::machine::control::access::Access;
@@ -18,7 +18,7 @@ impl Endpoint {
         }
     }
 
-    /// Reads the auth store by `read`, which checks the author as well.
+    /// Reads the auth store with `read`, which must also check the author's permissions.
     async fn read_auth<R>(
         &self,
         metadata: &MetadataMap,
@@ -30,7 +30,7 @@ impl Endpoint {
     }
 }
 
-/// A change: the request's conversion, and a response that is only a header.
+/// Converts a request to an auth change, proposes it, and returns a response that holds only a header.
 macro_rules! change {
     ($self:ident, $request:ident, $change:expr, $response:ident) => {{
         let (metadata, _, request) = $request.into_parts();

@@ -1,4 +1,4 @@
-//! The front of the etcd port: gRPC calls, pages for plain HTTP, and health.
+//! The front of the etcd port: it routes gRPC calls, and serves the plain HTTP pages and gRPC health.
 //!
 //! ```text
 //!   call of /etcdserverpb.KV/Put, Range, ... --> KV service
@@ -6,13 +6,14 @@
 //!   a page's path    --> router --> /health, /livez, /readyz, /version, /metrics
 //!   anything else    --> router --> 404; 415 for a method that is called with another content type
 //! ```
-//! Most calls are of the KV service, and go past the router: it clones boxes and rebuilds the request for
-//! every call, which costs as much as a small call's own work.
 //!
-//! Invariant: paths, fields and status codes are etcd's, for the probes and dashboards that expect them.
-//! A call past the router is answered and counted as the router would have it.
+//! Calls of the KV service are the most frequent, so they bypass the router. The router clones boxes and
+//! rebuilds the request for every call, which costs as much as a small call's own work.
 //!
-//! Not here: etcd's JSON gateway. `/v3/...` is a path like others that are not there.
+//! Invariant: paths, fields and status codes are etcd's, because probes and dashboards expect them. A call
+//! that bypasses the router is answered and counted exactly as the router would do it.
+//!
+//! Not here: etcd's JSON gateway. `/v3/...` returns 404 like any unknown path.
 
 use std::convert::Infallible;
 use std::fmt::Write as _;
@@ -43,8 +44,8 @@ struct Probe {
     checks: &'static [&'static str],
 }
 
-/// Checks of each page, by etcd's names. What only a restart mends makes `/livez` fail, so that a lost
-/// quorum restarts nobody.
+/// The checks of each page, under etcd's names. `/livez` fails only for faults that a restart can fix, so a
+/// lost quorum restarts no node.
 const PROBES: [Probe; 2] = [
     Probe { path: "/livez", checks: &["serializable_read"] },
     Probe {
@@ -53,10 +54,10 @@ const PROBES: [Probe; 2] = [
     },
 ];
 
-/// Parameters behind a path's question mark, in order.
+/// The query parameters of a URL, in order.
 type Parameters = Query<Vec<(String, String)>>;
 
-/// Returns true for a gRPC call: over HTTP/2, and of its content type, with or without the codec's name.
+/// Returns true for a gRPC call: HTTP/2 with gRPC's content type, with or without a codec suffix.
 fn is_call<B>(request: &http::Request<B>) -> bool {
     let codec = content_type(request).strip_prefix(b"application/grpc");
     request.version() == Version::HTTP_2 && matches!(codec, Some([] | [b'+' | b';', ..]))
@@ -66,7 +67,8 @@ fn content_type<B>(request: &http::Request<B>) -> &[u8] {
     request.headers().get(header::CONTENT_TYPE).map_or(&b""[..], |kind| kind.as_bytes())
 }
 
-/// Answers what is neither a call nor a page, as Go's servers do: methods want another content type.
+/// Answers a request that is neither a gRPC call nor a page, as Go's servers do: 415 for a gRPC method with
+/// the wrong content type, otherwise 404.
 fn no_call(request: &Request) -> Response {
     if request.version() != Version::HTTP_2 || rights::right(request.uri().path()).is_none() {
         return (StatusCode::NOT_FOUND, "404 page not found\n").into_response();
@@ -110,7 +112,7 @@ async fn health(State(endpoint): State<Endpoint>, Query(query): Parameters) -> R
     };
     let healthy = endpoint.judge(values("serializable").contains(&"true"), &values("exclude")).await;
     let code = if healthy.is_ok() { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
-    // etcd's field is a word, not a truth value.
+    // etcd's field is a string, not a boolean.
     let word = healthy.is_ok();
     let reason = healthy.err().unwrap_or_default();
     let reason: String = reason.chars().filter(|c| !c.is_control() && *c != '"' && *c != '\\').collect();
@@ -151,8 +153,8 @@ impl Endpoint {
         }
     }
 
-    /// Returns an error in etcd's words if this endpoint is not healthy. Alarms whose names are `excluded`
-    /// do not count. `serializable` asks no quorum.
+    /// Returns etcd's error text if this endpoint is unhealthy. Ignores the alarms named in `excluded`. With
+    /// `serializable`, does not ask a quorum.
     async fn judge(&self, serializable: bool, excluded: &[&str]) -> Result<(), String> {
         let alarms = self.port.read(|view| alarm::list(view, AlarmType::None));
         for raised in alarms.map_err(|error| error.to_string())? {
@@ -170,14 +172,14 @@ impl Endpoint {
         let ask = RangeRequest { key: "health".into(), limit: 1, ..RangeRequest::default() };
         match self.range(tonic::Request::new(ask)).await {
             Ok(_) => Ok(()),
-            // It may not read that key; that it was told so proves that it is served.
+            // The probe may not read that key, but the rejection proves that the member serves requests.
             Err(status) if status.code() == Code::PermissionDenied => Ok(()),
             Err(status) if status.message() == "etcdserver: user name is empty" => Ok(()),
             Err(status) => Err(format!("RANGE ERROR:{}", status.message())),
         }
     }
 
-    // For those who ask often: what the member knows, without asking the others.
+    // Uses only local knowledge, because health checks are frequent.
     fn status_of(&self, service: &str) -> ServingStatus {
         // Without a name, all of them are meant.
         if !service.is_empty() && !SERVICES.contains(&service) {
@@ -237,8 +239,8 @@ pub struct EtcdPort {
 }
 
 impl EtcdPort {
-    /// Adds the pages to what the port serves. `router` is given gRPC calls of callers who may make
-    /// them; they are counted.
+    /// Builds the port's service from the gRPC services and the HTTP pages. `router` receives only gRPC calls
+    /// that pass the rights check. Every call is counted.
     pub(crate) fn new(kv: KvServer<Endpoint>, router: Router, endpoint: Endpoint) -> EtcdPort {
         let pages = [("/health", get(health)), ("/version", get(version)), ("/metrics", get(measured))];
         let mut pages = Vec::from(pages.map(|(path, page)| (path.to_owned(), page)));

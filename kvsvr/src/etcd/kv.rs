@@ -1,7 +1,7 @@
-//! The KV and Lease services: reads are answered here, the rest by the leader.
+//! The KV and Lease services. This member answers reads of keys; the leader answers everything else.
 //!
-//! Invariant: every answer tells the revision and names this member, wherever it was made. Keep-alives of
-//! one stream are answered in their order.
+//! Invariant: every response carries the revision and this member's id, wherever it was computed. The
+//! keep-alives of one stream are answered in order.
 
 use futures_util::stream;
 use world::net::Source;
@@ -12,11 +12,12 @@ use crate::control_port::{AnswerMemory, Readers};
 use crate::machine::control::check;
 use crate::wire::authpb::permission::Type;
 
-/// Mark of a call whose answer goes to the connection as it is. Locks, elections and probes read theirs.
+/// Marks a call whose response is sent unchanged to the connection. Locks, elections and probes make internal
+/// calls without it, because they read the response themselves.
 #[derive(Clone, Copy)]
 pub(super) struct Direct;
 
-/// Answers a request that only reads by this method of the port.
+/// Answers a read-only request with the given method of the port.
 macro_rules! read {
     ($self:ident, $request:ident, $method:ident) => {{
         let (metadata, extensions, request) = $request.into_parts();
@@ -75,7 +76,7 @@ impl Endpoint {
     ) -> Result<LeaseKeepAliveResponse, Status> {
         let id = request.id;
         self.authenticator.check(metadata, |access| access.check_lease(id, Type::Write))?;
-        // Made before, so that its revision is never one at which the lease had ended already.
+        // The header is built first, so that the lease cannot have expired at its revision.
         let header = Some(self.newest_header()?);
         let renewed = self.ask_leader(
             || async {

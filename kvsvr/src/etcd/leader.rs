@@ -1,15 +1,16 @@
-//! The leader of the control group: requests go to it, and a monitor tells who it is.
+//! Routes requests to the leader of the control group, and monitors whether there is a leader.
 //!
 //! ```text
 //!   here --not the leader--> at the leader --surely not done--> pause, begin again, until the deadline
 //!     '--ok / refused--> answer <--ok / refused--'
 //! ```
-//! Commands are forwarded many in a message, on one stream per leader ([`world::mux`]). The member that the
-//! client asked has authenticated their author, and proves itself by its certificate. Nothing is done for nobody: only
-//! the alarm that a member raises by itself has no author.
 //!
-//! Invariant: a write is tried again only when it surely was not done: it was never put on a stream, or the
-//! leader says so. A request is forwarded at most once, for only a leader answers.
+//! A follower forwards commands in batches, on one stream per leader ([`world::mux`]). It has already
+//! authenticated each command's author, and it identifies itself by its certificate. The leader rejects a
+//! forwarded command without an author, except for the NOSPACE alarm that a member raises itself.
+//!
+//! Invariant: a write is retried only if it was certainly not applied: it was never put on a stream, or the
+//! leader says so. A request is forwarded at most one hop, because only a leader executes forwarded requests.
 
 use std::collections::BTreeMap;
 
@@ -38,11 +39,11 @@ mod tests;
 
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 
-// Alerts count on five seconds.
+// Alert rules assume that a lost leader is noticed within five seconds.
 const _: () = assert!(LEADER_LOST_AFTER.as_millis() + LOOK_EVERY.as_millis() < 5_000);
 
 impl Endpoint {
-    /// Answers by `here` on the leader, and by a call of the leader's forward service on other members.
+    /// Runs `here` if this member leads. Otherwise calls the leader's forwarding service with `there`.
     pub(super) async fn ask_leader<A, H, T>(
         &self,
         here: impl Fn() -> H,
@@ -65,7 +66,7 @@ impl Endpoint {
         .await
     }
 
-    /// Answers by `here` on the leader. Other members answer by `there`, given the leader and the time left.
+    /// Runs `here` if this member leads. Otherwise runs `there` with the leader and the remaining time.
     pub(super) async fn route<A, H, T>(
         &self,
         here: impl Fn() -> H,
@@ -76,8 +77,8 @@ impl Endpoint {
         T: Future<Output = Result<A, Status>>,
     {
         let deadline = Instant::now() + SERVE_DEADLINE;
-        // Not by the deadlines of tonic's calls, which end as cancelled: clients take that for
-        // their own doing.
+        // A deadline of tonic would end the call as cancelled, and clients would think that they had
+        // cancelled it.
         let late = || CallError::Unknown("the deadline passed".to_owned()).status();
         loop {
             let hint = match timeout_at(deadline, here()).await {
@@ -100,7 +101,7 @@ impl Endpoint {
         }
     }
 
-    /// Has the leader execute a command, wherever it is.
+    /// Checks the quota and executes a command on the leader.
     pub(crate) async fn propose(&self, command: ControlCommand) -> Result<Reply, Status> {
         self.check_room(&command).await?;
         self.deliver(command).await
@@ -117,9 +118,9 @@ impl Endpoint {
                 let told = self.deliver(ControlCommand { command: Some(alarm), author: None }).await;
                 tracing::warn!(
                     quota_bytes = self.quota.bytes,
-                    told = told.is_ok(),
-                    "the keys of etcd's clients take more than their quota: alarm NOSPACE; compact, delete, \
-                     then `etcdctl alarm disarm`"
+                    alarm_raised = told.is_ok(),
+                    "the keys of etcd clients exceed `kv.quota_bytes`, so writes are rejected (alarm \
+                     NOSPACE); delete keys and compact, then run `etcdctl alarm disarm`"
                 );
             }
         }
@@ -132,14 +133,14 @@ impl Endpoint {
         Ok(accepted(self.route(here, there).await?)?)
     }
 
-    /// Has the leader execute a command of the user who sent this metadata.
+    /// Executes a command on the leader, on behalf of the user who sent this metadata.
     pub(crate) async fn send(&self, metadata: &MetadataMap, command: Command) -> Result<Reply, Status> {
         self.check_leader(metadata)?;
         let author = Some(self.authenticator.author(metadata)?);
         self.propose(ControlCommand { command: Some(command), author }).await
     }
 
-    /// Refuses clients that want nothing from a member without a leader, while there is none.
+    /// Rejects a request with `hasleader` while this member has no leader.
     pub(super) fn check_leader(&self, metadata: &MetadataMap) -> Result<(), Status> {
         if leader_wanted(metadata) && self.leader.leader().is_none() {
             return Err(CallError::NotLeader { hint: None }.into());
@@ -164,7 +165,7 @@ impl Endpoint {
     }
 }
 
-/// Has the leader execute a request as a command of this kind, and returns its response.
+/// Executes a request on the leader as a command of this kind, and returns the response.
 macro_rules! execute {
     ($self:ident, $request:ident, $kind:ident) => {{
         let (metadata, extensions, request) = $request.into_parts();
@@ -179,8 +180,8 @@ macro_rules! execute {
 }
 pub(super) use execute;
 
-/// Answers a command that was carried out. Its caller may read slowly: an answer for which he has no memory is dropped,
-/// since it would take as much while it waits.
+/// Returns the response to an executed command. If the caller's memory budget has no room for it, returns an
+/// unknown outcome instead: waiting for room would hold the same memory.
 pub(super) fn respond<T: Message>(extensions: &Extensions, message: T) -> Answer<T> {
     let caller = extensions.get::<Caller>();
     let bytes = message.encoded_len() as u64;
@@ -189,11 +190,12 @@ pub(super) fn respond<T: Message>(extensions: &Extensions, message: T) -> Answer
     if kept.change(bytes) {
         return Ok(kept.respond(message));
     }
-    Err(CallError::Unknown("it is done, and unread answers take all memory".to_owned()).status())
+    Err(CallError::Unknown("the write was applied, but no memory is free for its response".to_owned())
+        .status())
 }
 
 pub(super) fn other_answer() -> Status {
-    Status::internal("an answer of another kind")
+    Status::internal("the state machine's reply does not match the command")
 }
 
 // The leader may have moved on, or its node be gone. A refusal by a true leader is final.
@@ -202,7 +204,7 @@ fn may_repeat(status: &Status) -> bool {
     not_done(status) && (status.code() == Code::Unavailable || elsewhere)
 }
 
-/// The ways from this member to those that may lead. Clones share them.
+/// Streams from this member to the members that may lead. Clones share them.
 #[derive(Clone)]
 pub(crate) struct Forwarder {
     peers: Arc<Peers>,
@@ -214,8 +216,8 @@ impl Forwarder {
         Forwarder { peers, ways: Arc::default() }
     }
 
-    /// Has `leader` execute a command; it may answer that it does not lead. The error lacks the promise that
-    /// nothing was done when the stream broke or `patience` ran out.
+    /// Sends a command to `leader`, which may answer that it does not lead. If the stream breaks or
+    /// `patience` runs out, the error does not carry the not-done guarantee.
     pub(crate) async fn forward(
         &self,
         leader: NodeId,
@@ -227,7 +229,7 @@ impl Forwarder {
         };
         let answer = way.call(command.encode_to_vec().into(), patience).await.map_err(mux_status)?;
         let reply = ControlReply::decode(answer).ok().and_then(|reply| reply.reply);
-        reply.ok_or_else(|| CallError::Unknown("the leader's reply cannot be read".to_owned()).status())
+        reply.ok_or_else(|| CallError::Unknown("cannot decode the leader's reply".to_owned()).status())
     }
 
     fn way(&self, node: NodeId) -> Option<Mux> {
@@ -249,8 +251,8 @@ impl Forwarder {
 /// Returns the status with which a unary call would have ended.
 fn mux_status(error: mux::CallError) -> Status {
     match error {
-        mux::CallError::Full => CallError::Overloaded("too many calls wait".to_owned()).status(),
-        // It carries the promise when no connection could be made.
+        mux::CallError::Full => CallError::Overloaded("too many calls are waiting".to_owned()).status(),
+        // The status carries the not-done guarantee if no connection could be made.
         mux::CallError::Unopened(status) => status,
         mux::CallError::Refused(mux::Refusal { code, message, not_done }) => {
             let status = Status::new(Code::from_i32(code), message);
@@ -262,7 +264,7 @@ fn mux_status(error: mux::CallError) -> Status {
     }
 }
 
-/// Returns the refusal that says the same on such a stream.
+/// Converts a status to a refusal on a multiplexed stream.
 fn mux_refusal(status: &Status) -> mux::Refusal {
     let code = status.code() as i32;
     let message = status.message().to_owned();
@@ -271,7 +273,9 @@ fn mux_refusal(status: &Status) -> mux::Refusal {
 
 /// Carries out a forwarded command, on the leader.
 async fn execute_here(port: ControlPort, leases: Arc<LeaseManager>, body: Bytes) -> Result<Reply, CallError> {
-    let invalid = |error: prost::DecodeError| CallError::Invalid(format!("not a command: {error}"));
+    let invalid = |error: prost::DecodeError| {
+        CallError::Invalid(format!("cannot decode the forwarded command: {error}"))
+    };
     let command = ControlCommand::decode(body).map_err(invalid)?;
     let is_own =
         |wish: &Command| matches!(wish, Command::Alarm(alarm) if *wish == quota::raise(alarm.member_id));
@@ -332,7 +336,7 @@ impl control_hop_server::ControlHop for Endpoint {
     }
 }
 
-/// Tells those who want nothing without a leader when it is lost, while there are any.
+/// Notifies streams that sent `hasleader` when the leader is lost. It polls only while it has subscribers.
 pub struct LeaderMonitor {
     group: Arc<dyn Member>,
     present: watch::Sender<bool>,
@@ -348,8 +352,8 @@ impl LeaderMonitor {
         self.group.standing().leader.filter(|_| self.group.is_led())
     }
 
-    /// Looks for as long as the receiver lives, which turns false when the leader is lost. Must be
-    /// called within the runtime.
+    /// Returns a receiver that turns false when the leader is lost. Polling continues while a receiver
+    /// exists. Must be called within the runtime.
     pub fn subscribe(self: &Arc<Self>) -> watch::Receiver<bool> {
         let mut looking = self.looking.lock();
         let present = self.present.subscribe();

@@ -1,9 +1,9 @@
-//! The Maintenance and Cluster services: what one member says of itself and the others, and what an operator
-//! may ask of it.
+//! The Maintenance and Cluster services: a member's status, the member list, and operators' requests.
 //!
-//! Invariant: long readings (hashes, snapshots) are made off a pinned state, so that nothing waits for them.
+//! Invariant: long reads (hashes, snapshots) use a pinned state, so they block nothing.
 //!
-//! Not here: changes of members, which vote in the groups that hold money, too (`docs/operating/members.md`).
+//! Not here: membership changes. Members also vote in the groups that hold money, so only `hongbao kv member`
+//! changes them (`docs/operating/members.md`).
 
 use replica::engine::{View, Visit};
 use replica::error::TransferError;
@@ -19,7 +19,7 @@ use crate::outcome::NOT_LEADER;
 use crate::snapshot;
 use crate::wire::etcdserverpb::downgrade_request::DowngradeAction;
 
-/// Pieces of a snapshot that may wait for a slow reader.
+/// Maximum number of snapshot chunks that are buffered for a slow reader.
 const SNAPSHOT_PIECES_WAITING_MAX: usize = 4;
 
 impl Endpoint {
@@ -30,7 +30,7 @@ impl Endpoint {
     ) -> Result<R, Status> {
         let group = Arc::clone(&self.port.group);
         let read = tokio::task::spawn_blocking(move || read_long_with(&*group, read)).await;
-        read.map_err(|error| Status::internal(format!("reading the state: {error}")))
+        read.map_err(|error| Status::internal(format!("cannot read the state: {error}")))
     }
 }
 
@@ -78,8 +78,8 @@ impl maintenance_server::Maintenance for Endpoint {
         }))
     }
 
-    // The engine gives back space by itself as it goes. What can be hurried is what has to happen
-    // first: dropping what was compacted, and making the state durable so that the log can go.
+    // The engine frees space in the background. This call only speeds up the two steps before that: it sweeps
+    // compacted history, and it makes the state durable so that the log can be truncated.
     async fn defragment(&self, _: Request<DefragmentRequest>) -> Answer<DefragmentResponse> {
         if self.port.group.standing().leader == Some(self.identity.node) {
             self.port.sweep().await?;
@@ -113,7 +113,7 @@ impl maintenance_server::Maintenance for Endpoint {
             let result = read_long_with(&*group, |view| {
                 let mut send = |blob| {
                     let version = ETCD_VERSION.to_owned();
-                    // Nobody can tell the length before; 1 is "not the end yet".
+                    // The length is not known in advance; 1 means that more follows.
                     let piece = SnapshotResponse { remaining_bytes: 1, blob, version, ..Default::default() };
                     pieces.blocking_send(Ok(piece)).is_ok()
                 };
@@ -121,7 +121,7 @@ impl maintenance_server::Maintenance for Endpoint {
                 snapshot::write(control::revision(view)?, &mut send, scan)
             });
             if let Err(error) = result {
-                // Who does not listen any more does not miss it.
+                // The send fails only if the caller has gone.
                 let _ = pieces.blocking_send(Err(CallError::from(error).status()));
             }
         });
@@ -159,8 +159,9 @@ impl maintenance_server::Maintenance for Endpoint {
     }
 }
 
-const INSTEAD: &str = "etcd's clients cannot change members here: put a new disk in the place of a lost one with \
-                       `hongbao kv member replace NODE --reason WHY`; addresses stand in cluster.toml";
+const INSTEAD: &str = "members cannot be changed through the etcd API; to replace a lost disk, run \
+                       `hongbao kv member replace NODE --reason WHY`; to change an address, edit \
+                       cluster.toml";
 
 impl Endpoint {
     fn member(&self, node: NodeId, is_learner: bool) -> Member {

@@ -1,8 +1,9 @@
-//! Figures for Prometheus, under the names that etcd's dashboards and alert rules ask for, and our own under
-//! `hongbao_kv_`. Histograms would cost more than the requests they measure here.
+//! Prometheus metrics. They have the names that etcd's dashboards and alert rules use; additional ones begin
+//! with `hongbao_kv_`. There are no histograms, because they would cost more than the requests that they
+//! measure.
 //!
-//! Invariant: a figure is read off the state or counted where it happens; what this program does not have (a
-//! WAL of its own, a bbolt file) has no figure.
+//! Invariant: a metric is read from the state or counted where its event happens. Parts of etcd that KvSvr
+//! lacks (a WAL of its own, a bbolt file) have no metrics.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -36,7 +37,7 @@ fn code_name(number: i32) -> String {
 }
 
 impl Metrics {
-    /// Counts an answered call. An error stands in the headers; a stream that has begun is well.
+    /// Counts an answered call. An error is in the headers, so a stream that has started counts as OK.
     pub(super) fn called(&self, path: &str, headers: &HeaderMap) {
         let status = headers.get("grpc-status").and_then(|code| code.to_str().ok()?.parse::<usize>().ok());
         let code = status.unwrap_or(0).min(CODES - 1);
@@ -44,7 +45,7 @@ impl Metrics {
         if let Some(counts) = calls.get_mut(path) {
             counts[code] += 1;
         } else if rights::right(path).is_some() {
-            // Others are somebody's guesses, without end.
+            // Unknown paths are not counted, because callers can invent any number of them.
             calls.entry(path.to_owned()).or_default()[code] += 1;
         }
     }
@@ -68,8 +69,8 @@ impl Metrics {
             }
             started.push((labels, counts.iter().sum::<u64>()));
         }
-        page.labelled("grpc_server_started_total", "Calls begun.", started);
-        page.labelled("grpc_server_handled_total", "Calls answered, by code.", handled);
+        page.labelled("grpc_server_started_total", "gRPC calls started.", started);
+        page.labelled("grpc_server_handled_total", "gRPC calls completed, by code.", handled);
     }
 }
 
@@ -86,17 +87,21 @@ impl Endpoint {
         }
     }
 
-    /// Returns all figures, as Prometheus reads them.
+    /// Returns all metrics in Prometheus's text format.
     pub(super) fn figures(&self) -> String {
         let mut page = Page::default();
         self.write_server(&mut page);
-        // While the member is started again its state cannot be read, and the alert needs `has_leader`.
+        // The state is unreadable while the member restarts, but alerts still need `has_leader`.
         let _ = self.write_store(&mut page);
         let [renewed, expired] = [&self.lease_manager.renewed, &self.lease_manager.expired]
             .map(|count| count.load(Ordering::Relaxed));
-        page.figure("etcd_debugging_lease_renewed_total", "Renewals by this member.", renewed);
-        page.figure("etcd_debugging_server_lease_expired_total", "Leases ended by this member.", expired);
-        page.figure("hongbao_kv_leases", "Leases whose time this member keeps.", self.lease_manager.kept());
+        page.figure("etcd_debugging_lease_renewed_total", "Leases renewed by this member.", renewed);
+        page.figure("etcd_debugging_server_lease_expired_total", "Leases expired by this member.", expired);
+        page.figure(
+            "hongbao_kv_leases",
+            "Leases whose deadlines this member tracks.",
+            self.lease_manager.kept(),
+        );
         self.metrics.write(&mut page);
         page.into_text()
     }
@@ -110,32 +115,53 @@ impl Endpoint {
         let leader = self.leader.leader();
         let changes = self.metrics.leader_changes.load(Ordering::Relaxed);
         let flag = u8::from;
-        page.figure("etcd_server_has_leader", "A quorum answers to a leader.", flag(leader.is_some()));
-        page.figure("etcd_server_is_leader", "This member leads.", flag(leader == Some(node)));
-        page.figure("etcd_server_is_learner", "It has no vote.", flag(members.is_learner(node)));
-        page.figure("etcd_server_leader_changes_seen_total", "Leaders seen since the start.", changes);
+        page.figure("etcd_server_has_leader", "1 if a leader has a quorum.", flag(leader.is_some()));
+        page.figure("etcd_server_is_leader", "1 if this member is the leader.", flag(leader == Some(node)));
+        page.figure(
+            "etcd_server_is_learner",
+            "1 if this member is a learner.",
+            flag(members.is_learner(node)),
+        );
+        page.figure(
+            "etcd_server_leader_changes_seen_total",
+            "Leader changes seen since this node started.",
+            changes,
+        );
         page.figure("etcd_server_proposals_committed_total", "Last committed log index.", committed_index);
         page.figure("etcd_server_proposals_applied_total", "Last applied log index.", applied_index);
-        page.figure("etcd_server_proposals_pending", "Committed and not yet applied.", pending);
+        page.figure("etcd_server_proposals_pending", "Entries committed but not yet applied.", pending);
         page.figure("hongbao_kv_raft_term", "The term of the control group.", term);
-        page.figure("hongbao_kv_voters", "Members with a vote.", members.voters.len());
+        page.figure("hongbao_kv_voters", "Number of voting members.", members.voters.len());
         let id = format!("{:x}", member_id(node));
-        page.by("server_id", "etcd_server_id", "This member.", [(id, 1)]);
-        page.by("server_version", "etcd_server_version", "The release served.", [(ETCD_VERSION, 1)]);
+        page.by("server_id", "etcd_server_id", "This member's id.", [(id, 1)]);
+        page.by("server_version", "etcd_server_version", "The etcd version served.", [(ETCD_VERSION, 1)]);
         let cluster = [(CLUSTER_VERSION, 1)];
-        page.by("cluster_version", "etcd_cluster_version", "The release all members serve.", cluster);
+        page.by(
+            "cluster_version",
+            "etcd_cluster_version",
+            "The etcd version that all members serve.",
+            cluster,
+        );
     }
 
     fn write_store(&self, page: &mut Page) -> Result<(), CallError> {
         let bytes = (self.state_bytes)();
-        page.figure("etcd_mvcc_db_total_size_in_bytes", "State of all groups on the disk.", bytes);
+        page.figure("etcd_mvcc_db_total_size_in_bytes", "Bytes of all groups' state on disk.", bytes);
         let meta = self.port.read(control::read_meta)?;
-        page.figure("etcd_mvcc_db_total_size_in_use_in_bytes", "Keys, with their history.", meta.bytes);
-        page.figure("etcd_server_quota_backend_bytes", "Most they may take, if not 0.", self.quota.bytes);
+        page.figure(
+            "etcd_mvcc_db_total_size_in_use_in_bytes",
+            "Bytes of keys and their history.",
+            meta.bytes,
+        );
+        page.figure(
+            "etcd_server_quota_backend_bytes",
+            "Quota for keys and their history; 0 for none.",
+            self.quota.bytes,
+        );
         let granted = self.port.read(lease::last_grant)?;
         let alarms = self.port.read(|view| alarm::list(view, AlarmType::None))?;
         page.figure("etcd_debugging_mvcc_current_revision", "The newest revision.", meta.revision);
-        page.figure("etcd_debugging_mvcc_compact_revision", "The last compaction.", meta.compacted);
+        page.figure("etcd_debugging_mvcc_compact_revision", "The last compacted revision.", meta.compacted);
         page.figure("etcd_debugging_lease_granted_total", "Leases granted.", granted);
         let raised = |kind: AlarmType| {
             (kind.as_str_name(), alarms.iter().filter(|alarm| alarm.alarm == kind as i32).count())

@@ -1,15 +1,16 @@
-//! Lock and Election: recipes over keys, leases and watches, made here on behalf of clients that cannot make
-//! them.
+//! The Lock and Election services. The server builds them from keys, leases and watches, for clients whose
+//! libraries cannot.
 //!
 //! ```text
 //!   name/<lease a>  created at 12   holds the lock, leads
 //!   name/<lease b>  created at 15   waits until every key of the name created before 15 is gone
 //! ```
-//! Keys and steps are those of etcd's client library, whose users share locks and elections with those of
-//! these services.
 //!
-//! Invariant: of the keys of one name, only the owner of the one created first is told that it holds. A wait
-//! that is given up leaves no key behind.
+//! The keys and steps are those of etcd's client library, so its users share locks and elections with the
+//! users of these services.
+//!
+//! Invariant: among the keys of one name, only the owner of the oldest is told that it holds the lock. A
+//! cancelled wait leaves no key behind.
 
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
@@ -29,12 +30,12 @@ use crate::wire::lock::*;
 use crate::wire::mvccpb::event::EventType;
 use crate::wire::mvccpb::{Event, KeyValue};
 
-/// Leaders that wait for a slow observer.
+/// Maximum number of leader updates that are buffered for a slow observer.
 const LEADERS_WAITING_MAX: usize = 16;
-/// Seconds of a lease for who brings none; etcd's sessions have as many.
+/// TTL of the lease for a caller who passes none. It equals the default of etcd's sessions.
 const SESSION_TTL_S: i64 = 60;
 
-/// The endpoint in the hands of one caller: what it may not do itself it may not do through recipes.
+/// The endpoint with one caller's credentials, so that a recipe can do only what the caller may do.
 #[derive(Clone)]
 struct Hands {
     endpoint: Endpoint,
@@ -65,7 +66,8 @@ impl Hands {
         Ok(self.endpoint.delete_range(self.request(request)).await?.into_inner().header.unwrap_or_default())
     }
 
-    /// Creates the key of the caller's lease below a name unless it is there. Who brings no lease gets one.
+    /// Creates the key for the caller's lease under a name, unless it exists. Grants a lease if the caller
+    /// passed none.
     async fn stand(&self, name: &[u8], value: Bytes, mut lease: i64) -> Result<(Claim, TxnResponse), Status> {
         if lease == 0 {
             let request = LeaseGrantRequest { ttl: SESSION_TTL_S, id: 0 };
@@ -90,8 +92,7 @@ impl Hands {
         Ok((claim, stood))
     }
 
-    /// Watches a key or, with a range end, a range from a revision on. Tells each pair that is put, and
-    /// `None` for a deletion.
+    /// Watches a key or a range from a revision on. Yields each pair that is put, and `None` for a delete.
     fn events(&self, key: Bytes, range_end: Bytes, from: i64) -> Result<Answers<Option<KeyValue>>, Status> {
         let create = WatchCreateRequest { key, range_end, start_revision: from, ..Default::default() };
         let create = WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
@@ -128,7 +129,8 @@ impl Hands {
     }
 }
 
-/// A key below a name. It is deleted unless it was earned: who stops waiting must not stand in others' way.
+/// A key under a name. Dropping it deletes the key unless `earned` is set, so that a caller who stops waiting
+/// does not block others.
 struct Claim {
     hands: Hands,
     prefix: Bytes,
@@ -147,7 +149,7 @@ impl Drop for Claim {
         let key = self.key.clone();
         spawn(Box::pin(async move {
             if let Err(error) = hands.delete(key).await {
-                tracing::warn!(%error, "a key of a given up wait stays until its lease ends");
+                tracing::warn!(%error, "cannot delete a cancelled waiter's key; it expires with its lease");
             }
         }));
     }
@@ -168,7 +170,7 @@ fn first_by_creation(prefix: &Bytes) -> RangeRequest {
     }
 }
 
-/// Holds while the key is the one created at this revision; 0: while there is none.
+/// Returns a comparison that holds if the key was created at this revision, or, for 0, if it is absent.
 fn created_at(key: &Bytes, revision: i64) -> Compare {
     Compare {
         result: CompareResult::Equal as i32,
@@ -316,7 +318,7 @@ impl election_server::Election for Endpoint {
                 () = told.closed() => Ok(()),
             };
             if let Err(status) = result {
-                // Who does not listen any more does not miss it.
+                // The send fails only if the caller has gone.
                 let _ = told.send(Err(status)).await;
             }
         }));
@@ -329,7 +331,7 @@ impl election_server::Election for Endpoint {
         let compare = vec![created_at(&leader.key, leader.rev)];
         let delete = Op::RequestDeleteRange(DeleteRangeRequest { key: leader.key, ..Default::default() });
         let success = vec![RequestOp { request: Some(delete) }];
-        // Who does not lead has nothing to give up: that is fine, as at etcd.
+        // As in etcd, resigning without being the leader is not an error.
         let response = hands.txn(TxnRequest { compare, success, failure: Vec::new() }).await?;
         Ok(Response::new(ResignResponse { header: response.header }))
     }

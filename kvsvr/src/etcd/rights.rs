@@ -1,7 +1,7 @@
-//! Rights to call methods while authentication is on, by the rows of [`world::rights`]. Rights to keys are looked at
-//! where these are read and written (`machine::control::access`).
+//! Checks the right to call a method while authentication is enabled, using the table in [`world::rights`].
+//! Rights to keys are checked where keys are read and written (`machine::control::access`).
 //!
-//! Invariant: a method without a row is not served.
+//! Invariant: a method that is not in the table is not served.
 
 use world::rights::PortKind::Etcd;
 use world::rights::Right::{self, Anybody, Keys, Root, User};
@@ -11,7 +11,7 @@ use super::*;
 #[cfg(test)]
 mod tests;
 
-/// Returns what the method at this path asks of its caller; `None` if there is no such method.
+/// Returns the right that the method at this path requires, or `None` if there is no such method.
 pub(super) fn right(path: &str) -> Option<Right> {
     Etcd.method_right(path)
 }
@@ -21,8 +21,8 @@ pub(super) fn is_page(path: &str) -> bool {
     Etcd.right("GET", path) == Some(Anybody)
 }
 
-/// Refuses a call of the method at this path if its caller lacks the right, as far as that can be
-/// told without the request.
+/// Rejects a call if its caller lacks the method's right. Rights that depend on the request's content are
+/// checked later.
 pub(super) fn check(path: &str, authenticator: &Authenticator, metadata: &MetadataMap) -> Result<(), Status> {
     match right(path) {
         Some(Anybody | Keys) => Ok(()),

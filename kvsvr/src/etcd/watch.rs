@@ -1,8 +1,8 @@
-//! The Watch service: one task per stream, between its client, its session and the hub. Any member serves
-//! watches, from what it has applied itself.
+//! The Watch service. Each stream has one task, which connects the client, its session and the hub. Any
+//! member serves watches from the state that it has applied.
 //!
-//! Invariant: a client that does not read makes its own task wait, and nobody else. A turn of the task has
-//! done something, or something new has woken it.
+//! Invariant: a client that does not read blocks only its own task. The task never spins: each iteration
+//! either does work or was woken by something new.
 
 use bytes::Bytes;
 use futures_util::{StreamExt, future, stream};
@@ -32,7 +32,7 @@ pub struct WatchService {
     caller: Option<Caller>,
 }
 
-/// End of a stream's task: with a status for the client, or because it is gone.
+/// The reason why a stream's task ends: a status to send to the client, or the client has gone.
 enum End {
     With(Status),
     Gone,
@@ -53,7 +53,7 @@ struct Driver<R> {
 
 impl WatchService {
     /// Returns a service over the member behind `port`. Its streams end when `stopping` turns true.
-    /// `authenticator` permits clients to read the keys they watch.
+    /// `authenticator` checks that clients may read the keys that they watch.
     pub fn new(
         port: ControlPort,
         identity: Identity,
@@ -66,13 +66,13 @@ impl WatchService {
         WatchService { port, identity, hub, leader, stopping, progress_interval, authenticator, caller: None }
     }
 
-    /// Returns a service whose streams take the memory of the caller that a request with these
-    /// extensions came from.
+    /// Returns a service that charges its streams' memory to the caller of the request with these extensions.
     pub(crate) fn on_behalf_of(&self, extensions: &Extensions) -> WatchService {
         WatchService { caller: extensions.get().cloned(), ..self.clone() }
     }
 
-    /// Serves one stream. Must be called within the runtime. Refuses clients that want a leader when there is none.
+    /// Serves one stream. Rejects a request with `hasleader` while there is no leader. Must be called within
+    /// the runtime.
     pub fn serve<R>(&self, requests: R, metadata: &MetadataMap) -> Result<Answers<WatchResponse>, Status>
     where
         R: Stream<Item = Result<WatchRequest, Status>> + Send + Unpin + 'static,
@@ -101,7 +101,7 @@ impl WatchService {
                 let _ = ended.send(status);
             }
         }));
-        // The queue may be full when the stream ends: its last word comes beside it.
+        // The queue may be full when the stream ends, so the final status has its own channel.
         let last = stream::once(end).filter_map(|end| future::ready(end.ok().map(Err)));
         Ok(Box::pin(ReceiverStream::new(queued).map(|(response, _)| Ok(response)).chain(last)))
     }
@@ -266,7 +266,7 @@ where
 async fn keep(caller: Option<&Caller>, bytes: u64) -> Option<MemoryReservation> {
     let mut kept = caller.filter(|_| bytes > UNCOUNTED_BYTES)?.reserve();
     if !kept.wait_for(bytes, Duration::MAX).await {
-        // One revision that is larger than all that the caller may have: it cannot be told in parts.
+        // One revision exceeds the caller's whole budget, and it cannot be split.
         kept.add(bytes);
     }
     Some(kept)

@@ -1,6 +1,7 @@
-//! Leases in force that callers asked of this node since it started, counted by source.
+//! Counts, by source address, the live leases that callers have requested from this node since it started.
 //!
-//! Invariant: no source has more than half of [`LEASES_MAX`], and all together no more than that.
+//! Invariant: no source holds more than half of [`LEASES_MAX`], and all together hold no more than
+//! `LEASES_MAX`.
 
 use std::collections::BTreeMap;
 
@@ -9,8 +10,8 @@ use world::net::Source;
 use super::turns::Turns;
 use crate::limits::{LEASES_MAX, LEASES_UNPACED};
 
-/// Leases that are looked at, whether they have ended, for each request that waits for a turn. Few: a refusal must cost less
-/// than a grant.
+/// Number of leases that are checked for expiry for each paced request. It is small because a rejection must
+/// cost less than a grant.
 const LOOKED_AT_MAX: usize = 16;
 
 /// The number of leases that one source holds, and the queue of its requests for more.
@@ -24,7 +25,7 @@ struct Holder {
 pub(crate) struct Granted {
     leases: BTreeMap<i64, Source>,
     of_source: BTreeMap<Source, Holder>,
-    // Of those who hold no lease and find the node full.
+    // The queue for callers who hold no lease and find the node full.
     common: Turns,
     // Where the next look begins.
     look_from: i64,
@@ -33,7 +34,7 @@ pub(crate) struct Granted {
 impl Granted {
     /// Decides whether a source may have one more lease.
     pub(crate) fn has_room(&mut self, source: Source, is_in_force: impl Fn(i64) -> bool) -> bool {
-        // Leases that have expired count until they are looked at, and would keep him waiting.
+        // Expired leases count until they are checked, and would keep the caller waiting.
         if self.turns(source).is_some() {
             let next = self.leases.range(self.look_from..).map(|(id, _)| *id);
             let next: Vec<i64> = next.take(LOOKED_AT_MAX).collect();
@@ -44,7 +45,8 @@ impl Granted {
         !self.is_full(source)
     }
 
-    /// Returns the line in which a source waits for another lease; `None` if he holds few and there is room.
+    /// Returns the queue in which a source waits for another lease, or `None` if it holds few and there is
+    /// room.
     pub(crate) fn turns(&self, source: Source) -> Option<Turns> {
         let holder = self.of_source.get(&source);
         let own = holder.map_or(0, |holder| holder.leases);
@@ -64,7 +66,7 @@ impl Granted {
         self.of_source.entry(source).or_default().leases += 1;
     }
 
-    /// Takes out a lease that has ended, if it is here.
+    /// Removes a lease that has ended, if it is counted here.
     pub fn remove(&mut self, id: i64) {
         let Some(source) = self.leases.remove(&id) else { return };
         let holder = self.of_source.get_mut(&source).expect("every source of a lease is counted");

@@ -1,8 +1,8 @@
-//! Deadlines of leases, as the leader of one term sees them. A lease that is due cannot be renewed: the entry
-//! that ends it may be on its way.
+//! The lease deadlines of one leader in one term. A lease that is due cannot be renewed, because the entry
+//! that expires it may already be in flight.
 //!
-//! Invariant: nothing is due before its deadline, and a deadline never moves closer in one term. A lease that
-//! the lessor has not heard of gets its whole time when it first does.
+//! Invariant: no lease is due before its deadline, and a deadline never moves closer within a term. A lease
+//! gets its full TTL when the lessor first learns of it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,9 +25,9 @@ struct Deadline {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Renewal {
     Renewed,
-    /// Its time is up; it is about to end. Ask again once the log has decided.
+    /// The lease is due and about to expire. Retry once the log has decided.
     Ending,
-    /// This term is not the one whose deadlines are here.
+    /// The lessor holds the deadlines of a different term.
     OtherTerm,
 }
 
@@ -35,15 +35,15 @@ pub(super) enum Renewal {
 pub(super) struct Lessor {
     /// The term whose deadlines are here; `None` while this node does not lead.
     pub(super) term: Option<Term>,
-    /// The last grant it has been told of.
+    /// The number of the last grant that the lessor knows.
     pub(super) seen: u64,
     leases: BTreeMap<i64, Deadline>,
     queue: BTreeSet<(Ms, i64)>,
 }
 
 impl Lessor {
-    /// Begins a term with all leases in force, given everything up to grant `seen`. Nothing happens
-    /// when this or a later term has begun already.
+    /// Starts a term with all live leases up to grant `seen`. Does nothing if this or a later term has
+    /// started.
     pub(super) fn lead(&mut self, term: Term, leases: &[(i64, Lease)], seen: u64, now: Ms) {
         if self.term >= Some(term) {
             return;
@@ -52,7 +52,7 @@ impl Lessor {
         self.granted(leases, seen, now.saturating_add(LEASE_EXTENSION.as_millis() as Ms));
     }
 
-    /// Lets go of deadlines once a later term is known to have begun: this one cannot come back.
+    /// Drops the deadlines once a later term has begun, because this term cannot return.
     pub(super) fn retire(&mut self, current: Term) {
         if self.term < Some(current) {
             self.leases.clear();
@@ -60,7 +60,7 @@ impl Lessor {
         }
     }
 
-    /// Learns of leases, given everything up to grant `seen`.
+    /// Adds the leases that were granted up to grant `seen`.
     pub(super) fn granted(&mut self, leases: &[(i64, Lease)], seen: u64, now: Ms) {
         for (id, lease) in leases {
             let known = self.leases.get(id).is_some_and(|known| known.grant >= lease.grant);
@@ -81,7 +81,7 @@ impl Lessor {
         self.queue.insert((at, id));
     }
 
-    /// Gives a lease that is in force its whole time again.
+    /// Gives a live lease its full TTL again.
     pub(super) fn renew(&mut self, term: Term, id: i64, lease: Lease, now: Ms) -> Renewal {
         if self.term != Some(term) {
             return Renewal::OtherTerm;
@@ -95,7 +95,8 @@ impl Lessor {
         }
     }
 
-    /// Milliseconds until a lease that is in force is due; its whole time when it is not known yet.
+    /// Returns the milliseconds until a live lease is due, or its full TTL if the lessor does not know it
+    /// yet.
     pub(super) fn remaining(&self, id: i64, lease: Lease, now: Ms) -> Ms {
         match self.leases.get(&id) {
             Some(known) if known.grant == lease.grant => known.at.saturating_sub(now),
@@ -103,8 +104,8 @@ impl Lessor {
         }
     }
 
-    /// Leases whose time is up, the longest overdue first, at most `max`, with their grants. They
-    /// are told again after a while unless they are forgotten.
+    /// Returns up to `max` due leases with their grant numbers, the longest overdue first. A lease is
+    /// returned again after `LEASE_EXPIRY_RETRY` unless it is forgotten.
     pub(super) fn due(&mut self, now: Ms, max: usize) -> Vec<(i64, u64)> {
         let mut due = Vec::new();
         while due.len() < max {

@@ -1,4 +1,4 @@
-//! Leases over a group whose leader changes: kept, ended in time, never ended early.
+//! Tests that leases survive leader changes, expire on time, and never expire early.
 
 use bytes::Bytes;
 use replica::testing::{Local, nodes};

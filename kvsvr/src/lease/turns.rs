@@ -1,6 +1,6 @@
-//! Paces requests for leases, so that who asks for very many keeps no processor busy.
+//! Paces requests for leases, so that a caller who requests very many cannot keep a processor busy.
 //!
-//! Invariant: a request that is given up takes no place, and turns that nobody took are not saved up.
+//! Invariant: a cancelled request uses no place in a turn, and unused turns do not accumulate.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use tokio::time::{Interval, MissedTickBehavior, interval};
 
 use crate::limits::{LEASE_TURN_EVERY, LEASES_A_TURN};
 
-/// Line of requests that pass in groups.
+/// A queue of requests that pass in batches.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Turns(Arc<tokio::sync::Mutex<Line>>);
 

@@ -1,8 +1,7 @@
-//! The control machine: etcd's data model, replicated. Reads are answered from a view, on the caller's
-//! thread.
+//! The control machine: etcd's data model, replicated. Reads use a view of the state, on the caller's thread.
 //!
-//! Invariant: a request means here what it means to etcd, error texts included; one command makes at most one
-//! revision; a refused command writes nothing. Applying fails only when the store cannot be read.
+//! Invariant: a request has the same meaning and error texts as in etcd. One command creates at most one
+//! revision. A rejected command writes nothing. Applying fails only if the store cannot be read.
 
 pub(crate) mod access;
 pub(crate) mod alarm;
@@ -34,10 +33,10 @@ use crate::limits::{CONTROL_REQUEST_BYTES_MAX, SWEEP_EVENTS_PER_COMMAND, SWEEP_E
 use crate::procedure::Procedure;
 use crate::wire::*;
 
-/// Reason why a request has no answer.
+/// Reason why a request failed.
 #[derive(Debug)]
 pub enum Fault {
-    /// It asks for something that is not there or not allowed.
+    /// The request names something that does not exist or is not allowed.
     Refused(Refusal),
     /// The store could not be read.
     Engine(EngineError),
@@ -55,8 +54,8 @@ impl From<Refusal> for Fault {
     }
 }
 
-/// Flags that every request looks at, in one small record under 'g': 1 | flags u8. They say what the list of
-/// alarms and the auth store say, for one lookup must be all that a cluster without either pays for them.
+/// Flags that every request checks, stored under 'g' as `1 | flags u8`. They summarize the alarms and the
+/// auth store, so that a cluster that uses neither pays only one lookup for them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Gate(u8);
 
@@ -72,7 +71,9 @@ impl Gate {
         match view.get(b"g")?.as_deref() {
             None => Ok(Gate::default()),
             Some([Gate::FORMAT, flags]) => Ok(Gate(*flags)),
-            Some(_) => Err(EngineError::Corrupt("the gate has another size or format".to_owned())),
+            Some(_) => Err(EngineError::Corrupt(
+                "the record of alarm and auth flags has the wrong size or format".to_owned(),
+            )),
         }
     }
 
@@ -88,13 +89,13 @@ impl Gate {
     }
 }
 
-/// Machine of the control group and of the system group. It keeps nothing in memory: what it looks at with every command are small records
-/// that the replica keeps at hand.
+/// The machine of the control group and of the system group. It keeps nothing in memory. The records that it
+/// reads for every command are small and stay in the replica's read cache.
 #[derive(Clone, Copy)]
 pub struct ControlMachine(pub Procedure);
 
 impl ControlMachine {
-    /// Machine without a procedure: transactions write all of its keys.
+    /// A machine without a procedure. Transactions may write any key.
     pub const PLAIN: ControlMachine = ControlMachine(Procedure::NONE);
 }
 
@@ -116,7 +117,7 @@ impl Machine for ControlMachine {
         match command {
             Command::DeleteRange(request) => !request.range_end.is_empty(),
             Command::Txn(request) => check::concerns_ranges(request),
-            // Any number of keys hangs on a lease.
+            // A lease may have any number of keys.
             other => matches!(other, Command::LeaseRevoke(_) | Command::LeaseExpire(_) | Command::Sweep(_)),
         }
     }
@@ -146,7 +147,8 @@ impl Machine for ControlMachine {
     }
 }
 
-/// Checks that need no store; a server makes them before it proposes, the machine again.
+/// Runs the checks that need no store. The server runs them before it proposes, and the machine runs them
+/// again.
 pub fn check_command(command: &Command) -> Result<(), Refusal> {
     let size = match command {
         Command::Put(request) => check::put(request).map(|()| request.encoded_len()),
@@ -161,7 +163,7 @@ pub fn check_command(command: &Command) -> Result<(), Refusal> {
     Ok(())
 }
 
-// Without an author it is a member that wishes so: it ends leases, sweeps, and raises alarms.
+// A command without an author comes from a member itself: a lease expiry, a sweep or an alarm.
 fn perform(
     stored: Procedure,
     txn: &mut Txn<'_>,
@@ -203,7 +205,7 @@ fn perform(
     })
 }
 
-/// Writes in one session, which ends with it.
+/// Runs `run` in a writing session and then finishes the session.
 fn write<R>(txn: &mut Txn<'_>, run: impl FnOnce(&mut Mvcc<'_, '_>) -> Result<R, Fault>) -> Result<R, Fault> {
     let mut store = Mvcc::writing(txn)?;
     let response = run(&mut store)?;
@@ -216,7 +218,7 @@ pub(crate) fn header(revision: i64) -> Option<ResponseHeader> {
     Some(ResponseHeader { revision, ..ResponseHeader::default() })
 }
 
-/// Answers a range request from a view, as far as it fits.
+/// Answers a range request from a view, keeping the pairs that `fits` allows.
 pub fn read_range(
     view: &dyn View,
     author: &Author,
@@ -239,7 +241,7 @@ fn open_for_range<'s>(
     Ok(Mvcc::read_only(view)?)
 }
 
-/// Answers a transaction that only reads from a view, as far as it fits.
+/// Answers a read-only transaction from a view, keeping the pairs that `fits` allows.
 pub fn read_txn(
     view: &dyn View,
     author: &Author,
@@ -273,6 +275,7 @@ fn suffixes(view: &dyn View, prefix: &[u8]) -> Result<Vec<Bytes>, EngineError> {
     Ok(found)
 }
 
+/// Returns the store's current revision.
 pub fn revision(view: &dyn View) -> Result<i64, EngineError> {
     Ok(read_meta(view)?.revision)
 }

@@ -1,12 +1,13 @@
-//! The data machine: units of conditional operations on plain keys, made for volume, and commands of a stored procedure,
-//! which has tables of its own.
+//! The data machine, built for throughput. It applies units of conditional operations on plain keys, and
+//! commands of a stored procedure, which has its own tables.
 //!
 //! ```text
 //!   command:  DataCommand { units, witness }  one Raft entry, many units
 //!   state:    'd' key -> value                the prefix is the format: no header, a value is stored as given
 //! ```
-//! Invariant: a unit that conflicts or is refused writes nothing; a later one sees what an earlier one
-//! wrote. The reply has one answer per unit, in order. No operation writes a table of the procedure.
+//!
+//! Invariant: a unit that conflicts or is rejected writes nothing. A later unit sees the writes of an earlier
+//! one. The reply has one outcome per unit, in order. No operation writes to a table of the procedure.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -72,7 +73,9 @@ impl Machine for DataMachine {
             } else if unit.ops.is_empty() {
                 self.call(txn, &unit.command, witness.as_ref())?
             } else {
-                Outcome::Refused("a unit holds operations or a command, not both".to_owned())
+                Outcome::Refused(
+                    "the unit has both operations and a command; send one or the other".to_owned(),
+                )
             };
             replies.push(UnitReply { outcome: Some(outcome) });
         }
@@ -81,12 +84,13 @@ impl Machine for DataMachine {
     }
 }
 
+/// Reads one value.
 pub fn get(view: &dyn View, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
     view.get(&stored(key))
 }
 
-/// A page of pairs whose key begins with `prefix` and is greater than `after`, in key order: at
-/// most `limit`, and fewer when the page grows large. Only an empty page is the end.
+/// Reads a page of pairs whose keys begin with `prefix` and are greater than `after`, in key order. The page
+/// has at most `limit` pairs, and fewer if they are large. Only an empty page marks the end.
 pub fn scan(
     view: &dyn View,
     prefix: &[u8],
@@ -118,7 +122,7 @@ pub(crate) fn stored(key: &[u8]) -> Bytes {
     [&[PREFIX][..], key].concat().into()
 }
 
-/// The state as the procedure sees it. Once a read has failed, its decision counts for nothing.
+/// The state as the procedure sees it. If a read fails, the procedure's decision is discarded.
 struct Seen<'s> {
     machine: &'s DataMachine,
     view: &'s dyn View,
@@ -144,7 +148,7 @@ impl State for Seen<'_> {
 }
 
 impl DataMachine {
-    /// Has the procedure carry out a command.
+    /// Runs one command of the procedure.
     fn call(
         &self,
         txn: &mut Txn<'_>,
@@ -194,28 +198,31 @@ impl DataMachine {
 
     fn check_ops(&self, ops: &[Op]) -> Result<(), String> {
         if ops.is_empty() {
-            return Err("a unit holds at least one operation".to_owned());
+            return Err("the unit has no operations".to_owned());
         }
         if ops.len() > UNIT_OPS_MAX {
-            return Err(format!("a unit holds at most {UNIT_OPS_MAX} operations, this one {}", ops.len()));
+            return Err(format!("the unit has {} operations; the maximum is {UNIT_OPS_MAX}", ops.len()));
         }
         for op in ops {
             let (key, value_len) = match &op.op {
                 Some(Kind::InsertIfAbsent(op)) => (&op.key, op.value.len()),
                 Some(Kind::Put(op)) => (&op.key, op.value.len()),
-                None => return Err("an operation of no known kind".to_owned()),
+                None => return Err("this release does not know the operation's type".to_owned()),
             };
             if key.is_empty() || key.len() > DATA_KEY_BYTES_MAX {
-                return Err(format!("a key is 1 to {DATA_KEY_BYTES_MAX} bytes long, this one {}", key.len()));
+                return Err(format!(
+                    "the key has {} bytes; it must have 1 to {DATA_KEY_BYTES_MAX}",
+                    key.len()
+                ));
             }
             if value_len > DATA_VALUE_BYTES_MAX {
                 return Err(format!(
-                    "a value is at most {DATA_VALUE_BYTES_MAX} bytes long, this one {value_len}"
+                    "the value has {value_len} bytes; the maximum is {DATA_VALUE_BYTES_MAX}"
                 ));
             }
             let table = self.procedure.tables.iter().find(|table| key.starts_with(table));
             if let Some(table) = table.filter(|_| !armed(Mutant::RawMoney)) {
-                return Err(format!("only commands write keys that begin with {}", table.escape_ascii()));
+                return Err(format!("only commands may write keys that begin with {}", table.escape_ascii()));
             }
         }
         Ok(())

@@ -1,6 +1,6 @@
-//! Which calls of one process go wrong, and how: for tests of a store's users.
+//! Injects faults into the calls of one process, for the tests of a store's callers.
 //!
-//! Invariant: a dead process's calls reach nothing.
+//! Invariant: the calls of a crashed process have no effect.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,7 +20,7 @@ pub enum Fault {
     UnknownDone,
     /// It did not happen, and no answer came.
     UnknownLost,
-    /// Of many, every second one happened; no answer came.
+    /// Every second item of a batch was applied, and no answer came.
     UnknownHalf,
     /// The caller dies before the call.
     CrashBefore,
@@ -29,7 +29,7 @@ pub enum Fault {
 }
 
 impl Fault {
-    /// Faults that come by chance: all but [`Fault::Denied`].
+    /// The faults that can occur at random: all except [`Fault::Denied`].
     pub const ALL: [Fault; 6] = [
         Fault::Unavailable,
         Fault::UnknownDone,
@@ -64,7 +64,7 @@ struct State {
     plan: BTreeMap<u64, Fault>,
     standing: Option<Fault>,
     latency: Duration,
-    /// Chance of a bad line, by which it delays and loses.
+    /// State of the random generator of a lossy connection; `None` for a reliable one.
     chance: Option<u64>,
     dead: bool,
     reads_stall: bool,
@@ -72,7 +72,7 @@ struct State {
 }
 
 impl State {
-    /// Draws a number below `bound`; 0 on a good line. A linear congruence is chance enough here.
+    /// Returns a random number below `bound`, or 0 on a reliable connection.
     fn draw(&mut self, bound: u64) -> u64 {
         let Some(chance) = &mut self.chance else { return 0 };
         *chance = chance.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
@@ -95,7 +95,7 @@ impl State {
     }
 }
 
-/// One process's connection to the world.
+/// One process's connection to a store, with the faults that it will meet.
 #[derive(Clone, Default)]
 pub struct Injector(Arc<Mutex<State>>);
 
@@ -104,7 +104,7 @@ impl Injector {
         Injector(Arc::new(Mutex::new(state)))
     }
 
-    /// Goes wrong at these calls, counted from 0.
+    /// Returns an injector that fails these calls, counted from 0.
     pub fn with(plan: impl IntoIterator<Item = (u64, Fault)>) -> Injector {
         Injector::of(State { plan: plan.into_iter().collect(), ..State::default() })
     }
@@ -119,7 +119,7 @@ impl Injector {
         Injector::of(State { chance: Some(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1), ..State::default() })
     }
 
-    /// Has every call go wrong so from now on; `None` heals.
+    /// Injects this fault into every later call; `None` stops that.
     pub fn set(&self, standing: Option<Fault>) {
         self.0.lock().standing = standing;
     }
@@ -129,7 +129,7 @@ impl Injector {
         self.0.lock().reads_stall = true;
     }
 
-    /// Has the next call panic.
+    /// Makes the next call panic.
     pub fn panic_once(&self) {
         self.0.lock().panics = true;
     }
@@ -152,7 +152,7 @@ impl Injector {
         self.0.lock().next(is_write)
     }
 
-    /// Makes a call that only reads. If it goes wrong, nothing happened.
+    /// Runs a read. A failed read has no effect.
     pub async fn read<T, E: From<KvError>>(&self, call: impl Future<Output = Result<T, E>>) -> Result<T, E> {
         match self.next(false).await {
             _ if self.0.lock().reads_stall => std::future::pending().await,
@@ -162,7 +162,7 @@ impl Injector {
         }
     }
 
-    /// Makes a call that does one thing.
+    /// Runs a single write.
     pub async fn one<T, E: From<KvError>>(&self, call: impl Future<Output = Result<T, E>>) -> Result<T, E> {
         let Some(fault) = self.next(true).await else { return call.await };
         if fault.lets_through(0) {
@@ -171,7 +171,7 @@ impl Injector {
         Err(fault.error())
     }
 
-    /// Makes a call that does many things, each answered on its own.
+    /// Runs a batch of writes, each with its own result.
     pub async fn many<I, T, E: From<KvError>, F: Future<Output = Vec<Result<T, E>>>>(
         &self,
         items: Vec<I>,

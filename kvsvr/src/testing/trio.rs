@@ -1,7 +1,7 @@
-//! Three members of the control group over one machine in memory, and their services on loopback: every way a
-//! request can take through followers and leaders, without Raft's time. None lags behind.
+//! Three members of the control group that share one in-memory machine and serve on loopback. Requests take
+//! every path through followers and leaders, without Raft's delays. No member lags.
 //!
-//! Invariant: exactly one member leads, or none; a new leader begins a new term.
+//! Invariant: at most one member leads, and a new leader starts a new term.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -23,7 +23,7 @@ use crate::procedure::{Decision, Procedure};
 use crate::quota::Quota;
 use crate::server::{KvGroups, KvServer};
 
-/// Answers with the record that a command names, if it is its witness.
+/// A procedure that returns the witness if the command is its key.
 const WITNESS: Procedure = Procedure {
     tables: &[],
     decide: |state, key| {
@@ -34,7 +34,7 @@ const WITNESS: Procedure = Procedure {
 
 /// Three members that serve on loopback until they are dropped.
 pub struct Trio {
-    /// The machine and who leads it; a1 at first.
+    /// The shared machine and its leader, which is a1 at first.
     pub shared: Arc<Local<ControlMachine>>,
     /// The machine of the data group, which a1 leads.
     pub data: Arc<Local<DataMachine>>,
@@ -48,7 +48,7 @@ pub struct Trio {
 }
 
 impl Trio {
-    /// Starts them; time is read off `clock`.
+    /// Starts the members. They read the time from `clock`.
     pub async fn start(clock: Arc<dyn Clock>) -> Trio {
         let shared = Local::new(ControlMachine::PLAIN);
         let mut members = Vec::new();
@@ -76,13 +76,13 @@ impl Trio {
         Trio { shared, data, members, refusals, servers, _tasks: tasks }
     }
 
-    /// A channel to the etcd port of the member with this number: 0 is a1.
+    /// Connects to the etcd port of the member with this index; 0 is a1.
     pub async fn channel(&self, number: usize) -> Channel {
         let url = format!("http://{}", self.members[number].etcd_address);
         Channel::from_shared(url).expect("a URL").connect().await.expect("the member listens")
     }
 
-    /// Ends the streams that would go on for ever, as a node does that stops.
+    /// Ends the streams that never end by themselves, as a stopping node does.
     pub fn end_streams(&self) {
         self.servers.iter().for_each(KvServer::end_streams);
     }

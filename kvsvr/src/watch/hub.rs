@@ -1,14 +1,15 @@
-//! Reads applied events once for all watches of a group, and wakes the streams that they concern.
+//! Reads applied events once for all watches of a group, and wakes the streams that they affect.
 //!
 //! ```text
 //!   applied index changes --> replay(head + 1) --> ring
 //!                                    '--> subscriptions --> slot of each stream concerned: first, notify
 //!   stream: take() --> (head, first) --> read(first) from the ring, or replay from the store
 //! ```
-//! Nothing is read while nobody watches.
 //!
-//! Invariant: after `take` answers no `first`, nothing through `head` concerns the stream, as far as it had
-//! registered before. The lock orders registering, feeding and taking.
+//! The hub reads nothing while there are no streams.
+//!
+//! Invariant: if `take` returns no `first`, no event up to `head` affects the spans that the stream had
+//! registered before. One lock orders registering, feeding and taking.
 
 use std::collections::BTreeMap;
 
@@ -24,6 +25,7 @@ use super::*;
 use crate::limits::{WATCH_BYTES, WATCH_PAGE_BYTES, WATCH_RING_BYTES};
 use crate::machine::control;
 
+/// The source of events for all watch streams of one group.
 pub struct Hub {
     group: Arc<dyn Member>,
     shared: Mutex<Shared>,
@@ -51,11 +53,11 @@ struct Slot {
     wake_at: Option<i64>,
 }
 
-/// A stream's place at the hub; it is given up when dropped.
+/// A stream's registration at the hub. Dropping it unregisters the stream.
 pub struct Subscription {
     pub(crate) hub: Arc<Hub>,
     id: u64,
-    /// Wakes the stream when there may be something to take. It may be nothing.
+    /// The signal that there may be events to take. Wake-ups may be spurious.
     pub(crate) notify: Arc<Notify>,
     // Number of its watches that watch each span.
     spans: BTreeMap<Span, usize>,
@@ -72,7 +74,7 @@ impl Hub {
         read_with(&*self.group, control::revision)
     }
 
-    /// A place for a caller's stream. Must be called within the runtime.
+    /// Registers a caller's stream. Must be called within the runtime.
     pub fn subscribe(self: &Arc<Self>, caller: Option<&Caller>) -> Result<Subscription, EngineError> {
         let mut shared = self.shared.lock();
         if !shared.feeding {
@@ -146,7 +148,7 @@ impl Hub {
     }
 
     fn fail(&self, error: EngineError) {
-        tracing::error!(%error, "watches end: history cannot be read");
+        tracing::error!(%error, "cannot read history; closing all watch streams of the group");
         let mut shared = self.shared.lock();
         shared.feeding = false;
         shared.failed = Some(error);
@@ -158,8 +160,8 @@ impl Hub {
         Ok(replay.map(|(events, through)| Page::new(events, through)))
     }
 
-    /// The pair before a change; `None` when there was none, or it is not kept any more. That it cannot be read
-    /// is an error, and does not mean that it was not there.
+    /// Returns the pair before a change, or `None` if there was none or it is compacted. A failed read is an
+    /// error, never `None`.
     pub fn before(&self, change: &Change) -> Result<Option<KeyValue>, EngineError> {
         if let Some(known) = change.before.get() {
             return Ok(known.clone());
@@ -221,8 +223,8 @@ impl Subscription {
         }
     }
 
-    /// Takes the news since the last call: the revision through which everything has been looked at, and the
-    /// earliest one since then that concerns the stream.
+    /// Returns the newest revision that the hub has read, and the earliest revision since the last call that
+    /// affects the stream.
     pub fn take(&self) -> Result<(i64, Option<i64>), EngineError> {
         let mut shared = self.hub.shared.lock();
         if let Some(error) = &shared.failed {
@@ -245,7 +247,7 @@ impl Subscription {
         }
     }
 
-    /// A page from the ring; `None` when the store has to be asked.
+    /// Reads a page from the ring. Returns `None` if the page must be read from the store.
     pub fn read(&self, from: i64) -> Option<Page> {
         self.hub.shared.lock().ring.read(from, WATCH_PAGE_BYTES)
     }

@@ -1,6 +1,6 @@
-//! The newest part of history, in memory: what watches that keep up are served from.
+//! The newest history, in memory. Watches that keep up are served from it.
 //!
-//! Invariant: it holds every event of the revisions `from..=head`. What makes room is whole revisions, the
+//! Invariant: the ring holds every event of the revisions `from..=head`. It evicts whole revisions, the
 //! oldest first.
 
 use std::collections::VecDeque;
@@ -17,7 +17,7 @@ pub(super) struct Ring {
 }
 
 impl Ring {
-    /// Holds nothing, and knows of nothing after `head`.
+    /// Returns an empty ring whose next revision follows `head`.
     pub(super) fn new(head: i64, bytes_max: usize) -> Ring {
         Ring { from: head + 1, head, bytes_max, ..Ring::default() }
     }
@@ -41,8 +41,7 @@ impl Ring {
         }
     }
 
-    /// The events from revision `from` on, about `bytes_max` bytes of them; `None` when some of
-    /// them had to make room.
+    /// Returns about `bytes_max` bytes of events from revision `from` on, or `None` if some were evicted.
     pub(super) fn read(&self, from: i64, bytes_max: usize) -> Option<Page> {
         if from < self.from {
             return None;

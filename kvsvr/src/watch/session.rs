@@ -1,4 +1,5 @@
-//! The watches of one stream: where each of them is, and what its client is told next. Pure.
+//! The watches of one stream: the position of each, and the next responses for the client. This module is
+//! pure.
 //!
 //! ```text
 //!                                    seen
@@ -7,10 +8,11 @@
 //!     pages of the store, until       in the future
 //!     `seen` is reached, then live
 //! ```
-//! Invariant: a watch accepts only events at or after its `next`, and `next` moves on with what it is given.
-//! So nothing is delivered twice, whatever pages come; nothing is left out, because a live watch gets every
-//! page in order and one behind asks for the page at its `next`. Progress is told only to live watches, so it
-//! never overtakes an event.
+//!
+//! Invariant: a watch accepts only events at or after its `next`, and `next` advances with every page. So no
+//! event is delivered twice, whichever pages arrive. No event is skipped, because a live watch receives every
+//! page in order and a watch that is behind requests the page at its `next`. Only live watches receive
+//! progress notifications, so a notification never overtakes an event.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,7 +27,7 @@ use crate::wire::mvccpb::event::EventType;
 use crate::wire::mvccpb::{Event, KeyValue};
 use crate::wire::*;
 
-/// Stands for the whole stream, or for a watch that does not come to be.
+/// The watch id of a response about the whole stream, or about a watch that could not be created.
 const NO_WATCH: i64 = -1;
 
 pub(crate) type Before<'l> = &'l mut dyn FnMut(&Change) -> Result<Option<KeyValue>, EngineError>;
@@ -75,14 +77,15 @@ pub(crate) fn refused(revision: i64, reason: &str) -> WatchResponse {
 }
 
 impl Session {
-    /// A stream without watches, when `seen` is the newest revision. Watches that allow it get
-    /// larger responses in parts.
+    /// Returns a session without watches, where `seen` is the newest revision. Responses above
+    /// `response_bytes_max` are fragmented for watches that allow it.
     pub fn new(seen: i64, response_bytes_max: usize) -> Session {
         Session { seen, response_bytes_max, ..Session::default() }
     }
 
-    /// Creates a watch; `newest` is the store's revision now. `span` is the request's, whose bytes the hub shares: the
-    /// caller's budget counts them once. Returns the response, as an error if there is no watch.
+    /// Creates a watch and returns the response for the client, as `Err` if the request is rejected. `newest`
+    /// is the store's current revision. `span` is the request's span; it shares its bytes with the hub, so
+    /// the caller's budget is charged once.
     pub fn create(
         &mut self,
         request: &WatchCreateRequest,
@@ -128,7 +131,7 @@ impl Session {
         self.id_next - 1
     }
 
-    /// Ends a watch; nothing happens when there is none of this id.
+    /// Cancels a watch. Does nothing if there is no watch with this id.
     pub fn cancel(&mut self, id: i64, newest: i64) -> Option<(Span, WatchResponse)> {
         let span = self.remove(id)?;
         Some((span, WatchResponse { canceled: true, ..response(newest, id) }))
@@ -142,13 +145,13 @@ impl Session {
         Some(watch.span)
     }
 
-    /// Nothing that concerns a live watch happened through this revision.
+    /// Advances to `revision`. No event up to it may affect a live watch.
     pub(crate) fn skip_to(&mut self, revision: i64) {
         self.seen = self.seen.max(revision);
     }
 
-    /// Gives the live watches a page that follows what they have seen. After an error the stream has to end: it
-    /// would miss the events of this page.
+    /// Delivers the next page to the live watches. After an error the stream must end, or it would miss the
+    /// events of this page.
     pub fn deliver(&mut self, page: &Page, before: Before<'_>) -> Result<Vec<WatchResponse>, EngineError> {
         let mut wanted: BTreeMap<i64, Vec<Arc<Change>>> = BTreeMap::new();
         for change in page.changes.iter().filter(|change| change.revision() > self.seen) {
@@ -164,8 +167,8 @@ impl Session {
         Ok(responses)
     }
 
-    /// Some of what the live watches have not seen cannot be had as a page any more, from `first`
-    /// on. They have to catch up with `head` from the store.
+    /// Marks the live watches as behind, because the ring has evicted events from `first` on. They catch up
+    /// with `head` from the store.
     pub(crate) fn fall_behind(&mut self, first: i64, head: i64) {
         for (id, watch) in &mut self.watches {
             if self.behind.contains(id) {
@@ -180,7 +183,8 @@ impl Session {
         self.skip_to(head);
     }
 
-    /// The revision from which a page of the store is wanted: that of the watch farthest behind.
+    /// Returns the revision at which the next page from the store must start: the position of the watch that
+    /// is farthest behind.
     pub(crate) fn behind_from(&self) -> Option<i64> {
         self.behind.iter().map(|id| self.watches[id].next).min()
     }
@@ -256,23 +260,24 @@ impl Session {
         Ok(())
     }
 
-    /// Notes that the client asks how far the stream is, when the store is at `newest`. One answer will do for
-    /// all questions that it reaches. Later ones do not put it off: a client that asks all the time would
-    /// never have one while others write.
+    /// Records a progress request that arrived at revision `newest`. One notification answers all requests up
+    /// to its revision. Later requests do not postpone it; otherwise a client that asks constantly would
+    /// never get one while others write.
     pub(crate) fn ask_progress(&mut self, newest: i64) {
         let first = self.progress_asked.map_or(newest, |(first, _)| first);
         self.progress_asked = Some((first, newest));
     }
 
-    /// The revision that the live watches have to see before the next question can be answered.
-    /// `None` if nothing is asked, or only watches that are behind delay the answer.
+    /// Returns the revision that the live watches must reach before a progress request can be answered.
+    /// Returns `None` if there is no request, or if only watches that are behind delay it.
     pub(crate) fn progress_due(&self) -> Option<i64> {
         let (asked, _) = self.progress_asked?;
         let due = self.watches.values().map(|watch| watch.begins.max(watch.next - 1)).fold(asked, i64::max);
         (due > self.seen).then_some(due)
     }
 
-    /// An answer, once every watch of the stream has been given everything through there.
+    /// Returns a requested progress notification, once every watch of the stream has received all events up
+    /// to its revision.
     pub fn progress(&mut self) -> Option<WatchResponse> {
         let (first, last) = self.progress_asked?;
         let everywhere = self.behind.is_empty() && self.watches.values().all(|watch| watch.begun(self.seen));
@@ -283,7 +288,8 @@ impl Session {
         Some(response(self.seen, NO_WATCH))
     }
 
-    /// A progress interval has passed: tells the watches that wished it and heard nothing since.
+    /// Returns periodic progress notifications for the watches that requested them and received nothing in
+    /// the last interval.
     pub(crate) fn tick(&mut self) -> Vec<WatchResponse> {
         let mut responses = Vec::new();
         let seen = self.seen;

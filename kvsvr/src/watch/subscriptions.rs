@@ -1,25 +1,27 @@
-//! Watches by the keys that they watch. Nearly all watch keys and prefixes, which are found by a few looks,
-//! whatever their number: one for the key, and one for each length that some prefix has. Other ranges are
-//! looked at one by one.
+//! An index from keys to the watches that cover them.
 //!
-//! Invariant: an id is found for a key exactly when it was added with a span that holds the key. A span holds
-//! at least one possible key.
+//! Nearly all watches cover one key or a prefix. Finding those takes one lookup for the key and one for each
+//! distinct prefix length, however many watches there are. Other ranges are checked one by one.
+//!
+//! Invariant: an id is found for a key exactly if it was added with a span that contains the key. A span
+//! contains at least one possible key.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
+/// The keys that a watch covers.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Span {
     One(Bytes),
-    /// Those that begin so.
+    /// The keys with this prefix.
     Prefix(Bytes),
     /// From a key on, up to an end if there is one.
     Range(Bytes, Option<Bytes>),
 }
 
 impl Span {
-    /// etcd's reading of a watch's key and range end; `None` when the range holds no key.
+    /// Interprets a watch's key and range end as etcd does. Returns `None` if the range is empty.
     pub(crate) fn of_watch(key: &Bytes, range_end: &Bytes) -> Option<Span> {
         // The empty key is no key; the least one is a zero byte. Copied, because a slice would keep
         // the whole message that it came in.

@@ -1,5 +1,5 @@
-//! A stream's session against plain history: whatever pages come when, and whichever watch falls behind,
-//! each watch must be told exactly the events it asked for, once, in order.
+//! Tests a stream's session against a plain list of events. Each watch must receive exactly the events that
+//! it asked for, once and in order, whichever pages arrive and whichever watch falls behind.
 
 use std::collections::BTreeMap;
 

@@ -1,6 +1,6 @@
-//! The Auth service, and what it changes for everybody.
+//! Tests the Auth service, and how authentication affects the other services.
 //!
-//! Not here: what etcd's command line shows of users and roles. `tests/etcd_compare.rs` compares that with etcd.
+//! Not here: what etcdctl shows of users and roles. `tests/etcd_compare.rs` compares that with etcd.
 
 use std::fmt::Debug;
 

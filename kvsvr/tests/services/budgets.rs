@@ -1,7 +1,7 @@
-//! Callers who want more than their share of a node's memory: they are told so, and others are served.
-//! And calls that gRPC libraries do not make, or end by themselves before the server does.
+//! Tests that a caller who wants more than its share of a node's memory is rejected while others are served.
+//! Also tests calls that gRPC libraries never make, or that they end before the server does.
 //!
-//! The members' ports keep 64 MiB and take 4,096 calls here, half of that for one address.
+//! Each port has a budget of 64 MiB and 4,096 calls here. One address may use half of it.
 
 use futures_util::future::join_all;
 use http_body_util::BodyExt;
@@ -30,11 +30,11 @@ const WINDOW_BYTES: u32 = 65_535;
 /// Length of a key or value that makes few of them enough.
 const LARGE: usize = 100_000;
 /// Call that reads all below `big/`.
-const RANGE: Call = Call { path: "/etcdserverpb.KV/Range", message: "\n\x04big/\x12\x04big0" };
+const RANGE: RawCall = RawCall { path: "/etcdserverpb.KV/Range", message: "\n\x04big/\x12\x04big0" };
 
 /// A gRPC method and an encoded request for it.
 #[derive(Clone, Copy, Debug)]
-struct Call {
+struct RawCall {
     path: &'static str,
     message: &'static str,
 }
@@ -66,7 +66,11 @@ async fn post(
 }
 
 /// Asks for the 12 MB below `big/` in one of these ways. Returns the answer, and true if it is none.
-async fn ask_and_pause(trio: &Trio, own: &str, Call { path, message }: Call) -> (Response<Incoming>, bool) {
+async fn ask_and_pause(
+    trio: &Trio,
+    own: &str,
+    RawCall { path, message }: RawCall,
+) -> (Response<Incoming>, bool) {
     let answer = post(trio, own, path, &[("content-type", "application/grpc")], message).await;
     let refused = answer.headers().contains_key("grpc-status");
     (answer, refused)
@@ -120,7 +124,7 @@ async fn snapshots_that_nobody_reads_leave_threads_to_others_and_one_that_is_rea
 async fn answers_that_nobody_reads_take_no_more_than_their_callers_share() {
     let (trio, _channel) = trio_with_much().await;
     // The same range, and a put of x: what a command answers is made whole.
-    let txn = Call {
+    let txn = RawCall {
         path: "/etcdserverpb.KV/Txn",
         message: "\x12\x0e\n\x0c\n\x04big/\x12\x04big0\x12\x05\x12\x03\n\x01x",
     };
@@ -180,7 +184,7 @@ async fn a_range_is_read_as_its_reader_takes_it_and_shows_the_revision_at_which_
     let (message, status) = read_on(late).await;
     assert_eq!(status, (Code::OutOfRange as i32).to_string());
     assert!(message.len() < 4_000_000, "{} bytes were made for a reader who took none", message.len());
-    // Tonic 0.14.11 drops the status of a call that ends inside a message (findings/tonic-status-inside-message.sh).
+    // A tonic 0.14.11 client reports INTERNAL instead of the status of a call that ends inside a message.
     assert_eq!(paused.message().await.expect_err("it is not whole").code(), Code::Internal);
 }
 

@@ -1,4 +1,4 @@
-//! The etcd services as a client meets them: over gRPC on loopback, at the leader and at followers.
+//! Tests the etcd services over gRPC on loopback, at the leader and at followers.
 #![cfg(feature = "server")]
 
 mod auth;

@@ -1,4 +1,4 @@
-//! Forwarding over loopback: to a leader, to one whose streams break, and to nobody.
+//! Tests forwarding over loopback: to a leader, to a leader whose streams break, and to a node that is down.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 

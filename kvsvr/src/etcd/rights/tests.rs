@@ -1,4 +1,5 @@
-//! Every method that the etcd port serves has a row, and callers without the right are refused.
+//! Tests that every method of the etcd port is in the rights table, and that callers without the right are
+//! rejected.
 
 use std::collections::BTreeSet;
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! The Watch service over one member in memory: everything but the network and the other members.
+//! Tests the Watch service over one member in memory, without a network or other members.
 
 use replica::member::Member;
 use replica::testing::{Local, LocalMachine};

@@ -1,4 +1,5 @@
-//! The lessor against a list of deadlines: every lease is due at its own, neither before nor after.
+//! Tests the lessor against a list of deadlines: every lease is due at its deadline, neither before nor
+//! after.
 
 use std::collections::BTreeMap;
 

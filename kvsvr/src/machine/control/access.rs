@@ -1,15 +1,15 @@
-//! Authorization: refuses what an author may not do.
+//! Authorization: rejects requests that their author may not make.
 //!
-//! Invariant: decided on the state that the request meets: by the machine when a command is applied, on the
-//! same view when something is read. An author whose user was looked up before the last change of users or
-//! roles is refused, and comes back with a newer look. While authentication is not enabled everybody may do
-//! everything.
+//! Invariant: permissions are checked on the same state as the request uses. The machine checks a command
+//! when it applies it, and a read is checked on the view that it reads. If users or roles have changed since
+//! the author was looked up, the request is rejected and the client retries. While authentication is
+//! disabled, everything is allowed.
 
 use super::auth::{self, is_root};
 use super::*;
 use crate::wire::authpb::permission::Type;
 
-/// An author against a state.
+/// An author's permissions in one state of the store.
 pub struct Access<'v> {
     pub(crate) view: &'v dyn View,
     pub(crate) author: &'v Author,
@@ -18,7 +18,7 @@ pub struct Access<'v> {
 }
 
 impl<'v> Access<'v> {
-    /// Looks up whether the author counts at all.
+    /// Returns the author's permissions in `view`.
     pub fn of(view: &'v dyn View, author: &'v Author) -> Result<Self, EngineError> {
         Access::through(Gate::read(view)?, view, author)
     }
@@ -40,7 +40,7 @@ impl<'v> Access<'v> {
         Ok(())
     }
 
-    /// Refuses an author who may not do everything.
+    /// Rejects an author who does not have the root role.
     pub(crate) fn check_admin(&self) -> Result<(), Fault> {
         if !self.enabled {
             return Ok(());
@@ -54,7 +54,7 @@ impl<'v> Access<'v> {
         if !self.enabled {
             return Ok(());
         }
-        // In etcd's order: who, how new, and only then what.
+        // The checks are in etcd's order: the user, the auth revision, then the permission.
         if self.author.auth_revision == 0 {
             return Err(Refusal::UserEmpty.into());
         }
@@ -81,7 +81,7 @@ impl<'v> Access<'v> {
 
     fn check_put(&self, request: &PutRequest) -> Result<(), Fault> {
         self.check(Type::Write, &request.key, &Bytes::new())?;
-        // Who may not end a lease may not add to it either.
+        // A caller who may not revoke a lease may not attach keys to it.
         self.check_lease(request.lease, Type::Write)?;
         if request.prev_kv { self.check_read(&request.key, &Bytes::new()) } else { Ok(()) }
     }
@@ -91,7 +91,7 @@ impl<'v> Access<'v> {
         if request.prev_kv { self.check_read(&request.key, &request.range_end) } else { Ok(()) }
     }
 
-    /// Refuses a transaction if the author may not do all that it names, whichever branch is taken.
+    /// Rejects a transaction unless the author may perform the operations of both branches.
     pub(crate) fn check_txn(&self, request: &TxnRequest) -> Result<(), Fault> {
         for compare in &request.compare {
             self.check_read(&compare.key, &compare.range_end)?;
@@ -108,7 +108,7 @@ impl<'v> Access<'v> {
         Ok(())
     }
 
-    /// Refuses an author who may not do this to all keys of a lease.
+    /// Rejects an author who lacks this permission for any key of the lease.
     pub(crate) fn check_lease(&self, id: i64, wish: Type) -> Result<(), Fault> {
         self.check_known()?;
         if !self.enabled || id == 0 || self.check_admin().is_ok() {
@@ -132,14 +132,14 @@ impl<'v> Access<'v> {
             Command::LeaseRevoke(request) => self.check_lease(request.id, Type::Write),
             Command::Alarm(request) if request.action == AlarmAction::Get as i32 => self.check_known(),
             Command::Alarm(_) | Command::Auth(_) | Command::Execute(_) => self.check_admin(),
-            // Ports check who compacts, as etcd's do: logs of earlier builds hold compactions by
-            // anybody, which every member has to apply alike. Members end leases and sweep by themselves.
+            // As in etcd, the port checks who may compact. Existing logs may hold compactions by any user,
+            // and every member must apply them alike. Members expire leases and sweep without an author.
             Command::Compact(_) | Command::LeaseExpire(_) | Command::Sweep(_) => Ok(()),
         }
     }
 }
 
-/// The end of a range, after its last key; `None` when it has none.
+/// Returns the exclusive end of a range, or `None` if it is unbounded.
 fn end_of(key: &[u8], range_end: &[u8]) -> Option<Bytes> {
     match range_end {
         [] => Some([key, &[0]].concat().into()),

@@ -1,11 +1,12 @@
-//! Alarms that members have raised, and what they forbid.
+//! The alarms that members have raised, and the requests that they block.
 //!
 //! ```text
 //!   key                      value
 //!   'q' member u64 kind u8   1       one raised alarm
 //! ```
-//! Invariant: the gate says which kinds are raised at all. While space is short nothing that needs space is
-//! taken. While the data is known to differ between members nothing is answered.
+//!
+//! Invariant: the flags in `Gate` show which kinds of alarm are raised. NOSPACE rejects every command that
+//! needs space. CORRUPT, which means that members' data differs, rejects every read and write of keys.
 
 use super::*;
 
@@ -34,12 +35,12 @@ pub(super) fn alarm(txn: &mut Txn<'_>, request: &AlarmRequest) -> Result<AlarmRe
     Ok(AlarmResponse { header: header(revision(txn)?), alarms })
 }
 
-/// The raised alarms of a kind; of all kinds for `None`.
+/// Returns the raised alarms of one kind, or of all kinds for `AlarmType::None`.
 pub fn list(view: &dyn View, kind: AlarmType) -> Result<Vec<AlarmMember>, EngineError> {
     let mut alarms = Vec::new();
     for key in suffixes(view, b"q")? {
         let Some((member, [kind])) = key.split_first_chunk::<8>() else {
-            return Err(EngineError::Corrupt("an alarm's key cannot be read".to_owned()));
+            return Err(EngineError::Corrupt("the key of an alarm record cannot be decoded".to_owned()));
         };
         alarms.push(AlarmMember { member_id: u64::from_be_bytes(*member), alarm: i32::from(*kind) });
     }

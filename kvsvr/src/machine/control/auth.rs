@@ -1,4 +1,4 @@
-//! Users, roles and whether they count.
+//! The auth store: users, roles, and whether authentication is enabled.
 //!
 //! ```text
 //!   key           value
@@ -6,8 +6,9 @@
 //!   'uu' user     1 | StoredUser     the password's hash, roles
 //!   'ur' role     1 | StoredRole     permissions
 //! ```
-//! Invariant: every change raises the revision by one; a change that is refused changes nothing.
-//! Passwords never come here, only their hashes.
+//!
+//! Invariant: every change of a user or role raises the auth revision by one. A rejected change writes
+//! nothing. Passwords never reach this module, only their hashes.
 
 use super::*;
 use crate::wire::native::auth_change::Change;
@@ -49,15 +50,14 @@ pub fn role(view: &dyn View, name: &str) -> Result<Option<StoredRole>, EngineErr
 pub(crate) fn names(view: &dyn View, prefix: &[u8]) -> Result<Vec<String>, EngineError> {
     let names = suffixes(view, prefix)?.into_iter().map(|name| String::from_utf8(name.into()));
     let names: Result<Vec<String>, _> = names.collect();
-    names.map_err(|_| EngineError::Corrupt("a name in the auth store is no text".to_owned()))
+    names.map_err(|_| EngineError::Corrupt("a name in the auth store is not valid UTF-8".to_owned()))
 }
 
 pub(crate) fn is_root(user: &StoredUser) -> bool {
     user.roles.iter().any(|role| role == ROOT)
 }
 
-/// Checks what needs no store: that the kind of the change is known, and that passwords were replaced
-/// by their hashes.
+/// Checks, without the store, that the kind of change is known and that passwords were replaced by hashes.
 pub(super) fn check(change: &AuthChange) -> Result<(), Refusal> {
     let sound = match &change.change {
         Some(Change::UserAdd(request)) => request.password.is_empty(),
@@ -77,7 +77,7 @@ pub(super) fn change(txn: &mut Txn<'_>, change: &AuthChange) -> Result<(), Fault
     match &change.change {
         Some(Change::Enable(enable)) => return enable_auth(txn, meta, enable.token_key.clone()),
         Some(Change::Disable(_)) if !meta.enabled => return Ok(()),
-        // Tokens end here: the next key is another one.
+        // This invalidates all tokens, because enabling authentication again generates a new key.
         Some(Change::Disable(_)) => {
             txn.put(META_KEY, codec::store(&StoredAuth { revision: next, ..StoredAuth::default() }));
             return Ok(Gate::set(txn, Gate::AUTH, false)?);

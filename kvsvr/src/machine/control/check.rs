@@ -1,7 +1,7 @@
-//! What a control request must satisfy before it is looked at against the store.
+//! Checks of a control request that need no store.
 //!
-//! Invariant: pure and the same as etcd's checks before consensus, in the same order, so that a request with
-//! two faults is refused for the same one.
+//! Invariant: the checks are pure, and they are those that etcd makes before consensus, in the same order. A
+//! request with two faults is therefore rejected for the same fault as in etcd.
 
 use std::collections::BTreeSet;
 
@@ -43,8 +43,8 @@ pub fn txn(request: &TxnRequest) -> Result<(), Refusal> {
     intervals(&request.failure).map(drop)
 }
 
-// The budget of a nested transaction is what its parent's longest list left over. Too many levels are
-// too many operations: so etcd says, too, at the levels that it refuses.
+// A nested transaction may use the operations that its parent's longest list left over. Nesting that is too
+// deep is reported as too many operations, as etcd does.
 fn txn_shape(request: &TxnRequest, ops_max: usize, depth_max: usize) -> Result<(), Refusal> {
     let ops = request.compare.len().max(request.success.len()).max(request.failure.len());
     if ops > ops_max {
@@ -148,9 +148,9 @@ pub fn is_read_only(request: &TxnRequest) -> bool {
     request.success.iter().chain(&request.failure).all(|op| matches!(op.request, Some(Op::RequestRange(_))))
 }
 
-/// Returns true if any member may answer: it reads something, and only as serializable.
-/// A transaction of comparisons alone is not: etcd answers it from any member, but then a
-/// comparison may hold that held only in the past.
+/// Returns true if a transaction needs no read barrier: it has operations, and all are serializable reads. A
+/// transaction with only comparisons does need one. etcd answers it from any member, where a comparison may
+/// hold on stale data.
 pub(crate) fn is_serializable(request: &TxnRequest) -> bool {
     let mut ops = request.success.iter().chain(&request.failure).peekable();
     ops.peek().is_some()

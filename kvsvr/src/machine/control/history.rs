@@ -1,19 +1,22 @@
-//! What becomes of history: it is compacted, and digested to compare members.
+//! Compacts history, and hashes it so that members can be compared.
 //!
-//! Compaction has two steps: at once the old revisions can no longer be read; the space is given back little
-//! by little, a few events with each later command.
+//! Compaction has two steps. Old revisions become unreadable at once. A sweep then frees their space
+//! gradually, a few events with each later command.
 //!
 //! ```text
 //!   events:  2 put a | 3 put a | 4 del a | 5 put b | 6 put b       compact at 5
 //!            gone      gone      gone      stays     stays         (3 supersedes 2, 4 supersedes 3,
 //!            ^-------- sweep visits each event <= 5 once --------^  and an old tombstone is nothing)
 //! ```
-//! Visiting an event removes the version of its key just before it, for nobody may read that any more; a
-//! tombstone goes as well. So one pass in history order suffices, and a later compaction goes on where this
-//! one ended. The compacted revision itself stays whole until then: a watch may still begin there.
 //!
-//! Invariant: what a read or a watch at or above the compacted revision can see is never removed. A digest
-//! is the same on every member that has compacted at the same revision, however far each has swept.
+//! When the sweep visits an event, it removes the previous version of the event's key, which is no longer
+//! readable. It also removes tombstones. One pass in history order is therefore enough, and a later
+//! compaction continues where this one stopped. The compacted revision itself stays complete until then,
+//! because a watch may still start there. A record is swept as a whole, so a command may sweep up to 63
+//! deletes more than its share.
+//!
+//! Invariant: the sweep never removes anything that a read or watch at or above the compacted revision can
+//! see. Members that have compacted at the same revision have the same `hash_kv`, however far each has swept.
 
 use std::ops::ControlFlow;
 
@@ -36,7 +39,7 @@ pub(super) fn compact(txn: &mut Txn<'_>, revision: i64) -> Result<(), Fault> {
     Ok(())
 }
 
-/// Visits at most `events_max` events that are owed. Returns true if none is owed any more.
+/// Sweeps about `events_max` compacted events. Returns true if none are left.
 pub(super) fn sweep(txn: &mut Txn<'_>, events_max: usize) -> Result<bool, EngineError> {
     let meta = read_meta(txn)?;
     let compacted = meta.compacted.max(0);
@@ -74,7 +77,7 @@ fn visited(revision: i64) -> Place {
     Place { revision, sub: u32::MAX }
 }
 
-/// Visits the events that are stored at `place`. Returns the bytes that were given back.
+/// Visits the events that are stored at `place`. Returns the bytes freed.
 fn visit(txn: &mut Txn<'_>, place: Place, events: &[Event], compacted: i64) -> Result<u64, EngineError> {
     let mut freed = 0;
     for (sub, event) in (place.sub..).zip(events) {
@@ -105,8 +108,8 @@ fn forget(txn: &mut Txn<'_>, key: Bytes) -> Result<u64, EngineError> {
     Ok(freed as u64)
 }
 
-/// Digests what can be read at `revision` and below; 0 is now. It is not etcd's digest, which covers its own
-/// format.
+/// Hashes everything that is readable at `revision` and below; 0 means the current revision. The result
+/// differs from etcd's hash, which covers etcd's own storage format.
 ///
 /// ```text
 ///   of a key's history up to revision R, compacted at C:
@@ -145,7 +148,7 @@ pub fn hash_kv(view: &dyn View, revision: i64) -> Result<HashKvResponse, Fault> 
     })
 }
 
-/// Digests everything the group stores.
+/// Hashes everything that the group stores.
 pub(crate) fn hash_all(view: &dyn View) -> Result<HashResponse, EngineError> {
     let mut digest = blake3::Hasher::new();
     scan(view, &[], &[], |key, value| {

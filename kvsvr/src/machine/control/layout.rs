@@ -1,4 +1,4 @@
-//! How the control group lies in its key space. All numbers big-endian.
+//! The stored layout of the control group. All numbers are big-endian.
 //!
 //! ```text
 //!   key                                   value
@@ -9,11 +9,23 @@
 //!   'r' revision i64 sub u32              0 | create i64 | version i64 | lease i64 | key length u32 | key | value...
 //!                                         1 | (key length u32 | key)...     deleted one after another from here on
 //! ```
-//! `k` is the present, `r` every write until compaction, in order; `v` leads from a key to those of its writes
-//! in `r` that are not in `k` (docs/adr/0020, 0053). Escaping (00 becomes 00 ff, end is 00 01) makes `v` sort by
-//! key first. The format is that of the record 'm'.
 //!
-//! Invariant: what is written reads back; anything else is [`EngineError::Corrupt`], but for earlier formats.
+//! `k` holds the live pairs. `r` holds every write in order, until it is compacted. `v` is an index from a
+//! key to its superseded writes in `r`. Escaping (00 becomes 00 ff, and the key ends with 00 01) makes `v`
+//! sort by key first. The first byte of `m` is the format of the whole layout.
+//!
+//! Searches in the engine dominate the cost of a write, so the layout writes few records. A live pair stores
+//! its own place in history, so a new key needs only `k` and `r`; `v` is written when the pair is replaced or
+//! deleted. A delete is noted in that `v` record, and consecutive deletes share one `r` record. A read at an
+//! old revision checks the live pair and then the index. A range at an old revision merges both and holds its
+//! keys in memory.
+//!
+//! Rejected: finding the live pair through the index makes every read a scan. Chaining each event to the
+//! previous one makes an old read walk a key's whole history. One record for a deleted range makes old reads
+//! check every such range.
+//!
+//! Invariant: every record decodes to what was written. Any other bytes are [`EngineError::Corrupt`], except
+//! that an earlier format is reported as such.
 
 use bytes::{Buf, BufMut, Bytes};
 use replica::engine::EngineError;
@@ -27,10 +39,11 @@ const LATEST_HEAD_BYTES: usize = 36;
 const PUT_HEAD_BYTES: usize = 28;
 const PUT: u8 = 0;
 const DELETES: u8 = 1;
-/// Most keys that one event deletes: a record for each would cost most of a large delete.
+/// Maximum deletes in one event record. With one record per key, these records would dominate the cost of a
+/// large delete.
 pub(crate) const DELETES_PER_EVENT: usize = 64;
-/// Longest key whose delete shares an event. A record has to fit a message to another member, and keys may be as
-/// long as a request.
+/// Longest key whose delete may share an event record. A record must fit in a message to another member, and
+/// a key may be as long as a request.
 pub(crate) const SHARING_KEY_BYTES_MAX: usize = 4 * 1024;
 const PLACE_BYTES: usize = 12;
 /// Follows a zero of an escaped key.
@@ -63,7 +76,7 @@ impl Place {
 
     fn decode(mut bytes: &[u8]) -> Result<Place, EngineError> {
         if bytes.len() != PLACE_BYTES {
-            return Err(corrupt("a place in history is 12 bytes"));
+            return Err(corrupt("a position in history is not 12 bytes long"));
         }
         Ok(Place { revision: bytes.get_i64(), sub: bytes.get_u32() })
     }
@@ -97,13 +110,13 @@ impl Meta {
         match (bytes.first().copied(), bytes.len()) {
             (Some(FORMAT), 37) => bytes.advance(1),
             (Some(found @ ..FORMAT), _) => {
-                // Nothing is damaged: for that, operators are told to replace the disk.
+                // This is not reported as corruption, because operators would then replace the disk.
                 return Err(EngineError::Failed(format!(
-                    "the store was written in format {found}, this version reads {FORMAT}: go on with the version \
-                     that wrote it, or copy the keys into a new cluster"
+                    "the store was written in format {found}, but this version reads format {FORMAT}; \
+                     run the version that wrote it, or copy the keys into a new cluster"
                 )));
             }
-            _ => return Err(corrupt("the store's meta record has another size or format")),
+            _ => return Err(corrupt("the store's meta record has the wrong size or format")),
         }
         Ok(Meta {
             revision: bytes.get_i64(),
@@ -136,7 +149,8 @@ pub(crate) fn latest_key(key: &[u8]) -> Bytes {
     [&b"k"[..], key].concat().into()
 }
 
-/// The stored form of a live pair, the `sub`th write at its revision. Its key is the key it is stored under.
+/// Encodes a live pair that is write number `sub` of its revision. The pair's key is not encoded, because it
+/// is part of the stored key.
 pub(crate) fn encode_latest(pair: &KeyValue, sub: u32) -> Bytes {
     assert!(pair.create_revision <= pair.mod_revision, "a key is created before it is written again");
     assert!(pair.version > 0, "a live key has been written");
@@ -144,16 +158,18 @@ pub(crate) fn encode_latest(pair: &KeyValue, sub: u32) -> Bytes {
     [numbers.as_flattened(), &sub.to_be_bytes(), &pair.value].concat().into()
 }
 
-/// Reads a live pair back. `value_from` is given the length of the head, and returns what is wanted of the value
-/// behind it.
+/// Decodes a live pair. `value_from` receives the offset of the value and returns as much of it as the caller
+/// needs.
 pub(crate) fn decode_latest(
     stored_key: &[u8],
     stored: &[u8],
     value_from: impl FnOnce(usize) -> Bytes,
 ) -> Result<Latest, EngineError> {
-    let key = stored_key.strip_prefix(b"k").ok_or_else(|| corrupt("a present record has another prefix"))?;
+    let key = stored_key
+        .strip_prefix(b"k")
+        .ok_or_else(|| corrupt("the record of a live key has the wrong prefix"))?;
     if stored.len() < LATEST_HEAD_BYTES {
-        return Err(corrupt("a present record is too short"));
+        return Err(corrupt("the record of a live key is too short"));
     }
     let mut head = stored;
     let pair = KeyValue {
@@ -200,7 +216,7 @@ pub(crate) fn decode_version_key(stored_key: &[u8]) -> Result<(Bytes, Place), En
     Ok((key.into(), Place::decode(place)?))
 }
 
-/// The stored form of a version: the place where it was deleted, if it was.
+/// Encodes an index record: the place of the delete, if the version was deleted.
 pub(crate) fn encode_version(deleted: Option<Place>) -> Bytes {
     deleted.map_or(Bytes::new(), |place| place.append_to(Vec::with_capacity(PLACE_BYTES)))
 }
@@ -223,17 +239,17 @@ pub(crate) fn event_key(place: Place) -> Bytes {
 }
 
 pub(crate) fn decode_event_key(stored_key: &[u8]) -> Result<Place, EngineError> {
-    let place = stored_key.strip_prefix(b"r").ok_or_else(|| corrupt("an event key has another prefix"))?;
+    let place = stored_key.strip_prefix(b"r").ok_or_else(|| corrupt("an event key has the wrong prefix"))?;
     Place::decode(place)
 }
 
-/// The stored form of a put. Its mod revision is that of the key it is stored under.
+/// Encodes a put event. Its mod revision is part of the stored key.
 pub(crate) fn encode_put(pair: &KeyValue) -> Bytes {
     let numbers = [pair.create_revision, pair.version, pair.lease].map(i64::to_be_bytes);
     [&[PUT][..], numbers.as_flattened(), &length(&pair.key), &pair.key, &pair.value].concat().into()
 }
 
-/// The stored form of deletes that follow one another at one revision.
+/// Encodes consecutive deletes of one revision.
 pub(crate) fn encode_deletes<'k>(keys: impl Iterator<Item = &'k Bytes>) -> Bytes {
     let mut stored = vec![DELETES];
     for key in keys {

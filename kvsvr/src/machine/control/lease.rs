@@ -1,18 +1,20 @@
-//! Leases as the log knows them: those granted, and the keys that hang on them.
+//! The replicated state of leases: which leases exist, and which keys are attached to them.
 //!
 //! ```text
 //!   key                     value
-//!   'l' id i64              1 | ttl seconds i64 | grant u64      a lease that is in force
-//!   'a' id i64 key          1                                    a key that hangs on it
+//!   'l' id i64              1 | ttl seconds i64 | grant u64      a live lease
+//!   'a' id i64 key          1                                    a key that is attached to it
 //!   's' grant u64           1 | id i64                           the same leases in the order of granting
 //!   'n'                     1 | grant u64                        the number of the last grant
 //! ```
-//! Ids may be used again after a lease has ended; the number of the grant tells the two apart.
 //!
-//! Invariant: a live key's lease is in force, and has that key in its list; nothing else is in it.
-//! A lease ends in one command, which deletes its keys at one revision.
+//! An id may be reused after its lease has ended. The grant number distinguishes the two leases.
 //!
-//! Not here: time. The leader decides when a lease ends ([`crate::lease`]), and that counts only in its term.
+//! Invariant: if a live key has a lease, that lease exists and lists the key. A lease lists no other keys.
+//! One command ends a lease and deletes its keys at one revision.
+//!
+//! Not here: time. The leader decides when a lease expires ([`crate::lease`]), and its decision applies only
+//! in its own term.
 
 use bytes::Buf;
 use replica::machine::RANGE_KEYS_MIN;
@@ -43,14 +45,14 @@ fn attachment_key(id: i64, key: &[u8]) -> Bytes {
     [&b"a"[..], &id.to_be_bytes(), key].concat().into()
 }
 
-/// A record is its format and numbers.
+/// Encodes a record: the format byte, then the numbers.
 fn encode<const N: usize>(numbers: [u64; N]) -> Bytes {
     [&[FORMAT][..], numbers.map(u64::to_be_bytes).as_flattened()].concat().into()
 }
 
 fn decode<const N: usize>(mut bytes: &[u8]) -> Result<[u64; N], EngineError> {
     if bytes.len() != 1 + 8 * N || bytes.get_u8() != FORMAT {
-        return Err(EngineError::Corrupt("a record about leases has another size or format".to_owned()));
+        return Err(EngineError::Corrupt("a lease record has the wrong size or format".to_owned()));
     }
     Ok(std::array::from_fn(|_| bytes.get_u64()))
 }
@@ -61,12 +63,12 @@ pub fn get(view: &dyn View, id: i64) -> Result<Option<Lease>, EngineError> {
     Ok(Some(Lease { ttl_s: ttl_s as i64, grant }))
 }
 
-/// The number of the last grant; 0 when there was none.
+/// Returns the number of the last grant, or 0 if there was none.
 pub(crate) fn last_grant(view: &dyn View) -> Result<u64, EngineError> {
     view.get(LAST_GRANT_KEY)?.map_or(Ok(0), |bytes| decode(&bytes).map(|[grant]| grant))
 }
 
-/// The leases in force that were granted after this grant, in that order.
+/// Returns the live leases that were granted after this grant, in grant order.
 pub(crate) fn granted_after(view: &dyn View, grant: u64) -> Result<Vec<(i64, Lease)>, EngineError> {
     let mut ids = Vec::new();
     let from = grant_key(grant.saturating_add(1));
@@ -78,7 +80,7 @@ pub(crate) fn granted_after(view: &dyn View, grant: u64) -> Result<Vec<(i64, Lea
     let mut leases = Vec::with_capacity(ids.len());
     for id in ids {
         let lease = get(view, id)?.ok_or_else(|| {
-            EngineError::Corrupt(format!("lease {id:x} stands in the order of granting and is not in force"))
+            EngineError::Corrupt(format!("lease {id:x} is in the grant index but has no record"))
         })?;
         leases.push((id, lease));
     }
@@ -89,7 +91,7 @@ pub fn keys(view: &dyn View, id: i64) -> Result<Vec<Bytes>, EngineError> {
     suffixes(view, &attachment_key(id, &[]))
 }
 
-/// Notes that the live key hangs on lease `to` from now on, no longer on lease `from`; 0 is none.
+/// Moves a live key from lease `from` to lease `to`; 0 means no lease.
 pub(super) fn rehang(txn: &mut Txn<'_>, key: &[u8], from: i64, to: i64) {
     if from == to {
         return;
@@ -138,8 +140,7 @@ pub(super) fn revoke(txn: &mut Txn<'_>, id: i64) -> Result<LeaseRevokeResponse, 
     Ok(LeaseRevokeResponse { header: header(revision) })
 }
 
-/// Ends a lease because its time is up, unless that was decided in another term or about an
-/// earlier lease of the same id.
+/// Expires a lease, unless the decision was made in another term or about an earlier lease with the same id.
 pub(super) fn expire(txn: &mut Txn<'_>, at: At, expire: &LeaseExpire) -> Result<LeaseExpired, EngineError> {
     let lease = match get(txn, expire.id)? {
         Some(lease) if lease.grant == expire.grant => lease,

@@ -1,8 +1,8 @@
-//! The multi-version store: reads at any kept revision, and writes of a session that all carry one new
-//! revision.
+//! The multi-version store. It reads at any revision that is not compacted. All writes of a session share one
+//! new revision.
 //!
-//! Invariant: `k`, `v` and `r` (see `layout`) say the same. A session without writes changes nothing, not
-//! even the revision.
+//! Invariant: the records `k`, `v` and `r` (see `layout`) agree. A session without writes changes nothing,
+//! not even the revision.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -39,7 +39,7 @@ pub(super) enum Span<'k> {
 }
 
 impl<'k> Span<'k> {
-    /// etcd's reading of key and range end.
+    /// Interprets a key and range end as etcd does.
     pub(super) fn new(key: &'k [u8], range_end: &'k [u8]) -> Span<'k> {
         match range_end {
             [] => Span::One(key),
@@ -49,12 +49,11 @@ impl<'k> Span<'k> {
     }
 }
 
-/// Decides for each pair of an answer, by its bytes, whether it may be kept. Pairs are left out
-/// once it says no, and the caller discards the answer.
+/// A callback that receives the size of each pair of a response and decides whether the pair fits. Once it
+/// returns false, pairs are left out and the caller discards the response.
 pub type Fits<'r> = dyn Fn(usize) -> bool + 'r;
 
-/// Looks at each pair of a range before it is kept: takes out of it what is not wanted, and decides
-/// whether the pair is.
+/// A callback that strips unwanted fields from each pair of a range and decides whether to keep the pair.
 pub(super) type Trim<'r> = dyn FnMut(&mut KeyValue) -> bool + 'r;
 
 /// Pairs of a span, and how many there are when a limit cut them off.
@@ -76,7 +75,7 @@ impl<'s, 'b> Mvcc<'s, 'b> {
         Ok(Mvcc::new(read_meta(view)?, Access::Read(view)))
     }
 
-    /// A session that may write. End it with `finish`.
+    /// Starts a session that may write. End it with `finish`.
     pub(super) fn writing(txn: &'s mut Txn<'b>) -> Result<Mvcc<'s, 'b>, EngineError> {
         Ok(Mvcc::new(read_meta(txn)?, Access::Write(txn)))
     }
@@ -121,7 +120,7 @@ impl<'s, 'b> Mvcc<'s, 'b> {
         }
     }
 
-    /// The revision this session reads at: its own once it has written.
+    /// Returns the revision at which this session reads. After a write, that is the new revision.
     pub(super) fn revision(&self) -> i64 {
         self.meta.revision + i64::from(self.changes > 0)
     }
@@ -140,7 +139,7 @@ impl<'s, 'b> Mvcc<'s, 'b> {
         layout::decode_latest(&stored_key, &stored, |at| stored.slice(at..)).map(Some)
     }
 
-    /// The live pairs of a span in key order, now; at most `limit` of them are looked at, all counted.
+    /// Returns the current pairs of a span in key order. Decodes at most `limit` of them and counts all.
     pub(super) fn range(
         &self,
         span: Span<'_>,
@@ -173,7 +172,7 @@ impl<'s, 'b> Mvcc<'s, 'b> {
         super::scan(self.view(), &from, &to, |key, value| visit(key, value).map(|()| true))
     }
 
-    /// The same as it was at `revision`, which must be kept.
+    /// Does the same as `range` at `revision`, which must not be compacted.
     pub(super) fn range_at(
         &self,
         span: Span<'_>,
@@ -265,7 +264,7 @@ impl<'s, 'b> Mvcc<'s, 'b> {
             Some(Event { pair, tombstone: false }) => Ok(pair),
             _ => {
                 let Place { revision, sub } = place;
-                Err(EngineError::Corrupt(format!("history lacks the put at {revision}.{sub}")))
+                Err(EngineError::Corrupt(format!("the put at {revision}.{sub} is missing from history")))
             }
         }
     }
@@ -354,7 +353,8 @@ impl<'s, 'b> Mvcc<'s, 'b> {
         if let [first, .., last] = keys
             && RANGE_KEYS_MIN <= keys.len()
         {
-            // So many mostly share a prefix. With no other key among them they go as a range, in a third of the time.
+            // So many keys usually share a prefix. If no other key lies between them, a range delete is
+            // faster.
             let end = [&last[..], &[0]].concat();
             let span = Span::Between(first, &end);
             let mut expected = keys.iter();
@@ -434,7 +434,7 @@ fn past(span: Span<'_>) -> (Bytes, Bytes) {
     }
 }
 
-/// Events and the last revision that they cover; or the first revision of which none are gone.
+/// Events and the last revision that they cover, or, as the error, the oldest revision that is not compacted.
 pub type Replay = Result<(Vec<Event>, i64), i64>;
 
 /// Returns every kept event from revision `from` on, about `bytes_max` bytes of them. A revision is never
@@ -463,7 +463,7 @@ pub(crate) fn replay(view: &dyn View, from: i64, bytes_max: usize) -> Result<Rep
     Ok(Ok((events, through)))
 }
 
-/// The pair as it was before the event; `None` when there was none, or when that is not kept.
+/// Returns the pair before the event, or `None` if there was none or it is compacted.
 pub(crate) fn pair_before(view: &dyn View, event: &Event) -> Result<Option<KeyValue>, EngineError> {
     let created = !event.tombstone && event.pair.create_revision == event.pair.mod_revision;
     let store = Mvcc::read_only(view)?;

@@ -1,14 +1,15 @@
-//! Long answers of reads, made in pages (ADR 0030).
+//! Builds long read responses page by page, so that a slow reader holds only a few pages in memory.
 //!
 //! ```text
 //!   one view of the store    keeps the first page; of the others notes the keys and the encoded length
 //!   later views, one a page  read those keys as they were at the answer's revision
 //! ```
-//! Nothing is pinned in between, so a slow reader keeps no old data alive. An answer in the order of its keys notes two
-//! keys a page, one in another order each key.
 //!
-//! Invariant: beginning and pages together decode as the answer that is made at once, and have the length that was
-//! told. A compaction beyond the answer's revision fails the next page.
+//! Nothing is pinned between pages, so a slow reader keeps no old data alive. A response in key order records
+//! two keys per page. A response in any other order records every key.
+//!
+//! Invariant: the first part and the pages together decode to the same response as one that is built at once,
+//! and they have the announced length. A compaction past the response's revision makes the next page fail.
 
 use std::collections::VecDeque;
 use std::mem::take;
@@ -41,7 +42,7 @@ impl Part {
     }
 }
 
-/// Bytes of an answer behind its beginning, which are not read yet.
+/// The part of a response that has not been read from the store yet.
 #[derive(Default)]
 pub(crate) struct Rest(VecDeque<Part>);
 
@@ -55,7 +56,8 @@ impl Rest {
         page_bytes + self.0.iter().map(Part::bytes).max().unwrap_or(0)
     }
 
-    /// Reads the next page, of `page_bytes` at least unless it is the last. It is empty when nothing is left.
+    /// Reads the next page, which has at least `page_bytes` unless it is the last. Returns an empty page when
+    /// nothing is left.
     pub(crate) fn next_page(&mut self, view: &dyn View, page_bytes: usize) -> Result<Bytes, Fault> {
         let store = Mvcc::read_only(view)?;
         let mut page = Vec::new();
@@ -69,9 +71,11 @@ impl Rest {
                     let kvs = txn::range(&store, &RangeRequest { key, range_end, ..(*asked).clone() })?.kvs;
                     let pairs = RangeResponse { kvs, ..RangeResponse::default() };
                     if pairs.encoded_len() != bytes {
-                        return Err(
-                            EngineError::Corrupt(format!("revision {} has changed", asked.revision)).into()
-                        );
+                        return Err(EngineError::Corrupt(format!(
+                            "revision {} changed while it was read",
+                            asked.revision
+                        ))
+                        .into());
                     }
                     pairs.encode(&mut page).expect("a vector grows");
                 }
@@ -125,8 +129,8 @@ impl Cutter<'_> {
         Ok((beginning, rest))
     }
 
-    /// Returns true for a pair of the first page, and notes any other. If it `follows` the one before, the answer has all
-    /// that lies between their keys.
+    /// Returns true for a pair of the first page, and records any other pair in `rest`. `follows` means that
+    /// the response contains every pair between the previous key and this one.
     fn keeps(&mut self, pair: &KeyValue, asked: &Arc<RangeRequest>, rest: &mut Rest, follows: bool) -> bool {
         let length = pair.encoded_len();
         let bytes = 1 + prost::length_delimiter_len(length) + length;
@@ -159,7 +163,7 @@ impl Cutter<'_> {
     }
 }
 
-/// Begins to answer a range request, as [`read_range`] answers it whole.
+/// Returns the first part and the rest of the response that [`read_range`] builds at once.
 pub(crate) fn range(
     view: &dyn View,
     (author, request): (&Author, &RangeRequest),
@@ -170,7 +174,7 @@ pub(crate) fn range(
     Cutter { page_bytes, room: page_bytes, fits }.range(&store, request)
 }
 
-/// Begins to answer a transaction that only reads, as [`read_txn`] answers it whole.
+/// Returns the first part and the rest of the response that [`read_txn`] builds at once.
 pub(crate) fn txn(
     view: &dyn View,
     (author, request): (&Author, &TxnRequest),

@@ -1,6 +1,7 @@
-//! Commands of a stored procedure, over keys with revisions.
+//! Runs the commands of a stored procedure on the multi-version store.
 //!
-//! Invariant: all writes of a command stand at one revision, and watches see them like those of a transaction.
+//! Invariant: all writes of a command share one revision, and watches see them like the writes of a
+//! transaction.
 
 use std::cell::Cell;
 
@@ -8,7 +9,7 @@ use super::*;
 use crate::procedure::{Decision, State};
 use crate::wire::native::unit_reply::Outcome;
 
-/// The store as the procedure sees it. Once a read has failed, its decision counts for nothing.
+/// The store as the procedure sees it. If a read fails, the procedure's decision is discarded.
 struct Seen<'m, 's, 'b> {
     store: &'m Mvcc<'s, 'b>,
     failure: Cell<Option<EngineError>>,
@@ -37,7 +38,7 @@ impl State for Seen<'_, '_, '_> {
     }
 }
 
-/// Has the procedure carry out a command.
+/// Runs one command of the procedure.
 pub(super) fn call(
     procedure: Procedure,
     store: &mut Mvcc<'_, '_>,
@@ -58,7 +59,7 @@ pub(super) fn call(
     Ok(UnitReply { outcome: Some(outcome) })
 }
 
-/// Returns true if a command of etcd's may put or delete a key that begins with `table`, whatever its comparisons say.
+/// Returns true if any branch of an etcd command puts or deletes a key that begins with `table`.
 pub(super) fn writes_to(command: &Command, table: &[u8]) -> bool {
     match command {
         Command::Put(put) => put.key.starts_with(table),

@@ -1,11 +1,12 @@
-//! Requests on the store: ranges, puts, deletes and transactions.
+//! Executes ranges, puts, deletes and transactions on the store.
 //!
 //! ```text
 //!   compare (nested too) --> path of branches --> check ops on that path --> execute in order
 //! ```
-//! Invariant: all writes of a transaction stand at one revision, and after the checks nothing can refuse, so
-//! a refused transaction has written nothing. Ranges are as etcd's: filters and every order but the key
-//! order are applied to the whole range and only then cut to the limit; `count` never sees either.
+//!
+//! Invariant: all writes of a transaction share one revision. Nothing can be rejected after the checks, so a
+//! rejected transaction has written nothing. Ranges behave as in etcd: filters and any order other than key
+//! order apply to the whole range before the limit does, and `count` ignores both filters and limit.
 
 use std::cell::Cell;
 use std::cmp::Ordering;
@@ -20,7 +21,7 @@ use crate::wire::etcdserverpb::response_op::Response;
 /// Branch that each transaction takes, parents before children, in order.
 type Path = Vec<bool>;
 
-/// Answers range requests: [`range`], or something that leaves the most for later.
+/// A function that answers range requests: [`range`], or one that defers most pairs to later pages.
 pub(super) type Ranges<'r> = dyn FnMut(&Mvcc<'_, '_>, &RangeRequest) -> Result<RangeResponse, Fault> + 'r;
 
 /// Runs a transaction that has passed `check::txn`.
@@ -38,7 +39,8 @@ pub(super) fn txn(
     Ok(response)
 }
 
-/// Makes a put unless its lease is not in force, or it keeps parts of a pair that is not there.
+/// Executes a put. Rejects it if its lease does not exist, or if it keeps the value or lease of a missing
+/// key.
 pub(super) fn checked_put(store: &mut Mvcc<'_, '_>, request: &PutRequest) -> Result<PutResponse, Fault> {
     check_lease(store, request)?;
     check_kept(store, request)?;
@@ -225,7 +227,7 @@ fn check_in_txn(store: &Mvcc<'_, '_>, request: &RangeRequest) -> Result<(), Refu
     }
 }
 
-/// Room for the pairs in the answer to a command.
+/// The remaining size budget for pairs in the response to a command.
 struct Room<'r> {
     bytes: usize,
     /// Pairs that are not counted.
@@ -241,8 +243,8 @@ impl Default for Room<'_> {
 }
 
 impl Room<'_> {
-    /// Takes room for what a range request will find, and refuses the command if there is none. Keeps no more than fits
-    /// while it looks.
+    /// Charges the result of a range request to the budget, and rejects the command if it does not fit. Holds
+    /// no more pairs in memory than fit.
     fn take(&mut self, store: &Mvcc<'_, '_>, request: &RangeRequest) -> Result<(), Fault> {
         if request.range_end.is_empty() && 0 < self.keys {
             self.keys -= 1;
@@ -265,7 +267,7 @@ impl Room<'_> {
         Ok(())
     }
 
-    /// Takes room for the pairs that a write answers as they were before it.
+    /// Charges the previous pairs that a write returns to the budget.
     fn take_before(&mut self, store: &Mvcc<'_, '_>, key: &Bytes, range_end: &Bytes) -> Result<(), Fault> {
         let key = key.clone();
         let range_end = range_end.clone();
@@ -283,8 +285,9 @@ pub(super) fn is_sorted(request: &RangeRequest) -> bool {
     !by_key && !request.range_end.is_empty()
 }
 
-/// Answers a range without the pairs that `keeps` says no to. It sees them in the order of their keys, before they are
-/// sorted and cut to the limit. What this takes of [`Fits`] decides which commands are refused, and must not change.
+/// Answers a range, leaving out the pairs that `keeps` rejects. `keeps` sees them in key order, before
+/// sorting and the limit. The bytes that this function charges to [`Fits`] decide which commands are
+/// rejected, so they must not change between releases.
 pub(super) fn range_keeping(
     store: &Mvcc<'_, '_>,
     request: &RangeRequest,

@@ -1,4 +1,4 @@
-//! The data machine refuses what it cannot do, from bytes, and goes on.
+//! Tests that the data machine rejects invalid commands and arbitrary bytes, and keeps running.
 
 use proptest::prelude::*;
 use proptest::sample::Index;

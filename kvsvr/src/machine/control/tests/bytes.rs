@@ -1,5 +1,4 @@
-//! Applying never fails because of what a command holds: from bytes, and with the requests that once
-//! ended all members of a cluster.
+//! Tests that no command content can make applying fail: arbitrary bytes, and requests at the limits.
 
 use proptest::prelude::*;
 use proptest::sample::Index;

@@ -1,4 +1,4 @@
-//! The stored bytes of the control group, frozen; and that every key and place reads back in order.
+//! Tests the frozen bytes of the control group, and that every key and place decodes and sorts correctly.
 
 use bytes::Bytes;
 use proptest::prelude::*;
@@ -43,7 +43,8 @@ fn the_stored_bytes_are_frozen() {
 fn a_store_of_an_earlier_format_is_refused_with_the_cure() {
     let stored = [&[2][..], &Meta::EMPTY.encode()[1..]].concat();
     let refused = Meta::decode(stored.into()).expect_err("format 2").to_string();
-    let expected = "storage failed: the store was written in format 2, this version reads 3: go on with";
+    let expected =
+        "storage failed: the store was written in format 2, but this version reads format 3; run the version";
     assert!(refused.starts_with(expected), "{refused}");
 }
 
