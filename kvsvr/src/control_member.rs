@@ -22,6 +22,7 @@ use replica::members;
 use replica::status::Standing;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
+use world::backoff::Backoff;
 use world::{GroupId, NodeId, UnixMs};
 
 use crate::machine::control::ControlMachine;
@@ -61,14 +62,13 @@ impl ControlMember {
 
     /// Starts the member again whenever it has stopped. Returns why its storage refuses that.
     pub async fn run(self: Arc<Self>) -> HostError {
-        let mut pause = PAUSE_MIN;
+        let mut backoff = Backoff::new(PAUSE_MIN, PAUSE_MAX);
         let mut began = Instant::now();
         loop {
             sleep(LOOK_EVERY).await;
             let Some(reason) = self.stopped() else { continue };
-            if began.elapsed() > PAUSE_MAX {
-                pause = PAUSE_MIN;
-            }
+            backoff.reset_if_stable(began.elapsed());
+            let pause = backoff.next_pause();
             tracing::error!(group = %self.id, %reason, restart_in = ?pause, "etcd's clients are not served here");
             // Before the pause: its watches end once nobody holds it, and go on at other members.
             *self.member.write() = None;
@@ -76,7 +76,6 @@ impl ControlMember {
                 return error;
             }
             sleep(pause).await;
-            pause = PAUSE_MAX.min(pause * 2);
             self.restarts.fetch_add(1, Ordering::Relaxed);
             if let Err(error) = self.begin().await {
                 return error;

@@ -16,6 +16,8 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout};
 
+use crate::backoff::Backoff;
+
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 /// Longest pause. Work that went on for longer than this begins anew after the shortest.
 const PAUSE_MAX: Duration = Duration::from_secs(60);
@@ -69,21 +71,19 @@ pub async fn persist<A: Clone, F: Future<Output = ()>>(
     arguments: A,
     work: impl Fn(A) -> F,
 ) {
-    let mut pause = PAUSE_MIN;
+    let mut backoff = Backoff::new(PAUSE_MIN, PAUSE_MAX);
     loop {
         let began = Instant::now();
         let attempt = AssertUnwindSafe(work(arguments.clone())).catch_unwind();
         if attempt.await.is_ok() {
             return;
         }
-        if PAUSE_MAX < began.elapsed() {
-            pause = PAUSE_MIN;
-        }
+        backoff.reset_if_stable(began.elapsed());
+        let pause = backoff.next_pause();
         tracing::error!(again_in = ?pause, "a task ended in a panic");
         if timeout(pause, stop_of(stopped.clone())).await.is_ok() {
             return;
         }
-        pause = PAUSE_MAX.min(2 * pause);
     }
 }
 

@@ -6,6 +6,7 @@
 
 #[cfg(feature = "net")]
 pub mod background;
+pub mod backoff;
 #[cfg(feature = "net")]
 pub mod blocking;
 pub mod checksummed;

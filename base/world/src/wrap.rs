@@ -21,6 +21,7 @@ use parking_lot::Mutex;
 use zeroize::Zeroizing;
 
 use crate::Clock;
+use crate::backoff::Backoff;
 use crate::clock::SystemClock;
 use crate::text::normalized;
 
@@ -62,14 +63,15 @@ struct Unwrapper {
 
 #[derive(Clone)]
 struct Failure {
-    uptime: Duration,
-    pause: Duration,
+    /// Uptime from which the command may run again.
+    retry_at: Duration,
+    backoff: Backoff,
     reason: String,
 }
 
 impl Failure {
     fn pauses(&self, clock: &dyn Clock) -> bool {
-        clock.uptime() < self.uptime + self.pause
+        clock.uptime() < self.retry_at
     }
 }
 
@@ -91,7 +93,7 @@ impl Unwrapper {
         if let Some(last) = last.as_ref().filter(|last| last.pauses(clock)) {
             return Err(io::Error::new(FAILED, last.reason.clone()));
         }
-        let pause = last.map_or(PAUSE_MIN, |last| (2 * last.pause).min(PAUSE_MAX));
+        let mut backoff = last.map_or(Backoff::new(PAUSE_MIN, PAUSE_MAX), |last| last.backoff);
         let reason = match unwrap(command, file) {
             Ok(text) if is_plain(&text) && !text.trim_ascii().is_empty() => {
                 self.known.lock().insert(file.to_vec(), text.clone());
@@ -100,9 +102,8 @@ impl Unwrapper {
             Ok(_) => "the command that unwraps keys gives no key on its standard output".to_owned(),
             Err(error) => error.to_string(),
         };
-        self.failures
-            .lock()
-            .insert(file.to_vec(), Failure { uptime: clock.uptime(), pause, reason: reason.clone() });
+        let retry_at = clock.uptime() + backoff.next_pause();
+        self.failures.lock().insert(file.to_vec(), Failure { retry_at, backoff, reason: reason.clone() });
         Err(io::Error::new(FAILED, reason))
     }
 }

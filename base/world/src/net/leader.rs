@@ -19,6 +19,7 @@ use tokio::time::{Instant, sleep_until, timeout};
 use tonic::Status;
 
 use crate::NodeId;
+use crate::backoff::Backoff;
 
 /// First pause after every member was asked in vain. The next ones double.
 const PAUSE_MIN: Duration = Duration::from_millis(20);
@@ -249,7 +250,7 @@ struct Attempts<'m> {
     /// Place of the member that is asked next.
     target: usize,
     asked: usize,
-    pause: Duration,
+    backoff: Backoff,
     /// The member that did not answer last: not worth a hint until the next pause.
     silent: Option<usize>,
     /// Reason to believe that an attempt may have been done.
@@ -260,7 +261,8 @@ struct Attempts<'m> {
 impl Attempts<'_> {
     fn new(members: &[NodeId], target: usize, terms: Terms) -> Attempts<'_> {
         let last = GroupError::Unavailable("no member was asked".to_owned());
-        Attempts { members, terms, target, asked: 0, pause: PAUSE_MIN, silent: None, unknown: None, last }
+        let backoff = Backoff::new(PAUSE_MIN, terms.pause_max);
+        Attempts { members, terms, target, asked: 0, backoff, silent: None, unknown: None, last }
     }
 
     fn judge(&mut self, error: MemberError) -> Next {
@@ -312,11 +314,9 @@ impl Attempts<'_> {
     }
 
     fn rest(&mut self) -> Next {
-        let pause = self.pause;
         self.asked = 0;
         self.silent = None;
-        self.pause = self.terms.pause_max.min(pause * 2);
-        Next::Pause(pause)
+        Next::Pause(self.backoff.next_pause())
     }
 
     fn give_up(&self) -> GroupError {

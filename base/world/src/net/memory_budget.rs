@@ -19,6 +19,7 @@ use tonic::Response;
 use super::connections::{Limits, Source};
 use super::fair_share::{self, Reason, RefusalCounters, Share, Usage};
 use super::proxies::Proxies;
+use crate::backoff::Backoff;
 
 /// Bytes of one request or answer that may be kept without being counted.
 pub const UNCOUNTED_BYTES: u64 = 16 << 10;
@@ -239,10 +240,9 @@ impl MemoryReservation {
             return false;
         }
         let changed = timeout(patience, async {
-            let mut pause = LOOK_AGAIN_AFTER;
+            let mut backoff = Backoff::new(LOOK_AGAIN_AFTER, LOOK_AGAIN_AFTER_MAX);
             while !self.try_change(bytes) {
-                sleep(pause).await;
-                pause = LOOK_AGAIN_AFTER_MAX.min(pause * 2);
+                sleep(backoff.next_pause()).await;
             }
         });
         let changed = changed.await.is_ok();
