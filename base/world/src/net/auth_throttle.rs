@@ -11,7 +11,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::connections::Source;
+use super::source::Source;
 
 /// Sources remembered at once. Beyond them all are forgiven: a caller with more addresses is not held up.
 const SOURCES_MAX: usize = 65_536;

@@ -11,6 +11,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::time::Duration;
 
+use super::source::Source;
+
 /// Time that a connection stays open without a call, if nothing else is set. Longer than the five
 /// minutes for which phones and browsers keep one to use it again, so that no request meets a
 /// connection that is just closing.
@@ -19,20 +21,6 @@ pub const IDLE_TIMEOUT_MS: u64 = 330_000;
 const LOOKED_AT_MAX: usize = 64;
 /// Time after a call for which a user's connection does not close for another.
 const IN_USE_MS: u64 = 10_000;
-
-/// Origin of a connection: an IPv4 address, or the /64 network that one machine has in IPv6.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Source(pub(super) u64);
-
-impl Source {
-    /// All callers behind a named proxy whose own addresses are not known. They are many, so no limit for one source
-    /// holds them; those of the whole port do. The number lies in ::/8, where no IPv6 network is.
-    pub const PROXY: Source = Source(0xfffe << 32);
-
-    pub fn is_proxy(self) -> bool {
-        self == Source::PROXY
-    }
-}
 
 /// Limits of one listener for its callers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -5,7 +5,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use super::connections::Source;
+use super::source::Source;
 
 #[derive(Debug, Default)]
 pub(super) struct Usage {

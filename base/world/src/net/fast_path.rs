@@ -6,7 +6,6 @@
 //!
 //! Invariant: every byte is read by one of the two, in order. An idle connection holds no buffer here.
 
-use std::fmt;
 use std::future::poll_fn;
 use std::io;
 use std::mem::MaybeUninit;
@@ -19,8 +18,11 @@ use futures_util::future::BoxFuture;
 use tokio::io::{AsyncRead, AsyncWriteExt, ReadBuf};
 use tokio::time::{Instant, sleep_until};
 
+use super::buffers;
 use super::listener::{Call, ConnectionPermit};
-use super::{Caller, Connection, Source, UNCOUNTED_BYTES, buffers};
+use super::memory_budget::UNCOUNTED_BYTES;
+use super::port::{FastPath, Taken};
+use super::transport::Connection;
 
 /// Bytes read at once.
 const READ_BYTES: usize = 8 << 10;
@@ -28,33 +30,6 @@ const READ_BYTES: usize = 8 << 10;
 const UNFINISHED_BYTES_MAX: usize = 16 << 10;
 /// Time that the rest of a request has to arrive before hyper waits for it.
 const REST_WITHIN: Duration = Duration::from_millis(100);
-
-/// Answers plain requests of HTTP/1.1, as the service behind the listener would.
-pub trait FastPath: Send + Sync + 'static {
-    /// Looks at the request that `input` begins with, and appends its answer to `output` if there is one at once.
-    /// `from` is the other end of the connection; [`Caller::source_of`] names the client behind a proxy.
-    fn answer(&self, input: &[u8], from: (Source, Option<&Caller>), output: &mut Vec<u8>) -> Taken;
-}
-
-impl fmt::Debug for dyn FastPath {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("FastPath")
-    }
-}
-
-/// Part of the input that a fast path took.
-pub enum Taken {
-    /// A request of this many bytes; it is answered.
-    Answered(usize),
-    /// The same, and the request that follows this answer is more urgent than others ([`Connection::expedite`]).
-    Expedited(usize),
-    /// A request of this many bytes, and its answer to come.
-    Pending(usize, BoxFuture<'static, Vec<u8>>),
-    /// Nothing yet: the rest of the request is awaited, which has this length if it is known.
-    Incomplete(Option<usize>),
-    /// Nothing: general HTTP answers the request of this length. If that is not known, it gets the whole connection.
-    Other(Option<usize>),
-}
 
 enum Next {
     Read,

@@ -20,7 +20,7 @@ use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::{ClientConfig, RootCertStore};
 use tokio_rustls::TlsConnector;
 
-use super::{Connection, Net};
+use super::transport::{Connection, Net};
 use crate::blocking::off_the_scheduler;
 
 const HTTP_PORT: u16 = 80;

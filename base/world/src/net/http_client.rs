@@ -16,7 +16,7 @@ use hyper_util::rt::TokioIo;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
-use super::Net;
+use super::transport::Net;
 
 #[derive(Debug, thiserror::Error)]
 pub enum HttpError {

@@ -19,15 +19,17 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout};
 use tonic::body::Body;
 
-use super::connections::{Activity, Connections, Idle, Limits, Patience, Source};
+use super::connections::{Activity, Connections, Idle, Limits, Patience};
 use super::fair_share::Reason;
-use super::fast_path::FastPath;
 use super::frames::{FramePosition, PREFACE};
+use super::identity::PeerIdentity;
 use super::memory_budget::{Caller, Common};
+use super::port::{FastPath, Port};
 use super::proxies::Proxies;
-use super::serve::Port;
-use super::tls::{HttpVersion, PeerIdentity, Security};
-use super::{Connection, UserThreads};
+use super::source::Source;
+use super::threads::UserThreads;
+use super::tls::{HttpVersion, Security};
+use super::transport::{Connection, Observer};
 use crate::background::when_woken_or;
 
 /// Time between two lines about a listener without room, or with callers that it refuses.
@@ -316,8 +318,10 @@ impl ReadObserver {
     pub fn new(watch: &Arc<Watch>, preface: Option<usize>) -> ReadObserver {
         ReadObserver { watch: Arc::clone(watch), preface, frames: FramePosition::default() }
     }
+}
 
-    pub fn observe(&mut self, bytes: &[u8]) {
+impl Observer for ReadObserver {
+    fn observe(&mut self, bytes: &[u8]) {
         let Watch { activity, listener, .. } = &*self.watch;
         let Some(seen) = self.preface else { return activity.head_began(listener.now_ms()) };
         let expected = &PREFACE[seen..];

@@ -16,9 +16,10 @@ use parking_lot::Mutex;
 use tokio::time::{sleep, timeout};
 use tonic::Response;
 
-use super::connections::{Limits, Source};
+use super::connections::Limits;
 use super::fair_share::{self, Reason, RefusalCounters, Share, Usage};
 use super::proxies::Proxies;
+use super::source::Source;
 use crate::backoff::Backoff;
 
 /// Bytes of one request or answer that may be kept without being counted.

@@ -16,7 +16,7 @@ use std::str::FromStr;
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 
-use super::connections::Source;
+use super::source::Source;
 
 #[cfg(test)]
 mod tests;

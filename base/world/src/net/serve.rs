@@ -16,7 +16,7 @@ use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use http::header::CONTENT_TYPE;
-use http::{HeaderValue, Request, Response, StatusCode};
+use http::{HeaderValue, Request, Response};
 use hyper::body::Incoming as Arriving;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
@@ -27,7 +27,6 @@ use tokio::io::AsyncReadExt;
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
-use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::{Service, StdError};
 use tower::ServiceExt;
@@ -35,15 +34,14 @@ use tower::ServiceExt;
 use super::authority::AuthorityFilter;
 use super::body::{Answer, TimedBody, call_deadline, exceeded};
 use super::connections::Limits;
-use super::fair_share::RefusalCounters;
-use super::fast_path::{self, FastPath};
+use super::fast_path;
 use super::frames::PREFACE;
 use super::listener::{Call, ConnectionPermit, Listener, ReadObserver, Watch};
 use super::oversized::correct_oversized;
 use super::pages::{Pages, SEND_BUFFER_BYTES};
-use super::proxies::{FORWARDED_FOR, Proxies};
-use super::tls::{HttpVersion, Security};
-use super::{Connection, Incoming, UserThreads};
+use super::port::Port;
+use super::proxies::FORWARDED_FOR;
+use super::transport::{Connection, Incoming, Observer};
 
 #[cfg(test)]
 mod tests;
@@ -59,42 +57,6 @@ const FINISH_WITHIN: Duration = Duration::from_millis(1_500);
 
 /// A service whose type is forgotten, so that a node does not compile HTTP once for each port.
 type Handler = dyn Fn(Request<Body>) -> BoxFuture<'static, Response<Body>> + Send + Sync;
-
-/// A listener's limits, and what they refused.
-#[derive(Clone, Debug)]
-pub struct Port {
-    /// Limits for its callers.
-    pub limits: Limits,
-    /// Refusals so far.
-    pub refusals: Arc<RefusalCounters>,
-    /// Answers a call beyond the limit, in the words of the service. True stands for a gRPC call.
-    pub busy: fn(bool) -> Response<Body>,
-    /// Answers plain requests before HTTP is parsed in general.
-    pub fast_path: Option<Arc<dyn FastPath>>,
-    /// Certificates on its connections.
-    pub security: Security,
-    /// Version of HTTP for clients that offer both.
-    pub preferred: HttpVersion,
-    /// Proxies in front of it.
-    pub proxies: Arc<Proxies>,
-    /// Threads of its connections, if not those that accept them.
-    pub threads: Option<Arc<UserThreads>>,
-}
-
-impl From<Limits> for Port {
-    fn from(limits: Limits) -> Port {
-        Port {
-            limits,
-            refusals: Arc::default(),
-            busy: too_many_calls,
-            fast_path: None,
-            security: Security::Plain,
-            preferred: HttpVersion::Http2,
-            proxies: Arc::default(),
-            threads: None,
-        }
-    }
-}
 
 /// Serves connections until `stopped`, then lets the calls under way finish, but not for long.
 /// Requests carry their [`Source`](super::Source), their [`Caller`](super::Caller), and the
@@ -141,7 +103,7 @@ pub async fn serve_streams<F: Future<Output = ()> + Send + 'static>(
     stopped: impl Future<Output = ()>,
 ) {
     let drive = move |mut connection: Connection, permit: ConnectionPermit| {
-        connection.observer = Some(ReadObserver::new(&permit.watch, None));
+        connection.observer = Some(Box::new(ReadObserver::new(&permit.watch, None)));
         drive(connection, permit)
     };
     accept(incoming, drive, Listener::new(port), stopped).await;
@@ -229,7 +191,7 @@ async fn drive(
     let mut observer = ReadObserver::new(&watch, Some(0));
     // The first byte was read already where it tells TLS from plain connections.
     observer.observe(&connection.unread);
-    connection.observer = Some(observer);
+    connection.observer = Some(Box::new(observer));
     let calls = service_fn(move |request: Request<Arriving>| answer(&*handler, request, &watch));
     while let Some(path) = &permit.watch.listener.fast_path {
         if !matches!(fast_path::serve(&mut connection, &permit, &**path).await, Ok(true)) {
@@ -330,13 +292,4 @@ fn answer(
         let kept = response.extensions_mut().remove();
         Ok(response.map(|body| Answer { body, kept, call, deadline, timer: None }))
     }
-}
-
-/// Answers in the words of etcd's servers, too.
-fn too_many_calls(is_grpc: bool) -> Response<Body> {
-    let mut response = Status::resource_exhausted("etcdserver: too many requests").into_http();
-    if !is_grpc {
-        *response.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
-    }
-    response
 }

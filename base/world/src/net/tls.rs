@@ -14,7 +14,7 @@
 //!
 //! Not here: rights. Resumption is off, so that every connection shows its certificate.
 
-mod dial;
+pub(super) mod dial;
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -23,27 +23,24 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use arc_swap::ArcSwap;
-use async_trait::async_trait;
 use parking_lot::Mutex;
 use rustls::client::Resumption;
 use rustls::crypto::CryptoProvider;
 use rustls::crypto::ring::{cipher_suite, kx_group};
 use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{StoresServerSessions, WebPkiClientVerifier};
 use rustls::version::{TLS12, TLS13};
 use rustls::{ClientConfig, RootCertStore, ServerConfig, SupportedProtocolVersion};
 use serde::{Deserialize, Serialize};
 use tokio::io::AsyncReadExt;
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 use tokio_rustls::TlsAcceptor;
-use x509_parser::extensions::GeneralName;
-use x509_parser::parse_x509_certificate;
 
-pub use self::dial::{AppNet, TlsNet};
-use super::{CONNECT_TIMEOUT, Connection, Incoming, Net};
+use super::certificate::{Certificate, chain};
+use super::identity::{Fingerprint, PeerIdentity, Revoked, refused};
+use super::transport::Connection;
 use crate::disk::Disk;
 use crate::subject::Subject;
 use crate::{UnixMs, wrap};
@@ -69,37 +66,6 @@ pub enum HttpVersion {
     Http1,
     #[serde(rename = "h2")]
     Http2,
-}
-
-/// BLAKE3 digest of a certificate.
-pub type Fingerprint = [u8; 32];
-
-/// Read with every record, on all processors: a lock would have them write to one place.
-type Revoked = Arc<ArcSwap<BTreeSet<Fingerprint>>>;
-
-/// Holder of the certificate at the other end of a connection.
-pub struct PeerIdentity {
-    pub subject: Subject,
-    certificate: Fingerprint,
-    revoked: Revoked,
-}
-
-impl PeerIdentity {
-    /// Names the other end in a network that knows it without a certificate: a simulated one.
-    pub fn known(subject: Subject) -> Arc<PeerIdentity> {
-        Arc::new(PeerIdentity { subject, certificate: Fingerprint::default(), revoked: Revoked::default() })
-    }
-
-    pub(super) fn check(&self) -> io::Result<()> {
-        match self.revoked.load().contains(&self.certificate) {
-            false => Ok(()),
-            true => Err(refused(format!("the certificate of {} is revoked", self.subject))),
-        }
-    }
-}
-
-fn refused(why: impl Into<String>) -> io::Error {
-    io::Error::new(ErrorKind::PermissionDenied, why.into())
 }
 
 /// Certificates that a listener shows and asks for.
@@ -202,56 +168,6 @@ struct Keys {
     users: Acceptors,
     own: Certificate,
     expires: UnixMs,
-}
-
-/// Facts that a certificate states.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Certificate {
-    pub der: Vec<u8>,
-    /// URIs that name its holder.
-    pub names: Vec<String>,
-    pub expires: UnixMs,
-    /// Digest by which it is revoked: of what is signed, since more than one signature may be right for that.
-    pub fingerprint: Fingerprint,
-}
-
-impl Certificate {
-    /// Reads the certificates of a PEM file, the holder's first. `InvalidData` if there is none.
-    pub fn read_all(pem: &[u8]) -> io::Result<Vec<Certificate>> {
-        chain(pem)?.iter().map(|der| Certificate::read(der)).collect()
-    }
-
-    fn read(der: &[u8]) -> io::Result<Certificate> {
-        let (_, parsed) = parse_x509_certificate(der).map_err(|error| unreadable(&error))?;
-        let names = parsed.subject_alternative_name().map_err(|error| unreadable(&error))?;
-        let names = names.into_iter().flat_map(|names| &names.value.general_names);
-        let uri = |name: &GeneralName<'_>| match name {
-            GeneralName::URI(uri) => Some((*uri).to_owned()),
-            _ => None,
-        };
-        let expires_s = u64::try_from(parsed.validity().not_after.timestamp()).unwrap_or(0);
-        Ok(Certificate {
-            der: der.to_vec(),
-            names: names.filter_map(uri).collect(),
-            expires: UnixMs(expires_s.saturating_mul(1_000)),
-            fingerprint: *blake3::hash(parsed.tbs_certificate.as_ref()).as_bytes(),
-        })
-    }
-
-    /// Returns the holder; `None` if it names nobody of this cluster.
-    pub fn subject(&self, cluster: &str) -> Option<Subject> {
-        self.names.iter().find_map(|uri| Subject::parse(cluster, uri))
-    }
-}
-
-fn chain(pem: &[u8]) -> io::Result<Vec<CertificateDer<'static>>> {
-    let chain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&crate::text::normalized(pem)).collect();
-    let chain = chain.map_err(|error| unreadable(&error))?;
-    if chain.is_empty() { Err(unreadable(&"there is none")) } else { Ok(chain) }
-}
-
-fn unreadable(error: &dyn fmt::Display) -> io::Error {
-    io::Error::new(ErrorKind::InvalidData, format!("no certificate can be read: {error}"))
 }
 
 impl fmt::Debug for Tls {
@@ -458,7 +374,7 @@ impl Files {
     deprecated,
     reason = "it knows no post-quantum algorithms; the one that does needs cmake on some machines"
 )]
-fn provider() -> Arc<CryptoProvider> {
+pub(super) fn provider() -> Arc<CryptoProvider> {
     // Servers of rustls 0.23.49 prefer P-384 to what the client has ready: one more round trip, and 3 ms of a processor.
     let kx_groups = vec![kx_group::X25519, kx_group::SECP256R1];
     // In the order of browsers. X25519 is no stronger than AES-128, which has ten rounds instead of fourteen.

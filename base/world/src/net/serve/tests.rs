@@ -15,7 +15,7 @@ use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
 use super::*;
-use crate::net::{Source, Taken, incoming};
+use crate::net::{FastPath, RefusalCounters, Source, Taken, incoming};
 
 const LIMITS: Limits =
     Limits { request_timeout_ms: 200, idle_timeout_ms: 800, ..Limits::for_programs("test") };

@@ -12,7 +12,7 @@ use tokio::net::TcpStream;
 use super::reactor::{Key, Reactor};
 
 /// Has one of its fields, or none if it was lost on its way.
-pub(in crate::net) struct Socket {
+pub(crate) struct Socket {
     stream: Option<TcpStream>,
     key: Option<Key>,
 }

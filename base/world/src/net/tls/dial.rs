@@ -1,19 +1,25 @@
-//! TLS of those who call: members show a certificate, and users' apps have none. One aggregate with `tls.rs`.
+//! The client's side of a TLS handshake.
 //!
 //! Invariant: the server has proved its host by an authority that the caller believes.
 
 use std::future::poll_fn;
+use std::io::{self, ErrorKind};
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::Poll;
 
+use rustls::ClientConfig;
+use rustls::pki_types::{CertificateDer, ServerName};
 use tokio::io::AsyncBufRead;
+use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
-use super::*;
+use crate::net::identity::PeerIdentity;
+use crate::net::transport::{CONNECT_TIMEOUT, Connection};
 
 /// Shakes hands on a fresh connection to `address`. `identify` says which member has shown these certificates, if any.
-pub(super) async fn greet(
+pub(crate) async fn greet(
     config: Arc<ClientConfig>,
     connection: Connection,
     address: &str,
@@ -51,69 +57,4 @@ async fn await_ticket(stream: &mut TlsStream<Connection>) -> io::Result<()> {
         if session.tls13_tickets_received() == 0 { Poll::Pending } else { Poll::Ready(Ok(())) }
     })
     .await
-}
-
-/// A network over which this end speaks TLS. Listeners have [`Security`].
-pub struct TlsNet {
-    net: Arc<dyn Net>,
-    tls: Arc<Tls>,
-}
-
-impl TlsNet {
-    /// Speaks TLS over a network; without certificates it stays as it is.
-    pub fn over(net: Arc<dyn Net>, tls: Option<Arc<Tls>>) -> Arc<dyn Net> {
-        match tls {
-            Some(tls) => Arc::new(TlsNet { net, tls }),
-            None => net,
-        }
-    }
-}
-
-#[async_trait]
-impl Net for TlsNet {
-    async fn listen(&self, address: &str) -> io::Result<Incoming> {
-        self.net.listen(address).await
-    }
-
-    async fn connect(&self, address: &str) -> io::Result<Connection> {
-        let connection = self.net.connect(address).await?;
-        match self.tls.connect(connection, address).await {
-            Err(_) if self.tls.plain_too => self.net.connect(address).await,
-            connected => connected,
-        }
-    }
-}
-
-/// A network over which an app speaks TLS to users' ports.
-pub struct AppNet {
-    net: Arc<dyn Net>,
-    config: Arc<ClientConfig>,
-}
-
-impl AppNet {
-    /// Speaks TLS over a network, and believes these authorities (PEM): the cluster's `ca.crt`, or the system's bundle.
-    pub fn over(net: Arc<dyn Net>, authorities: &[u8]) -> io::Result<Arc<dyn Net>> {
-        let mut roots = RootCertStore::empty();
-        if roots.add_parsable_certificates(chain(authorities)?).0 == 0 {
-            return Err(unreadable(&"none is that of an authority"));
-        }
-        // A balancer in front of the nodes may know only TLS 1.2.
-        let config =
-            ClientConfig::builder_with_provider(provider()).with_protocol_versions(&[&TLS13, &TLS12]);
-        let mut config =
-            config.map_err(io::Error::other)?.with_root_certificates(roots).with_no_client_auth();
-        config.resumption = Resumption::disabled();
-        Ok(Arc::new(AppNet { net, config: Arc::new(config) }))
-    }
-}
-
-#[async_trait]
-impl Net for AppNet {
-    async fn listen(&self, address: &str) -> io::Result<Incoming> {
-        self.net.listen(address).await
-    }
-
-    async fn connect(&self, address: &str) -> io::Result<Connection> {
-        greet(Arc::clone(&self.config), self.net.connect(address).await?, address, |_| Ok(None)).await
-    }
 }

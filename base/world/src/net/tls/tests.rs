@@ -10,15 +10,18 @@ use bytes::Bytes;
 use http::{Method, Request, Response};
 use parking_lot::Mutex;
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, SanType, date_time_ymd};
+use rustls::pki_types::ServerName;
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
+use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 use tonic::body::Body;
 
 use super::*;
 use crate::disk::RealDisk;
 use crate::net::frames::PREFACE;
+use crate::net::{Net, TlsNet};
 use crate::net::{HttpClient, HttpError, Limits, Port, TcpNet, incoming, serve};
 
 const CLUSTER: &str = "gala";

@@ -1,0 +1,65 @@
+//! Reads X.509 certificates: whom they name, when they expire, and the fingerprint that revokes them.
+//!
+//! Not here: verifying signatures, which rustls does during a handshake.
+
+use std::fmt;
+use std::io::{self, ErrorKind};
+
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject;
+use x509_parser::extensions::GeneralName;
+use x509_parser::parse_x509_certificate;
+
+use super::identity::Fingerprint;
+use crate::UnixMs;
+use crate::subject::Subject;
+
+/// Facts that a certificate states.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Certificate {
+    pub der: Vec<u8>,
+    /// URIs that name its holder.
+    pub names: Vec<String>,
+    pub expires: UnixMs,
+    /// Digest by which it is revoked: of what is signed, since more than one signature may be right for that.
+    pub fingerprint: Fingerprint,
+}
+
+impl Certificate {
+    /// Reads the certificates of a PEM file, the holder's first. `InvalidData` if there is none.
+    pub fn read_all(pem: &[u8]) -> io::Result<Vec<Certificate>> {
+        chain(pem)?.iter().map(|der| Certificate::read(der)).collect()
+    }
+
+    pub(super) fn read(der: &[u8]) -> io::Result<Certificate> {
+        let (_, parsed) = parse_x509_certificate(der).map_err(|error| unreadable(&error))?;
+        let names = parsed.subject_alternative_name().map_err(|error| unreadable(&error))?;
+        let names = names.into_iter().flat_map(|names| &names.value.general_names);
+        let uri = |name: &GeneralName<'_>| match name {
+            GeneralName::URI(uri) => Some((*uri).to_owned()),
+            _ => None,
+        };
+        let expires_s = u64::try_from(parsed.validity().not_after.timestamp()).unwrap_or(0);
+        Ok(Certificate {
+            der: der.to_vec(),
+            names: names.filter_map(uri).collect(),
+            expires: UnixMs(expires_s.saturating_mul(1_000)),
+            fingerprint: *blake3::hash(parsed.tbs_certificate.as_ref()).as_bytes(),
+        })
+    }
+
+    /// Returns the holder; `None` if it names nobody of this cluster.
+    pub fn subject(&self, cluster: &str) -> Option<Subject> {
+        self.names.iter().find_map(|uri| Subject::parse(cluster, uri))
+    }
+}
+
+pub(super) fn chain(pem: &[u8]) -> io::Result<Vec<CertificateDer<'static>>> {
+    let chain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&crate::text::normalized(pem)).collect();
+    let chain = chain.map_err(|error| unreadable(&error))?;
+    if chain.is_empty() { Err(unreadable(&"there is none")) } else { Ok(chain) }
+}
+
+pub(super) fn unreadable(error: &dyn fmt::Display) -> io::Error {
+    io::Error::new(ErrorKind::InvalidData, format!("no certificate can be read: {error}"))
+}

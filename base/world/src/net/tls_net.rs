@@ -1,0 +1,79 @@
+//! Networks that dial with TLS. Members of the cluster show a certificate; users' apps have none.
+
+use std::io;
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use rustls::client::Resumption;
+use rustls::version::{TLS12, TLS13};
+use rustls::{ClientConfig, RootCertStore};
+
+use super::certificate::{chain, unreadable};
+use super::tls::dial::greet;
+use super::tls::{Tls, provider};
+use super::transport::{Connection, Incoming, Net};
+
+/// A network over which this end speaks TLS. Listeners have [`Security`](super::Security).
+pub struct TlsNet {
+    net: Arc<dyn Net>,
+    tls: Arc<Tls>,
+}
+
+impl TlsNet {
+    /// Speaks TLS over a network; without certificates it stays as it is.
+    pub fn over(net: Arc<dyn Net>, tls: Option<Arc<Tls>>) -> Arc<dyn Net> {
+        match tls {
+            Some(tls) => Arc::new(TlsNet { net, tls }),
+            None => net,
+        }
+    }
+}
+
+#[async_trait]
+impl Net for TlsNet {
+    async fn listen(&self, address: &str) -> io::Result<Incoming> {
+        self.net.listen(address).await
+    }
+
+    async fn connect(&self, address: &str) -> io::Result<Connection> {
+        let connection = self.net.connect(address).await?;
+        match self.tls.connect(connection, address).await {
+            Err(_) if self.tls.takes_plain() => self.net.connect(address).await,
+            connected => connected,
+        }
+    }
+}
+
+/// A network over which an app speaks TLS to users' ports.
+pub struct AppNet {
+    net: Arc<dyn Net>,
+    config: Arc<ClientConfig>,
+}
+
+impl AppNet {
+    /// Speaks TLS over a network, and believes these authorities (PEM): the cluster's `ca.crt`, or the system's bundle.
+    pub fn over(net: Arc<dyn Net>, authorities: &[u8]) -> io::Result<Arc<dyn Net>> {
+        let mut roots = RootCertStore::empty();
+        if roots.add_parsable_certificates(chain(authorities)?).0 == 0 {
+            return Err(unreadable(&"none is that of an authority"));
+        }
+        // A balancer in front of the nodes may know only TLS 1.2.
+        let config =
+            ClientConfig::builder_with_provider(provider()).with_protocol_versions(&[&TLS13, &TLS12]);
+        let mut config =
+            config.map_err(io::Error::other)?.with_root_certificates(roots).with_no_client_auth();
+        config.resumption = Resumption::disabled();
+        Ok(Arc::new(AppNet { net, config: Arc::new(config) }))
+    }
+}
+
+#[async_trait]
+impl Net for AppNet {
+    async fn listen(&self, address: &str) -> io::Result<Incoming> {
+        self.net.listen(address).await
+    }
+
+    async fn connect(&self, address: &str) -> io::Result<Connection> {
+        greet(Arc::clone(&self.config), self.net.connect(address).await?, address, |_| Ok(None)).await
+    }
+}
