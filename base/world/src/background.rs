@@ -44,19 +44,23 @@ pub(crate) fn when_woken_or<F: Future>(
     is_concerned: impl Fn() -> bool,
     future: F,
 ) -> impl Future<Output = F::Output> {
-    struct Bell(AtomicBool, Waker);
+    struct Bell {
+        has_rung: AtomicBool,
+        waker: Waker,
+    }
     impl Wake for Bell {
         fn wake(self: Arc<Self>) {
-            self.0.store(true, Ordering::Release);
-            self.1.wake_by_ref();
+            self.has_rung.store(true, Ordering::Release);
+            self.waker.wake_by_ref();
         }
     }
     let mut future = Box::pin(future);
     let mut bell = None::<Arc<Bell>>;
     poll_fn(move |context| {
-        bell.take_if(|bell| !bell.1.will_wake(context.waker()));
-        let bell = bell.get_or_insert_with(|| Arc::new(Bell(true.into(), context.waker().clone())));
-        let has_rung = bell.0.load(Ordering::Acquire) && bell.0.swap(false, Ordering::AcqRel);
+        bell.take_if(|bell| !bell.waker.will_wake(context.waker()));
+        let bell = bell
+            .get_or_insert_with(|| Arc::new(Bell { has_rung: true.into(), waker: context.waker().clone() }));
+        let has_rung = bell.has_rung.load(Ordering::Acquire) && bell.has_rung.swap(false, Ordering::AcqRel);
         if !has_rung && !is_concerned() {
             return Poll::Pending;
         }

@@ -54,91 +54,103 @@ const QUEUE: &str = "hongbao.queue.v1.Queue";
 const AUTH: &str = "etcdserverpb.Auth";
 const MAINTENANCE: &str = "etcdserverpb.Maintenance";
 
-/// Port; right; gRPC's service, HTTP's method or the message; its methods, paths or fields. In a path `*` is any one word.
-/// The first row that fits counts.
+struct Row {
+    port: PortKind,
+    right: Right,
+    /// A gRPC service, an HTTP method, or a message type.
+    kind: &'static str,
+    /// The service's methods, the paths, or the message's fields. In a path, `*` matches any one segment.
+    names: &'static [&'static str],
+}
+
+const fn row(port: PortKind, right: Right, kind: &'static str, names: &'static [&'static str]) -> Row {
+    Row { port, right, kind, names }
+}
+
+/// The first row that matches a call applies.
 #[rustfmt::skip]
-const ROWS: &[(PortKind, Right, &str, &[&str])] = &[
-    (Raft, VOTERS, PEER, &["Append", "Beats", "Vote", "PreVote", "TransferLeader", "Elect"]),
-    (Raft, VOTERS, PEER, &["SnapshotKept", "ReadIndex", "Snapshot", "Meet"]),
+const ROWS: &[Row] = &[
+    row(Raft, VOTERS, PEER, &["Append", "Beats", "Vote", "PreVote", "TransferLeader", "Elect"]),
+    row(Raft, VOTERS, PEER, &["SnapshotKept", "ReadIndex", "Snapshot", "Meet"]),
 
-    (Peers, VOTERS, "hongbao.kvsvr.v1.ControlHop", &["Forward", "Renew", "TimeToLive", "Leases"]),
-    (Peers, Certified(&[Opener, Settler, Control], Some(Operator)), KV, &["BatchGet"]),
-    (Peers, Certified(&[Settler, Control], Some(Operator)), KV, &["Scan"]),
-    (Peers, Certified(&[Settler, Control], Some(Treasurer)), KV, &["Write"]),
-    (Peers, Certified(NodeRole::ALL, Some(Viewer)), KV, &["ControlRange", "ControlWatch", "ControlTxn"]),
-    (Peers, Certified(NodeRole::ALL, None), KV, &["ControlExecute"]),
-    (Peers, Certified(&[Opener], None), QUEUE, &["Enqueue"]),
-    (Peers, Certified(&[Settler], None), QUEUE, &["Lease", "AwaitReady", "Ack", "Nack"]),
-    (Peers, Certified(&[Opener, Control], Some(Operator)), QUEUE, &["Trace"]),
-    (Peers, Certified(&[Control], Some(Operator)), QUEUE, &["Peek"]),
-    (Peers, Certified(&[Voter, Control], Some(Viewer)), QUEUE, &["Stats"]),
+    row(Peers, VOTERS, "hongbao.kvsvr.v1.ControlHop", &["Forward", "Renew", "TimeToLive", "Leases"]),
+    row(Peers, Certified(&[Opener, Settler, Control], Some(Operator)), KV, &["BatchGet"]),
+    row(Peers, Certified(&[Settler, Control], Some(Operator)), KV, &["Scan"]),
+    row(Peers, Certified(&[Settler, Control], Some(Treasurer)), KV, &["Write"]),
+    row(Peers, Certified(NodeRole::ALL, Some(Viewer)), KV, &["ControlRange", "ControlWatch", "ControlTxn"]),
+    row(Peers, Certified(NodeRole::ALL, None), KV, &["ControlExecute"]),
+    row(Peers, Certified(&[Opener], None), QUEUE, &["Enqueue"]),
+    row(Peers, Certified(&[Settler], None), QUEUE, &["Lease", "AwaitReady", "Ack", "Nack"]),
+    row(Peers, Certified(&[Opener, Control], Some(Operator)), QUEUE, &["Trace"]),
+    row(Peers, Certified(&[Control], Some(Operator)), QUEUE, &["Peek"]),
+    row(Peers, Certified(&[Voter, Control], Some(Viewer)), QUEUE, &["Stats"]),
     // People ask the admin port for this, which writes that down.
-    (Peers, Certified(&[Control], None), QUEUE, &["Redrive"]),
-    (Peers, Certified(&[], Some(Treasurer)), QUEUE, &["Purge"]),
-    (Peers, VOTERS, QUEUE, &["Pause"]),
+    row(Peers, Certified(&[Control], None), QUEUE, &["Redrive"]),
+    row(Peers, Certified(&[], Some(Treasurer)), QUEUE, &["Purge"]),
+    row(Peers, VOTERS, QUEUE, &["Pause"]),
 
-    (Etcd, Keys, "etcdserverpb.KV", &["Range", "Put", "DeleteRange", "Txn"]),
-    (Etcd, Root, "etcdserverpb.KV", &["Compact"]),
-    (Etcd, Keys, "etcdserverpb.Watch", &["Watch"]),
-    (Etcd, User, "etcdserverpb.Lease", &["LeaseGrant", "LeaseLeases"]),
-    (Etcd, Keys, "etcdserverpb.Lease", &["LeaseRevoke", "LeaseKeepAlive", "LeaseTimeToLive"]),
-    (Etcd, User, "etcdserverpb.Cluster", &["MemberList"]),
-    (Etcd, Root, "etcdserverpb.Cluster", &["MemberAdd", "MemberRemove", "MemberUpdate", "MemberPromote"]),
+    row(Etcd, Keys, "etcdserverpb.KV", &["Range", "Put", "DeleteRange", "Txn"]),
+    row(Etcd, Root, "etcdserverpb.KV", &["Compact"]),
+    row(Etcd, Keys, "etcdserverpb.Watch", &["Watch"]),
+    row(Etcd, User, "etcdserverpb.Lease", &["LeaseGrant", "LeaseLeases"]),
+    row(Etcd, Keys, "etcdserverpb.Lease", &["LeaseRevoke", "LeaseKeepAlive", "LeaseTimeToLive"]),
+    row(Etcd, User, "etcdserverpb.Cluster", &["MemberList"]),
+    row(Etcd, Root, "etcdserverpb.Cluster", &["MemberAdd", "MemberRemove", "MemberUpdate", "MemberPromote"]),
     // Raising and lowering alarms is for root: the log decides that.
-    (Etcd, User, MAINTENANCE, &["Alarm"]),
-    (Etcd, Root, MAINTENANCE, &["Status", "Defragment", "Hash", "HashKV", "Snapshot", "MoveLeader", "Downgrade"]),
-    (Etcd, Anybody, AUTH, &["Authenticate"]),
+    row(Etcd, User, MAINTENANCE, &["Alarm"]),
+    row(Etcd, Root, MAINTENANCE, &["Status", "Defragment", "Hash", "HashKV", "Snapshot", "MoveLeader", "Downgrade"]),
+    row(Etcd, Anybody, AUTH, &["Authenticate"]),
     // Users may look at themselves and at their roles.
-    (Etcd, User, AUTH, &["UserGet", "RoleGet"]),
-    (Etcd, Root, AUTH, &["AuthEnable", "AuthDisable", "AuthStatus", "RoleAdd", "RoleList", "RoleDelete"]),
-    (Etcd, Root, AUTH, &["UserAdd", "UserList", "UserDelete", "UserChangePassword"]),
-    (Etcd, Root, AUTH, &["UserGrantRole", "UserRevokeRole", "RoleGrantPermission", "RoleRevokePermission"]),
-    (Etcd, Keys, "v3lockpb.Lock", &["Lock", "Unlock"]),
-    (Etcd, Keys, "v3electionpb.Election", &["Campaign", "Proclaim", "Leader", "Observe", "Resign"]),
-    (Etcd, Anybody, "grpc.health.v1.Health", &["Check", "Watch"]),
-    (Etcd, Anybody, "grpc.reflection.v1.ServerReflection", &["ServerReflectionInfo"]),
-    (Etcd, Anybody, "grpc.reflection.v1alpha.ServerReflection", &["ServerReflectionInfo"]),
-    (Etcd, Anybody, "GET", &["/health", "/version", "/metrics", "/livez", "/livez/*", "/readyz", "/readyz/*"]),
+    row(Etcd, User, AUTH, &["UserGet", "RoleGet"]),
+    row(Etcd, Root, AUTH, &["AuthEnable", "AuthDisable", "AuthStatus", "RoleAdd", "RoleList", "RoleDelete"]),
+    row(Etcd, Root, AUTH, &["UserAdd", "UserList", "UserDelete", "UserChangePassword"]),
+    row(Etcd, Root, AUTH, &["UserGrantRole", "UserRevokeRole", "RoleGrantPermission", "RoleRevokePermission"]),
+    row(Etcd, Keys, "v3lockpb.Lock", &["Lock", "Unlock"]),
+    row(Etcd, Keys, "v3electionpb.Election", &["Campaign", "Proclaim", "Leader", "Observe", "Resign"]),
+    row(Etcd, Anybody, "grpc.health.v1.Health", &["Check", "Watch"]),
+    row(Etcd, Anybody, "grpc.reflection.v1.ServerReflection", &["ServerReflectionInfo"]),
+    row(Etcd, Anybody, "grpc.reflection.v1alpha.ServerReflection", &["ServerReflectionInfo"]),
+    row(Etcd, Anybody, "GET", &["/health", "/version", "/metrics", "/livez", "/livez/*", "/readyz", "/readyz/*"]),
 
     // Nodes ask each other how they are.
-    (Admin, Anybody, "GET", &["/metrics", "/v1/health", "/v1/status", "/v1/time"]),
-    (Admin, Anybody, "GET", &["/v1/builds/*", "/v1/builds/*/journals"]),
+    row(Admin, Anybody, "GET", &["/metrics", "/v1/health", "/v1/status", "/v1/time"]),
+    row(Admin, Anybody, "GET", &["/v1/builds/*", "/v1/builds/*/journals"]),
     // Access nodes ship their journals; openers and settlers of other zones are told shares of the slots' keys.
-    (Admin, Certified(&[Access], None), "PUT", &["/v1/builds/*/journals/*"]),
-    (Admin, Certified(&[Opener, Settler], None), "GET", &["/v1/builds/*/shares/*"]),
-    (Admin, Certified(&[Opener], None), "POST", &["/v1/builds/*/amounts"]),
-    (Admin, Unrecorded(Viewer), "GET", &["/v1/zones", "/v1/members", "/v1/machine", "/v1/certificates/revoked"]),
-    (Admin, Unrecorded(Viewer), "GET", &["/v1/event", "/v1/sessions", "/v1/builds/*/roster", "/v1/builds/*/keys"]),
-    (Admin, Unrecorded(Viewer), "GET", &["/v1/journal/*", "/v1/people", "/v1/approvals"]),
-    (Admin, Unrecorded(Viewer), "GET", &["/v1/sessions/view"]),
-    (Admin, Unrecorded(Viewer), "GET", &["/v1/resources", "/v1/resources/held", "/v1/resources/verified"]),
+    row(Admin, Certified(&[Access], None), "PUT", &["/v1/builds/*/journals/*"]),
+    row(Admin, Certified(&[Opener, Settler], None), "GET", &["/v1/builds/*/shares/*"]),
+    row(Admin, Certified(&[Opener], None), "POST", &["/v1/builds/*/amounts"]),
+    row(Admin, Unrecorded(Viewer), "GET", &["/v1/zones", "/v1/members", "/v1/machine", "/v1/certificates/revoked"]),
+    row(Admin, Unrecorded(Viewer), "GET", &["/v1/event", "/v1/sessions", "/v1/builds/*/roster", "/v1/builds/*/keys"]),
+    row(Admin, Unrecorded(Viewer), "GET", &["/v1/journal/*", "/v1/people", "/v1/approvals"]),
+    row(Admin, Unrecorded(Viewer), "GET", &["/v1/sessions/view"]),
+    row(Admin, Unrecorded(Viewer), "GET", &["/v1/resources", "/v1/resources/held", "/v1/resources/verified"]),
     // Questions of support. The node reads books, queue and journals, which a viewer may not.
-    (Admin, Unrecorded(Viewer), "GET", &["/v1/packets/*", "/v1/builds/*/statement"]),
-    (Admin, Unrecorded(Viewer), "GET", &["/v1/builds/*/opens/*", "/v1/builds/*/wins/*"]),
+    row(Admin, Unrecorded(Viewer), "GET", &["/v1/packets/*", "/v1/builds/*/statement"]),
+    row(Admin, Unrecorded(Viewer), "GET", &["/v1/builds/*/opens/*", "/v1/builds/*/wins/*"]),
     // These list users, or hold all that there is.
-    (Admin, Unrecorded(Operator), "GET", &["/v1/builds/*/journals/*", "/v1/snapshot"]),
-    (Admin, Unrecorded(Operator), "PUT", &["/v1/builds/*/files/*", "/v1/resources/files/*"]),
-    (Admin, Command(Operator), "PUT", &["/v1/builds/*/roster", "/v1/builds/*/keys", "/v1/resources/manifest"]),
-    (Admin, Command(Operator), "POST", &["/v1/zones/*/failover", "/v1/zones/*/restore", "/v1/drain"]),
-    (Admin, Command(Operator), "POST", &["/v1/rebalance", "/v1/members/*", "/v1/queue/redrive"]),
-    (Admin, Command(Operator), "POST", &["/v1/certificates/revoked", "/v1/builds/*/keys/revoke"]),
-    (Admin, Command(Operator), "POST", &["/v1/event", "/v1/sessions", "/v1/resources"]),
-    (Admin, Command(Treasurer), "PUT", &["/v1/event", "/v1/people"]),
-    (Admin, Command(Treasurer), "POST", &["/v1/builds/*/keys/activate", "/v1/money", "/v1/approvals/*"]),
-    (Admin, Command(Treasurer), "POST", &["/v1/queue/purge"]),
+    row(Admin, Unrecorded(Operator), "GET", &["/v1/builds/*/journals/*", "/v1/snapshot"]),
+    row(Admin, Unrecorded(Operator), "PUT", &["/v1/builds/*/files/*", "/v1/resources/files/*"]),
+    row(Admin, Command(Operator), "PUT", &["/v1/builds/*/roster", "/v1/builds/*/keys", "/v1/resources/manifest"]),
+    row(Admin, Command(Operator), "POST", &["/v1/zones/*/failover", "/v1/zones/*/restore", "/v1/drain"]),
+    row(Admin, Command(Operator), "POST", &["/v1/rebalance", "/v1/members/*", "/v1/queue/redrive"]),
+    row(Admin, Command(Operator), "POST", &["/v1/certificates/revoked", "/v1/builds/*/keys/revoke"]),
+    row(Admin, Command(Operator), "POST", &["/v1/event", "/v1/sessions", "/v1/resources"]),
+    row(Admin, Command(Treasurer), "PUT", &["/v1/event", "/v1/people"]),
+    row(Admin, Command(Treasurer), "POST", &["/v1/builds/*/keys/activate", "/v1/money", "/v1/approvals/*"]),
+    row(Admin, Command(Treasurer), "POST", &["/v1/queue/purge"]),
 
-    (Edge, Session, "POST", &["/v1/shake", "/v1/open"]),
-    (Edge, Session, "GET", &["/v1/packets", "/v1/resources/manifest"]),
-    (Edge, Session, "hongbao.link.v1.Calls", &["Shake", "Open", "ListPackets"]),
+    row(Edge, Session, "POST", &["/v1/shake", "/v1/open"]),
+    row(Edge, Session, "GET", &["/v1/packets", "/v1/resources/manifest"]),
+    row(Edge, Session, "hongbao.link.v1.Calls", &["Shake", "Open", "ListPackets"]),
     // Only who has the manifest knows a file's digest.
-    (Edge, Anybody, "GET", &["/v1/resources/*", "/healthz"]),
-    (Edge, Anybody, "GET", &["/v1/openapi.json", "/notices.js"]),
-    (Edge, Anybody, "OPTIONS", &["/v1/openapi.json"]),
-    (Edge, Anybody, "GET", &["/", "/page.css", "/page.js", "/worker.js", "/frame.html"]),
-    (Edge, Anybody, "OPTIONS", &["/v1/shake", "/v1/open", "/v1/packets", "/v1/resources/*", "/healthz"]),
+    row(Edge, Anybody, "GET", &["/v1/resources/*", "/healthz"]),
+    row(Edge, Anybody, "GET", &["/v1/openapi.json", "/notices.js"]),
+    row(Edge, Anybody, "OPTIONS", &["/v1/openapi.json"]),
+    row(Edge, Anybody, "GET", &["/", "/page.css", "/page.js", "/worker.js", "/frame.html"]),
+    row(Edge, Anybody, "OPTIONS", &["/v1/shake", "/v1/open", "/v1/packets", "/v1/resources/*", "/healthz"]),
 
-    (Link, Anybody, "Request", &["hello"]),
-    (Link, Session, "Request", &["ping", "shake", "open", "list_packets"]),
+    row(Link, Anybody, "Request", &["hello"]),
+    row(Link, Session, "Request", &["ping", "shake", "open", "list_packets"]),
 ];
 
 impl PortKind {
@@ -151,7 +163,8 @@ impl PortKind {
             parts.all(|part| words.next().is_some_and(|word| part == "*" || part == word))
                 && words.next().is_none()
         };
-        ROWS.iter().find(|row| row.0 == self && row.2 == kind && row.3.iter().any(fits)).map(|row| row.1)
+        let row = ROWS.iter().find(|row| row.port == self && row.kind == kind && row.names.iter().any(fits));
+        row.map(|row| row.right)
     }
 
     /// Does the same for the gRPC method at a path.
@@ -162,8 +175,8 @@ impl PortKind {
 
     /// Returns the calls of this port, by the last two columns of their rows.
     pub fn calls(self) -> impl Iterator<Item = (&'static str, &'static str)> {
-        let rows = ROWS.iter().filter(move |row| row.0 == self);
-        rows.flat_map(|(.., kind, names)| names.iter().map(|name| (*kind, *name)))
+        let rows = ROWS.iter().filter(move |row| row.port == self);
+        rows.flat_map(|row| row.names.iter().map(|name| (row.kind, *name)))
     }
 }
 
@@ -173,7 +186,7 @@ mod tests {
 
     #[test]
     fn a_call_has_one_row_at_one_port() {
-        for (port, right, kind, names) in ROWS {
+        for Row { port, right, kind, names } in ROWS {
             for name in *names {
                 assert_eq!(port.right(kind, name), Some(*right), "an earlier row hides {kind} {name}");
                 assert_eq!(port.right(kind, &format!("{name}/a/b")), None);

@@ -151,7 +151,10 @@ fn answer(
                 next = Next::Answer(answer);
             }
             Taken::Incomplete(length) if input.len() < UNFINISHED_BYTES_MAX => known = length,
-            Taken::Incomplete(length) | Taken::Other(length) => (next, known) = (Next::GeneralHttp, length),
+            Taken::Incomplete(length) | Taken::Other(length) => {
+                next = Next::GeneralHttp;
+                known = length;
+            }
         }
         break;
     }

@@ -290,7 +290,10 @@ impl StoresServerSessions for NoSessions {
     }
 }
 
-type File = (PathBuf, io::Result<Vec<u8>>);
+struct File {
+    path: PathBuf,
+    bytes: io::Result<Vec<u8>>,
+}
 
 /// Files as they were read: authorities, own certificate and key, those for users.
 struct Files([File; 5]);
@@ -302,13 +305,13 @@ impl Files {
         Files(["ca.crt", &own, &key, "edge.crt", "edge.key"].map(|name| {
             let path = folder.join(name);
             let bytes = disk.read(&path);
-            (path, bytes)
+            File { path, bytes }
         }))
     }
 
     fn digest(&self) -> blake3::Hash {
         let mut hasher = blake3::Hasher::new();
-        for (_, bytes) in &self.0 {
+        for File { bytes, .. } in &self.0 {
             let bytes = bytes.as_deref().unwrap_or_default();
             hasher.update(&(bytes.len() as u64).to_be_bytes()).update(bytes);
         }
@@ -317,21 +320,23 @@ impl Files {
 
     fn are_at_hand(&self) -> bool {
         let [_, _, own_key, _, edge_key] = &self.0;
-        [own_key, edge_key].into_iter().all(|(_, key)| key.as_deref().map_or(true, wrap::is_at_hand))
+        [own_key, edge_key].into_iter().all(|key| key.bytes.as_deref().map_or(true, wrap::is_at_hand))
     }
 
     /// Makes of them what connections need. The error names the file that is missing or wrong.
     fn keys(&self, name: &str, cluster: &str) -> io::Result<Keys> {
         let [authorities, own, own_key, edge, edge_key] = &self.0;
-        let of_edge = if edge.1.is_ok() { (edge, edge_key) } else { (own, own_key) };
-        let shown = [facts(own)?, facts(of_edge.0)?].concat();
+        let has_edge = edge.bytes.is_ok();
+        let for_users = if has_edge { edge } else { own };
+        let key_for_users = if has_edge { edge_key } else { own_key };
+        let shown = [facts(own)?, facts(for_users)?].concat();
         match shown[0].subject(cluster) {
             None => {
                 let named = format!("it names nobody of cluster {cluster}, but {:?}", shown[0].names);
-                return Err(wrong(&own.0, &named));
+                return Err(wrong(&own.path, &named));
             }
             Some(Subject::Node { node, .. }) if node.to_string() != name => {
-                return Err(wrong(&own.0, &format!("it is the certificate of {node}")));
+                return Err(wrong(&own.path, &format!("it is the certificate of {node}")));
             }
             Some(_) => {}
         }
@@ -342,11 +347,11 @@ impl Files {
         let mut roots = RootCertStore::empty();
         let provider = provider();
         for authority in chain(content(authorities)?)? {
-            roots.add(authority).map_err(|error| wrong(&authorities.0, &error))?;
+            roots.add(authority).map_err(|error| wrong(&authorities.path, &error))?;
         }
         let roots = Arc::new(roots);
         let verifier = WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), Arc::clone(&provider));
-        let verifier = verifier.build().map_err(|error| wrong(&authorities.0, &error))?;
+        let verifier = verifier.build().map_err(|error| wrong(&authorities.path, &error))?;
         let known = "the provider speaks TLS 1.2 and 1.3";
         let server = |versions: &[&'static SupportedProtocolVersion],
                       callers: Arc<dyn ClientCertVerifier>,
@@ -355,14 +360,15 @@ impl Files {
             let builder = builder.with_protocol_versions(versions).expect(known);
             let config = builder.with_client_cert_verifier(callers);
             let config = config.with_single_cert(chain(content(certificate)?)?, private_key(key)?);
-            config.map(Acceptors::new).map_err(|error| wrong(&certificate.0, &error))
+            config.map(Acceptors::new).map_err(|error| wrong(&certificate.path, &error))
         };
         let members = server(&[&TLS13], verifier, (own, own_key))?;
-        let users = server(&[&TLS13, &TLS12], WebPkiClientVerifier::no_client_auth(), of_edge)?;
+        let users =
+            server(&[&TLS13, &TLS12], WebPkiClientVerifier::no_client_auth(), (for_users, key_for_users))?;
         let client = ClientConfig::builder_with_provider(Arc::clone(&provider));
         let client = client.with_protocol_versions(&[&TLS13]).expect(known).with_root_certificates(roots);
         let client = client.with_client_auth_cert(chain(content(own)?)?, private_key(own_key)?);
-        let mut client = client.map_err(|error| wrong(&own_key.0, &error))?;
+        let mut client = client.map_err(|error| wrong(&own_key.path, &error))?;
         client.resumption = Resumption::disabled();
         let own = shown[0].clone();
         let expires = expires.expect("there is a certificate");
@@ -396,7 +402,7 @@ fn wrong(path: &Path, error: &dyn fmt::Display) -> io::Error {
     io::Error::new(ErrorKind::InvalidData, format!("{}: {error}", path.display()))
 }
 
-fn content((path, bytes): &File) -> io::Result<&[u8]> {
+fn content(File { path, bytes }: &File) -> io::Result<&[u8]> {
     bytes.as_deref().map_err(|error| of_file(path, error))
 }
 
@@ -405,10 +411,11 @@ fn of_file(path: &Path, error: &io::Error) -> io::Error {
 }
 
 fn facts(file: &File) -> io::Result<Vec<Certificate>> {
-    Certificate::read_all(content(file)?).map_err(|error| wrong(&file.0, &error))
+    Certificate::read_all(content(file)?).map_err(|error| wrong(&file.path, &error))
 }
 
 fn private_key(file: &File) -> io::Result<PrivateKeyDer<'static>> {
-    let pem = wrap::unwrapped(content(file)?).map_err(|error| of_file(&file.0, &error))?;
-    PrivateKeyDer::from_pem_slice(&pem).map_err(|error| wrong(&file.0, &format!("{error}; {}", wrap::CURE)))
+    let pem = wrap::unwrapped(content(file)?).map_err(|error| of_file(&file.path, &error))?;
+    PrivateKeyDer::from_pem_slice(&pem)
+        .map_err(|error| wrong(&file.path, &format!("{error}; {}", wrap::CURE)))
 }

@@ -54,7 +54,8 @@ impl AppNet {
     /// Speaks TLS over a network, and believes these authorities (PEM): the cluster's `ca.crt`, or the system's bundle.
     pub fn over(net: Arc<dyn Net>, authorities: &[u8]) -> io::Result<Arc<dyn Net>> {
         let mut roots = RootCertStore::empty();
-        if roots.add_parsable_certificates(chain(authorities)?).0 == 0 {
+        let (added, _ignored) = roots.add_parsable_certificates(chain(authorities)?);
+        if added == 0 {
             return Err(unreadable(&"none is that of an authority"));
         }
         // A balancer in front of the nodes may know only TLS 1.2.

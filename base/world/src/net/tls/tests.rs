@@ -21,8 +21,8 @@ use tonic::body::Body;
 use super::*;
 use crate::disk::RealDisk;
 use crate::net::frames::PREFACE;
-use crate::net::{Net, TlsNet};
 use crate::net::{HttpClient, HttpError, Limits, Port, TcpNet, incoming, serve};
+use crate::net::{Net, TlsNet};
 
 const CLUSTER: &str = "gala";
 const SOON: Duration = Duration::from_secs(3);
