@@ -1,6 +1,6 @@
-//! The control group's member on a node, started again when it stops. The process also holds the groups of
-//! the money: a fault in the service of etcd's clients ends that service on this node and nothing else
-//! (docs/adr/0008-own-records-apart.md).
+//! A node's member of the control group, which is restarted when it stops. The same process also holds the
+//! groups that store money. So a fault in serving etcd clients must end only that service on this node
+//! (docs/design/kv.md).
 //!
 //! Invariant: the node has at most one member of the group at any time.
 
@@ -30,10 +30,10 @@ use crate::machine::control::ControlMachine;
 /// Pause between two checks that the member runs.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 const PAUSE_MIN: Duration = Duration::from_secs(1);
-/// Longest pause. A member that ran for longer than this begins anew with the shortest.
+/// Maximum pause. A member that ran for longer than this restarts after the shortest pause.
 const PAUSE_MAX: Duration = Duration::from_secs(60);
 
-/// The member, whichever it is now.
+/// A handle to the current member, which stays valid across restarts.
 pub struct ControlMember {
     host: Arc<Host>,
     id: GroupId,
@@ -60,7 +60,8 @@ impl ControlMember {
         Ok(control)
     }
 
-    /// Starts the member again whenever it has stopped. Returns why its storage refuses that.
+    /// Restarts the member whenever it has stopped. Returns only if its storage prevents that, with the
+    /// reason.
     pub async fn run(self: Arc<Self>) -> HostError {
         let mut backoff = Backoff::new(PAUSE_MIN, PAUSE_MAX);
         let mut began = Instant::now();
@@ -69,8 +70,14 @@ impl ControlMember {
             let Some(reason) = self.stopped() else { continue };
             backoff.reset_if_stable(began.elapsed());
             let pause = backoff.next_pause();
-            tracing::error!(group = %self.id, %reason, restart_in = ?pause, "etcd's clients are not served here");
-            // Before the pause: its watches end once nobody holds it, and go on at other members.
+            tracing::error!(
+                group = %self.id,
+                %reason,
+                restart_in_s = pause.as_secs(),
+                "the control group's member stopped; this node serves no etcd clients until it restarts"
+            );
+            // Drop the member before the pause. Its watches then end, and clients resume them at other
+            // members.
             *self.member.write() = None;
             if let Err(error) = self.host.remove_group(self.id).await {
                 return error;
@@ -92,7 +99,9 @@ impl ControlMember {
     async fn begin(&self) -> Result<(), HostError> {
         match self.host.add_group(self.id, ControlMachine::PLAIN, &self.voters, self.first_leader).await {
             Ok(member) => *self.member.write() = Some(member),
-            Err(error @ HostError::Stopped { .. }) => tracing::error!(%error, "not started"),
+            Err(error @ HostError::Stopped { .. }) => {
+                tracing::error!(%error, "cannot start the control group's member");
+            }
             Err(error) => return Err(error),
         }
         Ok(())
@@ -152,7 +161,7 @@ impl Member for ControlMember {
     }
 
     fn read_long(&self, visit: &mut dyn FnMut(&dyn View)) {
-        // Holds the state and not the member: a restart waits until nobody has that.
+        // Hold the state, not the member, because a restart waits until nobody holds the member.
         let pinned = self.current().map(|member| member.state().pin());
         match pinned {
             Some(state) => visit(&state.view()),
@@ -161,7 +170,7 @@ impl Member for ControlMember {
     }
 
     fn applied(&self) -> watch::Receiver<u64> {
-        // Without a member the other end is closed: who waits learns that it has stopped.
+        // Without a member the sender is closed, so a caller who waits learns that the member has stopped.
         self.current().map_or_else(|| watch::channel(0).1, |member| member.applied())
     }
 

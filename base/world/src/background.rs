@@ -1,7 +1,7 @@
-//! Tasks in the background, which run for long or start seldom.
+//! Background tasks that run for a long time or start rarely.
 //!
-//! Every type of future that is spawned costs a crate some 3,000 lines of LLVM IR of tokio's. These are boxed
-//! instead, so that one type is compiled here for all crates.
+//! Each type of future that a crate spawns adds about 3,000 lines of tokio's LLVM IR to it. Background tasks
+//! are boxed instead, so that one type is compiled here for all crates.
 
 use std::future::poll_fn;
 use std::panic::AssertUnwindSafe;
@@ -19,7 +19,7 @@ use tokio::time::{Instant, timeout};
 use crate::backoff::Backoff;
 
 const PAUSE_MIN: Duration = Duration::from_secs(1);
-/// Longest pause. Work that went on for longer than this begins anew after the shortest.
+/// Maximum pause. Work that ran for longer than this restarts after the shortest pause.
 const PAUSE_MAX: Duration = Duration::from_secs(60);
 
 /// Spawns a task. Must be called within a runtime.
@@ -27,19 +27,19 @@ pub fn spawn(task: BoxFuture<'static, ()>) -> JoinHandle<()> {
     tokio::spawn(task)
 }
 
-/// Returns when a task is told to stop, or nobody is left to tell it.
+/// Returns when the task is told to stop, or when the sender is gone.
 pub async fn stop_of(mut stopped: watch::Receiver<bool>) {
     // An error means that the sender is gone.
     let _ = stopped.wait_for(|stop| *stop).await;
 }
 
-/// Polls a future only when it has asked for that, and not whenever its task runs: a connection's task runs for each call,
-/// and waits for rare things beside them, whose polls take locks.
+/// Polls a future only when it was woken, and not whenever its task runs. A connection's task runs for each
+/// call, and also waits for rare events whose polls take locks.
 pub fn when_woken<F: Future>(future: F) -> impl Future<Output = F::Output> {
     when_woken_or(|| false, future)
 }
 
-/// Does the same, but polls the future with its task for as long as it `is_concerned`.
+/// Works like [`when_woken`], but polls the future on every run of its task while `is_concerned` is true.
 pub(crate) fn when_woken_or<F: Future>(
     is_concerned: impl Fn() -> bool,
     future: F,
@@ -68,8 +68,8 @@ pub(crate) fn when_woken_or<F: Future>(
     })
 }
 
-/// Does work until it ends. If it panics it begins anew, after a pause that doubles each time, unless it is `stopped` by
-/// then.
+/// Runs `work` to its end. After a panic it restarts the work with exponential backoff, unless it is
+/// `stopped` first.
 pub async fn persist<A: Clone, F: Future<Output = ()>>(
     stopped: watch::Receiver<bool>,
     arguments: A,
@@ -84,7 +84,7 @@ pub async fn persist<A: Clone, F: Future<Output = ()>>(
         }
         backoff.reset_if_stable(began.elapsed());
         let pause = backoff.next_pause();
-        tracing::error!(again_in = ?pause, "a task ended in a panic");
+        tracing::error!(restart_in_s = pause.as_secs(), "a background task panicked and will be restarted");
         if timeout(pause, stop_of(stopped.clone())).await.is_ok() {
             return;
         }

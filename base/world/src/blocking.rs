@@ -1,24 +1,25 @@
-//! Long work inside a task.
+//! Runs long work inside a task without stalling other tasks.
 //!
-//! A task that does not yield keeps its worker thread, and with it the task that this thread woke last: no
-//! other worker takes that one over. If it is Raft's own, the group's heartbeats stop.
+//! A task that does not yield blocks its worker thread. It also blocks the task that this thread woke last,
+//! because no other worker steals that one. If that is Raft's task, the group's heartbeats stop.
 
 use std::io;
 use std::time::Duration;
 
 use tokio::runtime::{Builder, Handle, Runtime, RuntimeFlavor};
 
-/// Time after which a spare thread ends. They take turns, so as many stay as there are calls within this time; each becomes
-/// a worker in its turn, and keeps a heap of its own. With tokio's ten seconds a node kept 80 after a `deploy push`.
+/// Idle time after which a spare thread exits. tokio 1.55 gives jobs to its spare threads in turn, so as many
+/// threads stay as there are jobs within this time. Each becomes a worker in its turn and keeps a heap of its
+/// own. With tokio's default of ten seconds, a node keeps 80 threads after a `deploy push`.
 const SPARE_THREAD_LIFE: Duration = Duration::from_millis(300);
 
-/// Makes a runtime with a worker thread for each processor.
+/// Creates a runtime with a worker thread for each processor.
 pub fn runtime() -> io::Result<Runtime> {
     Builder::new_multi_thread().thread_keep_alive(SPARE_THREAD_LIFE).enable_all().build()
 }
 
-/// Does `work`, which may take long or wait for the disk. A worker thread of a multi-threaded runtime hands
-/// its other tasks away first; elsewhere (plain threads, the simulator) the work is simply done in place.
+/// Runs `work`, which may take long or wait for the disk. A worker of a multi-threaded runtime hands its
+/// other tasks over first. On plain threads and in the simulator the work simply runs in place.
 pub fn off_the_scheduler<T>(work: impl FnOnce() -> T) -> T {
     match Handle::try_current().map(|handle| handle.runtime_flavor()) {
         Ok(RuntimeFlavor::MultiThread) => tokio::task::block_in_place(work),

@@ -1,19 +1,19 @@
-//! Small documents of a node's own, which it believes at its next start: a line of JSON and a check.
+//! Small documents that a node writes for itself and trusts at its next start: a line of JSON and a checksum.
 //!
 //! ```text
 //!   {"format":2,"node":"a1","disk":"…","starts":7}
 //!   "9f86d081884c7d65a1b2c3d4e5f60718"                first 16 bytes of BLAKE3(context | line), hex
 //! ```
-//! One flipped bit can leave valid JSON that says something else. Both lines are JSON, so that people and
-//! their tools go on reading them. The check holds no secret: it does not show a change on purpose.
+//! One flipped bit can leave valid JSON with another meaning. Both lines are JSON, so that people and their
+//! tools can still read the file. The checksum uses no secret, so it does not detect deliberate changes.
 //!
-//! Invariant: what [`open`] returns is what [`seal`] was given.
+//! Invariant: [`open`] returns exactly what [`seal`] was given.
 
 const CHECK_DIGITS: usize = 32;
 
-/// A document that is not what was written.
+/// The document differs from what was written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("its check does not fit: bits of it have changed on the disk")]
+#[error("its checksum does not match, so the file is damaged")]
 pub struct CheckError;
 
 fn check_of(context: &str, line: &[u8]) -> String {
@@ -24,7 +24,7 @@ fn check_of(context: &str, line: &[u8]) -> String {
     digits
 }
 
-/// The bytes of a file that holds this line. `context` tells kinds of documents apart.
+/// Returns the bytes of a file that holds this line. `context` separates kinds of documents.
 pub fn seal(context: &str, line: &[u8]) -> Vec<u8> {
     assert!(!line.contains(&b'\n'), "a document is one line");
     let check = check_of(context, line);

@@ -1,9 +1,9 @@
-//! Time as a value that is handed in: the date (on nodes it is event time, [`crate::event_time`]) and
-//! a monotonic reading, by which delays and rates are measured. Timers are tokio's: a simulator
-//! pauses and steps those.
+//! Time as a value that is passed in: the date, and a monotonic uptime for measuring delays and rates. On
+//! nodes the date is event time ([`crate::event_time`]). Timers come from tokio, and the simulator pauses and
+//! steps them.
 //!
-//! Invariant: no correctness argument of this project rests on two hosts' wall clocks agreeing;
-//! a wall clock that is wrong may cost service, never money.
+//! Invariant: no correctness argument in this project assumes that the wall clocks of two hosts agree. A
+//! wrong wall clock may cost availability, but never money.
 
 use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 pub struct UnixMs(pub u64);
 
 impl UnixMs {
-    /// This instant moved later; stops at the end of time rather than wrapping.
+    /// Returns this instant plus a delay. Saturates instead of wrapping.
     #[must_use]
     pub fn plus(self, delay: Duration) -> UnixMs {
         let delay_ms = u64::try_from(delay.as_millis()).unwrap_or(u64::MAX);
@@ -35,12 +35,12 @@ impl fmt::Display for UnixMs {
     }
 }
 
-/// The only way in which time enters.
+/// The only source of time.
 pub trait Clock: Send + Sync + 'static {
-    /// The date. May jump in either direction.
+    /// Returns the date, which may jump in either direction.
     fn now(&self) -> UnixMs;
 
-    /// Time since some fixed moment of this process; never runs backwards.
+    /// Returns the time since some fixed moment of this process. It never runs backwards.
     fn uptime(&self) -> Duration;
 
     /// Returns date and uptime of one moment.
@@ -55,7 +55,7 @@ pub struct SystemClock {
 }
 
 impl SystemClock {
-    /// A clock whose uptime starts at zero now.
+    /// Creates a clock whose uptime starts at zero.
     #[must_use]
     #[allow(clippy::disallowed_methods)] // Time enters here.
     pub fn new() -> SystemClock {

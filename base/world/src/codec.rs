@@ -1,10 +1,10 @@
-//! Protobuf over gRPC with buffers of a small message's size.
+//! A Protobuf codec for gRPC whose buffers are sized for small messages.
 //!
-//! tonic gives every call 8 KiB to encode into and as much to decode from. A put is 200 bytes: its two
-//! buffers cost the allocator more than encoding costs, and a field of a request that is kept keeps
-//! its whole buffer. Larger messages grow theirs.
+//! tonic gives every call an 8 KiB buffer for encoding and another for decoding. A put has 200 bytes, so
+//! allocating these buffers costs more than encoding it. Also, keeping one field of a request keeps its whole
+//! buffer alive. Larger messages grow their buffers.
 //!
-//! Invariant: the same bytes on the wire as with `tonic_prost::ProstCodec`.
+//! Invariant: the bytes on the wire are the same as with `tonic_prost::ProstCodec`.
 
 use std::marker::PhantomData;
 
@@ -12,9 +12,10 @@ use prost::Message;
 use tonic::codec::{BufferSettings, Codec};
 use tonic_prost::{ProstDecoder, ProstEncoder};
 
-/// A call's first buffer: most messages of etcd's clients fit, and allocators have this size at hand.
+/// Initial size of a call's buffer. Most messages of etcd clients fit, and allocators serve this size
+/// quickly.
 const BUFFER_BYTES: usize = 512;
-/// A stream's messages are gathered up to this size before they go to the connection; tonic's own figure.
+/// A stream's messages are batched up to this size before they are sent. It is tonic's default.
 const GATHER_BYTES: usize = 32 * 1024;
 
 /// Codec of the generated services and clients: encodes `T` and decodes `U`.

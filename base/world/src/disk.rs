@@ -1,14 +1,13 @@
-//! Files: published whole or not at all, read at positions.
+//! Files that are published atomically and read at offsets.
 //!
-//! A [`Draft`] is the one way a file of ours comes into being:
+//! Every file that we write is created through a [`Draft`]:
 //! ```text
 //!   NAME.partial  <- write everything -> fsync -> rename to NAME -> fsync the directory
 //! ```
-//! Invariant: a reader sees the old content or the new, never a part, and when `publish` returns, the
-//! bytes survive a power cut. Files and directories that are made here are their owner's alone,
-//! whatever the umask.
+//! Invariant: a reader sees the old content or the new, never a part. When `publish` returns, the bytes
+//! survive a power cut. Only the owner can access files and directories created here, whatever the umask.
 //!
-//! Not here: RocksDB's own files (its engine does those).
+//! Not here: RocksDB's files, which it writes itself.
 
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, Write};
@@ -17,10 +16,10 @@ use std::path::{Path, PathBuf};
 
 /// Suffix of a file that is being written. After a crash it may be deleted.
 pub const PARTIAL_SUFFIX: &str = ".partial";
-/// Rights of all users but a file's owner.
+/// Permission bits of the group and of others.
 const OF_OTHERS: u32 = 0o077;
 
-/// A file that is loaded: read at positions.
+/// A loaded file, which is read at offsets.
 pub trait Opened: Send + Sync {
     /// Fills `buffer` from `offset`; `UnexpectedEof` if the file ends before it is full.
     fn read_exact_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<()>;
@@ -32,19 +31,21 @@ pub trait Opened: Send + Sync {
     }
 }
 
-/// A file that is written beside the place where it will stand. Dropped unpublished, it leaves nothing.
+/// A file that is being written next to its final path. Dropping it unpublished deletes it.
 pub trait Draft: Send {
     fn append(&mut self, bytes: &[u8]) -> io::Result<()>;
 
-    /// Makes it stand at its place, whole and durable. After an error the old content is still there.
+    /// Moves the file to its final path, atomically and durably. After an error the old content is still
+    /// there.
     fn publish(self: Box<Self>) -> io::Result<()>;
 }
 
-/// The only way to the file system.
+/// The only access to the file system.
 pub trait Disk: Send + Sync + 'static {
     fn read(&self, path: &Path) -> io::Result<Vec<u8>>;
 
-    /// Begins a file that will stand at `path`, perhaps in the place of another. One at a time for each path.
+    /// Begins a file that will be published at `path`, replacing any file there. A path may have only one
+    /// draft at a time.
     fn draft(&self, path: &Path) -> io::Result<Box<dyn Draft>>;
 
     /// Writes a whole file atomically and durably.
@@ -126,7 +127,8 @@ struct FileDraft {
 impl FileDraft {
     fn create(path: &Path) -> io::Result<FileDraft> {
         let partial = partial_of(path);
-        // What a killed run left there may be open to others, who would read on.
+        // A partial file from a killed process may be open in another user's process, which could read what
+        // we write.
         match fs::remove_file(&partial) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
             _ => {}
@@ -144,7 +146,7 @@ impl Draft for FileDraft {
     fn publish(mut self: Box<Self>) -> io::Result<()> {
         self.file.sync_all()?;
         fs::rename(&self.partial, &self.path)?;
-        // The next draft may stand there from now on.
+        // The partial path may belong to the next draft from here on.
         self.partial.clear();
         sync_dir(parent_of(&self.path))
     }
@@ -164,7 +166,8 @@ pub fn publish_with(path: &Path, write: impl FnOnce(&mut File) -> io::Result<()>
     draft.publish()
 }
 
-/// Takes the rights of all but the owner away from a file or all of a directory. Returns how many entries had any.
+/// Removes all permissions except the owner's from a file or a directory tree. Returns how many entries
+/// changed.
 pub fn make_private(path: &Path) -> io::Result<u64> {
     let metadata = fs::metadata(path)?;
     let mode = metadata.permissions().mode();
@@ -175,7 +178,7 @@ pub fn make_private(path: &Path) -> io::Result<u64> {
     }
     if metadata.is_dir() {
         let entries = match fs::read_dir(path) {
-            // Nobody gets past it: `lost+found` at the top of a file system is root's alone.
+            // The directory is private already. Only root can read `lost+found` at the top of a file system.
             Err(error) if error.kind() == io::ErrorKind::PermissionDenied && mode & OF_OTHERS == 0 => {
                 return Ok(narrowed);
             }
@@ -183,7 +186,7 @@ pub fn make_private(path: &Path) -> io::Result<u64> {
         };
         for entry in entries {
             let entry = entry?;
-            // A link leads to what others may share on purpose.
+            // A symbolic link may point to something that is shared on purpose.
             if !entry.file_type()?.is_symlink() {
                 narrowed += make_private(&entry.path())?;
             }
@@ -192,7 +195,7 @@ pub fn make_private(path: &Path) -> io::Result<u64> {
     Ok(narrowed)
 }
 
-/// A directory that is filled beside the place where it will stand. Dropped unpublished, it leaves nothing.
+/// A directory that is being filled next to its final path. Dropping it unpublished deletes it.
 #[derive(Debug)]
 pub struct PartialDir {
     partial: PathBuf,
@@ -200,8 +203,8 @@ pub struct PartialDir {
 }
 
 impl PartialDir {
-    /// Begins a directory that will stand at `path`; `AlreadyExists` if something does. What an
-    /// earlier run left half-filled is removed first.
+    /// Begins a directory that will be published at `path`. Fails with `AlreadyExists` if that path exists. A
+    /// partial directory from an earlier run is removed first.
     pub fn create(path: &Path) -> io::Result<PartialDir> {
         if path.symlink_metadata().is_ok() {
             return Err(io::ErrorKind::AlreadyExists.into());
@@ -215,12 +218,13 @@ impl PartialDir {
         Ok(PartialDir { partial, target: path.to_owned() })
     }
 
-    /// Returns the place for the files until then. Every directory made below must be synced by its maker.
+    /// Returns the path to write files into before publishing. The caller must sync each subdirectory that it
+    /// creates.
     pub fn path(&self) -> &Path {
         &self.partial
     }
 
-    /// Makes it stand at its place, durably. After an error nothing stands there.
+    /// Moves the directory to its final path, durably. After an error nothing is at that path.
     pub fn publish(self) -> io::Result<()> {
         sync_dir(&self.partial)?;
         fs::rename(&self.partial, &self.target)?;

@@ -1,16 +1,18 @@
-//! Event time: a node's uptime plus an offset on which two of three zones agree. Slots start and end by it.
+//! Event time: a node's uptime plus an offset on which two of three zones agree. Slots start and end by event
+//! time (docs/design/claims.md).
 //!
 //! ```text
 //!   wall clock of zone a   ---------/            leaps
 //!   wall clock of zone b   ----------------      event time is the median: it stays
 //!   wall clock of zone c   ----------------
 //! ```
-//! A node knows each zone's wall clock as an offset: what that clock shows beyond the node's own
-//! uptime. A zone that stops answering keeps its last offset, so a node that is cut off goes on by
-//! its uptime. While only two zones are known, the offset in force has the third vote: neither
-//! clock can move the time alone. A node that knows no other zone follows its own wall clock.
+//! A node stores each zone's wall clock as an offset from its own uptime. A zone that stops answering keeps
+//! its last offset, so a node that is cut off continues by its uptime. While only two zones are known, the
+//! current offset casts the third vote, so neither clock can move the time alone. A node that knows no other
+//! zone follows its own wall clock.
 //!
-//! Invariant: one wrong clock moves no node that knows all zones, and none whose own clock is right.
+//! Invariant: a single wrong clock moves neither a node that knows all zones nor a node whose own clock is
+//! right.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,13 +24,13 @@ use parking_lot::Mutex;
 use crate::clock::{Clock, UnixMs};
 use crate::topology::ZoneId;
 
-/// Largest difference between two clocks that are both called right.
+/// Maximum difference between two clocks that both count as correct.
 pub const AGREE_WITHIN: Duration = Duration::from_millis(250);
-/// Most milliseconds by which [`EventClock::agree`] moves event time, unless that is further off than
-/// [`AGREE_WITHIN`]: then it jumps.
+/// Maximum step by which [`EventClock::agree`] moves event time. If event time is off by more than
+/// [`AGREE_WITHIN`], it jumps instead.
 const STEP_MS: i64 = 25;
 
-/// Returns the offset that follows from the zones' offsets and the one in force.
+/// Returns the next offset, given the zones' offsets and the current one.
 fn agreed(mut walls: Vec<i64>, in_force: i64) -> i64 {
     if walls.len() == 2 {
         walls.push(in_force);
@@ -45,7 +47,7 @@ pub struct EventClock {
     machine: Arc<dyn Clock>,
     /// Offsets of the wall clocks of all known zones, in milliseconds.
     walls: Mutex<BTreeMap<ZoneId, i64>>,
-    /// Offset in force. Apart from the others, because every shake reads it.
+    /// Current offset. It is outside the lock because every shake reads it.
     offset: AtomicI64,
 }
 
@@ -67,9 +69,9 @@ impl EventClock {
         readings
     }
 
-    /// Takes in the readings of a node in `zone` that was asked at `asked` of this node's uptime.
-    /// What it says of third zones counts until they answer themselves. An answer that took too
-    /// long is ignored.
+    /// Records the readings of a node in `zone`. `asked` is this node's uptime when it sent the request.
+    /// Readings of third zones count until those zones answer themselves. An answer that took too long is
+    /// ignored.
     pub fn hear(&self, zone: ZoneId, readings: &BTreeMap<ZoneId, UnixMs>, asked: Duration) {
         let took = self.machine.uptime().saturating_sub(asked);
         if AGREE_WITHIN < took {
@@ -86,7 +88,8 @@ impl EventClock {
         }
     }
 
-    /// Reads the machine's wall clock and agrees with what was heard. Call it after every round of questions.
+    /// Reads the machine's wall clock and moves event time towards the median. Call it after every round of
+    /// requests.
     pub fn agree(&self) {
         let mut walls = self.walls.lock();
         walls.insert(self.zone, offset(self.machine.now(), self.machine.uptime()));
@@ -94,8 +97,8 @@ impl EventClock {
         self.offset.store(agreed(walls.values().copied().collect(), in_force), Ordering::Relaxed);
     }
 
-    /// Returns the milliseconds by which the machine's wall clock is ahead of the nearest other zone's; 0 if none is
-    /// known.
+    /// Returns how many milliseconds the machine's wall clock is ahead of the closest clock of another zone,
+    /// or 0 if no other zone is known.
     pub fn wall_ahead_ms(&self) -> i64 {
         let own = offset(self.machine.now(), self.machine.uptime());
         let walls = self.walls.lock();

@@ -1,4 +1,4 @@
-//! The clock of a replicated group, read off its leader's.
+//! The clock of a replicated group, derived from its leader's wall clock.
 //!
 //! ```text
 //!   wall clock                 /|        set right
@@ -6,14 +6,14 @@
 //!   group's clock   ---------/  '.........    half as fast, until the wall clock has caught up
 //!                                 '''
 //! ```
-//! Leaders' clocks differ, and one may have been wrong by hours. What falls due by the group's clock
-//! (a message's delay) must not wait for hours because an earlier leader was ahead.
+//! Leaders' clocks differ, and one may have been wrong by hours. Something that falls due by the group's
+//! clock, such as a delayed message, must not wait for hours because an earlier leader's clock was ahead.
 //!
-//! Invariant: readings never run backwards and never stand still: two readings are at least half as
-//! far apart as the time between them. They are the wall clock's whenever that is not behind.
+//! Invariant: readings never run backwards and never stall. Two readings differ by at least half the time
+//! between them. A reading equals the wall clock whenever the wall clock is not behind.
 //!
-//! Not here: agreement. Every member reads off its own; what counts is what the leader writes into the
-//! log, which is the floor of everybody's readings.
+//! Not here: agreement. Every member reads its own clock. Only the reading that the leader writes into the
+//! log counts, and it is the floor of all members' readings.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -39,12 +39,12 @@ pub struct GroupClock {
 }
 
 impl GroupClock {
-    /// Creates a group's clock over this member's own.
+    /// Creates a group's clock on top of this member's own clock.
     pub fn new(clock: Arc<dyn Clock>) -> GroupClock {
         GroupClock { clock, last: Mutex::default() }
     }
 
-    /// Reads the group's clock, not before `floor`: the latest reading that stands in the log.
+    /// Reads the group's clock. The result is at least `floor`, the latest reading in the log.
     #[must_use]
     pub fn now(&self, floor: UnixMs) -> UnixMs {
         let mut last = self.last.lock();

@@ -1,8 +1,9 @@
-//! The only way to clock, randomness, disk and network, and the names of zones, nodes and groups.
+//! The only access to the clock, randomness, the disk and the network. Also the names of zones, nodes and
+//! groups.
 //!
-//! Invariant: no other crate reads a clock, draws a random number from the operating system,
-//! publishes a file or opens a socket except through a value from here that was handed to it.
-//! So the same code runs in production and in the simulator.
+//! Invariant: other crates read a clock, get randomness from the operating system, publish a file or open a
+//! socket only through a value from this crate that was passed to them. So the same code runs in production
+//! and in the simulator.
 
 #[cfg(feature = "net")]
 pub mod background;
@@ -32,7 +33,7 @@ pub mod wrap;
 pub use clock::{Clock, UnixMs};
 pub use topology::{Epoch, GroupId, NodeId, ZoneId};
 
-/// Implements `Debug` for types that hold a secret: it shows their name only.
+/// Implements `Debug` for types that hold a secret. The output shows only the type's name.
 #[macro_export]
 macro_rules! hidden {
     ($($secret:ty),+) => {$(

@@ -1,4 +1,4 @@
-//! Metrics as Prometheus reads them: its text format, version 0.0.4.
+//! Writes metrics in the text format of Prometheus, version 0.0.4.
 //!
 //! Invariant: every metric on a page has its help and type, also while it has no value.
 
@@ -11,7 +11,7 @@ pub const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 /// Upper bounds of a histogram's buckets. The last bucket has none.
 const BOUNDS_MS: [u64; 6] = [10, 30, 100, 300, 1_000, 3_000];
 
-/// Number of waits by length, in few buckets: each is a time series for every node.
+/// Counts of waits by duration. There are few buckets, because each is a time series on every node.
 #[derive(Debug, Default)]
 pub struct Histogram {
     buckets: [AtomicU64; BOUNDS_MS.len() + 1],
@@ -28,7 +28,7 @@ impl Histogram {
     }
 }
 
-/// Metrics of one answer.
+/// The metrics of one scrape.
 #[derive(Debug, Default)]
 pub struct Page(String);
 
@@ -55,7 +55,7 @@ impl Page {
         self.labelled(name, help, values);
     }
 
-    /// Adds a metric with a value for each set of labels. Counters are those whose names say so.
+    /// Adds a metric with a value for each set of labels. A name that ends in `_total` makes it a counter.
     pub fn labelled<V: Display>(
         &mut self,
         name: &str,
@@ -89,7 +89,7 @@ impl Page {
     }
 }
 
-/// Makes a label. Its value may be what a stranger sent.
+/// Formats a label. The value is escaped, so it may come from an untrusted caller.
 pub fn label(name: &str, value: &str) -> String {
     let value = value.replace('\\', r"\\").replace('"', r#"\""#).replace('\n', r"\n");
     format!("{name}=\"{value}\"")

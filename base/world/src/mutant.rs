@@ -1,11 +1,11 @@
-//! Seeded bugs: one mistake each, at a place where it would cost money or data, that the simulator
-//! switches on to see whether its oracles notice.
+//! Mutants: deliberate bugs at places where a bug would lose money or data. The simulator switches one on to
+//! check that its oracles notice.
 //!
-//! They exist where debug assertions do (the development profile, which tests and simulator use). In
-//! a release build [`armed`] is the constant `false` and the mistakes are not compiled in.
+//! Mutants exist only with debug assertions, that is, in the development profile of tests and simulator. In a
+//! release build [`armed`] is the constant `false`, and the bugs are not compiled in.
 //!
-//! Invariant: at most one mutant is armed in a process, by [`arm`] alone, from before anything starts
-//! until its end.
+//! Invariant: a process has at most one armed mutant. Only [`arm`] arms it, before anything else starts, and
+//! it stays armed until the process exits.
 
 use std::fmt;
 use std::str::FromStr;
@@ -40,23 +40,23 @@ mutants! {
     AckBeforeFsync = "ack-before-fsync",
     /// A vote is answered before it is durable.
     VoteNotDurable = "vote-not-durable",
-    /// A restarted leader goes on in its old term without an election.
+    /// A restarted leader continues in its old term without an election.
     LeaderRestored = "leader-restored",
     /// A leader answers reads without proving that it still leads.
     ReadWithoutQuorum = "read-without-quorum",
     /// A snapshot is reported, and the log before it purged, without a flush of the state.
     SnapshotNotFlushed = "snapshot-not-flushed",
-    /// Members take calls in the name of others than the caller's certificate says.
+    /// Members accept calls whose sender differs from the caller's certificate.
     SenderIgnored = "sender-ignored",
     /// A command is proposed although it was neither checked nor decoded.
     ProposeUndecoded = "propose-undecoded",
-    /// Applying stops at an operation of a kind that is not known.
+    /// Applying the log stops at an operation of an unknown kind.
     UnknownStopsApplying = "unknown-stops-applying",
-    /// The conditions of a control transaction are taken to hold.
+    /// The conditions of a control transaction are assumed to hold.
     CompareIgnored = "compare-ignored",
-    /// A deletion is acknowledged and leaves the keys.
+    /// A deletion is acknowledged, but the keys stay.
     DeleteForgotten = "delete-forgotten",
-    /// A packet's row is written although there is one.
+    /// A packet's row is written although it already exists.
     InsertOverwrites = "insert-overwrites",
     /// The tables of the books can be written without a command.
     RawMoney = "raw-money",
@@ -64,7 +64,7 @@ mutants! {
     UnknownIsSuccess = "unknown-is-success",
     /// A dedup id that was accepted before is accepted again.
     DedupSkipped = "dedup-skipped",
-    /// A lease that has run out, or was given out under an earlier leadership, still settles its message.
+    /// A lease that has expired, or that an earlier leader granted, still settles its message.
     LeaseNotFenced = "lease-not-fenced",
     /// A message delivered too often vanishes instead of becoming a dead letter.
     DeadLetterDropped = "dead-letter-dropped",
@@ -72,19 +72,19 @@ mutants! {
     AckBeforeRow = "ack-before-row",
     /// A node claims whole files as soon as they may be due, without demand.
     ClaimAllDue = "claim-all-due",
-    /// A claim whose answer was lost is taken to be as long as the one that was sent last.
+    /// A claim whose answer was lost is assumed to have the length that was requested last.
     RequestedLength = "requested-length",
-    /// A claim is written although the file is claimed.
+    /// A claim is written although the file is already claimed.
     ClaimOverwrites = "claim-overwrites",
     /// A claim does not depend on the epoch of its zone.
     ClaimNotFenced = "claim-not-fenced",
     /// A node seals under the same boot epoch after every start.
     BootEpochReused = "boot-epoch-reused",
-    /// Openers and settlers do not look at the key list.
+    /// Openers and settlers ignore the key list.
     KeyListIgnored = "key-list-ignored",
     /// Settlement does not check the proof that a node issued the packet to this user.
     ProofIgnored = "proof-ignored",
-    /// An opening has the packet's id in the queue, without the proof that only its user's ticket has.
+    /// An opening's id in the queue is the packet's id alone, without the proof from the user's ticket.
     IdWithoutProof = "id-without-proof",
     /// An insider takes openings from the queue and acks them.
     OpeningsTaken = "openings-taken",
@@ -92,19 +92,19 @@ mutants! {
     PlanNotCompared = "plan-not-compared",
     /// The queue does not count the messages of a route towards their caps.
     LimitIgnored = "limit-ignored",
-    /// An opener sends the plan's limits, whatever the rules have lowered them to.
+    /// An opener sends the plan's limits even if the rules have lowered them.
     LoweredLimitIgnored = "lowered-limit-ignored",
-    /// A refund is booked once more each time it is run.
+    /// A refund is booked again each time it is run.
     RefundTwice = "refund-twice",
     /// A node issues packets beyond its quota.
     QuotaIgnored = "quota-ignored",
-    /// A temporary change of the rules does not end on access nodes.
+    /// A temporary change of the rules does not expire on access nodes.
     TtlIgnored = "ttl-ignored",
-    /// Pages come to apps that do not have their files.
+    /// Pages are sent to apps that do not have their files.
     FilesIgnored = "files-ignored",
     /// Opens are admitted after everything else.
     OpensLast = "opens-last",
-    /// Admission does not see how long requests wait for a processor.
+    /// Admission ignores how long requests wait for a processor.
     LineIgnored = "line-ignored",
     /// Long links are not told when the event changes.
     ChangeNotTold = "change-not-told",
@@ -112,7 +112,7 @@ mutants! {
 
 static ARMED: AtomicU8 = AtomicU8::new(u8::MAX);
 
-/// Switches one mistake on for the rest of the process.
+/// Switches a mutant on for the rest of the process.
 pub fn arm(mutant: Mutant) -> Result<(), ArmError> {
     if !cfg!(debug_assertions) {
         return Err(ArmError::NotCompiled);
@@ -130,7 +130,7 @@ pub fn armed(mutant: Mutant) -> bool {
 pub enum ArmError {
     #[error("this build has no mutants: build the simulator in the development profile")]
     NotCompiled,
-    #[error("a mutant is armed already: one process, one mutant")]
+    #[error("another mutant is already armed: a process can run only one")]
     OneOnly,
 }
 
@@ -147,7 +147,7 @@ impl FromStr for Mutant {
         let found = Mutant::ALL.iter().find(|mutant| mutant.name() == name);
         found.copied().ok_or_else(|| {
             let names: Vec<_> = Mutant::ALL.iter().map(|mutant| mutant.name()).collect();
-            format!("no mutant is called {name:?}; there are {}", names.join(", "))
+            format!("no mutant is called {name:?}; the mutants are {}", names.join(", "))
         })
     }
 }

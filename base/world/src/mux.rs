@@ -1,4 +1,4 @@
-//! Many small calls in one stream, many in a message.
+//! Multiplexes many small calls over one gRPC stream, and batches them into messages.
 //!
 //! ```text
 //!   call --\                        +-- id 1: ... --+
@@ -7,12 +7,12 @@
 //!                  |   fills up while a message is on its way         v
 //!   answers <------+------------------- by id, in any order ------ answers
 //! ```
-//! A gRPC call costs headers, tasks and a stream's state on both sides, more than the work behind
-//! a heartbeat or a forwarded write. Here that is paid once a stream.
+//! A gRPC call costs headers, tasks and stream state on both sides. That is more than the work of a heartbeat
+//! or a forwarded write. Here the cost is paid once for each stream.
 //!
-//! Invariant: a call is answered exactly once. Nothing is sent twice; when a stream breaks, what
-//! was on it fails as [`CallError::Broken`], which leaves open whether it was carried out. A server
-//! that stops says so first and answers what was sent, so that stopping in good order loses nothing.
+//! Invariant: a call is answered exactly once, and nothing is sent twice. When a stream breaks, its calls
+//! fail with [`CallError::Broken`], and their outcome is unknown. A server that stops announces it first and
+//! answers the calls already sent, so an orderly stop loses nothing.
 
 use std::collections::BTreeMap;
 use std::pin::Pin;
@@ -27,14 +27,15 @@ use tokio::time::{Instant, sleep_until};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
-/// Calls that wait to be sent. Beyond them a call is refused at once.
+/// Maximum number of calls that wait to be sent. Further calls are rejected at once.
 pub const CALLS_QUEUED_MAX: usize = 4_096;
-/// Calls of one stream that are sent and not yet answered. Beyond them calls wait; one message with more ends the stream.
+/// Maximum number of unanswered calls on one stream. Further calls wait. A single message with more calls
+/// ends the stream.
 pub const CALLS_IN_FLIGHT_MAX: usize = 4_096;
-/// Bytes of bodies after which a message takes no further one.
+/// Size of bodies at which a message is full.
 pub const MESSAGE_BYTES: usize = 256 * 1024;
 const MESSAGES_QUEUED_MAX: usize = 4;
-/// Time that a client has to end the stream of a server that stops.
+/// Time that a client has to end its stream after the server announces that it stops.
 const CLOSING_PATIENCE: Duration = Duration::from_millis(500);
 
 /// A message of calls; see `mux.proto`.
@@ -58,7 +59,7 @@ pub struct Call {
 pub struct Answers {
     #[prost(message, repeated, tag = "1")]
     pub answers: Vec<Answer>,
-    /// The server stops: it answers what was sent, and wants nothing more on this stream.
+    /// True if the server is stopping. It answers the calls already sent, and the client must send no more.
     #[prost(bool, tag = "2")]
     pub closing: bool,
 }
@@ -71,7 +72,7 @@ pub struct Answer {
     pub outcome: Option<Outcome>,
 }
 
-/// End of a call at the server.
+/// Result of a call at the server.
 #[derive(Clone, PartialEq, prost::Oneof)]
 pub enum Outcome {
     #[prost(bytes = "bytes", tag = "2")]
@@ -80,30 +81,30 @@ pub enum Outcome {
     Refusal(Refusal),
 }
 
-/// A server's reason for no answer.
+/// The reason why a server rejected a call.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Refusal {
     #[prost(int32, tag = "1")]
     pub code: i32,
     #[prost(string, tag = "2")]
     pub message: String,
-    /// Nothing was done and nothing will be.
+    /// True if the call had no effect and never will.
     #[prost(bool, tag = "3")]
     pub not_done: bool,
 }
 
-/// Reason for a call to have no answer.
+/// The reason why a call has no answer.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum CallError {
-    /// Too many calls wait; nothing was sent.
-    #[error("too many calls wait")]
+    /// Too many calls are queued. Nothing was sent.
+    #[error("too many calls are waiting to be sent")]
     Full,
-    /// No answer within the caller's patience; whether it was sent is open.
-    #[error("no answer in time")]
+    /// The caller's timeout passed. The call may have been sent.
+    #[error("the server did not answer in time")]
     Late,
-    /// The stream could not be opened. Only when the status stems from a connection that was never
-    /// made is it sure that nothing was sent.
-    #[error("the stream was not opened: {0}")]
+    /// The stream could not be opened. It is certain that nothing was sent only if the status comes from a
+    /// failed attempt to connect.
+    #[error("the stream could not be opened: {}", .0.message())]
     Unopened(Status),
     /// The stream ended before the answer came.
     #[error("the stream broke: {0}")]
@@ -127,20 +128,20 @@ pub struct Mux {
 }
 
 impl Mux {
-    /// A client's end that opens its stream with `open` whenever there is something to send. Needs a runtime.
+    /// Starts a client that opens its stream with `open` whenever it has something to send. Needs a runtime.
     pub fn start(open: impl Fn(Outbound) -> Opening + Send + Sync + 'static) -> Mux {
         let (queue, waiting) = mpsc::channel(CALLS_QUEUED_MAX);
         tokio::spawn(keep_open(open, waiting));
         Mux { queue }
     }
 
-    /// Sends `body` and answers what the server answers.
+    /// Sends `body` and returns the server's answer. `patience` is the timeout.
     pub async fn call(&self, body: Bytes, patience: Duration) -> Result<Bytes, CallError> {
         let (caller, answer) = oneshot::channel();
         self.queue.try_send(Waiting { body, caller }).map_err(|_| CallError::Full)?;
         match tokio::time::timeout(patience, answer).await {
             Ok(Ok(answer)) => answer,
-            Ok(Err(_)) => Err(CallError::Broken("the runtime ends".to_owned())),
+            Ok(Err(_)) => Err(CallError::Broken("the process is shutting down".to_owned())),
             Err(_) => Err(CallError::Late),
         }
     }
@@ -199,7 +200,8 @@ impl Line {
         let mut bytes = 0;
         let mut next = Some(first);
         while let Some(Waiting { body, caller }) = next {
-            // Nobody waits for what was late before it was sent: after being stuck a stream begins anew.
+            // Calls that timed out in the queue are dropped, so a stream that was stuck carries no stale
+            // backlog.
             if !caller.is_closed() {
                 self.id_last += 1;
                 bytes += body.len();
@@ -217,7 +219,7 @@ impl Line {
             let answer = match outcome {
                 Some(Outcome::Body(body)) => Ok(body),
                 Some(Outcome::Refusal(refusal)) => Err(CallError::Refused(refusal)),
-                None => Err(CallError::Broken("an answer without an outcome".to_owned())),
+                None => Err(CallError::Broken("the server sent an answer without an outcome".to_owned())),
             };
             if let Some(caller) = self.in_flight.remove(&id) {
                 let _ = caller.send(answer); // Its patience may have run out.
@@ -235,7 +237,7 @@ impl Line {
     }
 }
 
-/// Room on the stream, and the next call. Losing a race with an answer loses neither.
+/// Waits for room on the stream and for the next call. Cancelling it loses neither.
 async fn next(
     requests: Option<mpsc::Sender<Calls>>,
     waiting: &mut mpsc::Receiver<Waiting>,
@@ -248,8 +250,8 @@ async fn next(
 /// A server's stream of answers.
 pub type AnswerStream = Pin<Box<dyn Stream<Item = Result<Answers, Status>> + Send + 'static>>;
 
-/// The server's end: has every call of `requests` handled and answers them as they are ready, until
-/// the client ends the stream. `stopping` tells when it is to be asked to.
+/// Serves one stream. Passes every call of `requests` to `handle`, and sends the answers as they become
+/// ready, until the client ends the stream. When `stopping` turns true, it asks the client to end the stream.
 pub fn serve<F>(
     requests: Streaming<Calls>,
     stopping: watch::Receiver<bool>,
@@ -298,12 +300,13 @@ where
                 }
                 message = self.requests.message(), if self.open && room => match message {
                     Ok(Some(message)) if CALLS_IN_FLIGHT_MAX < message.calls.len() => {
-                        let most = format!("a message has at most {CALLS_IN_FLIGHT_MAX} calls");
-                        return Some(Err(Status::resource_exhausted(most)));
+                        let limit = format!("a message has at most {CALLS_IN_FLIGHT_MAX} calls");
+                        return Some(Err(Status::resource_exhausted(limit)));
                     }
                     Ok(Some(message)) => self.take(message),
                     Err(status) if crate::net::is_oversized(&status) => return Some(Err(status)),
-                    // Broken or ended: what is under way goes on, heard or not.
+                    // The stream broke or ended. Calls in progress continue, even if nobody receives their
+                    // answers.
                     Ok(None) | Err(_) => self.open = false,
                 },
                 // An error means that the server is gone.
@@ -329,7 +332,7 @@ where
         }
     }
 
-    // With `first`, what else is there by now, up to a bound.
+    // Returns `first` and the other answers that are ready, up to the size of a message.
     fn gather(&mut self, first: Answer) -> Vec<Answer> {
         let mut bytes = first.encoded_len();
         let mut answers = vec![first];

@@ -1,12 +1,14 @@
-//! The table of rights: who may make which call, for every port of a node.
+//! The table of rights: who may make which call, on every port of a node (docs/design/security.md).
 //!
-//! Raft's, the peers, the etcd and the admin port ask it for each call. The edge and long links check sessions by
-//! themselves, and their tests compare that with the rows. Rows of the etcd port are what etcd 3.5.30 does.
+//! The Raft, peers, etcd and admin ports consult the table for each call. The edge and long links check
+//! sessions themselves, and their tests compare that with the table. The rows of the etcd port follow etcd
+//! 3.5.30.
 //!
-//! Invariant: a method, route or request without a row fails a test; the first four ports do not serve it, and an edge
-//! with such a route does not start.
+//! Invariant: a method, route or request without a row fails a test. The first four ports do not serve it,
+//! and an edge with such a route does not start.
 //!
-//! Not here: what a call may hold: records and commands of the books (`node`), keys of etcd's users (`kvsvr`).
+//! Not here: checks of a call's content. `node` checks records and commands of the books, and `kvsvr` checks
+//! which keys an etcd user may access.
 
 use self::PortKind::{Admin, Edge, Etcd, Link, Peers, Raft};
 use self::Right::{Anybody, Certified, Command, Keys, Root, Session, Unrecorded, User};
@@ -14,7 +16,7 @@ use crate::subject::NodeRole::{Access, Control, Opener, Settler, Voter};
 use crate::subject::PersonRole::{Operator, Treasurer, Viewer};
 use crate::subject::{NodeRole, PersonRole};
 
-/// One of a node's ports. With TLS, all but those for users take only connections with a certificate of the cluster.
+/// One of a node's ports. With TLS, all except the users' ports require a certificate of the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PortKind {
     Raft,
@@ -25,25 +27,26 @@ pub enum PortKind {
     Link,
 }
 
-/// Proof that a call asks of its caller.
+/// The proof that a call requires from its caller.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Right {
-    /// None beyond that of the connection.
+    /// Nothing beyond what the connection requires.
     Anybody,
     /// The session of an event's user.
     Session,
-    /// While etcd's authentication is on: a user, with any roles or none.
+    /// Any etcd user, if etcd's authentication is on.
     User,
-    /// The same, with roles that cover the keys concerned.
+    /// An etcd user whose roles cover the keys of the call, if authentication is on.
     Keys,
-    /// The same, with the role `root`.
+    /// An etcd user with the role `root`, if authentication is on.
     Root,
     /// The certificate of a node with one of these roles, or of a person with this role at least.
     Certified(&'static [NodeRole], Option<PersonRole>),
-    /// A person with this role at least. Nothing is written down: it is a read, or a file that a signed document has to
-    /// name.
+    /// A person with at least this role. The call is not journalled, because it is a read, or it uploads a
+    /// file that a signed document must name.
     Unrecorded(PersonRole),
-    /// The same, with entries in the journal. A deed takes a treasurer, whatever stands here.
+    /// A person with at least this role. The call is journalled. A deed requires a treasurer, whatever this
+    /// role is.
     Command(PersonRole),
 }
 
@@ -84,7 +87,7 @@ const ROWS: &[Row] = &[
     row(Peers, Certified(&[Opener, Control], Some(Operator)), QUEUE, &["Trace"]),
     row(Peers, Certified(&[Control], Some(Operator)), QUEUE, &["Peek"]),
     row(Peers, Certified(&[Voter, Control], Some(Viewer)), QUEUE, &["Stats"]),
-    // People ask the admin port for this, which writes that down.
+    // People call the admin port for this, which journals it.
     row(Peers, Certified(&[Control], None), QUEUE, &["Redrive"]),
     row(Peers, Certified(&[], Some(Treasurer)), QUEUE, &["Purge"]),
     row(Peers, VOTERS, QUEUE, &["Pause"]),
@@ -112,7 +115,7 @@ const ROWS: &[Row] = &[
     row(Etcd, Anybody, "grpc.reflection.v1alpha.ServerReflection", &["ServerReflectionInfo"]),
     row(Etcd, Anybody, "GET", &["/health", "/version", "/metrics", "/livez", "/livez/*", "/readyz", "/readyz/*"]),
 
-    // Nodes ask each other how they are.
+    // Nodes check each other's health.
     row(Admin, Anybody, "GET", &["/metrics", "/v1/health", "/v1/status", "/v1/time"]),
     row(Admin, Anybody, "GET", &["/v1/builds/*", "/v1/builds/*/journals"]),
     // Access nodes ship their journals; openers and settlers of other zones are told shares of the slots' keys.
@@ -124,10 +127,11 @@ const ROWS: &[Row] = &[
     row(Admin, Unrecorded(Viewer), "GET", &["/v1/journal/*", "/v1/people", "/v1/approvals"]),
     row(Admin, Unrecorded(Viewer), "GET", &["/v1/sessions/view"]),
     row(Admin, Unrecorded(Viewer), "GET", &["/v1/resources", "/v1/resources/held", "/v1/resources/verified"]),
-    // Questions of support. The node reads books, queue and journals, which a viewer may not.
+    // Support queries. The node reads the books, the queue and the journals, which a viewer may not read
+    // directly.
     row(Admin, Unrecorded(Viewer), "GET", &["/v1/packets/*", "/v1/builds/*/statement"]),
     row(Admin, Unrecorded(Viewer), "GET", &["/v1/builds/*/opens/*", "/v1/builds/*/wins/*"]),
-    // These list users, or hold all that there is.
+    // These list users, or contain all data.
     row(Admin, Unrecorded(Operator), "GET", &["/v1/builds/*/journals/*", "/v1/snapshot"]),
     row(Admin, Unrecorded(Operator), "PUT", &["/v1/builds/*/files/*", "/v1/resources/files/*"]),
     row(Admin, Command(Operator), "PUT", &["/v1/builds/*/roster", "/v1/builds/*/keys", "/v1/resources/manifest"]),
@@ -142,7 +146,7 @@ const ROWS: &[Row] = &[
     row(Edge, Session, "POST", &["/v1/shake", "/v1/open"]),
     row(Edge, Session, "GET", &["/v1/packets", "/v1/resources/manifest"]),
     row(Edge, Session, "hongbao.link.v1.Calls", &["Shake", "Open", "ListPackets"]),
-    // Only who has the manifest knows a file's digest.
+    // Only a caller who has the manifest knows a file's digest.
     row(Edge, Anybody, "GET", &["/v1/resources/*", "/healthz"]),
     row(Edge, Anybody, "GET", &["/v1/openapi.json", "/notices.js"]),
     row(Edge, Anybody, "OPTIONS", &["/v1/openapi.json"]),
@@ -154,7 +158,8 @@ const ROWS: &[Row] = &[
 ];
 
 impl PortKind {
-    /// Returns what a call asks of its caller, by the last two columns of its row; `None` if there is no such call.
+    /// Returns the right that a call requires, or `None` if there is no such call. `kind` is a gRPC service,
+    /// an HTTP method or a message type, and `name` is the method, path or field.
     pub fn right(self, kind: &str, name: &str) -> Option<Right> {
         let kind = if kind == "HEAD" { "GET" } else { kind };
         let fits = |row: &&str| {
@@ -167,13 +172,13 @@ impl PortKind {
         row.map(|row| row.right)
     }
 
-    /// Does the same for the gRPC method at a path.
+    /// Returns the right that the gRPC method at this path requires.
     pub fn method_right(self, path: &str) -> Option<Right> {
         let (service, method) = path.strip_prefix('/')?.split_once('/')?;
         self.right(service, method).filter(|_| service.contains('.'))
     }
 
-    /// Returns the calls of this port, by the last two columns of their rows.
+    /// Returns the calls of this port, each as the `kind` and `name` of [`PortKind::right`].
     pub fn calls(self) -> impl Iterator<Item = (&'static str, &'static str)> {
         let rows = ROWS.iter().filter(move |row| row.port == self);
         rows.flat_map(|row| row.names.iter().map(|name| (row.kind, *name)))

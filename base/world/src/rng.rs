@@ -1,7 +1,7 @@
-//! Chance as a value that is handed in: a seed, from which independent streams are derived.
+//! Randomness as a value that is passed in: a seed, from which independent streams are derived.
 //!
-//! Invariant: a stream's output is fixed by its seed and its number on every machine: ChaCha8 with
-//! the 64-bit stream id, both stable by specification.
+//! Invariant: a stream's output depends only on its seed and its number, on every machine. The generator is
+//! ChaCha8 with its 64-bit stream id, and a specification fixes both.
 
 use rand::SeedableRng;
 use rand_chacha::ChaCha8Rng;
@@ -9,18 +9,18 @@ use rand_chacha::ChaCha8Rng;
 /// The generator used everywhere: fast, portable, seekable.
 pub type Stream = ChaCha8Rng;
 
-/// Origin of a family of random streams. The keys of a build follow from one.
+/// The origin of a family of random streams. The keys of a build are derived from one seed.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct Seed(pub [u8; 32]);
 
 crate::hidden!(Seed);
 
 #[derive(Debug, thiserror::Error)]
-#[error("the operating system gave no randomness: {0}")]
+#[error("cannot get random bytes from the operating system: {0}")]
 pub struct EntropyError(String);
 
 impl Seed {
-    /// A seed for reproducible work from a number a person typed.
+    /// Creates a seed for reproducible work from a number that a person typed.
     pub fn from_number(number: u64) -> Seed {
         let mut bytes = [0u8; 32];
         bytes[..8].copy_from_slice(&number.to_be_bytes());
@@ -31,7 +31,7 @@ impl Seed {
         Ok(Seed(secret_bytes()?))
     }
 
-    /// The stream with this number. Streams of one seed are independent of each other.
+    /// Returns the stream with this number. The streams of one seed are independent of each other.
     pub fn stream(&self, number: u64) -> Stream {
         let mut stream = ChaCha8Rng::from_seed(self.0);
         stream.set_stream(number);
@@ -46,7 +46,7 @@ pub fn mix(mut z: u64) -> u64 {
     z ^ (z >> 31)
 }
 
-/// 32 unpredictable bytes from the operating system, for keys and names.
+/// Returns 32 unpredictable bytes from the operating system, for keys and names.
 pub fn secret_bytes() -> Result<[u8; 32], EntropyError> {
     let mut bytes = [0u8; 32];
     getrandom::fill(&mut bytes).map_err(|error| EntropyError(error.to_string()))?;

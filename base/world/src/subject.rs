@@ -4,9 +4,9 @@
 //!   hongbao://CLUSTER/ZONE/NODE?roles=access+opener+settler+voter+control
 //!   hongbao://CLUSTER/people/NAME?role=viewer|operator|treasurer
 //! ```
-//! Programs, etcd's clients among them, have names among the people.
+//! Programs, including etcd clients, are named like people.
 //!
-//! Invariant: a certificate of another cluster names nobody of this one.
+//! Invariant: a certificate of another cluster identifies nobody in this cluster.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -53,28 +53,28 @@ macro_rules! roles {
 }
 
 roles! {
-    /// A part that a node plays.
-    NodeRole, "role of a node", "access, opener, settler, voter or control",
+    /// A role of a node.
+    NodeRole, "node role", "access, opener, settler, voter or control",
     /// Issues packets.
     Access = "access",
     /// Opens packets.
     Opener = "opener",
     /// Settles openings.
     Settler = "settler",
-    /// Holds copies of the Raft groups, and serves them: to the other nodes, and to etcd's clients.
+    /// Holds replicas of the Raft groups, and serves them to other nodes and to etcd clients.
     Voter = "voter",
     /// Carries out operators' commands.
     Control = "control",
 }
 
 roles! {
-    /// Rights of a person. Each role has those before it, too.
-    PersonRole, "role of a person", "viewer, operator or treasurer",
+    /// A role of a person. Each role includes the rights of the roles before it.
+    PersonRole, "person's role", "viewer, operator or treasurer",
     /// Reads.
     Viewer = "viewer",
     /// Steers the running event, revokes keys, operates zones and disks.
     Operator = "operator",
-    /// Moves money, ends events, and says who has which role.
+    /// Moves money, ends events, and assigns roles.
     Treasurer = "treasurer",
 }
 
@@ -83,10 +83,10 @@ roles! {
 pub enum Subject {
     /// A machine of the cluster.
     Node {
-        /// Zone in which it stands.
+        /// The node's zone.
         zone: ZoneId,
         node: NodeId,
-        /// Parts that it plays, one at least.
+        /// The node's roles. There is at least one.
         roles: BTreeSet<NodeRole>,
     },
     /// A person or a program that calls the nodes.
@@ -97,7 +97,8 @@ pub enum Subject {
     },
 }
 
-/// Returns true for a name that URIs and files can have: letters, digits and `._@-`, the first a letter or a digit.
+/// Returns true if a name is safe in URIs and file names: letters, digits and `._@-`, beginning with a letter
+/// or a digit.
 pub fn is_name(text: &str) -> bool {
     let fits = |byte: u8| byte.is_ascii_alphanumeric() || b"._@-".contains(&byte);
     let begins = text.as_bytes().first().is_some_and(u8::is_ascii_alphanumeric);
@@ -105,17 +106,17 @@ pub fn is_name(text: &str) -> bool {
 }
 
 impl Subject {
-    /// Returns the subject of a node that plays all parts.
+    /// Returns the subject of a node that has all roles.
     pub fn node(node: NodeId) -> Subject {
         Subject::Node { zone: node.zone(), node, roles: NodeRole::ALL.iter().copied().collect() }
     }
 
-    /// Returns true for a node that plays this part.
+    /// Returns true for a node that has this role.
     pub fn plays(&self, role: NodeRole) -> bool {
         matches!(self, Subject::Node { roles, .. } if roles.contains(&role))
     }
 
-    /// Returns true for this very node.
+    /// Returns true if the subject is this node.
     pub fn is_node(&self, wanted: NodeId) -> bool {
         matches!(self, Subject::Node { node, .. } if *node == wanted)
     }
@@ -131,7 +132,7 @@ impl Subject {
         }
     }
 
-    /// Reads such a URI. `None` if it names nobody of this cluster.
+    /// Parses a certificate's URI. Returns `None` if it names no node or person of this cluster.
     pub fn parse(cluster: &str, uri: &str) -> Option<Subject> {
         let path = uri.strip_prefix(SCHEME)?.strip_prefix(cluster)?.strip_prefix('/')?;
         let (place, rest) = path.split_once('/')?;

@@ -1,4 +1,5 @@
-//! Text files as editors save them: with a byte order mark, with CRLF, or in UTF-16 as PowerShell writes it.
+//! Reads text files as editors save them: with a byte order mark, with CRLF, or in UTF-16 as PowerShell
+//! writes it.
 //!
 //! Every file that a person may write or copy passes through here before it is parsed.
 //!
@@ -14,7 +15,7 @@ use zeroize::Zeroizing;
 use crate::disk::Disk;
 
 const BYTE_ORDER_MARK: char = '\u{feff}';
-/// Most bytes that one unit of UTF-16 takes in UTF-8.
+/// Maximum number of bytes that one unit of UTF-16 takes in UTF-8.
 const UTF8_BYTES_PER_UNIT: usize = 3;
 
 /// Returns a file's text in UTF-8, without byte order marks and with LF at the ends of lines.

@@ -1,10 +1,10 @@
-//! Names in a cluster: zones, nodes, Raft groups, and the epoch that fences an old claim to a zone.
+//! Names in a cluster: zones, nodes, Raft groups, and the epoch that fences stale claims of a zone.
 //!
 //! A zone is a letter (`a`, `b`, `c`), a node is its zone and a number (`b2`). Both are persisted
 //! (in claims, seals, Raft logs) as the numbers below, which are therefore frozen.
 //!
-//! Invariant: a node id names a machine's place, not its disk. Raft and claims, which must know the
-//! disk, add a number of their own.
+//! Invariant: a node id names a machine's position in the cluster, not its disk. Raft and claims must tell
+//! disks apart, so each adds a number of its own.
 
 use std::fmt;
 use std::str::FromStr;
@@ -26,7 +26,7 @@ pub struct NodeId(u16);
 #[serde(transparent)]
 pub struct GroupId(pub u32);
 
-/// Counts the operations on a zone. A decision made under an older epoch is refused.
+/// The number of operations on a zone so far. A decision made under an older epoch is rejected.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Epoch(pub u64);
@@ -40,12 +40,12 @@ pub struct NameError {
 }
 
 impl ZoneId {
-    /// The zone with this index, if there is a letter for it.
+    /// Returns the zone with this index, if there is a letter for it.
     pub fn from_index(index: u8) -> Option<ZoneId> {
         (index < 26).then_some(ZoneId(index))
     }
 
-    /// 0 for `a`, 1 for `b`, and so on.
+    /// Returns 0 for `a`, 1 for `b`, and so on.
     pub fn index(self) -> u8 {
         self.0
     }
@@ -56,7 +56,7 @@ impl ZoneId {
 }
 
 impl NodeId {
-    /// The node with this number (from 1) in `zone`; `None` when the number is 0.
+    /// Returns the node with this number in `zone`. Numbers begin at 1, so 0 gives `None`.
     pub fn new(zone: ZoneId, number: u8) -> Option<NodeId> {
         (number > 0).then_some(NodeId(u16::from(zone.0) << 8 | u16::from(number)))
     }

@@ -1,12 +1,14 @@
-//! Key files that only their owner's command opens: one of age, of a KMS, of a PKCS#11 token (ADR 0064).
+//! Key files that are encrypted by a command of their owner's choice: age, a KMS, or a PKCS#11 token
+//! (docs/design/security.md).
 //!
 //! ```text
 //!   a key's text --> sh -c WRAP --> the file --> sh -c UNWRAP --> the text, in memory from then on
 //! ```
-//! The file is what the command wrote and nothing more, so its owner opens it without this program, too. People name
-//! their commands in the environment; those of a node stand in `cluster.toml`.
+//! The file is exactly what the command wrote, so its owner can also open it without this program. People set
+//! their commands in the environment. A node's commands are in `cluster.toml`.
 //!
-//! Invariant: a key that is to be wrapped reaches no file as it is, and no key stands in a command line or an error.
+//! Invariant: a key that is to be wrapped is never written to a file in plain text. No key appears in a
+//! command line or an error.
 //!
 //! Not here: simulated machines, whose keys are plain.
 
@@ -25,24 +27,27 @@ use crate::backoff::Backoff;
 use crate::clock::SystemClock;
 use crate::text::normalized;
 
-/// Cure for a key that cannot be read.
-pub const CURE: &str = "if it is wrapped, name a command in HONGBAO_UNWRAP, or as a node's unwrap_command";
+/// Advice to append to the error about a key that cannot be read.
+pub const CURE: &str =
+    "if it is wrapped, set HONGBAO_UNWRAP (on a node: unwrap_command) to the command that unwraps it";
 
-/// Kind of the errors of a command that unwraps: its KMS may be back in a moment.
+/// Kind of the errors of an unwrap command. They may be temporary, for example while a KMS is down.
 pub const FAILED: io::ErrorKind = io::ErrorKind::ResourceBusy;
 
 const WRAP_VARIABLE: &str = "HONGBAO_WRAP";
 const UNWRAP_VARIABLE: &str = "HONGBAO_UNWRAP";
-/// Less than a pipe holds, so that it is written before the answer is read.
+/// Maximum size of a wrapped key. It fits into a pipe, so it can be written before the command's output is
+/// read.
 const WRAPPED_BYTES_MAX: usize = 16 << 10;
 /// Longest token that is not wrapped. Ours have 64 hex digits, and whatever wraps them makes them longer.
 const TOKEN_BYTES_MAX: usize = 64;
 /// Seconds that a node's command may take. People may need longer for a passphrase.
 const NODE_SECONDS_MAX: &str = "10";
-/// Pauses after a command has failed; each is twice the one before.
+/// First and maximum pause before a command that failed runs again.
 const PAUSE_MIN: Duration = Duration::from_secs(2);
 const PAUSE_MAX: Duration = Duration::from_secs(60);
-/// Threads that a command which hangs may hold up. Whoever has a certificate can make a node ask for its keys.
+/// Maximum number of threads that a hanging command may block. Any caller with a certificate can make a node
+/// unwrap its keys.
 const THREADS_MAX: usize = 8;
 
 type Text = Zeroizing<Vec<u8>>;
@@ -53,7 +58,8 @@ static CLOCK: LazyLock<SystemClock> = LazyLock::new(SystemClock::new);
 #[derive(Default)]
 struct Unwrapper {
     node_command: Mutex<Option<String>>,
-    /// Keys by their files' bytes: a token is touched once, and a KMS may be away when a slot begins.
+    /// Unwrapped keys by the bytes of their files. A hardware token is then touched only once, and a KMS may
+    /// be down when a slot starts.
     known: Mutex<BTreeMap<Vec<u8>, Text>>,
     /// Held while the command runs: one runs at a time. It has an owner for each thread that runs it or waits to.
     turn: Arc<Mutex<()>>,
@@ -83,7 +89,7 @@ impl Unwrapper {
         }
         let turn = Arc::clone(&self.turn);
         if 1 + THREADS_MAX < Arc::strong_count(&turn) {
-            return Err(io::Error::new(FAILED, "the command that unwraps keys has not ended yet: try again"));
+            return Err(io::Error::new(FAILED, "the command that unwraps keys is still running: try again"));
         }
         let _turn = turn.lock();
         if let Some(text) = known() {
@@ -99,7 +105,7 @@ impl Unwrapper {
                 self.known.lock().insert(file.to_vec(), text.clone());
                 return Ok(text);
             }
-            Ok(_) => "the command that unwraps keys gives no key on its standard output".to_owned(),
+            Ok(_) => "the command that unwraps keys wrote no key to its standard output".to_owned(),
             Err(error) => error.to_string(),
         };
         let retry_at = clock.uptime() + backoff.next_pause();
@@ -108,12 +114,12 @@ impl Unwrapper {
     }
 }
 
-/// Has this process, which is a node, unwrap its keys by `command`.
+/// Sets the command with which this process, a node, unwraps its keys.
 pub fn unwrap_by(command: &str) {
     *PROCESS.node_command.lock() = Some(command.to_owned());
 }
 
-/// Ends the pauses after failures: somebody may have mended the command.
+/// Lets failed commands run again at once, because somebody may have fixed them.
 pub fn forget_failures() {
     PROCESS.failures.lock().clear();
 }
@@ -127,25 +133,28 @@ pub fn is_wanted() -> bool {
     variable(WRAP_VARIABLE).is_some()
 }
 
-/// Returns true for a file that shows its key: one of ours, one in PEM, or a token.
+/// Returns true if a file holds an unwrapped key: one in our format, one in PEM, or a token.
 pub fn is_plain(file: &[u8]) -> bool {
     let file = normalized(file);
     let has = |mark: &[u8]| file.windows(mark.len()).any(|part| part == mark);
     file.trim_ascii().len() <= TOKEN_BYTES_MAX || has(b"hongbao-key-") || has(b" KEY-----")
 }
 
-/// Returns the file for another's key: what `command` makes of its text, or without one the text.
+/// Returns the file content for somebody else's key: the output of `command`, or without a command the key's
+/// text.
 pub fn wrapped_by(command: Option<&str>, text: &str) -> io::Result<Text> {
     let Some(command) = command else { return Ok(Zeroizing::new(text.as_bytes().to_vec())) };
     let file = run("wraps", Command::new("sh").args(["-c", command]), text.as_bytes())?;
     if is_plain(&file) || WRAPPED_BYTES_MAX < file.len() {
-        let cure = "it has to read standard input, encrypt it, and write standard output";
+        let cure =
+            "it must read the key from standard input, encrypt it, and write the result to standard output";
         return Err(io::Error::other(format!("the command that wraps keys gives no wrapped key: {cure}")));
     }
     Ok(file)
 }
 
-/// Returns the file for a key of the person who runs this program. Fails unless that person can open it again.
+/// Returns the file content for a key of the person who runs this program. Fails unless that person can
+/// unwrap it again.
 pub fn wrapped(text: &str) -> io::Result<Text> {
     let file = wrapped_by(variable(WRAP_VARIABLE).as_deref(), text)?;
     if *unwrapped(&file)? != text.as_bytes() {
@@ -155,7 +164,7 @@ pub fn wrapped(text: &str) -> io::Result<Text> {
     Ok(file)
 }
 
-/// Returns the text of a key file. One that is plain, or for which no command is named, is only [`normalized`].
+/// Returns the text of a key file. If the file is plain, or no command is set, it is only [`normalized`].
 pub fn unwrapped(file: &[u8]) -> io::Result<Text> {
     match command_for(file) {
         Some(mut command) => PROCESS.open(&mut command, file, &*CLOCK),
@@ -163,8 +172,8 @@ pub fn unwrapped(file: &[u8]) -> io::Result<Text> {
     }
 }
 
-/// Returns true if [`unwrapped`] waits for no command. Otherwise the command runs on a thread of its own, so that a later
-/// call may: for callers that others wait for.
+/// Returns true if [`unwrapped`] would not wait for a command. Otherwise it starts the command on its own
+/// thread, so that a later call may return true. It is for callers that must not block.
 pub(crate) fn is_at_hand(file: &[u8]) -> bool {
     let Some(mut command) = command_for(file).filter(|_| !PROCESS.known.lock().contains_key(file)) else {
         return true;
@@ -175,7 +184,7 @@ pub(crate) fn is_at_hand(file: &[u8]) -> bool {
         // Without a thread the next call tries again.
         let _ = std::thread::Builder::new().name("unwrap".to_owned()).spawn(move || {
             if let Err(error) = PROCESS.open(&mut command, &file, &*CLOCK) {
-                tracing::warn!(%error, "a new key cannot be used yet");
+                tracing::warn!(%error, "cannot unwrap a new key yet");
             }
         });
     }
@@ -204,10 +213,11 @@ fn unwrap(command: &mut Command, file: &[u8]) -> io::Result<Text> {
     Ok(normalized(&text?))
 }
 
-/// Runs a command on `input`. Its complaints go where ours go; its words, which may hold a PIN, go nowhere.
+/// Runs a command on `input`. The command shares our standard error. Its command line may hold a PIN, so no
+/// error quotes it.
 fn run(does: &str, command: &mut Command, input: &[u8]) -> io::Result<Text> {
     let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
-    // A command that does not read has failed, which its end says better.
+    // A command that does not read its input has failed, and its exit status says so more clearly.
     let _ = child.stdin.take().map(|mut stdin| stdin.write_all(input));
     let ended = child.wait_with_output()?;
     let status = ended.status;
@@ -216,8 +226,8 @@ fn run(does: &str, command: &mut Command, input: &[u8]) -> io::Result<Text> {
         return Ok(output);
     }
     let why = match status.signal() {
-        Some(9) => format!("it was killed, as a node's is after {NODE_SECONDS_MAX} s without an answer"),
-        _ => "see what it has said".to_owned(),
+        Some(9) => format!("it was killed; a node kills it after {NODE_SECONDS_MAX} s without an answer"),
+        _ => "see its error output".to_owned(),
     };
     Err(io::Error::other(format!("the command that {does} keys failed ({status}): {why}")))
 }
@@ -239,7 +249,7 @@ mod tests {
             while Arc::strong_count(&unwrapper.turn) <= THREADS_MAX {
                 std::thread::yield_now();
             }
-            assert!(open().expect_err("it does not wait").to_string().contains("has not ended yet"));
+            assert!(open().expect_err("it does not wait").to_string().contains("is still running"));
             drop(hanging);
             assert!(waiting.into_iter().all(|thread| thread.join().is_ok_and(|opened| opened.is_ok())));
         });

@@ -1,9 +1,8 @@
-//! Attempts to prove an identity, counted by source: one that sends bad tokens or guesses passwords
-//! has to wait.
+//! Throttles authentication attempts by source. A source that sends bad tokens or guesses passwords has to
+//! wait.
 //!
-//! The sum of a source's failures is one number: the time at which all of them are forgiven. An
-//! attempt counts as a failure until it is known to be none, so that many at once cost no more than
-//! one after the other.
+//! One number stands for all failures of a source: the time at which all of them are forgiven. An attempt
+//! counts as a failure until it succeeds, so parallel attempts gain nothing over sequential ones.
 //!
 //! Invariant: a source without a failure never waits unless more than `burst` of its attempts are
 //! under way, and the table never has more than [`SOURCES_MAX`] entries.
@@ -13,10 +12,11 @@ use std::time::Duration;
 
 use super::source::Source;
 
-/// Sources remembered at once. Beyond them all are forgiven: a caller with more addresses is not held up.
+/// Maximum number of sources in the table. At this size all are forgiven, so a caller with more addresses is
+/// not throttled.
 const SOURCES_MAX: usize = 65_536;
 
-/// The failed attempts of all sources at one kind of proof.
+/// The failed attempts of all sources at one kind of authentication.
 #[derive(Debug)]
 pub struct AuthThrottle {
     interval: Duration,
@@ -30,8 +30,8 @@ impl AuthThrottle {
         AuthThrottle { interval, burst: interval * burst, forgiven_at: BTreeMap::new() }
     }
 
-    /// Decides whether a source may try now, at this `uptime`, and counts it if so. [`Source::PROXY`] always may: one
-    /// guesser would hold up everybody else behind it.
+    /// Returns true if a source may try at this `uptime`, and counts the attempt if so. [`Source::PROXY`] may
+    /// always try, because one guesser would otherwise block everybody behind the proxy.
     pub fn begin(&mut self, source: Source, uptime: Duration) -> bool {
         if source.is_proxy() {
             return true;
@@ -48,12 +48,12 @@ impl AuthThrottle {
         allowed
     }
 
-    /// Returns true if a source may not try now; counts nothing.
+    /// Returns true if a source may not try now. Counts no attempt.
     pub fn is_held_up(&self, source: Source, uptime: Duration) -> bool {
         self.forgiven_at.get(&source).is_some_and(|at| uptime + self.burst <= *at)
     }
 
-    /// Takes back what an attempt counted that was no failure.
+    /// Removes the failure that [`AuthThrottle::begin`] counted for an attempt that succeeded.
     pub fn succeeded(&mut self, source: Source) {
         if let Some(forgiven_at) = self.forgiven_at.get_mut(&source) {
             *forgiven_at = forgiven_at.saturating_sub(self.interval);

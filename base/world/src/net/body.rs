@@ -1,11 +1,11 @@
-//! A request's body that has to arrive in time, an answer's that counts until it is written, and the time that a call has.
+//! Deadlines for request bodies and calls, and memory accounting for answers until they are written.
 //!
-//! A body is owed as a whole, and that of a gRPC call message by message, each from its first byte
-//! on. Before and between messages a stream may be silent for as long as it likes.
+//! A plain body is owed as a whole. The body of a gRPC call is owed message by message, each from its first
+//! byte. A stream may be silent for any time before and between messages.
 //!
-//! Invariant: while something is owed, at least [`BODY_BYTES_MIN`] arrive in each timeout, or the
-//! body ends with an error. What has come of a large message counts as kept while the rest is
-//! awaited. The rest of a short request that was answered early is read in the background.
+//! Invariant: while something is owed, at least [`BODY_BYTES_MIN`] arrive within each timeout, or the body
+//! ends with an error. The received part of a large message counts against the memory budget until the rest
+//! arrives. If a short request is answered early, its rest is read in the background.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -26,12 +26,12 @@ use super::listener::Call;
 use super::memory_budget::{MemoryReservation, UNCOUNTED_BYTES};
 use super::oversized::correct_oversized;
 
-/// Bytes that arrive within a timeout, unless the end comes first.
+/// Minimum number of bytes that must arrive within each timeout, unless the body ends first.
 const BODY_BYTES_MIN: u64 = 128 << 10;
 /// Bytes before each message of a gRPC call: whether it is compressed, and its length.
 const PREFIX_BYTES: u8 = 5;
 
-/// Time that the rest of a request has to arrive after its answer, and its most bytes.
+/// Time and size limits for the rest of a request that was answered early.
 const REST_WITHIN: Duration = Duration::from_millis(500);
 const REST_BYTES_MAX: u64 = 16 << 10;
 
@@ -98,8 +98,9 @@ impl Body for TimedBody {
         }
         let unfinished = this.owed.unfinished;
         if unfinished > UNCOUNTED_BYTES && !this.kept.change(unfinished) {
-            let full =
-                Status::resource_exhausted("too much of other requests is awaited: try again in a moment");
+            let full = Status::resource_exhausted(
+                "too many incomplete requests are using memory: try again in a moment",
+            );
             return Poll::Ready(Some(Err(full.into())));
         }
         let timeout = this.timeout;
@@ -125,7 +126,7 @@ impl Body for TimedBody {
     }
 }
 
-/// An answer's body, with its call and what is kept for it.
+/// An answer's body, with its call and its memory reservation.
 pub(super) struct Answer {
     pub(super) body: tonic::body::Body,
     pub(super) kept: Option<Arc<MemoryReservation>>,
@@ -136,7 +137,7 @@ pub(super) struct Answer {
     pub(super) timer: Option<Pin<Box<Sleep>>>,
 }
 
-/// Returns the status of a call whose own deadline has passed, in the words of etcd's servers.
+/// Returns the status of a call whose deadline has passed, with etcd's text.
 pub(super) fn exceeded() -> Status {
     Status::deadline_exceeded("context deadline exceeded")
 }
@@ -176,7 +177,7 @@ impl Body for Answer {
     }
 }
 
-/// The time that a gRPC client gives its call, as the protocol writes it: up to eight digits and a unit.
+/// Parses the timeout that a gRPC client gives its call: up to eight digits and a unit.
 pub(super) fn call_deadline(headers: &HeaderMap) -> Option<Duration> {
     let text = headers.get("grpc-timeout")?.to_str().ok()?;
     let (digits, unit) = text.split_at_checked(text.len().checked_sub(1)?)?;
@@ -195,7 +196,7 @@ pub(super) fn call_deadline(headers: &HeaderMap) -> Option<Duration> {
 /// Part of a body that has to arrive before the client may pause.
 #[derive(Default)]
 struct Owed {
-    /// All of it, as far as it is no gRPC call.
+    /// True if the whole body is owed, because it is not a gRPC stream.
     all: bool,
     /// Bytes of a message's prefix that came.
     prefix: u8,

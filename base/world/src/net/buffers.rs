@@ -1,6 +1,7 @@
-//! Buffers for short requests and answers, which a thread uses again at once.
+//! A per-thread pool of buffers for short requests and answers.
 //!
-//! The allocator hands out all blocks of a page before a freed one, so each would have left the processor's cache.
+//! The allocator hands out all blocks of a page before it reuses a freed one, so a fresh buffer is rarely in
+//! the processor's cache. The pool reuses the most recent buffer.
 //!
 //! Invariant: a thread keeps at most 128 KiB here, and a buffer that is taken is empty.
 
@@ -14,7 +15,7 @@ thread_local! {
     static KEPT: RefCell<Vec<Vec<u8>>> = const { RefCell::new(Vec::new()) };
 }
 
-/// Gives a vector that has no room the buffer that was released last.
+/// Gives a vector without capacity the buffer that was released last.
 #[inline]
 pub fn reserve(buffer: &mut Vec<u8>) -> &mut Vec<u8> {
     if buffer.capacity() == 0 {
@@ -23,7 +24,7 @@ pub fn reserve(buffer: &mut Vec<u8>) -> &mut Vec<u8> {
     buffer
 }
 
-/// Keeps a buffer for the next use, unless it has grown. To drop it is slower, and no mistake.
+/// Returns a buffer to the pool, unless it has grown. Dropping a buffer instead is slower but correct.
 #[inline]
 pub fn release(mut buffer: Vec<u8>) {
     KEPT.with_borrow_mut(|kept| {

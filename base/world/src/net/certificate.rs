@@ -14,19 +14,20 @@ use super::identity::Fingerprint;
 use crate::UnixMs;
 use crate::subject::Subject;
 
-/// Facts that a certificate states.
+/// The contents of a certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Certificate {
     pub der: Vec<u8>,
     /// URIs that name its holder.
     pub names: Vec<String>,
     pub expires: UnixMs,
-    /// Digest by which it is revoked: of what is signed, since more than one signature may be right for that.
+    /// Digest by which the certificate is revoked. It covers only the signed part, because that part can have
+    /// more than one valid signature.
     pub fingerprint: Fingerprint,
 }
 
 impl Certificate {
-    /// Reads the certificates of a PEM file, the holder's first. `InvalidData` if there is none.
+    /// Reads the certificates of a PEM file, the holder's first. Fails with `InvalidData` if there is none.
     pub fn read_all(pem: &[u8]) -> io::Result<Vec<Certificate>> {
         chain(pem)?.iter().map(|der| Certificate::read(der)).collect()
     }
@@ -48,7 +49,7 @@ impl Certificate {
         })
     }
 
-    /// Returns the holder; `None` if it names nobody of this cluster.
+    /// Returns the holder, or `None` if the certificate names no node or person of this cluster.
     pub fn subject(&self, cluster: &str) -> Option<Subject> {
         self.names.iter().find_map(|uri| Subject::parse(cluster, uri))
     }
@@ -57,9 +58,9 @@ impl Certificate {
 pub(super) fn chain(pem: &[u8]) -> io::Result<Vec<CertificateDer<'static>>> {
     let chain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&crate::text::normalized(pem)).collect();
     let chain = chain.map_err(|error| unreadable(&error))?;
-    if chain.is_empty() { Err(unreadable(&"there is none")) } else { Ok(chain) }
+    if chain.is_empty() { Err(unreadable(&"the file holds no certificate in PEM format")) } else { Ok(chain) }
 }
 
 pub(super) fn unreadable(error: &dyn fmt::Display) -> io::Error {
-    io::Error::new(ErrorKind::InvalidData, format!("no certificate can be read: {error}"))
+    io::Error::new(ErrorKind::InvalidData, format!("cannot read a certificate: {error}"))
 }

@@ -1,11 +1,13 @@
-//! Which connections a listener keeps: how many, how many of one source, and for how long without a call.
+//! Decides which connections a listener keeps: how many in all, how many from one source, and how long while
+//! idle.
 //!
-//! At a cap the connection closes that has had no call for the longest time: callers who are served
-//! do not wait for those who only hold connections. A user who has just called keeps the connection, and the newcomer is
-//! refused: else a lost zone's crowd and those who were here would push each other out, a handshake for each shake.
+//! At a limit, the connection that has been idle longest closes, so that active callers do not wait for
+//! callers who only hold connections. A user who has just called keeps the connection, and the newcomer is
+//! rejected. Otherwise the users of a lost zone and the present users would push each other out, and every
+//! shake would cost a handshake.
 //!
-//! Invariant: no more connections are listed than [`Limits`] allow, and none closes for another
-//! while a call is under way on it.
+//! Invariant: the table never lists more connections than [`Limits`] allow. A connection with a call in
+//! progress never closes to make room for another.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
@@ -13,11 +15,10 @@ use std::time::Duration;
 
 use super::source::Source;
 
-/// Time that a connection stays open without a call, if nothing else is set. Longer than the five
-/// minutes for which phones and browsers keep one to use it again, so that no request meets a
-/// connection that is just closing.
+/// Default idle timeout. It is longer than the five minutes for which phones and browsers keep a connection
+/// for reuse, so that no request meets a connection that is just closing.
 pub const IDLE_TIMEOUT_MS: u64 = 330_000;
-/// Connections looked at, the oldest first, before a caller is refused for want of an idle one.
+/// Number of connections that are searched for an idle one, oldest first, before a newcomer is rejected.
 const LOOKED_AT_MAX: usize = 64;
 /// Time after a call for which a user's connection does not close for another.
 const IN_USE_MS: u64 = 10_000;
@@ -27,12 +28,12 @@ const IN_USE_MS: u64 = 10_000;
 pub struct Limits {
     /// Name of the listener in logs.
     pub name: &'static str,
-    /// Connections open at once.
+    /// Maximum number of open connections.
     pub connections: usize,
-    /// Connections of one [`Source`] open at once.
+    /// Maximum number of open connections from one [`Source`].
     pub connections_per_source: usize,
-    /// Time from accepting a connection to the whole head of its first request, from the first byte
-    /// of a later head to its end, and for a body to arrive.
+    /// Timeout for three waits: from accepting a connection to the end of its first request's head, from the
+    /// first byte of a later head to its end, and for a body.
     pub request_timeout_ms: u64,
     /// Time that a connection stays open without a call.
     pub idle_timeout_ms: u64,
@@ -40,23 +41,24 @@ pub struct Limits {
     pub ping_interval: Duration,
     /// Time within which a ping has to be answered.
     pub ping_timeout: Duration,
-    /// Bytes of requests that one HTTP/2 connection may have under way.
+    /// Maximum bytes of requests in flight on one HTTP/2 connection.
     pub window_bytes: u32,
-    /// Calls that one HTTP/2 connection may have under way.
+    /// Maximum number of calls in progress on one HTTP/2 connection.
     pub streams: u32,
-    /// True if a request by gRPC may be a stream of messages, which has no deadline as a whole.
+    /// True if a gRPC request may be a stream of messages, which has no deadline as a whole.
     pub takes_streams: bool,
-    /// Calls under way at once, streams among them; half of them for one [`Source`].
+    /// Maximum number of calls in progress, including streams. One [`Source`] may use half.
     pub calls: u64,
-    /// Bytes kept at once of requests that have not arrived whole, and as many of answers that are
-    /// not written and for streams; half of them for one [`Source`].
+    /// Memory budget for incomplete requests. Unwritten answers and streams have a second budget of the same
+    /// size. One [`Source`] may use half of each.
     pub memory_bytes: u64,
-    /// Bytes of an answer that are made at once, where a service makes it in [`Pages`](super::Pages).
+    /// Size of one page, where a service produces an answer in [`Pages`](super::Pages).
     pub page_bytes: usize,
 }
 
 impl Limits {
-    /// Limits of a port for programs on the same network: the dead are noticed soon, and requests are large.
+    /// Returns the limits of a port for programs on the same network. Dead peers are noticed soon, and
+    /// requests may be large.
     pub const fn for_programs(name: &'static str) -> Limits {
         Limits {
             name,
@@ -75,7 +77,8 @@ impl Limits {
         }
     }
 
-    /// Limits of a port for people's devices: pings wake phones, which answer late, and requests are small.
+    /// Returns the limits of a port for people's devices. Pings are rare, because they wake phones, which
+    /// answer late. Requests are small.
     pub const fn for_people(name: &'static str) -> Limits {
         Limits {
             ping_interval: Duration::from_secs(60),
@@ -104,9 +107,9 @@ const NEVER: u64 = u64::MAX;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Patience {
     Until(u64),
-    /// No longer: there was no call for the idle timeout.
+    /// The idle timeout has passed.
     Idle,
-    /// No longer: a head did not arrive in time.
+    /// A request's head did not arrive in time.
     Late,
 }
 
@@ -192,12 +195,13 @@ pub(super) struct Connections<C> {
     limits: Limits,
     last_id: u64,
     open: BTreeMap<u64, Open<C>>,
-    /// Connections by the time since which they were idle when last looked at. Calls leave this
-    /// alone, so that they take no lock; who had one since is listed anew when its turn comes.
+    /// Connections by the time since which they were idle when last checked. Calls do not update this, so
+    /// that they take no lock. A connection that had a call since then is listed again when its turn comes.
     by_age: BTreeSet<(u64, u64)>,
     /// The same for each source.
     of_source: BTreeMap<Source, BTreeSet<(u64, u64)>>,
-    /// The one connection of each user that was spared: else a single session could fill the port.
+    /// The one connection of each user that is spared from closing. Without that limit, a single session
+    /// could fill the port.
     spared: BTreeMap<u64, u64>,
 }
 
@@ -220,7 +224,7 @@ impl<C: Idle> Connections<C> {
         }
     }
 
-    /// Lists a connection, if there is room. Answers its id, and the idle one that has to close for it.
+    /// Lists a connection if there is room. Returns its id, and the idle connection that must close for it.
     pub fn admit(&mut self, source: Source, connection: C, now_ms: u64) -> Option<(u64, Option<C>)> {
         let of_source = self.of_source.get(&source).map_or(0, BTreeSet::len);
         let mut closed = None;
@@ -237,7 +241,8 @@ impl<C: Idle> Connections<C> {
         Some((self.last_id, closed))
     }
 
-    /// Takes out the connection (of this source) that was idle for longest, unless all seen are at work.
+    /// Removes the connection (of this source) that has been idle longest, unless all that were checked are
+    /// busy.
     pub fn close_idle(&mut self, source: Option<Source>, now_ms: u64) -> Option<C> {
         let listed = match source {
             Some(source) => self.of_source.get(&source)?,

@@ -1,7 +1,7 @@
-//! What callers use of a listener now, calls and memory, and how often they were refused more.
+//! Counts the calls and memory that a listener's callers use, and how often a limit rejected them.
 //!
-//! Invariant: what is taken for one source never exceeds its share, and all together never the limit.
-//! Whatever a limit ends or refuses is counted once.
+//! Invariant: one source never takes more than its share, and all sources together never more than the limit.
+//! Everything that a limit ends or rejects is counted once.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -31,7 +31,7 @@ impl Share {
     }
 }
 
-/// Takes an amount for a source that uses `own` of `all`. Answers false if there is no room.
+/// Takes an amount for a source that uses `own` of `all`. Returns false if there is no room.
 pub(super) fn take(own: &AtomicU64, all: &AtomicU64, amount: u64, max: Share) -> bool {
     let fits = add(own, all, amount, max);
     if !fits {
@@ -45,7 +45,7 @@ pub(super) fn fits(own: &AtomicU64, all: &AtomicU64, amount: u64, max: Share) ->
     own.load(Ordering::Acquire) + amount <= max.own && all.load(Ordering::Acquire) + amount <= max.all
 }
 
-/// Counts an amount that is there already, and answers whether that is within the limits.
+/// Counts an amount that is already in use. Returns true if it is within the limits.
 pub(super) fn add(own: &AtomicU64, all: &AtomicU64, amount: u64, max: Share) -> bool {
     let own = own.fetch_add(amount, Ordering::AcqRel) + amount;
     let all = all.fetch_add(amount, Ordering::AcqRel) + amount;
@@ -61,7 +61,7 @@ pub(super) fn give_back(own: &AtomicU64, all: &AtomicU64, amount: u64) {
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Reason {
-    /// A new connection, while every other one was at work.
+    /// A new connection was rejected, because all others were busy.
     NoRoom,
     /// An idle connection, closed for a new one.
     Shed,
@@ -69,14 +69,14 @@ pub(super) enum Reason {
     Late,
     Calls,
     Memory,
-    /// The caller did not prove who it is.
+    /// The TLS handshake failed.
     Handshake,
 }
 
 /// The reasons' names in metrics, in their order.
 const NAMES: [&str; 6] = ["no_room", "shed", "late", "calls", "memory", "handshake"];
 
-/// Numbers of refusals by a listener since its start.
+/// Counts of what a listener has rejected since it started, by reason.
 #[derive(Debug, Default)]
 pub struct RefusalCounters([AtomicU64; NAMES.len()]);
 

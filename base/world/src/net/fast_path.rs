@@ -1,10 +1,11 @@
-//! The fast path: a service may answer its commonest requests by their bytes, before HTTP is parsed in general.
+//! The fast path: a service may answer its most common requests directly from their bytes, without hyper.
 //!
-//! A connection begins here. Requests that are not plain, or whose rest is late, are hyper's, unread bytes first:
-//! deadlines of bodies, refusals of callers and everything rare are dealt with in one place. If its head tells the
-//! length of such a request, hyper reads no further, and the connection comes back; otherwise it stays there.
+//! Every connection begins here. Unusual requests, and requests whose rest is late, go to hyper with their
+//! unread bytes. So body deadlines, rejections and all rare cases are handled in one place. If the head of
+//! such a request gives its length, hyper reads only that request, and the connection returns here. Otherwise
+//! the connection stays with hyper.
 //!
-//! Invariant: every byte is read by one of the two, in order. An idle connection holds no buffer here.
+//! Invariant: the fast path or hyper reads every byte, in order. An idle connection holds no buffer here.
 
 use std::future::poll_fn;
 use std::io;
@@ -39,8 +40,8 @@ enum Next {
     End,
 }
 
-/// Serves a connection until it ends or is dismissed. Returns true if general HTTP has to go on with it, for one request
-/// if the connection says so.
+/// Serves a connection until it ends or is dismissed. Returns true if hyper must take over, for one request
+/// only if `connection.lent` is set.
 pub(super) async fn serve(
     connection: &mut Connection,
     permit: &ConnectionPermit,
@@ -84,7 +85,8 @@ pub(super) async fn serve(
         if !output.is_empty() {
             let mut writing = pin!(write(&mut *connection, &output));
             match writing.as_mut().now_or_never() {
-                // An answer that the socket takes at once is no call under way: all processors share those counters.
+                // An answer that the socket takes at once is not counted as a call, because all processors
+                // share those counters.
                 Some(written) => written?,
                 None => {
                     call.get_or_insert_with(|| Call::begin(&permit.watch));
@@ -133,7 +135,7 @@ fn answer(
     let mut input: &[u8] = if rest.is_empty() { read } else { &joined };
     let from = (permit.watch.source, Some(&permit.watch.caller));
     while !input.is_empty() {
-        // Who is over a limit, or sends without reading, is hyper's.
+        // hyper handles a caller who is over a limit, or who sends without reading.
         let is_within = permit.may_call() && (output.len() as u64) < UNCOUNTED_BYTES;
         let taken = if is_within { path.answer(input, from, &mut output) } else { Taken::Other(None) };
         match taken {

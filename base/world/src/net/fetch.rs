@@ -1,7 +1,7 @@
 //! Fetches one small document from a server outside the cluster, such as a login service's keys.
 //!
-//! Invariants: the server has proved its name by TLS, or is on this machine. A fetch is bounded in size and time,
-//! follows no redirect, and leaves no task behind.
+//! Invariants: the server has proved its name by TLS, or is on this machine. A fetch is bounded in size and
+//! time, follows no redirect, and leaves no task behind.
 
 use std::error::Error;
 use std::future::pending;
@@ -40,7 +40,7 @@ pub enum UrlError {
 pub enum FetchError {
     #[error("cannot connect: {0}")]
     Connect(std::io::Error),
-    #[error("the server's name does not lead to this machine: use https")]
+    #[error("the server's name does not resolve to this machine: use https")]
     NotLoopback,
     #[error("the CA file holds no certificate in PEM")]
     BadAuthorities,
@@ -116,7 +116,7 @@ impl FromStr for WebUrl {
     }
 }
 
-/// Certificate authorities of which one has to vouch for the server.
+/// The certificate authorities (CAs), one of which must have signed the server's certificate.
 #[derive(Clone, Debug)]
 pub enum Authorities {
     /// Those of the operating system, or of `SSL_CERT_FILE`.

@@ -13,7 +13,7 @@ use tonic::transport::{Channel, Endpoint};
 
 use super::transport::{CONNECT_TIMEOUT, Connection, Net};
 
-/// Silence of an HTTP/2 connection after which it is pinged.
+/// Idle time after which an HTTP/2 connection is pinged.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_millis(500);
 /// Time within which a ping has to be answered, or the connection is given up.
 const KEEPALIVE_TIMEOUT: Duration = Duration::from_millis(1_500);
@@ -24,7 +24,8 @@ pub struct AddressError {
     address: String,
 }
 
-/// A gRPC channel that connects when first used and reconnects by itself. Calls need their own deadlines.
+/// Creates a gRPC channel that connects when first used and reconnects by itself. Calls need their own
+/// deadlines.
 pub fn channel(net: &Arc<dyn Net>, address: &str) -> Result<Channel, AddressError> {
     let endpoint = Endpoint::from_shared(format!("http://{address}"))
         .map_err(|_| AddressError { address: address.to_owned() })?
@@ -38,7 +39,7 @@ pub fn channel(net: &Arc<dyn Net>, address: &str) -> Result<Channel, AddressErro
     Ok(endpoint.connect_with_connector_lazy(connector(net)))
 }
 
-/// Has a channel dial through `net`.
+/// Returns a connector with which a channel dials through `net`.
 pub fn connector(
     net: &Arc<dyn Net>,
 ) -> impl Service<http::Uri, Response = TokioIo<Connection>, Error = io::Error, Future: Send>

@@ -1,7 +1,7 @@
 //! A small HTTP/1.1 client: one connection, one request at a time, a deadline on each.
 //!
-//! Invariant: a request whose answer did not arrive is [`HttpError::NoAnswer`]: the server may have acted on it, and
-//! only the caller knows if it may be repeated.
+//! Invariant: a request whose answer did not arrive fails with [`HttpError::NoAnswer`]. The server may have
+//! acted on it, and only the caller knows whether repeating it is safe.
 
 use std::error::Error;
 use std::ops::Range;
@@ -20,10 +20,10 @@ use super::transport::Net;
 
 #[derive(Debug, thiserror::Error)]
 pub enum HttpError {
-    /// No connection: the request was certainly not seen.
+    /// No connection was made, so the server did not see the request.
     #[error("{address} cannot be reached: {reason}")]
     Unreachable { address: String, reason: String },
-    /// Sent, perhaps in part, and not answered: the outcome is unknown.
+    /// The request was sent, perhaps in part, and not answered. The outcome is unknown.
     #[error("{address} did not answer: {reason}")]
     NoAnswer { address: String, reason: String },
 }
@@ -37,7 +37,7 @@ pub struct Answer {
     pub body: Bytes,
 }
 
-/// One connection to one address, opened when needed and again after it broke.
+/// A client with one connection to one address. It connects when needed, and again after a failure.
 pub struct HttpClient {
     net: Arc<dyn Net>,
     address: String,
@@ -87,7 +87,7 @@ impl HttpClient {
         let connecting = tokio::time::timeout(deadline, self.ready()).await;
         let mut sender = connecting.map_err(|_| HttpError::Unreachable {
             address: address.clone(),
-            reason: format!("no connection within {deadline:?}"),
+            reason: format!("no connection within {} ms", deadline.as_millis()),
         })??;
         let request = self.request(method, path, body).map_err(|error| no_answer(error.to_string()))?;
         let exchange = async {
@@ -101,12 +101,13 @@ impl HttpClient {
                 Ok(answer)
             }
             Ok(Err(error)) => Err(no_answer(error.to_string())),
-            Err(_) => Err(no_answer(format!("no answer within {deadline:?}"))),
+            Err(_) => Err(no_answer(format!("timed out after {} ms", deadline.as_millis()))),
         }
     }
 
-    /// Asks for a long answer and sends its pieces on as they come, until the receiver is gone. The answer
-    /// that is returned has a body only if it is an error's. `patience` is the longest silence.
+    /// Requests a long answer and forwards its pieces as they arrive, until the receiver is gone. The
+    /// returned answer has a body only if its status is an error. `patience` is the maximum time without
+    /// progress.
     pub async fn download(
         &mut self,
         path: &str,
@@ -115,7 +116,7 @@ impl HttpClient {
     ) -> Result<Answer, HttpError> {
         let address = self.name.clone();
         let no_answer = |reason: String| HttpError::NoAnswer { address: address.clone(), reason };
-        let silent = |_| no_answer(format!("nothing came within {patience:?}"));
+        let silent = |_| no_answer(format!("no data arrived for {} ms", patience.as_millis()));
         let broken = |error: hyper::Error| no_answer(error.to_string());
         let mut sender = timeout(patience, self.ready()).await.map_err(silent)??;
         let request = self.request(Method::GET, path, Bytes::new());

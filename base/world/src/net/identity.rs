@@ -11,7 +11,7 @@ use crate::subject::Subject;
 /// BLAKE3 digest of a certificate.
 pub type Fingerprint = [u8; 32];
 
-/// Read with every record, on all processors: a lock would have them write to one place.
+/// The revoked certificates. All processors read them for every TLS record, so a lock would be contended.
 pub(super) type Revoked = Arc<ArcSwap<BTreeSet<Fingerprint>>>;
 
 /// Holder of the certificate at the other end of a connection.
@@ -22,7 +22,7 @@ pub struct PeerIdentity {
 }
 
 impl PeerIdentity {
-    /// Names the other end in a network that knows it without a certificate: a simulated one.
+    /// Creates an identity without a certificate, for the simulated network.
     pub fn known(subject: Subject) -> Arc<PeerIdentity> {
         Arc::new(PeerIdentity { subject, certificate: Fingerprint::default(), revoked: Revoked::default() })
     }

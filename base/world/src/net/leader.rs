@@ -1,4 +1,4 @@
-//! Calls to the leader of a numbered group of members, wherever it is.
+//! Sends calls to the leader of a Raft group, wherever the leader is.
 //!
 //! ```text
 //!   ask the member last known to lead, at first the nearest --answer--> done
@@ -7,8 +7,8 @@
 //!       | it may have been done      -> ask again if that is harmless, else `Unknown` at once
 //!       | deadline                   -> `Unavailable` if it surely was not done, else `Unknown`
 //! ```
-//! Invariant: a call of [`Effect::Once`] is sent a second time only if the first one surely was not
-//! done, and no call that may have been done ends as refused or unavailable.
+//! Invariant: a call with [`Effect::Once`] is sent again only if the earlier attempt certainly had no effect.
+//! A call that may have had an effect never ends as refused or unavailable.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -21,36 +21,36 @@ use tonic::Status;
 use crate::NodeId;
 use crate::backoff::Backoff;
 
-/// First pause after every member was asked in vain. The next ones double.
+/// First pause after a round in which no member answered. Later pauses double.
 const PAUSE_MIN: Duration = Duration::from_millis(20);
 
-/// Reason for a call to a group to have no answer.
+/// The reason why a call to a group has no answer.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum GroupError {
-    /// Not done, and it never will be: the request itself is refused.
+    /// The request itself was rejected. It had no effect and never will.
     #[error("refused: {0}")]
     Refused(String),
-    /// Not done: the caller may not make such a call, whatever it asks for.
+    /// The caller lacks the right to make this kind of call. It had no effect.
     #[error("refused: {0}")]
     Denied(String),
-    /// Not done: no member could serve it in time. Repeating is safe.
+    /// No member could serve the call in time. It had no effect, so repeating it is safe.
     #[error("unavailable: {0}")]
     Unavailable(String),
-    /// It may have been done, or may yet be.
+    /// The call may have had an effect, or may still have one.
     #[error("outcome unknown: {0}")]
     Unknown(String),
 }
 
-/// Reason for one member not to answer a call.
+/// The reason why one member did not answer a call.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum MemberError {
-    /// Another member leads: this one, if it is known. Nothing was done.
+    /// The member is not the leader. The value is the leader, if known. The call had no effect.
     NotLeader(Option<NodeId>),
     /// The call did not reach the member. Nothing was done.
     Unreachable(String),
-    /// The member leads and has too much to do. Nothing was done.
+    /// The member is the leader and is overloaded. The call had no effect.
     Busy(String),
-    /// The member speaks for its group.
+    /// The member answered with an error on behalf of its group.
     Group(GroupError),
 }
 
@@ -60,29 +60,29 @@ impl From<GroupError> for MemberError {
     }
 }
 
-/// Change that a call makes, which decides when it may be sent again.
+/// The effect of a call, which decides when it may be sent again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Effect {
-    /// None. It is repeated until it is answered, and never `Unknown`.
+    /// No effect. The call is repeated until it is answered, and never ends as `Unknown`.
     Read,
-    /// None, and its answer may take long: a caller that drops it does not suspect the member.
+    /// No effect, and the answer may take long. If the caller drops the call, the member is not suspected.
     Wait,
-    /// One, however often it is done. It is repeated, and `Unknown` if no answer comes in the end.
+    /// The same effect however often it runs. The call is repeated, and ends as `Unknown` if no answer comes.
     Idempotent,
-    /// Another one each time. It is `Unknown` as soon as it may have been done.
+    /// A new effect each time. The call ends as `Unknown` as soon as it may have run.
     Once,
 }
 
-/// Terms on which a call is tried.
+/// The retry policy of a call.
 #[derive(Clone, Copy, Debug)]
 pub struct Terms {
     pub effect: Effect,
     pub deadline: Instant,
     /// Time that one attempt may take.
     pub attempt: Duration,
-    /// Longest pause after every member was asked in vain.
+    /// Maximum pause after a round in which no member answered.
     pub pause_max: Duration,
-    /// True if `Unavailable` from a member is tried elsewhere, false if the caller is to know.
+    /// True to try another member after `Unavailable`, false to return that error to the caller.
     pub patient: bool,
 }
 
@@ -93,7 +93,7 @@ pub struct Answer<T> {
     pub repeated: bool,
 }
 
-/// Returns true if a status stems from a connection that was never made: the request did not leave.
+/// Returns true if a status comes from a failed attempt to connect, so that the request was never sent.
 pub fn never_sent(status: &Status) -> bool {
     let mut source = std::error::Error::source(status);
     while let Some(error) = source {
@@ -109,7 +109,7 @@ pub fn never_sent(status: &Status) -> bool {
 #[derive(Debug)]
 pub struct LeaderClient {
     members: Vec<NodeId>,
-    /// Places in `members`, by group. The nearest member until more is known.
+    /// Index into `members` for each group. It is the nearest member until more is known.
     leaders: Mutex<BTreeMap<u32, usize>>,
 }
 
@@ -125,7 +125,8 @@ impl LeaderClient {
         &self.members
     }
 
-    /// Sends a call until it has an answer, an end, or no time left. `send` gets the member and its time.
+    /// Sends a call until it is answered, fails for good, or reaches its deadline. `send` receives the member
+    /// to ask and the timeout of the attempt.
     pub async fn call<T, F>(
         &self,
         group: u32,
@@ -154,7 +155,10 @@ impl LeaderClient {
                     return Ok(Answer { reply, repeated: attempts.unknown.is_some() });
                 }
                 Ok(Err(error)) => error,
-                Err(_) => GroupError::Unknown(format!("{node} did not answer in {patience:?}")).into(),
+                Err(_) => {
+                    let reason = format!("{node} did not answer within {} ms", patience.as_millis());
+                    GroupError::Unknown(reason).into()
+                }
             };
             let next = attempts.judge(error);
             self.move_on(group, asked, attempts.target);
@@ -176,7 +180,7 @@ impl LeaderClient {
     }
 }
 
-/// Makes the closure that calls this method of a generated client.
+/// Creates the closure that calls this method of a generated client.
 #[macro_export]
 macro_rules! rpc {
     ($method:ident) => {
@@ -184,7 +188,7 @@ macro_rules! rpc {
     };
 }
 
-/// The items of a request by group, each with its place in the request.
+/// The items of a request by group, each with its index in the request.
 #[derive(Debug)]
 pub struct Parts<I>(BTreeMap<u32, (Vec<usize>, Vec<I>)>);
 
@@ -195,14 +199,14 @@ impl<I> Default for Parts<I> {
 }
 
 impl<I> Parts<I> {
-    /// Adds the item of a group that stands at `place`.
+    /// Adds an item for a group. `place` is the item's index in the request.
     pub fn add(&mut self, group: u32, place: usize, item: I) {
         let (places, items) = self.0.entry(group).or_default();
         places.push(place);
         items.push(item);
     }
 
-    /// Sends the items of each group, all groups at once, and puts the answers in the places of the items.
+    /// Sends the items of all groups concurrently, and stores each answer at its item's index.
     pub async fn send<A, F>(self, answers: &mut [A], send: impl Fn(u32, Vec<I>) -> F)
     where
         F: Future<Output = Vec<A>>,
@@ -253,14 +257,14 @@ struct Attempts<'m> {
     backoff: Backoff,
     /// The member that did not answer last: not worth a hint until the next pause.
     silent: Option<usize>,
-    /// Reason to believe that an attempt may have been done.
+    /// The reason why an attempt may have had an effect.
     unknown: Option<String>,
     last: GroupError,
 }
 
 impl Attempts<'_> {
     fn new(members: &[NodeId], target: usize, terms: Terms) -> Attempts<'_> {
-        let last = GroupError::Unavailable("no member was asked".to_owned());
+        let last = GroupError::Unavailable("the deadline passed before any member was asked".to_owned());
         let backoff = Backoff::new(PAUSE_MIN, terms.pause_max);
         Attempts { members, terms, target, asked: 0, backoff, silent: None, unknown: None, last }
     }

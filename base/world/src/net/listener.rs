@@ -1,7 +1,7 @@
-//! One listener's connections: who is let in, who has to leave, and when.
+//! Manages one listener's connections: which are admitted, which must close, and when.
 //!
-//! Invariant: a connection has a permit from the moment it is accepted until it is dropped, and an identity, if the port
-//! asks for one, before anything else is read from it.
+//! Invariant: a connection holds a permit from the moment it is accepted until it is dropped. If the port
+//! requires an identity, the connection has one before anything else is read from it.
 
 use std::future::poll_fn;
 use std::io;
@@ -32,12 +32,13 @@ use super::tls::{HttpVersion, Security};
 use super::transport::{Connection, Observer};
 use crate::background::when_woken_or;
 
-/// Time between two lines about a listener without room, or with callers that it refuses.
+/// Minimum time between two warnings of one listener.
 const WARN_EVERY_MS: u64 = 10_000;
 /// Time for the handshake of TLS.
 const HANDSHAKE_WITHIN: Duration = Duration::from_secs(5);
-/// Handshakes under way at one listener, or half of its connections if that is less; half of them for one source. Beyond
-/// them the oldest one ends: a caller who only begins them keeps nobody out.
+/// Maximum number of handshakes in progress at one listener, or half of its connections if that is less. One
+/// source may use half. At the limit the oldest handshake ends, so a caller who only starts handshakes blocks
+/// nobody.
 const HANDSHAKES_MAX: usize = 4_096;
 
 pub(super) struct Listener {
@@ -94,7 +95,8 @@ impl Listener {
         let admitted = self.connections.lock().admit(source, Arc::clone(&watch), now_ms);
         if !matches!(admitted, Some((_, None))) {
             self.warn(
-                &"no room: idle connections close for new ones, and callers are refused while none is idle",
+                &"the connection limit is reached: idle connections are closed to make room, and new ones \
+                  are rejected while none is idle",
             );
         }
         let Some((id, closed)) = admitted else {
@@ -121,7 +123,7 @@ impl Listener {
         u64::try_from(self.opened.elapsed().as_millis()).unwrap_or(u64::MAX)
     }
 
-    /// Has every connection finish its calls and end.
+    /// Tells every connection to finish its calls and close.
     pub fn stop(&self) {
         self.stopping.store(true, Ordering::Release);
         self.connections.lock().all().for_each(|watch| watch.dismissal.notify_one());
@@ -159,7 +161,7 @@ impl Idle for Arc<Watch> {
     }
 }
 
-/// Place of one connection at its listener. It is free again when this is dropped.
+/// One connection's slot at its listener. Dropping the permit frees the slot.
 pub struct ConnectionPermit {
     id: u64,
     pub(super) watch: Arc<Watch>,
@@ -171,7 +173,7 @@ impl ConnectionPermit {
         self.watch.source
     }
 
-    /// Has both ends of a new connection prove who they are, as the port asks. `None` if that fails or takes too long.
+    /// Authenticates a new connection as the port requires. Returns `None` if that fails or takes too long.
     pub(super) async fn greet(&self, connection: Connection) -> Option<Connection> {
         let connection = match &self.watch.listener.security {
             Security::Plain => connection,
@@ -202,7 +204,7 @@ impl ConnectionPermit {
         let error = match greeted? {
             Ok(Ok(connection)) => return Some(connection),
             Ok(Err(error)) => error.to_string(),
-            Err(_) => format!("no handshake within {HANDSHAKE_WITHIN:?}"),
+            Err(_) => format!("the TLS handshake took longer than {} s", HANDSHAKE_WITHIN.as_secs()),
         };
         listener.common.refusals.count(Reason::Handshake);
         listener.warn(&format_args!("{} was refused: {error}", watch.source));
@@ -214,18 +216,18 @@ impl ConnectionPermit {
         Duration::from_millis(self.watch.listener.limits.idle_timeout_ms)
     }
 
-    /// Keeps the connection while it is not idle for too long: none closes it for a new one any more.
+    /// Protects the connection from being closed to make room for another. The idle timeout still applies.
     pub fn keep(&self) {
         self.watch.is_kept.store(true, Ordering::Relaxed);
     }
 
-    /// Notes that a request has begun whose rest is awaited, which came with another one.
+    /// Starts the deadline for an incomplete request that arrived together with an earlier one.
     pub fn await_rest(&self) {
         self.watch.activity.head_began(self.watch.listener.now_ms());
     }
 
-    /// Returns true if the caller may have one call more. One that is answered at once need not be counted: all
-    /// processors share those counters.
+    /// Returns true if the caller may start another call. A call that is answered at once need not be
+    /// counted, which saves writing to counters that all processors share.
     pub fn may_call(&self) -> bool {
         self.watch.caller.may_call()
     }
@@ -235,7 +237,8 @@ impl ConnectionPermit {
         self.watch.activity.answered();
     }
 
-    /// Counts a call until the answer is dropped; `None` if its caller has too many under way.
+    /// Counts a call until the returned value is dropped. Returns `None` if the caller has too many in
+    /// progress.
     pub fn begin_call(&self) -> Option<Call> {
         let (call, may_go_on) = Call::begin(&self.watch);
         if !may_go_on {
@@ -244,7 +247,8 @@ impl ConnectionPermit {
         may_go_on.then_some(call)
     }
 
-    /// Returns when the connection has to end: true if it may finish its calls, false if it is of no use.
+    /// Waits until the connection must close. Returns true if it may finish its calls first, and false if it
+    /// must close at once.
     pub fn dismissed(&self) -> impl Future<Output = bool> {
         let Watch { listener, activity, dismissal, .. } = &*self.watch;
         let limits = &listener.limits;
@@ -293,7 +297,7 @@ impl Drop for ConnectionPermit {
     }
 }
 
-/// Does a handshake. Those of users have threads of their own, and are in `apart` while they are under way.
+/// Performs a handshake. Users' handshakes run on threads of their own, as tasks in `apart`.
 async fn accept(
     Listener { security, preferred, threads, .. }: &Listener,
     connection: Connection,
@@ -306,7 +310,7 @@ async fn accept(
     apart.join_next().await.expect("one was spawned")?
 }
 
-/// Listens to the bytes of a connection, to tell when a head begins.
+/// Watches the bytes of a connection to detect when a request's head begins.
 pub(super) struct ReadObserver {
     watch: Arc<Watch>,
     /// Bytes of HTTP/2's preface that came; `None` if the connection began with anything else.
@@ -343,19 +347,19 @@ impl Observer for ReadObserver {
     }
 }
 
-/// A call under way, from its head to the last byte of the answer.
+/// A call in progress, from its head to the last byte of its answer.
 pub struct Call {
     watch: Arc<Watch>,
     pub(super) caller: Caller,
 }
 
 impl Call {
-    /// Counts a call, and answers whether it may go on.
+    /// Counts a call. The flag is true if the call may proceed.
     pub(super) fn begin(watch: &Arc<Watch>) -> (Call, bool) {
         Call::begin_for(watch, watch.caller.clone())
     }
 
-    /// Does the same for the connection's own caller, or for one behind it.
+    /// Works like [`Call::begin`], for the connection's own caller or for a client behind that proxy.
     pub(super) fn begin_for(watch: &Arc<Watch>, caller: Caller) -> (Call, bool) {
         watch.activity.call_began();
         let may_go_on = caller.call_began();

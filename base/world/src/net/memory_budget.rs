@@ -1,10 +1,10 @@
-//! Memory that a listener keeps for its callers: parts of messages whose rest is awaited, answers
-//! that are not written yet, and what services keep while a stream goes on.
+//! Budgets the memory that a listener holds for its callers: incomplete messages, unwritten answers, and what
+//! services keep for open streams.
 //!
-//! Invariant: what services make large has room before it is made, until its last frame is written.
-//! Other frames of more than [`UNCOUNTED_BYTES`], those of streams mostly, are counted once they are
-//! there, and take the room from what comes next; the cap on calls bounds what is smaller. Requests
-//! have a budget of their own, so that a caller whose answers are stuck can still be heard.
+//! Invariant: a service reserves memory for a large answer before building it, and the reservation lasts
+//! until the last frame is written. Other frames larger than [`UNCOUNTED_BYTES`], mostly of streams, are
+//! counted once they exist and reduce the room for later ones. The limit on calls bounds all smaller frames.
+//! Requests have a separate budget, so a caller whose answers are stuck can still send.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -70,7 +70,7 @@ impl Common {
     }
 }
 
-/// A caller as services see one. Every request that came through a listener has it as an extension.
+/// A caller, as services see it. Every request that came through a listener carries one as an extension.
 #[derive(Clone, Debug)]
 pub struct Caller(Arc<Account>);
 
@@ -97,7 +97,8 @@ impl Account {
 }
 
 impl Caller {
-    /// Returns the source of a request with these lines of `X-Forwarded-For`. They count only if this caller is a proxy.
+    /// Returns the source of a request with these `X-Forwarded-For` lines. They count only if this caller is
+    /// a trusted proxy.
     pub fn source_of<'a>(&self, forwarded_for: impl DoubleEndedIterator<Item = &'a [u8]>) -> Source {
         self.0.proxies.as_ref().map_or(self.0.source, |proxies| proxies.client(forwarded_for))
     }
@@ -110,7 +111,8 @@ impl Caller {
         Caller(Arc::new(Account { via: Some(self.clone()), ..self.0.common.account(source) }))
     }
 
-    /// Notes whose session the present call has shown. The connection then comes before new ones for a while.
+    /// Records the user whose session the current call presented. For a while, the connection then does not
+    /// close to make room for new ones.
     pub fn set_user(&self, user: Option<u64>) {
         let connection = self.0.via.as_ref().unwrap_or(self);
         connection.0.user.store(user.unwrap_or(NOBODY), Ordering::Relaxed);
@@ -120,18 +122,18 @@ impl Caller {
         Some(self.0.user.load(Ordering::Relaxed)).filter(|user| *user != NOBODY)
     }
 
-    /// Begins to keep something for this caller, with no bytes yet.
+    /// Creates an empty reservation for this caller's answers.
     #[must_use]
     pub fn reserve(&self) -> MemoryReservation {
         self.kept(|usage| &usage.answers)
     }
 
-    /// Returns the size of the pages in which its port makes long answers.
+    /// Returns the page size in which the port produces long answers.
     pub fn page_bytes(&self) -> usize {
         self.0.common.limits.page_bytes
     }
 
-    /// Begins to keep a message that arrives in parts.
+    /// Creates an empty reservation for a message that arrives in parts.
     pub(super) fn reserve_parts(&self) -> MemoryReservation {
         self.kept(|usage| &usage.parts)
     }
@@ -146,13 +148,14 @@ impl Caller {
         fair_share::fits(&own.calls, &common.used.calls, 1, self.0.calls_share())
     }
 
-    /// Counts a call; answers whether it may go on.
+    /// Counts a call. Returns true if it may proceed.
     pub(super) fn call_began(&self) -> bool {
         let Account { own, common, .. } = &*self.0;
         fair_share::add(&own.calls, &common.used.calls, 1, self.0.calls_share())
     }
 
-    /// Counts a call that came inside a stream, until the answer is dropped; `None` if the caller has too many.
+    /// Counts a call that came inside a stream, until the returned value is dropped. Returns `None` if the
+    /// caller has too many in progress.
     pub fn begin_inner_call(&self) -> Option<impl Send + use<>> {
         let may_go_on = self.call_began();
         let call = InnerCall(self.clone());
@@ -162,7 +165,7 @@ impl Caller {
         may_go_on.then_some(call)
     }
 
-    /// Counts a call that was refused at a cap.
+    /// Counts a call that a limit rejected.
     pub fn call_refused(&self) {
         self.0.common.refusals.count(Reason::Calls);
     }
@@ -195,7 +198,7 @@ impl Drop for InnerCall {
     }
 }
 
-/// Bytes kept for one purpose; they are given back when this is dropped.
+/// Memory that is reserved for one purpose. Dropping the reservation releases it.
 #[derive(Debug)]
 pub struct MemoryReservation {
     caller: Caller,
@@ -208,7 +211,7 @@ impl MemoryReservation {
         self.bytes
     }
 
-    /// Changes its size. Returns false, and changes nothing, if there is no room for more.
+    /// Resizes the reservation. Returns false, and changes nothing, if there is no room.
     pub fn change(&mut self, bytes: u64) -> bool {
         let changed = self.try_change(bytes);
         if !changed {
@@ -217,7 +220,7 @@ impl MemoryReservation {
         changed
     }
 
-    /// Does the same without counting a refusal, for services that try again.
+    /// Works like [`MemoryReservation::change`], but counts no rejection. It is for services that retry.
     pub fn try_change(&mut self, bytes: u64) -> bool {
         let Account { own, common, .. } = &*self.caller.0;
         let own = (self.counter)(own);
@@ -234,7 +237,8 @@ impl MemoryReservation {
         true
     }
 
-    /// Does the same with some patience. A size that never fits is refused at once.
+    /// Works like [`MemoryReservation::change`], but waits up to `patience` for room. A size that can never
+    /// fit is rejected at once.
     pub async fn wait_for(&mut self, bytes: u64, patience: Duration) -> bool {
         if bytes > self.caller.0.memory_share().own {
             self.refused(Reason::Memory);
@@ -253,7 +257,7 @@ impl MemoryReservation {
         changed
     }
 
-    /// Counts more that is there already, whether or not there is room.
+    /// Adds memory that is already in use, whether or not there is room.
     pub fn add(&mut self, bytes: u64) {
         let Account { own, common, .. } = &*self.caller.0;
         let own = (self.counter)(own);
@@ -262,7 +266,7 @@ impl MemoryReservation {
         self.bytes += bytes;
     }
 
-    /// Makes a response whose bytes these are, until it is written or its connection gone.
+    /// Creates a response that holds the reservation until it is written or its connection closes.
     #[must_use]
     pub fn respond<T>(self, message: T) -> Response<T> {
         let mut response = Response::new(message);

@@ -1,4 +1,4 @@
-//! The status of a gRPC message beyond its service's limit.
+//! Corrects the status of a gRPC message that exceeds its service's size limit.
 //!
 //! gRPC prescribes `RESOURCE_EXHAUSTED`. Tonic 0.14.11 says `OUT_OF_RANGE`, which etcd's clients take for a compacted
 //! revision, and offers no way to change that. Only the text tells the two apart.
@@ -10,12 +10,12 @@ use tonic::{Code, Status};
 const TEXTS: [&str; 2] =
     ["Error, decoded message length too large", "Error, encoded message length too large"];
 
-/// Returns true if tonic has refused a message for its length.
+/// Returns true if tonic rejected a message because of its length.
 pub fn is_oversized(status: &Status) -> bool {
     status.code() == Code::OutOfRange && TEXTS.iter().any(|text| status.message().starts_with(text))
 }
 
-/// Gives such a refusal the right code, in the headers or trailers of an answer. Returns true if it was one.
+/// Corrects the code of such a rejection in an answer's headers or trailers. Returns true if there was one.
 pub fn correct_oversized(headers: &mut HeaderMap) -> bool {
     // Nearly every answer stops here, before its status is parsed.
     if !headers.contains_key(Status::GRPC_MESSAGE) {

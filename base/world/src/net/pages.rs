@@ -1,13 +1,14 @@
-//! A gRPC answer of one message whose rest is made page by page, as its reader makes room for it.
+//! A gRPC answer of one message that is produced page by page, as fast as the client reads it.
 //!
 //! ```text
 //!   the service's answer   length n         | n bytes                   | trailers
 //!   on the wire            length n + bytes | n bytes | page | page ... | trailers
 //! ```
-//! Protobuf reads two messages in a row as one, whose lists are joined. HTTP/2 asks for the next page only when flow
-//! control has let the one before go.
+//! Protobuf reads two concatenated messages as one and joins their lists. HTTP/2 asks for the next page only
+//! after flow control has let the previous one through.
 //!
-//! Invariant: an answer whose page fails ends with that status, inside its message: no client takes it for whole.
+//! Invariant: if a page fails, the answer ends with that status in the middle of its message, so no client
+//! mistakes it for complete. Clients built on tonic 0.14.11 then report `INTERNAL` instead of that status.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -19,10 +20,11 @@ use hyper::body::{Body, Frame};
 use parking_lot::Mutex;
 use tonic::Status;
 
-/// Bytes of one answer that HTTP/2 takes before the connection has written them.
+/// Maximum bytes of one answer that HTTP/2 buffers before the connection has written them.
 pub const SEND_BUFFER_BYTES: usize = 400 << 10;
 
-/// Rest of an answer: an extension of its response, which [`serve`](super::serve) sends behind the message.
+/// The rest of an answer. It is an extension of the response, and [`serve`](super::serve()) sends it after
+/// the message.
 #[derive(Clone)]
 pub struct Pages {
     bytes: u32,
@@ -30,7 +32,7 @@ pub struct Pages {
 }
 
 impl Pages {
-    /// Returns pages that have exactly `bytes` together, which are at most `i32::MAX`.
+    /// Creates pages whose total size is exactly `bytes`, which must not exceed `i32::MAX`.
     pub fn new(bytes: u32, pages: impl Iterator<Item = Result<Bytes, Status>> + Send + 'static) -> Pages {
         assert!(i32::try_from(bytes).is_ok(), "a message has room for its beginning, too");
         Pages { bytes, pages: Arc::new(Mutex::new(pages)) }

@@ -16,24 +16,24 @@ use super::source::Source;
 use super::threads::UserThreads;
 use super::tls::{HttpVersion, Security};
 
-/// A listener's limits, and what they refused.
+/// The settings of one listener, and its counters.
 #[derive(Clone, Debug)]
 pub struct Port {
     /// Limits for its callers.
     pub limits: Limits,
-    /// Refusals so far.
+    /// Counts of what the limits have rejected.
     pub refusals: Arc<RefusalCounters>,
-    /// Answers a call beyond the limit, in the words of the service. True stands for a gRPC call.
+    /// Builds the service's answer to a call beyond the limit. The argument is true for a gRPC call.
     pub busy: fn(bool) -> Response<Body>,
-    /// Answers plain requests before HTTP is parsed in general.
+    /// Answers simple requests without hyper.
     pub fast_path: Option<Arc<dyn FastPath>>,
-    /// Certificates on its connections.
+    /// Certificates that the port presents and requires.
     pub security: Security,
     /// Version of HTTP for clients that offer both.
     pub preferred: HttpVersion,
     /// Proxies in front of it.
     pub proxies: Arc<Proxies>,
-    /// Threads of its connections, if not those that accept them.
+    /// Threads that serve the connections. With `None`, the runtime that accepts them does.
     pub threads: Option<Arc<UserThreads>>,
 }
 
@@ -52,7 +52,7 @@ impl From<Limits> for Port {
     }
 }
 
-/// Answers in the words of etcd's servers, too.
+/// Builds the default answer to a call beyond the limit, with etcd's text.
 fn too_many_calls(is_grpc: bool) -> Response<Body> {
     let mut response = Status::resource_exhausted("etcdserver: too many requests").into_http();
     if !is_grpc {
@@ -61,10 +61,10 @@ fn too_many_calls(is_grpc: bool) -> Response<Body> {
     response
 }
 
-/// Answers plain requests of HTTP/1.1, as the service behind the listener would.
+/// Answers simple HTTP/1.1 requests exactly as the service behind the listener would.
 pub trait FastPath: Send + Sync + 'static {
-    /// Looks at the request that `input` begins with, and appends its answer to `output` if there is one at once.
-    /// `from` is the other end of the connection; [`Caller::source_of`] names the client behind a proxy.
+    /// Examines the first request in `input`, and appends the answer to `output` if it is available at once.
+    /// `from` is the other end of the connection. [`Caller::source_of`] finds the client behind a proxy.
     fn answer(&self, input: &[u8], from: (Source, Option<&Caller>), output: &mut Vec<u8>) -> Taken;
 }
 
@@ -74,16 +74,18 @@ impl fmt::Debug for dyn FastPath {
     }
 }
 
-/// Part of the input that a fast path took.
+/// What a fast path did with the first request of its input.
 pub enum Taken {
-    /// A request of this many bytes; it is answered.
+    /// It answered a request of this many bytes.
     Answered(usize),
-    /// The same, and the request that follows this answer is more urgent than others ([`expedite`](super::Connection::expedite)).
+    /// Like `Answered`, and the connection's next request is urgent (see
+    /// [`Connection::expedite`](super::Connection::expedite)).
     Expedited(usize),
-    /// A request of this many bytes, and its answer to come.
+    /// It took a request of this many bytes, and the future yields the answer.
     Pending(usize, BoxFuture<'static, Vec<u8>>),
-    /// Nothing yet: the rest of the request is awaited, which has this length if it is known.
+    /// The request is incomplete. The value is its total length, if known.
     Incomplete(Option<usize>),
-    /// Nothing: general HTTP answers the request of this length. If that is not known, it gets the whole connection.
+    /// hyper must answer the request, which has this length. If the length is unknown, hyper keeps the
+    /// connection.
     Other(Option<usize>),
 }

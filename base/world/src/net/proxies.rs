@@ -1,13 +1,14 @@
-//! Proxies in front of a port, and the client that a request through them counts for.
+//! Finds the client of a request that came through proxies, so that limits count for that client.
 //!
-//! Each proxy appends the address that it sees to `X-Forwarded-For`, behind whatever the client wrote there. So the
-//! header is read from the right, and only as far as named proxies have written it:
+//! Each proxy appends the address that it sees to `X-Forwarded-For`, after whatever the client wrote there.
+//! So the header is read from the right, and only as far as configured proxies wrote it:
 //!
 //! ```text
 //!   X-Forwarded-For: 6.6.6.6, 203.0.113.7, 10.0.0.8          connection from 10.0.0.9
 //!                    made up  the client   a proxy           a proxy
 //! ```
-//! Invariant: nothing left of the first address that is no proxy's is read, so a client cannot choose its source.
+//! Invariant: reading stops at the first address that does not belong to a proxy, so a client cannot choose
+//! its source.
 
 use std::fmt;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
@@ -35,12 +36,12 @@ enum Spelling {
     Prefix(IpNet),
 }
 
-/// Reason why a text names no [`Network`].
+/// The reason why a text is not a valid [`Network`].
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NetworkError {
     #[error("{0:?} is neither an IP address nor a network like 10.0.0.0/24")]
     Unreadable(String),
-    #[error("{0} has bits set behind its prefix: write {network} for the network, or {address} for one machine", network = .0.trunc(), address = .0.addr())]
+    #[error("{0} has bits set after its prefix: write {network} for the network, or {address} for one machine", network = .0.trunc(), address = .0.addr())]
     HostBits(IpNet),
     #[error(
         "{0} would make every caller a proxy, and lift all limits for addresses: name the proxies' own network"
@@ -103,7 +104,7 @@ impl From<Network> for String {
     }
 }
 
-/// The named proxies of a port. An address in both lists is of the second kind.
+/// The configured proxies of a port. An address in both lists counts as a TCP balancer.
 #[derive(Clone, Debug, Default)]
 pub struct Proxies {
     /// Proxies that write `X-Forwarded-For`.
@@ -124,8 +125,8 @@ impl Proxies {
         is_among(&self.http, address) && !is_among(&self.tcp, address)
     }
 
-    /// Returns the client in the lines of `X-Forwarded-For` that a trusted proxy has sent; [`Source::PROXY`] if the
-    /// proxies name none.
+    /// Returns the client named in the `X-Forwarded-For` lines from a trusted proxy, or [`Source::PROXY`] if
+    /// the proxies name none.
     pub fn client<'a>(&self, lines: impl DoubleEndedIterator<Item = &'a [u8]>) -> Source {
         let entries = lines.rev().flat_map(|line| line.rsplit(|byte| *byte == b','));
         // An unreadable entry ends the search: the one before it may be the client's own work.

@@ -1,9 +1,9 @@
-//! The one way to serve: every listener's connections are accepted, timed and closed here, and
-//! HTTP/1.1, HTTP/2 and gRPC are told apart by their first bytes.
+//! The one way to serve a port. Every listener's connections are accepted, timed and closed here. Their first
+//! bytes tell HTTP/1.1, HTTP/2 and gRPC apart (docs/design/edge.md).
 //!
-//! Invariant: a caller costs others nothing but what [`Limits`] allow. Errors of accepting, the
-//! want of file descriptors among them, neither end the listener nor keep a processor busy. When
-//! [`serve`] returns, none of its connections is left.
+//! Invariant: a caller can take from others only what [`Limits`] allow. Errors of `accept`, including a lack
+//! of file descriptors, neither end the listener nor keep a processor busy. When [`serve`] returns, all its
+//! connections are closed.
 
 use std::convert::Infallible;
 use std::future::ready;
@@ -55,13 +55,13 @@ const PAUSE_AFTER_ERROR: Duration = Duration::from_millis(50);
 /// Time that calls under way have to finish when their connection or listener ends.
 const FINISH_WITHIN: Duration = Duration::from_millis(1_500);
 
-/// A service whose type is forgotten, so that a node does not compile HTTP once for each port.
+/// A type-erased service, so that a node does not compile HTTP once for each port.
 type Handler = dyn Fn(Request<Body>) -> BoxFuture<'static, Response<Body>> + Send + Sync;
 
-/// Serves connections until `stopped`, then lets the calls under way finish, but not for long.
-/// Requests carry their [`Source`](super::Source), their [`Caller`](super::Caller), and the
-/// [`PeerIdentity`](super::PeerIdentity), if there is one, in an [`Arc`], as extensions. Behind a proxy the first
-/// two are those of the client that it names.
+/// Serves connections until `stopped`, and then gives calls in progress a short time to finish. Each request
+/// carries extensions: its [`Source`](super::Source), its [`Caller`](super::Caller), and, if there is one,
+/// its [`PeerIdentity`](super::PeerIdentity) in an [`Arc`]. Behind a proxy, source and caller are those of
+/// the client that the proxy names.
 pub async fn serve<S, B>(
     incoming: Incoming,
     service: S,
@@ -94,8 +94,8 @@ async fn serve_http(
     accept(incoming, drive, listener, stopped).await;
 }
 
-/// Serves connections of another protocol than HTTP, under the same limits. Each is driven by the future that `drive`
-/// makes, which ends when [`ConnectionPermit::dismissed`] says so.
+/// Serves a protocol other than HTTP under the same limits. `drive` returns the future that serves one
+/// connection. That future must end when [`ConnectionPermit::dismissed`] returns.
 pub async fn serve_streams<F: Future<Output = ()> + Send + 'static>(
     incoming: Incoming,
     drive: impl Fn(Connection, ConnectionPermit) -> F + Clone + Send + 'static,
@@ -143,7 +143,7 @@ async fn accept<F: Future<Output = ()> + Send + 'static>(
             }
             Some(Err(error)) if is_callers(&error) => {}
             Some(Err(error)) => {
-                // Out of descriptors, mostly: idle connections have some.
+                // The usual cause is a lack of file descriptors, and closing an idle connection frees one.
                 listener.close_idle();
                 listener.warn(&format_args!("cannot accept connections: {error}"));
                 sleep(PAUSE_AFTER_ERROR).await;
@@ -155,7 +155,7 @@ async fn accept<F: Future<Output = ()> + Send + 'static>(
     listener.stop();
     let ended = async { while connections.join_next().await.is_some() {} };
     if timeout(FINISH_WITHIN, ended).await.is_err() {
-        tracing::debug!(listener = listener.limits.name, "calls that go on were cut off");
+        tracing::debug!(listener = listener.limits.name, "cut off calls that were still running at shutdown");
     }
 }
 
@@ -230,8 +230,8 @@ async fn gather_preface(connection: &mut Connection) -> bool {
     read.starts_with(PREFACE)
 }
 
-/// Drives general HTTP to its end, or until its connection is dismissed. Returns true if it ended well by itself.
-async fn finish<C: GracefulConnection<Error: std::fmt::Debug>>(
+/// Runs hyper until the connection ends or is dismissed. Returns true if it ended by itself without an error.
+async fn finish<C: GracefulConnection<Error: std::fmt::Display>>(
     mut serving: Pin<&mut C>,
     permit: &ConnectionPermit,
 ) -> bool {
@@ -239,7 +239,7 @@ async fn finish<C: GracefulConnection<Error: std::fmt::Debug>>(
         biased;
         ended = &mut serving => {
             // A client that goes away in the middle is nobody's fault.
-            return ended.inspect_err(|error| tracing::debug!(?error, "a connection ended badly")).is_ok();
+            return ended.inspect_err(|error| tracing::debug!(%error, "a connection ended with an error")).is_ok();
         }
         finishes = permit.dismissed() => finishes,
     };

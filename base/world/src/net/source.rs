@@ -8,8 +8,8 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 pub struct Source(pub(super) u64);
 
 impl Source {
-    /// All callers behind a named proxy whose own addresses are not known. They are many, so no limit for one source
-    /// holds them; those of the whole port do. The number lies in ::/8, where no IPv6 network is.
+    /// All callers behind a configured proxy whose own addresses are unknown. They are many, so only the
+    /// limits of the whole port apply to them. The number lies in ::/8, which holds no IPv6 network.
     pub const PROXY: Source = Source(0xfffe << 32);
 
     pub fn is_proxy(self) -> bool {

@@ -8,14 +8,14 @@ use tokio::net::{TcpListener, TcpSocket, TcpStream, lookup_host};
 
 use super::transport::{CONNECT_TIMEOUT, Connection, Incoming, Net};
 
-/// Connections that may wait to be accepted, if `net.core.somaxconn` allows as many. One more has to repeat its SYN
-/// after a second.
+/// Length of the accept queue, if `net.core.somaxconn` allows it. A client that finds the queue full repeats
+/// its SYN after a second. tokio 1.55's `TcpListener::bind` would allow only 128.
 const BACKLOG: u32 = 4_096;
 
 #[derive(Clone, Copy, Debug, Default)]
 pub struct TcpNet;
 
-/// The connections of a listener that is there already.
+/// Returns the connections of a listener that is already bound.
 pub fn incoming(listener: TcpListener) -> Incoming {
     Box::pin(futures_util::stream::unfold(listener, |listener| async move {
         let accepted = listener.accept().await.map(|(stream, peer)| Connection::tcp(stream, Some(peer)));
@@ -33,7 +33,8 @@ fn bind(address: SocketAddr) -> io::Result<TcpListener> {
 #[async_trait]
 impl Net for TcpNet {
     async fn listen(&self, address: &str) -> io::Result<Incoming> {
-        let mut bound = Err(io::Error::new(io::ErrorKind::InvalidInput, "the name has no address"));
+        let mut bound =
+            Err(io::Error::new(io::ErrorKind::InvalidInput, "the host name resolves to no address"));
         for address in lookup_host(address).await? {
             bound = bound.or_else(|_| bind(address));
         }
@@ -52,7 +53,7 @@ impl Net for TcpNet {
 mod tests {
     use super::*;
 
-    /// `TcpListener::bind` of tokio 1.55 lets 128 wait, by mio 1.2.5, whose changelog has the change at 1.1.0.
+    /// tokio 1.55's `TcpListener::bind`, through mio 1.2.5, would let only 128 connections wait.
     #[tokio::test]
     async fn a_crowd_connects_while_the_node_accepts_nobody() {
         let free = std::net::TcpListener::bind("127.0.0.1:0").and_then(|taken| taken.local_addr());

@@ -1,13 +1,15 @@
-//! Threads that serve users and nothing else, one for each processor (ADR 0071).
+//! Threads that serve only users, one for each processor (docs/design/edge.md).
 //!
 //! ```text
 //!   home runtime      accepts ──┐          Raft, queue, claims, operators <── at_home: opens, lists, disks
 //!   handshakes                 TLS                                               │
 //!   users' threads              └── a connection's task, for life ───────────────┘
 //! ```
-//! A crowd makes a line only here. What an open waits for does not stand in it, nor do the heartbeats of Raft.
+//! Under load, requests queue only on these threads. The work that an open waits for, and Raft's heartbeats,
+//! run on the home runtime and do not wait in that queue.
 //!
-//! Invariant: tasks are the same with and without these threads. The simulator has none, and runs them in place.
+//! Invariant: tasks are the same with and without these threads. The simulator has none, and runs the tasks
+//! in place.
 
 mod batch;
 mod reactor;
@@ -30,7 +32,8 @@ use self::batch::Batcher;
 use self::reactor::Reactor;
 pub(super) use self::socket::Socket;
 
-/// Turns of which one goes to a task that another thread has woken: an open that is done waits for no shakes.
+/// One turn in this many goes to a task that another thread has woken, so that a finished open does not wait
+/// behind shakes.
 const HOME_TURN_EVERY: u32 = 2;
 
 thread_local! {
@@ -38,13 +41,13 @@ thread_local! {
     static HOME: OnceCell<Handle> = const { OnceCell::new() };
 }
 
-/// Threads for users' connections. They end when this is dropped, and their tasks with them.
+/// Threads for users' connections. Dropping this ends the threads and their tasks.
 #[derive(Debug)]
 pub struct UserThreads {
     threads: Vec<Thread>,
     turn: AtomicUsize,
-    /// A handshake takes as long as dozens of calls: in the same line, a crowd that arrives would hold up those who are
-    /// served already. `None` while it is dropped.
+    /// Runtime for TLS handshakes. A handshake takes as long as dozens of calls, so on the same threads an
+    /// arriving crowd would delay the connected users. It is `None` only during drop.
     handshakes: Option<Runtime>,
     _alive: watch::Sender<()>,
 }
@@ -56,10 +59,10 @@ struct Thread {
 }
 
 impl UserThreads {
-    /// Descriptors that each thread takes at most.
+    /// Maximum number of file descriptors that each thread uses.
     pub const DESCRIPTORS_EACH: u64 = 8;
 
-    /// Starts a thread for each processor, `most` at most. The current runtime is their home.
+    /// Starts a thread for each processor, up to `most`. The current runtime becomes their home runtime.
     pub fn start(most: usize) -> io::Result<Arc<UserThreads>> {
         let processors = std::thread::available_parallelism().map_or(1, usize::from);
         UserThreads::with(processors.min(most).max(1), Batcher::new)
@@ -74,7 +77,8 @@ impl UserThreads {
         Ok(Arc::new(UserThreads { threads, turn: 0.into(), handshakes: Some(handshakes), _alive: alive }))
     }
 
-    /// Returns the thread whose turn it is. A connection that one of its tasks has used must stay on that thread.
+    /// Returns the next thread in round-robin order. Once a task has used a connection there, the connection
+    /// must stay on that thread.
     pub fn next(&self) -> &Handle {
         &self.threads[self.turn.fetch_add(1, Ordering::Relaxed) % self.threads.len()].runtime
     }
@@ -91,14 +95,15 @@ impl Drop for UserThreads {
     }
 }
 
-/// Line in which users' requests wait for a processor.
+/// The queue in which users' requests wait for a processor.
 pub trait Line: std::fmt::Debug + Send + Sync {
-    /// Returns the time that the requests have waited which are served now; zero if there are none.
+    /// Returns how long the requests now being served have waited, or zero if there are none.
     fn wait(&self) -> Duration;
 }
 
 impl Line for UserThreads {
-    /// Returns the median of all threads: one with a heavy connection is no reason to refuse the users of the others.
+    /// Returns the median of all threads. One thread with a heavy connection is no reason to reject the users
+    /// of the others.
     fn wait(&self) -> Duration {
         let waits_us = self.threads.iter().map(|thread| thread.wait_us.load(Ordering::Relaxed));
         let middle = (self.threads.len() - 1) / 2;
@@ -144,8 +149,8 @@ pub(super) fn expedite<T>(write: impl FnOnce() -> T) -> T {
     written
 }
 
-/// Does work that waits for other nodes or for a disk: at home if this is a thread for users, else in place. Either way it
-/// ends when this is dropped.
+/// Runs work that waits for other nodes or for a disk. On a users' thread the work moves to the home runtime;
+/// elsewhere it runs in place. Dropping the future cancels the work in both cases.
 pub async fn at_home<T: Send + 'static>(work: impl Future<Output = T> + Send + 'static) -> T {
     let Some(home) = HOME.with(|home| home.get().cloned()) else { return work.await };
     let mut task = JoinSet::new();

@@ -1,18 +1,20 @@
-//! TLS by rustls, and the one place where a connection gets its identity. Members speak 1.3; users' ports take 1.2 too,
-//! for phones before Android 10 and for balancers.
+//! TLS through rustls, and the one place where a connection gets its identity. Members of the cluster speak
+//! TLS 1.3. Users' ports also accept 1.2, for balancers and for phones before Android 10.
 //!
 //! ```text
-//!   FOLDER/ca.crt               authorities that are believed: two while one takes over from the other
-//!   FOLDER/NAME.crt NAME.key    certificate (its chain behind it) and key of a node or a person
-//!   FOLDER/edge.crt edge.key    for users' ports, by an authority that phones know; NAME's without them
+//!   FOLDER/ca.crt               trusted CAs: two while one replaces the other
+//!   FOLDER/NAME.crt NAME.key    certificate (followed by its chain) and key of a node or a person
+//!   FOLDER/edge.crt edge.key    for users' ports, from a CA that phones trust; default: NAME's
 //! ```
-//! Files may change at any time: the next connection after a second finds them. What cannot be read, or does not fit
-//! together yet, leaves in force what was there; so does a key that is not unwrapped yet ([`crate::wrap`]).
+//! The files may change at any time, and new connections use them within a second. The previous files stay in
+//! use while the new ones cannot be read, do not match each other, or hold a key that is not unwrapped yet
+//! ([`crate::wrap`]).
 //!
-//! Invariant: the other end of a connection with a [`PeerIdentity`] has proved it by a certificate of this cluster, and
-//! no byte passes any more once that certificate is revoked.
+//! Invariant: a peer with a [`PeerIdentity`] has proved it with a certificate of this cluster. Once that
+//! certificate is revoked, no more bytes pass.
 //!
-//! Not here: rights. Resumption is off, so that every connection shows its certificate.
+//! Not here: rights ([`crate::rights`]). Session resumption is off, so that every connection presents its
+//! certificate.
 
 pub(super) mod dial;
 
@@ -48,7 +50,7 @@ use crate::{UnixMs, wrap};
 #[cfg(test)]
 mod tests;
 
-/// Pause between two looks at the files.
+/// Minimum time between two checks of the files.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// First byte of a connection that begins with a handshake.
 const HANDSHAKE_RECORD: u8 = 22;
@@ -58,8 +60,8 @@ const HTTP_2: &[u8] = b"h2";
 
 /// Version of HTTP that a port chooses when a client offers both.
 ///
-/// The choice is only advice: a port goes by the first bytes that the client sends. That serves clients of gRPC which
-/// offer both and then speak HTTP/2 whatever was chosen.
+/// The choice is only advice, because a port goes by the first bytes that the client sends. That serves gRPC
+/// clients that offer both versions and then speak HTTP/2 whatever was chosen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum HttpVersion {
     #[serde(rename = "http/1.1")]
@@ -68,19 +70,19 @@ pub enum HttpVersion {
     Http2,
 }
 
-/// Certificates that a listener shows and asks for.
+/// The certificates that a listener presents and requires.
 #[derive(Clone, Debug)]
 pub enum Security {
-    /// None: connections are plain.
+    /// Connections are plain.
     Plain,
-    /// Its own, for users.
+    /// The listener presents a certificate and requires none.
     Users(Arc<Tls>),
-    /// Its own and the caller's, who belongs to the cluster.
+    /// The listener presents a certificate and requires one of this cluster.
     Members(Arc<Tls>),
 }
 
 impl Security {
-    /// Proves who this node is, and for members who calls. Has no deadline.
+    /// Performs the server's side of the handshake. Has no deadline.
     pub(super) async fn accept(
         &self,
         mut connection: Connection,
@@ -105,7 +107,10 @@ impl Security {
         let (_, session) = stream.get_ref();
         let identity = tls.identify(session.peer_certificates())?;
         if members_only && identity.is_none() {
-            return Err(refused(format!("the certificate names nobody of cluster {}", tls.cluster)));
+            return Err(refused(format!(
+                "the certificate names no node or person of cluster {}",
+                tls.cluster
+            )));
         }
         let mut secured = Connection::new(stream, peer);
         secured.identity = identity;
@@ -141,13 +146,13 @@ impl Acceptors {
     }
 }
 
-/// Certificates and key of a node or a person, and the certificates that are believed and revoked.
+/// The certificates and key of a node or a person, the trusted CAs, and the revoked certificates.
 pub struct Tls {
     disk: Arc<dyn Disk>,
     folder: PathBuf,
     name: String,
     cluster: String,
-    /// True while a cluster goes over to TLS: who speaks none is served, and called, plainly.
+    /// True while a cluster migrates to TLS. Peers without TLS are then served and called in plain text.
     plain_too: bool,
     loaded: Mutex<Loaded>,
     revoked: Revoked,
@@ -157,7 +162,7 @@ struct Loaded {
     looked: Instant,
     /// Digest of the files when they were last looked at.
     files: blake3::Hash,
-    /// True while other files lie there than those in force.
+    /// True while the files on disk differ from those in use.
     is_behind: bool,
     keys: Arc<Keys>,
 }
@@ -177,8 +182,8 @@ impl fmt::Debug for Tls {
 }
 
 impl Tls {
-    /// Loads the certificates of `name` from a folder. With `plain_too`, connections without TLS are made and taken, too.
-    /// The error names the file that is missing or wrong.
+    /// Loads the certificates of `name` from a folder. With `plain_too`, connections without TLS are also
+    /// made and accepted. The error names the file that is missing or wrong.
     pub fn load(
         disk: Arc<dyn Disk>,
         folder: &Path,
@@ -196,28 +201,28 @@ impl Tls {
         Ok(Arc::new(Tls { disk, folder, name, cluster, plain_too, loaded, revoked: Revoked::default() }))
     }
 
-    /// Returns the certificate that is shown now.
+    /// Returns the certificate that is currently presented.
     pub fn certificate(&self) -> Certificate {
         self.keys().own.clone()
     }
 
-    /// Returns the moment at which the first of the certificates here ends that others have to believe.
+    /// Returns the earliest expiry among the certificates here that peers must trust.
     pub fn expires(&self) -> UnixMs {
         self.keys().expires
     }
 
-    /// Looks at the files, and returns true if they are not those in force.
+    /// Checks the files, and returns true if they differ from those in use.
     pub fn is_behind(&self) -> bool {
         self.keys();
         self.loaded.lock().is_behind
     }
 
-    /// Returns true if connections without TLS are taken and made, too.
+    /// Returns true if connections without TLS are also accepted and made.
     pub fn takes_plain(&self) -> bool {
         self.plain_too
     }
 
-    /// Sets the certificates that are not believed any more. Their connections end.
+    /// Sets the revoked certificates. Their connections close.
     pub fn revoke(&self, certificates: BTreeSet<Fingerprint>) {
         self.revoked.store(Arc::new(certificates));
     }
@@ -240,9 +245,11 @@ impl Tls {
                     Ok(keys) => {
                         loaded.keys = Arc::new(keys);
                         loaded.is_behind = false;
-                        tracing::info!(name = %self.name, "the certificates have changed");
+                        tracing::info!(name = %self.name, "loaded new certificates");
                     }
-                    Err(error) => tracing::warn!(%error, "the certificates before stay in force"),
+                    Err(error) => {
+                        tracing::warn!(%error, "cannot load the new certificates; the previous ones stay in use")
+                    }
                 }
             }
         }
@@ -261,7 +268,7 @@ impl Tls {
         Ok(Some(Arc::new(identity)))
     }
 
-    /// Speaks TLS on a fresh connection to `address`, and checks that it leads there.
+    /// Starts TLS on a new connection to `address`, and verifies the server's certificate for that address.
     pub async fn connect(&self, connection: Connection, address: &str) -> io::Result<Connection> {
         let config = Arc::clone(&self.keys().client);
         dial::greet(config, connection, address, |shown| self.identify(shown)).await
@@ -323,7 +330,7 @@ impl Files {
         [own_key, edge_key].into_iter().all(|key| key.bytes.as_deref().map_or(true, wrap::is_at_hand))
     }
 
-    /// Makes of them what connections need. The error names the file that is missing or wrong.
+    /// Builds the TLS configurations from the files. The error names the file that is missing or wrong.
     fn keys(&self, name: &str, cluster: &str) -> io::Result<Keys> {
         let [authorities, own, own_key, edge, edge_key] = &self.0;
         let has_edge = edge.bytes.is_ok();
@@ -332,15 +339,17 @@ impl Files {
         let shown = [facts(own)?, facts(for_users)?].concat();
         match shown[0].subject(cluster) {
             None => {
-                let named = format!("it names nobody of cluster {cluster}, but {:?}", shown[0].names);
+                let names =
+                    if shown[0].names.is_empty() { "none".to_owned() } else { shown[0].names.join(", ") };
+                let named = format!("it names no node or person of cluster {cluster}; its URIs are: {names}");
                 return Err(wrong(&own.path, &named));
             }
             Some(Subject::Node { node, .. }) if node.to_string() != name => {
-                return Err(wrong(&own.path, &format!("it is the certificate of {node}")));
+                return Err(wrong(&own.path, &format!("it is the certificate of {node}, not of {name}")));
             }
             Some(_) => {}
         }
-        // Of the authorities one is enough.
+        // One valid CA is enough, so the CA that expires last counts.
         let last = facts(authorities)?.iter().map(|authority| authority.expires).max();
         let expires = shown.iter().map(|certificate| certificate.expires).chain(last).min();
 
@@ -381,7 +390,8 @@ impl Files {
     reason = "it knows no post-quantum algorithms; the one that does needs cmake on some machines"
 )]
 pub(super) fn provider() -> Arc<CryptoProvider> {
-    // Servers of rustls 0.23.49 prefer P-384 to what the client has ready: one more round trip, and 3 ms of a processor.
+    // P-384 is left out. A server of rustls 0.23.49 would prefer it to the X25519 share that the client has
+    // already sent, which costs another round trip and 3 ms of processor time.
     let kx_groups = vec![kx_group::X25519, kx_group::SECP256R1];
     // In the order of browsers. X25519 is no stronger than AES-128, which has ten rounds instead of fourteen.
     let cipher_suites = vec![

@@ -13,14 +13,15 @@ use super::tls::dial::greet;
 use super::tls::{Tls, provider};
 use super::transport::{Connection, Incoming, Net};
 
-/// A network over which this end speaks TLS. Listeners have [`Security`](super::Security).
+/// A network that dials with TLS and a client certificate. Listeners use [`Security`](super::Security)
+/// instead.
 pub struct TlsNet {
     net: Arc<dyn Net>,
     tls: Arc<Tls>,
 }
 
 impl TlsNet {
-    /// Speaks TLS over a network; without certificates it stays as it is.
+    /// Adds TLS to a network. Without certificates, it returns the network unchanged.
     pub fn over(net: Arc<dyn Net>, tls: Option<Arc<Tls>>) -> Arc<dyn Net> {
         match tls {
             Some(tls) => Arc::new(TlsNet { net, tls }),
@@ -51,12 +52,12 @@ pub struct AppNet {
 }
 
 impl AppNet {
-    /// Speaks TLS over a network, and believes these authorities (PEM): the cluster's `ca.crt`, or the system's bundle.
+    /// Adds TLS to a network, and trusts these CAs (in PEM): the cluster's `ca.crt`, or the system's bundle.
     pub fn over(net: Arc<dyn Net>, authorities: &[u8]) -> io::Result<Arc<dyn Net>> {
         let mut roots = RootCertStore::empty();
         let (added, _ignored) = roots.add_parsable_certificates(chain(authorities)?);
         if added == 0 {
-            return Err(unreadable(&"none is that of an authority"));
+            return Err(unreadable(&"the file holds no usable CA certificate"));
         }
         // A balancer in front of the nodes may know only TLS 1.2.
         let config =

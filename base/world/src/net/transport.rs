@@ -35,11 +35,12 @@ pub struct Connection {
     inner: Box<dyn Duplex>,
     peer: Option<SocketAddr>,
     pub(super) identity: Option<Arc<PeerIdentity>>,
-    /// Hears what is read, for the listener that serves this connection.
+    /// Receives what is read, on behalf of the listener that serves this connection.
     pub(super) observer: Option<Box<dyn Observer>>,
     /// Bytes that were read and not used: they are read again first.
     pub(super) unread: Bytes,
-    /// Bytes left of the one request for which the connection is lent to general HTTP. Reading ends with it.
+    /// Bytes left of the one request for which the fast path lent the connection to hyper. Reading ends after
+    /// them.
     pub(super) lent: Option<usize>,
     /// True until the write that [`Connection::expedite`] has announced.
     expedites: bool,
@@ -47,7 +48,8 @@ pub struct Connection {
     pub(super) owes_close_notify: bool,
 }
 
-/// Every way in which a served connection ends leads here. It never waits: a client that has stopped reading goes without.
+/// Every served connection ends here. Dropping never waits, so a client that has stopped reading gets no
+/// `close_notify`.
 impl Drop for Connection {
     fn drop(&mut self) {
         if self.owes_close_notify {
@@ -57,7 +59,7 @@ impl Drop for Connection {
 }
 
 impl Connection {
-    /// Wraps a stream; `peer` is told to servers.
+    /// Wraps a stream. Servers see `peer` as the address of the other end.
     pub fn new(
         stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
         peer: Option<SocketAddr>,
@@ -82,7 +84,7 @@ impl Connection {
         Connection::new(threads::Socket::new(stream), peer)
     }
 
-    /// Names the other end, in a network that knows it.
+    /// Sets the identity of the other end, in a network that knows it without TLS.
     #[must_use]
     pub fn from_peer(mut self, identity: Arc<PeerIdentity>) -> Connection {
         self.identity = Some(identity);
@@ -98,13 +100,13 @@ impl Connection {
         self.peer
     }
 
-    /// Lets the request that follows the next answer pass the line of a crowded thread for users. What a request is
-    /// shows only when it is read, after its wait; but the answer before may tell.
+    /// Lets the request that follows the next answer skip the queue of a busy users' thread. A request's kind
+    /// is known only once it is read, after its wait, but the previous answer may predict it.
     pub fn expedite(&mut self) {
         self.expedites = true;
     }
 
-    /// Has these bytes read again, before all others.
+    /// Makes the next reads return these bytes first.
     pub(super) fn put_back(&mut self, bytes: &[u8]) {
         self.unread = [bytes, &self.unread].concat().into();
     }
@@ -176,7 +178,8 @@ impl AsyncWrite for Connection {
 /// Connections as they arrive at a listener.
 pub type Incoming = Pin<Box<dyn Stream<Item = io::Result<Connection>> + Send>>;
 
-/// The only way to the network. Addresses are `host:port` texts; a simulator resolves them itself.
+/// The only access to the network. Addresses have the form `host:port`, and the simulator resolves them
+/// itself.
 #[async_trait]
 pub trait Net: Send + Sync + 'static {
     async fn listen(&self, address: &str) -> io::Result<Incoming>;

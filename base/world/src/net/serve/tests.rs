@@ -1,5 +1,5 @@
-//! Callers who hold connections, against a listener with little patience: over real sockets, and in memory on a
-//! paused clock where a test judges how long something takes.
+//! Callers who hold connections, against a listener with short timeouts. The tests use real sockets, or
+//! memory and a paused clock where they judge how long something takes.
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -224,7 +224,7 @@ async fn a_client_may_finish_a_short_request_after_its_answer() {
 async fn what_is_kept_of_unfinished_messages_has_a_limit() {
     let server = Server::start(Limits { memory_bytes: 100_000, ..LIMITS }).await;
     for (kind, bytes, answer) in [
-        ("application/grpc", 50_500, "too much of other requests is awaited"),
+        ("application/grpc", 50_500, "too many incomplete requests"),
         ("application/grpc", 40_000, "did not arrive in time"),
         ("text/plain", 10, "did not arrive in time"),
     ] {

@@ -1,8 +1,8 @@
-//! Reads or writes many sockets with one system call, by io_uring; with one each where the system forbids that, as
-//! containers do.
+//! Reads or writes many sockets with one system call, through io_uring. Where the system forbids io_uring, as
+//! containers do, each socket takes its own system call.
 //!
-//! Invariant: no transfer waits, and all have ended when [`Batcher::run`] returns. So the kernel never keeps a buffer, and
-//! nothing has to be cancelled.
+//! Invariant: no transfer blocks, and all have finished when [`Batcher::run`] returns. So the kernel never
+//! keeps a buffer, and nothing has to be cancelled.
 
 use std::os::fd::{AsRawFd, BorrowedFd};
 use std::sync::Once;
@@ -14,7 +14,7 @@ use rustix::net::{RecvFlags, SendFlags, recv, send};
 
 /// Transfers of a batch. Their sockets stay in the processor's cache from the read to the write.
 pub(super) const BATCH_LEN_MAX: usize = 64;
-/// Transfers from which on the ring is cheaper than a call for each.
+/// Minimum number of transfers for which the ring is cheaper than separate system calls.
 const RING_FROM: usize = 3;
 const SEND: SendFlags = SendFlags::DONTWAIT.union(SendFlags::NOSIGNAL);
 
@@ -55,10 +55,12 @@ pub(super) struct Batcher(Option<IoUring>);
 impl Batcher {
     pub fn new() -> Batcher {
         static TOLD: Once = Once::new();
-        // Linux knows this flag since 5.18, and all else that is used here since before.
+        // This flag needs Linux 5.18. Everything else used here is older.
         let ring = IoUring::builder().setup_submit_all().build(BATCH_LEN_MAX as u32);
         if let Err(error) = &ring {
-            TOLD.call_once(|| tracing::info!(%error, "no io_uring: each shake takes two system calls"));
+            TOLD.call_once(
+                || tracing::info!(%error, "io_uring is not available, so each shake takes two system calls"),
+            );
         }
         Batcher(ring.ok())
     }
@@ -78,10 +80,14 @@ impl Batcher {
         while ring.completion().len() < entries.len() {
             let error =
                 ring.submit_and_wait(entries.len()).err().and_then(|error| Errno::from_io_error(&error));
-            if !matches!(error, None | Some(Errno::INTR | Errno::AGAIN | Errno::BUSY | Errno::NOMEM)) {
+            if let Some(error) = error
+                && !matches!(error, Errno::INTR | Errno::AGAIN | Errno::BUSY | Errno::NOMEM)
+            {
                 // The kernel may still have the buffers.
-                let _ =
-                    std::io::Write::write_fmt(&mut std::io::stderr(), format_args!("io_uring: {error:?}\n"));
+                let _ = std::io::Write::write_fmt(
+                    &mut std::io::stderr(),
+                    format_args!("io_uring failed: {error}\n"),
+                );
                 std::process::abort();
             }
         }

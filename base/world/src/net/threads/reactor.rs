@@ -1,14 +1,16 @@
-//! Sockets of one thread for users, served in rounds.
+//! Serves the sockets of one users' thread in rounds.
 //!
 //! ```text
-//!   epoll ──> line of sockets with bytes ──> read the first 64 ──> their tasks answer ──> write all answers ──┐
+//!   epoll ──> queue of readable sockets ───> read the first 64 ──> their tasks answer ──> write all answers ──┐
 //!     └──────────────────────────────────────────────────────────────────────────────────────────────────────┘
 //! ```
-//! The line is first come, first served, and a socket's turn ends with its first answer: no sender takes another's time,
-//! and the wait at its head is what admission has to know. Expedited sockets have a second line, and half of each read.
+//! The queue is first come, first served, and a socket's turn ends with its first answer. So no sender takes
+//! another's time, and the wait at the head of the queue is the figure that admission needs. Expedited
+//! sockets have a second queue, which gets half of each batch of reads.
 //!
-//! Invariants: bytes arrive and leave in order. A socket keeps at most one read and [`BEHIND_BYTES_MAX`] to write, and an
-//! idle one nothing. The other end's close is read, and this end's is written, only when all bytes have left.
+//! Invariants: bytes arrive and leave in order. A socket buffers at most one read and [`BEHIND_BYTES_MAX`] to
+//! write, and an idle socket buffers nothing. The peer's close is reported, and our close is sent, only after
+//! all bytes have left.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -36,7 +38,8 @@ use crate::net::buffers;
 const READ_BYTES: usize = 4_160;
 /// Bytes that may wait for the end of the round. Longer writes go to the kernel at once.
 const BEHIND_BYTES_MAX: usize = 4_096;
-/// Reads of one turn. HTTP/2 takes in many calls before it answers: left in the kernel, a proxy's backlog would be in no line.
+/// Maximum reads in one turn. HTTP/2 reads many calls before it answers. A proxy's backlog that stayed in the
+/// kernel would be in no queue, and admission would not see it.
 const TURN_READS_MAX: u8 = 16;
 const EVENTS_AT_ONCE: usize = 256;
 const HANG_UP: EventFlags = EventFlags::RDHUP.union(EventFlags::HUP).union(EventFlags::ERR);
@@ -45,7 +48,7 @@ thread_local! {
     static REACTOR: RefCell<Option<Reactor>> = const { RefCell::new(None) };
 }
 
-/// Name of a socket. No other has it, on any thread, also not the next one in its place.
+/// A socket's key. It is unique across all threads, and is not reused when the slot is.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) struct Key {
     place: usize,
@@ -179,7 +182,8 @@ impl Reactor {
     /// Gives this thread a reactor, and returns the task of its rounds. That writes the wait in line to `wait_us`.
     pub(super) fn install(batcher: Batcher, wait_us: Arc<AtomicU64>) -> io::Result<impl Future<Output = ()>> {
         let epoll = epoll::create(CreateFlags::CLOEXEC)?;
-        // SAFETY: it owns the descriptor, which is never replaced.
+        // SAFETY: the `AsyncFd` owns the descriptor, which is never replaced. tokio deprecates all safe
+        // constructors of `AsyncFd` since 1.53.3.
         #[expect(unsafe_code, reason = "tokio has deprecated the safe constructors")]
         let epoll = unsafe { AsyncFd::register_with_interest(epoll, Interest::READABLE) }?;
         let entries = Slab::new();

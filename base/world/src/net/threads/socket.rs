@@ -1,6 +1,7 @@
-//! A TCP socket: tokio's, until a thread for users reads or writes it; from then on that thread's.
+//! A TCP socket that belongs to tokio until a users' thread reads or writes it, and to that thread's reactor
+//! afterwards.
 //!
-//! So a socket moves with its task, also from beneath TLS, and nothing above it has to know.
+//! So a socket moves with its task, even beneath TLS, and the layers above it need not know.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -11,7 +12,7 @@ use tokio::net::TcpStream;
 
 use super::reactor::{Key, Reactor};
 
-/// Has one of its fields, or none if it was lost on its way.
+/// A socket. One of the fields is set, or neither if the move to a reactor failed.
 pub(crate) struct Socket {
     stream: Option<TcpStream>,
     key: Option<Key>,

@@ -1,6 +1,6 @@
 //! The client's side of a TLS handshake.
 //!
-//! Invariant: the server has proved its host by an authority that the caller believes.
+//! Invariant: the server has proved its host name with a certificate from a CA that the caller trusts.
 
 use std::future::poll_fn;
 use std::io::{self, ErrorKind};
@@ -18,7 +18,8 @@ use tokio_rustls::client::TlsStream;
 use crate::net::identity::PeerIdentity;
 use crate::net::transport::{CONNECT_TIMEOUT, Connection};
 
-/// Shakes hands on a fresh connection to `address`. `identify` says which member has shown these certificates, if any.
+/// Performs the handshake on a new connection to `address`. `identify` returns the member of the cluster that
+/// the server's certificates name, if any.
 pub(crate) async fn greet(
     config: Arc<ClientConfig>,
     connection: Connection,
@@ -27,7 +28,7 @@ pub(crate) async fn greet(
 ) -> io::Result<Connection> {
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']);
     let host = ServerName::try_from(host.to_owned())
-        .map_err(|_| io::Error::new(ErrorKind::InvalidInput, format!("{host:?} is no host's name")))?;
+        .map_err(|_| io::Error::new(ErrorKind::InvalidInput, format!("{host:?} is not a valid host name")))?;
     let peer = connection.peer();
     let greeting = Box::pin(async {
         let mut stream = TlsConnector::from(config).connect(host, connection).await?;

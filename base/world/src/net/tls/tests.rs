@@ -1,4 +1,4 @@
-//! Strangers, members and thieves at a port for members, over real sockets.
+//! Callers with no certificate, a valid one or a stolen one at a port for members, over real sockets.
 
 mod users;
 
@@ -250,7 +250,7 @@ async fn changed_files_are_taken_when_they_fit_together() {
     tokio::time::sleep(LOOK_EVERY + SOON / 10).await;
     assert_ne!(tls.certificate(), first);
     let wrong = load(&dir, "a1", "party", false).expect_err("another cluster");
-    assert!(wrong.to_string().contains("names nobody of cluster party"), "{wrong}");
+    assert!(wrong.to_string().contains("names no node or person of cluster party"), "{wrong}");
 }
 
 #[tokio::test]
