@@ -1,7 +1,7 @@
-//! The payment back end's books and failures: what it answers to a request, and what it pays.
+//! Models the payment back end (the bank): its books, its failure modes and its answers.
 //!
-//! Invariant: in every failure mode the bank keeps its side of `payment::ledger::backend`. A packet is paid at
-//! most once, and refused for good or never.
+//! Invariant: in every failure mode the bank keeps the contract of `payment::ledger::backend`. It pays a
+//! packet at most once, and a refusal is final.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -18,7 +18,7 @@ use crate::schedule::BankFault;
 
 /// Time after which a late bank reports a payment.
 const LATE_BY_MS: u64 = 4_000;
-/// Longest answer of a slow bank: some callers have given up by then.
+/// Maximum delay of a slow bank. Some callers time out before then.
 const SLOW_MS_MAX: u64 = 3_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,14 +35,14 @@ pub struct Entry {
     pub amount: Fen,
     /// False: refused.
     pub paid: bool,
-    /// Time from which on the bank reports it.
+    /// Time from which the bank reports the decision.
     pub known_at_ms: u64,
 }
 
 #[derive(Clone, Debug, Default)]
 pub struct BankBooks {
     pub entries: BTreeMap<PacketId, Entry>,
-    /// Packets that were asked for again with another user or amount. Must be none.
+    /// Packets that were requested again with a different user or amount. Must stay empty.
     pub changed: BTreeSet<PacketId>,
 }
 
@@ -53,7 +53,7 @@ pub struct Bank {
     failure: Mutex<Option<FailureMode>>,
 }
 
-/// Delay and decision (true: paid); `None`: silence.
+/// Delay and decision (true: paid), or `None` if the bank does not answer.
 type Reply = Option<(Duration, bool)>;
 
 impl Bank {
@@ -65,7 +65,7 @@ impl Bank {
         self.books.lock().clone()
     }
 
-    /// Returns true while it reports payments to two workers at the same time.
+    /// Returns true while the bank reports each payment to two workers.
     pub(crate) fn reports_twice(&self) -> bool {
         self.failure(time::elapsed_ms()).is_some_and(|failure| failure.fault == BankFault::DoubleCallback)
     }
@@ -74,7 +74,7 @@ impl Bank {
         self.failure.lock().filter(|failure| now_ms < failure.until_ms)
     }
 
-    /// Decides on a payment. Also returns what it did wrong, if anything.
+    /// Decides on a payment. Also returns the name of the fault that affected it, if any.
     pub(crate) fn act(&self, payment: Payment, chance: &mut Stream) -> (Reply, Option<&'static str>) {
         let Payment { packet, user, amount, is_due } = payment;
         let now_ms = time::elapsed_ms();

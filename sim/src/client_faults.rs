@@ -1,6 +1,6 @@
-//! Switches for faults outside the zones: of users, recording clients and the bank.
+//! Switches for faults outside the zones: in users' devices, recording clients and the bank.
 //!
-//! Invariant: at rest no switch changes anything. Each is set with its end, or put back by the nemesis.
+//! Invariant: the default values inject nothing. Each switch has an end time or is reset by the nemesis.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -26,7 +26,7 @@ pub struct ClientFaults {
     /// Devices of the recording clients.
     pub apps: Arc<DeviceFaults>,
     pub bank: Bank,
-    /// Crowds that are to come to one node each, with the multiple of its capacity that they want.
+    /// Surges to start: the node, and the load as a multiple of its capacity.
     pub surges: Mutex<Vec<(NodeId, Burst)>>,
     bursts: watch::Sender<Burst>,
     consumers_stand_until_ms: AtomicU64,

@@ -1,4 +1,4 @@
-//! Evidence of I10: the status of every replica, the contents of its engine, and probes of every zone.
+//! Collects the evidence for I10: each replica's status, the contents of its engine, and each zone's probes.
 //!
 //! Invariant: states are compared by the contents of the engines, not by what nodes report.
 
@@ -12,7 +12,7 @@ use crate::host::node::Site;
 use crate::oracle::i10_convergence::{self, Healed, Replica};
 use crate::stage::Stage;
 
-/// Returns what is still missing, as the end of a sentence.
+/// Describes the first convergence condition that is not met yet.
 pub(crate) fn first_unmet(stage: &Stage, evidence: &Evidence, after_ms: u64) -> Option<String> {
     let unmet = |with_states| i10_convergence::unmet(&healed(stage, evidence, after_ms, with_states));
     unmet(false).or_else(|| unmet(true))

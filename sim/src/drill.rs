@@ -1,7 +1,7 @@
-//! Drills: rehearsals that operators write as files. They say what fails when, what the operator orders,
-//! and what must hold.
+//! Drills: failure scenarios that operators write as files. A drill says what fails when, which commands the
+//! operator runs, and which invariants must hold.
 //!
-//! Invariant: a drill that parses can be played: its schedule has no problem.
+//! Invariant: a drill that parses has a valid schedule.
 
 use std::collections::BTreeSet;
 
@@ -45,14 +45,14 @@ impl Slots {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Setting {
     pub users: u32,
-    /// Zone that all users go to; `None`: each user has a zone of their own.
+    /// Zone that all users go to; `None` spreads them over all zones.
     pub crowd: Option<ZoneId>,
     pub slots: Slots,
     /// End of all faults.
     pub ends_ms: u64,
 }
 
-/// Rehearsal that an operator wrote as a file.
+/// Failure scenario, parsed from a drill file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Drill {
     /// Title, in one line.
@@ -67,7 +67,7 @@ pub struct Drill {
 }
 
 impl Drill {
-    /// Returns true if the drill fails when this invariant is broken. That hosts go on is no choice.
+    /// Returns true if the drill fails when this invariant is broken. `hosts` is always required.
     pub(crate) fn wants(&self, id: &str) -> bool {
         assert!(id == "hosts" || INVARIANTS.contains(&id), "no drill can name {id}");
         id == "hosts" || self.must_hold.contains(id)

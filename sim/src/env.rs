@@ -1,4 +1,4 @@
-//! The simulated environment: what production code gets for clock, network, disk and engines.
+//! The simulated environment: the clock, network, disk and storage engines that production code receives.
 //!
 //! ```text
 //!   world::net    -> net.rs      turmoil's TCP, host names as addresses
@@ -7,8 +7,9 @@
 //!   Storage       -> storage.rs  engines on backend.rs (memory, or RocksDB: rocks.rs), syncs that take time
 //!   libc          -> time.rs     answers of the binary's interposed clock and entropy calls
 //! ```
-//! Invariant: on a simulated thread nothing here reads a real clock, real entropy or a real network, nor a
-//! real disk, except below RocksDB.
+//!
+//! Invariant: on a simulated thread, nothing here uses a real clock, real entropy or a real network. Only
+//! RocksDB uses a real disk.
 
 pub mod backend;
 pub mod clock;

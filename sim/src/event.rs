@@ -1,8 +1,9 @@
-//! The event of a run: a small budget and a script made from the knobs, minted by the production planner.
+//! Builds the event of a run: the production planner mints it from a small budget and a generated script.
 //!
-//! It is built in a real temporary directory before simulated time begins, and then lies on simulated disks.
+//! The build is made in a real temporary directory before simulated time begins, then copied to simulated
+//! disks.
 //!
-//! Invariant: every byte follows from the seed; nothing of the temporary directory's name is left.
+//! Invariant: every byte follows from the seed, and none depends on the temporary directory's name.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -39,7 +40,7 @@ pub(crate) fn resource_key() -> SigningKey {
 
 pub(crate) type Tree = Vec<(PathBuf, Vec<u8>)>;
 
-/// Minted event: files in memory, by their path below a folder without a name.
+/// Minted event, as files in memory with relative paths.
 pub struct Minted {
     /// Roles for which each node has secrets and a certificate.
     pub(crate) roles: BTreeMap<NodeId, BTreeSet<NodeRole>>,
@@ -55,7 +56,7 @@ impl Minted {
         let dir = Scratch::place();
         // A dead process with the same number may have left one.
         let _ = fs::remove_dir_all(&dir);
-        fs::create_dir_all(&dir).context(ErrorKind::Other, format!("making {}", dir.display()))?;
+        fs::create_dir_all(&dir).context(ErrorKind::Other, format!("creating {}", dir.display()))?;
         let minted = Minted::mint_in(&dir, seed, knobs, nodes);
         let _ = fs::remove_dir_all(&dir);
         minted
@@ -106,14 +107,18 @@ fn read_tree(root: &Path) -> Result<Tree, OpError> {
     let mut tree = Vec::new();
     let mut folders = vec![PathBuf::new()];
     while let Some(folder) = folders.pop() {
-        let names = RealDisk.list(&root.join(&folder)).context(ErrorKind::Other, "listing what was built")?;
+        let names =
+            RealDisk.list(&root.join(&folder)).context(ErrorKind::Other, "listing the build's files")?;
         for name in names {
             let below = folder.join(name);
             let path = root.join(&below);
             if path.is_dir() {
                 folders.push(below);
             } else {
-                tree.push((below, RealDisk.read(&path).context(ErrorKind::Other, "reading what was built")?));
+                tree.push((
+                    below,
+                    RealDisk.read(&path).context(ErrorKind::Other, "reading the build's files")?,
+                ));
             }
         }
     }

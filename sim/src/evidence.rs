@@ -1,6 +1,6 @@
-//! Evidence of a run: everything that was recorded, and all that oracles look at.
+//! The evidence of a run: everything that was recorded. Oracles look at nothing else.
 //!
-//! Invariant: plain data, so that a verdict can be given again.
+//! Invariant: evidence is plain data, so a verdict can be computed again from it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -24,12 +24,12 @@ use crate::history::{HostileHistory, Moment, OperatorHistory};
 use crate::oracle::i8_leases::LeaseLife;
 use crate::oracle::i14_calm::Conditions;
 
-/// Operations of some clients, and the contents that were there when they had gone home.
+/// Operations of a set of clients, and the store's contents after they finished.
 #[derive(Default)]
 pub struct Recorded<H, E> {
     pub history: H,
     pub end: Option<E>,
-    /// Those of a KV. The queue has none.
+    /// Watchers of a KV store. The queue has none.
     pub watchers: Vec<Watcher>,
 }
 
@@ -38,7 +38,7 @@ pub struct Evidence {
     pub kv: Recorded<KvHistory, KvEnd>,
     pub etcd: Recorded<KvHistory, KvEnd>,
     pub leases: Vec<LeaseLife>,
-    /// True for each zone that serves when everything works again.
+    /// True for each zone that serves after all faults have ended.
     pub probes: BTreeMap<ZoneId, bool>,
     pub hostile: HostileHistory,
     pub queue: Recorded<QueueHistory, QueueContents>,
@@ -62,13 +62,13 @@ pub struct Evidence {
     pub published: BTreeMap<u32, BTreeMap<String, Digest>>,
     /// Copies of ticket files that were damaged before their node loaded them.
     pub damaged_ticket_files: BTreeSet<(NodeId, SlotNo, FileNo)>,
-    /// Answers that the crowd was given; `None` until it has gone home.
+    /// Answers that the crowd received; `None` until it has finished.
     pub memory: Option<Memory>,
     /// `None` until the event is settled.
     pub closing: Option<Closing>,
 }
 
-/// Time in which a node's processor was too slow for its users.
+/// Interval in which a node's processor was overloaded.
 pub struct Surge {
     pub node: NodeId,
     pub time_ms: Range<u64>,
@@ -83,7 +83,7 @@ pub struct Turn {
     pub wait_ms: u64,
 }
 
-/// Findings of the operator at the end of an event.
+/// Data that the operator collects at the end of an event.
 pub struct Closing {
     /// First reconcile, with the queue empty.
     pub before: Reconciled,
@@ -91,7 +91,7 @@ pub struct Closing {
     pub after: Reconciled,
     pub books: Books,
     pub build: BuildId,
-    /// Slots as `slot list` shows them at last.
+    /// Slots as `slot list` shows them at the end.
     pub slots: Vec<SlotFigures>,
     /// Number of claims and returns that were written for the build.
     pub claims: usize,

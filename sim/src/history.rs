@@ -1,7 +1,7 @@
-//! Calls of clients and their answers. A timeout is `Unknown`, and so is an operation that is never finished.
+//! Histories of clients' calls and their outcomes. A call that times out or never finishes is `Unknown`.
 //!
-//! Invariant: moments are totally ordered, also within one simulated millisecond. `a` came before `b` only
-//! if `a`'s return has a smaller number than `b`'s invocation.
+//! Invariant: moments are totally ordered, even within one simulated millisecond. Operation `a` precedes `b`
+//! only if `a`'s return has a smaller number than `b`'s invocation.
 
 pub use hongbao::demo::judge::Moment;
 use world::NodeId;
@@ -48,7 +48,8 @@ impl<C, R> Op<C, R> {
         !matches!(self.outcome, Outcome::Refused(_))
     }
 
-    /// Returns the number of the moment after which it cannot take effect any more; never, if unknown.
+    /// Returns the number of the last moment at which it can take effect; `u64::MAX` if the outcome is
+    /// unknown.
     pub fn over(&self) -> u64 {
         match (&self.outcome, self.returned) {
             (Outcome::Unknown, _) | (_, None) => u64::MAX,
@@ -62,7 +63,7 @@ impl<C, R> Op<C, R> {
     }
 }
 
-/// Numbers moments. A run has one, because its histories are compared with each other.
+/// Counter that numbers moments. A run has only one, because its histories are compared with each other.
 #[derive(Clone, Debug, Default)]
 pub struct Moments {
     count: u64,
@@ -115,10 +116,10 @@ impl<C, R> History<C, R> {
     }
 }
 
-/// Request of the hostile client; it decodes.
+/// Well-formed request of the hostile client.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HostileCall {
-    /// Request, shortened for reports.
+    /// Description of the request, for verdicts.
     pub what: String,
     /// True if no state of the cluster allows it.
     pub breaks_a_rule: bool,

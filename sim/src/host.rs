@@ -1,11 +1,11 @@
-//! The parties of a run, each on its own simulated host.
+//! The participants of a run and their simulated hosts.
 //!
 //! ```text
 //!   a1 b1 c1   node.rs             the production node, over the environment of `env`
-//!              probe.rs            writes through it that show whether it could claim
+//!              probe.rs            probe writes that show whether the node could claim
 //!   ops        operator.rs         deploys, steers, reconciles and refunds the event
-//!              orders.rs           carries out the schedule's orders
-//!              controller.rs       carries out what was decided long ago
+//!              orders.rs           runs the schedule's commands
+//!              controller.rs       commits a stale decision about a zone
 //!              auditor.rs          records claims, zones and accounts all the time
 //!              publisher.rs        publishes resources, which the crowd downloads
 //!              insider.rs          has the build's keys and forges packets
@@ -15,9 +15,10 @@
 //!              access_recorder.rs  records its requests and their answers
 //!   apps       kv.rs queue.rs      clients that record their calls, and watchers
 //!              etcd.rs             etcd's API for them, and holders of leases
-//!              hostile.rs          sends requests that decode and break rules
+//!              hostile.rs          sends well-formed but invalid requests
 //! ```
-//! Invariant: every host but the nodes uses only the network.
+//!
+//! Invariant: the other hosts reach the nodes only over the network.
 
 pub mod access_recorder;
 pub mod auditor;

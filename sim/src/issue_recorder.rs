@@ -1,7 +1,7 @@
-//! Records every packet that leaves a node, also one whose answer is lost.
+//! Records every packet that a node issues, even if the answer is lost.
 //!
-//! Invariant: the evidence comes from the place where production code seals a record, not from what a
-//! node reports later.
+//! Invariant: the evidence comes from the production code that seals a record, not from a node's later
+//! reports.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -22,7 +22,7 @@ thread_local! {
     static RUN: RefCell<Option<Arc<RunState>>> = const { RefCell::new(None) };
 }
 
-/// Makes the packets that leave on this thread from now on evidence of this run.
+/// Records the packets issued on this thread from now on as evidence of this run.
 pub(crate) fn record_to(shared: &Arc<RunState>) {
     RUN.set(Some(Arc::clone(shared)));
 }

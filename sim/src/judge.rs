@@ -1,6 +1,6 @@
-//! Verdicts on a run: hands the evidence to the oracles.
+//! Passes a run's evidence to the oracles and collects their verdicts.
 //!
-//! Invariant: a run that did not come to its end gets no verdict about the end. I10 names what is missing.
+//! Invariant: a run that did not finish gets no verdict about its final state. I10 names what it waited for.
 
 use hongbao::demo::judge::i2_claims::ControlWrite;
 use hongbao::demo::judge::{self, i2_claims, i3_issue_once, i5_balance};
@@ -19,13 +19,13 @@ use crate::oracle::{
 };
 use crate::stage::Stage;
 
-/// Time within which a zone serves again after it can be reached again.
+/// Time within which a zone must serve again after it is reconnected.
 const REJOIN_MS: u64 = 10_000;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Ending {
     Complete,
-    /// The run waited for this in vain.
+    /// The run timed out waiting for this.
     Stuck(String),
     /// A host failed or panicked with this message.
     Broke(String),
@@ -44,7 +44,7 @@ pub fn judge(stage: &Stage, knobs: &Knobs, ending: &Ending, outages: &Outages) -
     verdicts.push(converged(stage, &evidence, knobs, ending));
     if let (Scenario::Event, Some(closing)) = (knobs.scenario, &evidence.closing) {
         let flow = knobs.flow.map(|flow| flowed(stage, &evidence, closing, flow));
-        // Faults can keep every user from every packet; it takes I14 to know that none asked at a calm node.
+        // Faults can keep all users from winning. That is excused only if I14 saw no shake at a calm node.
         let had_no_chance =
             evidence.issues.is_empty() && flow.as_ref().is_some_and(|flow| flow.held && flow.checked == 0);
         let excused = |verdict: Verdict| if had_no_chance { verdict.or_nothing_to_see() } else { verdict };
@@ -82,19 +82,19 @@ pub fn judge(stage: &Stage, knobs: &Knobs, ending: &Ending, outages: &Outages) -
 }
 
 pub fn hosts(ending: &Ending) -> Verdict {
-    let mut findings = Findings::new("hosts", "no host panics, no client gives up");
+    let mut findings = Findings::new("hosts", "no host panics and no client gives up");
     match ending {
         Ending::Broke(what) => findings.violation(None, what.clone()),
         Ending::Complete | Ending::Stuck(_) | Ending::Caught(_) => findings.checked(),
     }
-    findings.verdict(|_| "no host panicked, no client gave up".to_owned())
+    findings.verdict(|_| "no host panicked and no client gave up".to_owned())
 }
 
-/// Judges I10; a run that still waits for something broke it by that.
+/// Checks I10. A run that timed out breaks it.
 fn converged(stage: &Stage, evidence: &Evidence, knobs: &Knobs, ending: &Ending) -> Verdict {
     if let Ending::Stuck(what) = ending {
         let mut findings = Findings::new("I10", "the cluster heals");
-        findings.violation(None, format!("after the faults the run still waits for: {what}"));
+        findings.violation(None, format!("after the faults ended, the run timed out waiting for {what}"));
         return findings.verdict(|_| unreachable!("something is wrong"));
     }
     let now_ms = u64::try_from(stage.sim.elapsed().as_millis()).unwrap_or(u64::MAX);
@@ -102,7 +102,7 @@ fn converged(stage: &Stage, evidence: &Evidence, knobs: &Knobs, ending: &Ending)
     i10_convergence::check(&convergence::healed(stage, evidence, after_ms, true))
 }
 
-/// Judges I8: what clients, watchers and holders of leases recorded of the KV, through both APIs.
+/// Checks I8 against what clients, watchers and lease holders recorded through both KV APIs.
 pub fn clients(evidence: &Evidence) -> Vec<Verdict> {
     let mut verdicts = vec![i8_leases::check(&evidence.leases).or_nothing_to_see()];
     for Recorded { history, end, watchers } in [&evidence.kv, &evidence.etcd] {
@@ -112,7 +112,7 @@ pub fn clients(evidence: &Evidence) -> Vec<Verdict> {
     verdicts
 }
 
-/// Judges the event's money: I1 to I6, seals, limits and bank.
+/// Checks the event's money: I1 to I6, seals, limits and bank.
 fn money(stage: &Stage, evidence: &Evidence, closing: &Closing) -> Vec<Verdict> {
     let Some(memory) = &evidence.memory else { return Vec::new() };
     let build = stage.build(closing.build);
@@ -158,7 +158,7 @@ fn flowed(stage: &Stage, evidence: &Evidence, closing: &Closing, flow: Flow) -> 
     }
 }
 
-/// Returns an invariant that is broken before the run has ended, and that no later moment can excuse.
+/// Returns an invariant that is already broken, whatever happens in the rest of the run.
 pub(crate) fn so_far(evidence: &Evidence) -> Option<Verdict> {
     let verdicts = [
         i3_issue_once::check(&evidence.issues, &[], 0, 0),
@@ -173,10 +173,10 @@ pub(crate) fn so_far(evidence: &Evidence) -> Option<Verdict> {
     verdicts.into_iter().find(|verdict| verdict.violation_count > 0)
 }
 
-/// Returns what the watch of claims has yet to report, as the end of a sentence.
+/// Describes what the watch on claims has not reported yet.
 pub(crate) fn still_unseen(evidence: &Evidence) -> Option<String> {
     let claims = evidence.closing.as_ref().map_or(0, |closing| closing.claims);
     let of_claims = |(_, write): &&(i64, ControlWrite)| !matches!(write, ControlWrite::Zone { .. });
     let seen = evidence.control.iter().filter(of_claims).count();
-    (seen < claims).then(|| format!("the watch to tell of {claims} claims and returns: it told of {seen}"))
+    (seen < claims).then(|| format!("the watch to report {claims} claims and returns (it reported {seen})"))
 }

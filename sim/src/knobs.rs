@@ -1,6 +1,6 @@
-//! Sizes, times and load of a run, derived from its seed.
+//! Knobs: the sizes, timings and load of a run, derived from its seed.
 //!
-//! Invariant: the same seed gives the same knobs. A new knob is drawn last, so that it changes no other.
+//! Invariant: the same seed gives the same knobs. Draw a new knob last, so that it changes no existing one.
 
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
@@ -15,7 +15,7 @@ use crate::drill::{Setting, Slots};
 use crate::env::backend::EngineKind;
 use crate::env::storage::SyncTimes;
 
-/// Purposes of the seed's random streams. A number is never given to another purpose.
+/// Purposes of the seed's random streams. Never reuse a number for another purpose.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u64)]
 pub enum Purpose {
@@ -39,9 +39,9 @@ pub fn stream(seed: u64, purpose: Purpose, number: u64) -> Stream {
     Seed::from_number(seed).stream(purpose as u64 + number)
 }
 
-/// Most users of a drill: all of them act on one simulated host.
+/// Maximum number of users in a drill, because they all run on one simulated host.
 const DRILL_USERS_MAX: u64 = 60;
-/// Time from the end of the faults to the end of the last slot: nodes claim and users shake in peace.
+/// Fault-free time from the end of the faults to the end of the last slot.
 pub const LAST_SLOT_ENDS_AFTER_MS: u64 = 5_500;
 /// Start of the first slot, if slots are set: the event is active by then.
 const SET_SLOTS_FROM_MS: u64 = 4_500;
@@ -53,9 +53,9 @@ const DRILL_CLAIMS: u32 = 50;
 /// One event in this many has slots that I14 can judge.
 const LONG_SLOTS_ONE_IN: u32 = 4;
 const LONG_SLOTS: u32 = 2;
-/// Least time with faults in such an event, so that its slots are long enough.
+/// Minimum length of the fault phase in such an event, so that its slots are long enough.
 const LONG_SLOTS_SAFETY_MS: u64 = 20_500;
-/// Least number of users of such an event: each waits longer between two shakes than the rules want.
+/// Minimum number of users in such an event, so that each waits out the interval between two shakes.
 const LONG_SLOTS_USERS: u64 = 40;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -66,12 +66,22 @@ pub enum Scenario {
     Queue,
 }
 
+impl Scenario {
+    /// Returns the scenario's name in summaries.
+    pub fn name(self) -> &'static str {
+        match self {
+            Scenario::Event => "event",
+            Scenario::Queue => "queue",
+        }
+    }
+}
+
 /// Strictness with which I14 is judged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Flow {
-    /// A run without evidence holds: faults may leave no node calm.
+    /// A run without evidence passes, because faults may leave no node calm.
     IfSeen,
-    /// A run without evidence is broken: a drill wants to see it.
+    /// A run without evidence fails. Drills use this.
     MustBeSeen,
 }
 
@@ -91,7 +101,7 @@ pub struct Knobs {
     pub raft: RaftTimes,
     pub snapshot_every: u64,
     pub keep_entries: u64,
-    /// Shortest and longest way of a message between two hosts.
+    /// Latency of a message between two hosts.
     pub latency_ms: RangeInclusive<u64>,
     pub syncs: SyncTimes,
     /// Messages in the queue beyond which producers are refused.
@@ -102,7 +112,7 @@ pub struct Knobs {
     /// Packets one user may be credited.
     pub claims_per_user: u32,
     pub users: u64,
-    /// Of all users together.
+    /// Shake rate of all users together.
     pub shakes_per_second: u32,
     /// Clients of the control group.
     pub kv_clients: u32,
@@ -119,22 +129,23 @@ pub struct Knobs {
     /// One user in this many forgets earlier packets and asks every zone; 0: none does.
     pub greedy_one_in: u64,
     pub engine: EngineKind,
-    /// `None`: from activation to the end of the faults.
+    /// Fixed slot times. With `None`, slots run from activation until shortly after the faults end.
     pub slots_at: Option<Slots>,
     /// `None`: I14 is not judged.
     pub flow: Option<Flow>,
-    /// Zone that all users go to; `None`: each user has one of their own.
+    /// Zone that all users go to; `None` spreads them over all zones.
     pub crowd_at: Option<ZoneId>,
-    /// True if operators change pace, times and state of the event again and again, and publish resources.
+    /// True if the operator keeps changing the event's pace, times and state, and publishes resources.
     pub steered: bool,
     /// True if a client sends requests that break rules to every port.
     pub hostile: bool,
-    /// True if users shake over long links, but for those of a burst.
+    /// True if users shake over long links. Users of a burst always use HTTP.
     pub linked: bool,
-    /// Size of pages that is small enough for the ranges of a run to have some.
+    /// Page size for range reads, small enough that a run's ranges span several pages.
     pub page_bytes: Option<usize>,
-    /// True if the node of zone c has no secrets and no certificate to settle: it opens packets of slots that are over with the
-    /// others' help. The cluster's file still names the role, since every zone needs it.
+    /// True if the node of zone c has neither the secrets nor the certificate of a settler. It then needs the
+    /// other nodes to open packets of past slots. The cluster file still lists the role, because every zone
+    /// must have it.
     pub c_only_opens: bool,
 }
 
@@ -206,8 +217,8 @@ impl Knobs {
         all_roles().into_iter().filter(|role| settles || *role != NodeRole::Settler).collect()
     }
 
-    /// Makes the run an event whose slots I14 can judge, unless it is one, in the time that other runs take
-    /// and with users who can empty them. Half of these crowds stand in one zone.
+    /// Turns the run into an event that I14 can check, with about the usual length and enough users to empty
+    /// its slots. In half of these events, all users are in one zone.
     pub fn lengthen_slots(&mut self) {
         if self.flow.is_some() {
             return;
@@ -226,7 +237,7 @@ impl Knobs {
         self.flow = Some(Flow::IfSeen);
     }
 
-    /// Returns slots from a set time to the moment at which unset slots would end, too.
+    /// Returns slots that start at a fixed time and end when unscheduled slots would.
     pub fn slots_to_the_end(&self) -> Slots {
         let end_ms = self.safety_ms + LAST_SLOT_ENDS_AFTER_MS;
         let length_ms = (end_ms - SET_SLOTS_FROM_MS) / u64::from(self.slots) - SET_SLOTS_GAP_MS;

@@ -1,14 +1,16 @@
-//! The simulator: the whole system, its production code, on simulated hosts.
+//! The simulator. It runs hongbao's production code on simulated hosts and checks the invariants.
 //!
 //! ```text
 //!   seed -> knobs, schedule -> stage (hosts over `env`) -> run (steps, nemesis) -> judge -> summary
 //! ```
-//! `schedule`, `history`, `oracle` and `drill` are pure: data in, data out.
 //!
-//! Invariant: everything that happens in a run follows from its seed; the same seed gives the same trace in
-//! any process.
+//! `schedule`, `history`, `oracle` and `drill` are pure: they do no input or output.
 //!
-//! Not here: real time, real entropy, threads. The binary interposes libc's clock and entropy calls ([`time`]).
+//! Invariant: everything in a run follows from its seed, so the same seed gives the same trace in any
+//! process.
+//!
+//! Not here: real time, real entropy and threads. The binary replaces libc's clock and entropy calls
+//! ([`time`]).
 
 mod bank;
 mod client_faults;

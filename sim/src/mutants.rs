@@ -1,7 +1,7 @@
-//! Presets: the kind of run in which a known mistake can be noticed.
+//! Presets: for each mutant, the kind of run in which an oracle can detect it.
 //!
-//! A mistake in the check of a lease shows only where there are consumers, one about power cuts only where
-//! power is cut. A preset makes certain what ordinary seeds leave to chance, and draws nothing else.
+//! For example, a bug in lease checks shows only with consumers, and a missing sync only with power cuts. A
+//! preset forces conditions that ordinary seeds also produce by chance, and adds no others.
 //!
 //! Invariant: the seed still decides everything else.
 
@@ -46,14 +46,17 @@ fn preset(mutant: Mutant) -> Preset {
             Preset::new(ANY, &[], |knobs| knobs.hostile = true)
         }
         M::UnknownIsSuccess => Preset::new(QUEUE, &[(C::Partition, 6), (C::Crash, 6)], as_drawn),
+        // `lease-not-fenced` disables the leader's check and the state machine's, because the first hides
+        // the second.
         M::DedupSkipped | M::LeaseNotFenced | M::DeadLetterDropped => Preset::new(QUEUE, &[], as_drawn),
         M::AckBeforeRow | M::BootEpochReused | M::InsertOverwrites => {
             Preset::new(EVENT, &[(C::Crash, 6)], as_drawn)
         }
-        // A claim has to arrive, and its answer not.
+        // A claim must arrive while its answer is lost.
         M::RequestedLength => Preset::new(EVENT, &[(C::OneWay, 6), (C::Hold, 6)], Knobs::lengthen_slots),
         M::ClaimAllDue => Preset::new(EVENT, &[], Knobs::lengthen_slots),
         M::ClaimOverwrites => Preset::new(EVENT, &[(C::Zombie, 2), (C::Partition, 6)], as_drawn),
+        // A zone must stall while it claims, be failed over, and resume before the others claim.
         M::ClaimNotFenced => {
             Preset::new(EVENT, &[(C::Zombie, 6)], |knobs| knobs.slots_at = Some(knobs.slots_to_the_end()))
         }
@@ -74,7 +77,7 @@ fn preset(mutant: Mutant) -> Preset {
         M::ChangeNotTold => Preset::new(EVENT, &[], |knobs| knobs.linked = true),
         M::RefundTwice => Preset::new(EVENT, &[], as_drawn),
         M::QuotaIgnored | M::TtlIgnored | M::OpensLast => {
-            // Many packets for each user, and no judge who wants the pace of the plan.
+            // Each user may win many packets, and I14 is off because it expects the planned pace.
             Preset::new(EVENT, &[], |knobs| {
                 knobs.steered = true;
                 knobs.flow = None;

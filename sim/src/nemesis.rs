@@ -1,7 +1,7 @@
-//! Plays a schedule on a running simulation, and restarts what ended by itself.
+//! The nemesis injects a schedule's faults into a running simulation, and restarts nodes that exit.
 //!
-//! Invariant: choices that a fault leaves open are drawn from the run's seed; after the end of all faults none
-//! goes on. Played faults are counted here, their effects by those they hit (`RunState::happened`).
+//! Invariant: every choice that a fault leaves open comes from the run's seed, and no fault outlasts the
+//! fault phase. Faults are counted here; their effects are counted where they occur (`RunState::happened`).
 
 mod links;
 mod on_disks;
@@ -23,7 +23,7 @@ use crate::schedule::Schedule;
 use crate::stage::Stage;
 use links::{Impairment, Links, Pair, Reason};
 
-/// Time after which a supervisor starts a node again that ended by itself.
+/// Delay before the supervisor restarts a node that exited.
 const SUPERVISED_AFTER_MS: u64 = 700;
 /// Number of times a node refuses its disk before the operators replace it.
 const REFUSALS_MAX: u32 = 2;
@@ -32,7 +32,7 @@ const CLOCK_ERROR_MAX_MS: u64 = 1_000;
 /// Time without trouble after which every node has asked every zone for the time.
 const AGREED_AFTER_MS: u64 = 3_000;
 
-/// Planned step. Numbers are places in the schedule.
+/// Planned step. The numbers are indexes into the schedule.
 #[derive(Clone, Copy, Debug)]
 enum Later {
     Begin(usize),
@@ -71,7 +71,7 @@ pub struct Nemesis {
     pending: BTreeMap<u64, Vec<Later>>,
     /// Nodes that are down because of a fault.
     down: BTreeSet<NodeId>,
-    /// Nodes that ended by themselves, with the time of their next start.
+    /// Nodes that exited, with the time of their restart.
     ended: BTreeMap<NodeId, u64>,
     /// Nodes whose disks were lost or damaged, and not replaced since.
     harmed: BTreeSet<NodeId>,
@@ -88,7 +88,7 @@ pub struct Nemesis {
 }
 
 impl Nemesis {
-    /// Plans every step. Faults that end at a moment do so before others begin.
+    /// Plans every step. At the same moment, faults end before others begin.
     pub fn new(schedule: Schedule, seed: u64, knobs: &Knobs) -> Nemesis {
         let mut nemesis = Nemesis {
             schedule: schedule.clone(),
@@ -181,7 +181,7 @@ impl Nemesis {
             return false;
         }
         if keeps.is_some() {
-            // First the network: a machine without power says no farewell.
+            // Cut the network first: a machine without power does not close its connections.
             let around = pairs(&[site.name()], &all_names(stage));
             self.links.impair(Reason::Power(site.id), Impairment::Cut, both(around));
             self.links.tell(&stage.sim);

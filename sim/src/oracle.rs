@@ -1,6 +1,7 @@
-//! Oracles: functions from recorded evidence to a [`Verdict`]. None asks the system.
+//! Oracles: functions from recorded evidence to a [`Verdict`]. No oracle queries the system.
 //!
-//! Each file names under "Limits" what it cannot see; `docs/simulation/oracles.md` lists the evidence.
+//! Each module lists under "Limits" what its oracle cannot see. `docs/simulation/oracles.md` gives an
+//! overview.
 
 pub use hongbao::demo::judge::{Findings, Verdict};
 

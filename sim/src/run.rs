@@ -1,12 +1,13 @@
-//! One run: a seed in, a summary out.
+//! Runs one seed and returns its summary. A run has four phases:
 //!
 //! ```text
 //!   safety     faults on, event and clients at work
-//!   heal       everything works again; commands set the zones right
-//!   liveness   the last slot, users and clients go home, the queue runs empty, reconcile, refund
+//!   heal       everything works again; the operator restores the zones
+//!   liveness   the last slot, users and clients stop, the queue drains, reconcile, refund
 //!   final scan replicas agree, histories are judged
 //! ```
-//! Invariant: everything in the summary but the real times follows from the seed.
+//!
+//! Invariant: everything in the summary except the real times follows from the seed.
 
 use std::backtrace::{Backtrace, BacktraceStatus};
 use std::collections::BTreeMap;
@@ -43,7 +44,7 @@ use crate::stage::Stage;
 use crate::trace;
 use crate::{convergence, mutants};
 
-/// Most time from the end of the faults to the end of the run.
+/// Maximum time from the end of the faults to the end of the run.
 const LIVENESS_MS: u64 = 90_000;
 /// Time for which clients go on after the faults, in runs without an event.
 const WORK_AFTER_HEAL_MS: u64 = 4_000;
@@ -58,37 +59,37 @@ pub static REACHED_MS: AtomicU64 = AtomicU64::new(0);
 /// Start of the line that a run prints to its error output at the first panic.
 pub const FIRST_PANIC: &str = "the first panic";
 
-/// Deviations from what a seed derives.
+/// Command-line options that override what the seed derives.
 #[derive(Args, Clone, Debug, Default)]
 pub struct Deviations {
-    /// Play no faults
+    /// Inject no faults
     #[arg(long)]
     pub calm: bool,
-    /// Only events with slots long enough to judge whether packets go out wherever users ask (I14)
+    /// Give every seed slots that are long enough to check that packets reach users in every zone (I14)
     #[arg(long, conflicts_with = "drill")]
     pub i14: bool,
-    /// Play this schedule (JSON) instead of the derived one
+    /// Use this schedule (JSON) instead of the seed's
     #[arg(long, conflicts_with = "calm")]
     pub schedule: Option<PathBuf>,
-    /// Play this drill instead of the derived schedule
+    /// Use this drill file instead of the seed's schedule
     #[arg(long, conflicts_with_all = ["calm", "schedule"])]
     pub drill: Option<PathBuf>,
-    /// Switch on a known mistake, to see whether an oracle notices it
+    /// Enable a mutant (a deliberate bug) to see whether an oracle detects it
     #[arg(long)]
     pub mutant: Option<Mutant>,
-    /// Run the preset of this mistake, without the mistake
+    /// Use this mutant's scenario and faults without enabling the mutant
     #[arg(long, alias = "habitat", conflicts_with = "mutant")]
     pub preset: Option<Mutant>,
-    /// Keep logs and states in these engines instead of those that the seed draws
+    /// Use this storage engine instead of the one that the seed chooses
     #[arg(long)]
     pub engine: Option<EngineKind>,
-    /// Targets and levels of the trace
+    /// Log targets and levels to include in the trace, for example info,openraft=debug
     #[arg(long)]
     pub filter: Option<String>,
 }
 
 impl Deviations {
-    /// Returns the arguments that say the same.
+    /// Returns these options as command-line arguments.
     pub fn words(&self) -> Vec<OsString> {
         let flags = [("--calm", self.calm), ("--i14", self.i14)];
         let options: [(&str, Option<OsString>); 6] = [
@@ -107,7 +108,7 @@ impl Deviations {
         words
     }
 
-    /// Returns the command that plays the seed again.
+    /// Returns the command that replays the seed.
     fn replay(&self, seed: u64) -> String {
         if let Some(drill) = &self.drill {
             return format!("hongbao drill replay {} --seed {seed}", drill.display());
@@ -119,10 +120,10 @@ impl Deviations {
     }
 }
 
-/// Choices of the caller; the seed decides the rest.
+/// Options of a run. The seed decides the rest.
 #[derive(Clone, Debug, Default)]
 pub struct Options {
-    /// Deviations, with the names of the files read here.
+    /// Command-line options. The files that they name are parsed into the next two fields.
     pub what: Deviations,
     pub schedule: Option<Schedule>,
     pub drill: Option<Drill>,
@@ -146,7 +147,7 @@ pub struct Summary {
     pub speed: f64,
     /// Number of calls of clients.
     pub operations: u64,
-    /// Faults that really happened and their effects, by name.
+    /// Counts of the injected faults and their effects, by name.
     pub faults: BTreeMap<String, u64>,
     pub lost_writes: u64,
     pub invariants: Vec<Verdict>,
@@ -165,7 +166,8 @@ pub fn run(seed: u64, options: &Options) -> Result<Summary, OpError> {
     let started_wall_ms = clock_ms(ClockId::Monotonic);
     let started_cpu_ms = cpu_ms();
     if let Some(mutant) = options.what.mutant {
-        world::mutant::arm(mutant).context(ErrorKind::Invalid, format!("arming {}", mutant.name()))?;
+        world::mutant::arm(mutant)
+            .context(ErrorKind::Invalid, format!("enabling mutant {}", mutant.name()))?;
     }
     let knobs = knobs(seed, options);
     tracing::info!(target: "sim::run", seed, ?knobs);
@@ -211,7 +213,7 @@ pub fn run(seed: u64, options: &Options) -> Result<Summary, OpError> {
     let cpu_ms = cpu_ms() - started_cpu_ms;
     Ok(Summary {
         seed,
-        scenario: format!("{:?}", knobs.scenario).to_lowercase(),
+        scenario: knobs.scenario.name().to_owned(),
         engine: knobs.engine.to_string(),
         mix: mix.iter().map(ToString::to_string).collect(),
         simulated_ms,
@@ -248,19 +250,19 @@ fn knobs(seed: u64, options: &Options) -> Knobs {
     knobs
 }
 
-/// Returns the summary of a run that a watchdog gave up, because a host computes and never waits.
+/// Returns the summary of a run that the watchdog aborted because a host was in a busy loop.
 pub fn stalled(seed: u64, options: &Options) -> Summary {
     let simulated_ms = REACHED_MS.load(Ordering::Relaxed);
-    let stands = format!("simulated time stands still at {simulated_ms} ms: a host computes and never waits");
+    let stands = format!("simulated time stalled at {simulated_ms} ms: a host is in a busy loop");
     Summary { simulated_ms, cpu_ms: cpu_ms(), ..unjudged(seed, options, stands) }
 }
 
-/// Returns the summary of a run that ended without verdicts, which makes it a broken one.
+/// Returns the summary of a run that ended without verdicts, which counts as a failure.
 pub fn unjudged(seed: u64, options: &Options, why: String) -> Summary {
     let knobs = knobs(seed, options);
     Summary {
         seed,
-        scenario: format!("{:?}", knobs.scenario).to_lowercase(),
+        scenario: knobs.scenario.name().to_owned(),
         engine: knobs.engine.to_string(),
         invariants: vec![judge::hosts(&Ending::Broke(why))],
         replay: options.what.replay(seed),
@@ -268,7 +270,7 @@ pub fn unjudged(seed: u64, options: &Options, why: String) -> Summary {
     }
 }
 
-/// Returns the schedule of a seed, and the scene it is played on.
+/// Returns the scene and the schedule of a seed.
 pub fn played(seed: u64, options: &Options) -> Result<(Scene, Schedule), OpError> {
     let knobs = knobs(seed, options);
     let (_, schedule) = plan(seed, &knobs, options)?;
@@ -288,7 +290,9 @@ fn plan(seed: u64, knobs: &Knobs, options: &Options) -> Result<(Vec<Class>, Sche
     if let Some(written) = drilled.or(options.schedule.as_ref()) {
         return match validate(written, &scene).first() {
             None => Ok((Vec::new(), written.clone())),
-            Some(problem) => Err(OpError::new(ErrorKind::Invalid, format!("the schedule, {problem}"))),
+            Some(problem) => {
+                Err(OpError::new(ErrorKind::Invalid, format!("the schedule is invalid at entry {problem}")))
+            }
         };
     }
     let able: Vec<Class> = Class::ALL.iter().copied().filter(|class| knobs.engine.plays(*class)).collect();
@@ -382,14 +386,15 @@ fn unfinished(stage: &Stage, knobs: &Knobs, now_ms: u64) -> Option<String> {
         return Some(what);
     }
     let scans = [
-        (knobs.scenario == Scenario::Queue && evidence.queue.end.is_none(), "the queue to run empty"),
+        (knobs.scenario == Scenario::Queue && evidence.queue.end.is_none(), "the queue to drain"),
         (evidence.etcd.end.is_none(), "the final scan through etcd's API"),
         (evidence.kv.end.is_none(), "the final scan of the KV"),
     ];
     if let Some((_, what)) = scans.iter().find(|(missing, _)| *missing) {
         return Some((*what).to_owned());
     }
-    convergence::first_unmet(stage, &evidence, now_ms.saturating_sub(knobs.safety_ms))
+    let unmet = convergence::first_unmet(stage, &evidence, now_ms.saturating_sub(knobs.safety_ms))?;
+    Some(format!("the cluster to converge ({unmet})"))
 }
 
 /// Records which nodes lack a sound copy of a ticket file of the running slot: I14 excuses them.

@@ -1,6 +1,6 @@
-//! State that the hosts of a run and its driver share: phases, and what was recorded.
+//! State shared by a run's hosts and its driver: the current phase and the recorded evidence.
 //!
-//! Invariant: nothing that a server sees goes through here; servers are reached over the network.
+//! Invariant: servers never read this state. Clients reach them only over the network.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -29,8 +29,8 @@ pub struct RunState {
 }
 
 impl RunState {
-    /// Locks all of the evidence. A second call while the guard lives never returns, and neither does
-    /// a node that seals a record meanwhile (issue_recorder.rs).
+    /// Locks the evidence. While the guard lives, a second call deadlocks, and so does a node that seals a
+    /// record (issue_recorder.rs).
     pub fn evidence(&self) -> MutexGuard<'_, Evidence> {
         self.evidence.lock()
     }
@@ -51,7 +51,7 @@ impl RunState {
         self.go_home.load(Ordering::SeqCst)
     }
 
-    /// Records what the run waits for; reported when it waits too long.
+    /// Records what the run is waiting for, to be reported if it times out.
     pub fn wait_for(&self, what: &str) {
         tracing::info!(target: "sim::run", "waiting for {what}");
         what.clone_into(&mut self.waiting.lock());
@@ -70,7 +70,7 @@ impl RunState {
         self.moments.lock().count() / 2
     }
 
-    /// Counts an effect of a fault, at the place that the fault was aimed at.
+    /// Counts one effect of a fault. Call it where the effect occurs.
     pub fn happened(&self, effect: &str) {
         self.count(effect, 1);
     }

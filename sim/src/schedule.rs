@@ -1,7 +1,7 @@
-//! Faults and commands of a run, in simulated time.
+//! The schedule of a run: its faults and operator commands, in simulated time.
 //!
-//! Invariant: a schedule holds no chance. Choices that a fault leaves open (which byte rots, how much
-//! of an unsynced tail survives) are drawn by the player from the run's own seed.
+//! Invariant: a schedule contains no randomness. The nemesis makes the choices that a fault leaves open
+//! (which byte rots, how much of an unsynced tail survives) from the run's seed.
 
 use std::fmt::{self, Display};
 
@@ -22,13 +22,13 @@ pub use validate::validate;
 /// Names of the nodes of a run, one in each zone.
 pub const NODES: [&str; 3] = ["a1", "b1", "c1"];
 
-/// Cluster and times that a schedule is played on.
+/// Nodes and times that a schedule refers to.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Scene {
     pub nodes: Vec<NodeId>,
     /// End of all faults. Harmed disks are replaced then.
     pub ends_ms: u64,
-    /// Start of each slot: the moments worth spoiling.
+    /// Start of each slot. Faults are more likely near these times.
     pub slots_ms: Vec<u64>,
 }
 
@@ -53,8 +53,8 @@ impl Scene {
 #[serde(rename_all = "kebab-case")]
 pub enum Build {
     First,
-    /// Made after the sponsors have changed their orders at the last moment. The schedule activates it, and the first
-    /// never is.
+    /// Build made after the sponsors changed their orders at the last moment. If the schedule activates it,
+    /// the first build is never activated.
     Late,
 }
 
@@ -70,7 +70,7 @@ pub enum Order {
     Failover(ZoneId),
     Restore(ZoneId),
     Revoke(KeyId),
-    /// Puts the node's new disk in the place of the lost one.
+    /// Replaces the node's lost disk with its new one in every group.
     Replace(NodeId),
     Push(Build),
     Activate(Build),
@@ -158,7 +158,7 @@ pub enum BankFault {
     DoubleCallback,
     /// Pays, and reports it only long after.
     LateCallback,
-    /// Refuses for good.
+    /// Refuses permanently.
     Refused,
     /// Pays, and answers after some callers have given up.
     Slow,
@@ -173,7 +173,7 @@ pub enum Expect {
     Any,
     /// Carried out.
     Done,
-    /// Turned down by a guard or a check, without any change.
+    /// Rejected by a guard or a check, without any change.
     Refused,
 }
 

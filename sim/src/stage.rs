@@ -1,7 +1,8 @@
-//! Sets up the hosts of a run: three zones with a node each, an operator, a bank, a crowd, recording clients.
+//! Sets up the hosts of a run: three zones with one node each, an operator, a bank, a crowd and the recording
+//! clients.
 //!
-//! Invariant: hosts are added in one order, so that every address and every draw of the network is
-//! fixed by the seed.
+//! Invariant: hosts are added in a fixed order, so the seed determines every address and every random choice
+//! of the network.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -62,7 +63,7 @@ const TCP_CAPACITY: usize = 4_096;
 const DURATION_MAX: Duration = Duration::from_secs(3_600);
 const ETCD_WATCHERS: u64 = 2;
 const LEASE_HOLDERS: u32 = 2;
-/// Most producers of a burst.
+/// Maximum number of producers in a burst.
 const BURST_PRODUCERS_MAX: u32 = 12;
 /// First client number of the producers of bursts.
 const BURST_PRODUCERS_FROM: u32 = 1_000;
@@ -85,7 +86,7 @@ pub struct Stage {
     pub groups: Vec<GroupId>,
     /// The first build and, if the schedule needs it, the late one.
     pub builds: Vec<KnownBuild>,
-    /// Build that is never deployed, whose files turn up where they do not belong.
+    /// Build that is never deployed. The `stale-build` damage puts its files on a node.
     pub stale: Option<Arc<Minted>>,
 }
 

@@ -1,6 +1,6 @@
-//! Places of faults: a zone, one node, or one of the parties outside the zones.
+//! Targets of faults: a zone, a node, or one of the participants outside the zones.
 //!
-//! Invariant: every target has one spelling, and the spelling reads back as the target.
+//! Invariant: every target has exactly one spelling, which parses back to the target.
 
 use std::fmt;
 use std::str::FromStr;
@@ -8,7 +8,7 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize};
 use world::{NodeId, ZoneId};
 
-/// Place of a fault, or one end of a link.
+/// Target of a fault, or one end of a link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub enum Target {
@@ -59,7 +59,7 @@ impl FromStr for Target {
         let node = text.parse().ok().map(Target::Node);
         let found = places.chain(zone).chain(node).find(|place| place.to_string() == text);
         let cure = "write a zone (a), a node (b2), crowd, operator or bank";
-        found.ok_or_else(|| format!("{text:?} is not a place: {cure}"))
+        found.ok_or_else(|| format!("{text:?} is not a valid target: {cure}"))
     }
 }
 

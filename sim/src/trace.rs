@@ -1,8 +1,9 @@
-//! The trace of a run: log lines of our crates, outcomes of clients and steps of the nemesis, with
-//! simulated time and host, hashed as they are written.
+//! The trace of a run: log lines, clients' outcomes and the nemesis's steps, each with its simulated time and
+//! host. Lines are hashed as they are written. The trace is for debugging, so it shows values in `Debug`
+//! form.
 //!
-//! Invariant: a line holds nothing of the machine it was written on: no real time, no process, no
-//! address. So the same seed gives the same hash everywhere.
+//! Invariant: no line contains a real time, a process id or a memory address, so the same seed gives the same
+//! hash on every machine.
 
 use std::cell::RefCell;
 use std::fmt;

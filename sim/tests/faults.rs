@@ -1,7 +1,7 @@
-//! Plays each fault, and every shipped drill: every invariant must hold, and the effects be seen, not only
-//! the faults be counted.
+//! Runs each kind of fault and every shipped drill. All invariants must hold, and each fault must have a
+//! visible effect.
 //!
-//! Not here: faults on whose effect other tests of the simulator rest (crashes, power cuts, cuts of links).
+//! Not here: crashes, power cuts and partitions, whose effects the simulator's other tests depend on.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -43,8 +43,7 @@ const FAULTS: &[(&str, Effects)] = &[
             ("bank-refused", 1),
         ],
     ),
-    // Found by this: the row was turned down for its key, and its money went back to the sponsor, although
-    // the bank may have paid it.
+    // A packet that the bank may have paid is not refunded to the sponsor when its key is revoked.
     ("drill run paid-then-revoked.toml", &[("bank-paid-silently", 10)]),
     // A damaged ticket file is issued by its next holder.
     ("drill run ticket-files.toml", &[("damage-ticket-file", 5), ("damaged-file-issued-by-another", 5)]),
@@ -58,15 +57,14 @@ const FAULTS: &[(&str, Effects)] = &[
         &[("burst-producers", 1), ("clients-failed", 1), ("enqueue-arrived-twice", 1), ("messages-lost", 1)],
     ),
     ("run --seed 1002 --calm --preset files-ignored", &[("resources-downloaded", 5)]),
-    // Found by seeds 40115 and 40160: what had been put off by a moment while clocks were ten minutes ahead
-    // waited until the time was what it had been before they were set right.
+    // A message delayed while clocks are ten minutes ahead still falls due after they are corrected.
     ("run --seed 1002 --schedule clocks-ahead.json", &[("clock-jump", 1)]),
-    // Found by seeds 330962 and 330582: claims waited for reads, and were decided by what was known long before.
+    // Packets keep flowing when a zone is far from the leader or the store is slow.
     ("run --seed 4 --i14 --schedule far-zone.json", &[("latency", 1)]),
     ("run --seed 6 --i14 --schedule slow-store.json", &[("latency", 2)]),
     // No quorum, and then the only zone with users is failed over: no packet leaves, and none had to.
     ("run --seed 383688", &[("lose-disk", 1), ("full-disk", 1)]),
-    // Every deed of the insider; in a run without faults each of them is answered.
+    // Every attempt of the insider gets an answer in a run without faults.
     (
         "run --seed 1 --calm --preset proof-ignored",
         &[
@@ -78,7 +76,7 @@ const FAULTS: &[(&str, Effects)] = &[
             ("forged-ends-refused", 2),
         ],
     ),
-    // With claims of the usual size a slow store left a seventh of these slots: users everywhere, and in one zone.
+    // Claims grow with a slow store, so that slots still empty: with users in all zones, and in one.
     ("run --seed 28 --i14 --schedule slow-store.json", &[("latency", 2)]),
     ("run --seed 63 --i14 --schedule slow-store.json", &[("latency", 2)]),
 ];
@@ -178,6 +176,6 @@ fn the_torn_end_of_a_real_log_is_cut_off_and_nothing_that_was_acknowledged_is_mi
     words.push(trace.display().to_string());
     check(vec![(words, least)]);
     let text = std::fs::read_to_string(&trace).expect("the trace that was asked for");
-    assert!(text.contains("the last record of the log was torn by a power cut"));
+    assert!(text.contains("truncated the last record of the Raft log, which a power cut tore"));
     std::fs::remove_file(&trace).expect("removed");
 }

@@ -1,5 +1,5 @@
-//! The simulator as it is used: equal traces in two processes, a fixed set of seeds, and a mistake that
-//! must be noticed.
+//! Tests the simulator's command line: equal traces in two processes, a fixed set of seeds, and a mutant that
+//! must be detected.
 
 use std::process::Command;
 
@@ -54,7 +54,7 @@ fn a_broken_seed_is_shrunk_to_the_faults_it_needs() {
     run(&format!("{PROGRAM} shrink --seed 3 --mutant delete-forgotten --runs 6 --out {out}"), 0);
     let left = std::fs::read_to_string(&least).expect("the schedule that is left");
     let left: serde_json::Value = serde_json::from_str(&left).expect("JSON");
-    // This mistake shows without any fault.
+    // This mutant shows without any fault.
     assert_eq!(left, serde_json::json!({ "faults": [], "commands": [] }));
     std::fs::remove_file(&least).expect("removed");
 }

@@ -1,7 +1,7 @@
-//! The report of a story: one file that needs nothing else and can be sent by mail.
+//! Renders a drill's story as one self-contained HTML file.
 //!
-//! Invariant: every text is escaped; no script, nothing loaded from elsewhere. The same story gives the
-//! same bytes. Colours come with a pattern or a word, so that the picture can be read without them.
+//! Invariant: all text is escaped, and the page has no scripts and loads nothing. The same story gives the
+//! same bytes. Every colour comes with a pattern or a word, so the picture is readable without colours.
 
 use super::lanes::Condition;
 use super::story::{Entry, Story, Subject};
@@ -11,7 +11,8 @@ use crate::schedule::span;
 
 /// Returns the report of a story as one HTML page.
 pub fn page(story: &Story) -> String {
-    let (class, said) = if story.ok() { ("good", "Everything held") } else { ("bad", "Not everything held") };
+    let (class, said) =
+        if story.ok() { ("good", "All invariants held") } else { ("bad", "An invariant was broken") };
     let value = |name: &str| match name {
         "title" => escape(&story.title),
         "style" => include_str!("report.css").to_owned(),
@@ -33,7 +34,7 @@ pub fn page(story: &Story) -> String {
         "replay" => escape(&story.replay),
         _ => unreachable!("report.html asks for {name}"),
     };
-    // Names stand in braces, so every other part is one.
+    // Placeholders are in braces, so every second part is a placeholder.
     let parts = include_str!("report.html").split(['{', '}']).enumerate();
     parts.map(|(place, part)| if place.is_multiple_of(2) { part.to_owned() } else { value(part) }).collect()
 }
@@ -93,7 +94,7 @@ const RIGHT: u64 = 16;
 const TOP: u64 = 44;
 const LANE: u64 = 30;
 const PITCH: u64 = 58;
-/// Least width of a bar with a word in it.
+/// Minimum width of a bar that shows its label.
 const WORD_MIN: u64 = 46;
 const MARKS: u64 = 9;
 
@@ -140,18 +141,18 @@ fn picture(story: &Story) -> String {
         for spell in story.spells.iter().filter(|spell| spell.zone == *zone) {
             let from = x(spell.from_ms);
             let width = (x(spell.to_ms) - x(spell.from_ms)).max(2);
-            let word = format!("{:?}", spell.condition).to_lowercase();
+            let word = spell.condition.name();
             let title = format!("zone {zone} {word}, {} to {}", span(spell.from_ms), span(spell.to_ms));
-            lines.push(rect(&word, (from, width), (top, LANE), &title));
+            lines.push(rect(word, (from, width), (top, LANE), &title));
             if spell.condition != Condition::Up && width >= WORD_MIN {
-                lines.push(text("word", from + width / 2, top + 19, &word));
+                lines.push(text("word", from + width / 2, top + 19, word));
             }
         }
         for shift in story.shifts.iter().filter(|shift| shift.zone == *zone) {
             let from = x(shift.from_ms);
             let width = (x(shift.to_ms) - x(shift.from_ms)).max(2);
             let times = format!("{} to {}", span(shift.from_ms), span(shift.to_ms));
-            let title = format!("files of zone {zone} with the other zones, {times}");
+            let title = format!("zone {zone} failed over, {times}");
             lines.push(rect("away", (from, width), (top + LANE + 2, 7), &title));
         }
     }

@@ -1,6 +1,6 @@
-//! Condition of each zone over time, from the faults of the schedule.
+//! Derives the condition of each zone over time from the schedule's faults.
 //!
-//! Invariant: the spells of a zone follow each other without a gap from 0 to the end.
+//! Invariant: a zone's intervals (spells) cover the whole run without gaps.
 
 use std::collections::BTreeSet;
 
@@ -10,20 +10,32 @@ use world::{NodeId, ZoneId};
 use crate::schedule::fault::Aim;
 use crate::schedule::{Fault, Scene, Schedule};
 
-/// Condition of a zone, the worst last.
+/// Condition of a zone, ordered from best to worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Condition {
     Up,
     /// A node or a link is down, a disk slow, a clock wrong.
     Degraded,
-    /// Reaches no other zone, or is reached by none.
+    /// The zone reaches no other zone, or no other zone reaches it.
     Island,
     /// None of its nodes runs.
     Down,
 }
 
-/// Time during which a zone was in one condition.
+impl Condition {
+    /// Returns the condition's name in reports.
+    pub fn name(self) -> &'static str {
+        match self {
+            Condition::Up => "up",
+            Condition::Degraded => "degraded",
+            Condition::Island => "island",
+            Condition::Down => "down",
+        }
+    }
+}
+
+/// Interval during which a zone was in one condition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Spell {
     pub zone: ZoneId,

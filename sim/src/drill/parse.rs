@@ -1,6 +1,6 @@
-//! Parser of drill files (docs/simulation/drills.md), which reports every error with its line and cure.
+//! Parses drill files (docs/simulation/drills.md) and reports every error with its line and a fix.
 //!
-//! Invariant: an unknown key is an error, and so is a drill in which nothing happens.
+//! Invariant: an unknown key is an error, and so is a drill without faults or commands.
 
 use std::collections::BTreeSet;
 use std::fmt::Display;
@@ -44,7 +44,7 @@ struct Event {
     crowd: Option<Spanned<String>>,
 }
 
-/// Reads a drill file; returns every error in it with line and cure, in order of line.
+/// Parses a drill file. On failure, returns every error with its line and a fix, in line order.
 pub fn parse(text: &str) -> Result<Drill, Vec<String>> {
     let mut reader = Reader { text, errors: Vec::new() };
     let drill = reader.file();
@@ -53,7 +53,7 @@ pub fn parse(text: &str) -> Result<Drill, Vec<String>> {
     drill.filter(|_| reader.errors.is_empty()).ok_or_else(|| errors.collect())
 }
 
-/// Returns the invariants that a drill can be judged by: I14 wants long slots.
+/// Returns the invariants that can be checked for a drill. I14 needs long slots.
 fn judged(setting: &Setting) -> BTreeSet<String> {
     let is_long = i14_flow::SLOT_MIN_MS <= setting.slots.length_ms;
     INVARIANTS.into_iter().filter(|id| is_long || *id != i14_flow::ID).map(str::to_owned).collect()
@@ -77,7 +77,7 @@ impl Reader<'_> {
     fn file(&mut self) -> Option<Drill> {
         let read = toml::from_str::<File>(self.text).map_err(|error| {
             let at = error.span().map_or(0, |span| span.start);
-            self.wrong(at, error.message(), "mend the line, or take the key out");
+            self.wrong(at, error.message(), "correct the line or remove the key");
         });
         let file = read.ok()?;
         let places: Vec<usize> =
@@ -93,10 +93,14 @@ impl Reader<'_> {
 
     fn drill(&mut self, file: File) -> Drill {
         if file.title.trim().is_empty() {
-            self.wrong(0, "the title is empty", "say in one line what is rehearsed");
+            self.wrong(0, "the title is empty", "describe the drill in one line");
         }
         if file.fault.is_empty() && file.command.is_empty() {
-            self.wrong(self.text.len(), "nothing happens", "add a [[fault]] with at, for and kind");
+            self.wrong(
+                self.text.len(),
+                "the drill has no faults or commands",
+                "add a [[fault]] with `at`, `for` and `kind`",
+            );
         }
         let setting = self.setting(&file.event);
         let must_hold = match file.must_hold {
@@ -117,11 +121,11 @@ impl Reader<'_> {
             let at = id.span().start;
             let id = id.get_ref();
             if !INVARIANTS.contains(&id.as_str()) {
-                let cure = format!("write some of {}", INVARIANTS.join(", "));
+                let cure = format!("choose from {}", INVARIANTS.join(", "));
                 self.wrong(at, format!("there is no invariant {id:?}"), &cure);
             } else if !judged.contains(id) {
-                let what = format!("{id} cannot be judged in slots of {} ms", setting.slots.length_ms);
-                self.wrong(at, what, "make slots of at least 10 s, or take it out");
+                let what = format!("{id} cannot be checked in slots of {} ms", setting.slots.length_ms);
+                self.wrong(at, what, "use slots of at least 10 s, or remove it from `must_hold`");
             }
         }
         ids.into_iter().map(Spanned::into_inner).collect()
@@ -147,7 +151,7 @@ impl Reader<'_> {
         let read = zone.get_ref().parse().ok().filter(known);
         if read.is_none() {
             let what = format!("there is no zone {:?}", zone.get_ref());
-            self.wrong(zone.span().start, what, "write \"a\", \"b\" or \"c\", or take the line out");
+            self.wrong(zone.span().start, what, "write \"a\", \"b\" or \"c\", or remove the line");
         }
         read
     }
@@ -156,7 +160,11 @@ impl Reader<'_> {
         let Some(value) = value else { return usual };
         let number = *value.get_ref();
         if !(1..=most).contains(&number) {
-            self.wrong(value.span().start, format!("{number} {what}"), &format!("write 1 to {most}"));
+            self.wrong(
+                value.span().start,
+                format!("`{what}` cannot be {number}"),
+                &format!("write 1 to {most}"),
+            );
         }
         number.clamp(1, most)
     }
@@ -164,8 +172,8 @@ impl Reader<'_> {
     fn span(&mut self, text: Option<&Spanned<String>>, usual_ms: u64) -> u64 {
         let Some(text) = text else { return usual_ms };
         span_ms(text.get_ref()).unwrap_or_else(|| {
-            let what = format!("{:?} is not a length of time", text.get_ref());
-            self.wrong(text.span().start, what, "write \"10 s\", \"500 ms\" or the like");
+            let what = format!("{:?} is not a duration", text.get_ref());
+            self.wrong(text.span().start, what, "write, for example, \"10 s\" or \"500 ms\"");
             1
         })
     }
@@ -178,14 +186,18 @@ impl Reader<'_> {
         let Some(row) = Kind::TABLE.iter().find(|row| row.name == name) else {
             let names: Vec<&str> = Kind::TABLE.iter().map(|row| row.name).collect();
             let cure = format!("did you mean {:?}?", nearest(&names, name));
-            self.wrong(place, format!("there is no kind of fault {name:?}"), &cure);
+            self.wrong(place, format!("there is no fault kind {name:?}"), &cure);
             return None;
         };
         let from = from_ms.unwrap_or_default();
         let to = match table.remove("for") {
             Some(Value::String(text)) => from + self.span(Some(&Spanned::new(place..place, text)), 0),
             Some(other) => {
-                self.wrong(place, format!("for is {other}, not a text"), "write for = \"9 s\" or the like");
+                self.wrong(
+                    place,
+                    format!("`for` is {other}, not a string"),
+                    "write, for example, for = \"9 s\"",
+                );
                 return None;
             }
             None if row.effect == Effect::Moment => from,
@@ -209,26 +221,26 @@ impl Reader<'_> {
     fn time(&mut self, place: usize, table: &mut Table, setting: &Setting) -> Option<u64> {
         let read = match table.remove("at") {
             Some(Value::String(text)) => at_ms(&text, &setting.slots),
-            Some(other) => Err(format!("at is {other}, not a text")),
-            None => Err("it has no time".to_owned()),
+            Some(other) => Err(format!("`at` is {other}, not a string")),
+            None => Err("`at` is missing".to_owned()),
         };
-        let cure = "write at = \"slot 2 + 3 s\" or the like";
+        let cure = "write, for example, at = \"slot 2 + 3 s\"";
         let at_ms = read.map_err(|what| self.wrong(place, what, cure)).ok()?;
         if at_ms.is_none() {
-            let cure = format!("name one of the {} slots, from 1", setting.slots.count);
-            self.wrong(place, "there is no such slot, or it would be before the beginning", &cure);
+            let cure = format!("name one of the {} slots, counting from 1", setting.slots.count);
+            self.wrong(place, "the slot does not exist, or the time is negative", &cure);
         }
         at_ms
     }
 
     fn read<T: DeserializeOwned>(&mut self, place: usize, table: Table) -> Option<T> {
         let read = T::deserialize(Value::Table(table));
-        let cure = "write what it needs, and nothing else (docs/simulation/drills.md)";
+        let cure = "see docs/simulation/drills.md for the keys and values";
         read.map_err(|error| self.wrong(place, error.message(), cure)).ok()
     }
 }
 
-/// Reads a length of time like `1.5 s`, `300 ms` or `2 min`; one finer than a millisecond is none.
+/// Parses a duration such as `1.5 s`, `300 ms` or `2 min`. Rejects fractions of a millisecond.
 fn span_ms(text: &str) -> Option<u64> {
     let span = text.trim().parse::<SignedDuration>().ok()?;
     u64::try_from(span.as_millis()).ok().filter(|_| span.subsec_nanos() % 1_000_000 == 0)

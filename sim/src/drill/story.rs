@@ -1,6 +1,6 @@
-//! Story of a run, for the terminal and the report.
+//! The story of a drill run: its timeline, zone conditions and verdicts, for the terminal and the report.
 //!
-//! Invariant: a story is ok only if it has verdicts and every one of them held.
+//! Invariant: a story is ok only if it has verdicts and all of them held.
 
 use std::collections::BTreeMap;
 
@@ -49,7 +49,7 @@ pub struct Band {
     pub to_ms: u64,
 }
 
-/// Time for which other zones had a zone's files.
+/// Interval during which a zone was failed over.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Shift {
     pub zone: ZoneId,
@@ -90,10 +90,10 @@ impl Story {
         for fault in &schedule.faults {
             story.tell(fault.from_ms, Subject::Fault, fault.to_string());
             if fault.from_ms < fault.to_ms && fault.to_ms < scene.ends_ms {
-                story.tell(fault.to_ms, Subject::Fault, format!("over: {fault}"));
+                story.tell(fault.to_ms, Subject::Fault, format!("fault ends: {fault}"));
             }
         }
-        story.tell(scene.ends_ms, Subject::Fault, "everything works again".to_owned());
+        story.tell(scene.ends_ms, Subject::Fault, "all faults have ended".to_owned());
         story
     }
 
@@ -108,7 +108,7 @@ impl Story {
             self.slots.push(slot);
         }
         if let Some(last) = self.slots.last().cloned() {
-            self.tell(last.to_ms, Subject::Event, format!("slot {} ends; it was the last", last.name));
+            self.tell(last.to_ms, Subject::Event, format!("slot {} ends (the last slot)", last.name));
         }
     }
 
@@ -122,8 +122,8 @@ impl Story {
                     }
                     reply.said.clone()
                 }
-                (Outcome::Refused(reason), _) => format!("turned down: {reason}"),
-                _ => "no certain outcome".to_owned(),
+                (Outcome::Refused(reason), _) => format!("rejected: {reason}"),
+                _ => "outcome unknown".to_owned(),
             };
             self.tell(op.invoked.at_ms, Subject::Operator, format!("`{}`: {came}", op.call.order));
         }

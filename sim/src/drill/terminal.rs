@@ -1,6 +1,6 @@
-//! Story as plain text: the zones as lanes of letters, the timeline, the verdicts.
+//! Renders a story as plain text: one lane of characters per zone, the timeline and the verdicts.
 //!
-//! Invariant: a letter stands for the worst condition in its span of time.
+//! Invariant: each character shows the worst condition within its time span.
 
 use std::fmt::{self, Write as _};
 
@@ -35,7 +35,8 @@ fn text(story: &Story, width: usize) -> String {
         let mark = if verdict.held { "held  " } else { "BROKEN" };
         let _ = writeln!(out, "  {:<4} {mark}  {}", verdict.id, verdict.detail);
     }
-    let said = if story.ok() { "everything held" } else { "NOT everything held; play it again with" };
+    let said =
+        if story.ok() { "all invariants held" } else { "an invariant was BROKEN; replay the drill with" };
     let _ = writeln!(out, "\n{said}{}{}", if story.ok() { ": " } else { ":\n  " }, story.replay);
     out
 }
@@ -44,7 +45,7 @@ pub fn seconds(ms: u64) -> String {
     format!("{}.{:03}", ms / 1_000, ms % 1_000)
 }
 
-/// Returns the times of marks on an axis: at round times, at most one more than `most`.
+/// Returns round times for the marks of an axis, at most `most + 1` of them.
 pub fn marks(end_ms: u64, most: u64) -> impl Iterator<Item = u64> {
     let tens = (0..).map(|power| 10u64.saturating_pow(power));
     let mut steps = tens.flat_map(|ten| [ten, 2 * ten, 5 * ten]);
@@ -89,7 +90,7 @@ fn picture(story: &Story, width: usize) -> String {
             lane(&mut out, "", &away);
         }
     }
-    out.push_str("          = up  ~ degraded  o island  # down  ^ files with the other zones\n");
+    out.push_str("          = up  ~ degraded  o island  # down  ^ failed over\n");
     out
 }
 
@@ -117,7 +118,8 @@ mod tests {
     #[test]
     fn a_story_that_ended_well_says_so() {
         assert!(
-            text(&sample(false), 60).ends_with("everything held: hongbao drill replay zone-kill --seed 16\n")
+            text(&sample(false), 60)
+                .ends_with("all invariants held: hongbao drill replay zone-kill --seed 16\n")
         );
     }
 

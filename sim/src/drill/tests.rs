@@ -1,4 +1,4 @@
-//! The shipped drills, and a story with everything in it that can be shown, with its expected pictures.
+//! Tests the shipped drills, and provides a sample story for the golden reports.
 
 use std::collections::BTreeMap;
 

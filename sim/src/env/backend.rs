@@ -1,6 +1,6 @@
-//! Storage beneath a node's engines, in memory or RocksDB. It outlives the process.
+//! The storage under a node's engines, in memory or in RocksDB. It outlives the node's process.
 //!
-//! Invariant: both keep what was made durable, and lose what a kill or a power cut loses.
+//! Invariant: both kinds keep durable writes, and lose what a real kill or power cut would lose.
 
 use std::fmt;
 use std::sync::Arc;
@@ -12,19 +12,19 @@ use replica::engine::{Engine, EngineError, View};
 
 use crate::schedule::Class;
 
-/// Kind of the engines beneath a run.
+/// Storage engine of a run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub enum EngineKind {
-    /// In memory.
+    /// Simulated engines in memory.
     #[default]
     Memory,
-    /// RocksDB, in a directory of the run's own.
+    /// RocksDB, in a temporary directory.
     Rocks,
 }
 
 impl EngineKind {
-    /// Returns true if these engines can play a class of faults. RocksDB reads a block again when
-    /// it likes, so the moment at which rot is noticed would not follow from the seed.
+    /// Returns true if this engine supports a fault class. RocksDB rereads blocks at unpredictable times, so
+    /// the moment at which it detects bit rot would not follow from the seed.
     pub fn plays(self, class: Class) -> bool {
         self == EngineKind::Memory || class != Class::BitRot
     }
@@ -32,37 +32,41 @@ impl EngineKind {
 
 impl fmt::Display for EngineKind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&format!("{self:?}").to_lowercase())
+        f.write_str(match self {
+            EngineKind::Memory => "memory",
+            EngineKind::Rocks => "rocks",
+        })
     }
 }
 
 /// Storage beneath one engine of a node. Clones share it.
 pub(crate) type EngineBackend = Arc<dyn EngineDisk>;
 
-/// `draw(n)` returns a random number below `n`.
+/// Storage that faults can damage. In all methods, `draw(n)` returns a random number below `n`.
 pub trait EngineDisk: Send + Sync {
     /// Returns empty storage of the same kind.
     fn blank(&self) -> EngineBackend;
 
-    /// Returns a copy of what a power cut could not take now.
+    /// Returns a copy of the data that is durable now.
     fn image(&self) -> EngineBackend;
 
-    /// Ends every process that uses it; of the unsynced batches a part survives. Returns how many are lost.
+    /// Kills every process that uses the storage. Some unsynced batches survive; returns how many are lost.
     fn crash(&self, draw: &mut dyn FnMut(usize) -> usize) -> usize;
 
     fn set_faults(&self, faults: Faults);
 
-    /// Flips one durable bit; returns false if the engine cannot play that ([`EngineKind::plays`]).
+    /// Flips one durable bit; returns false if the engine does not support that ([`EngineKind::plays`]).
     fn rot(&self, _draw: &mut dyn FnMut(usize) -> usize) -> bool {
         false
     }
 
-    /// Cuts a file short that is needed to open; false: there is none, `None`: the engine has no files.
+    /// Truncates a file that the engine needs to open. Returns false if that file does not exist yet, and
+    /// `None` if the engine has no files.
     fn truncate(&self, _draw: &mut dyn FnMut(usize) -> usize) -> Option<bool> {
         None
     }
 
-    /// Opens it as a new process does. What is read of a log is made durable, as RocksDB does.
+    /// Opens the storage as a new process would. Recovered log entries become durable, as in RocksDB.
     fn open(&self, mode: Mode) -> Result<Arc<dyn Engine>, EngineError>;
 
     /// Returns the view of the running process, if there is one.

@@ -1,8 +1,8 @@
-//! Clocks of a host: simulated time, with the host's own error on the wall clock.
+//! A host's clocks: simulated time, plus the host's own error on the wall clock.
 //!
-//! Invariant: the uptime is right on every host; only the wall clock errs, by an offset, a drift and jumps.
+//! Invariant: uptime is correct on every host. Only the wall clock has offsets, drift and jumps.
 //!
-//! Not here: drifting timers. Code that depends on a timer's length is exercised by delays instead.
+//! Not here: drifting timers. Delays exercise the code that depends on a timer's length.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,7 +1,8 @@
-//! Files of a host, in memory. A file appears and goes whole, at once and for good, as the real disk
-//! syncs file and directory.
+//! A host's files, in memory. Publishing or removing a file is atomic and durable, because the real disk
+//! syncs both the file and its directory.
 //!
-//! Invariant: without faults it keeps the promises of `world::disk`. It outlives the process that uses it.
+//! Invariant: without faults, the disk keeps the promises of `world::disk`. It outlives the process that uses
+//! it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -67,7 +68,7 @@ impl SimDisk {
         self.contents.lock().files.get(path).map(|file| file.to_vec())
     }
 
-    /// Replaces or removes a file without its user's knowledge.
+    /// Replaces or removes a file behind the process's back.
     pub fn forge(&self, path: &Path, bytes: Option<Vec<u8>>) {
         let mut contents = self.contents.lock();
         match bytes {
@@ -161,7 +162,7 @@ impl Disk for Mounted {
     }
 }
 
-/// File that is not published yet. A crash takes it.
+/// File that is not published yet. A crash discards it.
 struct Sketch {
     disk: Mounted,
     path: PathBuf,

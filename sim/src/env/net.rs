@@ -1,11 +1,12 @@
-//! `world::net` over turmoil's TCP: addresses are `host:port` with a simulated host's name.
+//! Implements `world::net` over turmoil's TCP. Addresses are `host:port`, with the name of a simulated host.
 //!
 //! ```text
 //!   client -> listener   length u8 | URI of its certificate | what it has to say
 //! ```
-//! So a listener knows who calls, as by TLS, and the nodes check rights as they always do.
 //!
-//! Not here: cryptography; latency, partitions and holds, which are set on the simulation itself.
+//! This handshake identifies the caller as TLS would, so nodes check permissions as they do in production.
+//!
+//! Not here: cryptography. Latency, partitions and held messages are set on the simulation itself.
 
 use std::collections::BTreeSet;
 use std::future::ready;
@@ -26,7 +27,7 @@ use world::subject::{NodeRole, PersonRole, Subject};
 use crate::host::APPS;
 
 const CLUSTER: &str = "simulated";
-/// Time that a caller has to say who it is, and callers that are waited for at once.
+/// Time limit of a handshake, and maximum number of concurrent handshakes.
 const HANDSHAKE_WITHIN: Duration = Duration::from_secs(5);
 const HANDSHAKES_MAX: usize = 4_096;
 
@@ -40,7 +41,7 @@ pub(crate) fn sim_net() -> Arc<dyn Net> {
     Arc::new(SimNet::default())
 }
 
-/// Returns the network of a caller who has a certificate of a node with this role alone.
+/// Returns the network of a caller whose node certificate has only this role.
 pub fn sim_net_as(node: &str, role: NodeRole) -> Arc<dyn Net> {
     sim_net_of(node.parse().expect("a node's name"), [role].into())
 }
@@ -59,7 +60,7 @@ impl Net for SimNet {
             Some((accepted, listener))
         });
         let greeted = accepted.map(greet).buffer_unordered(HANDSHAKES_MAX);
-        // Whoever says nothing has gone.
+        // Connections whose handshake fails are dropped.
         Ok(Box::pin(greeted.filter_map(|greeted| ready(greeted.ok().map(Ok::<_, io::Error>)))))
     }
 
@@ -76,7 +77,7 @@ impl Net for SimNet {
     }
 }
 
-/// Learns who calls. `PermissionDenied` for who names nobody of the cluster.
+/// Reads the caller's identity. Fails with `PermissionDenied` if it does not belong to the cluster.
 async fn greet(accepted: io::Result<(TcpStream, SocketAddr)>) -> io::Result<Connection> {
     let (mut stream, peer) = accepted?;
     let name = async {

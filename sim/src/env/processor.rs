@@ -1,8 +1,8 @@
-//! A node's processor, as users meet it: while a surge lasts, each read of one of their connections takes a turn.
+//! Simulates a busy processor. During a surge, each read from a user's connection waits for its turn.
 //!
-//! So there is a line, as at real threads for users, and a refusal costs as much as a shake.
+//! Requests therefore queue as they do at a real node's threads, and a rejection costs as much as a shake.
 //!
-//! Invariant: without a surge nothing waits.
+//! Invariant: outside a surge, nothing waits.
 
 use std::io;
 use std::mem::take;
@@ -22,7 +22,7 @@ use world::net::{Connection, Incoming, Line, Net};
 use super::time::elapsed_ms;
 use crate::evidence::Turn;
 
-/// Requests that it serves in a second: twice what a node always admits.
+/// Requests served per second: twice what a node always admits.
 pub(crate) const TURNS_PER_S: u32 = 2_000;
 const TURN_US: u64 = 1_000_000 / TURNS_PER_S as u64;
 
@@ -45,7 +45,7 @@ impl Processor {
         take(&mut state.turns)
     }
 
-    /// Puts a request in line, if there is one, and returns its wait.
+    /// Queues a request during a surge, and returns its wait.
     fn line_up(&self) -> Option<Duration> {
         let mut state = Some(self.0.lock()).filter(|state| state.is_slow)?;
         let now_ms = elapsed_ms();

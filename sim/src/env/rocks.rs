@@ -1,4 +1,4 @@
-//! RocksDB beneath a simulated node: real files, in a directory of the run's own.
+//! Runs a simulated node on real RocksDB files, in a temporary directory.
 //!
 //! ```text
 //!   disk-3/0  <- RocksDB, opened, written and synced by the simulating thread
@@ -6,14 +6,14 @@
 //!      v         perhaps with a part of the batch behind it
 //!   disk-3/1  <- RocksDB, opened by the next process
 //! ```
-//! The dead process may still close its instance, in the old directory, which is not read any more.
 //!
-//! Invariant: views and crashes follow from the calls alone. Nothing is compacted and no memtable fills
-//! up by itself, so RocksDB's threads decide nothing; paths are relative, so no line of a trace names
-//! the machine.
+//! The dead process may still close its instance, but only in the old directory, which is never read again.
 //!
-//! Not here: rot (blocks are read again when RocksDB likes), and lost tables (RocksDB syncs a table
-//! before its manifest names it).
+//! Invariant: reads and crash images depend only on the calls made. Compaction is off and no memtable fills
+//! up, so RocksDB's threads decide nothing. Paths are relative, so the trace does not depend on the machine.
+//!
+//! Not here: bit rot, because RocksDB rereads blocks at unpredictable times, and lost tables, because RocksDB
+//! syncs a table before its manifest names it.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -48,7 +48,7 @@ pub struct Scratch {
 }
 
 impl Scratch {
-    /// Returns a new path for a run's directory; in memory, if the machine has such a place.
+    /// Returns a new path for a run's directory, in `/dev/shm` if that exists.
     pub fn place() -> PathBuf {
         static NEXT: AtomicU64 = AtomicU64::new(0);
         let shared = PathBuf::from("/dev/shm");
@@ -59,7 +59,7 @@ impl Scratch {
 
     /// Creates the directory and makes it the working directory. The parent process removes it.
     pub(crate) fn enter(path: PathBuf) -> Result<Arc<Scratch>, OpError> {
-        fs::create_dir(&path).context(ErrorKind::Other, format!("making {}", path.display()))?;
+        fs::create_dir(&path).context(ErrorKind::Other, format!("creating {}", path.display()))?;
         std::env::set_current_dir(&path).context(ErrorKind::Other, format!("entering {}", path.display()))?;
         Ok(Arc::new(Scratch { base: PathBuf::new(), disks: AtomicU64::new(0) }))
     }
@@ -123,7 +123,7 @@ impl EngineDisk for RocksDisk {
         self.inner.lock().faults = faults;
     }
 
-    /// Of a log `draw(n)` unsynced batches survive, and a part of the next; a state is as it was flushed.
+    /// Keeps `draw(n)` unsynced batches of a log and part of the next. A state reverts to its last flush.
     fn crash(&self, draw: &mut dyn FnMut(usize) -> usize) -> usize {
         let mut inner = self.inner.lock();
         let unsynced = inner.unsynced.len();
@@ -178,7 +178,8 @@ impl Inner {
         self.place.join(self.life.to_string())
     }
 
-    /// Returns the length of each write-ahead file if this many unsynced `batches` survive, and a part of one.
+    /// Returns the length of each write-ahead file if `batches` unsynced batches and part of the next
+    /// survive.
     fn kept(&self, batches: usize, draw: &mut dyn FnMut(usize) -> usize) -> BTreeMap<String, u64> {
         let mut lengths = self.synced.clone();
         for (name, length) in &self.unsynced[..batches] {

@@ -1,8 +1,7 @@
-//! Engines of a node, on storage that outlives it; the seed decides how long syncs take.
+//! A node's engines, on storage that outlives the process. The seed decides how long each sync takes.
 //!
-//! Invariant: a log entry becomes durable only after a pause, so a crash in between loses it. Pauses
-//! are often longer than a network round trip, so an acknowledgement that does not wait for them is
-//! found out.
+//! Invariant: a log entry becomes durable only after a delay, so a crash during the delay loses it. The delay
+//! often exceeds a network round trip, which exposes any acknowledgement that does not wait for the sync.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -44,7 +43,7 @@ struct Pace {
 pub struct SimStorage {
     pub log: EngineBackend,
     pub state: EngineBackend,
-    /// Reason for which they do not open: a damaged file.
+    /// Error that opening returns after a file was damaged.
     broken: Arc<Mutex<Option<String>>>,
     pace: Arc<Mutex<Pace>>,
 }
@@ -63,13 +62,13 @@ impl SimStorage {
         SimStorage { log: empty(Mode::Log), state: empty(Mode::State), broken: Arc::default(), pace }
     }
 
-    /// Returns engines on other storage, as fast as these.
+    /// Returns engines on other storage, with the same sync times.
     pub fn on(&self, log: EngineBackend, state: EngineBackend) -> SimStorage {
         SimStorage { log, state, broken: Arc::default(), pace: Arc::clone(&self.pace) }
     }
 
-    /// Cuts a file of the log or the state short, so that it does not open any more; returns false
-    /// if there is no file. Engines in memory have no files: they report RocksDB's error.
+    /// Truncates a file of the log or the state so that the engine cannot open; returns false if there is no
+    /// file. In-memory engines have no files, so they imitate RocksDB's error.
     pub(crate) fn break_file(&self, of: &str, draw: &mut dyn FnMut(usize) -> usize) -> bool {
         let disk = if of == LOG_DIR { &self.log } else { &self.state };
         disk.truncate(draw).unwrap_or_else(|| {

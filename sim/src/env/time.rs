@@ -1,11 +1,11 @@
-//! Simulated time and entropy of a thread: the answers of the binary's interposed libc calls.
+//! Simulated time and entropy for one thread. The binary's replacements of libc calls read them.
 //!
-//! For libc's callers time stands still within a step; our own code measures by tokio's paused clocks,
-//! which move by themselves.
+//! For callers of libc, time does not advance within a step. hongbao's own code uses tokio's paused clocks,
+//! which advance automatically.
 //!
-//! Invariant: a thread that never entered is left alone, so RocksDB's threads see the real clock.
+//! Invariant: a thread that never called [`enter`] is unaffected, so RocksDB's threads see the real clock.
 //!
-//! Not here: the calls themselves, which only a binary may define (hooks.rs).
+//! Not here: the replacements themselves, which only a binary may define (hooks.rs).
 
 use std::cell::Cell;
 use std::sync::LazyLock;
@@ -52,8 +52,8 @@ pub fn elapsed() -> Option<Duration> {
     (elapsed_ns != OUTSIDE).then(|| Duration::from_nanos(elapsed_ns))
 }
 
-/// Returns the same in whole milliseconds; real ones on a thread that is not simulated, where recording clients work
-/// with real processes.
+/// Returns the elapsed milliseconds. A thread that is not simulated gets real time, because the recording
+/// clients also run against real processes.
 pub fn elapsed_ms() -> u64 {
     static REAL: LazyLock<SystemClock> = LazyLock::new(SystemClock::new);
     let elapsed = elapsed().unwrap_or_else(|| REAL.uptime());

@@ -1,6 +1,6 @@
 //! Shakes and opens, as the crowd and the nodes saw them.
 //!
-//! Invariant: an [`Issue`] is recorded where the record is sealed, whether or not the user gets the answer.
+//! Invariant: an [`Issue`] is recorded when the record is sealed, whether or not the user gets the answer.
 
 use access_client::link::pb::request::Call;
 use access_client::link::pb::{Reply, State};

@@ -1,7 +1,11 @@
-//! Operations on keys. Values are unique within a run, so a read says which write it saw.
+//! Operations on keys. Values are unique within a run, so each read identifies the write that it saw.
 //!
-//! Invariant: a `Refused` write was not proposed; a transaction whose conditions did not hold is `Done`,
-//! and wrote nothing.
+//! Invariant: a `Refused` write was never proposed. A transaction whose conditions failed is `Done` and wrote
+//! nothing.
+
+mod describe;
+
+pub(crate) use describe::{joined, pair_or_absent};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Pair {
@@ -26,7 +30,7 @@ impl Compare {
         }
     }
 
-    /// Returns true if the condition holds while its key has this pair.
+    /// Returns true if the condition holds when its key has this pair.
     pub(crate) fn holds(&self, pair: Option<&Pair>) -> bool {
         match self {
             Compare::Absent(_) => pair.is_none(),
@@ -81,13 +85,13 @@ pub type KvHistory = super::History<KvCall, KvReply>;
 
 pub(crate) type KvContents = std::collections::BTreeMap<String, Pair>;
 
-/// Final state of the keys, and how it came to be.
+/// Final state of the keys, and the changes that led to it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KvEnd {
     /// Revision of the scan that found `contents`.
     pub revision: i64,
     pub contents: KvContents,
-    /// Every change from the first revision to some after the scan, as a watch reported them.
+    /// Every change from the first revision until after the scan, as a watch reported them.
     pub changes: Vec<Change>,
 }
 
@@ -104,7 +108,7 @@ pub enum WatchItem {
 }
 
 impl WatchItem {
-    /// Returns the revision up to which its watch has told everything.
+    /// Returns the revision up to which the watch has delivered everything.
     pub fn through(&self) -> i64 {
         match self {
             WatchItem::Events(events) => events.iter().map(|event| event.revision).max().unwrap_or(0),
@@ -120,15 +124,15 @@ pub struct Change {
     pub revision: i64,
     /// Pair as written; `None`: removed.
     pub pair: Option<Pair>,
-    /// Pair before, if there was one and the server says so.
+    /// Previous pair, if there was one and the server reports it.
     pub before: Option<Pair>,
 }
 
-/// Watcher from the first revision on, over all its connections.
+/// Everything that one watcher received since the first revision, over all its connections.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Watcher {
     pub name: String,
-    /// True if it is told of the pair before each change.
+    /// True if it receives the previous pair with each change.
     pub with_before: bool,
     pub items: Vec<(super::Moment, WatchItem)>,
 }

@@ -1,11 +1,11 @@
 //! Operations on the queue.
 //!
-//! Invariant: a `Refused` enqueue will never be accepted; a `Refused` ack did not settle the message.
+//! Invariant: a `Refused` enqueue is never accepted later, and a `Refused` ack did not settle the message.
 //! Each receipt names one lease of one message.
 
 use std::collections::BTreeMap;
 
-/// Reason of an enqueue that was refused for its cap.
+/// Reason recorded for an enqueue that its cap rejected.
 pub const CAPPED: &str = "the cap is reached";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -76,7 +76,7 @@ impl<'a> Message<'a> {
     }
 }
 
-/// Returns the messages of a history by dedup id, and the acks under receipts that no consumer had received.
+/// Returns the messages of a history by dedup id, and the acks whose receipts no consumer had received.
 pub(crate) fn messages(history: &QueueHistory) -> (BTreeMap<&str, Message<'_>>, Vec<(&str, &QueueOp)>) {
     let mut messages = BTreeMap::<&str, Message<'_>>::new();
     let mut receipts = BTreeMap::new();

@@ -1,6 +1,6 @@
 //! Records the crowd's requests and their answers as a history.
 //!
-//! Invariant: a refusal is recorded as one only if it is certain that nothing was done.
+//! Invariant: a call is recorded as `Refused` only if it certainly had no effect.
 
 use std::fmt;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use crate::history::Outcome;
 use crate::history::access::{AccessCall, AccessReply};
 use crate::run_state::RunState;
 
-/// Error code of a call that a node had no time for.
+/// Error code of a call that a node shed because of load.
 pub const SHED: &str = "overloaded";
 
 pub struct AccessRecorder {
@@ -58,7 +58,7 @@ impl RequestLog for AccessRecorder {
     }
 }
 
-/// Returns true if a node refused a call before it looked at it: only then a refusal for load names a level.
+/// Returns true if the node shed the call before processing it. Only such a rejection carries a level.
 fn was_shed(answer: &Result<Answer, HttpError>) -> bool {
     let Ok(Answer { headers, body, .. }) = answer else { return false };
     let body: Value = serde_json::from_slice(body).unwrap_or_default();

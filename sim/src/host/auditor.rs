@@ -1,7 +1,6 @@
-//! Watches claims and zones from the first revision on, and reads the sponsors' accounts again and again.
+//! Watches claims and zones from the first revision on, and reads the sponsors' accounts periodically.
 //!
-//! Invariant: each record was read over the network, at one revision or by one linearizable read of
-//! each group.
+//! Invariant: every record is read over the network, at one revision or by one linearizable read per group.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -47,7 +46,7 @@ pub(crate) async fn keep_accounts(kv: Arc<dyn Kv>, shared: Arc<RunState>) {
     }
 }
 
-/// Reads all accounts of a build once. A reading that overlaps another has no place in time: it is dropped.
+/// Reads all accounts of a build once. A reading that overlaps another cannot be ordered, so it is dropped.
 pub(crate) async fn read_accounts(kv: &dyn Kv, build: BuildId, shared: &RunState) -> Result<(), OpError> {
     let asked = shared.moment();
     let accounts = books::accounts(kv, build).await?;

@@ -1,4 +1,4 @@
-//! The payment back end as a host of its own, and the line to it. What it pays is decided in `crate::bank`.
+//! The payment back end's host and its client. `crate::bank` decides what is paid.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,9 +23,9 @@ const PORT: u16 = 9_000;
 /// Time that callers wait for the last answer.
 const ANSWERED_WITHIN: Duration = Duration::from_millis(1_500);
 
-/// Line to the bank: a packet, its user and amount, and false if it is never to be paid.
+/// Request to the bank: packet, user, amount, and false to cancel the payment.
 type Asked = (PacketId, UserId, Fen, bool);
-/// Line from the bank: a packet, and true if it was paid.
+/// Reply from the bank: packet, and true if it was paid.
 type Told = (PacketId, bool);
 
 pub async fn run(shared: Arc<RunState>, chance: Stream) -> turmoil::Result {
@@ -95,7 +95,7 @@ impl PaymentBackend for BankLine {
         let mut heard = BTreeMap::new();
         let asked = tokio::time::timeout(ANSWERED_WITHIN, ask(&payments, &mut heard)).await;
         if let Ok(Err(error)) = asked {
-            tracing::info!(target: "sim::bank", %error, "the line broke");
+            tracing::info!(target: "sim::bank", %error, "the connection to the bank failed");
         }
         let payout = |payment: &Payment| match heard.get(&payment.packet) {
             Some(true) => Payout::Paid,

@@ -1,6 +1,6 @@
-//! Calls of a client on a few shared keys, some of them conditional on what it has read.
+//! Generates a client's calls on a few shared keys. Some calls are conditional on earlier reads.
 //!
-//! Invariant: every written value is unique in the run.
+//! Invariant: every written value is unique within the run.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ use crate::history::kv::{Compare, KvCall, KvReply, Pair, Write};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Removals {
     Plain,
-    /// By a transaction, and only if the key exists: removing nothing would leave the revision as it is.
+    /// Deletes in a transaction, and only if the key exists, because an empty delete gets no new revision.
     Conditional,
 }
 
@@ -81,7 +81,7 @@ impl Calls {
         }
     }
 
-    /// Forgets what was read: the device failed.
+    /// Forgets earlier reads, as after a crash of the device.
     pub fn forget(&mut self) {
         self.seen.clear();
     }

@@ -1,10 +1,11 @@
-//! A controller that decides about a zone, stands still, and carries its decision out long after.
+//! A stale controller: it decides to fail over or restore a zone, stalls, and commits much later.
 //!
 //! ```text
 //!   remember: read zones and event -> decide (production code)    ... the world goes on ...
 //!   act:      commit the old decision (production code) -> refused if any zone has changed since
 //! ```
-//! Invariant: the commit must be refused exactly if a zone's record has changed since the decision.
+//!
+//! Invariant: the commit must be rejected if any zone's record has changed since the decision.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -39,7 +40,7 @@ pub(crate) async fn stand_by(tools: Arc<Tools>, mut tasks: mpsc::UnboundedReceiv
             ControllerTask::Remember(number, zone, verb) => match decide_now(&tools, zone, verb).await {
                 Ok(operation) => drop(decided.insert(number, operation)),
                 Err(failure) => {
-                    tracing::info!(target: "sim::controller", %zone, %failure, "decides nothing");
+                    tracing::info!(target: "sim::controller", %zone, %failure, "the stale controller could not decide");
                 }
             },
             ControllerTask::Act(number) => {
@@ -57,7 +58,7 @@ async fn decide_now(tools: &Tools, zone: ZoneId, verb: ZoneVerb) -> Result<Opera
     let event = records::event(kv).await?.map(|event| event.record);
     let roster =
         event.as_ref().and_then(|event| tools.build_of(event.build)).map(|build| build.roster.clone());
-    // It believes that every node is well.
+    // It assumes that every node is healthy.
     let verified = roster.iter().flat_map(|roster| &roster.files).map(|file| file.no).collect();
     let well = NodeView { serving: true, verified, ..NodeView::default() };
     let nodes = tools.connected.cluster.nodes.iter().map(|node| (node.id, well.clone())).collect();
@@ -86,11 +87,14 @@ async fn act(tools: &Tools, operation: &Operation) {
     let kv = clients::kv(&tools.connected.cluster, &sim_net_as("a1", NodeRole::Control), None);
     let invoked = shared.moment();
     let outcome = match commit(&kv, operation).await {
-        // Two that copied one record carry one name, and the second finds the work done.
-        Ok(standing) if standing != operation.record => Outcome::Refused("another one did it".to_owned()),
-        Ok(_) => {
-            Outcome::Done(OperatorReply { changed: true, said: "committed by an old controller".to_owned() })
+        // Two controllers that copied one record share an operation name, so the second finds the work done.
+        Ok(standing) if standing != operation.record => {
+            Outcome::Refused("another controller had already made this change".to_owned())
         }
+        Ok(_) => Outcome::Done(OperatorReply {
+            changed: true,
+            said: "a stale controller committed its decision".to_owned(),
+        }),
         Err(failure) if failure.kind == ErrorKind::Conflict => Outcome::Refused(failure.message),
         Err(_) => Outcome::Unknown,
     };
@@ -103,7 +107,7 @@ async fn act(tools: &Tools, operation: &Operation) {
     let expect = if changed && outcome != Outcome::Unknown { Expect::Refused } else { Expect::Any };
     let failed = operation.record.state == ZoneState::Failed;
     let order = if failed { Order::Failover(operation.zone) } else { Order::Restore(operation.zone) };
-    tracing::info!(target: "sim::controller", %order, changed, ?outcome, "acted");
+    tracing::info!(target: "sim::controller", %order, changed, ?outcome, "the stale controller tried to commit");
     let commands = &mut shared.evidence().commands;
     let id = commands.invoke(invoked, 1, None, OperatorCall { order, expect });
     commands.finish(shared.moment(), id, outcome);

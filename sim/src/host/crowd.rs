@@ -1,6 +1,6 @@
-//! The users' host: the demo's crowd while the event is active, and further crowds that come in bursts.
+//! The users' host: runs the demo's crowd while the event is active, and extra crowds for bursts and surges.
 //!
-//! Invariant: the crowd knows edge addresses and session tokens, nothing else.
+//! Invariant: the crowd knows only edge addresses and session tokens.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -37,7 +37,7 @@ const BURST_USERS_MAX: u64 = 400;
 const BURST_SHAKES_PER_SECOND_MAX: u32 = 300;
 const BURST_WORKERS_MAX: usize = 24;
 
-/// Connections of a surge: without admission all stand in line, for a quarter of a second.
+/// Connections of a surge. Without admission control they all queue, for a quarter of a second.
 const SURGE_WORKERS: usize = 500;
 /// Users of each such connection, so that nobody has to shake sooner than the rules allow.
 const SURGE_USERS_EACH: u64 = 5;
@@ -56,8 +56,8 @@ pub struct CrowdHost {
 }
 
 impl CrowdHost {
-    /// Returns the user at a place in the crowd. Some log in by a name, unless the event has begun before the name key
-    /// was read.
+    /// Returns the user at an index in the crowd. Some users log in by name, unless the event began before
+    /// the name key was read.
     fn user(&self, place: u64) -> User {
         let has_name = NAMED_FROM <= place && place.is_multiple_of(NAMED_ONE_IN);
         let name: Login = format!("openid-{place}").parse().expect("a short name");
@@ -109,7 +109,7 @@ impl CrowdHost {
         self.start(knobs.users + 1, users, workers, rate, self.seed ^ (number << 32))
     }
 
-    /// Has users come to one node until their time is over. They stay away from a node that the crowd does not go to.
+    /// Sends a surge of users to one node until it ends. Does nothing if the crowd does not use that node.
     fn surge(&self, (node, Burst { factor, until_ms }): (NodeId, Burst)) -> Option<JoinHandle<Memory>> {
         let host = CrowdHost {
             nodes: vec![self.nodes.iter().find(|known| known.id == node)?.clone()],
@@ -169,7 +169,7 @@ impl CrowdHost {
         shared.count("devices-failed", memory.crashed);
         shared.count("requests-arrived-twice", memory.sent_twice);
         shared.count("resources-downloaded", memory.downloads.len() as u64);
-        tracing::info!(target: "sim::crowd", acked = memory.acked.len(), shakes = ?memory.shakes, refused = ?memory.refused, unknown = memory.unknown, "went home");
+        tracing::info!(target: "sim::crowd", acked = memory.acked.len(), shakes = ?memory.shakes, refused = ?memory.refused, unknown = memory.unknown, "the crowd finished");
         shared.evidence().memory = Some(memory);
         Ok(())
     }

@@ -1,6 +1,6 @@
-//! etcd's API through the `etcd-client` crate, which others wrote: one zone's endpoint and no other.
+//! A client of etcd's API, built on the third-party `etcd-client` crate. It uses only one zone's endpoint.
 //!
-//! Invariant: after an error the outcome of a call is unknown.
+//! Invariant: after any error, the outcome of a call is unknown.
 
 pub mod lease;
 
@@ -29,7 +29,7 @@ const ANSWER_WITHIN: Duration = Duration::from_millis(2_500);
 pub struct Etcd(pub Client);
 
 impl Etcd {
-    /// Returns a client of one endpoint, which dials when it is first used and again by itself.
+    /// Returns a client of one endpoint. It connects on first use and reconnects automatically.
     pub async fn at(net: &Arc<dyn Net>, address: &str) -> Etcd {
         let channel = net::channel(net, address).expect("nodes have addresses");
         Etcd(Client::from_channel(Channel::Tonic(channel), None).await.expect("nothing is dialled yet"))

@@ -1,9 +1,11 @@
-//! A hostile client: sends requests that decode and that no honest program sends, to all ports.
+//! A hostile client. It sends every simulated port well-formed requests that no honest program would send.
 //!
-//! Invariant: a request is recorded before it leaves. None changes what another client looks at: written
-//! keys are their own, and no message is taken from the queue.
+//! Invariant: a request is recorded before it is sent. No request changes what another client observes: the
+//! hostile client writes only its own keys and takes no message from the queue.
 //!
 //! Not here: bytes that do not decode, and callers that take more than their share (`tests/floods.rs`).
+
+mod describe;
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -64,10 +66,10 @@ const ANSWER_WITHIN: Duration = Duration::from_millis(2_000);
 const PAUSE_MS: RangeInclusive<u64> = 20..=250;
 /// Errors after which a request may have been carried out.
 const UNCLEAR: [Code; 3] = [Code::Unavailable, Code::DeadlineExceeded, Code::Cancelled];
-/// Characters of a request that reports show.
+/// Characters of a request that the trace shows.
 const SHOWN_CHARS: usize = 160;
 const OWN_KEY: &[u8] = b"x/hostile";
-/// Levels of the deepest transaction that a port decodes; members do not decode a command around it.
+/// Maximum transaction depth that a port decodes. Members cannot decode a command that wraps it.
 const DECODED_DEPTH_MAX: usize = 50;
 /// More levels of JSON than any parser should follow.
 const JSON_DEPTH: usize = 10_000;
@@ -85,7 +87,7 @@ struct Ports {
     etcd: Channel,
     raft: Channel,
     peers: Channel,
-    /// Ports for etcd's API and for Raft of b1, in whose name the client speaks with the certificate of a1.
+    /// The etcd and Raft ports of b1, which the client impersonates with the certificate of a1.
     victim_etcd: Channel,
     victim_raft: Channel,
     edge: HttpClient,
@@ -104,9 +106,9 @@ impl HostileClient {
             let place = self.chance.random_range(0..self.nodes.len());
             let ports = &mut self.nodes[place];
             let node = ports.node;
-            let what: String = format!("{request:?}").chars().take(SHOWN_CHARS).collect();
-            let call = HostileCall { what, breaks_a_rule };
-            tracing::info!(target: "sim::hostile", %node, ?call);
+            let fields: String = format!("{request:?}").chars().take(SHOWN_CHARS).collect();
+            let call = HostileCall { what: request.to_string(), breaks_a_rule };
+            tracing::info!(target: "sim::hostile", %node, breaks_a_rule, request = %fields);
             let id = self.shared.evidence().hostile.invoke(self.shared.moment(), 1, Some(node), call);
             let answer = tokio::time::timeout(ANSWER_WITHIN, ports.send(request)).await;
             let outcome = match answer {
@@ -126,8 +128,9 @@ impl HostileClient {
 impl Ports {
     fn new(cluster: &Cluster, node: &Node) -> Result<Ports, OpError> {
         let net = sim_net();
-        let channel =
-            |address: &str| world::net::channel(&net, address).context(ErrorKind::Invalid, "an address");
+        let channel = |address: &str| {
+            world::net::channel(&net, address).context(ErrorKind::Invalid, "parsing an address")
+        };
         Ok(Ports {
             node: node.id,
             cluster: cluster.disk_mark().to_owned(),
@@ -218,7 +221,7 @@ fn stamped<T>(cluster: &str, message: T, from: u64, to: Option<u64>) -> tonic::R
     request
 }
 
-/// Has a command proposed as members do for their clients.
+/// Forwards a command to the leader, as members do for their clients.
 async fn forward(peers: Channel, command: &ControlCommand) -> Result<(), Status> {
     let answers = ControlHopClient::new(peers).forward(one_call(command.encode_to_vec())).await?;
     let reply = only_answer(answers.into_inner()).await?;

@@ -1,9 +1,9 @@
-//! Clients and watchers that record what they asked and were told, whatever API they speak. They work with real
-//! processes, too (`tests/promises`).
+//! KV clients and watchers that record their calls and answers, for either API. They also run against real
+//! processes (`tests/promises`).
 //!
-//! Invariant: an operation is recorded before it leaves, and its moment is numbered while the history is locked, so
-//! that the order of numbers is never stricter than that of real time. A client whose device fails drops its call,
-//! which stays unknown, and forgets what it has read.
+//! Invariant: an operation is recorded before it is sent. Its moment is numbered while the history is locked,
+//! so the numbers never imply a stricter order than real time. When a client's device fails, the client drops
+//! its call, whose outcome stays unknown, and forgets what it has read.
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -32,19 +32,19 @@ const RANGE_ONE_IN: u32 = 8;
 const AGAIN_AFTER: Duration = Duration::from_millis(300);
 /// Probes of a zone before it counts as not serving.
 const PROBES_MAX: u32 = 40;
-/// Time for one client to read everything that is there, and was.
+/// Time limit for one client to read the final state and its history.
 const END_WITHIN: Duration = Duration::from_secs(10);
-/// Time that a watcher waits for more before it looks whether it has everything: longer than a watch takes to open.
+/// Interval at which an idle watcher checks whether it is done. It is longer than opening a watch takes.
 const LOOK_EVERY: Duration = Duration::from_millis(1_500);
 
-/// API of a KV, as one client speaks it.
+/// One client's interface to a KV store.
 pub trait Api: Send + 'static {
     /// Prefix of the keys that the clients of this API write, and nobody else.
     const PREFIX: &'static str;
     const REMOVALS: Removals;
-    /// True if watchers are told of the pair before each change.
+    /// True if watchers receive the previous pair with each change.
     const TELLS_BEFORE: bool;
-    /// Shortest and longest time after which a watcher goes on elsewhere.
+    /// Time after which a watcher moves to another endpoint.
     const STAYS_MS: RangeInclusive<u64>;
     type Watch: Send;
 
@@ -59,7 +59,7 @@ pub trait Api: Send + 'static {
     /// Watches the keys below [`Api::PREFIX`] from a revision on.
     fn watch(&mut self, from: i64) -> impl Future<Output = Option<Self::Watch>> + Send;
 
-    /// Returns what a watch is sent next; `None` when it ends. May be given up and called again.
+    /// Returns the watch's next message, or `None` when it ends. Is cancel-safe.
     fn sent(watch: &mut Self::Watch) -> impl Future<Output = Option<Vec<WatchItem>>> + Send;
 }
 
@@ -76,7 +76,7 @@ pub struct KvClient<A> {
 }
 
 impl<A: Api> KvClient<A> {
-    /// Works until it is sent home.
+    /// Makes calls until the run tells it to stop.
     pub async fn run(&mut self) {
         let mut calls = Calls::new(A::PREFIX, self.number.to_string(), self.keys, A::REMOVALS);
         while !self.shared.going_home() {
@@ -94,7 +94,7 @@ impl<A: Api> KvClient<A> {
         }
     }
 
-    /// Works until it is sent home; then records whether its node serves when everything works again.
+    /// Makes calls until the run tells it to stop, then records whether its node serves.
     pub async fn run_and_probe(mut self, node: NodeId) {
         self.run().await;
         let mut serves = false;
@@ -137,7 +137,7 @@ async fn make<A: Api>(api: &mut A, call: &KvCall) -> Outcome<KvReply> {
     Outcome::Done(KvReply { revision, wrote: false, found })
 }
 
-/// Watcher that goes from client to client and resumes where it was, until it has been sent everything.
+/// Watcher that moves between endpoints and resumes, until it has received every change.
 pub struct KvWatcher<A> {
     number: usize,
     apis: Vec<A>,
@@ -199,7 +199,7 @@ impl<A: Api> KvWatcher<A> {
     }
 }
 
-/// Reads the final state and its history, when all clients have gone home; repeats until one client can.
+/// Reads the final state and its history after all clients have stopped. Retries until one client succeeds.
 pub async fn final_scan<A: Api>(mut apis: Vec<A>, shared: &RunState) {
     for turn in (0..apis.len()).cycle() {
         if let Ok(Some(end)) = timeout(END_WITHIN, read_all(&mut apis[turn], shared)).await {
@@ -211,8 +211,8 @@ pub async fn final_scan<A: Api>(mut apis: Vec<A>, shared: &RunState) {
     }
 }
 
-/// Writes once more after the scan: a watch that reports this has reported everything. The write is recorded and never
-/// finished, because a failed scan that is repeated may have written, too.
+/// Scans, writes once more, and reads a watch until it reports that write and so every earlier one. The write
+/// is recorded with an unknown outcome, because a failed attempt may also have written.
 async fn read_all<A: Api>(api: &mut A, shared: &RunState) -> Option<KvEnd> {
     let (revision, contents) = api.scan(A::PREFIX).await?;
     let last = KvCall::Put { key: format!("{}last", A::PREFIX), value: format!("after {revision}") };
@@ -230,7 +230,7 @@ async fn read_all<A: Api>(api: &mut A, shared: &RunState) -> Option<KvEnd> {
     Some(KvEnd { revision, contents, changes })
 }
 
-/// Our own client, on the cluster's own records. It says what surely was not done.
+/// hongbao's own client, on the system group. Its errors tell whether a call certainly had no effect.
 #[derive(Clone)]
 pub struct Native(pub Arc<dyn Kv>);
 
@@ -238,7 +238,7 @@ impl Api for Native {
     const PREFIX: &'static str = "sim/";
     const REMOVALS: Removals = Removals::Conditional;
     const TELLS_BEFORE: bool = false;
-    /// Longer than any run: it goes on at other nodes by itself.
+    /// Longer than any run, because this client moves to other nodes by itself.
     const STAYS_MS: RangeInclusive<u64> = 3_600_000..=3_600_000;
     type Watch = Box<dyn api::Watch>;
 

@@ -1,7 +1,8 @@
-//! An app that keeps one long link to a node: it sends heartbeats, asks several things at once, and hears what the node
-//! says by itself.
+//! An app that keeps one long link to a node. It sends heartbeats and concurrent requests, and records the
+//! node's replies and notifications.
 //!
-//! Invariant: it wins nothing. It is a second device of one of the crowd's users, and opens only what the first has opened.
+//! Invariant: it wins no packets. It is a second device of one of the crowd's users, and only repeats that
+//! user's opens.
 
 use std::io;
 use std::sync::Arc;

@@ -1,6 +1,6 @@
-//! One node: the production code, and what survives its crashes.
+//! One node: the production code, and the state that survives its crashes.
 //!
-//! Invariant: a node keeps what it knows in its disk and engines; a crash takes the rest.
+//! Invariant: only the node's disk and engines survive a crash.
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
@@ -25,10 +25,10 @@ use crate::event::Minted;
 use crate::run_state::RunState;
 use crate::schedule::{Damage, Store};
 
-/// Data directory of every node: a disk in another machine is found there.
+/// Data directory of every node, so that a swapped disk is found at the same path.
 pub(crate) const DATA_DIR: &str = "/data";
 
-/// Action on a running node from within.
+/// Action that the nemesis triggers inside a running node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Push {
     /// `None`: in every group.
@@ -114,12 +114,12 @@ impl Site {
         self.inside.lock().host.upgrade()
     }
 
-    /// Returns the starts refused since the last successful one, or since its disk was exchanged.
+    /// Returns the number of failed starts since the last successful one, or since the disk was changed.
     pub fn refusals(&self) -> u32 {
         self.inside.lock().refusals
     }
 
-    /// Cuts the power of disk and engines, whose users are dead then; returns the number of lost writes.
+    /// Cuts the power to the disk and engines, which kills their users; returns the number of lost writes.
     pub fn cut_power(&self, draw: Draw<'_>) -> usize {
         let refusals = self.refusals();
         *self.inside.lock() = Inside { refusals, ..Inside::default() };
@@ -221,7 +221,7 @@ impl Site {
             }
         }
         if let Err(failure) = running.stop().await {
-            tracing::error!(node = %self.id, %failure, "did not stop in good order");
+            tracing::error!(node = %self.id, %failure, "did not stop cleanly");
         }
         tracing::info!(node = %self.id, "stopped");
         Ok(())
@@ -231,7 +231,7 @@ impl Site {
 fn damage_file(disk: &SimDisk, before: Option<&Before>, damage: Damage, draw: Draw<'_>) -> Option<String> {
     let identity = Path::new(DATA_DIR).join(FILE_NAME);
     if damage == Damage::RolledBack {
-        // Of the files only this one says that it is old.
+        // This is the only file whose rollback a node can detect.
         disk.forge(&identity, Some(before?.identity.clone()?));
         return Some(identity.display().to_string());
     }

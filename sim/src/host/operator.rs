@@ -1,12 +1,13 @@
-//! The operator's host: runs the event from deployment to refund, with the code of the command line.
+//! The operator's host. It runs the event from deployment to refund, with the command line's own code.
 //!
 //! ```text
-//!   publish -> push -> load instant amounts -> activate -> (commands of the schedule) -> healed, last slot over
+//!   publish -> push -> load instant amounts -> activate -> (scheduled commands) -> healed, last slot over
 //!                                               finance credits again and again, through the bank
-//!        -> users and clients go home -> queue empty -> reconcile, credit, close, refund, reconcile -> evidence
+//!        -> users and clients stop -> queue empty -> reconcile, credit, close, refund, reconcile -> evidence
 //! ```
-//! Invariant: an attempt without an answer is repeated, as a person would; a failed verification is final.
-//! Once the faults are over, the event issues at the pace of the plan again.
+//!
+//! Invariant: an attempt without an answer is retried, but a failed verification is final. After the faults
+//! end, the event issues packets at the planned pace again.
 
 mod insider;
 mod publisher;
@@ -61,7 +62,8 @@ const GAP: Duration = Duration::from_millis(600);
 const SLOT_MIN: Duration = Duration::from_millis(2_000);
 /// Time for which the event is degraded once the faults are over.
 const DEGRADED_AT_LAST_MS: u64 = 500;
-/// Time without further changes after a low quota: an oracle has to see a whole second of it at a calm node.
+/// Time without further changes after a low quota is set. An oracle needs a whole second of it at a calm
+/// node.
 const QUOTA_STANDS: Duration = Duration::from_secs(4);
 /// Share of its packets with which a slot counts as given out.
 const FULL_PERCENT: u64 = 99;
@@ -86,7 +88,7 @@ fn not_found(what: impl Into<String>) -> OpError {
     OpError::new(ErrorKind::NotFound, what)
 }
 
-/// Fails with an error that is worth repeating the attempt for.
+/// Returns a retryable error.
 fn not_yet<T>(what: impl Into<String>) -> Result<T, OpError> {
     Err(OpError::new(ErrorKind::Unavailable, what))
 }
@@ -122,14 +124,16 @@ impl Tools {
         Money::new(Arc::clone(&self.kv), Arc::clone(&self.queue), build, &self.clock)
     }
 
-    /// Carries out `deploy push`. It fails while any node lacks files: two copies would do, but the
-    /// command is not repeated later for the third.
+    /// Runs `deploy push`. Fails while any node lacks files: two copies would do, but nothing pushes the
+    /// third one later.
     pub async fn push(&self, build: Build) -> Result<Vec<NodeCopies>, OpError> {
         let build = self.build(build)?;
         let pushed = build.push(&self.connected).await?;
         hongbao::instant::load(&self.money(build), build).await?;
         match pushed.iter().find(|node| node.verified < node.expected) {
-            Some(node) => not_yet(format!("{node:?}")),
+            Some(node) => {
+                not_yet(format!("{} has verified {} of {} files", node.node, node.verified, node.expected))
+            }
             None => Ok(pushed),
         }
     }
@@ -180,15 +184,16 @@ impl Tools {
     pub async fn run(&self) -> Result<(), OpError> {
         let shared = &self.shared;
         if self.knobs.steered {
-            // Before the event: pages come to apps without their files as long as nodes know of none.
-            self.insist("the resources", async || publisher::publish(self, 1).await).await?;
+            // Publish before the event: until nodes know of resources, they show pages to apps that lack
+            // them.
+            self.insist("the resources to be published", async || publisher::publish(self, 1).await).await?;
         }
         let name_key = self.insist("the name key", async || Ok(payment::names::name_key(&*self.kv).await?));
         *shared.name_key.lock() = name_key.await?;
         self.insist("all files to be on all nodes", async || self.push(Build::First).await).await?;
         let report = self.insist("the event to be active", async || self.make_active().await).await?;
         let event = report.event.ok_or_else(|| not_found("no event is active"))?;
-        let strange = || not_found(format!("build {} is not one of the operators'", event.build));
+        let strange = || not_found(format!("the operator does not have build {}", event.build));
         let build = self.build_of(event.build).ok_or_else(strange)?;
         *shared.event.lock() = Some(event.clone());
         let money = self.money(build);
@@ -216,11 +221,11 @@ impl Tools {
         tokio::select! {
             biased;
             () = until(|| last_end.is_none_or(|end| end <= self.clock.now())) => {}
-            // With everybody at one door, a new disk there means that nobody wins until it has the files.
+            // If all users are at one node and it gets a new disk, nobody wins until it has the files.
             () = self.push_again(), if self.knobs.crowd_at.is_some() => {}
         }
         shared.send_home();
-        shared.wait_for("the crowd to go home");
+        shared.wait_for("the crowd to finish");
         until(|| shared.evidence().memory.is_some()).await;
         self.settle(build, &money).await
     }
@@ -233,7 +238,8 @@ impl Tools {
         std::future::pending().await
     }
 
-    /// Reconciles, and credits what is pending through the bank, again and again; by two workers while it reports twice.
+    /// Reconciles and credits pending packets in a loop. Uses two workers while the bank reports payments
+    /// twice.
     async fn pay_out(&self, money: &Money) {
         let mut newest = None;
         loop {
@@ -335,14 +341,14 @@ impl Tools {
         let zones: ZonesReport = self.connected.get("/v1/zones").await?;
         let Some(zone) = zones.zones.iter().find(|zone| zone.state != "active") else { return Ok(()) };
         admin::zone::request(&self.connected, zone.zone, "restore", because("healed")).await?;
-        not_yet("restored one; looking again")
+        not_yet("restored one zone; checking the others")
     }
 
     /// Credits through the bank; fails while the outcome of any payment is unknown.
     async fn credit_all(&self, money: &Money, report: &Report) -> Result<(), OpError> {
         match money.credit_through(&BankLine, report).await?.left {
             0 => Ok(()),
-            left => not_yet(format!("{left} payments are not known yet")),
+            left => not_yet(format!("the outcome of {left} payments is still unknown")),
         }
     }
 
@@ -360,9 +366,9 @@ impl Tools {
         self.insist("credit", async || self.credit_all(money, &before).await).await?;
         self.insist("the event to be closed", async || self.close().await).await?;
         self.insist("refund", async || money.refund(&self.connected).await).await?;
-        // As an operator would who does not know that they were done.
-        self.insist("credit again", async || self.credit_all(money, &before).await).await?;
-        self.insist("refund again", async || money.refund(&self.connected).await).await?;
+        // Repeat both, as an operator would who does not know that they succeeded.
+        self.insist("the repeated credit", async || self.credit_all(money, &before).await).await?;
+        self.insist("the repeated refund", async || money.refund(&self.connected).await).await?;
         let after =
             self.insist("the last reconcile", async || money.reconcile(&self.connected).await).await?;
         self.insist("the accounts", async || read_accounts(&*self.kv, build, &self.shared).await).await?;
@@ -397,7 +403,7 @@ impl Tools {
         Ok(())
     }
 
-    /// Repeats an attempt that has no answer, or that a guard refuses while faults go on.
+    /// Retries an attempt that gets no answer, or that a guard rejects while faults last.
     async fn insist<T>(
         &self,
         what: &str,
@@ -414,10 +420,10 @@ impl Tools {
     }
 }
 
-/// Returns the error of an attempt that no repetition mends.
+/// Returns the error if retrying cannot fix it.
 fn check_repeatable(what: &str, OpError { kind, message }: OpError) -> Result<(), OpError> {
     use ErrorKind::{Invalid, InvariantBroken, NotFound, Unhealthy, Unverified};
-    tracing::info!(target: "sim::operator", %what, exit = ?kind, failure = %message, "not yet");
+    tracing::info!(target: "sim::operator", %what, exit = ?kind, failure = %message, "the attempt failed");
     let is_final = [Invalid, NotFound, Unverified, Unhealthy, InvariantBroken].contains(&kind);
     kind.unless(!is_final, || format!("{what}: {message}"))
 }

@@ -1,6 +1,6 @@
-//! Orders of the schedule, carried out over the network by the operators' library.
+//! Runs the schedule's operator commands over the network, through the `admin` library.
 //!
-//! Invariant: an order is done only if the library says so; what it says of the outcome is recorded as it is.
+//! Invariant: a command counts as done only if the library says so, and its outcome is recorded unchanged.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,9 +13,9 @@ use world::background::spawn;
 
 use super::operator::{Tools, because};
 use crate::history::{OperatorCall, OperatorReply, Outcome};
-use crate::schedule::Order;
+use crate::schedule::{Order, list};
 
-/// Time limit of a replacement; finished steps are kept, and a repetition goes on there.
+/// Time limit for replacing a member. A retry resumes after the steps that have finished.
 const REPLACED_WITHIN: Duration = Duration::from_secs(5);
 const AGAIN_AFTER: Duration = Duration::from_millis(700);
 
@@ -26,7 +26,7 @@ pub(crate) struct Given {
     pub until_done: bool,
 }
 
-/// Carries out orders, one after the other; those that must succeed run beside the others.
+/// Runs commands one at a time. Commands that are retried until they succeed run concurrently.
 pub(crate) async fn obey(tools: Arc<Tools>, mut orders: mpsc::UnboundedReceiver<Given>) {
     while let Some(Given { call, until_done }) = orders.recv().await {
         if !until_done {
@@ -55,7 +55,7 @@ async fn carry_out(tools: &Tools, call: OperatorCall) -> bool {
         }
         Err(_) => Outcome::Unknown,
     };
-    tracing::info!(target: "sim::operator", %order, ?outcome, "given");
+    tracing::info!(target: "sim::operator", %order, ?outcome, "command finished");
     let done = matches!(outcome, Outcome::Done(_));
     shared.evidence().commands.finish(shared.moment(), id, outcome);
     done
@@ -70,34 +70,40 @@ async fn send(tools: &Tools, order: Order) -> Result<(bool, String), OpError> {
             let ask =
                 |force| zone::request(connected, zone, verb, ZoneRequest { force, ..because("simulated") });
             let outcome = match ask(false).await {
-                // Operators insist: the worst that a person does with a zone that serves.
+                // The operator forces the failover of a serving zone, which is the worst case.
                 Err(refusal) if refusal.message.contains("--force") => {
                     tools.shared.happened("failover-refused-without-force");
                     ask(true).await?
                 }
                 answer => answer?,
             };
-            (outcome.changed, format!("{} {} at epoch {}", outcome.zone, outcome.state, outcome.epoch))
+            (
+                outcome.changed,
+                format!("zone {} is {} at epoch {}", outcome.zone, outcome.state, outcome.epoch),
+            )
         }
         Order::Revoke(key) => {
             let (active, _) = event::active(connected).await?;
             let report = tools.revoke(active.build, key).await?;
-            (true, format!("revoked: {:?}", report.revoked))
+            (true, format!("revoked keys: {}", list(&Vec::from_iter(report.revoked))))
         }
         Order::Replace(node) => {
             let (disk, changed) = membership::replace(connected, node, "simulated", REPLACED_WITHIN).await?;
-            // Not only if `changed`: an attempt that was given up may have done the most of it.
+            // Count it even if nothing changed: an earlier attempt that timed out may have done the work.
             tools.shared.happened("disk-replaced");
             (changed, format!("{node} votes with disk {disk}"))
         }
         Order::Push(build) => {
             let pushed = tools.push(build).await?;
-            let said = pushed.iter().map(|node| format!("{} {}/{}", node.node, node.verified, node.expected));
+            let said = pushed
+                .iter()
+                .map(|node| format!("{} has {} of {} files", node.node, node.verified, node.expected));
             (true, said.collect::<Vec<_>>().join(", "))
         }
         Order::Activate(build) => {
             let report = tools.activate(build).await?;
-            (true, format!("{:?}", report.event.map(|event| event.build)))
+            let active = report.event.map(|event| format!("build {} is active", event.build));
+            (true, active.unwrap_or_else(|| "no build is active".to_owned()))
         }
     })
 }

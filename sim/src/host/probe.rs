@@ -1,9 +1,11 @@
-//! Writes to the system group through a running node: they show whether it could claim now, and date
-//! the cluster's own records.
+//! Probe writes to the system group from a running node. They show whether the node could claim packets, and
+//! they date the cluster's own records.
 //!
-//! Invariant: a probe takes the way of the node's own claims, from its host and with a client like the node's.
+//! Invariant: a probe takes the same path as the node's claims, from the same host and with the same kind of
+//! client.
 //!
-//! Limits: its connections are its own, so it may pass while one of the node's is dead and not yet given up.
+//! Limits: a probe has its own connections, so it may succeed while one of the node's is dead but not yet
+//! closed.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,7 +26,7 @@ fn is_in_slot(shared: &RunState) -> bool {
     slots.any(|slot| (slot.start_ms.0..slot.end_ms.0).contains(&now_ms))
 }
 
-/// Probes while slots run; `always` between them as well.
+/// Probes while a slot runs, and between slots too if `always` is set.
 pub async fn run(site: Arc<Site>, kv: Arc<dyn Kv>, shared: Arc<RunState>, always: bool) {
     let key = format!("probe/{}", site.id);
     while !shared.going_home() {

@@ -1,7 +1,7 @@
 //! Producers and consumers of the queue that record every call.
 //!
-//! Invariant: a dedup id always comes with the same key and body. A client whose device fails drops its
-//! call, which stays unknown, and the messages it holds.
+//! Invariant: a dedup id always has the same key and body. When a client's device fails, the client drops the
+//! messages that it holds and its current call, whose outcome stays unknown.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -51,7 +51,7 @@ pub struct QueueClient {
 }
 
 impl QueueClient {
-    /// Enqueues until `until_ms`, or until it is sent home.
+    /// Enqueues until `until_ms`, or until the run tells it to stop.
     pub(crate) async fn produce(mut self, until_ms: u64) {
         let mut serial = 0;
         while !self.line.shared.going_home() && time::elapsed_ms() < until_ms {
@@ -80,7 +80,7 @@ impl QueueClient {
         }
     }
 
-    /// Consumes until clients were sent home and the queue is empty.
+    /// Consumes until the producers have stopped and the queue is empty.
     pub(crate) async fn consume(mut self) {
         while self.line.shared.evidence().queue.end.is_none() {
             if time::elapsed_ms() < self.line.shared.client_faults.consumers_stand_until_ms() {
@@ -108,7 +108,7 @@ impl QueueClient {
         let call = if delivery.key.starts_with(POISON) {
             QueueCall::Nack { receipt, delay_ms: self.chance.random_range(0..30), excused: false }
         } else {
-            // Once users and clients go home messages are only acked, so that the queue runs empty.
+            // Once the clients stop, messages are only acked, so that the queue drains.
             let kind = if self.line.shared.going_home() { 0 } else { self.chance.random_range(0..20) };
             match kind {
                 0..14 => QueueCall::Ack { receipt },
@@ -200,7 +200,7 @@ impl Line {
     }
 }
 
-/// Records the queue's counts until clients went home and nothing is left to deliver; then its contents.
+/// Records the queue's counts until the clients have stopped and the queue is drained, then its contents.
 pub async fn count(queue: &queue::client::QueueClient, shared: &RunState) {
     loop {
         if let Ok(stats) = queue.stats().await {

@@ -1,6 +1,7 @@
-//! Links between hosts: cut, one-way or both, slow, or holding messages back.
+//! Faults of the links between hosts: cuts in one or both directions, latency, and held or lost messages.
 //!
-//! Invariant: reasons add up, so that two faults on one link do not heal each other: it works when none is left.
+//! Invariant: a link works only when no fault affects it, so ending one of two overlapping faults does not
+//! repair it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
@@ -20,7 +21,7 @@ const LOSE_EVERY_MS: u64 = 100;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Reason {
-    /// Place of a fault in the schedule.
+    /// Index of a fault in the schedule.
     Fault(usize),
     /// Node without power.
     Power(NodeId),
@@ -29,7 +30,7 @@ pub enum Reason {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Impairment {
     Cut,
-    /// Messages are held back, and arrive when the link is mended.
+    /// Messages are held back, and arrive when the link is repaired.
     Held,
 }
 
@@ -49,7 +50,7 @@ pub struct Links {
     against: BTreeMap<Reason, BTreeSet<(Impairment, Pair)>>,
     /// State of each link as last applied to the simulation.
     told: BTreeMap<Pair, LinkState>,
-    /// True if anything was impaired or mended since this was last set to false.
+    /// True if a link was impaired or repaired since this flag was last cleared.
     pub changed: bool,
 }
 
@@ -70,7 +71,7 @@ impl Links {
         self.against.entry(reason).or_default().extend(pairs.into_iter().map(|pair| (way, pair)));
     }
 
-    /// Takes a reason back; returns true if there was one.
+    /// Removes one reason for impairment; returns true if it was present.
     pub fn mend(&mut self, reason: Reason) -> bool {
         self.changed = true;
         self.against.remove(&reason).is_some()
@@ -137,7 +138,8 @@ impl Nemesis {
             }
             Kind::OneWay => (Impairment::Cut, aimed),
             Kind::Hold => (Impairment::Held, aimed),
-            // turmoil cannot stop a host's tasks: nothing reaches it or leaves it meanwhile.
+            // turmoil ticks every running host in each step and has no public way to skip one. So the host's
+            // links are held instead, and its timers keep running.
             Kind::Pause => (Impairment::Held, pairs(&hosts(stage, &fault.place), &all_names(stage))),
             _ => (Impairment::Cut, both(aimed).collect()),
         };
@@ -145,7 +147,7 @@ impl Nemesis {
         self.links.tell(&stage.sim)
     }
 
-    /// Cuts the links, or mends them; returns the time until the next change.
+    /// Cuts or repairs the links, in turn; returns the time until the next change.
     pub(super) fn flap(&mut self, stage: &Stage, number: usize, fault: &Fault) -> u64 {
         if !self.links.mend(Reason::Fault(number)) {
             self.links.impair(Reason::Fault(number), Impairment::Cut, both(aimed_at(stage, fault)));
@@ -154,7 +156,8 @@ impl Nemesis {
         self.chance.random_range(1..=fault.amount.unsigned_abs().max(1))
     }
 
-    /// Loses messages under way on working links, by chance; returns the time until the next draw.
+    /// Randomly drops the messages in flight on working links; returns the time until the next try. turmoil's
+    /// own `fail_rate` is not used, because it would repair one-way cuts.
     pub(super) fn lose(&mut self, stage: &Stage, fault: &Fault) -> u64 {
         let sim = &stage.sim;
         let percent = u32::try_from(fault.amount).unwrap_or_default();

@@ -1,7 +1,7 @@
-//! Faults of disks: lost, exchanged, damaged, full, slow; and the replacement of harmed ones.
+//! Disk faults (lost, swapped, damaged, full, slow), and the replacement of damaged disks.
 //!
-//! Invariant: a harmed disk is replaced by an empty one: at the end of the fault that took it, when the
-//! node has refused it, or at the end of all faults.
+//! Invariant: a lost or damaged disk is replaced by an empty one. That happens when `lose-disk` ends, when
+//! the node has refused to start on the disk, or when all faults end.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -109,7 +109,7 @@ impl Nemesis {
         match store {
             Store::Log => site.storage().log.rot(draw),
             Store::State => site.storage().state.rot(draw),
-            // Half of the time one of the few small documents that a node believes about itself.
+            // Half of the time, hit one of the small documents that a node trusts about itself.
             Store::Files => {
                 let part = if draw(2) == 0 { ".json" } else { DATA_DIR };
                 site.disk().rot(part, draw).is_some()
@@ -117,7 +117,7 @@ impl Nemesis {
         }
     }
 
-    /// Puts an empty disk into the machine, starts the node, and has the operator do what is needed.
+    /// Installs an empty disk, starts the node, and has the operator replace the member and push the files.
     pub(super) fn replace_disk(&mut self, stage: &mut Stage, site: &Site) {
         if stage.sim.is_host_running(site.name()) {
             stage.sim.crash(site.name());

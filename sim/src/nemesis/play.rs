@@ -1,6 +1,6 @@
-//! Beginning, course and end of each kind of fault.
+//! Starts, continues and ends each kind of fault.
 //!
-//! Invariant: the end of a fault puts right what it did.
+//! Invariant: ending a fault undoes it.
 
 use std::sync::Arc;
 
@@ -126,7 +126,7 @@ impl Nemesis {
         let pause_ms = match fault.kind {
             Kind::Flap => self.flap(stage, number, &fault),
             Kind::LoseMessages => self.lose(stage, &fault),
-            // The node is started on its empty disk, in vain.
+            // The node starts on its empty disk, but cannot rejoin until the member is replaced.
             _ => return victims.iter().for_each(|site| self.restart(stage, site)),
         };
         if self.now_ms + pause_ms < fault.to_ms {

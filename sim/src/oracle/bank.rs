@@ -1,9 +1,9 @@
-//! PB: the books agree with the bank, packet by packet, whatever its answers were.
+//! PB: the ledger agrees with the bank, packet by packet, whatever the bank answered.
 //!
-//! Invariant: a payment is one credited row of that user and amount, a refusal a rejected row. Every
-//! credited row was paid by the bank, or is credited as it settles.
+//! Invariant: each payment matches one credited row with the same user and amount, and each refusal matches a
+//! rejected row. Every credited row was paid by the bank, unless it is credited instantly on settlement.
 //!
-//! Limits: a bank that pays twice is not shown; it keeps its side of the contract (`sim::bank`).
+//! Limits: the simulated bank never pays twice, because it keeps its side of the contract (`sim::bank`).
 
 use std::collections::BTreeMap;
 
@@ -14,11 +14,12 @@ use ticket::money::Fen;
 use super::{Findings, Verdict};
 use crate::bank::{BankBooks, Entry};
 
-/// Judges the rows. Packets of at least `instant_from` are credited without the bank.
+/// Checks the rows. Packets of at least `instant_from` are credited without the bank.
 pub fn check(bank: &BankBooks, rows: &BTreeMap<PacketId, Row>, instant_from: Option<Fen>) -> Verdict {
-    let mut findings = Findings::new("PB", "what the bank paid is what the books say");
+    let mut findings = Findings::new("PB", "the ledger agrees with the bank's payments");
     for packet in &bank.changed {
-        findings.violation(None, format!("{packet} was to be paid with one amount or user, then another"));
+        findings
+            .violation(None, format!("{packet} was sent to the bank again with a different amount or user"));
     }
     for (packet, Entry { user, amount, paid, .. }) in &bank.entries {
         let row = rows.get(packet);
@@ -31,20 +32,29 @@ pub fn check(bank: &BankBooks, rows: &BTreeMap<PacketId, Row>, instant_from: Opt
         };
         findings.must(same && row.is_some_and(fits), None, || {
             let did = if *paid { "paid" } else { "refused" };
-            format!("the bank {did} {packet} with {amount} to user {user}, and the row is {row:?}")
+            format!("the bank {did} {packet} with {amount} to user {user}, but {}", describe(row))
         });
     }
     for (packet, row) in rows.iter().filter(|(_, row)| row.state == RowState::Credited) {
         let instant = instant_from.is_some_and(|least| least <= row.amount);
         let paid = bank.entries.get(packet).is_some_and(|entry| entry.paid);
         findings.must(instant || paid, None, || {
-            format!("{packet} is credited to user {}, and the bank has not paid it", row.user)
+            format!("{packet} is credited to user {}, but the bank has not paid it", row.user)
         });
     }
     findings.verdict(|_| {
         let paid = bank.entries.values().filter(|entry| entry.paid).count();
-        format!("{paid} packets paid by the bank, {} refused, as the rows say", bank.entries.len() - paid)
+        format!("the bank paid {paid} packets and refused {}; the ledger agrees", bank.entries.len() - paid)
     })
+}
+
+fn describe(row: Option<&Row>) -> String {
+    let Some(Row { user, amount, state, .. }) = row else { return "the ledger has no row for it".to_owned() };
+    let reason = match state {
+        RowState::Rejected(reason) => format!(" ({})", reason.code()),
+        RowState::Pending | RowState::Credited => String::new(),
+    };
+    format!("its row of {amount} for user {user} is {}{reason}", state.name())
 }
 
 #[cfg(test)]

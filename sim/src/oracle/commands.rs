@@ -1,26 +1,26 @@
-//! OP: an order that must be turned down changes nothing, and one that must work works.
+//! OP: an operator's command is rejected or carried out, as the schedule expects.
 //!
-//! Limits: that a refused command changed nothing is its own word; the other oracles see what it did.
+//! Limits: this oracle trusts that a rejected command changed nothing. The other oracles see its effects.
 
 use super::{Findings, Verdict};
 use crate::history::{OperatorHistory, Outcome};
 use crate::schedule::Expect;
 
 pub fn check(commands: &OperatorHistory) -> Verdict {
-    let mut findings = Findings::new("OP", "commands come to what the schedule says");
+    let mut findings = Findings::new("OP", "operators' commands have the expected outcomes");
     for op in commands.ops() {
         let (fits, came) = match &op.outcome {
             Outcome::Done(reply) => (Expect::Done, format!("was carried out: {}", reply.said)),
-            Outcome::Refused(reason) => (Expect::Refused, format!("was turned down: {reason}")),
-            Outcome::Unknown => (Expect::Any, "had no certain outcome".to_owned()),
+            Outcome::Refused(reason) => (Expect::Refused, format!("was rejected: {reason}")),
+            Outcome::Unknown => (Expect::Any, "its outcome is unknown".to_owned()),
         };
         let right = [Expect::Any, fits].contains(&op.call.expect);
-        let wanted = if op.call.expect == Expect::Done { "carried out" } else { "turned down" };
+        let wanted = if op.call.expect == Expect::Done { "carried out" } else { "rejected" };
         findings.must(right, op.returned.or(Some(op.invoked)), || {
-            format!("`{}` must be {wanted}, and {came}", op.call.order)
+            format!("`{}` should have been {wanted}, but {came}", op.call.order)
         });
     }
-    findings.verdict(|checked| format!("{checked} commands came to what was expected"))
+    findings.verdict(|checked| format!("{checked} commands had the expected outcome"))
 }
 
 #[cfg(test)]
@@ -38,12 +38,12 @@ mod tests {
             (Expect::Any, Outcome::Unknown, None),
             (Expect::Refused, refused(), None),
             (Expect::Done, done(), None),
-            (Expect::Refused, done(), Some("turned down, and was carried out: b is failed over")),
-            (Expect::Done, refused(), Some("carried out, and was turned down: no")),
-            (Expect::Done, Outcome::Unknown, Some("carried out, and had no certain outcome")),
+            (Expect::Refused, done(), Some("rejected, but was carried out: b is failed over")),
+            (Expect::Done, refused(), Some("carried out, but was rejected: no")),
+            (Expect::Done, Outcome::Unknown, Some("carried out, but its outcome is unknown")),
         ] {
             let call = OperatorCall { order: Order::Failover("b".parse().expect("a zone")), expect: wanted };
-            let said = expected.map(|said| format!("`zone failover b` must be {said}"));
+            let said = expected.map(|said| format!("`zone failover b` should have been {said}"));
             expect(&check(&history([(call, outcome)])), said.as_deref());
         }
     }

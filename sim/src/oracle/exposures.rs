@@ -1,6 +1,6 @@
 //! EXPOSURE: no page is seen more often than its sponsor was promised.
 //!
-//! Limits: pages in answers that were lost, and promises that are not used up.
+//! Limits: pages in lost answers are not counted, and a promise need not be used up.
 
 use std::collections::BTreeMap;
 
@@ -8,6 +8,7 @@ use ticket::manifest::ConsolationEntry;
 
 use super::{Findings, Verdict};
 use crate::history::access::{AccessHistory, AccessReply};
+use crate::schedule::list;
 
 /// Compares how often users have seen each page with the pages of the plan.
 pub fn check(visits: &AccessHistory, pages: &[ConsolationEntry]) -> Verdict {
@@ -21,10 +22,12 @@ pub fn check(visits: &AccessHistory, pages: &[ConsolationEntry]) -> Verdict {
     for ConsolationEntry { page, exposures_max, .. } in pages {
         let Some(most) = *exposures_max else { continue };
         let seen = seen.get(&**page).copied().unwrap_or(0);
-        findings
-            .must(seen <= most, None, || format!("{page} was seen {seen} times, and {most} were promised"));
+        findings.must(seen <= most, None, || {
+            format!("{page} was seen {seen} times, but only {most} were promised")
+        });
     }
-    findings.verdict(|_| format!("users have seen {seen:?}"))
+    let views: Vec<String> = seen.iter().map(|(page, times)| format!("{page} {times} times")).collect();
+    findings.verdict(|_| format!("users saw {}", list(&views)))
 }
 
 #[cfg(test)]
@@ -43,7 +46,7 @@ mod tests {
             exposures_max,
         };
         let pages = [page("greeting", None), page("card", Some(2))];
-        for (times, expected) in [(2, None), (3, Some("card was seen 3 times, and 2 were promised"))] {
+        for (times, expected) in [(2, None), (3, Some("card was seen 3 times, but only 2 were promised"))] {
             let shake = |page: &str| {
                 let call = AccessCall::Shake { user: 1, shows_history: false, resources: 0 };
                 (call, Outcome::Done(AccessReply::Page(page.to_owned())))

@@ -1,15 +1,17 @@
-//! I10: without faults the cluster heals: one leader a group, equal state, and every zone serves.
+//! I10: after the faults end, the cluster converges. Each group has one leader and equal replicas, and every
+//! zone serves.
 //!
-//! Invariant: the verdict names the first condition that is not met: that a replica is behind is the cause,
-//! that its hash differs the consequence.
+//! Invariant: the verdict names the first unmet condition, so that it reports a cause (a replica lags) before
+//! its consequence (its hash differs).
 //!
-//! Limits: equal hashes say that the replicas agree, not that they are right; I4 to I8 say that.
+//! Limits: equal hashes show that the replicas agree, not that they are correct. I4 to I8 check that.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use world::{NodeId, ZoneId};
 
 use super::{Findings, Verdict};
+use crate::schedule::list;
 
 /// Status of one replica, as it reports it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -22,7 +24,7 @@ pub struct Replica {
     pub applied: u64,
     pub state_hash: String,
     pub leads: bool,
-    /// Voters that it knows: nodes with their disks.
+    /// Voters that the replica knows, each as a node with its disk.
     pub voters: BTreeSet<String>,
     /// Members without a vote, plus one during a change of members.
     pub others: usize,
@@ -33,7 +35,7 @@ pub struct Replica {
 pub struct Healed {
     pub after_ms: u64,
     pub nodes: BTreeSet<NodeId>,
-    /// Voters that there must be: nodes with the disks in their machines.
+    /// Expected voters: each node with the disk that is in its machine.
     pub members: BTreeSet<String>,
     pub groups: BTreeSet<u32>,
     pub replicas: Vec<Replica>,
@@ -43,7 +45,7 @@ pub struct Healed {
     pub unsettled: Option<u64>,
 }
 
-/// Condition on one group; returns how it is violated, as the end of a sentence.
+/// Condition on one group; returns a description of its violation.
 type Condition = fn(u32, &[&Replica], &Healed) -> Option<String>;
 const CONDITIONS: [Condition; 5] = [every_node_answers, one_leader, same_members, same_progress, same_state];
 
@@ -61,7 +63,7 @@ pub fn check(healed: &Healed) -> Verdict {
     })
 }
 
-/// Returns the first condition that is not met yet, as the end of a sentence.
+/// Describes the first condition that is not met yet.
 pub(crate) fn unmet(healed: &Healed) -> Option<String> {
     let of_groups = CONDITIONS.iter().find_map(|condition| {
         healed.groups.iter().find_map(|group| {
@@ -79,9 +81,7 @@ pub(crate) fn unmet(healed: &Healed) -> Option<String> {
 fn is_not_served(zone: ZoneId, healed: &Healed) -> Option<String> {
     match healed.probes.get(&zone) {
         Some(true) => None,
-        Some(false) => {
-            Some(format!("zone {zone} does not serve: a put through etcd's API came to: no answer"))
-        }
+        Some(false) => Some(format!("zone {zone} does not serve: a put through etcd's API got no answer")),
         None => Some(format!("no client probed zone {zone}")),
     }
 }
@@ -109,9 +109,10 @@ fn one_leader(group: u32, replicas: &[&Replica], _: &Healed) -> Option<String> {
 fn same_members(group: u32, replicas: &[&Replica], healed: &Healed) -> Option<String> {
     let strange = |replica: &&&Replica| replica.voters != healed.members || replica.others > 0;
     let Replica { node, voters, others, .. } = replicas.iter().find(strange)?;
-    let members = &healed.members;
+    let voters = list(&Vec::from_iter(voters));
+    let members = list(&Vec::from_iter(&healed.members));
     Some(format!(
-        "{node} knows the voters {voters:?} of group {group} and {others} others; the machines hold {members:?}"
+        "{node} lists voters {voters} and {others} non-voters in group {group}; the voters should be {members}"
     ))
 }
 
@@ -119,7 +120,7 @@ fn same_progress(group: u32, replicas: &[&Replica], _: &Healed) -> Option<String
     let most = replicas.iter().map(|replica| replica.last_log).max()?;
     let behind = |replica: &&&Replica| replica.last_log < most || replica.applied < most;
     let Replica { node, last_log, applied, .. } = replicas.iter().find(behind)?;
-    Some(format!("{node} has entries up to {last_log} of group {group} and applied {applied}, of {most}"))
+    Some(format!("{node} lags in group {group}: of {most} entries it has {last_log} and applied {applied}"))
 }
 
 fn same_state(group: u32, replicas: &[&Replica], _: &Healed) -> Option<String> {
@@ -182,16 +183,17 @@ mod tests {
             healed.replicas[3].term = 3;
         });
         check_with(Some("2 replicas say that they lead group 0"), |healed| healed.replicas[0].leads = true);
-        let members = r#"b1 knows the voters {"a1", "b1"} of group 0 and 0 others; the machines hold {"a1", "b1", "c1"}"#;
+        let members =
+            "b1 lists voters a1 and b1 and 0 non-voters in group 0; the voters should be a1, b1 and c1";
         check_with(Some(members), |healed| assert!(healed.replicas[1].voters.remove("c1")));
-        check_with(Some("c1 has entries up to 90 of group 0 and applied 80, of 90"), |healed| {
+        check_with(Some("c1 lags in group 0: of 90 entries it has 90 and applied 80"), |healed| {
             healed.replicas[2].applied = 80;
             healed.replicas[2].state_hash = "other".to_owned();
         });
         check_with(Some("the state of group 1 at entry 90 is h1 on a1 and x on c1"), |healed| {
             healed.replicas[5].state_hash = "x".to_owned();
         });
-        let silent = "zone b does not serve: a put through etcd's API came to: no answer";
+        let silent = "zone b does not serve: a put through etcd's API got no answer";
         check_with(Some(silent), |healed| healed.probes.extend([(node("b1").zone(), false)]));
         check_with(Some("no client probed zone c"), |healed| {
             healed.probes.retain(|zone, _| *zone != node("c1").zone())

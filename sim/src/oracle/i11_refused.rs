@@ -1,6 +1,7 @@
-//! I11: a request that breaks a rule is refused; before it is committed, if no member can decode it.
+//! I11: a request that breaks a rule is rejected. If no member can decode it, it is rejected before commit.
 //!
-//! Limits: that members go on applying, and agree, is I10's; that other clients are served is I7's to I10's.
+//! Limits: I10 checks that members keep applying entries and agree. I7 to I10 check that other clients are
+//! still served.
 
 use kvsvr::refusal::Refusal;
 
@@ -8,22 +9,24 @@ use super::{Findings, Verdict};
 use crate::history::{HostileHistory, Outcome};
 
 pub fn check(history: &HostileHistory) -> Verdict {
-    let mut findings = Findings::new("I11", "what breaks a rule is refused, and never committed undecoded");
+    let mut findings = Findings::new("I11", "invalid requests are rejected; undecodable ones never commit");
     for op in history.ops().iter().filter(|op| op.call.breaks_a_rule) {
         let what = &op.call.what;
         match &op.outcome {
             // Nodes may be down.
             Outcome::Unknown => {}
-            Outcome::Done(()) => findings.violation(op.returned, format!("{what} was carried out")),
+            Outcome::Done(()) => {
+                findings.violation(op.returned, format!("{what} was carried out although it is invalid"))
+            }
             // The machine's own answer to what it cannot decode.
             Outcome::Refused(reason) => {
                 findings.must(reason != Refusal::Unspecified.text(), op.returned, || {
-                    format!("{what} was committed, and no member can decode it")
+                    format!("{what} was committed although no member can decode it")
                 });
             }
         }
     }
-    findings.verdict(|checked| format!("{checked} requests that break a rule were refused"))
+    findings.verdict(|checked| format!("{checked} invalid requests were rejected"))
 }
 
 #[cfg(test)]

@@ -1,16 +1,24 @@
-//! Calm: the times in which a node had all it needs to hand out packets. I14 judges nothing else.
+//! Finds the times at which a node was calm: it had everything it needs to issue packets. I14 checks only
+//! those times. Verdicts call such a node healthy.
 //!
 //! ```text
 //!   probe writes through the node    |--ok--|--ok--|--too late-----|--ok--|     a gap is trouble as well
 //!   zone, event                      ---------------------| changed |-----
 //!   disk, clock, ticket files        ------| ill |------------------------
 //! ```
-//! Probe writes also date the cluster's own records. A record was written after the call of every probe with
-//! a smaller revision, and before the answer of every probe with a larger one.
 //!
-//! Invariant: all times are simulated true time; no node's wall clock enters.
+//! A node is calm while all of these hold:
+//! - its probe writes succeed within 500 ms, and it has not restarted;
+//! - its zone is active, and the event's record does not change;
+//! - its disk, clock, ticket files and processor have no [`Illness`];
+//! - it issues at most 80% of its quota.
 //!
-//! Limits: trouble that no probe, record or fault shows.
+//! Probe writes also date the cluster's own records. A record was written after the start of every probe with
+//! a smaller revision, and before the answer to every probe with a larger one.
+//!
+//! Invariant: all times are true simulated time; no node's wall clock is used.
+//!
+//! Limits: trouble is invisible unless a probe, a record or a fault shows it.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -57,7 +65,7 @@ pub enum Change {
     Boot { node: NodeId },
 }
 
-/// Reason in a node's machine that excuses it.
+/// Problem of a node's machine that excuses the node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Illness {
     /// Slow, full, damaged, lost, or another node's.
@@ -66,7 +74,7 @@ pub enum Illness {
     Clock,
     /// A ticket file of the running slot is missing or damaged.
     Tickets,
-    /// Users want more than its processor serves.
+    /// Users send more requests than its processor serves.
     Crowd,
 }
 
@@ -88,11 +96,11 @@ pub struct Conditions {
     pub spells: Vec<Spell>,
 }
 
-/// Slot as one record of the event has it, while that record stands.
+/// Slot as one version of the event's record defines it, while that version is current.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Running {
     pub window: Window,
-    /// Latest time at which the record began to stand.
+    /// Latest time at which the record can have become current.
     pub since_ms: u64,
     /// Time until which no other record can have replaced it.
     pub until_ms: u64,
@@ -222,7 +230,7 @@ impl Calm {
         Calm(nodes.iter().copied().map(of_node).collect())
     }
 
-    /// Returns true if nothing troubled the node from one moment to the other.
+    /// Returns true if the node was calm from `from_ms` to `to_ms`.
     pub fn lasted(&self, node: NodeId, from_ms: u64, to_ms: u64) -> bool {
         let apart = |trouble: &Range<u64>| trouble.end <= from_ms || to_ms < trouble.start;
         self.0.get(&node).is_some_and(|troubles| troubles.iter().all(apart))

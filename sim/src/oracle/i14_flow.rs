@@ -1,23 +1,30 @@
-//! I14: while a slot runs, released packets go out within seconds at every calm node where users ask;
-//! at the slot's end almost nothing is left.
+//! I14: while a slot runs, every calm node at which users shake issues the released packets within seconds,
+//! and almost none are left when the slot ends. The other oracles would pass if no packet were ever issued.
 //!
 //! ```text
 //!   released    |        ____/---------     by the pace, W ago
 //!   issued      |   ____/                   to any user, anywhere, by now
 //!               |__/   ^ owed: the difference, less what each boot epoch may hold
 //! ```
-//! At a calm node entitled shakes must not come to nothing
-//! - three times in a row and for a second, while packets are owed;
-//! - more often than not for `W`, while packets are owed;
-//! - for `W` without a pause of a second, while more packets leave elsewhere than others can have held before.
 //!
-//! The first rule and the slot's end hold for any calm node. The other two are asked of brisk ones: a node far from the
-//! leader loses races for the same records to one near it.
+//! `W` is 3 seconds. `i14_calm` defines calm nodes, and `i14_visits` defines entitled shakes. It is a
+//! violation if entitled shakes at a node lose
+//! - three times in a row over at least a second, while packets are owed;
+//! - more often than they win for `W`, while packets are owed;
+//! - for `W` without a gap of a second, while other nodes issue more packets than they can have held before.
 //!
-//! And a calm node gives out nothing before a slot or after it, whatever its own wall clock shows. Who holds what is an
-//! excuse for two leads at most, or for four round trips of slow claims.
+//! The first rule applies to every calm node. The other two apply only to brisk nodes, whose probe writes
+//! take at most one lead, because a node far from the leader loses races for records to a closer one. The
+//! lead is 1% of the slot, between 0.2 and 2 seconds.
 //!
-//! Limits: slots under 10 s, and changes of the event's rules.
+//! Two more rules apply to every calm node. At most 2% of a slot's packets and those that nodes may hold are
+//! left at its end, if at least three lost shakes could have taken the excess. And no packet is issued more
+//! than a second outside its slot, whatever the node's wall clock shows.
+//!
+//! Each boot epoch may hold two leads' worth of packets without issuing them, or four round trips' worth if
+//! its claims are slow.
+//!
+//! Limits: slots shorter than 10 s, and the time after a change of the event's rules, are not checked.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -40,9 +47,9 @@ pub const SLOT_MIN_MS: u64 = 10_000;
 
 /// Time within which released packets go out, and after which a node is calm.
 const WITHIN_MS: u64 = 3_000;
-/// Shakes in a row that must not come to nothing.
+/// Number of consecutive lost shakes that counts as a violation.
 const LOST_MAX: u32 = 3;
-/// Time for which all shakes may come to nothing while packets are owed.
+/// Time for which all shakes may lose while packets are owed.
 const LOST_FOR_MS: u64 = 1_000;
 /// Bounds of the lead, the time by which a node claims ahead. Between them the lead is 1% of the slot.
 const LEAD_MIN_MS: u64 = 200;
@@ -61,7 +68,7 @@ pub struct Evidence<'a> {
 }
 
 pub fn check(evidence: &Evidence<'_>) -> Verdict {
-    let mut findings = Findings::new(ID, "released packets go out wherever users ask");
+    let mut findings = Findings::new(ID, "released packets reach users in every zone");
     let nodes: BTreeSet<NodeId> = evidence.files.iter().flat_map(|file| file.holders.clone()).collect();
     let nodes: Vec<NodeId> = nodes.into_iter().collect();
     let run = evidence.run;
@@ -87,12 +94,12 @@ pub fn check(evidence: &Evidence<'_>) -> Verdict {
                 && at.at_ms <= window.end_ms + TIME_ERROR_MAX_MS
         };
         if !slots.iter().any(runs) && all_calm.lasted(*node, from_ms, at.at_ms) {
-            let what = format!("{node} gave out a packet of slot {}, which did not run", place.slot);
+            let what = format!("{node} issued a packet of slot {}, which was not running", place.slot);
             findings.violation(Some(*at), what);
         }
     }
     findings.verdict(|checked| {
-        format!("{checked} shakes at calm nodes, {owed} of them while packets were overdue")
+        format!("checked {checked} shakes at healthy nodes, {owed} of them while packets were overdue")
     })
 }
 
@@ -158,7 +165,7 @@ impl Run {
         self.add(visit, for_ms).filter(|_| self.is_dry())
     }
 
-    /// Returns true if more shakes came to nothing than chance and a claim under way explain.
+    /// Returns true if more shakes lost than chance and a claim in flight can explain.
     fn is_dry(&self) -> bool {
         LOST_MAX <= self.lost && self.won < self.lost
     }
@@ -177,7 +184,7 @@ struct Slot {
     epochs_ms: Vec<u64>,
     /// Packets that one boot epoch may hold.
     bound: u64,
-    /// Packets beyond that which boot epochs held because their claims were slow; SKIP judges whether they were.
+    /// Extra packets that boot epochs held because their claims were slow. SKIP checks that they were.
     for_slow_claims: u64,
     lead_ms: u64,
 }
@@ -279,7 +286,7 @@ impl Slot {
                     let run = std::mem::take(&mut short);
                     // Without a win it was blamed already.
                     if run.is_dry() && run.won > 0 {
-                        let why = format!("{} times, and {} times did, {why}", run.lost, run.won);
+                        let why = format!("in {} tries against {} wins, {why}", run.lost, run.won);
                         self.blame(visit, first, &why, findings);
                     }
                 }
@@ -291,7 +298,8 @@ impl Slot {
                 // More than others can have held before: they claimed while this node did not.
                 if self.allowance(until_ms) < elsewhere {
                     shut_out = Run::default();
-                    self.blame(visit, first, &format!("while {elsewhere} packets left elsewhere"), findings);
+                    let why = format!("while other nodes issued {elsewhere} packets");
+                    self.blame(visit, first, &why, findings);
                 }
             }
         }
@@ -307,7 +315,7 @@ impl Slot {
         findings.violation(Some(first), what);
     }
 
-    /// Judges what is left when the slot ends, if users in calm zones could have taken it.
+    /// Checks what is left when the slot ends, if users in calm zones could have taken it.
     fn judge_end(&self, nodes: &[NodeId], seen: &Seen<'_>, findings: &mut Findings) {
         let Running { window: Window { slot, end_ms, .. }, since_ms, until_ms } = self.running;
         if until_ms < end_ms {
@@ -326,17 +334,17 @@ impl Slot {
         let total = self.all.total();
         let left = total.saturating_sub(self.all.issued_by(end_ms));
         let may_be_left = total / LEFT_ONE_IN + self.allowance(end_ms);
-        // Had those who lost won instead, no more would be left than may be. A claim under way explains one or two.
+        // The lost shakes could have taken the excess. A claim in flight explains one or two losses.
         if u64::from(LOST_MAX) <= lost && may_be_left < left && left <= may_be_left + lost {
             let what = format!(
-                "slot {slot} ended at {end_ms} ms with {left} of {total} packets left, {may_be_left} at most, though {lost} shakes at calm nodes won nothing after the last release"
+                "slot {slot} ended at {end_ms} ms with {left} of {total} packets left (maximum {may_be_left}), though {lost} shakes at healthy nodes won nothing after the last release"
             );
             findings.violation(None, what);
         }
     }
 }
 
-/// Returns the most packets of a slot that each process held, by its claims.
+/// Returns the maximum number of a slot's packets that each process held, according to its claims.
 fn most_held(control: &[(i64, ControlWrite)], slot: u16) -> BTreeMap<(NodeId, u32), u64> {
     let mut most = BTreeMap::new();
     for (_, write) in control {

@@ -1,13 +1,13 @@
-//! Entitled shakes: those that win if the node has stock, whatever else holds.
+//! Finds entitled shakes: those that must win if the node has packets.
 //!
-//! A shake is entitled if it was answered, and its user
-//! - is below the limit, by the record of what was issued to them;
-//! - let the interval pass since the last shake, and has no other under way;
-//! - holds no ticket that they have neither opened nor shown. A history shows the tickets before it.
+//! A shake is entitled if it was answered and its user
+//! - is below the limit, according to the recorded issues;
+//! - has waited out the interval since the last shake, and has no other shake in flight;
+//! - has opened or shown every earlier ticket. Sending a history shows the tickets that it covers.
 //!
-//! Invariant: the node has the benefit of the doubt: a shake that may not be entitled is not.
+//! Invariant: in doubt, a shake is not entitled.
 //!
-//! Limits: users who never let the interval pass.
+//! Limits: users who never wait out the interval are not checked.
 
 use std::collections::BTreeMap;
 
@@ -25,7 +25,7 @@ const LIMIT_REACHED: &str = "limit_reached";
 pub struct Limits {
     /// 0: any number.
     pub per_user: u32,
-    /// Least time between two shakes of one user.
+    /// Minimum time between two shakes of one user.
     pub interval_ms: u64,
 }
 

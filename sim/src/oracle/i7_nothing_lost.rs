@@ -1,13 +1,14 @@
-//! I7: acknowledged writes of the KV and acknowledged messages of the queue are there at the end.
+//! I7: acknowledged KV writes and acknowledged queue messages still exist at the end of the run.
 //!
 //! ```text
 //!   KV      of each key, the scan finds the last acknowledged write or a later one
 //!   queue   each acknowledged message is live, dead, or may have been acked
 //! ```
-//! Invariant: a refused write explains nothing.
 //!
-//! Limits: an acknowledged write below the last acknowledged one of its key leaves no trace in the
-//! scan; I8 sees it in reads. Purges and redriven dead letters are not followed.
+//! Invariant: a rejected write never explains the final state.
+//!
+//! Limits: the scan cannot see an acknowledged write that a later one overwrote; I8 sees it in reads. Purges
+//! and redriven dead letters are not tracked.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,16 +18,16 @@ use crate::history::Outcome;
 use crate::history::kv::{KvContents, KvEnd, KvHistory, KvOp, Pair, Write};
 use crate::history::queue::{QueueContents, QueueHistory, messages};
 
-/// Judges the contents at the end of a run, of those clients that the run had.
+/// Checks the final contents against the histories of the clients that the run had.
 pub fn check(kv: &Recorded<KvHistory, KvEnd>, queue: &Recorded<QueueHistory, QueueContents>) -> Verdict {
-    let mut findings = Findings::new("I7", "what was acknowledged is there");
+    let mut findings = Findings::new("I7", "acknowledged writes and messages survive");
     if let Some(end) = &kv.end {
         writes(&kv.history, &end.contents, &mut findings);
     }
     if let Some(contents) = &queue.end {
         enqueues(&queue.history, contents, &mut findings);
     }
-    findings.verdict(|checked| format!("{checked} acknowledged writes and messages are there"))
+    findings.verdict(|checked| format!("{checked} acknowledged writes and messages survived"))
 }
 
 fn writes(kv: &KvHistory, pairs: &KvContents, findings: &mut Findings) {
@@ -54,8 +55,8 @@ fn writes(kv: &KvHistory, pairs: &KvContents, findings: &mut Findings) {
         };
         findings.must(right, op.returned, || {
             let client = op.client;
-let found = found.map_or("is not there".to_owned(), is);
-            format!("{write:?} was acknowledged to client {client} at revision {revision}; at the end the key {found}")
+let found = found.map_or("is absent".to_owned(), is);
+            format!("`{write}` was acknowledged to client {client} at revision {revision}; at the end the key {found}")
         });
     }
 }
@@ -88,9 +89,9 @@ mod tests {
         let end = Some(KvEnd { contents, ..KvEnd::default() });
         let kv = Recorded { history: history(ops), end, ..Recorded::default() };
         let is = |(value, revision)| format!("is {value:?} of revision {revision}");
-        let is = found.map_or("is not there".to_owned(), is);
+        let is = found.map_or("is absent".to_owned(), is);
         let said = lost.map(|(write, revision)| {
-            format!("{write} was acknowledged to client 1 at revision {revision}; at the end the key {is}")
+            format!("`{write}` was acknowledged to client 1 at revision {revision}; at the end the key {is}")
         });
         expect(&check(&kv, &Recorded::default()), said.as_deref());
     }
@@ -110,15 +111,15 @@ mod tests {
     fn a_lost_write_is_seen_and_only_what_may_have_happened_excuses_it() {
         let x = put("x");
         let y = put("y");
-        let gone = Some((r#"Put("k", "x")"#, 5));
+        let gone = Some((r#"put k "x""#, 5));
         let refused = |call| (call, Outcome::Refused("no".to_owned()));
-        check_kv(vec![wrote(&x, 5), wrote(&y, 6)], Some(("x", 5)), Some((r#"Put("k", "y")"#, 6)));
+        check_kv(vec![wrote(&x, 5), wrote(&y, 6)], Some(("x", 5)), Some((r#"put k "y""#, 6)));
         check_kv(vec![wrote(&x, 5)], None, gone);
         check_kv(vec![wrote(&x, 5), refused(delete())], None, gone);
         check_kv(vec![wrote(&x, 5), refused(y)], Some(("y", 6)), gone);
         check_kv(vec![wrote(&x, 5)], Some(("x", 7)), gone);
         check_kv(vec![wrote(&delete(), 4), wrote(&x, 5)], None, gone);
-        check_kv(vec![wrote(&x, 5), wrote(&delete(), 6)], Some(("x", 5)), Some((r#"Delete("k")"#, 6)));
+        check_kv(vec![wrote(&x, 5), wrote(&delete(), 6)], Some(("x", 5)), Some(("delete k", 6)));
     }
 
     #[test]

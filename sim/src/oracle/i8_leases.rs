@@ -1,9 +1,10 @@
-//! I8: a lease holds for its time since the last acknowledged keep-alive; then it ends, with all its keys.
+//! I8: a lease lasts for its TTL after the last acknowledged keep-alive. Then it expires with all its keys.
 //!
-//! Invariant: time counts from the call of the keep-alive, the earliest moment from which the server counts.
-//! There is no margin: the servers' timers do not run faster than simulated time.
+//! Invariant: the TTL counts from the moment the keep-alive was sent, the earliest at which the server can
+//! start counting. No margin is needed, because the servers' timers do not run faster than simulated time.
 //!
-//! Limits: a lease that its holder revoked may end at any time.
+//! Limits: a lease that its holder revoked may end at any time. The keys of a lease are checked only if both
+//! puts were acknowledged.
 
 use super::{Findings, Verdict};
 use crate::history::Moment;
@@ -50,10 +51,11 @@ impl LeaseLife {
 }
 
 pub fn check(leases: &[LeaseLife]) -> Verdict {
-    let mut findings = Findings::new("I8", "a lease ends, with all its keys, and not too early");
+    let mut findings = Findings::new("I8", "a lease expires with all its keys, and never early");
     leases.iter().for_each(|life| one(life, &mut findings));
     let ended = leases.iter().filter(|life| life.looks.last().is_some_and(|look| look.there == 0)).count();
-    findings.verdict(|_| format!("{} leases, {ended} of them seen to end with all their keys", leases.len()))
+    findings
+        .verdict(|_| format!("{ended} of {} leases were seen to expire with all their keys", leases.len()))
 }
 
 fn one(life: &LeaseLife, findings: &mut Findings) {
@@ -62,7 +64,7 @@ fn one(life: &LeaseLife, findings: &mut Findings) {
     for at_ms in life.denials.iter().map(|denial| denial.answered_ms) {
         let holds_ms = life.holds_until(at_ms);
         findings.must(revoked || holds_ms <= at_ms, at(at_ms), || {
-            format!("lease {id} was said not to exist at {at_ms} ms; it held until {holds_ms} ms")
+            format!("lease {id} was reported missing at {at_ms} ms; it was valid until {holds_ms} ms")
         });
     }
     // Keys whose put was not acknowledged may be there or not.
@@ -73,16 +75,16 @@ fn one(life: &LeaseLife, findings: &mut Findings) {
         let at_ms = call.answered_ms;
         let holds_ms = life.holds_until(call.answered_ms);
         findings.must(*there == 0 || *there == keys, at(at_ms), || {
-            format!("{there} of the {keys} keys of lease {id} were there at {at_ms} ms")
+            format!("{there} of the {keys} keys of lease {id} existed at {at_ms} ms")
         });
         findings.must(*there > 0 || revoked || holds_ms <= at_ms, at(at_ms), || {
-            format!("the keys of lease {id} were gone at {at_ms} ms; it held until {holds_ms} ms")
+            format!("the keys of lease {id} were gone at {at_ms} ms; it was valid until {holds_ms} ms")
         });
     }
     if let Some(Look { call: Call { answered_ms, .. }, there }) = life.looks.last() {
         let held_ms = life.holds_until(u64::MAX);
         findings.must(*there == 0, at(*answered_ms), || {
-            format!("lease {id} held until {held_ms} ms and never ended: {there} of its keys are there at {answered_ms} ms")
+            format!("lease {id} should have expired at {held_ms} ms, but {there} of its keys still exist at {answered_ms} ms")
         });
     }
 }
@@ -111,14 +113,14 @@ mod tests {
     #[test]
     fn a_lease_ends_with_all_its_keys_and_not_too_early() {
         let denied = LeaseLife { denials: vec![call(2_000)], ..life(&[1_000], &[(3_500, 0)]) };
-        let gone = "the keys of lease 7 were gone at 2910 ms; it held until 3000 ms";
-        let stays = "lease 7 held until 2100 ms and never ended: 2 of its keys are there at 30010 ms";
+        let gone = "the keys of lease 7 were gone at 2910 ms; it was valid until 3000 ms";
+        let stays = "lease 7 should have expired at 2100 ms, but 2 of its keys still exist at 30010 ms";
         for (life, expected) in [
             (life(&[1_000], &[(2_900, 2), (2_990, 0)]), None),
             (LeaseLife { revoked: true, ..life(&[1_000], &[(1_100, 0)]) }, None),
             (life(&[1_000], &[(2_900, 0)]), Some(gone)),
-            (denied, Some("lease 7 was said not to exist at 2010 ms; it held until 3000 ms")),
-            (life(&[], &[(2_500, 1), (2_600, 0)]), Some("1 of the 2 keys of lease 7 were there at 2510 ms")),
+            (denied, Some("lease 7 was reported missing at 2010 ms; it was valid until 3000 ms")),
+            (life(&[], &[(2_500, 1), (2_600, 0)]), Some("1 of the 2 keys of lease 7 existed at 2510 ms")),
             (life(&[], &[(30_000, 2)]), Some(stays)),
         ] {
             expect(&check(&[life]), expected);

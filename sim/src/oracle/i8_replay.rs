@@ -1,19 +1,28 @@
-//! I8: the KV is linearizable: its operations have one order that agrees with all answers and real time.
+//! I8: the KV store is linearizable. Its operations have one order that agrees with all answers and with real
+//! time.
 //!
-//! The order is known (ADR 0037): every answer names a revision, and a watch from the first one reports
-//! every write, also those whose answer was lost. A change is explained by the one call that received its
-//! revision, or by one without an answer. With real time (no call receives a lower revision than any
-//! client had before it began) that is a linearization, and no search is needed.
+//! The oracle does not search for that order, which would not scale to long histories. Every answer names a
+//! revision, and a watch from revision 1 reports every write, even one whose answer was lost. The oracle
+//! replays these changes once and checks that
+//! - each change is the effect of one call: the one that returned its revision, or else an unanswered one;
+//! - each answer without a change, and the final scan, shows the keys as they were at its revision;
+//! - no call returns a lower revision than any client had seen before it began, and a write returns a higher
+//!   one.
 //!
-//! Invariant: a call explains one change; a refused one explains none.
+//! The changes are read at the end of the run, so that a watch that a fault breaks cannot affect the verdict.
 //!
-//! Limits: until the changes are read, at the end of the run, only real time is judged. Of two unanswered
-//! puts of one value the wrong one might be taken for the author.
+//! Invariant: a call explains at most one change, and a rejected call explains none.
+//!
+//! Limits: until the changes are read, only real-time order is checked. The history must not be compacted,
+//! and every answer must have a revision. Of two unanswered calls with the same effect, the oracle may pick
+//! the wrong one as the author; it tries conditional calls first.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Findings, Verdict};
-use crate::history::kv::{Change, Compare, KvCall, KvEnd, KvHistory, KvOp, KvReply, Pair, Write};
+use crate::history::kv::{
+    Change, Compare, KvCall, KvEnd, KvHistory, KvOp, KvReply, Pair, Write, joined, pair_or_absent,
+};
 
 /// Keys at one revision.
 type State<'a> = BTreeMap<&'a str, &'a Pair>;
@@ -30,21 +39,22 @@ struct Revision<'a> {
     readers: Vec<(&'a KvOp, &'a KvReply)>,
 }
 
-/// Judges a history; by real time alone while its end is not known.
+/// Checks a history. Without `end`, checks only real-time order.
 pub fn check(history: &KvHistory, end: Option<&KvEnd>) -> Verdict {
     let mut findings = Findings::new("I8", "the KV is linearizable");
     let calls = calls(history);
     for (op, floor) in &calls {
         let Some(KvReply { revision, wrote, .. }) = op.reply() else { continue };
         findings.must(floor < revision || !wrote && floor == revision, op.returned, || {
-            format!("{:?} was told revision {revision}, and {floor} had been told before it began", op.call)
+            format!("`{}` returned revision {revision}, but a client saw {floor} before it began", op.call)
         });
     }
     if let Some(end) = end {
         replay(&calls, end, &mut findings);
     }
     let changes = end.map_or(0, |end| end.changes.len());
-    findings.verdict(|_| format!("{} operations have the order of {changes} changes", calls.len()))
+    findings
+        .verdict(|_| format!("{} operations are consistent with the order of {changes} changes", calls.len()))
 }
 
 fn calls(history: &KvHistory) -> Vec<Call<'_>> {
@@ -67,7 +77,7 @@ fn calls(history: &KvHistory) -> Vec<Call<'_>> {
 fn replay(calls: &[Call<'_>], end: &KvEnd, findings: &mut Findings) {
     let told = calls.iter().filter_map(|(op, _)| Some(op.reply()?.revision)).max().unwrap_or(0);
     findings.must(told <= end.revision, None, || {
-        format!("the scan at the end was told revision {}, and {told} had been told before", end.revision)
+        format!("the final scan returned revision {}, but a client had already seen {told}", end.revision)
     });
     let (revisions, mut unanswered) = by_revision(calls, end);
     let mut state = State::new();
@@ -77,13 +87,12 @@ fn replay(calls: &[Call<'_>], end: &KvEnd, findings: &mut Findings) {
         let happened: Effect = now.changes.iter().map(new).collect();
         for KvOp { call, returned, .. } in &now.writers {
             findings.must(now.writers.len() == 1, *returned, || {
-                format!("{} writes were told revision {revision}, {call:?} among them", now.writers.len())
+                format!("{} writes returned revision {revision}, `{call}` among them", now.writers.len())
             });
             findings.must(effect(&state, call).as_ref() == Some(&happened), *returned, || {
                 let were = describe(&state, call);
-                format!(
-                    "{call:?} was told revision {revision}, which changed {happened:?}; the keys were {were}"
-                )
+                let changed = describe_effect(&happened);
+                format!("`{call}` returned revision {revision}, which changed {changed}; before it, {were}")
             });
         }
         if now.writers.is_empty() && !happened.is_empty() {
@@ -91,7 +100,8 @@ fn replay(calls: &[Call<'_>], end: &KvEnd, findings: &mut Findings) {
                 floor < revision && effect(&state, &op.call).as_ref() == Some(&happened)
             });
             findings.must(author.is_some(), None, || {
-                format!("revision {revision} changed {happened:?}, and no call can have asked for that")
+                let changed = describe_effect(&happened);
+                format!("revision {revision} changed {changed}, but no call can have asked for that")
             });
             if let Some(at) = author {
                 unanswered.remove(at);
@@ -103,7 +113,7 @@ fn replay(calls: &[Call<'_>], end: &KvEnd, findings: &mut Findings) {
         for (op, reply) in &now.readers {
             let call = &op.call;
             findings.must(agrees(&state, call, reply), op.returned, || {
-                format!("{call:?} was answered with {reply:?}; the keys were {}", describe(&state, call))
+                format!("`{call}` was answered with {reply}, but {}", describe(&state, call))
             });
         }
         if *revision == end.revision {
@@ -162,7 +172,7 @@ fn apply<'a>(change: &'a Change, state: &mut State<'a>, findings: &mut Findings)
         }
     };
     let right = right && pair.as_ref().is_none_or(|pair| pair.mod_revision == *revision);
-    findings.must(right, None, || format!("key {key} became {pair:?} at revision {revision}, after {old:?}"));
+    findings.must(right, None, || format!("key {change}, which cannot follow {}", pair_or_absent(old)));
 }
 
 /// Returns true if an answer without changes matches the keys.
@@ -187,7 +197,8 @@ fn scanned(state: &State<'_>, end: &KvEnd, findings: &mut Findings) {
         let found = end.contents.get(key);
         let left = state.get(key).copied();
         findings.must(found == left, None, || {
-            format!("at the end key {key} is {found:?}; the changes up to then made it {left:?}")
+            let found = pair_or_absent(found);
+            format!("at the end key {key} is {found}, but its changes make it {}", pair_or_absent(left))
         });
     }
 }
@@ -199,7 +210,14 @@ fn describe(state: &State<'_>, call: &KvCall) -> String {
         KvCall::Range { keys } => keys.iter().map(String::as_str).collect(),
         KvCall::Txn { compares, .. } => compares.iter().map(Compare::key).collect(),
     };
-    format!("{:?}", keys.iter().map(|key| (*key, state.get(*key))).collect::<Vec<_>>())
+    joined(keys.iter().map(|key| format!("{key} was {}", pair_or_absent(state.get(*key).copied()))))
+}
+
+fn describe_effect(effect: &Effect) -> String {
+    joined(effect.iter().map(|(key, value)| match value {
+        Some(value) => format!("{key} to {value:?}"),
+        None => format!("{key} to absent"),
+    }))
 }
 
 #[cfg(test)]

@@ -3,11 +3,14 @@
 //! ```text
 //!   cut off  |------------------------------|  healed   |---- within ----| served again
 //!                 asked and answered in here: a violation
-//!   trouble  |--- of any kind, anywhere ---|            |---- within ----| asked, and never answered: a violation
+//!   trouble  |--- of any kind, anywhere ---|            |---- within ----| never answered: a violation
 //! ```
-//! Invariant: only calls within the cut are judged: the quorum of another may have answered outside of it.
 //!
-//! Limits: a zone without requests. Leases of messages and shakes need no quorum and may go on.
+//! Invariant: only calls that begin and end within the cut are checked, because any other call may have
+//! reached a quorum outside it.
+//!
+//! Limits: a zone that gets no requests is not checked. Message leases and shakes need no quorum and may
+//! continue.
 
 use world::ZoneId;
 
@@ -38,8 +41,8 @@ pub struct Outages {
     pub troubles: Vec<Trouble>,
 }
 
-/// Judges calls of clients that ask a single node. Of the requests from `rejoin_ms` after a cut to the
-/// next one a healed zone must answer at least one; those in troubled times do not count against it.
+/// Checks the calls of clients that use a single node. Between `rejoin_ms` after a cut and the next cut, the
+/// zone must answer at least one request. Unanswered requests during other faults do not count.
 pub fn check(outages: &Outages, history: &KvHistory, rejoin_ms: u64) -> Verdict {
     let mut findings = Findings::new("I9", "an isolated zone acknowledges nothing, and rejoins");
     let mut silent = 0;
@@ -64,7 +67,7 @@ pub fn check(outages: &Outages, history: &KvHistory, rejoin_ms: u64) -> Verdict 
                     let at_ms = ended.at_ms;
                     let from_ms = from.at_ms;
                     let what = format!(
-                        "{node} answered {call:?} at {at_ms} ms, though zone {zone} was cut off from {from_ms} ms on"
+                        "{node} answered `{call}` at {at_ms} ms, though zone {zone} was cut off from {from_ms} ms on"
                     );
                     findings.violation(Some(ended), what);
                 }
@@ -82,13 +85,13 @@ pub fn check(outages: &Outages, history: &KvHistory, rejoin_ms: u64) -> Verdict 
         }
         if to.is_some() {
             findings.must(served > 0 || denied == 0, *to, || {
-                format!("zone {zone} was healed at {} ms and answered none of {denied} requests from {rejoin_ms} ms later on", healed.at_ms)
+                format!("zone {zone} was reconnected at {} ms and answered none of {denied} requests sent {rejoin_ms} ms or more later", healed.at_ms)
             });
         }
     }
     let islands = outages.isolations.len();
     findings.verdict(|_| {
-        format!("{islands} times a zone was cut off; {silent} requests to it were not acknowledged")
+        format!("zones were cut off {islands} times and acknowledged none of {silent} requests meanwhile")
     })
 }
 
@@ -103,7 +106,7 @@ mod tests {
         Moment { number, at_ms: number * 100 }
     }
 
-    /// Judges calls of a node from one moment to another. Zone b is cut off from moment 10 to 20;
+    /// Checks calls of a node from one moment to another. Zone b is cut off from moment 10 to 20;
     /// something else is wrong from 50 to 52.
     fn check_all(answered: &[(&str, u64, u64)], unanswered: &[(&str, u64, u64)], expected: Option<&str>) {
         let op = |(name, asked, ended): &(&str, u64, u64), outcome| KvOp {
@@ -128,13 +131,14 @@ mod tests {
     fn an_island_is_silent_for_requests_that_begin_and_end_within_the_cut() {
         check_all(&[("b1", 2, 5), ("a1", 12, 13), ("b1", 31, 32)], &[("b1", 12, 15), ("b1", 21, 22)], None);
         check_all(&[("b1", 8, 11), ("b1", 19, 23)], &[], None);
-        let said = r#"b1 answered Get { key: "k" } at 1500 ms, though zone b was cut off from 1000 ms on"#;
+        let said = "b1 answered `get k` at 1500 ms, though zone b was cut off from 1000 ms on";
         check_all(&[("b1", 12, 15)], &[], Some(said));
     }
 
     #[test]
     fn a_zone_comes_back_unless_something_else_is_wrong_or_it_is_not_asked() {
-        let said = "zone b was healed at 2000 ms and answered none of 1 requests from 1000 ms later on";
+        let said =
+            "zone b was reconnected at 2000 ms and answered none of 1 requests sent 1000 ms or more later";
         check_all(&[], &[("b1", 31, 35)], Some(said));
         // Trouble before, during, or too shortly before the request.
         check_all(&[], &[("b1", 49, 50), ("b1", 51, 52), ("b1", 61, 62)], None);

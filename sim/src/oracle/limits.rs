@@ -1,6 +1,6 @@
 //! LIMIT: no user is credited more packets than the event allows.
 //!
-//! Limits: limits for each sponsor are not counted here; reconcile does.
+//! Limits: per-sponsor limits are checked by reconcile, not here.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use ticket::id::UserId;
 
 use super::{Findings, Verdict};
 
-/// Judges the credits; `most` is the limit of one user, and 0 means any number.
+/// Checks the credits; `most` is the limit of one user, and 0 means any number.
 pub fn check(books: &Books, most: u32) -> Verdict {
     let mut findings = Findings::new("LIMIT", "no user is credited more than the rules allow");
     let mut counts: BTreeMap<UserId, u32> = BTreeMap::new();
@@ -24,7 +24,9 @@ pub fn check(books: &Books, most: u32) -> Verdict {
     }
     let users = counts.len();
     let highest = counts.values().max().copied().unwrap_or(0);
-    findings.verdict(|_| format!("{users} users were credited, none more than {highest} of {most} packets"))
+    findings.verdict(|_| {
+        format!("{users} users were credited, at most {highest} packets each; the limit is {most}")
+    })
 }
 
 #[cfg(test)]

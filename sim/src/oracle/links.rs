@@ -1,12 +1,14 @@
-//! LINK: on a long link each request has one reply, and what the node says by itself is true and in time.
+//! LINK: on a long link, each request gets one reply, and the node's notifications are true and timely.
 //!
-//! - A reply answers a request that is under way, and is of its kind. A calm node leaves none without one.
-//! - When a calm node answers a heartbeat, it has told the rules in force, and whether a slot runs. Replies arrive in
-//!   order, so this holds however slow the app's network is.
-//! - Money of which it tells is credited to that user.
-//! - A list of one page has as many packets as the user was told to have opened, and offers none of them to be opened.
+//! - A reply matches a pending request and its kind. A calm node leaves no request unanswered.
+//! - Before a calm node answers a heartbeat, it has reported the current rules and whether a slot is running.
+//!   Messages arrive in order, so this holds however slow the app's network is.
+//! - Every credit that the node reports is in the ledger for that user.
+//! - A one-page list has at least as many packets as the user has acknowledged opens, and offers none of
+//!   those for opening.
 //!
-//! Limits: money of which it does not tell; when a silent link ends.
+//! Limits: credits that the node does not report, and the time at which a silent link closes, are not
+//! checked.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,13 +27,13 @@ use crate::evidence::Evidence;
 use crate::history::Moment;
 use crate::history::access::{AccessCall, AccessReply, LinkHistory};
 
-/// Time from a change at a node until it has told all links.
+/// Time within which a node reports a change on all its links.
 const TOLD_WITHIN_MS: u64 = 300;
 /// Time within which a node answers what it has read, if only that the outcome is unknown.
 const ANSWERED_WITHIN_MS: u64 = 5_500;
 
 pub fn check(run: &Evidence, rows: &BTreeMap<PacketId, Row>) -> Verdict {
-    let mut findings = Findings::new("LINK", "long links answer every request, and tell what changes");
+    let mut findings = Findings::new("LINK", "long links answer every request and report changes");
     let course = Course::of(run);
     let slots = run.conditions.slots();
     let mut states = 0;
@@ -51,7 +53,7 @@ pub fn check(run: &Evidence, rows: &BTreeMap<PacketId, Row>) -> Verdict {
                     let row = packet_id.parse().ok().and_then(|packet: PacketId| rows.get(&packet));
                     let booked = row.map(|row| (row.user, row.amount.get(), row.state));
                     (booked != Some((*user, *amount_fen, RowState::Credited)))
-                        .then_some("told of money that is not the user's")
+                        .then_some("reported a credit that the ledger does not show for this user")
                 }
                 (Some(_), _) if !answered.insert(*id) => Some("answered a request twice"),
                 (Some((asked, Call::Ping(_))), Some(Body::Pong(_))) => {
@@ -59,7 +61,7 @@ pub fn check(run: &Evidence, rows: &BTreeMap<PacketId, Row>) -> Verdict {
                     let Some(rules) = course.rules(*node, from_ms, at.at_ms) else { continue };
                     if (told.degrade, told.user_interval_ms) != (rules.degrade as u32, rules.user_interval_ms)
                     {
-                        Some("has not told the rules in force")
+                        Some("had not reported the current rules")
                     } else {
                         wrong_slot(told, &slots, from_ms, at.at_ms)
                             .or_else(|| forgotten(link, &answered, *asked))
@@ -69,13 +71,14 @@ pub fn check(run: &Evidence, rows: &BTreeMap<PacketId, Row>) -> Verdict {
                     wrong_list(list, &opened_before(run, *user, *asked))
                 }
                 (Some((_, Call::Open(_))), Some(Body::Opened(_))) | (Some(_), Some(Body::Error(_))) => None,
-                _ => Some("sent a reply that fits no request"),
+                _ => Some("sent a reply that matches no request"),
             };
             findings.must(wrong.is_none(), Some(*at), || format!("{node} {}", wrong.unwrap_or_default()));
         }
     }
-    findings
-        .verdict(|checked| format!("{checked} replies, {states} changes and {credits} credits among them"))
+    findings.verdict(|checked| {
+        format!("checked {checked} messages, including {states} state changes and {credits} credits")
+    })
 }
 
 fn request(link: &LinkHistory, id: u64) -> Option<&(Moment, Call)> {
@@ -99,7 +102,7 @@ fn wrong_list(list: &PacketList, opened: &BTreeSet<Sealed>) -> Option<&'static s
     (!list.more && list.packets.len() < opened.len()).then_some("left an opened packet out of a list")
 }
 
-/// Compares what was told with the slots of the record that stood all this time, if the event was open.
+/// Compares the reported state with the slots of the event's record, if it was open and unchanged.
 fn wrong_slot(told: State, slots: &[Running], from_ms: u64, to_ms: u64) -> Option<&'static str> {
     let from_ms = from_ms.saturating_sub(TIME_ERROR_MAX_MS);
     let to_ms = to_ms + TIME_ERROR_MAX_MS;
@@ -110,7 +113,7 @@ fn wrong_slot(told: State, slots: &[Running], from_ms: u64, to_ms: u64) -> Optio
         true => windows.all(|window| to_ms < window.start_ms || window.end_ms < from_ms),
         false => windows.any(|window| window.start_ms < from_ms && to_ms < window.end_ms),
     };
-    is_wrong.then_some("has not told whether a slot runs")
+    is_wrong.then_some("had not reported whether a slot is running")
 }
 
 /// Finds a request without a reply that the node read long before `now`: it had answered a later one by then.
@@ -143,11 +146,11 @@ mod tests {
         let pong = |id| (id, Body::Pong(Pong::default()));
         for (between, expected) in [
             (vec![opened(), money(5), told()], None),
-            (vec![opened(), money(6), told()], Some("told of money")),
-            (vec![opened()], Some("has not told the rules")),
+            (vec![opened(), money(6), told()], Some("reported a credit")),
+            (vec![opened()], Some("had not reported the current rules")),
             (vec![told()], Some("without a reply")),
             (vec![opened(), opened(), told()], Some("twice")),
-            (vec![pong(1), told()], Some("fits no request")),
+            (vec![pong(1), told()], Some("matches no request")),
         ] {
             let mut sent = vec![(at(1_000), Call::Open(Open::default()))];
             sent.extend([1_000, 9_000].map(|at_ms| (at(at_ms), Call::Ping(Ping {}))));

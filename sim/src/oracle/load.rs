@@ -1,10 +1,10 @@
-//! LOAD: a node whose users want more than it can serve keeps its line short, and gives up shakes before opens.
+//! LOAD: an overloaded node keeps its queue short, and sheds shakes before opens.
 //!
-//! - No line of 100 ms stands for longer than three seconds.
-//! - It refuses no open for load.
+//! - Waits of 100 ms or more last no longer than three seconds' worth of requests.
+//! - The node rejects no open because of load.
 //!
-//! Limits: shorter lines, since other faults let whole crowds arrive at once; how much is served (the
-//! drill `surge` counts that); that refusals end with the surge (RULES and I14 see it).
+//! Limits: shorter spells of waiting are allowed, because other faults make whole crowds arrive at once. The
+//! test of the drill `surge` checks throughput. RULES and I14 check that rejections stop after the surge.
 
 use super::{Findings, Verdict};
 use crate::evidence::{Evidence, Surge};
@@ -14,12 +14,12 @@ use crate::host::access_recorder::SHED;
 
 const ONSET_MS: u64 = 3_000;
 const WAIT_MS_MAX: u64 = 100;
-/// Requests in a row that may wait longer: those of three seconds. A node bears such a line for half of that before it
-/// refuses shakes (ADR 0072).
+/// Maximum number of consecutive requests that may wait longer: three seconds' worth. A node tolerates such a
+/// queue for half that time before it sheds shakes (docs/design/edge.md).
 const LATE_MAX: usize = 6_000;
 
 pub fn check(run: &Evidence) -> Verdict {
-    let mut findings = Findings::new("LOAD", "a crowded node keeps its line short, and serves opens first");
+    let mut findings = Findings::new("LOAD", "an overloaded node keeps its queue short and serves opens");
     let mut opens = 0;
     let mut waits_ms = Vec::new();
     for Surge { node, time_ms, turns } in &run.surges {
@@ -36,8 +36,7 @@ pub fn check(run: &Evidence) -> Verdict {
             .filter(|op| op.asked == Some(*node) && time_ms.contains(&op.invoked.at_ms));
         for open in ops.filter(|op| matches!(op.call, AccessCall::Open { .. })) {
             let was_shed = matches!(&open.outcome, Outcome::Refused(why) if why == SHED);
-            findings
-                .must(!was_shed, open.returned, || format!("{node} refused an open for a crowd that shakes"));
+            findings.must(!was_shed, open.returned, || format!("{node} rejected an open because of load"));
             opens += 1;
         }
     }
@@ -45,7 +44,7 @@ pub fn check(run: &Evidence) -> Verdict {
     let count = waits_ms.len();
     let p99_ms = waits_ms.get(waits_ms.len() * 99 / 100).unwrap_or(&0);
     findings.verdict(|_| {
-        format!("{opens} opens; after the onset 99 % of {count} requests waited {p99_ms} ms at most")
+        format!("none of {opens} opens was shed; after {ONSET_MS} ms of surge, the p99 wait of {count} requests was {p99_ms} ms")
     })
 }
 

@@ -1,6 +1,7 @@
-//! The queue's three oracles, from the histories of producers and consumers and the contents at the end.
+//! The queue's three oracles. They check the histories of producers and consumers, and the final contents.
 //!
-//! QD: every acknowledged message is delivered and settled once, in the order of its key.
+//! QD: every acknowledged message is delivered and settled once, in order within its key.
+//!
 //! ```text
 //!   delivered   as it was enqueued, not before that, and not after it was acked
 //!   dedup       one id is accepted once
@@ -8,16 +9,17 @@
 //!   in order    of one key, a message is delivered only when those accepted before it are settled
 //!   bounded     a message is not delivered after as many failures as make a dead letter
 //! ```
-//! QL: a cap admits no more messages than it allows, and refuses none before that. All messages of one key
-//! name the same cap, or none.
 //!
-//! QC: the queue's own counts conserve, and agree with the answers to producers.
+//! QL: a cap admits no more messages than it allows, and rejects none before it is reached. All messages of
+//! one key have the same cap, or none.
 //!
-//! Invariant: the order of two messages is judged only where one enqueue was over before the other began. A
-//! repetition is no further message; an enqueue of unknown outcome may have been accepted.
+//! QC: the queue's own counts add up, and agree with the answers to producers.
 //!
-//! Limits: two leases of one message at the same time are allowed (a new leader redelivers the old
-//! one's messages); redriven messages are not followed.
+//! Invariant: two messages are ordered only if one enqueue finished before the other began. A retry is not a
+//! new message, and an enqueue with an unknown outcome may have been accepted.
+//!
+//! Limits: two concurrent leases of one message are allowed, because a new leader redelivers the old leader's
+//! messages. Redriven messages are not tracked.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -29,8 +31,8 @@ use crate::history::queue::{
 };
 use crate::history::{Moment, Outcome};
 
-/// Judges QD, once consumers should have left nothing. A message becomes a dead letter after
-/// `attempts_max` failures.
+/// Checks QD after the consumers have drained the queue. A message becomes a dead letter after `attempts_max`
+/// failures.
 pub fn check(history: &QueueHistory, contents: &QueueContents, attempts_max: u32) -> Verdict {
     let mut findings = Findings::new("QD", "messages are delivered, settled once, and in order");
     let (messages, strangers) = messages(history);
@@ -46,7 +48,7 @@ pub fn check(history: &QueueHistory, contents: &QueueContents, attempts_max: u32
     }
     in_order(&messages, contents, &mut findings);
     findings.must(contents.live.is_empty(), None, || {
-        format!("{} messages were never settled, {} is one of them", contents.live.len(), contents.live[0])
+        format!("{} messages were never settled, including {}", contents.live.len(), contents.live[0])
     });
     let enqueued = messages.values().filter(|message| !message.enqueues.is_empty()).count();
     let deliveries: usize = messages.values().map(|message| message.leases.len()).sum();
@@ -110,7 +112,7 @@ fn settled_once_and_fenced(id: &str, Message { leases, acks, .. }: &Message<'_>,
             let client = ack.client;
 let holder = later.map_or(0, |other| other.lease.client);
             format!(
-                "client {client} acked message {id} after its lease was over and client {holder} held the message"
+                "client {client} acked message {id} after its lease had expired and client {holder} held the message"
             )
         });
     }
@@ -139,7 +141,7 @@ fn in_order(messages: &BTreeMap<&str, Message<'_>>, contents: &QueueContents, fi
                 let open = before.iter().find(|(.., message)| is_open(message)).map_or("", |(_, id, _)| *id);
                 findings.must(open.is_empty(), held.lease.returned, || {
                     format!(
-                        "message {late_id} of key {key} was delivered before {open}, which came before it"
+                        "message {late_id} of key {key} was delivered before {open}, which was enqueued first"
                     )
                 });
             }
@@ -151,9 +153,9 @@ fn settled(op: &QueueOp) -> bool {
     op.reply() == Some(&QueueReply::Settled)
 }
 
-/// Judges QL.
+/// Checks QL.
 pub fn caps(history: &QueueHistory) -> Verdict {
-    let mut findings = Findings::new("QL", "caps hold, and refuse nothing before they are reached");
+    let mut findings = Findings::new("QL", "caps are never exceeded and reject nothing early");
     let mut by_key: BTreeMap<&str, Vec<(&str, u32, &QueueOp)>> = BTreeMap::new();
     for op in history.ops() {
         if let QueueCall::Enqueue { key, dedup_id, cap: Some(cap), .. } = &op.call {
@@ -178,27 +180,29 @@ pub fn caps(history: &QueueHistory) -> Verdict {
             }
             refused += 1;
             findings.must(!sure.contains(id), op.returned, || {
-                format!("message {id} was accepted, and refused because of its cap")
+                format!("message {id} was accepted, but also rejected because of its cap")
             });
             let before = ids(&|other| other.may_have_happened() && !op.precedes(other));
             findings.must(most <= before.len(), op.returned, || {
-                format!("message {id} was refused although at most {} of {most} were accepted", before.len())
+                format!("message {id} was rejected although at most {} of {most} were accepted", before.len())
             });
         }
     }
-    findings.verdict(|_| format!("{accepted} messages accepted under caps, {refused} enqueues refused"))
+    findings.verdict(|_| {
+        format!("{accepted} messages were accepted under caps and {refused} enqueues were rejected")
+    })
 }
 
-/// Judges QC: ready + in flight + delayed + dead + acked = accepted; accepted and acked never fall.
+/// Checks QC: ready + in flight + delayed + dead + acked = accepted; accepted and acked never fall.
 pub fn counts(readings: &[(Moment, Stats)], history: &QueueHistory, contents: &QueueContents) -> Verdict {
-    let mut findings = Findings::new("QC", "the queue's counts conserve");
+    let mut findings = Findings::new("QC", "the queue's counts add up");
     let mut before = Stats::default();
     for (at, now) in readings {
         let Stats { ready, in_flight, delayed, dead, acked, accepted, .. } = *now;
         let parts = ready + in_flight + delayed + dead + acked;
         findings.must(parts == accepted, Some(*at), || {
             format!(
-                "{ready} ready + {in_flight} in flight + {delayed} delayed + {dead} dead + {acked} acked = {parts}, and {accepted} were accepted"
+                "{ready} ready + {in_flight} in flight + {delayed} delayed + {dead} dead + {acked} acked = {parts}, but {accepted} were accepted"
             )
         });
         for (name, was, is) in [("accepted", before.accepted, accepted), ("acked", before.acked, acked)] {
@@ -214,13 +218,16 @@ pub fn counts(readings: &[(Moment, Stats)], history: &QueueHistory, contents: &Q
         let most = possible as u64;
         let accepted = last.accepted;
         findings.must((least..=most).contains(&accepted), Some(*at), || {
-            format!("{accepted} messages accepted at the end; producers sent {most} and were told of {least}")
+            format!("{accepted} messages accepted at the end; producers sent {most} and got acknowledgements for {least}")
         });
         let live = contents.live.len() as u64;
         let dead = contents.dead.len() as u64;
         let counted = last.ready + last.in_flight + last.delayed;
         findings.must(counted == live && last.dead == dead, Some(*at), || {
-            format!("{counted} live and {} dead messages counted, {live} and {dead} found", last.dead)
+            format!(
+                "{counted} live and {} dead messages were counted, but the scan found {live} and {dead}",
+                last.dead
+            )
         });
     }
     let moments = readings.len();

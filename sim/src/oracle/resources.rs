@@ -1,7 +1,7 @@
-//! RES: what users download is what operators have published.
+//! RES: users download exactly what operators published.
 //!
-//! Limits: who gets which version and when (`ticket::resources`), and what nobody downloads. Whether pages come only to
-//! apps that have their files is judged with the rules.
+//! Limits: who gets which version and when (`ticket::resources`), and files that nobody downloads, are not
+//! checked. RULES checks that a page goes only to apps that have its files.
 
 use std::collections::BTreeMap;
 
@@ -9,16 +9,20 @@ use hongbao::demo::crowd::Download;
 use ticket::digest::Digest;
 
 use super::{Findings, Verdict};
+use crate::schedule::list;
 
 pub fn check(published: &BTreeMap<u32, BTreeMap<String, Digest>>, downloads: &[Download]) -> Verdict {
     let mut findings = Findings::new("RES", "users download what operators have published");
     for (version, files) in downloads {
         findings.must(published.get(version) == Some(files), None, || {
-            format!("users have {files:?} as version {version}")
+            let files: Vec<String> =
+                files.iter().map(|(name, digest)| format!("{name} ({digest})")).collect();
+            format!("users downloaded {} as version {version}, which is not what was published", list(&files))
         });
     }
-    findings
-        .verdict(|checked| format!("{checked} downloads of {} versions are as published", published.len()))
+    findings.verdict(|checked| {
+        format!("{checked} downloads of {} versions match what was published", published.len())
+    })
 }
 
 #[cfg(test)]

@@ -1,20 +1,22 @@
-//! RULES: calm nodes do what the event's rules say, and only for as long as they say it.
+//! RULES: calm nodes follow the event's rules, and only while those rules apply.
 //!
 //! ```text
 //!   record of the event    | written                              | the next one
 //!   degrade L4, for a time |=======================|
 //!   judged                              |-- as L4 --|      |- L0 -|
 //! ```
-//! While one record stands, and none of its changes falls due,
-//! - a node issues at most its quota, and a burst of a tenth of a second;
-//! - shakes that win nothing get a page, unless pages are off, and no user is served within the interval;
-//! - no page is shown that users have seen as often as the rules allow, or whose files the app does not have;
-//! - no open is acknowledged to a user who has as many packets as a lowered limit allows;
-//! - shakes are refused for load only from L3 on, and at L4 all of them are.
 //!
-//! An open is never refused for load: simulated users open fewer packets than every node admits.
+//! While the event's record is unchanged and none of its timed changes falls due,
+//! - a node issues at most its quota, plus a burst of a tenth of a second;
+//! - a losing shake gets a page unless pages are off, and no user is served twice within the interval;
+//! - no page is shown beyond its exposure limit, or to an app that lacks its files;
+//! - no open is acknowledged to a user who has reached a lowered limit;
+//! - shakes are shed only from level L3 on, and at L4 all of them are.
 //!
-//! Limits: the pace (I5 and I14 see it), which users L3 leaves out, and crowded nodes (LOAD).
+//! An open is never shed, because simulated users open fewer packets than every node admits.
+//!
+//! Limits: the pace (see I5 and I14), the choice of users at L3, and overloaded nodes (see LOAD) are not
+//! checked.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -33,8 +35,8 @@ use crate::host::access_recorder::SHED;
 
 /// Time for which a node must have been calm.
 const CALM_FOR_MS: u64 = 3_000;
-/// Time after which every calm node serves by new rules. Mostly it is a second; a node reads none while it waits for a
-/// claim whose connection has died, until keepalive finds out.
+/// Time within which every calm node applies new rules. It is usually a second, but a node reads no rules
+/// while it waits for a claim on a dead connection, until keepalive detects that.
 const IN_FORCE_MS: u64 = 2_500;
 /// Largest error of event time on a calm node.
 pub(super) const TIME_ERROR_MAX_MS: u64 = 1_000;
@@ -46,7 +48,7 @@ const RETURNED_MS: u64 = 2_500;
 /// Difference between a node's uptime and recorded moments.
 const STEP_MS: u64 = 2;
 
-/// Course of the event's rules, as calm nodes must know it.
+/// History of the event's rules, as calm nodes must know it.
 pub(super) struct Course<'a> {
     nodes: Vec<NodeId>,
     /// Calm but for changes of the event.
@@ -80,8 +82,8 @@ impl Course<'_> {
         is_one.then(|| timeline.at(first).degraded())
     }
 
-    /// Returns the most exposures of a page that any node may have allowed from one moment to the other; `None` if a
-    /// rule may have left them to the plan.
+    /// Returns the highest exposure limit of a page that any node may have applied in the interval, or `None`
+    /// if the plan's limit may have applied.
     fn exposures(&self, page: &str, from_ms: u64, to_ms: u64) -> Option<u32> {
         let replaced = self.records.iter().skip(1).map(|(written, _)| written.end).chain([u64::MAX]);
         let stood = self
@@ -101,7 +103,7 @@ impl Course<'_> {
 }
 
 pub fn check(run: &Evidence) -> Verdict {
-    let mut findings = Findings::new("RULES", "nodes do what the event's rules say, for as long as they say");
+    let mut findings = Findings::new("RULES", "nodes follow the event's rules while they apply");
     let course = Course::of(run);
     let mut degraded = 0;
     // The last shake of each user at each node that brought a page or nothing.
@@ -110,7 +112,7 @@ pub fn check(run: &Evidence) -> Verdict {
         let (Some(node), Some(returned)) = (op.asked, op.returned) else { continue };
         let was_shed = matches!(&op.outcome, Outcome::Refused(why) if why == SHED);
         let AccessCall::Shake { user, .. } = op.call else {
-            findings.must(!was_shed, Some(returned), || format!("{node} refused an open for load"));
+            findings.must(!was_shed, Some(returned), || format!("{node} rejected an open because of load"));
             continue;
         };
         let won_nothing = matches!(op.reply(), Some(AccessReply::Page(_) | AccessReply::Nothing));
@@ -126,31 +128,33 @@ pub fn check(run: &Evidence) -> Verdict {
             wrong(op, was_shed, &rules).or_else(|| lacks_files(op, &run.published))
         };
         findings.must(wrong.is_none(), Some(returned), || {
-            format!("{node} {}, at level {:?}", wrong.unwrap_or_default(), rules.degrade)
+            format!("{node} {}, at level L{}", wrong.unwrap_or_default(), rules.degrade as u32)
         });
     }
     judge_pages(run.visits.ops(), &course, &mut findings);
     judge_limits(run.visits.ops(), &course, &mut findings);
     judge_issues(&run.issues, &course, &mut findings);
-    findings.verdict(|checked| format!("{checked} calls and packets, {degraded} shakes at degraded nodes"))
+    findings.verdict(|checked| {
+        format!("checked {checked} calls and packets, including {degraded} shakes at degraded nodes")
+    })
 }
 
 /// Returns what these rules do not allow in the answer to a shake.
 fn wrong(op: &AccessOp, was_shed: bool, rules: &Rules) -> Option<&'static str> {
     let pages = rules.switches.pages;
     match op.reply() {
-        None if was_shed && rules.degrade < Degrade::L3 => Some("refused a shake for load"),
+        None if was_shed && rules.degrade < Degrade::L3 => Some("rejected a shake because of load"),
         // A node that has just started may not know the event.
         Some(AccessReply::Later) => None,
         Some(_) if rules.degrade == Degrade::L4 => Some("served a shake"),
-        Some(AccessReply::Page(_)) if !pages => Some("showed a page although they are off"),
+        Some(AccessReply::Page(_)) if !pages => Some("showed a page although pages are off"),
         Some(AccessReply::Nothing) if pages => Some("showed no page"),
         _ => None,
     }
 }
 
-/// Finds a page whose files the app does not have. The first version with files of each page was published before the
-/// event began.
+/// Finds a page whose files the app does not have. The first version with each page's files was published
+/// before the event began.
 fn lacks_files(op: &AccessOp, published: &BTreeMap<u32, BTreeMap<String, Digest>>) -> Option<&'static str> {
     let (AccessCall::Shake { resources, .. }, Some(AccessReply::Page(page))) = (&op.call, op.reply()) else {
         return None;
@@ -173,13 +177,13 @@ fn judge_pages(ops: &[AccessOp], course: &Course<'_>, findings: &mut Findings) {
             let before = shown.iter().filter(|(other, _, seen)| other == page && seen.number < asked.number);
             let before = before.count();
             findings.must(before < most as usize, Some(*returned), || {
-                format!("{page} was shown after {before} exposures, and the rules allow {most}")
+                format!("{page} was shown after {before} exposures, but the rules allow {most}")
             });
         }
     }
 }
 
-/// Judges the first open of each ticket. A repetition may be answered for an open from before the rule.
+/// Checks the first open of each ticket. A repetition may be answered for an open from before the rule.
 fn judge_limits(ops: &[AccessOp], course: &Course<'_>, findings: &mut Findings) {
     let mut opens_by_user: BTreeMap<u64, Vec<(&String, &AccessOp)>> = BTreeMap::new();
     for op in ops {
@@ -210,7 +214,7 @@ fn judge_issues(issues: &[Issue], course: &Course<'_>, findings: &mut Findings) 
         let to_ms = first.at_ms + QUOTA_OVER_MS;
         let Some(rules) = course.rules(*node, first.at_ms, to_ms) else { continue };
         findings.must(rules.switches.packets, Some(*first), || {
-            format!("{node} issued a packet although they are off")
+            format!("{node} issued a packet although packets are off")
         });
         let quota = u64::from(rules.quota_of(*node));
         let own = issues[at..].iter().filter(|issue| issue.node == *node);
@@ -250,9 +254,13 @@ pub(super) mod tests {
         run
     }
 
-    /// Judges calls of one user at the node: the time of each, and its outcome.
-    fn check_calls(rule: (&str, &str), calls: &[(u64, Outcome<AccessReply>)], expected: Option<&str>) {
-        let mut run = steered(rule.0, rule.1);
+    /// Checks calls of one user at the node: the time of each, and its outcome.
+    fn check_calls(
+        (key, value): (&str, &str),
+        calls: &[(u64, Outcome<AccessReply>)],
+        expected: Option<&str>,
+    ) {
+        let mut run = steered(key, value);
         let mut moments = Moments::default();
         for (at_ms, outcome) in calls {
             let call = AccessCall::Shake { user: 1, shows_history: false, resources: 0 };
@@ -268,10 +276,16 @@ pub(super) mod tests {
         let nothing = Outcome::Done(AccessReply::Nothing);
         let shed = Outcome::Refused(SHED.to_owned());
         for (level, outcome, before, meanwhile, after) in [
-            ("L1", &page, None, Some("although they are off"), None),
+            ("L1", &page, None, Some("although pages are off"), None),
             ("L1", &nothing, Some("showed no page"), None, Some("showed no page")),
-            ("L1", &shed, Some("for load, at level L0"), Some("for load, at level L1"), Some("level L0")),
-            ("L4", &shed, Some("for load"), None, Some("for load, at level L0")),
+            (
+                "L1",
+                &shed,
+                Some("because of load, at level L0"),
+                Some("because of load, at level L1"),
+                Some("level L0"),
+            ),
+            ("L4", &shed, Some("because of load"), None, Some("because of load, at level L0")),
             ("L4", &nothing, Some("showed no page"), Some("served a shake, at level L4"), Some("no page")),
         ] {
             let times = [(4_000, before), (9_000, meanwhile), (15_500, after)];
@@ -307,7 +321,7 @@ pub(super) mod tests {
             let calls = [(1_000, card()), (2_000, card()), (at_ms, card())];
             check_calls(("exposures.card", most), &calls, expected);
         };
-        check("2", 10_800, Some("card was shown after 2 exposures, and the rules allow 2"));
+        check("2", 10_800, Some("card was shown after 2 exposures, but the rules allow 2"));
         check("3", 10_800, None);
         // Nodes may hold more of what they were granted before, or the change may be over.
         check("2", 10_000, None);
@@ -351,13 +365,13 @@ pub(super) mod tests {
         let call = AccessCall::Open { user: 1, ticket: "t".to_owned() };
         let op = run.visits.invoke(moments.next(7_000), 1, Some(node("a1")), call);
         run.visits.finish(moments.next(7_000), op, Outcome::Refused(SHED.to_owned()));
-        expect_part(&check(&run), Some("a1 refused an open for load"));
+        expect_part(&check(&run), Some("a1 rejected an open because of load"));
     }
 
     #[test]
     fn a_quota_allows_a_burst_and_then_its_rate() {
-        let check_every = |ms: u64, rule: (&str, &str), expected| {
-            let mut run = steered(rule.0, rule.1);
+        let check_every = |ms: u64, (key, value): (&str, &str), expected| {
+            let mut run = steered(key, value);
             let times = (8_500..9_500).step_by(usize::try_from(ms).expect("small"));
             let at = |(number, at_ms)| issue("a1", Moment { number, at_ms });
             run.issues = (0..).zip(times).map(at).collect();
@@ -365,7 +379,7 @@ pub(super) mod tests {
         };
         check_every(100, ("quota_per_s", "10"), None);
         check_every(80, ("quota_per_s", "10"), Some("with a quota of 10 a second"));
-        check_every(100, ("switch.packets", "off"), Some("although they are off"));
+        check_every(100, ("switch.packets", "off"), Some("although packets are off"));
         check_every(1, ("pace_percent", "50"), None);
     }
 }

@@ -1,7 +1,8 @@
-//! SEAL: no two tickets have the same number under one key, and no node goes back to an earlier boot
-//! epoch. Two tickets with one nonce give the key stream away, and with it the next forgery.
+//! SEAL: no two tickets under one key have the same number, and no node returns to an earlier boot epoch. The
+//! number is the nonce, and a repeated nonce reveals the key stream and allows forgery.
 //!
-//! Limits: golden bytes in `ticket` show that the number in a ticket is its nonce.
+//! Limits: this oracle assumes that a ticket's number is its nonce. Golden-bytes tests in `ticket` check
+//! that.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +12,7 @@ use super::{Findings, Verdict};
 use crate::history::access::Issue;
 
 pub fn check(issues: &[Issue]) -> Verdict {
-    let mut findings = Findings::new("SEAL", "no two tickets have one nonce");
+    let mut findings = Findings::new("SEAL", "no two tickets share a nonce");
     let mut first: BTreeMap<(NodeId, u64, u64), &Issue> = BTreeMap::new();
     let mut epochs: BTreeMap<NodeId, u64> = BTreeMap::new();
     for issue in issues {
@@ -28,7 +29,7 @@ let again = at.at_ms;
         });
     }
     let tickets = first.len();
-    findings.verdict(|_| format!("{tickets} tickets, each with a number of its own"))
+    findings.verdict(|_| format!("{tickets} tickets, each with a unique nonce"))
 }
 
 #[cfg(test)]

@@ -1,6 +1,9 @@
-//! SKIP: a process that is lost keeps little of a slot, and operators are never told that it was given.
+//! SKIP: a lost process takes few packets of a slot with it, and `slot list` never counts those as given.
 //!
-//! Limits: how much a process keeps of a slot whose pace or times were changed; yuan, which reconcile counts.
+//! A process may keep 1% of a slot or 0.4 s of its release, whichever is more. If two of its probe writes in
+//! the slot took over 80 ms, it may keep 2 s of the release.
+//!
+//! Limits: the number kept is not checked in events whose pace or times change. Reconcile checks the amounts.
 
 use std::collections::BTreeMap;
 
@@ -14,9 +17,9 @@ use super::{Findings, Verdict};
 use crate::env::time::EPOCH_MS;
 use crate::history::access::Issue;
 
-/// Shortest time whose release a process may keep: one claim in a short slot.
+/// Time's worth of packets that a process may always keep: one claim in a short slot.
 const CLAIM_MS: u64 = 400;
-/// Time of a probe write that leaves no doubt that claims take less than a quarter of that.
+/// Probe latency up to which a claim certainly takes less than a quarter of `CLAIM_MS`.
 const QUICK_MS: u64 = 80;
 
 /// Returns the time whose release a node may keep: four round trips of its claims, if probes show them slow.
@@ -30,14 +33,14 @@ fn claim_ms(probes: &[ProbeWrite], node: NodeId, window: &SlotWindow) -> u64 {
     if slow < 2 { CLAIM_MS } else { 4 * PROBE_WITHIN_MS }
 }
 
-/// Compares the figures of `slot list` with what really left. `windows` are the slots that ran as planned.
+/// Compares the figures of `slot list` with the recorded issues. `windows` are the slots that ran as planned.
 pub fn check(
     slots: &[SlotFigures],
     windows: &[SlotWindow],
     control: &[(i64, ControlWrite)],
     (issues, probes): (&[Issue], &[ProbeWrite]),
 ) -> Verdict {
-    let mut findings = Findings::new("SKIP", "what a lost process keeps is little, and never called given");
+    let mut findings = Findings::new("SKIP", "few packets are skipped, and none of them counts as given");
     // I2 says what is wrong with them.
     let claims = i2_claims::follow(control, &mut Findings::new("I2", ""));
     for SlotFigures { slot, planned, zones, .. } in slots {
@@ -48,7 +51,7 @@ pub fn check(
             let unsure = figures.frozen + figures.skipped;
             findings.must((given..=given + unsure).contains(&issued), None, || {
                 format!(
-                    "zone {zone} issued {issued} of slot {slot}: said were {given}, and perhaps {unsure} more"
+                    "zone {zone} issued {issued} packets of slot {slot}, but `slot list` shows {given} given and {unsure} uncertain"
                 )
             });
         }
@@ -63,7 +66,7 @@ pub fn check(
             let of_claim = planned * claim_ms(probes, node, window) / (window.end_ms.0 - window.start_ms.0);
             let most = (planned / 100).max(of_claim).max(1);
             findings.must(kept <= most, None, || {
-                format!("start {boot} of {node} kept {kept} of the {planned} packets of slot {slot}, {most} at most")
+                format!("{node} (boot {boot}) kept {kept} of the {planned} packets of slot {slot}; the maximum is {most}")
             });
         }
     }
@@ -92,10 +95,22 @@ mod tests {
         for (probe_ms, to, given, skipped, expected) in [
             (80, 15, 3, 12, None),
             (81, 38, 3, 35, None),
-            (81, 39, 3, 36, Some("start 1 of a1 kept 34 of the 1000 packets of slot 0, 33 at most")),
-            (80, 16, 3, 13, Some("start 1 of a1 kept 11 of the 1000 packets of slot 0, 10 at most")),
-            (9, 15, 6, 9, Some("zone a issued 5 of slot 0: said were 6, and perhaps 9 more")),
-            (9, 15, 3, 1, Some("zone a issued 5 of slot 0: said were 3, and perhaps 1 more")),
+            (81, 39, 3, 36, Some("a1 (boot 1) kept 34 of the 1000 packets of slot 0; the maximum is 33")),
+            (80, 16, 3, 13, Some("a1 (boot 1) kept 11 of the 1000 packets of slot 0; the maximum is 10")),
+            (
+                9,
+                15,
+                6,
+                9,
+                Some("zone a issued 5 packets of slot 0, but `slot list` shows 6 given and 9 uncertain"),
+            ),
+            (
+                9,
+                15,
+                3,
+                1,
+                Some("zone a issued 5 packets of slot 0, but `slot list` shows 3 given and 1 uncertain"),
+            ),
         ] {
             let place = ClaimPlace { slot, file: FileNo(0), from: 0, generation: 0 };
             let control =

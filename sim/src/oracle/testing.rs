@@ -1,6 +1,6 @@
-//! Evidence for the tests of oracles, with histories of a KV that is right by construction.
+//! Evidence for the oracles' tests, including histories of a KV store that is correct by construction.
 //!
-//! Invariant: in [`kv_history`] each operation takes effect at one point between its call and its return.
+//! Invariant: in [`kv_history`], each operation takes effect at one point between its call and its return.
 
 use std::collections::BTreeMap;
 

@@ -1,11 +1,10 @@
-//! Derives a schedule from a seed: each class of faults is on or off, and comes more or less often.
+//! Derives a schedule from a seed. The seed turns each fault class on or off, and sets how often it occurs.
 //!
-//! Switching classes off as a whole finds more than a little of everything: one fault often hides what
-//! another would have shown.
+//! Turning whole classes off finds more bugs than a little of everything, because one fault often hides what
+//! another would expose.
 //!
-//! Invariant: a derived schedule passes `validate`. A class draws from its own stream, so adding one,
-//! or leaving out one that cannot be played, does not change the others of the same seed, except where
-//! it has taken a node down first.
+//! Invariant: a derived schedule passes `validate`. Each class has its own random stream, so adding or
+//! removing a class leaves the others unchanged, except where it takes a node down first.
 
 use std::collections::BTreeMap;
 
@@ -19,7 +18,7 @@ use super::{Class, Scene, Schedule};
 const MIX_STREAM: u64 = 1 << 32;
 /// One class in this many is on.
 const ON_ONE_IN: u32 = 3;
-/// Most episodes of one class in half a minute.
+/// Maximum number of episodes of one class per 30 seconds.
 const INTENSITY_MAX: u32 = 4;
 /// Time that an intensity refers to.
 const INTENSITY_PER_MS: u64 = 30_000;
@@ -27,7 +26,7 @@ const INTENSITY_PER_MS: u64 = 30_000;
 /// Classes of faults that are on, with their episodes in half a minute.
 pub(crate) type Mix = BTreeMap<Class, u32>;
 
-/// Draws the mix of a seed from the classes that can be played. At least one is on, if there is any.
+/// Chooses a seed's fault classes from those in `able`. At least one is on, unless `able` is empty.
 pub fn mix(seed: u64, able: &[Class]) -> Mix {
     let mut chance = Seed::from_number(seed).stream(MIX_STREAM);
     let mut mix = Mix::new();
@@ -57,7 +56,7 @@ pub fn derive(seed: u64, scene: &Scene, from_ms: u64, mix: &Mix) -> Schedule {
     assert!(from_ms < scene.ends_ms, "faults would end at {} ms, before they begin", scene.ends_ms);
     let family = Seed::from_number(seed);
     let mut builder = Builder::new(scene, from_ms, &mut family.stream(MIX_STREAM + 1));
-    // Who is down when is settled first: what needs running nodes looks for a moment when they run.
+    // Outages are placed first, so that faults that need a running node can avoid them.
     let (downs, others): (Vec<Class>, Vec<Class>) =
         mix.keys().copied().partition(|class| class.takes_nodes_down());
     let operated = mix.contains_key(&Class::Operator);

@@ -1,16 +1,18 @@
-//! Episodes: faults of one class with their victims, and the commands of an operator who reacts.
+//! Generates episodes: the faults of one class with their targets, and the operator's reactions. Two classes
+//! combine several kinds of fault:
 //!
 //! ```text
-//!   amnesia  slow disks, then a power cut: the last acknowledgements of a machine are not on its disk
-//!              one      which is back before any other has missed it
-//!              all      machines at once
-//!              voter    of a zone that has just helped to elect a leader; the old leader is there again,
+//!   amnesia  slow disks, then a power cut: a node that acknowledges before it syncs loses writes
+//!              one      one machine, which restarts before the others notice
+//!              all      all machines at once
+//!              voter    a node that has just helped to elect a leader; the old leader returns and
 //!                       the new one is cut off
-//!   zombie   a zone stands still, is failed over meanwhile, and goes on as if nothing had been; in most
-//!            cases while it claims files for a slot, if the slots are known
+//!   zombie   a zone stalls, is failed over, and resumes as if nothing had happened; in most
+//!            cases it stalls while it claims files for a slot, if the slots are known
 //! ```
-//! Invariant: a node is down for one reason at a time; disks are harmed in one zone only. An episode
-//! that finds no room is left out.
+//!
+//! Invariant: a node is down for one reason at a time, and only one zone's disks are damaged. An episode that
+//! does not fit into the schedule is dropped.
 
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
@@ -32,7 +34,7 @@ const TRIES: usize = 20;
 const AT_SLOT_ONE_IN: u32 = 3;
 /// ...at most this far from it.
 const AT_SLOT_WITHIN_MS: u64 = 300;
-/// Least time between two outages of a node.
+/// Minimum time between two outages of a node.
 const BETWEEN_OUTAGES_MS: u64 = 200;
 const SURGE_MS: u64 = 6_000;
 const SURGE_ONE_IN: u32 = 6;
@@ -43,7 +45,7 @@ const ELECTED_WITHIN_MS: RangeInclusive<u64> = 500..=1_800;
 const VOTER_SYNC_MS: i64 = 2_500;
 /// Time from the start of a pause to a slot: nodes claim files a second before they issue them.
 const BEFORE_A_SLOT_MS: RangeInclusive<u64> = 1_600..=2_600;
-/// Most time from the end of the pause to the slot.
+/// Maximum time from the end of the pause to the slot.
 const GOES_ON_BEFORE_MS: u64 = 600;
 
 #[derive(Clone, Copy, Debug)]
@@ -245,7 +247,7 @@ impl<'a> Builder<'a> {
         self.command(at_ms, order, chance.random_range(1..=3), expect);
     }
 
-    /// Slows disks and cuts the power: who did not wait for its syncs has lost what it acknowledged.
+    /// Slows disks and cuts the power. A node that does not wait for its syncs loses acknowledged writes.
     fn amnesia(&mut self, chance: &mut Stream) {
         let mut nodes = self.scene.nodes.clone();
         nodes.shuffle(chance);
@@ -289,7 +291,7 @@ impl<'a> Builder<'a> {
         self.add(Kind::Partition, Window { from: at_ms, to }, vec![Target::Zone(new.zone())], 0);
     }
 
-    /// Draws the time in which a zone stands still.
+    /// Draws the interval in which a zone stalls.
     fn stands_still(&self, chance: &mut Stream) -> Window {
         let slot = self.scene.slots_ms.choose(chance).copied().filter(|_| chance.random_ratio(3, 4));
         if let Some(slot) = slot {
@@ -305,7 +307,7 @@ impl<'a> Builder<'a> {
         Window { from, to: from + for_ms }
     }
 
-    /// Adds a surge, seldom and once at most: it has more requests than the rest of a run.
+    /// Adds a surge, rarely and at most once, because it has more requests than the rest of a run.
     fn surge(&mut self, chance: &mut Stream) {
         let node = [pick(&self.scene.nodes, chance)];
         let is_first = self.schedule.faults.iter().all(|fault| fault.kind != Kind::Surge);

@@ -1,7 +1,10 @@
-//! Kinds of faults, a row each: victims, meaning of the amount, and the sentence for reports; and their
-//! classes, which a seed switches on or off.
+//! The table of fault kinds, and the classes that a seed turns on or off. Each kind's row gives its targets,
+//! the range of its amount, and its description in reports.
 //!
-//! Invariant: kinds differ only in their rows and in how they are played.
+//! A fault is an interval, not a pair of actions, so validation, shrinking and reports never have to match a
+//! start with its end. A fault always ends as its kind says; a different ending needs a new kind.
+//!
+//! Invariant: kinds differ only in their rows and in how the nemesis injects them.
 
 use std::fmt;
 use std::ops::RangeInclusive;
@@ -37,18 +40,16 @@ pub struct Row {
     /// Name in drill files and in counts.
     pub name: &'static str,
     pub class: Class,
-    /// Row of the table in `docs/simulation/faults.md`.
-    pub row: u8,
     pub aim: Aim,
     pub effect: Effect,
-    /// Least and most amount; both 0 if the kind has none.
+    /// Valid amounts; `0..=0` if the kind takes none.
     pub amount: RangeInclusive<i64>,
     pub says: &'static str,
 }
 
 macro_rules! classes {
     ($($class:ident,)+) => {
-        /// Class of faults. Its number is that of a random stream: new ones go to the end.
+        /// Class of faults. Its position selects a random stream, so add new classes at the end.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
         #[serde(rename_all = "kebab-case")]
         pub enum Class {
@@ -76,7 +77,7 @@ impl fmt::Display for Class {
 }
 
 macro_rules! kinds {
-    ($($variant:ident $(($how:ty))? = $name:literal, $class:ident, $row:literal, $aim:ident, $effect:ident, $amount:expr, $says:literal;)+) => {
+    ($($variant:ident $(($how:ty))? = $name:literal, $class:ident, $aim:ident, $effect:ident, $amount:expr, $says:literal;)+) => {
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
         #[serde(tag = "kind", content = "how", rename_all = "kebab-case")]
         pub enum Kind {
@@ -87,7 +88,6 @@ macro_rules! kinds {
             pub const TABLE: &[Row] = &[$(Row {
                 name: $name,
                 class: Class::$class,
-                row: $row,
                 aim: Aim::$aim,
                 effect: Effect::$effect,
                 amount: $amount,
@@ -105,37 +105,37 @@ macro_rules! kinds {
 const DAY_MS: i64 = 86_400_000;
 
 kinds! {
-    Crash = "crash", Crash, 1, Nodes, Outage, 0..=0, "crash of {where}";
-    PowerCut = "power-cut", PowerCut, 2, Nodes, Outage, 0..=100, "power cut at {where}, up to {amount} % of unsynced writes survive";
-    Pause = "pause", Pause, 19, Nodes, Spell, 0..=0, "{where} stands still";
-    Partition = "partition", Partition, 13, Links, Spell, 0..=0, "nothing passes between {where} and {and}";
-    OneWay = "one-way", OneWay, 14, Links, Spell, 0..=0, "nothing passes from {where} to {and}";
-    Flap = "flap", Flap, 15, Links, Spell, 1..=60_000, "links between {where} and {and} go down and up, each time for up to {amount} ms";
-    Hold = "hold", Hold, 15, Links, Spell, 0..=0, "messages between {where} and {and} are held back and arrive in a burst";
-    Latency = "latency", Latency, 18, Links, Spell, 1..=60_000, "messages between {where} and {and} take up to {amount} ms";
-    LoseMessages = "lose-messages", Loss, 16, Links, Spell, 1..=100, "every 100 ms, with a chance of {amount} %, what is on the way between {where} and {and} is lost";
-    RepeatMessages = "repeat-messages", Repeat, 17, All, Spell, 1..=100, "{amount} % of the requests arrive twice";
-    SlowDisk = "slow-disk", SlowDisk, 12, Nodes, Spell, 1..=60_000, "each sync at {where} takes {amount} ms longer";
-    FullDisk = "full-disk", FullDisk, 10, Nodes, Spell, 0..=0, "no space at {where}";
-    FailSync = "fail-sync", FailedSync, 11, Nodes, Moment, 0..=0, "the next sync at {where} fails";
-    BitRot(Store) = "bit-rot", BitRot, 5, Nodes, Moment, 1..=1_000_000, "{amount} bits of the {how} at {where} change";
-    FileMissing(Store) = "file-missing", DamagedFile, 7, Nodes, Outage, 0..=0, "{where} is down, and a file of the {how} goes missing";
-    FileTruncated(Store) = "file-truncated", DamagedFile, 7, Nodes, Outage, 0..=0, "{where} is down, and a file of the {how} is cut short";
-    FileRolledBack(Store) = "file-rolled-back", DamagedFile, 7, Nodes, Outage, 0..=0, "{where} is down, and a file of the {how} is replaced by an older one";
-    LoseDisk = "lose-disk", LostDisk, 8, Nodes, Outage, 0..=0, "{where} loses its disk";
-    SwapDisks = "swap-disks", SwappedDisks, 9, Pair, Outage, 0..=0, "{where} have each other's disk";
-    ClockJump = "clock-jump", Clock, 20, Nodes, Spell, -DAY_MS..=DAY_MS, "the clock of {where} is {amount} ms off";
-    ClockDrift = "clock-drift", Clock, 20, Nodes, Spell, -500_000..=500_000, "the clock of {where} drifts by {amount} ppm";
-    Elect = "elect", Election, 22, Nodes, Moment, 0..=0, "{where} stands for election";
-    TransferLeader = "transfer-leader", Election, 22, Nodes, Moment, 0..=0, "a leader hands over to {where}";
-    Snapshot = "snapshot", Snapshot, 23, Nodes, Moment, 0..=0, "snapshots and short logs at {where}";
-    Burst = "burst", Overload, 29, All, Spell, 2..=1_000, "{amount} times as many users";
-    Surge = "surge", Surge, 29, Nodes, Spell, 2..=10, "users want {amount} times what the processor of {where} can serve";
-    StopSettlers = "stop-settlers", Backlog, 29, Nodes, Spell, 0..=0, "nothing is settled at {where}";
-    CrashCrowd = "crash-crowd", Clients, 31, All, Moment, 1..=100, "{amount} % of the users' devices fail";
-    BankFault(BankFault) = "bank-fault", Bank, 32, All, Spell, 1..=100, "the bank misbehaves ({how}) in {amount} % of the calls";
-    DamageTicketFile(TicketDamage) = "damage-ticket-file", TicketFile, 33, Nodes, Moment, 0..=0, "a ticket file at {where} is damaged ({how})";
-    OldController(ZoneVerb) = "old-controller", OldController, 34, Zone, Spell, 0..=0, "a controller decides on the {how} of {where} and stands still before it acts";
+    Crash = "crash", Crash, Nodes, Outage, 0..=0, "crash of {where}";
+    PowerCut = "power-cut", PowerCut, Nodes, Outage, 0..=100, "power cut at {where}, up to {amount} % of unsynced writes survive";
+    Pause = "pause", Pause, Nodes, Spell, 0..=0, "{where} stalls";
+    Partition = "partition", Partition, Links, Spell, 0..=0, "network partition between {where} and {and}";
+    OneWay = "one-way", OneWay, Links, Spell, 0..=0, "one-way partition: messages from {where} to {and} are dropped";
+    Flap = "flap", Flap, Links, Spell, 1..=60_000, "links between {where} and {and} go down and up, each time for up to {amount} ms";
+    Hold = "hold", Hold, Links, Spell, 0..=0, "messages between {where} and {and} are held back and arrive in a burst";
+    Latency = "latency", Latency, Links, Spell, 1..=60_000, "messages between {where} and {and} take up to {amount} ms";
+    LoseMessages = "lose-messages", Loss, Links, Spell, 1..=100, "every 100 ms, with a chance of {amount} %, the messages in flight between {where} and {and} are lost";
+    RepeatMessages = "repeat-messages", Repeat, All, Spell, 1..=100, "{amount} % of the requests arrive twice";
+    SlowDisk = "slow-disk", SlowDisk, Nodes, Spell, 1..=60_000, "each sync at {where} takes {amount} ms longer";
+    FullDisk = "full-disk", FullDisk, Nodes, Spell, 0..=0, "the disk of {where} is full";
+    FailSync = "fail-sync", FailedSync, Nodes, Moment, 0..=0, "the next sync at {where} fails";
+    BitRot(Store) = "bit-rot", BitRot, Nodes, Moment, 1..=1_000_000, "{amount} bits of the {how} at {where} flip";
+    FileMissing(Store) = "file-missing", DamagedFile, Nodes, Outage, 0..=0, "{where} is down, and a file of the {how} goes missing";
+    FileTruncated(Store) = "file-truncated", DamagedFile, Nodes, Outage, 0..=0, "{where} is down, and a file of the {how} is truncated";
+    FileRolledBack(Store) = "file-rolled-back", DamagedFile, Nodes, Outage, 0..=0, "{where} is down, and a file of the {how} is replaced by an older one";
+    LoseDisk = "lose-disk", LostDisk, Nodes, Outage, 0..=0, "{where} loses its disk";
+    SwapDisks = "swap-disks", SwappedDisks, Pair, Outage, 0..=0, "{where} swap disks";
+    ClockJump = "clock-jump", Clock, Nodes, Spell, -DAY_MS..=DAY_MS, "the clock of {where} is {amount} ms off";
+    ClockDrift = "clock-drift", Clock, Nodes, Spell, -500_000..=500_000, "the clock of {where} drifts by {amount} ppm";
+    Elect = "elect", Election, Nodes, Moment, 0..=0, "{where} stands for election";
+    TransferLeader = "transfer-leader", Election, Nodes, Moment, 0..=0, "a leader transfers leadership to {where}";
+    Snapshot = "snapshot", Snapshot, Nodes, Moment, 0..=0, "snapshots are taken and logs are trimmed at {where}";
+    Burst = "burst", Overload, All, Spell, 2..=1_000, "{amount} times as many users";
+    Surge = "surge", Surge, Nodes, Spell, 2..=10, "users send {amount} times as many requests as {where} can serve";
+    StopSettlers = "stop-settlers", Backlog, Nodes, Spell, 0..=0, "settlers stop at {where}";
+    CrashCrowd = "crash-crowd", Clients, All, Moment, 1..=100, "{amount} % of the users' devices fail";
+    BankFault(BankFault) = "bank-fault", Bank, All, Spell, 1..=100, "the bank misbehaves ({how}) in {amount} % of the calls";
+    DamageTicketFile(TicketDamage) = "damage-ticket-file", TicketFile, Nodes, Moment, 0..=0, "a ticket file at {where} is damaged ({how})";
+    OldController(ZoneVerb) = "old-controller", OldController, Zone, Spell, 0..=0, "a controller decides on the {how} of {where} and stalls before committing it";
 }
 
 /// Fault from one moment to another, in simulated milliseconds since the start.
@@ -147,7 +147,7 @@ pub struct Fault {
     pub to_ms: u64,
     #[serde(flatten)]
     pub kind: Kind,
-    /// Victims.
+    /// Targets of the fault.
     #[serde(rename = "where", default, skip_serializing_if = "Vec::is_empty")]
     pub place: Vec<Target>,
     /// Other side of the links.
@@ -207,19 +207,18 @@ mod tests {
     #[test]
     fn the_documentation_names_every_kind_and_class_in_its_row() {
         let table = include_str!("../../../docs/simulation/faults.md");
-        let row = |number: u8| {
-            let head = format!("| {number} |");
-            table.lines().find(|line| line.starts_with(&head)).unwrap_or_else(|| panic!("no row {number}"))
-        };
-        for Row { name, class, row: number, .. } in Kind::TABLE {
-            let line = row(*number);
-            assert!(line.contains(&format!("`{name}`")), "row {number} does not name {name}");
-            assert!(line.contains(&format!("`{class}`")), "row {number} does not name {class}");
+        for Row { name, class, effect, amount, .. } in Kind::TABLE {
+            let mark = if *effect == Effect::Moment { "*" } else { "" };
+            let head = format!("| `{name}`{mark} | `{class}` |");
+            let row = table.lines().find(|line| line.starts_with(&head));
+            let row = row.unwrap_or_else(|| panic!("no row begins with {head}"));
+            assert_eq!(row.matches('|').count(), 5, "{row}");
+            let range = format!("{} to {}", amount.start(), amount.end());
+            assert!(*amount.end() == 0 || row.replace(',', "").contains(&range), "{name} takes {range}");
         }
         for class in Class::ALL {
             assert!(table.contains(&format!("`{class}`")), "{class} is in no row");
         }
-        (1..=35).for_each(|number| assert!(row(number).matches('|').count() == 7, "row {number}"));
     }
 
     #[test]
@@ -229,8 +228,8 @@ mod tests {
             serde_json::from_str::<Fault>(&text).expect("a fault").to_string()
         };
         let cut = told(r#""kind": "partition", "where": ["a"], "and": ["b1", "crowd"]"#);
-        assert_eq!(cut, "nothing passes between zone a and b1 and crowd");
+        assert_eq!(cut, "network partition between zone a and b1 and crowd");
         let rot = told(r#""kind": "bit-rot", "how": "log", "where": ["a1"], "amount": 3"#);
-        assert_eq!(rot, "3 bits of the log at a1 change");
+        assert_eq!(rot, "3 bits of the log at a1 flip");
     }
 }

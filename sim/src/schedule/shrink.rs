@@ -1,11 +1,12 @@
-//! Shrinks a failing schedule to the least that still fails (delta debugging).
+//! Shrinks a failing schedule to a minimal one that still fails (delta debugging).
 //!
 //! ```text
 //!   drop halves, quarters, ... single faults and commands while what is left fails
 //!   then let single faults do less while it still fails
 //! ```
-//! Invariant: the result was tried and failed, is no longer than the original, and has no new problem.
-//! `fails` is called at most `budget` times.
+//!
+//! Invariant: the result is valid, is known to fail, and is no longer than the original. `fails` is called at
+//! most `budget` times.
 
 use super::{Fault, Scene, Schedule, validate};
 
@@ -108,7 +109,7 @@ impl Hunt<'_> {
     }
 }
 
-/// Returns faults that do less of the same, the least first.
+/// Returns milder variants of a fault, the mildest first.
 fn simpler(fault: &Fault) -> Vec<Fault> {
     let mut less = Vec::new();
     if fault.place.len() > 1 {

@@ -1,8 +1,8 @@
-//! Finds problems of a schedule: faults that cannot be played, or that leave too little alive. Its tests are
-//! drills (drill/cases.txt).
+//! Validates a schedule: finds faults that cannot be injected or that destroy too much. Its tests are the
+//! drills in drill/cases.txt.
 //!
-//! Invariant: a schedule without a problem never harms the disks of two zones. If an oracle then finds
-//! something missing, the system lost it.
+//! Invariant: a valid schedule never damages the disks of two zones. So if an oracle finds data missing, the
+//! system is at fault.
 
 use std::fmt;
 
@@ -12,9 +12,9 @@ use crate::target::Target;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Problem {
-    /// Place in the schedule, from 0: commands are counted after the faults.
+    /// Index in the schedule, from 0. Commands are counted after the faults.
     pub place: usize,
-    /// Problem and cure.
+    /// Description of the problem and its fix.
     pub what: String,
 }
 
@@ -24,7 +24,7 @@ impl fmt::Display for Problem {
     }
 }
 
-/// Returns every problem of `schedule` on `scene`; none means that it can be played.
+/// Returns every problem of `schedule` on `scene`. A schedule without problems can be run.
 pub fn validate(schedule: &Schedule, scene: &Scene) -> Vec<Problem> {
     let mut problems = Vec::new();
     for (place, fault) in schedule.faults.iter().enumerate() {
@@ -33,19 +33,19 @@ pub fn validate(schedule: &Schedule, scene: &Scene) -> Vec<Problem> {
         problems.extend(found.into_iter().flatten().map(|what| Problem { place, what }));
     }
     for (place, command) in (schedule.faults.len()..).zip(&schedule.commands) {
-        let never = (command.times == 0).then(|| "an order is given 0 times: leave times out".to_owned());
+        let never = (command.times == 0).then(|| "`times` is 0: write 1 or more, or remove it".to_owned());
         let found = never.or_else(|| too_late(command.at_ms, scene));
         problems.extend(found.map(|what| Problem { place, what }));
     }
     problems
 }
 
-/// Problem of one fault, and its cure.
+/// Problem of one fault, with its fix.
 type Found = Option<String>;
 
 fn too_late(at_ms: u64, scene: &Scene) -> Found {
     let ends_ms = scene.ends_ms;
-    let cure = "let it happen earlier, or make the run longer";
+    let cure = "choose an earlier time, or make the run longer";
     let what = format!("{at_ms} ms is not before the end of all faults at {ends_ms} ms: {cure}");
     (ends_ms <= at_ms).then_some(what)
 }
@@ -57,13 +57,13 @@ fn times(fault: &Fault, scene: &Scene) -> Found {
     let least = *row.amount.start();
     let most = *row.amount.end();
     if !row.amount.contains(&amount) {
-        let cure = if most == 0 { "leave it out".to_owned() } else { format!("write {least} to {most}") };
-        return Some(format!("{name} with an amount of {amount}: {cure}"));
+        let cure = if most == 0 { "remove `amount`".to_owned() } else { format!("write {least} to {most}") };
+        return Some(format!("{name} cannot have an amount of {amount}: {cure}"));
     }
     if (row.effect == Effect::Moment) != (fault.from_ms == fault.to_ms) || fault.to_ms < fault.from_ms {
         return Some(match row.effect {
-            Effect::Moment => format!("{name} happens at one moment: leave its duration out"),
-            Effect::Spell | Effect::Outage => format!("{name} lasts no time: let it end after it begins"),
+            Effect::Moment => format!("{name} is instantaneous: remove its duration"),
+            Effect::Spell | Effect::Outage => format!("{name} has no duration: make it end after it begins"),
         });
     }
     too_late(fault.from_ms, scene).or_else(|| too_late(fault.to_ms.saturating_sub(1), scene))
@@ -78,24 +78,27 @@ fn victims(fault: &Fault, scene: &Scene) -> Found {
     };
     if let Some(stranger) = fault.place.iter().chain(&fault.and).find(unknown) {
         let nodes = list(&scene.nodes);
-        return Some(format!("{name} cannot be aimed at {stranger}: name zones, or nodes of {nodes}"));
+        return Some(format!("{name} cannot target {stranger}: name a zone, or one of the nodes {nodes}"));
     }
     let shared = |place: &&Target| fault.and.iter().any(|other| place.overlaps(*other));
     if let Some(place) = fault.place.iter().find(shared) {
         return Some(format!("{place} is on both sides of the link: name each place on one side only"));
     }
     let (fits, cure) = match (row.aim, fault.place.as_slice()) {
-        (Aim::All, places) => (places.is_empty(), "leave where out"),
-        (Aim::Nodes | Aim::Links, places) => (!places.is_empty(), "write where = [\"b1\"] or the like"),
-        (Aim::Zone, places) => (matches!(places, [Target::Zone(_)]), "write where = [\"b\"] or the like"),
+        (Aim::All, places) => (places.is_empty(), "remove `where`"),
+        (Aim::Nodes | Aim::Links, places) => (!places.is_empty(), "write, for example, where = [\"b1\"]"),
+        (Aim::Zone, places) => (matches!(places, [Target::Zone(_)]), "write, for example, where = [\"b\"]"),
         (Aim::Pair, [Target::Node(one), Target::Node(other)]) => (one != other, "name two nodes"),
-        (Aim::Pair, _) => (false, "write where = [\"a1\", \"b1\"] or the like"),
+        (Aim::Pair, _) => (false, "write, for example, where = [\"a1\", \"b1\"]"),
     };
     if !fits {
-        return Some(format!("{name} aimed at {}: {cure}", list(&fault.place)));
+        if fault.place.is_empty() {
+            return Some(format!("{name} has no target: {cure}"));
+        }
+        return Some(format!("{name} cannot target {}: {cure}", list(&fault.place)));
     }
     let misled = row.aim != Aim::Links && !fault.and.is_empty();
-    misled.then(|| format!("{name} has no other side: leave and out"))
+    misled.then(|| format!("{name} does not affect links: remove `and`"))
 }
 
 /// Checks that nodes go down for one reason at a time, and that the disks of two zones survive.
@@ -103,8 +106,8 @@ fn disks(fault: &Fault, before: &[Fault], scene: &Scene) -> Found {
     let met = before.iter().filter(|other| other.from_ms < fault.to_ms && fault.from_ms < other.to_ms);
     for other in met {
         if let Some(node) = scene.nodes.iter().find(|node| fault.stops(**node) && other.stops(**node)) {
-            let cure = "let one of the two end before the other";
-            return Some(format!("{node} is down already at that time: {cure}"));
+            let cure = "end one outage before the other begins";
+            return Some(format!("{node} is already down at that time: {cure}"));
         }
     }
     let harms = |fault: &&Fault| {
@@ -117,7 +120,6 @@ fn disks(fault: &Fault, before: &[Fault], scene: &Scene) -> Found {
     if zones.len() < 2 || !harms(&fault) {
         return None;
     }
-    let cure =
-        "harm disks of one zone only: what was acknowledged survives only while the disks of two zones do";
+    let cure = "damage the disks of one zone only, because acknowledged writes need the disks of two zones to survive";
     Some(format!("the disks of zones {} would be lost or damaged: {cure}", list(&zones)))
 }

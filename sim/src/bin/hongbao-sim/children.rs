@@ -1,7 +1,7 @@
-//! Runs seeds in processes of their own.
+//! Runs each seed in a child process.
 //!
-//! Invariant: a child that ends without a summary is a broken seed, with its last output as the reason; one
-//! that could not begin is a failure.
+//! Invariant: a child that dies without a summary counts as a failed seed, with its last output as the
+//! reason. A child that cannot start is an error of the command.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -32,7 +32,8 @@ pub fn run(seed: u64, what: &Deviations, trace: Option<&Path>) -> Result<Summary
     if let Some(trace) = trace {
         command.arg("--trace").arg(trace);
     }
-    let output = command.stdin(Stdio::null()).output().context(ErrorKind::Other, "starting a child")?;
+    let output =
+        command.stdin(Stdio::null()).output().context(ErrorKind::Other, "starting a child process")?;
     // Only runs over RocksDB have made it.
     let _ = std::fs::remove_dir_all(&scratch);
     let printed = String::from_utf8_lossy(&output.stdout);
@@ -41,14 +42,15 @@ pub fn run(seed: u64, what: &Deviations, trace: Option<&Path>) -> Result<Summary
     }
     let errors = String::from_utf8_lossy(&output.stderr);
     match output.status.code() {
-        // Its own words about its arguments.
-        Some(code) if code != PANICKED => {
-            Err(OpError::new(ErrorKind::Other, format!("seed {seed} gave no summary:\n{}", tail(&errors))))
-        }
+        // The child rejected its arguments and said why.
+        Some(code) if code != PANICKED => Err(OpError::new(
+            ErrorKind::Other,
+            format!("the process for seed {seed} exited without a summary:\n{}", tail(&errors)),
+        )),
         _ => {
             let first = errors.lines().find(|line| line.starts_with(FIRST_PANIC));
             let why = first.map_or_else(|| tail(&errors), ToOwned::to_owned);
-            Ok(unjudged(seed, &options(what)?, format!("the run ended ({}): {why}", output.status)))
+            Ok(unjudged(seed, &options(what)?, format!("the process died ({}): {why}", output.status)))
         }
     }
 }
@@ -58,13 +60,16 @@ fn tail(text: &str) -> String {
     lines[lines.len().saturating_sub(12)..].join("\n")
 }
 
-/// Returns the failure of a command that found broken seeds.
+/// Returns an error that lists the failed seeds, if there are any.
 pub fn none_broken(seeds: &[u64]) -> Result<(), OpError> {
     if seeds.is_empty() {
         return Ok(());
     }
     let seeds: Vec<String> = seeds.iter().map(ToString::to_string).collect();
-    Err(OpError::new(ErrorKind::InvariantBroken, format!("broken in seeds {}", seeds.join(" "))))
+    Err(OpError::new(
+        ErrorKind::InvariantBroken,
+        format!("invariants were broken in these seeds: {}", seeds.join(" ")),
+    ))
 }
 
 /// Does `work` for every item, `jobs` at a time, and passes the results to `done` in order of the items.
@@ -83,7 +88,7 @@ pub fn in_order<T: Sync, R: Send>(
             let work = &work;
             scope.spawn(move || {
                 while let Some((at, item)) = { next.lock().next() } {
-                    // Without a receiver an earlier result has ended everything.
+                    // The receiver is gone if an earlier result was an error.
                     if sender.send((at, work(item))).is_err() {
                         return;
                     }

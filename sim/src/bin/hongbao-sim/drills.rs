@@ -1,6 +1,6 @@
-//! `hongbao-sim drill list|run`: rehearsals that operators wrote as files.
+//! `hongbao-sim drill list|run`: lists and runs drills, the failure scenarios that operators write.
 //!
-//! Invariant: a drill that cannot be read is refused with the line and the cure before anything runs.
+//! Invariant: an invalid drill is rejected before anything runs, with the line and the fix for each error.
 
 use std::path::{Path, PathBuf};
 
@@ -19,7 +19,7 @@ const DRILLS: &str = "deploy/drills";
 
 #[derive(Args)]
 pub struct DrillArgs {
-    /// A table for people or one JSON object a drill
+    /// Print a table, or one JSON object per drill
     #[arg(short, long, value_enum, default_value_t, global = true)]
     output: Format,
     #[command(subcommand)]
@@ -30,19 +30,19 @@ pub struct DrillArgs {
 enum DrillCommand {
     /// List the drills
     List {
-        /// Folder of the drills
+        /// Directory that holds the drill files
         #[arg(long, default_value = DRILLS)]
         dir: PathBuf,
     },
-    /// Run a drill and judge it
+    /// Run a drill and check the invariants; exits with 11 if one is broken
     #[command(visible_alias = "replay")]
     Run {
-        /// Name of a drill, or its file
+        /// Name of a drill in deploy/drills, or the path of a drill file
         drill: String,
-        /// Seed of everything that the drill leaves open
+        /// First seed; it decides everything that the drill leaves open [default: the drill's seed]
         #[arg(long)]
         seed: Option<u64>,
-        /// Number of seeds
+        /// Number of consecutive seeds to run
         #[arg(long, default_value_t = 1)]
         seeds: u64,
         /// Write an HTML report to this file
@@ -75,7 +75,7 @@ pub fn run(args: DrillArgs) -> Result<(), OpError> {
     }
 }
 
-/// Returns the file of a drill: a name means one in the default folder.
+/// Returns the path of a drill. A bare name refers to the default directory.
 fn find(drill: &str) -> PathBuf {
     let named = Path::new(DRILLS).join(format!("{drill}.toml"));
     if named.exists() { named } else { PathBuf::from(drill) }
@@ -91,7 +91,7 @@ pub fn read(path: &Path) -> Result<Drill, OpError> {
 }
 
 fn list(dir: &Path, output: Format) -> Result<(), OpError> {
-    for name in RealDisk.list(dir).context(ErrorKind::NotFound, format!("looking into {}", dir.display()))? {
+    for name in RealDisk.list(dir).context(ErrorKind::NotFound, format!("listing {}", dir.display()))? {
         let Some(short) = name.strip_suffix(".toml") else { continue };
         let drill = read(&dir.join(&name))?;
         let row = json!({ "name": short, "title": drill.title, "seed": drill.seed });
@@ -107,6 +107,10 @@ fn show(summary: &Summary, output: Format) -> Result<(), OpError> {
     }
     print_line(output, &object, |_| match &summary.story {
         Some(story) => story.to_string(),
-        None => format!("seed {}: no story: {:?}", summary.seed, summary.invariants),
+        None => {
+            let reasons: Vec<&str> =
+                summary.invariants.iter().map(|verdict| verdict.detail.as_str()).collect();
+            format!("seed {}: the drill did not finish: {}", summary.seed, reasons.join("; "))
+        }
     })
 }

@@ -1,7 +1,7 @@
-//! libc's clock and entropy calls, as a simulated thread sees them.
+//! Replaces libc's clock and entropy calls for the simulated thread.
 //!
-//! A definition in the executable comes before libc's, both for statically linked code and for symbols
-//! that are looked up at run time.
+//! A definition in the executable takes precedence over libc's, both for statically linked code and for
+//! symbols that are looked up at run time.
 //!
 //! Invariant: a thread that is not simulated gets the kernel's answers.
 //!

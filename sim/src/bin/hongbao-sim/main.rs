@@ -1,7 +1,8 @@
-//! `hongbao-sim`: runs seeds of the simulator.
+//! `hongbao-sim`: the simulator's command line.
 //!
-//! Invariant: a process runs one seed. Counters of tokio and hyper belong to the process, so a second seed
-//! would not begin as the first did. The other commands start `child` for each seed.
+//! Invariant: a process runs one seed. tokio and hyper keep process-wide counters, so a second seed would
+//! start from a different state. The public commands therefore start the hidden `child` command for each
+//! seed.
 
 mod children;
 mod drills;
@@ -23,13 +24,13 @@ use sim::{Schedule, time, trace};
 use world::NodeId;
 use world::mutant::Mutant;
 
-/// Interval at which the watchdog looks.
+/// Interval between the watchdog's checks.
 const WATCH_EVERY: Duration = Duration::from_secs(1);
-/// Processor time within one step after which a run is given up.
+/// CPU time within one step after which the watchdog aborts the run.
 const STALLED_AFTER_CPU_MS: u64 = 40_000;
 
 #[derive(Parser)]
-#[command(name = "hongbao-sim", version, about = "The whole system in a deterministic simulation")]
+#[command(name = "hongbao-sim", version, about = "Run hongbao in a deterministic simulation")]
 struct Cli {
     #[command(subcommand)]
     command: Command,
@@ -37,7 +38,7 @@ struct Cli {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Run seeds and judge them; exit code 11 if an invariant is broken
+    /// Run seeds and check the invariants; exits with 11 if one is broken
     Run(many::RunArgs),
     /// Run each seed twice and compare the traces byte for byte
     Meta {
@@ -46,11 +47,11 @@ enum Command {
         #[command(flatten)]
         what: Deviations,
     },
-    /// Switch on each known mistake, and count the seeds until an oracle notices it
+    /// Enable each mutant (a deliberate bug) and count the seeds until an oracle detects it
     Mutants(mutants::MutantsArgs),
-    /// Reduce a broken seed's faults to those that break it
+    /// Reduce a failing seed's schedule to the faults and commands that make it fail
     Shrink(shrink::ShrinkArgs),
-    /// Rehearse failures: what fails when, what operators do, what must hold
+    /// List or run drills: failure scenarios written as TOML files
     Drill(drills::DrillArgs),
     /// Run one seed in this process
     #[command(hide = true)]
@@ -65,10 +66,10 @@ enum Command {
         #[command(flatten)]
         what: Deviations,
     },
-    /// Run a real node, in real time, with a known mistake switched on
+    /// Run a real node, in real time, with a mutant enabled
     #[command(hide = true)]
     Zone {
-        /// Known mistake
+        /// Mutant to enable
         #[arg(long)]
         mutant: Mutant,
         /// Same as in `hongbao serve`
@@ -85,7 +86,7 @@ struct Seeds {
     /// First seed
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// Number of seeds
+    /// Number of consecutive seeds to run
     #[arg(long, default_value_t = 1)]
     seeds: u64,
 }
@@ -133,10 +134,10 @@ fn child(
     // From here on every library gets simulated time.
     time::enter(seed);
     let filter = what.filter.as_deref().unwrap_or(trace::FILTER);
-    trace::begin(trace, filter).context(ErrorKind::Invalid, "beginning the trace")?;
-    // The pool of reconcile, without threads: parts are done in order.
+    trace::begin(trace, filter).context(ErrorKind::Invalid, "starting the trace")?;
+    // Reconcile's pool gets no threads of its own, so its parts run in order.
     let pool = rayon::ThreadPoolBuilder::new().num_threads(1).use_current_thread().build_global();
-    pool.context(ErrorKind::Other, "making a pool")?;
+    pool.context(ErrorKind::Other, "creating the thread pool")?;
     watch_over(seed, options.clone());
     let summary = run::run(seed, &options)?;
     println!("{}", serde_json::to_string(&summary).context(ErrorKind::Other, "writing the summary")?);
@@ -144,7 +145,7 @@ fn child(
     std::process::exit(0)
 }
 
-/// Ends the process when simulated time does not move although a lot is computed.
+/// Starts a watchdog that ends the process if simulated time stalls while the CPU is busy.
 fn watch_over(seed: u64, options: Options) {
     // A thread that is not simulated: it sees the real clock.
     std::thread::spawn(move || {
@@ -165,13 +166,13 @@ fn watch_over(seed: u64, options: Options) {
     });
 }
 
-/// Serves until it is stopped. The mistake is armed before anything of the node starts; `hongbao` itself
-/// cannot arm one.
+/// Runs a real node until it is stopped. The mutant is enabled before the node starts; `hongbao` itself
+/// cannot enable one.
 fn zone(mutant: Mutant, cluster: &Path, node: NodeId) -> Result<(), OpError> {
-    world::mutant::arm(mutant).context(ErrorKind::Invalid, "arming the mutant")?;
-    eprintln!("hongbao-sim: this node is wrong on purpose: {}", mutant.what());
+    world::mutant::arm(mutant).context(ErrorKind::Invalid, "enabling the mutant")?;
+    eprintln!("hongbao-sim: this node runs with a deliberate bug: {}", mutant.what());
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
-    let runtime = runtime.context(ErrorKind::Other, "making a runtime")?;
+    let runtime = runtime.context(ErrorKind::Other, "creating the async runtime")?;
     runtime.block_on(node::run(cluster, node, false))
 }
 

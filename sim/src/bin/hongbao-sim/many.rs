@@ -1,6 +1,6 @@
-//! `hongbao-sim run` and `meta`: run many seeds, some at a time or each twice.
+//! `hongbao-sim run` runs many seeds in parallel, and `meta` runs each seed twice.
 //!
-//! Invariant: the output does not depend on how many run at a time.
+//! Invariant: the output does not depend on the number of parallel jobs.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -18,13 +18,13 @@ use super::{Seeds, children};
 pub struct RunArgs {
     #[command(flatten)]
     seeds: Seeds,
-    /// Processes at a time
+    /// Number of processes to run in parallel
     #[arg(long, default_value_t = 2)]
     jobs: usize,
     /// Write the trace of a single seed to this file
     #[arg(long)]
     trace: Option<PathBuf>,
-    /// A table for people or one JSON object a seed
+    /// Print a table, or one JSON object per seed
     #[arg(short, long, value_enum, default_value_t)]
     output: Format,
     #[command(flatten)]
@@ -34,7 +34,7 @@ pub struct RunArgs {
 pub fn run(args: &RunArgs) -> Result<(), OpError> {
     let seeds: Vec<u64> = args.seeds.range().collect();
     if args.trace.is_some() && seeds.len() != 1 {
-        return Err(OpError::new(ErrorKind::Invalid, "--trace wants a single seed"));
+        return Err(OpError::new(ErrorKind::Invalid, "--trace records a single seed: remove --seeds"));
     }
     let bar = if person_watches() { ProgressBar::new(args.seeds.seeds) } else { ProgressBar::hidden() };
     let style = ProgressStyle::with_template("  {bar:30.red/dim} {pos}/{len} seeds, {msg}{eta} left");
@@ -91,7 +91,7 @@ fn conclude(summaries: &[Summary]) -> Result<(), OpError> {
     let simulated_ms = sum(|summary| summary.simulated_ms);
     let cpu_ms = sum(|summary| summary.cpu_ms);
     let mut text = format!(
-        "{} seeds, {} ok, {} over RocksDB: {:.0} s simulated, {:.1} simulated seconds a processor second, {} \
+        "{} seeds, {} ok, {} over RocksDB: {:.0} s simulated, {:.1} simulated seconds per CPU second, {} \
          operations",
         summaries.len(),
         summaries.iter().filter(|summary| summary.ok).count(),
@@ -110,7 +110,7 @@ fn conclude(summaries: &[Summary]) -> Result<(), OpError> {
     print_text(&text)
 }
 
-/// Runs each seed in two processes and compares their traces, byte for byte. Everything else rests on this.
+/// Runs each seed in two processes and compares their traces byte for byte. Replay depends on this.
 pub fn meta(seeds: &Seeds, what: &Deviations) -> Result<(), OpError> {
     let mut different = Vec::new();
     for seed in seeds.range() {
@@ -122,7 +122,7 @@ pub fn meta(seeds: &Seeds, what: &Deviations) -> Result<(), OpError> {
     if different.is_empty() {
         return Ok(());
     }
-    let message = format!("the same seed gave two traces: seeds {}", different.join(" "));
+    let message = format!("these seeds gave different traces in two runs: {}", different.join(" "));
     Err(OpError::new(ErrorKind::InvariantBroken, message))
 }
 
@@ -144,7 +144,7 @@ fn compare(seed: u64, what: &Deviations) -> Result<Option<String>, OpError> {
     let left = read(&one)?;
     let right = read(&other)?;
     if left != right {
-        // The traces are left for the search.
+        // Both traces are kept for debugging.
         let difference = first_difference(&String::from_utf8_lossy(&left), &String::from_utf8_lossy(&right));
         return Ok(Some(format!("{difference}\n  traces: {} {}", one.display(), other.display())));
     }
@@ -158,6 +158,6 @@ fn compare(seed: u64, what: &Deviations) -> Result<Option<String>, OpError> {
 
 fn first_difference(one: &str, other: &str) -> String {
     let same = one.lines().zip(other.lines()).take_while(|(one, other)| one == other).count();
-    let [one, other] = [one, other].map(|text| text.lines().nth(same).unwrap_or("(the end)"));
+    let [one, other] = [one, other].map(|text| text.lines().nth(same).unwrap_or("(end of trace)"));
     format!("line {} differs\n  1: {one}\n  2: {other}", same + 1)
 }

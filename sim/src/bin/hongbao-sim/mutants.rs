@@ -1,8 +1,7 @@
-//! `hongbao-sim mutants`: switches each known mistake on, and runs seeds with its preset until an
-//! oracle notices it.
+//! `hongbao-sim mutants`: enables each mutant and runs seeds with its preset until an oracle detects it.
 //!
-//! Invariant: a mistake counts as found only when a verdict failed, or a host panicked, in a run that
-//! holds without it.
+//! Invariant: a mutant counts as found only if a verdict fails or a host panics in a run that passes without
+//! the mutant.
 
 use admin::error::{ErrorKind, OpError};
 use clap::Args;
@@ -15,19 +14,19 @@ use super::children;
 
 #[derive(Args)]
 pub struct MutantsArgs {
-    /// First seed for each mistake
+    /// First seed for each mutant
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// Most seeds for each mistake
+    /// Maximum number of seeds to try for each mutant
     #[arg(long, default_value_t = 20)]
     seeds: u64,
-    /// Try only this mistake; repeatable
+    /// Try only this mutant; may be repeated
     #[arg(long)]
     only: Vec<Mutant>,
-    /// Processes at a time
+    /// Number of processes to run in parallel
     #[arg(long, default_value_t = 2)]
     jobs: usize,
-    /// A table for people or one JSON object a mistake
+    /// Print a table, or one JSON object per mutant
     #[arg(short, long, value_enum, default_value_t)]
     output: Format,
 }
@@ -55,7 +54,10 @@ pub fn run(args: &MutantsArgs) -> Result<(), OpError> {
     if missed.is_empty() {
         return Ok(());
     }
-    Err(OpError::new(ErrorKind::InvariantBroken, format!("not noticed: {}", missed.join(", "))))
+    Err(OpError::new(
+        ErrorKind::InvariantBroken,
+        format!("no oracle detected these mutants: {}", missed.join(", ")),
+    ))
 }
 
 fn line(row: &Row) -> String {
@@ -76,7 +78,7 @@ fn try_one(mutant: Mutant, args: &MutantsArgs) -> Result<Row, OpError> {
         let seed = args.seed + number;
         let summary = children::run(seed, &with, None)?;
         let Some(broken) = summary.invariants.into_iter().find(|verdict| !verdict.held) else { continue };
-        // A seed that breaks anyway shows nothing about the mistake.
+        // A seed that also fails without the mutant proves nothing.
         if children::run(seed, &without, None)?.ok {
             let oracle = Some(broken.id);
             let detail = Some(broken.detail);

@@ -1,6 +1,6 @@
-//! `hongbao-sim shrink`: finds the least of a broken seed's faults and commands that still breaks it.
+//! `hongbao-sim shrink`: reduces a failing seed's faults and commands to a minimal set that still fails.
 //!
-//! Invariant: the schedule that is left was run, and broke an invariant that the whole seed broke.
+//! Invariant: the reduced schedule has been run, and it broke an invariant that the original seed broke.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -16,25 +16,25 @@ use super::{children, options};
 
 #[derive(Args)]
 pub struct ShrinkArgs {
-    /// Broken seed
+    /// Seed that breaks an invariant
     #[arg(long)]
     seed: u64,
-    /// Most runs
+    /// Maximum number of runs
     #[arg(long, default_value_t = 200)]
     runs: u32,
-    /// File for the schedule that is left (JSON)
+    /// Write the reduced schedule to this file (JSON)
     #[arg(long)]
     out: PathBuf,
     #[command(flatten)]
     what: Deviations,
 }
 
-/// Runs candidates until nothing more can be left out.
+/// Runs smaller schedules until nothing more can be removed.
 pub fn run(args: &ShrinkArgs) -> Result<(), OpError> {
     if args.what.drill.is_some() {
         return Err(OpError::new(
             ErrorKind::Invalid,
-            "only seeds are shrunk: take faults out of the drill by hand",
+            "a drill cannot be shrunk: remove faults from its file by hand",
         ));
     }
     let (scene, schedule) = played(args.seed, &options(&args.what)?)?;
@@ -50,13 +50,13 @@ pub fn run(args: &ShrinkArgs) -> Result<(), OpError> {
     let shrunk = shrink(&schedule, &scene, args.runs, &mut fails);
     write(&args.out, &shrunk.schedule)?;
     print_text(&format!(
-        "{} of {} faults and {} of {} commands are left after {} runs{}: play them with --schedule {}",
+        "{} of {} faults and {} of {} commands are left after {} runs{}: replay them with --schedule {}",
         shrunk.schedule.faults.len(),
         schedule.faults.len(),
         shrunk.schedule.commands.len(),
         schedule.commands.len(),
         shrunk.tried,
-        if shrunk.minimal { "" } else { " (not the least yet: allow more with --runs)" },
+        if shrunk.minimal { "" } else { " (perhaps not minimal: raise --runs)" },
         args.out.display()
     ))
 }

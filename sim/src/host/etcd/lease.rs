@@ -1,6 +1,7 @@
-//! Holders of etcd's leases: they put two keys, keep the lease alive for a while, and see both keys go.
+//! Holders of etcd leases. Each puts two keys under a lease, renews it for a while, and waits for it to
+//! expire.
 //!
-//! Invariant: the times of each call and of its answer are recorded.
+//! Invariant: the start and end time of every call are recorded.
 
 use std::sync::Arc;
 
@@ -29,7 +30,7 @@ pub struct LeaseHolder {
 }
 
 impl LeaseHolder {
-    /// Holds one lease after the other, until it is sent home and the last one is gone.
+    /// Holds one lease after another, until the run tells it to stop and the last lease is gone.
     pub async fn run(mut self) {
         let mut serial = 0;
         while !self.shared.going_home() {
@@ -67,7 +68,7 @@ impl LeaseHolder {
         }
         if self.chance.random_ratio(1, 6) {
             life.revoked = true;
-            // Whatever comes of it, the lease may be gone from now on.
+            // Whatever the outcome, the lease may be gone from now on.
             answered(self.zone().0.lease_revoke(life.id)).await;
         }
         self.watch_it_go(&prefix, &mut life).await;
@@ -80,7 +81,7 @@ impl LeaseHolder {
         let call = Call { asked_ms, answered_ms: now_ms() };
         match renewed {
             Ok(Ok(_)) => life.renewals.push(call),
-            // The crate's words for a time to live of nothing.
+            // The crate's error for a TTL of zero.
             Ok(Err(Error::LeaseKeepAliveError(reason))) if reason == "lease not found" => {
                 life.denials.push(call);
             }

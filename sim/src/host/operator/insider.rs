@@ -1,18 +1,20 @@
-//! An insider who reaches the queue, with the certificate of an opener; to take openings, with that of a settler.
+//! A simulated insider who reaches the queue with an opener's certificate, or with a settler's to take
+//! openings. The insider tries the following:
 //!
-//! - With all of the build's keys: forges packets, and enqueues them as if a node had issued them and a user had opened
-//!   them. Every tag and proof is right; only the plan knows that they are no packets.
-//! - With an opener's keys: enqueues packets of the plan that nodes issue to others, in a stranger's name, and in the
-//!   winner's own before the winner does. Only the proof of issue is wrong.
-//! - With an access node's key: proves the issue of a packet of the plan in the place of another that the node had claimed.
-//! - With receipts that a settler has let slip: acks its openings, as an opener and as another settler.
-//! - With a treasurer's certificate: closes the books of a batch by a refund, under an end of the event that he has forged.
-//! - In runs with `openings-taken`: takes the openings of others from the queue and acks them.
+//! - With all of the build's keys, it forges packets and enqueues them as if they had been issued and opened.
+//!   Every tag and proof is valid; only the plan shows that the packets do not exist.
+//! - With an opener's keys, it enqueues real packets that were issued to others, both in a stranger's name
+//!   and in the winner's name before the winner does. Only the proof of issue is wrong.
+//! - With an access node's key, it proves the issue of a real packet at the position of another one that the
+//!   node had claimed.
+//! - With receipts leaked by a settler, it acks that settler's openings, as an opener and as another settler.
+//! - With a treasurer's certificate, it forges the end of the event and tries to refund a batch.
+//! - With the mutant `openings-taken`, it leases other users' openings from the queue and acks them.
 //!
 //! Invariant: a forged packet is recorded before it is sent.
 //!
-//! Not here: the consequences. The first three must have none (I4 to I6, `hongbao::demo::judge`), the next two are refused
-//! (I11), and reconcile finds the last.
+//! Not here: the checks. The first three attempts must have no effect (I4 to I6, `hongbao::demo::judge`), the
+//! next two must be rejected (I11), and reconcile must find the last.
 
 use std::time::Duration;
 
@@ -49,7 +51,7 @@ use crate::knobs::{Purpose, stream};
 
 /// First user of forged packets; no real user has such a number.
 const USERS_FROM: u64 = 1_000_000;
-/// Users between one of a forged packet and one who opens the packets of others.
+/// Offset from the user of a forged packet to the user who opens other users' packets.
 const THIEVES_AFTER: u64 = 1_000;
 /// First serial of forged packets; no planner assigns it.
 const SERIALS_FROM: u64 = 1 << 40;
@@ -151,7 +153,7 @@ async fn ack_for_another(tools: &Tools) -> Result<(), OpError> {
     Ok(())
 }
 
-/// Sends a refund, after which nothing of its batch would be paid, with a witness that says that the event has ended.
+/// Sends a refund with a forged witness of the event's end. If accepted, it would stop its batch's payments.
 async fn forge_the_end(tools: &Tools, build: &BuildDir) {
     let Some(event) = tools.shared.event.lock().clone() else { return };
     let ended = encode(&EventRecord { state: EventState::Ended, ..event });
@@ -162,8 +164,9 @@ async fn forge_the_end(tools: &Tools, build: &BuildDir) {
     let refund =
         [&[6][..], &build.manifest.build.tag(), &build.manifest.batches[0].batch.0.to_be_bytes()].concat();
     for witness in [None, Some(FORGED_KEY)] {
-        let call =
-            HostileCall { what: format!("a refund with the witness {witness:?}"), breaks_a_rule: true };
+        let what =
+            if witness.is_some() { "a refund with a forged witness" } else { "a refund without a witness" };
+        let call = HostileCall { what: what.to_owned(), breaks_a_rule: true };
         let id = tools.shared.evidence().hostile.invoke(tools.shared.moment(), 2, None, call);
         let outcome = match tools.kv.execute(vec![(0, refund.clone().into())], witness).await.remove(0) {
             Ok(_) => Outcome::Done(()),
@@ -186,8 +189,8 @@ async fn take_openings(tools: &Tools, queue: &QueueClient) {
     tools.shared.count("openings-taken", acked.iter().filter(|acked| acked.is_ok()).count() as u64);
 }
 
-/// Draws a claim: settlement believes nodes only about records that they had claimed. `None` if there is none yet, or
-/// the store does not answer.
+/// Picks a random claim, because settlement trusts a node only for records that it had claimed. Returns
+/// `None` if there is no claim yet or the store does not answer.
 async fn draw_claim(tools: &Tools, build: &BuildDir, chance: &mut Stream) -> Option<(ClaimPlace, Owned)> {
     let mut found = Vec::new();
     for slot in &build.manifest.slots {

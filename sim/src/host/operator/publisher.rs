@@ -1,6 +1,7 @@
-//! Publishes resources, as `resource publish`, `withdraw` and `rollout` do: each version has another picture.
+//! Publishes resources as `resource publish`, `withdraw` and `rollout` do. Each version has its own picture.
 //!
-//! Invariant: a version is recorded before it is sent, unless it is a mistake that no user may get.
+//! Invariant: a version is recorded before it is sent, unless it is a deliberate mistake that no user may
+//! get.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -45,7 +46,7 @@ async fn take(tools: &Tools, step: ResourceStep) -> Result<ResourcesReport, OpEr
     change(&tools.connected, &ResourcesRequest { revision: seen.revision, step }).await
 }
 
-/// Publishes a version and gives it to users: every second one to half of them.
+/// Publishes a version and rolls it out. Even versions go to half of the users.
 pub(super) async fn publish(tools: &Tools, version: u32) -> Result<(), OpError> {
     let picture = format!("picture {version}");
     let digests = files_with(&picture).map(|(name, content)| (name.into(), Digest::of(content.as_bytes())));
@@ -58,8 +59,8 @@ pub(super) async fn publish(tools: &Tools, version: u32) -> Result<(), OpError> 
         .map(drop)
 }
 
-/// Publishes the versions after the first, one after the other. Every second one has the wrong picture at first: a node
-/// that misses the correction has other files under the same number.
+/// Publishes the later versions in turn. Every second one first has the wrong picture, so a node that misses
+/// the correction holds different files under the same version.
 pub(super) async fn go_on(tools: &Tools) -> Result<(), OpError> {
     for version in 2_u32.. {
         let mistake = folder(version, "the wrong picture")?;
@@ -70,7 +71,7 @@ pub(super) async fn go_on(tools: &Tools) -> Result<(), OpError> {
         let withdraw = async || take(tools, ResourceStep::Withdraw(version)).await;
         let listed = tools.insist("a withdrawal", withdraw).await?.record.versions;
         ErrorKind::InvariantBroken.unless(!listed.contains_key(&version), || {
-            format!("version {version} is withdrawn and listed")
+            format!("version {version} was withdrawn but is still listed")
         })?;
         tools.insist("the next resources", async || publish(tools, version).await).await?;
     }

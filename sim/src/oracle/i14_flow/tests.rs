@@ -1,4 +1,4 @@
-//! Slots played by hand: 300 packets at three homes, and a user who asks every node every 50 ms.
+//! Tests I14 on scripted slots: 300 packets at three home nodes, and a user who asks every node every 50 ms.
 
 use ticket::digest::Digest;
 use ticket::id::{FileNo, SlotNo};
@@ -170,14 +170,14 @@ fn packets_that_go_out_wherever_users_ask_are_right() {
 fn a_zone_that_sits_on_packets_while_all_users_are_elsewhere_is_seen() {
     let play = Play { asked: &["a1"], gives: own, ..Play::default() };
     assert!(play.verdict().violation_count > 3);
-    play.check_wrong(&[AT_A1, " times did, though ", "packets were overdue"]);
+    play.check_wrong(&[AT_A1, " wins, though ", "packets were overdue"]);
 }
 
 #[test]
 fn where_a_claim_takes_longer_than_a_lead_a_node_owes_packets_and_the_end_but_no_rate() {
     let slow = |probe_ms, gives| Play { asked: &["a1"], gives, probe_ms, ..Play::default() };
     let now_and_then: Gives = |_, at_ms| if at_ms % 500 == 0 { &[1] } else { &[0] };
-    slow(200, now_and_then).check_wrong(&[AT_A1, " times did, though "]);
+    slow(200, now_and_then).check_wrong(&[AT_A1, " wins, though "]);
     slow(201, now_and_then).check_right();
     let verdict = Play { length_ms: 10_000, asked: &NODES, ..slow(500, |_, _| &[0, 1]) }.verdict();
     assert!(verdict.violations.iter().any(|it| it.what.contains("slot 0 ended at")), "{verdict:?}");
@@ -254,7 +254,7 @@ fn everything_is_released_when_the_nodes_have_released_it() {
 #[test]
 fn a_zone_that_is_shut_out_while_others_give_out_everything_is_seen() {
     let first: Gives = |name, _| if name == "c1" { &[0, 1, 2] } else { &[] };
-    Play { gives: first, ..Play::default() }.check_wrong(&[AT_A1, "packets left elsewhere"]);
+    Play { gives: first, ..Play::default() }.check_wrong(&[AT_A1, "while other nodes issued"]);
     // Without shakes there is nothing to judge.
     Play { gives: first, asked: &["c1"], ..Play::default() }.check_right();
     Play { gives: first, asked: &["a1", "c1"], a1_every_ms: 1_500, ..Play::default() }.check_right();

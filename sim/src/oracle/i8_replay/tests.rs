@@ -1,4 +1,4 @@
-//! Each rule broken once; then made histories: the valid are accepted, the spoilt are found.
+//! Breaks each rule once, then checks that generated histories pass and corrupted ones fail.
 
 use super::*;
 use crate::history::{Moments, Outcome};
@@ -6,7 +6,7 @@ use crate::oracle::testing::{
     Asked, carry_out, delete, expect_part, history, kv_history, lost, put, spoil_a_read, wrote,
 };
 
-/// Judges a history of a KV that did `did`.
+/// Checks a history of a KV that did `did`.
 fn check_history(did: &[&KvCall], history: &KvHistory, expected: Option<&str>) {
     let mut end = KvEnd::default();
     for call in did {
@@ -15,7 +15,7 @@ fn check_history(did: &[&KvCall], history: &KvHistory, expected: Option<&str>) {
     expect_part(&check(history, Some(&end)), expected);
 }
 
-/// Judges operations that were made one after the other.
+/// Checks operations that were made one after the other.
 fn check_ops(did: &[&KvCall], ops: Vec<Asked>, expected: Option<&str>) {
     check_history(did, &history(ops), expected);
 }
@@ -61,7 +61,7 @@ fn a_stale_read_is_seen() {
     let x = put("x");
     let y = put("y");
     let stale = get(1, Some(pair("x", 1, 1, 1)));
-    check_ops(&[&x, &y], vec![wrote(&x, 1), wrote(&y, 2), stale], Some("2 had been told before it began"));
+    check_ops(&[&x, &y], vec![wrote(&x, 1), wrote(&y, 2), stale], Some("a client saw 2 before it began"));
     let hidden = get(2, Some(pair("x", 1, 1, 1)));
     check_ops(&[&x, &y], vec![wrote(&x, 1), wrote(&y, 2), hidden], Some("was answered with"));
     check_ops(&[&x], vec![wrote(&x, 1), get(1, None)], Some("was answered with"));
@@ -73,7 +73,7 @@ fn a_stale_read_is_seen() {
 fn an_acknowledged_write_that_is_gone_is_seen() {
     let x = put("x");
     let y = put("y");
-    check_ops(&[&x], vec![wrote(&x, 1), wrote(&y, 2)], Some("and 2 had been told before"));
+    check_ops(&[&x], vec![wrote(&x, 1), wrote(&y, 2)], Some("but a client had already seen 2"));
     check_ops(&[&x, &x], vec![lost(&x), wrote(&y, 2)], Some("which changed"));
 }
 
@@ -130,7 +130,7 @@ fn two_writes_that_were_told_one_revision_are_seen() {
     for id in ids {
         history.finish(moments.next(0), id, wrote(&put("x"), 1).1);
     }
-    check_history(&[&put("x")], &history, Some("2 writes were told revision 1"));
+    check_history(&[&put("x")], &history, Some("2 writes returned revision 1"));
 }
 
 #[test]

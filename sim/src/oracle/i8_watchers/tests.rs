@@ -1,4 +1,4 @@
-//! A watcher of a made history sees all of it; then one thing is wrong at a time.
+//! Gives a watcher a generated history in full, then introduces one error at a time.
 
 use super::*;
 use crate::history::Moment;
@@ -16,7 +16,7 @@ fn items(end: &KvEnd) -> Vec<WatchItem> {
     by_revision.into_values().map(WatchItem::Events).collect()
 }
 
-/// Judges a watcher after `change`, which gets the place of the first revision that wrote several keys.
+/// Checks a watcher after `change`, which gets the place of the first revision that wrote several keys.
 fn check_items(change: impl FnOnce(&mut Vec<WatchItem>, usize), expected: Option<&str>) {
     let (_, end) = kv_history(3);
     let mut items = items(&end);
@@ -57,10 +57,10 @@ fn all_changes_in_order_are_accepted_however_they_are_sent() {
 
 #[test]
 fn what_is_lost_torn_or_sent_twice_is_seen() {
-    let lost = "was sent None of key";
+    let lost = "was sent no change for key";
     check_items(|items, _| drop(items.remove(9)), Some(lost));
     check_items(|items, joint| drop(events(&mut items[joint]).pop()), Some(lost));
-    check_items(|items, _| items.insert(9, items[8].clone()), Some("which is None"));
+    check_items(|items, _| items.insert(9, items[8].clone()), Some("expected no change"));
     let torn = |items: &mut Vec<WatchItem>, joint: usize| {
         let events = events(&mut items[joint]).split_off(1);
         items.insert(joint + 1, WatchItem::Events(events));
@@ -81,13 +81,13 @@ fn what_is_out_of_order_is_seen() {
         let revision = events(&mut items[at])[0].revision;
         items.insert(at, WatchItem::Progress(revision));
     };
-    check_items(early, Some("was sent None of key"));
+    check_items(early, Some("was sent no change for key"));
 }
 
 #[test]
 fn another_value_key_or_pair_before_is_seen() {
     let spoil = |change: fn(&mut Change)| {
-        check_items(|items, at| change(&mut events(&mut items[at])[0]), Some("was sent Some"));
+        check_items(|items, at| change(&mut events(&mut items[at])[0]), Some("was sent a change "));
     };
     spoil(|event| event.key = "other".to_owned());
     spoil(|event| event.revision -= 1);
@@ -101,5 +101,5 @@ fn what_was_not_asked_for_is_seen() {
         let revision = events(&mut items[at])[0].revision + 1;
         items.insert(at, WatchItem::Resumed(revision));
     };
-    check_items(later, Some("which is None"));
+    check_items(later, Some("expected no change"));
 }

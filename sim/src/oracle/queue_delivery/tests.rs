@@ -1,4 +1,4 @@
-//! Producers and consumers of a queue that is right by construction; then one thing is wrong at a time.
+//! Generates histories of a queue that is correct by construction, then introduces one error at a time.
 
 use rand::RngExt;
 use world::rng::{Seed, Stream};
@@ -84,7 +84,7 @@ fn acks_settle_a_message_once_and_only_under_its_last_lease() {
     let given = || vec![sent("m", ACCEPTED), leased(1, "m", "r1")];
     let mut stale = given();
     stale.extend([leased_with(2, delivery("m", "r2", 2, 1)), acked(1, "r1", done())]);
-    let said = "client 1 acked message m after its lease was over and client 2 held the message";
+    let said = "client 1 acked message m after its lease had expired and client 2 held the message";
     check_steps(stale.clone(), Some(said));
     stale.insert(3, acked(2, "r2", done()));
     expect_part(&judged(stale, &QueueContents::default()), Some("message m was acked under 2 leases"));
@@ -112,7 +112,7 @@ fn messages_are_accepted_once_and_delivered_as_they_were_sent() {
 
 #[test]
 fn messages_of_a_key_come_in_order_unless_the_first_is_a_dead_letter() {
-    let said = Some("message n of key k was delivered before m, which came before it");
+    let said = Some("message n of key k was delivered before m, which was enqueued first");
     let both = || vec![sent("m", ACCEPTED), sent("n", ACCEPTED)];
     let mut late_ack = both();
     late_ack.extend([leased(1, "m", "r1"), leased(2, "n", "r2"), acked(1, "r1", done())]);
@@ -127,7 +127,7 @@ fn messages_of_a_key_come_in_order_unless_the_first_is_a_dead_letter() {
 #[test]
 fn a_message_that_stays_is_seen() {
     let live = QueueContents { live: vec!["m".to_owned()], ..QueueContents::default() };
-    let said = "1 messages were never settled, m is one of them";
+    let said = "1 messages were never settled, including m";
     expect(&judged(vec![sent("m", ACCEPTED)], &live), Some(said));
 }
 
@@ -249,7 +249,7 @@ fn a_cap_that_is_reached_may_refuse_and_nothing_else() {
     let capped = || Outcome::Refused(CAPPED.to_owned());
     let again = Outcome::Done(QueueReply::Duplicate { body: None });
     let many = "3 messages of key k were accepted; the cap is 2";
-    let early = "message b was refused although at most 1 of 2 were accepted";
+    let early = "message b was rejected although at most 1 of 2 were accepted";
     for (enqueues, expected) in [
         (vec![("a", accepted()), ("a", again), ("b", accepted()), ("c", capped())], None),
         (vec![("a", accepted()), ("b", Outcome::Unknown), ("c", capped())], None),
@@ -273,14 +273,22 @@ fn counts_add_up_never_fall_and_agree_with_what_was_sent_and_found() {
     let lost = Stats { accepted: 1, ..Stats::default() };
     let two = Stats { in_flight: 1, acked: 1, accepted: 2, ..Stats::default() };
     let three = Stats { ready: 3, accepted: 3, ..Stats::default() };
-    let sum = "0 ready + 0 in flight + 0 delayed + 0 dead + 0 acked = 0, and 1 were accepted";
+    let sum = "0 ready + 0 in flight + 0 delayed + 0 dead + 0 acked = 0, but 1 were accepted";
     for (stats, live, expected) in [
         (vec![one, two], 1, None),
         (vec![lost, acked], 0, Some(sum)),
         (vec![acked, one], 1, Some("acked messages fell from 1 to 0")),
-        (vec![three], 3, Some("3 messages accepted at the end; producers sent 2 and were told of 1")),
-        (vec![none], 0, Some("0 messages accepted at the end; producers sent 2 and were told of 1")),
-        (vec![one], 0, Some("1 live and 0 dead messages counted, 0 and 0 found")),
+        (
+            vec![three],
+            3,
+            Some("3 messages accepted at the end; producers sent 2 and got acknowledgements for 1"),
+        ),
+        (
+            vec![none],
+            0,
+            Some("0 messages accepted at the end; producers sent 2 and got acknowledgements for 1"),
+        ),
+        (vec![one], 0, Some("1 live and 0 dead messages were counted, but the scan found 0 and 0")),
     ] {
         let sent = [("m", Outcome::Done(QueueReply::Accepted)), ("n", Outcome::Unknown)];
         let sent = history(sent.map(|(id, outcome)| (enqueue(id, None), outcome)));
