@@ -237,7 +237,10 @@ impl BuildDir {
         if !self.manifest.seeded
             && let Err(error) = self.disk.publish(&self.begun(), b"")
         {
-            tracing::warn!(%error, "cannot mark the build directory as activated; do not activate it in another cluster");
+            tracing::warn!(
+                %error,
+                "cannot mark the build directory as activated; do not activate it in another cluster"
+            );
         }
     }
 
@@ -250,7 +253,10 @@ impl BuildDir {
         let id = &event.event;
         ErrorKind::Refused.unless(ours == theirs, || {
             let held = format!("{dir} holds build {ours} of event {}", self.manifest.event);
-            format!("the active event {id} runs build {theirs}, but {held}: pass the directory of the active build")
+            format!(
+                "the active event {id} runs build {theirs}, but {held}: pass the directory of the active \
+                 build"
+            )
         })?;
         ErrorKind::Unverified.unless((self.digest, self.signer) == (event.manifest, event.signer), || {
             let why = format!("its manifest or signer differs from what event {id} names");

@@ -53,7 +53,11 @@ impl<'a> Chunks<'a> {
             match listed {
                 Ok(listed) => copies.extend(listed.difference(&held).map(|name| (node, *name))),
                 Err(failure) => {
-                    tracing::warn!(%failure, "{} did not list its journals; those that only it holds are left out", node.id)
+                    tracing::warn!(
+                        %failure,
+                        "{} did not list its journals; those that only it holds are left out",
+                        node.id
+                    )
                 }
             }
         }
@@ -72,7 +76,12 @@ impl<'a> Chunks<'a> {
                     return Some((name, bytes));
                 }
                 Err(failure) => {
-                    tracing::warn!(%name, node = %node.id, %failure, "cannot copy a part of a journal from this node");
+                    tracing::warn!(
+                        %name,
+                        node = %node.id,
+                        %failure,
+                        "cannot copy a part of a journal from this node"
+                    );
                     // Otherwise a stalled node would cost one timeout per chunk.
                     if failure.is_transient() {
                         self.copies.retain(|(holder, _)| holder.id != node.id);

@@ -240,7 +240,10 @@ impl Money {
             let owners =
                 forestalled::count(&self.sources).await.context(ErrorKind::Unavailable, "reconciling")?;
             ErrorKind::Refused.unless(owners == 0, || {
-                format!("{owners} stolen packets have not been credited to their rightful winners: run `hongbao reconcile run --credit` first")
+                format!(
+                    "{owners} stolen packets have not been credited to their rightful winners: run \
+                     `hongbao reconcile run --credit` first"
+                )
             })?;
             let changed = event::change(connected, EventRequest::new(&ended, Step::End)).await?.report.event;
             ended = changed.context(ErrorKind::NotFound, "no event is active")?;

@@ -89,7 +89,11 @@ impl Authority {
         let believed = String::from_utf8_lossy(&world::text::normalized(&read("ca.crt")?)).into_owned();
         let key = wrap::unwrapped(&read("ca.key")?).context(ErrorKind::Denied, doing())?;
         ErrorKind::Invalid.unless(wrap::is_plain(&key), || {
-            format!("{}: ca.key is not in PEM; if it is wrapped, set HONGBAO_UNWRAP to the command that unwraps it", doing())
+            format!(
+                "{}: ca.key is not in PEM; if it is wrapped, set HONGBAO_UNWRAP to the command that \
+                 unwraps it",
+                doing()
+            )
         })?;
         let key = String::from_utf8_lossy(&key);
         let key = KeyPair::from_pem(&key).context(ErrorKind::Invalid, doing())?;
@@ -112,7 +116,10 @@ impl Authority {
     /// Generates a CA key, and trusts it in addition to the certificates `before`.
     fn begin(dir: &Path, cluster: &str, before: &str) -> Result<Authority> {
         ErrorKind::Invalid.unless(is_name(cluster), || {
-            format!("the cluster name {cluster:?} cannot be used in certificates: use only letters, digits and ._@-")
+            format!(
+                "the cluster name {cluster:?} cannot be used in certificates: use only letters, digits and \
+                 ._@-"
+            )
         })?;
         let doing = "creating a certificate authority";
         let number = rng::secret_bytes().context(ErrorKind::Other, doing)?;
@@ -127,7 +134,9 @@ impl Authority {
         let believed = format!("{}{before}", certificate.pem());
         let was_wrapped = std::fs::read(dir.join("ca.key")).is_ok_and(|file| !wrap::is_plain(&file));
         ErrorKind::Refused.unless(!was_wrapped || wrap::is_wanted(), || {
-            "ca.key is wrapped, but the new key would not be: set HONGBAO_WRAP to the command that wraps it".to_owned()
+            "ca.key is wrapped, but the new key would not be: set HONGBAO_WRAP to the command that wraps \
+             it"
+            .to_owned()
         })?;
         let file = wrap::wrapped(&key.serialize_pem());
         let file = file.context(ErrorKind::Other, doing)?;

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   operator, treasurer --------------------------> books and queue
-//!   viewer --> admin port of a control node ------> books and queue     the same functions; only the answer leaves
+//!   viewer --> admin port of a control node ------> books and queue     only the answer leaves the node
 //!   any of them ------> admin port of every node --> its journals of issue
 //! ```
 //! The books and the queue hold the large amounts before they are won, and the proofs of openings, so a

@@ -224,7 +224,7 @@ impl Running {
             kv.end_streams();
         }
         if !tasks.end(STOP_WITHIN).await {
-            tracing::warn!("some tasks did not stop in time and were aborted");
+            tracing::warn!("some tasks did not end in time and were aborted");
         }
         let flushed = self.host.shutdown().await;
         // Other nodes' streams end with their groups. A caller who is cut off asks another node.

@@ -111,7 +111,7 @@ pub fn protect(path: &Path) -> Result<()> {
     match make_private(path) {
         Ok(0) => {}
         Ok(count) => {
-            tracing::warn!(path = %shown, count, "removed other users' access to these files")
+            tracing::warn!(path = %shown, count, "others had access to these files; that access was removed")
         }
         // A node that starts for the first time has no data.
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}

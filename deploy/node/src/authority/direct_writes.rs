@@ -154,7 +154,11 @@ impl DirectWrites {
         if let Some(permit) = permit.filter(|_| end.outcome == Outcome::Done)
             && let Err(error) = approvals::note_purged(&*self.kv, &permit.id, partition, &seqs).await
         {
-            tracing::warn!(approval = permit.id, %error, "cannot remove the purged letters from their approval");
+            tracing::warn!(
+                approval = permit.id,
+                %error,
+                "cannot remove the purged letters from their approval"
+            );
         }
         if let Err(error) = self.write(Note::Ended { of, end: end.clone() }).await {
             tracing::error!(entry = of, %end, %error, "cannot write the outcome of a purge to the journal");

@@ -109,7 +109,10 @@ impl Caller {
         })?;
         ErrorKind::Denied.unless(least <= self.role, || {
             let Caller { name, role, .. } = self;
-            format!("{name} has the role {role}, but this command needs the role {least}: see `hongbao person list`")
+            format!(
+                "{name} has the role {role}, but this command needs the role {least}: see `hongbao person \
+                 list`"
+            )
         })
     }
 }
@@ -212,7 +215,10 @@ impl Guard {
         let given = given.and_then(|value| value.strip_prefix("Bearer ")).map(|it| Digest::of(it.as_bytes()));
         let is_held_up = given.is_some() && self.wrong.lock().is_held_up(from, self.clock.uptime());
         ErrorKind::Unavailable.unless(!is_held_up, || {
-            format!("too many wrong tokens came from {from}: stop the program that sends them, and try again in a second")
+            format!(
+                "too many wrong tokens came from {from}: stop the program that sends them, and try again \
+                 in a second"
+            )
         })?;
         let unnamed = |name: &str| Some((name.to_owned(), Treasurer));
         let found = match (&self.token, given) {

@@ -3,9 +3,9 @@
 //!
 //! ```text
 //!   ports raft and peers   ---> Checked ------> its service
-//!                                                 |-- a transaction --> check_records: each record that it writes
+//!                                                 |-- a transaction --> check_records: each record written
 //!                                                 |-- a command ------> check_owner: the node that it names
-//!                                                 '-- a write --------> check_commands: each command of the books
+//!                                                 '-- a write --------> check_commands: each command in it
 //!   admin port, of a node  ---> guard.rs ---> its endpoint
 //! ```
 //! Invariants: a call without a row reaches no service. A command of the system group must come from the node
@@ -214,7 +214,8 @@ pub(crate) struct Consent {
 pub(crate) fn check_commands(request: &Extensions, write: &WriteRequest) -> Result<(), String> {
     let Some(caller) = caller(request) else { return Ok(()) };
     let commands = || write.units.iter().map(|unit| &unit.command);
-    let kind = |number: &u8| KINDS.iter().find(|kind| kind.0 == *number).map_or("unknown", |kind| kind.1);
+    let kind =
+        |number: &u8| KINDS.iter().find(|(known, _)| known == number).map_or("unknown", |(_, name)| *name);
     let kinds: BTreeSet<&str> = commands().filter_map(|command| command.first().map(kind)).collect();
     kinds.iter().try_for_each(|kind| check(&format!("/{BOOKS}/{kind}"), "", caller))?;
     let Some(Consent { credits, no_refund, loaded }) = request.get() else { return Ok(()) };

@@ -80,7 +80,13 @@ pub async fn operate(
         operation.record.clone()
     } else {
         let record = commit(&*admin.kv, &operation).await?;
-        tracing::warn!(%zone, state = state_name(record.state), epoch = %record.epoch, reason = %request.reason, "an operator changed the state of a zone");
+        tracing::warn!(
+            %zone,
+            state = state_name(record.state),
+            epoch = %record.epoch,
+            reason = %request.reason,
+            "an operator changed the state of a zone"
+        );
         let before = view.zones.get(&zone).map_or("none", |seen| state_name(seen.record.state));
         let after = state_name(record.state);
         journal::note([format!("zone {zone}: {before} -> {after}, epoch {}", record.epoch)]);

@@ -134,7 +134,12 @@ pub async fn take(
     };
     if records::change_event(kv, node, (change, now), Some(revision), &next).await? {
         let changes = what.join("; ");
-        tracing::warn!(event = %next.event, version = next.steering.version, changes, "the event was changed");
+        tracing::warn!(
+            event = %next.event,
+            version = next.steering.version,
+            changes,
+            "the event was changed"
+        );
         journal::note(
             what.into_iter().chain([format!("version: {} -> {}", request.version, next.steering.version)]),
         );

@@ -86,9 +86,7 @@ pub fn after(
             window.start_ms = window.start_ms.min(now);
             window.end_ms = now;
         }
-        Step::Pause { .. } if is_closed => {
-            return refused(record, now, "it issues no packets, so there is nothing to pause");
-        }
+        Step::Pause { .. } if is_closed => return refused(record, now, "there is nothing to pause"),
         Step::Pause { ttl_ms } => next = paused(record, until(ttl_ms), now),
         Step::Resume => next = in_state(record, EventState::Open),
         Step::Close { grace_ms } => next = closed(record, *grace_ms, now),

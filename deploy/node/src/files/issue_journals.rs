@@ -1,7 +1,7 @@
 //! Journals of issue on this node's disk: its own, and those that nodes of other zones ship here.
 //!
 //! ```text
-//!   access writes a chunk --> ship: what the other node lacks --> take: signed by whom it names? --> its disk
+//!   access writes a chunk --> ship: what the other node lacks --> take: check the signature --> its disk
 //!                                            all nodes --> `hongbao reconcile run` --> the build directory
 //! ```
 //! Shipping compares the chunks on both sides, so it catches up after any interruption.

@@ -158,7 +158,11 @@ impl SlotLocks {
             } else if self.turn.is_power_of_two() {
                 let why = answers.iter().find_map(|(_, answer)| answer.as_ref().err());
                 let why = why.map_or("no other zone returned a valid share".to_owned(), ToString::to_string);
-                tracing::warn!(%slot, %why, "cannot open this slot's packets: no other zone has sent its share of the keys");
+                tracing::warn!(
+                    %slot,
+                    %why,
+                    "cannot open this slot's packets: no other zone has sent its share of the keys"
+                );
             }
         }
         keys

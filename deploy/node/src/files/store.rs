@@ -6,8 +6,8 @@
 //!                        seal-a1.key                           this node's own key, for seals and proofs
 //!   DATA/secrets/<build>/sign.pub                              every node: the key that signs rosters
 //!                        manifest.json .sig                    nodes that open, settle or activate
-//!                        slots.keys                            nodes that open or settle: keys of the slots, sealed
-//!                        zone.key                              the same: its zone's part of what unseals them
+//!                        slots.keys                            openers and settlers: sealed slot keys
+//!                        zone.key                              the same: the zone's part of their key
 //! ```
 //! Invariants: a file counts as verified only after its digest on this disk has matched the signed roster.
 //! After a restart the files are verified again, a few with each query, so that no query waits for gigabytes.
@@ -207,7 +207,7 @@ impl TicketStore {
         known
     }
 
-    /// Reads some more of what an earlier run verified; what is not sound any more is to be pushed again.
+    /// Verifies a few more of an earlier run's files again. A damaged one has to be pushed again.
     fn read_again(&self, build: BuildId, known: &mut Verified) {
         let mut bytes = 0;
         while bytes < READ_AGAIN_BYTES
@@ -217,7 +217,11 @@ impl TicketStore {
             if self.is_sound(build, &file) {
                 continue;
             }
-            tracing::error!(%build, file = %file.no, "a ticket file was damaged: repeat `hongbao deploy push`");
+            tracing::error!(
+                %build,
+                file = %file.no,
+                "a ticket file was damaged: repeat `hongbao deploy push`"
+            );
             known.files.remove(&file.no);
             let mark = self.mark_path(build);
             if self.disk.exists(&mark)
@@ -249,7 +253,11 @@ impl TicketStore {
         let marked = self.mark(roster.build);
         let marked = marked.and_then(|mark| self.disk.publish(&self.mark_path(roster.build), &mark));
         if let Err(error) = marked {
-            tracing::warn!(build = %roster.build, %error, "cannot mark the files as verified; the next start reads them all");
+            tracing::warn!(
+                build = %roster.build,
+                %error,
+                "cannot mark the files as verified; the next start reads them all"
+            );
         }
     }
 

@@ -13,7 +13,8 @@ use crate::authority::certificates;
 use crate::context::AdminContext;
 use crate::health::program;
 
-const CHECK_ZONES: &str = "check that the other zones are up, and that they and this node can reach each other at the addresses in cluster.toml";
+const CHECK_ZONES: &str = "check that the other zones are up, and that they and this node can reach each other at the addresses \
+     in cluster.toml";
 
 impl AdminContext {
     pub fn report(&self) -> NodeReport {

@@ -139,7 +139,11 @@ impl Keeper {
     fn new(loader: KeyLoader) -> Keeper {
         let file = &loader.file;
         let sets = read_stored(&*loader.disk, file).unwrap_or_else(|error| {
-            tracing::warn!(file = %file.display(), %error, "cannot read the stored key sets; loading them from their issuers");
+            tracing::warn!(
+                file = %file.display(),
+                %error,
+                "cannot read the stored key sets; loading them from their issuers"
+            );
             KeySets::new()
         });
         Keeper { loader, sets, schedules: BTreeMap::new() }
@@ -194,7 +198,12 @@ impl Keeper {
             }
             Err(error) => {
                 if set.error.is_none() {
-                    tracing::warn!(%name, url = %source.url, %error, "cannot load a key set; keeping its last good copy");
+                    tracing::warn!(
+                        %name,
+                        url = %source.url,
+                        %error,
+                        "cannot load a key set; keeping its last good copy"
+                    );
                 }
                 set.error = Some(error.to_string());
                 schedule.is_urgent = true;
@@ -206,7 +215,11 @@ impl Keeper {
         let file = &self.loader.file;
         let stored = encode(&Stored { format: FORMAT, sets: self.sets.clone() });
         if let Err(error) = off_the_scheduler(|| self.loader.disk.publish(file, &stored)) {
-            tracing::warn!(file = %file.display(), %error, "cannot store the key sets; a restart would need their issuers");
+            tracing::warn!(
+                file = %file.display(),
+                %error,
+                "cannot store the key sets; a restart would need their issuers"
+            );
         }
     }
 }

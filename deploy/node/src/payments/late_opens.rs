@@ -2,7 +2,7 @@
 //! keys, so it asks settlers for the amounts.
 //!
 //! ```text
-//!   opens that wait --one call, one connection--> POST /v1/builds/{b}/amounts --> what is left: the next settler
+//!   waiting opens --one call, one connection--> POST /v1/builds/{b}/amounts --> the rest: next settler
 //! ```
 //! Invariant: every accepted open is answered or dropped within [`SETTLERS_ASKED`] times [`ANSWERED_WITHIN`].
 

@@ -49,9 +49,7 @@ impl Listeners {
     pub fn new(descriptors: u64, config: &config::Listeners) -> Result<Listeners> {
         ErrorKind::Refused.unless(DESCRIPTORS_MIN <= descriptors, || {
             let cure = "raise LimitNOFILE of the service, or the hard limit of the shell (`ulimit -Hn`)";
-            format!(
-                "this process may open only {descriptors} files, but a node needs {DESCRIPTORS_MIN}: {cure}"
-            )
+            format!("this process may open {descriptors} files and a node needs {DESCRIPTORS_MIN}: {cure}")
         })?;
         let share = |sixteenths: u64, connections_max: u64| {
             let connections =

@@ -199,7 +199,7 @@ async fn a_certificate_names_its_holder_who_is_no_treasurer_once_there_are_two()
     assert_eq!(scene.end("certified operator").await.0, 403);
     let (status, refusal) = scene.send("certified control", "POST /v1/rebalance", Value::Null).await;
     assert_eq!(status, 403, "{refusal}");
-    assert!(refusal.contains("a1 is a node"), "{refusal}");
+    assert!(refusal.contains("node a1 may not run"), "{refusal}");
     assert_eq!(scene.end("certified treasurer").await.0, 409, "it takes a second one");
     assert_eq!(scene.add("certified treasurer", "ada", "treasurer").await.0, 200);
     let (_, refusal) = scene.add("certified treasurer", "bob", "treasurer").await;

@@ -63,10 +63,10 @@ fn a_closed_event_can_be_opened_again_and_an_ended_one_cannot() {
     check((Open, None), pause(), 120, Ok((Paused, None)));
     check((Paused, None), Step::Resume, 120, Ok((Open, None)));
     check((Closed, Some(150)), Step::Resume, 180, Ok((Open, None)));
-    check((Closed, Some(150)), pause(), 120, Err("issues nothing anyway"));
+    check((Closed, Some(150)), pause(), 120, Err("nothing to pause"));
     for step in [pause(), Step::Resume, set("pace_percent=1", None), Step::SkipSlot { slot: "s".to_owned() }]
     {
-        check((Ended, None), step, 300, Err("no way back"));
+        check((Ended, None), step, 300, Err("can no longer be changed"));
     }
     check((Ended, None), Step::Close { grace_ms: None }, 300, Ok((Ended, None)));
     check((Ended, None), Step::End, 300, Ok((Ended, None)));
@@ -201,11 +201,11 @@ fn rules_are_planned_for_a_part_of_a_slot_and_move_with_it() {
         assert!(failure.kind == kind, "{failure}");
         assert!(failure.message.contains(words), "{failure}");
     };
-    refused("u", None, None, ErrorKind::NotFound, "there are s, t");
-    refused("t", Some(299), None, ErrorKind::Invalid, "is no part of slot t, which runs from");
-    refused("t", None, Some(401), ErrorKind::Invalid, "is no part of slot t");
-    refused("t", Some(350), Some(350), ErrorKind::Invalid, "is no part of slot t");
-    refused("s", None, Some(150), ErrorKind::Refused, "is over");
+    refused("u", None, None, ErrorKind::NotFound, "its slots are s, t");
+    refused("t", Some(299), None, ErrorKind::Invalid, "is not within slot t, which runs from");
+    refused("t", None, Some(401), ErrorKind::Invalid, "is not within slot t");
+    refused("t", Some(350), Some(350), ErrorKind::Invalid, "is not within slot t");
+    refused("s", None, Some(150), ErrorKind::Refused, "is in the past");
     refused(
         "t",
         None,
@@ -248,7 +248,7 @@ fn slots_move_without_overlap_and_tickets_stay_good() {
     refused(start(&t, 199), ErrorKind::Invalid, "slots s and t overlap");
     refused(extend(&s, 301), ErrorKind::Invalid, "slots s and t overlap");
     refused(extend(&s, 199), ErrorKind::Invalid, "+00:00: give a later end");
-    refused(Step::SkipSlot { slot: "u".to_owned() }, ErrorKind::NotFound, "there are s, t");
+    refused(Step::SkipSlot { slot: "u".to_owned() }, ErrorKind::NotFound, "its slots are s, t");
 
     let times = |event: &EventRecord| -> Vec<(u64, u64)> {
         event.slots.iter().map(|window| (window.start_ms.0, window.end_ms.0)).collect()
@@ -282,7 +282,7 @@ fn a_missed_slot_runs_again_unless_it_was_ended_for_good() {
     for event in [skipped, restored(&missed, UnixMs(90), UnixMs(110))] {
         let failure = again(&event).expect_err("packets may be out that nobody knows of");
         assert_eq!(failure.kind, ErrorKind::Refused, "{failure}");
-        assert!(failure.message.contains("for good"), "{failure}");
+        assert!(failure.message.contains("cannot run again"), "{failure}");
     }
 }
 

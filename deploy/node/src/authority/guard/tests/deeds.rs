@@ -123,7 +123,7 @@ impl Office {
     async fn ask(&self, call: &str, body: &Value) -> String {
         let refusal = self.send(call, body).await.expect_err("ada is alone");
         assert_eq!(refusal.kind, ErrorKind::Refused, "{refusal}");
-        assert!(refusal.message.contains("it takes a second treasurer"), "{refusal}");
+        assert!(refusal.message.contains("a second treasurer must approve"), "{refusal}");
         assert_eq!(self.last_approver().await, None);
         refusal.message
     }
