@@ -1,24 +1,25 @@
-//! Rules of the books: the procedure by which the data groups carry out every command about money (`kvsvr::procedure`).
+//! The rules of the books: the stored procedure (`kvsvr::procedure`) with which data groups execute every
+//! command that moves money.
 //!
 //! ```text
 //!   command   a group checks                                      it writes
-//!   settle    the packet has no row; the opening fits its record  row and posting; evidence, if it is nobody's
+//!   settle    the packet has no row; the opening fits its record  row and posting; evidence, if it is invalid
 //!             and what is preloaded; its key may be used; the
 //!             batch is not refunded
 //!   finish    that row is pending                                 its last state, and the posting of its amount
 //!   reinstate the opening was a duplicate; the row is rejected;   a pending row and its posting; the former row as
 //!             the batch is not refunded                           evidence
-//!   purge     nothing: what is stored may be the very obstacle    evidence
+//!   purge     nothing: stored data may be what blocked it         evidence
 //!   fund      the batch is not funded                             the deposit
 //!   refund    the event has ended; nothing is pending             all that is left; later openings earn nothing
 //! ```
-//! Nothing else writes these tables, so no client can make money, move it twice, or take back a credit.
+//! Nothing else writes these tables, so no client can create money, move it twice, or undo a credit.
 //!
-//! Not here, because it takes secrets that no voter holds: openings that are genuine (`settle`), and rows that are in the
-//! plan (`reconcile`). Nor who may send what.
+//! Not here: the checks that an opening is genuine (`settle`) and that a row is in the plan (`reconcile`),
+//! because they need secrets that voters do not hold. Authorization of callers is not here either.
 //!
-//! Invariant: the accounts of each group add up to zero. A row leaves `Pending` once, and only one that earned nothing
-//! makes way for another.
+//! Invariant: the accounts of each group add up to zero. A row leaves `Pending` once. Only a rejected row can
+//! be replaced.
 
 mod command;
 
@@ -58,14 +59,14 @@ pub const BOOKS: Procedure = Procedure {
 
 type Verdict<T = Decision> = Result<T, Box<dyn Error>>;
 
-/// Part of the event's record that a refund depends on. It may not grow: old logs are read by later versions.
+/// The fields of the event record that a refund depends on. Do not add any: later versions replay old logs.
 #[derive(Deserialize)]
 struct EventPart {
     build: BuildId,
     state: EventState,
 }
 
-/// Part of the key list that settling depends on. It may not grow either.
+/// The fields of the key list that settlement depends on. Do not add any, for the same reason.
 #[derive(Deserialize)]
 struct KeysPart {
     whitelist: BTreeSet<KeyId>,
@@ -75,7 +76,7 @@ struct KeysPart {
 }
 
 fn decide(state: &dyn State, command: &Bytes) -> Verdict {
-    let command = Command::decode(command).ok_or("this is no command of the books")?;
+    let command = Command::decode(command).ok_or("the books cannot decode this command")?;
     if command.partition().is_some_and(|partition| !state.holds(&partition)) {
         return Err("another data group keeps this part of the books".into());
     }
@@ -103,7 +104,7 @@ fn decide(state: &dyn State, command: &Bytes) -> Verdict {
     }
 }
 
-/// Returns the key list of a build, which has to be the witness: the one that a settler knows may be older.
+/// Returns the build's key list from the command's witness, because the settler's own copy may be stale.
 fn key_list(state: &dyn State, tag: BuildTag) -> Verdict<&KeyList> {
     let read = |witness: &Witness| -> Option<(BuildId, KeyList)> {
         let build = str::from_utf8(&witness.key).ok()?.strip_prefix(KEY_LIST_PREFIX)?.parse().ok()?;
@@ -112,12 +113,12 @@ fn key_list(state: &dyn State, tag: BuildTag) -> Verdict<&KeyList> {
     };
     match state.witness().and_then(|witness| witness.decoded(read)) {
         Some(Some((build, keys))) if build.tag() == tag => Ok(keys),
-        _ => Err("the key list of its build was not named, or cannot be read: see `hongbao key list`".into()),
+        _ => Err("the build's key list is missing or unreadable; check `hongbao key list`".into()),
     }
 }
 
-/// Settles an opening. One that is preloaded is credited at once, unless the keys of its node have leaked. The answer is
-/// the state of its row, or of the evidence; empty, if that stood there before.
+/// Settles an opening. A preloaded packet is credited at once, unless its node's keys have leaked. The answer
+/// is the state of the new row or evidence, and is empty if that was already stored.
 fn settle(state: &dyn State, opening: &Opening, reason: Option<Reason>) -> Verdict {
     let Opening { packet, user, amount, .. } = *opening;
     let reject = |reason| Ok(reject(state, opening, reason));
@@ -137,10 +138,11 @@ fn settle(state: &dyn State, opening: &Opening, reason: Option<Reason>) -> Verdi
         return reject(Reason::Altered);
     }
     let refusal = keys.check(opening.key).err().map(Reason::from);
-    // Reconcile does not count such reasons as forgeries. An honest settler's list is behind, and it tries again.
+    // Reconcile does not count these reasons as forgeries, so they must be true. An honest settler with a
+    // stale key list tries again.
     if let (Some(reason), None) = (reason, refusal) {
         return Err(
-            format!("the key of {packet} may be used: it is not turned down as {}", reason.code()).into()
+            format!("packet {packet} cannot be rejected as {}: its key is valid", reason.code()).into()
         );
     }
     let settled = match refusal.or(is_refunded(state, packet)?.then_some(Reason::Closed)) {
@@ -169,7 +171,8 @@ fn is_refunded(state: &dyn State, packet: PacketId) -> Result<bool, StoredError>
     Ok(balance(state, refunded)?.is_some())
 }
 
-/// Gives the row of a packet to an opening that another had forestalled, which has earned nothing (ADR 0068).
+/// Replaces a rejected row with an opening that was settled as its duplicate. Otherwise a thief who opens a
+/// packet first could keep its owner from being paid.
 fn reinstate(state: &dyn State, opening: &Opening) -> Verdict {
     let Opening { packet, user, proof, .. } = *opening;
     let former = row(state, packet)?.ok_or_else(|| format!("packet {packet} has no row"))?;
@@ -177,15 +180,17 @@ fn reinstate(state: &dyn State, opening: &Opening) -> Verdict {
         return Ok(Decision::default());
     }
     let RowState::Rejected(reason) = former.state else {
-        return Err(format!("the row of {packet} is {}, and stays", former.state.name()).into());
+        return Err(
+            format!("packet {packet} is {}, and only a rejected row can be replaced", former.state).into()
+        );
     };
     let forestalled = Rejection { reason: Reason::Duplicate, opening: *opening }.encode();
     if state.get(&keyspace::rejected(packet, user, &proof).key) != Some(forestalled) {
-        return Err(format!("no such opening of {packet} was settled as a duplicate").into());
+        return Err(format!("this open of packet {packet} was not settled as a duplicate").into());
     }
     if is_refunded(state, packet)? {
         return Err(
-            format!("the money of {packet} has gone back to its sponsor: pay user {user} by hand").into()
+            format!("packet {packet} was already refunded to its sponsor; pay user {user} by hand").into()
         );
     }
     let row = Row::of(opening, RowState::Pending);
@@ -205,7 +210,7 @@ fn reject(state: &dyn State, opening: &Opening, reason: Reason) -> Decision {
     keep(state, key, Rejection { reason, opening: *opening }.encode(), &RowState::Rejected(reason).to_bytes())
 }
 
-/// Keeps evidence. The first stands, whatever a later one says.
+/// Stores evidence. The first entry under a key is never overwritten.
 fn keep(state: &dyn State, key: Bytes, evidence: Bytes, answer: &[u8]) -> Decision {
     match state.get(&key) {
         Some(_) => Decision::default(),
@@ -219,14 +224,14 @@ fn finish(state: &dyn State, meant: &Row, reason: Option<Reason>) -> Verdict {
     let row = row(state, packet)?.ok_or_else(|| format!("packet {packet} has no row"))?;
     // A command may arrive again after its row has made way for the owner's.
     if !row.is_of(&meant.opening()) {
-        return Err(format!("packet {packet} has another row by now: repeat the command").into());
+        return Err(format!("the row of packet {packet} was replaced meanwhile; repeat the command").into());
     }
     let last = reason.map_or(RowState::Credited, RowState::Rejected);
     if row.state == last {
         return Ok(Decision::default());
     }
     if row.state != RowState::Pending {
-        return Err(format!("the row of {packet} is {:?}, and cannot become {last:?}", row.state).into());
+        return Err(format!("packet {packet} is already {}, and cannot become {last}", row.state).into());
     }
     let transfer = if reason.is_none() { Transfer::credit } else { Transfer::release };
     let mut writes = post(state, &transfer(packet, row.amount)?)?;
@@ -234,25 +239,25 @@ fn finish(state: &dyn State, meant: &Row, reason: Option<Reason>) -> Verdict {
     Ok(Decision { writes, answer: Bytes::new() })
 }
 
-/// Enters an amount that never changes. `what` begins the sentence for another amount.
+/// Stores an amount that never changes. `what` begins the error for a conflicting amount.
 fn enter(state: &dyn State, key: Bytes, amount: Fen, what: impl FnOnce() -> String) -> Verdict {
     let value = keyspace::fen_value(amount.get());
     match state.get(&key) {
         None => Ok(Decision { writes: vec![(key, value)], answer: Bytes::new() }),
         Some(found) if found == value => Ok(Decision::default()),
         Some(_) => {
-            let cure = "is this the build that was activated?";
-            Err(format!("{} with another amount than {amount} yuan: {cure}", what()).into())
+            let cure = "check that this is the build that was activated";
+            Err(format!("{} with another amount than {amount} yuan; {cure}", what()).into())
         }
     }
 }
 
-/// Gives back what this group has left of a batch. From then on nothing of it earns money here.
+/// Refunds what this group has left of a batch. Afterwards the group rejects the batch's openings.
 fn refund(state: &dyn State, tag: BuildTag, batch: BatchId) -> Verdict {
     let event = state.witness().filter(|witness| witness.key == EVENT_KEY).ok_or("no event is active")?;
     let EventPart { build, state: event } = serde_json::from_slice(&event.value)?;
     if build.tag() != tag {
-        return Err(format!("the active event runs build {build}: name the one that was activated").into());
+        return Err(format!("the active event runs build {build}; name that build instead").into());
     }
     if event != EventState::Ended {
         let why = "a user may still be promised this money";
@@ -260,8 +265,8 @@ fn refund(state: &dyn State, tag: BuildTag, batch: BatchId) -> Verdict {
     }
     let of = |kind| Account { tag, batch, kind };
     if let Some(held) = balance(state, of(AccountKind::Held))?.filter(|held| *held != 0) {
-        let cure = "`hongbao reconcile run --credit` first";
-        return Err(format!("{held} fen of batch {batch} are pending: {cure}").into());
+        let cure = "run `hongbao reconcile run --credit` first";
+        return Err(format!("{held} fen of batch {batch} are pending; {cure}").into());
     }
     let left = match balance(state, of(AccountKind::Refunded))? {
         None => balance(state, of(AccountKind::Escrow))?.unwrap_or(0),
@@ -282,7 +287,8 @@ fn row(state: &dyn State, packet: PacketId) -> Result<Option<Row>, StoredError> 
 
 /// Returns the balance of this group's part of an account; `None` if nothing was ever posted there.
 fn balance(state: &dyn State, account: Account) -> Result<Option<i64>, StoredError> {
-    let unreadable = || StoredError::new("account", format!("{account:?}"), "wrong length");
+    let Account { batch, kind, .. } = account;
+    let unreadable = || StoredError::new("account", format!("batch {batch} ({kind})"), "wrong length");
     let stored = state.get(&keyspace::account(account));
     stored.map(|bytes| keyspace::parse_balance(&bytes).ok_or_else(unreadable)).transpose()
 }

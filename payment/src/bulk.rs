@@ -1,4 +1,4 @@
-//! Many commands and many pairs: commands a thousand at a time, scans of all groups.
+//! Bulk access to the KV: commands sent a thousand at a time, and scans over all data groups.
 
 use bytes::Bytes;
 use futures_util::future::join_all;
@@ -11,8 +11,8 @@ const COMMANDS_PER_WRITE: usize = 1_000;
 const WRITES_IN_FLIGHT: usize = 4;
 const PAIRS_PER_PAGE: usize = 4_096;
 
-/// Has the books carry out commands that depend on the record `witness`, if on any. After an error some may be done, and
-/// all may be repeated.
+/// Executes commands. `witness` is the key of the record that they depend on, if any. After an error some may
+/// have taken effect, and all are safe to repeat.
 pub(crate) async fn execute(kv: &dyn Kv, commands: &[Command], witness: Option<&str>) -> Result<(), KvError> {
     let calls: Vec<_> = commands.iter().flat_map(|command| command.calls(kv.data_groups())).collect();
     let mut writes = Vec::with_capacity(calls.len().div_ceil(COMMANDS_PER_WRITE));
@@ -33,8 +33,7 @@ pub(crate) async fn execute(kv: &dyn Kv, commands: &[Command], witness: Option<&
 
 type Pairs = Vec<(Bytes, Bytes)>;
 
-/// All pairs whose keys begin with a prefix, over all data groups, some pages at a time: one page
-/// of each group that is not yet at its end.
+/// A scan of a key prefix over all data groups. Each step reads one page from every unfinished group.
 pub(crate) struct Walk<'a> {
     kv: &'a dyn Kv,
     prefix: Vec<u8>,
@@ -79,8 +78,8 @@ pub(crate) async fn each(
     Ok(())
 }
 
-/// Calls `see` with all pairs of a table, and reads those whose keys differ in the last byte only, such as the accounts of
-/// a batch, at one moment: what moves between them from one page to the next would count twice, or not at all.
+/// Calls `see` with all pairs of a table. Keys that differ only in the last byte, such as the accounts of a
+/// batch, are read in one page. Otherwise money that moves between two pages would count twice or not at all.
 pub(crate) async fn each_family(
     kv: &dyn Kv,
     prefix: &[u8],

@@ -1,4 +1,4 @@
-//! Counts by name, for the metrics page. Every name is there from the start, with 0.
+//! Named counters for the metrics page. Every counter exists from the start, at 0.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 

@@ -1,9 +1,9 @@
-//! Money that stands in the KV before an event: what the sponsors paid in, and the packets that are
-//! credited as they settle.
+//! Writes what the KV needs before an event: the sponsors' deposits, and the instant packets, which are
+//! credited as soon as they are settled.
 //!
-//! Invariant: each batch is funded with exactly its budget in the signed manifest, once; when [`preload`]
-//! answers `Ok`, the KV holds all entries of the list and no others, worth what the manifest says.
-//! Repeating either changes nothing, whatever became of the earlier calls.
+//! Invariant: each batch is funded once, with exactly its budget in the signed manifest. When [`preload`]
+//! returns `Ok`, the KV holds exactly the entries of the list, and their sum matches the manifest. Both steps
+//! are idempotent, whatever the outcome of earlier calls.
 
 use std::fmt::Display;
 
@@ -16,16 +16,16 @@ use crate::books::Command;
 use crate::bulk;
 use crate::keyspace;
 
-/// Reason why not all of it stands in the KV. Call again, unless it says what to mend first.
+/// Reason why funding or preloading is incomplete. Retry, unless the message names something to fix first.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FundError {
-    #[error("the KV: {0}")]
+    #[error("a request to the KV failed: {0}")]
     Kv(#[from] KvError),
     #[error("{0}")]
     Differs(String),
 }
 
-/// Funds all batches of `manifest` that are not yet.
+/// Funds every batch of `manifest` that is not funded yet.
 pub async fn fund(kv: &dyn Kv, manifest: &Manifest) -> Result<(), FundError> {
     let tag = manifest.build.tag();
     let batches: Vec<_> = manifest.batches.iter().filter(|batch| !batch.amount_fen.is_zero()).collect();
@@ -53,7 +53,8 @@ pub async fn preload(
     check_preloaded(kv, manifest).await
 }
 
-/// Checks number and sum of the preloaded packets: one that the plan does not have would be credited unseen.
+/// Checks the number and the sum of the preloaded packets. An extra one would be credited without ever being
+/// compared with the plan.
 pub async fn check_preloaded(kv: &dyn Kv, manifest: &Manifest) -> Result<(), FundError> {
     let mut found = 0u64;
     let mut found_fen = 0u64;
@@ -68,6 +69,6 @@ pub async fn check_preloaded(kv: &dyn Kv, manifest: &Manifest) -> Result<(), Fun
     if (found, found_fen) == (count, fen) {
         return Ok(());
     }
-    let holds = format!("the KV holds {found} instant packets of {found_fen} fen");
-    Err(FundError::Differs(format!("{holds}, the manifest says {count} of {fen} fen")))
+    let holds = format!("the KV holds {found} instant packets worth {} yuan", Fen::new(found_fen));
+    Err(FundError::Differs(format!("{holds}, but the manifest says {count} worth {} yuan", Fen::new(fen))))
 }

@@ -1,4 +1,5 @@
-//! Keys of payment in the data groups of the KV, which only commands write (books.rs). One table, frozen.
+//! The keys that payment stores in the KV's data groups. Only commands write them (`books.rs`). The layout is
+//! frozen.
 //!
 //! ```text
 //!   key (ASCII prefix, then big-endian bytes)   partition        value
@@ -7,13 +8,15 @@
 //!   rejected/  packet 12 | user 8 | proof 12    packet 12        Rejection       an opening that got no row
 //!   acct/      tag 4 | batch 2 | kind 1         of the posting   fen i64         sub-account, one per group
 //!   fund/      tag 4 | batch 2                  tag 4 | batch 2  fen u64         the sponsor's money came in
-//!   unread/    digest 16                        digest 16        see `unread`    a message that is no opening
+//!   unread/    digest 16                        digest 16        see `unread`    a message that is not an opening
 //! ```
-//! `tag` begins every packet id, too, so two events share nothing.
+//! Every packet id also begins with `tag`, so two builds share no key.
 //!
-//! Invariant: all keys of one packet's decision (row, instant, rejections, its postings) share the
-//! packet's partition, so that it is one command. An account stands in many groups: its balance is the sum
-//! over them.
+//! Invariant: all keys that settling a packet touches (row, instant amount, rejections, postings) are in the
+//! packet's partition, so one command writes them atomically. An account has a sub-account in each group, and
+//! its balance is their sum.
+
+use std::fmt;
 
 use bytes::Bytes;
 use kvsvr::api::DataKey;
@@ -40,7 +43,7 @@ pub enum AccountKind {
     Held = 2,
     Payable = 3,
     Refunded = 4,
-    /// The outside: where the deposit came from.
+    /// The outside world, from which the deposit came.
     Sponsor = 5,
 }
 
@@ -55,6 +58,18 @@ impl AccountKind {
     }
 }
 
+impl fmt::Display for AccountKind {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(match self {
+            AccountKind::Escrow => "escrow",
+            AccountKind::Held => "held",
+            AccountKind::Payable => "payable",
+            AccountKind::Refunded => "refunded",
+            AccountKind::Sponsor => "sponsor",
+        })
+    }
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Account {
     pub tag: BuildTag,
@@ -62,7 +77,7 @@ pub struct Account {
     pub kind: AccountKind,
 }
 
-/// Returns the key `prefix | partition | rest`, which stands in the partition's group.
+/// Returns the key `prefix | partition | rest`, which is stored in the partition's group.
 fn key(prefix: &[u8], partition: &[u8], rest: &[u8]) -> DataKey {
     DataKey { partition: Bytes::copy_from_slice(partition), key: [prefix, partition, rest].concat().into() }
 }
@@ -83,12 +98,13 @@ pub fn fund(tag: BuildTag, batch: BatchId) -> DataKey {
     key(FUND, &[&tag[..], &batch.0.to_be_bytes()].concat(), &[])
 }
 
-/// Returns the key of a message that is no opening, named by the first 16 bytes of its BLAKE3.
+/// Returns the key for a message that is not an opening: the first 16 bytes of its BLAKE3 hash.
 pub(crate) fn undecodable(body: &[u8]) -> DataKey {
     key(UNDECODABLE, &blake3::hash(body).as_bytes()[..16], &[])
 }
 
-/// Returns what is kept of a message that is no opening: partition u32 | seq u64 | body. It is never an opening either.
+/// Returns the evidence for a message that is not an opening: partition u32 | seq u64 | body. The result
+/// never decodes as an opening.
 pub(crate) fn unread(partition: u32, seq: u64, body: &[u8]) -> Bytes {
     [&partition.to_be_bytes()[..], &seq.to_be_bytes(), body].concat().into()
 }
@@ -113,13 +129,14 @@ pub fn parse_packet(prefix: &[u8], key: &[u8]) -> Option<PacketId> {
     parts(prefix, key).map(|(packet, _): (_, [u8; 0])| PacketId::from_bytes(packet))
 }
 
-/// Reads the packet and the user that a rejection is of. There may be several, with different proofs.
+/// Reads the packet and the user from a rejection's key. They may have several rejections, with different
+/// proofs.
 pub fn parse_rejected(key: &[u8]) -> Option<(PacketId, UserId)> {
     let (packet, user) = parts(REJECTED, key.get(..key.len().checked_sub(PROOF_LEN)?)?)?;
     Some((PacketId::from_bytes(packet), UserId(u64::from_be_bytes(user))))
 }
 
-/// Reads the batch that a fund record is of.
+/// Reads the build and the batch from a deposit's key.
 pub(crate) fn parse_fund(key: &[u8]) -> Option<(BuildTag, BatchId)> {
     parts(FUND, key).map(|(tag, batch)| (tag, BatchId(u16::from_be_bytes(batch))))
 }

@@ -8,11 +8,11 @@
 //!                       |                     '--- release (back end refused) --> Escrow
 //!                       '---- refund ----> Refunded
 //! ```
-//! Sponsor goes negative by what the sponsor paid in; the others never do. Per batch, at rest:
-//! Payable = credited, Held = pending, Refunded = refunded, Escrow = unissued. Each data group has a part of each
-//! account; its parts of Escrow and Refunded may be below zero.
+//! Sponsor goes negative by the sponsor's deposit; the other accounts never go negative. For each batch at
+//! rest, Payable = credited, Held = pending, Refunded = refunded and Escrow = unissued. Each data group holds
+//! a part of each account, and its parts of Escrow and Refunded may be negative.
 //!
-//! Invariant: a transfer's legs sum to zero and no balance leaves i64.
+//! Invariant: the two legs of a transfer add up to zero, and no balance overflows an i64.
 
 pub mod backend;
 
@@ -62,7 +62,7 @@ impl Transfer {
         Transfer::new(tag, batch, [AccountKind::Sponsor, AccountKind::Escrow], amount)
     }
 
-    /// Returns the transfer that makes a row what it is; `None` for one that earned nothing.
+    /// Returns the transfer that brings a row's money to its current state; `None` for a rejected row.
     pub fn of_row(Row { packet, amount, state, .. }: &Row) -> Option<Checked> {
         let to = match state {
             RowState::Pending => AccountKind::Held,
@@ -88,7 +88,7 @@ impl Transfer {
         Transfer::new(tag, batch, way, Fen::new(left_fen.unsigned_abs()))
     }
 
-    /// Returns both sides: the one that gives, then the one that gets.
+    /// Returns both legs: first the payer's, then the payee's.
     pub fn legs(&self) -> [(Account, i64); 2] {
         let side = |kind| Account { tag: self.tag, batch: self.batch, kind };
         let legs = [(side(self.from), -self.amount_fen), (side(self.to), self.amount_fen)];
@@ -133,7 +133,7 @@ impl Ledger {
         self.add_found(Account { kind: AccountKind::Escrow, ..refunded }, fen)
     }
 
-    /// Returns what went back of a batch; `None` before its refund.
+    /// Returns the refunded amount of a batch; `None` before its refund.
     pub(crate) fn refunded(&self, tag: BuildTag, batch: BatchId) -> Option<i64> {
         self.balances.get(&Account { tag, batch, kind: AccountKind::Refunded }).copied()
     }

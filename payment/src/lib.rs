@@ -1,9 +1,10 @@
-//! Payment: from an opened packet to the user's credit, and the sponsor's refund.
+//! Payment takes an opened packet to the user's credit, and refunds to the sponsor what is left.
 //!
-//! Invariant: per batch, to the fen, at every moment of rest:
-//! credited + pending + refunded + unissued = budget.
+//! Invariant: whenever no open is in progress, each batch balances to the fen: credited + pending + refunded
+//! + unissued = budget.
 //!
-//! Not here: planning and minting (plan), shaking and issuing (access), storage (kvsvr, queue).
+//! Not here: planning and minting (`plan`), shaking and issuing (`access`), storage (`kvsvr`, `queue`).
+//! Planning is a separate crate so that this one cannot mint packets.
 
 pub mod books;
 mod bulk;
@@ -20,6 +21,7 @@ pub mod refund;
 pub mod rejection;
 pub mod row;
 pub mod settle;
+mod text;
 pub mod trace;
 pub mod winners;
 

@@ -1,4 +1,5 @@
-//! Limits of a user as caps: every opening carries them into the queue, which counts them in the entry that accepts it.
+//! Per-user limits, expressed as queue caps. Every opening carries its caps, and the queue counts them in the
+//! log entry that accepts the opening.
 //!
 //! ```text
 //!   limit     scope of its cap
@@ -7,8 +8,8 @@
 //!   slot      "s" | slot u16
 //!   day       "d" | day u16
 //! ```
-//! Scopes are stored: frozen. The queue counts only scopes that a cap names, so a limit has to be in the plan to be
-//! counted from the event's start.
+//! Scopes are stored, so their bytes are frozen. The queue counts only scopes that a cap names. A limit must
+//! therefore be in the plan to be counted from the start of the event.
 //!
 //! Invariant: opener and reconcile count by the same caps.
 

@@ -1,13 +1,15 @@
-//! The cluster's name key, by which settlers, reconcile and commands derive users' numbers (`ticket::user`).
+//! The cluster's name key, with which settlers, reconcile and commands derive user numbers from names
+//! (`ticket::user`).
 //!
-//! The key is written once, when every node reads openings and rows with names. Until then users need numbers.
+//! The key is written once, when every node can read openings and rows with names. Until then user ids must
+//! be numbers.
 
 use kvsvr::api::{Kv, KvError};
 use ticket::control::{NAME_KEY, decode};
 use ticket::user::{Login, NameKey, NameKeyRecord, User};
 
-/// Reads the name key; `None` if the cluster has none yet. A record that cannot be read is an error: taken for an
-/// absent one, it would turn named users' openings into forgeries.
+/// Reads the name key; `None` if the cluster has none yet. An unreadable record is an error, because treating
+/// it as absent would reject the openings of named users as forgeries.
 pub async fn name_key(kv: &dyn Kv) -> Result<Option<NameKey>, KvError> {
     let Some(pair) = kv.get(NAME_KEY.as_bytes()).await? else { return Ok(None) };
     let record: NameKeyRecord =

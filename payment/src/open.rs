@@ -1,11 +1,11 @@
 //! The opener: turns a sealed ticket in a user's hand into a durable opening.
 //!
-//! The queue refuses what is over a limit in the entry that would have accepted it, so an acknowledged
-//! open is never taken back for a limit. The same open again gets the same answer from any opener: from
-//! the queue's memory of its id or, once it is settled, from the books, also when its time is over.
+//! The queue enforces limits in the log entry that would accept the opening, so an acknowledged open is never
+//! revoked for exceeding a limit. A repeated open gets the same answer from any opener, even after the ticket
+//! expires. The answer comes from the queue's deduplication or, after settlement, from the books.
 //!
-//! An opener that does not settle has no data keys of slots that are over: a settler tells it what such a packet is
-//! worth ([`LateOpen`]).
+//! An opener that is not also a settler has no data keys for finished slots. It asks a settler for the amount
+//! of such a packet ([`LateOpen`]).
 //!
 //! Invariant: `Ok` means the opening is durable on two zones under this user's name.
 
@@ -51,14 +51,15 @@ pub struct EventWatches {
     pub keys: watch::Receiver<Arc<OpenKeyring>>,
 }
 
-/// Greatest age of the event view with which packets are opened.
+/// Maximum age of the event view. With an older view, no packet is opened.
 pub const STALE_MS_MAX: u64 = 30_000;
 
 /// An open whose data key the opener does not have.
 pub struct LateOpen {
     /// The opening, whose amount means nothing yet.
     pub opening: Opening,
-    /// Receiver of a settler's [`amount_of`](crate::settle::Settler::amount_of); dropped if none knows it.
+    /// Channel for the result of [`amount_of`](crate::settle::Settler::amount_of). It is dropped if no
+    /// settler knows the amount.
     pub amount: oneshot::Sender<Fen>,
 }
 
@@ -81,14 +82,15 @@ impl PacketOpener {
         PacketOpener { queue, kv, unsealer, watches, late: None }
     }
 
-    /// Returns the same opener, which sends opens here whose data key it lacks. Users whose open finds no room try again.
+    /// Makes the opener send opens to `late` when it lacks their data key. If that channel is full, the user
+    /// must retry.
     #[must_use]
     pub fn asking(self, late: Option<mpsc::Sender<LateOpen>>) -> PacketOpener {
         PacketOpener { late, ..self }
     }
 
-    /// Opens `sealed` for `user`. Repeating is safe, whatever the answer was. `time` is the date
-    /// and this process's uptime.
+    /// Opens `sealed` for `user`. A retry is safe after any answer. `now` is the wall-clock time, and
+    /// `uptime` is that of this process.
     pub async fn open(
         &self,
         user: impl Into<User>,
@@ -197,8 +199,8 @@ impl PacketOpener {
         slot: SlotNo,
         proof: &Proof,
     ) -> Result<Option<Opened>, Code> {
-        // The queue looks for the id before it counts: under a cap of none it tells, and accepts
-        // nothing.
+        // The queue deduplicates before it counts. With a cap of 0 it reports a duplicate and accepts nothing
+        // new.
         let caps = vec![Cap { scope: Bytes::new(), limit: 0 }];
         match self.enqueue(user, packet, slot, NewMessage { caps, ..envelope(user.id, packet, proof) }).await
         {
@@ -213,7 +215,7 @@ impl PacketOpener {
         let found = self.kv.read(vec![keyspace::row(packet)]).await.map_err(|_| Code::Unknown)?;
         let Some(bytes) = found.into_iter().next().flatten() else { return Ok(None) };
         let row = Row::decode(packet, &bytes).map_err(|error| {
-            tracing::error!(%error, "an open cannot be answered");
+            tracing::error!(%error, "cannot answer an open because the packet's row is damaged");
             Code::Unknown
         })?;
         decide::booked(&row, user)?;
@@ -227,13 +229,16 @@ pub fn message(opening: &Opening, limits: &Limits) -> NewMessage {
     NewMessage { body, caps: limits.caps(packet.batch, opening.slot), ..envelope(*user, *packet, proof) }
 }
 
-/// Refuses a message that holds an opening under other names than its own: the queue would accept that opening more
-/// than once, and never agree with the books again. Other messages become evidence, each for itself.
+/// Rejects a message whose route, key or id does not match the opening in its body. The queue would accept
+/// such an opening more than once, and its counts would never match the books again. A message that holds no
+/// opening passes, and becomes separate evidence.
 pub fn check_envelope(message: &NewMessage) -> Result<(), String> {
     let Ok(Opening { packet, user, proof, .. }) = Opening::decode(&message.body) else { return Ok(()) };
     let NewMessage { route, key, dedup_id, .. } = envelope(user, packet, &proof);
     let is_own = (&route, &key, &dedup_id) == (&message.route, &message.key, &message.dedup_id);
-    is_own.then_some(()).ok_or_else(|| format!("route, key or id is not that of the opening of {packet}"))
+    is_own
+        .then_some(())
+        .ok_or_else(|| format!("the message's route, key or id does not match its open of packet {packet}"))
 }
 
 /// Returns the route of all openings of `user` in a build.
@@ -241,9 +246,9 @@ pub fn route_of(tag: BuildTag, user: UserId) -> Bytes {
     [&tag[..], &user.0.to_be_bytes()].concat().into()
 }
 
-/// Names `user`'s opening of `packet` as the queue knows it, without content and caps. Key and id are packet and
-/// proof: who does not have the ticket cannot put anything in its place or before it. With the user as key, one
-/// opening that is stuck would hold up all others.
+/// Returns the route, key and id of `user`'s opening of `packet`, without body and caps. Key and id consist
+/// of packet and proof, so a caller without the ticket cannot replace or block the opening. With the user as
+/// key, one stuck opening would block all of that user's others.
 pub fn envelope(user: UserId, packet: PacketId, proof: &Proof) -> NewMessage {
     let proof: &[u8] = if armed(Mutant::IdWithoutProof) { &[] } else { proof };
     let id = Bytes::from([&packet.to_bytes()[..], proof].concat());

@@ -1,6 +1,6 @@
-//! Dead letters that treasurers give up: their users were promised money, and get none.
+//! Writes off dead letters that treasurers purge. Their users were promised money and are not credited.
 //!
-//! Invariant: the books keep a letter as evidence before it leaves the queue, so that every report names it.
+//! Invariant: the books store a dead letter as evidence before it leaves the queue, so every report lists it.
 
 use bytes::Bytes;
 use kvsvr::api::{Kv, KvError};
@@ -9,7 +9,7 @@ use ticket::opening::Opening;
 use crate::books::Command;
 use crate::{bulk, keyspace};
 
-/// Has the books keep these messages as evidence, each by partition, number and body. Repeating it changes nothing.
+/// Stores messages as evidence, each given as partition, sequence number and body. It is idempotent.
 pub async fn write_off(kv: &dyn Kv, letters: Vec<(u32, u64, Bytes)>) -> Result<(), KvError> {
     let command = |(partition, seq, body): (u32, u64, Bytes)| match Opening::decode(&body) {
         Ok(_) => Command::Purge(body),

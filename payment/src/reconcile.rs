@@ -1,12 +1,14 @@
-//! Reconcile: the plan against everything that happened, to the fen: whom nodes issued packets to, what the queue accepted,
-//! and what stands in the books.
+//! Reconcile compares the plan, to the fen, with the nodes' journals of issue, the queue's counts and the
+//! books.
 //!
-//! Memory is bounded: the rows are streamed past slices of the plan, and past a part of the users with each.
+//! Memory is bounded: the plan is loaded one slice at a time, and the rows are streamed past each slice. Each
+//! pass also checks the limits of a share of the users.
 //!
-//! Invariant: a report that says `complete` saw a drained queue before and after, or an earlier build that
-//! had been refunded, and then, per batch, `plan = credited + pending + refunded + unissued`, where the plan
-//! comes from the files, credited and pending from the rows, and refunded from its account; unissued is
-//! the rest, and must stand in escrow. Every difference is a finding and counted as a mismatch.
+//! Invariant: a report is `complete` only if the queue was drained before and after it, or if it covers an
+//! earlier, refunded build. Each batch must then satisfy `plan = credited + pending + refunded + unissued`.
+//! The plan comes from the ticket files, credited and pending from the rows, and refunded from its account.
+//! Unissued is the remainder, and must equal the escrow account. Every difference is a finding and counts as
+//! a mismatch.
 
 mod accepted;
 mod audit;
@@ -47,14 +49,14 @@ pub struct Sources {
 pub enum ReconcileError {
     #[error(transparent)]
     Build(#[from] FileError),
-    #[error("the KV: {0}")]
+    #[error("a request to the KV failed: {0}")]
     Kv(#[from] KvError),
-    #[error("the queue: {0}")]
+    #[error("a request to the queue failed: {0}")]
     Queue(#[from] QueueError),
 }
 
-/// Compares the plan with everything that happened. Processes that are `running` have lost nothing of their journals.
-/// Boxed, so that it is compiled here once.
+/// Compares the plan with everything that happened. The journals of `running` processes are expected to have
+/// no gaps. The future is boxed so that it is compiled only once, in this crate.
 pub fn reconcile(
     sources: &Sources,
     running: BTreeSet<Owner>,

@@ -1,14 +1,16 @@
-//! Refund to the sponsors, after the event, of the money that was not credited.
+//! After the event, refunds to the sponsors the money that was not credited.
 //!
 //! ```text
 //!   1  guards: queue drained, nothing pending, rows and accounts agree      nothing is changed
 //!   2  per batch, in every data group: Escrow -> Refunded                   from here on no opening earns money there
 //!   3  rows and accounts are compared again
 //! ```
-//! Each group gives back exactly what it has left, once, and only when the event has ended (books.rs). Groups do so one
-//! after another: what is settled meanwhile earns its money in one that has not yet.
+//! Each group refunds exactly what it has left, once, and only after the event has ended (`books.rs`). Groups
+//! refund independently, so an opening that is settled meanwhile still earns its money in a group that has
+//! not refunded yet.
 //!
-//! Invariant: a batch is refunded when every group has given back its part; until then all of it counts as escrow.
+//! Invariant: a batch counts as refunded only when every group has refunded its part. Until then all of its
+//! remainder counts as escrow.
 
 mod statement;
 
@@ -28,6 +30,7 @@ use crate::bulk::{self, Walk};
 use crate::keyspace::{self, BuildTag};
 use crate::ledger::{Account, AccountKind, Ledger};
 use crate::row::{Row, RowState};
+use crate::text::yuan;
 
 pub use statement::{Shares, SponsorShares, Statement, statement};
 
@@ -38,23 +41,26 @@ pub struct Outlook {
     pub batches: u64,
 }
 
-/// Reason why not all batches were refunded. Call again when that is mended.
+/// Reason why some batches were not refunded. Fix it and call again.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RefundError {
     #[error("{0}")]
     Guard(String),
-    #[error("the KV: {0}")]
+    #[error("a request to the KV failed: {0}")]
     Kv(#[from] KvError),
-    #[error("the queue: {0}")]
+    #[error("a request to the queue failed: {0}")]
     Queue(#[from] QueueError),
 }
+
+/// Advice for every sign that the books are wrong.
+const RECONCILE: &str = "run `hongbao reconcile run` for details";
 
 fn guard<T>(sentence: String) -> Result<T, RefundError> {
     Err(RefundError::Guard(sentence))
 }
 
-/// Refunds every batch of `manifest` that is not yet. Returns what went back to the sponsors, earlier
-/// calls included.
+/// Refunds every batch of `manifest` that is not refunded yet. Returns the total refund, including that of
+/// earlier calls.
 pub fn refund<'a>(
     kv: &'a dyn Kv,
     queue: &'a dyn Queue,
@@ -92,8 +98,7 @@ pub fn outlook<'a>(
     })
 }
 
-/// Counts the batches whose remainder has not gone back. Once there is none, nothing changes the
-/// build's books any more.
+/// Counts the batches that are not refunded yet. Once there are none, the build's books never change again.
 pub async fn unpaid(kv: &dyn Kv, manifest: &Manifest) -> Result<usize, KvError> {
     let tag = manifest.build.tag();
     let (found, _) = accounts(kv, tag).await?;
@@ -107,9 +112,11 @@ pub async fn check_drained(queue: &dyn Queue) -> Result<(), RefundError> {
     if (ready, in_flight, delayed, dead) == (0, 0, 0, 0) {
         return Ok(());
     }
-    let holds = format!("{ready} ready, {in_flight} in flight, {delayed} delayed and {dead} dead openings");
-    let cure = "wait until they are settled; `hongbao queue redrive` delivers the dead ones again, `queue purge` gives them up";
-    guard(format!("the queue still holds {holds}: {cure}"))
+    let holds = format!("{ready} ready, {in_flight} in flight, {delayed} delayed and {dead} dead opens");
+    guard(format!(
+        "the queue still holds {holds}; wait until they are settled. \
+         Retry dead ones with `hongbao queue redrive`, or discard them with `hongbao queue purge`"
+    ))
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -126,15 +133,17 @@ fn remainder(batch: &BatchEntry, spent: Part) -> Result<Part, RefundError> {
     }
     let Part { fen, packets } = spent;
     let BatchEntry { batch, count, amount_fen, .. } = batch;
-    let budget = format!("a budget of {count} packets and {amount_fen} yuan");
-    guard(format!("batch {batch} has {packets} credits of {fen} yuan and {budget}: reconcile"))
+    guard(format!(
+        "batch {batch} has credited {packets} packets worth {fen} yuan, \
+         which exceeds its budget of {count} packets and {amount_fen} yuan; {RECONCILE}"
+    ))
 }
 
-/// Returns what each batch is to get back, checked against the accounts.
+/// Returns the refund that is due for each batch, checked against the accounts.
 async fn dues(kv: &dyn Kv, manifest: &Manifest) -> Result<BTreeMap<BatchId, Part>, RefundError> {
     let (credited, pending) = credited(kv, manifest).await?;
     if 0 < pending {
-        return guard(format!("{pending} packets are pending: `hongbao reconcile run --credit` first"));
+        return guard(format!("{pending} packets are pending; run `hongbao reconcile run --credit` first"));
     }
     let tag = manifest.build.tag();
     let found = sound_accounts(kv, tag).await?;
@@ -145,11 +154,15 @@ async fn dues(kv: &dyn Kv, manifest: &Manifest) -> Result<BTreeMap<BatchId, Part
         let balance = |kind| found.balance(Account { tag, batch: batch.batch, kind });
         let booked = i128::from(balance(AccountKind::Escrow)) + i128::from(balance(AccountKind::Refunded));
         if booked != i128::from(due.fen.get()) || balance(AccountKind::Held) != 0 {
-            let id = batch.batch;
-            let rows = due.fen.get();
-            let held = balance(AccountKind::Held);
-            let books = format!("its rows leave {rows} fen, its accounts {booked} fen and {held} fen held");
-            return guard(format!("batch {id}: {books}; was it funded? reconcile first"));
+            return guard(format!(
+                "batch {} has {} yuan in packets that were not credited, \
+                 but its accounts show {} yuan left and {} yuan pending; \
+                 check that this build was activated, and {RECONCILE}",
+                batch.batch,
+                yuan(due.fen.get()),
+                yuan(booked),
+                yuan(balance(AccountKind::Held))
+            ));
         }
         dues.insert(batch.batch, due);
     }
@@ -164,7 +177,10 @@ async fn credited(kv: &dyn Kv, manifest: &Manifest) -> Result<(BTreeMap<BatchId,
         for (key, value) in pairs {
             let packet = keyspace::parse_packet(keyspace::ROW, &key);
             let Some(row) = packet.and_then(|packet| Row::decode(packet, &value).ok()) else {
-                return guard(format!("the row under key {} cannot be read: reconcile", key.escape_ascii()));
+                return guard(format!(
+                    "the row under key {} cannot be read; {RECONCILE}",
+                    key.escape_ascii()
+                ));
             };
             let batch = row.packet.batch;
             match row.state {
@@ -173,7 +189,9 @@ async fn credited(kv: &dyn Kv, manifest: &Manifest) -> Result<(BTreeMap<BatchId,
                 RowState::Credited => {
                     let sum = credited.entry(batch).or_default();
                     let Some(fen) = sum.fen.checked_add(row.amount) else {
-                        return guard(format!("the credits of batch {batch} overflow: reconcile"));
+                        return guard(format!(
+                            "the credits of batch {batch} are too large to add up; {RECONCILE}"
+                        ));
                     };
                     *sum = Part { fen, packets: sum.packets + 1 };
                 }
@@ -187,7 +205,7 @@ async fn sound_accounts(kv: &dyn Kv, tag: BuildTag) -> Result<Ledger, RefundErro
     let (found, unreadable) = accounts(kv, tag).await?;
     match unreadable.first() {
         None => Ok(found),
-        Some(what) => guard(format!("{what}: reconcile, and mend it")),
+        Some(what) => guard(format!("{what}; {RECONCILE}")),
     }
 }
 

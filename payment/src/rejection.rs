@@ -1,4 +1,4 @@
-//! An opening that earned nothing and got no row: what it said, and why it was turned down.
+//! A rejected opening that has no row: its content, and the reason for the rejection.
 //!
 //! ```text
 //!   off len
@@ -6,12 +6,13 @@
 //!     1   1  reason (row.rs)
 //!     2   n  the opening as it travelled in the queue (ticket::opening)
 //! ```
-//! These never take the packet's row: a forger must not be able to occupy a packet whose rightful
-//! opening is still to come. Openings that were issued, under keys that are revoked since, have a rejected
-//! row instead. A duplicate stays here after it was reinstated, beside the row that made way for it; if that was
-//! in the same user's name, it takes the duplicate's place.
+//! A rejection never takes the packet's row, so a forger cannot occupy a packet before its owner opens it. An
+//! opening that was really issued, under a key that was revoked later, gets a rejected row instead. A
+//! reinstated duplicate stays here, beside the row that it replaced. If that row had the same user, it
+//! overwrites the duplicate.
 //!
-//! Invariant: one rejection per packet, user and proof, the first one; kept for ever as evidence.
+//! Invariant: only the first rejection for each packet, user and proof is stored. It is kept for ever as
+//! evidence.
 
 use bytes::Bytes;
 use ticket::id::{PacketId, UserId};

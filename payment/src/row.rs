@@ -22,10 +22,12 @@
 //!   (absent) --> Pending --> Credited
 //!       |           '-----> Rejected (not in the plan, or refused by the back end)
 //!       |--> Credited                   (in the instant set)
-//!       '--> Rejected                   (key no longer good, event closed)
+//!       '--> Rejected                   (key revoked or unlisted, batch refunded)
 //! ```
-//! Invariant: a row never changes its user, amount or place, and never leaves Credited or Rejected. One that is
-//! rejected may make way for that of the packet's owner (`books.rs`).
+//! Invariant: a row never changes its user, amount or position, and never leaves Credited or Rejected. A
+//! rejected row may be replaced by the row of the packet's owner (`books.rs`).
+
+use std::fmt;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -41,7 +43,7 @@ const FORMAT: u8 = 1;
 pub const NAMED_FORMAT: u8 = 2;
 const ROW_LEN: usize = 49;
 
-/// Reason why an opening earned nothing. The numbers are stored: frozen; 1 and 2 were others.
+/// Reason why an opening was rejected. The numbers are stored and frozen; 1 and 2 are retired.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 #[repr(u8)]
@@ -53,15 +55,15 @@ pub enum Reason {
     Duplicate = 6,
     /// The record was not made with the build's keys.
     Forged = 7,
-    /// The opening says something else than its record.
+    /// The opening contradicts its record.
     Altered = 8,
     Refused = 9,
     NotInPlan = 10,
-    /// No access node proves that it issued the packet to this user, or a journal says that it did not.
+    /// The proof of issue is invalid, or a journal shows that the packet was not issued to this user.
     NotIssued = 11,
-    /// The node that proves it had not claimed the record.
+    /// The node that gave the proof had not claimed the record.
     NotClaimed = 12,
-    /// It was a dead letter, and treasurers gave it up.
+    /// It was a dead letter, and treasurers purged it.
     Purged = 13,
 }
 
@@ -90,7 +92,7 @@ impl Reason {
         (Reason::Purged, "purged"),
     ];
 
-    /// Returns true if an honest user's opening is never turned down for this.
+    /// Returns true if an honest user's opening is never rejected for this reason.
     pub(crate) fn is_suspicious(self) -> bool {
         use Reason::{Closed, KeyRevoked, KeyUnlisted, Purged, Refused};
         !matches!(self, KeyRevoked | KeyUnlisted | Closed | Refused | Purged)
@@ -117,6 +119,16 @@ pub enum RowState {
     Rejected(Reason),
 }
 
+impl fmt::Display for RowState {
+    /// Writes `pending`, `credited` or, with the reason, `rejected (key_revoked)`.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            RowState::Rejected(reason) => write!(f, "{} ({})", self.name(), reason.code()),
+            RowState::Pending | RowState::Credited => f.write_str(self.name()),
+        }
+    }
+}
+
 impl RowState {
     pub fn name(self) -> &'static str {
         match self {
@@ -130,7 +142,7 @@ impl RowState {
         !matches!(self, RowState::Rejected(_))
     }
 
-    /// Returns state and reason as they stand in a row.
+    /// Returns the state and the reason as a row stores them.
     pub(crate) fn to_bytes(self) -> [u8; 2] {
         match self {
             RowState::Pending => [1, 0],
@@ -198,7 +210,7 @@ impl Row {
         Row { packet, user, name, amount, slot, file, index, key, node, state, issued_ms, opened_ms }
     }
 
-    /// Returns true if the opening says the same of the packet, whenever it was issued and opened.
+    /// Returns true if the opening matches this row, ignoring the node and the times of issue and open.
     pub(crate) fn is_of(&self, opening: &Opening) -> bool {
         let Row { node, issued_ms, opened_ms, state, .. } = *self;
         *self == Row { node, issued_ms, opened_ms, ..Row::of(opening, state) }

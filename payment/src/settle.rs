@@ -1,5 +1,5 @@
-//! The settler: takes openings from the queue and makes them rows and postings in the KV, once
-//! each, whatever dies in between.
+//! The settler takes openings from the queue and turns each into a row and postings in the KV exactly once,
+//! whichever process crashes on the way.
 //!
 //! ```text
 //!   1  lease
@@ -7,13 +7,14 @@
 //!   3  one command for each opening     row or evidence + postings, as the books decide; then the packet is the user's
 //!   4  ack
 //! ```
-//! An opening is believed if an access node proves that it issued the packet to this user (`ticket::proof`), had
-//! claimed the record, and the slot has begun. Everything else is kept as evidence, beside the row.
+//! An opening is trusted if an access node proves that it issued the packet to this user (`ticket::proof`),
+//! that node had claimed the record, and the slot has begun. Any other opening is kept as evidence, apart
+//! from the row.
 //!
-//! What has no answer is delivered again: the books say what stands there by then.
+//! A message whose command got no answer is delivered again, and the books then report what they hold.
 //!
-//! Invariant: a message is acked only when the books have answered for it. It counts a failure only if
-//! something stored stands in its way, not for an outage, nor for a settler that may not settle.
+//! Invariant: a message is acked only after the books have answered for it. A delivery counts as failed only
+//! if stored data blocks it. An outage or an unauthorized settler does not count.
 
 mod batch;
 mod check;
@@ -50,26 +51,26 @@ const _: () = assert!(4 + 8 + queue::limits::BODY_LEN_MAX <= DATA_VALUE_BYTES_MA
 const BATCH_MAX: usize = 256;
 /// Length of a lease: users whose openings a settler held when its zone died wait this long for their money.
 const LEASE: Duration = Duration::from_secs(10);
-/// Time after which a batch is given back, so that an outage ends in an answer and not in a lease that ran out. The
-/// openings of other data groups are settled, but the next batch waits for that, too.
+/// Time after which a batch is returned to the queue, so that an outage ends in a nack instead of an expired
+/// lease. Openings in healthy data groups are settled meanwhile, but the next batch waits this long too.
 const SETTLED_WITHIN: Duration = Duration::from_secs(7);
 const _: () = assert!(CALL_DEADLINE.as_secs() < SETTLED_WITHIN.as_secs());
 /// Reads that look for a data group with a leader.
 const PROBES: u16 = 8;
 const WAIT: Duration = Duration::from_millis(500);
-/// Pause after a small batch, in which openings gather. A batch costs the same reads, entries of the log and
-/// fsyncs whatever is in it, and while it is settled only a few arrive.
+/// Pause after a small batch, to let openings accumulate. A batch costs the same reads, log entries and
+/// fsyncs whatever its size, and only a few openings arrive while one is settled.
 const GATHER: Duration = Duration::from_millis(100);
 const NACK_DELAY: Duration = Duration::from_secs(1);
-/// Pause of a settler that has no right to settle. It would only keep openings from the others.
+/// Pause of a settler that is not authorized. Its leases would only keep openings from the other settlers.
 const DENIED_PAUSE: Duration = Duration::from_secs(10);
 
 /// Reason why a batch could not be taken or finished. Nothing is lost: it is delivered again.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum SettleError {
-    #[error("the queue: {0}")]
+    #[error("a request to the queue failed: {0}")]
     Queue(#[from] QueueError),
-    #[error("the KV: {0}")]
+    #[error("a request to the KV failed: {0}")]
     Kv(#[from] KvError),
 }
 
@@ -87,8 +88,8 @@ pub struct Settler {
     amounts: Counters,
     /// Batches that could not be taken or finished.
     failures: AtomicU64,
-    /// True unless the KV answered last: then it is read before messages are leased, so that in an
-    /// outage they do not go to and fro.
+    /// True if the KV did not answer the last call. The settler then probes it before leasing, so that
+    /// messages are not leased and returned over and over during an outage.
     doubtful: AtomicBool,
     denied: AtomicBool,
 }
@@ -142,13 +143,14 @@ impl Settler {
         self.failures.load(Ordering::Relaxed)
     }
 
-    /// Returns true if the queue or the KV refused it the last batch, as a caller without the right to settle.
+    /// Returns true if the queue or the KV denied this settler access during the last batch.
     pub fn is_denied(&self) -> bool {
         self.denied.load(Ordering::Relaxed)
     }
 
-    /// Returns what the packet of an opening is worth, whatever amount that names: nothing unless a node has issued it like
-    /// this, so that an opener learns no more than its users show it. `None` before its slot, and while the data key is not here, or not in use.
+    /// Returns the true amount of an opening's packet, ignoring the amount in the opening. Returns zero
+    /// unless a node really issued it, so that an opener learns nothing beyond its users' tickets. Returns
+    /// `None` before the slot begins, and while the data key is missing, revoked or unlisted.
     pub fn amount_of(&self, opening: &Opening) -> Option<Fen> {
         check::amount(&self.watches.keys.borrow(), &self.proofs, opening)
             .filter(|_| self.has_begun(opening.slot))
@@ -163,7 +165,9 @@ impl Settler {
             if !matches!(settled, Ok((leased, acked)) if leased == acked) {
                 self.failures.fetch_add(1, Ordering::Relaxed);
             }
-            let settled = settled.inspect_err(|error| tracing::warn!(%error, "settling paused"));
+            let settled = settled.inspect_err(
+                |error| tracing::warn!(%error, "settlement failed, and will retry after a pause"),
+            );
             let denied = matches!(
                 settled,
                 Err(SettleError::Queue(QueueError::Denied(_)) | SettleError::Kv(KvError::Denied(_)))

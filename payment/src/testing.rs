@@ -1,5 +1,5 @@
-//! What this crate's tests stand on: a small event from funding to refund, over the real machines of KV
-//! and queue in memory, and an oracle that is computed the plain way, apart from reconcile.
+//! Fixtures for this crate's tests: a small event from funding to refund, on the real state machines of KV
+//! and queue in memory. A simple oracle checks it independently of reconcile.
 //!
 //! Invariant: every call of KV and queue passes an injector of faults, one for each process.
 

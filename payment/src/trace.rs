@@ -1,4 +1,4 @@
-//! What became of one packet, or of all that one user opened. Reads only.
+//! Read-only lookups of what happened to one packet, or to all packets that one user opened.
 
 pub mod wins;
 
@@ -60,8 +60,8 @@ pub struct TracedOpen {
     pub unsettled: Option<String>,
 }
 
-/// Keeps the `most` newest openings, or of those before the one of packet `after`; the newest comes first.
-/// Returns true if there are older ones.
+/// Keeps the `most` newest openings, newest first. With `after`, it keeps only those older than that
+/// packet's. Returns true if older ones were dropped.
 pub fn newest(opened: &mut Vec<Traced>, after: Option<PacketId>, most: usize) -> bool {
     opened.sort_unstable_by_key(|message| Reverse(message.seq));
     if let Some(packet) = after.map(PacketId::to_bytes) {
@@ -91,7 +91,7 @@ pub async fn trace_user(
     for message in opened {
         match named(&message.dedup_id) {
             Some((packet, proof)) => openings.push((packet, proof, message)),
-            None => unexplained.push(format!("message {} of the queue is no opening", message.seq)),
+            None => unexplained.push(format!("message {} of the queue is not an open", message.seq)),
         }
     }
     let keys = openings
@@ -102,7 +102,7 @@ pub async fn trace_user(
         match traced_open(user, packet, message, [values[0].as_ref(), values[1].as_ref()]) {
             Ok(Some(open)) => opens.push(open),
             Ok(None) => unexplained
-                .push(format!("the open of packet {packet} left no trace in the books: tell finance")),
+                .push(format!("the open of packet {packet} left no trace in the books; tell finance")),
             Err(error) => unexplained.push(error.to_string()),
         }
     }
@@ -130,7 +130,7 @@ fn traced_open(
     }
     let Some(body) = &message.body else { return Ok(None) };
     let opening = Opening::decode(body);
-    let opening = opening.map_err(|_| StoredError::new("opening", packet, "it is none"))?;
+    let opening = opening.map_err(|_| StoredError::new("opening", packet, "unknown format"))?;
     let unsettled = match &message.dead {
         Some(reason) => format!("dead letter: {reason}"),
         None => "not settled yet".to_owned(),
@@ -173,8 +173,8 @@ pub async fn trace(kv: &dyn Kv, packet: PacketId) -> Result<Trace, KvError> {
     Ok(Trace { packet, row, user_id, instant, rejections, funded_batch, refunded_batch, unreadable })
 }
 
-/// Returns the ids of some users. Only rows and rejections hold names, so in a cluster that takes names this reads them
-/// all, and leaves out a number that has none of them or stands for two users.
+/// Returns the login ids of some users. Only rows and rejections store names, so in a cluster that accepts
+/// names this scans them all. It omits a number that has no id there, or has two.
 pub async fn logins(kv: &dyn Kv, users: &BTreeSet<UserId>) -> Result<BTreeMap<UserId, Login>, KvError> {
     if users.is_empty() || name_key(kv).await?.is_none() {
         return Ok(users.iter().map(|user| (*user, Login::Number(*user))).collect());

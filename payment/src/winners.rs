@@ -1,6 +1,6 @@
 //! The winners of a build: its credited and pending rows, a page at a time, checked against the accounts. Reads only.
 //!
-//! Rows and accounts are written by one command, so at rest they tell the same sums. While packets are settled they are
+//! One command writes a row and its accounts, so at rest their sums are equal. During settlement they are
 //! read at different moments, and only bounds can be checked:
 //! ```text
 //!   accounts of a batch, before and after the rows    its rows must add up to
@@ -51,7 +51,7 @@ pub struct Sums {
     pub total: Part,
     pub credited: Part,
     pub pending: Part,
-    /// Rows that earned nothing. They are on no page.
+    /// Rejected rows, which no page lists.
     pub rejected: Part,
 }
 
@@ -215,7 +215,8 @@ async fn accounts(kv: &dyn Kv, manifest: &Manifest) -> Result<Ledger, WinnersErr
 }
 
 fn read_row(key: &[u8], value: &[u8]) -> Result<Row, WinnersError> {
-    let no_packet = || WinnersError::Unreadable(format!("the key {} names no packet", key.escape_ascii()));
+    let no_packet =
+        || WinnersError::Unreadable(format!("the key {} does not name a packet", key.escape_ascii()));
     let packet = keyspace::parse_packet(keyspace::ROW, key).ok_or_else(no_packet)?;
     Row::decode(packet, value).map_err(|error| WinnersError::Unreadable(error.to_string()))
 }

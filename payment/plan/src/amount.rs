@@ -7,7 +7,8 @@
 //!   fixed        all the same
 //!   tiers        given face values, given times
 //! ```
-//! A batch is split over its files first, by the same law, then each file splits its part alone.
+//! A batch's money is first split over its files, with the same distribution. Each file then splits its part
+//! independently.
 //!
 //! Invariant: amounts add up to the budget, and each lies within the batch's bounds.
 
@@ -145,7 +146,7 @@ fn double_mean(rng: &mut Stream, (min, max): (u64, u64), count: u32, total_fen: 
     assert!(excess == 0, "{excess} fen are left");
 }
 
-/// Spreads `total` over `parts` by `weights`, to the fen, with `cap(i)` as the most that part i may get.
+/// Spreads `total` over `parts` by `weights`, to the fen. Part i gets at most `cap(i)`.
 ///
 /// ```text
 ///   1  each place gets floor(total * weight / weights), at most its cap     floats propose

@@ -1,24 +1,24 @@
-//! Packets and money of every batch apportioned to slots and files, before a single packet exists.
+//! Apportions the packets and the money of every batch to slots and files, before any packet is minted.
 //!
 //! ```text
 //!   batch count --percentages--> slots --evenly--> nodes --evenly--> files     sizes of files (see `round`)
 //!   slot's batches --at random, halving the files again and again--> cells     counts in files
-//!   batch's money in the slot --same law as its packets--> cells               money in files
+//!   batch's money in the slot --distributed like its packets--> cells          money in files
 //! ```
 //! A cell is one batch in one file. Counting first makes files independent of each other, and together
 //! they are one fair shuffle of all packets of the slot (a multivariate hypergeometric draw).
 //!
-//! For the slots an order is a line of a table; one with tiers is a line for each face value. The lines of
-//! one kind stand by the mean worth of their packets, the dearest first, and are rounded together. The first
-//! lines of a column together are never a packet off, so a slot's money cannot drift away.
+//! To divide batches among slots, each batch becomes a line of a table, or one line for each face value if it
+//! has tiers. The lines of one kind are sorted by mean packet value, highest first, and rounded together. No
+//! prefix of a column is off by a whole packet, so a slot's money cannot drift.
 //!
-//! Data keys: cells stand in a line, slot by slot, in a slot batch by batch, in a batch file by file. A key
-//! takes consecutive cells while they fit its budget; a slot begins a new key, so keys can be activated slot
-//! by slot. A cell that is worth more than one key may protect has keys of its own.
+//! For data keys, cells are ordered by slot, then batch, then file. A key takes consecutive cells while they
+//! fit its budget. Each slot begins a new key, so that keys can be activated slot by slot. A cell that
+//! exceeds one key's budget gets keys of its own.
 //!
-//! Invariant: money and counts add up to the budget: of each batch in every slot, of each cell in its file.
-//! Of each kind, a slot's packets are within one packet of its share and their money within one largest
-//! packet; each line is within one packet. No key protects more than its budget.
+//! Invariant: money and counts add up to the budget, over the slots of each batch and over the cells of each
+//! file. For each kind, a slot's packets are within one packet of its share, and its money is within one
+//! largest packet. Each line is within one packet of its share. No key protects more than its budget.
 
 use std::collections::BTreeMap;
 
@@ -313,7 +313,8 @@ pub(crate) fn divide(plan: &Plan, scheme: &Scheme, seeds: &Seeds) -> Vec<Vec<Slo
     slots
 }
 
-/// Returns how `found` (by slot and place in the budget: packets, fen) breaks the scheme.
+/// Returns the ways in which `found` violates the scheme. Its keys are the slot and the batch's index in the
+/// budget.
 pub(crate) fn judge(plan: &Plan, scheme: &Scheme, found: &BTreeMap<(u16, u32), Tally>) -> Vec<String> {
     let mut broken = Vec::new();
     let whole = u128::from(SHARE_WHOLE);
@@ -407,14 +408,14 @@ impl KeyAssigner {
         u16::try_from(given).map_err(|_| {
             let needed = format!("the event needs {given} data keys of {budget} yuan each");
             let cure = "raise seal.key_budget_yuan";
-            BuildError::Placement(format!("{needed}, at most {KEY_COUNT_MAX} can be had: {cure}"))
+            BuildError::Placement(format!("{needed}, but the maximum is {KEY_COUNT_MAX}; {cure}"))
         })
     }
 }
 
-/// Returns the most keys that a cell's packets need when each takes packets until the next one would
-/// be too much: a key that is full holds more than its budget less one packet, and two in a row
-/// hold more than one budget.
+/// Returns the maximum number of keys that a cell needs if each key takes packets until the next would not
+/// fit. A full key holds more than its budget minus one packet, and two consecutive keys hold more than one
+/// budget.
 fn keys_within(budget_fen: u64, total_fen: u64, largest_fen: u64) -> u64 {
     assert!(largest_fen <= budget_fen, "a packet of {largest_fen} fen, and keys protect {budget_fen}");
     let by_packet = total_fen / (budget_fen - largest_fen + 1) + 1;

@@ -1,8 +1,8 @@
-//! Every record of a build, opened and counted.
+//! Decrypts and counts every record of a build, for `plan verify --full`.
 //!
 //! Each file owns a range of dense numbers, so a bitmap of one file finds every duplicate in the build.
 //!
-//! Invariant: nothing is counted that was not opened; whatever disagrees is a problem with its place.
+//! Invariant: only decrypted records are counted. Every mismatch is reported with its location.
 
 use parking_lot::Mutex;
 use ticket::file::TicketFile;
@@ -127,10 +127,10 @@ impl<'a> Audit<'a> {
             };
             let place = usize::try_from(numbers[index].wrapping_sub(first)).unwrap_or(usize::MAX);
             let Some(taken) = taken.get_mut(place) else {
-                return problem(format!("packet {} does not belong into this file", packet.id));
+                return problem(format!("packet {} does not belong in this file", packet.id));
             };
             if std::mem::replace(taken, true) {
-                problem(format!("packet {} stands there twice", packet.id));
+                problem(format!("packet {} appears twice", packet.id));
             }
             if let Some(what) = self.judge(&packet, &mut parts[usize::from(owners[place])]) {
                 problem(what);
@@ -166,15 +166,19 @@ impl<'a> Audit<'a> {
         let Packet { id, amount, flags, .. } = packet;
         part.sum.add(Tally::new(1, *amount));
         if id.batch != batch.id {
-            return Some(format!("packet {id} lies where one of batch {} should", batch.id));
+            return Some(format!("packet {id} is in a position reserved for batch {}", batch.id));
         }
         if flags.kind() != batch.kind {
-            return Some(format!("packet {id} is a {} packet, its batch is {}", flags.kind(), batch.kind));
+            return Some(format!(
+                "packet {id} is a {} packet, but its batch is {}",
+                flags.kind(),
+                batch.kind
+            ));
         }
         let min = batch.min;
         let max = batch.max;
         if *amount < min || *amount > max {
-            return Some(format!("packet {id} holds {amount} yuan, allowed are {min} to {max}"));
+            return Some(format!("packet {id} holds {amount} yuan, but its batch allows {min} to {max}"));
         }
         if flags.instant() != (*amount >= self.manifest.instant.min_fen) {
             return Some(format!("packet {id} of {amount} yuan is marked wrongly for instant credit"));
@@ -188,7 +192,7 @@ impl<'a> Audit<'a> {
                     part.tiers[tier] += 1;
                     None
                 }
-                None => Some(format!("packet {id} holds {amount} yuan, which is no tier of its batch")),
+                None => Some(format!("packet {id} holds {amount} yuan, which is not a tier of its batch")),
             },
             _ => None,
         }
@@ -200,7 +204,7 @@ impl<'a> Audit<'a> {
             let batch = planned.batch;
             let sum = Tally::new(u64::from(planned.count), planned.amount_fen);
             self.problems.ensure(found.sum == sum, || {
-                format!("file {no} holds {} of batch {batch}, the manifest says {sum}", found.sum)
+                format!("file {no} holds {} of batch {batch}, but the manifest says {sum}", found.sum)
             });
         }
         let mut totals = self.totals.lock();
@@ -222,7 +226,7 @@ impl<'a> Audit<'a> {
         for (key, found) in manifest.keys.iter().zip(&totals.keys) {
             let planned = Tally::new(key.count, key.amount_fen);
             problems.ensure(*found == planned, || {
-                format!("key {} sealed {found}, the manifest says {planned}", key.key)
+                format!("key {} sealed {found}, but the manifest says {planned}", key.key)
             });
             problems.ensure(found.fen <= plan.script.key_budget.get(), || {
                 format!("key {} protects more than {} yuan", key.key, plan.script.key_budget)
@@ -231,10 +235,10 @@ impl<'a> Audit<'a> {
         for ((batch, found), tiers) in plan.budget.batches.iter().zip(&totals.batches).zip(&totals.tiers) {
             let planned = Tally::new(batch.count, batch.total);
             problems.ensure(*found == planned, || {
-                format!("batch {} holds {found}, the budget says {planned}", batch.id)
+                format!("batch {} holds {found}, but the budget says {planned}", batch.id)
             });
             let same = batch.split.tiers().iter().map(|tier| tier.count).eq(tiers.iter().copied());
-            problems.ensure(same, || format!("the tiers of batch {} are not those of the budget", batch.id));
+            problems.ensure(same, || format!("the tiers of batch {} do not match the budget", batch.id));
         }
         if let Some(list) = instants {
             check_instants(list, totals.instants, manifest, problems);
@@ -257,8 +261,8 @@ fn check_instants(list: &InstantFile, marked: Multiset, manifest: &Manifest, pro
         }
     }
     let said = Tally::new(manifest.instant.count, manifest.instant.amount_fen);
-    problems.ensure(sum == said, || format!("the instant list holds {sum}, the manifest says {said}"));
+    problems.ensure(sum == said, || format!("the instant list holds {sum}, but the manifest says {said}"));
     problems.ensure(listed == marked, || {
-        "the instant list is not the set of packets that are marked so".to_owned()
+        "the instant list differs from the packets that are marked for instant credit".to_owned()
     });
 }

@@ -6,12 +6,14 @@
 //!   batch_id,sponsor_id,sponsor_name,account,kind,count,total_yuan,min_yuan,max_yuan,split,tiers,funded_on
 //!   2,1001,Aurora Soda,ESC-1001-P,picture,20000,23996.58,0.01,6.00,double-mean,,2016-01-20
 //! ```
-//! A build holds, signs and draws its seeds from the clean CSV, so files that mean the same give the same build.
+//! A build stores and signs the clean CSV and derives its seeds from it, so files with the same meaning give
+//! the same build.
 //!
-//! Invariant: in a budget without findings ids are unique, the sums fit every number in the formats, and
-//! each order can be split exactly by its method: count times its smallest amount <= its total <= count
-//! times its largest, tiers add up, and no amount is zero. Whatever the file holds and the budget does not
-//! is a title, a sum, or named by a warning.
+//! Invariants of a budget without findings:
+//! - Ids are unique, and the sums fit every field of the file formats.
+//! - Each order can be split exactly: count × minimum <= total <= count × maximum, tiers add up, and no
+//!   amount is zero.
+//! - Anything in the file that is not in the budget is a title or a sum, or has a warning.
 
 mod batch;
 mod bounds;
@@ -113,7 +115,7 @@ impl Split {
 pub struct Budget {
     /// By ascending id.
     pub batches: Vec<Batch>,
-    /// Those that occur, also on lines with other findings.
+    /// The kinds that occur, including those on lines with other findings.
     pub kinds: BTreeSet<Kind>,
     /// Empty if the sponsor of some row is not known.
     pub sponsors: BTreeSet<u32>,

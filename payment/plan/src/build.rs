@@ -2,8 +2,8 @@
 //!
 //! Memory holds the apportionment (files times batches) and one file per thread, never all packets.
 //!
-//! Invariant: D appears whole or not at all. Errors and a stop leave nothing; what a killed run
-//! leaves is `D.partial`, and the next run to the same place removes it.
+//! Invariant: the output directory `D` appears whole or not at all. An error or a stop leaves nothing behind.
+//! A killed run leaves `D.partial`, which the next run with the same output removes.
 
 use std::fs;
 use std::io;

@@ -11,11 +11,12 @@
 //!   quota of a node    (nodes x busy - shakes x shake, at most busy) / packet / (2 x nodes)
 //!   settled after      length of the queue / rate of settlement          Little's law
 //! ```
-//! `packet` is the time to open and settle one. If there is too little for both, settlement waits for the slot's end.
+//! `packet` is the time to open and settle one packet. If there is not enough time for both, settlement waits
+//! until the slot ends.
 //!
-//! Invariant: what is proposed carries the event with a zone lost, at [`BUSY_PERCENT_MAX`].
+//! Invariant: the proposed cluster can serve the event with one zone lost, at a load of [`BUSY_PERCENT_MAX`].
 //!
-//! Not here: disks and lines. Opens wait for them together, a batch at a time.
+//! Not here: disk and network latency, which opens share because they are written in batches.
 
 use serde::Serialize;
 use ticket::rules::Rules;
@@ -24,14 +25,15 @@ use world::UnixMs;
 use super::inputs::Plan;
 use super::script::{SHARE_WHOLE, Scheme};
 
-/// Part of its processors' time that a node may need while a zone is lost; 47 % with all three. WeChat's nodes stayed
-/// below 50 % at the peak of 2016, and at 70 % calls wait far less than the 20 ms at which DAGOR sheds (ADR 0045).
+/// Maximum processor load of a node while a zone is lost, which is 47 % with all three zones. WeChat's nodes
+/// stayed below 50 % at the peak of 2016. At 70 %, calls wait far less than the 20 ms at which DAGOR sheds
+/// load (docs/design/edge.md).
 const BUSY_PERCENT_MAX: u128 = 70;
 const ZONES_LEFT: u128 = 2;
 const SECOND_NS: u128 = 1_000_000_000;
-/// Most nodes of a zone: their numbers are 8 bits wide.
+/// Maximum number of nodes in a zone: node numbers are 8 bits wide.
 const NODES_PER_ZONE_MAX: u128 = u8::MAX as u128;
-/// Most messages that a partition of the queue takes.
+/// Maximum number of messages in a partition of the queue.
 pub const PARTITION_MESSAGES_MAX: u64 = 5_000_000;
 
 /// Processors of a node, and the processor time that an operation takes at all nodes together.
@@ -59,7 +61,7 @@ pub struct SlotProposal {
     pub slot: String,
     pub packets: u64,
     pub opens_per_s: u64,
-    /// Most openings that wait for settlement.
+    /// Maximum number of openings that wait for settlement.
     pub queue_depth: u64,
     /// Time after the slot until all its openings are settled.
     pub settled_after_s: u64,
@@ -69,11 +71,11 @@ pub struct SlotProposal {
 pub struct Proposal {
     pub shakes_per_s: u64,
     pub nodes_per_zone: u64,
-    /// Nodes a zone that would do if each held any number of connections.
+    /// Nodes per zone that would suffice if connections were unlimited.
     pub nodes_for_processors: u64,
     /// Packets a second that each node may issue.
     pub quota_per_s: u64,
-    /// Partitions that hold the packets of any slot, should settlement stand still.
+    /// Partitions needed to hold the packets of any slot if settlement stalls.
     pub queue_partitions: u64,
     /// Time until the users of a lost zone are connected to the others.
     pub reconnected_after_s: u64,
@@ -103,7 +105,8 @@ impl SlotLoad {
 }
 
 impl Plan {
-    /// Proposes a cluster of such nodes for this event. Fails with a line for each reason why none can hand it out.
+    /// Proposes a cluster of such nodes for this event. If none can serve it, the error has one line for each
+    /// reason.
     pub fn capacity(&self, scheme: &Scheme, crowd: Crowd, costs: &Costs) -> Result<Proposal, String> {
         propose(&self.loads(scheme), crowd, costs)
     }
@@ -145,16 +148,16 @@ fn propose(slots: &[SlotLoad], crowd: Crowd, costs: &Costs) -> Result<Proposal, 
     let crowd_ns = shakes * shake_ns;
     let nodes = (crowd_ns + opens * packet_ns).div_ceil(busy_ns).max(1);
     if NODES_PER_ZONE_MAX < nodes {
-        let cure = "let users shake less often (rule user_interval_ms), or take nodes with more processors";
+        let cure = "let users shake less often (rule user_interval_ms), or use nodes with more processors";
         return Err(format!(
-            "{shakes} shakes a second need {nodes} nodes a zone, and it has {NODES_PER_ZONE_MAX} at most: {cure}"
+            "{shakes} shakes a second need {nodes} nodes per zone, but the maximum is {NODES_PER_ZONE_MAX}; {cure}"
         ));
     }
     let holders = u128::from(crowd.users).div_ceil(ZONES_LEFT * u128::from(crowd.users_per_node.max(1)));
     if NODES_PER_ZONE_MAX < holders {
         let cure = "put proxies in front that pool connections, and raise --users-per-node";
         return Err(format!(
-            "the users' connections need {holders} nodes a zone, and it has {NODES_PER_ZONE_MAX} at most: {cure}"
+            "the users' connections need {holders} nodes per zone, but the maximum is {NODES_PER_ZONE_MAX}; {cure}"
         ));
     }
     let nodes_for_processors = narrow(nodes);
@@ -187,14 +190,14 @@ fn check_speed(slots: &[SlotLoad], open_ns: u128, busy_ns: u128) -> Result<(), S
         let opens = slot.opens_per_s();
         let most = busy_ns / open_ns;
         let minutes = (slot.length_ms() * opens * open_ns).div_ceil(busy_ns * 60_000);
-        let cure = format!("let it last {minutes} minutes, or take nodes with more processors");
-        format!("slot {id} releases {opens} packets a second, and two zones open {most} at most: {cure}")
+        let cure = format!("let it last {minutes} minutes, or use nodes with more processors");
+        format!("slot {id} releases {opens} packets a second, but two zones can open only {most}; {cure}")
     });
     let too_fast: Vec<String> = too_fast.collect();
     if too_fast.is_empty() { Ok(()) } else { Err(too_fast.join("\n")) }
 }
 
-/// Plays the queue through all slots: settled at once, within a second, or only between slots.
+/// Simulates the queue over all slots. Openings are settled either within a second or only between slots.
 fn settle(slots: &[SlotLoad], settled_per_s: u128, settles_later: bool) -> Vec<SlotProposal> {
     let settled_per_s = settled_per_s.max(1);
     let mut waiting = 0_u128;
@@ -274,8 +277,8 @@ mod tests {
             let refused = sized(users, packets).expect_err("too much");
             assert!(words.iter().all(|word| refused.contains(word)), "{refused}");
         };
-        check(1, &[1, 20_000_000], &["slot rain-1 releases 22223", "open 14000 at most", "last 27 minutes"]);
-        check(10_000_000_000, &[1], &["7143 nodes a zone", "user_interval_ms"]);
+        check(1, &[1, 20_000_000], &["slot rain-1 releases 22223", "can open only 14000", "last 27 minutes"]);
+        check(10_000_000_000, &[1], &["7143 nodes per zone", "user_interval_ms"]);
         check(u64::MAX, &[u64::MAX], &["slot rain-0"]);
     }
 

@@ -3,12 +3,12 @@
 //! A byte order mark decides. Without one, zero bytes show UTF-16, and what is not UTF-8 is tried as GB18030.
 //! Nearly any bytes are valid GB18030, so that reading is trusted only if it gives characters in common use.
 //!
-//! Invariant: text that may be something else than its author wrote comes with a [`Doubt`].
+//! Invariant: text that may differ from what its author wrote is returned with a [`Doubt`].
 
 use encoding_rs::{Encoding, GB18030, GBK, UTF_8, UTF_16BE, UTF_16LE, WINDOWS_1252};
 use world::text::with_unix_lines;
 
-/// Cure for every doubt about an encoding.
+/// Advice for every doubt about an encoding.
 pub(crate) const SAVE_AS_UTF8: &str =
     "save the file as UTF-8 with a byte order mark (spreadsheets call it \"CSV UTF-8\")";
 
@@ -116,7 +116,7 @@ fn also_gb18030(text: &str) -> Option<Doubt> {
         let word = words.find(is_odd)?;
         let (chinese, _) = GB18030.decode_without_bom_handling(word.as_bytes());
         let message =
-            format!("the encoding is doubtful: this is {word:?} in UTF-8 and {chinese:?} in GB18030");
+            format!("the encoding is unclear: this is {word:?} in UTF-8 and {chinese:?} in GB18030");
         Some(Doubt { line, message })
     })
 }
@@ -140,7 +140,7 @@ fn unlikely_gb18030(text: &str) -> Option<Doubt> {
     }
     let (line, character) = first_rare.filter(|_| rare * CHARACTERS_PER_RARE > all)?;
     let unlikely = format!("as GB18030 it has unlikely characters such as {character:?}");
-    Some(Doubt { line, message: format!("the encoding is doubtful: the file is not UTF-8, and {unlikely}") })
+    Some(Doubt { line, message: format!("the encoding is unclear: the file is not UTF-8, and {unlikely}") })
 }
 
 /// Returns true for the punctuation and the Chinese characters of GB2312, and for sequences of four bytes, which no

@@ -12,10 +12,10 @@ use serde::Serialize;
 const PROBLEMS_MAX: usize = 200;
 /// Findings or warnings that are shown for one file.
 const FINDINGS_MAX: usize = 30;
-/// Characters of a message, and of a cure. Both may repeat what a file holds.
+/// Maximum length of a message and of its fix, since both may quote the file.
 const SENTENCE_CHARACTERS_MAX: usize = 600;
 
-/// One finding about one line of an input file, and its cure.
+/// One finding about one line of an input file. `cure` says how to fix it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub struct PlanError {
     /// The file's name as the caller gave it, without its folders.
@@ -82,7 +82,7 @@ pub enum CheckError {
     Read(String),
 }
 
-/// Reason why no build was made. Nothing new stands at the output path then.
+/// Reason why no build was made. Nothing was created at the output path.
 #[derive(Debug, thiserror::Error)]
 pub enum BuildError {
     #[error(transparent)]
@@ -119,7 +119,7 @@ pub enum VerifyError {
     System(String),
 }
 
-/// Sentences about what is wrong with a build, from many threads. A flood of them is counted, not kept.
+/// Problems with a build, collected from many threads. Those beyond a maximum are only counted.
 #[derive(Default)]
 pub(crate) struct Problems {
     found: Mutex<Found>,

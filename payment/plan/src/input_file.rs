@@ -1,9 +1,10 @@
 //! A script's file with its lines, and everything that is wrong with it.
 //!
-//! serde stops at the first error, so TOML tables are walked by hand: what was not asked for is an unknown key.
+//! serde stops at the first error, so TOML tables are walked by hand. A key that nothing reads is reported as
+//! unknown.
 //!
-//! Invariant: an offset into [`InputFile::text`] and its line in the file the user sees agree. Every `None`
-//! returned for a field that was written or required has left a finding.
+//! Invariant: an offset into [`InputFile::text`] maps to the line that the user sees. Every `None` for a
+//! field that is present or required has a recorded finding.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -22,7 +23,7 @@ use super::limits::{ID_BYTES_MAX, NAME_BYTES_MAX};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Origin {
     Person,
-    /// The copy in a build. Its texts were signed as they are, so none is tidied or doubted.
+    /// The copy in a build. Its text was signed as it is, so it is neither cleaned up nor questioned.
     Build,
 }
 
@@ -163,7 +164,7 @@ impl<'a> TableReader<'a> {
     }
 
     pub fn table(&mut self, key: &str, need: Need) -> Option<TableReader<'a>> {
-        let wanted = ("a table", "write it like in deploy/events/spring/script.toml");
+        let wanted = ("a table", "compare with the script.toml that `hongbao plan init` writes");
         let table = self.field(key, need, wanted, DeValue::as_table)?;
         let at = self.find(key).map_or(0, |value| value.span().start);
         Some(TableReader::new(format!("[{key}]"), self.file, table, at))

@@ -1,6 +1,7 @@
-//! The two inputs of a plan together: every finding about both, or a plan that can be built.
+//! Checks a budget and a script together. The result is either every finding in both, or a plan that can be
+//! built.
 //!
-//! Invariant: a [`Plan`] has no findings, so what follows may rely on every rule checked here.
+//! Invariant: a [`Plan`] has no findings, so later steps can rely on every rule checked here.
 
 use std::fmt::Display;
 use std::path::Path;
@@ -27,7 +28,7 @@ pub struct Plan {
     pub budget_bytes: Vec<u8>,
     /// The script in UTF-8, with LF at the ends of lines.
     pub script_bytes: Vec<u8>,
-    /// Parts of the budget that were not read, and rules that exclude each other; the plan can be built nevertheless.
+    /// Unread parts of the budget, late funding, and rules that conflict. They do not prevent a build.
     pub warnings: Vec<PlanError>,
 }
 
@@ -172,7 +173,7 @@ fn check_pages(budget: &Budget, script: &Script, file: &InputFile) {
     }
     for page in &script.pages {
         if let Some(sponsor) = page.sponsor_id.filter(|sponsor| !budget.sponsors.contains(sponsor)) {
-            let of = format!("page {:?} is of sponsor {sponsor}", page.id);
+            let of = format!("page {:?} belongs to sponsor {sponsor}", page.id);
             let message = format!("{of}, which has no batch in the budget");
             file.note(page.line, message, "correct sponsor_id, or leave it out");
         }
@@ -184,11 +185,11 @@ pub struct PageRow {
     pub page: String,
     pub weight: u32,
     pub exposures: Option<u64>,
-    /// Shakes without a packet until the weights have shown it as often as promised.
+    /// Number of losing shakes needed before the page reaches its promised exposures.
     pub shakes: Option<u64>,
 }
 
-/// Returns the pages (id, weight, exposures) with what their promises take.
+/// Takes pages as (id, weight, exposures), and returns them with the shakes that their promises need.
 pub(crate) fn page_rows<'a>(
     pages: impl Iterator<Item = (&'a str, u32, Option<u64>)> + Clone,
 ) -> Vec<PageRow> {
@@ -222,7 +223,7 @@ fn limits(budget: &Budget, script: &Script, warn: &mut impl FnMut(usize, String,
     let reachable = u64::from(each).saturating_mul(sponsors);
     let line = script.event.limits_line;
     if reachable < u64::from(most) {
-        let all = format!("{each} from each of {sponsors} sponsors are {reachable} packets at most");
+        let all = format!("{each} from each of {sponsors} sponsors allows only {reachable} packets");
         let cure = format!("lower claims_per_user to {reachable}, or raise claims_per_user_per_sponsor");
         warn(line, format!("claims_per_user is {most}, but {all}"), cure);
     }
@@ -246,7 +247,8 @@ fn exposures(pages: &[Page], warn: &mut impl FnMut(usize, String, String)) {
         if owed * 100 > kept * (100 + EXPOSURES_OFF_MAX) {
             let promise = format!("page {:?} is promised {exposures} exposures", page.id);
             let shown = kept / u128::from(first.weight);
-            let shown = format!("by weight it has {shown} when page {:?} has its {least}", first.id);
+            let shown =
+                format!("its weight gives it only {shown} by the time page {:?} reaches {least}", first.id);
             let cure = "give the pages weights in proportion to their exposures";
             warn(page.line, format!("{promise}, but {shown}"), cure.to_owned());
         }

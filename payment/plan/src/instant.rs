@@ -1,4 +1,5 @@
-//! `instant.bin`: the packets that are credited as they settle, with their amounts. Finance only.
+//! `instant.bin` lists the packets that are credited as soon as they are settled, with their amounts. Only
+//! finance may read it.
 //!
 //! ```text
 //!   off  len  field
@@ -13,8 +14,8 @@
 //! ```
 //! Numbers are big-endian. The digest in the manifest is BLAKE3 of the whole file.
 //!
-//! Invariant: entries read from an [`InstantFile`] are those the signed manifest names. The list does not
-//! depend on the order in which entries arrive.
+//! Invariant: the entries of an [`InstantFile`] match the signed manifest. The list does not depend on the
+//! order in which entries arrive.
 
 use std::fs::File;
 use std::io::{self, BufWriter, Write};
@@ -216,10 +217,10 @@ impl InstantFile {
         let mut header = [0u8; HEADER_LEN];
         file.read_exact_at(&mut header, 0).map_err(io_error)?;
         if header[..8] != MAGIC || header[8..10] != VERSION.to_be_bytes() {
-            return Err(wrong("it is not such a list, or of another version"));
+            return Err(wrong("its format or version is unknown"));
         }
         if header[16..32] != build.0 || header[32..40] != entry.count.to_be_bytes() {
-            return Err(wrong("it is of another build"));
+            return Err(wrong("it belongs to another build"));
         }
         let mut hasher = blake3::Hasher::new();
         let mut buffer = vec![0u8; BLOCK_ENTRIES as usize * ENTRY_LEN];

@@ -1,10 +1,13 @@
-//! From a budget and a script to signed ticket files, and back to check them.
+//! Builds signed ticket files from a budget and a script, and verifies them. It needs no cluster and no
+//! network.
 //!
 //! Money is decided top down: batch, slot, file, packet; every level adds up to the one above it.
 //!
-//! Invariant: minted amounts and counts equal the budget, per batch, to the fen, each amount within
-//! its batch's bounds; the same seed and inputs give the same bytes on any machine at any number
-//! of threads; other inputs give another build id, so no nonce is ever repeated.
+//! Invariants:
+//! - Minted amounts and counts equal the budget of each batch, to the fen. Each amount is within its batch's
+//!   bounds.
+//! - The same seed and inputs give the same bytes on any machine, with any number of threads.
+//! - Different inputs give a different build id, so no nonce is ever reused.
 //!
 //! Not here: distribution of the files (deploy), issuing (access), opening and settling.
 

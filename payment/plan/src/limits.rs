@@ -17,11 +17,11 @@ pub(crate) const FILE_COUNT_MAX: u64 = 1 << 20;
 /// records) then stays in the cache of one core.
 pub(crate) const FILE_RECORDS_DEFAULT: u32 = 65_536;
 pub const FILE_RECORDS_MAX: u32 = 1 << 22;
-/// Files a node has per slot at least, so that a lost zone's files go to both other zones.
+/// Minimum number of files per node and slot, so that a lost zone's files go to both other zones.
 pub(crate) const FILES_PER_NODE_MIN: u64 = 2;
 /// Time after its slot for which a packet may be opened unless the script says otherwise: a day.
 pub(crate) const OPEN_GRACE_MINUTES: u64 = 24 * 60;
-/// The most that a script may say: a quarter of a year.
+/// Maximum grace time in a script: a quarter of a year.
 pub(crate) const OPEN_GRACE_MINUTES_MAX: u64 = 90 * 24 * 60;
 pub const NAME_BYTES_MAX: usize = 200;
 pub(crate) const ID_BYTES_MAX: usize = 64;

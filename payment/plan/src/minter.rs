@@ -2,8 +2,8 @@
 //!
 //! Records are sealed cell by cell, so that many of one key go through the cipher together.
 //!
-//! Invariant: the bytes of a file depend on its plan, the build's secret and its two streams only;
-//! what was sealed is what the plan says, per cell, in packets and in fen.
+//! Invariant: the bytes of a file depend only on its plan, the build's secret and its two random streams.
+//! Each cell is sealed with exactly the planned number of packets and amount of money.
 
 use std::io;
 use std::ops::Range;

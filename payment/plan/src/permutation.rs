@@ -1,7 +1,7 @@
 //! Serials: a secret permutation of 48-bit numbers.
 //!
-//! Packets are numbered densely, file after file. A serial stands in the clear in every record, where
-//! the dense number would tell how many packets there are. A Feistel network of six rounds hides it:
+//! Packets are numbered densely, file after file. Every record shows its serial unencrypted, so a dense
+//! number would reveal how many packets there are. A Feistel network of six rounds hides it:
 //! ```text
 //!   dense number = left 24 | right 24
 //!   round r:  left, right = right, left ^ (SipHash-1-3(key, r << 32 | right) & 0xffffff)

@@ -3,8 +3,8 @@
 //! ```text
 //!   file of home a1:  turn 0 -> a1, b1, c1     turn 1 -> a1, c1, b1     turn 2 -> a1, b2, c2  ...
 //! ```
-//! Invariant: a file's holders, in the order in which they take over, stand in three different zones. When
-//! a zone is lost its files spread evenly over the nodes of both others.
+//! Invariant: a file's holders are in three different zones, and are listed in the order in which they take
+//! over. When a zone is lost, its files spread evenly over the nodes of the other two.
 
 use serde::Serialize;
 use world::{NodeId, ZoneId};
@@ -16,7 +16,7 @@ use super::limits::{FILE_RECORDS_DEFAULT, FILE_RECORDS_MAX, ZONES};
 pub struct Placement {
     /// Access nodes in each of the zones a, b and c.
     pub nodes_per_zone: u8,
-    /// Records of one file at most.
+    /// Maximum number of records in a file.
     pub file_records_max: u32,
 }
 
@@ -27,14 +27,14 @@ impl Default for Placement {
 }
 
 impl Placement {
-    /// Returns it if it is possible, or a sentence with the cure.
+    /// Returns the placement if it is valid, or a message that says how to fix it.
     pub(crate) fn validate(self) -> Result<Placement, String> {
         if self.nodes_per_zone == 0 {
-            return Err("a zone has at least 1 node: raise the number of nodes per zone".to_owned());
+            return Err("a zone needs at least 1 node; raise the number of nodes per zone".to_owned());
         }
         match self.file_records_max {
             1..=FILE_RECORDS_MAX => Ok(self),
-            found => Err(format!("{found} records per file: use 1 to {FILE_RECORDS_MAX}")),
+            found => Err(format!("a file cannot have {found} records; use 1 to {FILE_RECORDS_MAX}")),
         }
     }
 

@@ -1,4 +1,4 @@
-//! Whole numbers instead of fractions, without favour: controlled rounding of a table.
+//! Unbiased rounding of a table of fractions to whole numbers.
 //!
 //! A table has a row for each thing that is shared out and a column for each place that gets some of
 //! it. The exact shares are fractions. Rounding each row alone keeps the rows and ruins the columns:
@@ -9,9 +9,8 @@
 //!     the cells whose bit is set are paired with their neighbour in the row and in the column
 //!     pairs form paths and rings; along each, cells go up and down in turns; a coin says which begins
 //! ```
-//! Invariant: rows keep their totals. Each cell, the first cells of a row together and the first
-//! cells of a column together differ from their exact share by less than one. On average a cell
-//! gets exactly its share.
+//! Invariant: rows keep their totals. Each cell, each prefix of a row and each prefix of a column differs
+//! from its exact share by less than one. The expected value of a cell is its exact share.
 
 use rand::Rng;
 use world::rng::Stream;
@@ -139,22 +138,25 @@ mod tests {
         fn every_beginning_of_a_row_or_column_is_within_one(rows in tables(), seed: u64) {
             let rounded = round(&rows, seed);
             // Exact shares in units of 2^-60, each wrong by less than one unit.
-            let mut columns = vec![(0i128, 0i128); rows[0].1.len()];
+            let mut column_errors = vec![0i128; rounded[0].len()];
             for ((total, weights), row) in rows.iter().zip(&rounded) {
                 prop_assert_eq!(row.iter().sum::<u64>(), *total);
                 let sum: u128 = weights.iter().map(|weight| u128::from(*weight)).sum();
-                let (mut exact, mut found) = (0i128, 0i128);
-                for ((weight, cell), column) in weights.iter().zip(row).zip(&mut columns) {
+                let mut exact = 0i128;
+                let mut found = 0i128;
+                for ((weight, cell), column_error) in weights.iter().zip(row).zip(&mut column_errors) {
                     let product = u128::from(*total) * u128::from(*weight);
-                    let (whole, rest) = (product / sum, product % sum);
+                    let whole = product / sum;
+                    let rest = product % sum;
                     prop_assert!((whole..=whole + u128::from(rest > 0)).contains(&u128::from(*cell)));
                     let share = ((whole << 60) | ((rest << 60) / sum)) as i128;
                     let cell = i128::from(*cell) << 60;
-                    (exact, found) = (exact + share, found + cell);
-                    *column = (column.0 + share, column.1 + cell);
+                    exact += share;
+                    found += cell;
+                    *column_error += share - cell;
                     let slack = 1i128 << 30;
                     prop_assert!((exact - found).abs() < (1 << 60) + slack, "a row is off");
-                    prop_assert!((column.0 - column.1).abs() < (1 << 60) + slack, "a column is off");
+                    prop_assert!(column_error.abs() < (1 << 60) + slack, "a column is off");
                 }
             }
         }

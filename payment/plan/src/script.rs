@@ -1,9 +1,9 @@
 //! `script.toml`: when packets go out, which share of each kind goes out when, and the rules of
 //! the event.
 //!
-//! Invariant: a script without findings has slots in order that do not overlap, and in every
-//! scheme the shares of each kind it mentions name known slots. A text is one instant or an error: a local
-//! time that a clock change skips or repeats is refused, and so is what the parser would read past.
+//! Invariant: in a script without findings, slots are in order and do not overlap, and every share names a
+//! known slot. A time denotes exactly one instant. It is rejected if a clock change skips or repeats it, or
+//! if it has parts that the parser would ignore.
 
 mod windows;
 
@@ -112,7 +112,7 @@ pub(crate) fn parse(file: &InputFile) -> Script {
     for error in &errors {
         let line = error.span().map_or(1, |span| file.line_at(span.start));
         let message = format!("not valid TOML: {}", error.message().replace('\n', " "));
-        file.note(line, message, "compare with deploy/events/spring/script.toml");
+        file.note(line, message, "compare with the script.toml that `hongbao plan init` writes");
     }
     let mut script = Script::default();
     if file.text.trim().is_empty() {
@@ -193,7 +193,7 @@ fn slot(mut table: TableReader<'_>, calendar: Option<&Calendar>) -> Slot {
     let [start, end] = ["start", "end"].map(|key| time(&mut table, key, Need::Required, calendar));
     let line = table.line;
     if start.zip(end).is_some_and(|(start, end)| start >= end) {
-        table.note(line, "the slot ends before it starts", "exchange start and end");
+        table.note(line, "the slot ends before it starts", "swap start and end");
     }
     table.finish();
     Slot { id, start_ms: start.unwrap_or_default(), end_ms: end.unwrap_or_default(), line }
@@ -223,7 +223,7 @@ fn check_ids<'a>(file: &InputFile, what: &str, ids: impl Iterator<Item = (&'a St
     let mut seen: BTreeMap<&String, usize> = BTreeMap::new();
     for (id, line) in ids.filter(|(id, _)| !id.is_empty()) {
         if let Some(earlier) = seen.insert(id, line) {
-            let message = format!("the {what} {id:?} stands on line {earlier} already");
+            let message = format!("the {what} {id:?} is already defined on line {earlier}");
             file.note(line, message, format!("give each {what} its own id"));
         }
     }
@@ -339,8 +339,10 @@ impl Calendar {
             AmbiguousOffset::Unambiguous { .. } => {
                 ambiguous.unambiguous().map_err(|_| bad("is out of the calendar's range"))
             }
-            AmbiguousOffset::Gap { .. } => Err(bad("does not exist there: the clocks skip it")),
-            AmbiguousOffset::Fold { .. } => Err(bad("happens twice there: the clocks are set back")),
+            AmbiguousOffset::Gap { .. } => Err(bad("does not exist in this time zone: the clocks skip it")),
+            AmbiguousOffset::Fold { .. } => {
+                Err(bad("happens twice in this time zone: the clocks are set back"))
+            }
         }
     }
 }
@@ -378,8 +380,8 @@ mod tests {
             (shanghai, "2016-12-31 23:59:60Z", leap),
             (shanghai, "20161231T235960", leap),
             (shanghai, "2016-12-31T23:59:60.5+01:00", leap),
-            (berlin, "2016-03-27T02:30:00", Err("does not exist there: the clocks skip it")),
-            (berlin, "2016-10-30T02:30:00", Err("happens twice there: the clocks are set back")),
+            (berlin, "2016-03-27T02:30:00", Err("does not exist in this time zone: the clocks skip it")),
+            (berlin, "2016-10-30T02:30:00", Err("happens twice in this time zone: the clocks are set back")),
             (shanghai, "2016-02-30T19:00:00", Err("is not a time")),
             (shanghai, "1960-02-07T19:00:00", Err("is before 1970")),
             (shanghai, "tomorrow", Err("is not a time")),

@@ -1,9 +1,9 @@
-//! Everything a build draws by chance, from one seed.
+//! Derives all of a build's keys and randomness from one seed.
 //!
 //! A seed from the caller makes a build repeatable byte for byte, secrets included: it must be kept as
 //! secret as the keys themselves.
 //!
-//! Invariant: other inputs, scheme, placement or seed give another build id, other keys and other
+//! Invariant: a change of inputs, scheme, placement or seed changes the build id, the keys and the random
 //! streams, so no nonce is ever used for two different records.
 
 use ticket::id::BuildId;

@@ -1,5 +1,5 @@
-//! `plan verify`: a build directory against its signatures, and against its own inputs. `plan show`: what it
-//! holds, as rows of a table.
+//! `plan verify` checks a build directory against its signatures and its own inputs. `plan show` lists its
+//! content as table rows.
 //!
 //! Invariant: any single flipped bit in any file of the directory is found. The figures shown are those of
 //! the signed manifest.
@@ -146,7 +146,7 @@ impl Check<'_> {
         }
     }
 
-    /// Checks that nothing stands in the directory that was not built.
+    /// Checks that the directory holds no unexpected files.
     fn names(&self) {
         let documents = ["manifest.json", "manifest.json.sig", "roster.json", "roster.json.sig"];
         // Reconcile collects journals there, and activation notes that the build has begun.
@@ -201,9 +201,9 @@ impl Check<'_> {
             let money = [entry.min_fen, entry.max_fen, entry.amount_fen];
             (entry.batch, entry.sponsor_id, entry.kind, texts, money, entry.count)
         });
-        self.same(planned.eq(listed), "batches are not those of budget.csv");
+        self.same(planned.eq(listed), "batches do not match budget.csv");
         let sums = (budget.count(), budget.total()) == (found.count, found.amount_fen);
-        self.same(sums, "packets and money are not those of budget.csv");
+        self.same(sums, "packets and money do not match budget.csv");
     }
 
     fn rules(&self, script: &Script) {
@@ -211,22 +211,22 @@ impl Check<'_> {
         let event = &script.event;
         let slots = script.slots.iter().map(|slot| (&*slot.id, slot.start_ms, slot.end_ms));
         let slots = slots.eq(found.slots.iter().map(|slot| (&*slot.id, slot.start_ms, slot.end_ms)));
-        self.same(slots, "slots are not those of script.toml");
+        self.same(slots, "slots do not match script.toml");
         let head = (&event.id, &event.timezone, script.key_budget, script.instant_min.unwrap_or(Fen::MAX));
         let head = head == (&found.event, &found.timezone, found.key_budget_fen, found.instant.min_fen);
-        self.same(head, "event, time zone, key budget or instant amount is not that of script.toml");
+        self.same(head, "event, time zone, key budget or instant amount does not match script.toml");
         let per_sponsor = event.packets_per_sponsor_max.unwrap_or(0);
         let limits = (event.packets_per_user_max, per_sponsor, event.open_grace_ms);
         let limits = limits == (found.claims_per_user_max, found.claims_per_sponsor_max, found.open_grace_ms);
-        self.same(limits, "limits per user or time to open are not those of script.toml");
+        self.same(limits, "limits per user or time to open do not match script.toml");
         let periods = event.period_limits == found.period_limits;
-        self.same(periods, "limits for each slot and day are not those of script.toml");
+        self.same(periods, "limits for each slot and day do not match script.toml");
         let pages = script.pages.iter();
         let pages = pages.map(|page| (&*page.id, page.sponsor_id, page.weight, page.exposures));
         let shown = found.consolations.iter();
         let shown = shown.map(|it| (&*it.page, it.sponsor_id, it.weight, it.exposures_max));
-        self.same(pages.eq(shown), "pages or exposures are not those of script.toml");
-        self.same(script.windows == found.windows, "windows are not those of script.toml");
+        self.same(pages.eq(shown), "pages or exposures do not match script.toml");
+        self.same(script.windows == found.windows, "windows do not match script.toml");
     }
 
     fn same(&self, same: bool, otherwise: &str) {
@@ -271,7 +271,7 @@ impl Check<'_> {
         let loaded = self.problems.take(TicketFile::load(&RealDisk, &entry.path_in(self.dir), entry))?;
         let header = loaded.header();
         let ours = header.build == self.manifest.build && header.event == EventTag::of(&self.manifest.event);
-        self.problems.ensure(ours, || format!("file {} is of another build or event", entry.no));
+        self.problems.ensure(ours, || format!("file {} belongs to another build or event", entry.no));
         ours.then_some(loaded)
     }
 }

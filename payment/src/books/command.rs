@@ -1,20 +1,20 @@
-//! Commands that change the books, as they travel to the data groups and stand in their logs.
+//! Commands that change the books, encoded as they are sent to data groups and stored in their logs.
 //!
 //! ```text
 //!   1 settle    reason 1 | opening        an opening; the reason why it earns nothing, 0 if there is none
-//!   2 keep      body                      a message of the queue that is no opening
+//!   2 keep      body                      a queue message that is not an opening
 //!   3 finish    reason 1 | packet 12 | row      this pending row is credited, or rejected for a reason
 //!   4 preload   fen 8 | packet 12         the packet is credited as it settles
 //!   5 fund      fen 8 | tag 4 | batch 2   a sponsor's money comes in
-//!   6 refund    tag 4 | batch 2           what a group has left of it goes back; for every group
+//!   6 refund    tag 4 | batch 2           refunds what a group has left; sent to every group
 //!   8 purge     body                      a dead letter is about to leave the queue
-//!   9 reinstate opening                   one that was a duplicate takes the place of a row that is rejected
+//!   9 reinstate opening                   an opening settled as a duplicate replaces a rejected row
 //! ```
-//! The first byte is the format, too: a command that changes gets another number, but for those of logs that no
-//! build reads any more (ADR 0067). Openings and rows have format numbers of their own. Those with a name reach no log
-//! before every node reads them (`names`).
+//! The first byte also identifies the format. A command whose encoding changes gets a new number, unless no
+//! release reads the logs with the old encoding (docs/design/money.md). Openings and rows have their own
+//! format numbers. Those with a user name enter no log until every node can read them (`names`).
 //!
-//! Invariant: a command reads back as it was written, or not at all.
+//! Invariant: a command decodes exactly as it was written, or fails to decode.
 
 use bytes::Bytes;
 use kvsvr::route::data_group;
@@ -126,7 +126,7 @@ impl Command {
         Some(place.partition)
     }
 
-    /// Returns the command beside each of `groups` that has to carry it out.
+    /// Returns the encoded command once for each of the `groups` that must execute it.
     pub fn calls(&self, groups: u32) -> impl Iterator<Item = (u32, Bytes)> + use<> {
         let bytes = self.encode();
         let only = self.partition().map(|partition| data_group(&partition, groups));

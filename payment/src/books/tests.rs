@@ -43,8 +43,11 @@ async fn commands_that_break_a_rule_are_refused_and_change_nothing() {
     };
     let tag = credited.build_tag;
     let more = Fen::new(7);
-    check(Command::Finish(Row::of(&openings[0], RowState::Pending), Some(Reason::Refused)), "cannot become")
-        .await;
+    check(
+        Command::Finish(Row::of(&openings[0], RowState::Pending), Some(Reason::Refused)),
+        "cannot become rejected (refused)",
+    )
+    .await;
     check(Command::Finish(Row::of(&scene.test.packets[9], RowState::Pending), None), "has no row").await;
     check(Command::Preload(credited, more), "preloaded with another amount").await;
     check(Command::Fund(tag, pending.batch, more), "funded with another amount").await;
@@ -147,7 +150,8 @@ proptest! {
         )
     ) {
         block_on(async {
-            let (test, kv) = (TestBuild::new(), LocalKv::with(BOOKS, 3));
+            let test = TestBuild::new();
+            let kv = LocalKv::with(BOOKS, 3);
             let ended = ticket::control::encode(&test.event(EventState::Ended));
             kv.put(EVENT_KEY.as_bytes(), &ended).await.expect("written");
             let keys = ticket::control::key_list_key(test.build);

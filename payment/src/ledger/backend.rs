@@ -1,11 +1,12 @@
-//! Interface to the service that really pays. The embedded ledger pays by booking; a bank would pay first
-//! and be booked afterwards.
+//! The interface to the service that pays users. The embedded ledger pays by booking. A bank would pay first,
+//! and the payment would be booked afterwards.
 //!
-//! A row whose earlier payment is unknown is rejected only if the service says that it was not paid.
-//! Settlement credits instant packets by booking alone: with a bank, they have to wait for reconcile.
+//! If the outcome of an earlier payment is unknown, its row is rejected only when the service confirms that
+//! it did not pay. Settlement credits instant packets by booking alone, so with a bank they must wait for
+//! reconcile.
 //!
-//! Invariant: requests are idempotent by packet and user, and whichever comes first decides; a timeout is
-//! `Unknown`, never `Refused`.
+//! Invariant: requests are idempotent by packet and user, and the first request decides the outcome. A
+//! timeout is `Unknown`, never `Refused`.
 
 use async_trait::async_trait;
 use ticket::id::{PacketId, UserId};
@@ -13,11 +14,12 @@ use ticket::money::Fen;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Payment {
-    /// With the user, the payment's id. It is asked for another user only after it was refused.
+    /// Packet and user together identify the payment. A packet is requested for another user only after a
+    /// refusal.
     pub packet: PacketId,
     pub user: UserId,
     pub amount: Fen,
-    /// False for a payment that is never to be made, unless it was.
+    /// False to cancel the payment for good, unless it was already made.
     pub is_due: bool,
 }
 
@@ -33,11 +35,11 @@ pub enum Payout {
 
 #[async_trait]
 pub trait PaymentBackend: Send + Sync + 'static {
-    /// Makes payments, or sees to it that they are never made; answered in order, each on its own.
+    /// Makes or cancels each payment independently, and returns the outcomes in order.
     async fn pay(&self, payments: Vec<Payment>) -> Vec<Payout>;
 }
 
-/// The ledger in the KV itself: to book a payment is to make it, so what is pending was never paid.
+/// The ledger in the KV itself. Booking a payment makes it, so a pending row was never paid.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct EmbeddedLedger;
 

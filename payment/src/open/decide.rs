@@ -1,6 +1,6 @@
-//! What an opener decides, without doing anything.
+//! The opener's decisions, as pure functions.
 //!
-//! Invariant: `Opened` is answered only for an opening that queue or books hold for this very user.
+//! Invariant: the answer is `Opened` only if the queue or the books hold the opening for this same user.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,7 +33,7 @@ pub enum Code {
     LimitReached(ReachedLimit),
     /// Not done; try again.
     Unavailable,
-    /// Perhaps done; trying again is safe and tells.
+    /// The outcome is unknown. A retry is safe and reveals it.
     Unknown,
 }
 
@@ -82,13 +82,13 @@ pub struct EventView {
     pub event: EventRecord,
     /// Limits of the plan. The event's rules may lower them.
     pub limits: Arc<Limits>,
-    /// Uptime of this process at which it was last known to be current. No wall clock can make it
-    /// look younger.
+    /// Uptime of this process when the view was last confirmed. A change of the wall clock cannot make it
+    /// look fresher.
     pub confirmed: Duration,
 }
 
-/// Returns the view, if it can tell whether packets of `build` may be opened at this time: not when it is
-/// stale or of another build, or when operators have switched opens off.
+/// Returns the view if packets of `build` may be judged by it. Fails if it is stale or belongs to another
+/// build, or if operators have switched opens off.
 pub(super) fn current(
     view: Option<&EventView>,
     build: BuildId,

@@ -1,17 +1,17 @@
-//! The queue against the books: of each partition, every opening that it accepted left a row or evidence, waits, or is a dead
-//! letter, and nothing else left any.
+//! Compares the queue with the books. In each partition, every accepted opening has left a row or evidence,
+//! is still waiting, or is a dead letter. Nothing else has left a row or evidence.
 //!
 //! ```text
 //!   acked, before   <=   rows + evidence   <=   accepted, after
 //! ```
-//! Nothing has to stand still for it: a row is written before its opening is acked, and after it was accepted. At rest both
-//! sides are the same.
+//! The check holds while the event runs, because a row is written after its opening is accepted and before it
+//! is acked. At rest both bounds are equal.
 //!
-//! Counted are the rows and evidence of all events, as the queue's own counts are of all.
+//! Rows and evidence of all events are counted, because the queue's counts also cover all events.
 //!
-//! Limits: who acks openings and writes down as much evidence for their partition is found by the number of forgeries alone.
-//! Memory grows by a digest of 16 bytes for each `not_claimed` or `duplicate` rejection; only who holds a key of proofs can
-//! cause many.
+//! Limits: an attacker who acks openings and writes as much evidence for the same partition is detected only
+//! by the number of forgeries. Memory grows by a 16-byte digest for each `not_claimed` or `duplicate`
+//! rejection. Only an attacker who holds a proof key can cause many of those.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,8 +28,8 @@ use crate::open::route_of;
 use crate::rejection::Rejection;
 use crate::row::{Reason, Row, RowState};
 
-/// Counts the rows and the evidence that the openings of each partition left. One of a build that was never funded here is a
-/// finding, and so is one of this build that was purged.
+/// Counts the rows and the evidence of each partition. Reports as findings the openings of builds that were
+/// never funded here, and the purged openings of this build.
 pub(super) async fn settled(
     kv: &dyn Kv,
     auditor: &mut Auditor<'_>,

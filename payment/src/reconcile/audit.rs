@@ -1,7 +1,7 @@
 //! The pure core of reconcile: everything is fed in once, [`Auditor::finish`] compares.
 //!
-//! Invariant: two independent roads to the same figure are compared: files with manifest, rows with
-//! files, accounts with rows.
+//! Invariant: each figure is compared between two independent sources: files with the manifest, rows with
+//! files, and accounts with rows.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Arguments;
@@ -21,11 +21,11 @@ use crate::ledger::{Account, AccountKind, Ledger, LedgerError, Transfer};
 use crate::limits::{Held, Limits, kind_of};
 use crate::row::{Reason, Row, RowState};
 
-/// Suspicious rejections that are only listed; more are a finding.
+/// Maximum number of suspicious rejections that are merely listed. More are a finding.
 const SUSPICIOUS_MAX: u64 = 100;
-/// In large events one is only listed for this many accepted openings.
+/// Large events tolerate one suspicious rejection for this many accepted openings.
 const ACCEPTED_PER_SUSPICIOUS: u64 = 10_000;
-/// Packets that a report names as unconfirmed, in some 25 MB. Further ones wait for the next report.
+/// Maximum number of unconfirmed packets in a report, about 25 MB. Further ones wait for the next report.
 const UNCONFIRMED_MAX: usize = 1 << 20;
 
 pub struct Auditor<'a> {
@@ -33,10 +33,10 @@ pub struct Auditor<'a> {
     limits: Limits,
     pub(super) report: Report,
     lines: BTreeMap<BatchId, BatchLine>,
-    /// Accounts as rows, deposits and refunds demand them, and as they are.
+    /// The balances that rows, deposits and refunds imply, and the balances that are stored.
     booked: Ledger,
     found: Ledger,
-    /// Rows that were turned down for a harmless reason, and that plan and journals do not confirm.
+    /// Rows that were rejected for a harmless reason, but that plan and journals do not confirm.
     disguised: u64,
 }
 
@@ -147,7 +147,7 @@ impl<'a> Auditor<'a> {
         }
     }
 
-    /// Feeds in the accounts, which alone tell of refunds.
+    /// Feeds in the accounts, which are the only record of refunds.
     pub fn accounts(&mut self, found: Ledger) {
         for (Account { tag, batch, kind }, fen) in found.iter() {
             if kind == AccountKind::Refunded && fen != 0 {

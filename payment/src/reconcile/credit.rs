@@ -1,20 +1,24 @@
 //! Credits the pending rows that match the plan.
 //!
 //! ```text
-//!   pending row that matches the plan   pay      Paid: row Credited, Refused: row Rejected    one unit
-//!   whose key was revoked, or that a    never    the same: it may have been paid before
-//!   journal gives to another user       pay
-//!   that differs from the plan                   row Rejected
-//!   an owner behind a rejected row               takes the row, and is one of the above
-//!   that no journal confirms, and that           stays pending
-//!   the report before had not seen
+//!   pending row                        request to the back end  result, in one atomic write
+//!   matches the plan                   pay                      Paid: credited; Refused: rejected
+//!   its key is revoked, or a journal   never pay                the same, since it may be paid already
+//!     gives it to another user
+//!   differs from the plan              none                     rejected
+//!   no journal confirms it, and the    none                     stays pending
+//!     last report did not list it
 //! ```
-//! After an answer `Unknown` a row stays pending, and the next run asks again. The books end a pending row once.
+//! An owner whose packet has a rejected row takes over that row, which is then handled as above. After the
+//! answer `Unknown` a row stays pending, and the next run asks again. The books finish a pending row only
+//! once.
 //!
-//! Invariant: nothing is credited that the ticket files do not hold exactly like this, that a journal
-//! gives to another user, or that nobody had claimed; of a node whose keys leaked, only what a journal
-//! gives to this user; nothing whose data key may not be used now is paid, and what was paid is credited; a
-//! row is turned down only while every file of its part of the plan is sound.
+//! Invariants:
+//! - A row is never credited if it differs from the ticket files, if a journal gives it to another user, or
+//!   if nobody had claimed it.
+//! - If a node's keys leaked, its rows are credited only when a journal gives them to the same user.
+//! - Nothing is paid under a data key that is revoked or unlisted, but what was already paid is credited.
+//! - A row is rejected only while every file in its slice of the plan is intact.
 
 use bytes::Bytes;
 use kvsvr::api::{Kv, KvError};
@@ -41,21 +45,21 @@ use crate::row::{Reason, Row, RowState};
 pub struct Credited {
     pub count: u64,
     pub fen: Fen,
-    /// Pending packets turned down: not in the plan like this, under a key that was revoked after
-    /// they were settled, or refused by the back end.
+    /// Pending packets that were rejected: they differ from the plan, their key was revoked after settlement,
+    /// or the back end refused them.
     pub rejected: u64,
     /// Packets still pending, because the back end's answer is not known, or because they wait for the next report.
     pub left: u64,
 }
 
-/// Reason for crediting to stop. What is credited stays; call again.
+/// Reason why crediting stopped. What was credited stays credited, and a retry is safe.
 #[derive(Debug, thiserror::Error)]
 pub enum CreditError {
     #[error(transparent)]
     Build(#[from] FileError),
-    #[error("{0}; nothing of its part of the plan was credited: copy it again from where it was built")]
+    #[error("{0}; crediting stopped at this part of the plan; copy the file again from where it was built")]
     File(String),
-    #[error("the KV: {0}")]
+    #[error("a request to the KV failed: {0}")]
     Kv(#[from] KvError),
     #[error("build {0} has no key list in KvSvr: activate it with `hongbao deploy activate`")]
     NoKeys(BuildId),
@@ -63,9 +67,9 @@ pub enum CreditError {
     Keys(#[from] ControlError),
 }
 
-/// Reads the list of usable data keys. A key may be revoked while crediting runs, so the list is read again for every page
-/// of rows; a key that is revoked between that and the page's last write still credits its rows of this page, 4,096 for
-/// each data group at most.
+/// Reads the list of usable data keys. A key may be revoked while crediting runs, so the list is read again
+/// for every page of rows. If a key is revoked after that read, its rows on the current page are still
+/// credited: at most 4,096 for each data group.
 async fn current_keys(kv: &dyn Kv, build: BuildId) -> Result<KeyList, CreditError> {
     let key = key_list_key(build);
     let pair = kv.get(key.as_bytes()).await?.ok_or(CreditError::NoKeys(build))?;
@@ -75,8 +79,8 @@ async fn current_keys(kv: &dyn Kv, build: BuildId) -> Result<KeyList, CreditErro
 /// A pending row, and the reason to reject it; `None` credits it.
 type Verdict = (Row, Option<Reason>);
 
-/// Credits through `backend` what is pending, matches the plan and lies under a key that may be used. Of rows that no journal
-/// confirms it decides about those that `report` has seen.
+/// Credits, through `backend`, the pending rows that match the plan and have a usable key. A row that no
+/// journal confirms is decided only if `report` lists it.
 pub async fn credit_through(
     sources: &Sources,
     backend: &dyn PaymentBackend,
@@ -116,7 +120,7 @@ struct Run<'a> {
 }
 
 impl Run<'_> {
-    /// Pays or turns down pending rows, and books that.
+    /// Pays or rejects pending rows, and books the result.
     async fn finish(&mut self, mut rows: Vec<Row>, slice: &PlanSlice) -> Result<(), CreditError> {
         let keys = current_keys(self.kv, self.build).await?;
         let all = rows.len();
@@ -130,14 +134,16 @@ impl Run<'_> {
     }
 }
 
-/// Gives owners who were forestalled their rows, and returns these.
+/// Gives owners the rows that another opening took first, and returns the new rows.
 async fn reinstate(kv: &dyn Kv, slice: &PlanSlice) -> Result<Vec<Row>, CreditError> {
     let mut rows = Vec::new();
     for owner in forestalled::owners(kv, slice).await? {
         match bulk::execute(kv, &[Command::Reinstate(owner)], None).await {
             Ok(()) => rows.push(Row::of(&owner, RowState::Pending)),
-            // His batch is refunded. He stays a finding, and holds up nobody else.
-            Err(KvError::Refused(why)) => tracing::error!(%why, "an owner is not paid"),
+            // The batch is refunded. The owner remains a finding, and blocks nobody else.
+            Err(KvError::Refused(why)) => {
+                tracing::error!(%why, "cannot credit a packet to its rightful owner")
+            }
             Err(error) => return Err(error.into()),
         }
     }
@@ -158,12 +164,13 @@ fn pending(pairs: &[(Bytes, Bytes)], slice: &PlanSlice) -> Vec<Row> {
     pairs.iter().filter_map(read).collect()
 }
 
-/// Returns true if a row can be decided now, which is for good. One that came after the report may be in a part of a
-/// journal that was not collected yet, or be a thief's of which no treasurer knows.
+/// Returns true if a row can be decided now. The decision is final, so an unconfirmed row that is newer than
+/// the report must wait: its journal chunk may not be collected yet, or it may be a theft that no treasurer
+/// has seen.
 fn is_ripe(row: &Row, slice: &PlanSlice, keys: &KeyList, report: &Report) -> bool {
     match slice.judge(row) {
         Ok(true) => true,
-        // It would be turned down, and while openings arrive every journal is a second behind them.
+        // It would be rejected, although journals lag by a second while openings still arrive.
         Ok(false) if keys.nodes.contains(&row.node) && !report.complete => false,
         _ => report.unconfirmed.contains(&row.packet),
     }
@@ -180,7 +187,7 @@ fn objection(row: &Row, slice: &PlanSlice, keys: &KeyList) -> Option<Reason> {
     keys.check(row.key).err().map(Reason::from)
 }
 
-/// Turns down what no journal has and nobody had claimed: it was written past the queue.
+/// Rejects rows that are in no journal and that nobody had claimed. They bypassed the queue.
 async fn turn_down_unissued(
     verdicts: &mut [Verdict],
     slice: &PlanSlice,
@@ -235,7 +242,7 @@ async fn book(kv: &dyn Kv, verdicts: &[Verdict], credited: &mut Credited) -> Res
             credited.fen = sum.expect("the plan's packets add up to a budget");
         } else {
             credited.rejected += 1;
-            tracing::error!(packet = %row.packet, user = %row.user, "a pending row was turned down: it is not payable");
+            tracing::error!(packet = %row.packet, user = %row.user, "a pending packet was rejected instead of credited");
         }
     }
     let booked = credited.count + credited.rejected - before;

@@ -8,6 +8,7 @@ use ticket::id::{BatchId, UserId};
 
 use super::plan::Difference;
 use super::report::{Finding, rule};
+use crate::text::{grouped, yuan};
 
 impl Finding {
     /// Explains the finding in plain sentences. `name` returns how a user is shown, such as the login id.
@@ -105,21 +106,6 @@ fn describe_batch(batch: BatchId, rule: &str, expected: &str, found: &str) -> St
         }
         _ => format!("In batch {batch}, {rule} holds {found} yuan, but should hold {expected} yuan."),
     }
-}
-
-/// Writes 1234567 as `1,234,567`.
-fn grouped(number: impl Into<u128>) -> String {
-    let digits = number.into().to_string();
-    let groups = digits.as_bytes().rchunks(3).rev().map(String::from_utf8_lossy);
-    groups.collect::<Vec<_>>().join(",")
-}
-
-/// Writes -123456 fen as `-1,234.56`.
-fn yuan(fen: impl Into<i128>) -> String {
-    let fen = fen.into();
-    let sign = if fen < 0 { "-" } else { "" };
-    let fen = fen.unsigned_abs();
-    format!("{sign}{}.{:02}", grouped(fen / 100), fen % 100)
 }
 
 #[cfg(test)]

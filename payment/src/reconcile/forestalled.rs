@@ -1,7 +1,8 @@
-//! Owners whose packet somebody else opened first, with the key of its node: their openings stand as duplicates.
+//! Finds owners whose packet a thief opened first, using the issuing node's key. The owners' openings are
+//! stored as duplicates.
 //!
-//! Invariant: a row makes way only for an opening that fits plan and journals better. So it does so twice at most, and never
-//! if a journal names its user.
+//! Invariant: a row is replaced only by an opening that fits plan and journals better. It is therefore
+//! replaced at most twice, and never if a journal names its user.
 
 use std::cmp::Reverse;
 
@@ -16,7 +17,7 @@ use crate::keyspace::{self, BuildTag};
 use crate::rejection::Rejection;
 use crate::row::{Reason, Row, RowState};
 
-/// Returns the duplicates that are `wanted` and in whose way stands a row that is rejected, each with that row.
+/// Returns the `wanted` duplicates that a rejected row blocks, each with that row.
 async fn blocked(
     kv: &dyn Kv,
     tag: BuildTag,
@@ -174,12 +175,12 @@ mod tests {
             assert!(error.to_string().contains(words), "{error}");
         };
         settle(&scene, own).await;
-        refused(own, "is pending, and stays").await;
+        refused(own, "is pending, and only a rejected row can be replaced").await;
         scene.settle(&[turn_down(&scene)]).await.expect("turned down");
-        refused(scene.test.opening(2, PACKET), "no such opening").await;
+        refused(scene.test.opening(2, PACKET), "was not settled as a duplicate").await;
         assert_eq!(scene.credit_all().await, Credited::default(), "no journal says whose it is");
         scene.refund_all().await;
-        refused(own, "has gone back").await;
+        refused(own, "was already refunded").await;
         scene.journal(("a1", 1), &[(1, PACKET)]).await;
         assert_eq!(scene.credit_all().await, Credited::default(), "he holds up nobody");
     }

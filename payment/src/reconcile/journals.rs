@@ -1,22 +1,25 @@
-//! Whom packets were issued to, by the journals of the processes that issued them, and who had claimed them, by KvSvr.
+//! Checks rows against the journals, which say who received each packet, and against the claims in KvSvr.
 //!
 //! ```text
-//!   a journal gives the row's record to its user ........ as it should be
-//!                                    to another user .... a difference, and never credited
-//!   no journal has it, and nobody had claimed it ........ a difference
-//!                      and a process had ................ unjournalled, as after a kill: the report is incomplete
-//!                                        over seconds ... its journal is missing, too
-//!                                        without a chunk  the same: every journal has one before the first packet
-//!                                        and runs ....... the same: it has lost nothing, so somebody else has its key
+//!   the row's record                          result
+//!   a journal gives it to the row's user      confirmed
+//!   a journal gives it to another user        a difference; never credited
+//!   in no journal, claimed by nobody          a difference
+//!   in no journal, claimed by a process       unjournalled, as after a kill; the report is incomplete
+//!     and the gap lasts several seconds       the process's journal also counts as missing
+//!     and the process has no chunk            missing too: a journal has a chunk before its first packet
+//!     and the process still runs              missing too: it lost nothing, so somebody else has its key
 //! ```
-//! The journals lie in the build directory, where they were collected from all nodes. A restored cluster has lost
-//! journals and claims: in slots that had begun by then, what nobody had claimed counts as unjournalled.
+//! Journals are collected from all nodes into the build directory. A restored cluster has lost journals and
+//! claims, so in slots that began before the restore an unclaimed record counts as unjournalled.
 //!
-//! Invariants: a row is never held against claims that are older than it; a journal says nothing of records that another
-//! process had claimed, or it could take packets from everybody; memory holds the claims of the build and the entries of
-//! one slice.
+//! Invariants:
+//! - A row is never judged by claims that are older than the row.
+//! - A journal is ignored for records that another process had claimed. Otherwise one node could take packets
+//!   from any user.
+//! - Memory holds the claims of the build and the journal entries of one slice.
 //!
-//! Limits: an access node that signs two chunks under one number is believed in the one that was collected first.
+//! Limits: if an access node signs two chunks with the same number, the one collected first is trusted.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -37,7 +40,8 @@ use super::report::Finding;
 use super::{ReconcileError, Sources};
 use crate::row::Row;
 
-/// Time between the first and the last packet that a process may issue without an entry. It writes its journal every second.
+/// Maximum time span of the issues that a process's journal may lack. A process writes its journal every
+/// second.
 const LOST_MS_MAX: u64 = 5_000;
 
 /// Returns the keys that verify the journals of a build.
@@ -73,7 +77,7 @@ impl<'a> Journals<'a> {
         let keys = issuers(&*sources.kv, manifest.build).await?;
         let held = held_chunks(&*sources.disk, &sources.build_dir);
         let chunks = held.unwrap_or_else(|error| {
-            tracing::error!(%error, "the journals cannot be listed");
+            tracing::error!(%error, "cannot list the journals in the build directory");
             BTreeSet::new()
         });
         let mut next = BTreeMap::new();
@@ -114,25 +118,25 @@ impl<'a> Journals<'a> {
     fn read(&mut self, name: ChunkName) -> Vec<JournalEntry> {
         let Sources { disk, build_dir, .. } = self.sources;
         let read = || {
-            let key = self.keys.get(&name.issuer).ok_or("no such process is registered")?;
+            let key = self.keys.get(&name.issuer).ok_or("the process that wrote it is not registered")?;
             let bytes = disk.read(&name.path_in(build_dir)).map_err(|error| error.to_string())?;
             open_chunk(self.manifest.build, name, &bytes, key).map_err(|error| error.to_string())
         };
         read().unwrap_or_else(|error: String| {
-            tracing::error!(%name, %error, "a part of a journal is not believed: delete it, so that it is fetched again");
+            tracing::error!(%name, %error, "ignoring a journal chunk that cannot be verified; delete it to fetch it again");
             self.missing.insert(name.issuer);
             Vec::new()
         })
     }
 
-    /// Enters into a slice whom its packets were issued to.
+    /// Records in a slice who received each of its packets.
     pub fn fill(&mut self, slice: &mut PlanSlice) {
         slice.name_key = self.name_key;
         for name in Arc::clone(&self.chunks).iter() {
             let mut entries = self.read(*name);
             entries.retain(|entry| slice.has(entry.file));
             if entries.iter().any(|entry| self.is_foreign(name.issuer, entry)) {
-                tracing::error!(%name, "a part of a journal is not believed: another process had claimed its records");
+                tracing::error!(%name, "ignoring a journal chunk because another process claimed its records");
                 self.missing.insert(name.issuer);
             } else {
                 entries.iter().for_each(|entry| slice.issue(entry));
@@ -157,7 +161,7 @@ impl<'a> Journals<'a> {
         Ok(rows.iter().map(|row| self.owner(row)).collect())
     }
 
-    /// Says of rows that no journal has how that can be.
+    /// Classifies rows that are in no journal as unjournalled or never issued.
     pub(crate) async fn explain(&mut self, rows: &[Row], auditor: &mut Auditor<'_>) -> Result<(), KvError> {
         for (row, owner) in rows.iter().zip(self.owners(rows).await?) {
             let Some(owner) = owner else {
@@ -215,7 +219,7 @@ impl<'a> Journals<'a> {
     }
 }
 
-/// Returns every issue that the collected journals of a build tell of: by whom, and to whom.
+/// Returns every issue in the collected journals of a build, with the process that made it.
 pub async fn issues(sources: &Sources) -> Result<Vec<(Owner, JournalEntry)>, ReconcileError> {
     let plan = PlanFiles::open(sources.disk.clone(), &sources.build_dir)?;
     let mut journals = Journals::open(sources, &plan.manifest).await?;

@@ -1,9 +1,9 @@
-//! The plan from the disk: ticket files, verified and decrypted, a slice at a time, 32 bytes a packet. The journals add
-//! whom each packet was issued to.
+//! The plan as read from disk. Ticket files are verified and decrypted one slice at a time, at 32 bytes a
+//! packet. The journals add who received each packet.
 //!
-//! Invariant: a slice holds exactly the packets of the signed manifest's files; a file that is not what
-//! the manifest says is named, never guessed at. All keys of the build open here, also revoked ones:
-//! what was planned does not change when a key is lost.
+//! Invariant: a slice holds exactly the packets of the files in the signed manifest. A file that differs from
+//! the manifest is reported, and its content is never guessed. Revoked keys also decrypt here, because losing
+//! a key does not change what was planned.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -27,7 +27,7 @@ use world::disk::Disk;
 use crate::keyspace::BuildTag;
 use crate::row::Row;
 
-/// Packets of one slice, about. Tests have small builds and many slices.
+/// Approximate number of packets in a slice. Tests use small builds with many slices.
 const SLICE_PACKETS: u64 = if cfg!(test) { 20 } else { 4_000_000 };
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
@@ -59,17 +59,17 @@ pub enum Difference {
     OtherKey,
     /// A journal says that it was issued to another user.
     OtherUser,
-    /// Its name is not the one that the user's number was derived from.
+    /// The user's number was not derived from the row's name.
     OtherName,
     /// No journal has its issue, and nobody had claimed it.
     NotIssued,
-    /// It was turned down because its money had gone back to the sponsor. By then no acknowledged opening is left:
-    /// somebody refunded too early, or wrote past the openers.
+    /// It was rejected because its batch was already refunded. No acknowledged opening should remain by then,
+    /// so somebody refunded too early or bypassed the openers.
     Closed,
-    /// Another opening has forestalled this one, which fits plan and journals better. That is rejected, so crediting
-    /// takes this one.
+    /// Another opening was settled first, but this one fits plan and journals better. The other is rejected,
+    /// so crediting replaces it with this one.
     Forestalled,
-    /// It was turned down as a forgery, and plan and journal give it to this user. He has to be paid by hand.
+    /// It was rejected as a forgery, but plan and journal give it to this user, who must be paid by hand.
     TurnedDown,
 }
 
@@ -187,10 +187,10 @@ impl PlanSlice {
         }
         let before = self.files.insert(file.entry.no, (file.entry.slot, places));
         assert!(before.is_none(), "file {} is added once", file.entry.no);
-        if agrees { Ok(()) } else { Err("its packets are not what the manifest says of it".to_owned()) }
+        if agrees { Ok(()) } else { Err("the number or the sum of its packets differs".to_owned()) }
     }
 
-    /// Enters whom a journal says that a record was issued to.
+    /// Records who received a packet, according to a journal.
     pub fn issue(&mut self, entry: &JournalEntry) {
         let file = self.files.get_mut(&entry.file).map(|(_, places)| places);
         let Some(place) = file.and_then(|places| places.get_mut(entry.index as usize)) else { return };
@@ -203,7 +203,7 @@ impl PlanSlice {
         }
     }
 
-    /// Enters who opened a packet, if no journal says whom it was issued to.
+    /// Records who opened a packet, if no journal names its user.
     pub fn open(&mut self, row: &Row) {
         let file = self.files.get_mut(&row.file).map(|(_, places)| places);
         let Some(place) = file.and_then(|places| places.get_mut(row.index as usize)) else { return };

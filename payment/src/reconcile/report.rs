@@ -1,7 +1,7 @@
-//! What reconcile found. JSON, money in whole fen, signed with the finance key.
+//! The report of reconcile. It is JSON with amounts in fen, signed with the finance key.
 //!
-//! Invariant: `mismatches` counts every finding, also those beyond `FINDINGS_MAX`, which bounds
-//! how many are listed; the totals are the sums of the batch lines.
+//! Invariant: `mismatches` counts every finding, although at most `FINDINGS_MAX` are listed. The totals are
+//! the sums of the batch lines.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -33,7 +33,7 @@ pub struct BatchLine {
     pub plan: Tally,
     pub credited: Tally,
     pub pending: Tally,
-    /// Rows that earned nothing; their money is in unissued, or refunded.
+    /// Rejected rows. Their money counts as unissued or refunded.
     pub rejected: Tally,
     pub refunded_fen: u64,
     /// Money of packets that were not opened: plan - credited - pending - refunded.
@@ -56,7 +56,7 @@ pub struct Totals {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(tag = "kind", rename_all = "snake_case")]
 pub enum Finding {
-    /// A row that the plan does not have like this.
+    /// A row that differs from the plan or the journals.
     Row {
         packet: PacketId,
         user: UserId,
@@ -67,7 +67,7 @@ pub enum Finding {
     Unreadable {
         what: String,
     },
-    /// A ticket file that is not what the manifest says, or holds a record that does not open.
+    /// A ticket file that differs from the manifest, or holds a record that cannot be decrypted.
     File {
         file: u32,
         reason: String,
@@ -79,8 +79,8 @@ pub enum Finding {
         expected_fen: i64,
         found_fen: i64,
     },
-    /// A user holds more packets than were ever allowed in the `event`, of a `sponsor`, in a `slot` or on a
-    /// `day`: openings came into the queue past the opener.
+    /// A packet beyond a user's limit for the `event`, a `sponsor`, a `slot` or a `day`. Its opening entered
+    /// the queue without passing an opener.
     OverLimit {
         user: UserId,
         of: &'static str,
@@ -91,8 +91,8 @@ pub enum Finding {
         packet: PacketId,
         users: [UserId; 2],
     },
-    /// A partition of the queue whose openings left fewer rows and pieces of evidence than they must have, or more
-    /// than they can have: somebody took openings out of it, or wrote past it.
+    /// A queue partition with fewer or more rows and pieces of evidence than its counts allow. Somebody
+    /// removed openings from it, or bypassed it.
     Queue {
         partition: u32,
         least: u64,
@@ -104,14 +104,13 @@ pub enum Finding {
         packet: PacketId,
         user: UserId,
     },
-    /// An acknowledged open that was a dead letter, and given up.
+    /// An acknowledged open that became a dead letter and was purged.
     Purged {
         packet: PacketId,
         user: UserId,
         fen: u64,
     },
-    /// More openings were turned down as forged, altered or another's, or could not be read, than ever happens by
-    /// itself.
+    /// More openings were forged, altered, stolen or unreadable than accidents explain.
     Rejected {
         count: u64,
     },
@@ -150,7 +149,7 @@ impl Finding {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Accepted {
-    /// Kinds of findings, and `incomplete` for a report that is none of a moment at rest.
+    /// The accepted kinds of findings. `incomplete` accepts a report that was not made at rest.
     pub kinds: Vec<String>,
     pub reason: String,
 }
@@ -183,7 +182,7 @@ impl Outstanding {
 pub enum Verdict {
     /// Every row was compared with every source, and all agree.
     Clean,
-    /// Nothing differs, but openings were under way, or journals lack something.
+    /// Nothing differs, but openings were in progress or journals have gaps.
     #[default]
     Incomplete,
     Mismatched,
@@ -197,25 +196,28 @@ pub struct Report {
     pub build: BuildId,
     pub scheme: String,
     pub at_ms: UnixMs,
-    /// True if nothing moved: the queue was drained before and after, and accepted nothing between,
-    /// or the build had been refunded and another is active. If not, cross-checks of sums were skipped, because they would
-    /// compare different moments.
+    /// True if nothing changed during the report: the queue was drained before and after and accepted nothing
+    /// in between, or the build is refunded and another is active. Otherwise sums are not cross-checked,
+    /// because they were read at different moments.
     pub complete: bool,
     pub outstanding: Outstanding,
     pub totals: Totals,
     pub batches: Vec<BatchLine>,
-    /// Openings turned down, by reason: rows and rejections together.
+    /// Rejected openings by reason, whether or not they have a row.
     pub rejections: BTreeMap<&'static str, Tally>,
     pub rejection_list: Vec<RejectionLine>,
     pub unread_messages: u64,
-    /// Packets whose issue is in no journal: its process was killed within a second after it, or a thief has its key.
+    /// Packets that are in no journal. Either their process was killed within a second of issuing them, or a
+    /// thief has its key.
     pub unjournalled: Tally,
-    /// Pending packets that plan and journals do not confirm. Of such, crediting decides about these only: they were told.
+    /// Pending packets that plan and journals do not confirm. Crediting decides an unconfirmed packet only if
+    /// it is listed here, so that treasurers have seen it.
     #[serde(skip)]
     pub unconfirmed: BTreeSet<PacketId>,
-    /// Packets that a process had claimed and that nobody got: lost with it, or still to be issued if it runs.
+    /// Packets that a process claimed and has not issued. They are lost if it has stopped, and may still be
+    /// issued if it runs.
     pub skipped: Tally,
-    /// Processes whose journals are not all there: whom their packets belong to was not compared.
+    /// Processes with incomplete journals. The owners of their packets were not verified.
     pub missing_journals: Vec<String>,
     /// Findings by kind, also those that are not listed.
     pub mismatches: BTreeMap<&'static str, u64>,

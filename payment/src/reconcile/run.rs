@@ -1,9 +1,10 @@
 //! Reads plan, journals, rows, books and queue, and feeds them to the `Auditor`.
 //!
-//! Rows are read once per slice of a few million packets. With each slice a part of the users is counted.
+//! Rows are read once for each slice of a few million packets. Each pass also counts the packets of a share
+//! of the users.
 //!
-//! Invariant: everything stored under the build's tag is fed in exactly once; what cannot be read
-//! is a finding, never skipped in silence. Nothing is written.
+//! Invariant: everything stored under the build's tag is fed in exactly once. Unreadable data is a finding,
+//! and is never skipped silently. Nothing is written.
 
 use std::collections::BTreeSet;
 
@@ -25,7 +26,7 @@ use crate::refund;
 use crate::rejection::Rejection;
 use crate::row::{Reason, Row, RowState};
 
-/// Compares the plan with everything that happened. Differences are no errors but findings of the report.
+/// Compares the plan with everything that happened. Differences become findings in the report, not errors.
 pub(super) async fn reconcile(sources: &Sources, running: BTreeSet<Owner>) -> Result<Report, ReconcileError> {
     let at_ms = sources.clock.now();
     let before = sources.queue.stats_by_partition().await?;

@@ -1,5 +1,4 @@
-//! Reconcile is believed only because it finds what is wrong; crediting only because it is exact
-//! wherever it is interrupted.
+//! Reconcile finds what is wrong, and crediting is exact wherever it is interrupted.
 
 mod journals;
 
@@ -369,12 +368,15 @@ async fn check_event(opens: &[(u64, usize)], [settlers, credits, refunds]: [Vec<
 }
 
 /// Pays for so long that no key may be used any more when it answers.
-struct SlowBank(LocalKv, BuildId);
+struct SlowBank {
+    kv: LocalKv,
+    build: BuildId,
+}
 
 #[async_trait::async_trait]
 impl PaymentBackend for SlowBank {
     async fn pay(&self, payments: Vec<Payment>) -> Vec<Payout> {
-        self.0.put(key_list_key(self.1).as_bytes(), &encode(&KeyList::none())).await.expect("revoked");
+        self.kv.put(key_list_key(self.build).as_bytes(), &encode(&KeyList::none())).await.expect("revoked");
         EmbeddedLedger.pay(payments).await
     }
 }
@@ -386,7 +388,7 @@ async fn a_key_that_is_revoked_while_crediting_runs_pays_nothing_more() {
     let pending = scene.report().await.totals.pending;
     scene.set_keys(&scene.keys()).await;
     let sources = scene.sources(Injector::default());
-    let bank = SlowBank(scene.kv.clone(), scene.test.build);
+    let bank = SlowBank { kv: scene.kv.clone(), build: scene.test.build };
     let credited = credit_through(&sources, &bank, &scene.report().await).await.expect("credited");
     assert_eq!(credited.count + credited.rejected, pending);
     assert!(0 < credited.count, "{credited:?} of {pending}");

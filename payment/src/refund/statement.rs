@@ -9,8 +9,9 @@ use kvsvr::api::Kv;
 use serde::{Deserialize, Serialize};
 use ticket::manifest::{BatchEntry, Manifest};
 
-use super::{Part, RefundError, credited, guard, remainder, sound_accounts};
+use super::{Part, RECONCILE, RefundError, credited, guard, remainder, sound_accounts};
 use crate::ledger::{Account, AccountKind};
+use crate::text::yuan;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Shares {
@@ -56,7 +57,7 @@ impl Shares {
     }
 }
 
-/// Reads how the money of each sponsor stands, at any moment after the funding.
+/// Reads the state of each sponsor's money. It works at any time after funding.
 pub async fn statement(kv: &dyn Kv, manifest: &Manifest) -> Result<Statement, RefundError> {
     let tag = manifest.build.tag();
     // Refunds first: what is credited later than that was not refunded.
@@ -66,7 +67,10 @@ pub async fn statement(kv: &dyn Kv, manifest: &Manifest) -> Result<Statement, Re
     for batch in &manifest.batches {
         let deposit = found.balance(Account { tag, batch: batch.batch, kind: AccountKind::Sponsor });
         if deposit == 0 && !batch.amount_fen.is_zero() {
-            return guard(format!("batch {} was not funded: this build never began here", batch.batch));
+            return guard(format!(
+                "batch {} is not funded: this build was never activated in this cluster",
+                batch.batch
+            ));
         }
         let spent = credited.get(&batch.batch).copied().unwrap_or_default();
         let shares = shares(batch, spent, found.refunded(tag, batch.batch))?;
@@ -93,9 +97,9 @@ fn shares(batch: &BatchEntry, credited: Part, refund: Option<i64>) -> Result<Sha
         Some(fen) if u64::try_from(fen) == Ok(rest.fen.get()) => (rest, Part::default()),
         Some(fen) => {
             let batch = batch.batch;
-            let left = rest.fen.get();
-            let refunded = format!("batch {batch} was refunded with {fen} fen");
-            return guard(format!("{refunded}, and its credits leave {left}: reconcile"));
+            let left = yuan(rest.fen.get());
+            let refunded = format!("batch {batch} was refunded with {} yuan", yuan(fen));
+            return guard(format!("{refunded}, but {left} yuan were not credited; {RECONCILE}"));
         }
     };
     let shares = Shares { funded, credited, refunded, left };

@@ -90,7 +90,9 @@ async fn what_each_sponsor_funded_is_credited_refunded_or_left() {
     let batch = scene.test.manifest.batches[0].batch;
     let refunded = keyspace::account(Account { tag, batch, kind: AccountKind::Refunded });
     assert!(scene.kv.tamper(&refunded, Some(&keyspace::fen_value(1))));
-    for (kv, words) in [(&scene.kv, "was refunded with"), (&LocalKv::new(3), "never began here")] {
+    for (kv, words) in
+        [(&scene.kv, "was refunded with"), (&LocalKv::new(3), "never activated in this cluster")]
+    {
         let error = statement(kv, &scene.test.manifest).await.expect_err("books that say something else");
         assert!(error.to_string().contains(words), "{error}");
     }
@@ -120,9 +122,9 @@ async fn books_that_do_not_add_up_are_not_refunded() {
     let scene = credited_scene().await;
     let packet = scene.test.packets[9].packet;
     assert!(scene.kv.tamper(&keyspace::row(packet).key, None), "a credited row is lost");
-    refused(&scene, EventState::Ended, "its rows leave").await;
+    refused(&scene, EventState::Ended, "but its accounts show").await;
     let never_funded = Scene { kv: LocalKv::new(3), ..scene };
-    refused(&never_funded, EventState::Ended, "was it funded").await;
+    refused(&never_funded, EventState::Ended, "accounts show 0.00 yuan left").await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -228,7 +230,7 @@ async fn a_users_openings_are_explained_wherever_they_are() {
         (RowState::Pending, Some("dead letter: poison")),
     ];
     assert_eq!(found, expected);
-    let words = ["is no opening", "left no trace"];
+    let words = ["is not an open", "left no trace"];
     let told = unexplained.iter().zip(words).filter(|(line, words)| line.contains(*words)).count();
     assert_eq!((told, unexplained.len()), (2, 2), "{unexplained:?}");
 }

@@ -1,6 +1,6 @@
-//! One batch: judge the openings, and have the books settle them.
+//! Settles one batch: checks the openings, then sends their commands to the books.
 //!
-//! Invariant: a message counts as settled only by the books' answer to its command.
+//! Invariant: a message counts as settled only when the books have answered its command.
 
 use std::sync::atomic::Ordering;
 
@@ -20,12 +20,13 @@ use crate::books::Command;
 use crate::row::{Reason, RowState, StoredError};
 use crate::{keyspace, names};
 
-/// `Ok` for a message that is settled, or the cause to give it back. It is the message itself if something stored stands
-/// in its way: an operator has to mend that.
+/// `Ok` for a settled message, or the cause of its nack. The cause is `Message` if stored data blocks it,
+/// which an operator must fix.
 pub(super) type Outcome = Result<(), NackCause>;
 
 impl Settler {
-    /// Settles messages; answered in order. May be dropped at any moment: what was done then is found done.
+    /// Settles messages and returns their outcomes in order. It is safe to cancel: a later delivery finds
+    /// what was done.
     pub(super) async fn settle(&self, deliveries: &[Delivery]) -> Result<Vec<Outcome>, KvError> {
         let mut outcomes = vec![Err(NackCause::Outage); deliveries.len()];
         let commands = self.commands(deliveries, &mut outcomes).await?;
@@ -48,11 +49,11 @@ impl Settler {
                         Command::Settle(_, Some(Reason::KeyRevoked | Reason::KeyUnlisted))
                     ) =>
                 {
-                    tracing::warn!(%reason, "an opening waits for the current key list");
+                    tracing::warn!(%reason, "an open is not settled until this node has the current key list");
                 }
                 Err(KvError::Refused(reason)) => {
                     let seq = deliveries[place].seq;
-                    tracing::error!(seq, %reason, "settling is stuck: the books refuse an opening");
+                    tracing::error!(seq, %reason, "cannot settle an open because the books refuse it");
                     outcomes[place] = Err(NackCause::Message);
                 }
                 Err(error @ KvError::Denied(_)) => return Err(error),
@@ -63,7 +64,8 @@ impl Settler {
         Ok(outcomes)
     }
 
-    /// Returns commands with the places of their messages. Those that wait, or whose claims cannot be read, have none.
+    /// Returns the commands, each with the index of its message. A message that must wait, or whose claims
+    /// are unreadable, has no command.
     async fn commands(
         &self,
         deliveries: &[Delivery],
@@ -95,7 +97,7 @@ impl Settler {
             match command {
                 Ok(command) => commands.extend(command.map(|command| (place, command))),
                 Err(error) => {
-                    tracing::error!(%error, "settling is stuck");
+                    tracing::error!(%error, "cannot settle an open because stored data is damaged");
                     outcomes[place] = Err(NackCause::Message);
                 }
             }
@@ -112,8 +114,8 @@ impl Settler {
         Ok(found.map(|key| *self.name_key.get_or_init(|| key)))
     }
 
-    /// Returns the command for an opening; `None` if it waits in the queue for its slot, which was moved at the very moment
-    /// of its start.
+    /// Returns the command for an opening; `None` if its slot has not begun. That happens when a slot is
+    /// moved just as it starts.
     fn command(
         &self,
         claims: &Claims,
@@ -137,18 +139,21 @@ impl Settler {
             return self.counters.count("again");
         }
         let Command::Settle(opening, _) = command else {
-            tracing::error!("a message of the queue is no opening; kept as evidence");
+            tracing::error!("a message in the queue is not an open; it is kept as evidence");
             return self.counters.count("unread");
         };
         let Opening { packet, user, amount, .. } = opening;
         match RowState::from_bytes(answer) {
-            None => tracing::error!(%packet, ?answer, "the books settled an opening and do not say how"),
+            None => {
+                let answer = answer.escape_ascii();
+                tracing::error!(%packet, %answer, "the books settled an open, but their answer is unreadable");
+            }
             Some(RowState::Rejected(reason)) => {
                 self.counters.count(reason.code());
                 if reason.is_suspicious() {
                     // Never an honest user's doing: a stolen key, an insider, or a packet that was
                     // issued twice.
-                    tracing::error!(%packet, %user, reason = reason.code(), "an opening is forged");
+                    tracing::error!(%packet, %user, reason = reason.code(), "an open was rejected as a possible forgery");
                 }
             }
             Some(state) => {

@@ -1,4 +1,4 @@
-//! Judgement of an opening by all that the books do not know: keys, and what only access nodes can prove.
+//! The checks of an opening that the books cannot make: data keys, and the access node's proof of issue.
 //!
 //! Invariant: the queue is not trusted to hold only what the opener put there.
 
@@ -12,9 +12,9 @@ use world::mutant::{Mutant, armed};
 
 use crate::row::Reason;
 
-/// Returns the reason why an opening earns nothing. It is suspicious if no access node issued it like this: then its packet
-/// may be another user's. Keys may have been revoked since it was opened; records under such a key are not looked into.
-/// Fails while the data key is not here.
+/// Returns the reason to reject an opening, if any. The reason is suspicious if no access node issued exactly
+/// this opening, because the packet may then be another user's. A record whose key was revoked since the open
+/// is not decrypted. Fails while the data key is missing.
 pub(super) fn check(
     keys: &OpenKeyring,
     proofs: &Proofs,

@@ -1,9 +1,9 @@
-//! The claims of ticket files, as settlement remembers them: an opening that names a node is believed only if that
-//! node had claimed the record. A file's claims are read again when they do not cover an opening, which is once for
-//! each new claim and not for each opening.
+//! Settlement's cache of the claims on ticket files. An opening is trusted only if the node that it names had
+//! claimed the record. A file's claims are read again when they do not cover an opening, which happens once
+//! for each new claim.
 //!
-//! A restored cluster has forgotten claims. In slots that had begun by then, what nobody had claimed may be anybody's:
-//! the proof alone decides.
+//! A restored cluster has lost claims. In slots that began before the restore, any node may have issued an
+//! unclaimed record, so the proof alone decides.
 //!
 //! Invariant: a record counts as unclaimed only by claims that were read after its opening was leased.
 
@@ -37,7 +37,7 @@ impl Claims {
     fn cover(&self, opening: &Opening) -> Result<bool, StoredError> {
         let Opening { packet, slot, file, index, node, .. } = *opening;
         let Some(claims) = self.files.get(&(slot, file)) else { return Ok(false) };
-        let damaged = || StoredError::new("claim", packet, "the log says more");
+        let damaged = || StoredError::new("claim", packet, "see the settler's log for the cause");
         let owner = claims.as_ref().ok_or_else(damaged)?.owner(file, index);
         let is_forgotten =
             || self.event.borrow().as_ref().is_some_and(|view| view.event.may_lack_claims(slot));
@@ -62,13 +62,13 @@ impl Claims {
             let added = page.pairs.iter().try_for_each(|pair| {
                 claims.add_pair(build, &String::from_utf8_lossy(&pair.key), &pair.value)
             });
-            let added = added.inspect_err(|error| tracing::error!(%error, "settling is stuck"));
+            let added = added.inspect_err(|error| tracing::error!(%error, "cannot settle the opens of a ticket file because its claims are damaged"));
             self.files.insert((slot, file), added.ok().map(|()| claims));
         }
         Ok(())
     }
 
-    /// Rejects what is proven by a node that had not claimed it.
+    /// Rejects an opening whose proof comes from a node that had not claimed the record.
     pub(super) fn check(
         &self,
         opening: &Opening,

@@ -1,10 +1,10 @@
 //! The packets that a user won, opened or not: a search of the journals of issue.
 //!
-//! Journals are too large to fetch for one question, so each node searches the copies that it holds and says how far they
-//! reach. [`Wins::merge`] puts the answers together.
+//! Journals are too large to fetch for one query, so each node searches its own copies and reports how far
+//! they reach. [`Wins::merge`] combines the answers.
 //!
-//! Invariant: a win is told only from a chunk that its process signed, and a journal of which no node searched a gapless
-//! copy is named as incomplete.
+//! Invariant: a win is reported only from a chunk that its process signed. A journal is listed as incomplete
+//! unless some node searched a copy without gaps.
 //!
 //! Limits: a journal is about a second behind its node, and a process that is killed loses that second.
 

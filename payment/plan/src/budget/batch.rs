@@ -1,7 +1,7 @@
 //! One row of the table, read cell by cell.
 //!
-//! Invariant: every `None` for a required value has left a fault. No value that a spreadsheet has destroyed is
-//! returned.
+//! Invariant: every `None` for a required value has a recorded fault. A value that a spreadsheet has
+//! corrupted is never returned.
 
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
@@ -267,7 +267,7 @@ impl<'a> RowReader<'a> {
         };
         let cure = "write it as YYYY-MM-DD, like 2016-01-20";
         day.map(|day| day.to_string())
-            .or_else(|| self.wrong(Column::FundedOn, cell, "is not a day with the year first", cure))
+            .or_else(|| self.wrong(Column::FundedOn, cell, "is not a date with the year first", cure))
     }
 
     fn order(&mut self, count: Option<u64>, total: Option<Fen>) -> Option<Order> {
@@ -329,7 +329,7 @@ impl<'a> RowReader<'a> {
                 return None;
             };
             if !faces.insert(tier.face) {
-                let message = format!("the tier {} stands here twice", tier.face);
+                let message = format!("the tier {} is listed twice", tier.face);
                 self.note(Column::Tiers, message, "add the counts up in one tier");
                 return None;
             }
@@ -346,12 +346,13 @@ fn tier(text: &str, notation: Notation) -> Option<Tier> {
     Some(Tier { face, count })
 }
 
-/// Returns what to say, and the cure, when the text of a number does not tell its value. Every column says the same.
+/// Returns the message and the fix for a number whose text does not determine its value. They are the same in
+/// every column.
 fn lost_number(error: NumberError) -> Option<(&'static str, &'static str)> {
     match error {
         NumberError::Ambiguous => Some((
-            "may have thousands or decimals behind its mark",
-            "write numbers without a mark between thousands, and amounts with two decimals",
+            "is ambiguous: the separator may mark thousands or decimals",
+            "write numbers without a thousands separator, and amounts with two decimals",
         )),
         NumberError::Rounded => Some((
             "was rounded by a spreadsheet",

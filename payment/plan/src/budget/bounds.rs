@@ -38,16 +38,21 @@ impl Order {
         let Order { min, max, .. } = *self;
         let mut faults = Faults::new();
         if min.is_zero() {
-            faults
-                .push((Column::Min, Fault::new("min_yuan is 0.00", "no packet is empty: use 0.01 or more")));
+            faults.push((
+                Column::Min,
+                Fault::new("min_yuan is 0.00", "use 0.01 or more, because a packet cannot be empty"),
+            ));
         }
         if max.get() > AMOUNT_FEN_MAX {
             let cure = format!("use {} or less", Fen::new(AMOUNT_FEN_MAX));
-            faults.push((Column::Max, Fault::new(format!("max_yuan {max} does not fit a record"), cure)));
+            faults.push((
+                Column::Max,
+                Fault::new(format!("max_yuan {max} is more than a packet can hold"), cure),
+            ));
         }
         if min > max {
             let message = format!("min_yuan {min} is more than max_yuan {max}");
-            faults.push((Column::Min, Fault::new(message, "exchange them")));
+            faults.push((Column::Min, Fault::new(message, "swap them")));
             return faults; // The bounds below would only repeat it.
         }
         match &self.split {

@@ -1,6 +1,7 @@
-//! Days as people and spreadsheets write them: the year first, a month by its name, or a workbook's count of days.
+//! Dates as people and spreadsheets write them: with the year first, with a month name, or as a workbook's
+//! day number.
 //!
-//! Invariant: `01/02/2027` is never read, because it names two days.
+//! Invariant: `01/02/2027` is always rejected, because it is ambiguous.
 
 use std::ops::RangeInclusive;
 

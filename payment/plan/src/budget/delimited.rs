@@ -81,7 +81,7 @@ fn line_of_next_record(text: &str, position: &csv::Position) -> usize {
 fn check_quotes(sheet: &Sheet, delimiter: u8) -> Result<(), Refusal> {
     let is_row = |line: &str| line.matches(char::from(delimiter)).count() >= DELIMITERS_OF_A_ROW;
     let Some((row, cell)) = sheet.find(|cell| cell.text.lines().skip(1).any(is_row)) else { return Ok(()) };
-    let message = "a quote opens here and takes the following rows into this cell";
+    let message = "a quote opens here and is not closed, so this cell swallows the next rows";
     Err(Fault::new(message, "close the quote, or remove it").at(sheet.place(row, cell.column)))
 }
 

@@ -1,7 +1,7 @@
 //! Findings and warnings about a budget, each at its cell.
 //!
-//! Invariant: one cause is one finding. Faults that have the same cure are reported at the first of their places,
-//! with a list of the next few and their number.
+//! Invariant: one cause gives one finding. Faults with the same fix are reported at the first place, with a
+//! list of the next few places and a count of the rest.
 
 use std::collections::BTreeMap;
 
@@ -40,7 +40,7 @@ pub(crate) struct Findings {
     warnings: Causes,
 }
 
-/// Causes by their cure.
+/// Causes, keyed by their fix.
 #[derive(Default)]
 struct Causes(BTreeMap<String, Cause>);
 

@@ -120,11 +120,10 @@ impl Header {
         let place = sheet.place(&sheet.rows[self.index], cell.column);
         let name = column.name();
         if self.positions.insert(column, cell.column).is_some() {
-            let message =
-                format!("the column {name:?} stands here twice, this time as {}", quoted(&cell.text));
+            let message = format!("the column {name:?} appears twice, this time as {}", quoted(&cell.text));
             findings.refuse(place, Fault::new(message, "remove one, or give it another name"));
         } else if !column.takes_remark(&Title::of(cell).remark) {
-            let message = format!("the column {} has a unit that is not known", quoted(&cell.text));
+            let message = format!("the column {} has an unknown unit", quoted(&cell.text));
             let cure = "write amounts in yuan and counts in packets, and remove the remark from the name";
             findings.refuse(place, Fault::new(message, cure));
         }
@@ -156,7 +155,7 @@ impl Header {
         let unknown: Vec<String> = unknown.iter().map(|cell| quoted(&cell.text)).collect();
         let cure = match unknown.is_empty() {
             true => "add what is missing to the header and to every row".to_owned(),
-            false => format!("add what is missing, or rename what is not known: {}", unknown.join(", ")),
+            false => format!("add what is missing, or rename an unknown column: {}", unknown.join(", ")),
         };
         findings.refuse(Place::line(row.line), Fault::new(message, cure));
     }

@@ -1,9 +1,9 @@
 //! Numbers as people write them: `¥1,200.00`, `1 200,00`, `１２００元`.
 //!
-//! Only `1,200` and `1.200` can be read in two ways. The other amounts of the file show which mark is the decimal
-//! one; the other mark then groups thousands.
+//! Only forms like `1,200` and `1.200` are ambiguous. The other amounts in the file show which mark is the
+//! decimal separator, and the other mark then separates thousands.
 //!
-//! Invariant: an amount is exact to the fen or refused. All of this works on digits; there are no floats.
+//! Invariant: an amount is exact to the fen or rejected. Parsing works on digits and uses no floats.
 
 use ticket::money::Fen;
 

@@ -1,4 +1,4 @@
-//! The part that a row below the header plays: a batch, a sum, a remark, or nothing.
+//! Classifies a row below the header as a batch, a sum, a remark or blank.
 //!
 //! Invariant: a row with any sign of a batch is never a remark, so no order is dropped with a mere warning.
 

@@ -2,7 +2,7 @@
 //!
 //! Only cells that hold something are kept, so a value far from the table costs no more than one beside it.
 //!
-//! Invariant: a sheet is within the limits; the row that would pass one ends the reading.
+//! Invariant: a sheet is within the limits. Reading stops at the first row that exceeds one.
 
 use std::collections::BTreeMap;
 
@@ -102,7 +102,7 @@ impl Sheet {
         if self.rows.len() > SHEET_ROWS_MAX {
             Some(too_many_batches())
         } else if column >= SHEET_COLUMNS_MAX || width > SHEET_COLUMNS_MAX {
-            Some(too_much(format!("a value stands beyond the first {SHEET_COLUMNS_MAX} columns")))
+            Some(too_much(format!("a value is beyond the first {SHEET_COLUMNS_MAX} columns")))
         } else if self.cells > SHEET_CELLS_MAX {
             Some(too_much(format!("more than {SHEET_CELLS_MAX} cells hold values")))
         } else if self.text_bytes > SHEET_TEXT_BYTES_MAX {

@@ -1,6 +1,7 @@
-//! The rows of a sheet: titles, the header, batches, sums and remarks; and what must hold between batches.
+//! Reads the rows of a sheet (titles, header, batches, sums and remarks), and checks the batches against each
+//! other.
 //!
-//! Invariant: a row that may be a batch is never passed over. It is read, or it is a finding.
+//! Invariant: a row that may be a batch is never skipped. It is either read or reported.
 
 use std::collections::BTreeMap;
 
@@ -97,7 +98,7 @@ impl<'a> Table<'a> {
         self.check_unit(row);
         if names_a_kind(self.layout, row) {
             let fault =
-                Fault::new("this batch stands above the header", "move the header to the top of the table");
+                Fault::new("this batch is above the header", "move the header to the top of the table");
             self.refuse_row(row, fault);
         }
     }
@@ -142,7 +143,7 @@ impl<'a> Table<'a> {
         self.add_to_sums(&fields, &mut reader);
         self.report(reader);
         if let Some(cell) = row.cells.iter().find(|cell| head.cell(cell.column).is_none()) {
-            let message = format!("{} stands in a column without a name and is not read", quoted(&cell.text));
+            let message = format!("{} is in a column without a name and is not read", quoted(&cell.text));
             let fault = Fault::new(message, "if it belongs to the budget, name the column");
             self.findings.warn(self.layout.sheet.place(row, cell.column), fault);
         }
@@ -165,7 +166,7 @@ impl<'a> Table<'a> {
         if let Some(id) = fields.id
             && let Some(earlier) = self.lines_by_id.insert(id, row.line)
         {
-            let message = format!("batch_id {id} stands on line {earlier} already");
+            let message = format!("batch_id {id} is already used on line {earlier}");
             reader.note(Column::BatchId, message, "give each batch its own id");
             // The row may have been pasted twice.
             self.has_doubtful_sums = true;
@@ -249,8 +250,8 @@ fn states_a_sum(cell: &Cell) -> bool {
     cell.form != Form::Uncalculated && !words::is_placeholder(&cell.text) && words::sum(&cell.text).is_none()
 }
 
-/// Returns the one cause of a line whose values have slipped into other columns, as those behind `1,200.00` do
-/// without quotes. A line that only lacks empty fields at its end, or has more of them, is sound.
+/// Returns one fault for a line whose values have shifted into other columns, as after an unquoted
+/// `1,200.00`. A line that only has fewer or more empty fields at its end is valid.
 fn shifted(head: &Row, row: &Row, has_faults: bool) -> Option<Fault> {
     let expected = head.fields?;
     let found = row.fields.filter(|found| *found != expected)?;

@@ -3,7 +3,7 @@
 //! The archive is measured before calamine unpacks any of it into memory, and cells are streamed: calamine's ranges
 //! would allocate the whole rectangle around them.
 //!
-//! Invariant: a number leaves this file as its decimal digits; nothing calculates with a float.
+//! Invariant: numbers leave this module as decimal digits. Nothing is calculated with floats.
 
 use std::fmt::Display;
 use std::io::{self, Cursor, Read};

@@ -13,7 +13,8 @@ use ticket::user_limits::LimitKind;
 use super::{Calendar, Script, time};
 use crate::input_file::{InputFile, Need, TableReader};
 
-/// Each takes two of the changes to come that an event's record holds. Operators need the others.
+/// Maximum number of windows. Each uses two of the scheduled changes that an event's record can hold, and
+/// operators need the rest.
 const WINDOWS_MAX: usize = 16;
 
 /// Reads the windows of a script whose slots and pages were read.
@@ -35,8 +36,7 @@ pub(super) fn parse(
             let is_apart = window.end_ms <= earlier.start_ms || earlier.end_ms <= window.start_ms;
             let shared = window.rules.keys().find(|key| earlier.rules.contains_key(*key));
             if let Some(key) = shared.filter(|_| !is_apart) {
-                let message =
-                    format!("{key} has a value in the window on line {earlier_line} at the same time");
+                let message = format!("{key} is also set by the overlapping window on line {earlier_line}");
                 file.note(line, message, "give the windows other times, or leave the rule out of one");
             }
         }
@@ -64,7 +64,7 @@ fn window(mut table: TableReader<'_>, script: &Script, calendar: Option<&Calenda
         // A slot without times is a finding already.
         if !is_within && slot.start_ms < slot.end_ms {
             let cure = format!("use times from the start to the end of the slot on line {}", slot.line);
-            table.note(line, format!("it is no part of slot {:?}", slot.id), cure);
+            table.note(line, format!("the window is not within slot {:?}", slot.id), cure);
         }
         Some(WindowEntry { slot: SlotNo(no), start_ms, end_ms, rules: rules? })
     });

@@ -260,7 +260,8 @@ proptest! {
             next += u64::from(file.count);
             prop_assert_eq!(file.cells.iter().map(|cell| u64::from(cell.count)).sum::<u64>(), u64::from(file.count));
             for cell in &file.cells {
-                prop_assert!(cell.count > 0 && cell.keys.last <= apportioned.key_count);
+                prop_assert!(cell.count > 0);
+                prop_assert!(cell.keys.last <= apportioned.key_count);
                 let sum = sums.entry(cell.batch).or_default();
                 *sum = (sum.0 + u64::from(cell.count), sum.1 + cell.total_fen);
             }

@@ -140,7 +140,8 @@ fn order() -> impl Strategy<Value = String> {
         }),
         tiers.prop_map(move |tiers| {
             let faces: BTreeMap<u64, u64> = tiers;
-            let (count, total) = faces.iter().fold((0, 0), |sum, (face, n)| (sum.0 + n, sum.1 + face * n));
+            let count: u64 = faces.values().sum();
+            let total: u64 = faces.iter().map(|(face, n)| face * n).sum();
             let text: Vec<String> = faces.iter().map(|(face, n)| format!("{}x{n}", yuan(*face))).collect();
             format!("{count},{},0.01,200.00,tiers,{}", yuan(total), text.join(";"))
         }),
@@ -155,7 +156,8 @@ proptest! {
     fn every_slot_keeps_its_share_of_any_budget(
         lines in proptest::collection::vec(order(), 1..80), one in 0u32..=10_000, two in 0u32..=10_000, seed: u64,
     ) {
-        let (first, second) = (one.min(two), one.max(two));
+        let first = one.min(two);
+        let second = one.max(two);
         let shares = [first, second - first, 10_000 - second];
         check(&plan(&lines, shares), shares, seed);
     }

@@ -1,5 +1,5 @@
-//! Everything that can be wrong with a budget or a script is found, at its line, with a cure. Every key and
-//! every column does something, or is refused.
+//! Every mistake in a budget or a script is reported at its line, with a fix. Every key and every column has
+//! an effect, or is rejected.
 
 use std::collections::BTreeSet;
 
@@ -26,9 +26,9 @@ rules = { nothing_percent = 30, page_weight = { greeting = 5 }, shows = { logo =
 const OF_THE_BUDGET: &str = r#"
 700.33,0.10 => 69.99,0.10 | 2: 700 packets of at least 0.10 need 70.00, but total_yuan is 69.99; lower count
 700.33,0.10,5.00 => 700.33,0.10,1.00 | 2: 700 packets of at most 1.00 hold 700.00; raise count
-0.01,6.00 => 6.01,6.00 | 3: min_yuan 6.01 is more than max_yuan 6.00; exchange
+0.01,6.00 => 6.01,6.00 | 3: min_yuan 6.01 is more than max_yuan 6.00; swap
 0.01,6.00 => 0,6.00 | 3: min_yuan is 0.00; use 0.01
-0.01,6.00 => 0.01,167772.16 | 3: max_yuan 167772.16 does not fit; 167772.15
+0.01,6.00 => 0.01,167772.16 | 3: max_yuan 167772.16 is more than a packet can hold; 167772.15
 0.01,6.00 => 0.01,500.01 | 3: max_yuan 500.01 is more than seal.key_budget_yuan 500.00; lower max_yuan
 1080.07 => -1080.07 | 3: has a sign; without + or -
 1080.07 => 1080.075 | 3: finer than a fen; two digits
@@ -41,7 +41,7 @@ video,700 => video,-1 | 2: count "-1"; digits only
 video,700 => video,7e2 | 2: count "7e2"; digits only
 video,700 => video,99999999999999999999999 | 2: count; digits only
 \n9,12 => \n65536,12 | 6: batch_id "65536"; at most 65536 batches
-\n9,12 => \n5,12 | 6: batch_id 5 stands on line 5 already; its own id
+\n9,12 => \n5,12 | 6: batch_id 5 is already used on line 5; its own id
 \n9,12 => \n9,-12 | 6: sponsor_id "-12"; number
 \n9,12,Cedar Bank => \n9,12,Cedar | 6: called "Cedar" here and "Cedar Bank" on line 5; one name
 Dahlia =>  | 7: sponsor_name is empty; fill in
@@ -54,13 +54,13 @@ fixed => random | 5: split "random"; double-mean, lucky, fixed or tiers
 379.78 => 379.79 | 4: the tiers hold 379.78, but total_yuan is 379.79; add up to total_yuan
 0.50,88.88,tiers => 0.51,88.88,tiers | 4: the tier 0.50 is not between; change the tier
 1.88x30 => 1.88/30 | 4: tier "1.88/30"; 88.88x10
-1.88x30 => 0.50x30 | 4: the tier 0.50 stands here twice; add the counts
+1.88x30 => 0.50x30 | 4: the tier 0.50 is listed twice; add the counts
 88.88x1;1.88x30;0.50x469 =>  | 4: no tiers are given; 88.88x10
 fixed, => fixed,2.00x300 | 5: tiers are given, but split is "fixed"; empty the column
 600.00,2.00 => 600.01,2.00 | 5: does not divide into 300 equal packets, as 600.00 would; multiple of count
 2.00,2.00,fixed => 1.00,1.99,fixed | 5: would hold 2.00; change total_yuan
 ,count, => , | 1: the column "count" is missing; add what is missing
-,count, => ,count,count, | 1: the column "count" stands here twice; remove one
+,count, => ,count,count, | 1: the column "count" appears twice; remove one
 2016-01-25 => 2016-01-25,extra | 2: this line has 13 fields, the header has 12; every column
 ,2016-01-25 =>  | 2: this line has 11 fields, the header has 12; every column
 "#;
@@ -68,9 +68,9 @@ fixed, => fixed,2.00x300 | 5: tiers are given, but split is "fixed"; empty the c
 const OF_THE_SCRIPT: &str = r#"
 Asia/Shanghai => Asia/Atlantis | 4: timezone "Asia/Atlantis"; IANA
 2016-02-07T19:00:00 => 2016-02-30T19:00:00 | 16: start "2016-02-30T19:00:00" is not a time; like 2016
-2016-02-07T19:30:00 => 2016-02-07T18:30:00 | 14: ends before it starts; exchange
+2016-02-07T19:30:00 => 2016-02-07T18:30:00 | 14: ends before it starts; swap
 2016-02-07T20:30:00 => 2016-02-07T19:29:59 | 19: slot "two" starts before slot "one" ends; in order
-id = "two" => id = "one" | 19: slot "one" stands on line 14 already; its own id
+id = "two" => id = "one" | 19: slot "one" is already defined on line 14; its own id
 id = "two" => id = "t/w/o" | 20: id "t/w/o" is not an id; letters
 [[slot]]\nid = "one" => [[slot]] | 14: [[slot]] 1 has no id; add id
 start = "2016-02-07T19:00:00" => start = 7 | 16: start is the whole number 7, not a text; quotes
@@ -84,7 +84,7 @@ three = 60 => three = "60" | 31: three is a text, not a percentage; 0 to 100
 share.video = { three = 100 }\n =>  | 29: scheme "A" has no share.video; add share.video
 share.logo => share.banner | 31: the key "banner" is not known; logo, picture, video
 share.video = { three = 100 } => share.video = 100 | 33: video is the whole number 100, not a table; script.toml
-id = "B" => id = "A" | 35: scheme "A" stands on line 29 already; its own id
+id = "B" => id = "A" | 35: scheme "A" is already defined on line 29; its own id
 claims_per_user = 3 => claims_per_user = 0 | 5: claims_per_user is the whole number 0, not a whole number from 1; correct
 claims_per_user = 3 => claims_per_user = 4294967296 | 5: claims_per_user is the whole number 4294967296, not; correct
 claims_per_user = 3 => claims = 3 | 5: the key "claims" is not known; claims_per_user
@@ -96,22 +96,22 @@ claims_per_user = 3 => claims_per_user = 3\nexposure = "fair" | 6: exposure "fai
 "500.00" => "0" | 9: key_budget_yuan 0.00 is out of bounds; 250000.00
 weight = 90 => weight = 0 | 43: weight is the whole number 0, not a whole number from 1; correct
 merchant_id = 10 => merchant_id = 99 | 45: sponsor 99, which has no batch; correct sponsor_id
-id = "aurora-card" => id = "greeting" | 45: page "greeting" stands on line 41 already; its own id
+id = "aurora-card" => id = "greeting" | 45: page "greeting" is already defined on line 41; its own id
 name = "A small event" => name = "A small event | 3: not valid TOML; compare
 name = "A small event" => name = 1\nname = 2 | 4: not valid TOML; compare
-claims_per_user = 3 => claims_per_user = 5 | 6: is 5, but 1 from each of 4 sponsors are 4 packets at most; lower claims_per_user to 4
+claims_per_user = 3 => claims_per_user = 5 | 6: is 5, but 1 from each of 4 sponsors allows only 4 packets; lower claims_per_user to 4
 per_merchant = 1 => per_merchant = 4 | 6: is 4, but a user gets 3 packets in all; lower it to 3 or less
 slot = "two" => slot = "tow" | 51: slot "tow" is not known; use one of one, two, three
-20:40:00 => 20:20:00 | 50: it is no part of slot "two"; slot on line 19
-20:50:00 => 20:40:00 | 50: it is no part of slot "two"; slot on line 19
-20:50:00 => 21:00:01 | 50: it is no part of slot "two"; slot on line 19
+20:40:00 => 20:20:00 | 50: the window is not within slot "two"; slot on line 19
+20:50:00 => 20:40:00 | 50: the window is not within slot "two"; slot on line 19
+20:50:00 => 21:00:01 | 50: the window is not within slot "two"; slot on line 19
 nothing_percent = 30 => nothing = 30 | 54: there is no rule "nothing"; nothing_percent, pace_percent, page_weight.PAGE
 nothing_percent = 30 => nothing_percent = 101 | 54: nothing_percent cannot be "101"; 0 to 100
 logo = "video" => banner = "video" | 54: there is no rule "shows.banner"; shows.logo, shows.page
 greeting = 5 => aurora = 5 | 54: there is no page "aurora"; use one of greeting, aurora-card
 shows = { logo = "video" } => exposures = { aurora = 5 } | 54: there is no page "aurora"; use one of greeting
-[[window]] => [[window]]\nslot = "two"\nrules.nothing_percent = 1\n[[window]] | 53: nothing_percent has a value in the window on line 50 at the same time; other times
-exposures = 2000 => exposures = 2000\n[[page]]\nid = "p"\nweight = 30\nexposures = 6061 | 50: promised 6061 exposures, but by weight it has 6000 when page "aurora-card" has its 2000; in proportion
+[[window]] => [[window]]\nslot = "two"\nrules.nothing_percent = 1\n[[window]] | 53: nothing_percent is also set by the overlapping window on line 50; other times
+exposures = 2000 => exposures = 2000\n[[page]]\nid = "p"\nweight = 30\nexposures = 6061 | 50: promised 6061 exposures, but its weight gives it only 6000 by the time page "aurora-card" reaches 2000; in proportion
 "#;
 
 fn findings(budget: &[u8], script: &[u8]) -> Option<PlanErrors> {

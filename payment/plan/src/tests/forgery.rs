@@ -103,11 +103,11 @@ fn a_record_that_is_not_the_plans_is_found() {
     let sealed = |key, amount, flags| forger.seal(key, &packet, amount, flags);
     let cases = [
         (0, records[1], "is not genuine under key"),
-        (0, moved(0, 1), "stands there twice"),
-        (0, moved(1, 0), "does not belong into this file"),
+        (0, moved(0, 1), "appears twice"),
+        (0, moved(1, 0), "does not belong in this file"),
         (0, noise, "is not genuine under key"),
-        (at, sealed(key, Fen::new(201), flags), "holds 2.01 yuan, allowed are 2.00 to 2.00"),
-        (at, sealed(key, amount, Flags::new(Kind::Video, false)), "is a video packet, its batch is logo"),
+        (at, sealed(key, Fen::new(201), flags), "holds 2.01 yuan, but its batch allows 2.00 to 2.00"),
+        (at, sealed(key, amount, Flags::new(Kind::Video, false)), "is a video packet, but its batch is logo"),
         (at, sealed(key, amount, Flags::new(Kind::Logo, true)), "is marked wrongly for instant credit"),
         (at, sealed(other_key, amount, flags), "the manifest says"),
     ];
@@ -128,7 +128,7 @@ fn one_fen_too_much_or_too_little() {
     for fen in [packet.amount.get() + 1, packet.amount.get() - 1] {
         let forged = forger.seal(packet.key, &packet, Fen::new(fen), packet.flags);
         forger.replace(file, &records, at, forged);
-        forger.check("of batch 2, the manifest says");
+        forger.check("of batch 2, but the manifest says");
         forger.check("batch 2 holds 900 packets of 1080.0");
     }
 }
@@ -140,8 +140,8 @@ fn a_tier_exchanged_for_another() {
     let (at, packet) = forger.find(last, |packet| packet.id.batch.0 == 3 && packet.amount.get() == 50);
     let records = forger.records(last);
     for (fen, wanted) in [
-        (188, "the tiers of batch 3 are not those of the budget"),
-        (100, "holds 1.00 yuan, which is no tier of its batch"),
+        (188, "the tiers of batch 3 do not match the budget"),
+        (100, "holds 1.00 yuan, which is not a tier of its batch"),
     ] {
         let forged = forger.seal(packet.key, &packet, Fen::new(fen), packet.flags);
         forger.replace(last, &records, at, forged);
@@ -167,7 +167,7 @@ fn an_instant_list_with_another_packet() {
     forger.manifest.instant.size_bytes = size_bytes;
     forger.manifest.instant.digest = digest;
     forger.sign();
-    forger.check("the instant list is not the set of packets that are marked so");
+    forger.check("the instant list differs from the packets that are marked for instant credit");
 }
 
 fn window(of: &SlotEntry) -> WindowEntry {
@@ -181,9 +181,9 @@ fn a_manifest_that_is_not_the_budgets_and_the_scripts() {
     let honest = forger.manifest.clone();
     type Alter = fn(&mut Manifest);
     let cases: [(Alter, &str); 12] = [
-        (|it| it.batches[0].account = "ESC-MINE".to_owned(), "batches are not those of budget.csv"),
-        (|it| it.batches[0].max_fen = it.batches[0].amount_fen, "batches are not those of budget.csv"),
-        (|it| it.slots[0].start_ms.0 += 1, "slots are not those of script.toml"),
+        (|it| it.batches[0].account = "ESC-MINE".to_owned(), "batches do not match budget.csv"),
+        (|it| it.batches[0].max_fen = it.batches[0].amount_fen, "batches do not match budget.csv"),
+        (|it| it.slots[0].start_ms.0 += 1, "slots do not match script.toml"),
         (|it| it.key_budget_fen = it.amount_fen, "key budget or instant amount"),
         (|it| it.instant.min_fen = Fen::new(1), "key budget or instant amount"),
         (|it| it.claims_per_user_max += 1, "limits per user or time to open"),
@@ -191,7 +191,7 @@ fn a_manifest_that_is_not_the_budgets_and_the_scripts() {
         (|it| it.open_grace_ms += 1, "limits per user or time to open"),
         (|it| it.consolations[0].weight += 1, "pages or exposures"),
         (|it| it.consolations[0].sponsor_id = Some(10), "pages or exposures"),
-        (|it| it.windows.push(window(&it.slots[0])), "windows are not those of script.toml"),
+        (|it| it.windows.push(window(&it.slots[0])), "windows do not match script.toml"),
         (|it| it.scheme = "B".to_owned(), "logo packets: its share is 33.33 %"),
     ];
     for (change, wanted) in cases {

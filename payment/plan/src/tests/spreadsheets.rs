@@ -147,7 +147,7 @@ fn what_is_not_read_or_was_inferred_is_a_warning() {
     warned(CLEAN.replace("total_yuan", "金额"), &["cell G1: the column \"金额\" is read as total_yuan"]);
     warned(CLEAN.replace("890123", "890000"), &["cell D2: account \"6222021234567890000\" ends in zeros"]);
     let unnamed = CLEAN.replace('\n', ",\n").replace("01-05,", "01-05,paid");
-    warned(unnamed, &["cell M4: \"paid\" stands in a column without a name"]);
+    warned(unnamed, &["cell M4: \"paid\" is in a column without a name"]);
 }
 
 #[test]
@@ -170,16 +170,12 @@ fn a_value_that_is_destroyed_or_ambiguous_is_one_finding_at_its_cell() {
         ("1200.00", "#REF!", "cell G2: total_yuan \"#REF!\" is a spreadsheet's error value"),
         ("ESC-11", "#N/A", "cell D4: account \"#N/A\" is a spreadsheet's error value"),
         ("2027-01-05", "########", "cell L4: funded_on \"########\" is a spreadsheet's error value"),
-        ("1200.00", "1.200", "cell G2: total_yuan \"1.200\" may have thousands or decimals"),
-        ("2027-01-05", "05/01/2027", "cell L4: funded_on \"05/01/2027\" is not a day with the year first"),
+        ("1200.00", "1.200", "cell G2: total_yuan \"1.200\" is ambiguous"),
+        ("2027-01-05", "05/01/2027", "cell L4: funded_on \"05/01/2027\" is not a date with the year first"),
         ("Total", "????", "cell C4: sponsor_name \"????\" was garbled"),
         ("Total", "浣犲ソ", "cell C4: sponsor_name \"浣犲ソ\" was garbled"),
         ("Total", "ä¸–ç•Œ", "cell C4: sponsor_name \"ä¸–ç•Œ\" was garbled"),
-        (
-            "total_yuan",
-            "总金额（万元）",
-            "cell G1: the column \"总金额（万元）\" has a unit that is not known",
-        ),
+        ("total_yuan", "总金额（万元）", "cell G1: the column \"总金额（万元）\" has an unknown unit"),
         ("batch_id", "单位：万元\nbatch_id", "cell A1: \"单位：万元\" says that amounts are not in yuan"),
         ("1200.00", "1,200.00", "2: this line has 13 fields, the header has 12"),
         ("kind,count", "a,b", "1: the columns \"kind\", \"count\" are missing"),
@@ -191,9 +187,9 @@ fn a_value_that_is_destroyed_or_ambiguous_is_one_finding_at_its_cell() {
 #[test]
 fn a_doubtful_encoding_is_one_finding_at_its_cell() {
     let named = |name: &str| CLEAN.replace("青禾茶饮", name);
-    refused(encoded(&named("茅台"), GB18030), "cell C2: the encoding is doubtful");
-    refused(encoded(&named("台灣大哥大"), BIG5), "cell C2: the encoding is doubtful");
-    refused(encoded(&named("Müller"), WINDOWS_1252), "cell C2: the encoding is doubtful");
+    refused(encoded(&named("茅台"), GB18030), "cell C2: the encoding is unclear");
+    refused(encoded(&named("台灣大哥大"), BIG5), "cell C2: the encoding is unclear");
+    refused(encoded(&named("Müller"), WINDOWS_1252), "cell C2: the encoding is unclear");
     refused(encoded(&named("Nestlé"), WINDOWS_1252), "cell C2: this is not text in UTF-8, UTF-16 or GB18030");
     let appended = encoded("4,12,云帆,ESC-12,logo,1,1,1,1,fixed,,2027-01-05\n", GB18030);
     refused([CLEAN.as_bytes(), &appended].concat(), "5: cell C5: the file mixes encodings");
@@ -274,7 +270,7 @@ fn no_row_that_may_be_a_batch_is_passed_over() {
     refused(CLEAN.replace(last, &last.replace(',', ";")), "4: this row looks like a batch");
     refused(CLEAN.replace(last, "3,11,To"), "4: this row looks like a batch");
     refused(CLEAN.replace("\n3,11", "\n,11"), "cell A4: batch_id is empty");
-    refused(format!("{last}\n{}", CLEAN.replace(last, "")), "1: this batch stands above the header");
+    refused(format!("{last}\n{}", CLEAN.replace(last, "")), "1: this batch is above the header");
     let remarks = CLEAN.replacen('\n', ",备注\n", 1).replacen("01-20\n", "01-20,\"paid\n", 1);
     refused(remarks, "cell M2: a quote opens here");
 }

@@ -98,7 +98,7 @@ fn dates_count_from_the_epoch_of_the_workbook_whatever_their_format() {
     assert_eq!(clean_form(of_1904), CLEAN);
     refused(
         changed(|sheet| sheet.write(1, FUNDED_ON, 2027.1)),
-        "cell 预算!L2: funded_on \"2027.1\" is not a day",
+        "cell 预算!L2: funded_on \"2027.1\" is not a date",
     );
 }
 
@@ -178,10 +178,7 @@ fn the_budget_is_the_one_visible_sheet_with_a_header() {
 
 #[test]
 fn a_sparse_sheet_costs_only_its_cells() {
-    refused(
-        changed(|sheet| sheet.write(1_048_575, 16_383, "x")),
-        "cell 预算!XFD1048576: a value stands beyond",
-    );
+    refused(changed(|sheet| sheet.write(1_048_575, 16_383, "x")), "cell 预算!XFD1048576: a value is beyond");
     warned(
         changed(|sheet| sheet.write(1_048_575, 1_000, "x")),
         &["cell 预算!ALM1048576: the row that begins"],
