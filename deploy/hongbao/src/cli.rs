@@ -1,7 +1,7 @@
-//! The command line: noun, then verb.
+//! The command line. Most commands are a noun followed by a verb, such as `deploy push`.
 //!
-//! Invariant: a command prints its data to standard output as a table or as one JSON object, says
-//! everything else on standard error, and ends with an exit code of `exit.rs`.
+//! Invariant: a command prints its data to standard output, as a table or as one JSON object. It prints
+//! everything else to standard error, and exits with a code from `exit.rs`.
 
 mod audit;
 mod cluster;
@@ -55,7 +55,7 @@ use crate::output::Format;
 
 const LOG_VARIABLE: &str = "HONGBAO_LOG";
 
-/// Hands out red packets to a crowd in bursts, right to the fen, through the loss of any one zone.
+/// Hands out red packets to large crowds, accounts for every fen, and survives the loss of a zone.
 #[derive(Debug, Parser)]
 #[command(name = "hongbao", version, max_term_width = 100, arg_required_else_help = true)]
 struct Cli {
@@ -76,59 +76,60 @@ struct Cli {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Run a whole event on this machine, with the loss of a zone in the middle
+    /// Run a whole event on this machine, and kill a zone in the middle of it
     Demo(DemoArgs),
-    /// Run a three-zone cluster on this machine
+    /// Start and stop a three-zone cluster on this machine
     #[command(subcommand)]
     Dev(crate::dev::DevCommand),
-    /// Describe a cluster on several machines, and pack what each of them needs
+    /// Create a cluster for several machines, and pack a bundle for each
     #[command(subcommand)]
     Cluster(cluster::ClusterCommand),
     /// Run one node
     Serve {
-        /// The file that describes the cluster
+        /// Path of cluster.toml
         #[arg(long, env = "HONGBAO_CLUSTER")]
         cluster: PathBuf,
         /// Name of this node in that file
         #[arg(long)]
         node: NodeId,
-        /// Take connections without TLS, and start without an admin token: anyone who reaches the ports can do everything
+        /// Accept connections without TLS, and start without an admin token. Anyone who can reach the ports
+        /// has full access
         #[arg(long)]
         insecure: bool,
     },
-    /// Turn budget and script into ticket files
+    /// Check a budget and a script, and build the packets from them
     #[command(subcommand)]
     Plan(plan::PlanCommand),
-    /// Take data keys of the active build out of use, or back
+    /// Revoke leaked keys of the active build, or activate them again
     #[command(subcommand)]
     Key(key::KeyCommand),
-    /// Show the cluster's own records
+    /// Inspect, repair and back up the key-value store
     #[command(subcommand)]
     Kv(kv::KvCommand),
-    /// Bring a build to the nodes and make it the active one
+    /// Copy a build to the nodes, activate its event, and close it
     #[command(subcommand)]
     Deploy(deploy::DeployCommand),
-    /// Bring pictures, videos and H5 files of the pages to the apps before the event
+    /// Send the pages' pictures, videos and H5 files to apps before the event
     #[command(subcommand)]
     Resource(resource::ResourceCommand),
-    /// Issue nothing for a while; packets can still be opened
+    /// Stop issuing packets for a while; users can still open theirs
     Pause {
         #[command(flatten)]
         change: event::Change,
-        /// Go on by itself after this time: 10m. A longer pause that is in force stays
-        #[arg(long, value_parser = event::duration)]
+        /// Resume automatically after this time, such as 10m. It does not shorten a pause in force
+        #[arg(long, value_name = "TIME", value_parser = event::duration)]
         ttl: Option<Duration>,
     },
     /// Issue packets again after a pause, or after the event was closed
     Resume(event::Change),
-    /// Show what each node leads and issues, and what it waits for
+    /// Show whether each node is serving, and if not, why
     Status(connection::Target),
-    /// Check before an event that machines, certificates, files and people will last through it
+    /// Check that machines, certificates, files and treasurers are ready for an event
     Doctor(doctor::Doctor),
-    /// Look after the queue between opening and settlement
+    /// Inspect the queue of opens that wait for settlement, and handle dead letters
     #[command(subcommand)]
     Queue(queue::QueueCommand),
-    /// Operate zones
+    /// List, drain, fail over and restore zones
     #[command(subcommand)]
     Zone(zone::ZoneCommand),
     /// Show and change the rules of the active event
@@ -141,73 +142,74 @@ enum Command {
     /// Switch parts of the service on and off
     #[command(subcommand)]
     Switch(rules::SwitchCommand),
-    /// Give up parts of the service while the nodes have too much to do
+    /// Reduce the service while the nodes are overloaded
     #[command(subcommand)]
     Degrade(rules::DegradeCommand),
     /// Show the slots of the active event, and change their times
     #[command(subcommand)]
     Slot(slot::SlotCommand),
-    /// Check all money against the plan, and credit what matches
+    /// Check the books against the plan, and credit the packets that match
     #[command(subcommand)]
     Reconcile(money::ReconcileCommand),
-    /// Save all money of a running cluster, and begin a new cluster with it
+    /// Back up a running cluster with its books, or restore one
     #[command(subcommand)]
     Money(money_snapshot::MoneyCommand),
-    /// Give back what was not credited
+    /// End the event, and refund to the sponsors what was not credited
     #[command(subcommand)]
     Refund(money::RefundCommand),
     /// Write the winners of an event to a file
     #[command(subcommand)]
     Export(export::ExportCommand),
-    /// Check reports
+    /// Verify the signature of a reconcile report
     #[command(subcommand)]
     Report(money::ReportCommand),
-    /// Say who may do what
+    /// Manage people's roles and tokens
     #[command(subcommand)]
     Person(people::PersonCommand),
-    /// Show the last hour's requests for a second treasurer, and the state of each
+    /// List the last hour's requests for a second treasurer's approval
     Approvals(connection::Target),
-    /// Agree to what another treasurer is about to do
+    /// Approve another treasurer's request
     Approve(people::Approve),
-    /// Look into the journal of commands, check it and bring it off the cluster
+    /// Read, verify and export the journal of commands
     #[command(subcommand)]
     Audit(audit::AuditCommand),
-    /// Follow one packet
+    /// Show what happened to one packet
     #[command(subcommand)]
     Packet(trace::packet::PacketCommand),
-    /// Look into a user's complaint
+    /// Show what one user won and opened
     #[command(subcommand)]
     User(trace::user::UserCommand),
-    /// Measure this cluster (or any etcd) with closed loops of load
+    /// Measure the throughput and latency of a cluster, or of any etcd
     #[command(subcommand)]
     Bench(crate::bench::BenchCommand),
     /// Rehearse failures in the simulator
     #[command(disable_help_flag = true)]
     Drill {
-        /// list, run or replay, with their options: see `drill --help`
+        /// `list`, `run` or `replay`, with its options; see `hongbao drill --help`
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         words: Vec<OsString>,
     },
-    /// Log users out, and say whose session tokens count
+    /// Connect a login service, check its tokens, and log users out
     #[command(subcommand)]
     Session(session::SessionCommand),
-    /// Session tokens of users
+    /// Issue a session token for a test user
     #[command(subcommand)]
     Token(token::TokenCommand),
-    /// Certificates of nodes and people
+    /// Issue, rotate and revoke the certificates of nodes and people
     #[command(subcommand)]
     Tls(tls::TlsCommand),
     /// Print completions for a shell
     Completions {
-        /// bash, zsh, fish, elvish or powershell
+        /// Shell to print completions for
         shell: clap_complete::Shell,
     },
 }
 
+/// Runs the command that the process's arguments name, and returns its exit code.
 pub fn main() -> ExitCode {
-    // Files that libraries make, RocksDB's among them, are their owner's alone, too.
+    // This keeps files private even if a library such as RocksDB creates them.
     umask(Mode::from_raw_mode(0o077));
-    // Memory holds keys: it is never written to a disk when a process dies. Lowering a limit is always allowed.
+    // Memory holds keys, so a crash must not write it to disk. Lowering a limit cannot fail.
     let _ = setrlimit(Resource::Core, Rlimit { current: Some(0), maximum: Some(0) });
     // Linux ignores that limit where dumps go to a program (core(5)). With this filter they hold no memory.
     let _ = std::fs::write("/proc/self/coredump_filter", "0");
@@ -223,11 +225,11 @@ pub fn main() -> ExitCode {
         .with_writer(std::io::stderr)
         .with_ansi(!plain && std::io::stderr().is_terminal())
         .with_target(false)
-        // It would report a closed standard error there, by a panic.
+        // The logger would panic when it reports to standard error that standard error is closed.
         .log_internal_errors(false)
         .init();
     let runtime = world::blocking::runtime();
-    let outcome = runtime.context(ErrorKind::Other, "no runtime").and_then(|runtime| {
+    let outcome = runtime.context(ErrorKind::Other, "starting the async runtime").and_then(|runtime| {
         let outcome = runtime.block_on(run(cli));
         // Tasks left behind by a failed command must not keep it from ending.
         runtime.shutdown_timeout(Duration::from_secs(2));
@@ -248,13 +250,13 @@ fn fail(failure: &OpError) -> ExitCode {
     exit::code(failure.kind)
 }
 
-/// Has `-V` print version and commit, and `--version` the data formats too. Both print one line, for scripts.
+/// Makes `-V` print version and commit, and `--version` the data formats too. Both print a single line.
 fn with_version(command: clap::Command) -> clap::Command {
     let program = node::health::program::current();
     command.version(&*program.release().leak()).long_version(&*program.summary().leak())
 }
 
-/// Lets a variable that is set and empty count as unset. clap takes it for an option without its value.
+/// Treats an empty environment variable as unset. clap would read it as an option without a value.
 fn without_empty_variables(command: clap::Command) -> clap::Command {
     let is_empty = |name: &OsStr| std::env::var_os(name).is_some_and(|value| value.is_empty());
     let command = command.mut_args(|arg| match arg.get_env().is_some_and(is_empty) {
@@ -264,16 +266,16 @@ fn without_empty_variables(command: clap::Command) -> clap::Command {
     command.mut_subcommands(without_empty_variables)
 }
 
-/// Reads what is to be logged: a level, or parts of the program with theirs.
+/// Parses a log filter: a level, or modules with a level each.
 fn log_filter(wish: Option<OsString>, default: &str) -> Result<EnvFilter> {
     let wish = wish.unwrap_or_default().to_string_lossy().into_owned();
     let text: String = wish.split_whitespace().collect();
     let text = if text.is_empty() { default } else { &text };
-    // A word alone that is no level would name a part, and silence all others.
+    // A single word that is not a level would name a module, and silence all others.
     let is_plain = |part: &str| !part.is_empty() && part.parse::<LevelFilter>().is_ok();
     let is_known = text.split(',').all(|part| part.contains(['=', '[']) || is_plain(part));
-    let cure = "write error, warn, info, debug, trace or off, or add parts with a level: info,kvsvr=debug";
-    let wrong = format!("{LOG_VARIABLE}={wish:?} is no log filter: {cure}");
+    let cure = "use error, warn, info, debug, trace or off, or give modules a level, as in info,kvsvr=debug";
+    let wrong = format!("{LOG_VARIABLE}={wish:?} is not a valid log filter: {cure}");
     EnvFilter::try_new(text).ok().filter(|_| is_known).context(ErrorKind::Invalid, wrong)
 }
 

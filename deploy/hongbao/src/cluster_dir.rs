@@ -1,25 +1,25 @@
-//! The directory of a cluster on its operators' machine, and the bundles that bring its parts to the nodes' machines.
+//! A cluster's directory on the operators' machine, and the bundles that carry its parts to the nodes.
 //!
 //! ```text
-//!   DIR/cluster.toml                        every node's
-//!   DIR/secrets/admin.token                 every node's
-//!               history.key                 of every node that issues packets: it vouches for users' sessions
+//!   DIR/cluster.toml                        for every node
+//!   DIR/secrets/admin.token                 for every node
+//!               history.key                 for nodes that issue packets: it vouches for users' sessions
 //!               session.key                 stays here: it signs users' sessions
 //!               resource.key                stays here: it signs what apps download
-//!   DIR/ca/                                 stays here: the authority, which issues certificates
-//!   DIR/tls/ca.crt                          every node's: whom it believes
+//!   DIR/ca/                                 stays here: the CA, which issues certificates
+//!   DIR/tls/ca.crt                          for every node: the CAs that it trusts
 //!           a1.crt  a1.key                  a1's own
-//!           edge.crt  edge.key              if they are there: of every node that users call
+//!           edge.crt  edge.key              optional; for nodes that users call
 //!           person.crt  person.key          stay here: they are the operator's
 //!   DIR/a1/                                 a1's own: secrets of builds; where a1 runs, all its data
 //!   DIR/a1.tar                              a1's bundle: the parts above that are for a1
 //! ```
-//! An unpacked bundle is such a directory again, and `hongbao serve` runs there. The nodes of a dev cluster run in DIR
-//! itself. A key that only one node needs is wrapped by that node's command, all others by the operators'; in a bundle all
-//! are wrapped by its node's.
+//! An unpacked bundle has the same layout, and `hongbao serve` runs in it. The nodes of a dev cluster run in
+//! DIR itself. A key that only one node needs is wrapped by that node's command, and all other keys by the
+//! operators' command. In a bundle, every key is wrapped by its node's command.
 //!
-//! Invariant: a bundle holds nothing that is for other nodes or for operators alone. Files appear whole or not at
-//! all, and only their owner reads them.
+//! Invariant: a bundle holds nothing that is meant only for other nodes or for operators. Files appear whole
+//! or not at all, and only their owner can read them.
 
 use std::fs;
 use std::io;
@@ -41,10 +41,10 @@ pub(crate) const SECRETS: &str = "secrets";
 const ADMIN_TOKEN: &str = "secrets/admin.token";
 const HISTORY_KEY: &str = "secrets/history.key";
 const CERTIFICATES: &str = "tls";
-/// Life of a certificate if nothing else is said, in days.
+/// Default lifetime of a certificate, in days.
 pub(crate) const CERTIFICATE_DAYS: u32 = 365;
 
-/// Use of a new cluster.
+/// What a new cluster is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Purpose {
     /// Nodes on machines of their own. The operators' secrets are wrapped, if they name a command.
@@ -99,8 +99,8 @@ pub(crate) fn node(id: NodeId, host: &str, ports: Ports) -> Node {
 }
 
 impl ClusterDir {
-    /// Describes a new cluster of these nodes, and makes its secrets; certificates, too, unless it is insecure.
-    /// `Conflict` when the directory holds a cluster.
+    /// Writes cluster.toml for these nodes, and generates secrets and, unless it is insecure, certificates.
+    /// Returns `Conflict` if the directory already holds a cluster.
     pub(crate) fn create(
         dir: &Path,
         name: &str,
@@ -111,11 +111,11 @@ impl ClusterDir {
         let insecure = purpose == Purpose::Dev { insecure: true };
         let wraps = purpose == Purpose::Production;
         ErrorKind::Conflict.unless(!dir.join(CLUSTER_FILE).exists(), || {
-            let cure = "name another directory, or pack its bundles again with `hongbao cluster bundle`";
-            format!("{} holds a cluster: {cure}", dir.display())
+            let cure = "choose another directory, or pack its bundles again with `hongbao cluster bundle`";
+            format!("{} holds a cluster already: {cure}", dir.display())
         })?;
-        let secret = || rng::secret_bytes().context(ErrorKind::Other, "making a secret");
-        let key = || SigningKey::generate().context(ErrorKind::Other, "making a key");
+        let secret = || rng::secret_bytes().context(ErrorKind::Other, "generating a secret");
+        let key = || SigningKey::generate().context(ErrorKind::Other, "generating a key");
         let session = key()?;
         let resource = key()?;
         let cluster = Cluster {
@@ -151,16 +151,15 @@ impl ClusterDir {
             let authority = authority.or_else(|_| Authority::create(&made.authority(), name))?;
             made.issue(&authority, &cluster, CERTIFICATE_DAYS, wraps)?;
         }
-        // Last: it makes the directory a cluster's.
+        // Written last, because this file marks the directory as complete.
         RealDisk.publish(&made.cluster_file(), text.as_bytes()).context(ErrorKind::Other, writing())?;
         Ok(made)
     }
 
-    /// Takes a directory that was made before. `NotFound` when it holds no cluster.
+    /// Loads an existing directory. Returns `NotFound` if it holds no cluster.
     pub(crate) fn load(dir: &Path) -> Result<ClusterDir> {
         let found = fs::canonicalize(dir).ok().filter(|found| found.join(CLUSTER_FILE).exists());
-        let cure =
-            "start one on this machine with `hongbao dev up`, or describe yours with `hongbao cluster init`";
+        let cure = "start one on this machine with `hongbao dev up`, or create one for several machines with `hongbao cluster init`";
         let missing = format!("{} holds no cluster: {cure}", dir.display());
         Ok(ClusterDir { dir: found.context(ErrorKind::NotFound, missing)? })
     }
@@ -190,13 +189,13 @@ impl ClusterDir {
         self.dir.join(CERTIFICATES)
     }
 
-    /// Issues certificates to all nodes and to the operator, whose key is wrapped if the one before was. `Refused` when
-    /// no command is named for that.
+    /// Issues certificates to all nodes and to the operator, whose key is wrapped if the previous one was.
+    /// Returns `Refused` if that needs a wrap command and none is set.
     pub(crate) fn issue_to_all(&self, authority: &Authority, cluster: &Cluster, days: u32) -> Result<()> {
         let before = fs::read(self.certificates().join(format!("{PERSON}.key")));
         let wraps = before.is_ok_and(|file| !wrap::is_plain(&file));
         ErrorKind::Refused.unless(!wraps || wrap::is_wanted(), || {
-            format!("{PERSON}.key is wrapped, and the next one would not be: name a command in HONGBAO_WRAP")
+            format!("{PERSON}.key is wrapped, and its replacement would not be: set HONGBAO_WRAP to a wrap command")
         })?;
         self.issue(authority, cluster, days, wraps)
     }
@@ -219,15 +218,15 @@ impl ClusterDir {
         Cluster::load(&self.cluster_file())
     }
 
-    /// Packs all that a node's machine needs, for the user `hongbao` there. `Refused` when the node has run in this
-    /// directory: its disk votes, and a copy would vote again.
+    /// Packs all that a node's machine needs, for the user `hongbao` there. Returns `Refused` if the node has
+    /// run in this directory: its disk votes, and a copy of it would vote a second time.
     pub(crate) fn bundle(&self, id: NodeId) -> Result<PathBuf> {
         let cluster = self.cluster()?;
         let node = cluster.node(id)?;
         let own = &node.data_dir;
         ErrorKind::Refused.unless(!own.join(identity::FILE_NAME).exists(), || {
-            let cure = "bundles are for clusters that `hongbao cluster init` made";
-            format!("{id} runs in {}, and its disk must have no copy: {cure}", self.dir.display())
+            let cure = "bundles are only for clusters that `hongbao cluster init` created";
+            format!("{id} has run in {}, and its disk must not be copied: {cure}", self.dir.display())
         })?;
         RealDisk.create_dir_all(own).context(ErrorKind::Other, own.display())?;
         let staged = self.dir.join(format!("{id}.packing"));
@@ -253,7 +252,8 @@ impl ClusterDir {
         packed.map(|()| bundle)
     }
 
-    /// Copies a node's secrets and certificates into a folder, as its machine is to have them; returns their paths there.
+    /// Copies a node's secrets and certificates into a folder, as its machine is to have them; returns their
+    /// paths there.
     fn stage(&self, cluster: &Cluster, node: &Node, staged: &Path) -> Result<Vec<PathBuf>> {
         let mut files = Vec::new();
         let read = |file: &Path| fs::read(file).context(ErrorKind::NotFound, file.display());

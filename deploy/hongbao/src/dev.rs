@@ -1,16 +1,16 @@
-//! `hongbao dev up|down|status`: a three-zone cluster on this machine, one process a zone, its own directory
-//! and ports.
+//! `hongbao dev up|down|status`: runs a three-zone cluster on this machine. Each zone is one process, with
+//! its own directory and ports.
 //!
 //! ```text
 //!   DIR/cluster.toml       what `serve` reads
 //!   DIR/dev.lock           locked by the command that starts or stops nodes
 //!   DIR/secrets/           keys for sessions and resources, admin token (0600)
-//!   DIR/ca/ DIR/tls/       its authority; certificates of the nodes and of its operator
+//!   DIR/ca/ DIR/tls/       its CA; certificates of the nodes and of its operator
 //!   DIR/a1 b1 c1/          data, log and process id of each node
 //!   DIR/party/             the event of `--demo-event`
 //! ```
-//! Invariant: `up` may be repeated: it starts what is not running and leaves the rest alone. Only
-//! processes this directory started are ever ended.
+//! Invariant: `up` is safe to repeat: it starts the nodes that are down and leaves the others alone. The
+//! commands only ever stop processes that were started from this directory.
 
 mod env;
 pub mod layout;
@@ -40,7 +40,7 @@ use crate::output::{Format, print, table};
 use layout::DevDir;
 
 const SERVING_WITHIN: Duration = Duration::from_secs(60);
-/// Time that `down` waits before it kills, and after that.
+/// Time that `down` waits after SIGTERM, and again after SIGKILL.
 const STOP_WITHIN: Duration = Duration::from_secs(15);
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 
@@ -64,32 +64,34 @@ pub struct DevStatus {
 
 #[derive(Debug, Args)]
 pub struct Dir {
-    /// Directory of the cluster
+    /// Directory of the dev cluster
     #[arg(long, env = DIR_VARIABLE, default_value = "hongbao-dev")]
     dir: PathBuf,
 }
 
 #[derive(Debug, Subcommand)]
 pub enum DevCommand {
-    /// Start three zones; returns when all of them serve. Repeat it to start what has ended.
+    /// Start three zones and wait until they serve; repeat it to restart nodes that are down
     Up {
         #[command(flatten)]
         dir: Dir,
-        /// The first of the 30 ports that are used (7000 if not given)
+        /// First of the cluster's 30 ports [default: 7000]
         #[arg(long)]
         base_port: Option<u16>,
-        /// Let an event of half an hour run, and print an address for a browser in each zone
+        /// Run a half-hour event, and print a browser address for each zone
         #[arg(long)]
         demo_event: bool,
-        /// Make a cluster without TLS: anyone who reaches its ports can do everything
+        /// Create the cluster without TLS. Anyone who can reach its ports has full access
         #[arg(long)]
         insecure: bool,
     },
-    /// Stop the cluster; its data stays
+    /// Stop the cluster, and keep its data
     Down(Dir),
-    /// Show who runs where
+    /// Show each node's process id and addresses
     Status(Dir),
-    /// Print shell code that has commands, etcdctl, curl and grpcurl reach the cluster: eval "$(hongbao dev env)"
+    /// Print shell code that connects hongbao, etcdctl, curl and grpcurl to the cluster
+    ///
+    /// Use it as: eval "$(hongbao dev env)"
     Env(Dir),
 }
 
@@ -110,7 +112,9 @@ pub async fn run(command: DevCommand, format: Format) -> Result<()> {
         DevCommand::Status(Dir { dir }) => print(format, &self::status(&dir).await?, show),
         DevCommand::Down(Dir { dir }) => {
             down(&dir).await?;
-            print(format, &serde_json::json!({ "stopped": true }), |_| "stopped; the data stays".to_owned())
+            print(format, &serde_json::json!({ "stopped": true }), |_| {
+                "stopped the cluster; its data is kept".to_owned()
+            })
         }
     }
 }
@@ -128,16 +132,16 @@ fn show(status: &DevStatus) -> String {
     rows + &pages.collect::<String>()
 }
 
-/// Starts what is not running; returns when all three zones serve. A directory that is made `insecure` stays so.
+/// Starts the nodes that are down, and waits until all serve. A cluster that is created `insecure` stays so.
 pub async fn up(dir: &Path, base_port: Option<u16>, insecure: bool) -> Result<DevStatus> {
     let _lock = process::lock(dir)?;
     let dev = DevDir::create(dir, base_port, insecure)?;
     let cluster = dev.cluster()?;
-    // With the signing keys, which no node reads.
+    // The folder includes the signing keys, which no node reads.
     node::protect(&dir.join(SECRETS))?;
     if cluster.tls_dir.is_none() {
         eprintln!(
-            "hongbao: this cluster has no TLS (--insecure): anyone who reaches its ports can do everything"
+            "hongbao: this cluster has no TLS (--insecure): anyone who can reach its ports has full access"
         );
     }
     start_until_serving(&dev, &cluster).await?;
@@ -156,18 +160,18 @@ pub(crate) fn start_node(dir: &Path, node: NodeId) -> Result<()> {
 
 pub(crate) fn kill_node(dir: &Path, node: NodeId) -> Result<()> {
     let dev = DevDir::load(dir)?;
-    let pid = dev.running(node).context(ErrorKind::NotFound, format_args!("{node} does not run"))?;
+    let pid = dev.running(node).context(ErrorKind::NotFound, format_args!("{node} is not running"))?;
     process::signal(pid, Signal::KILL)
 }
 
-/// Ends all nodes, gently if they listen. When it returns, they and their locks are gone.
+/// Stops all nodes, with SIGTERM and then SIGKILL. When it succeeds, the processes and their locks are gone.
 pub async fn down(dir: &Path) -> Result<()> {
     let dev = DevDir::load(dir)?;
     let _lock = process::lock(dir)?;
     for signal in [Signal::TERM, Signal::KILL] {
         for (node, pid) in dev.all_running() {
             if signal == Signal::KILL {
-                tracing::warn!(%node, pid, "did not stop by itself");
+                tracing::warn!(%node, pid, "the node did not stop in time, so it is killed");
             }
             process::signal(pid, signal)?;
         }
@@ -179,9 +183,10 @@ pub async fn down(dir: &Path) -> Result<()> {
     }
     match dev.all_running().first() {
         None => Ok(()),
-        Some((node, pid)) => {
-            Err(OpError::new(ErrorKind::Other, format!("{node} does not end: see process {pid}")))
-        }
+        Some((node, pid)) => Err(OpError::new(
+            ErrorKind::Other,
+            format!("{node} is still running after SIGKILL: check process {pid}"),
+        )),
     }
 }
 
@@ -218,7 +223,7 @@ async fn is_up(net: &Arc<dyn Net>, node: &Node) -> bool {
     health.serving || lacks_files
 }
 
-/// Starts what does not run, until every node serves; a node that was just stopping when it has ended.
+/// Starts the nodes that are down, until all serve. A node that is still stopping is started once it exits.
 async fn start_until_serving(dev: &DevDir, cluster: &Cluster) -> Result<()> {
     let net = cluster.net()?;
     let failed = |kind, node: NodeId, what: &str| {
@@ -234,7 +239,7 @@ async fn start_until_serving(dev: &DevDir, cluster: &Cluster) -> Result<()> {
                 continue;
             }
             if !started.insert(node.id) {
-                return failed(ErrorKind::Other, node.id, "ended while starting");
+                return failed(ErrorKind::Other, node.id, "exited while starting");
             }
             dev.start(cluster, node.id)?;
         }
@@ -243,7 +248,7 @@ async fn start_until_serving(dev: &DevDir, cluster: &Cluster) -> Result<()> {
             continue;
         }
         if waited >= SERVING_WITHIN {
-            let what = format!("does not serve after {SERVING_WITHIN:?}");
+            let what = format!("is not serving after {} s", SERVING_WITHIN.as_secs());
             return failed(ErrorKind::Unavailable, next.id, &what);
         }
         tokio::time::sleep(LOOK_EVERY).await;

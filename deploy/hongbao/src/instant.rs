@@ -1,5 +1,5 @@
-//! Loads the packets of a build that are credited at once. Nodes and their library do not link the crate that
-//! reads the list, because it can mint.
+//! Loads the packets of a build that are credited at once. This is here because the crate that reads the list
+//! can also mint packets, so nodes and their library must not link it.
 
 use admin::distribute::BuildDir;
 use admin::error::{Context, ErrorKind, Result};
@@ -8,7 +8,7 @@ use futures_util::future::BoxFuture;
 use plan::InstantFile;
 
 /// Loads the list of `build`; returns the number of its packets. Fails when the list cannot be read or the KV
-/// does not take it; repeating it is safe.
+/// rejects it. It is safe to repeat.
 pub fn load<'a>(money: &'a Money, build: &'a BuildDir) -> BoxFuture<'a, Result<u64>> {
     Box::pin(async move {
         let path = build.path.join("instant.bin");

@@ -1,7 +1,7 @@
 //! The `hongbao` program: the command line, clusters on one machine, the demo and the benchmarks.
 //!
-//! Invariant: nothing here decides about money or ownership; commands ask nodes (crate `node`) through the
-//! operators' library (crate `admin`), and say what came of it.
+//! Invariant: nothing here decides about money or ownership. Commands ask the nodes (crate `node`) through
+//! the operators' library (crate `admin`), and print the result.
 
 // First, so that its macro is in force in all other modules.
 #[macro_use]

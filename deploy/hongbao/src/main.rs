@@ -1,9 +1,9 @@
-//! Everything is in the library, so that tests and the simulator reach it.
+//! The entry point. All logic is in the library, so that tests and the simulator can use it.
 
 use std::process::ExitCode;
 
-/// A put makes many small allocations in three members, RocksDB's among them; glibc's allocator took 15 % of
-/// their processor time (`docs/adr/0022`).
+/// A put makes many small allocations in three members, RocksDB's among them; glibc's allocator spends 15 %
+/// of their processor time on them (docs/design/replication.md).
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

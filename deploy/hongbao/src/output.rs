@@ -1,7 +1,8 @@
-//! What commands print, as a table for people or one JSON object for programs, and what they ask.
+//! Prints a command's result, as a table for people or as one JSON object for programs, and asks for
+//! confirmation.
 //!
-//! Invariant: data goes to standard output, everything else to standard error; colour and progress
-//! bars appear only on a terminal.
+//! Invariant: data goes to standard output, and everything else to standard error. Colour and progress bars
+//! appear only on a terminal.
 
 use std::io::{self, BufRead, IsTerminal, Write};
 
@@ -21,11 +22,12 @@ pub enum Format {
     /// For people.
     #[default]
     Table,
-    /// For programs: one object, or one a line where they come bit by bit.
+    /// For programs: one object, or one per line from commands that stream.
     Json,
 }
 
 impl Format {
+    /// Formats a time: in `timezone` for people, and in UTC for programs.
     pub fn time(self, at: world::UnixMs, timezone: &str) -> String {
         match self {
             Format::Table => local_time(at, timezone),
@@ -33,7 +35,7 @@ impl Format {
         }
     }
 
-    /// Returns the time zone in which this form shows times: for people that of the active event, if any.
+    /// Returns the time zone for this format. Tables use that of the active event, if there is one.
     pub async fn timezone(self, connected: &Connected) -> String {
         match self {
             Format::Table => connected.timezone().await,
@@ -46,15 +48,15 @@ impl Format {
 pub fn print<T: Serialize>(format: Format, value: &T, table: impl FnOnce(&T) -> String) -> Result<()> {
     print_text(&match format {
         Format::Table => table(value),
-        Format::Json => serde_json::to_string_pretty(value).context(ErrorKind::Other, "making JSON")?,
+        Format::Json => serde_json::to_string_pretty(value).context(ErrorKind::Other, "encoding JSON")?,
     })
 }
 
-/// Prints `value` as one line: of JSON, or what `line` makes of it. For what comes bit by bit.
+/// Prints `value` as one line of a stream: as JSON, or as `line` formats it.
 pub fn print_line<T: Serialize>(format: Format, value: &T, line: impl FnOnce(&T) -> String) -> Result<()> {
     print_text(&match format {
         Format::Table => line(value),
-        Format::Json => serde_json::to_string(value).context(ErrorKind::Other, "making JSON")?,
+        Format::Json => serde_json::to_string(value).context(ErrorKind::Other, "encoding JSON")?,
     })
 }
 
@@ -64,7 +66,7 @@ pub fn print_text(text: &str) -> Result<()> {
     written.context(ErrorKind::Other, "writing to standard output")
 }
 
-/// Lays rows of cells out below their heads. Numbers stand at the right.
+/// Formats rows as a table with headers. Numbers are aligned to the right.
 pub fn table<R: IntoIterator<Item: ToString>>(heads: &[&str], rows: impl IntoIterator<Item = R>) -> String {
     let mut table = Table::new();
     table.load_style(UTF8_FULL_CONDENSED).set_content_arrangement(ContentArrangement::Disabled);
@@ -79,7 +81,7 @@ pub fn table<R: IntoIterator<Item: ToString>>(heads: &[&str], rows: impl IntoIte
     table.to_string()
 }
 
-/// Spells out what would steer a terminal: who gives a reason must not rewrite the screen of who reads the journal.
+/// Escapes control characters, so that a reason in the journal cannot rewrite its reader's screen.
 pub fn printable(text: &str) -> String {
     let spell = |sign: char| match sign.is_control() && sign != '\n' {
         true => sign.escape_default().to_string(),
@@ -88,8 +90,8 @@ pub fn printable(text: &str) -> String {
     text.chars().map(spell).collect()
 }
 
-/// Lays a list of objects out below the names of their fields: `head=field` where people need another name. Fen are shown
-/// as yuan.
+/// Formats a list of objects as a table. Each head is a field's name, or `head=field` to show it under
+/// another name. Fen are shown as yuan.
 pub fn columns(heads: &[&str], objects: &Value) -> String {
     let named = heads.iter().map(|&head| head.split_once('=').unwrap_or((head, head)));
     let (heads, fields): (Vec<&str>, Vec<&str>) = named.unzip();
@@ -115,28 +117,31 @@ fn is_number(text: &str) -> bool {
     unit.len() <= 2 && number.replace(',', "").parse::<f64>().is_ok()
 }
 
-/// A count with thin groups: `1508000` becomes `1,508,000`.
+/// Groups digits by three: `1508000` becomes `1,508,000`.
 pub fn grouped(number: u64) -> String {
     let digits = number.to_string();
     let groups = digits.as_bytes().rchunks(3).rev().map(String::from_utf8_lossy);
     groups.collect::<Vec<_>>().join(",")
 }
 
-/// Fen as yuan with groups: `188468958` becomes `1,884,689.58`.
+/// Formats fen as yuan: `188468958` becomes `1,884,689.58`.
 pub fn yuan(fen: u64) -> String {
     format!("{}.{:02}", grouped(fen / 100), fen % 100)
 }
 
+/// Returns true if standard error is a terminal.
 pub fn person_watches() -> bool {
     io::stderr().is_terminal()
 }
 
-/// Wants a name typed, so that nobody confirms the wrong one by habit.
-/// Exit code 2 when nobody is there to type it, 7 when something else was typed.
+/// Asks the user to type a name, so that nobody confirms the wrong thing by habit. Exits with 2 if there is
+/// no terminal, and 7 if something else was typed.
 pub fn confirm(what: &str, expected: &str) -> Result<()> {
     let is_asked = io::stdin().is_terminal();
-    ErrorKind::Invalid.unless(is_asked, || "nobody is there to confirm: add --yes".to_owned())?;
-    write!(io::stderr(), "type the {what} to go on: ").context(ErrorKind::Other, "asking")?;
+    ErrorKind::Invalid
+        .unless(is_asked, || "cannot ask for confirmation without a terminal: add --yes".to_owned())?;
+    write!(io::stderr(), "type the {what} to continue: ")
+        .context(ErrorKind::Other, "asking for confirmation")?;
     let mut answer = String::new();
     io::stdin().lock().read_line(&mut answer).context(ErrorKind::Other, "reading the answer")?;
     ErrorKind::Refused.unless(answer.trim() == expected, || "not confirmed; nothing was changed".to_owned())

@@ -1,14 +1,17 @@
-//! Standard output and standard error whose reader has gone, as in `hongbao status | head -1`.
+//! Writes to standard output and standard error even after their reader has exited, as in
+//! `hongbao status | head -1`.
 //!
-//! Invariant: a closed pipe neither ends a command nor changes its exit code. The command finishes its work, and what it
-//! would have printed is dropped. Only a command that does nothing but print asks [`is_output_closed`] and ends early.
+//! Invariant: a closed pipe neither ends a command nor changes its exit code. The command finishes its work,
+//! and what it would have printed is dropped. Only a command that does nothing but print asks
+//! [`is_output_closed`] and ends early.
 
 use std::io::{self, Write};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 static IS_OUTPUT_CLOSED: AtomicBool = AtomicBool::new(false);
 
-/// Replaces the standard macro in this crate. That one panics on a closed pipe, perhaps in the middle of a change.
+/// Replaces the standard macro in this crate. That one panics on a closed pipe, perhaps in the middle of a
+/// change.
 macro_rules! eprintln {
     ($($format:tt)+) => {
         $crate::pipes::write_error(&format!("{}\n", format_args!($($format)+)))

@@ -1,4 +1,4 @@
-//! The planner's long work, with a progress bar for people and an end when they interrupt it.
+//! Runs the planner's long tasks with a progress bar, and stops them on Ctrl-C.
 
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};

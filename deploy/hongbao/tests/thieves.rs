@@ -1,9 +1,10 @@
-//! What a thief gets who has copied a node's data directory: the money in packets that it opens, the keys under which it
-//! mints, and what he is paid.
+//! Measures what a thief gains from a copy of a node's data directory: the money in the packets that it
+//! decrypts, the keys that it can mint with, and the amount that the thief is paid.
 //!
-//! He has all ticket files, too, and as many accounts as he likes.
+//! The thief also has all ticket files, and any number of accounts.
 //!
-//! Not here: an access node's key for sessions (`access/src/edge/tests/sessions.rs`), certificates (`tests/attackers.rs`).
+//! Not here: an access node's key for sessions (`access/src/edge/tests/sessions.rs`), certificates
+//! (`tests/attackers.rs`).
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -108,8 +109,8 @@ impl Event {
         copy
     }
 
-    /// Returns the fen in packets that open with what lies in these directories, and the number of data keys there: each
-    /// mints, too.
+    /// Returns the fen in packets that open with what lies in these directories, and the number of data keys
+    /// there: each mints, too.
     fn opened(&self, stolen: &[&TempDir]) -> (u64, usize) {
         let build = self.build.manifest.build;
         let count = self.build.manifest.key_count;
@@ -152,14 +153,15 @@ impl Event {
         self.packets.iter().filter(|packet| packet.file == file && packet.index < CLAIMED).copied().collect()
     }
 
-    /// Returns the fen that the thief of a1's directory is credited while the first slot runs. He seals every packet to an
-    /// account of his, and opens it at honest nodes.
+    /// Returns the fen that the thief of a1's directory is credited while the first slot runs. He seals every
+    /// packet to an account of his, and opens it at honest nodes.
     async fn paid(&self, stolen: &TempDir, keys: KeyList) -> u64 {
         let claims = [(self.claimed()[0].file, CLAIMED)];
         self.credited(stolen, keys, &claims, (1..).map(UserId)).await.iter().sum()
     }
 
-    /// Returns the amounts that these accounts are credited, if a1 has claimed so many records of these files of the first slot.
+    /// Returns the amounts that these accounts are credited, if a1 has claimed so many records of these files
+    /// of the first slot.
     async fn credited(
         &self,
         stolen: &TempDir,

@@ -1,6 +1,6 @@
-//! `hongbao audit tail|search|verify|export`: the journal of what people did to the cluster.
+//! `hongbao audit tail|search|verify|export`: reads the journal of people's commands to the cluster.
 //!
-//! Invariant: an export grows only by entries that follow those it has, unaltered.
+//! Invariant: an export only grows, and only by unaltered entries that continue its chain.
 
 mod action;
 
@@ -19,39 +19,39 @@ use crate::output::{Format, grouped, print, table};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum AuditCommand {
-    /// Show the newest commands: who, when, from where, why, and what came of them
+    /// Show the newest commands, with caller, time, reason and outcome
     Tail {
-        /// Number of commands
+        /// Number of commands to show
         #[arg(long, default_value_t = 20)]
         most: usize,
         #[command(flatten)]
         target: Target,
     },
-    /// Show the commands in which all these words stand
+    /// Show the commands that contain all of the given words
     Search {
-        /// Names, reasons, events, rules
+        /// Words to search for, such as a person, an action, an event or a rule
         #[arg(required = true)]
         words: Vec<String>,
         #[command(flatten)]
         target: Target,
     },
-    /// Check that nothing was removed or altered, also since an export
+    /// Check that no entry was removed or altered
     Verify {
-        /// File that `audit export` wrote
+        /// Earlier export to compare the journal with
         file: Option<PathBuf>,
         #[command(flatten)]
         target: Target,
     },
-    /// Add the new entries to a file, one a line: the cluster keeps the newest 5,000
+    /// Append new entries to a file, one per line; the cluster keeps only the newest 5,000
     Export {
-        /// The file, on a machine that the cluster's operators do not reach
+        /// File to append to. Keep it where the cluster's operators cannot change it
         file: PathBuf,
         #[command(flatten)]
         target: Target,
     },
 }
 
-/// Exit code 8 when an entry was removed or altered.
+/// Runs `audit`. Exits with 8 if an entry was removed or altered.
 pub(super) async fn run(command: AuditCommand, format: Format) -> Result<()> {
     match command {
         AuditCommand::Tail { most, target } => {
@@ -71,7 +71,7 @@ pub(super) async fn run(command: AuditCommand, format: Format) -> Result<()> {
         AuditCommand::Verify { file, target } => {
             let entries = joined(&target, file.as_deref()).await?.len();
             print(format, &json!({ "entries": entries }), |_| {
-                format!("{} entries follow each other, and none was altered", grouped(entries as u64))
+                format!("verified {} entries: none was removed or altered", grouped(entries as u64))
             })
         }
         AuditCommand::Export { file, target } => {
@@ -103,7 +103,7 @@ async fn joined(target: &Target, export: Option<&Path>) -> Result<Vec<String>> {
     join(exported, journal::read(&target.connect()?).await?)
 }
 
-/// Shows commands with what they changed or, if nothing, why.
+/// Prints commands with their changes. A command that changed nothing is shown with its error.
 pub(super) async fn show(connected: &Connected, found: &[Act], format: Format) -> Result<()> {
     let timezone = format.timezone(connected).await;
     print(format, &found, |found| {

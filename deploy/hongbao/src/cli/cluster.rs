@@ -1,4 +1,4 @@
-//! `hongbao cluster init|bundle`: a cluster on several machines, each of which gets one file.
+//! `hongbao cluster init|bundle`: creates a cluster for several machines, and packs one bundle for each.
 
 use std::collections::BTreeSet;
 use std::ffi::OsStr;
@@ -19,22 +19,23 @@ const PORTS: Ports = Ports { peers: 7000, edge: 7001, link: 7002, admin: 7003, e
 
 #[derive(Debug, Subcommand)]
 pub(super) enum ClusterCommand {
-    /// Describe a new cluster, make its secrets, and pack a bundle for each node's machine
+    /// Write cluster.toml, generate secrets and certificates, and pack a bundle for each node
     Init {
-        /// Directory to make for the cluster; it stays with the operators
+        /// Directory to create. It stays on the operators' machine
         #[arg(long, env = DIR_VARIABLE)]
         dir: PathBuf,
-        /// A node and its machine's name or IP address, once for each node: a1=a1.example.org. Its roles, if not all:
-        /// a1=a1.example.org=access+opener
+        /// A node and its host name or IP address, such as a1=a1.example.org; repeat for each node. A node
+        /// has all roles unless you list them: a1=a1.example.org=access+opener
         #[arg(long = "node", value_name = "NODE=HOST[=ROLES]", required = true, value_parser = node)]
         nodes: Vec<Node>,
-        /// Treasurers who have to agree on what moves or ends money; 1 where there is a single one
+        /// Number of treasurers who must agree to commands that affect money: 1 or 2
         #[arg(long, default_value_t = 2, value_parser = clap::value_parser!(u8).range(1..=2))]
         treasurers: u8,
-        /// Shell command that encrypts a node's keys, in which {node} stands for its id: 'age -R /etc/gala/{node}.pub'
+        /// Shell command that encrypts a node's keys; {node} is replaced by its id. For example:
+        /// 'age -R /etc/gala/{node}.pub'
         #[arg(long, requires = "unwrap_command")]
         wrap_command: Option<String>,
-        /// Shell command by which the node decrypts them on its machine
+        /// Shell command that the node runs to decrypt its keys
         #[arg(long, requires = "wrap_command")]
         unwrap_command: Option<String>,
     },
@@ -47,11 +48,11 @@ pub(super) enum ClusterCommand {
 }
 
 fn node(text: &str) -> Result<Node, String> {
-    let (id, host) = text.split_once('=').ok_or("write a node and its machine, like a1=a1.example.org")?;
+    let (id, host) = text.split_once('=').ok_or("write NODE=HOST, such as a1=a1.example.org")?;
     let (host, roles) = host.split_once('=').map_or((host, None), |(host, roles)| (host, Some(roles)));
     let is_name = !host.is_empty() && host.chars().all(|c| c.is_ascii_alphanumeric() || "-._".contains(c));
     if !is_name && host.parse::<IpAddr>().is_err() {
-        return Err(format!("{host:?} is neither a name nor an IP address; write it without a port"));
+        return Err(format!("{host:?} is not a host name or an IP address; do not include a port"));
     }
     let id = id.parse::<NodeId>().map_err(|error| error.to_string())?;
     let mut node = cluster_dir::node(id, host, PORTS);
@@ -79,7 +80,7 @@ pub(super) fn run(command: ClusterCommand, format: Format) -> Result<()> {
     let bundle = |node: &Node| -> Result<String> { Ok(made.bundle(node.id)?.display().to_string()) };
     let bundles = nodes.iter().map(bundle).collect::<Result<Vec<String>>>()?;
     print(format, &serde_json::json!({ "bundles": bundles }), |_| {
-        let next = "unpack each on its node's machine, as root: tar -xf a1.tar -C /var/lib/hongbao";
+        let next = "Unpack each bundle on its node's machine, as root: tar -xf a1.tar -C /var/lib/hongbao";
         format!("{}\n{next}", bundles.join("\n"))
     })
 }

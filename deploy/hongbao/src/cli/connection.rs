@@ -1,4 +1,4 @@
-//! The cluster that a command talks to.
+//! Options that most commands share: the cluster to talk to, the build directory, and the reason.
 
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -14,30 +14,32 @@ use world::disk::{Disk, RealDisk};
 
 use crate::cluster_dir::ClusterDir;
 
-/// Names the directory of a cluster for every command that is given neither `--dir` nor `--cluster`.
+/// Variable that names the cluster's directory if neither `--dir` nor `--cluster` is given.
 pub(crate) const DIR_VARIABLE: &str = "HONGBAO_DIR";
 const CLUSTER_VARIABLE: &str = "HONGBAO_CLUSTER";
 const TOKEN_VARIABLE: &str = "HONGBAO_TOKEN_FILE";
-/// Length of a reason that fits the head of a request, whatever its characters.
+/// Maximum length of a reason. It fits the head of a request even if every character is escaped.
 const REASON_CHARS_MAX: usize = 500;
 
 #[derive(Clone, Debug, Args)]
 pub struct Target {
-    /// The directory that `dev up` or `cluster init` made [env: HONGBAO_DIR]
+    /// Cluster directory that `dev up` or `cluster init` created [env: HONGBAO_DIR]
     #[arg(long)]
     pub dir: Option<PathBuf>,
-    /// The file that describes the cluster [env: HONGBAO_CLUSTER]
+    /// Path of cluster.toml [env: HONGBAO_CLUSTER]
     #[arg(long, conflicts_with = "dir")]
     pub cluster: Option<PathBuf>,
 }
 
 impl Target {
+    /// Returns a client of the cluster, with the caller's certificate and token.
     pub fn connect(&self) -> Result<Connected> {
         let mut cluster = self.cluster()?;
         if let Some(file) = std::env::var_os(TOKEN_VARIABLE).filter(|file| !file.is_empty()) {
             cluster.admin_token_file = Some(file.into());
         } else if cluster.tls_dir.is_some() {
-            // Everybody has the same cluster.toml, but few have the token that it names. A certificate says who calls.
+            // Everybody has the same cluster.toml, but few have the token that it names. The certificate
+            // identifies the others.
             cluster.admin_token_file.take_if(|file| RealDisk.load(file).is_err());
         }
         let net = cluster.net()?;
@@ -54,20 +56,22 @@ impl Target {
         match self.named(|name| std::env::var_os(name)) {
             (Some(_), Some(_)) => {
                 let cure = "unset one, or give --dir or --cluster";
-                let message = format!("{DIR_VARIABLE} and {CLUSTER_VARIABLE} name two clusters: {cure}");
+                let message = format!(
+                    "{DIR_VARIABLE} and {CLUSTER_VARIABLE} are both set, and may name two clusters: {cure}"
+                );
                 Err(OpError::new(ErrorKind::Invalid, message))
             }
             (Some(dir), None) => Ok(ClusterDir::load(&dir)?.cluster_file()),
             (None, Some(file)) => Ok(file),
             (None, None) => {
-                let cure = "name its directory with --dir or its file with --cluster";
+                let cure = "give its directory with --dir or its cluster.toml with --cluster";
                 let message = format!("which cluster? {cure}, or set {DIR_VARIABLE} or {CLUSTER_VARIABLE}");
                 Err(OpError::new(ErrorKind::Invalid, message))
             }
         }
     }
 
-    /// Reads a key that signs: from the file that is named, or from that in the cluster's directory.
+    /// Reads a signing key from the file `named`, or else from the file `own` in the cluster's directory.
     pub(crate) fn signing_key(
         &self,
         named: Option<PathBuf>,
@@ -78,14 +82,14 @@ impl Target {
             (Some(file), _) => file,
             (None, Some(dir)) => own(&ClusterDir::load(&dir)?),
             (None, None) => {
-                return Err(OpError::new(ErrorKind::Invalid, "name the file with the key: --key FILE"));
+                return Err(OpError::new(ErrorKind::Invalid, "no signing key was given: add --key FILE"));
             }
         };
         SigningKey::load(&RealDisk, &file).context(ErrorKind::Denied, "reading the key")
     }
 
-    /// Returns the directory and the file that are named. An option on the command line sets both variables
-    /// aside: clap's own `env` would count `--cluster` and a variable for `--dir` as a conflict.
+    /// Returns the directory and the file that the caller named. Either option overrides both variables.
+    /// clap's own `env` would treat `--cluster` and a variable for `--dir` as a conflict.
     fn named(&self, variable: impl Fn(&str) -> Option<OsString>) -> (Option<PathBuf>, Option<PathBuf>) {
         if self.dir.is_some() || self.cluster.is_some() {
             return (self.dir.clone(), self.cluster.clone());
@@ -97,7 +101,7 @@ impl Target {
 
 #[derive(Debug, Args)]
 pub struct Why {
-    /// Reason for the command; stands in the journal
+    /// Reason to record in the journal
     #[arg(long, value_parser = reason)]
     reason: Option<String>,
 }
@@ -108,6 +112,7 @@ fn reason(text: &str) -> Result<String, String> {
 }
 
 impl Why {
+    /// Makes the client send the reason with its requests.
     pub fn give(&self, connected: Connected) -> Connected {
         connected.because(self.reason.as_deref())
     }
@@ -117,12 +122,13 @@ impl Why {
 pub struct Place {
     #[command(flatten)]
     target: Target,
-    /// The directory `plan build` made, with its keys
+    /// Build directory that `plan build` created
     #[arg(long)]
     build: PathBuf,
 }
 
 impl Place {
+    /// Connects to the cluster and loads the build directory.
     pub fn open(&self) -> Result<(Connected, BuildDir)> {
         Ok((self.target.connect()?, BuildDir::load(Arc::new(RealDisk), &self.build)?))
     }

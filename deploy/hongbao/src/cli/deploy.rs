@@ -1,7 +1,7 @@
-//! `hongbao deploy keys|push|activate|close|status`.
+//! `hongbao deploy keys|push|activate|close|status`: takes a build from its directory to a running event.
 //!
-//! Invariant: one zone that is dead or stands still keeps none of them from its end; it is named with what it
-//! lacks, and the same command brings it up to date later.
+//! Invariant: each command completes even if one zone is down or stalled. It reports what that zone lacks,
+//! and repeating the command later brings the zone up to date.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -34,30 +34,31 @@ const NOT_DEPLOYED: &str = "this build has not been deployed, so it cannot be ac
 
 #[derive(Debug, Subcommand)]
 pub enum DeployCommand {
-    /// Put what each node's roles need of a build's secrets into its directory; for other machines, pack it with
-    /// `cluster bundle`
+    /// Install the build's keys in each node's directory
+    ///
+    /// Each node gets only the keys that its roles need. If nodes run on other machines, run `cluster bundle`
+    /// afterwards and unpack each bundle on its machine.
     Keys {
         #[command(flatten)]
         place: Place,
-        /// Only this node
+        /// Install the keys for this node only
         #[arg(long)]
         node: Option<NodeId>,
     },
-    /// Bring every file to its home node and to the other zones, verify it there, and load the instant
-    /// amounts
+    /// Copy the ticket files to all zones, verify them, and load the amounts for instant credit
     Push {
         #[command(flatten)]
         place: Place,
         #[command(flatten)]
         why: Why,
     },
-    /// Make the build the active event, after everything was checked
+    /// Check the build, book the sponsors' money, and open the event
     Activate {
         #[command(flatten)]
         place: Place,
         #[command(flatten)]
         times: Times,
-        /// Set this guard aside
+        /// Skip this safety check; may be repeated
         #[arg(long, value_name = "GUARD", value_parser = guards())]
         accept: Vec<Accept>,
         #[command(flatten)]
@@ -65,28 +66,33 @@ pub enum DeployCommand {
         #[command(flatten)]
         why: Why,
     },
-    /// Issue nothing more; what was issued can still be opened for a while
+    /// Stop issuing packets, and start the grace period in which users can still open theirs
+    ///
+    /// The grace period is 24 hours, unless --grace or the script's `open_grace_minutes` sets another. The
+    /// refund and the next event wait until it is over. To shorten it, repeat this command with --grace.
     Close {
         #[command(flatten)]
         change: Change,
-        /// Time for which packets can still be opened: 0, 90s, 10m, 24h [default: as planned]
+        /// Grace period, such as 0, 90s or 1h. The refund and the next event wait until it is over [default:
+        /// the script's `open_grace_minutes`, or 24 hours]
         #[arg(long, value_name = "TIME", value_parser = duration)]
         grace: Option<Duration>,
     },
-    /// Show how far each node holds the build
+    /// Show how many of the build's files each node has verified
     Status {
         #[command(flatten)]
         target: Target,
-        /// The directory `plan build` made [default: the build of the active event]
+        /// Build directory [default: the active event's build]
         #[arg(long)]
         build: Option<PathBuf>,
     },
 }
 
 fn guards() -> impl TypedValueParser<Value = Accept> {
-    let seeded = "A build made with --seed: its keys follow from the seed. For trials";
-    let past_slots = "Slots that are over already: their packets go back to the sponsors";
-    let history_key = "An access node was revoked in the event before: history.key has been replaced since";
+    let seeded = "Allow a build made with --seed, whose keys follow from the seed. For rehearsals only";
+    let past_slots = "Allow slots that are already over. Their packets are refunded to the sponsors";
+    let history_key =
+        "Confirm that history.key was replaced after an access node was revoked in the previous event";
     let known = [("seeded", seeded), ("past-slots", past_slots), ("history-key", history_key)];
     let known = known.map(|(name, help)| PossibleValue::new(name).help(help));
     PossibleValuesParser::new(known).map(|name| match &*name {
@@ -96,7 +102,7 @@ fn guards() -> impl TypedValueParser<Value = Accept> {
     })
 }
 
-/// Reads seconds, up to a year's.
+/// Parses a number of seconds, from `least` up to one year.
 fn seconds(least: u64) -> clap::builder::RangedU64ValueParser {
     clap::value_parser!(u64).range(least..=366 * 86_400)
 }
@@ -115,7 +121,7 @@ pub struct Times {
 }
 
 impl Times {
-    /// The schedule, counted from the cluster's time as it is now: a person may take a while to confirm.
+    /// Returns the schedule, counted from the cluster's current time: a person may take a while to confirm.
     async fn schedule(self, connected: &Connected) -> Result<Schedule> {
         let Some(start_in) = self.start_in else { return Ok(Schedule::AsPlanned) };
         let report = connected.event().await?;
@@ -159,7 +165,7 @@ pub async fn run(command: DeployCommand, format: Format) -> Result<()> {
     }
 }
 
-/// Installs the secrets wherever that works. A disk that refuses is named, and two zones are enough to go on.
+/// Installs the keys for every node that it can. It warns of failures, and needs two zones to succeed.
 fn install_keys(place: &Place, only: Option<NodeId>, format: Format) -> Result<()> {
     let (connected, build) = place.open()?;
     let mut installed = Vec::new();
@@ -171,13 +177,15 @@ fn install_keys(place: &Place, only: Option<NodeId>, format: Format) -> Result<(
         }
     }
     let is_there = !installed.is_empty() || !refused.is_empty();
-    ErrorKind::NotFound.unless(is_there, || "no such node in the cluster".to_owned())?;
+    ErrorKind::NotFound.unless(is_there, || "the cluster has no such node: check --node".to_owned())?;
     let zones: BTreeSet<ZoneId> = installed.iter().map(|node| node.zone()).collect();
     if let Some((_, failure)) = refused.pop_if(|_| zones.len() < 2) {
         return Err(failure);
     }
     for (node, failure) in refused {
-        eprintln!("hongbao: {node} has no secrets of this build: {failure}; repeat with --node {node}");
+        eprintln!(
+            "hongbao: cannot install the keys for {node}: {failure}; fix that, and repeat with --node {node}"
+        );
     }
     let is_wrapped = connected.cluster.nodes.iter().any(|node| node.wrap_command.is_some());
     let shown = serde_json::json!({ "installed": installed });
@@ -212,7 +220,8 @@ async fn try_activate(
     }
 }
 
-/// Names the missing steps if the nodes that answer do not know the build. `files` is what each node has of it.
+/// Names the missing steps if the nodes that answer do not know the build. `files` is what each node has of
+/// it.
 fn explain_unavailable(failure: OpError, files: &[(NodeId, Result<Vec<FileNo>>)]) -> OpError {
     let is_known = files.iter().any(|(_, answer)| answer.is_ok());
     let is_missing = |error: &OpError| error.kind == ErrorKind::NotFound;
@@ -251,7 +260,7 @@ async fn activate(
     print(format, &outcome, |outcome| show_event(&outcome.report))
 }
 
-/// Prints what the nodes hold, warns of what is missing, and fails when that is too much.
+/// Prints what the nodes hold, and warns of what is missing. Fails if a file has fewer than two copies.
 fn show_copies(roster: &Roster, copies: &[NodeCopies], format: Format) -> Result<()> {
     print(format, &copies, |copies| {
         let rows = copies.iter().map(|NodeCopies { node, expected, verified, .. }| {

@@ -1,8 +1,8 @@
-//! `hongbao doctor`: what would go wrong in an event, found while there is time to mend it.
+//! `hongbao doctor`: finds what would go wrong in an event, while there is still time to fix it.
 //!
-//! Invariant: it changes nothing, and a check to which the cluster gives no answer has failed.
+//! Invariant: it changes nothing, and a check fails if the cluster does not answer it.
 //!
-//! Not here: how the nodes are at this moment (`status`).
+//! `status` shows the current state of the nodes.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -36,14 +36,14 @@ use super::status::{
 };
 use crate::output::{Format, columns, grouped, print};
 
-/// Time in which a node has timed its disk.
+/// Time that a node may take to measure its disk.
 const MEASURED_WITHIN: Duration = Duration::from_secs(5);
-/// With fewer, the edge takes less than 4,000 connections.
+/// Open files that a node needs for the edge to accept 4,000 connections.
 const DESCRIPTORS_MIN: u64 = 18_816;
-/// Room below which an event's rows and journals may not fit.
+/// Free space below which an event's rows and journals may not fit.
 const FREE_BYTES_MIN: u64 = 1 << 30;
 const FREE_PERCENT_MIN: u64 = 10;
-/// Two syncs of the 10 ms that etcd's makers allow for one.
+/// Time for two syncs, at the 10 ms each that etcd's authors recommend as a maximum.
 const SYNC_US_MAX: u64 = 20_000;
 const SOON: Duration = Duration::from_secs(WARN_DAYS * 86_400);
 
@@ -51,7 +51,7 @@ const SOON: Duration = Duration::from_secs(WARN_DAYS * 86_400);
 pub(super) struct Doctor {
     #[command(flatten)]
     target: Target,
-    /// Directory of the build whose files have to be there [default: the build of the active event]
+    /// Build directory [default: the active event's build]
     #[arg(long)]
     build: Option<PathBuf>,
 }
@@ -72,7 +72,7 @@ struct Line {
     detail: String,
 }
 
-/// Verdict, with what is wrong and its cure.
+/// A verdict, with what is wrong and how to fix it.
 type Finding = (Verdict, String);
 
 #[derive(Debug, Default)]
@@ -88,13 +88,13 @@ impl Checks {
         self.0.extend(found.into_iter().map(|(verdict, detail)| Line { check, verdict, detail }));
     }
 
-    /// The same for a check that has to ask the cluster.
+    /// Adds the result of a check that asks the cluster. An error counts as a failed check.
     fn add_asked(&mut self, check: &'static str, sound: &str, found: Result<Vec<Finding>>) {
         self.add(check, sound, found.unwrap_or_else(|failure| vec![(Verdict::Fail, failure.message)]));
     }
 }
 
-/// Returns what `judge` has against each node.
+/// Returns the findings of `judge`, each with the name of its node.
 fn of_nodes<T>(nodes: &[(NodeId, T)], judge: impl Fn(&T) -> Option<Finding>) -> Vec<Finding> {
     let named =
         |(node, it): &(NodeId, T)| judge(it).map(|(verdict, what)| (verdict, format!("{node}: {what}")));
@@ -113,7 +113,7 @@ fn answered<T>(answers: Vec<(NodeId, Result<T>)>) -> Vec<(NodeId, T)> {
     answers.into_iter().filter_map(|(node, answer)| Some((node, answer.ok()?))).collect()
 }
 
-/// Exit code 10 when a check fails; warnings leave it 0.
+/// Runs `doctor`. Exits with 10 if a check fails, and with 0 if there are only warnings.
 pub(super) async fn run(Doctor { target, build }: Doctor, format: Format) -> Result<()> {
     let connected = target.connect()?;
     let mut checks = Checks::default();
@@ -121,7 +121,7 @@ pub(super) async fn run(Doctor { target, build }: Doctor, format: Format) -> Res
     let cluster = &connected.cluster;
     let now = SystemClock::new().now();
     let answers = connected.reports(&cluster.nodes).await;
-    checks.add("nodes", "all serve", of_nodes(&answers, idle));
+    checks.add("nodes", "all nodes are serving", of_nodes(&answers, idle));
     let reports = answered(answers);
     if !reports.is_empty() {
         let own = cluster.tls(PERSON, false)?.map(|tls| tls.expires());
@@ -133,7 +133,7 @@ pub(super) async fn run(Doctor { target, build }: Doctor, format: Format) -> Res
         let machines = connected.ask_all(&nodes, "/v1/machine", MEASURED_WITHIN).await;
         check_machines(&mut checks, machines, cluster.digest());
     }
-    // The rest takes a quorum, and each would wait for it in vain.
+    // The other checks need a quorum. Without one, each would wait for its timeout.
     if reports.iter().any(|(_, report)| report.groups.iter().any(|group| group.leader.is_some())) {
         check_event(&mut checks, &connected, build.map(|build| build.roster)).await;
         check_records(&mut checks, &connected, now).await;
@@ -147,25 +147,25 @@ pub(super) async fn run(Doctor { target, build }: Doctor, format: Format) -> Res
         .unless(failed.is_empty(), || format!("not ready for an event: {}", failed.join(", ")))
 }
 
-/// Judges what nodes say of themselves, and the end of the caller's `own` certificate.
+/// Checks the nodes' own reports, and the expiry of the caller's `own` certificate.
 fn check_reports(checks: &mut Checks, reports: &[(NodeId, NodeReport)], own: Option<UnixMs>, now: UnixMs) {
     checks.add(
         "zones",
-        "none is failed over or drained",
+        "no zone is failed over or drained",
         of_nodes(reports, |it| zone_warning(it).map(warning)),
     );
     checks.add(
         "clocks",
-        "they agree",
+        "the nodes' clocks agree",
         of_nodes(reports, |it| timekeeper::warning(it.wall_ahead_ms).map(warning)),
     );
     let mut found = of_nodes(reports, |it| certificate_warning(it.tls, now).map(warning));
     let left = own.map(|end| end.since(now)).filter(|left| *left < SOON);
     let days = left.map(|left| left.as_secs() / 86_400);
-    found.extend(
-        days.map(|days| warning(format!("yours ends in {days} days: `hongbao tls issue` makes a new one"))),
-    );
-    checks.add("certificates", &format!("none ends within {WARN_DAYS} days"), found);
+    found.extend(days.map(|days| {
+        warning(format!("your certificate expires in {days} days: renew it with `hongbao tls issue`"))
+    }));
+    checks.add("certificates", &format!("no certificate expires within {WARN_DAYS} days"), found);
 }
 
 /// Compares each node's program with the one that runs this command, and so with the other nodes'.
@@ -189,7 +189,7 @@ fn check_programs(checks: &mut Checks, programs: &[(NodeId, Option<Program>)], o
     checks.add("formats", &format!("all write {}", own.format_list()), other_formats);
 }
 
-/// Judges the nodes' machines. `cluster` is the digest of the file on this one.
+/// Checks the nodes' machines. `cluster` is the digest of cluster.toml on this machine.
 fn check_machines(checks: &mut Checks, answers: Vec<(NodeId, Result<MachineReport>)>, cluster: Digest) {
     let unmeasured = of_nodes(&answers, |it| Some((Verdict::Fail, it.as_ref().err()?.message.clone())));
     let machines = answered(answers);
@@ -205,36 +205,44 @@ fn check_machines(checks: &mut Checks, answers: Vec<(NodeId, Result<MachineRepor
     let mut warn = |check, sound: &str, judge: &dyn Fn(&MachineReport) -> Option<String>| {
         checks.add(check, sound, of_nodes(&machines, |it| judge(it).map(warning)));
     };
-    warn("cluster.toml", "all have started with this one", &|it| {
-        let cure = "bring it its bundle, and restart it";
-        (it.cluster != cluster).then(|| format!("it has started with other settings than those here: {cure}"))
+    warn("cluster.toml", "all nodes were started with this file", &|it| {
+        let cure = "unpack a new bundle on its machine, and restart it";
+        (it.cluster != cluster)
+            .then(|| format!("it was started with settings that differ from this file: {cure}"))
     });
-    warn("open files", &format!("{} or more", grouped(descriptors)), &|it| {
-        let what =
-            || format!("it may open {}, too few for a crowd: raise LimitNOFILE", grouped(it.descriptors));
+    warn("open files", &format!("every node may open at least {} files", grouped(descriptors)), &|it| {
+        let what = || {
+            format!(
+                "it may open only {} files, which is too few for a crowd: raise LimitNOFILE",
+                grouped(it.descriptors)
+            )
+        };
         (it.descriptors < DESCRIPTORS_MIN).then(what)
     });
-    warn("wrapping", "no node has a key as it is", &|it| {
+    warn("wrapping", "no node stores an unwrapped key", &|it| {
         let cure = "give it a wrap_command, repeat `deploy keys` and `cluster bundle`, and restart it with its bundle";
-        (0 < it.plain_keys).then(|| format!("keys lie unwrapped on its disk: {cure}"))
+        (0 < it.plain_keys).then(|| format!("it stores unwrapped keys on its disk: {cure}"))
     });
     let in_ms = |sync_us: u64| format!("{:.1} ms", sync_us as f64 / 1_000.0);
     let slowest = machines.iter().map(|(_, it)| it.sync_us).max().unwrap_or_default();
-    warn("disk speed", &format!("a file is durable in {} or less", in_ms(slowest)), &|it| {
+    warn("disk speed", &format!("a durable write takes at most {}", in_ms(slowest)), &|it| {
         let cure = "opens wait for this disk; give the node a faster one of its own";
-        (SYNC_US_MAX < it.sync_us).then(|| format!("a file is durable in {}: {cure}", in_ms(it.sync_us)))
+        (SYNC_US_MAX < it.sync_us).then(|| format!("a durable write takes {}: {cure}", in_ms(it.sync_us)))
     });
     checks.add(
         "disk space",
-        &format!("{} MiB or more are free", grouped(free >> 20)),
+        &format!("every node has at least {} MiB free", grouped(free >> 20)),
         of_nodes(&machines, space),
     );
 }
 
 fn space(machine: &MachineReport) -> Option<Finding> {
     let MachineReport { disk_bytes: all, disk_free_bytes: free, .. } = *machine;
-    let what =
-        format!("{} of {} MiB are free: a full disk ends the node", grouped(free >> 20), grouped(all >> 20));
+    let what = format!(
+        "only {} of {} MiB are free: free some space, because a node stops when its disk is full",
+        grouped(free >> 20),
+        grouped(all >> 20)
+    );
     if free < FREE_BYTES_MIN {
         return Some((Verdict::Fail, what));
     }
@@ -268,20 +276,24 @@ async fn check_event(checks: &mut Checks, connected: &Connected, named: Option<R
         (Some(roster), _) => Ok(roster),
         (None, Some(build)) => connected.get(&format!("/v1/builds/{build}/roster")).await,
         (None, None) => {
-            return checks.add("files", "", [warning("no event is active: name a --build".to_owned())]);
+            return checks.add(
+                "files",
+                "",
+                [warning("no event is active: add --build to check a build's files".to_owned())],
+            );
         }
     };
     let files = async {
         let roster = roster?;
         Ok(copies::judge(&copies::ask(connected, &roster).await, &roster)?.into_iter().map(warning).collect())
     };
-    checks.add_asked("files", "each is verified in all zones", files.await);
+    checks.add_asked("files", "every file is verified in all zones", files.await);
     let Some(build) = active else { return };
     let revoked = connected.get(&format!("/v1/builds/{build}/keys")).await.map(|list: KeysReport| {
         let revoked = Some(keys::names(&list.revoked, &list.nodes)).filter(|names| !names.is_empty());
         Vec::from_iter(revoked.map(|names| warning(format!("revoked: {names}; see `hongbao key list`"))))
     });
-    checks.add_asked("keys", "none is revoked", revoked);
+    checks.add_asked("keys", "no key is revoked", revoked);
 }
 
 async fn check_records(checks: &mut Checks, connected: &Connected, now: UnixMs) {
@@ -291,32 +303,39 @@ async fn check_records(checks: &mut Checks, connected: &Connected, now: UnixMs) 
         let what = || warning(format!("dead letters: {}; see `hongbao queue peek --dead`", grouped(dead)));
         Ok(Vec::from_iter((0 < dead).then(what)))
     };
-    checks.add_asked("queue", "it has no dead letters", dead.await);
+    checks.add_asked("queue", "the queue has no dead letters", dead.await);
     let lacks = async {
         let ResourcesReport { record, .. } = connected.get("/v1/resources").await?;
         let (_, lacks) = super::resource::held(connected, &record, false).await;
         Ok(lacks.into_iter().map(warning).collect())
     };
-    checks.add_asked("resources", "no node that answers lacks any", lacks.await);
+    checks.add_asked("resources", "every node that answers has all resources", lacks.await);
     let chain = journal::read(connected).await.and_then(|held| journal::join(Vec::new(), held));
     checks.add_asked("journal", "no command was altered or removed", chain.map(|_| Vec::new()));
     if connected.cluster.treasurers > 1 {
         let people = connected.get("/v1/people").await.map(|people| Vec::from_iter(treasurers(&people, now)));
-        checks.add_asked("treasurers", &format!("two have tokens for {WARN_DAYS} days or more"), people);
+        checks.add_asked(
+            "treasurers",
+            &format!("two treasurers have tokens for at least {WARN_DAYS} days"),
+            people,
+        );
     }
 }
 
-/// Judges whether two treasurers can agree: one alone cannot even renew the other's token.
+/// Checks that two treasurers have valid tokens. One alone cannot even renew the other's token.
 fn treasurers(people: &BTreeMap<String, Person>, now: UnixMs) -> Option<Finding> {
     let has_two = |at: UnixMs| {
         people.values().filter(|it| it.role == PersonRole::Treasurer && at < it.expires_ms).nth(1).is_some()
     };
     if !has_two(now) {
-        let what = "fewer than two have a token, and an event takes two: `hongbao person add`";
+        let what = "an event needs two treasurers, and fewer have a valid token: run `hongbao person add`";
         return Some((Verdict::Fail, what.to_owned()));
     }
-    let what =
-        || format!("in {WARN_DAYS} days fewer than two have a token: renew them, `hongbao person add`");
+    let what = || {
+        format!(
+            "fewer than two treasurers will have a valid token in {WARN_DAYS} days: renew with `hongbao person add`"
+        )
+    };
     (!has_two(now.plus(SOON))).then(|| warning(what()))
 }
 

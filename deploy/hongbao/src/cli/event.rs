@@ -1,7 +1,7 @@
-//! `hongbao pause`, `hongbao resume` and `hongbao deploy close`: the active event from state to state.
+//! `hongbao pause`, `hongbao resume` and `hongbao deploy close`: change the state of the active event.
 //!
-//! Invariant: a command that changes an event shows what that means in packets and yuan and wants the event's
-//! id, typed by a person or named by a script; the nodes compare the id again.
+//! Invariant: a command that changes an event shows what that means in packets and yuan. It needs the event's
+//! id, which a person types or a script passes. The nodes check the id again.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -26,18 +26,18 @@ use crate::output::{Format, confirm, grouped, print, yuan};
 
 #[derive(Debug, Args)]
 pub struct Consent {
-    /// Id of the event that is meant
+    /// Id of the event. The command is refused if it would affect another one
     #[arg(long = "event", value_name = "ID")]
     pub event: Option<String>,
-    /// Do not ask; the event's id comes from --build or --event
+    /// Do not ask for confirmation; --build or --event must name the event
     #[arg(long)]
     pub yes: bool,
 }
 
 impl Consent {
-    /// Makes sure that `active` is the event that is meant. `built` is the id in the build directory, if one
-    /// was named; `preview` tells a person what would happen. Exit code 2 when the event was not named and
-    /// nobody is there to type its id, 7 when another one is meant.
+    /// Checks that the caller means the event `active`. `built` is the id in the build directory, if one was
+    /// given, and `preview` tells a person what would happen. Exits with 2 if the event was not named and
+    /// there is no terminal to ask on, and with 7 if the caller means another event.
     pub async fn check(
         &self,
         active: &str,
@@ -46,11 +46,12 @@ impl Consent {
     ) -> Result<()> {
         let named = [self.event.as_deref(), built];
         if let Some(other) = named.into_iter().flatten().find(|named| *named != active) {
-            let message = format!("this is about event {active}, not {other}; nothing was changed");
+            let message =
+                format!("this command would affect event {active}, not {other}; nothing was changed");
             return Err(OpError::new(ErrorKind::Refused, message));
         }
         ErrorKind::Invalid.unless(!self.yes || named != [None, None], || {
-            format!("which event? add --event {active} if that is the one")
+            format!("--yes needs the event's id: add --event {active} if you mean that event")
         })?;
         if self.yes {
             return Ok(());
@@ -64,7 +65,7 @@ impl Consent {
 pub struct Change {
     #[command(flatten)]
     target: Target,
-    /// Build directory of the event that is meant
+    /// Build directory of the event, instead of --event
     #[arg(long)]
     build: Option<PathBuf>,
     #[command(flatten)]
@@ -75,10 +76,10 @@ pub struct Change {
 
 #[derive(Debug, Args)]
 pub struct Because {
-    /// Kept in the journal, see `rules history`
+    /// Reason to record in the journal
     #[arg(long, default_value = "", hide_default_value = true)]
     reason: String,
-    /// Refuse if the event has another version than this one, see `rules show`
+    /// Refuse unless the event has this version, which `rules show` prints
     #[arg(long, value_name = "N")]
     expect_version: Option<u64>,
 }
@@ -99,17 +100,21 @@ pub fn duration(text: &str) -> Result<Duration, String> {
         return Ok(Duration::from_secs(seconds));
     }
     let parsed = text.parse::<jiff::SignedDuration>().ok().and_then(|span| Duration::try_from(span).ok());
-    parsed.ok_or_else(|| format!("{text:?} is no length of time: write 90s, 10m or 24h"))
+    parsed.ok_or_else(|| format!("{text:?} is not a duration: write it like 90s, 10m or 24h"))
 }
 
-/// Reads the `20:15` or `20:15:30` nearest to `planned`, or `+5m` after it, in the time of the event.
+/// Parses a time in the event's time zone: the `20:15` or `20:15:30` nearest to `planned`, or `+5m` after it.
 pub(super) fn moment(text: &str, planned: UnixMs, zone: &str) -> Result<UnixMs> {
-    let wrong =
-        || OpError::new(ErrorKind::Invalid, format!("{text:?} is no time: write 20:15, 20:15:30 or +5m"));
+    let wrong = || {
+        OpError::new(
+            ErrorKind::Invalid,
+            format!("{text:?} is not a time: write it like 20:15, 20:15:30 or +5m"),
+        )
+    };
     if let Some(later) = text.strip_prefix('+') {
         return Ok(planned.plus(duration(later).map_err(|_| wrong())?));
     }
-    // The parser reads past offsets and zones, and takes a leap second for the one before.
+    // The parser ignores offsets and zones, and reads a leap second as the second before it.
     let time =
         text.parse::<Time>().ok().filter(|time| time.to_string().starts_with(text)).ok_or_else(wrong)?;
     let zone = timezone(zone);
@@ -125,8 +130,8 @@ pub(crate) fn in_ms(length: Duration) -> u64 {
     u64::try_from(length.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// Carries out `pause`, `resume` or `close`. Exit code 3 when no event is active, 4 when it was changed
-/// meanwhile, 7 when another one is meant or the step is not possible.
+/// Runs `pause`, `resume` or `close`. Exits with 3 if no event is active, 4 if it was changed meanwhile, and
+/// 7 if the caller means another event or the step is not possible.
 pub async fn run(change: Change, step: Step, format: Format) -> Result<()> {
     let connected = change.target.connect()?;
     let build = change.build.map(|dir| BuildDir::load(Arc::new(RealDisk), &dir)).transpose()?;
@@ -145,7 +150,7 @@ pub async fn run(change: Change, step: Step, format: Format) -> Result<()> {
     let has_ttl = matches!(request.step, Step::Pause { ttl_ms: Some(_) });
     let outcome = admin::event::change(&connected, request).await?;
     if has_ttl && !outcome.changed {
-        eprintln!("hongbao: --ttl changes nothing: a pause that lasts as long or longer is in force");
+        eprintln!("hongbao: --ttl changes nothing: the event is already paused for at least that long");
     }
     warn_of_silent(&connected, &outcome.report);
     print(format, &outcome, |outcome| change_sentence(&outcome.report))
@@ -154,7 +159,7 @@ pub async fn run(change: Change, step: Step, format: Format) -> Result<()> {
 /// Names the nodes that may not have heard of a change.
 pub(super) fn warn_of_silent(connected: &Connected, report: &EventReport) {
     for node in connected.cluster.nodes.iter().filter(|node| report.silent.contains(&node.id)) {
-        let cure = "it takes the change by itself when it reaches another zone again";
+        let cure = "it will catch up as soon as it reaches another zone again";
         eprintln!("hongbao: {} ({}) does not answer and may lack this change; {cure}", node.id, node.admin);
     }
 }
@@ -169,14 +174,19 @@ fn change_sentence(report: &EventReport) -> String {
         Paused => {
             let until =
                 event.steering.resumes_ms.map(|at| format!(" until {}", time(at))).unwrap_or_default();
-            format!("nothing is issued{until}, packets can be opened; go on with `hongbao resume`")
+            format!(
+                "no packets are issued{until}, but won packets can be opened; continue with `hongbao resume`"
+            )
         }
         Closed => {
             let until = event.opens_until_ms.map(time);
-            let cure = "open it again with `hongbao resume`";
-            format!("nothing is issued, packets can be opened until {}; {cure}", until.unwrap_or_default())
+            let cure = "the refund waits until then. To reopen the event, run `hongbao resume`";
+            format!(
+                "no packets are issued, but won packets can be opened until {}; {cure}",
+                until.unwrap_or_default()
+            )
         }
-        Ended => "nothing is issued or opened any more".to_owned(),
+        Ended => "no packets are issued or opened any more".to_owned(),
     };
     format!("event {} (build {}) is {}: {meaning}", event.event, event.build, state.name())
 }

@@ -1,7 +1,7 @@
-//! `hongbao export winners`: who is owed what, as a file for finance.
+//! `hongbao export winners`: writes a file for finance that lists what each winner is owed.
 //!
-//! Invariants: the file appears only after its sums were checked against the books, and whole. Memory holds one page of
-//! winners.
+//! Invariants: the file appears whole, and only after its sums were checked against the books. Memory holds
+//! one page of winners at a time.
 
 mod csv_text;
 mod file;
@@ -29,12 +29,12 @@ use crate::output::{Format, grouped, print, yuan};
 pub enum ExportCommand {
     /// List every credited or pending packet of a build, and check the total against the books
     ///
-    /// The columns are packet_id, user, amount_fen, sponsor, slot, state and opened_at. The build may be that of the
-    /// active event or of an earlier one.
+    /// The columns are packet_id, user, amount_fen, sponsor, slot, state and opened_at. The build may be that
+    /// of the active event or of an earlier one.
     Winners {
         #[command(flatten)]
         place: Place,
-        /// File to write or replace; its ending chooses the format: .xlsx, .csv or .jsonl
+        /// File to write or replace; its extension selects the format: .xlsx, .csv or .jsonl
         #[arg(long, value_name = "FILE")]
         out: PathBuf,
     },
@@ -51,7 +51,7 @@ struct Exported<'a> {
     event_running: bool,
 }
 
-/// Exit code 3 when the build never began here, 8 when its packets do not add up to the books.
+/// Runs `export`. Exits with 3 if the build never began here, and 8 if its packets do not match the books.
 pub async fn run(command: ExportCommand, format: Format) -> Result<()> {
     let ExportCommand::Winners { place, out } = command;
     let kind = FileKind::of(&out)?;
@@ -110,13 +110,13 @@ fn failure(error: WinnersError) -> OpError {
 
 fn not_written(error: OpError, out: &Path) -> OpError {
     let cause = match error.kind {
-        ErrorKind::Denied => "the list of all winners takes the certificate of an operator or a treasurer",
+        ErrorKind::Denied => "exporting all winners needs the certificate of an operator or a treasurer",
         _ => &error.message,
     };
     OpError::new(error.kind, format!("{cause}\n{} was not written", out.display())).of_read()
 }
 
-/// Names that the plan gives to what rows hold as numbers.
+/// The plan's names for sponsors and slots, which rows store as numbers.
 struct Labels<'a> {
     manifest: &'a Manifest,
     sponsors: BTreeMap<BatchId, &'a str>,
@@ -129,7 +129,7 @@ impl<'a> Labels<'a> {
         Labels { manifest, sponsors, timezone: timezone(&manifest.timezone) }
     }
 
-    /// Describes a row. What the plan does not have stays empty: reconcile reports such a row.
+    /// Describes a row. A name that the plan lacks stays empty; reconcile reports such a row.
     fn winner(&self, row: &Row) -> Winner<'a> {
         let opened = timestamp(row.opened_ms).map(|at| at.to_zoned(self.timezone.clone()));
         Winner {
@@ -146,7 +146,7 @@ impl<'a> Labels<'a> {
     }
 }
 
-/// Returns the reasons why this list is not the last word.
+/// Returns the reasons why this list may not be final.
 fn warnings(exported: &Exported<'_>) -> Vec<String> {
     let Summary { queued, dead_letters, complete, .. } = exported.summary;
     let mut warnings = Vec::new();

@@ -1,8 +1,9 @@
-//! `hongbao key list|revoke|activate`: the data keys of the active build, and nodes whose keys leaked.
+//! `hongbao key list|revoke|activate`: manages the data keys of the active build, and nodes whose keys
+//! leaked.
 //!
-//! Invariant: a key is revoked everywhere with one command, within a second, without a restart. What
-//! lies under it and is not credited yet goes back to the sponsors. A node's users lose nothing: its journal
-//! says who they are.
+//! Invariant: one command revokes a key everywhere, within a second and without a restart. Packets under that
+//! key that are not credited yet are refunded to the sponsors. The users of a revoked node lose nothing,
+//! because its journal names them.
 
 use std::collections::BTreeSet;
 
@@ -23,27 +24,29 @@ use crate::output::{Format, confirm, print};
 pub enum KeyCommand {
     /// Show which data keys of the active build may be used
     List(Target),
-    /// Take data keys out of use: nothing under them is opened, settled or credited any more. Of a node whose keys
-    /// leaked, credit only what a journal says that it issued to this user
+    /// Revoke data keys, or the keys of a node
+    ///
+    /// Packets under a revoked data key are no longer opened, settled or credited. A packet from a revoked
+    /// node is credited only if a journal shows that the node issued it to that user.
     Revoke(Operation),
-    /// Let revoked keys be used again
+    /// Allow revoked keys again
     Activate(Operation),
 }
 
 #[derive(Debug, Args)]
 pub struct Operation {
-    /// Numbers of data keys, names of nodes
+    /// Numbers of data keys, or names of nodes
     #[arg(required = true, value_parser = leaked)]
     keys: Vec<Leaked>,
     #[command(flatten)]
     target: Target,
-    /// Kept in the journal
+    /// Reason to record in the journal
     #[arg(long, default_value = "", hide_default_value = true)]
     reason: String,
-    /// Say what lies under the data keys, and change nothing
+    /// Show the packets and money that the keys cover, and change nothing
     #[arg(long)]
     dry_run: bool,
-    /// Do not ask
+    /// Do not ask for confirmation
     #[arg(long)]
     yes: bool,
 }
@@ -62,7 +65,7 @@ fn leaked(text: &str) -> Result<Leaked, String> {
     }
 }
 
-/// Exit code 3 when no build is active or the cluster has no such node, 2 when the build has no such key.
+/// Runs `key`. Exits with 3 if no build is active or the node is unknown, and 2 if the key is unknown.
 pub async fn run(command: KeyCommand, format: Format) -> Result<()> {
     match command {
         KeyCommand::List(target) => {
@@ -102,7 +105,7 @@ async fn operate(operation: Operation, verb: &str, format: Format) -> Result<()>
             format!("would {verb} keys {}{}", names(&trial.keys, &trial.nodes), stake.unwrap_or_default());
         if !trial.nodes.is_empty() {
             preview +=
-                "\npackets of a revoked node wait for reconcile, which credits those that its journal has";
+                "\npackets of a revoked node wait for reconcile, which credits those in the node's journal";
         }
         if operation.dry_run {
             return print(format, &report, |_| preview);
@@ -118,7 +121,7 @@ async fn operate(operation: Operation, verb: &str, format: Format) -> Result<()>
     for node in named.iter().filter(|_| verb == "revoke") {
         let cure = format!("`hongbao tls revoke DIR/ca/issued/{node}-*.crt --reason stolen --force`");
         eprintln!(
-            "hongbao: who has the certificate of {node} still plays its roles; unless that is done: {cure}"
+            "hongbao: anyone with the certificate of {node} can still act as that node; to revoke it, run {cure}"
         );
     }
     print(format, &report, sentence)

@@ -1,7 +1,7 @@
-//! `hongbao kv`: the cluster's own records, as they stand in KvSvr, and the members that keep them.
+//! `hongbao kv`: reads the cluster's own records in KvSvr, and manages the members that store them.
 //!
-//! Not here: the keys of etcd's clients, which have a group and a command line of their own; and
-//! writing. What changes these records has guards, and so commands of its own.
+//! It does not read the keys of etcd clients, which have their own group and use etcdctl. It writes no
+//! records either: each change needs safety checks, and so has a command of its own.
 
 use admin::clients;
 use admin::error::{Context, ErrorKind, OpError, Result};
@@ -21,27 +21,27 @@ use crate::pipes;
 pub enum KvCommand {
     /// Show the cluster's own records: the event, zones, claims
     Get {
-        /// Only records whose key begins so
+        /// Show only records whose key has this prefix
         #[arg(default_value = "")]
         prefix: String,
         #[command(flatten)]
         target: Target,
     },
-    /// Members of the Raft groups: nodes and their disks
+    /// List the members of the Raft groups, or replace a lost disk
     #[command(subcommand)]
     Member(MemberCommand),
-    /// The Raft log of a node that does not run, as it lies on its disk
+    /// Inspect or repair the Raft log of a stopped node
     #[command(subcommand)]
     Log(LogCommand),
-    /// All keys of etcd's clients as one file, and a new cluster made of it
+    /// Back up the keys of etcd clients, or restore them into a new cluster
     #[command(subcommand)]
     Snapshot(SnapshotCommand),
-    /// Show changes of the cluster's own records as they happen, one line each, until interrupted
+    /// Print each change to the cluster's own records, until interrupted
     Watch {
-        /// Only records whose key begins so
+        /// Show only records whose key has this prefix
         #[arg(default_value = "")]
         prefix: String,
-        /// The first revision to show; from now on without it
+        /// First revision to show [default: the next change]
         #[arg(long)]
         from: Option<i64>,
         #[command(flatten)]
@@ -49,7 +49,7 @@ pub enum KvCommand {
     },
 }
 
-/// Exit code 3 when there is no such record or no such history, 6 when the KV does not answer.
+/// Runs `kv`. Exits with 3 if the record or its history does not exist, and 6 if the KV does not answer.
 pub async fn run(command: KvCommand, format: Format) -> Result<()> {
     match command {
         KvCommand::Get { prefix, target } => get(&prefix, &target, format).await,
@@ -67,7 +67,8 @@ fn text(bytes: &[u8]) -> String {
 async fn get(prefix: &str, target: &Target, format: Format) -> Result<()> {
     let connected = target.connect()?;
     let kv = clients::kv(&connected.cluster, &connected.net, None);
-    let page = kv.range(prefix.as_bytes()).await.context(ErrorKind::Unavailable, "asking KvSvr")?;
+    let page =
+        kv.range(prefix.as_bytes()).await.context(ErrorKind::Unavailable, "reading the cluster's records")?;
     let records = page.pairs.iter().map(|pair| {
         json!({
             "key": text(&pair.key), "value": text(&pair.value), "create_revision": pair.create_revision,
@@ -78,7 +79,8 @@ async fn get(prefix: &str, target: &Target, format: Format) -> Result<()> {
         let lines = page.pairs.iter().map(|pair| format!("{}\n{}", text(&pair.key), text(&pair.value)));
         lines.collect::<Vec<_>>().join("\n")
     })?;
-    ErrorKind::NotFound.unless(!page.pairs.is_empty(), || format!("no record begins with {prefix:?}"))
+    ErrorKind::NotFound
+        .unless(!page.pairs.is_empty(), || format!("no record has a key that begins with {prefix:?}"))
 }
 
 async fn watch(prefix: &str, from: Option<i64>, target: &Target, format: Format) -> Result<()> {
@@ -107,7 +109,7 @@ async fn watch(prefix: &str, from: Option<i64>, target: &Target, format: Format)
 fn ended(end: WatchEnd) -> OpError {
     match end {
         WatchEnd::Compacted { revision } => {
-            let cure = "look with `hongbao kv get` and watch from the revision it answers";
+            let cure = "run `hongbao kv get -o json`, and watch from the revision that it prints";
             OpError::new(ErrorKind::NotFound, format!("history begins at revision {revision}: {cure}"))
         }
         WatchEnd::Refused(why) => OpError::new(ErrorKind::Other, format!("the watch was refused: {why}")),

@@ -1,7 +1,7 @@
-//! `hongbao kv log inspect|trim|skip`: the Raft log of a node that does not run.
+//! `hongbao kv log inspect|trim|skip`: inspects and repairs the Raft log of a stopped node.
 //!
-//! Invariant: looking changes nothing; what is cut off or skipped is one record or entry, on the word of an
-//! operator, and a copy of it stays.
+//! Invariant: `inspect` changes nothing. `trim` and `skip` affect one record or entry, need the operator's
+//! confirmation, and keep a copy of it.
 
 use std::collections::BTreeMap;
 use std::fs::OpenOptions;
@@ -25,32 +25,32 @@ use crate::output::{Format, print, table};
 
 #[derive(Debug, Subcommand)]
 pub enum LogCommand {
-    /// Read the write-ahead files of a node's Raft log, and show what does not read back and where
+    /// Check the write-ahead files of a node's Raft log, and show where they are damaged
     Inspect {
         /// The node's data directory
         dir: PathBuf,
     },
-    /// Cut off the last record when it does not read back: for a machine that has just lost power
+    /// Cut off an unreadable last record, after the machine has lost power
     Trim {
-        /// The node's data directory; the node must not run
+        /// The node's data directory; the node must be stopped
         dir: PathBuf,
-        /// This machine lost power, so that the last record is torn and not rotten
+        /// Confirm that the machine lost power, so the record is an unfinished write and not corruption
         #[arg(long)]
         yes: bool,
     },
-    /// Have all nodes skip one entry that ends whoever applies it: it is noted in cluster.toml
+    /// Record in cluster.toml that all nodes skip a log entry that crashes them
     Skip {
-        /// A node on this machine that the entry has ended; no node may run
+        /// A node on this machine that the entry has crashed. All nodes must be stopped
         node: NodeId,
-        /// The group, as messages name it: g7
+        /// The Raft group as the node's log names it, such as g7
         #[arg(value_parser = group_of)]
         group: GroupId,
         /// The entry's index in the log
         index: u64,
-        /// Reason, for the record in cluster.toml and beside each log
+        /// Reason to record in cluster.toml and beside each log
         #[arg(long)]
         reason: String,
-        /// Undo what the entry's callers were told
+        /// Confirm that the skipped write is lost, even if it was acknowledged
         #[arg(long)]
         yes: bool,
         #[command(flatten)]
@@ -58,7 +58,7 @@ pub enum LogCommand {
     },
 }
 
-/// Exit code 3 when there is no log, 4 when a node runs, 8 when the log is damaged.
+/// Runs `kv log`. Exits with 3 if there is no log, 4 if a node is running, and 8 if the log is damaged.
 pub async fn run(command: &LogCommand, format: Format) -> Result<()> {
     match command {
         LogCommand::Inspect { dir } => inspect(dir, format),
@@ -76,7 +76,7 @@ fn group_of(text: &str) -> Result<GroupId, ParseIntError> {
 fn log_dir(dir: &Path) -> Result<PathBuf> {
     let log = dir.join(LOG_DIR);
     ErrorKind::NotFound.unless(log.is_dir(), || {
-        format!("there is no {}: name the data_dir of a node, as cluster.toml does", log.display())
+        format!("there is no {}: give a node's data_dir from cluster.toml", log.display())
     })?;
     Ok(log)
 }
@@ -92,14 +92,15 @@ fn failure(error: TrimError) -> OpError {
 
 fn advice(kind: Kind) -> (&'static str, &'static str) {
     match kind {
-        Kind::Torn => ("torn by a power cut", "none is needed: it is cut off when the node starts"),
+        Kind::Torn => ("torn by a power cut", "nothing to do: the node cuts it off when it starts"),
         Kind::Unclear => (
-            "the last record, torn or rotten",
-            "`hongbao kv log trim` if this machine has just lost power, else `hongbao kv member replace`",
+            "the last record is torn by a power cut, or corrupt",
+            "`hongbao kv log trim` if this machine has just lost power, otherwise `hongbao kv member replace`",
         ),
-        Kind::Followed { .. } => {
-            ("rotten: sound records follow, so it was durable", "`hongbao kv member replace`")
-        }
+        Kind::Followed { .. } => (
+            "corrupt: intact records follow, so it had been written completely",
+            "`hongbao kv member replace`",
+        ),
     }
 }
 
@@ -120,7 +121,8 @@ fn inspect(dir: &Path, format: Format) -> Result<()> {
     });
     print(format, &inspected, |_| format!("{}\n{}", log.display(), show(&files)))?;
     let starts = files.iter().filter_map(|file| file.damage).all(|damage| damage.kind == Kind::Torn);
-    ErrorKind::Unverified.unless(starts, || "the node refuses to start on this log; see its cure".to_owned())
+    ErrorKind::Unverified
+        .unless(starts, || "the node will not start with this log; the output says how to fix it".to_owned())
 }
 
 fn show(files: &[WalFile]) -> String {
@@ -129,12 +131,12 @@ fn show(files: &[WalFile]) -> String {
             || "none".to_owned(),
             |Damage { from, at, kind }| {
                 let (looks, cure) = advice(kind);
-                format!("record at {from}, wrong from {at} on: {looks}\ncure: {cure}")
+                format!("the record at byte {from} is damaged from byte {at} on: {looks}\nfix: {cure}")
             },
         );
         [file.name.clone(), file.length.to_string(), file.records.to_string(), damage]
     });
-    table(&["file", "bytes", "sound records", "damage"], rows)
+    table(&["file", "bytes", "intact records", "damage"], rows)
 }
 
 fn trim(dir: &Path, yes: bool, format: Format) -> Result<()> {
@@ -147,8 +149,8 @@ fn trim(dir: &Path, yes: bool, format: Format) -> Result<()> {
             Some(format!("{} would be cut off at {from} of {} bytes", file.name, file.length))
         });
         format!(
-            "{}; nothing was changed. If this record was acknowledged, cutting it off breaks the promise. Add --yes \
-             when you know that this machine lost power while it was written",
+            "{}; nothing was changed. If this record was acknowledged, cutting it off loses that write. Add --yes \
+             only if you know that this machine lost power while it was written",
             would.collect::<Vec<_>>().join("\n")
         )
     })?;
@@ -159,7 +161,7 @@ fn trim(dir: &Path, yes: bool, format: Format) -> Result<()> {
     });
     print(format, &json!({ "dir": log.display().to_string(), "cuts": shown.collect::<Vec<_>>() }), |_| {
         if cuts.is_empty() {
-            return format!("{}: every record reads back; nothing was changed", log.display());
+            return format!("{}: every record is readable; nothing was changed", log.display());
         }
         let line = |Cut { file, length, cut_bytes, copy }: &Cut| {
             format!("{file}: {cut_bytes} bytes cut off at {length}; a copy is in {}", copy.display())
@@ -194,8 +196,8 @@ async fn skip_entry(
             ErrorKind::Refused.unless(yes, || {
                 format!(
                     "entry {index} of {group} ({id}) with {commands} commands ({bytes} bytes) would be skipped; nothing \
-                     was changed. Add --yes only if the nodes' last words name this very entry: one that they have \
-                     applied is undone for good, and so may be what later ones have answered"
+                     was changed. Add --yes only if the nodes' crash messages name exactly this entry. The skipped write is \
+                     lost for good, even if it was acknowledged, and later writes that depend on it may be lost too"
                 )
             })?;
             let digest = digest.parse().expect("BLAKE3 has 32 bytes");
@@ -207,8 +209,8 @@ async fn skip_entry(
     let file = file.display().to_string();
     print(format, &json!({ "file": file, "skipped": skipped, "changed": noted.is_none() }), |_| {
         format!(
-            "{file} skips entry {index} of {group}. Put these lines at the end of cluster.toml on the other machines, \
-             too, and start the nodes: those without them are refused, and the others log whether they skip it.\n{}",
+            "{file} skips entry {index} of {group}. Append these lines to cluster.toml on the other machines too, \
+             then start the nodes. A node without them is refused. Each node logs whether it skips the entry.\n{}",
             lines(&skipped).trim_end()
         )
     })
@@ -218,7 +220,7 @@ async fn skip_entry(
 async fn check_stopped(cluster: &Cluster) -> Result<()> {
     for (node, address) in cluster.voters() {
         let is_stopped = TcpNet.connect(&address).await.is_err();
-        ErrorKind::Conflict.unless(is_stopped, || format!("{node} runs: stop all nodes first"))?;
+        ErrorKind::Conflict.unless(is_stopped, || format!("{node} is running: stop all nodes first"))?;
     }
     Ok(())
 }

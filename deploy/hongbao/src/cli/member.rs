@@ -1,7 +1,7 @@
-//! `hongbao kv member list|replace`.
+//! `hongbao kv member list|replace`: shows the members of the Raft groups, and replaces a lost disk.
 //!
-//! Invariant: the commands keep nothing. A replacement that is interrupted and repeated goes on where the
-//! groups stand, and repeated after the end it changes nothing.
+//! Invariant: the commands keep no state. Repeating an interrupted replacement continues from the groups'
+//! current membership, and repeating a finished one changes nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -21,9 +21,9 @@ use crate::output::{Format, confirm, print, table};
 
 #[derive(Debug, Subcommand)]
 pub enum MemberCommand {
-    /// Show every group's members, and what keeps disks out of them
+    /// Show the members of every group, and why a disk cannot join
     List(Target),
-    /// Put the disk a node runs on now in the place of the one it lost, in every group
+    /// Replace a node's lost disk with its new one in every group
     Replace(Replace),
 }
 
@@ -33,13 +33,13 @@ pub struct Replace {
     node: NodeId,
     #[command(flatten)]
     target: Target,
-    /// Logged by every leader
+    /// Reason, which every leader logs
     #[arg(long)]
     reason: String,
-    /// Do not ask
+    /// Do not ask for confirmation
     #[arg(long)]
     yes: bool,
-    /// Only say what would come next in each group
+    /// Show the next step in each group, and change nothing
     #[arg(long)]
     dry_run: bool,
     /// Give up after this many seconds; finished steps are kept
@@ -53,7 +53,7 @@ struct Members {
     unreachable: BTreeMap<NodeId, String>,
 }
 
-/// Exit code 7 when a guard refuses, 6 when a node does not answer or the time is up.
+/// Runs `kv member`. Exits with 7 if a guard refuses, and 6 if a node does not answer or the time is up.
 pub async fn run(command: MemberCommand, format: Format) -> Result<()> {
     match command {
         MemberCommand::List(target) => {
@@ -88,8 +88,8 @@ async fn run_replace(replace: &Replace, format: Format) -> Result<()> {
     if !replace.dry_run && !settled {
         let name = node.id.to_string();
         let count = groups.len();
-        let loss = "the lost disk can never come back";
-        eprintln!("the disk {disk} takes the place of {name}'s lost one in {count} groups; {loss}");
+        let loss = "the lost disk can never be used again";
+        eprintln!("disk {disk} replaces the lost disk of {name} in {count} groups; {loss}");
         if !replace.yes {
             confirm("node's name", &name)?;
         }

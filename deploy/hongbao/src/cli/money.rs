@@ -1,8 +1,7 @@
-//! `hongbao reconcile run`, `hongbao report verify` and `hongbao refund run|show`: finance's part, run where the
-//! build directory and its keys are.
+//! `hongbao reconcile run`, `hongbao report verify` and `hongbao refund run|show`: the commands for finance.
+//! They run on the machine that has the build directory and its keys.
 //!
-//! Invariant: nothing is credited that the plan does not hold, or while reconcile finds what was not
-//! accepted.
+//! Invariant: only packets in the plan are credited, and only if every finding of reconcile was accepted.
 
 mod statement;
 
@@ -33,9 +32,9 @@ use super::event::Consent;
 use super::findings::describe;
 use crate::output::{Format, grouped, print, table, yuan};
 
-/// Accepts a report that was made while openings moved, or without all journals.
+/// Value of `--accept` for a report that was made while opens were being settled, or without all journals.
 const INCOMPLETE: &str = "incomplete";
-/// Accepts less: that journals lack the last seconds of processes that have ended.
+/// Narrower value of `--accept`: journals lack the last seconds of processes that were killed.
 const UNJOURNALLED: &str = "unjournalled";
 /// Causes of missing journals, each with what to do.
 const MISSING_JOURNALS: &str = "If a node is down, start it and repeat the command.\n\
@@ -44,23 +43,23 @@ const MISSING_JOURNALS: &str = "If a node is down, start it and repeat the comma
 
 #[derive(Debug, Subcommand)]
 pub enum ReconcileCommand {
-    /// Compare plan, journals, rows, postings and queue of the active event, to the fen
+    /// Check that the plan, the journals, the queue and the books of the active event agree
     Run {
         #[command(flatten)]
         place: Place,
         /// Afterwards credit the pending packets that match the plan
         #[arg(long)]
         credit: bool,
-        /// Compare the books of an event that was refunded before the active one began
+        /// Check an earlier event that has been refunded, instead of the active one
         #[arg(long, conflicts_with = "credit")]
         earlier: bool,
-        /// Go on in spite of findings of this kind; the report says so
+        /// Continue despite findings of this kind. The report records it
         #[arg(long, value_name = "KIND", requires = "reason", value_parser = kinds())]
         accept: Vec<String>,
-        /// Reason to credit, or to accept findings; stands in the journal
+        /// Reason to record in the journal
         #[arg(long, value_parser = NonEmptyStringValueParser::new())]
         reason: Option<String>,
-        /// Write the signed report to this file (and its signature beside it)
+        /// Write the report to this file, and its signature beside it
         #[arg(long)]
         report: Option<PathBuf>,
     },
@@ -86,8 +85,8 @@ fn objection(report: &Report, accepted: &[String]) -> Option<OpError> {
 fn unjournalled(report: &Report) -> Option<String> {
     let count = grouped(report.unjournalled.count);
     let fen = yuan(report.unjournalled.fen);
-    let why = "a node that is killed loses the last second of its own";
-    let cure = "if one was, and nobody has stolen its disk, say `--accept unjournalled --reason WHY`";
+    let why = "a node that is killed loses the last second of its journal";
+    let cure = "if a node was killed and no disk was stolen, add `--accept unjournalled --reason WHY`";
     let message = || format!("not complete: {count} packets of {fen} yuan are in no journal ({why}); {cure}");
     (0 < report.unjournalled.count).then(message)
 }
@@ -100,17 +99,17 @@ fn incomplete(report: &Report) -> Option<String> {
         return (!missing.is_empty()).then(message);
     }
     Some(match report.outstanding.dead {
-        0 => "not complete: openings are still in the queue; repeat when it is empty".to_owned(),
+        0 => "not complete: opens are still in the queue; repeat the command when it is empty".to_owned(),
         dead => format!(
-            "not complete: {} openings are dead letters; see why with `hongbao queue peek --dead`, mend it, then \
+            "not complete: {} opens are dead letters; see why with `hongbao queue peek --dead`, fix the cause, then run \
              `hongbao queue redrive`",
             grouped(dead)
         ),
     })
 }
 
-/// Runs `reconcile run`. Exit code 8 when something does not match, 6 when the report is incomplete, 7
-/// when another event is active, unless an earlier one is meant.
+/// Runs `reconcile run`. Exits with 8 if something does not match, 6 if the report is incomplete, and 7 if
+/// another event is active and `--earlier` is not given.
 pub async fn reconcile(command: ReconcileCommand, format: Format) -> Result<()> {
     let ReconcileCommand::Run { place, credit, earlier, accept, reason, report: file } = command;
     let (connected, build) = place.open()?;
@@ -147,20 +146,21 @@ pub async fn reconcile(command: ReconcileCommand, format: Format) -> Result<()> 
     })?;
     let Some(mut failure) = open else { return Ok(()) };
     if credit && credited_now.is_none() {
-        failure.message.push_str("\nnothing was credited; --accept KIND --reason WHY credits in spite of it");
+        failure.message.push_str("\nnothing was credited; to credit anyway, add --accept KIND --reason WHY");
     }
     Err(failure)
 }
 
-/// Credits what is pending, in spite of all that the report has against it, and makes the report anew. Returns how many.
+/// Credits the pending packets despite the report's findings, and renews the report. Returns their number.
 async fn credit_pending(money: &Money, connected: &Connected, report: &mut Report, why: &str) -> Result<u64> {
     let before = report.totals;
-    // Nobody is asked to approve of nothing. What is wrong with the build is still told.
+    // With nothing to credit, no approval is needed. Mismatches still go on, so that a damaged build is
+    // reported.
     if before.pending == 0 && before.mismatches == 0 {
         return Ok(0);
     }
     let pending = Stake { packets: before.pending, fen: Fen::new(before.pending_fen) };
-    // With their numbers: an approval covers no finding that comes later.
+    // The counts are included, so that an approval does not cover later findings.
     let found = report.mismatches.clone().into_iter().chain([(UNJOURNALLED, report.unjournalled.count)]);
     let found = found.filter(|(_, count)| 0 < *count).map(|(kind, count)| format!("{kind} {count}"));
     let accept = found.chain(incomplete(report).map(|_| INCOMPLETE.to_owned())).collect();
@@ -184,10 +184,10 @@ fn change((account, before, after): (&str, u64, u64)) -> String {
     format!("{account}: {} -> {} yuan", yuan(before), yuan(after))
 }
 
-/// Tells the journal how it ended. The books know it already.
+/// Records the outcome in the journal. A failure is only a warning, because the books are already written.
 async fn tell(money: &Money, connected: &Connected, step: MoneyStep) {
     if let Err(failure) = money.announce(connected, step, "").await {
-        eprintln!("hongbao: the journal lacks how this ended: {failure}");
+        eprintln!("hongbao: warning: cannot record the outcome in the journal: {failure}");
     }
 }
 
@@ -216,32 +216,33 @@ fn show(report: &Report, user_ids: &UserIds, credited_now: Option<u64>) -> Strin
     if let Some(credited) = credited_now {
         text.push_str(&format!("\n{} pending packets credited", grouped(credited)));
         if 0 < totals.pending {
-            let why = "they came after the report, or their journal has not arrived: repeat the command";
+            let why =
+                "they were opened after the check, or their journal has not arrived yet: repeat the command";
             text.push_str(&format!("; {} are left: {why}", grouped(totals.pending)));
         }
     }
     if 0 < report.skipped.count {
         let count = grouped(report.skipped.count);
         let fen = yuan(report.skipped.fen);
-        let what = "packets that nodes have claimed and given to nobody so far";
-        text.push_str(&format!("\n{what}: {count}, of {fen} yuan"));
+        let what = "packets that nodes have claimed but not issued";
+        text.push_str(&format!("\n{what}: {count}, worth {fen} yuan"));
     }
     text
 }
 
 #[derive(Debug, Subcommand)]
 pub(super) enum ReportCommand {
-    /// Check who signed a report of `reconcile run --report`, and that nobody has altered it
+    /// Check that a report from `reconcile run --report` was signed by finance and is unaltered
     Verify {
         /// The report, with its signature beside it
         file: PathBuf,
-        /// File with the key of finance, from where the plan was built: keys/sign.pub
+        /// Finance's public key: keys/sign.pub in the build directory
         #[arg(long)]
         key: PathBuf,
     },
 }
 
-/// Exit code 8 when the report was altered, or signed by another key.
+/// Runs `report verify`. Exits with 8 if the report was altered, or signed with another key.
 pub(super) fn report(command: ReportCommand, format: Format) -> Result<()> {
     let ReportCommand::Verify { file, key } = command;
     print(format, &verified(&file, &key)?, |report| {
@@ -268,7 +269,9 @@ fn verified(file: &Path, key: &Path) -> Result<Value> {
 
 #[derive(Debug, Subcommand)]
 pub enum RefundCommand {
-    /// End the closed event for good, and give back to each sponsor what was not credited
+    /// End a closed event for good, and refund to each sponsor what was not credited
+    ///
+    /// First run `deploy close` and wait until its grace period is over. Then run `reconcile run --credit`.
     Run {
         #[command(flatten)]
         place: Place,
@@ -277,17 +280,18 @@ pub enum RefundCommand {
         #[command(flatten)]
         why: Why,
     },
-    /// Show what each sponsor funded, what users were credited, and what went back
+    /// Show how much of each sponsor's money was credited and refunded
     Show {
         #[command(flatten)]
         target: Target,
-        /// The directory `plan build` made, or the id of a build [default: the active event's]
+        /// Build directory or build id. With the directory, the sponsors' accounts are shown too [default:
+        /// the active event's build]
         #[arg(long)]
         build: Option<PathBuf>,
     },
 }
 
-/// Exit code 7 when it is too early.
+/// Runs `refund`. Exits with 7 if it is too early for a refund.
 pub async fn refund(command: RefundCommand, format: Format) -> Result<()> {
     let (place, consent, why) = match command {
         RefundCommand::Run { place, consent, why } => (place, consent, why),

@@ -1,7 +1,7 @@
-//! `hongbao money snapshot save|verify|restore`: all groups of a running cluster as one file, and a new cluster
-//! made of it (docs/operating/backup.md).
+//! `hongbao money snapshot save|verify|restore`: saves all groups of a running cluster in one file, and
+//! creates a new cluster from it (docs/operating/backup.md).
 //!
-//! Invariant: as in `snapshot`. Besides, a restored event issues nothing until somebody resumes it.
+//! Invariants: those of `snapshot.rs` hold. Also, a restored event issues nothing until somebody resumes it.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -28,32 +28,33 @@ use super::connection::Target;
 use super::snapshot::{Made, NewCluster, PIECES_WAITING_MAX, START, failed, length, open, receive};
 use crate::output::{Format, grouped, print, table};
 
-/// Time after which the entry of a packet that has left is in a chunk.
+/// Time after which an issued packet is in a chunk of its node's journal.
 const JOURNALLED_AFTER: Duration = Duration::from_millis(1_500);
 
 #[derive(Debug, Subcommand)]
 pub(super) enum MoneyCommand {
-    /// Everything that a cluster keeps as one file, and a new cluster made of it
+    /// Save all of a cluster's data in one file, or create a new cluster from such a file
     #[command(subcommand)]
     Snapshot(MoneySnapshotCommand),
 }
 
 #[derive(Debug, Subcommand)]
 pub(super) enum MoneySnapshotCommand {
-    /// Write books, queue, claims, journals, the event and the keys of etcd's clients into a file; the event goes on
+    /// Save the books, queue, claims, journals, event and etcd keys, without stopping the event
     Save {
-        /// Path of the snapshot; a file that is there is replaced
+        /// File to write or replace
         file: PathBuf,
         #[command(flatten)]
         target: Target,
     },
-    /// Check a file and say what it holds
+    /// Check a snapshot, and show what it holds
     Verify {
-        /// The file
+        /// Snapshot file
         file: PathBuf,
     },
-    /// Make the data directories of a new three-zone cluster that begins with what a file holds. Only when the
-    /// old cluster is gone for good, or to look at a copy
+    /// Create the data directories of a new three-zone cluster from a snapshot
+    ///
+    /// Use it only if the old cluster is gone for good, or to inspect a copy.
     Restore {
         /// File that `money snapshot save` wrote
         file: PathBuf,
@@ -62,8 +63,8 @@ pub(super) enum MoneySnapshotCommand {
     },
 }
 
-/// Exit code 3 when there is no such file, 4 when something is in the directory, 6 when no node can give a
-/// snapshot, 8 when the file was altered or cut off.
+/// Runs `money snapshot`. Exits with 3 if the file is missing, 4 if the directory is not empty, 6 if no node
+/// can provide a snapshot, and 8 if the file was altered or truncated.
 pub(super) async fn run(MoneyCommand::Snapshot(command): MoneyCommand, format: Format) -> Result<()> {
     let (file, contents) = match command {
         MoneySnapshotCommand::Save { file, target } => {
@@ -87,7 +88,7 @@ pub(super) async fn run(MoneyCommand::Snapshot(command): MoneyCommand, format: F
         let bytes = grouped(bytes);
         let chunks = grouped(contents.journal_chunks);
         format!(
-            "{rows}\n{}: as of {saved}, {chunks} chunks of journals, {bytes} bytes, digests right",
+            "{rows}\n{}: as of {saved}, {chunks} journal chunks, {bytes} bytes, digests verified",
             file.display()
         )
     })
@@ -112,7 +113,10 @@ async fn save(file: &Path, target: &Target) -> Result<Contents> {
             (Err(error), _) => return Err(error),
         }
     }
-    Err(OpError::new(ErrorKind::Unavailable, format!("no node gave a snapshot:\n{}", refusals.join("\n"))))
+    Err(OpError::new(
+        ErrorKind::Unavailable,
+        format!("no node could provide a snapshot:\n{}", refusals.join("\n")),
+    ))
 }
 
 /// Sends the active event's journals of issue, as far as the nodes that answer have them.
@@ -142,7 +146,7 @@ async fn restore(file: &Path, new: &NewCluster, format: Format) -> Result<()> {
         if new.cluster.is_some() && configured != saved {
             eprintln!(
                 "hongbao: the file given with --cluster has {}, but the snapshot was written with {}. The new \
-                 cluster.toml has the snapshot's values; a node starts with no others",
+                 cluster.toml has the snapshot's values, because a node refuses to start with others",
                 configured.unlike(saved),
                 saved.unlike(configured)
             );
@@ -161,7 +165,8 @@ async fn restore(file: &Path, new: &NewCluster, format: Format) -> Result<()> {
         let saved = format.time(contents.saved_ms, "");
         format!(
             "{dir} holds cluster {cluster_id} as of {saved}.\n{START}.\nIts event is paused, and slots that have begun \
-             issue nothing more. Repeat `hongbao deploy keys` and `deploy push`, see `reconcile run`, then `resume`"
+             issue nothing more. Repeat `hongbao deploy keys` and `deploy push`, check with `reconcile run`, then \
+             run `resume`"
         )
     })
 }

@@ -1,7 +1,7 @@
-//! `hongbao person list|token|add|revoke`, `hongbao approvals` and `hongbao approve`: who may do what, and what a
-//! second treasurer agrees to.
+//! `hongbao person list|token|add|revoke`, `hongbao approvals` and `hongbao approve`: manage people's
+//! roles, and the approvals of a second treasurer.
 //!
-//! Invariant: a token is drawn on its owner's machine and never leaves it; others see its digest.
+//! Invariant: a token is generated on its owner's machine and never shared; others see only its digest.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -26,11 +26,11 @@ use crate::output::{Format, confirm, print, printable, table};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum PersonCommand {
-    /// Show who has which role, and for how long
+    /// Show each person's role, and when their token expires
     List(Target),
-    /// Draw a token for yourself, and print the digest that a treasurer needs to add you
+    /// Generate a token for yourself, and print the digest that a treasurer needs to add you
     Token {
-        /// File for the token; name it in HONGBAO_TOKEN_FILE from then on
+        /// File to write the token to. Set HONGBAO_TOKEN_FILE to it afterwards
         file: PathBuf,
     },
     /// Give a person a role, or a new token
@@ -51,7 +51,7 @@ pub(super) enum PersonCommand {
         #[command(flatten)]
         why: Why,
     },
-    /// Let a person's token expire now
+    /// Revoke a person's token
     Revoke {
         /// Name of the person
         name: String,
@@ -64,19 +64,19 @@ pub(super) enum PersonCommand {
 
 #[derive(Debug, Args)]
 pub(super) struct Approve {
-    /// Id of the request, see `approvals`
+    /// Id of the request, as `approvals` lists it
     id: String,
     #[command(flatten)]
     target: Target,
     #[command(flatten)]
     why: Why,
-    /// Do not ask
+    /// Do not ask for confirmation
     #[arg(long)]
     yes: bool,
 }
 
-/// Exit code 3 when there is no such person, 4 when the token's file is there already, 5 without the right, 7 when a
-/// second treasurer has to agree first.
+/// Runs `person`. Exits with 3 if the person is unknown, 4 if the token file exists, 5 if the caller lacks
+/// the right, and 7 if a second treasurer has to approve first.
 pub(super) async fn run(command: PersonCommand, format: Format) -> Result<()> {
     match command {
         PersonCommand::List(target) => {
@@ -87,13 +87,15 @@ pub(super) async fn run(command: PersonCommand, format: Format) -> Result<()> {
                 let rows = people.iter().map(|(name, person)| {
                     [name.clone(), person.role.to_string(), format.time(person.expires_ms, &timezone)]
                 });
-                table(&["name", "role", "until"], rows)
+                table(&["name", "role", "token expires"], rows)
             })
         }
         PersonCommand::Token { file } => {
             let is_free = !RealDisk.exists(&file);
-            ErrorKind::Conflict.unless(is_free, || format!("{} is there already", file.display()))?;
-            let token = HEXLOWER.encode(&rng::secret_bytes().context(ErrorKind::Other, "drawing a token")?);
+            ErrorKind::Conflict
+                .unless(is_free, || format!("{} already exists: choose another file", file.display()))?;
+            let token =
+                HEXLOWER.encode(&rng::secret_bytes().context(ErrorKind::Other, "generating a token")?);
             let written = wrap::wrapped(&token).and_then(|wrapped| RealDisk.publish(&file, &wrapped));
             written.context(ErrorKind::Other, format!("writing {}", file.display()))?;
             let digest = Digest::of(token.as_bytes());
@@ -106,8 +108,10 @@ pub(super) async fn run(command: PersonCommand, format: Format) -> Result<()> {
         PersonCommand::Revoke { name, target, why } => {
             let connected = why.give(target.connect()?);
             let person = people(&connected).await?.remove(&name);
-            let Person { role, token, .. } =
-                person.context(ErrorKind::NotFound, format_args!("nobody is called {name}"))?;
+            let Person { role, token, .. } = person.context(
+                ErrorKind::NotFound,
+                format_args!("there is no person {name}: see `hongbao person list`"),
+            )?;
             put(&connected, PersonRequest { name, role, token, days: 0, revision: None }, format).await
         }
     }
@@ -123,8 +127,12 @@ async fn put(connected: &Connected, request: PersonRequest, format: Format) -> R
         answer.map_err(|error: OpError| error.if_unknown("look at `hongbao person list`"))?;
     let PersonRequest { name, days, .. } = request;
     print(format, &person, |person| match days {
-        0 => format!("{name}'s token ends within a second; a certificate takes `hongbao tls revoke`, too"),
-        _ => format!("{name} is {} for {days} days, within a second", person.role),
+        0 => format!(
+            "{name}'s token expires within a second; revoke their certificate too, with `hongbao tls revoke`"
+        ),
+        _ => {
+            format!("{name} has the role {} for {days} days; this takes effect within a second", person.role)
+        }
     })
 }
 
@@ -146,11 +154,12 @@ pub(super) async fn approvals(target: &Target, format: Format) -> Result<()> {
                 request.reason.clone(),
             ]
         });
-        table(&["id", "state", "asked by", "at", "approved by", "to", "reason"], rows)
+        table(&["id", "state", "asked by", "at", "approved by", "request", "reason"], rows)
     })
 }
 
-/// Agrees to another treasurer's request. Exit code 3 when there is none, 4 when it waits for no approval, 5 for one's own.
+/// Approves another treasurer's request. Exits with 3 if it does not exist, 4 if it is not waiting for
+/// approval, and 5 if it is the caller's own.
 pub(super) async fn approve(Approve { id, target, why, yes }: Approve, format: Format) -> Result<()> {
     let connected = why.give(target.connect()?);
     if !yes {
@@ -161,10 +170,7 @@ pub(super) async fn approve(Approve { id, target, why, yes }: Approve, format: F
             format_args!("there is no request {id}: see `hongbao approvals`"),
         )?;
         eprintln!("{asked_by} asks to {}", printable(&deed));
-        eprintln!(
-            "reason: {}",
-            if reason.is_empty() { "none is given".to_owned() } else { printable(&reason) }
-        );
+        eprintln!("reason: {}", if reason.is_empty() { "none given".to_owned() } else { printable(&reason) });
         if let Ok((event, _)) = admin::event::active(&connected).await {
             eprintln!("{}", standing(&connected, &event).await?);
         }

@@ -1,4 +1,4 @@
-//! `hongbao plan init|check|build|verify|show|capacity`: work before an event, no cluster needed.
+//! `hongbao plan init|check|build|verify|show|capacity`: prepares an event. These commands need no cluster.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -29,45 +29,45 @@ pub enum PlanCommand {
     Build {
         #[command(flatten)]
         inputs: Inputs,
-        /// Scheme of the script
+        /// Name of a scheme in the script
         #[arg(long)]
         scheme: String,
-        /// The directory to make; it appears only when it is complete
+        /// Build directory to create. It appears only when it is complete
         #[arg(long)]
         out: PathBuf,
-        /// Make the build repeatable, secrets included: for tests and audits only
+        /// Derive the whole build, including its keys, from this number. For tests and audits only
         #[arg(long)]
         seed: Option<u64>,
-        /// Access nodes in each zone
+        /// Number of access nodes in each zone
         #[arg(long, default_value_t = 1)]
         nodes_per_zone: u8,
-        /// Records in one file at most
+        /// Maximum number of records in one ticket file
         #[arg(long, default_value_t = Placement::default().file_records_max)]
         file_records: u32,
-        /// Threads; 0 for one per core
+        /// Number of threads; 0 means one per core
         #[arg(short, long, default_value_t = 0)]
         jobs: usize,
     },
-    /// Read a build again: digests and signatures; with --full every record, against the budget
+    /// Verify the digests and signatures of a build
     Verify {
-        /// The directory `plan build` made
+        /// Build directory that `plan build` created
         dir: PathBuf,
         /// Decrypt every record; check counts, sums, bounds and duplicates against the budget
         #[arg(long)]
         full: bool,
-        /// Threads; 0 for one per core
+        /// Number of threads; 0 means one per core
         #[arg(short, long, default_value_t = 0)]
         jobs: usize,
     },
     /// Show what a build holds, by slot and by batch
     Show {
-        /// The directory `plan build` made
+        /// Build directory that `plan build` created
         dir: PathBuf,
         /// Also show every batch
         #[arg(long)]
         batches: bool,
     },
-    /// Propose nodes, quota and queue for an event
+    /// Estimate the nodes, quota and queue partitions that an event needs
     Capacity(CapacityArgs),
 }
 
@@ -75,35 +75,36 @@ pub enum PlanCommand {
 pub(crate) struct CapacityArgs {
     #[command(flatten)]
     inputs: Inputs,
-    /// Scheme of the script
+    /// Name of a scheme in the script
     #[arg(long)]
     scheme: String,
-    /// Users who shake at the same time
+    /// Number of users who shake at the same time
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..=10_000_000_000))]
     users: u64,
     /// Time between two shakes of a user
     #[arg(long, default_value = "1s", value_parser = interval)]
     every: Duration,
-    /// Users whom a node holds: 65536 over HTTP, 131072 over long links, more behind proxies that pool connections
+    /// Users that one node can keep connected: 65536 over HTTP, 131072 over long links, and more behind a
+    /// proxy that pools connections
     #[arg(long, default_value_t = 65_536, value_parser = clap::value_parser!(u64).range(1..))]
     users_per_node: u64,
-    /// Output of `bench capacity -o json` on a machine like the nodes' (this one is measured if not given)
+    /// Output of `bench capacity -o json` on a machine like your nodes [default: measure this machine]
     #[arg(long)]
     measured: Option<PathBuf>,
 }
 
 #[derive(Clone, Debug, Args)]
 pub struct Inputs {
-    /// Sponsors' orders: an .xlsx workbook, or CSV
+    /// The sponsors' orders, as an .xlsx workbook or a CSV file
     #[arg(long)]
     pub budget: PathBuf,
-    /// Slots and schemes, TOML
+    /// The event's slots and schemes, as a TOML file
     #[arg(long)]
     pub script: PathBuf,
 }
 
-/// Exit code 2 for wrong input, 4 when the output exists, 7 when no cluster can hand out the event, 8 when verification
-/// fails.
+/// Runs `plan`. Exits with 2 for invalid input, 4 if the output exists, 7 if no cluster could serve the
+/// event, and 8 if verification fails.
 pub async fn run(command: PlanCommand, format: Format) -> Result<()> {
     match command {
         PlanCommand::Init(args) => plan_init::run(args, format),
@@ -132,7 +133,9 @@ pub async fn run(command: PlanCommand, format: Format) -> Result<()> {
 
 fn interval(text: &str) -> std::result::Result<Duration, String> {
     let bounds = Duration::from_millis(1)..=Duration::from_secs(3_600);
-    Some(duration(text)?).filter(|every| bounds.contains(every)).ok_or_else(|| "write 1ms to 1h".to_owned())
+    Some(duration(text)?)
+        .filter(|every| bounds.contains(every))
+        .ok_or_else(|| "write a duration from 1ms to 1h".to_owned())
 }
 
 async fn propose(args: CapacityArgs) -> Result<Proposal> {
@@ -161,16 +164,18 @@ fn show_proposal(proposal: &Proposal) -> String {
     let slots = table(&["slot", "packets", "opens a second", "queue", "settled after"], rows);
     let shakes = grouped(proposal.shakes_per_s);
     let fewer = match proposal.nodes_for_processors {
-        fewer if fewer < *nodes_per_zone => format!("; {fewer} but for the connections (--users-per-node)"),
+        fewer if fewer < *nodes_per_zone => format!(
+            "; {fewer} would have enough processors, but not enough connections (see --users-per-node)"
+        ),
         _ => String::new(),
     };
     let later = if proposal.settles_later {
-        "\nwarning: settlement does not keep up with the opens; while slots run: `hongbao switch set settling off`"
+        "\nwarning: settlement will not keep up with the opens; while slots run, use `hongbao switch set settling off`"
     } else {
         ""
     };
     format!(
-        "{slots}\nnodes a zone: {nodes_per_zone}, with a zone lost and {shakes} shakes a second{fewer}\n\
+        "{slots}\nnodes a zone: {nodes_per_zone}, enough for {shakes} shakes a second with one zone lost{fewer}\n\
          quota {} packets a second for each node; queue.partitions at least {queue_partitions}\n\
          the users of a lost zone are connected again after {} s\n\
          most of the processors' time goes to {}{later}",
@@ -190,13 +195,13 @@ fn show_check(summary: &CheckSummary) -> String {
     format!("{event} ({name}): {batches} batches, {packets} packets, {yuan} yuan; schemes {schemes}{rest}")
 }
 
-/// A line for each page whose sponsor was promised exposures.
+/// Returns a line for each page whose sponsor was promised exposures.
 fn promises(pages: &[PageRow]) -> String {
     let promised = pages.iter().filter_map(|page| Some((page, page.exposures?, page.shakes?)));
     let line = |(page, exposures, shakes): (&PageRow, u64, u64)| {
         let exposures = grouped(exposures);
         let shakes = grouped(shakes);
-        format!("\npage {}: {exposures} exposures take {shakes} shakes that win nothing", page.page)
+        format!("\npage {}: {exposures} exposures need {shakes} shakes that win no packet", page.page)
     };
     promised.map(line).collect()
 }

@@ -1,4 +1,4 @@
-//! `hongbao plan init`: a budget and a commented script to start from.
+//! `hongbao plan init`: writes a budget and a commented script to start from.
 //!
 //! Invariant: no file is overwritten, and after an error neither of the two is left.
 
@@ -26,7 +26,7 @@ const COLUMN_WIDTH: u8 = 21;
 
 #[derive(Debug, Args)]
 pub(crate) struct InitArgs {
-    /// The directory for the two files; it is made if it does not exist
+    /// Directory for the two files. It is created if it does not exist
     #[arg(default_value = ".")]
     dir: PathBuf,
     /// Write the budget as a workbook whose accounts stay text, instead of CSV

@@ -1,8 +1,9 @@
-//! `hongbao queue`: counts of the openings' queue, a look at its messages, and dead letters sent again or given up.
+//! `hongbao queue`: shows the counts and messages of the queue of opens, and redelivers or purges dead
+//! letters.
 //!
-//! Invariant: only `redrive` and `purge` change anything, both stand in the journal, and repeating them is safe.
+//! Invariant: only `redrive` and `purge` change anything. Both are journalled, and safe to repeat.
 //!
-//! Not here: what makes a dead letter (`queue/src/lease.rs`).
+//! `queue/src/lease.rs` decides when a message becomes a dead letter.
 
 use std::collections::BTreeMap;
 
@@ -31,28 +32,28 @@ use crate::output::{Format, columns, confirm, grouped, print, table};
 pub enum QueueCommand {
     /// Count the messages of each partition
     Stats(Target),
-    /// Show messages without taking them from anybody
+    /// Show messages without consuming them
     Peek(PeekArgs),
     /// Deliver all dead letters again
     ///
-    /// Look at their reasons first (`queue peek --dead`): what is not mended kills them again.
+    /// Check their reasons first, with `queue peek --dead`. Unless the cause is fixed, they fail again.
     Redrive {
         #[command(flatten)]
         target: Target,
         #[command(flatten)]
         why: Why,
     },
-    /// Give dead letters up for good, so that the event can be refunded: their users are never paid
+    /// Delete dead letters so that the event can be refunded; their users are not paid
     ///
-    /// It takes two treasurers. The books keep each letter, and every report of the event names it. At most 200 of a
-    /// partition go at a time.
+    /// This needs two treasurers. The books keep a record of each letter, and every report of the event lists
+    /// it. One run purges at most 200 letters per partition.
     Purge {
         #[command(flatten)]
         target: Target,
-        /// Reason to give them up; stands in the journal
+        /// Reason to record in the journal
         #[arg(long, value_parser = NonEmptyStringValueParser::new())]
         reason: String,
-        /// Do not ask
+        /// Do not ask for confirmation
         #[arg(long)]
         yes: bool,
     },
@@ -62,18 +63,18 @@ pub enum QueueCommand {
 pub struct PeekArgs {
     #[command(flatten)]
     target: Target,
-    /// Show dead letters instead of messages that wait
+    /// Show dead letters instead of waiting messages
     #[arg(long)]
     dead: bool,
-    /// Look at this partition only
+    /// Show this partition only
     #[arg(long)]
     partition: Option<u32>,
-    /// Show at most this many of a partition
+    /// Maximum number of messages per partition
     #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..=1_000))]
     most: u32,
 }
 
-/// Exit code 3 for a partition that is not there, 6 when a partition does not answer.
+/// Runs `queue`. Exits with 3 if the partition does not exist, and 6 if a partition does not answer.
 pub async fn run(command: QueueCommand, format: Format) -> Result<()> {
     match command {
         QueueCommand::Stats(target) => {
@@ -117,7 +118,7 @@ async fn purge(connected: &Connected, reason: String, yes: bool) -> Result<u64> 
         confirm("word purge", "purge")?;
     }
     let dead = node::event::dead_letters::numbers(&dead);
-    // An approved purge that broke off has written off what is left already.
+    // If an approved purge was interrupted, it has already written off the remaining letters.
     let approvals: BTreeMap<String, Approval> = connected.get("/v1/approvals").await?;
     let is_begun = approvals
         .values()
@@ -180,9 +181,9 @@ fn show_counts(partitions: &[Stats], total: &Stats) -> String {
         [name, ready, in_flight, delayed, dead, grouped(acked), grouped(accepted), oldest]
     });
     let shown = table(&head, rows);
-    let cure = "see why with `hongbao queue peek --dead`, mend it, then `hongbao queue redrive`.";
+    let cure = "see why with `hongbao queue peek --dead`, fix the cause, then run `hongbao queue redrive`.";
     let dead =
-        if 0 < total.dead { format!("\nDead letters hold up a refund: {cure}") } else { String::new() };
+        if 0 < total.dead { format!("\nDead letters block the refund: {cure}") } else { String::new() };
     format!("{shown}{dead}")
 }
 
@@ -201,7 +202,7 @@ fn show_messages(found: &Value) -> String {
         "reason",
     ];
     let mut messages = found["messages"].clone();
-    // What is no opening has its key only.
+    // A message that is not an open has only its key.
     for message in messages.as_array_mut().into_iter().flatten().filter(|it| it["packet"].is_null()) {
         message["packet"] = message["key"].take();
     }

@@ -1,7 +1,8 @@
-//! `hongbao resource publish|status|rollout|withdraw|verify`: what apps download before the event.
+//! `hongbao resource publish|status|rollout|withdraw|verify`: manages the files that apps download in
+//! advance.
 //!
-//! Invariant: a version that was published reaches no user before a rollout; one zone that is away keeps no
-//! command from its end and is named, and publishing again brings it up to date.
+//! Invariant: no user gets a published version before its rollout. Each command completes even if one zone is
+//! unreachable; it names that zone, and publishing again brings the zone up to date.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -22,18 +23,18 @@ use super::event::{duration, in_ms};
 use crate::cluster_dir::ClusterDir;
 use crate::output::{Format, grouped, print, table};
 
-/// Time in which a node reads all files again.
+/// Time that a node may take to read all of its files.
 const VERIFY_WITHIN: Duration = Duration::from_secs(60);
 const MBIT_BYTES: u64 = 125_000;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum ResourceCommand {
-    /// Bring a folder to all nodes as a new version, which no user gets yet
+    /// Copy a folder to all nodes as a new version; no user gets it before a rollout
     Publish {
-        /// Folder with the files. Those of a page are named ID.* or ID/*
+        /// Folder with the files. A page's files are named `ID.*` or `ID/*`, after the page's id
         #[arg(value_name = "DIR")]
         folder: PathBuf,
-        /// Number of the version, higher than those before
+        /// Number of the version, higher than all earlier ones
         #[arg(long, value_name = "V", value_parser = value_parser!(u32).range(1..))]
         version: u32,
         /// Have apps download it over Wi-Fi only
@@ -42,7 +43,7 @@ pub(super) enum ResourceCommand {
         /// Oldest version of the app that can show it
         #[arg(long, value_name = "VERSION")]
         min_app_version: Option<String>,
-        /// File with the cluster's key for resources, which signs it, if it is elsewhere
+        /// Key that signs the version [default: secrets/resource.key in the cluster directory]
         #[arg(long, value_name = "FILE")]
         key: Option<PathBuf>,
         #[command(flatten)]
@@ -52,17 +53,17 @@ pub(super) enum ResourceCommand {
     },
     /// Show the versions, who gets them, and which nodes have them
     Status(Target),
-    /// Give a version to a share of the users, always the same ones first
+    /// Roll a version out to a percentage of the users; the same users always come first
     Rollout {
         /// Number of the version
         version: u32,
-        /// Share of the users who get it; 0 takes it back
+        /// Percentage of the users who get it; 0 undoes the rollout
         #[arg(long, value_parser = value_parser!(u8).range(..=100))]
         percent: u8,
-        /// Time over which their downloads begin: 90s, 10m, 24h [default: as before, at first 1h]
+        /// Time over which to spread the downloads, such as 10m or 24h [default: unchanged, initially 1h]
         #[arg(long, value_name = "TIME", value_parser = duration)]
         spread: Option<Duration>,
-        /// Most that each node sends, in Mbit/s [default: as before, at first 200]
+        /// Maximum rate at which each node sends, in Mbit/s [default: unchanged, initially 200]
         #[arg(long, value_name = "MBIT", value_parser = value_parser!(u64).range(1..=1_000_000))]
         node_mbit: Option<u64>,
         #[command(flatten)]
@@ -70,7 +71,7 @@ pub(super) enum ResourceCommand {
         #[command(flatten)]
         why: Why,
     },
-    /// Take the newest version off the list before its first rollout, so that its number is free again
+    /// Withdraw the newest version before its first rollout, which frees its number
     Withdraw {
         /// Number of the version
         version: u32,
@@ -79,12 +80,12 @@ pub(super) enum ResourceCommand {
         #[command(flatten)]
         why: Why,
     },
-    /// Have all nodes read all files again. Exit code 8 when one lacks any, or does not answer
+    /// Make every node verify all of its files; exit code 8 if a node lacks one or does not answer
     Verify(Target),
 }
 
-/// Exit code 3 when there is no such version, 4 when it has other content or somebody changed it meanwhile, 7 when
-/// fewer than two zones have all files or it cannot be withdrawn.
+/// Runs `resource`. Exits with 3 if the version is unknown, 4 if it has other content or was changed
+/// meanwhile, and 7 if fewer than two zones have all files or the version cannot be withdrawn.
 pub(super) async fn run(command: ResourceCommand, format: Format) -> Result<()> {
     match command {
         ResourceCommand::Publish { folder, version, wifi_only, min_app_version, key, target, why } => {
@@ -119,7 +120,8 @@ pub(super) async fn run(command: ResourceCommand, format: Format) -> Result<()> 
             }
             print(format, &changed.record, |record| {
                 let reached = record.percent_of(version);
-                let why = "; later versions go first, until `hongbao resource rollout V --percent 0`";
+                let why =
+                    "; later versions take precedence until you run `hongbao resource rollout V --percent 0`";
                 format!(
                     "{reached} % of the users get version {version}{}",
                     if reached < percent.into() { why } else { "" }
@@ -148,15 +150,20 @@ fn warn(published: &Published) {
     }
     if !published.dropped.is_empty() {
         let pages = published.dropped.join(", ");
-        let cure = "a version has all files, not only those that changed";
-        eprintln!("hongbao: warning: no files of {pages}, so its users are not shown these pages; {cure}");
+        let cure = "a version must contain all files, not only the changed ones";
+        eprintln!(
+            "hongbao: warning: this version has no files of {pages}, so its users will not see these pages; {cure}"
+        );
     }
     if let Some(oldest) = published.displaced {
-        eprintln!("hongbao: version {oldest} has left the list to make room: it cannot be rolled out again");
+        eprintln!(
+            "hongbao: version {oldest} has left the list to make room for this one, and cannot be rolled out again"
+        );
     }
 }
 
-/// Returns the versions that each node has whole, and a line for each that one lacks. If `reads`, nodes read all files.
+/// Returns the complete versions of each node, and a line for each version that a node lacks. If `reads` is
+/// true, the nodes verify all of their files first.
 pub(super) async fn held(
     connected: &Connected,
     record: &ResourceRecord,

@@ -1,7 +1,8 @@
-//! `hongbao rules show|set|history`, `pace`, `quota`, `switch` and `degrade`: the rules of the active event.
+//! `hongbao rules show|set|history`, `pace`, `quota`, `switch` and `degrade`: manage the active event's
+//! rules.
 //!
-//! Invariant: every command that changes a rule is a form of `rules set`; it says what it will do and asks
-//! first.
+//! Invariant: every command that changes a rule is a form of `rules set`. It shows what it will do, and asks
+//! for confirmation first.
 
 mod limits;
 
@@ -29,23 +30,23 @@ use crate::output::{Format, confirm, grouped, print, table};
 
 #[derive(Debug, Subcommand)]
 pub enum RulesCommand {
-    /// Show the event's version, every rule in force, and changes that will happen by themselves
+    /// Show the event's version, its rules, their scheduled changes, and the limits per user
     Show(Target),
-    /// Set rules by their keys, from now on
+    /// Change one or more rules
     Set {
-        /// Rules as `rules show` prints them
+        /// Rules to set, with the keys that `rules show` prints
         #[arg(required = true, value_name = "KEY=VALUE", value_parser = rule)]
         rules: Vec<(String, String)>,
         #[command(flatten)]
         change: RuleChange,
     },
-    /// Show who changed the event when, why and how
+    /// Show each change to the event, with its author, time and reason
     History(Target),
 }
 
 #[derive(Debug, Subcommand)]
 pub enum SwitchCommand {
-    /// Show what is on and off
+    /// Show which parts of the service are on
     List(Target),
     /// Switch a part of the service on or off
     Set {
@@ -60,12 +61,12 @@ pub enum SwitchCommand {
 
 #[derive(Debug, Subcommand)]
 pub enum DegradeCommand {
-    /// Show the level, and when it will end by itself
+    /// Show the current level, and when it expires
     Get(Target),
-    /// Give up a part of the service to save the rest; L0 is normal service
+    /// Set the level of degradation
     Set {
-        /// L0; L1: only packets, no pages; L2: users rest 2 to 3 s; L3: a tenth of the quota, a quarter of the
-        /// users; L4: opens only
+        /// L0: normal service. L1: packets only, no pages. L2: users wait 2 to 3 s between shakes. L3: a
+        /// tenth of the quota, and a quarter of the users. L4: opens only
         level: String,
         #[command(flatten)]
         change: RuleChange,
@@ -74,8 +75,8 @@ pub enum DegradeCommand {
 
 #[derive(Debug, Args)]
 pub struct Pace {
-    /// Speed at which the rest of a slot is released: 100 is as planned, 0 releases no more. Packets that are
-    /// released and not won yet still go out: `quota` slows those down, `pause` stops them
+    /// Speed in percent: 100 is as planned, and 0 releases no more packets. Packets that are already released
+    /// can still be won; `quota` slows those down, and `pause` stops them
     percent: String,
     #[command(flatten)]
     change: RuleChange,
@@ -83,12 +84,12 @@ pub struct Pace {
 
 #[derive(Debug, Args)]
 pub struct Quota {
-    /// Packets a second, for each node; none to remove an exception
+    /// Packets per second for each node, or `none` to remove the exception for a zone or node
     packets: String,
-    /// Only for the nodes of this zone
+    /// Apply it only to the nodes of this zone
     #[arg(long, conflicts_with = "node")]
     zone: Option<ZoneId>,
-    /// Only for this node
+    /// Apply it only to this node
     #[arg(long)]
     node: Option<NodeId>,
     #[command(flatten)]
@@ -97,16 +98,16 @@ pub struct Quota {
 
 #[derive(Debug, Args)]
 pub struct RuleChange {
-    /// Let the change end by itself after this time: 10m
-    #[arg(long, value_parser = lifetime)]
+    /// Undo the change automatically after this time, such as 10m
+    #[arg(long, value_name = "TIME", value_parser = lifetime)]
     ttl: Option<Duration>,
-    /// Let it hold only while this slot runs
+    /// Apply the change only while this slot runs
     #[arg(long, value_name = "ID", conflicts_with = "ttl")]
     slot: Option<String>,
-    /// With --slot, begin later: at 20:10[:30] in the time of the event, or +5m after the slot's start
+    /// With --slot: start at this time, such as 20:10 in the event's time zone, or +5m from the slot's start
     #[arg(long, value_name = "TIME", requires = "slot")]
     from: Option<String>,
-    /// With --slot, end earlier: at 20:20[:30], or +15m after the slot's start
+    /// With --slot: stop at this time, such as 20:20:30, or +15m from the slot's start
     #[arg(long, value_name = "TIME", requires = "slot")]
     until: Option<String>,
     #[command(flatten)]
@@ -119,10 +120,10 @@ pub struct Steering {
     target: Target,
     #[command(flatten)]
     because: Because,
-    /// Do not ask
+    /// Do not ask for confirmation
     #[arg(long)]
     yes: bool,
-    /// Only say what would happen
+    /// Show what would happen, and change nothing
     #[arg(long)]
     dry_run: bool,
 }
@@ -135,7 +136,7 @@ struct Steered {
     what: Vec<String>,
 }
 
-/// Carries out `rules`. Exit code 3 when no event is active; see also [`steer`].
+/// Runs `rules`. Exits with 3 if no event is active; see also [`steer`].
 pub async fn run(command: RulesCommand, format: Format) -> Result<()> {
     match command {
         RulesCommand::Show(target) => show(&target, "", format).await,
@@ -208,9 +209,9 @@ fn rule(text: &str) -> Result<(String, String), String> {
     Ok((key.to_owned(), value.to_owned()))
 }
 
-/// Changes the active event by a step that is made for it: says what it means, asks, and does it. Exit code 2
-/// for what cannot be, or when nobody is there to confirm; 3 when no event is active; 4 when it was changed
-/// meanwhile; 7 when the step is not possible now.
+/// Applies a step to the active event, after showing its effect and asking for confirmation. Exits with 2 for
+/// invalid input or without a terminal to ask on, 3 if no event is active, 4 if the event was changed
+/// meanwhile, and 7 if the step is not possible now.
 pub async fn steer(
     steering: &Steering,
     step: impl FnOnce(&EventRecord) -> Result<Step>,
@@ -230,9 +231,9 @@ pub async fn steer(
         if let Step::SetRules { rules, ttl_ms: Some(_) } = &step {
             let courses = after.steering.rules.courses(outcome.report.now_ms);
             for key in rules.keys().filter(|key| courses.get(*key).is_some_and(|course| course.len() == 1)) {
-                let cure = "set the value that shall follow, then this one with --ttl";
+                let cure = "first set the value that should follow, then set this one with --ttl";
                 eprintln!(
-                    "hongbao: warning: {key} has this value for good, so it stays after the --ttl: {cure}"
+                    "hongbao: warning: {key} already has this value permanently, so it stays after the --ttl: {cure}"
                 );
             }
         }
@@ -253,7 +254,7 @@ pub async fn steer(
     print(format, &steered, |steered| sentence(steered, steering.dry_run))
 }
 
-/// Says what a person may not expect of a step.
+/// Describes a consequence of a step that a person may not expect.
 fn caveat(step: &Step, report: &EventReport) -> Option<String> {
     if let Step::SetRules { rules, .. } = step {
         let percent: u32 = rules.get("pace_percent")?.parse().ok()?;
@@ -270,13 +271,14 @@ fn caveat(step: &Step, report: &EventReport) -> Option<String> {
 fn sentence(steered: &Steered, dry_run: bool) -> String {
     let Steered { event, version, what, .. } = steered;
     if what.is_empty() {
-        return format!("event {event} (version {version}) is so already; nothing changed");
+        return format!("event {event} (version {version}) already has these settings; nothing changed");
     }
     let tense = if dry_run { "would change" } else { "has changed" };
     format!("event {event} (version {version}) {tense}:\n  {}", what.join("\n  "))
 }
 
-/// Reads the limits per user. If no node can give the plan, it warns and returns `None`: the rules are still shown.
+/// Reads the limits per user. If no node can give the plan, it warns and returns `None`: the rules are still
+/// shown.
 async fn read_limits(connected: &Connected, event: &EventRecord, now: UnixMs) -> Option<Vec<Limit>> {
     match connected.get::<Roster>(&format!("/v1/builds/{}/roster", event.build)).await {
         Ok(roster) => Some(limits::list(&roster.user_limits(), &event.steering.rules.at(now).user_limits())),

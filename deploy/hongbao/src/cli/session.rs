@@ -1,6 +1,8 @@
-//! `hongbao session keys list|add|retire`, `session check` and `session revoke`: which users' sessions count.
+//! `hongbao session keys list|add|retire`, `session check` and `session revoke`: manage which sessions are
+//! valid.
 //!
-//! Invariant: a change is in force at all nodes within a second, without a restart. Other users notice nothing.
+//! Invariant: a change takes effect at all nodes within a second, without a restart. Other users are not
+//! affected.
 
 mod add;
 mod check;
@@ -33,10 +35,10 @@ world::hidden!(SessionCommand);
 
 #[derive(Subcommand)]
 pub(super) enum SessionCommand {
-    /// Keys that vouch for sessions
+    /// Manage the keys and login services that may sign session tokens
     #[command(subcommand)]
     Keys(KeysCommand),
-    /// Say whether the nodes accept a token, and if not, why
+    /// Show whether the nodes accept a token, and if not, why
     Check {
         /// The token; `-` reads it from standard input
         token: String,
@@ -45,10 +47,10 @@ pub(super) enum SessionCommand {
     },
     /// Log users out everywhere. They can log in again after ten seconds
     Revoke {
-        /// Ids of users, all of whose sessions end. For one that begins with `-`, write the options first, then `--`
+        /// Users whose sessions all end. If an id begins with `-`, write the options first, then `--`
         #[arg(value_name = "USER", required_unless_present = "tokens")]
         users: Vec<Login>,
-        /// A single token that ends, or the `jti` of a JSON Web Token; may be repeated
+        /// A single token to revoke, or the `jti` of a JSON Web Token; may be repeated
         #[arg(long = "token", value_name = "TOKEN-ID")]
         tokens: Vec<String>,
         #[command(flatten)]
@@ -60,9 +62,9 @@ pub(super) enum SessionCommand {
 pub(super) enum KeysCommand {
     /// Show the keys and issuers, the key sets that nodes have loaded, and how many sessions were revoked
     List(Target),
-    /// Let a key or a login service vouch for sessions, beside those that do. Its holder can act as any user
+    /// Trust another key or login service to sign session tokens; its holder can act as any user
     Add(add::Add),
-    /// Take a key out of use: users who logged in with it have to log in again
+    /// Stop trusting a key or login service, which logs its users out
     Retire {
         /// Name of the key
         id: String,
@@ -77,7 +79,7 @@ pub(super) struct Operation {
     target: Target,
     #[command(flatten)]
     why: Why,
-    /// Do not ask
+    /// Do not ask for confirmation
     #[arg(long)]
     yes: bool,
 }
@@ -88,7 +90,8 @@ impl Operation {
     }
 }
 
-/// Exit code 3 when there is no such key, 4 when its name or the key itself is taken, 7 when it is the last one.
+/// Runs `session`. Exits with 3 if the key is unknown, 4 if its name or the key itself is already in use, and
+/// 7 if it is the last key.
 pub(super) async fn run(command: SessionCommand, format: Format) -> Result<()> {
     match command {
         SessionCommand::Keys(KeysCommand::List(target)) => {
@@ -133,7 +136,7 @@ async fn current(connected: &Connected) -> Result<SessionsReport> {
     connected.get("/v1/sessions").await
 }
 
-/// Answer of one node to the question by what it judges tokens.
+/// The keys and revocations by which one node checks tokens, or why it did not answer.
 type NodeView = (NodeId, Result<SessionView>);
 
 /// Asks all nodes that serve users.
@@ -160,7 +163,7 @@ async fn change(
 struct Listing<'a> {
     #[serde(flatten)]
     report: &'a SessionsReport,
-    /// Of the nodes that were asked and answered.
+    /// Key sets of the nodes that answered.
     key_sets: BTreeMap<NodeId, &'a KeySets>,
 }
 
@@ -171,13 +174,13 @@ fn show(connected: &Connected, report: &SessionsReport, views: &[NodeView], form
         let record = &report.record;
         let keys = record.keys.iter().map(|(id, known)| {
             let signs = known.issuer.as_ref().map(|issuer| format!("JSON Web Tokens of {issuer}"));
-            [id.clone(), signs.unwrap_or_else(|| "our own tokens".to_owned()), known.key.to_string()]
+            [id.clone(), signs.unwrap_or_else(|| "hongbao's own tokens".to_owned()), known.key.to_string()]
         });
         let issuers = record.issuers.iter().map(|(id, issuer)| {
             let settings = issuer.settings();
             [id.clone(), settings.to_string(), settings.keys.to_string()]
         });
-        let mut text = table(&["key", "signs", "public half"], keys.chain(issuers));
+        let mut text = table(&["key", "signs", "public key"], keys.chain(issuers));
         let loaded: Vec<_> = views.iter().flat_map(key_set_rows).collect();
         if !loaded.is_empty() {
             text = format!("{text}\n{}", table(&["node", "key set", "keys", "state"], loaded));

@@ -1,5 +1,5 @@
-//! `hongbao slot list|move|extend|skip`: when each slot runs, what became of its packets, and exposures
-//! promised to sponsors.
+//! `hongbao slot list|move|extend|skip`: shows and changes when each slot runs. The list also shows what
+//! happened to each slot's packets, and the exposures promised to sponsors.
 
 use std::time::Duration;
 
@@ -17,37 +17,38 @@ use crate::output::{Format, grouped, print, table};
 
 #[derive(Debug, Subcommand)]
 pub enum SlotCommand {
-    /// Show when each slot runs, and packets given, left, frozen and skipped by slot and zone
+    /// Show when each slot runs, and how many packets each zone has given out
     ///
-    /// Frozen packets are held by a node that does not answer, and may still be won there; skipped ones were lost
-    /// with a process that ended. Both are upper bounds: some were won after the process last claimed.
+    /// Frozen packets are held by a node that does not answer, and may still be won there. Skipped packets
+    /// were lost when a process stopped. Both counts are upper bounds: some were won after the process's last
+    /// claim.
     List(Target),
-    /// Start a slot that is to come at another time; it stays as long as it is
+    /// Move a future slot to another time, keeping its length
     ///
-    /// A slot that was missed, because nothing worked then, can run again, with all packets that no node had claimed.
+    /// A slot that was missed during an outage can also be moved. It then runs with all unclaimed packets.
     Move {
         /// Id of the slot
         slot: String,
-        /// Its new start: 20:15[:30] in the time of the event, or +5m after its present start
+        /// New start, such as 20:15 or 20:15:30 in the event's time zone, or +5m from its current start
         #[arg(long, value_name = "TIME")]
         start: String,
         #[command(flatten)]
         steering: Steering,
     },
-    /// End a slot later; what is left of a running one is spread over the new time
+    /// End a slot later; a running slot spreads its remaining packets over the new time
     Extend {
         /// Id of the slot
         slot: String,
-        /// Time to add: 5m
+        /// Time to add, such as 5m
         #[arg(long, value_parser = duration, conflicts_with = "end", required_unless_present = "end")]
         by: Option<Duration>,
-        /// Its new end: 20:45[:30] in the time of the event, or +5m after its present end
+        /// New end, such as 20:45 or 20:45:30 in the event's time zone, or +5m from its current end
         #[arg(long, value_name = "TIME")]
         end: Option<String>,
         #[command(flatten)]
         steering: Steering,
     },
-    /// End a slot now, or do not let it begin; there is no way back, and its packets go back to the sponsors
+    /// End or cancel a slot for good; its remaining packets are refunded to the sponsors
     Skip {
         /// Id of the slot
         slot: String,
@@ -127,5 +128,9 @@ fn row(head: [&str; 6], figures: &Figures) -> Vec<String> {
 fn page(page: &PageFigures) -> String {
     let sponsor = page.sponsor.as_ref().map(|sponsor| format!(" of {sponsor}")).unwrap_or_default();
     let promised = page.promised.map(|most| format!(" of {}", grouped(most))).unwrap_or_default();
-    format!("\npage {}{sponsor}: {}{promised} exposures made or ready", page.page, grouped(page.shown))
+    format!(
+        "\npage {}{sponsor}: {}{promised} exposures shown or reserved by nodes",
+        page.page,
+        grouped(page.shown)
+    )
 }

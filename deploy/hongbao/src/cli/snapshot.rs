@@ -1,10 +1,10 @@
-//! `hongbao kv snapshot save|status|restore`: the keys of etcd's clients as one file, and a new cluster
-//! made of it. What `money snapshot` shares is here, too: files that are read while they arrive, and the
-//! directories of a new cluster.
+//! `hongbao kv snapshot save|status|restore`: saves the keys of etcd clients in one file, and creates a new
+//! cluster from it. `money snapshot` shares the code that checks a file while it arrives, and the code that
+//! creates the directories of a new cluster.
 //!
-//! Invariant: no directory is made before all of the file was checked; files and directories appear whole or not
-//! at all, a directory never where something is. The new cluster's id and disks are its own, so that none of
-//! its nodes is ever taken for one of the cluster the snapshot came from.
+//! Invariants: no directory is created before the whole file was checked. Files and directories appear whole
+//! or not at all, and a directory never replaces existing data. The new cluster has its own id and disks, so
+//! its nodes are never mistaken for those of the original cluster.
 
 use std::fs::{self, File};
 use std::io::{self, BufReader, Read, Write};
@@ -47,14 +47,14 @@ pub(super) const PIECES_WAITING_MAX: usize = 4;
 
 #[derive(Debug, Subcommand)]
 pub enum SnapshotCommand {
-    /// Write all keys of etcd's clients, their history, leases, users and alarms into a file
+    /// Save the keys of etcd clients, with their history, leases, users and alarms
     Save(Save),
-    /// Check a file and say what it holds
+    /// Check a snapshot, and show what it holds
     Status {
-        /// The file
+        /// Snapshot file
         file: PathBuf,
     },
-    /// Make the data directories of a new three-zone cluster that begins with what a file holds
+    /// Create the data directories of a new three-zone cluster from a snapshot
     Restore(Restore),
 }
 
@@ -62,18 +62,19 @@ world::hidden!(Save);
 
 #[derive(Args)]
 pub struct Save {
-    /// Path of the snapshot; a file that is there is replaced
+    /// File to write or replace
     file: PathBuf,
     #[command(flatten)]
     target: Target,
-    /// name:password of a user with role root, when authentication is enabled
+    /// NAME:PASSWORD of a user with the role root, if authentication is enabled
     #[arg(long, env = "HONGBAO_KV_USER", hide_env_values = true)]
     user: Option<String>,
 }
 
 #[derive(Debug, Args)]
 pub struct Restore {
-    /// File that `kv snapshot save` or `etcdctl snapshot save` (of this KV, not of etcd) wrote
+    /// File that `kv snapshot save` or `etcdctl snapshot save` wrote. Snapshots of etcd itself are not
+    /// supported
     file: PathBuf,
     #[command(flatten)]
     new: NewCluster,
@@ -81,19 +82,19 @@ pub struct Restore {
 
 #[derive(Debug, Args)]
 pub(super) struct NewCluster {
-    /// Directory of the new cluster; not there yet, or empty
+    /// Directory for the new cluster. It must be empty or not exist
     #[arg(long)]
     dir: PathBuf,
-    /// Take nodes, addresses, settings and secrets from this file; without it a dev cluster is made
+    /// Take nodes, addresses, settings and secrets from this cluster.toml [default: create a dev cluster]
     #[arg(long, conflicts_with = "base_port")]
     pub cluster: Option<PathBuf>,
-    /// The first of the 30 ports of the dev cluster (7000 if not given)
+    /// First of the dev cluster's 30 ports [default: 7000]
     #[arg(long)]
     base_port: Option<u16>,
 }
 
-/// Exit code 3 when there is no such file, 4 when something is in the directory, 5 when the user may not, 6
-/// when nobody answers, 8 when the file was altered or cut off.
+/// Runs `kv snapshot`. Exits with 3 if the file is missing, 4 if the directory is not empty, 5 if the user
+/// lacks the right, 6 if no member answers, and 8 if the file was altered or truncated.
 pub async fn run(command: SnapshotCommand, format: Format) -> Result<()> {
     match command {
         SnapshotCommand::Save(args) => {
@@ -126,7 +127,7 @@ fn show(file: &Path, found: Contents, from: Option<NodeId>, format: Format) -> R
         let from = from.map(|node| format!(", from {node}")).unwrap_or_default();
         let pairs = grouped(pairs);
         let bytes = grouped(bytes);
-        format!("{name}: revision {revision}, {pairs} pairs, {bytes} bytes, digest right{from}")
+        format!("{name}: revision {revision}, {pairs} pairs, {bytes} bytes, digest verified{from}")
     })
 }
 
@@ -177,7 +178,7 @@ impl Read for Arriving<'_> {
     }
 }
 
-/// Writes a file of the pieces that arrive. What was there before stays unless `read` finds the new one whole.
+/// Writes the arriving pieces to a file. An existing file is replaced only if `read` accepts the new one.
 pub(super) async fn receive<T: Send + 'static>(
     file: &Path,
     pieces: mpsc::Receiver<Bytes>,
@@ -197,7 +198,7 @@ pub(super) async fn receive<T: Send + 'static>(
     written.map_err(|error| failed(file, &error))
 }
 
-/// Returns what a member gave, and which one.
+/// Saves a snapshot, and returns its contents and the member that provided it.
 async fn save(args: &Save) -> Result<(Contents, NodeId)> {
     let connected = args.target.connect()?;
     let mut refusals = Vec::new();
@@ -214,7 +215,10 @@ async fn save(args: &Save) -> Result<(Contents, NodeId)> {
         })?;
         refusals.push(format!("{node} ({address}): {}", status.message()));
     }
-    Err(OpError::new(ErrorKind::Unavailable, format!("no member gave a snapshot:\n{}", refusals.join("\n"))))
+    Err(OpError::new(
+        ErrorKind::Unavailable,
+        format!("no member could provide a snapshot:\n{}", refusals.join("\n")),
+    ))
 }
 
 /// Sends the pieces of a snapshot that holds everything that was acknowledged before this was called.
@@ -225,7 +229,7 @@ async fn fetch(channel: Channel, user: Option<&str>, pieces: mpsc::Sender<Bytes>
             let (name, password) = user.split_once(':').unwrap_or((user, ""));
             let request = AuthenticateRequest { name: name.to_owned(), password: password.to_owned() };
             let told = AuthClient::new(channel.clone()).authenticate(request).await?.into_inner();
-            Some(told.token.parse().map_err(|_| Status::internal("a token that is no text"))?)
+            Some(told.token.parse().map_err(|_| Status::internal("the member's token is not text"))?)
         }
     };
     let caught_up = signed(MemberListRequest { linearizable: true }, token.as_ref());
@@ -257,7 +261,7 @@ async fn restore(args: &Restore, format: Format) -> Result<()> {
         pairs.begin().map_err(|error| failed(file, &error))?;
         let disk = SnapshotBootstrap { group: CONTROL_GROUP, voters, now };
         let filled = disk.put(engines, ControlMachine::PLAIN, &mut pairs, &|_| Ok(())).await;
-        filled.context(ErrorKind::Other, "filling a disk")
+        filled.context(ErrorKind::Other, "restoring a node's data")
     };
     let made = args.new.make(|_| {}, fill).await?;
     let mut restored = json!(made);
@@ -266,15 +270,15 @@ async fn restore(args: &Restore, format: Format) -> Result<()> {
         let Made { dir, cluster_id, disks } = &made;
         let disks = disks.join(", ");
         format!(
-            "{dir} holds cluster {cluster_id} at revision {revision}. Its disks: {disks}.\n{START}. Secrets, users' keys \
-             and addresses of clients are those of its cluster.toml"
+            "{dir} holds cluster {cluster_id} at revision {revision}. Its disks: {disks}.\n{START}. It uses the secrets, session keys \
+             and client addresses in its cluster.toml"
         )
     })
 }
 
-/// Start of a new cluster, for people.
+/// Instructions for starting a restored cluster.
 pub(super) const START: &str =
-    "Start it as it is with `hongbao dev up`, or bring each node's directory and cluster.toml to its machine";
+    "Start it here with `hongbao dev up`, or copy each node's directory and cluster.toml to its machine";
 
 /// Directories of a new cluster.
 #[derive(Serialize)]
@@ -285,8 +289,8 @@ pub(super) struct Made {
 }
 
 impl NewCluster {
-    /// Makes a data directory for each zone, which `fill` puts groups into. `change` may change the cluster's
-    /// description before.
+    /// Creates a data directory for each zone, and calls `fill` to put the groups into it. `change` may first
+    /// edit the cluster's description.
     pub(super) async fn make(
         &self,
         change: impl FnOnce(&mut Cluster),
@@ -294,7 +298,7 @@ impl NewCluster {
     ) -> Result<Made> {
         let making = || format!("making {}", self.dir.display());
         let in_the_way = || {
-            let cure = "name a directory that is not there yet";
+            let cure = "choose a directory that does not exist yet";
             OpError::new(ErrorKind::Conflict, format!("{} is not empty: {cure}", self.dir.display()))
         };
         if self.dir.is_dir() {
@@ -327,7 +331,7 @@ impl NewCluster {
         let mut cluster = match &self.cluster {
             None => {
                 DevDir::create(dir, self.base_port, false)?;
-                // As it is written: its paths begin at the folder, which gets another name.
+                // Parsed without resolving its paths: they are relative to the folder, which will be renamed.
                 let text = fs::read_to_string(&path).context(ErrorKind::Other, "reading cluster.toml")?;
                 toml::from_str::<Cluster>(&text).context(ErrorKind::Other, "reading cluster.toml")?
             }

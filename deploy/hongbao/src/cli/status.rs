@@ -1,4 +1,4 @@
-//! `hongbao status`: one screen that says whether all is well.
+//! `hongbao status`: shows the health of every node on one screen.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -19,13 +19,13 @@ use crate::output::{Format, grouped, print, table};
 
 type Answer = Result<NodeReport>;
 
-/// Days before its end from which a certificate is warned of.
+/// Number of days before a certificate's expiry at which warnings begin.
 pub(super) const WARN_DAYS: u64 = 30;
 /// Description of a node whose report names no program.
 pub(super) const FIRST_RELEASE: &str = "0.1.0 (it reports neither commit nor formats)";
 const EVENT_WITHIN: Duration = Duration::from_secs(1);
 
-/// Shows every node. Exit code 10 when one does not serve.
+/// Shows every node. Exits with 10 if one is not serving.
 pub async fn run(target: &Target, format: Format) -> Result<()> {
     let connected = target.connect()?;
     let answers = connected.reports(&connected.cluster.nodes).await;
@@ -40,7 +40,7 @@ pub async fn run(target: &Target, format: Format) -> Result<()> {
     let status = json!({ "cluster": cluster, "healthy": idle.is_empty(), "nodes": nodes });
     let mut pause = String::new();
     if format == Format::Table && idle.len() < answers.len() {
-        // Nodes serve during a pause, and nobody wins.
+        // Nodes count as serving during a pause, although nobody wins, so the pause needs a warning.
         let active = tokio::time::timeout(EVENT_WITHIN, admin::event::active(&connected)).await;
         if let Some((event, now)) = active.into_iter().flatten().next() {
             pause += &pause_warning(&event, now);
@@ -49,7 +49,8 @@ pub async fn run(target: &Target, format: Format) -> Result<()> {
     }
     print(format, &status, |_| show(&answers, SystemClock::new().now()) + &pause)?;
     ErrorKind::Unhealthy.unless(idle.is_empty(), || {
-        let cure = "start what has ended; `problem` says what a running node waits for";
+        let cure =
+            "start the nodes that are down; the `problem` column says what a running node is waiting for";
         format!("not serving: {}; {cure}", idle.join(", "))
     })
 }
@@ -113,7 +114,7 @@ fn programs(answers: &[(NodeId, Answer)]) -> String {
     nodes_by_program.into_iter().map(line).collect()
 }
 
-/// Names what operators have to end by themselves, and a wrong clock.
+/// Returns a node's warnings: a failover or drain that is still in force, its clock, and its certificates.
 fn warnings(report: &NodeReport, now: UnixMs) -> Vec<String> {
     [zone_warning(report), timekeeper::warning(report.wall_ahead_ms), certificate_warning(report.tls, now)]
         .into_iter()
@@ -121,7 +122,7 @@ fn warnings(report: &NodeReport, now: UnixMs) -> Vec<String> {
         .collect()
 }
 
-/// Returns a further line for people while the event is paused, and else nothing.
+/// Returns a line of warning while the event is paused, and otherwise an empty string.
 pub(super) fn pause_warning(event: &EventRecord, now: UnixMs) -> String {
     if event.state_at(now) != EventState::Paused {
         return String::new();
@@ -130,7 +131,7 @@ pub(super) fn pause_warning(event: &EventRecord, now: UnixMs) -> String {
     format!("\nwarning: event {} is paused until {}`hongbao resume`", event.event, until.unwrap_or_default())
 }
 
-/// Says what operators have degraded or switched off in an event that has not ended, and until when.
+/// Describes what is degraded or switched off, and until when. An ended event has no such warnings.
 pub(super) fn rule_warnings(event: &EventRecord, now: UnixMs) -> impl Iterator<Item = String> {
     let courses = event.steering.rules.courses(now).into_iter().filter(|_| event.state != EventState::Ended);
     courses.filter_map(|(rule, course)| {
@@ -145,7 +146,7 @@ pub(super) fn rule_warnings(event: &EventRecord, now: UnixMs) -> impl Iterator<I
     })
 }
 
-/// Says what operators have done to a node's zone and not ended.
+/// Describes a failover or drain of the node's zone that is still in force.
 pub(super) fn zone_warning(report: &NodeReport) -> Option<String> {
     let zone = report.node.zone();
     let failed = || format!("it claims no packets until `hongbao zone restore {zone}`");
@@ -154,20 +155,20 @@ pub(super) fn zone_warning(report: &NodeReport) -> Option<String> {
     both.into_iter().flatten().reduce(|failed, drained| format!("{failed}, and {drained}"))
 }
 
-/// Says what is wrong with a node's certificates, with the cure; `None` if they are right.
+/// Describes what is wrong with a node's certificates, and how to fix it; `None` if nothing is.
 pub(super) fn certificate_warning(tls: Option<TlsReport>, now: UnixMs) -> Option<String> {
     let Some(TlsReport { expires_ms, takes_plain, is_behind, .. }) = tls else {
         return Some(
-            "it speaks no TLS (--insecure): anyone who reaches its ports can do everything".to_owned(),
+            "it uses no TLS (--insecure): anyone who can reach its ports has full access".to_owned(),
         );
     };
     let days = expires_ms.since(now).as_secs() / 86_400;
-    let cure = "`hongbao tls issue` makes new ones, which it takes without a restart";
-    let behind = "its new certificates are not in use; if that lasts it cannot start again: see its log";
+    let cure = "renew it with `hongbao tls issue`, which needs no restart";
+    let behind = "its new certificates are not in use; if that lasts, it cannot restart: see its log";
     let warnings = [
-        takes_plain.then(|| "it also takes connections without TLS (--insecure)".to_owned()),
+        takes_plain.then(|| "it also accepts connections without TLS (--insecure)".to_owned()),
         is_behind.then(|| behind.to_owned()),
-        (days < WARN_DAYS).then(|| format!("its first certificate ends in {days} days: {cure}")),
+        (days < WARN_DAYS).then(|| format!("one of its certificates expires in {days} days: {cure}")),
     ];
     warnings.into_iter().flatten().reduce(|first, next| format!("{first}, and {next}"))
 }
@@ -213,8 +214,8 @@ mod tests {
         };
         check(None, Some("no TLS"));
         check(Some((100, false)), None);
-        check(Some((100, true)), Some("also takes connections without TLS"));
-        check(Some((11, false)), Some("ends in 10 days"));
-        check(Some((0, true)), Some("(--insecure), and its first certificate ends in 0 days"));
+        check(Some((100, true)), Some("also accepts connections without TLS"));
+        check(Some((11, false)), Some("expires in 10 days"));
+        check(Some((0, true)), Some("(--insecure), and one of its certificates expires in 0 days"));
     }
 }

@@ -1,6 +1,6 @@
-//! `hongbao tls init|issue|rotate|revoke|show`: certificates of nodes and people.
+//! `hongbao tls init|issue|rotate|revoke|show`: manages the certificates of nodes and people.
 //!
-//! Invariant: a key is written into its holder's folder and nowhere else; commands print none.
+//! Invariant: a private key is written only to its holder's folder, and is never printed.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -28,25 +28,25 @@ use crate::output::{Format, confirm, print, table};
 
 #[derive(Debug, Subcommand)]
 pub enum TlsCommand {
-    /// Make an authority for a cluster without one, and certificates for its nodes and its operator
+    /// Create a certificate authority (CA) for a cluster without one, and issue its certificates
     Init(Place),
-    /// Issue new certificates: to all nodes and the operator, or to whom you name
+    /// Issue new certificates to nodes or people
     ///
     /// A node's certificate names the roles that it has in cluster.toml.
     Issue(Issue),
-    /// Put a new authority in the place of the old one, which is believed until the end
+    /// Replace the CA; the old one stays trusted until you add --finish
     Rotate {
         #[command(flatten)]
         place: Place,
-        /// Stop trusting the old authority, once all have certificates of the new one
+        /// Stop trusting the old CA. Do this once everybody has a certificate from the new one
         #[arg(long)]
         finish: bool,
     },
-    /// Revoke certificates for good; their connections end
+    /// Revoke certificates for good, and close their connections
     Revoke(Revoke),
-    /// Show the certificates of the nodes, and which are revoked; or those in files
+    /// Show the nodes' certificates and the revoked ones
     Show {
-        /// Files with certificates
+        /// Show the certificates in these files instead
         files: Vec<PathBuf>,
         #[command(flatten)]
         target: Target,
@@ -55,7 +55,7 @@ pub enum TlsCommand {
 
 #[derive(Debug, Args)]
 pub struct Place {
-    /// The directory that `dev up` or `cluster init` made
+    /// Cluster directory that `dev up` or `cluster init` created
     #[arg(long, env = DIR_VARIABLE)]
     dir: PathBuf,
 }
@@ -64,35 +64,35 @@ pub struct Place {
 pub struct Issue {
     #[command(flatten)]
     place: Place,
-    /// Nodes, people or programs
+    /// Names of nodes, people or programs [default: all nodes and the operator]
     names: Vec<String>,
     /// Role of the people: viewer, operator or treasurer
     #[arg(long, requires = "names")]
     role: Option<PersonRole>,
-    /// Life of the certificates, in days
+    /// Days until the certificates expire
     #[arg(long, default_value_t = CERTIFICATE_DAYS, value_parser = clap::value_parser!(u32).range(1..=3_650))]
     days: u32,
 }
 
 #[derive(Debug, Args)]
 pub struct Revoke {
-    /// Files with the certificates: `DIR/ca/issued/a1-*.crt` are all that node a1 ever got
+    /// Certificate files. `DIR/ca/issued/a1-*.crt` matches all that were ever issued to node a1
     #[arg(required = true)]
     files: Vec<PathBuf>,
     #[command(flatten)]
     target: Target,
-    /// Stands on the list of revoked certificates
+    /// Reason to record in the list of revoked certificates
     #[arg(long)]
     reason: String,
-    /// Also revoke certificates that nodes show now, which cuts these nodes off
+    /// Also revoke certificates that nodes are using, which disconnects those nodes
     #[arg(long)]
     force: bool,
-    /// Do not ask
+    /// Do not ask for confirmation
     #[arg(long)]
     yes: bool,
 }
 
-/// A certificate as `tls show` tells of it.
+/// A certificate as `tls show` prints it.
 #[derive(Serialize)]
 struct Shown {
     name: String,
@@ -108,7 +108,7 @@ impl From<Certificate> for Shown {
     }
 }
 
-/// Exit code 3 when the directory holds no cluster or no authority, 4 when it has one already.
+/// Runs `tls`. Exits with 3 if the directory has no cluster or no CA, and 4 if `init` finds a CA there.
 pub async fn run(command: TlsCommand, format: Format) -> Result<()> {
     match command {
         TlsCommand::Init(Place { dir }) => {
@@ -116,7 +116,11 @@ pub async fn run(command: TlsCommand, format: Format) -> Result<()> {
             let cluster = made.cluster()?;
             let authority = Authority::create(&made.authority(), &cluster.name)?;
             made.issue_to_all(&authority, &cluster, CERTIFICATE_DAYS)?;
-            say(format, &made.certificates(), "has the certificates: name it as `tls_dir` in cluster.toml")
+            say(
+                format,
+                &made.certificates(),
+                "holds the certificates: set `tls_dir` in cluster.toml to this folder",
+            )
         }
         TlsCommand::Issue(issue) => issue.run(format),
         TlsCommand::Rotate { place: Place { dir }, finish } => {
@@ -127,10 +131,10 @@ pub async fn run(command: TlsCommand, format: Format) -> Result<()> {
             let written = RealDisk.publish(&file, authority.certificate_pem().as_bytes());
             written.context(ErrorKind::Other, format_args!("writing {}", file.display()))?;
             let next = if finish {
-                "has changed: bring it to every machine. The old authority is believed no longer"
+                "has changed: copy it to every machine, so that they stop trusting the old CA"
             } else {
-                "has changed: bring it to every machine. Then `hongbao tls issue`, and bring everybody the new \
-                 certificates. Then `hongbao tls rotate --finish`"
+                "has changed: copy it to every machine. Then run `hongbao tls issue`, and give everybody their new \
+                 certificates. Finally run `hongbao tls rotate --finish`"
             };
             say(format, &file, next)
         }
@@ -167,12 +171,12 @@ impl Issue {
                 )?,
             }
         }
-        let what = "has the new certificates with their keys, nodes' in tls/ and people's in people/NAME/";
-        say(format, made.path(), &format!("{what}: bring them to their holders' `tls_dir`"))
+        let what = "holds the new certificates and keys, in tls/ for nodes and in people/NAME/ for people";
+        say(format, made.path(), &format!("{what}: copy them to each holder's `tls_dir`"))
     }
 
     fn person(&self, name: &str) -> Result<Subject> {
-        let missing = format!("{name} is no node of the cluster; for a person, name the --role");
+        let missing = format!("{name} is not a node of the cluster; for a person, add --role");
         Ok(Subject::Person { name: name.to_owned(), role: self.role.context(ErrorKind::Invalid, missing)? })
     }
 }
@@ -183,14 +187,14 @@ fn read(files: &[PathBuf]) -> Result<Vec<Certificate>> {
         let doing = || format!("reading {}", file.display());
         let text = fs::read(file).context(ErrorKind::NotFound, doing())?;
         let chain = Certificate::read_all(&text).context(ErrorKind::Invalid, doing())?;
-        // Behind it stand those of its authorities.
+        // The rest of the chain is the certificates of its CAs.
         certificates.extend(chain.into_iter().next());
     }
     Ok(certificates)
 }
 
 impl Revoke {
-    /// Exit code 7 when a node would be cut off.
+    /// Revokes the certificates. Exits with 7 if that would disconnect a node, unless `--force` is given.
     async fn run(self, format: Format) -> Result<()> {
         let connected = self.target.connect()?;
         let mut certificates = BTreeMap::new();
@@ -206,8 +210,8 @@ impl Revoke {
         let shown = reports.iter().filter(|(_, report)| report.as_ref().is_ok_and(is_shown));
         let shown: Vec<String> = shown.map(|(node, _)| node.to_string()).collect();
         ErrorKind::Refused.unless(shown.is_empty() || self.force, || {
-            let cure = "issue a new one to each first, or cut them off with --force";
-            format!("certificates that nodes show now are among them ({}): {cure}", shown.join(", "))
+            let cure = "issue new ones to these nodes first, or disconnect them with --force";
+            format!("some of these certificates are in use by nodes ({}): {cure}", shown.join(", "))
         })?;
         if !self.yes {
             certificates.values().for_each(|revocation| eprintln!("revoke {}?", revocation.name));
@@ -215,7 +219,7 @@ impl Revoke {
         }
         let body = json_body(&RevokeRequest { certificates })?;
         let answer = connected.call_any(|_| false, Method::POST, "/v1/certificates/revoked", body).await;
-        let cure = "repeat the command, which does nothing twice";
+        let cure = "repeat the command, which is safe";
         let record: RevokedRecord = answer.map_err(|error: OpError| error.if_unknown(cure))?;
         print(format, &record, list)
     }
@@ -239,7 +243,7 @@ fn rows(shown: &[Shown]) -> String {
     let rows = shown.iter().map(|Shown { name, expires_ms, certificate }| {
         [name.clone(), local_time(*expires_ms, ""), certificate.to_string()]
     });
-    table(&["certificate of", "ends", "digest"], rows)
+    table(&["certificate of", "expires", "digest"], rows)
 }
 
 fn list(revoked: &RevokedRecord) -> String {

@@ -1,5 +1,5 @@
-//! `hongbao token issue`: session tokens, for trying things out and for load tests. A product's own
-//! login service issues them with a key of its own: `docs/apps/login.md`.
+//! `hongbao token issue`: issues session tokens for trials and load tests. In production, the app's login
+//! service issues them with its own key; see `docs/apps/login.md`.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -26,16 +26,16 @@ pub(super) enum TokenCommand {
     Issue {
         #[command(flatten)]
         target: Target,
-        /// File with a session key of the cluster, if it is elsewhere
+        /// Key that signs the token [default: secrets/session.key in the cluster directory]
         #[arg(long)]
         key: Option<PathBuf>,
-        /// The user's id: a number, or a name, for which the cluster has to run
+        /// The user's id: a number or a name. A name needs a running cluster
         #[arg(long)]
         user: user::Login,
         /// Hours until it expires
         #[arg(long, default_value_t = 24, value_parser = value_parser!(u64).range(1..=HOURS_MAX))]
         hours: u64,
-        /// The only event that it is for [default: any]
+        /// Make the token valid for this event only [default: any event]
         #[arg(long)]
         event: Option<String>,
     },
@@ -55,7 +55,7 @@ pub(super) async fn run(command: TokenCommand, format: Format) -> Result<()> {
     print(format, &issued, |_| token.clone())
 }
 
-/// A cluster's login service, for load and for trying things out.
+/// A stand-in for a login service, for trials and load tests.
 pub struct Login {
     key: SigningKey,
     audience: String,
@@ -69,6 +69,7 @@ impl Login {
         Ok(Login { key, audience: target.cluster()?.name })
     }
 
+    /// Issues a token that expires after `hours`.
     pub fn token(&self, user: u64, hours: u64) -> String {
         self.token_of(UserId(user).into(), hours)
     }

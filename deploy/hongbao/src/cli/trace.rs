@@ -1,6 +1,7 @@
-//! `hongbao user show` and `hongbao packet trace`: support's answers to "I won and got nothing". A viewer may run both.
+//! `hongbao user show` and `hongbao packet trace`: answer the complaint "I won and got nothing".
+//! A viewer may run both.
 //!
-//! Invariant: what could not be looked up is said to be unknown, never taken for absent.
+//! Invariant: what could not be looked up is reported as unknown, never as absent.
 
 mod limits;
 pub(super) mod packet;

@@ -5,7 +5,7 @@ use admin::connection::Connected;
 use admin::error::{Context, ErrorKind, Result};
 use ticket::user::{Login, User};
 
-/// Returns the user of a login. Only for a name is the cluster asked.
+/// Returns the user of a login. It asks the cluster only if the login is a name.
 pub(super) async fn find_user(connected: &Connected, login: Login) -> Result<User> {
     if let Login::Number(id) = login {
         return Ok(id.into());

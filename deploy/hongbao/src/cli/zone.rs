@@ -1,7 +1,7 @@
-//! `hongbao zone list|drain|undrain|failover|restore`.
+//! `hongbao zone list|drain|undrain|failover|restore`: takes a zone out of service, and back into it.
 //!
-//! Invariant: a command that changes something says what it will do and asks first; in a script it
-//! wants `--yes`. Repeating a command changes nothing.
+//! Invariant: `failover` and `restore` show what they will do and ask first; a script passes `--yes`.
+//! Repeating any of the commands changes nothing.
 
 use admin::api::{DrainRequest, ZoneOutcome, ZoneReport, ZoneRequest, ZonesReport};
 use admin::error::{ErrorKind, Result};
@@ -17,19 +17,19 @@ use crate::output::{Format, confirm, grouped, print, table};
 pub enum ZoneCommand {
     /// Show the zones, their state and whether they serve
     List(Target),
-    /// Move every leader and the settling out of this zone, before it is worked on
+    /// Move all leaders and settlement out of a zone, before maintenance
     Drain(Drain),
-    /// Let this zone lead and settle again
+    /// Let a drained zone lead and settle again
     Undrain(Drain),
-    /// Let a lost zone claim no more packets; the other zones claim its files as they fall due
+    /// Stop a lost zone from claiming packets; the other zones take over its files
     Failover {
         #[command(flatten)]
         operation: Operation,
-        /// Also when the zone serves
+        /// Fail over even if the zone is still serving
         #[arg(long)]
         force: bool,
     },
-    /// Let the zone claim packets again
+    /// Let a zone claim packets again after a failover
     Restore(Operation),
 }
 
@@ -39,18 +39,18 @@ pub struct Operation {
     zone: ZoneId,
     #[command(flatten)]
     target: Target,
-    /// Kept with the zone and shown by `zone list`
+    /// Reason, which `zone list` shows
     #[arg(long, default_value = "no reason given")]
     reason: String,
-    /// Do not ask
+    /// Do not ask for confirmation
     #[arg(long)]
     yes: bool,
-    /// Only say what would happen
+    /// Show what would happen, and change nothing
     #[arg(long)]
     dry_run: bool,
 }
 
-/// Exit code 3 when there is no such zone, 7 when a guard refuses, 6 when no node answers.
+/// Runs `zone`. Exits with 3 if the zone is unknown, 6 if no node answers, and 7 if a guard refuses.
 pub async fn run(command: ZoneCommand, format: Format) -> Result<()> {
     match command {
         ZoneCommand::List(target) => {
@@ -93,7 +93,8 @@ fn sentence(outcome: &ZoneOutcome, verb: &str, dry_run: bool) -> String {
     let frozen = frozen_packets
         .map_or_else(|| "an unknown number of".to_owned(), |it| format!("about {}", grouped(it)));
     format!(
-        "{text}; nodes of it that answer hand out what they hold; silent ones keep {frozen} packets, refunded if never issued"
+        "{text}. Its reachable nodes still hand out the packets that they hold. Its unreachable nodes keep \
+        {frozen} packets, which are refunded if they are never issued"
     )
 }
 
@@ -119,19 +120,19 @@ pub struct Drain {
     zone: ZoneId,
     #[command(flatten)]
     target: Target,
-    /// Logged by the zone's nodes
+    /// Reason, which the zone's nodes log
     #[arg(long, default_value = "no reason given")]
     reason: String,
-    /// Only say what would move
+    /// Show what would happen, and change nothing
     #[arg(long)]
     dry_run: bool,
-    /// Taken as by `zone failover`, for scripts: this command does not ask
+    /// Has no effect, because this command never asks for confirmation
     #[arg(long = "yes")]
     _yes: bool,
 }
 
-/// Exit code 3 when there is no such zone, 6 when one of its nodes cannot be reached or a group cannot move,
-/// 7 when a guard refuses, 12 when a node was asked and did not answer.
+/// Drains or undrains a zone. Exits with 3 if the zone is unknown, 6 if one of its nodes is unreachable or a
+/// group cannot move, 7 if a guard refuses, and 12 if a node received the request and did not answer.
 async fn drain(args: &Drain, drain: bool, format: Format) -> Result<()> {
     let connected = args.target.connect()?;
     let request = DrainRequest { drain, reason: args.reason.clone(), dry_run: args.dry_run };
@@ -139,7 +140,10 @@ async fn drain(args: &Drain, drain: bool, format: Format) -> Result<()> {
     print(format, &outcome, drained_sentence)?;
     ErrorKind::Unavailable.unless(!drain || args.dry_run || outcome.left.is_empty(), || {
         let left = outcome.left.join(", ");
-        format!("zone {} leads {left} still; it goes on trying. See `hongbao status`", args.zone)
+        format!(
+            "zone {} still leads {left}, and keeps trying to hand them over: see `hongbao status`",
+            args.zone
+        )
     })
 }
 
@@ -152,7 +156,7 @@ fn drained_sentence(outcome: &Drained) -> String {
         (true, _) if outcome.left.is_empty() => format!("zone {zone} leads nothing"),
         (true, _) => format!("zone {zone} leads {}", outcome.left.join(", ")),
         (false, true) => format!(
-            "zone {zone} is drained: {moved}. It votes and serves reads on; `hongbao zone undrain {zone}` or a restart ends it"
+            "zone {zone} is drained: {moved}. It still votes and serves reads. `hongbao zone undrain {zone}` or a restart ends the drain"
         ),
         (false, false) => format!("zone {zone} is not drained any more: {moved}"),
     }

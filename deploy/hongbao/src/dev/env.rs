@@ -1,4 +1,4 @@
-//! `hongbao dev env`: shell code by which other programs reach a dev cluster, with its certificates.
+//! `hongbao dev env`: prints shell code that connects other programs to a dev cluster, with its certificates.
 //!
 //! ```sh
 //! eval "$(hongbao dev env --dir D)"

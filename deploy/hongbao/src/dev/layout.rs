@@ -1,6 +1,6 @@
-//! The directory of a dev cluster: that of any cluster, in which its nodes run as processes of this machine.
+//! The directory of a dev cluster: an ordinary cluster directory, whose nodes run in it as local processes.
 //!
-//! Invariant: `DIR/<node>/pid` is locked as long as the node's process lives, and names it.
+//! Invariant: `DIR/<node>/pid` is locked as long as the node's process lives, and holds its process id.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{Read, Seek, SeekFrom};
@@ -36,12 +36,12 @@ impl Deref for DevDir {
 }
 
 impl DevDir {
-    /// Makes the directory, or takes the one that is there. It stays `insecure`, or not, as it was made.
+    /// Creates the directory, or loads an existing one. Whether it is `insecure` cannot change afterwards.
     pub fn create(dir: &Path, base_port: Option<u16>, insecure: bool) -> Result<DevDir> {
         if let Ok(dev) = DevDir::load(dir) {
             dev.check(base_port)?;
             ErrorKind::Conflict.unless(!insecure || dev.cluster()?.tls_dir.is_none(), || {
-                format!("{} was made with TLS; take another directory for --insecure", dev.path().display())
+                format!("{} was created with TLS; use another directory for --insecure", dev.path().display())
             })?;
             return Ok(dev);
         }
@@ -53,7 +53,7 @@ impl DevDir {
         ClusterDir::create(dir, "dev", nodes, 1, cluster_dir::Purpose::Dev { insecure }).map(DevDir)
     }
 
-    /// Takes the directory of a cluster that was made before. Exit code 3 when it holds none.
+    /// Loads an existing directory. Returns `NotFound` if it holds no cluster.
     pub fn load(dir: &Path) -> Result<DevDir> {
         ClusterDir::load(dir).map(DevDir)
     }
@@ -113,12 +113,15 @@ impl DevDir {
         let Some(asked) = base_port else { return Ok(()) };
         let made_with = nodes.first().map(|node| node.peers.clone()).unwrap_or_default();
         ErrorKind::Conflict.unless(made_with.ends_with(&format!(":{asked}")), || {
-            format!("{} was made with {made_with}; leave --base-port out", self.path().display())
+            format!(
+                "{} was created with the address {made_with}; leave --base-port out",
+                self.path().display()
+            )
         })
     }
 }
 
-/// Returns true if an address is this machine's: only then some port of it can be had.
+/// Returns true if an address is this machine's: only then can a port on it be bound.
 fn is_here(address: &str) -> bool {
     address.rsplit_once(':').is_some_and(|(host, _)| TcpListener::bind(format!("{host}:0")).is_ok())
 }
@@ -142,8 +145,8 @@ fn fresh_nodes(base_port: u16) -> Result<Vec<Node>> {
     Ok(nodes)
 }
 
-/// Worker threads for each node: an equal share of the processors, unless the user has decided. More than
-/// their share of the processors only wake each other.
+/// Returns the worker threads for each node: an equal share of the processors, unless the user has set a
+/// number. More threads than that would only wake each other.
 fn workers(nodes: usize) -> usize {
     let chosen = std::env::var(WORKERS).ok().and_then(|text| text.parse().ok());
     let processors = || std::thread::available_parallelism().map_or(1, usize::from);

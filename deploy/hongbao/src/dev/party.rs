@@ -1,9 +1,10 @@
-//! `hongbao dev up --demo-event`: an event of half an hour for people with browsers on this machine.
+//! `hongbao dev up --demo-event`: runs a half-hour event on this machine, for people with browsers.
 //!
 //! ```text
-//!   DIR/party/    budget, script, pictures and build of the running event; made anew when it is over
+//!   DIR/party/    budget, script, pictures and build of the running event; rebuilt when it is over
 //! ```
-//! Invariant: session tokens are made here, with the key in the cluster's directory; no endpoint gives one away.
+//! Invariant: session tokens are signed here, with the key in the cluster's directory. No endpoint issues
+//! any.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -53,8 +54,8 @@ const SLOT: Duration = Duration::from_secs(270);
 const GAP: Duration = Duration::from_secs(30);
 const HOURS: u64 = 24;
 
-/// Lets an event run, the one that does or a new one. Returns for each node, in the order of the cluster's file, the
-/// address of the page with the session of a user of its own.
+/// Starts an event unless one is running. Returns each node's page address, in the order of cluster.toml.
+/// Each address carries the session of a different user.
 pub(super) async fn invite(dev: &DevDir, dir: &Path) -> Result<Vec<String>> {
     let _lock = process::lock(dir)?;
     let cluster = dev.cluster()?;
@@ -73,7 +74,7 @@ pub(super) async fn invite(dev: &DevDir, dir: &Path) -> Result<Vec<String>> {
     }
     if scheme == "https" {
         eprintln!(
-            "hongbao: browsers warn of a dev cluster's certificates; one made with --insecure has none"
+            "hongbao: browsers do not trust a dev cluster's certificates; to avoid their warning, create one with --insecure"
         );
     }
     let login = Login::of_dev(dir)?;
@@ -111,10 +112,10 @@ async fn begin(connected: &Connected, dir: &Path, before: Option<EventRecord>) -
         && let Ok(build) = BuildDir::load(Arc::new(RealDisk), &out)
         && build.manifest.build == event.build
     {
-        eprintln!("hongbao: the last event is over: its sponsors get back what is left");
+        eprintln!("hongbao: the previous event is over; refunding its sponsors");
         end(connected, &build, &event).await?;
     }
-    // It has run, before another event perhaps, or this command was stopped half-way.
+    // This build has already run, or an earlier command was interrupted.
     if out.exists() {
         fs::remove_dir_all(&out).context(ErrorKind::Other, format!("deleting {}", out.display()))?;
     }
@@ -141,8 +142,8 @@ pub(crate) fn build((budget, script): (PathBuf, PathBuf), out: &Path) -> Result<
     BuildDir::load(Arc::new(RealDisk), &options.out)
 }
 
-/// Lets an event run on nodes of this machine: its first slot after a while, then slots of one length with gaps. `note`
-/// receives a sentence about each step.
+/// Deploys and activates a build on this machine's nodes. The first slot starts `after` from now; slots last
+/// `slot`, with `gap` between them. `note` receives a sentence about each step.
 pub(crate) async fn play(
     connected: &Connected,
     build: &BuildDir,
@@ -154,13 +155,14 @@ pub(crate) async fn play(
     }
     let copies: usize = build.push(connected).await?.iter().map(|node| node.verified).sum();
     let files = build.roster.files.len();
-    note(format!("{files} files at home and in both other zones: {copies} copies verified"));
+    note(format!("{files} files copied to all three zones: {copies} copies verified"));
     let loaded = instant::load(&Money::connect(connected, build).await?, build).await?;
     note(format!("{} large amounts loaded for instant credit", grouped(loaded)));
     let EventReport { now_ms, .. } = connected.event().await?;
     let schedule = Schedule::Compressed { first: now_ms.plus(after), slot, gap };
     let outcome = build.activate(connected, schedule, &BTreeSet::new(), false).await?;
-    let event = outcome.report.event.context(ErrorKind::Other, "the event is not active after all")?;
+    let event =
+        outcome.report.event.context(ErrorKind::Other, "the activation succeeded, but no event is active")?;
     note(format!("event {} is active: {} slots", event.event, event.slots.len()));
     Ok(event)
 }

@@ -1,9 +1,9 @@
-//! Processes of a dev cluster (start, find, measure, end), and the lock that lets one command at a time start or end
-//! them.
+//! Starts, finds, measures and stops the processes of a dev cluster. A lock lets only one command at a time
+//! start or stop them.
 //!
-//! Invariants: a process id alone proves nothing, because the system gives it out again. So each process has a locked
-//! file as its standard input: the lock ends with the process, however that ends, when all its files are closed.
-//! Commands hold their lock in the same way, and processes do not inherit it.
+//! Invariants: a process id alone proves nothing, because the system reuses it. So each process has a locked
+//! file as its standard input, and the lock is released when the process exits, however it exits. Commands
+//! hold their lock in the same way, and the processes that they start do not inherit it.
 
 use std::fs::{self, File, OpenOptions};
 use std::io;
@@ -17,7 +17,7 @@ use rustix::process::{Pid, Signal};
 /// Starts a process that keeps `file` locked, and writes its id into that very file.
 pub fn start(command: &mut Command, file: &Path) -> io::Result<()> {
     let held = OpenOptions::new().write(true).create(true).truncate(false).open(file)?;
-    // Who looks for the process locks it for a moment.
+    // This may wait briefly: a caller of `find` holds the lock for a moment.
     held.lock()?;
     held.set_len(0)?;
     let child = command.stdin(Stdio::from(held)).spawn()?;
@@ -35,7 +35,7 @@ pub fn find(file: &Path) -> Option<u32> {
 /// Returns the user and system time that a process has taken.
 pub fn processor_time(pid: u32) -> Result<Duration> {
     let stat = fs::read_to_string(format!("/proc/{pid}/stat"));
-    let stat = stat.context(ErrorKind::NotFound, format_args!("no process {pid} runs"))?;
+    let stat = stat.context(ErrorKind::NotFound, format_args!("process {pid} is not running"))?;
     // The command's name stands in parentheses and may hold spaces.
     let (_, fields) = stat.rsplit_once(')').unwrap_or_default();
     let ticks: u64 = fields.split_whitespace().skip(11).take(2).flat_map(str::parse::<u64>).sum();
@@ -48,7 +48,7 @@ pub fn resident_bytes(pid: u32) -> Result<u64> {
     let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
     let kib = status.lines().find_map(|line| line.strip_prefix("VmRSS:")?.trim().strip_suffix(" kB"));
     let kib = kib.and_then(|kib| kib.parse::<u64>().ok());
-    Ok(kib.context(ErrorKind::NotFound, format_args!("no process {pid} runs"))? << 10)
+    Ok(kib.context(ErrorKind::NotFound, format_args!("process {pid} is not running"))? << 10)
 }
 
 /// Sends a signal. A process that is gone is no error.
@@ -57,12 +57,12 @@ pub fn signal(pid: u32, signal: Signal) -> Result<()> {
     let known = raw.context(ErrorKind::Other, format_args!("{pid} is not a process id"))?;
     match rustix::process::kill_process(known, signal) {
         Err(rustix::io::Errno::SRCH) => Ok(()),
-        outcome => outcome.context(ErrorKind::Other, format_args!("ending process {pid}")),
+        outcome => outcome.context(ErrorKind::Other, format_args!("signalling process {pid}")),
     }
 }
 
-/// Takes the right to start and stop the nodes of the cluster in `dir`, which is made if need be. Waits while another
-/// command has it: until it has dropped the file, or ended.
+/// Takes the lock for starting and stopping the nodes in `dir`, which is created if needed. Waits until any
+/// other command has dropped the file or exited.
 pub fn lock(dir: &Path) -> Result<File> {
     let path = dir.join("dev.lock");
     let locked = fs::create_dir_all(dir).and_then(|()| {

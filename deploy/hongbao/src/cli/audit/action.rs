@@ -70,7 +70,8 @@ fn session_action(request: &str) -> Option<&'static str> {
     })
 }
 
-/// Returns the JSON text after the first field of this name. Quotes inside strings are escaped, so they do not match.
+/// Returns the JSON text after the first field of this name. Quotes inside strings are escaped, so they do
+/// not match.
 fn value_of<'a>(field: &str, json: &'a str) -> Option<&'a str> {
     let name = format!("\"{field}\"");
     json.split(&name).skip(1).find_map(|rest| Some(rest.trim_start().strip_prefix(':')?.trim_start()))

@@ -1,8 +1,8 @@
 //! Text that stays text when a spreadsheet opens a CSV file.
 //!
-//! CSV has no types, and quotes change nothing: a spreadsheet runs `=1+1`, rounds a long id, drops the zeros of `007` and
-//! makes a date of `1-2`. Such text gets an apostrophe in front. All other text stays as it is, so that most files need no
-//! decoding. `="007"` would hide the mark, but is a formula itself.
+//! CSV has no types, and quotes change nothing: a spreadsheet runs `=1+1`, rounds a long id, drops the zeros
+//! of `007` and makes a date of `1-2`. Such text gets an apostrophe in front. All other text stays as it is,
+//! so that most files need no decoding. `="007"` would hide the mark, but is a formula itself.
 //!
 //! Invariant: removing one leading apostrophe, if there is one, gives the exact text back.
 

@@ -1,6 +1,6 @@
-//! The file of winners in its three formats, written a winner at a time.
+//! Writes the file of winners in one of three formats, one winner at a time.
 //!
-//! Invariant: until [`WinnersFile::publish`] returns, whatever stood at the file's place is untouched.
+//! Invariant: until [`WinnersFile::publish`] returns, an existing file at that path is untouched.
 
 use std::io::{self, BufWriter, Write};
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -54,7 +54,7 @@ pub(super) enum FileKind {
 }
 
 impl FileKind {
-    /// Chooses the format by the ending of a path. `Invalid` if it is none of ours.
+    /// Chooses the format by the extension of a path. Returns `Invalid` for an unknown one.
     pub fn of(path: &Path) -> Result<FileKind> {
         let ending = path.extension().unwrap_or_default().to_string_lossy().to_lowercase();
         match ending.as_str() {
@@ -69,7 +69,7 @@ impl FileKind {
     }
 }
 
-/// A draft as the libraries take it.
+/// Adapter that lets the libraries write to a draft.
 struct Output(Box<dyn Draft>);
 
 impl Write for Output {
@@ -171,9 +171,9 @@ impl Encoder {
 fn guarded<T>(call: impl FnOnce() -> Result<T, XlsxError>) -> io::Result<T> {
     match catch_unwind(AssertUnwindSafe(call)) {
         Ok(result) => result.map_err(|error| io::Error::other(error.to_string())),
-        Err(_) => {
-            Err(io::Error::other("the rows cannot be stored beside it: check the free space of that disk"))
-        }
+        Err(_) => Err(io::Error::other(
+            "cannot write a temporary file in the same folder: check the free space of that disk",
+        )),
     }
 }
 

@@ -1,6 +1,8 @@
-//! Generates `docs/reference/cli.md` from the definitions of the commands, and checks that the file is current.
+//! Generates `docs/reference/cli.md` from the definitions of the commands, and checks that the file is
+//! current.
 //!
-//! After a change to a command, run `HONGBAO_BLESS=1 cargo test -p hongbao --lib reference` to rewrite the file.
+//! After a change to a command, run `HONGBAO_BLESS=1 cargo test -p hongbao --lib reference` to rewrite the
+//! file.
 
 use std::collections::BTreeMap;
 use std::fs;

@@ -1,6 +1,8 @@
-//! The statement that `refund show` and `refund run` print: each sponsor's money, and the accounts to refund it to.
+//! The statement that `refund show` and `refund run` print: each sponsor's money, and the accounts to refund
+//! it to.
 //!
-//! The accounts come from the build directory. A node's statement, which viewers may read, does not have them.
+//! The accounts come from the build directory. A node's statement, which viewers may read, does not have
+//! them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -36,8 +38,8 @@ impl SponsorStatement {
         SponsorStatement { statement, accounts: Some(accounts) }
     }
 
-    /// Reads the statement of a build, by default the active one. `build` is a directory or an id: support staff
-    /// use the id, because the directory holds the keys of all packets.
+    /// Reads the statement of a build, by default the active one. `build` is a directory or an id: support
+    /// staff use the id, because the directory holds the keys of all packets.
     pub async fn read(target: &Target, build: Option<&Path>) -> Result<SponsorStatement> {
         let connected = target.connect()?;
         let support = Support::connect(&connected).await?;

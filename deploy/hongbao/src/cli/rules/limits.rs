@@ -1,5 +1,5 @@
-//! The limits per user in `rules show`. The plan sets them and a rule can only lower them, so a rule whose value is
-//! `none` does not mean that there is no limit.
+//! The limits per user in `rules show`. The plan sets them and a rule can only lower them, so a rule whose
+//! value is `none` does not mean that there is no limit.
 
 use serde::Serialize;
 use serde_json::json;
@@ -36,7 +36,12 @@ pub(super) fn show(limits: &[Limit]) -> String {
     if limits.is_empty() {
         return "The plan does not limit the packets per user.".to_owned();
     }
-    let head = ["packets per user and=per", "planned", "in force=in_force", "rule that lowers it=rule"];
+    let head = [
+        "limit per user in each=per",
+        "planned packets=planned",
+        "in force=in_force",
+        "rule that lowers it=rule",
+    ];
     columns(&head, &json!(limits))
 }
 

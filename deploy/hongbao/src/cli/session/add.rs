@@ -28,11 +28,12 @@ const LOOK_EVERY: Duration = Duration::from_millis(200);
 pub(in crate::cli) struct Add {
     /// Name under which it is listed and retired
     id: String,
-    /// File with public keys (PEM, a certificate or a JWKS), read once; or the URL of a JWKS, which every node loads
-    /// and refreshes (https://, http:// on loopback, or file:// on each node)
+    /// File with public keys (PEM, a certificate or a JWKS), read once; or the URL of a JWKS, which every
+    /// node loads and refreshes (https://, http:// on loopback, or file:// on each node)
     #[arg(value_name = "FILE-OR-URL")]
     file: String,
-    /// Issuer of JSON Web Tokens (`iss`). Without one the key signs tokens like those of `hongbao token issue`
+    /// Issuer of JSON Web Tokens (`iss`). Without it, the key signs tokens like those of
+    /// `hongbao token issue`
     #[arg(long)]
     issuer: Option<String>,
     /// Value that the tokens have in `aud`; may be repeated [default: the cluster's name]
@@ -44,7 +45,8 @@ pub(in crate::cli) struct Add {
     /// Text to put before the ids of its users, like `wx:`, so that they differ from those of other issuers
     #[arg(long, value_name = "PREFIX", requires = "issuer")]
     user_prefix: Option<String>,
-    /// File with the certificate authority of an https URL, in PEM [default: those that each node's machine trusts]
+    /// File with the certificate authority of an https URL, in PEM [default: those that each node's machine
+    /// trusts]
     #[arg(long, value_name = "FILE", requires = "issuer")]
     ca: Option<PathBuf>,
     #[command(flatten)]
@@ -65,7 +67,7 @@ impl Add {
         let (question, request) = match addition {
             Addition::Key(key) => {
                 let question =
-                    format!("the holder of the private half of {id} will be able to act as any user");
+                    format!("the holder of the private key of {id} will be able to act as any user");
                 (question, SessionsRequest::Add { id, key: *key, revision })
             }
             Addition::Issuer(issuer) => {
@@ -114,7 +116,8 @@ impl Add {
         Ok(KeySource::Fixed(keys.context(ErrorKind::Invalid, format_args!("reading {}", self.file))?))
     }
 
-    /// Checks the URL, and tries it from here: a mistake is cheaper to find before a second treasurer is asked.
+    /// Checks the URL, and tries it from here: a mistake is cheaper to find before a second treasurer is
+    /// asked.
     async fn published_keys(&self) -> Result<KeySource> {
         let source = KeyUrl { url: self.file.clone(), ca: self.ca.as_deref().map(read_ca).transpose()? };
         let location = KeyLocation::of(&source).context(ErrorKind::Invalid, &source.url)?;
@@ -126,7 +129,8 @@ impl Add {
         Ok(KeySource::Published(source))
     }
 
-    /// Returns a node's copy of the keys. One from another URL is left from an issuer of the same name that was just retired.
+    /// Returns a node's copy of the keys. A copy from another URL is ignored: it belongs to an issuer of the
+    /// same name that was just retired.
     fn key_set<'v>(&self, view: &'v SessionView) -> Option<&'v KeySet> {
         view.key_sets.get(&self.id).filter(|set| set.url == self.file)
     }
@@ -163,7 +167,8 @@ impl Add {
     }
 }
 
-/// Returns the key of an issuer that the first format of the record can hold, which nodes of every version read.
+/// Returns the key of an issuer that the first format of the record can hold, which nodes of every version
+/// read.
 fn single_key(settings: &IssuerSettings) -> Option<VerifyingKey> {
     let has_defaults = settings.audiences.is_empty()
         && settings.user_claim == DEFAULT_USER_CLAIM
@@ -178,14 +183,15 @@ fn single_key(settings: &IssuerSettings) -> Option<VerifyingKey> {
 fn read_ca(file: &Path) -> Result<String> {
     let reading = format!("reading {}", file.display());
     let pem = world::text::read(&RealDisk, file).context(ErrorKind::Invalid, &reading)?;
-    // Viewers can read the record in which it will stand.
+    // Viewers can read the record that will hold it.
     ErrorKind::Invalid.unless(!pem.contains("PRIVATE KEY"), || {
-        format!("{reading}: it holds a private key; give a file with certificates alone")
+        format!("{reading}: it holds a private key; give a file with certificates only")
     })?;
     Ok(pem)
 }
 
-/// Refuses an issuer while a node runs a version that cannot read it: that node would follow no revocation any more.
+/// Refuses an issuer while a node runs a version that cannot read it: that node would follow no revocation
+/// any more.
 fn check_versions(views: &[NodeView]) -> Result<()> {
     let is_older = |error: &OpError| error.kind == ErrorKind::NotFound;
     let older = views.iter().filter(|(_, view)| view.as_ref().is_err_and(is_older));

@@ -1,6 +1,7 @@
 //! `hongbao session check`: says whether each node accepts a token, and if not, why.
 //!
-//! Invariant: the token stays on this machine. The nodes send what they judge by, and the code of the edge runs here.
+//! Invariant: the token stays on this machine. The nodes send their keys and revocations, and the edge's own
+//! code checks the token here.
 
 use access::key_sets::SessionView;
 use admin::error::{Context, ErrorKind, OpError, Result};
@@ -44,7 +45,7 @@ struct Report {
     nodes: Vec<NodeVerdict>,
 }
 
-/// Exit code 8 when a node rejects the token, 6 when no node answers.
+/// Runs `session check`. Exits with 8 if a node rejects the token, and 6 if no node answers.
 pub(super) async fn run(token: &str, target: &Target, format: Format) -> Result<()> {
     let text = match token {
         "-" => std::io::read_to_string(std::io::stdin()).context(ErrorKind::Invalid, "reading the token")?,

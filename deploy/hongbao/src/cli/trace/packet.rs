@@ -31,7 +31,7 @@ pub enum PacketCommand {
     },
 }
 
-/// Exit code 3 when no open of the packet was settled, 6 when the books do not answer.
+/// Runs `packet trace`. Exits with 3 if no open of the packet was settled, and 6 if the books do not answer.
 pub async fn run(command: PacketCommand, format: Format) -> Result<()> {
     let PacketCommand::Trace { id, target } = command;
     let connected = target.connect()?;
@@ -56,7 +56,7 @@ pub async fn run(command: PacketCommand, format: Format) -> Result<()> {
     })
 }
 
-/// Returns the roster of the packet's build, if a node has it. It adds only names, so the trace does without.
+/// Returns the roster of the packet's build, if a node has it. It only adds names, so it is optional.
 async fn roster_of(support: &Support<'_>, packet: PacketId) -> Option<Roster> {
     let build = support.builds().await.ok()?.into_iter().find(|build| build.tag() == packet.build_tag)?;
     support.roster(build).await.ok()

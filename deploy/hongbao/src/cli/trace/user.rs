@@ -1,9 +1,10 @@
 //! `hongbao user show`: what one user won and opened in every event of the cluster.
 //!
-//! Opens come from the queue's memory, their states from the books, and wins from the journals of issue. A win without an
-//! open is a packet that the user has not opened.
+//! Opens come from the queue's memory, their states from the books, and wins from the journals of issue. A
+//! win without an open is a packet that the user has not opened.
 //!
-//! Invariant: the journals are read before the opens, so a packet that is opened meanwhile is not called unopened.
+//! Invariant: the journals are read before the opens, so a packet that is opened meanwhile is not called
+//! unopened.
 
 use std::collections::BTreeSet;
 
@@ -43,7 +44,7 @@ pub enum UserCommand {
     },
 }
 
-/// Exit code 3 when the user has opened no packet in any event. What the user won is printed all the same.
+/// Runs `user show`. Exits with 3 if the user has opened no packet in any event, but still prints the wins.
 pub async fn run(command: UserCommand, format: Format) -> Result<()> {
     let UserCommand::Show { id, target } = command;
     let connected = target.connect()?;
@@ -208,7 +209,7 @@ fn open_until(record: &EventRecord, slot: SlotNo) -> Option<UnixMs> {
 
 fn sum(opens: &[TracedOpen], state: &str) -> Result<Part> {
     let amounts = || opens.iter().filter(|open| open.row.state.name() == state).map(|open| open.row.amount);
-    let too_much = format!("the {state} packets are worth more than exists: reconcile");
+    let too_much = format!("the {state} packets add up to an impossible amount: run `hongbao reconcile run`");
     let fen = money::sum(amounts()).context(ErrorKind::Unverified, too_much)?;
     Ok(Part { fen, packets: amounts().count() as u64 })
 }

@@ -28,7 +28,7 @@ pub(super) fn rejection(reason: Reason) -> String {
         Reason::NotInPlan => "the plan has no such packet",
         Reason::NotIssued => "nothing proves that a node gave the packet to this user",
         Reason::NotClaimed => "the node that gave out the packet had not claimed it",
-        Reason::Purged => "the open could not be settled, and treasurers gave it up",
+        Reason::Purged => "the open could not be settled, and treasurers purged it",
     };
     format!("{}: {meaning}", reason.code())
 }
