@@ -1,5 +1,5 @@
-# Alert rules for Prometheus, over the metrics of docs/operating/metrics.md. Job `hongbao` scrapes the
-# admin port of every node. `page` wakes somebody; `ticket` waits for the morning.
+# Alert rules for Prometheus, on the metrics in docs/operating/metrics.md. The job `hongbao` must scrape every
+# node's admin port. Severity `page` needs action at once; `ticket` can wait for working hours.
 groups:
   - name: hongbao
     rules:
@@ -8,7 +8,7 @@ groups:
         for: 2m
         labels: { severity: page }
         annotations:
-          summary: '{{ $labels.service }}: {{ printf "%.1f" $value }} requests a second fail although they are retried'
+          summary: '{{ $labels.service }}: {{ printf "%.1f" $value }} requests a second fail after all retries'
           runbook: docs/operating/metrics.md#final-system-failures
 
       - alert: NoPacketsGoOut
@@ -18,7 +18,7 @@ groups:
         for: 1m
         labels: { severity: page }
         annotations:
-          summary: A slot runs and users shake, but no packet leaves
+          summary: A slot is running and users shake, but no packets are issued
           runbook: docs/operating/on-call.md#no-packets-go-out
 
       - alert: ClaimsFail
@@ -26,7 +26,7 @@ groups:
         for: 2m
         labels: { severity: page }
         annotations:
-          summary: '{{ $labels.instance }} cannot claim packets, and has none for its users soon'
+          summary: '{{ $labels.instance }} cannot claim packets and will run out of them'
           runbook: docs/operating/on-call.md#no-packets-go-out
 
       - alert: CrowdIsTooLarge
@@ -35,7 +35,7 @@ groups:
         for: 2m
         labels: { severity: page }
         annotations:
-          summary: Nodes refuse {{ printf "%.0f" $value }} shakes and opens a second to save the rest
+          summary: Overloaded nodes shed {{ printf "%.0f" $value }} shakes and opens a second
           runbook: docs/operating/on-call.md#the-crowd-is-too-large
 
       - alert: OpensAreSlow
@@ -44,7 +44,7 @@ groups:
         for: 2m
         labels: { severity: page }
         annotations:
-          summary: One open in a hundred takes {{ humanizeDuration $value }} or more
+          summary: The 99th percentile of open latency is {{ humanizeDuration $value }}
           runbook: docs/operating/on-call.md#the-queue-backs-up
 
       - alert: SettlementIsBehind
@@ -59,7 +59,7 @@ groups:
         expr: sum(hongbao_queue_messages{state="dead"}) > 0
         labels: { severity: ticket }
         annotations:
-          summary: '{{ printf "%.0f" $value }} openings were given up; they hold up the refund'
+          summary: '{{ printf "%.0f" $value }} openings are dead letters and block the refund'
           runbook: docs/operating/on-call.md#the-queue-backs-up
 
       - alert: ForgedOpenings
@@ -67,21 +67,21 @@ groups:
           sum by (outcome) (increase(hongbao_settled_openings_total{outcome=~"not_issued|not_claimed|forged|altered|duplicate"}[10m])) > 0
         labels: { severity: page }
         annotations:
-          summary: 'Openings are {{ $labels.outcome }}: no honest user can cause that'
+          summary: 'Openings were rejected as {{ $labels.outcome }}; a key may be stolen'
           runbook: docs/operating/on-call.md#the-wrong-key
 
       - alert: Panics
         expr: increase(hongbao_panics_total[10m]) > 0
         labels: { severity: ticket }
         annotations:
-          summary: '{{ $labels.instance }} has a fault: "panicked" in its log says where'
+          summary: '{{ $labels.instance }} had a panic; search its log for "panicked"'
           runbook: docs/operating/metrics.md#the-node
 
       - alert: EtcdServiceRestarts
         expr: increase(hongbao_control_restarts_total[10m]) > 0
         labels: { severity: ticket }
         annotations:
-          summary: "{{ $labels.instance }} had to restart its service for etcd's clients: its log says why"
+          summary: "{{ $labels.instance }} restarted its service for etcd clients; see its log"
           runbook: docs/operating/metrics.md#the-node
 
       - alert: NodeIsDown
@@ -97,7 +97,7 @@ groups:
         for: 2m
         labels: { severity: page }
         annotations:
-          summary: '{{ $labels.instance }} runs and does not serve; `hongbao status` says what it waits for'
+          summary: '{{ $labels.instance }} is running but not serving; `hongbao status` says what it waits for'
           runbook: docs/operating/on-call.md#a-zone-is-lost
 
       - alert: QuorumIsLost
@@ -105,7 +105,7 @@ groups:
         for: 30s
         labels: { severity: page }
         annotations:
-          summary: 'No node serves: two zones are away, and nothing is acknowledged'
+          summary: 'No node is serving; without two zones, no write is acknowledged'
           runbook: docs/operating/on-call.md#a-zone-is-lost
 
       - alert: DiskDoesNotVote
@@ -113,7 +113,7 @@ groups:
         for: 5m
         labels: { severity: page }
         annotations:
-          summary: 'The disk of {{ $labels.instance }} does not count: losing another zone stops everything'
+          summary: 'The disk of {{ $labels.instance }} has no vote; losing another zone would stop the cluster'
           runbook: docs/operating/on-call.md#a-disk-is-lost
 
       - alert: WallClockIsWrong
@@ -128,16 +128,16 @@ groups:
         expr: hongbao_certificate_expires_seconds < 14 * 86400
         labels: { severity: ticket }
         annotations:
-          summary: 'A certificate of {{ $labels.instance }} ends in {{ humanizeDuration $value }}: nobody will talk to it then'
+          summary: 'A certificate of {{ $labels.instance }} expires in {{ humanizeDuration $value }}; renew it'
           runbook: docs/operating/certificates.md
 
       - alert: SessionsAreRefused
-        # Strangers try the port at any hour: one call a second is nobody's business.
+        # Allow one call a second, so that port scans at quiet times do not fire the alert.
         expr: sum(rate(hongbao_unauthorized_total[2m])) > 1 + sum(rate(hongbao_shakes_total[2m]))
         for: 2m
         labels: { severity: page }
         annotations:
-          summary: 'More users are refused than served: their session tokens are not valid'
+          summary: 'Calls with invalid session tokens outnumber shakes'
           runbook: docs/operating/on-call.md#the-wrong-key
 
       - alert: LoginKeysAreStale
@@ -145,7 +145,7 @@ groups:
         for: 5m
         labels: { severity: ticket }
         annotations:
-          summary: '{{ $labels.instance }} cannot load the keys of {{ $labels.name }}: it would miss a new key'
+          summary: '{{ $labels.instance }} cannot load the keys of {{ $labels.name }} and would miss a key rotation'
           runbook: docs/apps/login.md#keys
 
       - alert: CallersAreRefused
@@ -153,5 +153,5 @@ groups:
         for: 5m
         labels: { severity: ticket }
         annotations:
-          summary: Port {{ $labels.port }} turns {{ printf "%.0f" $value }} callers a second away
+          summary: Port {{ $labels.port }} rejects {{ printf "%.0f" $value }} callers a second
           runbook: docs/operating/metrics.md#the-node

@@ -58,7 +58,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: ticket }
             exp_annotations:
-              summary: 12345678 openings were given up; they hold up the refund
+              summary: 12345678 openings are dead letters and block the refund
               runbook: docs/operating/on-call.md#the-queue-backs-up
       - alertname: SettlementIsBehind
         eval_time: 10m
@@ -68,7 +68,7 @@ tests:
               summary: Users have waited 10m 0s for their money
               runbook: docs/operating/on-call.md#the-queue-backs-up
 
-  - name: a busy slot with a change of leaders is nobody's business
+  - name: a busy slot with a change of leaders fires no alert
     interval: 15s
     input_series:
       - { series: 'hongbao_final_system_failures_total{service="opener"}', values: '0x20 9x20' }
@@ -98,7 +98,7 @@ tests:
         eval_time: 10m
         exp_samples: []
 
-  - name: neither is the end of a slot, when all packets are out, nor a stranger at night
+  - name: the end of a slot and a few unauthorized calls fire no alert
     interval: 15s
     input_series:
       - { series: hongbao_slot_running, values: '1x20 0x60' }

@@ -1,10 +1,11 @@
 #!/usr/bin/env bash
-# Asks every node for /healthz, which nginx cannot do by itself, and writes the list of servers for hongbao.conf.
+# Probes /healthz on every node, which nginx cannot do itself, and writes the list of servers for hongbao.conf.
 #
 #   probe.sh FOLDER [COMMAND...]
 #
-# FOLDER has `nodes`, with one edge address (host:port) a line, and `ca.crt`. FOLDER/servers.conf is written, and
-# COMMAND is run if that has changed: `nginx -s reload`. HONGBAO_TLS_NAME is the name in the nodes' certificates.
+# FOLDER holds `nodes`, with one edge address (host:port) per line, and `ca.crt`. The script writes
+# FOLDER/servers.conf and, if that changed, runs COMMAND, such as `nginx -s reload`. HONGBAO_TLS_NAME is the name in
+# the nodes' certificates.
 set -euo pipefail
 folder=${1:?usage: probe.sh FOLDER [COMMAND...]}
 shift
@@ -27,14 +28,14 @@ work=$folder/.probe.$$
 mkdir "$work"
 trap 'rm -rf "$work"' EXIT
 
-# One slow or refused answer takes no node out: curl asks again after a second.
+# curl retries after a second, so that one slow or refused answer does not remove a node.
 for node in "${nodes[@]}"; do
   curl --silent --show-error --fail --max-time 2 --retry 1 --noproxy '*' --output /dev/null --cacert "$folder/ca.crt" \
     --connect-to "::$node" "https://$name/healthz" 2>"$work/$node.error" && touch "$work/$node.healthy" &
 done
 wait
 
-# If no node is healthy, all stay in: without a quorum they still show pages, and tell users to wait.
+# If no node is healthy, keep all of them: without a quorum they still show pages and tell users to wait.
 any_healthy=$(find "$work" -name '*.healthy' -print -quit)
 for node in "${nodes[@]}"; do
   state=
@@ -59,7 +60,7 @@ if [ -e "$servers" ]; then
 fi
 mv "$work/next" "$servers"
 if [ $# -gt 0 ] && ! "$@"; then
-  # The next run has to see the change again.
+  # Restore the old list, so that the next run retries COMMAND.
   if [ -e "$work/before" ]; then
     mv "$work/before" "$servers"
   fi
