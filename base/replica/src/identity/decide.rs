@@ -42,8 +42,8 @@ pub(super) enum EngineMark {
 }
 
 /// Advice for a disk that may have lost votes or acknowledged entries.
-pub(crate) const REPLACE: &str = "Move the whole data directory away, start the node on an empty one, and run `hongbao kv member \
-     replace` for it. The other zones hold the data";
+pub(crate) const REPLACE: &str = "Move the whole data directory away, start the node on an empty one, \
+    and run `hongbao kv member replace` for it. The other zones hold the data";
 
 /// Checks that this node may start on this disk. The error describes the mismatch and the fix.
 pub(super) fn check(

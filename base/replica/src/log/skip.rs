@@ -112,7 +112,7 @@ pub fn carry_out(engines: &Engines, own: Identity, skips: &[Skip<'_>]) -> Result
             batch.put(keys::entry(group, index).to_vec(), codec::store(&codec::entry_to_pb(&blank)));
             tracing::warn!(%group, index, reason, "skipped the log entry");
         } else {
-            tracing::warn!(%group, index, digest, "skipped nothing: this node's log has no entry with this digest");
+            tracing::warn!(%group, index, digest, "skipped nothing: no log entry has this digest");
         }
         let entry = entry.as_ref().map(codec::entry_to_pb);
         let digest = digest.to_owned();

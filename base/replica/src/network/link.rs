@@ -148,7 +148,7 @@ impl Refusal {
             return;
         }
         if let Some(reason) = &refused {
-            tracing::error!(address = %self.address, %reason, "the peer at this address rejects this node's calls");
+            tracing::error!(address = %self.address, %reason, "the peer rejects this node's calls");
         }
         *known = refused;
     }

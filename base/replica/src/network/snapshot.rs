@@ -169,7 +169,7 @@ pub(super) async fn receive(
     let seal = loop {
         let part = tokio::select! {
             biased;
-            () = receiver.interrupt.notified() => return Err(Status::aborted("a newer snapshot stream has replaced this one")),
+            () = receiver.interrupt.notified() => return Err(Status::aborted("a newer stream took over")),
             part = next(&mut parts) => part?,
         };
         if let Some(seal) = part.seal {

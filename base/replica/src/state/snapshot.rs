@@ -240,7 +240,7 @@ impl Drop for StagedSnapshot {
         }
         // When this fails the node is about to stop; the next start deletes the generation.
         if let Err(error) = delete_generation(&*self.engine, self.group, self.generation) {
-            tracing::debug!(%error, group = %self.group, "cannot delete an unfinished snapshot until the next start");
+            tracing::debug!(%error, group = %self.group, "cannot delete an unfinished snapshot");
         }
     }
 }
