@@ -120,6 +120,11 @@ impl Held {
         }
         over
     }
+
+    /// Returns the number of packets counted in the scope of `cap`.
+    pub(crate) fn count(&self, cap: &Cap) -> u32 {
+        self.0.get(&cap.scope).copied().unwrap_or(0)
+    }
 }
 
 #[cfg(test)]

@@ -175,11 +175,13 @@ impl<'a> Auditor<'a> {
         holders.sort_unstable();
         for packets in holders.chunk_by(|(one, ..), (other, ..)| one == other) {
             let mut held = Held::default();
+            let mut exceeded = Vec::new();
             for (user, batch, slot) in packets {
-                if let Some(cap) = held.add(&self.limits, *batch, *slot) {
-                    let of = kind_of(&cap).name();
-                    self.finding(Finding::OverLimit { user: *user, of, most: cap.limit });
-                }
+                exceeded.extend(held.add(&self.limits, *batch, *slot).map(|cap| (*user, cap)));
+            }
+            for (user, cap) in exceeded {
+                let of = kind_of(&cap).name();
+                self.finding(Finding::OverLimit { user, of, most: cap.limit, opened: held.count(&cap) });
             }
         }
     }

@@ -26,10 +26,7 @@ impl Finding {
             Finding::Batch { batch, rule, expected_fen, found_fen } => {
                 describe_batch(*batch, rule, &yuan(*expected_fen), &yuan(*found_fen))
             }
-            Finding::OverLimit { user, of, most } => {
-                let scope = if *of == "event" { String::new() } else { format!(" per {of}") };
-                format!("User {} opened a packet too many; the event allows {most}{scope}.", name(*user))
-            }
+            Finding::OverLimit { user, of, most, opened } => describe_limit(&name(*user), of, *most, *opened),
             Finding::Issued { packet, users: [first, second] } => format!(
                 "Packet {packet} was issued to user {} and also to user {}.",
                 name(*first),
@@ -89,6 +86,15 @@ impl fmt::Display for Difference {
     }
 }
 
+fn describe_limit(user: &str, scope: &str, most: u32, opened: u32) -> String {
+    let preposition = match scope {
+        "event" => return format!("User {user} opened {opened} packets; the event allows {most}."),
+        "sponsor" => "from",
+        _ => "in",
+    };
+    format!("User {user} opened {opened} packets {preposition} one {scope}; the limit is {most} per {scope}.")
+}
+
 fn describe_batch(batch: BatchId, rule: &str, expected: &str, found: &str) -> String {
     match rule {
         rule::FILES_HOLD_BUDGET => {
@@ -123,13 +129,17 @@ mod tests {
     }
 
     fn over_limit(of: &'static str) -> Finding {
-        Finding::OverLimit { user: USER, of, most: 3 }
+        Finding::OverLimit { user: USER, of, most: 3, opened: 5 }
     }
 
     #[test]
     fn an_exceeded_limit_names_the_user_and_the_limit() {
-        check(&over_limit("event"), "User 49 opened a packet too many; the event allows 3.");
-        check(&over_limit("slot"), "User 49 opened a packet too many; the event allows 3 per slot.");
+        check(&over_limit("event"), "User 49 opened 5 packets; the event allows 3.");
+        check(&over_limit("slot"), "User 49 opened 5 packets in one slot; the limit is 3 per slot.");
+        check(
+            &over_limit("sponsor"),
+            "User 49 opened 5 packets from one sponsor; the limit is 3 per sponsor.",
+        );
     }
 
     #[test]

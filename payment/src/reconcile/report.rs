@@ -85,6 +85,9 @@ pub enum Finding {
         user: UserId,
         of: &'static str,
         most: u32,
+        /// Number of the user's packets that count against this limit. Reports do not store it.
+        #[serde(skip)]
+        opened: u32,
     },
     /// A packet that journals give to two users: a node issued what it did not own, or claims were deleted.
     Issued {

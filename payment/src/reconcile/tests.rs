@@ -269,7 +269,7 @@ async fn users_with_more_packets_than_were_ever_allowed_are_found() {
     scene.force(&scene.test.opening(1, 12));
     scene.drain().await;
     let findings = scene.report().await.findings;
-    assert_eq!(findings, [Finding::OverLimit { user: UserId(1), of: "event", most }]);
+    assert_eq!(findings, [Finding::OverLimit { user: UserId(1), of: "event", most, opened: most + 1 }]);
 }
 
 #[tokio::test(start_paused = true)]
