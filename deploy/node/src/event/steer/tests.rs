@@ -211,7 +211,7 @@ fn rules_are_planned_for_a_part_of_a_slot_and_move_with_it() {
         None,
         Some(330),
         ErrorKind::Invalid,
-        "nothing_percent is 30 for a part of this time already",
+        "nothing_percent is already set to 30 for part of this time",
     );
 
     let later = Step::MoveSlot { slot: "t".to_owned(), start_ms: UnixMs(500) };
