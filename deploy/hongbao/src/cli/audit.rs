@@ -2,18 +2,15 @@
 //!
 //! Invariant: an export only grows, and only by unaltered entries that continue its chain.
 
-mod action;
-
 use std::path::{Path, PathBuf};
 
 use admin::connection::Connected;
 use admin::error::{Context, ErrorKind, Result};
-use admin::journal::{self, Act, Command, Outcome, acts, check, join};
+use admin::journal::{self, Act, Command, acts, check, join};
 use clap::Subcommand;
 use serde_json::json;
 use world::disk::{Disk, RealDisk};
 
-use self::action::action;
 use super::connection::Target;
 use crate::output::{Format, grouped, print, table};
 
@@ -63,7 +60,7 @@ pub(super) async fn run(command: AuditCommand, format: Format) -> Result<()> {
             let connected = target.connect()?;
             let mut found = read(&connected).await?;
             found.retain(|act| {
-                let text = format!("{} {}", action(&act.command.call, &act.command.request), json!(act));
+                let text = json!(act).to_string();
                 words.iter().all(|word| text.contains(word.as_str()))
             });
             show(&connected, &found, format).await
@@ -107,20 +104,14 @@ async fn joined(target: &Target, export: Option<&Path>) -> Result<Vec<String>> {
 pub(super) async fn show(connected: &Connected, found: &[Act], format: Format) -> Result<()> {
     let timezone = format.timezone(connected).await;
     print(format, &found, |found| {
-        let rows = found.iter().map(|Act { number, at_ms, command, end, .. }| {
-            let Command { by, from, call, request, reason, approved_by, .. } = command;
+        let rows = found.iter().map(|Act { number, at_ms, action, command, end, .. }| {
+            let Command { by, from, reason, approved_by, .. } = command;
             let by = approved_by.as_ref().map_or_else(|| by.clone(), |second| format!("{by}, {second}"));
-            let action = action(call, request);
-            let outcome = match end.outcome {
-                Outcome::Done => "done",
-                Outcome::Failed => "failed",
-                Outcome::Unknown => "unknown",
-                Outcome::Asked => "asked for approval",
-            };
+            let outcome = end.outcome.to_string();
             let changes = if end.changes.is_empty() { end.message.clone() } else { end.changes.join("\n") };
             let number = number.to_string();
             let time = format.time(*at_ms, &timezone);
-            [&*number, &time, &by, from, &action, reason, outcome, &changes].map(str::to_owned)
+            [&*number, &time, &by, from, action, reason, &outcome, &changes].map(str::to_owned)
         });
         table(&["entry", "time", "by", "from", "command", "reason", "outcome", "changes"], rows)
     })

@@ -196,8 +196,8 @@ fn show_installed(nodes: usize, is_wrapped: bool) -> String {
     let check = if is_wrapped { " It also checks that each node can unwrap its keys." } else { "" };
     format!(
         "Installed the build's keys for {nodes} nodes.\n\
-    If nodes run on other machines, run `hongbao cluster bundle` and unpack each bundle on its machine.\n\
-    Then run `hongbao deploy push`.{check}"
+         If nodes run on other machines, run `hongbao cluster bundle` and unpack each bundle on its machine.\n\
+         Then run `hongbao deploy push`.{check}"
     )
 }
 

@@ -4,7 +4,7 @@
 //! records either: each change needs safety checks, and so has a command of its own.
 
 use admin::clients;
-use admin::error::{Context, ErrorKind, OpError, Result};
+use admin::error::{ErrorKind, OpError, Result};
 use clap::Subcommand;
 use kvsvr::api::{Kv, Watch};
 use kvsvr::client::{WatchEnd, WatchEvent};
@@ -49,7 +49,8 @@ pub enum KvCommand {
     },
 }
 
-/// Runs `kv`. Exits with 3 if the record or its history does not exist, and 6 if the KV does not answer.
+/// Runs `kv`. Exits with 3 if the record or its history does not exist, 5 if the caller lacks the right, and
+/// 6 if the KV does not answer.
 pub async fn run(command: KvCommand, format: Format) -> Result<()> {
     match command {
         KvCommand::Get { prefix, target } => get(&prefix, &target, format).await,
@@ -67,8 +68,7 @@ fn text(bytes: &[u8]) -> String {
 async fn get(prefix: &str, target: &Target, format: Format) -> Result<()> {
     let connected = target.connect()?;
     let kv = clients::kv(&connected.cluster, &connected.net, None);
-    let page =
-        kv.range(prefix.as_bytes()).await.context(ErrorKind::Unavailable, "reading the cluster's records")?;
+    let page = kv.range(prefix.as_bytes()).await.map_err(|error| OpError::from(error).of_read())?;
     let records = page.pairs.iter().map(|pair| {
         json!({
             "key": text(&pair.key), "value": text(&pair.value), "create_revision": pair.create_revision,
