@@ -10,7 +10,14 @@ trap 'rm -rf "$root"' EXIT
 chmod 755 "$root"
 
 install -D -m 644 hongbao@.service -t "$root/usr/lib/systemd/system"
-install -D -m 644 ../../LICENSE "$root/usr/share/doc/hongbao/copyright"
+docs=$root/usr/share/doc/hongbao
+install -D -m 644 ../../LICENSE "$docs/copyright"
+../setup/system.sh "python3  the licence notices  command -v python3"
+./notices.py >"$docs/third-party-notices.txt"
+rust_notices=$(rustc --print sysroot)/share/doc/rust/COPYRIGHT-library.html
+[ -e "$rust_notices" ] ||
+  { echo "$rust_notices is missing, and the package needs its notices; install Rust with rustup" >&2; exit 1; }
+install -m 644 "$rust_notices" "$docs/rust-library-notices.html"
 mkdir -p "$root/usr/bin" "$root/DEBIAN"
 strip --strip-debug -o "$root/usr/bin/hongbao" "$program"
 install -m 755 postinst prerm -t "$root/DEBIAN"
