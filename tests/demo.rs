@@ -13,7 +13,7 @@ const SMALL_CROWD: &str = "--users 5000 --rate 600 --slot 4";
 /// A crowd that asks for more packets than there are.
 const LARGE_CROWD: &str = "--users 20000 --rate 3000 --slot 20";
 const INVARIANT_BROKEN: i32 = 11;
-/// Pause in writes from which the demo calls I7 broken.
+/// Longest pause in writes after the loss of a zone, on an idle machine.
 const WRITABLE_AGAIN_MS_MAX: u64 = 3_000;
 const OPENED_PERCENT_MIN: u64 = 95;
 
@@ -37,17 +37,11 @@ fn number(report: &Value, pointer: &str) -> u64 {
         .unwrap_or_else(|| panic!("{pointer} is no number in {report}"))
 }
 
-/// Checks that all invariants held. A slow recovery is the one violation that the machine may have caused.
 fn check_invariants(report: &Value) {
-    let was_slow = report["writable_again_ms"].as_u64().is_some_and(|ms| WRITABLE_AGAIN_MS_MAX <= ms);
     let verdicts = report["invariants"].as_array().expect("a list");
     assert_eq!(verdicts.len(), 7);
     for verdict in verdicts {
-        if was_slow && verdict["id"] == "I7" {
-            assert_eq!(verdict["violation_count"], 1, "{verdict:#}");
-        } else {
-            assert_eq!(verdict["held"], true, "{verdict:#}");
-        }
+        assert_eq!(verdict["held"], true, "{verdict:#}");
     }
 }
 
