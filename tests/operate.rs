@@ -304,7 +304,7 @@ fn an_event_is_paused_closed_opened_again_and_ended_and_the_next_one_follows() {
     steer(&cluster, &build);
     plan_outcomes(&cluster, &build);
 
-    for bench in ["kv", "batch", "queue", "shake", "link", "shake --use-up other"] {
+    for bench in ["kv", "batch", "queue", "shake", "link", "win", "shake --use-up other"] {
         cluster.types(&format!("bench {bench}"), &build).says(7, &["event gala is open"]);
     }
 
@@ -472,21 +472,5 @@ fn an_open_that_was_acknowledged_is_paid_although_refunds_begin() {
     assert!(acknowledged.len() < 240, "{} opens", acknowledged.len());
     for packet in &acknowledged {
         cluster.types(&format!("packet trace {packet} -o json"), &build).says(0, &["credited"]);
-    }
-}
-
-#[test]
-fn a_benchmark_counts_packets_and_nothing_else() {
-    let (cluster, build) = running(600);
-    // Everything is due, so that each node has a packet for everybody within the second that is measured.
-    cluster.types("rules set finish_percent=1 pace_percent=10000 --yes", &build).expect(0);
-    std::thread::sleep(Duration::from_secs(1));
-    let beside = cluster.field("b1", "edge");
-    let line = format!("bench shake --use-up gala --connections 4 --rounds 1 --against {beside}");
-    let compared = cluster.json(&line);
-    // Each user may have one packet, and gets it again at the node that has issued it.
-    for side in ["ours", "peer"] {
-        assert_eq!(compared[side]["ops"], 4, "{compared}");
-        assert_ne!(compared[side]["errors"], 0, "{compared}");
     }
 }

@@ -1,13 +1,20 @@
 #!/usr/bin/env bash
-# Winning shakes at one node beside nginx, which answers the same requests with a constant of equal length: in turn, the
-# servers on one core and the client on another. Then shakes over long links, in turn with nginx and with Redis, which
-# pops a packet for each new user by the script that is usual for it. $1 is the program. One JSON object on standard
-# output, tables on standard error. ROUNDS, SECONDS_EACH, CONNECTIONS and LINKS may be set.
+# Shakes at one node beside nginx, which answers the same requests with a constant of equal length. Both are measured in
+# turn, with the servers on one core and the client on another:
+#
+#   tls    winning shakes of named users over HTTP/1.1, as from apps; then one user's repeated shake from h2load, which
+#          offers HTTP/2 and HTTP/1.1 as browsers do, and lets each server choose
+#   runs   winning shakes without TLS
+#   links  shakes over long links without TLS, also beside Redis, which pops a packet for each new user with a script
+#
+# $1 is the program. Prints one JSON object on standard output, and tables on standard error. ROUNDS, SECONDS_EACH,
+# CONNECTIONS and LINKS may be set.
 set -euo pipefail
 program=$1
 nginx=/usr/sbin/nginx
 deploy/setup/system.sh "nginx  the comparison of shakes with nginx  command -v $nginx" \
-  "redis-server  the comparison of long links with Redis  command -v redis-server"
+  "redis-server  the comparison of long links with Redis  command -v redis-server" \
+  "nghttp2-client  h2load, which stands in for browsers  command -v h2load"
 rounds=${ROUNDS:-20}
 seconds=${SECONDS_EACH:-1}
 connections=${CONNECTIONS:-"200 1000"}
@@ -18,7 +25,7 @@ work=$(mktemp -d)
 peer=
 redis=
 cleanup() {
-  "$program" dev down --dir "$work/ours" >/dev/null 2>&1 || true
+  for cluster in secured plain; do "$program" dev down --dir "$work/$cluster" >/dev/null 2>&1 || true; done
   for other in $peer $redis; do kill "$other" 2>/dev/null || true; done
   wait
   rm -rf "$work"
@@ -27,35 +34,6 @@ trap cleanup EXIT
 ulimit -n "$(ulimit -Hn)"
 server="taskset -c 0"
 client="taskset -c $(($(nproc) - 1))"
-
-# As long as a ticket and a history are.
-body='{"outcome":"packet","ticket":"'$(printf 't%.0s' {1..120})'","kind":"logo","history":"'$(printf 'h%.0s' {1..44})'"}'
-port=18080
-cat >"$work/nginx.conf" <<END
-# One process, as one worker is.
-master_process off;
-daemon off;
-pid $work/nginx.pid;
-error_log $work/nginx.log warn;
-events { worker_connections 4096; }
-http {
-  access_log off;
-  keepalive_requests 1000000000;
-  keepalive_timeout 300s;
-$(for kind in client_body proxy fastcgi uwsgi scgi; do echo "  ${kind}_temp_path $work/$kind;"; done)
-  server {
-    listen 127.0.0.1:$port backlog=4096;
-    location = /v1/shake { default_type application/json; return 200 '$body'; }
-  }
-}
-END
-$server "$nginx" -e "$work/nginx.log" -c "$work/nginx.conf" &
-peer=$!
-for _ in $(seq 50); do
-  (exec 3<>"/dev/tcp/127.0.0.1/$port") 2>/dev/null && break
-  sleep 0.1
-done
-kill -0 "$peer" 2>/dev/null || { say "nginx did not start:"; cat "$work/nginx.log" >&2; exit 1; }
 
 # One slot with packets for 150,000 shakes a second, all of them released at once.
 runs=$((rounds * $(wc -w <<<"$connections")))
@@ -80,21 +58,96 @@ end = "2016-02-07T21:00:00"
 id = "A"
 share.logo = { "only" = 100 }
 END
-"$program" plan build --budget "$work/budget.csv" --script "$work/script.toml" --scheme A --out "$work/build" >&2
-$server "$program" dev up --insecure --dir "$work/ours" -o json >"$work/up.json"
-at=(--dir "$work/ours")
-"$program" deploy keys "${at[@]}" --build "$work/build" >&2
-"$program" deploy push "${at[@]}" --build "$work/build" >&2
-"$program" deploy activate "${at[@]}" --build "$work/build" --start-in 3 --slot $((runs * (2 * seconds + 1) + 60)) --yes >&2
-"$program" rules set "${at[@]}" finish_percent=1 pace_percent=10000 quota_per_s=4294967295 user_interval_ms=0 \
-  --reason "a comparison" --yes >&2
-
 values() { sed -n "s/^ *\"$1\": *\([0-9.]*\),*$/\1/p" "$2"; }
-pid=$(values pid "$work/up.json" | sed -n 1p)
+median() { awk "{ print $1 }" "$2" | sort -n | sed -n "$(((rounds + 1) / 2))p"; }
+ticks() { awk '{ print $14 + $15 }' "/proc/$1/stat"; }
+# Prints the microseconds that process $1 has taken for each of $3 operations since its tick $2.
+us_each() {
+  awk -v ticks=$(($(ticks "$1") - $2)) -v second="$(getconf CLK_TCK)" -v count="$3" \
+    'BEGIN { printf "%.2f", ticks * 1e6 / second / count }'
+}
+# Starts the cluster named $1 and its event; further words go to `dev up`. Sets `at` and `pid`.
+raise() {
+  local build=$work/$1.build
+  at=(--dir "$work/$1")
+  "$program" plan build --budget "$work/budget.csv" --script "$work/script.toml" --scheme A --out "$build" >&2
+  $server "$program" dev up "${at[@]}" "${@:2}" -o json >"$work/up.json"
+  pid=$(values pid "$work/up.json" | sed -n 1p)
+  "$program" deploy keys "${at[@]}" --build "$build" >&2
+  "$program" deploy push "${at[@]}" --build "$build" >&2
+  "$program" deploy activate "${at[@]}" --build "$build" --start-in 3 --slot $((runs * (2 * seconds + 4) + 60)) --yes >&2
+  "$program" rules set "${at[@]}" finish_percent=1 pace_percent=10000 quota_per_s=4294967295 user_interval_ms=0 \
+    --reason "a comparison" --yes >&2
+}
+raise secured
+
+# As long as a ticket and a history are.
+body='{"outcome":"packet","ticket":"'$(printf 't%.0s' {1..120})'","kind":"logo","history":"'$(printf 'h%.0s' {1..44})'"}'
+port=18080
+tls_port=18443
+cat >"$work/nginx.conf" <<END
+# One process, as one worker is.
+master_process off;
+daemon off;
+pid $work/nginx.pid;
+error_log $work/nginx.log warn;
+events { worker_connections 4096; }
+http {
+  access_log off;
+  keepalive_requests 1000000000;
+  keepalive_timeout 300s;
+$(for kind in client_body proxy fastcgi uwsgi scgi; do echo "  ${kind}_temp_path $work/$kind;"; done)
+  server {
+    listen 127.0.0.1:$port backlog=4096;
+    listen 127.0.0.1:$tls_port backlog=4096 ssl http2;
+    ssl_protocols TLSv1.3;
+    ssl_certificate $work/secured/tls/a1.crt;
+    ssl_certificate_key $work/secured/tls/a1.key;
+    location = /v1/shake { default_type application/json; return 200 '$body'; }
+  }
+}
+END
+$server "$nginx" -e "$work/nginx.log" -c "$work/nginx.conf" &
+peer=$!
+for _ in $(seq 50); do
+  (exec 3<>"/dev/tcp/127.0.0.1/$port") 2>/dev/null && break
+  sleep 0.1
+done
+kill -0 "$peer" 2>/dev/null || { say "nginx did not start:"; cat "$work/nginx.log" >&2; exit 1; }
+
 say "$("$nginx" -v 2>&1) beside $("$program" --version), $rounds rounds of $seconds s each"
+$client "$program" bench shake "${at[@]}" --use-up shakes --named --seconds "$seconds" --rounds "$rounds" --pids "$pid" \
+  --against "127.0.0.1:$tls_port" --against-pids "$peer" -o json >"$work/apps.json"
+token=$("$program" token issue "${at[@]}" --user obrowser)
+edge=$(sed -n 's/^ *"edge": *"\(.*\)",*$/\1/p' "$work/up.json" | sed -n 1p)
+echo '{}' >"$work/shake.json"
+# Prints the processor time in microseconds that process $1, at address $2, takes for a browser's request.
+browse() {
+  local requests=$((seconds * 40000)) before
+  before=$(ticks "$1")
+  $client h2load --npn-list h2,http/1.1 --requests $requests --clients 200 --data "$work/shake.json" \
+    --header "authorization: Bearer $token" --header "content-type: application/json" "https://$2/v1/shake" >"$work/h2load"
+  grep -q "status codes: $requests 2xx" "$work/h2load" || { cat "$work/h2load" >&2; return 1; }
+  us_each "$1" "$before" $requests
+}
+for _ in $(seq "$rounds"); do
+  ours=$(browse "$pid" "$edge")
+  theirs=$(browse "$peer" "127.0.0.1:$tls_port")
+  echo "$ours $theirs" >>"$work/browsers"
+done
+"$program" dev down "${at[@]}" >&2
+browsers=("$(median '$1' "$work/browsers")" "$(median '$2' "$work/browsers")" "$(median '$2 / $1' "$work/browsers")")
+say "| over TLS | processor time a request, us: ours | nginx | nginx's to ours |"
+say "|---|---|---|---|"
+say "$({ values server_us_per_op "$work/apps.json"; values server_time_ratio "$work/apps.json"; } | paste -sd ' ' |
+  awk '{ printf "| apps | %.1f | %.1f | %.2f |", $1, $2, 1 / $3 }')"
+say "$(printf '| browsers | %.1f | %.1f | %.2f |' "${browsers[@]}")"
+printf '{"peer": "nginx", "cores": %s, "tls": {"apps": %s, ' "$(nproc)" "$(cat "$work/apps.json")"
+printf '"browsers": {"ours_us": %s, "nginx_us": %s, "ratio": %s}}, "runs": [' "${browsers[@]}"
+
+raise plain --insecure
 say "| connections | processor time a request, us: ours | nginx | nginx's to ours (range) | shakes without a packet |"
 say "|---|---|---|---|---|"
-printf '{"peer": "nginx", "cores": %s, "runs": [' "$(nproc)"
 first=yes
 for n in $connections; do
   $client "$program" bench shake "${at[@]}" --use-up shakes --connections "$n" --seconds "$seconds" --rounds "$rounds" --pids "$pid" \
@@ -124,18 +177,16 @@ script=$(ask SCRIPT LOAD "
   local packet = redis.call('LPOP', KEYS[1])
   if packet then redis.call('HSET', KEYS[2], ARGV[1], packet) end
   return packet")
-ticks() { awk '{ print $14 + $15 }' "/proc/$redis/stat"; }
 # Processor time of a pop in microseconds, with $1 under way on each connection.
 pop() {
   ask FLUSHALL >/dev/null
   ask EVAL "for i = 1, tonumber(ARGV[1]) do redis.call('RPUSH', KEYS[1], string.rep('t', 100) .. i) end" \
     1 packets $pops >/dev/null
   local before
-  before=$(ticks)
+  before=$(ticks "$redis")
   $client redis-benchmark -p $redis_port -c "$links" -P "$1" -n $pops -r 1000000000 -q \
     EVALSHA "$script" 2 packets users __rand_int__ >/dev/null
-  awk -v ticks=$(($(ticks) - before)) -v second="$(getconf CLK_TCK)" -v pops=$pops \
-    'BEGIN { printf "%.2f", ticks * 1e6 / second / pops }'
+  us_each "$redis" "$before" $pops
 }
 "$program" slot extend only "${at[@]}" --by $((rounds * (4 * seconds + 15)))s --yes >&2
 for _ in $(seq "$rounds"); do
@@ -146,12 +197,12 @@ for _ in $(seq "$rounds"); do
   echo "$(values server_us_per_op "$work/link.json" | paste -sd ' ')" \
     "$(values server_us_per_op "$work/run.json" | sed -n 2p)" "$(pop 1)" "$(pop 16)" >>"$work/links"
 done
-median() { awk "{ print $1 }" "$work/links" | sort -n | sed -n "$(((rounds + 1) / 2))p"; }
+of_links() { median "$1" "$work/links"; }
 say "| under way on a link | processor time each, us: ours | nginx | Redis | nginx's to ours | Redis's to ours |"
 say "|---|---|---|---|---|---|"
 row() {
-  say "$(printf '| %s | %.1f | %.1f | %.1f | %.2f | %.2f |' "$1" "$(median "$2")" "$(median '$3')" "$(median "$3")" \
-    "$(median "\$3 / $2")" "$(median "$3 / $2")")"
+  say "$(printf '| %s | %.1f | %.1f | %.1f | %.2f | %.2f |' "$1" "$(of_links "$2")" "$(of_links '$3')" "$(of_links "$3")" \
+    "$(of_links "\$3 / $2")" "$(of_links "$3 / $2")")"
 }
 row 1 '$1' '$4'
 row 16 '$2' '$5'

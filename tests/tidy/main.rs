@@ -254,7 +254,8 @@ fn a_test_plays_every_attacker_of_the_threat_model() {
     let sources = files(".rs");
     let tests = sources.iter().flat_map(|(path, text)| functions(split(path, text).1));
     let tests: BTreeSet<&str> = tests.map(|function| function.name).collect();
-    let model = std::fs::read_to_string(root().join("docs/reference/threat-model.md")).expect("the threat model");
+    let model =
+        std::fs::read_to_string(root().join("docs/reference/threat-model.md")).expect("the threat model");
     // The last cell of a row names its tests.
     let cells =
         model.lines().filter_map(|line| line.strip_prefix('|')?.strip_suffix('|')?.rsplit('|').next());

@@ -6,10 +6,11 @@
 //! - `capacity` and `overload` play a crowd at a cluster of their own.
 //! - `link` and `shake` win packets at a node of a dev cluster, over long links and over HTTP. `link` also measures the
 //!   memory of links, and `shake` any other web server.
+//! - `win` fills a dev cluster's books with winners.
 //!
 //! Invariant: an operation counts only when it was answered with success within the measured time; errors are
 //! counted beside, never mixed in. No cluster that has an event is measured: its users would feel it, and settlers would
-//! find messages that are no openings. Only `link` and `shake` use up a dev cluster's, if it is named.
+//! find messages that are no openings. Only `link`, `shake` and `win` use a dev cluster's event, if it is named.
 
 pub(crate) mod capacity;
 mod device;
@@ -19,6 +20,8 @@ mod load;
 mod overload;
 mod shake;
 mod stage;
+mod users;
+mod win;
 
 use std::path::Path;
 use std::sync::Arc;
@@ -55,6 +58,8 @@ pub enum BenchCommand {
     Link(link::LinkArgs),
     /// Win packets of a dev cluster's event, which --use-up has to name
     Shake(shake::ShakeArgs),
+    /// Let many users each win and open one packet of a dev cluster's event
+    Win(win::WinArgs),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -103,6 +108,7 @@ pub async fn run(command: BenchCommand, format: Format) -> Result<()> {
         BenchCommand::Overload(args) => overload::run(args, format).await,
         BenchCommand::Link(args) => link::run(args, format).await,
         BenchCommand::Shake(args) => shake::run(args, format).await,
+        BenchCommand::Win(args) => win::run(args, format).await,
     }
 }
 

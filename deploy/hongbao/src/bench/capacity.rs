@@ -30,7 +30,7 @@ use tokio::sync::Mutex;
 use world::net::Net;
 
 use super::load::{LoadArgs, Measured, closed_loop, with_server_time};
-use super::stage::{SLOT, Stage, on_stage};
+use super::stage::{SLOT, Setting, Stage, on_stage};
 use crate::output::{Format, grouped, print, table};
 
 pub(crate) const SECONDS: u64 = 8;
@@ -58,6 +58,9 @@ pub(crate) struct CapacityArgs {
     /// Make a cluster without TLS, to see what that costs
     #[arg(long)]
     insecure: bool,
+    /// Give users names like openids instead of numbers
+    #[arg(long)]
+    named: bool,
 }
 
 /// Figures of a machine, which `hongbao plan capacity` reads.
@@ -102,13 +105,22 @@ impl Figures {
 
 /// Exit code 6 when nothing succeeded in time.
 pub async fn run(args: CapacityArgs, format: Format) -> Result<()> {
-    print(format, &measure(args.dir, args.seconds, args.insecure).await?, Figures::show)
+    let setting = Setting { named: args.named, ..unlimited(args.insecure) };
+    print(format, &measure_in(setting, args.dir, args.seconds).await?, Figures::show)
 }
 
 /// Measures this machine with a cluster of its own, each operation for some `seconds`.
 pub async fn measure(dir: Option<PathBuf>, seconds: u64, insecure: bool) -> Result<Figures> {
+    measure_in(unlimited(insecure), dir, seconds).await
+}
+
+fn unlimited(insecure: bool) -> Setting {
+    Setting { slot: SLOT, quota_per_s: u32::MAX, insecure, named: false }
+}
+
+async fn measure_in(setting: Setting, dir: Option<PathBuf>, seconds: u64) -> Result<Figures> {
     eprintln!("hongbao: three zones start, and are measured for about {} seconds", 4 * seconds + 10);
-    on_stage(dir, (SLOT, u32::MAX, insecure), async |stage: Stage| {
+    on_stage(dir, setting, async |stage: Stage| {
         let processors = std::thread::available_parallelism().map_or(1, usize::from);
         let processors = u32::try_from(processors).unwrap_or(u32::MAX);
         let callers = callers(&stage, processors.saturating_mul(CALLS_PER_PROCESSOR).min(CALLS_MAX));

@@ -37,7 +37,7 @@ use world::rng::mix;
 
 use super::device::{Device, dial};
 use super::load::{Measured, Tally};
-use super::stage::{SLOT, Stage, on_stage};
+use super::stage::{SLOT, Setting, Stage, on_stage};
 use crate::dev::process::resident_bytes;
 use crate::output::{Format, grouped, print, table};
 
@@ -138,7 +138,8 @@ pub async fn run(args: OverloadArgs, format: Format) -> Result<()> {
     let time = Duration::from_secs(args.seconds);
     eprintln!("hongbao: three zones start, and are under load for {:?}", 2 * ONSET + MEASURED + time);
     move_to(&for_nodes)?;
-    let overload = on_stage(args.dir, (SLOT + time, QUOTA_PER_S, false), async |stage: Stage| {
+    let setting = Setting { slot: SLOT + time, quota_per_s: QUOTA_PER_S, insecure: false, named: false };
+    let overload = on_stage(args.dir, setting, async |stage: Stage| {
         move_to(&for_crowd)?;
         let threads =
             UserThreads::start(CROWD_THREADS_MAX).context(ErrorKind::Other, "no threads for the crowd")?;

@@ -24,8 +24,8 @@ use world::net::{Net, TcpNet, TlsNet};
 use super::check_use_up;
 use super::device::Device;
 use super::load::{LoadArgs, Measured, Sides, closed_loop_on, crowd_thread, run_id, with_server_time};
+use super::users::Users;
 use crate::cli::connection::DIR_VARIABLE;
-use crate::cli::token::Login;
 use crate::dev::layout::DevDir;
 use crate::output::Format;
 
@@ -48,6 +48,9 @@ pub struct ShakeArgs {
     /// Measured time
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..=86_400))]
     seconds: u64,
+    /// Give users names like openids instead of numbers
+    #[arg(long)]
+    named: bool,
     #[command(flatten)]
     sides: Sides,
 }
@@ -92,11 +95,11 @@ pub async fn run(args: ShakeArgs, format: Format) -> Result<()> {
     let node = cluster.nodes.into_iter().next();
     let edge = node.context(ErrorKind::NotFound, "the cluster has no node")?.edge;
     let first = run_id()?;
-    let login = Login::of_dev(&args.dir)?;
+    let users = Users::of_dev(&args.dir, args.named).await?;
     let mut sessions = Vec::new();
     let clock: Arc<dyn Clock> = Arc::new(SystemClock::new());
     for number in 0..u64::from(args.connections) {
-        let session = Session::new(login.token(first.wrapping_add(number), 1));
+        let session = Session::new(users.token(first.wrapping_add(number)));
         let mut user = User::connect(net, &edge, session, &clock).await?;
         let mut shakes = 1;
         while let Err(error) = within(0, user.shake()).await? {

@@ -14,7 +14,7 @@ use world::Clock;
 use world::clock::SystemClock;
 use world::disk::RealDisk;
 
-use crate::cli::token::Login;
+use super::users::Users;
 use crate::demo::workspace::Workspace;
 use crate::dev::layout::DevDir;
 use crate::dev::process::processor_time;
@@ -34,26 +34,39 @@ pub(super) struct Stage {
     pub clock: Arc<dyn Clock>,
     /// Processes of the nodes.
     pub pids: Vec<u32>,
-    login: Login,
+    users: Users,
 }
 
-/// Has `work` done while a `slot` runs, in `dir` or a temporary directory, and clears everything away. Each node issues
-/// at most `quota_per_s` packets a second, and speaks no TLS if `insecure`.
+/// How the cluster and its event are set up.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Setting {
+    /// Length of the only slot.
+    pub slot: Duration,
+    /// Maximum of packets that each node issues in a second.
+    pub quota_per_s: u32,
+    /// True for a cluster without TLS.
+    pub insecure: bool,
+    /// True for users with names instead of numbers.
+    pub named: bool,
+}
+
+/// Runs `work` during the slot, in `dir` or a temporary directory, and cleans up afterwards.
 pub(super) async fn on_stage<T>(
     dir: Option<PathBuf>,
-    (slot, quota_per_s, insecure): (Duration, u32, bool),
+    setting: Setting,
     work: impl AsyncFnOnce(Stage) -> Result<T>,
 ) -> Result<T> {
     let workspace = Workspace::create(dir, None, [BUDGET, SCRIPT], None)?;
     let played = async {
-        let stage = Stage::raise(&workspace, slot, quota_per_s, insecure).await?;
+        let stage = Stage::raise(&workspace, setting).await?;
         Box::pin(work(stage)).await
     };
     workspace.host(played).await
 }
 
 impl Stage {
-    async fn raise(workspace: &Workspace, slot: Duration, quota_per_s: u32, insecure: bool) -> Result<Stage> {
+    async fn raise(workspace: &Workspace, setting: Setting) -> Result<Stage> {
+        let Setting { slot, quota_per_s, insecure, named } = setting;
         let status = dev::up(&workspace.cluster_dir(), Some(workspace.base_port), insecure).await?;
         let dev = DevDir::load(&workspace.cluster_dir())?;
         let cluster = dev.cluster()?;
@@ -62,9 +75,9 @@ impl Stage {
         let inputs = (workspace.budget.clone(), workspace.script.clone());
         let build = party::build(inputs, &workspace.build_dir())?;
         Box::pin(party::play(&connected, &build, [SLOT_AFTER, slot, Duration::ZERO], &|_| {})).await?;
-        let login = Login::of_dev(&workspace.cluster_dir())?;
+        let users = Users::of_dev(&workspace.cluster_dir(), named).await?;
         let pids = status.nodes.iter().filter_map(|node| node.pid).collect();
-        let stage = Stage { connected, clock: Arc::new(SystemClock::new()), login, pids };
+        let stage = Stage { connected, clock: Arc::new(SystemClock::new()), users, pids };
         let quota = quota_per_s.to_string();
         stage.set(&[("finish_percent", "1"), ("user_interval_ms", "0"), ("quota_per_s", &*quota)]).await?;
         tokio::time::sleep(SLOT_AFTER).await;
@@ -87,6 +100,6 @@ impl Stage {
     }
 
     pub fn tokens(&self, users: Range<u64>) -> Vec<String> {
-        users.map(|user| self.login.token(user, 1)).collect()
+        users.map(|user| self.users.token(user)).collect()
     }
 }

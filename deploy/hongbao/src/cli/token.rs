@@ -74,7 +74,7 @@ impl Login {
         self.token_of(UserId(user).into(), hours)
     }
 
-    fn token_of(&self, user: User, hours: u64) -> String {
+    pub(crate) fn token_of(&self, user: User, hours: u64) -> String {
         let now = SystemClock::new().now();
         let expires = now.plus(Duration::from_secs(hours * 3_600));
         ticket::token::issue(&self.key, &self.audience, user, now..expires)
