@@ -1,7 +1,7 @@
 //! Files of a crate name each other in one direction, as crates do.
 //!
-//! A file and those in the folder of its name are one aggregate: they may name each other. Only paths are read, so that
-//! a call of another file's method goes unseen.
+//! A file and the files in the folder of its name are one aggregate, and may name each other. `world::net` is
+//! too large to be one aggregate. The check reads only paths, so it misses calls of another file's methods.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -76,7 +76,7 @@ fn named(modules: &BTreeMap<Module, String>, own: &Module) -> BTreeSet<Module> {
 }
 
 /// Returns the modules that are in a circle and no aggregate, each with those that it names there.
-fn circles(modules: &BTreeMap<Module, String>) -> Vec<String> {
+fn circles(crate_name: &str, modules: &BTreeMap<Module, String>) -> Vec<String> {
     let edges: BTreeMap<&Module, BTreeSet<Module>> =
         modules.keys().map(|own| (own, named(modules, own))).collect();
     let reached = |from: &Module| {
@@ -92,7 +92,9 @@ fn circles(modules: &BTreeMap<Module, String>) -> Vec<String> {
     for (own, seen) in &reached {
         let circle: Vec<&Module> = seen.iter().filter(|other| reached[*other].contains(*own)).collect();
         let is_aggregate = circle.iter().any(|top| circle.iter().all(|other| other.starts_with(top)));
-        if !circle.is_empty() && !is_aggregate {
+        let is_world_net = crate_name == "world" && own[0] == "net";
+        let is_excused = is_aggregate && !is_world_net;
+        if !circle.is_empty() && !is_excused {
             let back = edges[own].iter().filter(|to| circle.contains(to)).map(|to| to.join("::"));
             findings.push(format!("{} names {}", own.join("::"), back.collect::<Vec<_>>().join(", ")));
         }
@@ -106,12 +108,11 @@ fn files_name_each_other_in_one_direction() {
     for (name, folder, _) in CRATES {
         let module = |(path, text): &(String, String)| {
             let file = path.strip_prefix(&format!("{folder}/src/"))?.strip_suffix(".rs")?;
-            let module = file.split('/').filter(|part| *part != "mod").map(str::to_owned);
-            let module: Module = module.collect();
+            let module = file.split('/').map(str::to_owned).collect::<Module>();
             let product = split(path, text).0.lines().map(code).collect::<Vec<_>>().join("\n");
             (!["lib", "main", "bin"].contains(&&*module[0])).then_some((module, product))
         };
-        let findings = circles(&sources.iter().filter_map(module).collect());
+        let findings = circles(name, &sources.iter().filter_map(module).collect());
         report(&format!("files of {name} stand in a circle; move what both need"), &findings);
     }
 }
@@ -119,10 +120,12 @@ fn files_name_each_other_in_one_direction() {
 #[test]
 fn circles_are_found_and_aggregates_are_none() {
     let module = |(path, text): (&str, &str)| (path.split('/').map(str::to_owned).collect(), text.to_owned());
-    let check = |modules: &[(&str, &str)]| circles(&modules.iter().copied().map(module).collect()).len();
+    let check =
+        |modules: &[(&str, &str)]| circles("world", &modules.iter().copied().map(module).collect()).len();
     let back = ("b", "use std::fmt;\nfn b() {\n    crate::a::f();\n}\n");
     assert_eq!(check(&[("a", "use crate::{\n    b::{C, D},\n    e,\n};\n"), back, ("e", "")]), 2);
     assert_eq!(check(&[("a", "use super::b::pb::C;\n"), ("b", "mod pb {\n}\nuse crate::a;\n")]), 0);
     assert_eq!(check(&[("a", "use self::b::C;\nmod b;\n"), ("a/b", "use super::D;\n")]), 0);
     assert_eq!(check(&[("a/b", "use super::c::D;\n"), ("a/c", "use crate::a::b;\n"), ("a", "")]), 2);
+    assert_eq!(check(&[("net", "use self::b::C;\nmod b;\n"), ("net/b", "use super::D;\n")]), 2);
 }

@@ -1,11 +1,14 @@
-//! Repo lint: rules that a compiler does not check, as tests that name the file and the cure.
+//! Repo lint: rules that a compiler does not check, as tests that name the file and the fix.
 //!
-//! Here is the shape of the tree: its crates, who may depend on whom, and what must be pure.
-//! `circles.rs` looks at the files of each crate, `lengths.rs` at their length, `tiers.rs` at the tests
-//! that `make test` leaves out, and `writers.rs` finds records that nothing writes.
+//! This file checks the shape of the tree: its crates, which may depend on which, and what must be pure.
+//! The other files check circular dependencies within a crate (`circles.rs`), `lengths.rs`, `links.rs`, file
+//! `names.rs`, the tests that `make test` leaves out (`tiers.rs`), and records that nothing writes
+//! (`writers.rs`).
 
 mod circles;
 mod lengths;
+mod links;
+mod names;
 mod source;
 mod tiers;
 mod writers;
@@ -154,7 +157,7 @@ fn every_file_has_a_head_and_no_leftovers_and_leaves_openraft_to_replica() {
         }
         let may_name = path.starts_with("base/replica/") || path.starts_with("tests/");
         if !may_name && (text.contains("openraft::") || text.contains("rocksdb::")) {
-            findings.push(format!("{path}: openraft and RocksDB stay behind crate replica (docs/adr/0001)"));
+            findings.push(format!("{path}: openraft and RocksDB stay behind crate replica"));
         }
     }
     report("a file breaks a rule for all files", &findings);
@@ -180,7 +183,7 @@ fn manifests_name_only_the_allowed_edges() {
             let is_ours = CRATES.iter().any(|(ours, _, _)| *ours == dependency);
             if is_ours && !allowed.split(' ').any(|allowed| allowed == dependency) {
                 findings.push(format!(
-                    "{name} -> {dependency}: not in the graph of ARCHITECTURE.md; a new edge needs an ADR"
+                    "{name} -> {dependency}: not in the graph of ARCHITECTURE.md; add a new edge there and to CRATES"
                 ));
             }
             if SHELL.contains(&dependency.as_str()) && !SHELL_FOLDERS.contains(folder) {
@@ -224,29 +227,6 @@ fn nodes_call_each_other_without_a_token() {
     let made = ours.flat_map(|(_, text)| text.split("Connected::").skip(1));
     let made: BTreeSet<_> = made.filter_map(|call| call.split('(').next()).collect();
     assert_eq!(made, BTreeSet::from(["without_token"]));
-}
-
-#[test]
-fn documents_point_at_files_that_exist() {
-    let mut findings = Vec::new();
-    for (path, text) in files(".md") {
-        let folder = root().join(&path).parent().expect("a folder").to_owned();
-        // History may name what is gone.
-        let is_history = path == "CHANGELOG.md" || path.starts_with("docs/adr/");
-        for (at, line) in (1..).zip(text.lines()) {
-            let named = line.split('`').skip(1).step_by(2).filter(|named| {
-                let top = named.split_once('/').map(|(top, _)| root().join(top));
-                let is_ours = named.ends_with(".rs") && top.is_some_and(|top| top.is_dir());
-                is_ours && !is_history && !root().join(named).exists()
-            });
-            let linked =
-                line.split("](").skip(1).map(|part| part.split([')', '#']).next().unwrap_or_default());
-            let linked = linked.filter(|target| !target.contains("://") && !target.starts_with("mailto:"));
-            let missing = named.chain(linked).filter(|target| !folder.join(target).exists());
-            findings.extend(missing.map(|target| format!("{path}:{at}: {target} does not exist")));
-        }
-    }
-    report("a broken link", &findings);
 }
 
 #[test]

@@ -18,7 +18,7 @@ pub fn files(ending: &str) -> Vec<(String, String)> {
             let path = entry.expect("a readable entry").path();
             let name = path.file_name().expect("a name").to_string_lossy().into_owned();
             if path.is_dir() {
-                if !matches!(name.as_str(), "target" | ".git" | ".cache" | "node_modules" | "h2") {
+                if !matches!(name.as_str(), "target" | ".git" | ".cache" | "node_modules") {
                     walk(&path, root, ending, found);
                 }
             } else if name.ends_with(ending) {
