@@ -4,8 +4,6 @@
 //! Invariant: users get what they won, to the fen, and nobody else gets anything; what a role may do by itself leaves a
 //! trace that reconcile finds.
 //!
-//! Each had its way before connections had identities and packets had proofs (`docs/measured/tls.md`).
-//!
 //! Not here: all that a role may not do (`deploy/node/src/authority/rights/tests.rs`), stolen disks
 //! (`deploy/hongbao/tests/thieves.rs`), crowds (`strangers`).
 
@@ -421,10 +419,17 @@ async fn a_later_term_is_announced_in_the_name_of_b1() {
         let beats = Request::from_parts(metadata, Extensions::new(), stream::iter([Calls { calls }]));
         for refusal in [voted.map(drop), at("raft").beats(beats).await.map(drop)] {
             let refusal = refusal.expect_err("nobody votes for him, or follows him");
-            assert!(refusal.message().contains(&format!("the certificate is that of {holder}")), "{refusal}");
+            let said = refusal.message();
+            // The port rejects a node that is no voter; Raft rejects a voter that uses another's name.
+            if role == NodeRole::Voter {
+                assert!(said.contains(&format!("the certificate belongs to {holder}")), "{refusal}");
+            } else {
+                assert!(said.starts_with(holder), "{refusal}");
+                assert!(said.contains("may not call Peer/"), "{refusal}");
+            }
         }
         let refusal = at("peers").vote(VoteRequest::default()).await.expect_err("Raft is not there");
-        assert!(refusal.message().contains("is no call that this version knows at this port"), "{refusal}");
+        assert!(refusal.message().contains("does not serve the call"), "{refusal}");
     }
     scene.users_get_what_they_won(&[]);
 }
@@ -441,7 +446,7 @@ async fn steal_as_a_settler(scene: &Scene) {
     let receipts: Vec<_> = leased.into_iter().map(|delivery| delivery.receipt).collect();
     let other = Intruder::at("c2", NodeRole::Settler, &scene.cluster);
     let refusal = other.queue.ack(receipts.clone()).await.remove(0).expect_err("another's openings");
-    assert!(refusal.to_string().contains("not this consumer's"), "{refusal}");
+    assert!(refusal.to_string().contains("does not belong to this consumer"), "{refusal}");
     let acked = settler.queue.ack(receipts).await;
     assert!(!acked.is_empty(), "{acked:?}");
     assert!(acked.iter().all(Result::is_ok), "{acked:?}");
@@ -455,7 +460,8 @@ async fn steal_as_a_settler(scene: &Scene) {
     settler.kv.execute(vec![(group, settle.into())], Some(&keys)).await.remove(0).expect("he may");
     let credit = vec![(group, Bytes::from_static(b"\x03\x00"))];
     let refusal = settler.kv.execute(credit, None).await.remove(0).expect_err("treasurers credit");
-    assert!(refusal.to_string().contains("books/finish is for people"), "{refusal}");
+    let expected = r#"may not run the command "finish" on the books: only a person with the role treasurer"#;
+    assert!(refusal.to_string().contains(expected), "{refusal}");
     scene.cluster.run("switch set settling on --yes").expect(0);
     let found = within(SETTLED_WITHIN, "the thefts are found", || {
         Some(scene.reconcile("")).filter(|ran| ran.code == 8 && ran.err.contains("row"))

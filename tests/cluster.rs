@@ -45,7 +45,7 @@ fn what_is_asked_wrongly_is_answered_with_the_cure_and_an_empty_variable_counts_
         "HONGBAO_LOG=verbose",
         &["status", "--dir", dir],
         2,
-        "HONGBAO_LOG=\"verbose\" is no log filter: write",
+        "HONGBAO_LOG=\"verbose\" is not a valid log filter: use",
     );
 }
 
@@ -139,7 +139,7 @@ fn a_packet_is_won_opened_and_credited_by_nodes_that_play_a_part_each() {
     cluster.types("deploy close --grace 10m --yes --event gala", &build).expect(0);
     eventually("the opener has no data key any more", || {
         let log = std::fs::read_to_string(cluster.data_dir("c2").join("log")).expect("a log");
-        log.contains("keys of slots that are over are forgotten").then_some(())
+        log.contains("dropped the keys of slots that are over").then_some(())
     });
     // The settler that it would ask first.
     cluster.kill("c3");

@@ -60,7 +60,7 @@ fn an_entry_is_skipped_on_all_members_alike_by_one_command() {
     let status = cluster.etcdctl("a1", "endpoint status -w json").expect(0).json();
     let index = status[0]["Status"]["raftAppliedIndex"].to_string();
     cluster.kill("a1");
-    cluster.run(&format!("kv log skip a1 g0 {index} --reason test --yes")).says(4, &["b1 runs"]);
+    cluster.run(&format!("kv log skip a1 g0 {index} --reason test --yes")).says(4, &["b1 is running"]);
     NODES[1..].iter().for_each(|node| cluster.kill(node));
     cluster.run("kv log skip a1 g7 1 --reason test").says(3, &["no group g7"]);
     let [file, stale] = ["cluster.toml", "stale.toml"].map(|name| Path::new(cluster.dir()).join(name));
@@ -80,12 +80,12 @@ fn an_entry_is_skipped_on_all_members_alike_by_one_command() {
         .map(|(file, node)| Background::start(&mut serve(file, node)));
     eventually("a1 refuses c1", || {
         let said = cluster.run("status -o json");
-        said.out.contains("lacks an entry that the other skips").then_some(())
+        said.out.contains("different [[skipped]] entries").then_some(())
     });
     eventually("the two serve", || (cluster.etcdctl("a1", "put later v").code == 0).then_some(()));
     cluster.etcdctl("b1", "del later").expect(0);
     drop(running);
-    run(&mut serve(&stale, "a1")).says(7, &["a skip of entry", "cluster.toml lacks"]);
+    run(&mut serve(&stale, "a1")).says(7, &["has skipped entry", "cluster.toml does not list"]);
 
     cluster.up_again();
     let kept = cluster.etcdctl("c1", "get  --prefix --keys-only").expect(0).out;
@@ -103,7 +103,7 @@ fn a_disk_that_has_applied_an_entry_does_not_start_beside_those_that_skip_it() {
     // In good order: their states are on their disks.
     cluster.run("dev down").expect(0);
     let skip = |node: &str| cluster.run(&format!("kv log skip {node} 0 {index} --reason test --yes"));
-    skip("a1").says(7, &["was applied here"]);
+    skip("a1").says(7, &["was applied on this node"]);
     skip("c1").expect(0);
     run(&mut cluster.serve("a1")).says(7, &["has applied entry", "kv member replace a1"]);
 }

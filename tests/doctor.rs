@@ -28,7 +28,7 @@ fn the_doctor_finds_what_was_forgotten_before_an_event() {
     let cluster = DevCluster::up();
     let mut found = complaints(&cluster, "", 0);
     found.retain(|line| !line.starts_with("warn wrapping"));
-    assert_eq!(found, ["warn files: no event is active: name a --build"]);
+    assert_eq!(found, ["warn files: no event is active: add --build to check a build's files"]);
     let build = cluster.build("gala", &[]);
     check(&complaints(&cluster, &format!(" --build {}", path(&build)), 10), &["fail files"]);
     cluster.begin(&build, 600);
@@ -43,7 +43,7 @@ fn the_doctor_finds_what_was_forgotten_before_an_event() {
     assert!(cluster.run("degrade set L4 --ttl 2s --yes").expect(0).err.contains("it stays after the --ttl"));
     assert!(cluster.run("status").out.contains("warning: degrade is L4 until `hongbao degrade set L0`"));
     eventually("a1 shows its new certificate", || {
-        cluster.run("status").out.contains("a1: its first certificate ends in 9 days").then_some(())
+        cluster.run("status").out.contains("a1: one of its certificates expires in 9 days").then_some(())
     });
     let page = cluster.ask(("a1", "admin"), "GET /metrics", &[], "").body;
     let left = page.lines().find_map(|line| line.strip_prefix("hongbao_certificate_expires_seconds"));
@@ -57,8 +57,8 @@ fn the_doctor_finds_what_was_forgotten_before_an_event() {
     let forgotten = [
         "fail nodes: c1",
         "warn zones: b1: it settles nothing until `hongbao zone undrain b`",
-        "warn certificates: a1: its first certificate ends in 9 days",
-        "warn certificates: yours ends in 9 days",
+        "warn certificates: a1: one of its certificates expires in 9 days",
+        "warn certificates: your certificate expires in 9 days",
         "warn cluster.toml: a1",
         "warn event: gala is paused",
         "warn rules: switch.opens is off until `hongbao switch set opens on`",

@@ -153,7 +153,7 @@ fn a_command_that_is_sent_twice_is_carried_out_once_and_a_wrong_one_is_refused_w
     assert_eq!((&one, &other), (&(json!("active"), json!(3), true), &one));
     let (status, late) = send("a1", "failover", Some("one"));
     assert_eq!(status, 409, "a sending that stood still somewhere and arrives now: {late}");
-    assert!(late["error"]["message"].to_string().contains("carried out before"), "{late}");
+    assert!(late["error"]["message"].to_string().contains("this command already ran"), "{late}");
     assert_eq!(said(send("a1", "failover", Some("four"))), (json!("failed"), json!(4), true));
     check_without_nodes(&cluster);
 }

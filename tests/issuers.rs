@@ -88,6 +88,7 @@ fn an_operator_learns_why_an_issuer_or_a_token_does_not_work() {
     assert_eq!(final_statuses(&cluster, &login.token("7")), [200; 3]);
     check(&login.token("7")).says(0, &["valid at a1, b1, c1: user 7"]);
 
+    check(&login.token_with(&json!({ "uid": "7" }))).says(8, &["`sub`", "--user-claim"]);
     let for_another_app = login.token_with(&json!({ "sub": "7", "aud": "shop" }));
     check(&for_another_app)
         .says(8, &[r#"its audience is ["shop"], and the cluster accepts "red-packet-app""#]);

@@ -1,8 +1,8 @@
-//! The README's lines from three bare machines to a running event, word for word, on three machines that are copies
-//! of this one: each with its own files, users, packages and network.
+//! Runs the commands of `docs/operating/install.md`, word for word, from three bare machines to a running event.
+//! The machines are copies of this one, each with its own files, users, packages and network.
 //!
 //! ```text
-//!   README.md --> sh --scp, ssh--> a1 b1 c1: apt-get, tar, systemctl --> nodes --> a shake and an open
+//!   install.md --> sh --scp, ssh--> a1 b1 c1: apt-get, tar, systemctl --> nodes --> a shake and an open
 //! ```
 //! Only `ssh`, `scp` and `systemctl` are stand-ins: the scripts beside this file.
 //!
@@ -18,13 +18,15 @@ use tests::{Background, Endpoint, NODES, bearer, eventually, here, operate, path
 
 /// In memory, and gone with the test's namespaces.
 const OPERATOR: &str = "/run/operator";
-/// Seconds that the README's lines may take.
+/// Seconds that the page's commands may take.
 const LINES_WITHIN: &str = "180";
 
-fn readme_lines(checkout: &Path) -> String {
-    let text = fs::read_to_string(checkout.join("README.md")).expect("the README");
-    let mut blocks = text.split("```sh\n").skip(1).filter_map(|rest| rest.split("```").next());
-    blocks.find(|block| block.contains("hongbao cluster init")).expect("lines for three machines").to_owned()
+fn install_lines(checkout: &Path) -> String {
+    let text = fs::read_to_string(checkout.join("docs/operating/install.md")).expect("the page");
+    let (_, rest) = text.split_once("```sh\n").expect("a block of commands");
+    let (block, _) = rest.split_once("```").expect("the end of the block");
+    assert!(block.contains("hongbao cluster init"), "the first block sets up no cluster: {block}");
+    block.to_owned()
 }
 
 fn boot(checkout: &Path) -> [Background; 3] {
@@ -74,7 +76,7 @@ fn the_readme_leads_from_three_bare_machines_to_a_running_event() {
     let programs = program().parent().expect("a folder").to_owned();
     let search = format!("{}:{}:/usr/sbin:/usr/bin:/sbin:/bin", path(&stand_ins), path(&programs));
     let mut lines = Command::new("timeout");
-    lines.args([LINES_WITHIN, "sh", "-eux", "-c", &readme_lines(&checkout)]);
+    lines.args([LINES_WITHIN, "sh", "-eux", "-c", &install_lines(&checkout)]);
     let ran = run(lines.current_dir(OPERATOR).env("PATH", search));
     if ran.code != 0 {
         println!("{}", run(Command::new("sh").args(["-c", "tail -n 20 /run/machines/*/log"])).out);
@@ -97,7 +99,7 @@ fn the_readme_leads_from_three_bare_machines_to_a_running_event() {
     assert_eq!(status, 200, "{opened}");
 
     let doctor = operate(&dir, "doctor").out;
-    assert!(doctor.contains("no node has a key as it is"), "{doctor}");
+    assert!(doctor.contains("no node stores an unwrapped key"), "{doctor}");
 
     // Out of habit, with HONGBAO_DIR set.
     operate(&dir, "dev up").says(7, &["systemctl start hongbao@a1"]);

@@ -36,7 +36,9 @@ fn a_wiped_disk_stays_out_until_it_is_replaced_and_then_three_vote_again() {
     assert_ne!(lost, new, "a wiped disk came back as the old one");
 
     cluster.run("status").says(10, &["not serving: c1"]);
-    cluster.run("zone failover a --force --reason test --yes").says(7, &["only 1 of the other zones", "c1"]);
+    cluster
+        .run("zone failover a --force --reason test --yes")
+        .says(7, &["both other zones must serve, and only 1", "c1"]);
 
     let replace = "kv member replace c1 --reason test";
     cluster.run(replace).says(2, &["--yes"]);

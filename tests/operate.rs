@@ -141,12 +141,15 @@ fn what_must_not_begin_books_nothing() {
     let cluster = DevCluster::up();
     let gala = cluster.build("gala", &[]);
     let trial = cluster.build("trial", &["--seed", "3"]);
+    cluster
+        .types("deploy activate --build BUILD --start-in 1 --yes", &gala)
+        .says(6, &["has not been deployed", "hongbao deploy keys"]);
     for build in [&gala, &trial] {
         cluster.types("deploy keys --build BUILD", build).expect(0);
     }
     let check = |line: &str, build: &Path, code: i32, words: &str| {
         cluster.types(line, build).says(code, &[words]);
-        cluster.types("reconcile run --build BUILD", build).says(3, &["never began"]);
+        cluster.types("reconcile run --build BUILD", build).says(3, &["was never activated"]);
     };
     check("deploy activate --build BUILD --start-in 1 --yes", &gala, 7, "repeat `hongbao deploy push`");
     for build in [&gala, &trial] {
@@ -158,7 +161,7 @@ fn what_must_not_begin_books_nothing() {
         2,
         "31622400",
     );
-    check("deploy activate --build BUILD --yes", &gala, 7, "over already: slot rain");
+    check("deploy activate --build BUILD --yes", &gala, 7, "already over: rain");
     check("deploy activate --build BUILD --start-in 1 --yes", &trial, 7, "made with --seed");
     check("deploy activate --build BUILD --start-in 1 --yes --event other", &gala, 7, "not other");
     // Nobody is there to type the id; what would be done is said all the same.
@@ -171,8 +174,10 @@ fn what_must_not_begin_books_nothing() {
     cluster.types("deploy activate --build BUILD --start-in 1 --yes --accept seeded", &trial).expect(0);
     let second = cluster.types("deploy activate --build BUILD --start-in 1 --yes", &gala).expect(4);
     assert!(second.err.contains("trial"), "{}", second.err);
-    assert!(!second.err.contains("close it"), "{}", second.err);
-    cluster.types("reconcile run --build BUILD", &gala).says(7, &["active event trial", "never began"]);
+    assert!(second.err.contains("`hongbao refund run`"), "closing is not enough: {}", second.err);
+    cluster
+        .types("reconcile run --build BUILD", &gala)
+        .says(7, &["active event trial", "was never activated"]);
     cluster.types("reconcile run --earlier --build BUILD", &gala).expect(7);
 }
 
@@ -185,8 +190,8 @@ fn a_build_that_has_begun_in_one_cluster_begins_in_no_other() {
         cluster.types(&format!("deploy {line} --build BUILD"), &build).expect(0);
     }
     let activate = "deploy activate --build BUILD --start-in 1 --yes";
-    cluster.types(activate, &build).says(7, &["has begun before", "Build the plan again"]);
-    cluster.types("reconcile run --build BUILD", &build).says(3, &["never began"]);
+    cluster.types(activate, &build).says(7, &["was activated before", "Build the plan again"]);
+    cluster.types("reconcile run --build BUILD", &build).says(3, &["was never activated"]);
 }
 
 /// Waits until a change is in force at every node.
@@ -207,6 +212,8 @@ fn steer(cluster: &DevCluster, build: &Path) {
         })
     };
     let rules = || cluster.types("rules show -o json", build).expect(0).json();
+    assert_eq!(rules()["user_limits"][0]["per"], "event");
+    assert!(rules()["user_limits"][0]["planned"].is_u64());
     assert_eq!((&rules()["version"], &rules()["rules"]["pace_percent"]), (&json!(0), &json!(100)));
 
     while outcome("a1") == "packet" {}
@@ -262,9 +269,13 @@ fn plan_outcomes(cluster: &DevCluster, build: &Path) {
     everywhere("users win nothing", |node| shaken(node)["outcome"] == "nothing");
     cluster.types(plan, build).says(0, &["nothing changed"]);
     let overlapping = "rules set nothing_percent=50 --slot rain --from +1s --yes";
-    cluster.types(overlapping, build).says(2, &["nothing_percent is 100 for a part of this time already"]);
-    cluster.types("rules set nothing_percent=50 --slot reign --yes", build).says(3, &["there are rain"]);
-    cluster.types("rules set page_weight.card=5 --slot rain --yes", build).says(3, &["there are greeting"]);
+    cluster
+        .types(overlapping, build)
+        .says(2, &["nothing_percent is already set to 100 for part of this time"]);
+    cluster.types("rules set nothing_percent=50 --slot reign --yes", build).says(3, &["its slots are rain"]);
+    cluster
+        .types("rules set page_weight.card=5 --slot rain --yes", build)
+        .says(3, &["its pages are greeting"]);
 
     cluster.types("rules set switch.packets=on nothing_percent=0 shows.logo=video --yes", build).expect(0);
     everywhere("packets show a video", |node| shaken(node)["kind"] == "video");
@@ -321,6 +332,9 @@ fn an_event_is_paused_closed_opened_again_and_ended_and_the_next_one_follows() {
         let other = cluster.user(others.next().expect("another user"));
         (cluster.shake("b1", &other)["reason"] == "paused").then_some(())
     });
+    cluster
+        .types("refund run --build BUILD --yes", &build)
+        .says(7, &["is not closed", "1. Run `hongbao deploy close`"]);
     cluster.types("deploy close --yes --build BUILD", &build).expect(0);
     assert_eq!(state(), "closed");
     cluster.types("refund run --build BUILD --yes", &build).says(7, &["can be opened until"]);
@@ -343,10 +357,13 @@ fn an_event_is_paused_closed_opened_again_and_ended_and_the_next_one_follows() {
     assert_eq!(state(), "ended");
     cluster.types("refund run --build BUILD --yes", &build).expect(0);
     let shares = cluster.types("refund show --build BUILD -o json", &build).expect(0).json();
+    assert!(shares["sponsors"][0]["accounts"][0].is_string(), "{shares}");
+    cluster.run("refund show").says(0, &["add --build"]);
+    cluster.run("audit search close event").says(0, &["close the event"]);
     let packets =
         ["funded", "credited", "refunded", "left"].map(|of| shares["total"][of]["packets"].as_u64());
     assert_eq!(packets, [3_000, 1, 2_999, 0].map(Some));
-    cluster.types("resume --yes --event gala", &build).says(7, &["no way back"]);
+    cluster.types("resume --yes --event gala", &build).says(7, &["can no longer be changed"]);
     cluster.types("deploy activate --build BUILD --yes", &build).says(0, &["is ended"]);
 
     let next = cluster.build("finale", &[]);

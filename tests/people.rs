@@ -74,7 +74,7 @@ fn an_event_takes_two_treasurers_and_its_journal_cannot_be_altered() {
         office.types("eve", &at(line)).expect(0);
     }
     let activate = at("deploy activate --start-in 0 --slot 600 --yes");
-    office.types("eve", &activate).says(5, &["eve is operator"]);
+    office.types("eve", &activate).says(5, &["eve has the role operator"]);
     let refused = office.types("ada", &activate).says(7, &["6000.00 yuan for 3000 packets"]);
     office.types("ada", &format!("approve {} --yes", id(&refused))).says(5, &["another treasurer"]);
     office.types("ada", &activate).expect(7);
@@ -92,10 +92,10 @@ fn an_event_takes_two_treasurers_and_its_journal_cannot_be_altered() {
     office.types("ada", "key activate 1 --yes").says(0, &["revoked: none"]);
 
     let add = at("session keys add own --yes").replace("--build ", "") + "/keys/sign.pub";
-    office.types("eve", &add).says(5, &["eve is operator"]);
+    office.types("eve", &add).says(5, &["eve has the role operator"]);
     office.types("ada", &add).says(7, &["act as any user"]);
     let login = tests::login::LoginService::start();
-    office.types("eve", &login.add_command()).says(5, &["eve is operator"]);
+    office.types("eve", &login.add_command()).says(5, &["eve has the role operator"]);
     office.types("ada", &login.add_command()).says(7, &["act as any user", &login.issuer()]);
     check_credit(&office, &at("reconcile run --credit"));
 
@@ -104,7 +104,7 @@ fn an_event_takes_two_treasurers_and_its_journal_cannot_be_altered() {
     office.approve("ada", &office.types("bob", close).says(7, &["for 3000 packets, 5"]));
     office.types("bob", close).expect(0);
     let refund = at("refund run --yes");
-    office.types("eve", &refund).says(5, &["eve is operator"]);
+    office.types("eve", &refund).says(5, &["eve has the role operator"]);
     office.approve("bob", &office.types("ada", &refund).says(7, &["for 3000 packets, 5"]));
     office.types("ada", &refund).says(0, &["yuan refunded"]);
 
@@ -178,15 +178,18 @@ fn check_credit(office: &Office, credit: &str) {
         directly(cluster, &[3, 0], packet)
             .expect_err("she is alone")
             .to_string()
-            .contains("takes a second treasurer")
+            .contains("a second treasurer must approve")
     );
     assert!(
-        directly(cluster, PRELOAD, packet).expect_err("too late").to_string().contains("stay as they are")
+        directly(cluster, PRELOAD, packet)
+            .expect_err("too late")
+            .to_string()
+            .contains("are loaded and cannot change")
     );
     office.approve("bob", &refused);
     office.types("ada", &format!("{credit} --reason payday")).says(0, &["1 pending packets credited"]);
     let again = directly(cluster, &[3, 0], packet).expect_err("the approval is spent");
-    assert!(again.to_string().contains("takes a second treasurer"), "{again}");
+    assert!(again.to_string().contains("a second treasurer must approve"), "{again}");
     office.types("ada", &format!("queue redrive --reason {}", "y".repeat(501))).says(2, &["at most 500"]);
     office.types("ada", "queue redrive --reason 修好/100%").expect(0);
     office.types("eve", "audit tail").says(0, &["payday", "修好/100%"]);

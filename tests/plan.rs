@@ -104,7 +104,7 @@ fn a_machine_is_measured_and_an_event_sized_by_its_figures() {
     let nodes = |users| sized(users).expect(0).json()["nodes_per_zone"].as_u64().expect("a number");
     assert_eq!(nodes("1000"), 1);
     assert!(1 < nodes("1000000"));
-    sized("10000000000").says(7, &["nodes a zone", "user_interval_ms"]);
+    sized("10000000000").says(7, &["nodes per zone", "user_interval_ms"]);
     fs::write(&file, "{}").expect("written");
     sized("1000").says(2, &["figures.json"]);
 }

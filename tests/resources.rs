@@ -28,7 +28,7 @@ fn resources_reach_users_although_a_zone_is_dead_and_it_catches_up_later() {
     let token = cluster.user(7);
 
     let as_login_service = format!("{publish} --key {}/secrets/session.key", cluster.dir());
-    cluster.run(&as_login_service).says(8, &["not signed by the key for resources"]);
+    cluster.run(&as_login_service).says(8, &["not signed by this cluster's key for resources"]);
     cluster.kill("b1");
     let published = eventually("two zones take it", || {
         let ran = cluster.run(&publish);
@@ -62,7 +62,7 @@ fn resources_reach_users_although_a_zone_is_dead_and_it_catches_up_later() {
     assert_eq!(ask(&cluster, "b1", &token, &file, &[]), (200, "a red envelope".to_owned()));
 
     std::fs::write(&card, "another picture").expect("written");
-    cluster.run(&publish).says(4, &["version 7 has other content"]);
+    cluster.run(&publish).says(4, &["version 7 already exists with other content"]);
     cluster.run("resource rollout 8 --percent 5").says(3, &["version 8 is not published"]);
 }
 
@@ -77,7 +77,7 @@ fn mistakes_with_versions_are_named_and_can_be_undone() {
     as_version(7).expect(0);
     assert_eq!(cluster.run("resource rollout 7 --percent 100 --node-mbit 8").expect(0).err, "");
     cluster.run("resource status").says(0, &["at most 8 Mbit/s"]);
-    assert!(cluster.run("audit tail -o json").out.contains("1000000 bytes/s a node"));
+    assert!(cluster.run("audit tail -o json").out.contains("1000000 bytes/s per node"));
     assert!(!as_version(6).expect(4).err.contains("withdraw"), "that would be refused");
 
     as_version(80).expect(0);

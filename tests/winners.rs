@@ -106,7 +106,7 @@ fn the_exported_winners_are_what_users_were_told_also_after_the_next_event_began
     let told: BTreeSet<Winner> =
         ["1", "007", NAME, &LARGE_ID.to_string()].map(|user| win_and_open(&cluster, user)).into();
     let totals = finish(&cluster, &gala);
-    export(&cluster, &finale, &file("early.csv")).says(3, &["never began", "was not written"]);
+    export(&cluster, &finale, &file("early.csv")).says(3, &["was never activated", "was not written"]);
     assert!(!file("early.csv").exists());
 
     cluster.begin(&finale, SLOT_SECONDS);
@@ -182,7 +182,7 @@ fn a_viewer_finds_opened_and_unopened_packets_of_every_event() {
     assert!(cluster.run(&trace_unopened).expect(3).json()["instant"].is_u64(), "the books know its amount");
     assert_eq!(desk.run(&trace_unopened).expect(3).json()["instant"], Value::Null);
     desk.check_peers_port_is_closed();
-    desk.run("pause --yes --event gala").says(5, &["sue is viewer"]);
+    desk.run("pause --yes --event gala").says(5, &["sue has the role viewer"]);
     export_is_denied(&desk, &gala);
 
     finish(&cluster, &gala);

@@ -20,7 +20,7 @@ $token --read-object --type pubkey --output-file c1.der
 "#;
 
 /// Returns the commands that wrap and unwrap somebody's keys, as `docs/operating/keys.md` has them.
-/// SoftHSM 2.6.1 takes OAEP with SHA-1 only (`findings/softhsm-oaep-sha1-only.sh`).
+/// SoftHSM 2.6.1 takes OAEP with SHA-1 only.
 fn commands(safe: &Path, owner: &str) -> [String; 2] {
     let at = format!("cd {} &&", path(safe));
     if owner != "c1" {
@@ -67,6 +67,22 @@ fn build(planner: &[String; 2], home: &Path) -> PathBuf {
     build
 }
 
+/// Writes each node's commands into scripts, and returns the `cluster init` that uses them.
+fn init_command(safe: &Path) -> String {
+    let mut init = "cluster init --treasurers 1".to_owned();
+    for (net, node) in (1..).zip(NODES) {
+        for (does, command) in ["wrap", "unwrap"].into_iter().zip(commands(safe, node)) {
+            fs::write(safe.join(format!("{node}.{does}")), command).expect("written");
+        }
+        init += &format!(" --node {node}=127.78.{net}.1");
+    }
+    // The shell takes a tab for a space.
+    format!(
+        "{init} --wrap-command=sh\t{0}/{{node}}.wrap --unwrap-command=sh\t{0}/{{node}}.unwrap",
+        path(safe)
+    )
+}
+
 /// Unpacks a node's bundle on its machine, which is a folder of `home`.
 fn bring(home: &Path, node: &str) {
     let script = format!("mkdir -p {node} && tar --no-same-owner -xf office/{node}.tar -C {node}");
@@ -102,19 +118,7 @@ fn keys_that_age_or_a_token_wraps_run_an_event_and_a_copy_of_the_disks_shows_non
     let build = build(&planner, safe);
     let dir = path(&office);
     let plans = |line: &str| types(&planner, &format!("{line} --dir {dir}").replace("BUILD", path(&build)));
-    let mut init = "cluster init --treasurers 1".to_owned();
-    for (net, node) in (1..).zip(NODES) {
-        for (does, command) in ["wrap", "unwrap"].into_iter().zip(commands(safe, node)) {
-            fs::write(safe.join(format!("{node}.{does}")), command).expect("written");
-        }
-        init += &format!(" --node {node}=127.78.{net}.1");
-    }
-    // The shell takes a tab for a space.
-    plans(&format!(
-        "{init} --wrap-command=sh\t{0}/{{node}}.wrap --unwrap-command=sh\t{0}/{{node}}.unwrap",
-        path(safe)
-    ))
-    .expect(0);
+    plans(&init_command(safe)).expect(0);
     operate(dir, "status").says(5, &["person.key", "HONGBAO_UNWRAP"]);
     operate(dir, "tls issue eve --role viewer").says(2, &["ca.key", "HONGBAO_UNWRAP"]);
     for line in ["tls rotate", "tls issue"] {
@@ -162,5 +166,5 @@ fn keys_that_age_or_a_token_wraps_run_an_event_and_a_copy_of_the_disks_shows_non
         (plans("reconcile run --credit --build BUILD").code == 0).then_some(())
     });
     assert_eq!(plain_keys(home), "");
-    assert!(plans("doctor").out.contains("no node has a key as it is"));
+    assert!(plans("doctor").out.contains("no node stores an unwrapped key"));
 }

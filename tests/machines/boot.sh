@@ -1,5 +1,5 @@
 #!/bin/sh
-# A bare machine, for the test of the README: boot.sh a1
+# A bare machine, for tests/machines.rs: boot.sh a1
 #
 # Its files are this machine's, and what it changes is in memory; its network is the namespace of its name. Its first process
 # waits for the service that `systemctl` starts, and becomes it.
