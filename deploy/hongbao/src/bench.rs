@@ -1,4 +1,4 @@
-//! `hongbao bench`: closed loops of load, measured where a client stands.
+//! `hongbao bench` applies load in closed loops, and measures it at the client.
 //!
 //! - `kv` speaks etcd's own protocol and nothing else, so that the same program measures KvSvr and etcd.
 //! - `batch` writes many units in one request to a data group; they share one entry of the log.
@@ -8,9 +8,10 @@
 //!   memory of links, and `shake` any other web server.
 //! - `win` fills a dev cluster's books with winners.
 //!
-//! Invariant: an operation counts only when it was answered with success within the measured time; errors are
-//! counted beside, never mixed in. No cluster that has an event is measured: its users would feel it, and settlers would
-//! find messages that are no openings. Only `link`, `shake` and `win` use a dev cluster's event, if it is named.
+//! Invariant: an operation counts only if it succeeded within the measured time; errors are counted
+//! separately. A cluster with an event is never measured, because its users would suffer and settlers would
+//! find messages that are not opens. The exceptions are `link`, `shake` and `win`, which use up a dev
+//! cluster's event if it is named.
 
 pub(crate) mod capacity;
 mod device;
@@ -46,19 +47,19 @@ const KEYS_PER_CLIENT: u64 = 100_000;
 pub enum BenchCommand {
     /// Put or get through the etcd API, at this cluster or at any etcd
     Kv(kv::KvArgs),
-    /// Write many operations a request to the data groups
+    /// Write batches of operations to the data groups
     Batch(BatchArgs),
     /// Enqueue messages, each durable on two zones before the answer
     Queue(QueueArgs),
-    /// Let a crowd shake and open at three nodes on this machine: figures for `plan capacity`
+    /// Measure shakes and opens on three local nodes, for `plan capacity`
     Capacity(capacity::CapacityArgs),
-    /// Let more users shake at three nodes on this machine than they can serve
+    /// Overload three local nodes with shakes
     Overload(overload::OverloadArgs),
     /// Hold long links to a node of a dev cluster, and shake over some of them
     Link(link::LinkArgs),
-    /// Win packets of a dev cluster's event, which --use-up has to name
+    /// Measure winning shakes, using up the dev cluster's event that --use-up names
     Shake(shake::ShakeArgs),
-    /// Let many users each win and open one packet of a dev cluster's event
+    /// Fill a dev cluster's books: each user wins and opens one packet
     Win(win::WinArgs),
 }
 
@@ -90,15 +91,15 @@ pub struct QueueArgs {
     load: LoadArgs,
     #[command(flatten)]
     target: Target,
-    /// Caps of each message
+    /// Number of caps on each message
     #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(u32).range(..=4))]
     caps: u32,
-    /// With --caps: rounds measured in turn with as many rounds of messages without caps
+    /// With --caps: rounds to measure, alternating with rounds without caps
     #[arg(long, requires = "caps", value_parser = clap::value_parser!(u32).range(1..=1_000))]
     rounds: Option<u32>,
 }
 
-/// Exit code 6 when nothing answered, 7 when the cluster has an event.
+/// Fails with exit code 6 when nothing answered, 7 when the cluster has an event.
 pub async fn run(command: BenchCommand, format: Format) -> Result<()> {
     match command {
         BenchCommand::Kv(args) => kv::run(args, format).await,
@@ -114,18 +115,18 @@ pub async fn run(command: BenchCommand, format: Format) -> Result<()> {
 
 async fn connect(target: &Target) -> Result<Connected> {
     let connected = target.connect()?;
-    let cure = "measure a cluster without one: `hongbao dev up --dir bench --base-port 17000`";
+    let cure = "start a separate cluster for it: `hongbao dev up --dir bench --base-port 17000`";
     refuse_event(&connected, None, |_| cure.to_owned()).await?;
     Ok(connected)
 }
 
-/// Refuses a dev cluster that has another event than the one that may be used up.
+/// Rejects a dev cluster whose event is not the one that may be used up.
 async fn check_use_up(dir: &Path, use_up: Option<&str>) -> Result<()> {
     let connected = Target { dir: Some(dir.to_owned()), cluster: None }.connect()?;
     refuse_event(&connected, use_up, |event| format!("to give its packets away, add --use-up {event}")).await
 }
 
-/// Refuses a cluster that has an event, whatever its state: an ended one's books are still there.
+/// Rejects a cluster that has an event in any state, because even an ended event has books.
 async fn refuse_event(connected: &Connected, but: Option<&str>, cure: impl Fn(&str) -> String) -> Result<()> {
     let kv = clients::kv(&connected.cluster, &connected.net, connected.near().await);
     let Some(Versioned { record, .. }) = records::event(&kv).await? else { return Ok(()) };
@@ -222,7 +223,9 @@ async fn enqueue_round(queue: &Arc<dyn Queue>, load: &LoadArgs, caps: u32) -> Re
             async move {
                 match queue.enqueue(vec![message]).await.pop() {
                     Some(Ok(Enqueued::New)) => Ok(()),
-                    Some(Ok(Enqueued::Duplicate { .. })) => Err("taken for a duplicate".to_owned()),
+                    Some(Ok(Enqueued::Duplicate { .. })) => {
+                        Err("the queue reported a new message as a duplicate".to_owned())
+                    }
                     Some(Err(error)) => Err(error.to_string()),
                     None => Err("no answer".to_owned()),
                 }

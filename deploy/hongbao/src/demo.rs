@@ -1,5 +1,4 @@
-//! `hongbao demo`: one whole event on this machine, through real processes, with the loss of a zone
-//! in the middle.
+//! `hongbao demo` runs a whole event on this machine with real processes, and kills a zone in the middle.
 //!
 //! ```text
 //!   build -> three zones up -> files to all zones -> slots in quick succession, a crowd at the edge
@@ -32,34 +31,34 @@ use workspace::Workspace;
 const BUDGET: &str = include_str!("../../events/demo/budget.csv");
 const SCRIPT: &str = include_str!("../../events/demo/script.toml");
 
-/// Fault in the middle of the event.
+/// The fault to inject in the middle of the event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Fault {
-    /// Zone b is ended with SIGKILL in the middle of a slot.
+    /// Kill zone b with SIGKILL in the middle of a slot
     ZoneKill,
-    /// Nothing.
+    /// Inject no fault
     None,
 }
 
 /// The options of the demo.
 #[derive(Clone, Debug, Args)]
 pub struct DemoArgs {
-    /// Sponsors' orders, CSV (the sample event if not given)
+    /// CSV file of sponsors' orders [default: the sample event]
     #[arg(long, requires = "script")]
     pub budget: Option<PathBuf>,
-    /// Slots and schemes, TOML (the sample event if not given)
+    /// TOML file of slots and schemes [default: the sample event]
     #[arg(long, requires = "budget")]
     pub script: Option<PathBuf>,
-    /// Scheme of the script
+    /// Scheme to use from the script
     #[arg(long, default_value = "A")]
     pub scheme: String,
-    /// Simulated users; how many packets each may have stands in the script
+    /// Number of simulated users; the script limits their packets
     #[arg(long, default_value_t = 60_000, value_parser = clap::value_parser!(u64).range(1..=5_000_000))]
     pub users: u64,
-    /// Fault in the middle of the event
+    /// Fault to inject in the middle of the event
     #[arg(long, value_enum, default_value_t = Fault::ZoneKill)]
     pub fault: Fault,
-    /// Shakes a second, all users together
+    /// Shakes per second, summed over all users
     #[arg(long, default_value_t = 5_000)]
     pub rate: u32,
     /// Length of each slot in seconds
@@ -68,7 +67,7 @@ pub struct DemoArgs {
     /// Pause between slots in seconds
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..=3600))]
     pub gap: u64,
-    /// Makes the crowd's behaviour repeatable
+    /// Random seed for the simulated users
     #[arg(long, default_value_t = 1)]
     pub seed: u64,
     /// Write the report as JSON to this file
@@ -77,7 +76,7 @@ pub struct DemoArgs {
     /// Keep everything in this directory instead of a temporary one
     #[arg(long)]
     pub dir: Option<PathBuf>,
-    /// The first of the 30 ports that are used (free ones are looked for if not given)
+    /// First of 30 consecutive ports to use [default: any free range]
     #[arg(long)]
     pub base_port: Option<u16>,
 }
@@ -85,7 +84,7 @@ pub struct DemoArgs {
 /// Runs the demo.
 ///
 /// # Errors
-/// Exit code 11 when an invariant is broken; whatever a step failed with otherwise.
+/// Fails with exit code 11 when an invariant is broken; whatever a step failed with otherwise.
 pub async fn run(args: DemoArgs, format: Format) -> Result<(), OpError> {
     let given = args.budget.clone().zip(args.script.clone());
     let workspace = Workspace::create(args.dir.clone(), given, [BUDGET, SCRIPT], args.base_port)?;
@@ -99,10 +98,11 @@ pub async fn run(args: DemoArgs, format: Format) -> Result<(), OpError> {
     let report = workspace.host(played).await?;
     if let Some(file) = &args.report {
         let bytes =
-            serde_json::to_vec_pretty(&report.figures).context(ErrorKind::Other, "making the report")?;
+            serde_json::to_vec_pretty(&report.figures).context(ErrorKind::Other, "encoding the report")?;
         RealDisk.publish(file, &bytes).context(ErrorKind::Other, format!("writing {}", file.display()))?;
     }
     print(format, &report.figures, |_| report.page)?;
     let broken: Vec<&str> = report.verdicts.iter().filter(|v| !v.held).map(|v| v.id.as_str()).collect();
-    ErrorKind::InvariantBroken.unless(broken.is_empty(), || format!("broken: {}", broken.join(", ")))
+    ErrorKind::InvariantBroken
+        .unless(broken.is_empty(), || format!("these invariants are broken: {}", broken.join(", ")))
 }

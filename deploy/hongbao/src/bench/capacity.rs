@@ -1,4 +1,4 @@
-//! `hongbao bench capacity`: what users do, as rates on this machine and as processor time of the nodes.
+//! `hongbao bench capacity` measures the rate and the nodes' processor time of each thing that users do.
 //!
 //! Three zones and a crowd share the machine, so a rate says little about a cluster. The processor time that an
 //! operation takes at all nodes together does not depend on the crowd: `hongbao plan capacity` sizes an event by it.
@@ -40,22 +40,22 @@ const _: () = assert!(2 * SECONDS_MAX + 10 <= SLOT.as_secs(), "nobody wins after
 const SETTLED_WITHIN: Duration = Duration::from_secs(30);
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 
-/// Calls under way for each processor: enough to keep it busy, too few to wait in line.
+/// Calls in flight per processor: enough to keep it busy, too few to queue up.
 const CALLS_PER_PROCESSOR: u32 = 32;
-/// Most calls under way. Processes may often open 1,024 files only.
+/// Maximum calls in flight. A process is often limited to 1,024 open files.
 const CALLS_MAX: u32 = 768;
 /// Users who take turns on a connection, so that each opens few packets, as in an event.
 const USERS_PER_CALLER: u64 = 64;
 
 #[derive(Clone, Debug, Args)]
 pub(crate) struct CapacityArgs {
-    /// Keep everything in this directory, on a disk like the nodes', instead of a temporary one
+    /// Use this directory instead of a temporary one; choose a disk like the nodes'
     #[arg(long)]
     dir: Option<PathBuf>,
-    /// Measured time of each operation
+    /// Seconds to measure each operation
     #[arg(long, default_value_t = SECONDS, value_parser = clap::value_parser!(u64).range(1..=SECONDS_MAX))]
     seconds: u64,
-    /// Make a cluster without TLS, to see what that costs
+    /// Run the cluster without TLS, to see what TLS costs
     #[arg(long)]
     insecure: bool,
     /// Give users names like openids instead of numbers
@@ -74,12 +74,13 @@ pub struct Figures {
 }
 
 impl Figures {
-    /// Returns what an event is sized by. `Invalid` when a processor time is missing or cannot be.
+    /// Returns the costs by which an event is sized. Fails with `Invalid` if a processor time is missing or
+    /// impossible.
     pub fn costs(&self) -> Result<Costs> {
         let ns = |Measured { what, server_us_per_op, .. }: &Measured| {
             let us = server_us_per_op.filter(|us| (0.001..1e6).contains(us));
             let cure = "measure again with `hongbao bench capacity -o json`";
-            let wrong = format!("the processor time of {what} is not there: {cure}");
+            let wrong = format!("the processor time of {what} is missing or invalid: {cure}");
             us.map(|us| (us * 1e3) as u64).context(ErrorKind::Invalid, wrong)
         };
         Ok(Costs {
@@ -99,11 +100,11 @@ impl Figures {
             [what.clone(), grouped(*ops_per_second as u64), p99, cost, grouped(*errors)]
         });
         let rows = table(&["operation", "a second", "p99", "processor time", "errors"], rows);
-        format!("{rows}\n{} processors, for three nodes and their crowd", self.processors)
+        format!("{rows}\n{} processors, shared by three nodes and the simulated users", self.processors)
     }
 }
 
-/// Exit code 6 when nothing succeeded in time.
+/// Fails with exit code 6 when nothing succeeded in time.
 pub async fn run(args: CapacityArgs, format: Format) -> Result<()> {
     let setting = Setting { named: args.named, ..unlimited(args.insecure) };
     print(format, &measure_in(setting, args.dir, args.seconds).await?, Figures::show)
@@ -119,7 +120,7 @@ fn unlimited(insecure: bool) -> Setting {
 }
 
 async fn measure_in(setting: Setting, dir: Option<PathBuf>, seconds: u64) -> Result<Figures> {
-    eprintln!("hongbao: three zones start, and are measured for about {} seconds", 4 * seconds + 10);
+    eprintln!("hongbao: starting three zones; measuring takes about {} seconds", 4 * seconds + 10);
     on_stage(dir, setting, async |stage: Stage| {
         let processors = std::thread::available_parallelism().map_or(1, usize::from);
         let processors = u32::try_from(processors).unwrap_or(u32::MAX);
@@ -253,7 +254,7 @@ impl Caller {
     }
 
     async fn open(&mut self) -> Result<(), String> {
-        let (user, ticket) = self.tickets.pop().ok_or("all tickets that were won are open")?;
+        let (user, ticket) = self.tickets.pop().ok_or("no unopened ticket is left")?;
         let opened = self.client.open(&mut self.users[user], &ticket, Duration::ZERO).await;
         opened.map(drop).map_err(|error| error.to_string())
     }

@@ -1,6 +1,7 @@
 //! A user's device for benchmarks: the client library over one connection, with as little HTTP as the edge needs.
 //!
-//! A crowd has to be cheaper than the node that it measures, and general HTTP takes several times as long as a shake.
+//! The load generator must be cheaper than the node that it measures, and a general HTTP client takes several
+//! times as long as a shake.
 //!
 //! Not here: deadlines, and a second connection when the first one breaks.
 

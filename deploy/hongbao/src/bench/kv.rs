@@ -1,7 +1,7 @@
 //! `hongbao bench kv`: puts and linearizable gets through the etcd API.
 //!
-//! Not here: our own channel settings. They ping idle connections more often than etcd's servers allow, and
-//! both are to be measured by the same client.
+//! It does not use hongbao's channel settings, which ping idle connections more often than etcd allows. The
+//! same client must measure both servers.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -48,7 +48,7 @@ pub struct KvArgs {
     keys: u64,
     #[command(flatten)]
     target: Target,
-    /// Addresses of etcd endpoints, `host:port`, instead of a cluster of ours
+    /// Measure these etcd endpoints (`host:port`) instead of a hongbao cluster
     #[arg(long, value_delimiter = ',', conflicts_with_all = ["dir", "cluster"])]
     endpoints: Vec<String>,
     #[command(flatten)]
@@ -91,7 +91,7 @@ impl KvArgs {
                     };
                     match tokio::time::timeout(ANSWER_WITHIN, asked).await {
                         Ok(answer) => answer.map_err(|status| status.message().to_owned()),
-                        Err(_) => Err(format!("no answer within {ANSWER_WITHIN:?}")),
+                        Err(_) => Err(format!("no answer within {} s", ANSWER_WITHIN.as_secs_f64())),
                     }
                 }
             }

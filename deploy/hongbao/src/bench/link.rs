@@ -1,9 +1,9 @@
-//! `hongbao bench link`: the memory that an idle long link costs a node, and what shakes over busy ones cost it.
+//! `hongbao bench link` measures a node's memory per idle long link, and the cost of shakes over busy links.
 //!
-//! Users show the history of their last packet, as apps do. So one shake of those that are in flight together wins another
-//! packet, if there is one, and the others bring it, too.
+//! Users send the history of their last packet, as apps do. Of the shakes in flight together, one therefore
+//! wins a new packet, if any is left, and the others return the same packet.
 //!
-//! Invariant: only replies that are no errors count. The memory is the process's own; the system has buffers beside it.
+//! Invariant: only successful replies count. The memory is the process's own, without the kernel's buffers.
 
 use std::io;
 use std::mem::take;
@@ -45,19 +45,19 @@ pub struct LinkArgs {
     /// Directory of a dev cluster
     #[arg(long, env = DIR_VARIABLE, default_value = "hongbao-dev")]
     dir: PathBuf,
-    /// Id of the cluster's event, whose packets may be given away
+    /// Id of the cluster's event, to confirm that its packets may be used up
     #[arg(long, value_name = "EVENT")]
     use_up: Option<String>,
     /// Node to measure
     #[arg(long, default_value = "a1")]
     node: NodeId,
-    /// Links that are held, each with its own user
+    /// Number of links to hold, each with its own user
     #[arg(long, default_value_t = 4_000, value_parser = clap::value_parser!(u32).range(1..=131_072))]
     connections: u32,
-    /// Links among them on which users shake
+    /// Number of those links on which users shake
     #[arg(long, default_value_t = 50, value_parser = clap::value_parser!(u32).range(1..))]
     busy: u32,
-    /// Measured time of each load
+    /// Seconds to measure each load
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u64).range(1..=1_000))]
     seconds: u64,
 }
@@ -65,11 +65,11 @@ pub struct LinkArgs {
 pub async fn run(args: LinkArgs, format: Format) -> Result<()> {
     let dev = DevDir::load(&args.dir)?;
     let pid = dev.running(args.node);
-    let pid = pid.context(ErrorKind::Unavailable, format_args!("{} does not run", args.node))?;
+    let pid = pid.context(ErrorKind::Unavailable, format_args!("{} is not running", args.node))?;
     check_use_up(&args.dir, args.use_up.as_deref()).await?;
     let cluster = dev.cluster()?;
     let address = cluster.node(args.node)?.link.clone();
-    let missing = "it has no port for long links: give it one as `link` in cluster.toml";
+    let missing = "the node has no port for long links: set its `link` address in cluster.toml";
     let address = address.context(ErrorKind::Invalid, format_args!("{}: {missing}", args.node))?;
     let address: std::result::Result<SocketAddr, _> = address.parse();
     let address = address.context(ErrorKind::Invalid, "`link` in cluster.toml")?;
@@ -103,7 +103,10 @@ pub async fn run(args: LinkArgs, format: Format) -> Result<()> {
         let bytes = grouped(bytes);
         let lines = shakes.iter().zip(&packets);
         let lines = lines.map(|(shakes, won)| format!("\n{}, {} packets", shakes.line(), grouped(*won)));
-        format!("{connections} links: {bytes} bytes of the node for each{}", lines.collect::<String>())
+        format!(
+            "{connections} links: each takes {bytes} bytes of the node's memory{}",
+            lines.collect::<String>()
+        )
     })
 }
 
@@ -133,7 +136,7 @@ async fn open(place: &Place, login: Login, count: u32) -> Result<Vec<Link>> {
             io::Result::Ok(links)
         });
     }
-    let cure = "a node takes links for a quarter of the files that it may open: see `ulimit -Hn`";
+    let cure = "links may use a quarter of a node's limit on open files: see `ulimit -Hn`";
     let mut links = Vec::new();
     // The first failure ends the other workers.
     while let Some(opened) = workers.join_next().await {
@@ -147,7 +150,7 @@ async fn greet(place: &Place, number: u32, token: &str) -> io::Result<Link> {
     Ok(Link::open(dial(place, number).await?, token).await?.0)
 }
 
-/// Has all of them shake, each with this number of requests in flight.
+/// Shakes on all links, each with this number of requests in flight.
 async fn measure(
     (pid, thread): (u32, &Handle),
     shakers: &[Arc<Mutex<Shaker>>],

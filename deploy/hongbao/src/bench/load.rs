@@ -1,8 +1,8 @@
-//! The closed loop: workers with one request in flight each, a stop time, one histogram. And two sides that
-//! are measured in turn, so that whatever else the machine does meets both.
+//! The closed loop: workers with one request in flight each, a stop time, and one histogram. Two sides can be
+//! measured in alternation, so that other load on the machine affects both.
 //!
-//! Invariant: what is answered after the stop is not counted. A ratio is of two rounds that ran one after the
-//! other; the ratio shown is the median of those, not the ratio of the medians.
+//! Invariant: answers after the stop time do not count. Each ratio compares two consecutive rounds. The
+//! result is the median of those ratios, not the ratio of the medians.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -22,7 +22,7 @@ use world::rng;
 use crate::dev::process::processor_time;
 use crate::output::{Format, grouped, print};
 
-/// The longest latency that is told apart, microseconds.
+/// The highest latency that the histogram resolves, in microseconds.
 const LATENCY_US_MAX: u64 = 120_000_000;
 
 #[derive(Clone, Debug, Args)]
@@ -30,7 +30,7 @@ pub struct LoadArgs {
     /// Requests in flight at any time
     #[arg(long, default_value_t = 256, value_parser = clap::value_parser!(u32).range(1..=100_000))]
     pub clients: u32,
-    /// Measured time
+    /// Seconds to measure
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..=86_400))]
     pub seconds: u64,
     /// Bytes of each value
@@ -41,10 +41,10 @@ pub struct LoadArgs {
 // clap would take a doc comment for the command's.
 #[derive(Clone, Debug, Args)]
 pub struct Sides {
-    /// Addresses of another cluster or server, measured in turn with the first
+    /// Addresses of another cluster or server, to measure in alternation with the first
     #[arg(long, value_delimiter = ',')]
     against: Vec<String>,
-    /// Ids of the processes measured, here: shows the processor time that they take for each operation
+    /// Ids of the local server processes, to report their processor time per operation
     #[arg(long, value_delimiter = ',')]
     pids: Vec<u32>,
     /// With --against: ids of the other side's processes
@@ -56,7 +56,7 @@ pub struct Sides {
 }
 
 impl Sides {
-    /// Has `measure` look at our addresses, or at both sides in turn, and prints the result.
+    /// Runs `measure` on our addresses, or on both sides in alternation, and prints the result.
     pub async fn measure(
         &self,
         ours: &[String],
@@ -90,7 +90,7 @@ pub async fn compare(
     print(format, &Compared::of(measured), Compared::lines)
 }
 
-/// Adds the processor time to a measurement that these processes take for each of its operations.
+/// Adds these processes' processor time per operation to a measurement.
 pub(crate) async fn with_server_time(
     pids: &[u32],
     measured: impl Future<Output = Measured>,
@@ -129,8 +129,11 @@ impl Measured {
         let rate = grouped(self.ops_per_second as u64);
         let first = self.first_error.iter();
         let first: String = first.map(|error| format!(" (first: {error})")).collect();
-        let servers: String =
-            self.server_us_per_op.iter().map(|us| format!(", {us:.1} us of the servers each")).collect();
+        let servers: String = self
+            .server_us_per_op
+            .iter()
+            .map(|us| format!(", {us:.1} us of server processor time each"))
+            .collect();
         format!("{what}, {clients} clients: {rate} a second ({latency}){servers}, {errors} errors{first}")
     }
 
@@ -140,9 +143,9 @@ impl Measured {
     }
 }
 
-/// Draws a number for a run: keys and ids of an earlier one would be found again.
+/// Generates an id for a run, so that its keys and ids differ from those of earlier runs.
 pub(crate) fn run_id() -> Result<u64> {
-    let bytes = rng::secret_bytes().context(ErrorKind::Other, "drawing the run's id")?;
+    let bytes = rng::secret_bytes().context(ErrorKind::Other, "generating the run's id")?;
     Ok(u64::from_be_bytes(*bytes.first_chunk().expect("32 bytes hold eight")))
 }
 
@@ -203,9 +206,10 @@ where
     closed_loop_on(&Handle::current(), what, args, worker).await
 }
 
-/// Starts a thread for a crowd: it has to be quicker than the node, or the node is measured falling asleep.
+/// Starts a thread for the users. They must be faster than the node, or the measurement includes its idle
+/// time.
 pub(super) fn crowd_thread() -> Result<Arc<UserThreads>> {
-    UserThreads::start(1).context(ErrorKind::Other, "no thread for the crowd")
+    UserThreads::start(1).context(ErrorKind::Other, "starting a thread for the simulated users")
 }
 
 /// Runs the workers of a closed loop on these threads.
@@ -252,13 +256,13 @@ pub struct Compared {
     /// Our round of median rate.
     pub ours: Measured,
     pub peer: Measured,
-    /// Our rate by theirs: the median of all rounds.
+    /// Our rate divided by theirs: the median of all rounds.
     pub ratio: f64,
     pub ratio_min: f64,
     pub ratio_max: f64,
-    /// Our 99th percentile by theirs: the median of all rounds. Below 1 is quicker.
+    /// Our 99th percentile divided by theirs: the median of all rounds. Below 1 is faster.
     pub p99_ratio: f64,
-    /// Our servers' processor time an operation by theirs: the median of all rounds. Below 1 is cheaper.
+    /// Our processor time per operation divided by theirs: the median of all rounds. Below 1 is cheaper.
     pub server_time_ratio: Option<f64>,
     pub server_time_ratio_min: Option<f64>,
     pub server_time_ratio_max: Option<f64>,

@@ -1,4 +1,5 @@
-//! `hongbao bench overload`: users who want several times what three nodes can serve, and do what nodes tell them.
+//! `hongbao bench overload` offers three nodes several times the load that they can serve. Users obey the
+//! nodes' requests to slow down.
 //!
 //! ```text
 //!   full      users take turns, so that the nodes are never idle and refuse nobody
@@ -6,8 +7,8 @@
 //!   crowded   and go on wanting it: nodes ask users to rest, or refuse them
 //!   calm      they want half as much as at first: how long until no node asks for anything?
 //! ```
-//! The nodes share one processor and the crowd has the others: on the same ones it would wait for itself. Each user has a
-//! connection to one node, with TLS, made beforehand.
+//! The nodes share one processor and the users have the others, so that users do not delay the nodes. Each
+//! user connects to one node, with TLS, before the measurement.
 //!
 //! Invariant: times are those that users see, from the call of the client library to its result.
 
@@ -56,16 +57,16 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(3);
 
 #[derive(Clone, Debug, Args)]
 pub(crate) struct OverloadArgs {
-    /// Calls that are wanted for each that the nodes can serve
+    /// Offered load, as a multiple of what the nodes can serve
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(2..=10))]
     times: u32,
-    /// Users, each with a connection: the more there are, the longer a line can grow
+    /// Number of users, each with a connection; more users allow longer queues
     #[arg(long, default_value_t = USERS_MAX, value_parser = clap::value_parser!(u32).range(1_000..=i64::from(USERS_MAX)))]
     users: u32,
-    /// Measured time of the crowd
+    /// Seconds to measure under overload
     #[arg(long, default_value_t = MEASURED.as_secs(), value_parser = clap::value_parser!(u64).range(1..=3_000))]
     seconds: u64,
-    /// Degrade level while they are there
+    /// Degrade level during the overload
     #[arg(long, default_value = "L0")]
     degrade: String,
     /// Keep everything in this directory instead of a temporary one
@@ -78,9 +79,9 @@ pub(crate) struct OverloadArgs {
 struct Service {
     shakes: Measured,
     opens: Measured,
-    /// Part of their processor that the nodes took.
+    /// Fraction of their processor that the nodes used.
     busy: f64,
-    /// Memory that they had in use at its beginning and at its end.
+    /// The nodes' memory at the start and the end of the phase.
     resident_mib: [u64; 2],
 }
 
@@ -90,7 +91,7 @@ struct Overload {
     full: Service,
     onset: Service,
     crowded: Service,
-    /// Calls that are served in the crowd, by those at full load.
+    /// Calls served under overload, divided by those served at full load.
     goodput: f64,
     recovered_ms: u64,
 }
@@ -112,21 +113,21 @@ impl Overload {
         });
         let head = ["phase", "shakes/s", "p99", "refused", "opens/s", "p99", "refused", "busy", "memory"];
         format!(
-            "{}\nat {times} times the load the nodes serve {:.0} % of what they did; they were normal again \
-             {recovered_ms} ms after it",
+            "{}\nat {times} times the load the nodes served {:.0} % of their full rate; they recovered \
+             {recovered_ms} ms after the overload ended",
             table(&head, rows),
             100.0 * goodput
         )
     }
 }
 
-/// Exit code 6 when the nodes do not admit all calls again in time, 7 on a machine that is too small.
+/// Fails with exit code 6 when the nodes do not admit all calls again in time, 7 on a machine that is too small.
 pub async fn run(args: OverloadArgs, format: Format) -> Result<()> {
     // A node has a third of the users, and for them a quarter of the files that its storage leaves.
     let files = 3_000 + u64::from(args.users) * 11 / 8;
     let mut for_crowd = sched_getaffinity(None).context(ErrorKind::Other, "asking for the processors")?;
     ErrorKind::Refused.unless(1 < for_crowd.count() && files <= node::raise_descriptors(), || {
-        format!("this takes two processors (`nproc`) and {files} open files (`ulimit -Hn`), or fewer --users")
+        format!("this benchmark needs two processors (`nproc`) and {files} open files (`ulimit -Hn`), or fewer --users")
     })?;
     let first = (0..CpuSet::MAX_CPU).find(|number| for_crowd.is_set(*number)).expect("there are two");
     let mut for_nodes = CpuSet::new();
@@ -136,13 +137,13 @@ pub async fn run(args: OverloadArgs, format: Format) -> Result<()> {
     let move_to =
         |processors| sched_setaffinity(None, processors).context(ErrorKind::Other, "choosing processors");
     let time = Duration::from_secs(args.seconds);
-    eprintln!("hongbao: three zones start, and are under load for {:?}", 2 * ONSET + MEASURED + time);
+    eprintln!("hongbao: starting three zones; the load lasts {} s", (2 * ONSET + MEASURED + time).as_secs());
     move_to(&for_nodes)?;
     let setting = Setting { slot: SLOT + time, quota_per_s: QUOTA_PER_S, insecure: false, named: false };
     let overload = on_stage(args.dir, setting, async |stage: Stage| {
         move_to(&for_crowd)?;
-        let threads =
-            UserThreads::start(CROWD_THREADS_MAX).context(ErrorKind::Other, "no threads for the crowd")?;
+        let threads = UserThreads::start(CROWD_THREADS_MAX)
+            .context(ErrorKind::Other, "starting threads for the simulated users")?;
         let crowd = Crowd {
             users: args.users,
             turns: Semaphore::new(0),
@@ -275,7 +276,10 @@ impl Bench {
                 return Ok(u64::try_from(took.as_millis()).unwrap_or(u64::MAX));
             }
             ErrorKind::Unavailable.unless(took < RECOVERED_WITHIN, || {
-                format!("users are held back {RECOVERED_WITHIN:?} after the crowd has gone")
+                format!(
+                    "the nodes still throttle users {} s after the overload ended",
+                    RECOVERED_WITHIN.as_secs()
+                )
             })?;
             sleep(LOOK_EVERY).await;
         }

@@ -1,8 +1,9 @@
 //! `hongbao bench shake`: winning shakes over HTTP/1.1, one at a time on each connection.
 //!
-//! Each connection has a user, who shows the history of the last answer as apps do and so wins another packet with each
-//! shake; only the first one of a round may bring the last packet again. Signatures of sessions are checked before
-//! anything is measured. Another server receives the same requests, and answers with a history, too.
+//! Each connection has a user who sends the history of the last answer, as apps do, and so wins a new packet
+//! with each shake. Only the first shake of a round may return the last packet again. Session signatures are
+//! checked before the measurement. A server to compare with gets the same requests, and also answers with a
+//! history.
 //!
 //! Invariant: only answers that bring a packet count.
 
@@ -39,13 +40,13 @@ pub struct ShakeArgs {
     /// Directory of the dev cluster; its first node is asked
     #[arg(long, env = DIR_VARIABLE)]
     dir: PathBuf,
-    /// Id of the cluster's event, whose packets may be given away
+    /// Id of the cluster's event, to confirm that its packets may be used up
     #[arg(long, value_name = "EVENT")]
     use_up: Option<String>,
     /// Connections, each with a user of its own
     #[arg(long, default_value_t = 200, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     connections: u32,
-    /// Measured time
+    /// Seconds to measure
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..=86_400))]
     seconds: u64,
     /// Give users names like openids instead of numbers
@@ -85,7 +86,7 @@ async fn within<T>(seconds: u64, work: impl Future<Output = T>) -> Result<T> {
     done.context(ErrorKind::Unavailable, "waiting for the answer to a shake")
 }
 
-/// Exit code 3 when the directory holds no dev cluster, 6 when its event gives no packets, 7 when that is not named.
+/// Fails with exit code 3 when the directory holds no dev cluster, 6 when its event gives no packets, 7 when that is not named.
 pub async fn run(args: ShakeArgs, format: Format) -> Result<()> {
     let dev = DevDir::load(&args.dir)?;
     check_use_up(&args.dir, args.use_up.as_deref()).await?;
@@ -103,7 +104,8 @@ pub async fn run(args: ShakeArgs, format: Format) -> Result<()> {
         let mut user = User::connect(net, &edge, session, &clock).await?;
         let mut shakes = 1;
         while let Err(error) = within(0, user.shake()).await? {
-            ErrorKind::Unavailable.unless(shakes < FIRST_SHAKES_MAX, || format!("no packet: {error}"))?;
+            ErrorKind::Unavailable
+                .unless(shakes < FIRST_SHAKES_MAX, || format!("a user won no packet: {error}"))?;
             shakes += 1;
             sleep(LOOK_AGAIN_AFTER).await;
         }

@@ -34,7 +34,7 @@ pub struct WinArgs {
     /// Directory of the dev cluster
     #[arg(long, env = DIR_VARIABLE)]
     dir: PathBuf,
-    /// Id of the cluster's event, whose packets may be given away
+    /// Id of the cluster's event, to confirm that its packets may be used up
     #[arg(long, value_name = "EVENT")]
     use_up: Option<String>,
     /// Users, each of whom wins and opens one packet
@@ -48,7 +48,7 @@ pub struct WinArgs {
     named: bool,
 }
 
-/// Exit code 6 when a user wins or opens nothing in time, 7 when the event is not named.
+/// Fails with exit code 6 when a user wins or opens nothing in time, 7 when the event is not named.
 pub async fn run(args: WinArgs, format: Format) -> Result<()> {
     let cluster = DevDir::load(&args.dir)?.cluster()?;
     check_use_up(&args.dir, args.use_up.as_deref()).await?;

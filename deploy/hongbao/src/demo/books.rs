@@ -1,4 +1,4 @@
-//! The books as they stand at the end, read row by row: what the crowd's memory is compared with.
+//! Reads the final books row by row, to compare them with what users were told.
 
 use std::collections::BTreeMap;
 
@@ -32,13 +32,15 @@ impl Books {
         let tag = manifest.build.tag();
         for (key, value) in scan(kv, &[keyspace::ROW, &tag].concat()).await? {
             let packet = keyspace::parse_packet(keyspace::ROW, &key);
-            let packet = packet.context(ErrorKind::Unverified, "a row's key is none")?;
+            let packet =
+                packet.context(ErrorKind::Unverified, "a key in the books is not a valid key of a row")?;
             let row = Row::decode(packet, &value).context(ErrorKind::Unverified, "reading a row")?;
             books.rows.insert(packet, row);
         }
         for (key, value) in scan(kv, &[keyspace::REJECTED, &tag].concat()).await? {
             let of = keyspace::parse_rejected(&key);
-            let (packet, user) = of.context(ErrorKind::Unverified, "a rejection's key is none")?;
+            let (packet, user) =
+                of.context(ErrorKind::Unverified, "a key in the books is not a valid key of a rejection")?;
             let rejection = Rejection::decode(packet, user, &value);
             let rejection = rejection.context(ErrorKind::Unverified, "reading a rejection")?;
             books.rejections.insert((packet, user), rejection);

@@ -1,8 +1,8 @@
-//! The crowd: users who shake and open, from outside the servers, and remember what they were promised.
+//! The crowd: simulated users who shake and open as clients, and remember what they were promised.
 //!
-//! They use the client library, and so obey what nodes say of their load. A few users are thieves: they alter a
-//! byte of a ticket, or open one that is somebody else's. Devices may fail ([`DeviceFaults`]): what they were
-//! doing and what they knew is gone, and they begin anew.
+//! They use the client library, so they slow down when nodes ask. A few are thieves, who alter a byte of a
+//! ticket or open another user's. Devices may crash ([`DeviceFaults`]); they then lose their state and their
+//! pending requests, and start again.
 //!
 //! Invariant: what is remembered as acknowledged was acknowledged: status 200 and a whole body.
 
@@ -29,9 +29,9 @@ use super::probe::Witnesses;
 use super::request_log::{RequestLog, logged};
 
 const OPEN_WITHIN: Duration = Duration::from_secs(20);
-/// Opens of which one is preceded by a theft.
+/// A theft precedes one in this many opens.
 const THEFT_ONE_IN: u32 = 200;
-/// Shakes of which one is preceded by a look for resources.
+/// A check for resources precedes one in this many shakes.
 const DOWNLOAD_ONE_IN: u32 = 10;
 /// The longest a worker sleeps before it looks again.
 const LOOK_AGAIN_AFTER: Duration = Duration::from_millis(200);
@@ -43,13 +43,13 @@ const FATES: u64 = 1 << 32;
 pub struct CrowdOptions {
     pub first_user: u64,
     pub users: u64,
-    /// Users of whom one forgets what they were given and goes round the zones for more; 0 for none.
+    /// One in this many users forgets their packets and tries every zone for more; 0 for none.
     pub greedy_one_in: u64,
     pub workers: usize,
     /// Shakes a second, all together; the crowd slows down when the servers do.
     pub shakes_per_second: u32,
     pub edges: Vec<String>,
-    /// Addresses for long links of the same nodes; over HTTP without any.
+    /// The same nodes' addresses for long links. If empty, users use HTTP.
     pub links: Vec<String>,
     pub seed: u64,
     pub partitions: u32,
@@ -91,7 +91,7 @@ pub struct Memory {
     pub users_active: u64,
     pub crashed: u64,
     pub sent_twice: u64,
-    /// Opens sent twice that were told of two packets or two amounts. Must be none.
+    /// Repeated opens whose answers differed in packet or amount. Must be 0.
     pub told_otherwise: u64,
     pub shake_us: Histogram<u64>,
     /// Latency of acknowledged opens, microseconds, retries included.
@@ -200,7 +200,7 @@ impl Memory {
 }
 
 impl Crowd {
-    /// Sets the crowd to work. `tokens[0]` is the session token of the first user.
+    /// Starts the crowd. `tokens[0]` is the session token of the first user.
     pub fn start(
         options: CrowdOptions,
         tokens: Vec<String>,
@@ -240,7 +240,7 @@ impl Crowd {
         Crowd { progress, stop, workers }
     }
 
-    /// Sends everybody home; answers what they remember. Opens under way are finished first.
+    /// Lets pending opens finish, stops all users, and returns what they remember.
     pub async fn finish(self) -> Memory {
         self.stop.store(true, Ordering::SeqCst);
         let mut memory = Memory::new();
@@ -307,7 +307,7 @@ impl Worker {
         }
     }
 
-    /// Shakes as the user at this place in the crowd. A user with a name has another number than that.
+    /// Shakes as the user at this index. A named user's id differs from the index.
     async fn shake(&mut self, user: u64, session: &mut Session) {
         if user.checked_rem(self.options.greedy_one_in) == Some(0) {
             // Somewhere else each time: no node remembers how much they have already.
@@ -317,8 +317,10 @@ impl Worker {
         if let Some(key) = self.options.resource_key
             && self.chance.random_ratio(1, DOWNLOAD_ONE_IN)
         {
-            let downloaded = self.download(session, &key).await;
-            tracing::debug!(user, ?downloaded, "looked for resources");
+            match self.download(session, &key).await {
+                Ok(()) => tracing::debug!(user, "checked for resources"),
+                Err(error) => tracing::debug!(user, %error, "could not download resources"),
+            }
         }
         let started = self.clock.uptime();
         let shaken = match self.client.shake(session).await {
@@ -395,7 +397,7 @@ impl Worker {
         self.options.witnesses.lock().entry(partition).or_insert((user, *ticket, packet));
     }
 
-    /// Tries what a thief would: the ticket with one bit changed, and as another user.
+    /// Tries two thefts: opening the ticket with one bit changed, and opening it as another user.
     async fn steal(&mut self, place: u64, session: &mut Session, ticket: &Sealed) {
         let mut altered = *ticket;
         altered[self.chance.random_range(0..ticket.len())] ^= 1;

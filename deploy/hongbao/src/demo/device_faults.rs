@@ -1,6 +1,6 @@
-//! Faults of users' devices: they crash, and what they send arrives twice.
+//! Faults of users' devices: crashes, and requests that arrive twice.
 //!
-//! Invariant: at rest it changes nothing, and draws nothing.
+//! Invariant: while no fault is set, this changes nothing and uses no random numbers.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 
@@ -29,7 +29,8 @@ impl DeviceFaults {
         self.twice_percent.store(percent, Ordering::Relaxed);
     }
 
-    /// Returns true if one more request is to arrive twice. Draws only when some are.
+    /// Returns true if the next request should arrive twice. Uses a random number only while that fault is
+    /// set.
     pub fn is_sent_twice(&self, chance: &mut Stream) -> bool {
         let percent = self.twice_percent.load(Ordering::Relaxed);
         percent > 0 && chance.random_range(0..100) < percent

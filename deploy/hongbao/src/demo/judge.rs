@@ -1,8 +1,8 @@
-//! What must hold of an event's money (I1 to I6), judged from what the event left behind. The demo and the
-//! simulator are judged by the same.
+//! Checks the invariants of an event's money (I1 to I6) against the evidence that the event left. The demo
+//! and the simulator share these checks.
 //!
-//! Invariant: each verdict rests on two independent accounts of the same thing. Reconcile's own opinion
-//! enters only where I5 asks for it.
+//! Invariant: each verdict compares two independent records of the same thing. Only I5 uses reconcile's own
+//! result.
 
 mod findings;
 pub mod i1_minting;
@@ -30,7 +30,7 @@ use i1_minting::Plan;
 use i2_claims::ControlWrite;
 use i5_balance::Reading;
 
-/// The place of a record: no two records have the same.
+/// The position of a record, which identifies it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct RecordPlace {
     pub slot: u16,
@@ -45,7 +45,7 @@ pub struct Issue {
     pub place: RecordPlace,
     pub node: NodeId,
     pub boot: u64,
-    /// Number of tickets that it had sealed since then.
+    /// Number of tickets that the node had sealed since it started.
     pub counter: u64,
     pub user: u64,
 }
@@ -59,17 +59,17 @@ pub struct Evidence<'a> {
     pub control: &'a [(i64, ControlWrite)],
     /// Records that left a node, in order.
     pub issues: &'a [Issue],
-    /// Number of opened packets whose issue may be missing there, because their nodes were killed.
+    /// Number of opened packets that may be missing from `issues`, because their nodes were killed.
     pub unrecorded: u64,
     pub books: &'a Books,
     pub memory: &'a Memory,
-    /// The accounts in order of time, the last time after the last reconcile.
+    /// Readings of the accounts, in order of time. The last one follows the last reconcile.
     pub readings: &'a [Reading],
     /// The reconciles before the crediting and after the refund.
     pub reconciles: [&'a Reconciled; 2],
     /// Data keys that were revoked at some time.
     pub revoked: &'a BTreeSet<KeyId>,
-    /// Those that were revoked before anything under them could be opened.
+    /// Data keys that were revoked before any of their packets could be opened.
     pub barred: &'a BTreeSet<KeyId>,
     /// Packets that an insider with the build's keys made up.
     pub made_up: &'a BTreeSet<PacketId>,

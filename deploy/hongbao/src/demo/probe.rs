@@ -1,8 +1,8 @@
-//! Writes to every group of the KV and to every partition of the queue all the time, and remembers
-//! what was acknowledged when.
+//! Probes that write to every KV group and queue partition throughout the run, and record when each write was
+//! acknowledged.
 //!
-//! The KV's probes write keys of their own. The queue's probes put nothing into it that would have to be
-//! settled: they enqueue again what a user's open put there before, which takes the same way through the log.
+//! The KV's probes write their own keys. The queue's probes repeat the enqueue of a user's open: that goes
+//! through the log like any other, but adds nothing to settle.
 //!
 //! Invariant: each probe key is written by one task with rising numbers, so at the end its value must be at
 //! least the last acknowledged one; a queue that accepts an acknowledged opening as new has lost it.
@@ -22,7 +22,7 @@ use tokio::task::JoinSet;
 use world::{Clock, UnixMs};
 
 const PAUSE: Duration = Duration::from_millis(5);
-/// Pause between two enqueues of a probe: less often, because users' opens wait in the same line.
+/// Pause between a probe's enqueues. It is longer, because users' opens wait in the same queue.
 const QUEUE_PAUSE: Duration = Duration::from_millis(20);
 const PREFIX: &str = "probe/demo/";
 /// Partition keys tried until every data group has one.
@@ -33,10 +33,11 @@ pub struct Trace {
     /// `system`, `data N` or `queue N`.
     pub group: String,
     pub of: ProbedService,
-    /// Each acknowledged write: when it left and when the answer came.
+    /// For each acknowledged write, when it was sent and when it was answered.
     pub acked: Vec<(UnixMs, UnixMs)>,
     pub last_acked: u64,
-    /// The number found at the end; of a queue the last acknowledged one, unless it forgot.
+    /// The number found at the end. For a queue it is the last acknowledged one, or `None` if the queue lost
+    /// the open.
     pub found: Option<u64>,
 }
 
@@ -46,7 +47,7 @@ pub enum ProbedService {
     Queue,
 }
 
-/// For each partition a ticket that was opened, once there is one: the crowd fills it in.
+/// One opened ticket for each partition. The crowd fills it in.
 pub type Witnesses = Arc<Mutex<BTreeMap<u32, (UserId, Sealed, PacketId)>>>;
 
 enum Target {
@@ -95,9 +96,9 @@ impl Probes {
     }
 }
 
-/// The first write that left after `moment` and was acknowledged, in the slowest of all groups of
-/// one kind that had acknowledged one before: milliseconds after `moment`. `None` when a group
-/// acknowledged nothing any more, or there was none.
+/// Returns the milliseconds from `moment` until the slowest group of a service acknowledged a write that was
+/// sent after `moment`. Only groups that acknowledged an earlier write count. Returns `None` if there is no
+/// such group, or if one never acknowledged again.
 pub fn writable_again_ms(traces: &[Trace], of: ProbedService, moment: UnixMs) -> Option<u64> {
     let mut slowest = None;
     let alive = |trace: &&Trace| trace.of == of && trace.acked.iter().any(|(asked, _)| *asked < moment);

@@ -1,7 +1,7 @@
-//! What the demo found: its figures as one JSON object, a page for a person, and the verdicts.
+//! The demo's report: its figures as one JSON object, a page for people, and the verdicts.
 //!
-//! Invariants: the page shows the numbers of the object. I1 to I6 are judged by the judge that the simulator calls
-//! (judge.rs); I7 rests on probes that write all the time.
+//! Invariant: the page shows the object's numbers. `judge.rs` checks I1 to I6, as it does for the simulator.
+//! I7 relies on probes that write throughout the run.
 
 use std::collections::BTreeMap;
 use std::io::{self, IsTerminal};
@@ -92,14 +92,17 @@ fn survived(evidence: &Evidence<'_>, lost: u64, again_ms: Option<u64>) -> Verdic
     };
     let writes = acked(ProbedService::Kv);
     let again = acked(ProbedService::Queue);
-    let mut findings = Findings::new("I7", "what was acknowledged survives the loss of a zone");
-    findings.must(lost == 0, None, || format!("{lost} acknowledged opens are gone"));
+    let mut findings = Findings::new("I7", "acknowledged writes survive the loss of a zone");
+    findings.must(lost == 0, None, || format!("{lost} acknowledged opens were lost"));
     for Trace { group, last_acked, found, .. } in traces() {
         findings.must(found.is_some_and(|found| *last_acked <= found), None, || {
-            format!("{group} has {found:?} after it acknowledged {last_acked}")
+            let found = found.map_or("no value".to_owned(), |found| format!("write {found}"));
+            format!("group {group} acknowledged write {last_acked}, but holds {found}")
         });
     }
-    findings.must(writes > 0 && again > 0, None, || "no write was acknowledged all the time".to_owned());
+    findings.must(writes > 0 && again > 0, None, || {
+        "the KV or the queue acknowledged no write during the run".to_owned()
+    });
     // The length of the pause is reported and not judged: it depends on what else this machine does.
     let recovered = evidence.loss.is_none() || again_ms.is_some();
     findings.must(recovered, None, || "a group acknowledged no write after the loss of the zone".to_owned());
@@ -108,7 +111,7 @@ fn survived(evidence: &Evidence<'_>, lost: u64, again_ms: Option<u64>) -> Verdic
     findings.verdict(|_| {
         let [writes, enqueues, again] = [writes, enqueues, again].map(grouped);
         let acked = format!("{writes} KV writes and {enqueues} enqueues acknowledged");
-        format!("{acked}, {witnesses} of them remembered {again} times, none forgotten")
+        format!("{acked}, none lost; the queue recognised {again} repeats of {witnesses} enqueues")
     })
 }
 
@@ -142,7 +145,8 @@ let opened_fen = here().map(|row| row.amount.get()).sum::<u64>();
     rows.collect()
 }
 
-/// Returns for each zone the packets of its own files, and those that it issued or skipped, whosever they were.
+/// Returns, for each zone, the packets in its own files, and the packets that it issued or skipped from any
+/// zone's files.
 fn zones(evidence: &Evidence<'_>) -> Vec<Value> {
     let rows = evidence.zones.zones.iter().map(|zone| {
         let here = || evidence.event.slots.iter().filter_map(|slot| slot.zones.get(&zone.zone));
@@ -176,7 +180,7 @@ fn page(figures: &Value, timeline: &[Moment], verdicts: &[Verdict]) -> String {
     let count = |at: &str| figures.pointer(at).and_then(Value::as_u64).unwrap_or_default();
     let [event, scheme, fault, zone] =
         ["event", "scheme", "fault", "zone_failed"].map(|field| figures[field].as_str().unwrap_or_default());
-    let mut page = format!("\n{event}  scheme {scheme}  fault {fault}\n\n");
+    let mut page = format!("\nEvent {event}, scheme {scheme}, fault: {fault}\n\n");
     // The terminal has shown the timeline as it happened.
     if !(io::stdout().is_terminal() && io::stderr().is_terminal()) {
         let moments: String = timeline.iter().map(|moment| format!("{moment}\n")).collect();
@@ -211,8 +215,8 @@ fn page(figures: &Value, timeline: &[Moment], verdicts: &[Verdict]) -> String {
     ));
     let unopened = planned - opened;
     if planned < 20 * unopened {
-        let cure = "If this machine is slow, longer slots help: --slot 20";
-        page.push_str(&format!("         {} packets reached nobody. {cure}\n", grouped(unopened)));
+        let cure = "If this machine is slow, try longer slots: --slot 20";
+        page.push_str(&format!("         {} packets were not opened. {cure}\n", grouped(unopened)));
     }
     if let Some(ms) = figures["writable_again_ms"].as_u64() {
         let [kv, queue] = ["/kv_writable_again_ms", "/queue_writable_again_ms"].map(count);
@@ -222,8 +226,9 @@ fn page(figures: &Value, timeline: &[Moment], verdicts: &[Verdict]) -> String {
     let tried = grouped(count("/thefts/tried"));
     let succeeded = count("/thefts/succeeded");
     page.push_str(&format!("Thieves  {tried} altered or stolen tickets presented, {succeeded} opened\n\n"));
-    for Verdict { id, held, detail, .. } in verdicts {
-        page.push_str(&format!("  {id:<3} {}  {detail}\n", if *held { "held  " } else { "BROKEN" }));
+    for Verdict { id, property, held, detail, .. } in verdicts {
+        let verdict = if *held { "held  " } else { "BROKEN" };
+        page.push_str(&format!("  {id:<3} {verdict}  {property}\n              {detail}\n"));
     }
     let all_held = verdicts.iter().all(|verdict| verdict.held);
     let last = if all_held { "Every invariant held." } else { "AN INVARIANT IS BROKEN." };

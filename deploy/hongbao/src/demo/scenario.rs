@@ -1,7 +1,7 @@
-//! The course of the demo, step by step.
+//! The steps of the demo.
 //!
-//! Invariant: each step waits for what it needs to see, never for a guessed time; the only waits by
-//! the clock are for slots to begin and end.
+//! Invariant: each step waits for a condition, never for a guessed time. Only the starts and ends of slots
+//! are awaited by the clock.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -84,7 +84,7 @@ pub async fn play(args: &DemoArgs, workspace: &Workspace) -> Result<Report> {
     let memory = crowd.finish().await;
     let traces = probes.finish().await;
     demo.timeline.note(format!(
-        "the crowd goes home: {} shakes, {} opens acknowledged",
+        "the users stop after {} shakes and {} acknowledged opens",
         grouped(memory.shakes.values().sum()),
         grouped(memory.acked.len() as u64)
     ));
@@ -107,11 +107,10 @@ fn make_build(args: &DemoArgs, workspace: &Workspace, timeline: &Timeline) -> Re
     let yuan = yuan(summary.total_fen.get());
     let speed =
         format!("{seconds:.2} s ({:.1} million records a second)", records as f64 / seconds.max(1e-9) / 1e6);
-    timeline.note(format!(
-        "{packets} packets, {yuan} yuan, in {files} files under {keys} keys, built in {speed}"
-    ));
+    timeline
+        .note(format!("built {packets} packets worth {yuan} yuan ({files} files, {keys} keys) in {speed}"));
     let verified = planner::verify(&workspace.build_dir(), VerifyOptions { full: true, jobs: 0 })?;
-    timeline.note(format!("every record verified against the budget in {:.2} s", verified.seconds));
+    timeline.note(format!("verified every packet against the budget in {:.2} s", verified.seconds));
     BuildDir::load(Arc::new(RealDisk), &workspace.build_dir())
 }
 
@@ -125,7 +124,7 @@ async fn begin<'a>(
     let status = dev::up(&workspace.cluster_dir(), Some(workspace.base_port), false).await?;
     let pids: Vec<String> =
         status.nodes.iter().map(|n| format!("{} {}", n.node.id, n.pid.unwrap_or_default())).collect();
-    timeline.note(format!("three zones serve (processes {})", pids.join(", ")));
+    timeline.note(format!("three zones are serving (processes {})", pids.join(", ")));
     // Before the event is active: a slow machine takes longer for it than the first slot waits.
     let login = Login::of_dev(&workspace.cluster_dir())?;
     let tokens = (1..=args.users).map(|user| login.token(user, 24)).collect();
@@ -154,7 +153,11 @@ fn gather_crowd(demo: &Demo<'_>, tokens: Vec<String>, witnesses: &Witnesses) -> 
         witnesses: Arc::clone(witnesses),
         ..CrowdOptions::default()
     };
-    demo.timeline.note(format!("{} users gather at {} nodes", grouped(options.users), options.edges.len()));
+    demo.timeline.note(format!(
+        "{} simulated users connect to {} nodes",
+        grouped(options.users),
+        options.edges.len()
+    ));
     Crowd::start(options, tokens, &demo.connected.net, &demo.clock)
 }
 
@@ -190,14 +193,14 @@ async fn lose_zone(demo: &Demo<'_>) -> Result<(ZoneId, UnixMs)> {
     dev::kill_node(&demo.workspace.cluster_dir(), victim.id)?;
     let killed_at = demo.clock.now();
     let zone = victim.id.zone();
-    let how = format!("{} ended with SIGKILL in the middle of the slot", victim.id);
-    demo.timeline.note(format!("zone {zone} is gone: {how}"));
+    let how = format!("{} was killed with SIGKILL in the middle of the slot", victim.id);
+    demo.timeline.note(format!("zone {zone} is down: {how}"));
     tokio::time::sleep(OPERATOR_REACTS_AFTER).await;
     let ZoneOutcome { epoch, frozen_packets, .. } =
         admin::zone::request(&demo.connected, zone, "failover", because("the demo killed it")).await?;
-    let most = frozen_packets.map_or_else(|| "the".to_owned(), grouped);
-    let claimed = format!("{most} packets that it had claimed stay with it at most");
-    demo.timeline.note(format!("zone {zone} failed over, epoch {epoch}: {claimed}"));
+    let count = frozen_packets.map_or_else(|| "the".to_owned(), |count| format!("up to {}", grouped(count)));
+    let claimed = format!("no other zone will issue {count} packets that it had claimed");
+    demo.timeline.note(format!("zone {zone} is failed over (epoch {epoch}); {claimed}"));
     Ok((zone, killed_at))
 }
 
@@ -207,16 +210,20 @@ async fn bring_back(demo: &Demo<'_>, crowd: &Crowd, zone: ZoneId) -> Result<()> 
         let give_up = demo.clock.uptime() + SERVING_WITHIN;
         while !dev::serves(&demo.connected.net, &node.admin).await {
             ErrorKind::Unavailable.unless(demo.clock.uptime() <= give_up, || {
-                format!("{} does not serve {SERVING_WITHIN:?} after its restart", node.id)
+                format!(
+                    "{} is still not serving {} s after its restart; see its log",
+                    node.id,
+                    SERVING_WITHIN.as_secs()
+                )
             })?;
             show_progress(demo, crowd);
             tokio::time::sleep(LOOK_EVERY).await;
         }
     }
-    demo.timeline.note(format!("zone {zone} is back: restarted from its disk, caught up, serves"));
+    demo.timeline.note(format!("zone {zone} restarted from its disk, caught up, and is serving"));
     let outcome =
         admin::zone::request(&demo.connected, zone, "restore", because("the demo restarted it")).await?;
-    demo.timeline.note(format!("zone {zone} restored, epoch {}: it claims again", outcome.epoch));
+    demo.timeline.note(format!("zone {zone} is restored (epoch {}) and issues packets again", outcome.epoch));
     Ok(())
 }
 
@@ -250,11 +257,15 @@ async fn drain_queue(demo: &Demo<'_>) -> Result<()> {
         let stats = demo.queue.stats().await?;
         let waiting = stats.ready + stats.in_flight + stats.delayed;
         if waiting == 0 {
-            demo.timeline.note(format!("the queue is empty: {} openings settled", grouped(stats.acked)));
+            demo.timeline
+                .note(format!("the queue is empty: {} opens are in the books", grouped(stats.acked)));
             return Ok(());
         }
         ErrorKind::Unavailable.unless(demo.clock.uptime() <= give_up, || {
-            format!("{waiting} openings are not settled after {DRAINED_WITHIN:?}")
+            format!(
+                "{waiting} opens are still in the queue after {} s; see the nodes' logs",
+                DRAINED_WITHIN.as_secs()
+            )
         })?;
         tokio::time::sleep(LOOK_EVERY).await;
     }
@@ -268,7 +279,8 @@ async fn settle_up(demo: Demo<'_>, money: &Money, crowd: (Memory, Vec<Trace>), l
         .note(format!("reconciled: {credited} yuan credited, {pending} pending, {mismatches} mismatches"));
     if 0 < before.unjournalled.count {
         let lost = grouped(before.unjournalled.count);
-        demo.timeline.note(format!("incomplete: the lost zone's journal lacks {lost} packets; accepted"));
+        demo.timeline
+            .note(format!("the killed node had not yet journalled {lost} packets; the demo accepts them"));
     }
     let credited = money.credit_pending(&before).await?;
     demo.timeline.note(format!("{} pending packets match the plan and are credited", grouped(credited)));
@@ -284,7 +296,8 @@ async fn settle_up(demo: Demo<'_>, money: &Money, crowd: (Memory, Vec<Trace>), l
     compare(demo, [&before, &after], &issues, crowd, loss).await
 }
 
-/// Makes evidence of what the nodes' journals tell, in their order: it is not known when a record left.
+/// Converts the nodes' journals into evidence. Issues keep the journals' order, because their times are not
+/// known.
 fn issues(journals: Vec<(Owner, JournalEntry)>, manifest: &Manifest) -> Vec<Issue> {
     let issue = |(number, (issuer, entry)): (u64, (Owner, JournalEntry))| {
         let file = &manifest.files.get(entry.file.0 as usize)?.entry;

@@ -1,4 +1,4 @@
-//! What happened when: printed as it happens, kept for the report.
+//! The demo's timeline, which is printed live and kept for the report.
 //!
 //! Invariant: moments are in order of time.
 
@@ -54,7 +54,7 @@ impl Timeline {
         self.moments.lock().push(moment);
     }
 
-    /// Moves the bar: `part` of 1 and what to say beside it.
+    /// Sets the progress bar to `part`, from 0 to 1, and the message beside it.
     pub fn progress(&self, part: f64, message: String) {
         self.bar.set_position((part.clamp(0.0, 1.0) * 100.0) as u64);
         self.bar.set_message(message);

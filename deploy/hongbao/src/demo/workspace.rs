@@ -1,6 +1,6 @@
-//! Directory, free ports and inputs of an event that a command plays by itself, and how everything is cleared away.
+//! The directory, ports and inputs of an event that a command runs by itself, and their cleanup.
 //!
-//! Invariant: no process of the event outlives the command, unless that is killed.
+//! Invariant: no process of the event outlives the command, unless the command is killed.
 
 use std::fs;
 use std::net::TcpListener;
@@ -34,11 +34,11 @@ impl Workspace {
         let temporary = dir.is_none();
         let dir =
             dir.unwrap_or_else(|| std::env::temp_dir().join(format!("hongbao-demo-{}", std::process::id())));
-        let doing = || format!("making {}", dir.display());
+        let doing = || format!("creating {}", dir.display());
         fs::create_dir_all(&dir).context(ErrorKind::Other, doing())?;
         let empty = fs::read_dir(&dir).context(ErrorKind::Other, doing())?.next().is_none();
         ErrorKind::Conflict
-            .unless(empty, || format!("{} is not empty: name another --dir or clear it", dir.display()))?;
+            .unless(empty, || format!("{} is not empty: empty it, or pass another --dir", dir.display()))?;
         let (budget, script) = given.map_or_else(|| party::write_inputs(&dir, budget, script), Ok)?;
         let base_port = base_port.map_or_else(free_ports, Ok)?;
         Ok(Workspace { dir, budget, script, base_port, temporary, keep: AtomicBool::new(false) })
@@ -57,7 +57,7 @@ impl Workspace {
         self.keep.store(true, Ordering::SeqCst);
     }
 
-    /// Waits for `work`, SIGINT or SIGTERM, and clears everything away; data and logs of what failed are kept.
+    /// Waits for `work`, SIGINT or SIGTERM, and cleans up. Keeps data and logs after a failure.
     pub async fn host<T>(&self, work: impl Future<Output = Result<T>>) -> Result<T> {
         let listen = |kind| signal(kind).context(ErrorKind::Other, "listening for signals");
         let mut interrupt = listen(SignalKind::interrupt())?;
@@ -91,9 +91,12 @@ impl Workspace {
     }
 }
 
-/// Below the range the system takes outgoing ports from, so that nobody takes one meanwhile.
+/// Finds free ports below the ephemeral range, so that no outgoing connection takes one meanwhile.
 fn free_ports() -> Result<u16> {
     let is_free = |base: u16| (base..base + PORTS).all(|port| TcpListener::bind(("127.0.0.1", port)).is_ok());
     let found = (7_000..28_000).step_by(usize::from(PORTS)).find(|base| is_free(*base));
-    found.context(ErrorKind::Conflict, "no 30 free ports in a row: name some with --base-port")
+    found.context(
+        ErrorKind::Conflict,
+        "found no 30 consecutive free ports: pass the first of such a range with --base-port",
+    )
 }

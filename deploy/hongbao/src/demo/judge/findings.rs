@@ -1,7 +1,7 @@
-//! What a judge finds, and what it says in the end.
+//! Collects the violations of one invariant, and turns them into a verdict.
 //!
-//! Invariant: a judge that saw nothing does not say that all is well: [`Verdict::held`] is false when nothing
-//! was checked, unless the caller says that there was nothing to see.
+//! Invariant: [`Verdict::held`] is false when nothing was checked, unless the caller says that there was
+//! nothing to check.
 
 use serde::{Deserialize, Serialize};
 
@@ -12,7 +12,7 @@ pub struct Moment {
     pub at_ms: u64,
 }
 
-/// Violations that are kept word for word; the others are counted.
+/// Number of violations whose text is kept; the rest are only counted.
 const VIOLATIONS_KEPT: usize = 10;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -55,7 +55,7 @@ impl Findings {
         self.checked += 1;
     }
 
-    /// Looks at one fact: `right`, or the sentence says what is wrong with it.
+    /// Checks one fact. Unless it is `right`, records the violation that `what` describes.
     pub fn must(&mut self, right: bool, at: Option<Moment>, what: impl FnOnce() -> String) {
         self.checked += 1;
         if !right {
@@ -74,7 +74,7 @@ impl Findings {
         self.undecided.get_or_insert(why);
     }
 
-    /// The verdict. `seen` says what was checked, for when all is well.
+    /// Returns the verdict. If there is no violation, `seen` describes what was checked.
     pub fn verdict(self, seen: impl FnOnce(u64) -> String) -> Verdict {
         let detail = match (self.violations.first(), &self.undecided) {
             (Some(first), _) if self.count > 1 => format!("{} (and {} more)", first.what, self.count - 1),
@@ -96,7 +96,7 @@ impl Findings {
 }
 
 impl Verdict {
-    /// The verdict, where seeing nothing is fine: an oracle of something this run did not do.
+    /// Lets the verdict hold if nothing was checked, for an oracle of something that this run did not do.
     pub fn or_nothing_to_see(mut self) -> Verdict {
         let nothing = self.checked == 0 && self.violation_count == 0;
         self.held |= nothing && !self.detail.starts_with("undecided");

@@ -1,7 +1,7 @@
 //! I1: what was minted equals the budget, per batch, to the fen, each amount within its bounds.
 //!
-//! Evidence: the budget as the sponsors wrote it, and every record of the build, decrypted, one by
-//! one. The two meet here for the first time: the minter's own sums are not looked at.
+//! Evidence: the sponsors' budget, and every decrypted record of the build. The minter's own sums are not
+//! used.
 //!
 //! Invariant: every record is counted once, and a batch without any record is noticed.
 
@@ -76,7 +76,7 @@ pub fn check(orders: &[Order], packets: &[Packet]) -> Verdict {
         let serials: BTreeSet<u64> = packets.iter().map(|packet| packet.id.serial).collect();
         let again = packets.len() - serials.len();
         findings.must(again == 0, None, || {
-            format!("batch {batch}: {again} records have a serial that another has")
+            format!("batch {batch}: {again} records repeat another record's serial number")
         });
         findings.must(serials.len() as u64 == order.count, None, || {
             format!("batch {batch}: {} packets minted, {} ordered", serials.len(), order.count)
@@ -96,7 +96,7 @@ pub fn check(orders: &[Order], packets: &[Packet]) -> Verdict {
     }
     findings.verdict(|_| {
         let count = grouped(packets.len() as u64);
-        format!("{count} packets worth {} yuan minted, as the budget says", yuan(total))
+        format!("{count} packets worth {} yuan minted, matching the budget", yuan(total))
     })
 }
 
@@ -119,7 +119,7 @@ mod tests {
         check_packets(&[(0, 11), (1, 20), (2, 30)], &["batch 1: 61 fen minted, 60 ordered"]);
         let out_of_bounds = "batch 1: 1 packets hold less than 10 or more than 30 fen";
         check_packets(&[(0, 9), (1, 21), (2, 30)], &[out_of_bounds]);
-        let twice = "batch 1: 1 records have a serial that another has";
+        let twice = "batch 1: 1 records repeat another record's serial number";
         check_packets(&[(0, 10), (0, 20), (2, 30)], &[twice, "batch 1: 2 packets minted, 3 ordered"]);
         check_packets(&[], &["batch 1: 0 packets minted, 3 ordered", "batch 1: 0 fen minted, 60 ordered"]);
         expect(&check(&[], &[packet(0, 10, 1)]), &["batch 1: minted and not in the budget"]);

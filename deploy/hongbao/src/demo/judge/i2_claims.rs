@@ -1,10 +1,10 @@
 //! I2: each record is owned by at most one process of one node at a time, and changes owner only after the
 //! owner returned it; only a zone that is active claims; nobody issues what it does not own.
 //!
-//! Evidence: every write to claims and zones in order of revision (a watch from the first one tells them),
-//! every record that left a node, and the rows, which name the node that issued them.
+//! Evidence: every write to claims and zones, from a watch that starts at the first revision; every record
+//! that a node issued; and the rows, which name the issuing node.
 //!
-//! Invariant: the order judged by is that of revisions, not of clocks.
+//! Invariant: writes are ordered by revision, not by clocks.
 //!
 //! Limits: a row does not say under which boot epoch its record was issued.
 
@@ -87,18 +87,20 @@ pub type Claims = BTreeMap<ClaimPlace, Claim>;
 
 /// Judges the writes, each with its revision, the issues, and the rows.
 pub fn check(writes: &[(i64, ControlWrite)], issues: &[Issue], rows: &[&Row]) -> Verdict {
-    let mut findings = Findings::new("I2", "each record has one owner, from a zone that may claim");
+    let mut findings = Findings::new("I2", "each packet belongs to one node at a time, in an active zone");
     let claims = follow(writes, &mut findings);
     issued_by_owners(&claims, issues, rows, &mut findings);
     let count = claims.len();
     let records = issues.len().max(rows.len());
-    findings.verdict(|_| format!("{count} claims without overlap, {records} records issued by their owners"))
+    findings.verdict(|_| {
+        format!("{count} claims, none overlapping; {records} packets issued by the nodes that claimed them")
+    })
 }
 
 /// Boot epoch, first record and the one after the last, of each claim.
 type Ranges = Vec<(u64, u32, u32)>;
 
-/// Goes through the writes; answers every claim as it is after them.
+/// Replays the writes, and returns the final state of every claim.
 pub fn follow(writes: &[(i64, ControlWrite)], findings: &mut Findings) -> Claims {
     let mut claims = Claims::new();
     // Owner of every record that has one.
@@ -164,7 +166,7 @@ fn give_back(
     findings: &mut Findings,
 ) {
     let Some(claim) = claims.get_mut(place) else {
-        let what = format!("{} were returned by nobody who had claimed them", say(place));
+        let what = format!("{} were returned, but had not been claimed", say(place));
         return findings.violation(None, what);
     };
     let fits = !claim.returned && place.from <= first && first <= claim.to;
@@ -277,7 +279,7 @@ mod tests {
         let gone = ControlWrite::Deleted { place: place(0, 0) };
         let said = [
             "the claim of records from 0 on of file 7 of slot 2 was removed at revision 2",
-            "records from 10 on of file 7 of slot 2 were returned by nobody who had claimed them",
+            "records from 10 on of file 7 of slot 2 were returned, but had not been claimed",
         ];
         check_writes(vec![claim("a1", 1, (0, 10), 0), gone, returned(10, 10)], &[], &said);
         let said = "the epoch of zone a went from 1 to 1 at revision 2";

@@ -1,12 +1,12 @@
 //! I3: each record is issued at most once; a crash may skip records, never repeat one.
 //!
-//! Evidence: every record that left a node (recorded where it is handed out, so that answers nobody received
-//! count), the places of the rows that opens left behind, and who was told that a packet is another's.
+//! Evidence: every record that a node issued, even if the answer reached nobody; the positions in the rows of
+//! opened packets; and the opens that were rejected because another user had the packet.
 //!
 //! Invariant: two issues of one place are a violation, to one user or to two.
 //!
-//! Limits: a node that is killed may keep the last issues to itself. Of those a repeat is seen only when both tickets are
-//! opened.
+//! Limits: a killed node may not have recorded its last issues. A repeat among those is seen only if both
+//! tickets are opened.
 
 use std::collections::BTreeMap;
 
@@ -16,10 +16,10 @@ use ticket::id::PacketId;
 use super::{Findings, Issue, RecordPlace, Verdict};
 use crate::output::grouped;
 
-/// Judges issues, in order, and rows. `contested`: openings turned down because another user had the packet;
-/// `unrecorded`: opened packets whose issue may not be among `issues`.
+/// Checks the issues, in order, and the rows. `contested` counts opens that were rejected because another
+/// user had the packet. `unrecorded` counts opened packets that may be missing from `issues`.
 pub fn check(issues: &[Issue], opened: &[&Row], contested: u64, unrecorded: u64) -> Verdict {
-    let mut findings = Findings::new("I3", "each record is issued at most once");
+    let mut findings = Findings::new("I3", "each packet is issued at most once");
     let mut first: BTreeMap<RecordPlace, &Issue> = BTreeMap::new();
     for issue in issues {
         let RecordPlace { slot, file, index } = issue.place;
@@ -53,7 +53,7 @@ pub fn check(issues: &[Issue], opened: &[&Row], contested: u64, unrecorded: u64)
         });
     }
     if contested > 0 {
-        let what = format!("{contested} openings were turned down because somebody else had the packet");
+        let what = format!("{contested} opens were rejected because another user had the packet");
         findings.violation(None, what);
     }
     let records = first.len().max(rows.len()) as u64;
@@ -61,7 +61,7 @@ pub fn check(issues: &[Issue], opened: &[&Row], contested: u64, unrecorded: u64)
     findings.verdict(|_| {
         let records = grouped(records);
         let rows = grouped(rows);
-        format!("{records} records issued, each once; {rows} of them opened by those who got them")
+        format!("{records} packets issued, each once; {rows} of them opened, each by its winner")
     })
 }
 
@@ -100,7 +100,7 @@ mod tests {
             format!("packet {} was opened by user {user}, to whom nobody issued it", id(serial))
         };
         check_both(&[(0, 1, 10)], &[opened(0, 99), opened(5, 10)], &[&said(0, 99), &said(5, 10)]);
-        let said = "2 openings were turned down because somebody else had the packet";
+        let said = "2 opens were rejected because another user had the packet";
         expect(&check(&[], &[&opened(1, 11)], 2, 1), &[said]);
     }
 }

@@ -1,15 +1,15 @@
 //! I4: every acknowledged open becomes exactly one packet row and exactly one credit. The only rejections
 //! are those of keys that were revoked later, and payments that the bank refuses for good.
 //!
-//! Evidence: what the crowd was told (packet and amount), against the rows and rejections as the data groups
-//! hold them after the last reconcile. A row is a packet's only one, by its key, and its credit is its state;
-//! I5 compares the sum of credits with the users' accounts.
+//! Evidence: the packet and amount that each user was told, and the rows and rejections after the last
+//! reconcile. The key of a row makes it the packet's only one, and its state says whether it was credited. I5
+//! compares the sum of credits with the users' accounts.
 //!
-//! Invariant: an acknowledgement is a promise to that user of that amount; a row of another user or
-//! amount does not keep it, nor does a rejection for a limit or for a packet that another user has. It is
-//! a promise that nobody may make to a user to whom the packet was not issued.
+//! Invariant: an acknowledgement promises that amount to that user. A row with another user or amount breaks
+//! the promise. So does a rejection for a limit, or because another user has the packet. Only the user to
+//! whom a packet was issued may get the promise.
 //!
-//! Limits: that the bank refused is the books' word here; the simulator compares it with the bank's.
+//! Limits: this check trusts the books when they say that the bank refused. The simulator also asks the bank.
 
 use std::collections::BTreeSet;
 
@@ -51,7 +51,7 @@ pub fn check(
     findings.verdict(|opens| {
         let opens = grouped(opens);
         let credited = grouped(credited);
-        format!("{opens} opens acknowledged: {credited} credited, {explained} explained, 0 lost")
+        format!("{opens} opens acknowledged: {credited} credited, {explained} validly rejected, 0 lost")
     })
 }
 
@@ -62,7 +62,7 @@ fn fate(
     owners: &Owners,
     lost_key: impl Fn(&PacketId) -> bool,
 ) -> Result<bool, String> {
-    let packet: PacketId = acked.packet_id.parse().map_err(|_| "that is no packet id".to_owned())?;
+    let packet: PacketId = acked.packet_id.parse().map_err(|_| "that is not a valid packet id".to_owned())?;
     let user = UserId(acked.user);
     let Some(row) = books.rows.get(&packet) else {
         let rejected = books.rejections.get(&(packet, user));

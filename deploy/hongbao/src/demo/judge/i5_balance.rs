@@ -44,8 +44,8 @@ pub struct Reading {
 /// Fen of each batch that are held for made-up packets until they are rejected.
 type Forged = BTreeMap<BatchId, u64>;
 
-/// Judges readings, in order of time, the reconciles before the crediting and after the refund, and the
-/// credits in the rows. Findings about what an insider made up are right, and no differences.
+/// Checks the readings, in order of time, the reconciles before crediting and after the refund, and the
+/// credited rows. Findings about packets that an insider forged are expected, and are not violations.
 pub fn check(
     plan: &Plan,
     readings: &[Reading],
@@ -88,7 +88,7 @@ pub fn check(
     })
 }
 
-/// Judges the sums of readings alone, whatever was ordered.
+/// Checks only that each reading's accounts sum to 0, without regard to the orders.
 pub fn sums(readings: &[Reading]) -> Verdict {
     let mut findings = Findings::new("I5", PROPERTY);
     for reading in readings {
@@ -154,18 +154,18 @@ fn one_batch(
     let paid_in = -i128::from(of(now, AccountKind::Sponsor));
     let ordered = order.map(|order| order.amount.get());
     findings.must(paid_in == 0 || Some(paid_in) == ordered.map(i128::from), at, || {
-        format!("the sponsor of batch {batch} paid in {paid_in} fen, not {ordered:?}")
+        format!("the sponsor of batch {batch} paid in {paid_in} fen, but ordered {}", ordered.unwrap_or(0))
     });
     for kind in AccountKind::ALL.into_iter().filter(|kind| *kind != AccountKind::Sponsor) {
         let was = of(last, kind);
         let is = of(now, kind);
         let overdraft = if kind == AccountKind::Escrow { forged } else { 0 };
         findings.must(!reading.at_once || 0 <= is.saturating_add_unsigned(overdraft), at, || {
-            format!("account {kind:?} of batch {batch} stands at {is} fen")
+            format!("account {kind} of batch {batch} stands at {is} fen")
         });
         let may_fall = matches!(kind, AccountKind::Escrow | AccountKind::Held);
         findings.must(may_fall || was <= is, at, || {
-            format!("account {kind:?} of batch {batch} fell from {was} to {is} fen")
+            format!("account {kind} of batch {batch} fell from {was} to {is} fen")
         });
         let again = kind == AccountKind::Refunded && 0 < was && was < is;
         findings.must(!again, at, || format!("batch {batch} was refunded {was} fen and then {is}"));
@@ -186,7 +186,8 @@ fn differences(report: &Reconciled, made_up: &BTreeSet<PacketId>, forged: &Forge
     let wrong = report.totals.mismatches.saturating_sub(right);
     findings.must(wrong == 0, None, || {
         let first = report.findings.iter().find(|finding| !expected(finding));
-        format!("the reconcile found {wrong} differences, the first of them {first:?}")
+        let first = first.map_or_else(String::new, |first| format!(". The first: {first}"));
+        format!("the reconcile found {wrong} differences{first}")
     });
 }
 
@@ -266,14 +267,14 @@ mod tests {
         let less = [-100, 99, 0, 1, 0];
         check_accounts(&[more, less], &["the accounts of batch 1 add up to 1 fen"]);
         assert_eq!(sums(&[reading(more)]).violation_count, 1);
-        let said = "account Payable of batch 1 fell from 30 to 0 fen";
+        let said = "account payable of batch 1 fell from 30 to 0 fen";
         check_accounts(&[[-100, 70, 0, 30, 0], [-100, 100, 0, 0, 0]], &[said]);
         let said = "batch 1 was refunded 40 fen and then 80";
         check_accounts(&[[-100, 60, 0, 0, 40], [-100, 20, 0, 0, 80]], &[said]);
         // Nine fen are held for a packet that was made up.
         check_accounts(&[[-100, -9, 9, 100, 0]], &[]);
-        check_accounts(&[[-100, -10, 0, 110, 0]], &["account Escrow of batch 1 stands at -10 fen"]);
-        let said = "the sponsor of batch 1 paid in 200 fen, not Some(100)";
+        check_accounts(&[[-100, -10, 0, 110, 0]], &["account escrow of batch 1 stands at -10 fen"]);
+        let said = "the sponsor of batch 1 paid in 200 fen, but ordered 100";
         check_accounts(&[[-200, 200, 0, 0, 0]], &[said]);
     }
 

@@ -1,8 +1,8 @@
 //! I6: no credit for a record that is not in the plan, was altered, was sealed with a revoked or
 //! unlisted key, or belongs to another user.
 //!
-//! Evidence: the plan (every packet with its amount and key), the credits, the keys that were never
-//! good, the nodes' record of whom they issued packets to, and what the crowd's thieves were told.
+//! Evidence: the plan with every packet's amount and key, the credits, the keys that were never valid, the
+//! nodes' records of issue, and the answers that the crowd's thieves got.
 //!
 //! Invariant: one theft that was answered with a packet is a violation, credited or not.
 //!
@@ -20,7 +20,7 @@ use crate::demo::books::Books;
 use crate::demo::crowd::{Acked, Memory};
 use crate::output::grouped;
 
-/// Judges the credits and the thefts. `barred`: keys that were never good for any opened packet.
+/// Checks the credits and the thefts. `barred` holds the keys that were not valid for any opened packet.
 pub fn check(
     plan: &Packets,
     books: &Books,
@@ -28,7 +28,7 @@ pub fn check(
     memory: &Memory,
     owners: &Owners,
 ) -> Verdict {
-    let mut findings = Findings::new("I6", "no credit outside the plan, none for a thief");
+    let mut findings = Findings::new("I6", "only planned packets are credited, and only to their winners");
     let mut credits = 0;
     for row in books.rows.values().filter(|row| row.state == RowState::Credited) {
         credits += 1;
@@ -44,7 +44,9 @@ pub fn check(
         });
         findings.must(!barred.contains(&planned.key), None, || {
             let key = planned.key;
-            format!("user {user} was credited for packet {packet} under key {key}, which is not good")
+            format!(
+                "user {user} was credited for packet {packet} under key {key}, which is revoked or unlisted"
+            )
         });
         // Owners and claims are looked up by what the row says, here and in I2 to I4.
         let at = Position { slot: row.slot, file: row.file, index: row.index };
@@ -91,7 +93,8 @@ mod tests {
         let said = format!("user 7 was credited 30 fen for {}, which nobody planned", id(3));
         check_credit(3, 30, &[&said]);
         check_credit(1, 31, &[&format!("user 7 was credited 31 fen for packet {} of 30 fen", id(1))]);
-        let said = format!("user 7 was credited for packet {} under key 2, which is not good", id(2));
+        let said =
+            format!("user 7 was credited for packet {} under key 2, which is revoked or unlisted", id(2));
         check_credit(2, 40, &[&said]);
         let said = format!("user 7 was credited for packet {}, which was issued to user 8", id(4));
         check_credit(4, 30, &[&said]);
