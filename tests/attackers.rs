@@ -1,8 +1,8 @@
-//! Attackers in the middle of an event on a real cluster with TLS, each with the certificate of one machine and more
-//! knowledge than it has: `docs/reference/threat-model.md` names them.
+//! Plays the attackers of `docs/reference/threat-model.md` during an event on a real cluster with TLS. Each
+//! has one machine's certificate, and knows more than that machine does.
 //!
-//! Invariant: users get what they won, to the fen, and nobody else gets anything; what a role may do by itself leaves a
-//! trace that reconcile finds.
+//! Invariant: users get what they won, to the fen, and nobody else gets anything. If a role misuses its own
+//! rights, reconcile finds the trace.
 //!
 //! Not here: all that a role may not do (`deploy/node/src/authority/rights/tests.rs`), stolen disks
 //! (`deploy/hongbao/tests/thieves.rs`), crowds (`strangers`).

@@ -1,5 +1,4 @@
-//! What `docs/audit` shows to auditors works on a build of today: Python and OpenSSL check it
-//! without our program.
+//! The instructions in `docs/audit` work on a current build: Python and OpenSSL check it without hongbao.
 
 use std::path::Path;
 use std::process::Command;

@@ -1,4 +1,4 @@
-//! Commands whose reader has gone: they end quietly, finish what they change, and keep their exit codes.
+//! A command whose output pipe is closed finishes its changes, ends quietly, and keeps its exit code.
 
 use std::io::{PipeWriter, pipe};
 use std::process::{Command, Stdio};

@@ -1,6 +1,7 @@
-//! A node's log after rot, or with an entry that ends every node: what an operator sees, and how he mends it.
+//! A node's log is corrupt, or has an entry that crashes every node: what an operator sees, and how to fix
+//! it.
 //!
-//! Not here: which damage is mended by itself, by hand, and only by another disk
+//! Not here: which damage is repaired automatically, by hand, or only by a new disk
 //! (`base/replica/src/engine/rocks/wal`).
 
 use std::io::Write;

@@ -1,4 +1,4 @@
-//! `hongbao zone drain`: a zone that leads nothing before it is worked on, and nobody notices.
+//! `hongbao zone drain` moves all leaders out of a zone before maintenance, and users notice nothing.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

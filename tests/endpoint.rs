@@ -1,4 +1,4 @@
-//! A port as curl and etcdctl reach it.
+//! Calls a node's port with curl or etcdctl.
 
 use std::path::PathBuf;
 use std::process::Command;

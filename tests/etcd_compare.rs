@@ -1,8 +1,7 @@
-//! etcd's own command line against us and against etcd: the same scripts, the same answers.
+//! Runs the same etcdctl scripts against KvSvr and etcd, and compares the answers.
 //!
-//! Everything is compared, revisions included; only the ids of cluster and members and the Raft
-//! term are taken out. Each step goes to another zone than the one before, while one watch on every
-//! zone tells the whole first script.
+//! Everything is compared, including revisions, except the cluster's id, the members' ids and the Raft term.
+//! Consecutive steps go to different zones. A watch on each zone must report the whole first script.
 
 use std::process::Stdio;
 

@@ -1,7 +1,8 @@
-//! What probes, alerts and callers without rights see: three members of ours beside three of etcd 3.5.
+//! Compares three KvSvr members with three of etcd 3.5, as probes, alerts and callers without rights see
+//! them.
 //!
-//! The etcd that Debian installs is too old for this: it has no `/readyz`, and lets anybody compact. So one test holds our
-//! answers against those that the newer one gave, and another downloads it and checks that it still gives them.
+//! Debian's installed etcd is too old for this: it has no `/readyz`, and lets anybody compact. So one test
+//! compares our answers with recorded ones. Another downloads the newer etcd and checks the recording.
 
 use std::collections::BTreeSet;
 use std::process::Command;

@@ -1,4 +1,4 @@
-//! The `etcd3` package of PyPI against three zones, as a program that nobody here wrote uses it.
+//! Runs a third-party client, PyPI's `etcd3` package, against three zones.
 //!
 //! The package is installed once, into a virtual environment below the target directory.
 

@@ -1,4 +1,4 @@
-//! Small events, and users who shake and open by hand.
+//! Helpers that build small events, and shake and open as a user.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;

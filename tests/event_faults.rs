@@ -1,14 +1,14 @@
-//! An event in which a zone is cut off, goes mute, dies and stands still, each in the middle of a
-//! slot; two zones restart over a slot's start; and the only zone with users is failed over by mistake.
-//! Three real processes, each in its own network namespace, and a crowd that shakes at them.
+//! An event in which a zone is cut off, cut off one way, killed and stalled, each in the middle of a slot.
+//! Then two zones restart across a slot's start, and the only zone with users is failed over by mistake. A
+//! crowd shakes at three real processes, each in its own network namespace.
 //!
 //! ```text
 //!   slot   island    one-way   killed    stopped   late      mistaken     25 s and 3,000 packets each
 //!   fault  ...###... ...###... ...###### ...###... ###...... ...###...    8 s; nobody helps the killed zone
 //! ```
-//! Judged by what was promised: users win at every zone that serves, a lost zone keeps one claim at most, no packet
-//! reaches two users, and the books agree with what the crowd was told, to the fen. That 98 % of every slot are given
-//! depends on the machine, so only the benchmark asks for it.
+//! The test checks that users win at every serving zone, a lost zone keeps at most one claim, no packet
+//! reaches two users, and the books match what users were told, to the fen. Only the benchmark requires that
+//! 98 % of every slot is issued, because that depends on the machine.
 
 use std::collections::BTreeMap;
 use std::path::Path;

@@ -1,5 +1,5 @@
-//! Failing a zone over when it matters: real processes that stand still, commands that are sent twice, and a watch that
-//! goes on meanwhile. And zones of two nodes, which lose one.
+//! Failover under difficult conditions: stalled processes, commands that are sent twice, a watch that must
+//! continue, and zones of two nodes that lose one.
 
 use std::fs::{File, read_to_string};
 use std::path::Path;

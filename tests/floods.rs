@@ -1,5 +1,5 @@
-//! A caller who sends five times his share of anything, to any port: everybody else is served as before, memory and
-//! descriptors stay within their budgets, and he is served again when he stops.
+//! A caller sends five times their share of anything, to any port. Everybody else is still served, memory and
+//! descriptors stay within their budgets, and the caller is served again after stopping.
 //!
 //! Each flood is played by a test, and by a benchmark that also judges how long the others wait.
 

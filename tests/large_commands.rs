@@ -1,6 +1,5 @@
-//! Commands that concern very many keys cost nobody else: a delete of 100,000 and the end of a
-//! lease with 40,000 are answered, no group changes its leader for them, and another client's
-//! writes go on.
+//! Commands on very many keys do not disturb other clients. A delete of 100,000 keys and the expiry of a
+//! lease with 40,000 succeed, no group changes its leader, and another client's writes continue.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

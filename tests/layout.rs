@@ -1,4 +1,5 @@
-//! Real nodes whose `cluster.toml` has other numbers of groups than their data, or than their cluster.
+//! Real nodes whose `cluster.toml` disagrees with their data, or with their cluster, about the number of
+//! groups.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};

@@ -1,4 +1,4 @@
-//! What goes wrong quietly in an event, how an operator learns of it, and how he mends it.
+//! Silent failures during an event: how an operator learns of them, and fixes them.
 
 use std::path::Path;
 use std::time::Duration;

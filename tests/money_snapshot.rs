@@ -1,5 +1,5 @@
-//! An event whose three zones lose their disks: a snapshot that was taken under load begins a new cluster, in
-//! which everybody has his packet, nobody has another's, and the event goes on.
+//! All three zones lose their disks during an event. A new cluster starts from a snapshot taken under load.
+//! Users keep their own packets, nobody gets another's, and the event continues.
 
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;

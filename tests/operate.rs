@@ -1,5 +1,5 @@
-//! What operators do needs a quorum, not everybody; and what cannot be undone asks first. Real
-//! processes, one of them dead or standing still.
+//! Operators' commands need a quorum, not every node, and irreversible ones ask first. The tests use real
+//! processes, one of them dead or stalled.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;

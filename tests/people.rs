@@ -1,4 +1,5 @@
-//! People with roles on a cluster that takes two treasurers: who may do what, and the journal that is left.
+//! People with roles on a cluster that requires two treasurers: who may do what, and what the journal
+//! records.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;

@@ -1,4 +1,5 @@
-//! Tests of real processes, a module each. They are one program, because each more would be linked with the whole system.
+//! Tests of real processes, one module each. They share one binary, because each binary links the whole
+//! system.
 
 mod attackers;
 mod audit;

@@ -1,16 +1,15 @@
-//! What KvSvr promises its clients, under fire: three real processes that are killed, paused and cut off while the
-//! simulator's recording clients work with them in real time, judged by its oracles.
+//! Checks KvSvr's guarantees while three real processes are killed, paused and cut off. The simulator's
+//! recording clients call them in real time, and its oracles check the history.
 //!
 //! ```text
 //!   clients, watchers, holders of leases --calls--> zones a b c  <--kill, pause, cut-- nemesis
 //!           '--> record --> oracles: linearizable, watches, leases
 //! ```
-//! `HONGBAO_FAULT_SECONDS` (55) and `HONGBAO_FAULT_SEED` (from the clock, printed) make it longer
-//! or like an earlier run; timing is real, so the same seed brings the same faults and not the same
-//! run.
+//! `HONGBAO_FAULT_SECONDS` (default 55) sets the length of the run. `HONGBAO_FAULT_SEED` (by default from the
+//! clock, and printed) repeats the faults of an earlier run, but not its timing.
 //!
-//! Invariant: a run passes only if something was checked: every kind of fault came, clients were
-//! answered, watchers were sent everything, leases ended.
+//! Invariant: a run passes only if every kind of fault occurred, clients were answered, watchers received
+//! everything, and leases expired.
 //!
 //! Not here: disks that lose what was not synced, which a killed process does not show; the
 //! simulator and `base/replica/tests/crash` do that.

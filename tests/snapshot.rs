@@ -1,4 +1,4 @@
-//! A snapshot of the keys of etcd's clients, and a new cluster that begins with it.
+//! Takes a snapshot of the etcd clients' keys, and starts a new cluster from it.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;

@@ -1,8 +1,8 @@
-//! A process that stands still for seconds and goes on, whether it led or not, gives no lock away
-//! that another client holds, answers no read with what was before, and skips nothing in a watch. A lease
-//! that is kept alive elsewhere outlives the pause, and one that is not ends.
+//! A leader or follower stalls for seconds and resumes. It grants no lock that another client holds, serves
+//! no stale read, and skips nothing in a watch. A lease that is renewed elsewhere survives the pause; any
+//! other expires.
 //!
-//! Not here: pauses by chance (`promises`).
+//! Not here: random pauses (`promises`).
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;

@@ -1,5 +1,5 @@
-//! Stopping and starting: a node that is told to stop goes, also with clients connected, and
-//! starts again right after; commands that start one cluster wait for each other.
+//! A node stops when told to, even with clients connected, and can restart at once. Commands that start the
+//! same cluster wait for each other.
 
 use std::fs;
 use std::process::{Child, Command, Output, Stdio};

@@ -1,8 +1,7 @@
-//! Strangers at a node's ports and on its machine: what they hold is taken back, what they may not
-//! see is closed to them.
+//! Strangers at a node's ports or on its machine cannot hold on to its resources, or read what is private.
 //!
-//! Not here: what others wait meanwhile (`floods`), the exact size of each budget, and answers that nobody reads (`base/world/src/net/serve/tests.rs`,
-//! `kvsvr/tests/services/budgets.rs`).
+//! Not here: how long others wait meanwhile (`floods`), the exact size of each budget, and answers that
+//! nobody reads (`base/world/src/net/serve/tests.rs`, `kvsvr/tests/services/budgets.rs`).
 
 use std::fs::{self, Permissions};
 use std::net::TcpStream;

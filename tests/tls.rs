@@ -1,5 +1,5 @@
-//! TLS between real processes: who is let in and who is not, a change of authority under load, and the programs of
-//! others with our certificates.
+//! TLS between real processes: who may connect, a change of CA under load, and third-party programs with our
+//! certificates.
 
 use std::fs;
 use std::io::{Read, Write};

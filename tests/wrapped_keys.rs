@@ -1,4 +1,4 @@
-//! An event whose keys lie on no disk as they are: wrapped by age, and by a PKCS#11 token.
+//! An event with no unwrapped key on any disk. The keys are wrapped by age, and by a PKCS#11 token.
 
 use std::fs;
 use std::path::{Path, PathBuf};

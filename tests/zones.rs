@@ -5,13 +5,11 @@
 //!                               |------ veth --- zone 2  10.87.0.2
 //!                               '------ veth --- zone 3  10.87.0.3
 //! ```
-//! The test runs itself again in namespaces for network and mounts, which end with its process:
-//! nothing is left on the machine, however the test ends. A way is cut by a neighbour entry that
-//! leads nowhere: packets leave and never arrive, without a reset and without an error, as when a
-//! line is cut.
+//! The test runs itself again in network and mount namespaces, which end with its process, so it leaves
+//! nothing behind. A route is cut by a neighbour entry that leads nowhere: packets vanish without a reset or
+//! an error, as with a cut cable.
 //!
-//! Invariant: clients reach every zone always; only ways between zones are cut. Zones are counted
-//! from 0.
+//! Invariant: clients always reach every zone; only routes between zones are cut. Zones are numbered from 0.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};

@@ -1,4 +1,4 @@
-//! The insider who reads what nodes and commands write down: logs, reports, answers and core dumps.
+//! An insider finds no secret in what nodes and commands write: logs, reports, answers and core dumps.
 
 use std::fs;
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! A replicated ballot: the least state machine that shows what `replica` asks of one.
+//! A replicated ballot: the smallest state machine that shows what `replica` requires of one.
 //!
 //! ```sh
 //! cargo run -p tests --example ballot

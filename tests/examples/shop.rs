@@ -13,7 +13,7 @@
 //! Every order is carried out once, although each arrow may break: an order has an id under which
 //! it is accepted once, and its receipt is inserted once, together with the name on the pot.
 //!
-//! Not here: several workers. More of them may run at the same time as they are.
+//! Not here: several workers, although this code can run in several at once without change.
 
 use std::error::Error;
 use std::path::PathBuf;

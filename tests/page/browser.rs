@@ -1,4 +1,5 @@
-//! A Chromium without a screen, driven through its DevTools protocol: JSON texts over a pipe, each ended by a zero byte.
+//! Drives a headless Chromium through its DevTools protocol: JSON texts over a pipe, each ended by a zero
+//! byte.
 //!
 //! Invariant: it reaches nothing but this machine, and ends with the test.
 

@@ -1,7 +1,7 @@
 //! The page on old phones, with sponsors' real names, and when it cannot work.
 //!
-//! The browser is a current Chromium from which functions were removed. It cannot unlearn syntax or CSS: those are for
-//! `deploy/setup/lint.sh`.
+//! The browser is a current Chromium with some functions removed. Syntax and CSS cannot be removed that way,
+//! so `deploy/setup/lint.sh` checks them.
 
 use std::path::Path;
 

@@ -1,9 +1,9 @@
-//! What happens to the zones: killed, paused, cut off, one way or both, and sometimes two at once.
+//! Injects faults into zones: kills, pauses, and partitions in one or both directions, sometimes two at once.
 //!
-//! Kinds of faults come in turn, so that each comes even in a short run; which zone and how long is
-//! chance, and the leader of etcd's group is chosen more often than the others.
+//! The kinds of fault take turns, so that even a short run has each. Zone and duration are random, with a
+//! bias towards the leader of the etcd group.
 //!
-//! Invariant: after each fault everything is as before: all run, everybody reaches everybody.
+//! Invariant: after each fault, all zones run and reach each other again.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
