@@ -133,7 +133,7 @@ fn write_packets(page: &mut Page, access: &NodeStatus) {
     let help = "1 if a slot is running and still has packets to release.";
     page.figure("hongbao_slot_running", help, u8::from(access.releases));
     let issued = slots().map(|(slot, at)| (slot, at.issued));
-    page.by("slot", "Packets issued to users.", "Packets that left for users.", issued);
+    page.by("slot", "hongbao_packets_issued_total", "Packets issued to users.", issued);
     let held = slots().map(|(slot, at)| (slot, at.held));
     page.by("slot", "hongbao_packets_held", "Packets claimed and not issued yet.", held);
     let help = "Packets issued without an entry in the journal of issue.";
@@ -163,7 +163,7 @@ fn write_queue(page: &mut Page, queue: Option<Stats>) {
     let help = "Openings that are not settled, in the partitions that this node leads.";
     page.by("state", "hongbao_queue_messages", help, messages);
     let age = queue.iter().map(|queue| (String::new(), queue.oldest_age_ms as f64 / 1_000.0));
-    page.labelled("Age of the oldest unsettled opening.", "Age of the oldest of them.", age);
+    page.labelled("hongbao_queue_oldest_age_seconds", "Age of the oldest unsettled opening.", age);
 }
 
 #[cfg(test)]
