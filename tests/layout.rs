@@ -8,11 +8,18 @@ use std::time::Duration;
 use tests::{Background, DevCluster, Ran, hongbao, path, program, within};
 
 const PATIENCE: Duration = Duration::from_secs(60);
-const PARTITIONS: (&str, &str) = ("partitions = 2", "partitions = 3");
-const DATA_GROUPS: (&str, &str) = ("data_groups = 2", "data_groups = 1");
+const PARTITIONS: Edit = Edit { from: "partitions = 2", to: "partitions = 3" };
+const DATA_GROUPS: Edit = Edit { from: "data_groups = 2", to: "data_groups = 1" };
+
+/// A change to one line of `cluster.toml`.
+#[derive(Clone, Copy)]
+struct Edit {
+    from: &'static str,
+    to: &'static str,
+}
 
 /// Writes a copy of the `cluster.toml` in `dir` in which one line differs.
-fn changed(dir: &str, (from, to): (&str, &str)) -> PathBuf {
+fn changed(dir: &str, Edit { from, to }: Edit) -> PathBuf {
     let text = std::fs::read_to_string(Path::new(dir).join("cluster.toml")).expect("readable");
     assert!(text.contains(from), "no {from:?} in\n{text}");
     let copy = Path::new(dir).join("changed.toml");
@@ -49,9 +56,10 @@ impl Doomed {
 fn a_node_does_not_start_with_other_values_than_its_data() {
     let mut cluster = DevCluster::up();
     cluster.run("dev down").expect(0);
-    for (from, to) in [PARTITIONS, DATA_GROUPS] {
-        let refused = Doomed::start(&changed(cluster.dir(), (from, to)), "a1").end();
-        refused.says(7, &[to, "was written with", from, "in cluster.toml and start the node again"]);
+    for edit in [PARTITIONS, DATA_GROUPS] {
+        let refused = Doomed::start(&changed(cluster.dir(), edit), "a1").end();
+        refused
+            .says(7, &[edit.to, "was written with", edit.from, "in cluster.toml and start the node again"]);
     }
     cluster.up_again();
 }

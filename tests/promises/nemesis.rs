@@ -6,6 +6,7 @@
 //! Invariant: after each fault, all zones run and reach each other again.
 
 use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use rand::RngExt;
@@ -21,10 +22,10 @@ use tests::zones::Zones;
 use tokio::time::{sleep, timeout};
 use world::rng::Stream;
 
-const LASTS_MS: (u64, u64) = (1_000, 3_500);
-/// How long a zone stands still: from, to. Longer than leases and deadlines.
-const STILL_MS: (u64, u64) = (3_000, 12_000);
-const QUIET_MS: (u64, u64) = (800, 2_500);
+const LASTS_MS: RangeInclusive<u64> = 1_000..=3_500;
+/// How long a zone stalls. Longer than leases and deadlines.
+const STILL_MS: RangeInclusive<u64> = 3_000..=12_000;
+const QUIET_MS: RangeInclusive<u64> = 800..=2_500;
 const LEADER_WITHIN: Duration = Duration::from_millis(300);
 /// Attempts to write while one zone is cut off; each waits for seconds.
 const WRITES_MAX: u32 = 10;
@@ -100,8 +101,8 @@ impl Nemesis {
         came
     }
 
-    async fn pause(&mut self, (from_ms, to_ms): (u64, u64)) {
-        sleep(Duration::from_millis(self.chance.random_range(from_ms..=to_ms))).await;
+    async fn pause(&mut self, range_ms: RangeInclusive<u64>) {
+        sleep(Duration::from_millis(self.chance.random_range(range_ms))).await;
     }
 
     async fn strike(&mut self, fault: Fault, zone: usize, zones: &mut Zones) {

@@ -5,8 +5,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::CRATES;
 use crate::source::{code, files, report, split};
+use crate::{CRATES, Crate};
 
 /// Path of a module from the root of its crate.
 type Module = Vec<String>;
@@ -105,7 +105,7 @@ fn circles(crate_name: &str, modules: &BTreeMap<Module, String>) -> Vec<String> 
 #[test]
 fn files_name_each_other_in_one_direction() {
     let sources = files(".rs");
-    for (name, folder, _) in CRATES {
+    for Crate { name, folder, .. } in CRATES {
         let module = |(path, text): &(String, String)| {
             let file = path.strip_prefix(&format!("{folder}/src/"))?.strip_suffix(".rs")?;
             let module = file.split('/').map(str::to_owned).collect::<Module>();

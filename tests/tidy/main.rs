@@ -17,28 +17,47 @@ use std::collections::BTreeSet;
 
 use source::{code, files, functions, manifest, report, root, split};
 
-/// Every crate of ours with its folder and the crates that its manifest may name.
-const CRATES: &[(&str, &str, &str)] = &[
-    ("world", "base/world", ""),
-    ("commit", "deploy/commit", ""),
-    ("ticket", "base/ticket", "world"),
-    ("replica", "base/replica", "world"),
-    ("kvsvr", "kvsvr", "replica world"),
-    ("queue", "queue", "replica world"),
-    ("access-client", "access/client", "ticket world"),
-    ("access", "access", "ticket kvsvr world access-client"),
-    ("payment", "payment", "ticket kvsvr queue world"),
-    ("plan", "payment/plan", "ticket world"),
-    ("admin", "deploy/admin", "world ticket kvsvr queue access payment access-client"),
-    ("node", "deploy/node", "world ticket replica kvsvr queue access payment admin access-client"),
-    (
-        "hongbao",
-        "deploy/hongbao",
-        "world ticket replica kvsvr queue access payment plan admin node access-client commit",
-    ),
-    ("sim", "sim", "world ticket replica kvsvr queue access payment plan admin node hongbao access-client"),
-    ("tests", "tests", ""),
-    ("tidy", "tests/tidy", ""),
+struct Crate {
+    name: &'static str,
+    folder: &'static str,
+    /// The crates of ours that its manifest may name, separated by spaces.
+    allowed: &'static str,
+}
+
+/// Every crate of ours, after the crates that it depends on.
+const CRATES: &[Crate] = &[
+    Crate { name: "world", folder: "base/world", allowed: "" },
+    Crate { name: "commit", folder: "deploy/commit", allowed: "" },
+    Crate { name: "ticket", folder: "base/ticket", allowed: "world" },
+    Crate { name: "replica", folder: "base/replica", allowed: "world" },
+    Crate { name: "kvsvr", folder: "kvsvr", allowed: "replica world" },
+    Crate { name: "queue", folder: "queue", allowed: "replica world" },
+    Crate { name: "access-client", folder: "access/client", allowed: "ticket world" },
+    Crate { name: "access", folder: "access", allowed: "ticket kvsvr world access-client" },
+    Crate { name: "payment", folder: "payment", allowed: "ticket kvsvr queue world" },
+    Crate { name: "plan", folder: "payment/plan", allowed: "ticket world" },
+    Crate {
+        name: "admin",
+        folder: "deploy/admin",
+        allowed: "world ticket kvsvr queue access payment access-client",
+    },
+    Crate {
+        name: "node",
+        folder: "deploy/node",
+        allowed: "world ticket replica kvsvr queue access payment admin access-client",
+    },
+    Crate {
+        name: "hongbao",
+        folder: "deploy/hongbao",
+        allowed: "world ticket replica kvsvr queue access payment plan admin node access-client commit",
+    },
+    Crate {
+        name: "sim",
+        folder: "sim",
+        allowed: "world ticket replica kvsvr queue access payment plan admin node hongbao access-client",
+    },
+    Crate { name: "tests", folder: "tests", allowed: "" },
+    Crate { name: "tidy", folder: "tests/tidy", allowed: "" },
 ];
 
 /// Libraries of the command line, and the only folders that may use them.
@@ -87,33 +106,56 @@ const PURE: &[&str] = &[
     "sim/src/drill",
 ];
 
-/// Words that product code must not name: below which paths, but for which, and the cure.
-type Ban = (&'static [&'static str], &'static [&'static str], &'static [&'static str], &'static str);
+/// Words that product code must not use below some paths.
+struct Ban {
+    below: &'static [&'static str],
+    except: &'static [&'static str],
+    words: &'static [&'static str],
+    fix: &'static str,
+}
+
 const BANS: &[Ban] = &[
-    (
-        &[""],
-        SHELL_FOLDERS,
-        &["ExitCode", "process::exit", "exit_code"],
-        "return an error: deploy/hongbao gives it a code",
-    ),
-    (
-        &["access/src/"],
-        &[],
-        &["ticket::mint", "ticket::open::", "RecordSealer", "OpenKeyring", "BuildSecret"],
-        "access can neither mint nor open",
-    ),
-    (
-        &["access/src/", "payment/src/"],
-        &[],
-        &["kvsvr::server", "queue::server", "kvsvr::machine", "queue::machine", "replica::", "rocksdb::"],
-        "use the api and client modules only",
-    ),
-    (PURE, &[], &["tokio::", "async fn"], "a decision core does not wait"),
-    (PURE, &[], &["std::fs"], "files are read and published through world::disk"),
-    (PURE, &[], &["std::net"], "a decision core does not talk"),
-    (PURE, &[], &["std::time::Instant", "SystemTime"], "time is handed in"),
-    (PURE, &[], &["parking_lot"], "a decision core has one owner"),
-    (PURE, &[], &["HashMap"], "its order would leak into decisions: use BTreeMap"),
+    Ban {
+        below: &[""],
+        except: SHELL_FOLDERS,
+        words: &["ExitCode", "process::exit", "exit_code"],
+        fix: "return an error: deploy/hongbao gives it a code",
+    },
+    Ban {
+        below: &["access/src/"],
+        except: &[],
+        words: &["ticket::mint", "ticket::open::", "RecordSealer", "OpenKeyring", "BuildSecret"],
+        fix: "access can neither mint nor open",
+    },
+    Ban {
+        below: &["access/src/", "payment/src/"],
+        except: &[],
+        words: &[
+            "kvsvr::server",
+            "queue::server",
+            "kvsvr::machine",
+            "queue::machine",
+            "replica::",
+            "rocksdb::",
+        ],
+        fix: "use the api and client modules only",
+    },
+    Ban { below: PURE, except: &[], words: &["tokio::", "async fn"], fix: "a decision core does not wait" },
+    Ban {
+        below: PURE,
+        except: &[],
+        words: &["std::fs"],
+        fix: "files are read and published through world::disk",
+    },
+    Ban { below: PURE, except: &[], words: &["std::net"], fix: "a decision core does not talk" },
+    Ban { below: PURE, except: &[], words: &["std::time::Instant", "SystemTime"], fix: "time is handed in" },
+    Ban { below: PURE, except: &[], words: &["parking_lot"], fix: "a decision core has one owner" },
+    Ban {
+        below: PURE,
+        except: &[],
+        words: &["HashMap"],
+        fix: "its order would leak into decisions: use BTreeMap",
+    },
 ];
 
 /// Words that no line may hold, comments included. Spelt in two parts, so that this file may name them.
@@ -123,18 +165,18 @@ const LEFTOVERS: &[&str] = &[concat!("FIX", "ME"), concat!("XX", "X"), concat!("
 fn product_code_names_nothing_that_is_banned_there() {
     let sources = files(".rs");
     let mut findings = Vec::new();
-    for (places, others, words, cure) in BANS {
-        for place in *places {
+    for Ban { below, except, words, fix } in BANS {
+        for place in *below {
             let mut found = sources.iter().filter(|(path, _)| path.starts_with(place)).peekable();
             if found.peek().is_none() {
                 findings
                     .push(format!("{place}: no such file exists; correct the list in tests/tidy/main.rs"));
             }
-            for (path, text) in found.filter(|(path, _)| !others.iter().any(|other| path.starts_with(other)))
+            for (path, text) in found.filter(|(path, _)| !except.iter().any(|other| path.starts_with(other)))
             {
                 for (at, line) in (1..).zip(split(path, text).0.lines()) {
                     let named = words.iter().filter(|word| code(line).contains(**word));
-                    findings.extend(named.map(|word| format!("{path}:{at}: {word}; {cure}")));
+                    findings.extend(named.map(|word| format!("{path}:{at}: {word}; {fix}")));
                 }
             }
         }
@@ -173,14 +215,14 @@ fn dependencies(manifest: &toml::Table) -> BTreeSet<String> {
 #[test]
 fn manifests_name_only_the_allowed_edges() {
     let mut findings = Vec::new();
-    for (name, folder, allowed) in CRATES {
+    for Crate { name, folder, allowed } in CRATES {
         let manifest = manifest(folder);
         let called = manifest["package"]["name"].as_str().expect("a name");
         if called != *name {
             findings.push(format!("{folder}: the package is {called}, this lint knows {name}"));
         }
         for dependency in dependencies(&manifest) {
-            let is_ours = CRATES.iter().any(|(ours, _, _)| *ours == dependency);
+            let is_ours = CRATES.iter().any(|ours| ours.name == dependency);
             if is_ours && !allowed.split(' ').any(|allowed| allowed == dependency) {
                 findings.push(format!(
                     "{name} -> {dependency}: not in the graph of ARCHITECTURE.md; add a new edge there and to CRATES"
@@ -194,7 +236,7 @@ fn manifests_name_only_the_allowed_edges() {
     let workspace = manifest("");
     let members = workspace["workspace"]["members"].as_array().expect("members");
     let members: BTreeSet<&str> = members.iter().filter_map(toml::Value::as_str).collect();
-    let ours: BTreeSet<&str> = CRATES.iter().map(|(_, folder, _)| *folder).collect();
+    let ours: BTreeSet<&str> = CRATES.iter().map(|ours| ours.folder).collect();
     if members != ours {
         findings.push(format!("the workspace has members {members:?}, this lint knows {ours:?}"));
     }
@@ -209,7 +251,7 @@ fn manifests_name_only_the_allowed_edges() {
 fn nodes_do_not_link_the_planner() {
     let mut linked = BTreeSet::from(["node".to_owned()]);
     // Each crate of the table stands behind those that it needs.
-    for (name, folder, _) in CRATES.iter().rev() {
+    for Crate { name, folder, .. } in CRATES.iter().rev() {
         if linked.contains(*name) {
             linked.extend(dependencies(&manifest(folder)));
         }
