@@ -305,6 +305,16 @@ fn revoke_and_activate(cluster: &DevCluster, build: &Path) {
     eventually("it can be opened again", || (cluster.open("b1", &token, &ticket).0 == 200).then_some(()));
 }
 
+fn check_refund(cluster: &DevCluster, build: &Path) {
+    let shares = cluster.types("refund show --build BUILD -o json", build).expect(0).json();
+    assert!(shares["sponsors"][0]["accounts"][0].is_string(), "{shares}");
+    cluster.run("refund show").says(0, &["add --build"]);
+    cluster.run("audit search close event").says(0, &["close the event"]);
+    let packets =
+        ["funded", "credited", "refunded", "left"].map(|of| shares["total"][of]["packets"].as_u64());
+    assert_eq!(packets, [3_000, 1, 2_999, 0].map(Some));
+}
+
 #[test]
 fn an_event_is_paused_closed_opened_again_and_ended_and_the_next_one_follows() {
     let (cluster, build) = running(600);
@@ -356,13 +366,7 @@ fn an_event_is_paused_closed_opened_again_and_ended_and_the_next_one_follows() {
     cluster.types("refund run --build BUILD --yes", &build).expect(0);
     assert_eq!(state(), "ended");
     cluster.types("refund run --build BUILD --yes", &build).expect(0);
-    let shares = cluster.types("refund show --build BUILD -o json", &build).expect(0).json();
-    assert!(shares["sponsors"][0]["accounts"][0].is_string(), "{shares}");
-    cluster.run("refund show").says(0, &["add --build"]);
-    cluster.run("audit search close event").says(0, &["close the event"]);
-    let packets =
-        ["funded", "credited", "refunded", "left"].map(|of| shares["total"][of]["packets"].as_u64());
-    assert_eq!(packets, [3_000, 1, 2_999, 0].map(Some));
+    check_refund(&cluster, &build);
     cluster.types("resume --yes --event gala", &build).says(7, &["can no longer be changed"]);
     cluster.types("deploy activate --build BUILD --yes", &build).says(0, &["is ended"]);
 
