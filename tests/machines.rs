@@ -57,8 +57,8 @@ fn systemd_knows_every_setting_of_the_unit_and_rates_it_as_hardened() {
 
 #[test]
 #[ignore = "long: network namespaces, as root"]
-fn the_readme_leads_from_three_bare_machines_to_a_running_event() {
-    let name = "the_readme_leads_from_three_bare_machines_to_a_running_event";
+fn the_manual_leads_from_three_bare_machines_to_a_running_event() {
+    let name = "the_manual_leads_from_three_bare_machines_to_a_running_event";
     let user = run(Command::new("id").arg("-u")).out;
     assert_eq!(user.trim(), "0", "this test installs packages, on copies of this machine: run it as root");
     if !inside(name) {

@@ -16,8 +16,6 @@ EXEMPT=(
   access/src/edge/page/page.js
   access/src/edge/page/worker.js
   docs/audit/check_build.py
-  docs/measured/beside_old_build.py
-  docs/measured/beside_plain.py
   tests/page/h5/parts/card.js
   tests/page/probe.js
   tests/python/etcd3_script.py
