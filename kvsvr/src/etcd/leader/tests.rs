@@ -43,7 +43,7 @@ async fn a_refusal_by_the_leader_promises_that_nothing_was_done() {
     let change = |change| of(Command::Auth(AuthChange { change }));
     let invalid = "etcdserver: invalid auth management";
     for (command, text) in [
-        (ControlCommand { command: None, ..put(1) }, "a command of a kind this program does not know"),
+        (ControlCommand { command: None, ..put(1) }, "this release does not know the command's type"),
         (ControlCommand { author: None, ..put(1) }, Refusal::UserEmpty.text()),
         (change(None), invalid),
         (change(Some(Change::UserAdd(password))), invalid),

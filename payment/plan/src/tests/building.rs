@@ -136,7 +136,8 @@ fn errors_leave_nothing_behind() {
     options.scheme = "C".to_owned();
     let error = build(&options).expect_err("no such scheme").to_string();
     assert_eq!(error, "the script has no scheme \"C\"; it has A, B");
-    for (nodes_per_zone, file_records_max, words) in [(0, 1, "at least 1 node"), (1, 0, "0 records per file")]
+    for (nodes_per_zone, file_records_max, words) in
+        [(0, 1, "at least 1 node"), (1, 0, "cannot have 0 records")]
     {
         let mut options = inputs.options("out");
         options.placement = Placement { nodes_per_zone, file_records_max };
