@@ -344,15 +344,15 @@ fn an_event_is_paused_closed_opened_again_and_ended_and_the_next_one_follows() {
     });
     cluster
         .types("refund run --build BUILD --yes", &build)
-        .says(7, &["is not closed", "1. Run `hongbao deploy close`"]);
+        .says(7, &["only a closed event", "1. Close it with `hongbao deploy close`"]);
     cluster.types("deploy close --yes --build BUILD", &build).expect(0);
     assert_eq!(state(), "closed");
-    cluster.types("refund run --build BUILD --yes", &build).says(7, &["can be opened until"]);
+    cluster.types("refund run --build BUILD --yes", &build).says(7, &["can be opened until", "1. Wait"]);
     assert_eq!(cluster.open("c1", &early, &ticket).0, 200, "a closed event's packets open for a while");
     cluster.types("resume --yes --event gala", &build).expect(0);
     cluster.ticket("b1", &late);
 
-    cluster.types("deploy close --grace 0 --yes --event gala", &build).expect(0);
+    cluster.types("deploy close --grace 0 --yes --event gala", &build).says(0, &["unopened ones are void"]);
     credit_by_a_damaged_plan(&cluster, &build);
     eventually("what was opened is credited", || {
         (cluster.types("reconcile run --credit --build BUILD", &build).code == 0).then_some(())
@@ -365,7 +365,7 @@ fn an_event_is_paused_closed_opened_again_and_ended_and_the_next_one_follows() {
     assert_eq!(state(), "closed", "a question changes nothing");
     cluster.types("refund run --build BUILD --yes", &build).expect(0);
     assert_eq!(state(), "ended");
-    cluster.types("refund run --build BUILD --yes", &build).expect(0);
+    cluster.types("refund run --build BUILD --yes", &build).says(0, &["nothing changed"]);
     check_refund(&cluster, &build);
     cluster.types("resume --yes --event gala", &build).says(7, &["can no longer be changed"]);
     cluster.types("deploy activate --build BUILD --yes", &build).says(0, &["is ended"]);

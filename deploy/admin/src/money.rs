@@ -25,8 +25,8 @@ use ticket::journal::{JournalEntry, held_chunks, publish_chunk};
 use ticket::manifest::Manifest;
 use ticket::money::Fen;
 use tokio::time::Instant;
-use world::Clock;
 use world::clock::SystemClock;
+use world::{Clock, UnixMs};
 
 use crate::api::{EventRequest, NodeReport, Step};
 use crate::config::Node;
@@ -36,6 +36,7 @@ use crate::error::{Context, ErrorKind, OpError, Result};
 use crate::http::json_body;
 use crate::issues::Chunks;
 use crate::people::{MoneyRequest, MoneyStep};
+use crate::text::local_time;
 use crate::users::UserIds;
 use crate::{clients, event};
 
@@ -127,7 +128,7 @@ impl Money {
     pub async fn check_meant(&self, earlier: bool) -> Result<()> {
         let checked = self.active_event().await.map(drop);
         let another = checked.as_ref().is_err_and(|failure| failure.kind == ErrorKind::Refused);
-        if earlier && another && refund::unpaid(&*self.sources.kv, self.manifest()).await? == 0 {
+        if earlier && another && self.is_refunded().await? {
             return Ok(());
         }
         checked
@@ -228,6 +229,11 @@ impl Money {
         refund::statement(&*self.sources.kv, self.manifest()).await.map_err(refund_error)
     }
 
+    /// Returns true if every batch has been refunded.
+    pub async fn is_refunded(&self) -> Result<bool> {
+        Ok(refund::unpaid(&*self.sources.kv, self.manifest()).await? == 0)
+    }
+
     /// Ends the closed event, waits until no opener acknowledges opens, and refunds every batch's remainder.
     /// Returns the refunded fen. A repeat pays nothing more. `Refused` if it is too early; the event's state
     /// is then unchanged.
@@ -248,13 +254,29 @@ impl Money {
             let changed = event::change(connected, EventRequest::new(&ended, Step::End)).await?.report.event;
             ended = changed.context(ErrorKind::NotFound, "no event is active")?;
         }
-        if refund::unpaid(&*self.sources.kv, self.manifest()).await? != 0 {
+        if !self.is_refunded().await? {
             await_openers(connected, &ended).await;
         }
         let Sources { kv, queue, .. } = &self.sources;
         let refunded = refund::refund(&**kv, &**queue, self.manifest()).await;
         refunded.map(Fen::get).map_err(refund_error)
     }
+}
+
+/// Refuses to refund an event whose packets can still be opened. This check comes before all others, because
+/// later opens would undo a credit, and a shorter grace period would void an approval.
+pub fn check_refund_is_due(event: &EventRecord, now: UnixMs) -> Result<()> {
+    check_closed(event)?;
+    ErrorKind::Refused.unless(!event.accepts_opens(now), || {
+        let until = event.opens_until_ms.map(|at| local_time(at, &event.timezone)).unwrap_or_default();
+        format!(
+            "the packets of event {} can be opened until {until}. Do these steps in order:\n\
+             1. Wait until then, or shorten the grace period with `hongbao deploy close --grace`.\n\
+             2. Credit the pending packets with `hongbao reconcile run --credit`.\n\
+             3. Repeat `hongbao refund run`.",
+            event.event
+        )
+    })
 }
 
 /// Refuses to refund an event that is open or paused, and lists the missing steps in their order.

@@ -178,6 +178,10 @@ fn change_sentence(report: &EventReport) -> String {
                 "no packets are issued{until}, but won packets can be opened; continue with `hongbao resume`"
             )
         }
+        Closed if event.opens_until_ms.is_none_or(|until| until <= report.now_ms) => {
+            "no packets are issued, and unopened ones are void; next, run `hongbao reconcile run --credit`"
+                .to_owned()
+        }
         Closed => {
             let until = event.opens_until_ms.map(time);
             let cure = "the refund waits until then. To reopen the event, run `hongbao resume`";

@@ -11,7 +11,7 @@ use admin::api::Stake;
 use admin::connection::Connected;
 use admin::error::{Context, ErrorKind, OpError, Result};
 use admin::journal::End;
-use admin::money::Money;
+use admin::money::{Money, check_refund_is_due};
 use admin::people::MoneyStep;
 use admin::users::UserIds;
 use clap::Subcommand;
@@ -304,8 +304,12 @@ pub async fn refund(command: RefundCommand, format: Format) -> Result<()> {
     let money = Money::connect(&connected, &build).await?;
     let connected = why.give(connected);
     let event = money.active_event().await?;
-    check_closed(&event.event, event.state)?;
+    check_refund_is_due(&event, connected.event().await?.now_ms)?;
+    let was_refunded = money.is_refunded().await?;
     let preview = async {
+        if was_refunded {
+            return Ok(format!("event {} is already refunded; nothing will change", event.event));
+        }
         let Outlook { fen, packets, batches } = money.outlook().await?;
         Ok(format!(
             "{} yuan of {} packets go back to the sponsors of {} orders; event {} is {} and ends for good",
@@ -323,7 +327,8 @@ pub async fn refund(command: RefundCommand, format: Format) -> Result<()> {
     if refunded.is_ok() || !money.active_event().await.is_ok_and(|event| event.state != EventState::Ended) {
         let changes = refunded.iter().zip(&statement).map(|(now, statement)| {
             let after = statement.total.refunded.fen.get();
-            change(("refunded", after.saturating_sub(*now), after))
+            let before = if was_refunded { after } else { after.saturating_sub(*now) };
+            change(("refunded", before, after))
         });
         tell(&money, &connected, MoneyStep::Refunded(End::of(&refunded, changes.collect()))).await;
     }
@@ -331,20 +336,13 @@ pub async fn refund(command: RefundCommand, format: Format) -> Result<()> {
     let statement = SponsorStatement::with_accounts(statement?, &build.manifest);
     let mut refund = statement.to_json();
     refund["refunded_fen"] = json!(refunded_fen);
-    print(format, &refund, |_| format!("{}\n{} yuan refunded", statement.to_table(), yuan(refunded_fen)))
-}
-
-/// Refuses to refund an event that is not closed. This check comes first, because closing is the first step:
-/// while the event runs, crediting leaves new packets pending.
-fn check_closed(event: &str, state: EventState) -> Result<()> {
-    ErrorKind::Refused.unless(matches!(state, EventState::Closed | EventState::Ended), || {
-        format!(
-            "event {event} is not closed, so it cannot be refunded yet\n\
-             1. Run `hongbao deploy close`, and wait until its grace period is over.\n\
-             2. Run `hongbao reconcile run --credit`.\n\
-             3. Repeat this command."
-        )
-    })
+    refund["already_refunded"] = json!(was_refunded);
+    let total = yuan(refunded_fen);
+    let summary = match was_refunded {
+        true => format!("nothing changed: an earlier command already refunded these {total} yuan"),
+        false => format!("{total} yuan refunded"),
+    };
+    print(format, &refund, |_| format!("{}\n{summary}", statement.to_table()))
 }
 
 #[cfg(test)]
@@ -356,19 +354,6 @@ mod tests {
     fn report(mismatches: &[(&'static str, u64)], complete: bool) -> Report {
         let mismatches = mismatches.iter().copied().collect();
         Report { event: "e".to_owned(), complete, mismatches, ..Report::default() }
-    }
-
-    #[test]
-    fn a_refund_of_a_running_event_asks_to_close_before_it_asks_to_credit() {
-        for state in [EventState::Open, EventState::Paused] {
-            let refusal = check_closed("gala", state).expect_err("it still runs");
-            assert_eq!(refusal.kind, ErrorKind::Refused);
-            let (_, after_close) = refusal.message.split_once("deploy close").expect("the first step");
-            assert!(after_close.contains("reconcile run --credit"), "{refusal}");
-        }
-        for state in [EventState::Closed, EventState::Ended] {
-            check_closed("gala", state).expect("it is closed");
-        }
     }
 
     #[test]
