@@ -345,7 +345,11 @@ impl Cluster {
                     return Err(format!("node {}: {address:?} is not a host:port address", node.id));
                 }
                 if !addresses.insert(address.clone()) {
-                    return Err(format!("node {}: {address} is used twice", node.id));
+                    return Err(format!(
+                        "node {}: {address} is used twice; give each node its own host or ports, such as 127.0.0.1, \
+                         127.0.0.2 and 127.0.0.3 on one machine",
+                        node.id
+                    ));
                 }
             }
         }

@@ -53,11 +53,7 @@ impl<'a> Chunks<'a> {
             match listed {
                 Ok(listed) => copies.extend(listed.difference(&held).map(|name| (node, *name))),
                 Err(failure) => {
-                    tracing::warn!(
-                        %failure,
-                        "{} did not list its journals; those that only it holds are left out",
-                        node.id
-                    )
+                    tracing::warn!("journals that only {} holds are left out, because {failure}", node.id)
                 }
             }
         }

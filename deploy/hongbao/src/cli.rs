@@ -220,14 +220,18 @@ pub fn main() -> ExitCode {
         Err(failure) => return fail(&failure),
     };
     let plain = std::env::var_os("NO_COLOR").is_some_and(|wish| !wish.is_empty());
-    tracing_subscriber::fmt()
+    let log = tracing_subscriber::fmt()
         .with_env_filter(filter)
         .with_writer(std::io::stderr)
         .with_ansi(!plain && std::io::stderr().is_terminal())
         .with_target(false)
         // The logger would panic when it reports to standard error that standard error is closed.
-        .log_internal_errors(false)
-        .init();
+        .log_internal_errors(false);
+    // Only a node's log is read later.
+    match cli.command {
+        Command::Serve { .. } => log.init(),
+        _ => log.without_time().init(),
+    }
     let runtime = world::blocking::runtime();
     let outcome = runtime.context(ErrorKind::Other, "starting the async runtime").and_then(|runtime| {
         let outcome = runtime.block_on(run(cli));

@@ -123,6 +123,11 @@ impl<'a> TableReader<'a> {
         TableReader { title, file, table, line: file.line_at(offset), asked: BTreeSet::new() }
     }
 
+    /// Sets the name by which findings refer to this table.
+    pub fn retitle(&mut self, title: String) {
+        self.title = title;
+    }
+
     fn find(&self, key: &str) -> Option<&'a Spanned<DeValue<'a>>> {
         let is_it = |name: &str| name == key || current_name(name) == key;
         self.table.iter().find(|(name, _)| is_it(name.get_ref())).map(|(_, value)| value)
@@ -252,12 +257,16 @@ impl<'a> TableReader<'a> {
 
     /// Notes every key that nothing asked for.
     pub fn finish(self) {
+        self.finish_with(|key| format!("the key {key:?} is not known"));
+    }
+
+    /// Does the same, with the message that `unknown` makes for a key.
+    pub fn finish_with(self, unknown: impl Fn(&str) -> String) {
         let is_known = |name: &str| self.asked.contains(name) || self.asked.contains(current_name(name));
         for name in self.table.keys().filter(|name| !is_known(name.get_ref())) {
             let known: Vec<&str> = self.asked.iter().map(String::as_str).collect();
             let cure = format!("remove it, or use one of {}", known.join(", "));
-            let message = format!("the key {:?} is not known", name.get_ref());
-            self.note(self.file.line_at(name.span().start), message, cure);
+            self.note(self.file.line_at(name.span().start), unknown(name.get_ref()), cure);
         }
     }
 }

@@ -112,7 +112,12 @@ pub(crate) fn parse(file: &InputFile) -> Script {
     for error in &errors {
         let line = error.span().map_or(1, |span| file.line_at(span.start));
         let message = format!("not valid TOML: {}", error.message().replace('\n', " "));
-        file.note(line, message, "compare with the script.toml that `hongbao plan init` writes");
+        let has_curly_quotes = file.text.lines().nth(line - 1).is_some_and(|text| text.contains(['“', '”']));
+        let cure = match has_curly_quotes {
+            true => "replace the curly quotes “ and ” with straight ones: \"",
+            false => "compare with the script.toml that `hongbao plan init` writes",
+        };
+        file.note(line, message, cure);
     }
     let mut script = Script::default();
     if file.text.trim().is_empty() {
@@ -237,11 +242,12 @@ fn scheme(mut table: TableReader<'_>, slots: &[Slot]) -> Scheme {
     if let Some(mut kinds) = table.table("share", Need::Required) {
         for kind in [Kind::Logo, Kind::Picture, Kind::Video] {
             let Some(mut parts) = kinds.table(kind.as_str(), Need::Optional) else { continue };
+            parts.retitle(format!("share.{}", kind.as_str()));
             let wanted = ("a percentage", "use a number from 0 to 100 with at most two decimals");
             let part = |slot: &Slot| parts.field(&slot.id, Need::Optional, wanted, percent).unwrap_or(0);
             share.insert(kind, slots.iter().map(part).collect());
             share_lines.insert(kind, parts.line);
-            parts.finish();
+            parts.finish_with(|id| format!("no slot is named {id:?}"));
         }
         kinds.finish();
     }

@@ -3,6 +3,7 @@
 //! Invariant: a command that changes an event shows what that means in packets and yuan. It needs the event's
 //! id, which a person types or a script passes. The nodes check the id again.
 
+use std::io::{self, IsTerminal};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -57,6 +58,9 @@ impl Consent {
             return Ok(());
         }
         eprintln!("{}", preview.await?);
+        ErrorKind::Invalid.unless(named != [None, None] || io::stdin().is_terminal(), || {
+            format!("cannot ask for confirmation without a terminal: add --yes --event {active}")
+        })?;
         confirm("event's id", active)
     }
 }

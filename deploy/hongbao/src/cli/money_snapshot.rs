@@ -83,7 +83,7 @@ pub(super) async fn run(MoneyCommand::Snapshot(command): MoneyCommand, format: F
     found["bytes"] = json!(bytes);
     print(format, &found, |_| {
         let groups = contents.groups.iter().map(|(group, pairs)| [group.clone(), grouped(*pairs)]);
-        let rows = table(&["group", "pairs"], groups);
+        let rows = table(&["group", "keys stored"], groups);
         let saved = format.time(contents.saved_ms, "");
         let bytes = grouped(bytes);
         let chunks = grouped(contents.journal_chunks);

@@ -212,14 +212,13 @@ fn warned(warnings: &[PlanError]) -> String {
 
 fn show_build(summary: &BuildSummary) -> String {
     let BuildSummary { event, name, scheme, records, files, bytes, keys, build, seconds, .. } = summary;
-    let rate = *records as f64 / seconds.max(1e-9) / 1e6;
+    let megabytes = *bytes as f64 / 1e6;
     let yuan = yuan(summary.total_fen.get());
     let warnings = warned(&summary.warnings);
     let [records, files, keys] = [records, files, keys].map(|count| grouped(*count));
     format!(
-        "{event} ({name}) scheme {scheme}: {records} packets, {yuan} yuan, in {files} files ({} MB) under {keys} keys\n\
-         build {build}, {seconds:.2} s, {rate:.2} million records a second{warnings}",
-        bytes / 1_000_000
+        "{event} ({name}) scheme {scheme}: {records} packets, {yuan} yuan, in {files} files ({megabytes:.2} MB) under {keys} keys\n\
+         build {build}, made in {seconds:.2} s{warnings}"
     )
 }
 

@@ -188,7 +188,7 @@ fn show(connected: &Connected, report: &SessionsReport, views: &[NodeView], form
         let name = &connected.cluster.name;
         let users = record.users.len();
         let tokens = record.tokens.len();
-        format!("{text}\naudience {name}; revoked: {users} users, {tokens} tokens")
+        format!("{text}\ndefault audience: {name}\nrevoked users: {users}, revoked tokens: {tokens}")
     })
 }
 

@@ -116,7 +116,8 @@ async fn list(target: &Target, format: Format) -> Result<()> {
     print(format, &shown, |_| {
         let head = ["slot", "state", "start", "end", "zone", "planned", "given", "left", "frozen", "skipped"];
         let pages: String = report.pages.iter().map(page).collect();
-        format!("event {id} is {state}\n{}{pages}", table(&head, rows))
+        let legend = "frozen: held by a node that does not answer; skipped: held by a node when it stopped";
+        format!("event {id} is {state}\n{}\n{legend}{pages}", table(&head, rows))
     })
 }
 

@@ -82,19 +82,19 @@ async fn operate(operation: Operation, verb: &str, force: bool, format: Format) 
 
 fn sentence(outcome: &ZoneOutcome, verb: &str, dry_run: bool) -> String {
     let ZoneOutcome { zone, state, epoch, changed, frozen_packets } = outcome;
+    let state = if verb == "failover" { "failed over".to_owned() } else { state.to_string() };
     if !changed && !dry_run {
         return format!("zone {zone} was {state} already (epoch {epoch}); nothing changed");
     }
     let tense = if dry_run { "would be" } else { "is" };
-    let text = format!("zone {zone} {tense} {state}, epoch {epoch}");
+    let text = format!("zone {zone} {tense} {state} (epoch {epoch})");
     if verb != "failover" {
         return text;
     }
-    let frozen = frozen_packets
-        .map_or_else(|| "an unknown number of".to_owned(), |it| format!("about {}", grouped(it)));
+    let frozen = frozen_packets.map_or_else(|| "unknown".to_owned(), |it| format!("about {}", grouped(it)));
     format!(
-        "{text}. Its reachable nodes still hand out the packets that they hold. Its unreachable nodes keep \
-        {frozen} packets, which are refunded if they are never issued"
+        "{text}. Its reachable nodes still hand out the packets that they hold. Packets that its unreachable nodes \
+        hold (their number is {frozen}) are refunded if they are never issued"
     )
 }
 

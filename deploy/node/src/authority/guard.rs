@@ -110,8 +110,8 @@ impl Caller {
         ErrorKind::Denied.unless(least <= self.role, || {
             let Caller { name, role, .. } = self;
             format!(
-                "{name} has the role {role}, but this command needs the role {least}: see `hongbao person \
-                 list`"
+                "the caller {name} has the role {role}, but this command needs the role {least}: see `hongbao \
+                 person list`"
             )
         })
     }
@@ -247,8 +247,8 @@ impl Guard {
             if let Some(given) = given {
                 self.count_guess(given, from);
             }
-            let message = "the admin token is missing, wrong or expired: see admin_token_file in cluster.toml, or set \
-                           HONGBAO_TOKEN_FILE to the file with yours";
+            let message = "the token is missing, unknown or expired: set HONGBAO_TOKEN_FILE to the file with yours, or \
+                           unset it if no treasurer has added you yet";
             return Err(OpError::new(ErrorKind::Denied, message));
         };
         // Every node has the cluster's token, and the holder of the CA's key can issue any certificate. So

@@ -378,8 +378,9 @@ pub fn differences(before: &EventRecord, after: &EventRecord, now: UnixMs) -> Ve
         let course = |courses: &BTreeMap<String, Vec<(UnixMs, Value)>>| {
             let course = courses.get(key).map_or(&[][..], Vec::as_slice);
             let Some(((_, first), later)) = course.split_first() else { return value_text(&Value::Null) };
-            let later =
-                later.iter().map(|(from, value)| format!(", from {} on {}", time(*from), value_text(value)));
+            let later = later
+                .iter()
+                .map(|(from, value)| format!(", then {} from {}", value_text(value), time(*from)));
             value_text(first) + &later.collect::<String>()
         };
         said.extend(change(key, [&courses[0], &courses[1]].map(course)));

@@ -77,7 +77,7 @@ start = "2016-02-07T19:00:00" => start = 7 | 16: start is the whole number 7, no
 [event] => slot = 3\n[event] | 1: slot is the whole number 3, not a list of tables; [[slot]]
 three = 60 => three = 59.99 | 31: share.logo of scheme "A" adds up to 99.99 percent; make it 100
 three = 60 => three = 61 | 31: adds up to 101.00 percent; make it 100
-three = 60 => four = 60 | 31: the key "four" is not known; one of one, three, two
+three = 60 => four = 60 | 31: share.logo: no slot is named "four"; one of one, three, two
 three = 60 => three = -60 | 31: not a percentage; 0 to 100
 three = 60 => three = 60.001 | 31: not a percentage; two decimals
 three = 60 => three = "60" | 31: three is a text, not a percentage; 0 to 100
@@ -98,6 +98,7 @@ weight = 90 => weight = 0 | 43: weight is the whole number 0, not a whole number
 merchant_id = 10 => merchant_id = 99 | 45: sponsor 99, which has no batch; correct sponsor_id
 id = "aurora-card" => id = "greeting" | 45: page "greeting" is already defined on line 41; its own id
 name = "A small event" => name = "A small event | 3: not valid TOML; compare
+name = "A small event" => name = “年会” | 3: not valid TOML; replace the curly quotes
 name = "A small event" => name = 1\nname = 2 | 4: not valid TOML; compare
 claims_per_user = 3 => claims_per_user = 5 | 6: is 5, but 1 from each of 4 sponsors allows only 4 packets; lower claims_per_user to 4
 per_merchant = 1 => per_merchant = 4 | 6: is 4, but a user gets 3 packets in all; lower it to 3 or less

@@ -8,8 +8,8 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::Poll;
 
-use rustls::ClientConfig;
 use rustls::pki_types::{CertificateDer, ServerName};
+use rustls::{CertificateError, ClientConfig};
 use tokio::io::AsyncBufRead;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
@@ -31,7 +31,8 @@ pub(crate) async fn greet(
         .map_err(|_| io::Error::new(ErrorKind::InvalidInput, format!("{host:?} is not a valid host name")))?;
     let peer = connection.peer();
     let greeting = Box::pin(async {
-        let mut stream = TlsConnector::from(config).connect(host, connection).await?;
+        let connected = TlsConnector::from(config).connect(host, connection).await;
+        let mut stream = connected.map_err(explain_wrong_host)?;
         let (_, session) = stream.get_ref();
         let identity = identify(session.peer_certificates())?;
         if identity.is_some() {
@@ -42,6 +43,20 @@ pub(crate) async fn greet(
         Ok(secured)
     });
     timeout(CONNECT_TIMEOUT, greeting).await.map_err(|_| io::Error::from(ErrorKind::TimedOut))?
+}
+
+/// Replaces rustls's message for a certificate of another host, which lists the names as Rust values.
+fn explain_wrong_host(error: io::Error) -> io::Error {
+    let cause = error.get_ref().and_then(|cause| cause.downcast_ref());
+    let Some(rustls::Error::InvalidCertificate(CertificateError::NotValidForNameContext {
+        expected, ..
+    })) = cause
+    else {
+        return error;
+    };
+    let host = expected.to_str();
+    let fix = "after changing a node's address, run `hongbao tls issue` and update that node";
+    io::Error::new(error.kind(), format!("invalid peer certificate: it was not issued for {host}; {fix}"))
 }
 
 /// Waits for the ticket that a node sends once it has accepted this end's certificate. In TLS 1.3 the client's handshake

@@ -118,6 +118,18 @@ async fn only_holders_of_a_certificate_of_this_cluster_are_served_and_the_servic
     ask_by(net(&ours, &ours, CLUSTER, node, 2_000)).await.expect_err("expired");
 }
 
+#[tokio::test]
+async fn a_certificate_for_another_host_is_rejected_with_the_fix() {
+    let ours = Authority::new("ours");
+    let dir = tempfile::tempdir().expect("tempdir");
+    ours.issue(&dir, "a1", "hongbao://gala/a/a1?roles=voter", 4_000);
+    let tls = load(&dir, "a1", CLUSTER, false).expect("sound files");
+    let address = start(Security::Members(Arc::clone(&tls)), Limits::for_programs("test")).await;
+    let connection = TcpNet.connect(&address).await.expect("it listens");
+    let Err(error) = tls.connect(connection, "a1.example.org:7000").await else { panic!("it was accepted") };
+    assert!(error.to_string().contains("not issued for a1.example.org; after changing"), "{error}");
+}
+
 /// Passes one connection on, notes what the server sends, and flips a bit of that once it `alters`.
 async fn tap(listener: TcpListener, server: String, seen: Arc<Mutex<Vec<u8>>>, alters: Arc<AtomicBool>) {
     let (mut client, _) = listener.accept().await.expect("a client");

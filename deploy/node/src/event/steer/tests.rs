@@ -295,7 +295,7 @@ fn differences_are_said_with_what_is_to_come() {
     };
     assert_eq!(
         said(set("quota_per_s.b=7", Some(850))),
-        ["quota_per_s.b: none -> 7, from 1970-01-01 00:00:01 +00:00 on none"]
+        ["quota_per_s.b: none -> 7, then none from 1970-01-01 00:00:01 +00:00"]
     );
     assert_eq!(
         said(Step::Pause { ttl_ms: Some(850) }),
