@@ -102,11 +102,11 @@ fn an_event_takes_two_treasurers_and_its_journal_cannot_be_altered() {
 
     let close = "deploy close --grace 0 --yes --event gala";
     office.types("eve", close).expect(5);
-    office.approve("ada", &office.types("bob", close).says(7, &["for 3000 packets, 5"]));
+    office.approve("ada", &office.types("bob", close).says(7, &["for 3000 packets; 5"]));
     office.types("bob", close).expect(0);
     let refund = at("refund run --yes");
     office.types("eve", &refund).says(5, &["eve has the role operator"]);
-    office.approve("bob", &office.types("ada", &refund).says(7, &["for 3000 packets, 5"]));
+    office.approve("bob", &office.types("ada", &refund).says(7, &["for 3000 packets; 5"]));
     office.types("ada", &refund).says(0, &["yuan refunded"]);
 
     let found = office.types("eve", "audit search refunded -o json").expect(0).json();

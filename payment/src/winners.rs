@@ -30,7 +30,7 @@ const PAGE_ROWS: usize = if cfg!(test) { 2 } else { 4_096 };
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum WinnersError {
-    #[error("build {0} never began in this cluster")]
+    #[error("build {0} was never activated in this cluster")]
     NeverBegan(BuildId),
     #[error("the books are damaged: {0}")]
     Unreadable(String),

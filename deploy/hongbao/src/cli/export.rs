@@ -51,7 +51,7 @@ struct Exported<'a> {
     event_running: bool,
 }
 
-/// Runs `export`. Exits with 3 if the build never began here, and 8 if its packets do not match the books.
+/// Runs `export`. Exits with 3 if the build was never activated, and 8 if its packets do not match the books.
 pub async fn run(command: ExportCommand, format: Format) -> Result<()> {
     let ExportCommand::Winners { place, out } = command;
     let kind = FileKind::of(&out)?;
