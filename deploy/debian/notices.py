@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
 """Prints the licence notices of every library that is linked into the program hongbao.
 
-The notices are the licence files in each crate's source. That includes those of C and C++ code that a crate bundles, such
-as RocksDB. A crate without such a file is listed with its authors under Apache-2.0 or MIT, if it offers one of them.
+The notices are the licence files in each crate's source. That includes those of C and C++ code that a crate bundles,
+such as RocksDB. A crate without such a file is listed with its authors under Apache-2.0 or MIT, if it offers one.
 Any other crate is an error, so that no package lacks a notice.
 """
 
@@ -16,8 +16,8 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parents[2]
 NOTICE_NAME = re.compile(r"(licen[cs]e|copying|copyright|notice|unlicense)([-_.].*)?", re.IGNORECASE)
 SOURCE_ENDINGS = {".rs", ".c", ".h", ".py", ".sh", ".toml", ".yml", ".tpl", ".go"}
-# librocksdb-sys bundles Snappy, which this build leaves out. RocksDB and its range tree offer the GPL or Apache-2.0, and
-# we take Apache-2.0.
+# librocksdb-sys bundles Snappy, which this build leaves out. RocksDB and its range tree offer the GPL or Apache-2.0,
+# and we take Apache-2.0.
 NOT_APPLICABLE = {"librocksdb-sys": re.compile(r"snappy/.*|rocksdb/COPYING|.*/COPYING\.A?GPLv\d")}
 RULE = "=" * 100
 
