@@ -67,8 +67,11 @@ fn odd_calls(endpoint: &Endpoint) -> Vec<String> {
         let mut curl = endpoint.curl("/etcdserverpb.Lease/LeaseLeases");
         curl.args(["--http2-prior-knowledge", "--data-binary", "@-"]);
         curl.args(["--header", kind, "--header", host, "--header", "te: trailers"]);
-        let answer = run_with_input(&mut curl, "\0\0\0\0\0").out;
-        let status = answer.split(' ').nth(1).unwrap_or("none");
+        // A server that rejects a call resets its stream, and curl drops the answer if it is still sending then.
+        let answer = eventually("curl shows an answer", || {
+            Some(run_with_input(&mut curl, "\0\0\0\0\0").out).filter(|answer| !answer.is_empty())
+        });
+        let status = answer.split(' ').nth(1).expect("a status line");
         let is_served = answer.contains("grpc-status: 0");
         format!("{kind}, {host}: {status}, served {is_served}")
     };
