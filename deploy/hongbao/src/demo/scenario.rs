@@ -105,10 +105,9 @@ fn make_build(args: &DemoArgs, workspace: &Workspace, timeline: &Timeline) -> Re
     let BuildSummary { records, files, keys, seconds, .. } = summary;
     let packets = grouped(records);
     let yuan = yuan(summary.total_fen.get());
-    let speed =
-        format!("{seconds:.2} s ({:.1} million records a second)", records as f64 / seconds.max(1e-9) / 1e6);
-    timeline
-        .note(format!("built {packets} packets worth {yuan} yuan ({files} files, {keys} keys) in {speed}"));
+    timeline.note(format!(
+        "built {packets} packets worth {yuan} yuan ({files} files, {keys} keys) in {seconds:.2} s"
+    ));
     let verified = planner::verify(&workspace.build_dir(), VerifyOptions { full: true, jobs: 0 })?;
     timeline.note(format!("verified every packet against the budget in {:.2} s", verified.seconds));
     BuildDir::load(Arc::new(RealDisk), &workspace.build_dir())

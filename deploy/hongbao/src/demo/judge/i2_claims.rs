@@ -21,6 +21,7 @@ use ticket::id::BuildId;
 use world::{NodeId, ZoneId};
 
 use super::{Findings, Issue, RecordPlace, Verdict};
+use crate::output::grouped;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ControlWrite {
@@ -91,7 +92,7 @@ pub fn check(writes: &[(i64, ControlWrite)], issues: &[Issue], rows: &[&Row]) ->
     let claims = follow(writes, &mut findings);
     issued_by_owners(&claims, issues, rows, &mut findings);
     let count = claims.len();
-    let records = issues.len().max(rows.len());
+    let records = grouped(issues.len().max(rows.len()) as u64);
     findings.verdict(|_| {
         format!("{count} claims, none overlapping; {records} packets issued by the nodes that claimed them")
     })

@@ -80,10 +80,10 @@ pub fn check(
         let [credited, refunded, budget] =
             [totals.credited_fen, totals.refunded_fen, totals.budget_fen].map(yuan);
         let batches = last.batches.len();
-        let moments = readings.len();
+        let readings = readings.len();
         format!(
             "{credited} credited + {refunded} refunded = {budget} yuan, in each of {batches} batches; \
-             accounts balanced at {moments} moments"
+             balanced readings of the accounts: {readings}"
         )
     })
 }
