@@ -28,7 +28,7 @@ fuzz_target!(|body: &[u8]| {
     // Whatever comes of it, nothing ends the process.
     let _ = HISTORIES.open(USER, &String::from_utf8_lossy(body));
     let _ = TICKETS.open(USER, body);
-    let _ = COUNTERSIGNED.read(&String::from_utf8_lossy(body));
+    let _ = COUNTERSIGNED.read(body);
     let _ = serde_json::from_slice::<ShakeRequest>(body);
     let _ = serde_json::from_slice::<OpenRequest>(body).map(|request| ticket_of(&request.ticket));
     if let Ok(length) = plain_length(body) {
