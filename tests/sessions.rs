@@ -48,7 +48,7 @@ fn a_login_service_in_another_language_logs_users_in_until_its_key_is_retired() 
     let checked = countersigned(&cluster, &seven);
     check(&cluster, &[&seven, &checked, &eight, &own], 200);
 
-    cluster.run("session revoke 7 --yes").says(0, &["1 users"]);
+    cluster.run("session revoke 7 --yes").says(0, &["revoked users: 1"]);
     check(&cluster, &[&seven, &checked], 401);
     check(&cluster, &[&eight, &own], 200);
     cluster.run("session keys retire logout --yes").says(3, &["there are cluster.toml, login"]);
