@@ -23,7 +23,7 @@ use tokio::time::{sleep, timeout};
 use world::rng::Stream;
 
 const LASTS_MS: RangeInclusive<u64> = 1_000..=3_500;
-/// How long a zone stalls. Longer than leases and deadlines.
+/// The length of a zone's stall, which exceeds leases and deadlines.
 const STILL_MS: RangeInclusive<u64> = 3_000..=12_000;
 const QUIET_MS: RangeInclusive<u64> = 800..=2_500;
 const LEADER_WITHIN: Duration = Duration::from_millis(300);

@@ -68,7 +68,7 @@ pub struct Switches {
     pub packets: bool,
     pub pages: bool,
     pub opens: bool,
-    /// Whether openings are settled. Switching this off leaves more processor time for opens.
+    /// The switch for settling openings. Turning it off leaves more processor time for opens.
     pub settling: bool,
 }
 
@@ -78,7 +78,7 @@ impl Default for Switches {
     }
 }
 
-/// How much service operators give up to protect the rest. Each level includes the lower ones.
+/// The service that operators give up to protect the rest. Each level includes the lower ones.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Degrade {
     #[default]

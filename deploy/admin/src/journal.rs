@@ -167,7 +167,7 @@ pub struct Act {
     pub number: u64,
     pub at_ms: UnixMs,
     pub node: NodeId,
-    /// What the command asked for, for people: `pause the event`. Programs use `call` and `request`.
+    /// The requested action, for people: `pause the event`. Programs use `call` and `request`.
     pub action: String,
     #[serde(flatten)]
     pub command: Command,

@@ -44,7 +44,7 @@ const CERTIFICATES: &str = "tls";
 /// Default lifetime of a certificate, in days.
 pub(crate) const CERTIFICATE_DAYS: u32 = 365;
 
-/// What a new cluster is for.
+/// The purpose of a new cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Purpose {
     /// Nodes on machines of their own. The operators' secrets are wrapped, if they name a command.

@@ -44,7 +44,7 @@ use crate::files::store::TicketStore;
 
 const LOOK_EVERY: Duration = Duration::from_millis(250);
 
-/// What the opener and settler may wait for, as `hongbao status` shows it.
+/// Conditions that the opener and settler may wait for, as `hongbao status` shows them.
 const SECRETS: &str =
     "the secrets of the event's build: run `hongbao deploy keys` and install the node's new bundle";
 const SHARE: &str = "another zone to send its share of the slot's keys: check that the other zones serve";

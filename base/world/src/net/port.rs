@@ -74,7 +74,7 @@ impl fmt::Debug for dyn FastPath {
     }
 }
 
-/// What a fast path did with the first request of its input.
+/// A fast path's result for the first request of its input.
 pub enum Taken {
     /// It answered a request of this many bytes.
     Answered(usize),

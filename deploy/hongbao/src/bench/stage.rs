@@ -37,7 +37,7 @@ pub(super) struct Stage {
     users: Users,
 }
 
-/// How the cluster and its event are set up.
+/// Settings of the cluster and its event.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Setting {
     /// Length of the only slot.

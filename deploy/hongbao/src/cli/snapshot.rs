@@ -109,7 +109,7 @@ pub async fn run(command: SnapshotCommand, format: Format) -> Result<()> {
     }
 }
 
-/// What a snapshot file holds.
+/// The contents of a snapshot file.
 struct Contents {
     revision: i64,
     pairs: u64,

@@ -19,7 +19,7 @@ use crate::logins::key_sets::KeyLoader;
 use crate::logins::name_key::FirstRecords;
 use crate::process::tasks::Tasks;
 
-/// What the tasks need beyond the node's [`AdminContext`].
+/// The tasks' inputs beyond the node's [`AdminContext`].
 pub(super) struct Background {
     pub timekeeper: Timekeeper,
     pub first_records: FirstRecords,

@@ -46,7 +46,7 @@ pub(crate) struct Deed {
     pub end: DeedEnd,
 }
 
-/// Where a deed is completed.
+/// The place where a deed is completed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum DeedEnd {
     /// The endpoint writes one record, if that still has this version.

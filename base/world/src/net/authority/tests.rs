@@ -28,7 +28,7 @@ const SETTINGS: u8 = 4;
 const GOAWAY: u8 = 7;
 const ACK: u8 = 1;
 const WHOLE: u8 = END_HEADERS | END_STREAM;
-/// What etcd's Go client 3.5.0 sends.
+/// The value that etcd's Go client 3.5.0 sends.
 const ODD: &[u8] = b"#initially=[http://127.0.0.1:2379]";
 /// HPACK for `POST http /`, and for the empty `:authority` of the static table.
 const POST: &[u8] = b"\x83\x86\x84";
@@ -226,7 +226,7 @@ impl AsyncRead for Pieces {
 
 #[derive(Debug, PartialEq)]
 struct Filtered {
-    /// What the server reads after the preface.
+    /// The bytes that the server reads after the preface.
     output: Vec<u8>,
     error: Option<BlockError>,
     has_state: bool,
