@@ -88,7 +88,7 @@ const ROWS: &[Row] = &[
     row(Peers, Certified(&[Control], Some(Operator)), QUEUE, &["Peek"]),
     row(Peers, Certified(&[Voter, Control], Some(Viewer)), QUEUE, &["Stats"]),
     // People call the admin port for this, which journals it.
-    row(Peers, Certified(&[Control], None), QUEUE, &["Redrive"]),
+    row(Peers, Certified(&[Control], None), QUEUE, &["Redrive", "Forget"]),
     row(Peers, Certified(&[], Some(Treasurer)), QUEUE, &["Purge"]),
     row(Peers, VOTERS, QUEUE, &["Pause"]),
 
@@ -119,13 +119,15 @@ const ROWS: &[Row] = &[
     row(Admin, Anybody, "GET", &["/metrics", "/v1/health", "/v1/status", "/v1/time"]),
     row(Admin, Anybody, "GET", &["/v1/builds/*", "/v1/builds/*/journals"]),
     // Access nodes ship their journals; openers and settlers of other zones are told shares of the slots' keys.
-    row(Admin, Certified(&[Access], None), "PUT", &["/v1/builds/*/journals/*"]),
+    // An operator copies the journals of a node that leaves.
+    row(Admin, Certified(&[Access], Some(Operator)), "PUT", &["/v1/builds/*/journals/*"]),
     row(Admin, Certified(&[Opener, Settler], None), "GET", &["/v1/builds/*/shares/*"]),
     row(Admin, Certified(&[Opener], None), "POST", &["/v1/builds/*/amounts"]),
     row(Admin, Unrecorded(Viewer), "GET", &["/v1/zones", "/v1/members", "/v1/machine", "/v1/certificates/revoked"]),
     row(Admin, Unrecorded(Viewer), "GET", &["/v1/event", "/v1/sessions", "/v1/builds/*/roster", "/v1/builds/*/keys"]),
+    row(Admin, Unrecorded(Viewer), "GET", &["/v1/events", "/v1/events/*"]),
     row(Admin, Unrecorded(Viewer), "GET", &["/v1/journal/*", "/v1/people", "/v1/approvals"]),
-    row(Admin, Unrecorded(Viewer), "GET", &["/v1/sessions/view"]),
+    row(Admin, Unrecorded(Viewer), "GET", &["/v1/sessions/view", "/v1/nodes"]),
     row(Admin, Unrecorded(Viewer), "GET", &["/v1/resources", "/v1/resources/held", "/v1/resources/verified"]),
     // Support queries. The node reads the books, the queue and the journals, which a viewer may not read
     // directly.
@@ -137,12 +139,13 @@ const ROWS: &[Row] = &[
     row(Admin, Unrecorded(Operator), "PUT", &["/v1/builds/*/files/*", "/v1/resources/files/*"]),
     row(Admin, Command(Operator), "PUT", &["/v1/builds/*/roster", "/v1/builds/*/keys", "/v1/resources/manifest"]),
     row(Admin, Command(Operator), "POST", &["/v1/zones/*/failover", "/v1/zones/*/restore", "/v1/drain"]),
-    row(Admin, Command(Operator), "POST", &["/v1/rebalance", "/v1/members/*", "/v1/queue/redrive"]),
+    row(Admin, Command(Operator), "POST", &["/v1/rebalance", "/v1/members/*", "/v1/nodes", "/v1/queue/redrive"]),
     row(Admin, Command(Operator), "POST", &["/v1/certificates/revoked", "/v1/builds/*/keys/revoke"]),
     row(Admin, Command(Operator), "POST", &["/v1/event", "/v1/sessions", "/v1/resources", "/v1/payouts"]),
     row(Admin, Command(Treasurer), "PUT", &["/v1/event", "/v1/people"]),
     row(Admin, Command(Treasurer), "POST", &["/v1/builds/*/keys/activate", "/v1/money", "/v1/approvals/*"]),
-    row(Admin, Command(Treasurer), "POST", &["/v1/queue/purge"]),
+    row(Admin, Command(Treasurer), "POST", &["/v1/queue/purge", "/v1/builds/*/deletion"]),
+    row(Admin, Unrecorded(Viewer), "GET", &["/v1/builds/*/deletion"]),
 
     row(Edge, Session, "POST", &["/v1/shake", "/v1/open", "/v1/payout"]),
     row(Edge, Session, "GET", &["/v1/packets", "/v1/payout", "/v1/resources/manifest"]),
