@@ -6,7 +6,7 @@
 
 mod timeline;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Range, RangeInclusive};
 
 use serde::{Deserialize, Serialize};
@@ -31,8 +31,13 @@ const DEGRADED_QUOTA_DIVISOR: u32 = 10;
 const LIMIT: &str = "a number up to the planned limit, or none to use the planned limit";
 const SHOWS: &str = "logo, picture or video as the kind that apps show, or none to keep the planned kind";
 
-/// Every key, with a description of the values that it accepts. `PLACE` and `PAGE` are placeholders.
-pub const KEYS: [(&str, &str); 21] = [
+/// Value of `sponsor.ID` while the sponsor is stopped.
+pub const STOPPED: &str = "stopped";
+/// Value that removes a rule.
+pub const UNSET: &str = "none";
+
+/// Every key, with a description of the values that it accepts. `PLACE`, `PAGE` and `ID` are placeholders.
+pub const KEYS: [(&str, &str); 22] = [
     ("claims_per_user_max", LIMIT),
     ("claims_per_user_per_day_max", LIMIT),
     ("claims_per_user_per_slot_max", LIMIT),
@@ -55,6 +60,7 @@ pub const KEYS: [(&str, &str); 21] = [
     ("shows.page", SHOWS),
     ("shows.picture", SHOWS),
     ("shows.video", SHOWS),
+    ("sponsor.ID", "stopped to withhold the sponsor's packets and pages, or none to give them out again"),
     ("switch.opens", "on, or off to ask users to retry their opens later"),
     ("switch.packets", "on, or off to answer shakes with pages only"),
     ("switch.pages", "on, or off to show no page for losing shakes"),
@@ -131,6 +137,9 @@ pub struct Rules {
     /// Overrides of the kind that apps are told to show, by the packet's own kind or `page`.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub shows: BTreeMap<String, Kind>,
+    /// Sponsors whose packets and pages are withheld.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub stopped_sponsors: BTreeSet<u32>,
     pub switches: Switches,
     pub degrade: Degrade,
 }
@@ -152,6 +161,7 @@ impl Default for Rules {
             exposures: BTreeMap::new(),
             nothing_percent: 0,
             shows: BTreeMap::new(),
+            stopped_sponsors: BTreeSet::new(),
             switches: Switches::default(),
             degrade: Degrade::L0,
         }
@@ -199,6 +209,7 @@ impl Rules {
             entries.extend(named.iter().map(|(name, value)| (format!("{group}.{name}"), (*value).into())));
         }
         entries.extend(self.shows.iter().map(|(of, kind)| (format!("shows.{of}"), kind.as_str().into())));
+        entries.extend(self.stopped_sponsors.iter().map(|id| (sponsor_key(id), STOPPED.into())));
         entries
     }
 
@@ -209,7 +220,7 @@ impl Rules {
         let number = |within: RangeInclusive<u32>| -> Result<u32, RuleError> {
             value.parse().ok().filter(|number| within.contains(number)).ok_or_else(|| refused(key, value))
         };
-        let optional = || if value == "none" { Ok(None) } else { number(0..=u32::MAX).map(Some) };
+        let optional = || if value == UNSET { Ok(None) } else { number(0..=u32::MAX).map(Some) };
         match (group, name) {
             ("claims_per_user_max", None) => self.claims_per_user_max = optional()?,
             ("claims_per_user_per_day_max", None) => self.claims_per_user_per_day_max = optional()?,
@@ -233,8 +244,16 @@ impl Rules {
                 put(&mut self.page_weights, page, optional()?)?
             }
             ("shows", Some(of @ ("logo" | "page" | "picture" | "video"))) => {
-                let kind = (value != "none").then(|| value.parse::<Kind>().map_err(|_| refused(key, value)));
+                let kind = (value != UNSET).then(|| value.parse::<Kind>().map_err(|_| refused(key, value)));
                 put(&mut self.shows, of, kind.transpose()?)?;
+            }
+            ("sponsor", Some(id)) => {
+                let id = id.parse().map_err(|_| unknown())?;
+                match value {
+                    STOPPED => self.stop_sponsor(id)?,
+                    UNSET => self.stopped_sponsors.retain(|stopped| *stopped != id),
+                    _ => return Err(refused(key, value)),
+                }
             }
             ("switch", Some(name)) => {
                 let switch = match name {
@@ -252,6 +271,14 @@ impl Rules {
             }
             _ => return Err(unknown()),
         }
+        Ok(())
+    }
+
+    fn stop_sponsor(&mut self, id: u32) -> Result<(), RuleError> {
+        if self.stopped_sponsors.len() == NAMES_MAX && !self.stopped_sponsors.contains(&id) {
+            return Err(RuleError::TooMany { what: "sponsors are stopped", most: NAMES_MAX });
+        }
+        self.stopped_sponsors.insert(id);
         Ok(())
     }
 
@@ -298,10 +325,20 @@ pub fn page_of(key: &str) -> Option<&str> {
     key.strip_prefix("exposures.").or_else(|| key.strip_prefix("page_weight."))
 }
 
+/// Returns the key of the rule that stops a sponsor.
+pub fn sponsor_key(id: impl std::fmt::Display) -> String {
+    format!("sponsor.{id}")
+}
+
+/// Returns the sponsor that the key of a rule names, as it is written there.
+pub fn sponsor_of(key: &str) -> Option<&str> {
+    key.strip_prefix("sponsor.")
+}
+
 /// Formats a value of [`Rules::entries`] as the text that [`Rules::set`] accepts.
 pub fn value_text(value: &Value) -> String {
     match value {
-        Value::Null => "none".to_owned(),
+        Value::Null => UNSET.to_owned(),
         Value::Bool(is_on) => if *is_on { "on" } else { "off" }.to_owned(),
         Value::String(text) => text.clone(),
         value => value.to_string(),
@@ -310,7 +347,7 @@ pub fn value_text(value: &Value) -> String {
 
 fn refused(key: &str, value: &str) -> RuleError {
     let is_named = |known: &str| {
-        let group = known.strip_suffix("PLACE").or_else(|| known.strip_suffix("PAGE"));
+        let group = ["PLACE", "PAGE", "ID"].into_iter().find_map(|name| known.strip_suffix(name));
         known == key || group.is_some_and(|group| key.starts_with(group))
     };
     let accepts =
@@ -342,6 +379,7 @@ mod tests {
         }
         rules.set("shows.logo", "video").expect("accepted");
         rules.set("exposures.logo.big", "10").expect("accepted");
+        rules.set("sponsor.1001", "stopped").expect("accepted");
         let mut copy = Rules {
             pace_percent: 1,
             switches: Switches { opens: false, ..rules.switches },
@@ -382,8 +420,22 @@ mod tests {
         check("switch.packets", "maybe", "answer shakes with pages only");
         check("quota_per_s.b", "-1", "or none");
         check("nothing_percent", "101", "0 to 100");
+        check("sponsor.acme", "stopped", "no rule");
+        check("sponsor.7", "off", "stopped to withhold");
         check("shows.logo", "banner", "logo, picture or video");
         check("shows.banner", "logo", "shows.logo, shows.page, shows.picture, shows.video");
+    }
+
+    #[test]
+    fn stopped_sponsors_are_bounded_and_one_that_is_resumed_makes_room() {
+        let mut rules = Rules::default();
+        for id in 0..NAMES_MAX {
+            rules.set(&sponsor_key(id), STOPPED).expect("room");
+        }
+        rules.set(&sponsor_key(0), STOPPED).expect("it is stopped already");
+        assert!(matches!(rules.set(&sponsor_key(NAMES_MAX), STOPPED), Err(RuleError::TooMany { .. })));
+        rules.set(&sponsor_key(0), UNSET).expect("resumed");
+        rules.set(&sponsor_key(NAMES_MAX), STOPPED).expect("room again");
     }
 
     #[test]
