@@ -71,6 +71,8 @@ struct ReturnedRange {
     generation: u16,
     first: u32,
     at_ms: UnixMs,
+    #[serde(default, skip_serializing_if = "ticket::control::is_zero")]
+    withheld: u64,
 }
 
 pub struct Returns {
@@ -101,11 +103,12 @@ impl Returns {
         Returns { path, is_saved: !waiting.is_empty(), inherited: waiting.len(), waiting }
     }
 
-    /// Adds a range whose records from `first` on were not issued.
-    pub fn add(&mut self, build: BuildId, place: ClaimPlace, first: u32, at_ms: UnixMs) {
+    /// Adds a range whose records from `first` on were not issued. `withheld` counts the records that this
+    /// process has passed over in the range's slot.
+    pub fn add(&mut self, build: BuildId, place: ClaimPlace, first: u32, withheld: u64, at_ms: UnixMs) {
         assert!(place.from <= first, "a range is returned from before its start");
         let ClaimPlace { slot, file, from, generation } = place;
-        self.waiting.push(ReturnedRange { build, slot, file, from, generation, first, at_ms });
+        self.waiting.push(ReturnedRange { build, slot, file, from, generation, first, at_ms, withheld });
     }
 
     pub fn is_empty(&self) -> bool {
@@ -115,11 +118,11 @@ impl Returns {
     /// Writes the waiting returns to the store, in order. The order matters: the return of a process's last
     /// claim tells operators that it holds nothing. Unconfirmed returns keep waiting.
     pub async fn write(&mut self, node: NodeId, kv: &dyn Kv, disk: &dyn Disk) -> Result<(), String> {
-        while let Some(&ReturnedRange { build, slot, file, from, generation, first, at_ms }) =
+        while let Some(&ReturnedRange { build, slot, file, from, generation, first, at_ms, withheld }) =
             self.waiting.first()
         {
             let place = ClaimPlace { slot, file, from, generation };
-            match execute(kv, node, build, Step::Return { place, first, at_ms }).await {
+            match execute(kv, node, build, Step::Return { place, first, at_ms, withheld }).await {
                 Ok(_) => {
                     self.waiting.remove(0);
                     self.inherited = self.inherited.saturating_sub(1);
@@ -182,7 +185,7 @@ mod tests {
         let claim = br#"{"format":1,"node":"a1","boot_epoch":1,"zone_epoch":0,"to":40,"held":10,"at_ms":7}"#;
         kv.put(place.key(build).as_bytes(), claim).await.expect("put");
         let mut returns = Returns::load(&RealDisk, dir.path());
-        returns.add(build, place, 35, UnixMs(7));
+        returns.add(build, place, 35, 0, UnixMs(7));
         kv.faults.set(Some(Fault::Unavailable));
         returns.write(node("a1"), &kv, &RealDisk).await.expect_err("no quorum");
         returns.save(&RealDisk).expect("save");
@@ -196,7 +199,7 @@ mod tests {
         let mut again = Returns::load(&RealDisk, dir.path());
         assert!(!again.is_empty());
         again.write(node("a1"), &kv, &RealDisk).await.expect("written");
-        again.add(build, place, 31, UnixMs(8));
+        again.add(build, place, 31, 0, UnixMs(8));
         again.write(node("a1"), &kv, &RealDisk).await.expect("answered: the first return of a claim counts");
         let pair = kv.get(place.return_key(build).as_bytes()).await.expect("get").expect("written");
         assert_eq!(&pair.value[..], br#"{"format":1,"first":35,"at_ms":7}"#);
@@ -210,15 +213,15 @@ mod tests {
         let build = BuildId([1; 16]);
         let place = |from| ClaimPlace { slot: SlotNo(1), file: FileNo(2), from, generation: 0 };
         let mut returns = Returns::load(&RealDisk, dir.path());
-        returns.add(build, place(0), 5, UnixMs(7));
-        returns.add(build, place(10), 15, UnixMs(7));
+        returns.add(build, place(0), 5, 0, UnixMs(7));
+        returns.add(build, place(10), 15, 0, UnixMs(7));
         kv.faults.set(Some(Fault::Denied));
         returns.write(node("a1"), &kv, &RealDisk).await.expect_err("a revoked certificate is renewed");
         returns.save(&RealDisk).expect("save");
 
         let mut again = Returns::load(&RealDisk, dir.path());
         assert_eq!(again.waiting.len(), 2);
-        again.add(build, place(20), 25, UnixMs(8));
+        again.add(build, place(20), 25, 0, UnixMs(8));
         again.write(node("a1"), &kv, &RealDisk).await.expect_err("its own one waits");
         assert_eq!(again.waiting.iter().map(|range| range.from).collect::<Vec<_>>(), [20]);
     }

@@ -14,9 +14,10 @@
 //! The cheapest and most protective checks come first. So a crowd outside a slot, or a client that shakes too
 //! fast, never reaches the records.
 //!
-//! Invariant: a packet is issued only while a slot runs, to a user below the limits of event, day and slot.
+//! Invariants: a packet is issued only while a slot runs, to a user below the limits of event, day and slot.
+//! No new packet and no page is a stopped sponsor's.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use access_client::wire::ClosedReason;
@@ -54,6 +55,8 @@ pub struct Terms {
     pages: BTreeMap<String, u32>,
     pub paces: BTreeMap<SlotNo, Pace>,
     pub(crate) looks: BTreeMap<BatchId, Look>,
+    /// Batches of the sponsors that are stopped.
+    pub(crate) stopped_batches: BTreeSet<BatchId>,
     /// Name of the sponsor of each page that has one.
     pub(crate) page_sponsors: BTreeMap<String, String>,
     /// Versions that pages need; `None` while no page needs any.
@@ -64,12 +67,19 @@ impl Terms {
     /// Combines the rules of `event` at `now` with the plan in `roster`.
     pub fn new(event: &EventRecord, roster: &Roster, node: NodeId, now: UnixMs) -> Terms {
         let rules = event.steering.rules.at(now).degraded();
+        let is_stopped = |sponsor_id: u32| rules.stopped_sponsors.contains(&sponsor_id);
         let mut pages = BTreeMap::new();
         if rules.switches.pages {
             pages.extend(roster.consolations.iter().map(|entry| (entry.page.clone(), entry.weight)));
             pages.extend(rules.page_weights.clone());
-            pages.retain(|_, weight| 0 < *weight);
+            // A rule may outlive a page that an amendment has removed.
+            let is_planned = |page: &String| roster.consolations.iter().any(|entry| entry.page == *page);
+            pages.retain(|page, weight| 0 < *weight && (roster.amendment.is_none() || is_planned(page)));
         }
+        for entry in roster.consolations.iter().filter(|entry| entry.sponsor_id.is_some_and(is_stopped)) {
+            pages.remove(&entry.page);
+        }
+        let stopped_batches = roster.pages.iter().filter(|entry| is_stopped(entry.sponsor_id));
         let looks = roster.pages.iter().map(|entry| {
             let kind = rules.shows.get(entry.kind.as_str()).copied().unwrap_or(entry.kind);
             let page = Some(entry.page.clone()).filter(|page| !page.is_empty());
@@ -83,6 +93,7 @@ impl Terms {
             pages,
             paces: event.slots.iter().map(|window| (window.slot, pace(window))).collect(),
             looks: looks.collect(),
+            stopped_batches: stopped_batches.map(|entry| entry.batch).collect(),
             page_sponsors: page_sponsors(roster),
             resources: None,
             rules,
@@ -352,6 +363,17 @@ mod tests {
         roster.consolations = vec![of_acme("p1"), of_acme("p2"), testkit::page("greeting", None)];
         let expected = ["p1", "p2"].map(|page| (page.to_owned(), "Acme".to_owned()));
         assert_eq!(terms(&roster, &[]).page_sponsors, BTreeMap::from(expected));
+    }
+
+    #[test]
+    fn a_stopped_sponsors_page_is_not_shown_whatever_its_weight() {
+        let mut roster = roster(&[]);
+        let of_acme = ConsolationEntry { sponsor_id: Some(1), ..testkit::page("acme", None) };
+        roster.consolations = vec![of_acme, testkit::page("greeting", None)];
+        let terms = terms(&roster, &[("page_weight.acme", "1000"), ("sponsor.1", "stopped")]);
+        for quarter in 0..4 {
+            assert_eq!(terms.consolation(draw(0, quarter), |_| true), Some("greeting"));
+        }
     }
 
     #[test]

@@ -6,21 +6,46 @@
 //! An *eligible* shake is one that wins if the node has stock. The rate of such shakes decides how much the
 //! node claims. If one finds no stock although some could be claimed, it wakes the driver at once.
 //!
+//! The records of a stopped sponsor are *withheld*: a shake passes over them to the next record that is due.
+//! They stay claimed, so nobody issues them, and they are refunded.
+//!
 //! Invariants: an index is issued at most once, only when it is due, and never after its range is closed. The
 //! demand is 0 after two leads without an eligible shake.
 
 mod cursor;
 
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use serde::{Deserialize, Serialize};
 use ticket::control::ClaimPlace;
 use ticket::file::RecordRange;
+use ticket::id::BatchId;
 use tokio::sync::Notify;
 use world::UnixMs;
 
 use crate::claim::HeldFile;
 use crate::pacing::Share;
 use cursor::Cursor;
+
+/// The fate of the records that one process has claimed in a slot, without those that it returned.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SlotStatus {
+    pub issued: u64,
+    /// Records claimed and not issued yet.
+    pub held: u64,
+    /// Records of stopped sponsors that were passed over.
+    #[serde(default)]
+    pub withheld: u64,
+}
+
+impl SlotStatus {
+    /// Adds the records that `other` has issued or withheld.
+    pub(crate) fn add_used(&mut self, other: &SlotStatus) {
+        self.issued += other.issued;
+        self.withheld += other.withheld;
+    }
+}
 
 pub struct ShelfRange {
     pub place: ClaimPlace,
@@ -46,6 +71,15 @@ impl ShelfRange {
         self.cursor.position()
     }
 
+    pub fn status(&self) -> SlotStatus {
+        let (position, withheld) = self.cursor.read();
+        SlotStatus {
+            issued: u64::from(position - self.place.from - withheld),
+            held: u64::from(self.to - position),
+            withheld: u64::from(withheld),
+        }
+    }
+
     /// Returns the number of unissued records that are due at this share of the slot.
     pub fn ready(&self, share: Share) -> u32 {
         self.due_to(share).saturating_sub(self.position())
@@ -56,15 +90,23 @@ impl ShelfRange {
         self.to - self.due_to(share).max(self.position())
     }
 
-    /// Takes the next record, if one is due at this share of the slot.
-    pub fn take(&self, share: Share) -> Option<u32> {
-        let index = self.cursor.take(self.due_to(share))?;
+    /// Takes the next record, if one is due at this share of the slot. Withholds the records of `stopped`
+    /// batches that come before it.
+    pub fn take(&self, share: Share, stopped: &BTreeSet<BatchId>) -> Option<u32> {
+        let to = self.due_to(share);
+        let index = if stopped.is_empty() { self.cursor.take(to) } else { self.take_except(to, stopped) }?;
         assert!(self.place.from <= index, "index {index} left outside its claim");
         assert!(index < self.to, "index {index} left outside its claim");
         Some(index)
     }
 
-    /// Closes the range, and returns the first index that was not issued from it.
+    #[cold]
+    fn take_except(&self, to: u32, stopped: &BTreeSet<BatchId>) -> Option<u32> {
+        let batch = |index| self.records.record(index).expect("a range has all its records").batch();
+        self.cursor.take_first(to, |index| !stopped.contains(&batch(index)))
+    }
+
+    /// Closes the range, and returns the first index that was neither issued nor withheld.
     pub fn close(&self) -> u32 {
         let first = self.cursor.close();
         assert!(self.place.from <= first, "a position outside the claim");
@@ -174,15 +216,29 @@ mod tests {
     #[test]
     fn records_leave_in_order_as_they_fall_due_until_the_close() {
         let range = range();
-        assert_eq!(range.take(share(60)), None, "record 10 is the 61st of the sequence");
-        assert_eq!(range.take(share(61)), Some(10));
-        assert_eq!(range.take(share(61)), None);
+        assert_eq!(range.take(share(60), &BTreeSet::new()), None, "record 10 is the 61st of the sequence");
+        assert_eq!(range.take(share(61), &BTreeSet::new()), Some(10));
+        assert_eq!(range.take(share(61), &BTreeSet::new()), None);
         assert_eq!((range.ready(share(150)), range.position()), (49, 11));
         assert_eq!([0, 61, 80, 150].map(|due| range.ahead(share(due))), [49, 49, 30, 0]);
         assert_eq!(range.records.record(10), Some(record(FileNo(1), 10)));
         assert_eq!(range.records.record(TO), None);
         assert_eq!((range.close(), range.close()), (11, 11));
-        assert_eq!((range.take(share(150)), range.position()), (None, 11), "it is closed");
+        assert_eq!((range.take(share(150), &BTreeSet::new()), range.position()), (None, 11), "it is closed");
+    }
+
+    #[test]
+    fn a_stopped_batch_is_passed_over_and_the_other_records_fall_due_as_before() {
+        let range = range();
+        let stopped = [0, 1, 2, 4].map(BatchId).into();
+        assert_eq!(range.take(share(62), &stopped), None, "records 10 and 11 are due");
+        assert_eq!(range.status(), SlotStatus { issued: 0, held: 48, withheld: 2 });
+        assert_eq!(range.take(share(64), &stopped), Some(13));
+        assert_eq!(range.take(share(150), &stopped), Some(15));
+        assert_eq!(range.take(share(150), &BTreeSet::new()), Some(16));
+        assert_eq!(range.close(), 17);
+        assert_eq!(range.take(share(150), &stopped), None, "it is closed");
+        assert_eq!(range.status(), SlotStatus { issued: 3, held: 43, withheld: 4 });
     }
 
     const LEAD_MS: u64 = 200;

@@ -76,6 +76,30 @@ fn no_index_leaves_twice_and_none_is_skipped() {
 }
 
 #[test]
+fn every_index_before_the_close_was_either_taken_once_or_counted_as_passed_over() {
+    model(|| {
+        let cursor = Arc::new(Cursor::new(FROM));
+        let is_wanted = |index| index == FROM + 1;
+        // The first core has not heard yet that a sponsor is stopped.
+        let takers = [false, true].map(|has_heard| {
+            let cursor = Arc::clone(&cursor);
+            let take = move || match has_heard {
+                true => cursor.take_first(FROM + 3, is_wanted),
+                false => cursor.take(FROM + 3),
+            };
+            thread::spawn(take)
+        });
+        let first = cursor.close();
+        let (position, passed) = cursor.read();
+        let [any, wanted] = takers.map(|taker| taker.join().expect("a taker"));
+        assert!(wanted.is_none_or(is_wanted), "{wanted:?} is not wanted");
+        assert!(any.is_none() || any != wanted, "{any:?} left twice");
+        assert_eq!(position, first);
+        assert_eq!(u32::from(any.is_some()) + u32::from(wanted.is_some()) + passed, first - FROM);
+    });
+}
+
+#[test]
 #[should_panic(expected = "these left before the close")]
 fn an_update_in_two_steps_is_noticed() {
     check(true);
