@@ -4,43 +4,41 @@
 //! ```text
 //!   free ............................ left
 //!   claimed by a process
+//!     of stopped sponsors ........... withheld, as the process or its claims and returns count them
 //!     that answers .................. issued: given    the rest: left
 //!     whose node does not answer .... held: frozen     the rest: given; its last claim says how much
 //!     that has ended ................ held: skipped     the process had not issued then
 //! ```
 //! Invariant: a packet that may not have been issued is never counted as given.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use access::records::{self, Versioned};
+use access::status::SlotStatus;
 use admin::api::{Figures, NodeReport, SlotFigures};
 use admin::error::Result;
 use kvsvr::api::{KeyValue, Kv};
 use ticket::claims::{Owner, SlotClaims};
-use ticket::control::{BootRecord, ClaimKind, ClaimPlace, ClaimRecord, boot_key};
+use ticket::control::{BOOT_PREFIX, BootRecord, ClaimKind, ClaimPlace, ClaimRecord, ReturnRecord};
 use ticket::id::SlotNo;
 use ticket::manifest::Roster;
 use world::NodeId;
 
-/// Processes that answer, by node, with what they have issued in each slot.
-pub(crate) type Answering = BTreeMap<NodeId, (u32, BTreeMap<SlotNo, u64>)>;
+/// Processes that answer, by node, with what they have issued and withheld in each slot.
+pub(crate) type Answering = BTreeMap<NodeId, (u32, BTreeMap<SlotNo, SlotStatus>)>;
 
 pub fn answering(reports: &BTreeMap<NodeId, Option<NodeReport>>) -> Answering {
     let process = |(node, report): (&NodeId, &Option<NodeReport>)| {
         let report = report.as_ref()?;
-        let issued = report.slots.iter().map(|(slot, figures)| (*slot, figures.issued)).collect();
-        Some((*node, (report.boot_epoch?, issued)))
+        Some((*node, (report.boot_epoch?, report.slots.clone())))
     };
     reports.iter().filter_map(process).collect()
 }
 
 pub async fn report(kv: &dyn Kv, roster: &Roster, answering: &Answering) -> Result<Vec<SlotFigures>> {
-    let holders: BTreeSet<NodeId> = roster.files.iter().flat_map(|entry| &entry.holders).copied().collect();
-    let mut last_boots = BTreeMap::new();
-    for node in holders {
-        let boot = records::get::<BootRecord>(kv, &boot_key(node)).await?;
-        last_boots.insert(node, boot.map_or(0, |boot| boot.record.boot_epoch));
-    }
+    // Nodes that the roster does not name claim packets too.
+    let boots: BTreeMap<NodeId, Versioned<BootRecord>> = records::range(kv, BOOT_PREFIX).await?;
+    let last_boots = boots.into_iter().map(|(node, boot)| (node, boot.record.boot_epoch)).collect();
     let mut slots = Vec::new();
     for slot in &roster.slots {
         let (claims, page) = records::slot_claims(kv, roster, slot.slot).await?;
@@ -58,6 +56,49 @@ pub(crate) async fn claimed_ppb(kv: &dyn Kv, roster: &Roster, id: &str) -> Resul
     Ok(u64::try_from(claimed_ppb).expect("nodes claim at most what there is"))
 }
 
+/// The state of a process in a slot, according to its claims and returns.
+#[derive(Clone, Copy, Default)]
+struct LastWord {
+    /// Revision and place of its last claim.
+    claim: Option<(i64, ClaimPlace)>,
+    /// Upper bound of the records that it still holds.
+    held: u64,
+    withheld: u64,
+}
+
+/// Reads a slot's claims and returns, which come in the order of their keys.
+fn last_words(roster: &Roster, pairs: &[KeyValue]) -> Result<BTreeMap<Owner, LastWord>> {
+    let mut words: BTreeMap<Owner, LastWord> = BTreeMap::new();
+    // A return follows its claim.
+    let mut previous: Option<(ClaimPlace, Owner)> = None;
+    for pair in pairs {
+        match ClaimPlace::parse(roster.build, &String::from_utf8_lossy(&pair.key)) {
+            Some((place, ClaimKind::Claim)) => {
+                let Versioned { record: claim, revision } = Versioned::<ClaimRecord>::read(pair)?;
+                let owner = Owner { node: claim.node, boot_epoch: claim.boot_epoch };
+                previous = Some((place, owner));
+                let word = words.entry(owner).or_default();
+                word.withheld = word.withheld.max(claim.withheld);
+                if word.claim < Some((revision, place)) {
+                    word.claim = Some((revision, place));
+                    word.held = u64::from(claim.held);
+                }
+            }
+            Some((place, ClaimKind::Return)) => {
+                let Some((_, owner)) = previous.filter(|(claimed, _)| *claimed == place) else { continue };
+                let word = words.entry(owner).or_default();
+                word.withheld = word.withheld.max(Versioned::<ReturnRecord>::read(pair)?.record.withheld);
+                // A process returns its last claim after all the others.
+                if word.claim.is_some_and(|(_, last)| last == place) {
+                    word.held = 0;
+                }
+            }
+            None => {}
+        }
+    }
+    Ok(words)
+}
+
 fn count(
     roster: &Roster,
     slot: SlotNo,
@@ -66,21 +107,7 @@ fn count(
     last_boots: &BTreeMap<NodeId, u32>,
 ) -> Result<SlotFigures> {
     let files = || roster.files.iter().filter(|entry| entry.slot == slot);
-    // The last claim of each process: its revision and place, and how much the process had not issued then.
-    let mut last: BTreeMap<Owner, (i64, ClaimPlace, u32)> = BTreeMap::new();
-    let mut returned: BTreeSet<ClaimPlace> = BTreeSet::new();
-    for pair in pairs {
-        match ClaimPlace::parse(roster.build, &String::from_utf8_lossy(&pair.key)) {
-            Some((place, ClaimKind::Claim)) => {
-                let Versioned { record: claim, revision } = Versioned::<ClaimRecord>::read(pair)?;
-                let owner = Owner { node: claim.node, boot_epoch: claim.boot_epoch };
-                let this = (revision, place, claim.held);
-                last.entry(owner).and_modify(|newest| *newest = this.max(*newest)).or_insert(this);
-            }
-            Some((place, ClaimKind::Return)) => drop(returned.insert(place)),
-            None => {}
-        }
-    }
+    let written = last_words(roster, pairs)?;
     let mut zones: BTreeMap<_, Figures> = BTreeMap::new();
     for entry in files() {
         let free: u64 = claims.free(entry.no).map(|free| u64::from(free.to - free.place.from)).sum();
@@ -92,29 +119,34 @@ fn count(
     }
     for (owner, records) in owned {
         let figures = zones.entry(owner.node.zone()).or_default();
-        // A process returns its last claim after all the others.
-        let open = last.get(&owner).filter(|(_, place, _)| !returned.contains(place));
-        let at_most = open.map_or(0, |(_, _, held)| u64::from(*held));
-        let (held, place) = match answering.get(&owner.node) {
+        let word = written.get(&owner).copied().unwrap_or_default();
+        let (held, withheld, place) = match answering.get(&owner.node) {
             // Its report may be older than its claims, and some of its returns may wait.
-            Some((boot_epoch, issued)) if *boot_epoch == owner.boot_epoch => {
-                (records.saturating_sub(issued.get(&slot).copied().unwrap_or(0)), &mut figures.left)
+            Some((boot_epoch, slots)) if *boot_epoch == owner.boot_epoch => {
+                let status = slots.get(&slot).copied().unwrap_or_default();
+                (records.saturating_sub(status.issued + status.withheld), status.withheld, &mut figures.left)
             }
-            None if last_boots.get(&owner.node) == Some(&owner.boot_epoch) => (at_most, &mut figures.frozen),
-            _ => (at_most, &mut figures.skipped),
+            None if last_boots.get(&owner.node) == Some(&owner.boot_epoch) => {
+                (word.held, word.withheld, &mut figures.frozen)
+            }
+            _ => (word.held, word.withheld, &mut figures.skipped),
         };
-        let held = held.min(records);
+        let withheld = withheld.min(records);
+        let held = held.min(records - withheld);
         *place += held;
-        figures.given += records - held;
+        figures.withheld += withheld;
+        figures.given += records - withheld - held;
     }
     let all = zones.values().fold(Figures::default(), |sum, zone| Figures {
         given: sum.given + zone.given,
         left: sum.left + zone.left,
         frozen: sum.frozen + zone.frozen,
         skipped: sum.skipped + zone.skipped,
+        withheld: sum.withheld + zone.withheld,
     });
     let planned = files().map(|entry| u64::from(entry.count)).sum();
-    assert_eq!(all.given + all.left + all.frozen + all.skipped, planned, "packets of slot {slot} vanish");
+    let counted = all.given + all.left + all.frozen + all.skipped + all.withheld;
+    assert_eq!(counted, planned, "packets of slot {slot} vanish");
     Ok(SlotFigures { slot, planned, all, zones })
 }
 
@@ -123,7 +155,7 @@ mod tests {
     use admin::api::{EventRequest, Step};
     use kvsvr::testing::LocalKv;
     use serde_json::{from_value, json};
-    use ticket::control::{EVENT_KEY, EventState, FORMAT, ReturnRecord, encode};
+    use ticket::control::{EVENT_KEY, EventState, FORMAT, boot_key, encode};
     use ticket::id::{BuildId, FileNo};
     use ticket::steering::Released;
     use world::{Epoch, UnixMs, ZoneId};
@@ -168,24 +200,33 @@ mod tests {
             let node = node(name);
             let zone_epoch = Epoch(0);
             let at_ms = UnixMs(0);
-            let record = ClaimRecord { format, node, boot_epoch, zone_epoch, to, held, at_ms };
+            let record = ClaimRecord { format, node, boot_epoch, zone_epoch, to, held, at_ms, withheld: 0 };
             self.put(place.key(BUILD), encode(&record)).await;
         }
 
         async fn give_back(&self, (file, from, first): (u32, u32, u32)) {
             let place = ClaimPlace { slot: SlotNo(0), file: FileNo(file), from, generation: 0 };
-            let record = ReturnRecord { format: FORMAT, first, at_ms: UnixMs(0) };
+            let record = ReturnRecord { format: FORMAT, first, at_ms: UnixMs(0), withheld: 0 };
             self.put(place.return_key(BUILD), encode(&record)).await;
         }
 
         async fn zone(&self, name: &str, answering: &[(&str, u32, u64)]) -> [u64; 4] {
             let process = |(name, epoch, issued): &(&str, u32, u64)| {
-                (node(name), (*epoch, BTreeMap::from([(SlotNo(0), *issued)])))
+                (
+                    node(name),
+                    (
+                        *epoch,
+                        BTreeMap::from([(
+                            SlotNo(0),
+                            SlotStatus { issued: *issued, ..SlotStatus::default() },
+                        )]),
+                    ),
+                )
             };
             let answering = answering.iter().map(process).collect();
             let slots = report(&self.0, &roster(), &answering).await.expect("figures");
             assert_eq!(slots[0].planned, 200);
-            let Figures { given, left, frozen, skipped } =
+            let Figures { given, left, frozen, skipped, .. } =
                 slots[0].zones[&name.parse::<ZoneId>().expect("a zone")];
             [given, left, frozen, skipped]
         }
@@ -214,6 +255,34 @@ mod tests {
         store.give_back((0, 30, 45)).await;
         assert_eq!(store.zone("a", &[]).await, [45, 55, 0, 0]);
         assert_eq!(store.zone("b", &[]).await, [0, 100, 0, 0]);
+    }
+
+    #[tokio::test]
+    async fn withheld_packets_are_never_given_whatever_becomes_of_their_process() {
+        let store = Store(LocalKv::new(1));
+        let figures = async |answering: &Answering| {
+            let all = report(&store.0, &roster(), answering).await.expect("figures")[0].all;
+            [all.given, all.withheld, all.frozen]
+        };
+        store.boot("a1", 1).await;
+        store.claim("a1", 1, (0, 0, 30), 30).await;
+        let place = ClaimPlace { slot: SlotNo(0), file: FileNo(0), from: 30, generation: 0 };
+        let claim = r#"{"format":1,"node":"a1","boot_epoch":1,"zone_epoch":0,"to":50,"held":20,"at_ms":0,"withheld":12}"#;
+        store.put(place.key(BUILD), claim.into()).await;
+        let status = SlotStatus { issued: 25, held: 10, withheld: 15 };
+        let answering = BTreeMap::from([(node("a1"), (1, BTreeMap::from([(SlotNo(0), status)])))]);
+        assert_eq!(figures(&answering).await, [25, 15, 0]);
+        assert_eq!(figures(&Answering::new()).await, [18, 12, 20], "it is silent");
+        store.put(place.return_key(BUILD), r#"{"format":1,"first":40,"at_ms":0,"withheld":15}"#.into()).await;
+        assert_eq!(figures(&Answering::new()).await, [25, 15, 0], "it has ended");
+    }
+
+    #[tokio::test]
+    async fn what_a_silent_node_holds_is_frozen_also_if_it_was_added_after_the_build() {
+        let store = Store(LocalKv::new(1));
+        store.boot("a2", 1).await;
+        store.claim("a2", 1, (0, 0, 30), 10).await;
+        assert_eq!(store.zone("a", &[]).await, [20, 70, 10, 0]);
     }
 
     #[tokio::test]

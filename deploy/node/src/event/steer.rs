@@ -18,6 +18,8 @@ use ticket::steering::{FormerEnd, Released};
 use ticket::user_limits::LimitKind;
 use world::UnixMs;
 
+use super::sponsors;
+
 /// Longest time that an operator may name. More is a slip of the finger, or of the unit.
 const SPAN_DAYS_MAX: u64 = 3_650;
 pub(crate) const DAY_MS: u64 = 86_400_000;
@@ -48,12 +50,12 @@ pub fn after(
     let is_closed = record.state == EventState::Closed;
     match step {
         Step::SetRules { rules, ttl_ms } => {
-            check_promises(rules, roster)?;
+            check_promises(rules, record, roster, now)?;
             let changed = record.steering.rules.changed(rules, now, until(ttl_ms));
             next.steering.rules = changed.map_err(|error| cure(&error, &record.timezone))?;
         }
         Step::PlanRules { rules, slot, from_ms, until_ms } => {
-            check_promises(rules, roster)?;
+            check_promises(rules, record, roster, now)?;
             let window = not_over(&mut next, slot, now)?;
             let during = part(window, [*from_ms, *until_ms], now, &record.timezone)?;
             let planned = record.steering.rules.planned(rules, now, during);
@@ -151,7 +153,13 @@ fn check_times(step: &Step, now: UnixMs) -> Result<()> {
     }
 }
 
-fn check_promises(rules: &BTreeMap<String, String>, roster: &Roster) -> Result<()> {
+fn check_promises(
+    rules: &BTreeMap<String, String>,
+    record: &EventRecord,
+    roster: &Roster,
+    now: UnixMs,
+) -> Result<()> {
+    sponsors::check(rules, record, roster, now)?;
     for kind in LimitKind::ALL {
         let wanted = rules.get(kind.rule_key()).and_then(|value| value.parse().ok());
         wanted.map_or(Ok(()), |wanted| check_limit(kind, wanted, roster))?;

@@ -342,3 +342,42 @@ fn every_time_has_a_least_and_a_most() {
         assert!(refusal.message.contains("3650 days"), "{refusal}");
     }
 }
+
+/// Returns a roster whose sponsors have the ids from 1 to `count`.
+fn with_sponsors(count: u16) -> Roster {
+    let batch = |id| json!({ "batch": id, "merchant_id": id, "sponsor": format!("Shop {id}"), "kind": "logo", "page": "" });
+    Roster { pages: from_value((1..=count).map(batch).collect()).expect("batches"), ..roster() }
+}
+
+#[test]
+fn an_unknown_sponsor_is_refused_with_the_known_ones() {
+    let event = event(EventState::Open, None);
+    let check = |rule: &str, sponsors: u16, expected: &str| {
+        let error =
+            after(&event, &set(rule, None), &with_sponsors(sponsors), 0, UnixMs(150)).expect_err(rule);
+        assert_eq!(error.kind, ErrorKind::NotFound, "{error}");
+        assert!(error.message.ends_with(expected), "{error}");
+    };
+    for rule in ["sponsor.3=stopped", "sponsor.3=none", "sponsor.Shop 1=stopped"] {
+        check(rule, 2, "its sponsors are 1 (Shop 1), 2 (Shop 2)");
+    }
+    check("sponsor.0=stopped", 500, "20 (Shop 20), and 480 more that `hongbao sponsor list` shows");
+}
+
+#[test]
+fn stopping_a_sponsor_leaves_the_pace_of_the_running_slot() {
+    let event = event(EventState::Open, None);
+    let step = set("sponsor.1=stopped", None);
+    let stopped = after(&event, &step, &with_sponsors(2), 0, UnixMs(150)).expect("possible");
+    assert_eq!(differences(&event, &stopped, UnixMs(150)), ["sponsor.1: none -> stopped"]);
+    assert_eq!(Pace::new(&stopped, &stopped.slots[0]), Pace::new(&event, &event.slots[0]));
+}
+
+#[test]
+fn a_stopped_sponsor_that_the_plan_no_longer_has_can_be_resumed() {
+    let event = event(EventState::Open, None);
+    let step = set("sponsor.2=stopped", None);
+    let stopped = after(&event, &step, &with_sponsors(2), 0, UnixMs(150)).expect("possible");
+    let resumed = after(&stopped, &set("sponsor.2=none", None), &with_sponsors(1), 0, UnixMs(160));
+    assert_eq!(resumed.expect("possible"), event);
+}
