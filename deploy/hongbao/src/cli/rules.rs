@@ -13,12 +13,13 @@ use admin::api::{EventReport, EventRequest, Step};
 use admin::connection::Connected;
 use admin::error::{ErrorKind, OpError, Result};
 use clap::{Args, Subcommand};
+use node::event::sponsors;
 use node::event::steer::{differences, index_of};
 use serde::Serialize;
 use serde_json::{Value, json};
 use ticket::control::EventRecord;
 use ticket::manifest::Roster;
-use ticket::rules::value_text;
+use ticket::rules::{STOPPED, sponsor_of, value_text};
 use world::{NodeId, UnixMs, ZoneId};
 
 use self::limits::Limit;
@@ -26,7 +27,7 @@ use super::audit;
 use super::connection::Target;
 use super::event::{Because, duration, in_ms, moment, warn_of_silent};
 use super::status::pause_warning;
-use crate::output::{Format, confirm, grouped, print, table};
+use crate::output::{Format, confirm, grouped, print, printable, table};
 
 #[derive(Debug, Subcommand)]
 pub enum RulesCommand {
@@ -182,7 +183,7 @@ pub async fn quota(quota: Quota, format: Format) -> Result<()> {
     set(vec![(key, quota.packets)], quota.change, format).await
 }
 
-async fn set(rules: Vec<(String, String)>, change: RuleChange, format: Format) -> Result<()> {
+pub(super) async fn set(rules: Vec<(String, String)>, change: RuleChange, format: Format) -> Result<()> {
     let RuleChange { ttl, slot, from, until, steering } = change;
     let mut keys = BTreeSet::new();
     if let Some((key, _)) = rules.iter().find(|(key, _)| !keys.insert(key)) {
@@ -238,7 +239,10 @@ pub async fn steer(
             }
         }
         let mut what = differences(&before, &after, outcome.report.now_ms);
-        what.extend(caveat.filter(|_| !what.is_empty()));
+        if !what.is_empty() {
+            what.extend(caveat);
+            what.extend(sponsor_caveats(&connected, &after, &step).await);
+        }
         let event = after.event;
         let version = after.steering.version;
         Ok::<_, OpError>(Steered { event, version, changed: outcome.changed, what })
@@ -268,6 +272,32 @@ fn caveat(step: &Step, report: &EventReport) -> Option<String> {
     Some(format!("{} packets of slot {slot} go back to the sponsors; there is no way back", grouped(left)))
 }
 
+/// Names the sponsors that a step stops or resumes, and says what becomes of their packets.
+async fn sponsor_caveats(connected: &Connected, event: &EventRecord, step: &Step) -> Vec<String> {
+    let (Step::SetRules { rules, .. } | Step::PlanRules { rules, .. }) = step else { return Vec::new() };
+    let named = rules.iter().filter_map(|(key, value)| Some((sponsor_of(key)?.parse().ok()?, value)));
+    let named: Vec<(u32, &String)> = named.collect();
+    if named.is_empty() {
+        return Vec::new();
+    }
+    // The step may have been taken, so a missing name must not fail the command.
+    let roster = read_roster(connected, event).await.ok();
+    let names = roster.as_ref().map(sponsors::names).unwrap_or_default();
+    let caveat = |(id, value): (u32, &String)| {
+        let name = names.get(&id).map_or_else(|| format!("sponsor {id}"), |name| printable(name));
+        match value == STOPPED {
+            true => format!("packets of {name} that come up meanwhile are refunded; won ones are still paid"),
+            false => format!("packets and pages of {name} go out again; withheld ones are refunded"),
+        }
+    };
+    named.into_iter().map(caveat).collect()
+}
+
+/// Reads the roster of the plan in force.
+pub(super) async fn read_roster(connected: &Connected, event: &EventRecord) -> Result<Roster> {
+    connected.get(&format!("/v1/builds/{}/roster", event.edition())).await
+}
+
 fn sentence(steered: &Steered, dry_run: bool) -> String {
     let Steered { event, version, what, .. } = steered;
     if what.is_empty() {
@@ -280,7 +310,7 @@ fn sentence(steered: &Steered, dry_run: bool) -> String {
 /// Reads the limits per user. If no node can give the plan, it warns and returns `None`: the rules are still
 /// shown.
 async fn read_limits(connected: &Connected, event: &EventRecord, now: UnixMs) -> Option<Vec<Limit>> {
-    match connected.get::<Roster>(&format!("/v1/builds/{}/roster", event.build)).await {
+    match read_roster(connected, event).await {
         Ok(roster) => Some(limits::list(&roster.user_limits(), &event.steering.rules.at(now).user_limits())),
         Err(failure) => {
             eprintln!("hongbao: warning: cannot read the plan's limits per user: {failure}");

@@ -21,7 +21,7 @@ pub enum SlotCommand {
     ///
     /// Frozen packets are held by a node that does not answer, and may still be won there. Skipped packets
     /// were lost when a process stopped. Both counts are upper bounds: some were won after the process's last
-    /// claim.
+    /// claim. Withheld packets came up while their sponsor was stopped, and are refunded.
     List(Target),
     /// Move a future slot to another time, keeping its length
     ///
@@ -114,16 +114,20 @@ async fn list(target: &Target, format: Format) -> Result<()> {
     let state = event.state_at(now).name();
     let shown = json!({ "event": id, "open": open, "state": state, "slots": slots, "pages": report.pages });
     print(format, &shown, |_| {
-        let head = ["slot", "state", "start", "end", "zone", "planned", "given", "left", "frozen", "skipped"];
+        let head = [
+            "slot", "state", "start", "end", "zone", "planned", "given", "left", "frozen", "skipped",
+            "withheld",
+        ];
         let pages: String = report.pages.iter().map(page).collect();
-        let legend = "frozen: held by a node that does not answer; skipped: held by a node when it stopped";
+        let legend = "frozen: held by a node that does not answer; skipped: held by a node when it stopped; \
+                      withheld: of a stopped sponsor";
         format!("event {id} is {state}\n{}\n{legend}{pages}", table(&head, rows))
     })
 }
 
 fn row(head: [&str; 6], figures: &Figures) -> Vec<String> {
-    let Figures { given, left, frozen, skipped } = *figures;
-    head.map(str::to_owned).into_iter().chain([given, left, frozen, skipped].map(grouped)).collect()
+    let Figures { given, left, frozen, skipped, withheld } = *figures;
+    head.map(str::to_owned).into_iter().chain([given, left, frozen, skipped, withheld].map(grouped)).collect()
 }
 
 fn page(page: &PageFigures) -> String {

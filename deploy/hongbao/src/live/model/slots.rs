@@ -80,6 +80,9 @@ struct SlotTally {
     by_claims: u64,
     /// The part of them that no counter shows.
     unseen: u64,
+    /// Packets of stopped sponsors that each process has passed over.
+    withheld: BTreeMap<Process, u64>,
+    withheld_by_claims: u64,
     trace: Vec<Point>,
 }
 
@@ -90,6 +93,10 @@ impl SlotTally {
 
     fn given(&self) -> u64 {
         self.by_claims.max(self.counted() + self.unseen)
+    }
+
+    fn withheld(&self) -> u64 {
+        self.withheld_by_claims.max(self.withheld.values().sum())
     }
 }
 
@@ -112,7 +119,9 @@ impl Tally {
             return;
         }
         for figures in &report.slots {
-            self.slots.entry(figures.slot).or_default().by_claims = figures.all.given;
+            let slot = self.slots.entry(figures.slot).or_default();
+            slot.by_claims = figures.all.given;
+            slot.withheld_by_claims = figures.all.withheld;
         }
         self.corrected_at = Some(at);
     }
@@ -129,6 +138,7 @@ impl Tally {
             answering.insert(process);
             for (slot, status) in &report.slots {
                 let slot = self.slots.entry(*slot).or_default();
+                slot.withheld.insert(process, status.withheld);
                 let before = slot.issued.insert(process, status.issued).unwrap_or(0);
                 if was_silent {
                     // The claims may have shown these packets already.
@@ -166,7 +176,8 @@ impl Tally {
             let given = tally.map_or(0, SlotTally::given).min(planned);
             let due_at = |at: UnixMs| released(event, window, planned, at);
             let state = state(event, window, now);
-            let overdue = due_at(UnixMs(now.0.saturating_sub(DELAY_MS))).saturating_sub(given);
+            let done = given + tally.map_or(0, SlotTally::withheld);
+            let overdue = due_at(UnixMs(now.0.saturating_sub(DELAY_MS))).saturating_sub(done);
             let plan = (0..=PLAN_SEGMENTS).map(|step| {
                 let at = UnixMs(window.start_ms.0 + length_ms(window) * step / PLAN_SEGMENTS);
                 (at, due_at(at))
