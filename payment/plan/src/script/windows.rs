@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use ticket::id::SlotNo;
 use ticket::manifest::WindowEntry;
-use ticket::rules::{Rules, page_of};
+use ticket::rules::{Rules, page_of, sponsor_of};
 use ticket::user_limits::LimitKind;
 
 use super::{Calendar, Script, time};
@@ -87,6 +87,10 @@ fn rules(table: &TableReader<'_>, script: &Script) -> BTreeMap<String, String> {
                 format!("there is no page {page:?}"),
                 format!("use one of {}", known.join(", ")),
             );
+        }
+        if sponsor_of(&key).is_some() {
+            let cure = "use `hongbao sponsor stop ID --slot SLOT` once the event is active";
+            table.note(line, "a script cannot stop a sponsor", cure);
         }
         let lowered = LimitKind::ALL.into_iter().find(|kind| kind.rule_key() == key);
         if let Some(kind) = lowered.filter(|kind| script.event.user_limits().of(*kind).is_none()) {
