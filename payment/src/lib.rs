@@ -6,9 +6,13 @@
 //! Not here: planning and minting (`plan`), shaking and issuing (`access`), storage (`kvsvr`, `queue`).
 //! Planning is a separate crate so that this one cannot mint packets.
 
+pub mod amended;
+pub mod archive;
 pub mod books;
 mod bulk;
 pub mod counters;
+pub mod deletion;
+pub mod events;
 pub mod fund;
 pub mod keyspace;
 pub mod ledger;

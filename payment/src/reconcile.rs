@@ -8,9 +8,9 @@
 //!
 //! Invariant: a report is `complete` only if the queue was drained before and after it, or if it covers an
 //! earlier, refunded build. Each batch must then satisfy `plan = credited + pending + refunded + unissued`.
-//! The plan comes from the ticket files, credited and pending from the rows, and refunded from its account.
-//! Unissued is the remainder, and must equal the escrow account. Every difference is a finding and counts as
-//! a mismatch.
+//! The plan comes from the ticket files, plus what amendments withdrew. Credited and pending come from the
+//! rows, and refunded from its account. Unissued is the remainder, and must equal the escrow account. Every
+//! difference is a finding and counts as a mismatch.
 
 mod accepted;
 mod audit;
@@ -31,6 +31,7 @@ mod slices;
 mod spill;
 pub mod statement;
 
+pub(crate) use accepted::count_settled;
 pub use plan::{Difference, Tally};
 pub use progress::{Observer, Progress, Stage};
 pub use report::Report;
@@ -90,6 +91,8 @@ pub enum ReconcileError {
     Queue(#[from] QueueError),
     #[error(transparent)]
     Spill(#[from] SpillError),
+    #[error("the event was amended meanwhile: repeat the command with the directory of the plan in force")]
+    Amended,
 }
 
 /// Compares the plan with everything that happened. The journals of `running` processes are expected to have

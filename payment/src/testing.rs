@@ -3,6 +3,7 @@
 //!
 //! Invariant: every call of KV and queue passes an injector of faults, one for each process.
 
+pub mod amended;
 pub mod build;
 pub mod watched;
 
@@ -372,7 +373,7 @@ impl Queue for TestQueue {
         self.faults.one(self.queue.nack(receipt, delay, cause, reason)).await
     }
 
-    async fn stats_by_partition(&self) -> Result<Vec<Stats>, QueueError> {
-        self.faults.read(self.queue.stats_by_partition()).await
+    async fn stats_of_keys(&self, key_prefix: Bytes) -> Result<Vec<Stats>, QueueError> {
+        self.faults.read(self.queue.stats_of_keys(key_prefix)).await
     }
 }

@@ -102,6 +102,14 @@ impl Releaser {
         Releaser { build: manifest.build, key, limits: Some(Limits::of(manifest)), ceiling }
     }
 
+    /// Counts limits by another edition of the build, which may have new sponsors and slots.
+    pub fn adopt(&mut self, manifest: &Manifest) {
+        assert_eq!(manifest.build, self.build, "an amendment keeps the build's id");
+        if let Some(limits) = &mut self.limits {
+            *limits = Limits::of(manifest);
+        }
+    }
+
     /// Lets the releaser pay users who hold more packets than the plan's limits allow.
     #[must_use]
     pub fn ignoring_limits(self) -> Releaser {

@@ -18,6 +18,7 @@ use super::report::{
     BatchLine, FINDINGS_MAX, FORMAT, Finding, Outstanding, REJECTIONS_MAX, RejectionLine, Report, Totals,
     rule,
 };
+use crate::amended::AmendmentSummary;
 use crate::keyspace;
 use crate::ledger::{Account, AccountKind, Ledger, LedgerError, Transfer};
 use crate::limits::{Held, Limits, kind_of};
@@ -53,10 +54,14 @@ pub struct Auditor<'a> {
 
 impl<'a> Auditor<'a> {
     pub fn new(manifest: &'a Manifest, at_ms: UnixMs) -> Auditor<'a> {
+        let planned = manifest.planned();
         let line = |entry: &BatchEntry| {
             let batch = entry.batch;
             let sponsor = entry.sponsor.clone();
-            (batch, BatchLine { batch, sponsor, budget_fen: entry.amount_fen.get(), ..BatchLine::default() })
+            let budget_fen = entry.amount_fen.get();
+            let planned_fen = planned.get(&batch).map_or(0, |packets| packets.amount_fen.get());
+            let withdrawn_fen = budget_fen.checked_sub(planned_fen).expect("a loaded plan is funded");
+            (batch, BatchLine { batch, sponsor, budget_fen, withdrawn_fen, ..BatchLine::default() })
         };
         let report = Report {
             format: FORMAT,
@@ -64,6 +69,7 @@ impl<'a> Auditor<'a> {
             build: manifest.build,
             scheme: manifest.scheme.clone(),
             at_ms,
+            amendments: AmendmentSummary::all(manifest),
             ..Report::default()
         };
         let limits = Limits::of(manifest);
@@ -196,6 +202,10 @@ impl<'a> Auditor<'a> {
     }
 
     pub fn funded(&mut self, batch: BatchId, amount: Fen) {
+        // An amendment that was taken back leaves such a deposit.
+        if amount.is_zero() {
+            return;
+        }
         // Also of a batch that has no budget: then its deposit is a finding.
         self.line(batch);
         self.book(format_args!("funding"), Transfer::fund(self.manifest.build.tag(), batch, amount));
@@ -259,12 +269,13 @@ impl<'a> Auditor<'a> {
     fn check_batch(&mut self, line: &mut BatchLine, complete: bool) {
         let batch = line.batch;
         let budget = signed(line.budget_fen);
-        let plan = signed(line.plan.fen);
+        let plan_fen = line.plan.fen.saturating_add(line.withdrawn_fen);
+        let plan = signed(plan_fen);
         let spent = [line.credited.fen, line.pending.fen, line.refunded_fen];
         let spent = spent.into_iter().fold(0, u64::saturating_add);
-        line.unissued_fen = line.plan.fen.saturating_sub(spent);
+        line.unissued_fen = plan_fen.saturating_sub(spent);
         self.equal(batch, rule::FILES_HOLD_BUDGET, budget, plan);
-        if line.plan.fen < spent {
+        if plan_fen < spent {
             self.equal(batch, rule::SPENT_WITHIN_PLAN, plan, signed(spent));
         }
         if complete {

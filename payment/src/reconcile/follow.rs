@@ -10,7 +10,8 @@
 //!
 //! Invariant: a packet is released only if its row agrees with the ticket files, and the journal of the process
 //! that had claimed it names the row's user. That holds for packets that were credited at once, too. The
-//! follower rejects nothing.
+//! follower rejects nothing. It reads the event after the rows and chunks that it is about to judge, so it never
+//! judges the packets of an amendment by an earlier edition.
 //!
 //! Memory: two bits for each issued packet. About 30 bytes for each issued packet that is not done, and 32
 //! more during its first minute. About 60 bytes for each row that waits.
@@ -28,6 +29,7 @@ mod records;
 mod sweep;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
@@ -50,6 +52,7 @@ use self::sweep::Sweep;
 use super::Sources;
 use super::audit::read_row;
 use super::plan::Tally;
+use crate::events::{self, Backlog};
 use crate::keyspace::{self, AccountKind};
 use crate::payout::release::{Released, Releaser};
 use crate::refund;
@@ -100,7 +103,7 @@ impl Follower {
     /// Creates a follower that knows no journal yet, and goes on after findings of the `accepted` kinds.
     pub fn open(sources: Sources, releaser: Releaser, accepted: &[String]) -> Result<Follower, FileError> {
         Ok(Follower {
-            records: Records::open(&sources)?,
+            records: Records::open(&sources.disk, &sources.build_dir)?,
             sources: Sources { is_for_release: true, ..sources },
             releaser,
             accepted: accepted.iter().cloned().collect(),
@@ -116,6 +119,15 @@ impl Follower {
             released: Released::default(),
             ignored_chunks: 0,
         })
+    }
+
+    /// Goes on with the edition in `dir`, after [`FollowError::Amended`]. Journals stay in the first directory.
+    /// What the follower knows remains true, because an amendment keeps the files of slots that have begun.
+    pub fn adopt(&mut self, dir: &Path) -> Result<(), FileError> {
+        let records = Records::open(&self.sources.disk, dir)?;
+        self.releaser.adopt(records.manifest());
+        self.records = records;
+        Ok(())
     }
 
     /// Tells the follower of chunks in the build directory. Each must be told only once. The last are read
@@ -142,8 +154,8 @@ impl Follower {
         }
     }
 
-    /// Does a bounded amount of work. After a failed request to the KV the next round goes on; after any other
-    /// error the follower must be dropped.
+    /// Does a bounded amount of work. After a failed request to the KV the next round goes on, and after an
+    /// amendment it does once the new edition is adopted. After any other error the follower must be dropped.
     pub fn round(&mut self) -> BoxFuture<'_, Result<Pace, FollowError>> {
         Box::pin(async move {
             self.repeat_unanswered().await?;
@@ -171,21 +183,28 @@ impl Follower {
     pub fn is_event_over(&self) -> BoxFuture<'_, Result<bool, FollowError>> {
         Box::pin(async move {
             let now = self.sources.clock.now();
-            // A build gives way to another only after its refund.
+            // An event without a record gave way to another after its refund.
             let Some(event) = self.event().await? else { return Ok(true) };
             if event.accepts_opens(now) && now <= event.last_ticket_ends() {
                 return Ok(false);
             }
-            let Stats { ready, in_flight, delayed, .. } = self.sources.queue.stats().await?;
+            let Sources { kv, queue, .. } = &self.sources;
+            let Stats { ready, in_flight, delayed, .. } =
+                Backlog::count::<FollowError>(&**kv, &**queue, event.build.tag()).await?;
             Ok([ready, in_flight, delayed] == [0; 3])
         })
     }
 
-    /// Reads the active event, if it runs this build.
+    /// Reads the build's event, which may be a past one. Fails if it runs another edition.
     async fn event(&self) -> Result<Option<EventRecord>, FollowError> {
-        let Some(pair) = self.sources.kv.get(EVENT_KEY.as_bytes()).await? else { return Ok(None) };
-        let event: EventRecord = decode(EVENT_KEY, &pair.value).map_err(Stop::unreadable)?;
-        Ok(Some(event).filter(|event| event.build == self.records.manifest().build))
+        let stored = events::stored(&*self.sources.kv, self.records.manifest().build).await?;
+        let event = stored.map(|pair| decode::<EventRecord>(EVENT_KEY, &pair.value));
+        match event.transpose().map_err(Stop::unreadable)? {
+            Some(event) if event.edition() != self.records.manifest().edition() => {
+                Err(FollowError::Amended(Box::new(event)))
+            }
+            event => Ok(event),
+        }
     }
 
     /// Fails with a finding, unless its kind is accepted.

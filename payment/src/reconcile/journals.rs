@@ -28,7 +28,7 @@ use std::sync::Arc;
 
 use kvsvr::api::{Kv, KvError};
 use ticket::claims::{Owner, SlotClaims};
-use ticket::control::{EVENT_KEY, EventRecord, IssuerRecord, decode, issuers_prefix, slot_claims_prefix};
+use ticket::control::{EventRecord, IssuerRecord, decode, issuers_prefix, slot_claims_prefix};
 use ticket::id::{BuildId, FileNo, SlotNo};
 use ticket::journal::{ChunkName, JournalEntry, held_chunks, open_chunk};
 use ticket::keys::{ProofMaster, endorsement};
@@ -42,6 +42,7 @@ use super::plan::{Difference, PlanFiles, PlanSlice, Tally};
 use super::ranked::Section;
 use super::report::Finding;
 use super::{ReconcileError, Sources};
+use crate::events::event_of;
 use crate::row::Row;
 
 /// Maximum time span of the issues that a process's journal may lack. A process writes its journal every
@@ -85,13 +86,6 @@ pub(super) async fn trusted_issuers(
         is_endorsed
     });
     Ok(keys)
-}
-
-/// Returns the cluster's event, if it runs this build.
-pub(super) async fn active_event(kv: &dyn Kv, build: BuildId) -> Result<Option<EventRecord>, KvError> {
-    let event = kv.get(EVENT_KEY.as_bytes()).await?;
-    let event = event.and_then(|pair| decode::<EventRecord>(EVENT_KEY, &pair.value).ok());
-    Ok(event.filter(|event| event.build == build))
 }
 
 /// Returns the process of the row's node that had claimed the row's record; `None` if none had.
@@ -143,7 +137,7 @@ impl<'a> Journals<'a> {
             chunks: Arc::new(chunks),
             claims: BTreeMap::new(),
             owned: BTreeMap::new(),
-            event: active_event(&*sources.kv, manifest.build).await?,
+            event: event_of(&*sources.kv, manifest.build).await?,
             contradiction: None,
             unjournalled: BTreeMap::new(),
             missing,
@@ -162,7 +156,7 @@ impl<'a> Journals<'a> {
 
     /// Returns true if another process than `issuer` had claimed the entry's record.
     fn is_foreign(&self, issuer: Owner, entry: &JournalEntry) -> bool {
-        let file = self.manifest.files.get(entry.file.0 as usize);
+        let file = self.manifest.file(entry.file);
         let claims = file.and_then(|file| self.claims.get(&file.entry.slot));
         claims.and_then(|claims| claims.owner(entry.file, entry.index)).is_some_and(|owner| owner != issuer)
     }

@@ -3,7 +3,7 @@
 //!
 //! Invariant: a slice holds exactly the packets of the files in the signed manifest. A file that differs from
 //! the manifest is reported, and its content is never guessed. Revoked keys also decrypt here, because losing
-//! a key does not change what was planned.
+//! a key does not change what was planned. Records that an amendment has carried over are outside the plan.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -47,7 +47,7 @@ impl Tally {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Difference {
-    /// The plan has no such file or place in it.
+    /// The plan has no such file or place in it, or an amendment has carried the place over.
     NoSuchPlace,
     OtherPacket,
     OtherAmount,
@@ -76,7 +76,7 @@ pub(crate) struct PlanFiles {
     pub(super) keys: OpenKeyring,
     /// The version of the ticket files.
     version: u16,
-    /// The first file of each slice.
+    /// The position of each slice's first file in the manifest.
     starts: Vec<usize>,
 }
 
@@ -87,8 +87,7 @@ impl PlanFiles {
         let secret = BuildSecret::load(&*disk, &dir.join("keys/build.key"))?;
         let all = KeyList::all(manifest.key_count);
         let version = ticket::file::version_of(&*disk, dir, &manifest);
-        let keys =
-            OpenKeyring::new(&secret, manifest.build, manifest.key_count, all).for_version(version, &secret);
+        let keys = OpenKeyring::of(&secret, &manifest, all).for_version(version, &secret);
         let starts = slice_starts(&manifest, Sizes::default().slice_packets);
         Ok(PlanFiles { disk, dir: dir.to_owned(), manifest, keys, version, starts })
     }
@@ -102,9 +101,9 @@ impl PlanFiles {
         self.starts.len() as u64
     }
 
-    /// Returns the number of a file's slice. A file that the plan does not have belongs to the last.
+    /// Returns the number of a file's slice. A file that the plan lacks belongs to the slice of a neighbour.
     pub fn slice_of(&self, file: FileNo) -> u64 {
-        self.starts.partition_point(|start| *start <= file.0 as usize) as u64 - 1
+        self.starts[1..].partition_point(|start| self.manifest.files[*start].entry.no <= file) as u64
     }
 
     pub async fn load(&self, number: u64) -> PlanSlice {
@@ -117,11 +116,16 @@ impl PlanFiles {
             has_journals: self.version != ticket::file::FIRST_FILE_VERSION,
             number,
             files: BTreeMap::new(),
+            carried: BTreeMap::new(),
             batches: BTreeMap::new(),
             faults: Vec::new(),
             doubles: BTreeSet::new(),
         };
         for file in &files[start..end] {
+            let carried: Vec<_> = self.manifest.carried_ranges(file.entry.no).collect();
+            if !carried.is_empty() {
+                slice.carried.insert(file.entry.no, carried);
+            }
             if let Err(fault) = self.places(file).and_then(|places| slice.add(file, places)) {
                 slice.faults.push((file.entry.no, fault));
             }
@@ -233,6 +237,8 @@ pub struct PlanSlice {
     has_journals: bool,
     pub number: u64,
     files: BTreeMap<FileNo, (SlotNo, Vec<Place>)>,
+    carried: BTreeMap<FileNo, Vec<Range<u32>>>,
+    /// The packets that can be handed out.
     pub batches: BTreeMap<BatchId, Tally>,
     pub faults: Vec<(FileNo, String)>,
     /// Packets that were issued twice: each with its first user and another one.
@@ -248,12 +254,23 @@ impl PlanSlice {
         let tally = |of: &FileBatch| Tally { count: u64::from(of.count), fen: of.amount_fen.get() };
         let said = file.batches.iter().filter(|part| 0 < part.count).map(|part| (part.batch, tally(part)));
         let agrees = places.len() == file.entry.count as usize && batches == said.collect();
+        for range in self.carried.get(&file.entry.no).into_iter().flatten() {
+            for place in places.get(range.start as usize..range.end as usize).unwrap_or_default() {
+                let tally = batches.get_mut(&BatchId(place.batch)).expect("every place was counted");
+                tally.count -= 1;
+                tally.fen -= u64::from(place.amount);
+            }
+        }
         for (batch, tally) in batches {
             self.batches.entry(batch).or_default().merge(tally);
         }
         let before = self.files.insert(file.entry.no, (file.entry.slot, places));
         assert!(before.is_none(), "file {} is added once", file.entry.no);
         if agrees { Ok(()) } else { Err("the number or the sum of its packets differs".to_owned()) }
+    }
+
+    fn is_carried(&self, file: FileNo, index: u32) -> bool {
+        self.carried.get(&file).is_some_and(|ranges| ranges.iter().any(|range| range.contains(&index)))
     }
 
     /// Records who received a packet, according to a journal.
@@ -280,11 +297,13 @@ impl PlanSlice {
 
     /// Sums up the packets of a range that nobody got.
     pub fn skipped(&self, file: FileNo, range: Range<u32>) -> Tally {
-        let file = self.files.get(&file).map(|(_, places)| places);
-        let places = file.and_then(|places| places.get(range.start as usize..range.end as usize));
+        let places = self.files.get(&file).map(|(_, places)| places);
+        let places = places.and_then(|places| places.get(range.start as usize..range.end as usize));
         let mut skipped = Tally::default();
-        for place in places.unwrap_or_default().iter().filter(|place| place.user.is_none()) {
-            skipped.add(u64::from(place.amount));
+        for (index, place) in range.zip(places.unwrap_or_default()) {
+            if place.user.is_none() && !self.is_carried(file, index) {
+                skipped.add(u64::from(place.amount));
+            }
         }
         skipped
     }
@@ -302,7 +321,8 @@ impl PlanSlice {
     /// its issue.
     pub fn judge(&self, row: &Row) -> Result<bool, Difference> {
         let (slot, places) = self.files.get(&row.file).ok_or(Difference::NoSuchPlace)?;
-        let place = places.get(row.index as usize).ok_or(Difference::NoSuchPlace)?;
+        let place = places.get(row.index as usize).filter(|_| !self.is_carried(row.file, row.index));
+        let place = place.ok_or(Difference::NoSuchPlace)?;
         let packet = PacketId { build_tag: self.tag, batch: BatchId(place.batch), serial: place.serial };
         let amount = Fen::new(u64::from(place.amount));
         let planned = Planned { packet, amount, slot: *slot, key: KeyId(place.key) };

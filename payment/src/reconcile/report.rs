@@ -8,12 +8,14 @@ mod payouts;
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
+use ticket::control::is_zero;
 use ticket::id::{BatchId, BuildId, PacketId, UserId};
 use ticket::sign::{BadSignature, Signature, SigningKey, VerifyingKey};
 use world::UnixMs;
 
 pub use self::payouts::{Discrepancy, PayoutFigures, PayoutFinding, RowFault, StatementFile};
 use super::plan::{Difference, Tally};
+use crate::amended::AmendmentSummary;
 
 pub(super) const FORMAT: u32 = 1;
 const DOMAIN: &str = "hongbao/report";
@@ -34,12 +36,15 @@ pub struct BatchLine {
     pub sponsor: String,
     pub budget_fen: u64,
     pub plan: Tally,
+    /// Money that amendments have taken out of the plan. It counts as unissued until the refund.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub withdrawn_fen: u64,
     pub credited: Tally,
     pub pending: Tally,
     /// Rejected rows. Their money counts as unissued or refunded.
     pub rejected: Tally,
     pub refunded_fen: u64,
-    /// Money of packets that were not opened: plan - credited - pending - refunded.
+    /// Money of packets that were not opened: plan + withdrawn - credited - pending - refunded.
     pub unissued_fen: u64,
 }
 
@@ -227,6 +232,8 @@ pub struct Report {
     pub outstanding: Outstanding,
     pub totals: Totals,
     pub batches: Vec<BatchLine>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub amendments: Vec<AmendmentSummary>,
     /// Rejected openings by reason, whether or not they have a row.
     pub rejections: BTreeMap<&'static str, Tally>,
     pub rejection_list: Vec<RejectionLine>,

@@ -19,7 +19,7 @@ use ticket::money::Fen;
 use super::accepted::Settled;
 use super::audit::{Auditor, unreadable};
 use super::checkpoint::{Checkpoints, Fingerprint};
-use super::journals::{self, Journals};
+use super::journals::Journals;
 use super::plan::{Difference, PlanFiles, PlanSlice};
 use super::ranked::Section;
 use super::report::{Finding, Outstanding, Report};
@@ -28,6 +28,8 @@ use super::slices::Slices;
 use super::spill::{Folder, Sorted, Sorter, SpillError};
 use super::{ReconcileError, Sources, Stage, forestalled};
 use crate::bulk::{Walk, each};
+use crate::deletion::{self, Deletion};
+use crate::events::{Backlog, event_of};
 use crate::keyspace::{self, BuildTag};
 use crate::refund;
 use crate::rejection::Rejection;
@@ -54,24 +56,48 @@ pub(super) async fn reconcile(sources: &Sources, running: BTreeSet<Owner>) -> Re
     outcome
 }
 
+/// Compares again if the deletion of an event began or ended meanwhile, which changes what counts. Each
+/// deletion causes that at most twice.
 async fn attempt(sources: &Sources, running: &BTreeSet<Owner>) -> Result<Report, ReconcileError> {
+    loop {
+        let deletions = deletion::read_all(&*sources.kv).await?;
+        let report = compare(sources, running, &deletions).await?;
+        if deletion::read_all(&*sources.kv).await? == deletions {
+            return Ok(report);
+        }
+    }
+}
+
+async fn compare(
+    sources: &Sources,
+    running: &BTreeSet<Owner>,
+    deletions: &[Deletion],
+) -> Result<Report, ReconcileError> {
     let at_ms = sources.clock.now();
-    let before = sources.queue.stats_by_partition().await?;
     let plan = PlanFiles::of(sources)?;
     let mut auditor = Auditor::new(&plan.manifest, at_ms);
     let kv = &*sources.kv;
     let build = plan.manifest.build;
-    // After the refund nothing moves, and what the queue holds is the next event's.
-    let is_over =
-        journals::active_event(kv, build).await?.is_none() && refund::unpaid(kv, &plan.manifest).await? == 0;
+    let backlog = || Backlog::read::<ReconcileError>(kv, &*sources.queue, build.tag());
+    let before = backlog().await?;
+    // An event without a record was refunded before the next one began, whose openings the queue now holds.
+    let is_over = event_of(kv, build).await?.is_none() && refund::unpaid(kv, &plan.manifest).await? == 0;
 
-    let mut fingerprint = Fingerprint::read(sources, build, &before).await?;
-    let mut settled = Settled::new(kv, build.tag(), before.len()).await?;
+    let mut fingerprint = Fingerprint::read(sources, build, &before.partitions).await?;
+    let mut settled = Settled::new(kv, build.tag(), before.partitions.len()).await?;
+    settled.add_deleted(deletions);
+    for Deletion { record, erased_at } in deletions {
+        fingerprint.add(&record.build.0, &[u8::from(erased_at.is_some())]);
+    }
     let blocked = evidence(sources, &plan, &mut auditor, &mut settled, &mut fingerprint).await?;
     let checkpoints = Checkpoints::new(sources, &fingerprint);
-    let rows = scan::read(sources, &plan, &mut settled, checkpoints, sum(&before).acked).await?;
+    let rows = scan::read(sources, &plan, &mut settled, checkpoints, before.total().acked).await?;
     books(kv, &mut auditor, build.tag()).await?;
-    let after = sources.queue.stats_by_partition().await?;
+    let after = backlog().await?;
+    // After the rows and books, which may hold packets and deposits of a newer edition.
+    if event_of(kv, build).await?.is_some_and(|event| event.edition() != plan.manifest.edition()) {
+        return Err(ReconcileError::Amended);
+    }
 
     let mut journals = Journals::open(sources, &plan.manifest).await?;
     let comparison = Comparison {
@@ -85,17 +111,8 @@ async fn attempt(sources: &Sources, running: &BTreeSet<Owner>) -> Result<Report,
     let holders = comparison.run(sources, &plan).await?;
     limits(sources, &mut auditor, holders.finish()?).await?;
     journals.finish(&mut auditor, running);
-    settled.finish(&mut auditor, &before, &after);
-
-    let before = sum(&before);
-    let after = sum(&after);
-    let drained = |stats: &Stats| outstanding(stats).drained();
-    let is_still = drained(&before) && drained(&after) && before.accepted == after.accepted;
-    Ok(auditor.finish(is_over || is_still, outstanding(&after)))
-}
-
-fn sum(partitions: &[Stats]) -> Stats {
-    partitions.iter().fold(Stats::default(), |sum, one| sum.plus(one))
+    settled.finish(&mut auditor, &before.partitions, &after.partitions);
+    Ok(auditor.finish(is_over || after.is_still_since(&before), outstanding(&after.total())))
 }
 
 fn outstanding(stats: &Stats) -> Outstanding {
@@ -148,8 +165,8 @@ async fn books(kv: &dyn Kv, auditor: &mut Auditor<'_>, tag: BuildTag) -> Result<
     damaged.into_iter().for_each(|what| auditor.finding(Finding::Unreadable { what }));
     auditor.accounts(found);
     each(kv, keyspace::of_build(keyspace::FUND, tag), |key, value| {
-        match keyspace::parse_fund(key).zip(keyspace::parse_fen(value)) {
-            Some(((_, batch), fen)) => auditor.funded(batch, Fen::new(fen)),
+        match keyspace::parse_fund(key).zip(keyspace::parse_deposit(value)) {
+            Some(((_, batch), deposit)) => auditor.funded(batch, Fen::new(deposit.fen)),
             None => auditor.finding(unreadable("deposit", key)),
         }
     })
@@ -180,12 +197,13 @@ impl Comparison<'_, '_> {
             }
         }
         let mut slices = Slices::new(sources, plan, self.journals).await?;
+        let planned = plan.manifest.planned().values().map(|packets| packets.count).sum();
         let mut compared = 0;
         for number in 0..plan.slice_count() {
             let slice = slices.load(number).await?;
             compared += slice.batches.values().map(|batch| batch.count).sum::<u64>();
             self.slice(slice)?;
-            sources.progress.tell(Stage::Comparing, compared, Some(plan.manifest.count));
+            sources.progress.tell(Stage::Comparing, compared, Some(planned));
         }
         Ok(self.holders)
     }

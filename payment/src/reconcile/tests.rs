@@ -1,5 +1,6 @@
 //! Reconcile finds what is wrong, and crediting is exact wherever it is interrupted.
 
+mod amended;
 mod journals;
 mod one_pass;
 

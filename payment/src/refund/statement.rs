@@ -11,6 +11,7 @@ use ticket::manifest::{BatchEntry, Manifest};
 
 use super::payouts::{self, Payouts};
 use super::{Part, RECONCILE, RefundError, credited, guard, remainder, sound_accounts};
+use crate::amended::AmendmentSummary;
 use crate::ledger::{Account, AccountKind};
 use crate::payout::store::StoreError;
 use crate::payout::sums::Sums;
@@ -42,6 +43,8 @@ pub struct SponsorShares {
 pub struct Statement {
     pub sponsors: Vec<SponsorShares>,
     pub total: Shares,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub amendments: Vec<AmendmentSummary>,
 }
 
 impl Part {
@@ -105,7 +108,7 @@ pub async fn statement(kv: &dyn Kv, manifest: &Manifest) -> Result<Statement, Re
     assert!(total.add_up(), "the sponsors' money does not add up: {total:?}");
     let budget = Part { fen: manifest.amount_fen, packets: manifest.count };
     assert!(total.funded == budget, "sponsors funded {:?} of a budget of {budget:?}", total.funded);
-    Ok(Statement { sponsors, total })
+    Ok(Statement { sponsors, total, amendments: AmendmentSummary::all(manifest) })
 }
 
 fn unreadable_purse(error: StoreError) -> RefundError {

@@ -114,6 +114,7 @@ impl TestBuild {
                 to: PER_FILE,
                 held: PER_FILE,
                 at_ms: NOW,
+                withheld: 0,
             };
             let written = kv.put(place.key(self.build).as_bytes(), &control::encode(&record)).await;
             written.expect("no faults here");
@@ -229,18 +230,20 @@ fn publish_file(dir: &Path, build: BuildId, part: &[Opening]) -> ManifestFile {
     let holders = vec![home];
     let count = PER_FILE;
     let digest = Digest::of(b"");
-    let mut entry = FileEntry { no, slot, home, holders, count, size_bytes: 0, digest };
+    let mut entry = FileEntry { no, amendment: None, slot, home, holders, count, size_bytes: 0, digest };
     let records = part.iter().map(|planned| planned.record);
     let written = write_file(&entry.path_in(dir), &header, records).expect("written");
     entry.size_bytes = written.size_bytes;
     entry.digest = written.digest;
-    let batches = totals(part, |planned| planned.packet.batch).into_iter();
-    let batches =
-        batches.map(|(batch, (count, fen))| FileBatch { batch, count: count as u32, amount_fen: fen });
-    ManifestFile { entry, batches: batches.collect() }
+    ManifestFile { entry, batches: file_batches(part) }
 }
 
-fn totals<K: Ord>(packets: &[Opening], key: impl Fn(&Opening) -> K) -> BTreeMap<K, (u64, Fen)> {
+pub(super) fn file_batches(packets: &[Opening]) -> Vec<FileBatch> {
+    let batches = totals(packets, |planned| planned.packet.batch).into_iter();
+    batches.map(|(batch, (count, fen))| FileBatch { batch, count: count as u32, amount_fen: fen }).collect()
+}
+
+pub(super) fn totals<K: Ord>(packets: &[Opening], key: impl Fn(&Opening) -> K) -> BTreeMap<K, (u64, Fen)> {
     let mut totals: BTreeMap<K, (u64, Fen)> = BTreeMap::new();
     for planned in packets {
         let (count, amount) = totals.entry(key(planned)).or_default();
@@ -289,6 +292,8 @@ fn manifest(build: BuildId, files: Vec<ManifestFile>, packets: &[Opening]) -> Ma
         digest: nothing,
     };
     Manifest {
+        lots: Vec::new(),
+        amendments: Vec::new(),
         format: MANIFEST_FORMAT,
         event: EVENT.to_owned(),
         scheme: "A".to_owned(),

@@ -57,6 +57,7 @@ pub struct HeldJournals<'a> {
     pub disk: &'a dyn Disk,
     pub build_dir: &'a Path,
     pub build: BuildId,
+    /// In the order of their number.
     pub files: &'a [FileEntry],
     /// Keys of the processes that issued packets of the build.
     pub issuers: &'a BTreeMap<Owner, VerifyingKey>,
@@ -92,7 +93,8 @@ impl HeldJournals<'_> {
 
     /// Reads the id from the part of a record that is not encrypted.
     fn packet(&self, entry: &JournalEntry) -> Option<PacketId> {
-        let file = self.files.get(entry.file.0 as usize).filter(|file| entry.index < file.count)?;
+        let place = self.files.binary_search_by_key(&entry.file, |file| file.no).ok()?;
+        let file = self.files.get(place).filter(|file| entry.index < file.count)?;
         let offset = FILE_HEADER_LEN as u64 + u64::from(entry.index) * RECORD_LEN as u64;
         let mut record = Record([0; RECORD_LEN]);
         self.disk.load(&file.path_in(self.build_dir)).ok()?.read_exact_at(&mut record.0, offset).ok()?;

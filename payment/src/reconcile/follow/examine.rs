@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 
-use ticket::control::{decode, key_list_key};
+use ticket::control::{EventRecord, decode, key_list_key};
 use ticket::id::PacketId;
 use ticket::keys::KeyList;
 use ticket::money::Fen;
@@ -37,6 +37,7 @@ impl Follower {
         if rows.is_empty() {
             return Ok(());
         }
+        let event = self.event().await?;
         if self.known.name_key.is_none() && rows.iter().any(|row| row.name.is_some()) {
             self.known.name_key = names::name_key(&*self.sources.kv).await?;
         }
@@ -54,7 +55,7 @@ impl Follower {
                 Verdict::Differs(difference) => self.differs(&row, difference)?,
             }
         }
-        self.explain(&unjournalled).await?;
+        self.explain(&unjournalled, event.as_ref()).await?;
         self.release_within_ceiling(confirmed).await
     }
 
@@ -73,18 +74,17 @@ impl Follower {
     }
 
     /// Sets aside rows that no journal has. One that nobody had claimed is a finding.
-    async fn explain(&mut self, rows: &[Row]) -> Result<(), FollowError> {
+    async fn explain(&mut self, rows: &[Row], event: Option<&EventRecord>) -> Result<(), FollowError> {
         if rows.is_empty() {
             return Ok(());
         }
         let files: BTreeSet<_> = rows.iter().map(|row| row.file).collect();
         let claims = self.records.claims(&*self.sources.kv, files).await?;
-        let event = self.event().await?;
         let vouched = self.in_purses(rows).await?;
         for row in rows {
             if vouched.contains(&row.packet) {
                 self.known.set_aside(row, Aside::Vouched);
-            } else if claims.get(&row.file).and_then(|it| claimant(it, event.as_ref(), row)).is_some() {
+            } else if claims.get(&row.file).and_then(|it| claimant(it, event, row)).is_some() {
                 self.known.set_aside(row, Aside::Unjournalled);
             } else {
                 self.differs(row, Difference::NotIssued)?;

@@ -23,6 +23,11 @@ const CHUNKS_PER_ROUND: usize = if cfg!(test) { 3 } else { 1_024 };
 impl Follower {
     pub(super) async fn take_chunks(&mut self) -> Result<(), FollowError> {
         let names: Vec<ChunkName> = self.chunks.iter().rev().take(CHUNKS_PER_ROUND).copied().collect();
+        if names.is_empty() {
+            return Ok(());
+        }
+        // An earlier edition would drop the entries of an amendment's files.
+        self.event().await?;
         if names.iter().any(|name| !self.issuers.contains_key(&name.issuer)) {
             self.issuers = trusted_issuers(&self.sources, self.records.manifest().build).await?;
         }

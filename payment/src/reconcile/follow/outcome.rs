@@ -3,6 +3,7 @@
 use kvsvr::api::KvError;
 use queue::api::QueueError;
 use serde::Serialize;
+use ticket::control::EventRecord;
 use ticket::id::UserId;
 use ticket::money::Fen;
 
@@ -90,6 +91,9 @@ pub enum FollowError {
          they may have been restored from a snapshot"
     )]
     Rewound { credited: Fen, confirmed: Fen },
+    /// The event as it is now, with another edition than the follower has.
+    #[error("event {} was amended", .0.event)]
+    Amended(Box<EventRecord>),
 }
 
 impl From<Stop> for FollowError {

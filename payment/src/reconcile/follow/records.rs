@@ -7,7 +7,7 @@
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use futures_util::future::try_join_all;
@@ -25,7 +25,6 @@ use world::disk::Disk;
 
 use super::marks::Spot;
 use super::outcome::{FollowError, Stop};
-use crate::reconcile::Sources;
 use crate::reconcile::plan::PlanFiles;
 use crate::reconcile::report::Finding;
 
@@ -37,9 +36,9 @@ pub(super) struct Records {
 }
 
 impl Records {
-    pub fn open(sources: &Sources) -> Result<Records, FileError> {
-        let disk = Arc::clone(&sources.disk);
-        let dir = sources.build_dir.clone();
+    pub fn open(disk: &Arc<dyn Disk>, dir: &Path) -> Result<Records, FileError> {
+        let disk = Arc::clone(disk);
+        let dir = dir.to_owned();
         let plan = PlanFiles::open(Arc::clone(&disk), &dir)?;
         Ok(Records { disk, dir, plan, checked: BTreeMap::new() })
     }
@@ -50,9 +49,7 @@ impl Records {
 
     /// Decrypts these records. Positions that the plan does not have are left out.
     pub fn packets(&mut self, spots: impl Iterator<Item = Spot>) -> Result<BTreeMap<Spot, Packet>, Stop> {
-        let is_planned =
-            |spot: &Spot| entry(self.manifest(), spot.file).is_some_and(|it| spot.index < it.count);
-        let mut spots: Vec<Spot> = spots.filter(is_planned).collect();
+        let mut spots: Vec<Spot> = spots.filter(|spot| is_planned(self.manifest(), *spot)).collect();
         spots.sort_unstable();
         let block_of = |spot: &Spot| (spot.file, spot.index / CHUNK_RECORDS);
         let mut packets = BTreeMap::new();
@@ -111,6 +108,11 @@ impl Records {
     }
 }
 
+fn is_planned(manifest: &Manifest, Spot { file, index }: Spot) -> bool {
+    let is_carried = manifest.carried_ranges(file).any(|range| range.contains(&index));
+    !is_carried && entry(manifest, file).is_some_and(|entry| index < entry.count)
+}
+
 fn entry(manifest: &Manifest, file: FileNo) -> Option<&FileEntry> {
-    manifest.files.get(file.0 as usize).map(|file| &file.entry)
+    manifest.file(file).map(|file| &file.entry)
 }

@@ -1,5 +1,6 @@
 //! The follower on a small event, whose journals and opens the tests write step by step.
 
+mod amended;
 mod findings;
 
 use kvsvr::api::Kv;

@@ -75,7 +75,7 @@ async fn each_sponsor_sees_what_was_paid_and_what_lapsed_of_its_packets() {
     released.conclude(released.order(2).await, Conclusion::Paid(Fen::new(3))).await;
     released.order(3).await;
     released.lapse().await.expect("lapsed");
-    let Statement { sponsors, total } = statement(&released.scene).await.expect("a statement");
+    let Statement { sponsors, total, .. } = statement(&released.scene).await.expect("a statement");
     let first = Payouts { paid: Fen::new(3), lapsed: Fen::new(1_000), ..Payouts::default() };
     let second = Payouts { sending: Fen::new(4), lapsed: Fen::new(2), ..Payouts::default() };
     assert_eq!([sponsors[0].shares.payouts, sponsors[1].shares.payouts], [Some(first), Some(second)]);
