@@ -87,7 +87,8 @@ impl BuildDir {
     ) -> Result<()> {
         self.check_deployable()?;
         let disk = &*self.disk;
-        let build = self.manifest.build;
+        let edition = self.manifest.edition();
+        let build = edition.build;
         let zone = node.zone();
         let doing = |what: &str| format!("installing {what} of build {build} on {node}");
         let plays = |role: NodeRole| roles.contains(&role);
@@ -109,21 +110,18 @@ impl BuildDir {
             plays(NodeRole::Access).then(|| wrap(&seals.node_key(&proofs, node).to_text())).transpose()?;
         let mut files = Vec::new();
         if opens || settles {
-            let data_keys = self.manifest.keys_by_slot();
-            let data_keys =
-                data_keys.context(ErrorKind::Invalid, "slots share data keys: build the plan again")?;
-            let secrets = (opens.then_some(&seals), settles.then_some(&proofs));
-            files.push(("slots.keys", secret.seal_slots(build, secrets, &[data_keys, vec![0]].concat())));
+            let masters = (opens.then_some(&seals), settles.then_some(&proofs));
+            files.push((edition.file_name("slots.keys"), self.slot_keys(&secret, masters)?));
             let zone_key = secret.zone_key(build, zone.index()).to_text();
-            files.push(("zone.key", wrap(&zone_key)?.to_vec()));
+            files.push(("zone.key".to_owned(), wrap(&zone_key)?.to_vec()));
         }
         if opens || settles || plays(NodeRole::Control) {
             for name in ["manifest.json", "manifest.json.sig"] {
-                files.push((name, self.read(&self.path.join(name))?));
+                files.push((edition.file_name(name), self.read(&self.path.join(name))?));
             }
         }
         // Last: a node takes a roster only once this is there.
-        files.push(("sign.pub", self.read(&keys.join("sign.pub"))?));
+        files.push(("sign.pub".to_owned(), self.read(&keys.join("sign.pub"))?));
 
         let folder = data_dir.join("secrets").join(build.to_string());
         let own = seal_key_path(data_dir, build, node);
@@ -131,8 +129,10 @@ impl BuildDir {
             disk.create_dir_all(folder).context(ErrorKind::Other, doing("the folder"))?;
         }
         let former = disk.list(&folder).context(ErrorKind::Other, doing("the folder"))?;
-        let mut unneeded: Vec<PathBuf> = former.iter().map(|name| folder.join(name)).collect();
-        unneeded.retain(|path| files.iter().all(|(name, _)| folder.join(name) != *path));
+        // Other editions' files of a needed kind stay: one is in force, and an amendment can be taken back.
+        let is_needed = |found: &&String| files.iter().any(|(name, _)| kind_of(name) == kind_of(found));
+        let unneeded = former.iter().filter(|found| !is_needed(found));
+        let mut unneeded: Vec<PathBuf> = unneeded.map(|name| folder.join(name)).collect();
         if let Some(key) = own_key {
             disk.publish(&own, &key).context(ErrorKind::Other, doing("its own key"))?;
         } else if disk.exists(&own) {
@@ -142,9 +142,26 @@ impl BuildDir {
             disk.remove(&path).context(ErrorKind::Other, format_args!("deleting {}", path.display()))?;
         }
         for (name, bytes) in files {
-            disk.publish(&folder.join(name), &bytes).context(ErrorKind::Other, doing(name))?;
+            disk.publish(&folder.join(&name), &bytes).context(ErrorKind::Other, doing(&name))?;
         }
         Ok(())
+    }
+
+    /// Returns the sealed keys of all slots, for a node that needs these master secrets.
+    fn slot_keys(
+        &self,
+        secret: &BuildSecret,
+        masters: (Option<&SealMaster>, Option<&ProofMaster>),
+    ) -> Result<Vec<u8>> {
+        let Manifest { build, slots, lots, .. } = &self.manifest;
+        if let Some(amendment) = self.manifest.amendment() {
+            let slots = slots.iter().map(|slot| slot.slot);
+            return Ok(secret.seal_amended_slots((*build, amendment.id), masters, slots, lots));
+        }
+        let data_keys = self.manifest.keys_by_slot();
+        let data_keys =
+            data_keys.context(ErrorKind::Invalid, "slots share data keys: build the plan again")?;
+        Ok(secret.seal_slots(*build, masters, &[data_keys, vec![0]].concat()))
     }
 
     /// Sends the roster and files to all reachable nodes in parallel. Only missing files are sent, so a
@@ -168,7 +185,7 @@ impl BuildDir {
                 return Err(failure.if_unknown("repeat the command, which sends only what is missing"));
             }
             let named = connected.cluster.nodes.iter().zip(answers);
-            Ok(named.map(|(node, answer)| NodeCopies::new(node.id, &self.roster, answer)).collect())
+            Ok(named.map(|(node, answer)| NodeCopies::new(node, &self.roster, answer)).collect())
         })
     }
 
@@ -186,14 +203,14 @@ impl BuildDir {
     }
 
     async fn push_to(&self, connected: &Connected, node: &Node, roster: Bytes) -> Result<Vec<FileNo>> {
-        let build = self.manifest.build;
+        let build = self.manifest.edition();
         // Sending takes its time; finding out that nobody is there must not.
         connected.reach(node).await?;
         let path = format!("/v1/builds/{build}/roster");
         let missing: Vec<FileNo> = connected.call(node, Method::PUT, &path, roster).await?;
         for group in missing.chunks(PUSHES_IN_FLIGHT) {
             let sends = group.iter().map(|no| async move {
-                let entry = self.roster.files.iter().find(|file| file.no == *no);
+                let entry = self.roster.file(*no);
                 let entry = entry.context(ErrorKind::Unverified, format!("no file {no} in the roster"))?;
                 let path = format!("/v1/builds/{build}/files/{no}");
                 let file = entry.path_in(&self.path);
@@ -216,6 +233,9 @@ impl BuildDir {
         let request = ActivateRequest { event: self.event(schedule), accept: accept.clone(), dry_run };
         Box::pin(async move {
             self.check_deployable()?;
+            ErrorKind::Refused.unless(self.manifest.amendments.is_empty(), || {
+                format!("{} is an amendment: switch to it with `hongbao deploy amend`", self.path.display())
+            })?;
             ErrorKind::Refused.unless(!self.disk.exists(&self.begun()), || {
                 let why = "its winners hold tickets that this cluster would pay again";
                 format!("build {} was activated before: {why}. Build the plan again", self.manifest.build)
@@ -275,6 +295,9 @@ impl BuildDir {
                  build"
             )
         })?;
+        if self.signer == event.signer && self.manifest.edition() != event.edition() {
+            return Err(self.not_in_force(event));
+        }
         ErrorKind::Unverified.unless((self.digest, self.signer) == (event.manifest, event.signer), || {
             let why = format!("its manifest or signer differs from what event {id} names");
             let cure = "use the original directory from `hongbao plan build`";
@@ -313,6 +336,12 @@ impl BuildDir {
     fn read(&self, path: &Path) -> Result<Vec<u8>> {
         self.disk.read(path).context(ErrorKind::NotFound, format!("reading {}", path.display()))
     }
+}
+
+/// Returns the name of an edition's file without the id of its amendment.
+fn kind_of(name: &str) -> (&str, &str) {
+    let (stem, extension) = name.split_once('.').unwrap_or((name, ""));
+    (stem.split_once('-').map_or(stem, |(kind, _)| kind), extension)
 }
 
 /// Returns the first error whose outcome is unknown, or else the first: one node that may have acted is

@@ -7,14 +7,18 @@
 
 pub mod activity;
 pub mod api;
+pub mod archive;
 pub mod clients;
 pub mod config;
 pub mod connection;
 pub mod copies;
+pub mod deletion;
 pub mod distribute;
+mod edition;
 pub mod error;
 pub mod event;
 pub mod failover;
+pub mod history;
 pub mod http;
 pub mod issues;
 pub mod journal;
@@ -22,6 +26,7 @@ pub mod key_source;
 pub mod keys;
 pub mod membership;
 pub mod money;
+pub mod nodes;
 pub mod payout;
 pub mod people;
 pub mod pki;

@@ -1,7 +1,7 @@
 //! The steps that move the money of one build in one cluster: load, reconcile, credit, release and refund.
 //!
-//! Invariants: only the build directory that the active event names moves money. Nothing is refunded while an
-//! open may still be acknowledged, the queue holds openings, or packets are pending.
+//! Invariants: only the build directory that its event names moves money. Nothing is refunded while an
+//! open may still be acknowledged, the queue holds its openings, or packets are pending.
 
 use std::error::Error;
 use std::sync::Arc;
@@ -115,8 +115,8 @@ impl Money {
     ) -> Result<u64> {
         let kv = &*self.sources.kv;
         let manifest = self.manifest();
-        let key = control::instant_key(manifest.build);
-        let list = &manifest.instant;
+        let key = control::instant_key(manifest.edition());
+        let list = manifest.own_instant();
         let record = InstantRecord { format: FORMAT, count: list.count, digest: list.digest };
         if records::get::<InstantRecord>(kv, &key).await?.is_some_and(|found| found.record == record) {
             return Ok(list.count);
@@ -132,17 +132,26 @@ impl Money {
         Err(OpError::new(ErrorKind::Unverified, message))
     }
 
-    /// Returns the active event, if it runs this build. `NotFound` if there is none, `Refused` if it runs
-    /// another build, `Unverified` if this is not the directory that was activated.
+    /// Returns this build's event, which is the active one or a past one. `NotFound` if no event is active,
+    /// `Refused` if the build has no event, `Unverified` if this is not the directory that was activated.
     pub async fn active_event(&self) -> Result<EventRecord> {
         let kv = &*self.sources.kv;
+        if let Some(Versioned { record: event, .. }) = records::event_of(kv, self.manifest().build).await? {
+            return self.build.check_event(&event).map(|()| event);
+        }
+        Err(self.not_active().await?)
+    }
+
+    /// Returns the refusal for a build that is not the active one.
+    async fn not_active(&self) -> Result<OpError> {
+        let kv = &*self.sources.kv;
         let manifest = self.manifest();
-        let refused = match records::event(kv).await? {
+        let refused = match records::event(kv).await?.map(|active| self.build.check_event(&active.record)) {
             None => OpError::new(ErrorKind::NotFound, "no event is active"),
-            Some(Versioned { record: event, .. }) => match self.build.check_event(&event) {
-                Err(another) if another.kind == ErrorKind::Refused => another,
-                checked => return checked.map(|()| event),
-            },
+            Some(Err(another)) => another,
+            Some(Ok(())) => {
+                return Ok(OpError::new(ErrorKind::Conflict, "the event has just begun: try again"));
+            }
         };
         let batch = manifest.batches.iter().find(|batch| !batch.amount_fen.is_zero());
         let keys = batch.map(|batch| keyspace::fund(manifest.build.tag(), batch.batch)).into_iter().collect();
@@ -152,17 +161,24 @@ impl Money {
             false => "was never activated in this cluster",
         };
         let message = format!("{refused}; build {} of event {} {came}", manifest.build, manifest.event);
-        Err(OpError::new(refused.kind, message))
+        Ok(OpError::new(refused.kind, message))
     }
 
-    /// Checks that this build is the active one or, if `earlier`, a refunded one.
+    /// Checks that this build is the active one, a past one that is not refunded or, if `earlier`, any past one.
     pub async fn check_meant(&self, earlier: bool) -> Result<()> {
+        let build = self.manifest().build;
         let checked = self.active_event().await.map(drop);
-        let another = checked.as_ref().is_err_and(|failure| failure.kind == ErrorKind::Refused);
-        if earlier && another && self.is_refunded().await? {
-            return Ok(());
+        let active = records::event(&*self.sources.kv).await?.map(|active| active.record.build);
+        let is_unverified = checked.as_ref().is_err_and(|failure| failure.kind == ErrorKind::Unverified);
+        if active == Some(build) || is_unverified || !self.is_refunded().await? {
+            return checked;
         }
-        checked
+        match checked {
+            // The directory of an older edition.
+            Err(outdated) if records::event_of(&*self.sources.kv, build).await?.is_some() => Err(outdated),
+            _ if earlier => Ok(()),
+            _ => Err(self.not_active().await?),
+        }
     }
 
     /// Collects the journals of issue from the nodes that answer, and reconciles the build.
@@ -188,6 +204,7 @@ impl Money {
         let report = reconcile::reconcile(&self.sources, reports.into_iter().filter_map(running).collect());
         match report.await {
             Err(ReconcileError::Kv(denied @ KvError::Denied(_))) => Err(denied.into()),
+            report @ Err(ReconcileError::Amended) => report.context(ErrorKind::Conflict, "reconciling"),
             report @ Err(ReconcileError::Spill(_)) => report.context(ErrorKind::Other, "reconciling"),
             report => report.context(ErrorKind::Unavailable, "reconciling"),
         }
@@ -289,7 +306,8 @@ impl Money {
                      `hongbao reconcile run --credit` first"
                 )
             })?;
-            let changed = event::change(connected, EventRequest::new(&ended, Step::End)).await?.report.event;
+            let request = EventRequest { build: Some(ended.build), ..EventRequest::new(&ended, Step::End) };
+            let changed = event::change(connected, request).await?.report.event;
             ended = changed.context(ErrorKind::NotFound, "no event is active")?;
         }
         if !self.is_refunded().await? {
@@ -347,7 +365,9 @@ async fn await_openers(connected: &Connected, ended: &EventRecord) {
     let mut told = false;
     loop {
         for (id, report) in connected.reports(&waiting.clone()).await {
-            let seen = report.is_ok_and(|report| report.ended == Some(ended.build));
+            let has_seen =
+                |it: NodeReport| it.ended == Some(ended.build) || it.ended_past.contains(&ended.build);
+            let seen = report.is_ok_and(has_seen);
             waiting.retain(|node| !seen || node.id != id);
         }
         if waiting.is_empty() || OPENERS_STALE_AFTER <= started.elapsed() {

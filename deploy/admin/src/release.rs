@@ -35,7 +35,7 @@ use ticket::sign::SigningKey;
 use world::{Clock, UnixMs};
 
 use self::collector::Collector;
-pub use self::ending::{Ending, Followed};
+pub use self::ending::{Course, Ending, Followed};
 use self::pursuit::Pursuit;
 use self::terms::{TermsFile, Wish};
 use crate::connection::Connected;
@@ -89,15 +89,6 @@ pub struct ReleaseOutcome {
     pub is_at_ceiling: bool,
     /// The first reasons why a user's packets were held back.
     pub obstacles: Vec<Obstacle>,
-}
-
-/// A follower's options, with the defaults filled in.
-#[derive(Clone, Debug)]
-pub struct Course {
-    pub terms: Terms,
-    pub ceiling: Fen,
-    pub until: UnixMs,
-    pub accept: Vec<String>,
 }
 
 /// What a second treasurer approves. Without an end, it is for one run.
@@ -237,7 +228,8 @@ impl Treasury {
         tell: &'a mut (dyn FnMut(&Progress) + Send),
     ) -> BoxFuture<'a, Result<Followed>> {
         Box::pin(async move {
-            let Course { terms, ceiling, until, accept } = self.plan_follow(connected, options).await?;
+            let course = self.plan_follow(connected, options).await?;
+            let Course { terms, ceiling, until, accept } = course.clone();
             let sources = self.money.sources();
             let releaser = Releaser::new(&self.build.manifest, self.key()?, ceiling);
             let follower = Follower::open(sources.clone(), releaser, &accept);
@@ -246,7 +238,7 @@ impl Treasury {
             let request = Request { terms, ceiling, until: Some(until), accept };
             self.obtain_grant(connected, request, &options.reason).await?;
 
-            let mut pursuit = Pursuit::new(follower, &collector, &*sources.clock, until);
+            let mut pursuit = Pursuit::new(follower, &collector, &self.build, &*sources.clock, &course);
             let ending = tokio::select! {
                 biased;
                 error = collector.run() => Err(error),

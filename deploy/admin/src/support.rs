@@ -31,7 +31,7 @@ use queue::api::Count;
 use queue::client::QueueClient;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use ticket::control::{ENDED_PREFIX, EVENT_KEY, EventRecord, decode};
+use ticket::control::{EventRecord, decode};
 use ticket::id::{BuildId, FileNo, PacketId, UserId};
 use ticket::manifest::{Manifest, Roster};
 use ticket::user::{Login, User};
@@ -91,6 +91,7 @@ impl Opens {
 
 /// Reads each sponsor's totals. `Refused` if the books are inconsistent.
 pub async fn statement(kv: &dyn Kv, manifest: &Manifest) -> Result<Statement> {
+    crate::deletion::check_kept(kv, manifest.build).await?;
     refund::statement(kv, manifest).await.map_err(refund_error)
 }
 
@@ -132,25 +133,19 @@ impl<'a> Support<'a> {
 
     /// Returns every build whose event began in this cluster, the newest first.
     pub async fn builds(&self) -> Result<Vec<BuildId>> {
-        // The active one first: if it ends and another begins between the two reads, it is still listed.
-        let active = self.kv.get(EVENT_KEY.as_bytes()).await?;
-        let active = active.and_then(|pair| decode::<EventRecord>(EVENT_KEY, &pair.value).ok());
-        let mut ended = self.kv.range(ENDED_PREFIX.as_bytes()).await?.pairs;
-        ended.sort_by_key(|pair| std::cmp::Reverse(pair.create_revision));
-        let ended = ended
-            .iter()
-            .filter_map(|pair| str::from_utf8(&pair.key[ENDED_PREFIX.len()..]).ok()?.parse().ok());
-        let mut seen = BTreeSet::new();
-        Ok(active
-            .map(|event| event.build)
-            .into_iter()
-            .chain(ended)
-            .filter(|build| seen.insert(*build))
-            .collect())
+        Ok(self.events().await?.into_iter().map(|(build, _)| build).collect())
     }
 
+    /// Returns the same builds, each with its event's record if it has one.
+    pub async fn events(&self) -> Result<Vec<(BuildId, Option<EventRecord>)>> {
+        Ok(access::past::builds(&self.kv).await?)
+    }
+
+    /// Returns the roster of the edition that the build's event runs.
     pub async fn roster(&self, build: BuildId) -> Result<Roster> {
-        self.connected.get(&format!("/v1/builds/{build}/roster")).await
+        let event = payment::events::event_of(&self.kv, build).await?;
+        let edition = event.map_or(build.into(), |event| event.edition());
+        self.connected.get(&format!("/v1/builds/{edition}/roster")).await
     }
 
     pub async fn opens(&self, build: BuildId, user: &User) -> Result<Opens> {

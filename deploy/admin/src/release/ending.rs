@@ -1,11 +1,22 @@
-//! The ways in which a follower ends, and what a treasurer should do after each.
+//! A follower's bounds, the ways in which it ends, and what a treasurer should do after each.
 
+use payment::payout::mandate::Terms;
 use payment::reconcile::follow::{Progress, Stop};
 use payment::reconcile::report::Finding;
 use ticket::money::Fen;
+use world::UnixMs;
 
 use crate::error::{ErrorKind, OpError, Result};
 use crate::users::UserIds;
+
+/// A follower's options, with the defaults filled in.
+#[derive(Clone, Debug)]
+pub struct Course {
+    pub terms: Terms,
+    pub ceiling: Fen,
+    pub until: UnixMs,
+    pub accept: Vec<String>,
+}
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Ending {
@@ -17,6 +28,8 @@ pub enum Ending {
         ceiling: Fen,
     },
     Finding(Stop),
+    /// The event was amended, and the new edition is not beside the follower's directory.
+    Amended,
 }
 
 impl Ending {
@@ -27,6 +40,7 @@ impl Ending {
             Ending::EventOver => "event_over",
             Ending::Ceiling { .. } => "ceiling",
             Ending::Finding(_) => "finding",
+            Ending::Amended => "amended",
         }
     }
 }
@@ -41,7 +55,8 @@ pub struct Followed {
 }
 
 impl Followed {
-    /// Fails if the follower stopped early: `Unverified` at a finding, and `Refused` at the ceiling.
+    /// Fails if the follower stopped early: `Unverified` at a finding, `Refused` at the ceiling, and `Conflict`
+    /// at an amendment.
     pub fn verdict(&self) -> Result<()> {
         match &self.ending {
             Ending::Until | Ending::EventOver => Ok(()),
@@ -51,6 +66,12 @@ impl Followed {
                      command with a higher --ceiling"
                 );
                 Err(OpError::new(ErrorKind::Refused, message))
+            }
+            Ending::Amended => {
+                let message = "stopped: the event was amended, and the new plan is not beside this build \
+                               directory; to go on, repeat the command with --build and the directory of the plan \
+                               in force";
+                Err(OpError::new(ErrorKind::Conflict, message))
             }
             Ending::Finding(stop) => {
                 let finding = stop.describe(|user| self.user_ids.shown(user));

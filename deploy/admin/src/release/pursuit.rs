@@ -8,12 +8,16 @@ use std::time::Duration;
 use kvsvr::api::KvError;
 use payment::reconcile::follow::{FollowError, Follower, Pace, Progress};
 use queue::api::QueueError;
+use ticket::control::EventRecord;
 use tokio::time::{Instant, sleep};
-use world::{Clock, UnixMs};
+use world::Clock;
 
 use super::collector::Collector;
-use super::ending::Ending;
-use crate::error::{ErrorKind, OpError, Result};
+use super::ending::{Course, Ending};
+use super::terms::TermsFile;
+use crate::distribute::BuildDir;
+use crate::error::{Context, ErrorKind, OpError, Result};
+use crate::text::local_time;
 
 const ROUND_EVERY: Duration = Duration::from_millis(200);
 const RETRY_AFTER: Duration = Duration::from_millis(500);
@@ -36,8 +40,11 @@ enum Phase {
 pub(super) struct Pursuit<'a> {
     follower: Follower,
     collector: &'a Collector<'a>,
+    /// The directory with which the follower began.
+    build: &'a BuildDir,
     clock: &'a dyn Clock,
-    until: UnixMs,
+    /// The terms, ceiling and end that were approved. An amendment does not change them.
+    course: &'a Course,
     phase: Phase,
     ask_at: Instant,
     /// Failures since the last whole round, and the refusals among them.
@@ -49,11 +56,22 @@ impl<'a> Pursuit<'a> {
     pub fn new(
         follower: Follower,
         collector: &'a Collector<'a>,
+        build: &'a BuildDir,
         clock: &'a dyn Clock,
-        until: UnixMs,
+        course: &'a Course,
     ) -> Pursuit<'a> {
         let ask_at = Instant::now();
-        Pursuit { follower, collector, clock, until, phase: Phase::Running, ask_at, failures: 0, refusals: 0 }
+        Pursuit {
+            follower,
+            collector,
+            build,
+            clock,
+            course,
+            phase: Phase::Running,
+            ask_at,
+            failures: 0,
+            refusals: 0,
+        }
     }
 
     pub fn progress(&self) -> Progress {
@@ -62,7 +80,7 @@ impl<'a> Pursuit<'a> {
 
     /// Follows until the end, and tells the progress after each round.
     pub async fn run(&mut self, tell: &mut (dyn FnMut(&Progress) + Send)) -> Result<Ending> {
-        while self.clock.now() < self.until {
+        while self.clock.now() < self.course.until {
             self.follower.add_chunks(self.collector.take());
             let round = self.follower.round().await;
             tell(&self.progress());
@@ -123,6 +141,30 @@ impl<'a> Pursuit<'a> {
         Ok(())
     }
 
+    /// Goes on with the edition that `event` runs, if its directory can be found.
+    fn adopt(&mut self, event: &EventRecord) -> Result<Option<Ending>> {
+        let Some(found) = self.build.find_in_force(event) else { return Ok(Some(Ending::Amended)) };
+        let dir = found.path.display();
+        self.follower.adopt(&found.path).context(ErrorKind::Unverified, format_args!("reading {dir}"))?;
+        if let Some(signed) = TermsFile::of(self.build).in_force(None)? {
+            TermsFile::of(&found).pin(signed)?;
+        }
+        tracing::warn!("event {} was amended; following goes on with {dir}", event.event);
+        let fix = format!("to cover it, restart the follower with --build {dir}");
+        let Course { ceiling, until, .. } = *self.course;
+        let budget = found.manifest.amount_fen;
+        if self.build.manifest.amount_fen < budget {
+            tracing::warn!(
+                "the approved ceiling stays {ceiling} yuan, and the budget is {budget} yuan; {fix}"
+            );
+        }
+        if event.slots.iter().any(|slot| until < slot.end_ms) {
+            let until = local_time(until, &event.timezone);
+            tracing::warn!("the approved time ends at {until}, before the last slot does; {fix}");
+        }
+        Ok(None)
+    }
+
     async fn after_failure(&mut self, error: FollowError) -> Result<Option<Ending>> {
         let error = match error {
             FollowError::Kv(error) => error,
@@ -130,6 +172,7 @@ impl<'a> Pursuit<'a> {
             FollowError::Build(error) => return Err(OpError::new(ErrorKind::Unverified, error.to_string())),
             FollowError::Found(stop) => return Ok(Some(Ending::Finding(stop))),
             FollowError::Ceiling { ceiling } => return Ok(Some(Ending::Ceiling { ceiling })),
+            FollowError::Amended(event) => return self.adopt(&event),
             FollowError::Rewound { .. } => {
                 return Err(OpError::new(ErrorKind::Conflict, format!("{error}: repeat the command")));
             }
@@ -137,7 +180,7 @@ impl<'a> Pursuit<'a> {
         let is_denied = matches!(error, KvError::Denied(_));
         self.refusals += u32::from(is_denied || matches!(error, KvError::Refused(_)));
         if REFUSALS_MAX <= self.refusals {
-            if is_denied && self.until <= self.clock.now().plus(CLOCKS_DIFFER_MAX) {
+            if is_denied && self.course.until <= self.clock.now().plus(CLOCKS_DIFFER_MAX) {
                 return Ok(Some(Ending::Until));
             }
             let mut failure = OpError::from(error);

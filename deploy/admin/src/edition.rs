@@ -1,0 +1,72 @@
+//! Tells whether a build directory holds the edition that is in force, and finds the directory that does.
+//!
+//! `plan amend` writes each edition to a directory of its own, usually beside the one that it amends. Only
+//! that folder is searched.
+//!
+//! Invariant: a directory is found only if it has the manifest and the signer that the event names.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use ticket::control::EventRecord;
+use ticket::digest::Digest;
+
+use crate::connection::Connected;
+use crate::distribute::BuildDir;
+use crate::error::{ErrorKind, OpError, Result};
+use crate::event;
+
+impl BuildDir {
+    /// Returns the directories beside this one.
+    fn neighbours(&self) -> impl Iterator<Item = PathBuf> + use<> {
+        let folder = match self.path.file_name().and(self.path.parent()) {
+            Some(parent) => parent.to_owned(),
+            None => self.path.join(".."),
+        };
+        let listed = if folder.as_os_str().is_empty() { Path::new(".") } else { &folder };
+        let names = self.disk.list(listed).unwrap_or_default();
+        names.into_iter().map(move |name| folder.join(name))
+    }
+
+    /// Searches beside this directory for the edition that `event` runs.
+    pub fn find_in_force(&self, event: &EventRecord) -> Option<BuildDir> {
+        let has_manifest = |dir: &PathBuf| {
+            let manifest = self.disk.read(&dir.join("manifest.json"));
+            manifest.is_ok_and(|bytes| Digest::of(&bytes) == event.manifest)
+        };
+        let loaded = |dir: PathBuf| BuildDir::load(Arc::clone(&self.disk), &dir).ok();
+        self.neighbours().filter(has_manifest).filter_map(loaded).find(|found| found.signer == self.signer)
+    }
+
+    /// Refuses this directory if its event runs another edition. A build that has no event passes.
+    pub async fn check_edition(&self, connected: &Connected) -> Result<()> {
+        let (event, _) = event::of_build(connected, self.manifest.build).await?;
+        let other = event.filter(|event| event.edition() != self.manifest.edition());
+        other.map_or(Ok(()), |event| Err(self.not_in_force(&event)))
+    }
+
+    /// Explains why this directory cannot be used, given that `event` runs another edition of its build.
+    pub(crate) fn not_in_force(&self, event: &EventRecord) -> OpError {
+        let dir = self.path.display();
+        let name = &event.event;
+        let fix = match (self.find_in_force(event), event.edition().amendment) {
+            (Some(found), _) => format!("repeat the command with --build {}", found.path.display()),
+            (None, Some(id)) => {
+                format!("pass the directory that `hongbao plan amend` wrote for amendment {id}")
+            }
+            (None, None) => "pass the original directory from `hongbao plan build`".to_owned(),
+        };
+        let is_applied = |id| event.steering.amendments.iter().any(|applied| applied.id == id);
+        let message = match self.manifest.edition().amendment {
+            Some(id) if event.steering.withdrawn.contains(&id) => {
+                format!("{dir} holds amendment {id} of event {name}, which was taken back: {fix}")
+            }
+            Some(id) if !is_applied(id) => format!(
+                "{dir} holds amendment {id} of event {name}, which is not in force: apply it with \
+                 `hongbao deploy amend`, or {fix}"
+            ),
+            _ => format!("{dir} is outdated, because event {name} was amended: {fix}"),
+        };
+        OpError::new(ErrorKind::Conflict, message)
+    }
+}
