@@ -3,6 +3,8 @@
 //! Invariant: a command prints its data to standard output, as a table or as one JSON object. It prints
 //! everything else to standard error, and exits with a code from `exit.rs`.
 
+mod amendments;
+mod archive;
 mod audit;
 mod cluster;
 pub(crate) mod connection;
@@ -11,6 +13,7 @@ mod deploy;
 mod doctor;
 mod drill;
 mod event;
+mod events;
 mod export;
 mod findings;
 mod help;
@@ -21,6 +24,7 @@ mod member;
 mod migrate;
 mod money;
 mod money_snapshot;
+mod nodes;
 mod payments_file;
 mod payout;
 mod people;
@@ -32,6 +36,7 @@ mod rules;
 mod session;
 mod slot;
 mod snapshot;
+mod sponsor;
 mod status;
 mod tls;
 pub mod token;
@@ -88,6 +93,9 @@ enum Command {
     /// Create a cluster for several machines, and pack a bundle for each
     #[command(subcommand)]
     Cluster(cluster::ClusterCommand),
+    /// Add nodes to a running cluster, and remove them
+    #[command(subcommand)]
+    Node(nodes::NodeCommand),
     /// Run one node
     Serve {
         /// Path of cluster.toml
@@ -104,7 +112,7 @@ enum Command {
     /// Check a budget and a script, and build the packets from them
     #[command(subcommand)]
     Plan(plan::PlanCommand),
-    /// Revoke leaked keys of the active build, or activate them again
+    /// Revoke leaked keys of a build, or activate them again
     #[command(subcommand)]
     Key(key::KeyCommand),
     /// Inspect, repair and back up the key-value store
@@ -113,6 +121,9 @@ enum Command {
     /// Copy a build to the nodes, activate its event, and close it
     #[command(subcommand)]
     Deploy(deploy::DeployCommand),
+    /// List, show, archive and delete events
+    #[command(subcommand)]
+    Event(events::EventsCommand),
     /// Send the pages' pictures, videos and H5 files to apps before the event
     #[command(subcommand)]
     Resource(resource::ResourceCommand),
@@ -159,6 +170,9 @@ enum Command {
     /// Show the slots of the active event, and change their times
     #[command(subcommand)]
     Slot(slot::SlotCommand),
+    /// Show the sponsors of the active event, and stop or resume one
+    #[command(subcommand)]
+    Sponsor(sponsor::SponsorCommand),
     /// Check the books against the plan, and credit the packets that match
     #[command(subcommand)]
     Reconcile(money::ReconcileCommand),
@@ -310,11 +324,13 @@ async fn run(cli: Cli) -> Result<()> {
         Command::Demo(args) => Box::pin(crate::demo::run(args, format)).await,
         Command::Dev(command) => crate::dev::run(command, format).await,
         Command::Cluster(command) => cluster::run(command, format),
+        Command::Node(command) => Box::pin(nodes::run(command, format)).await,
         Command::Serve { cluster, node, insecure } => Box::pin(node::run(&cluster, node, insecure)).await,
         Command::Plan(command) => Box::pin(plan::run(command, format)).await,
         Command::Drill { words } => drill::run(&words, format),
         Command::Key(command) => key::run(command, format).await,
         Command::Deploy(command) => deploy::run(command, format).await,
+        Command::Event(command) => Box::pin(events::run(command, format)).await,
         Command::Resource(command) => resource::run(command, format).await,
         Command::Pause { change, ttl } => {
             event::run(change, Step::Pause { ttl_ms: ttl.map(event::in_ms) }, format).await
@@ -333,6 +349,7 @@ async fn run(cli: Cli) -> Result<()> {
         Command::Queue(command) => Box::pin(queue::run(command, format)).await,
         Command::Zone(command) => zone::run(command, format).await,
         Command::Slot(command) => slot::run(command, format).await,
+        Command::Sponsor(command) => sponsor::run(command, format).await,
         Command::Reconcile(command) => Box::pin(money::reconcile(command, format)).await,
         Command::Money(command) => Box::pin(money_snapshot::run(command, format)).await,
         Command::Payout(command) => Box::pin(payout::run(command, format)).await,

@@ -56,11 +56,13 @@ export function verdict({ problems, zones }, silentMs) {
  */
 function header(picture, silentMs, clock) {
   const event = picture.event.value;
+  const amended = event?.amended ?? null;
   const { kind, text } = verdict(picture, silentMs);
   return element('header', {},
     element('img', { src: 'icon.svg', alt: '' }),
     element('h1', {}, event?.id ?? say('title')),
     event && pill(picture.event.freshness === 'fresh' ? event.state : 'unknown'),
+    amended && element('span.muted', { id: 'amended' }, say('amended', amended.scheme, amended.count, clock.time(amended.at_ms))),
     element('span.muted', {}, say('cluster', picture.cluster)),
     element(`strong.${kind}`, { id: 'status', role: 'status' }, text),
     element('time', { id: 'clock' }, clock.time(picture.now_ms)),

@@ -99,10 +99,16 @@ export interface Sample {
   depth: number | null;
 }
 
+export interface Amended {
+  count: number;
+  at_ms: number;
+  scheme: string;
+}
+
 export interface Picture {
   cluster: string;
   now_ms: number;
-  event: Figure<{ id: string; state: string; timezone: string }>;
+  event: Figure<{ id: string; state: string; timezone: string; amended?: Amended }>;
   problems: Problem[];
   zones: Zone[];
   links: Link[];

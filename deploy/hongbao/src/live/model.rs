@@ -125,6 +125,18 @@ pub struct EventView {
     pub id: String,
     pub state: EventState,
     pub timezone: String,
+    /// `None` until the event is amended.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub amended: Option<Amended>,
+}
+
+#[derive(Clone, Debug, Serialize)]
+pub struct Amended {
+    /// Number of amendments in force.
+    pub count: usize,
+    /// Time at which the newest came into force.
+    pub at_ms: UnixMs,
+    pub scheme: String,
 }
 
 #[derive(Clone, Copy, Debug, Serialize)]
@@ -195,8 +207,8 @@ impl Observed {
     }
 
     pub fn active_roster(&self) -> Option<&Roster> {
-        let build = self.event()?.build;
-        self.roster.last().filter(|roster| roster.build == build)
+        let edition = self.event()?.edition();
+        self.roster.last().filter(|roster| roster.edition() == edition)
     }
 
     /// Returns the circumstances in which [`Observed::correct`] is needed once; `None` before the first slot.
@@ -236,6 +248,11 @@ impl Observed {
             id: event.event.clone(),
             state: event.state_at(now_ms),
             timezone: event.timezone.clone(),
+            amended: event.steering.amendments.last().map(|newest| Amended {
+                count: event.steering.amendments.len(),
+                at_ms: newest.at_ms,
+                scheme: event.scheme.clone(),
+            }),
         };
         let mut picture = Picture {
             cluster: self.setting.cluster.clone(),

@@ -147,18 +147,19 @@ async fn poll_payouts(shared: Arc<Shared>) {
     }
 }
 
-/// Reads the active build's roster once, and then its balances.
+/// Reads the roster of each edition once, and then the build's balances.
 async fn poll_build(shared: Arc<Shared>) {
     let mut route = Route::among_control_nodes(&shared);
     loop {
-        let build = shared.observed.lock().event().map(|event| event.build);
-        let Some(build) = build else {
+        let edition = shared.observed.lock().event().map(|event| event.edition());
+        let Some(edition) = edition else {
             sleep(SAMPLE_EVERY).await;
             continue;
         };
+        let build = edition.build;
         let lacks_roster = shared.observed.lock().active_roster().is_none();
         if lacks_roster {
-            let answer = route.get(format!("/v1/builds/{build}/roster")).await;
+            let answer = route.get(format!("/v1/builds/{edition}/roster")).await;
             shared.observed.lock().roster.record(answer, shared.now().uptime, BALANCES_EVERY);
         }
         let answer = route.get(format!("/v1/builds/{build}/balances")).await;

@@ -8,6 +8,7 @@
 use std::fmt::Write;
 
 use jiff::civil::Date;
+use payment::amended::{AmendmentSummary, SlotChange};
 use ticket::manifest::Manifest;
 
 use super::postings::{Account, Balances, Transaction};
@@ -60,6 +61,19 @@ impl Names {
         let _ = writeln!(text, "  {}  {amount} CNY", self.account(transaction.debit()));
         let _ = writeln!(text, "  {}  -{amount} CNY", self.account(transaction.credit()));
         text
+    }
+
+    /// Records an amendment as a note, because it may move no money.
+    pub fn note(&self, date: Date, amendment: &AmendmentSummary) -> String {
+        let AmendmentSummary { id, scheme, sponsors, .. } = amendment;
+        let mut text = format!("amendment {id}, scheme {scheme}");
+        for sponsor in sponsors {
+            let _ = write!(text, "; {}: deposit {}", sponsor.sponsor, sponsor.deposit_fen);
+            for SlotChange { slot, before, after } in &sponsor.slots {
+                let _ = write!(text, ", slot {slot} {} -> {}", before.amount_fen, after.amount_fen);
+            }
+        }
+        format!("\n{date} note {} {}\n", self.account(Account::Cash), quoted(&text))
     }
 
     /// Asserts the balances at the start of `date`.

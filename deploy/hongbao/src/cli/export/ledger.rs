@@ -14,6 +14,7 @@ use admin::error::{Context, ErrorKind, OpError, Result};
 use admin::text::{timestamp, timezone};
 use jiff::civil::Date;
 use jiff::tz::TimeZone;
+use payment::amended::AmendmentSummary;
 use payment::ledger::{AccountKind, Ledger};
 use payment::payout::store::{self, Purses};
 use payment::payout::sums::Sums;
@@ -30,6 +31,7 @@ use super::beancount::Names;
 use super::postings::{Account, Balances, Kind, Transaction, paid_parts, post};
 use super::source::{Source, damaged, failure, purse_failure};
 use super::table::{Cell, Column, FileKind, Layout, Output, TableFile};
+use crate::cli::amendments;
 use crate::output::{Format, grouped, print, table, yuan};
 
 const LAYOUT: Layout = Layout {
@@ -77,6 +79,8 @@ struct Exported {
     /// True if no money moved during the export, and the postings add up to the books' balances.
     equals_books: bool,
     event_running: bool,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    amendments: Vec<AmendmentSummary>,
 }
 
 /// The books' own totals at one time.
@@ -89,17 +93,21 @@ struct Totals {
 impl Totals {
     async fn read(source: &Source) -> Result<Totals> {
         let build = source.manifest().build;
-        let (accounts, unreadable) = refund::accounts(&source.kv, build.tag()).await?;
+        let (accounts, unreadable) = refund::accounts(&*source.kv, build.tag()).await?;
         if let Some(what) = unreadable.first() {
             return Err(damaged(what));
         }
-        Ok(Totals { accounts, payouts: store::sums(&source.kv, build).await.map_err(purse_failure)? })
+        Ok(Totals { accounts, payouts: store::sums(&*source.kv, build).await.map_err(purse_failure)? })
     }
 
     /// Returns the balances that the books keep themselves.
-    fn balances(&self) -> Balances {
+    fn balances(&self, manifest: &Manifest) -> Balances {
         let mut balances = Balances::from([(Account::Cash, -i128::from(self.payouts.paid.get()))]);
         for (account, fen) in self.accounts.iter() {
+            // An amendment that was taken back leaves empty accounts.
+            if fen == 0 && manifest.batch(account.batch).is_none() {
+                continue;
+            }
             let account = match account.kind {
                 AccountKind::Sponsor => Account::Cash,
                 AccountKind::Escrow => Account::Unopened(account.batch),
@@ -122,13 +130,14 @@ pub(super) async fn run(
     let before = Totals::read(source).await?;
     let mut journal = Journal::create(source.manifest(), out, kind, detail)?;
     journal.add_deposits()?;
+    journal.add_amendments()?;
     let last_open = journal.add_packets(source).await?;
     journal.add_refunds(&before.accounts, last_open)?;
     journal.add_payouts(source).await?;
     journal.write_sums()?;
 
     let equals_books = before == Totals::read(source).await?;
-    let closing = if equals_books { before.balances() } else { Balances::new() };
+    let closing = if equals_books { before.balances(source.manifest()) } else { Balances::new() };
     if let Some((account, _)) =
         closing.iter().find(|(it, fen)| journal.balances.get(it).unwrap_or(&0) != *fen)
     {
@@ -143,12 +152,13 @@ pub(super) async fn run(
         totals_fen: journal.totals.clone(),
         equals_books,
         event_running: source.is_running,
+        amendments: AmendmentSummary::all(source.manifest()),
     };
     journal.publish(&closing)?;
-    print(format, &exported, show)
+    print(format, &exported, |exported| show(exported, &source.manifest().timezone))
 }
 
-fn show(exported: &Exported) -> String {
+fn show(exported: &Exported, timezone: &str) -> String {
     let rows = exported.totals_fen.iter().map(|(kind, fen)| [kind.name().to_owned(), yuan(*fen)]);
     let verdict = match exported.equals_books {
         true => "The postings equal the books, to the fen.",
@@ -156,9 +166,10 @@ fn show(exported: &Exported) -> String {
     };
     let transactions = grouped(exported.transactions);
     format!(
-        "wrote {}: {transactions} transactions\n{}\n{verdict}",
+        "wrote {}: {transactions} transactions\n{}{}\n{verdict}",
         exported.file,
-        table(&["kind", "yuan"], rows)
+        table(&["kind", "yuan"], rows),
+        amendments::show(&exported.amendments, timezone)
     )
 }
 
@@ -176,8 +187,9 @@ struct Journal<'a> {
     /// Words for an error of the file.
     writing: String,
     sink: Sink,
-    /// Fen that wait to be written as sums; `None` if every transaction is written at once.
-    sums: Option<BTreeMap<(Date, Kind, BatchId), u64>>,
+    /// Fen that wait to be written as sums; `None` if every transaction is written at once. The text is the
+    /// reference of a deposit, so that each amendment's stays a transaction of its own.
+    sums: Option<BTreeMap<(Date, Kind, BatchId, String), u64>>,
     balances: Balances,
     totals: BTreeMap<Kind, u64>,
     written: u64,
@@ -218,12 +230,34 @@ impl<'a> Journal<'a> {
         Ok(time.to_zoned(self.timezone.clone()).date())
     }
 
+    /// Adds the deposits of the original budget.
     fn add_deposits(&mut self) -> Result<()> {
         let first_slot = self.manifest.slots.first().map(|slot| slot.start_ms).unwrap_or_default();
         let undated = self.date(first_slot)?;
         for batch in &self.manifest.batches {
+            let later = self.manifest.amendments.iter().flat_map(|amendment| &amendment.changes.deposits);
+            let mut later = later.filter(|deposit| deposit.batch == batch.batch);
+            let first =
+                later.try_fold(batch.amount_fen, |rest, deposit| rest.checked_sub(deposit.amount_fen));
+            let excess = || damaged(format!("the amendments deposit more than batch {} has", batch.batch));
             let date = batch.funded_on.parse().unwrap_or(undated);
-            self.add(Transaction::sum(date, Kind::Funded, batch.batch, batch.amount_fen))?;
+            self.add(Transaction::sum(date, Kind::Funded, batch.batch, first.ok_or_else(excess)?))?;
+        }
+        Ok(())
+    }
+
+    /// Adds the deposits of each amendment, on the day on which it was made.
+    fn add_amendments(&mut self) -> Result<()> {
+        for amendment in &self.manifest.amendments {
+            let date = self.date(amendment.made_ms)?;
+            if let Sink::Beancount(file) = &mut self.sink {
+                let note = self.names.note(date, &AmendmentSummary::of(amendment));
+                file.write_all(note.as_bytes()).context(ErrorKind::Other, &self.writing)?;
+            }
+            for deposit in &amendment.changes.deposits {
+                let sum = Transaction::sum(date, Kind::Funded, deposit.batch, deposit.amount_fen);
+                self.add(Transaction { reference: amendment.id.to_string(), ..sum })?;
+            }
         }
         Ok(())
     }
@@ -258,7 +292,7 @@ impl<'a> Journal<'a> {
     async fn add_payouts(&mut self, source: &Source) -> Result<()> {
         let Some(mandate) = source.mandate().await? else { return Ok(()) };
         let deadline = self.date(mandate.terms().deadline_ms)?;
-        let mut purses = Purses::new(&source.kv, self.manifest.build);
+        let mut purses = Purses::new(&*source.kv, self.manifest.build);
         while let Some(page) = purses.next_page().await.map_err(purse_failure)? {
             for purse in page {
                 let user = purse.release.login.to_string();
@@ -291,17 +325,18 @@ impl<'a> Journal<'a> {
         let total = self.totals.entry(kind).or_default();
         *total = total.checked_add(amount.get()).ok_or_else(|| damaged("the books' amounts overflow"))?;
         self.last_date = self.last_date.max(date);
+        let reference = if kind == Kind::Funded { transaction.reference.clone() } else { String::new() };
         match &mut self.sums {
             // It is a part of the total, so it fits.
-            Some(sums) => *sums.entry((date, kind, batch)).or_default() += amount.get(),
+            Some(sums) => *sums.entry((date, kind, batch, reference)).or_default() += amount.get(),
             None => self.write(&transaction)?,
         }
         Ok(())
     }
 
     fn write_sums(&mut self) -> Result<()> {
-        for ((date, kind, batch), fen) in self.sums.take().unwrap_or_default() {
-            self.write(&Transaction::sum(date, kind, batch, Fen::new(fen)))?;
+        for ((date, kind, batch, reference), fen) in self.sums.take().unwrap_or_default() {
+            self.write(&Transaction { reference, ..Transaction::sum(date, kind, batch, Fen::new(fen)) })?;
         }
         Ok(())
     }

@@ -68,7 +68,7 @@ pub(super) struct Transaction {
     pub kind: Kind,
     pub batch: BatchId,
     pub amount: Fen,
-    /// The packet's or the order's id, and the user's. Both are empty in a sum.
+    /// The id of the packet, the order or the amendment, and the user's. Both are empty in a sum.
     pub reference: String,
     pub user: String,
 }

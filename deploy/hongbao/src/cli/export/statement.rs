@@ -3,6 +3,8 @@
 //! Invariants: a statement names no user and no other sponsor. Its two files have the same lines. Sponsors'
 //! text stays text in both.
 
+mod changes;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 use std::path::{Path, PathBuf};
@@ -11,14 +13,17 @@ use access::records;
 use admin::error::{Context, ErrorKind, Result};
 use admin::support;
 use admin::text::local_time;
+use payment::amended::SlotChange;
 use payment::refund::{Part, Payouts, Shares, SponsorShares};
 use serde::Serialize;
+use ticket::amendment::{Packets, TermChange};
 use ticket::control::{ExposureRecord, exposures_key};
 use ticket::id::BatchId;
 use ticket::manifest::Manifest;
 use ticket::money::{self, Fen};
 use world::disk::{Disk, RealDisk};
 
+use self::changes::OwnChange;
 use super::source::{Source, damaged, failure};
 use super::table::{Cell, Column, FileKind, Layout, TableFile};
 use crate::output::{Format, grouped, print, table, yuan};
@@ -50,6 +55,8 @@ struct Statement {
     /// Credited and pending packets.
     opened: Part,
     exposures: Vec<PageViews>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    amendments: Vec<OwnChange>,
     /// True if all of the sponsor's money is paid or goes back, so that no figure will change.
     is_final: bool,
     files: [PathBuf; 2],
@@ -92,7 +99,9 @@ pub(super) async fn run(source: &Source, out: &Path, sponsor: Option<u32>, forma
     let as_of = local_time(source.now, &manifest.timezone);
     for statement in &statements {
         let head = statement.head(manifest, &as_of);
-        let figures = statement.figures();
+        let mut figures = statement.figures();
+        figures
+            .extend(statement.amendments.iter().flat_map(|change| change_lines(change, &manifest.timezone)));
         let [workbook, page] = &statement.files;
         write_workbook(workbook, head.iter().chain(&figures))?;
         let html = html(&statement.money.sponsor, &head, &figures);
@@ -107,7 +116,7 @@ async fn read(source: &Source, out: &Path, only: Option<u32>) -> Result<Vec<Stat
     let manifest = source.manifest();
     // It fails first, and best, for a build that was never activated.
     let mut winners = source.winners().await?;
-    let sponsors = support::statement(&source.kv, manifest).await?.sponsors;
+    let sponsors = support::statement(&*source.kv, manifest).await?.sponsors;
     // Read second, so that it includes all that is credited.
     let sponsor_of: BTreeMap<BatchId, u32> =
         manifest.batches.iter().map(|it| (it.batch, it.sponsor_id)).collect();
@@ -121,26 +130,58 @@ async fn read(source: &Source, out: &Path, only: Option<u32>) -> Result<Vec<Stat
         }
     }
     winners.finish().await.map_err(failure)?;
-    let views = records::get::<ExposureRecord>(&source.kv, &exposures_key(manifest.build)).await?;
+    let views = records::get::<ExposureRecord>(&*source.kv, &exposures_key(manifest.build)).await?;
     let views = views.map(|views| views.record).unwrap_or_default();
 
     let statement = |money: SponsorShares| {
         let id = money.sponsor_id;
-        let pages = manifest.consolations.iter().filter(|page| page.sponsor_id == Some(id));
-        let exposures = pages.map(|it| PageViews {
-            page: it.page.clone(),
-            promised: it.exposures_max,
-            shown: views.total(&it.page),
-        });
+        let amendments = OwnChange::all(manifest, id);
         Statement {
             opened: opened.get(&Some(id)).copied().unwrap_or_default(),
-            exposures: exposures.collect(),
+            exposures: exposures(manifest, id, &amendments, &views),
+            amendments,
             is_final: !source.is_running && is_settled(&money.shares, source.has_backend),
             files: ["xlsx", "html"].map(|ending| out.join(format!("sponsor-{id}.{ending}"))),
             money,
         }
     };
     Ok(sponsors.into_iter().filter(|it| only.is_none_or(|id| id == it.sponsor_id)).map(statement).collect())
+}
+
+/// Returns the views of a sponsor's pages, including pages that an amendment has removed.
+fn exposures(manifest: &Manifest, id: u32, changes: &[OwnChange], views: &ExposureRecord) -> Vec<PageViews> {
+    let planned = manifest.consolations.iter().filter(|page| page.sponsor_id == Some(id));
+    let planned = planned.map(|it| (it.page.as_str(), it.exposures_max));
+    let mut removed: BTreeSet<&str> = changes.iter().flat_map(OwnChange::removed_pages).collect();
+    removed.retain(|page| manifest.consolations.iter().all(|it| it.page != *page));
+    let pages = planned.chain(removed.into_iter().map(|page| (page, None)));
+    pages
+        .map(|(page, promised)| PageViews { page: page.to_owned(), promised, shown: views.total(page) })
+        .collect()
+}
+
+fn change_lines(change: &OwnChange, timezone: &str) -> Vec<Line> {
+    let mut lines = vec![Line::text("Plan amended", "计划变更", local_time(change.made_ms, timezone))];
+    if !change.deposit_fen.is_zero() {
+        lines.push(Line::part("funded with it", "追加出资", change.deposit_fen));
+    }
+    for SlotChange { slot, before, after } in &change.slots {
+        let planned = |english, chinese, packets: &Packets| Line {
+            count: Some(packets.count),
+            detail: slot.clone(),
+            ..Line::part(english, chinese, packets.amount_fen)
+        };
+        lines.push(planned("planned before", "变更前", before));
+        lines.push(planned("planned after", "变更后", after));
+    }
+    for TermChange { what, after, .. } in &change.terms {
+        let line = match after {
+            Some(term) => Line::text("new terms", "新条款", format!("{what}: {}", term.text)),
+            None => Line::text("removed", "已取消", what.clone()),
+        };
+        lines.push(Line { is_part: true, ..line });
+    }
+    lines
 }
 
 /// Returns true if a sponsor is refunded, and hongbao has nothing left to pay for that sponsor.

@@ -97,7 +97,7 @@ impl<'a> Labels<'a> {
             user: row.login().to_string(),
             amount_fen: row.amount.get(),
             sponsor: self.sponsors.get(&row.packet.batch).copied().unwrap_or_default(),
-            slot: self.manifest.slots.get(usize::from(row.slot.0)).map_or("", |slot| &slot.id),
+            slot: self.manifest.slot(row.slot).map_or("", |slot| &slot.id),
             state: row.state.name(),
             opened_at: opened
                 .map(|at| at.strftime("%Y-%m-%dT%H:%M:%S%.3f%:z").to_string())

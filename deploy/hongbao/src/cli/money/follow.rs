@@ -19,7 +19,8 @@ use crate::output::{Format, grouped, print, printable, yuan};
 /// Time that the summary waits for the totals of the purses.
 const SUMS_WITHIN: Duration = Duration::from_secs(3);
 
-/// Follows until the end. Exits with 8 at a finding, and with 7 at the ceiling or without an approval.
+/// Follows until the end. Exits with 8 at a finding, with 7 at the ceiling or without an approval, and with 4
+/// at an amendment whose directory it cannot find.
 pub(super) async fn run(
     (treasury, connected, build): (&Treasury, &Connected, &BuildDir),
     options: &FollowOptions,

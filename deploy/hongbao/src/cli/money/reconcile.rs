@@ -28,6 +28,7 @@ use super::objections::{gap, kinds, objection};
 use super::payouts::Payouts;
 use super::provider_statement::{self, StatementArgs};
 use super::{follow, progress, time};
+use crate::cli::amendments;
 use crate::cli::connection::Place;
 use crate::cli::findings::describe;
 use crate::output::{Format, grouped, print, table, yuan};
@@ -72,6 +73,9 @@ pub struct RunArgs {
     /// Check an earlier event that has been refunded, instead of the active one
     #[arg(long, conflicts_with = "credit")]
     earlier: bool,
+    /// Check this file from `event archive`, instead of a cluster
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["credit", "release", "follow"])]
+    archive: Option<PathBuf>,
     /// Continue despite findings of this kind. The report records it
     #[arg(long, value_name = "KIND", requires = "reason", value_parser = kinds())]
     accept: Vec<String>,
@@ -102,13 +106,24 @@ struct Reconciled {
 /// another event is active and `--earlier` is not given.
 pub async fn reconcile(command: ReconcileCommand, format: Format) -> Result<()> {
     let ReconcileCommand::Run(args) = command;
+    if let Some(file) = args.archive.clone() {
+        return Box::pin(check_archive(&file, args, format)).await;
+    }
     let (connected, build) = args.place.open()?;
+    let pays_out = connected.cluster.payout.is_some();
     let money = Money::connect(&connected, &build).await?.with_progress(progress::of_reconcile());
+    admin::deletion::check_kept(&*money.sources().kv, build.manifest.build).await?;
     money.check_meant(args.earlier).await?;
     if !args.release && !args.follow {
         let mut reconciled = check_and_credit(&money, &connected, &args).await?;
-        Box::pin(args.statement.compare(&connected, &build, &args.accept, &mut reconciled.report)).await?;
-        return conclude(reconciled, (&money, &connected, &build), args, format).await;
+        Box::pin(args.statement.compare(
+            (&money, Some(&connected)),
+            &build,
+            &args.accept,
+            &mut reconciled.report,
+        ))
+        .await?;
+        return conclude(reconciled, (&money, pays_out, &build), args, format).await;
     }
     build.check_deployable()?;
     let treasury = Treasury::with(money, &build);
@@ -125,7 +140,16 @@ pub async fn reconcile(command: ReconcileCommand, format: Format) -> Result<()> 
     }
     let options = ReleaseOptions { deadline, reason: args.reason(), accept };
     let reconciled = check_and_release(&treasury, &connected, &options, args.dry_run).await?;
-    conclude(reconciled, (treasury.money(), &connected, &build), args, format).await
+    conclude(reconciled, (treasury.money(), pays_out, &build), args, format).await
+}
+
+async fn check_archive(file: &Path, args: RunArgs, format: Format) -> Result<()> {
+    let (archive, build) = args.place.open_archive(file)?;
+    let money = admin::archive::money(&archive, &build).with_progress(progress::of_reconcile());
+    let mut report = admin::archive::reconcile(&archive, &money).await?;
+    args.statement.compare((&money, None), &build, &args.accept, &mut report).await?;
+    let reconciled = Reconciled { report, credited_now: None, payouts: Payouts::default() };
+    conclude(reconciled, (&money, archive.summary().has_backend, &build), args, format).await
 }
 
 async fn check_and_credit(money: &Money, connected: &Connected, args: &RunArgs) -> Result<Reconciled> {
@@ -162,7 +186,7 @@ async fn check_and_release(
 /// Writes and prints the report. Fails with its objection, or if a user's packets were held back.
 async fn conclude(
     reconciled: Reconciled,
-    (money, connected, build): (&Money, &Connected, &BuildDir),
+    (money, pays_out, build): (&Money, bool, &BuildDir),
     args: RunArgs,
     format: Format,
 ) -> Result<()> {
@@ -176,13 +200,13 @@ async fn conclude(
     if let Some(file) = file {
         write_signed(&with_ids, build, &file)?;
     }
-    if connected.cluster.payout.is_some() {
+    if pays_out {
         payouts.sums = Some(release::sums(money, build.manifest.build).await?);
     }
     let mut all = json!({ "report": with_ids, "credited_now": credited_now });
     payouts.add_to(&mut all);
     print(format, &all, |_| {
-        let mut text = show(&report, &user_ids, credited_now);
+        let mut text = show(&report, &user_ids, credited_now, &build.manifest.timezone);
         text.push_str(&provider_statement::show(&report));
         text.push_str(&payouts.show(&report, &build.manifest.timezone));
         // The failure below says it, unless it was accepted or something worse was found.
@@ -239,7 +263,7 @@ async fn credit_pending(money: &Money, connected: &Connected, report: &mut Repor
     credited
 }
 
-fn show(report: &Report, user_ids: &UserIds, credited_now: Option<u64>) -> String {
+fn show(report: &Report, user_ids: &UserIds, credited_now: Option<u64>, timezone: &str) -> String {
     let line = |batch: String, sponsor: &str, fen: [u64; 5]| {
         let [budget, credited, pending, refunded, unissued] = fen.map(yuan);
         [batch, sponsor.to_owned(), budget, credited, pending, refunded, unissued]
@@ -253,7 +277,8 @@ fn show(report: &Report, user_ids: &UserIds, credited_now: Option<u64>) -> Strin
     let pending = totals.pending_fen;
     let all = [totals.budget_fen, credited, pending, totals.refunded_fen, totals.unissued_fen];
     let head = ["batch", "sponsor", "budget", "credited", "pending", "refunded", "unissued"];
-    let rows = table(&head, batches.chain([line("all".to_owned(), "", all)]));
+    let mut rows = table(&head, batches.chain([line("all".to_owned(), "", all)]));
+    rows.push_str(&amendments::show(&report.amendments, timezone));
     let Report { event, scheme, build, .. } = report;
     let mut text =
         format!("event {event}, scheme {scheme}, build {build}\n{rows}\n{} mismatches", totals.mismatches);

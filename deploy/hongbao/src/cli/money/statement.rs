@@ -16,6 +16,7 @@ use serde_json::{Value, json};
 use ticket::manifest::Manifest;
 use world::disk::{Disk, RealDisk};
 
+use crate::cli::amendments;
 use crate::cli::connection::Target;
 use crate::output::{grouped, table, yuan};
 
@@ -29,6 +30,8 @@ pub(super) struct SponsorStatement {
     statement: Statement,
     /// Accounts by sponsor id; `None` without the build directory.
     accounts: Option<BTreeMap<u32, BTreeSet<String>>>,
+    /// The event's time zone; empty for UTC, as without the build directory.
+    timezone: String,
 }
 
 impl SponsorStatement {
@@ -37,7 +40,7 @@ impl SponsorStatement {
         for batch in &manifest.batches {
             accounts.entry(batch.sponsor_id).or_default().insert(batch.account.clone());
         }
-        SponsorStatement { statement, accounts: Some(accounts) }
+        SponsorStatement { statement, accounts: Some(accounts), timezone: manifest.timezone.clone() }
     }
 
     /// Reads the statement of a build, by default the active one. `build` is a directory or an id: support
@@ -48,13 +51,26 @@ impl SponsorStatement {
         let id = build.filter(|path| !RealDisk.exists(path)).and_then(|path| path.to_str()?.parse().ok());
         match (build, id) {
             (Some(dir), None) => {
-                let manifest = BuildDir::load(Arc::new(RealDisk), dir)?.manifest;
-                Ok(SponsorStatement::with_accounts(support.statement(&manifest).await?, &manifest))
+                let build = BuildDir::load(Arc::new(RealDisk), dir)?;
+                build.check_edition(&connected).await?;
+                Ok(SponsorStatement::with_accounts(
+                    support.statement(&build.manifest).await?,
+                    &build.manifest,
+                ))
             }
             (_, id) => {
-                Ok(SponsorStatement { statement: support.statement_by_node(id).await?, accounts: None })
+                let statement = support.statement_by_node(id).await?;
+                Ok(SponsorStatement { statement, accounts: None, timezone: String::new() })
             }
         }
+    }
+
+    /// Reads the statement from the archive of the build in `dir`.
+    pub async fn of_archive(file: &Path, dir: &Path) -> Result<SponsorStatement> {
+        let build = BuildDir::load(Arc::new(RealDisk), dir)?;
+        let archive = admin::archive::open(&build, file)?;
+        let statement = admin::support::statement(&*archive, &build.manifest).await?;
+        Ok(SponsorStatement::with_accounts(statement, &build.manifest))
     }
 
     /// Returns a sponsor's accounts; `None` without the build directory.
@@ -82,6 +98,7 @@ impl SponsorStatement {
         let total = row("all", self.accounts.is_some().then(String::new), &self.statement.total);
         let mut rows = table(&head, sponsors.chain([total]));
         rows.extend(self.payouts_table().map(|payouts| format!("\n{payouts}")));
+        rows.push_str(&amendments::show(&self.statement.amendments, &self.timezone));
         match &self.accounts {
             None => format!("{rows}\n{NO_ACCOUNTS}"),
             Some(accounts) if accounts.values().any(|own| 1 < own.len()) => {
@@ -93,7 +110,7 @@ impl SponsorStatement {
 
     /// Shows what became of the credited money; `None` while nothing is released for payment.
     fn payouts_table(&self) -> Option<String> {
-        let Statement { sponsors, total } = &self.statement;
+        let Statement { sponsors, total, .. } = &self.statement;
         let lapsed = total.payouts?.lapsed;
         let lines = sponsors.iter().map(|line| (line.sponsor.as_str(), &line.shares)).chain([("all", total)]);
         let rows = lines.map(|(sponsor, shares)| {
@@ -124,10 +141,10 @@ mod tests {
 
     fn of_acme(accounts: Option<&[&str]>) -> SponsorStatement {
         let acme = SponsorShares { sponsor_id: 4, sponsor: "Acme".to_owned(), shares: Shares::default() };
-        let statement = Statement { sponsors: vec![acme], total: Shares::default() };
+        let statement = Statement { sponsors: vec![acme], total: Shares::default(), amendments: Vec::new() };
         let accounts =
             accounts.map(|own| BTreeMap::from([(4, own.iter().map(ToString::to_string).collect())]));
-        SponsorStatement { statement, accounts }
+        SponsorStatement { statement, accounts, timezone: String::new() }
     }
 
     #[test]

@@ -13,8 +13,8 @@ use super::{advice, lead_words};
 use crate::cli::connection::Target;
 use crate::live::Live;
 use crate::live::model::{
-    Figure, Freshness, LinkState, LinkView, Money, NodeState, Picture, Rates, SlotState, SlotView, ZoneState,
-    ZoneView,
+    Amended, Figure, Freshness, LinkState, LinkView, Money, NodeState, Picture, Rates, SlotState, SlotView,
+    ZoneState, ZoneView,
 };
 use crate::output::{Format, grouped, print_line, printable, table, yuan};
 use crate::pipes;
@@ -52,7 +52,12 @@ fn over_the_last(screen: &str) -> String {
 fn show(picture: &Picture) -> String {
     let timezone = picture.event.value.as_ref().map_or("", |event| &event.timezone);
     let time = |at: UnixMs| local_time(at, timezone);
-    let event = figure(&picture.event, |event| format!("{} is {}", event.id, event.state.name()));
+    let event = figure(&picture.event, |event| {
+        let amended = event.amended.as_ref().map(|Amended { count, at_ms, scheme }| {
+            format!("; scheme {scheme}, amendment {count} since {}", time(*at_ms))
+        });
+        format!("{} is {}{}", event.id, event.state.name(), amended.unwrap_or_default())
+    });
     let queue = figure(&picture.queue, |queue| {
         let oldest_s = queue.oldest_age_ms / 1_000;
         format!(

@@ -51,17 +51,25 @@ pub enum UserCommand {
 pub async fn run(command: UserCommand, format: Format) -> Result<()> {
     let UserCommand::Show { id, target } = command;
     let connected = target.connect()?;
-    let (active, now) = admin::event::active(&connected).await?;
+    let report = connected.event().await?;
+    let now = report.now_ms;
     let support = Support::connect(&connected).await?;
+    let known = support.events().await?;
+    // After the deletion of the active event, a past one is the newest.
+    let newest = match known.iter().find_map(|(_, record)| record.as_ref()) {
+        Some(newest) => newest,
+        None => report.active()?,
+    };
     let name = users::shown(id);
     let user = find_user(&connected, id).await?;
     let mut histories = Vec::new();
-    for build in support.builds().await? {
-        let record = Some(&active).filter(|active| active.build == build);
-        histories.push(History::read(&connected, &support, build, record, &user).await?);
+    for (build, record) in &known {
+        let history = History::read(&connected, &support, *build, record.as_ref(), &user).await?;
+        let is_active = report.event.as_ref().is_some_and(|active| active.build == *build);
+        histories.push(History { is_active, ..history });
     }
 
-    let time = |at| format.time(at, &active.timezone);
+    let time = |at| format.time(at, &newest.timezone);
     let events: Vec<Value> =
         histories.iter().map(|history| history.report(now, &time)).collect::<Result<_>>()?;
     // The fields at the top are the active event's.
@@ -76,14 +84,15 @@ pub async fn run(command: UserCommand, format: Format) -> Result<()> {
 
     ErrorKind::NotFound.unless(histories.iter().any(History::has_opened), || {
         let earlier = if histories.len() > 1 { " or in an earlier one" } else { "" };
-        format!("user {name} has opened no packet in event {}{earlier}\n{JOURNALS_LAG}", active.event)
+        format!("user {name} has opened no packet in event {}{earlier}\n{JOURNALS_LAG}", newest.event)
     })
 }
 
 /// All that the cluster knows of one user in one build.
 struct History<'a> {
     build: BuildId,
-    /// The event's record, if this is the active build. The cluster keeps no other.
+    is_active: bool,
+    /// `None` if an earlier release replaced the event.
     record: Option<&'a EventRecord>,
     /// `None` if no node has it any more.
     roster: Option<Roster>,
@@ -104,7 +113,7 @@ impl<'a> History<'a> {
         let opens = support.opens(build, user).await?;
         let roster = support.roster(build).await.ok();
         let payout = Payout::read(connected, support, build, &user.login()).await;
-        Ok(History { build, record, roster, won, opens, payout })
+        Ok(History { build, is_active: false, record, roster, won, opens, payout })
     }
 
     fn has_opened(&self) -> bool {
@@ -123,7 +132,7 @@ impl<'a> History<'a> {
         let mut report = json!({
             "event": self.event(),
             "build": self.build,
-            "active": self.record.is_some(),
+            "active": self.is_active,
             "packets": opens.iter().map(|open| self.open_line(open, time)).collect::<Vec<_>>(),
             "unopened": unopened.map(|win| self.win_line(win, now, time)).collect::<Vec<_>>(),
             "limits": self.limits(now),
@@ -168,7 +177,7 @@ impl<'a> History<'a> {
     /// Describes a win without an open. It has no amount: that is known only when the packet is opened.
     fn win_line(&self, win: &Win, now: UnixMs, time: &dyn Fn(UnixMs) -> String) -> Value {
         let roster = self.roster.as_ref();
-        let slot = roster.and_then(|roster| roster.files.get(win.file.0 as usize)).map(|file| file.slot);
+        let slot = roster.and_then(|roster| roster.file(win.file)).map(|file| file.slot);
         let deadline = self.record.zip(slot).and_then(|(record, slot)| open_until(record, slot));
         let is_over = !self.record.is_some_and(|record| record.accepts_opens(now));
         let state = if !self.opens.problems.is_empty() {

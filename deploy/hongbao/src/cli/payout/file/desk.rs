@@ -48,6 +48,7 @@ pub(super) struct Desk {
 impl Desk {
     pub async fn open(deed: Deed) -> Result<Desk> {
         let (connected, build) = deed.place.open()?;
+        build.check_edition(&connected).await?;
         let kv = Box::new(clients::kv(&connected.cluster, &connected.net, connected.near().await));
         Ok(Desk { connected, build, deed, kv })
     }
