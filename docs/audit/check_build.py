@@ -13,6 +13,7 @@ import struct
 import sys
 from collections import Counter
 from decimal import Decimal
+from functools import partial
 from pathlib import Path
 
 from cryptography.exceptions import InvalidSignature, InvalidTag
@@ -46,6 +47,10 @@ def read_manifest(build):
     return json.loads(document)
 
 
+def derive(secret, salt, info):
+    return HKDF(SHA256(), 32, salt=salt, info=info).derive(secret)
+
+
 def open_record(record, position, build_id, data_key):
     """Returns a packet's serial number, batch and amount in fen."""
     key_id, batch = struct.unpack(">HH", record[:4])
@@ -58,20 +63,30 @@ def open_record(record, position, build_id, data_key):
     return record[4:10], batch, int.from_bytes(secret[:3], "big")
 
 
+def carried_ranges(manifest, number):
+    """Returns the indices of a file whose money amendments have minted again for later slots."""
+    parts = [part for amendment in manifest.get("amendments", []) for part in amendment["carried"]]
+    return [range(it["from"], it["to"]) for part in parts if part["file"] == number for it in part["ranges"]]
+
+
 def read_files(build, manifest):
-    """Opens every record; returns packets and fen by batch."""
+    """Opens every record; returns the packets and fen that can be handed out, by batch."""
     build_id = bytes.fromhex(manifest["build"])
     secret = read_key(build / "keys/build.key", "build")
     keys, serials, packets, fen = {}, set(), Counter(), Counter()
 
-    def data_key(key_id):
-        if key_id not in keys:
-            info = b"hongbao/record/v1" + struct.pack(">H", key_id)
-            keys[key_id] = HKDF(SHA256(), 32, salt=build_id, info=info).derive(secret)
-        return keys[key_id]
+    def data_key(amendment, key_id):
+        if (amendment, key_id) not in keys:
+            source = derive(secret, bytes.fromhex(amendment), b"hongbao/amendment/v1") if amendment else secret
+            keys[amendment, key_id] = derive(source, build_id, b"hongbao/record/v1" + struct.pack(">H", key_id))
+        return keys[amendment, key_id]
 
-    for number, file in enumerate(manifest["files"]):
-        content = (build / f"files/{number:06}.hbt").read_bytes()
+    for file in manifest["files"]:
+        number, amendment = file["entry"]["no"], file["entry"].get("amendment")
+        suffix = f"-{amendment}" if amendment else ""
+        content = (build / f"files/{number:06}{suffix}.hbt").read_bytes()
+        key_of = partial(data_key, amendment)
+        carried = carried_ranges(manifest, number)
         magic, version, record_len, _, _, of_build, slot, _, _, count = HEADER.unpack_from(content)
         if (magic, version, record_len, of_build) != (b"HBTICKET", 2, RECORD_LEN, build_id):
             sys.exit(f"file {number} is not a ticket file of this build")
@@ -80,15 +95,54 @@ def read_files(build, manifest):
         for at in range(count):
             record = content[HEADER.size + at * RECORD_LEN:HEADER.size + (at + 1) * RECORD_LEN]
             try:
-                serial, batch, amount = open_record(record, (slot, number, at), build_id, data_key)
+                serial, batch, amount = open_record(record, (slot, number, at), build_id, key_of)
             except InvalidTag:
                 sys.exit(f"file {number}, record {at}: not genuine")
+            if serial in serials:
+                sys.exit("some packets are there twice")
             serials.add(serial)
-            packets[batch] += 1
-            fen[batch] += amount
-    if len(serials) != sum(packets.values()):
-        sys.exit("some packets are there twice")
+            if not any(at in indices for indices in carried):
+                packets[batch] += 1
+                fen[batch] += amount
     return packets, fen
+
+
+def planned_by_batch(manifest):
+    """Returns the packets and fen that the manifest lists for its files, less those that were carried over."""
+    carried = [part for amendment in manifest["amendments"] for part in amendment["carried"]]
+    planned = {}
+    for sign, parts in ((1, manifest["files"]), (-1, carried)):
+        for entry in (entry for part in parts for entry in part["batches"]):
+            count, fen = planned.get(entry["batch"], (0, 0))
+            planned[entry["batch"]] = (count + sign * entry["count"], fen + sign * entry["amount_fen"])
+    return planned
+
+
+def check_amended(found, planned, funded, ordered):
+    """Checks that the files hold what the manifest says, and that no batch hands out more than was funded."""
+    for batch in sorted(found.keys() | planned.keys() | funded.keys() | ordered.keys()):
+        in_files, in_plan, paid, in_budget = (it.get(batch, (0, 0)) for it in (found, planned, funded, ordered))
+        is_funded = all(count <= paid[0] and fen <= paid[1] for count, fen in (in_files, in_budget))
+        # A batch that has left the budget keeps the packets of the slots that had begun.
+        is_ordered = batch not in ordered or (in_files[0] <= in_budget[0] and in_files[1] <= in_budget[1])
+        if in_files != in_plan or not is_funded or not is_ordered:
+            sys.exit(f"batch {batch}: packets and fen in files {in_files}, in the manifest {in_plan}, "
+                     f"in the budget {in_budget}, funded {paid}")
+        if batch in ordered and in_files != in_budget:
+            print(f"batch {batch}: {yuan(in_budget[1] - in_files[1])} yuan of its budget are in no packet")
+
+
+def check_original(found, funded, ordered):
+    """Checks that files, manifest and budget agree in every batch."""
+    for batch in sorted(found.keys() | funded.keys() | ordered.keys()):
+        in_files = found.get(batch, (0, 0))
+        if not in_files == funded.get(batch) == ordered.get(batch):
+            sys.exit(f"batch {batch}: packets and fen in files {in_files}, in the manifest {funded.get(batch)}, "
+                     f"in the budget {ordered.get(batch)}")
+
+
+def yuan(fen):
+    return f"{fen // 100}.{fen % 100:02}"
 
 
 def main():
@@ -97,17 +151,19 @@ def main():
     build = Path(sys.argv[1])
     manifest = read_manifest(build)
     packets, fen = read_files(build, manifest)
-    planned = {entry["batch"]: (entry["count"], entry["amount_fen"]) for entry in manifest["batches"]}
+    found = {batch: (packets[batch], fen[batch]) for batch in packets}
+    funded = {entry["batch"]: (entry["count"], entry["amount_fen"]) for entry in manifest["batches"]}
     with open(build / "budget.csv", encoding="utf-8-sig", newline="") as file:
         rows = csv.DictReader(file, skipinitialspace=True)
         ordered = {int(row["batch_id"]): (int(row["count"]), int(Decimal(row["total_yuan"]) * 100)) for row in rows}
-    for batch in sorted(planned.keys() | ordered.keys() | packets.keys()):
-        found = (packets[batch], fen[batch])
-        if not found == planned.get(batch) == ordered.get(batch):
-            sys.exit(f"batch {batch}: packets and fen in files {found}, in the manifest {planned.get(batch)}, "
-                     f"in the budget {ordered.get(batch)}")
-    total = sum(fen.values())
-    print(f"{sum(packets.values())} packets worth {total // 100}.{total % 100:02} yuan: signed, genuine, as ordered")
+    verdict = f"{sum(packets.values())} packets worth {yuan(sum(fen.values()))} yuan: signed, genuine, as ordered"
+    if amendments := manifest.get("amendments"):
+        check_amended(found, planned_by_batch(manifest), funded, ordered)
+        total = sum(amount for _, amount in funded.values())
+        verdict += f"\n{len(amendments)} amendments; {yuan(total)} yuan funded"
+    else:
+        check_original(found, funded, ordered)
+    print(verdict)
 
 
 if __name__ == "__main__":
