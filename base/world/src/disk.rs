@@ -67,6 +67,9 @@ pub trait Disk: Send + Sync + 'static {
 
     /// Deletes a file, durably.
     fn remove(&self, path: &Path) -> io::Result<()>;
+
+    /// Deletes a directory with all that is in it. After a crash or an error, a part may be left.
+    fn remove_dir_all(&self, path: &Path) -> io::Result<()>;
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -114,6 +117,11 @@ impl Disk for RealDisk {
 
     fn remove(&self, path: &Path) -> io::Result<()> {
         fs::remove_file(path)?;
+        sync_dir(parent_of(path))
+    }
+
+    fn remove_dir_all(&self, path: &Path) -> io::Result<()> {
+        fs::remove_dir_all(path)?;
         sync_dir(parent_of(path))
     }
 }

@@ -153,4 +153,8 @@ impl Disk for Watched {
     fn remove(&self, path: &Path) -> io::Result<()> {
         fs::remove_file(path)
     }
+
+    fn remove_dir_all(&self, path: &Path) -> io::Result<()> {
+        fs::remove_file(path)
+    }
 }

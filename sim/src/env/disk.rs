@@ -160,6 +160,13 @@ impl Disk for Mounted {
     fn remove(&self, path: &Path) -> io::Result<()> {
         self.contents()?.files.remove(path).map(drop).ok_or_else(absent)
     }
+
+    fn remove_dir_all(&self, path: &Path) -> io::Result<()> {
+        let mut contents = self.contents()?;
+        contents.files.retain(|file, _| !file.starts_with(path));
+        contents.dirs.retain(|dir| !dir.starts_with(path));
+        Ok(())
+    }
 }
 
 /// File that is not published yet. A crash discards it.

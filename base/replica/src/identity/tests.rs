@@ -158,6 +158,10 @@ impl Disk for Failing {
     fn remove(&self, path: &Path) -> io::Result<()> {
         RealDisk.remove(path)
     }
+
+    fn remove_dir_all(&self, path: &Path) -> io::Result<()> {
+        RealDisk.remove_dir_all(path)
+    }
 }
 
 /// Starts that are cut off at one of their five steps, again and again, and then one that is not.
