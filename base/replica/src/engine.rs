@@ -161,6 +161,12 @@ pub trait Engine: View + 'static {
     /// Returns a view of the key space as it is now. Drop it soon: it keeps old versions on disk.
     fn snapshot(&self) -> Arc<dyn View>;
 
+    /// Rewrites the engine's files without the keys that are deleted and in no view. It blocks for as long as
+    /// that takes.
+    fn compact(&self) -> Result<(), EngineError> {
+        Ok(())
+    }
+
     /// Returns an error if the engine has failed, even in background work that no caller waited for.
     fn check(&self) -> Result<(), EngineError> {
         Ok(())

@@ -34,6 +34,7 @@ use crate::network::link::Links;
 use crate::network::pace::BeatPace;
 use crate::network::registry::Registry;
 use crate::network::service::PeerService;
+use crate::reclaim::ReclaimError;
 use crate::state::{AnyMachine, PinnedState, ReadCache, State, StateStore};
 use crate::status::GroupStatus;
 use crate::types::{LogId, TypeConfig};
@@ -293,6 +294,27 @@ impl Host {
         for group in self.registry.all().into_values() {
             let _ = group.snapshot().await; // Fails only when the replica has stopped.
         }
+    }
+
+    /// Frees the disk of everything that any group deleted before the call. It rewrites both engines, and
+    /// needs a quorum.
+    pub fn reclaim(&self) -> BoxFuture<'_, Result<(), ReclaimError>> {
+        Box::pin(async move {
+            let groups = self.registry.all();
+            // All groups first: a snapshot of one would else pin what another is about to delete.
+            for (id, group) in &groups {
+                let caught_up = group.read_barrier_anywhere().await;
+                caught_up.map_err(|error| ReclaimError::Group { group: *id, error })?;
+            }
+            for (id, group) in groups {
+                group.state.renew_snapshot();
+                group.empty_log().await.map_err(|error| ReclaimError::Group { group: id, error })?;
+            }
+            let purged = self.engines.log_writer.settled().await;
+            purged.map_err(|error| EngineError::Failed(error.to_string()))?;
+            self.engines.log.compact()?;
+            Ok(self.engines.state.compact()?)
+        })
     }
 
     /// Hands the groups that this host leads to their preferred leaders. Returns what was tried.

@@ -31,6 +31,7 @@ pub mod member;
 pub mod member_id;
 pub mod members;
 mod network;
+pub mod reclaim;
 pub mod restore;
 mod retention;
 pub mod scratch;

@@ -21,8 +21,8 @@ use std::sync::{Arc, OnceLock};
 use bytes::Bytes;
 use rocksdb::properties::BACKGROUND_ERRORS;
 use rocksdb::{
-    BlockBasedOptions, Cache, DB, DBCompressionType, DBRawIterator, DBRecoveryMode, LogLevel, Options,
-    ReadOptions, Snapshot, WriteBatch, WriteOptions,
+    BlockBasedOptions, BottommostLevelCompaction, Cache, CompactOptions, DB, DBCompressionType,
+    DBRawIterator, DBRecoveryMode, LogLevel, Options, ReadOptions, Snapshot, WriteBatch, WriteOptions,
 };
 
 use crate::engine::{Batch, Engine, EngineError, Op, View, Visit};
@@ -167,6 +167,21 @@ impl Engine for RocksEngine {
 
     fn snapshot(&self) -> Arc<dyn View> {
         Arc::new(Pinned::take(&self.db))
+    }
+
+    fn compact(&self) -> Result<(), EngineError> {
+        self.healthy()?;
+        let mut options = CompactOptions::default();
+        // Without this, a file that only moves down a level keeps its deleted keys.
+        options.set_bottommost_level_compaction(BottommostLevelCompaction::ForceOptimized);
+        // Writes would stall if other compactions had to wait.
+        options.set_exclusive_manual_compaction(false);
+        off_the_scheduler(|| {
+            // The flush also ends the write-ahead file.
+            self.sticky(self.db.flush())?;
+            self.db.compact_range_opt(None::<&[u8]>, None::<&[u8]>, &options);
+            self.check()
+        })
     }
 
     // RocksDB retries failed background work, sometimes forever, and stalls writes when its memory is full.

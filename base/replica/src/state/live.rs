@@ -173,6 +173,16 @@ impl State {
         }
     }
 
+    /// Pins the reported snapshot anew if nothing was applied since. Its content stays the same, but it no
+    /// longer keeps on disk what other groups have deleted.
+    pub(crate) fn renew_snapshot(&self) {
+        let renewed = self.live.read().pin(&*self.engine, self.group);
+        let mut reported = self.current.lock();
+        if reported.as_ref().is_some_and(|old| old.meta.last_log_id == renewed.meta.last_log_id) {
+            *reported = Some(renewed);
+        }
+    }
+
     /// Shows the durable state under the lock that `live` was read with.
     fn show<R>(&self, live: &LiveState, read: impl FnOnce(&dyn View) -> R) -> R {
         let engine = CachedView::new(&*self.engine, &self.cache);
