@@ -53,15 +53,18 @@ impl Witness {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Decision {
     pub writes: Vec<(Bytes, Bytes)>,
-    /// Keys that are deleted after the writes. Only the procedure of a data group may delete.
+    /// Keys that are deleted after the writes.
     pub deletes: Vec<Bytes>,
+    /// Prefixes whose keys are all deleted, before the writes. Only the procedure of a data group may name
+    /// any, and only rarely: each one slows reads until the engine is compacted.
+    pub emptied: Vec<Bytes>,
     pub answer: Bytes,
 }
 
 impl Decision {
     /// Creates a decision that deletes nothing.
     pub fn new(writes: Vec<(Bytes, Bytes)>, answer: Bytes) -> Decision {
-        Decision { writes, deletes: Vec::new(), answer }
+        Decision { writes, answer, ..Decision::default() }
     }
 }
 

@@ -22,7 +22,9 @@ use crate::control_port::ControlPort;
 use crate::etcd::{Endpoint, EtcdPort, Forwarder, Identity, MemberInfo, SERVICES, WatchService};
 use crate::lease::LeaseManager;
 use crate::limits::{ANSWER_BYTES_MAX, MESSAGE_BYTES_MAX, SNAPSHOTS_MAX};
+use crate::machine::control::history::is_swept_below;
 use crate::native::{NativeService, Rights};
+use crate::outcome::CallError;
 use crate::quota::Quota;
 use crate::wire::*;
 
@@ -95,6 +97,19 @@ impl KvServer {
     /// Expires leases and counts leader changes. Must run as long as the services do.
     pub async fn run(self) {
         tokio::join!(Arc::clone(&self.endpoint.lease_manager).run(), self.endpoint.count_leaders());
+    }
+
+    /// Returns true once this member of the system group has dropped its history below `revision`. If the
+    /// member leads, it proposes that. Call it on every voter until it returns true.
+    pub async fn drop_record_history(&self, revision: i64) -> Result<bool, CallError> {
+        let system = &self.native.system;
+        let is_dropped = || system.read(|view| is_swept_below(view, revision));
+        if !is_dropped()? && system.group.term_token().is_some() {
+            // A refusal means that an earlier attempt has compacted, but may not have swept.
+            system.propose(Command::Compact(CompactionRequest { revision, physical: false })).await?;
+            system.sweep().await?;
+        }
+        is_dropped()
     }
 
     /// Ends the streams that never end by themselves. A graceful shutdown waits for them otherwise.

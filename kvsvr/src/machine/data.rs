@@ -16,7 +16,7 @@ use bytes::Bytes;
 use prost::Message;
 use replica::codec::load;
 use replica::engine::{self, EngineError, View};
-use replica::machine::{At, Machine, Txn};
+use replica::machine::{At, Machine, Txn, prefix_end};
 use world::mutant::{Mutant, armed};
 
 use crate::limits::{
@@ -161,7 +161,11 @@ impl DataMachine {
             return Err(error);
         }
         Ok(match decided {
-            Ok(Decision { writes, deletes, answer }) => {
+            Ok(Decision { writes, deletes, emptied, answer }) => {
+                for prefix in emptied.iter().map(|prefix| stored(prefix)) {
+                    let end = prefix_end(&prefix);
+                    txn.delete_range(prefix, end);
+                }
                 writes.into_iter().for_each(|(key, value)| txn.put(stored(&key), value));
                 deletes.iter().for_each(|key| txn.delete(stored(key)));
                 Outcome::Answer(answer)

@@ -72,6 +72,11 @@ pub(super) fn sweep(txn: &mut Txn<'_>, events_max: usize) -> Result<bool, Engine
     Ok(clean)
 }
 
+/// Returns true if all history below `revision` is compacted and swept.
+pub(crate) fn is_swept_below(view: &dyn View, revision: i64) -> Result<bool, EngineError> {
+    Ok(read_meta(view)?.sweep_next >= visited(revision))
+}
+
 /// Returns the place of a sweep that has visited everything through `revision`.
 fn visited(revision: i64) -> Place {
     Place { revision, sub: u32::MAX }

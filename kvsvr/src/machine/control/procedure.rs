@@ -5,6 +5,7 @@
 
 use std::cell::Cell;
 
+use super::mvcc::Span;
 use super::*;
 use crate::procedure::{Decision, State};
 use crate::wire::native::unit_reply::Outcome;
@@ -50,9 +51,10 @@ pub(super) fn call(
         return Err(error.into());
     }
     let outcome = match decided {
-        Ok(Decision { writes, deletes, answer }) => {
-            assert!(deletes.is_empty(), "only the procedure of a data group may delete");
+        Ok(Decision { writes, deletes, emptied, answer }) => {
+            assert!(emptied.is_empty(), "only the procedure of a data group may delete by prefix");
             writes.into_iter().try_for_each(|(key, value)| store.put(key, value, 0))?;
+            deletes.iter().try_for_each(|key| store.delete_range(Span::One(key), false).map(drop))?;
             Outcome::Answer(answer)
         }
         Err(reason) => Outcome::Refused(reason.to_string()),
