@@ -87,7 +87,13 @@ pub trait Queue: Send + Sync + 'static {
         reason: &str,
     ) -> Result<(), QueueError>;
 
-    async fn stats_by_partition(&self) -> Result<Vec<Stats>, QueueError>;
+    /// Returns each partition's counts. Only messages whose keys begin with `key_prefix` count as ready, in
+    /// flight, delayed or dead.
+    async fn stats_of_keys(&self, key_prefix: Bytes) -> Result<Vec<Stats>, QueueError>;
+
+    async fn stats_by_partition(&self) -> Result<Vec<Stats>, QueueError> {
+        self.stats_of_keys(Bytes::new()).await
+    }
 
     async fn stats(&self) -> Result<Stats, QueueError> {
         let each = self.stats_by_partition().await?;

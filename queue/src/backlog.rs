@@ -69,6 +69,12 @@ impl Backlog {
         self.live.values().next()
     }
 
+    /// Counts the live messages whose keys begin with `prefix`.
+    pub(crate) fn count_keys(&self, prefix: &Bytes) -> u64 {
+        let from = (prefix.clone(), 0);
+        self.by_key.range(from..).take_while(|(key, _)| key.starts_with(prefix)).count() as u64
+    }
+
     /// Returns the due time and number of the head of every key, earliest first.
     pub(crate) fn heads(&self) -> impl Iterator<Item = (u64, u64)> + '_ {
         self.heads.iter().copied()

@@ -330,6 +330,11 @@ impl QueueClient {
     pub async fn purge(&self, request: pb::PurgeRequest) -> Result<pb::PurgeReply, QueueError> {
         self.ask(request.partition, Effect::Idempotent, request, rpc!(purge)).await
     }
+
+    /// Forgets one page of the routes that begin with a prefix.
+    pub async fn forget(&self, request: pb::ForgetRequest) -> Result<pb::ForgetReply, QueueError> {
+        self.ask(request.partition, Effect::Idempotent, request, rpc!(forget)).await
+    }
 }
 
 /// The members of the queue, calls to the leader of a partition, and partitions that are left alone.
@@ -473,8 +478,9 @@ impl Queue for QueueClient {
         self.ask(read.partition, Effect::Idempotent, request, rpc!(nack)).await.map(|_| ())
     }
 
-    async fn stats_by_partition(&self) -> Result<Vec<Stats>, QueueError> {
-        let one = |partition| self.ask(partition, Effect::Read, pb::StatsRequest { partition }, rpc!(stats));
+    async fn stats_of_keys(&self, key_prefix: Bytes) -> Result<Vec<Stats>, QueueError> {
+        let request = |partition| pb::StatsRequest { partition, key_prefix: key_prefix.clone() };
+        let one = |partition| self.ask(partition, Effect::Read, request(partition), rpc!(stats));
         try_join_all((0..self.partitions()).map(one)).await
     }
 }

@@ -13,8 +13,8 @@
 //! unless the leadership that granted the lease also proposed the entry. So a deposed leader cannot settle a
 //! message that its successor has leased to another consumer.
 //!
-//! Invariants: `live + dead + acked = accepted`. Each dedup id of a route is accepted once. A route and scope
-//! never accept more messages than the caps on those messages allow, and a duplicate is not counted again.
+//! Invariants: `live + dead + acked = accepted`. Until a route is forgotten (`forget`), it accepts each dedup
+//! id once, and no more messages than their caps allow. A duplicate is not counted again.
 //! All durable data is in the key space (`table`), and the cache equals what `restore` would build from it.
 //! The content of a command never makes applying it fail.
 
@@ -39,6 +39,7 @@ use crate::wire::pb::{
     RedriveRequest, Reply, Return, Route, Settled, Tally,
 };
 
+mod forget;
 pub mod import;
 mod route;
 
@@ -59,6 +60,10 @@ impl Machine for QueueMachine {
     fn decode(command: &Bytes) -> Result<Change, String> {
         let command: Command = load(command.clone()).map_err(|error| error.to_string())?;
         command.change.ok_or_else(|| "the kind of the command is not known".to_owned())
+    }
+
+    fn takes_long(change: &Change) -> bool {
+        matches!(change, Change::Forget(_))
     }
 
     fn refusal(reason: &str) -> Bytes {
@@ -177,6 +182,9 @@ impl QueueMachine {
             Change::Enqueue(request) => return self.enqueue(txn, at, request),
             Change::Redrive(request) => return self.redrive(txn, at, &request),
             Change::Purge(request) => return self.purge(txn, request.seqs),
+            Change::Forget(request) => {
+                return forget::run(txn, &request, |view, seq| self.is_settled(view, seq));
+            }
             Change::Ack(acks) => acks.receipts.iter().map(|receipt| self.ack(txn, at, receipt)).collect(),
             Change::GiveBack(back) => {
                 back.returns.into_iter().map(|back| self.give_back(txn, at, back)).collect()
@@ -305,6 +313,11 @@ impl QueueMachine {
             }
         }
         Ok(Kind::Purged(PurgeReply { seqs }))
+    }
+
+    fn is_settled(&self, view: &dyn View, seq: u64) -> Result<bool, EngineError> {
+        let is_dead = 0 < self.tally.dead && view.get(&table::dead_key(seq))?.is_some();
+        Ok(!is_dead && self.backlog.get(seq).is_none())
     }
 
     fn is_live(&self, receipt: &Receipt) -> bool {

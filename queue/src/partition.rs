@@ -37,13 +37,14 @@ use crate::receipt::{LeadershipEpoch, Receipt};
 use crate::wire::pb::command::Change;
 use crate::wire::pb::reply::Kind;
 use crate::wire::pb::{
-    Command, Known, PauseRequest, PeekReply, PeekRequest, PurgeReply, PurgeRequest, RedriveReply,
-    RedriveRequest, Reply, Route, TraceReply, TraceRequest, Traced,
+    Command, ForgetReply, ForgetRequest, Known, PauseRequest, PeekReply, PeekRequest, PurgeReply,
+    PurgeRequest, RedriveReply, RedriveRequest, Reply, Route, TraceReply, TraceRequest, Traced,
 };
 use crate::wire::{PartitionError, ms};
 
 mod enqueue;
 mod settle;
+mod stats;
 
 /// Maximum bytes that a message, or a receipt and its nack reason, adds to a command beyond what
 /// [`crate::limits::message_bytes`] counts.
@@ -182,35 +183,6 @@ impl Partition {
         Ok(Delivery { receipt: receipt.seal(&self.key, consumer), attempts, ..message })
     }
 
-    pub async fn stats(&self) -> Result<Stats, PartitionError> {
-        let epoch = self.leadership_epoch().await?;
-        self.barrier().await?;
-        self.look(|machine, _| {
-            let moment = self.moment(machine);
-            let tally = machine.tally();
-            let backlog = machine.backlog();
-            self.with_leases(epoch, |leases| {
-                leases.expire(moment.uptime);
-                // A message whose ack is applied may be in the table a moment longer.
-                let in_flight = leases.in_flight().filter(|seq| backlog.get(*seq).is_some()).count() as u64;
-                let delayed =
-                    backlog.later_than(moment.now.0).filter(|seq| !leases.holds(*seq)).count() as u64;
-                assert!(in_flight + delayed <= tally.live, "more in flight and delayed than live");
-                let oldest = backlog.oldest().map_or(moment.now, |header| UnixMs(header.enqueued_ms));
-                Stats {
-                    ready: tally.live - in_flight - delayed,
-                    in_flight,
-                    delayed,
-                    dead: tally.dead,
-                    acked: tally.acked,
-                    accepted: tally.accepted,
-                    duplicates: tally.duplicates + self.repeated.load(Ordering::Relaxed),
-                    oldest_age_ms: moment.now.0.saturating_sub(oldest.0),
-                }
-            })
-        })
-    }
-
     /// Returns some messages, or dead letters, in order of acceptance. Leases nothing.
     pub(crate) async fn peek(&self, request: &PeekRequest) -> Result<PeekReply, PartitionError> {
         let PeekRequest { dead, from, most, .. } = *request;
@@ -246,6 +218,13 @@ impl Partition {
     pub(crate) async fn purge(&self, request: PurgeRequest) -> Result<PurgeReply, PartitionError> {
         match self.propose(Change::Purge(request)).await? {
             Kind::Purged(reply) => Ok(reply),
+            other => Err(unexpected(&other)),
+        }
+    }
+
+    pub(crate) async fn forget(&self, request: ForgetRequest) -> Result<ForgetReply, PartitionError> {
+        match self.propose(Change::Forget(request)).await? {
+            Kind::Forgot(reply) => Ok(reply),
             other => Err(unexpected(&other)),
         }
     }
@@ -388,6 +367,7 @@ fn unexpected(reply: &Kind) -> PartitionError {
         Kind::Settled(_) => "ack or nack",
         Kind::Redriven(_) => "redrive",
         Kind::Purged(_) => "purge",
+        Kind::Forgot(_) => "forget",
         Kind::Refused(_) => "refusal",
     };
     QueueError::Unknown(format!("the state machine's {kind} reply does not match the command")).into()

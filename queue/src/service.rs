@@ -99,7 +99,8 @@ impl Queue for Service {
     }
 
     async fn stats(&self, request: Request<pb::StatsRequest>) -> Answer<pb::Stats> {
-        Ok(Response::new(self.partition(request.into_inner().partition)?.stats().await?))
+        let request = request.into_inner();
+        Ok(Response::new(self.partition(request.partition)?.stats_of_keys(&request.key_prefix).await?))
     }
 
     async fn peek(&self, request: Request<pb::PeekRequest>) -> Answer<pb::PeekReply> {
@@ -115,6 +116,11 @@ impl Queue for Service {
     async fn purge(&self, request: Request<pb::PurgeRequest>) -> Answer<pb::PurgeReply> {
         let request = request.into_inner();
         Ok(Response::new(self.partition(request.partition)?.purge(request).await?))
+    }
+
+    async fn forget(&self, request: Request<pb::ForgetRequest>) -> Answer<pb::ForgetReply> {
+        let request = request.into_inner();
+        Ok(Response::new(self.partition(request.partition)?.forget(request).await?))
     }
 
     async fn trace(&self, request: Request<pb::TraceRequest>) -> Answer<pb::TraceReply> {

@@ -11,7 +11,7 @@
 //!   05 | seq u64      LeaseId       an acked message: the lease under which it was acked
 //! ```
 //!
-//! A message is stored under 01, 02 or 05. Its dedup id stays under 03 or 04 forever.
+//! A message is stored under 01, 02 or 05. Its dedup id stays under 03 or 04 until its route is forgotten.
 //!
 //! Invariant: table numbers are frozen. An unreadable record is reported as corrupt, never guessed at.
 

@@ -151,10 +151,10 @@ impl Queue for LocalQueue {
         partition.nack(("", &receipt), delay, cause, reason).await.map_err(plain)
     }
 
-    async fn stats_by_partition(&self) -> Result<Vec<Stats>, QueueError> {
+    async fn stats_of_keys(&self, key_prefix: Bytes) -> Result<Vec<Stats>, QueueError> {
         let mut each = Vec::with_capacity(self.partitions.len());
         for partition in &self.partitions {
-            each.push(partition.stats().await.map_err(plain)?);
+            each.push(partition.stats_of_keys(&key_prefix).await.map_err(plain)?);
         }
         Ok(each)
     }

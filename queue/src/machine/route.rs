@@ -1,4 +1,4 @@
-//! What a partition permanently remembers about a route: the counts for its caps, and its dedup ids.
+//! What a partition remembers about a route: the counts for its caps, and its dedup ids.
 //!
 //! Both are in one record, so accepting a message takes one read and one write, with or without caps
 //! (docs/design/queue.md).
@@ -48,20 +48,29 @@ impl Route {
         route: &[u8],
         after: &[u8],
     ) -> Result<Vec<Known>, EngineError> {
-        let is_full = self.first.len() == FIRST_MAX;
-        let mut found = self.first;
-        found.retain(|known| known.dedup_id > after);
-        if is_full {
-            // No key lies between another one and that one with a zero behind it.
-            let next = [&table::later_key(route, after), &[0][..]].concat();
-            let most = found.len() + BATCH_LEN_MAX;
-            scan(view, &next, &prefix_end(&table::later_key(route, b"")), |_, stored| {
-                found.push(table::read("a dedup id", Bytes::copy_from_slice(stored))?);
-                Ok(found.len() < most)
-            })?;
-        }
+        let mut found = self.later(view, route, after)?;
+        found.extend(self.first.into_iter().filter(|known| known.dedup_id > after));
         found.sort_unstable_by(|one, other| one.dedup_id.cmp(&other.dedup_id));
         found.truncate(BATCH_LEN_MAX);
+        Ok(found)
+    }
+
+    /// Does the same for the ids that have their own records.
+    pub(crate) fn later(
+        &self,
+        view: &dyn View,
+        route: &[u8],
+        after: &[u8],
+    ) -> Result<Vec<Known>, EngineError> {
+        let mut found = Vec::new();
+        if self.first.len() == FIRST_MAX {
+            // No key lies between another one and that one with a zero behind it.
+            let next = [&table::later_key(route, after), &[0][..]].concat();
+            scan(view, &next, &prefix_end(&table::later_key(route, b"")), |_, stored| {
+                found.push(table::read("a dedup id", Bytes::copy_from_slice(stored))?);
+                Ok(found.len() < BATCH_LEN_MAX)
+            })?;
+        }
         Ok(found)
     }
 

@@ -98,6 +98,7 @@ impl Model {
                 Kind::Settled(Settled { done })
             }
             Change::Redrive(request) => self.redrive(at, request),
+            Change::Forget(_) => unreachable!("`forget` has its own tests"),
             Change::Purge(request) => {
                 let mut seqs = request.seqs.clone();
                 seqs.retain(|seq| {
@@ -298,7 +299,7 @@ fn aim(model: &Model, mut change: Change) -> Change {
         Change::GiveBack(returns) => {
             returns.returns.iter_mut().filter_map(|back| back.receipt.as_mut()).for_each(aimed);
         }
-        Change::Enqueue(_) | Change::Redrive(_) | Change::Purge(_) => {}
+        Change::Enqueue(_) | Change::Redrive(_) | Change::Purge(_) | Change::Forget(_) => {}
     }
     change
 }

@@ -3,7 +3,7 @@
 //!
 //! An answer from the applied state stays true. An accepted id is known forever, and counts never fall, so a
 //! message that finds its cap reached never finds room later (a higher limit arrives with a different
-//! message).
+//! message). Routes are forgotten only when nobody uses them any more.
 //!
 //! Such an answer could still be stale, because a deposed member does not know what its successor accepted.
 //! It might refuse as capped an id that was since accepted under a higher limit, or acknowledge while it is
