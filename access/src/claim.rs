@@ -15,6 +15,9 @@
 //!                              a1 claims once this is due within half a lead;
 //!                              b1 once it is half a lead late, c1 once it is a whole lead late
 //! ```
+//! The files that an amendment adds to a slot are sequences of their own, so its packets go out over the whole
+//! slot. A home's sequences are claimed in the order in which their records fall due.
+//!
 //! Invariant: a record has one owner whatever this module decides, because the store decides every claim (see
 //! `ownership`). Clocks and these rules only determine which node goes first.
 
@@ -22,6 +25,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ticket::claims::{FreeRange, SlotClaims};
 use ticket::control::{ClaimPlace, ClaimRecord, FORMAT, SlotWindow};
+use ticket::digest::Digest;
+use ticket::edition::AmendmentId;
 use ticket::id::{BuildId, FileNo, SlotNo};
 use ticket::manifest::{FileEntry, Roster};
 use world::mutant::{Mutant, armed};
@@ -29,6 +34,7 @@ use world::{Epoch, NodeId, UnixMs};
 
 use crate::pacing::Pace;
 use crate::records::View;
+use crate::seat::Seats;
 
 /// Minimum lead. With less, users would notice the round trip of a claim.
 const LEAD_MS_MIN: u64 = 200;
@@ -62,6 +68,8 @@ pub struct HeldFile {
     pub sequence: u32,
     /// Place of this node among the file's holders: 0 for its home.
     pub place: u64,
+    /// Rank among the nodes that share this place: 0 for the one that the roster names.
+    pub rank: u64,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -75,24 +83,26 @@ pub struct SlotFiles {
 }
 
 pub fn holdings(roster: &Roster, node: NodeId) -> BTreeMap<SlotNo, SlotFiles> {
-    let mut sequences: BTreeMap<(SlotNo, NodeId), u32> = BTreeMap::new();
+    let mut sequences: BTreeMap<(SlotNo, NodeId, Option<AmendmentId>), u32> = BTreeMap::new();
     let mut slots: BTreeMap<SlotNo, SlotFiles> = BTreeMap::new();
+    let seats = Seats::of(roster, node);
     for entry in &roster.files {
-        let before = sequences.entry((entry.slot, entry.home)).or_insert(0);
+        let before = sequences.entry((entry.slot, entry.home, entry.amendment)).or_insert(0);
         let offset = *before;
         *before = before.saturating_add(entry.count);
         let slot = slots.entry(entry.slot).or_default();
         slot.records += u64::from(entry.count);
-        if let Some(place) = entry.holders.iter().position(|holder| *holder == node) {
+        if let Some((place, seat)) = seats.place(entry).zip(seats.in_slot(entry.slot)) {
             let entry = entry.clone();
             let place = place as u64;
-            slot.files.push(HeldFile { entry, offset, sequence: 0, place });
+            slot.files.push(HeldFile { entry, offset, sequence: 0, place, rank: seat.rank });
         }
     }
     for (slot, files) in &mut slots {
-        files.homes = sequences.keys().filter(|(of, _)| of == slot).count() as u64;
+        let homes = sequences.keys().filter(|(of, ..)| of == slot).map(|(_, home, _)| home);
+        files.homes = homes.collect::<BTreeSet<_>>().len() as u64;
         for file in &mut files.files {
-            file.sequence = sequences[&(*slot, file.entry.home)];
+            file.sequence = sequences[&(*slot, file.entry.home, file.entry.amendment)];
         }
         files.files.sort_by_key(|file| (file.place, file.entry.no));
     }
@@ -169,36 +179,80 @@ pub struct Decision {
 pub fn next(situation: &Situation<'_>) -> Decision {
     let most = most(situation);
     let enough = most <= 2 * u64::from(situation.ready);
-    let mut target: Option<FreeRange> = None;
+    let mut offers: Vec<Offer<'_>> = Vec::new();
     let mut claimable_at: Option<UnixMs> = None;
     for file in usable(situation) {
         for free in situation.claims.free(file.entry.no) {
             let first = file.offset + free.place.from;
             let Some(due) = situation.pace.due_at(file.sequence, first) else { continue };
-            let at = claimable(file, due, situation);
+            let at = claimable(file, free.place.from, due, situation);
             claimable_at = Some(claimable_at.map_or(at, |earliest| earliest.min(at)));
             if situation.now < at || enough {
                 continue;
             }
             let to = end_of_claim(situation, file, free.place.from, most).min(free.to);
-            // Of equal ones the first: the node's own.
-            if target.is_none_or(|best| best.to - best.place.from < to - free.place.from) {
-                target = Some(FreeRange { place: free.place, to });
-            }
+            offers.push(Offer { file, range: FreeRange { place: free.place, to }, due });
         }
     }
+    // Of equal ones the first: the node's own.
+    let largest = offers.iter().rev().max_by_key(|offer| offer.range.to - offer.range.place.from);
+    let target = largest.map(|largest| lagging(situation, &offers, largest).unwrap_or(largest.range));
     Decision { target, claimable_at }
 }
 
-fn claimable(file: &HeldFile, due: UnixMs, situation: &Situation<'_>) -> UnixMs {
+/// A range that this node could claim now.
+struct Offer<'a> {
+    file: &'a HeldFile,
+    range: FreeRange,
+    /// Time at which its first record falls due.
+    due: UnixMs,
+}
+
+/// Returns a range of another sequence of the same home, if that is over a lead behind `largest`. Otherwise a
+/// small sponsor who joined late would win only when users ask for more than is released.
+fn lagging(situation: &Situation<'_>, offers: &[Offer<'_>], largest: &Offer<'_>) -> Option<FreeRange> {
+    let ours = &largest.file.entry;
+    let is_sibling = |offer: &&Offer<'_>| {
+        offer.file.entry.home == ours.home && offer.file.entry.amendment != ours.amendment
+    };
+    let oldest = offers.iter().filter(is_sibling).min_by_key(|offer| offer.due)?;
+    if largest.due.0 <= oldest.due.0.saturating_add(situation.lead_ms) {
+        return None;
+    }
+    let FreeRange { place, to } = oldest.range;
+    let level = situation.pace.share(largest.due).of(oldest.file.sequence).saturating_sub(oldest.file.offset);
+    Some(FreeRange { place, to: level.clamp(place.from + 1, to) })
+}
+
+fn claimable(file: &HeldFile, from: u32, due: UnixMs, situation: &Situation<'_>) -> UnixMs {
     let half_lead_ms = situation.lead_ms / 2;
     if armed(Mutant::ClaimAllDue) {
         return UnixMs(situation.pace.start.0 + file.place * LEAD_MS_MAX);
     }
     match file.place {
-        0 => UnixMs(due.0.saturating_sub(half_lead_ms).max(situation.pace.start.0)),
+        0 => {
+            let early_ms = head_start_ms(file, from, situation.lead_ms);
+            UnixMs(due.0.saturating_sub(early_ms).max(situation.pace.start.0))
+        }
         place => UnixMs(due.0.saturating_add(place.saturating_mul(half_lead_ms))),
     }
+}
+
+/// Returns how long before its record `from` is due a node claims from a home file.
+///
+/// Nodes that share a seat must take turns, or the one nearest to the leader would get every range. The node of
+/// rank r claims one range in r + 1 before all lower ranks, and the others after the home. As in reservoir
+/// sampling, all get equal shares although none knows how many they are.
+fn head_start_ms(file: &HeldFile, from: u32, lead_ms: u64) -> u64 {
+    let half_lead_ms = lead_ms / 2;
+    let rank = file.rank;
+    if rank == 0 {
+        return half_lead_ms;
+    }
+    let range = [u64::from(file.entry.no.0), u64::from(from), rank].map(u64::to_be_bytes);
+    let Digest([high, low, ..]) = Digest::of(range.as_flattened());
+    let has_turn = u64::from(u16::from_be_bytes([high, low])).is_multiple_of(rank + 1);
+    if has_turn { half_lead_ms + half_lead_ms * rank / (rank + 1) } else { half_lead_ms / 2 }
 }
 
 /// Returns how many due records the node should hold; 0 without demand.
@@ -270,7 +324,8 @@ fn end_of_claim(situation: &Situation<'_>, file: &HeldFile, from: u32, most: u64
     // Others' records are claimed when they are late. A node that serves all zones' users comes back to a sequence
     // only after a claim from each, so it takes what falls due until then.
     let comeback_ms = file.entry.holders.len() as u64 * situation.round_trips.expected_ms();
-    let ahead_ms = comeback_ms.max(if file.place == 0 { situation.lead_ms } else { 0 });
+    let home_ahead_ms = head_start_ms(file, from, situation.lead_ms) + situation.lead_ms.div_ceil(2);
+    let ahead_ms = comeback_ms.max(if file.place == 0 { home_ahead_ms } else { 0 });
     let horizon = UnixMs(situation.now.0.saturating_add(ahead_ms));
     let due = situation.pace.share(horizon).of(file.sequence).saturating_sub(file.offset);
     let size = u32::try_from(most - u64::from(situation.ready).min(most - 1)).unwrap_or(u32::MAX);
@@ -301,6 +356,7 @@ pub fn intent(node: NodeId, target: FreeRange, held: u32, view: &View, now: Unix
         to: target.to,
         held: held.saturating_add(target.to - target.place.from),
         at_ms: now,
+        withheld: 0,
     };
     assert!(target.place.from < record.to, "a claim of nothing");
     Some(ClaimIntent { build, place: target.place, record, event_revision: event.revision })

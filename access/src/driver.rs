@@ -16,6 +16,9 @@
 //! boot epoch. A range is closed before it is returned. While the outcome of a claim is unknown, no other
 //! claim is made.
 
+mod arrival;
+mod boot;
+mod edition;
 mod look;
 mod supply;
 
@@ -27,9 +30,9 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use kvsvr::api::Kv;
 use ticket::control::{ClaimPlace, EventRecord, EventState, SlotWindow, ZoneState};
+use ticket::edition::Edition;
 use ticket::file::{CheckedFile, RecordRange};
 use ticket::id::{FileNo, SlotNo};
-use ticket::keys::endorsement;
 use ticket::manifest::Roster;
 use ticket::seal::NodeSealer;
 use ticket::sign::SigningKey;
@@ -41,6 +44,7 @@ use world::disk::Disk;
 use world::mutant::{Mutant, armed};
 use world::{Clock, UnixMs};
 
+use self::boot::register;
 use self::look::{Look, keep_looking};
 use crate::claim::{ClaimIntent, HeldFile, RoundTrips, SlotFiles, holdings};
 use crate::claimer::Returns;
@@ -48,7 +52,7 @@ use crate::deployed::{NodeConfig, load_build};
 use crate::exposures::{self, Exposures};
 use crate::issuer::{Issuer, IssuerSnapshot};
 use crate::journal::{self, Journal};
-use crate::records::{Follower, View, endorse, take_boot_epoch};
+use crate::records::{Follower, View};
 use crate::shake::{Terms, phase};
 use crate::shelf::{Meter, ShelfRange};
 use crate::status::StatusSnapshot;
@@ -73,8 +77,8 @@ struct Serving {
     follower: Follower,
     /// State that shakes are served from, without the ranges on the shelf.
     snapshot: IssuerSnapshot,
-    /// Dropped with the build, which ends the adjustment of its exposures.
-    _is_served: watch::Sender<()>,
+    /// The exposures to adjust. It is dropped with the build, which ends their adjustment.
+    adjusted: watch::Sender<Arc<Exposures>>,
 }
 
 impl Serving {
@@ -120,6 +124,8 @@ pub struct Driver {
     round_trips: RoundTrips,
     faults: BTreeMap<FileNo, String>,
     faults_at: Instant,
+    /// The last slot whose files were found on the disk.
+    arrived: Option<(Edition, SlotNo)>,
 }
 
 impl Drop for Driver {
@@ -160,6 +166,7 @@ impl Driver {
             round_trips: RoundTrips::default(),
             faults: BTreeMap::new(),
             faults_at: Instant::now(),
+            arrived: None,
         }
     }
 
@@ -239,7 +246,7 @@ impl Driver {
 
     async fn take_in(
         &mut self,
-        Look { view, resources, sessions, name_key, has_leak, at }: Look,
+        Look { view, resources, sessions, name_key, has_leak, closing, at }: Look,
     ) -> Vec<String> {
         let mut problems = Vec::new();
         self.is_outdated = false;
@@ -259,10 +266,13 @@ impl Driver {
             }
             Err(problem) => problems.push(problem),
         }
+        problems.extend(closing.map(|found| self.state.closing = found).err());
         problems.extend(resources.map(|found| self.state.resources = found).err());
         problems.extend(sessions.map(|found| self.state.sessions = found).err());
         problems.extend(name_key.map(|found| self.state.name_key = found).err());
         let loaded = self.load_build().await;
+        problems.extend(self.load_edition().err());
+        self.check_files();
         if FAULT_RETRY <= self.faults_at.elapsed() {
             self.faults_at = Instant::now();
             self.faults = BTreeMap::new();
@@ -284,7 +294,12 @@ impl Driver {
     /// issue. A superseded process takes no epoch, because that would invalidate the claims of the newer
     /// process.
     async fn load_build(&mut self) -> Result<(), String> {
-        let Some(event) = self.view.event.as_ref().map(|seen| &seen.record) else { return Ok(()) };
+        let Some(event) = self.view.event.as_ref().map(|seen| &seen.record) else {
+            // The event was deleted. Its files keep their space for as long as they are open.
+            self.close(|_| true);
+            self.serving = None;
+            return Ok(());
+        };
         let is_over = !self.config.issues || self.state.superseded || event.is_migrated();
         if is_over || self.serving.as_ref().is_some_and(|serving| serving.is_of(event)) {
             return Ok(());
@@ -294,16 +309,14 @@ impl Driver {
         let load = || load_build(&self.config, &*self.disk, &event).map_err(|error| error.to_string());
         let (roster, key) = off_the_scheduler(load)?;
         let signer = SigningKey::generate().map_err(|error| error.to_string())?;
-        let endorsed =
-            endorse(&*self.kv, &endorsement::by_node(&key, event.build, &signer.verifying_key())).await;
-        endorsed.map_err(|error| format!("cannot get a boot epoch from the store: {error}"))?;
-        let taken = take_boot_epoch(&*self.kv, node, (event.build, signer.verifying_key())).await;
+        let taken = register(&*self.kv, &key, event.build, signer.verifying_key()).await;
         let issuer = taken.map_err(|error| format!("cannot get a boot epoch from the store: {error}"))?;
         let boot_epoch = issuer.boot_epoch;
         self.close(|_| true);
         self.return_last_claim();
-        self.state.issued = BTreeMap::new();
+        self.state.closed = BTreeMap::new();
         self.faults = BTreeMap::new();
+        self.progress.claims_made = 0;
         assert!(0 < boot_epoch, "sealing without a boot epoch");
         let sealed_as = if armed(Mutant::BootEpochReused) { 1 } else { boot_epoch };
         let begin = || Journal::begin(event.build, issuer, signer, &*self.disk, &self.config.data_dir);
@@ -314,12 +327,12 @@ impl Driver {
         if let Err(error) = restored {
             tracing::warn!(%error, "cannot load the unopened tickets that the previous run saved");
         }
-        let (is_served, ended) = watch::channel(());
+        let (adjusted, to_adjust) = watch::channel(Arc::clone(&exposures));
         let issuer = Arc::clone(&self.issuer);
         let clock = Arc::clone(&self.clock);
         let is_running =
             move || issuer.snapshot().is_some_and(|served| phase(&served.event, clock.now()).is_ok());
-        let adjusts = exposures::keep(Arc::clone(&exposures), Arc::clone(&self.kv), is_running, ended);
+        let adjusts = exposures::keep(to_adjust, Arc::clone(&self.kv), is_running);
         let disk = Arc::clone(&self.disk);
         let data_dir = self.config.data_dir.clone();
         let issued = (Arc::clone(&journal), Arc::clone(&users));
@@ -345,7 +358,7 @@ impl Driver {
         let follower = Follower::new(roster.build);
         self.state.boot_epoch = Some(boot_epoch);
         let checked = BTreeMap::new();
-        self.serving = Some(Serving { roster, holdings, checked, follower, snapshot, _is_served: is_served });
+        self.serving = Some(Serving { roster, holdings, checked, follower, snapshot, adjusted });
         Ok(())
     }
 
@@ -387,7 +400,7 @@ impl Driver {
     fn return_last_claim(&mut self) {
         let Some(build) = self.serving.as_ref().map(|serving| serving.roster.build) else { return };
         if let Some((place, to)) = self.progress.last.take() {
-            self.returns.add(build, place, to, self.clock.now());
+            self.returns.add(build, place, to, self.state.withheld(place.slot), self.clock.now());
         }
     }
 
@@ -395,10 +408,11 @@ impl Driver {
         let Some(build) = self.serving.as_ref().map(|serving| serving.roster.build) else { return };
         for range in self.state.shelf.extract_if(.., |range| is_done(range)) {
             let first = range.close();
-            *self.state.issued.entry(range.place.slot).or_insert(0) += u64::from(first - range.place.from);
+            let closed = self.state.closed.entry(range.place.slot).or_default();
+            closed.add_used(&range.status());
             if first < range.to {
                 self.progress.last.take_if(|(last, _)| *last == range.place);
-                self.returns.add(build, range.place, first, self.clock.now());
+                self.returns.add(build, range.place, first, closed.withheld, self.clock.now());
             }
         }
     }

@@ -64,7 +64,7 @@ fn taken(name: &str, to: u32) -> ClaimRecord {
     let node = node(name);
     let zone_epoch = Epoch(0);
     let at_ms = UnixMs(0);
-    ClaimRecord { format: FORMAT, node, boot_epoch: 1, zone_epoch, to, held: to, at_ms }
+    ClaimRecord { format: FORMAT, node, boot_epoch: 1, zone_epoch, to, held: to, at_ms, withheld: 0 }
 }
 
 impl Scene {
@@ -115,6 +115,32 @@ fn the_home_claims_a_lead_ahead_and_others_what_is_late() {
     scene.check("c1", 3_020, Some((0, 200, 302)));
 }
 
+/// Lets hungry nodes claim through the slot, and returns the records of each. The first wins every tie.
+fn shares(names: &[&str]) -> Vec<u32> {
+    let mut scene = scene();
+    scene.claims.claim(place(1, 0, 0), &taken("b1", COUNT));
+    let mut shares = vec![0; names.len()];
+    for after_ms in (0..100_000).step_by(25) {
+        for (name, share) in names.iter().zip(&mut shares) {
+            if let Some(target) = scene.decide(name, after_ms).target {
+                scene.claims.claim(target.place, &taken(name, target.to));
+                *share += target.to - target.place.from;
+            }
+        }
+    }
+    shares
+}
+
+#[test]
+fn nodes_that_share_a_seat_get_similar_shares_although_one_wins_every_tie() {
+    for names in [&["a2"][..], &["a1", "a2"], &["a1", "a2", "a3"]] {
+        let shares = shares(names);
+        assert_eq!(shares.iter().sum::<u32>(), COUNT, "{shares:?}");
+        let even = COUNT / names.len() as u32;
+        assert!(shares.iter().all(|share| share.abs_diff(even) < even / 4), "{shares:?}");
+    }
+}
+
 #[test]
 fn without_demand_nothing_is_claimed_and_it_is_known_when_it_could_be() {
     let mut scene = scene();
@@ -157,7 +183,7 @@ fn a_claim_is_no_larger_than_demand_a_lead_and_what_grows_from_a_small_beginning
 fn the_range_that_yields_most_goes_first_and_what_is_damaged_is_left_to_others() {
     let mut scene = scene();
     scene.claims.claim(place(0, 0, 0), &taken("a1", 500));
-    let rest = ReturnRecord { format: FORMAT, first: 450, at_ms: UnixMs(0) };
+    let rest = ReturnRecord { format: FORMAT, first: 450, at_ms: UnixMs(0), withheld: 0 };
     scene.claims.give_back(place(0, 0, 0), &rest);
     scene.check("a1", 50_000, Some((0, 500, 700)));
     scene.demand = 50;
@@ -221,7 +247,7 @@ fn play(slot_ms: u64, per_home: u32, away: std::ops::Range<u64>, claims_ms: &[u6
         let demand = meter.read(now_ms, shakes, lead_ms);
         if demand == 0 {
             for Held { place, next, .. } in shelf.drain(..).filter(|held| held.next < held.to) {
-                let rest = ReturnRecord { format: FORMAT, first: next, at_ms: UnixMs(now_ms) };
+                let rest = ReturnRecord { format: FORMAT, first: next, at_ms: UnixMs(now_ms), withheld: 0 };
                 claims.give_back(place, &rest);
             }
             continue;
@@ -399,7 +425,7 @@ async fn check_acts(acts: Vec<Act>) {
             6 if !actor.open.is_empty() => {
                 let (place, to) = actor.open.swap_remove(which.index(actor.open.len()));
                 let first = to.saturating_sub(amount / 8).max(place.from);
-                let rest = Step::Return { place, first, at_ms: UnixMs(0) };
+                let rest = Step::Return { place, first, at_ms: UnixMs(0), withheld: 0 };
                 records::execute(&kv, node(actor.name), BUILD, rest).await.expect("written");
             }
             6 => {}

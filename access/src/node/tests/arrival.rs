@@ -1,0 +1,28 @@
+//! A node that the build was not made for, before and after its files arrive.
+
+use super::*;
+
+#[tokio::test]
+async fn an_added_node_lacks_files_until_all_have_arrived_and_then_issues_other_records_than_its_holder() {
+    let mut scene = Deployment::new(&[(0, &["b1", "a2"][..], 400); 2], SLOT_MS as i64 / 2);
+    // a2 keeps its keys and its copies, but the roster names a1 in its place.
+    scene.roster.files.iter_mut().for_each(|file| file.holders[1] = crate::testkit::node("a1"));
+    scene.publish();
+    scene.activate(|_| {}).await;
+    let second = scene.roster.files[1].path_in(&build_dir(scene.dir("a2"), BUILD));
+    let on_its_way = second.with_extension("partial");
+    std::fs::rename(&second, &on_its_way).expect("renamed");
+
+    let [holder, added] = ["b1", "a2"].map(|name| scene.start(name));
+    eventually("it has loaded the build", || added.status().boot_epoch.is_some()).await;
+    assert!(added.status().lacks_files);
+    std::fs::rename(&on_its_way, &second).expect("renamed");
+    eventually("it has its files", || !added.status().lacks_files).await;
+
+    let users = Users { unsealer: scene.unsealer(), held: Mutex::default(), next: AtomicU64::new(0) };
+    for _ in 0..20 {
+        eventually("a user of the added node wins", || users.shake(&added)).await;
+        eventually("a user of the holder wins", || users.shake(&holder)).await;
+    }
+    assert_eq!(users.len(), 40);
+}
