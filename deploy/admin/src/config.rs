@@ -3,6 +3,7 @@
 //! Invariant: unknown keys are errors. An invalid value is refused before anything starts, and the error
 //! names the key, the value and the fix. The file holds no secrets, only paths to them.
 
+pub mod edit;
 pub mod former;
 mod node;
 mod payout;

@@ -160,7 +160,9 @@ fn check_copies(view: &View, zone: ZoneId, slot: &SlotWindow) -> Result<(), Guar
     let files = view.roster.as_ref().map_or(&[][..], |roster| &roster.files).iter();
     let files = files.filter(|file| file.slot == slot.slot && file.home.zone() == zone);
     let missing = files.filter_map(|file| {
-        let taker = file.holders.iter().find(|holder| holder.zone() != zone);
+        // A holder that was removed from the cluster takes nothing over.
+        let takes_over = |holder: &&NodeId| holder.zone() != zone && view.nodes.contains_key(holder);
+        let taker = file.holders.iter().find(takes_over);
         let holds =
             taker.and_then(|taker| view.nodes.get(taker)).map(|node| node.verified.contains(&file.no));
         (holds != Some(true)).then_some((file.no, *taker.unwrap_or(&file.home)))

@@ -1,0 +1,104 @@
+//! Adds and removes a `[[node]]` in the text of `cluster.toml`, and keeps its comments and its order.
+//!
+//! Invariant: an edited text is returned only if it parses to the old cluster with exactly that change.
+
+use serde::Serialize;
+use world::NodeId;
+
+use super::{Cluster, Node};
+use crate::error::{Context, ErrorKind, Result};
+
+#[derive(Serialize)]
+struct Tables<'a> {
+    node: [&'a Node; 1],
+}
+
+/// Returns the text with a table for `node` at its end. `Invalid` if the nodes are not written as tables.
+pub fn with_node(text: &str, node: &Node) -> Result<String> {
+    let table =
+        toml::to_string(&Tables { node: [node] }).context(ErrorKind::Invalid, "describing the node")?;
+    let edited = format!("{}\n\n{table}", text.trim_end());
+    checked(text, edited, |nodes| nodes.push(node.clone()))
+}
+
+/// Returns the text without the table of a node. `Invalid` if the nodes are not written as tables.
+pub fn without_node(text: &str, id: NodeId) -> Result<String> {
+    let mut edited = String::new();
+    for section in sections(text) {
+        // Comments after a table's last key are about what follows.
+        let is_key = |line: &&str| !line.trim().is_empty() && !line.trim().starts_with('#');
+        let keys_end = section.iter().rposition(is_key).map_or(0, |last| last + 1);
+        if describes(&section.concat(), id) {
+            let rest = section[keys_end..].iter().copied();
+            edited.extend(rest.skip_while(|line| line.trim().is_empty()));
+        } else {
+            edited.extend(section);
+        }
+    }
+    let edited = format!("{}\n", edited.trim_end());
+    checked(text, edited, |nodes| nodes.retain(|node| node.id != id))
+}
+
+/// Splits a text before each header of a table. A node's own subtables stay with it.
+fn sections(text: &str) -> Vec<Vec<&str>> {
+    let mut sections = Vec::new();
+    let mut section = Vec::new();
+    for line in text.split_inclusive('\n') {
+        let start = line.trim_start();
+        if start.starts_with('[') && !start.starts_with("[node.") {
+            sections.push(std::mem::take(&mut section));
+        }
+        section.push(line);
+    }
+    sections.push(section);
+    sections
+}
+
+fn describes(section: &str, id: NodeId) -> bool {
+    let Ok(table) = section.parse::<toml::Table>() else { return false };
+    let named = table.get("node").and_then(|nodes| nodes.get(0)?.get("id")?.as_str());
+    named == Some(id.to_string().as_str())
+}
+
+fn checked(text: &str, edited: String, change: impl FnOnce(&mut Vec<Node>)) -> Result<String> {
+    let mut expected: Cluster = toml::from_str(text).context(ErrorKind::Invalid, "reading cluster.toml")?;
+    change(&mut expected.nodes);
+    let is_right = toml::from_str::<Cluster>(&edited).is_ok_and(|found| found == expected);
+    ErrorKind::Invalid.unless(is_right, || {
+        "cannot edit cluster.toml: write each node as a table that starts with the line [[node]]".to_owned()
+    })?;
+    Ok(edited)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::nodes::tests::{described, file};
+
+    fn text() -> String {
+        let tables = toml::to_string(&file(&["a1", "b1", "c1"])).expect("TOML");
+        format!("# The gala's cluster.\n{tables}\n# [payout]\n# rate = 2500\n")
+    }
+
+    #[test]
+    fn adding_and_removing_a_node_leaves_the_file_as_it_was() {
+        let mut node = described("a2", "a2");
+        node.listen_ports.insert("edge".to_owned(), 8_443);
+        let added = with_node(&text(), &node).expect("added");
+        assert_eq!(without_node(&added, node.id).expect("removed"), text());
+    }
+
+    #[test]
+    fn comments_after_a_removed_node_stay() {
+        let removed = without_node(&text(), described("c1", "c1").id).expect("removed");
+        assert!(!removed.contains("c1:7000"), "{removed}");
+        assert!(removed.ends_with("# [payout]\n# rate = 2500\n"), "{removed}");
+    }
+
+    #[test]
+    fn a_file_whose_nodes_are_not_tables_is_refused() {
+        let inline = toml::to_string(&file(&[])).expect("TOML");
+        let refusal = with_node(&inline, &described("a2", "a2")).expect_err("an inline array");
+        assert!(refusal.message.contains("[[node]]"), "{refusal}");
+    }
+}
