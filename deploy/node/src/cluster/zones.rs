@@ -119,7 +119,7 @@ async fn gather(admin: &AdminContext) -> Result<(View, Answering)> {
     let event = event?.map(|event| event.record);
     let answering = slots::answering(&nodes);
     // Without an event no file is at stake.
-    let roster = event.as_ref().map(|event| admin.roster(event.build)).transpose()?;
+    let roster = event.as_ref().map(|event| admin.roster(event.edition())).transpose()?;
     // A node that does not answer does not serve, whatever it said before.
     let view =
         |NodeReport { serving, waiting_for, verified, .. }| NodeView { serving, waiting_for, verified };
@@ -142,7 +142,8 @@ pub async fn read_zones(kv: &dyn Kv) -> Result<BTreeMap<ZoneId, Versioned<ZoneRe
 /// Asks all nodes for their reports in parallel; `None` for a silent one. A voter without a vote does not
 /// serve.
 pub(crate) async fn ask_nodes(admin: &AdminContext) -> BTreeMap<NodeId, Option<NodeReport>> {
-    let asks = admin.cluster.nodes.iter().map(|node| async move {
+    let cluster = admin.nodes.cluster();
+    let asks = cluster.nodes.iter().map(|node| async move {
         if node.id == admin.node {
             return (node.id, Some(admin.report()));
         }

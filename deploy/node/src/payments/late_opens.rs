@@ -10,7 +10,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use admin::config::Node;
+use admin::config::{Cluster, Node};
 use admin::error::{Context, ErrorKind, Result};
 use admin::http::{HttpClient, admin_call, client_of, json_body};
 use data_encoding::BASE64;
@@ -21,6 +21,8 @@ use ticket::id::BuildId;
 use ticket::money::Fen;
 use ticket::opening::Opening;
 use tokio::sync::mpsc;
+use world::NodeId;
+use world::net::Net;
 use world::subject::NodeRole;
 
 use crate::files::slot_keys::Neighbours;
@@ -48,21 +50,33 @@ pub(crate) fn amounts(settler: &Settler, openings: &[String]) -> Result<Vec<Opti
 /// Starts a task that asks settlers for the amounts of the opens sent to it. It ends when the sender is
 /// dropped.
 pub(crate) fn start(others: &Neighbours, build: BuildId) -> mpsc::Sender<LateOpen> {
-    let connected = &others.connected;
-    let mut settlers: Vec<&Node> =
-        connected.cluster.nodes.iter().filter(|node| node.plays(NodeRole::Settler)).collect();
-    settlers.sort_by_key(|node| (node.id.number(), node.id.zone() != others.node.zone()));
-    let mut settlers: VecDeque<HttpClient> =
-        settlers.into_iter().map(|node| client_of(Arc::clone(&connected.net), node)).collect();
+    let own = others.node;
+    let net = Arc::clone(&others.connected.net);
+    let nodes = Arc::clone(&others.nodes);
+    let mut cluster = nodes.cluster();
+    let mut settlers = settlers_of(&cluster, own, &net);
     let (late, mut waiting) = mpsc::channel(WAITING_MAX);
     world::background::spawn(Box::pin(async move {
         let path = format!("/v1/builds/{build}/amounts");
         let mut opens = Vec::new();
         while 0 < waiting.recv_many(&mut opens, WAITING_MAX).await {
+            let current = nodes.cluster();
+            if !Arc::ptr_eq(&current, &cluster) {
+                cluster = current;
+                settlers = settlers_of(&cluster, own, &net);
+            }
             ask(&mut settlers, &path, std::mem::take(&mut opens)).await;
         }
     }));
     late
+}
+
+/// Returns clients of the settlers, in the order in which the node `own` asks them.
+fn settlers_of(cluster: &Cluster, own: NodeId, net: &Arc<dyn Net>) -> VecDeque<HttpClient> {
+    let mut settlers: Vec<&Node> =
+        cluster.nodes.iter().filter(|node| node.plays(NodeRole::Settler)).collect();
+    settlers.sort_by_key(|node| (node.id.number(), node.id.zone() != own.zone()));
+    settlers.into_iter().map(|node| client_of(Arc::clone(net), node)).collect()
 }
 
 /// Asks settlers in turn until all amounts are known. The last one to succeed is asked first next time.

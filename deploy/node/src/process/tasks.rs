@@ -31,6 +31,11 @@ impl Tasks {
         self.fail.clone()
     }
 
+    /// Returns the signal by which these tasks can be told to stop before the node does.
+    pub fn stop_signal(&self) -> watch::Sender<bool> {
+        self.stop.clone()
+    }
+
     /// Starts a task that must end by itself when its receiver turns true or loses its sender. A panic in it
     /// stops the node, because only a restart brings back a port that died with its task.
     pub fn spawn<F>(&mut self, task: impl FnOnce(watch::Receiver<bool>) -> F)

@@ -1,0 +1,119 @@
+//! This node's list of the cluster's nodes: those of its `cluster.toml`, and the changes in KvSvr.
+//!
+//! Invariants: a node learns of a change within two seconds, and one that is cut off keeps its last list. A
+//! node that finds itself removed serves no more users, and issues nothing until it is started again.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use access::node::AccessNode;
+use access::records;
+use admin::config::Cluster;
+use admin::error::Result;
+use admin::nodes::{NODES_KEY, NodesRecord};
+use arc_swap::ArcSwap;
+use kvsvr::api::Kv;
+use tokio::sync::watch;
+use world::NodeId;
+
+const LOOK_EVERY: Duration = Duration::from_secs(1);
+/// Time that users' calls have to end before a removed node stops issuing.
+const CALLS_END_WITHIN: Duration = Duration::from_millis(500);
+
+pub struct NodeList {
+    /// The `cluster.toml` with which this node started.
+    file: Cluster,
+    record: ArcSwap<NodesRecord>,
+    current: ArcSwap<Cluster>,
+    has_left: AtomicBool,
+}
+
+/// The parts of a node that stop when it is removed.
+#[derive(Clone)]
+pub(crate) struct UserService {
+    pub node: NodeId,
+    pub access: Arc<AccessNode>,
+    /// The signal that closes the users' ports.
+    pub close_ports: watch::Sender<bool>,
+}
+
+impl NodeList {
+    pub fn new(file: &Cluster) -> Arc<NodeList> {
+        Arc::new(NodeList {
+            file: file.clone(),
+            record: ArcSwap::from_pointee(NodesRecord::of(file, None)),
+            current: ArcSwap::from_pointee(file.clone()),
+            has_left: AtomicBool::new(false),
+        })
+    }
+
+    /// Returns the cluster with the nodes that it has now.
+    pub fn cluster(&self) -> Arc<Cluster> {
+        self.current.load_full()
+    }
+
+    pub fn record(&self) -> Arc<NodesRecord> {
+        self.record.load_full()
+    }
+
+    fn is_removed(&self, node: NodeId) -> bool {
+        self.cluster().node(node).is_err()
+    }
+
+    /// Returns what this node waits for, if it was removed.
+    pub fn waits_for(&self, own: NodeId) -> Option<&'static str> {
+        if self.is_removed(own) {
+            return Some("an operator to stop it: it was removed from the cluster");
+        }
+        self.has_left().then_some("a restart: it was removed from the cluster and added again")
+    }
+
+    /// Returns true if this node was removed, has returned its packets, and has written its journal.
+    pub fn has_left(&self) -> bool {
+        self.has_left.load(Ordering::Relaxed)
+    }
+
+    /// Reads the record and its revision from KvSvr.
+    pub(crate) async fn read(&self, kv: &dyn Kv) -> Result<(NodesRecord, Option<i64>)> {
+        let stored = records::get::<NodesRecord>(kv, NODES_KEY).await?;
+        let revision = stored.as_ref().map(|stored| stored.revision);
+        Ok((NodesRecord::of(&self.file, stored.map(|stored| stored.record)), revision))
+    }
+
+    /// Follows the record, and ends the service of users if this node is removed. Never returns.
+    pub(crate) async fn follow(self: Arc<Self>, kv: Arc<dyn Kv>, service: UserService) {
+        loop {
+            match self.read(&*kv).await {
+                Ok((record, _)) => self.take_in(record),
+                Err(error) => tracing::debug!(%error, "cannot read the list of nodes; keeping the last one"),
+            }
+            if self.is_removed(service.node) && !self.has_left() {
+                service.end().await;
+                self.has_left.store(true, Ordering::Relaxed);
+            }
+            tokio::time::sleep(LOOK_EVERY).await;
+        }
+    }
+
+    fn take_in(&self, record: NodesRecord) {
+        if record == *self.record() {
+            return;
+        }
+        let cluster = record.apply(&self.file);
+        tracing::info!(nodes = cluster.nodes.len(), "the list of nodes has changed");
+        self.current.store(Arc::new(cluster));
+        self.record.store(Arc::new(record));
+    }
+}
+
+impl UserService {
+    async fn end(&self) {
+        tracing::warn!(node = %self.node, "this node was removed from the cluster, and stops serving users");
+        self.access.announce_stop();
+        // First the ports: a node that has stopped issuing would tell users that the event is over.
+        self.close_ports.send_replace(true);
+        tokio::time::sleep(CALLS_END_WITHIN).await;
+        self.access.stop().await;
+    }
+}

@@ -1,0 +1,82 @@
+//! Adds a node to the cluster's list or removes one, and reports this node's view of the list.
+//!
+//! Invariant: a node is removed only if the others hold each of its files in two zones, for every slot that is
+//! not over. The write is conditional on the list that was checked, so two removals cannot count on each other.
+//!
+//! Not here: the journals of a node that leaves, which the command copies (`admin::nodes::journals`).
+
+use access::records;
+use admin::config::Cluster;
+use admin::connection::Connected;
+use admin::copies;
+use admin::error::{ErrorKind, OpError, Result};
+use admin::journal;
+use admin::nodes::{NODES_KEY, NodeStep, NodesOutcome, NodesReport, NodesRequest, settings, without_paths};
+use ticket::control::EventState;
+use world::subject::NodeRole;
+use world::{Clock, NodeId};
+
+use crate::context::AdminContext;
+
+const ATTEMPTS_MAX: usize = 3;
+
+/// Reports this node's list. It reads the node's disk.
+pub(crate) fn report(admin: &AdminContext) -> NodesReport {
+    let cluster = admin.nodes.cluster();
+    NodesReport {
+        nodes: cluster.nodes.iter().map(without_paths).collect(),
+        removed: admin.nodes.record().gone(),
+        settings: settings(&cluster),
+        builds: admin.store.builds(),
+        has_left: admin.nodes.has_left(),
+    }
+}
+
+/// Takes a step, unless it was taken before. `Refused` if a check fails, `Conflict` if others keep changing the
+/// list.
+pub(crate) async fn change(admin: &AdminContext, request: &NodesRequest) -> Result<NodesOutcome> {
+    let kv = &*admin.kv;
+    for _ in 0..ATTEMPTS_MAX {
+        let (record, revision) = admin.nodes.read(kv).await?;
+        let next = record.after(&admin.cluster, &request.step)?;
+        if next == record {
+            return Ok(NodesOutcome { changed: false, warnings: Vec::new() });
+        }
+        let (note, warnings) = match &request.step {
+            NodeStep::Add(node) => (format!("node {}: added at {}", node.id, node.admin), Vec::new()),
+            NodeStep::Remove(id) => {
+                let before = record.apply(&admin.cluster);
+                (format!("node {id}: removed"), check_files(admin, before, *id).await?)
+            }
+        };
+        if request.dry_run {
+            return Ok(NodesOutcome { changed: false, warnings });
+        }
+        if records::compare_and_set(kv, NODES_KEY, revision, &next, Vec::new()).await? {
+            journal::note([note]);
+            return Ok(NodesOutcome { changed: true, warnings });
+        }
+    }
+    let message = "another command changed the list of nodes at the same time: try again";
+    Err(OpError::new(ErrorKind::Conflict, message))
+}
+
+/// Checks the copies of the files that the active event still needs from a node. Returns warnings.
+async fn check_files(admin: &AdminContext, mut cluster: Cluster, leaving: NodeId) -> Result<Vec<String>> {
+    let event = records::event(&*admin.kv).await?.map(|event| event.record);
+    let Some(event) = event.filter(|event| event.state != EventState::Ended && !event.is_migrated()) else {
+        return Ok(Vec::new());
+    };
+    let issues = cluster.node(leaving).is_ok_and(|node| node.plays(NodeRole::Access));
+    cluster.nodes.retain(|node| node.id != leaving);
+    let roster = admin.roster(event.edition())?;
+    let now = admin.clock.now();
+    let is_to_come = |slot| event.slots.iter().any(|window| window.slot == slot && now < window.end_ms);
+    let held = access::seat::files_of(&roster, leaving, issues);
+    let needed: Vec<_> = held.filter(|file| is_to_come(file.slot)).map(|file| file.no).collect();
+    if needed.is_empty() {
+        return Ok(Vec::new());
+    }
+    let connected = Connected::without_token(cluster, admin.net.clone());
+    copies::judge_without(&copies::ask(&connected, &roster).await, &needed, leaving)
+}
