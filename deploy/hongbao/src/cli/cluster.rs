@@ -28,7 +28,7 @@ pub(super) enum ClusterCommand {
         dir: PathBuf,
         /// A node and its host name or IP address, such as a1=a1.example.org; repeat for each node. A node
         /// has all roles except payer, unless you list them: a1=a1.example.org=access+opener
-        #[arg(long = "node", value_name = "NODE=HOST[=ROLES]", required = true, value_parser = node)]
+        #[arg(long = "node", value_name = "NODE=HOST[=ROLES]", required = true, value_parser = parse_machine)]
         nodes: Vec<Machine>,
         #[command(flatten)]
         ports: PortArgs,
@@ -54,10 +54,10 @@ pub(super) enum ClusterCommand {
 /// A node as `--node` describes it, without ports.
 #[derive(Clone, Debug)]
 pub(super) struct Machine {
-    id: NodeId,
-    host: String,
+    pub id: NodeId,
+    pub host: String,
     /// `None` for the default roles.
-    roles: Option<BTreeSet<NodeRole>>,
+    pub roles: Option<BTreeSet<NodeRole>>,
 }
 
 #[derive(Debug, Args)]
@@ -95,7 +95,7 @@ impl PortArgs {
     }
 }
 
-fn node(text: &str) -> Result<Machine, String> {
+pub(super) fn parse_machine(text: &str) -> Result<Machine, String> {
     let (id, host) = text.split_once('=').ok_or("write NODE=HOST, such as a1=a1.example.org")?;
     let (host, roles) = host.split_once('=').map_or((host, None), |(host, roles)| (host, Some(roles)));
     let is_name = !host.is_empty() && host.chars().all(|c| c.is_ascii_alphanumeric() || "-._".contains(c));
@@ -140,20 +140,20 @@ mod tests {
     #[test]
     fn a_node_is_given_with_its_machine_and_without_a_port() {
         for host in ["a1.example.org", "10.0.1.1", "fd00::1", "a1"] {
-            assert!(node(&format!("a1={host}")).is_ok(), "{host}");
+            assert!(parse_machine(&format!("a1={host}")).is_ok(), "{host}");
         }
         for wrong in
             ["a1", "a1=", "=a1", "a1=h:7000", "a1=root@h", "a=h", "a1=[fd00::1]", "a1=h=", "a1=h=king"]
         {
-            assert!(node(wrong).is_err(), "{wrong}");
+            assert!(parse_machine(wrong).is_err(), "{wrong}");
         }
-        let roles = node("a1=h=opener+access").expect("a node").roles;
+        let roles = parse_machine("a1=h=opener+access").expect("a node").roles;
         assert_eq!(roles, Some(BTreeSet::from([NodeRole::Access, NodeRole::Opener])));
     }
 
     #[test]
     fn only_nodes_that_share_a_host_get_further_blocks_of_ports() {
-        let machines = ["a1=one", "b1=two", "c1=one"].map(|text| node(text).expect("a node"));
+        let machines = ["a1=one", "b1=two", "c1=one"].map(|text| parse_machine(text).expect("a node"));
         let nodes = PortArgs { base_port: Some(9000), choices: Vec::new() }.assign(&machines).expect("valid");
         let edges: Vec<&str> = nodes.iter().map(|node| node.edge.as_str()).collect();
         assert_eq!(edges, ["one:9001", "two:9001", "one:9011"]);

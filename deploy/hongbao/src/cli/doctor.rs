@@ -4,16 +4,19 @@
 //!
 //! `status` shows the current state of the nodes.
 
+mod lists;
+
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use admin::api::{KeysReport, MachineReport, NodeReport, ResourcesReport};
-use admin::config::PERSON;
-use admin::connection::Connected;
+use admin::config::{Node, PERSON};
+use admin::connection::{Connected, REPORT_WITHIN};
 use admin::distribute::BuildDir;
 use admin::error::{ErrorKind, Result};
+use admin::nodes::{NODES_PATH, NodesReport, settings};
 use admin::people::Person;
 use admin::pki::PersonRole;
 use admin::program::Program;
@@ -132,7 +135,8 @@ pub(super) async fn run(Doctor { target, build }: Doctor, format: Format) -> Res
         let mut nodes = cluster.nodes.clone();
         nodes.retain(|node| reports.iter().any(|(id, _)| *id == node.id));
         let machines = connected.ask_all(&nodes, "/v1/machine", MEASURED_WITHIN).await;
-        check_machines(&mut checks, machines, cluster.digest());
+        let current = check_lists(&mut checks, &connected, &nodes).await;
+        check_machines(&mut checks, machines, cluster.digest(), &current);
     }
     // The other checks need a quorum. Without one, each would wait for its timeout.
     if reports.iter().any(|(_, report)| report.groups.iter().any(|group| group.leader.is_some())) {
@@ -193,8 +197,27 @@ fn check_programs(checks: &mut Checks, programs: &[(NodeId, Option<Program>)], o
     checks.add("formats", &format!("all write {}", own.format_list()), other_formats);
 }
 
-/// Checks the nodes' machines. `cluster` is the digest of cluster.toml on this machine.
-fn check_machines(checks: &mut Checks, answers: Vec<(NodeId, Result<MachineReport>)>, cluster: Digest) {
+/// Checks these nodes' lists of nodes. Returns those whose settings are the file's, with what they have learned.
+async fn check_lists(checks: &mut Checks, connected: &Connected, nodes: &[Node]) -> Vec<NodeId> {
+    // A node of an earlier version has no list, and is judged by the file that it started with.
+    let views = answered(connected.ask_all::<NodesReport>(nodes, NODES_PATH, REPORT_WITHIN).await);
+    let file = connected.cluster.nodes.iter().map(|node| node.id).collect();
+    if !views.is_empty() {
+        let found = lists::differences(&file, &views).into_iter().map(warning);
+        checks.add("list of nodes", "the nodes know each other", found);
+    }
+    let ours = settings(&connected.cluster);
+    views.iter().filter(|(_, view)| view.settings == ours).map(|(node, _)| *node).collect()
+}
+
+/// Checks the nodes' machines. `cluster` is the digest of cluster.toml on this machine. The `current` nodes
+/// have its settings, whatever file they started with.
+fn check_machines(
+    checks: &mut Checks,
+    answers: Vec<(NodeId, Result<MachineReport>)>,
+    cluster: Digest,
+    current: &[NodeId],
+) {
     let unmeasured = of_nodes(&answers, |it| Some((Verdict::Fail, it.as_ref().err()?.message.clone())));
     let machines = answered(answers);
     checks.0.extend(unmeasured.into_iter().map(|(verdict, detail)| Line {
@@ -206,14 +229,15 @@ fn check_machines(checks: &mut Checks, answers: Vec<(NodeId, Result<MachineRepor
     let (Some(free), Some(descriptors)) = (least(|it| it.disk_free_bytes), least(|it| it.descriptors)) else {
         return;
     };
+    let outdated = machines.iter().filter(|(node, it)| it.cluster != cluster && !current.contains(node));
+    let outdated = outdated.map(|(node, _)| {
+        let cure = "unpack a new bundle on its machine, and restart it";
+        warning(format!("{node}: it was started with settings that differ from this file: {cure}"))
+    });
+    checks.add("cluster.toml", "all nodes have the settings of this file", outdated);
     let mut warn = |check, sound: &str, judge: &dyn Fn(&MachineReport) -> Option<String>| {
         checks.add(check, sound, of_nodes(&machines, |it| judge(it).map(warning)));
     };
-    warn("cluster.toml", "all nodes were started with this file", &|it| {
-        let cure = "unpack a new bundle on its machine, and restart it";
-        (it.cluster != cluster)
-            .then(|| format!("it was started with settings that differ from this file: {cure}"))
-    });
     warn("open files", &format!("every node may open at least {} files", grouped(descriptors)), &|it| {
         let what = || {
             format!(
@@ -372,7 +396,7 @@ mod tests {
             plain_keys: 0,
         };
         change(&mut machine);
-        check_machines(&mut checks, vec![("a1".parse().expect("a node"), Ok(machine))], cluster);
+        check_machines(&mut checks, vec![("a1".parse().expect("a node"), Ok(machine))], cluster, &[]);
         checks
             .0
             .iter()
@@ -431,7 +455,7 @@ mod tests {
     fn what_was_not_measured_is_not_sound() {
         let mut checks = Checks::default();
         let full = OpError::new(ErrorKind::Other, "no space left");
-        check_machines(&mut checks, vec![("a1".parse().expect("a node"), Err(full))], Digest::of(b""));
+        check_machines(&mut checks, vec![("a1".parse().expect("a node"), Err(full))], Digest::of(b""), &[]);
         assert_eq!(checks.0.len(), 1, "{checks:?}");
         assert!(checks.0[0].verdict == Verdict::Fail, "{checks:?}");
     }

@@ -14,6 +14,8 @@ use std::time::Duration;
 use admin::error::{Context, ErrorKind, Result};
 use rustix::process::{Pid, Signal};
 
+pub(super) const LOCK_FILE: &str = "dev.lock";
+
 /// Starts a process that keeps `file` locked, and writes its id into that very file.
 pub fn start(command: &mut Command, file: &Path) -> io::Result<()> {
     let held = OpenOptions::new().write(true).create(true).truncate(false).open(file)?;
@@ -73,7 +75,7 @@ pub fn signal(pid: u32, signal: Signal) -> Result<()> {
 /// Takes the lock for starting and stopping the nodes in `dir`, which is created if needed. Waits until any
 /// other command has dropped the file or exited.
 pub fn lock(dir: &Path) -> Result<File> {
-    let path = dir.join("dev.lock");
+    let path = dir.join(LOCK_FILE);
     let locked = fs::create_dir_all(dir).and_then(|()| {
         let file = File::create(&path)?;
         if file.try_lock().is_err() {

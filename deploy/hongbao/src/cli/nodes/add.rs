@@ -1,0 +1,310 @@
+//! `hongbao node add`: describes a node, prepares its secrets, and tells the running cluster.
+//!
+//! Invariant: the cluster learns of a node only after its certificate and keys were made.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use admin::config::{Cluster, Node, edit};
+use admin::distribute::BuildDir;
+use admin::error::{ErrorKind, OpError, Result};
+use admin::nodes::{self, NodeStep};
+use admin::pki::{Authority, NodeRole};
+use clap::Args;
+use serde::Serialize;
+use world::NodeId;
+use world::disk::RealDisk;
+
+use super::{Change, read_file, roles, warn_of_silent, write_file};
+use crate::cli::cluster::{Machine, parse_machine};
+use crate::cluster_dir::ports::{PORTS_PER_NODE, PortChoice, Ports};
+use crate::cluster_dir::{self, CERTIFICATE_DAYS, ClusterDir};
+use crate::dev;
+use crate::output::{Format, print};
+
+/// Roles of a node for which none are given. They serve users, and need no vote.
+const DEFAULT_ROLES: [NodeRole; 2] = [NodeRole::Access, NodeRole::Opener];
+
+#[derive(Debug, Args)]
+pub(in crate::cli) struct Add {
+    /// The node, its host and its roles, such as a2=a2.example.org or a2=a2.example.org=settler. The roles are
+    /// access+opener by default. Give only the node in a dev cluster, or if cluster.toml describes it already
+    #[arg(value_name = "NODE[=HOST[=ROLES]]", value_parser = newcomer)]
+    node: Newcomer,
+    /// Build directory whose keys the node gets, as by `deploy keys`; repeat for each build
+    #[arg(long = "build", value_name = "BUILD")]
+    builds: Vec<PathBuf>,
+    /// First of six consecutive ports [default: the ports of the zone's voter, or on a host that has nodes, 10
+    /// above the last of them]
+    #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
+    base_port: Option<u16>,
+    /// One port, such as edge=8443; repeat for each port
+    #[arg(long = "port", value_name = "NAME=PORT")]
+    choices: Vec<PortChoice>,
+    /// Shell command that encrypts the node's keys; {node} is replaced by its id. Required if other nodes have one
+    #[arg(long, requires = "unwrap_command")]
+    wrap_command: Option<String>,
+    /// Shell command that the node runs to decrypt its keys
+    #[arg(long, requires = "wrap_command")]
+    unwrap_command: Option<String>,
+    #[command(flatten)]
+    change: Change,
+}
+
+#[derive(Clone, Debug)]
+enum Newcomer {
+    Named(NodeId),
+    Described(Machine),
+}
+
+#[derive(Serialize)]
+struct Added {
+    node: Node,
+    changed: bool,
+    dry_run: bool,
+    /// Absent in a dev cluster, and in a dry run.
+    bundle: Option<PathBuf>,
+    /// Nodes that have not confirmed the change.
+    silent: Vec<NodeId>,
+    /// The operator's remaining steps.
+    next: Vec<String>,
+}
+
+fn newcomer(text: &str) -> Result<Newcomer, String> {
+    match text.contains('=') {
+        true => parse_machine(text).map(Newcomer::Described),
+        false => text.parse::<NodeId>().map(Newcomer::Named).map_err(|error| error.to_string()),
+    }
+}
+
+impl Add {
+    pub(super) async fn run(self, format: Format) -> Result<()> {
+        let (dir, connected) = self.change.open()?;
+        let cluster = &connected.cluster;
+        let is_dev = dev::nodes::runs_in(&dir);
+        let node = self.describe(cluster, is_dev)?;
+        let id = node.id;
+        let is_new = cluster.node(id).is_err();
+        let text = if is_new { Some(edit::with_node(&read_file(&dir)?, &node)?) } else { None };
+        let node = Node { data_dir: dir.path().join(&node.data_dir), ..node };
+        let load = |path: &PathBuf| BuildDir::load(Arc::new(RealDisk), path);
+        let builds = self.builds.iter().map(load).collect::<Result<Vec<BuildDir>>>()?;
+        if is_dev && is_new {
+            dev::nodes::check_ports(&node)?;
+        }
+        let step = NodeStep::Add(Box::new(nodes::without_paths(&node)));
+        nodes::change(&connected, step.clone(), true).await?;
+        let dry_run = self.change.dry_run;
+        let mut added =
+            Added { node, changed: false, dry_run, bundle: None, silent: Vec::new(), next: Vec::new() };
+        if dry_run {
+            return print(format, &added, show);
+        }
+        let node = &added.node;
+        self.change.confirm(&format!("add {} to the cluster {}?", summary(node), cluster.name), id)?;
+
+        let has_certificate = !is_new && dir.certificates().join(format!("{id}.crt")).exists();
+        if cluster.tls_dir.is_some() && !has_certificate {
+            dir.issue_to(node, &Authority::open(&dir.authority())?, CERTIFICATE_DAYS)?;
+        }
+        for build in &builds {
+            build.install_secrets(id, &node.roles, &node.data_dir, node.wrap_command.as_deref())?;
+        }
+        added.changed = nodes::change(&connected, step, false).await?.changed;
+        text.iter().try_for_each(|text| write_file(&dir, text))?;
+        let others: Vec<Node> = cluster.nodes.iter().filter(|other| other.id != id).cloned().collect();
+        added.silent = nodes::await_views(&connected, &others, |view| view.node(id).is_some()).await;
+        warn_of_silent(&added.silent);
+        if is_dev {
+            dev::nodes::start(dir.path(), id).await?;
+        } else {
+            added.bundle = Some(dir.bundle(id)?);
+        }
+        added.next = self.next_steps(&dir, &added);
+        print(format, &added, show)
+    }
+
+    /// Returns the node that the options describe, or that cluster.toml describes already.
+    fn describe(&self, cluster: &Cluster, is_dev: bool) -> Result<Node> {
+        let (id, machine) = match &self.node {
+            Newcomer::Named(id) => (*id, None),
+            Newcomer::Described(machine) => (machine.id, Some(machine)),
+        };
+        cluster.check_zone(id.zone())?;
+        PortChoice::check(&self.choices, &[id])?;
+        let known = cluster.node(id).ok();
+        let own = |command: &String| command.replace("{node}", &id.to_string());
+        let mut node = match (machine, known) {
+            (Some(machine), _) => self.place(cluster, id, &machine.host)?,
+            (None, Some(known)) if self.base_port.is_none() && self.choices.is_empty() => known.clone(),
+            (None, _) if is_dev => self.place(cluster, id, host_of(voter_of(cluster, id)))?,
+            (None, _) => {
+                let message = format!("which machine is {id}? name it: {id}={id}.example.org");
+                return Err(OpError::new(ErrorKind::Invalid, message));
+            }
+        };
+        node.roles = machine.and_then(|machine| machine.roles.clone()).unwrap_or(node.roles);
+        node.wrap_command = self.wrap_command.as_ref().map(own).or(node.wrap_command);
+        node.unwrap_command = self.unwrap_command.as_ref().map(own).or(node.unwrap_command);
+        let Some(known) = known else { return check_wrapping(cluster, &node).map(|()| node) };
+        ErrorKind::Conflict.unless(nodes::without_paths(known) == nodes::without_paths(&node), || {
+            let cure =
+                format!("choose another number, or repeat `hongbao node add {id}` without its settings");
+            format!("cluster.toml has {} already: {cure}", summary(known))
+        })?;
+        Ok(known.clone())
+    }
+
+    /// Describes a node on `host`, with ports that no other node has there.
+    fn place(&self, cluster: &Cluster, id: NodeId, host: &str) -> Result<Node> {
+        // Later nodes are left out, so that a repeated command chooses the same ports.
+        let earlier = cluster.nodes.iter().take_while(|node| node.id != id);
+        let last_on_host =
+            earlier.filter(|node| host_of(node) == host).map(|node| port_of(&node.peers)).max();
+        let next_block = last_on_host.map(|port| port.saturating_add(PORTS_PER_NODE));
+        let ports = match self.base_port.or(next_block) {
+            Some(base_port) => Ports::block(base_port, 0)?,
+            None => ports_of(voter_of(cluster, id)),
+        };
+        let node = cluster_dir::node(id, host, ports.with(&self.choices, id));
+        Ok(Node { roles: DEFAULT_ROLES.into(), ..node })
+    }
+
+    fn next_steps(&self, dir: &ClusterDir, added: &Added) -> Vec<String> {
+        let id = added.node.id;
+        let mut steps = Vec::new();
+        if self.builds.is_empty() {
+            let repack = if added.bundle.is_some() { " && hongbao cluster bundle" } else { "" };
+            steps.push(format!(
+                "If a build is deployed: hongbao deploy keys --build BUILD --node {id}{repack}"
+            ));
+        }
+        if added.bundle.is_some() {
+            let start =
+                format!("tar -xf {id}.tar -C /var/lib/hongbao && systemctl enable --now hongbao@{id}");
+            steps.push(format!("Copy {id}.tar from {} to its machine. There: {start}", dir.path().display()));
+        }
+        let builds = self.builds.iter().map(|build| build.display().to_string());
+        let builds = builds.chain(self.builds.is_empty().then(|| "BUILD".to_owned()));
+        steps.extend(builds.map(|build| format!("Send it its files: hongbao deploy push --build {build}")));
+        steps.push("Check the cluster: hongbao doctor".to_owned());
+        if added.node.has_users() {
+            steps.push(format!("Add {} to the balancer", added.node.edge));
+        }
+        steps
+    }
+}
+
+/// Refuses a node with plain keys in a cluster whose nodes wrap theirs.
+fn check_wrapping(cluster: &Cluster, node: &Node) -> Result<()> {
+    let wrapping = cluster.nodes.iter().find_map(|other| Some((other.id, other.wrap_command.as_ref()?)));
+    let Some((other, command)) = wrapping.filter(|_| node.wrap_command.is_none()) else { return Ok(()) };
+    let cure = format!("give --wrap-command and --unwrap-command for {}", node.id);
+    let message = format!("the other nodes wrap their keys, {other} with `{command}`: {cure}");
+    Err(OpError::new(ErrorKind::Invalid, message))
+}
+
+fn voter_of(cluster: &Cluster, id: NodeId) -> &Node {
+    let is_it = |node: &&Node| node.id.zone() == id.zone() && cluster.is_voter(node.id);
+    cluster.nodes.iter().find(is_it).expect("each zone of a valid cluster has a voter")
+}
+
+fn host_of(node: &Node) -> &str {
+    let (host, _) = node.peers.rsplit_once(':').unwrap_or_default();
+    host.trim_matches(['[', ']'])
+}
+
+fn port_of(address: &str) -> u16 {
+    let port = address.rsplit_once(':').and_then(|(_, port)| port.parse().ok());
+    port.expect("the addresses of a valid cluster have ports")
+}
+
+fn ports_of(node: &Node) -> Ports {
+    Ports {
+        peers: port_of(&node.peers),
+        edge: port_of(&node.edge),
+        link: node.link.as_deref().map_or(Ports::DEFAULT.link, port_of),
+        admin: port_of(&node.admin),
+        etcd: port_of(&node.etcd),
+        raft: port_of(&node.raft),
+    }
+}
+
+fn summary(node: &Node) -> String {
+    format!("{} ({}; edge {}, admin {})", node.id, roles(node), node.edge, node.admin)
+}
+
+fn show(added: &Added) -> String {
+    let node = summary(&added.node);
+    let head = match (added.dry_run, added.changed) {
+        (true, _) => return format!("Would add {node}."),
+        (false, true) => format!("Added {node}."),
+        (false, false) => format!("The cluster has {node} already."),
+    };
+    let steps = (1..).zip(&added.next).map(|(number, step)| format!("\n{number}. {step}"));
+    format!("{head} Next:{}", steps.collect::<String>())
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+
+    use super::*;
+    use crate::cluster_dir::Purpose;
+
+    #[derive(Parser)]
+    struct Line {
+        #[command(flatten)]
+        add: Add,
+    }
+
+    fn cluster() -> Cluster {
+        let dir = tempfile::tempdir().expect("tempdir");
+        let ports = Ports { edge: 8_443, ..Ports::DEFAULT };
+        let nodes =
+            ["a1", "b1", "c1"].map(|name| cluster_dir::node(name.parse().expect("a node"), name, ports));
+        let purpose = Purpose::Dev { insecure: true };
+        let made = ClusterDir::create(dir.path(), "gala", nodes.into(), 1, None, purpose).expect("made");
+        made.cluster().expect("valid")
+    }
+
+    fn describe(cluster: &Cluster, line: &str) -> Result<Node> {
+        let words = ["add", "--dir", "gala"].into_iter().chain(line.split(' '));
+        Line::try_parse_from(words).expect("a valid line").add.describe(cluster, false)
+    }
+
+    #[test]
+    fn a_node_gets_the_ports_of_its_voter_unless_it_shares_a_host() {
+        for (line, edge) in [
+            ("a2=other", "other:8443"),
+            ("a2=b1", "b1:7011"),
+            ("a2=other --base-port 9000", "other:9001"),
+            ("a2=fd00::1 --port edge=444", "[fd00::1]:444"),
+        ] {
+            assert_eq!(describe(&cluster(), line).expect(line).edge, edge);
+        }
+    }
+
+    #[test]
+    fn a_repeated_command_describes_the_same_node_and_other_settings_conflict() {
+        let mut cluster = cluster();
+        for line in ["a2=a1", "a3=a1"] {
+            cluster.nodes.push(describe(&cluster, line).expect(line));
+        }
+        for line in ["a2=a1", "a2"] {
+            assert_eq!(describe(&cluster, line).expect(line), cluster.nodes[3]);
+        }
+        assert_eq!(describe(&cluster, "a2=other").expect_err("another host").kind, ErrorKind::Conflict);
+    }
+
+    #[test]
+    fn a_node_needs_a_wrap_command_if_the_others_have_one() {
+        let mut cluster = cluster();
+        cluster.nodes[0].wrap_command = Some("age -R a1.pub".to_owned());
+        let refusal = describe(&cluster, "a2=other").expect_err("its keys would be plain");
+        assert!(refusal.message.contains("--wrap-command"), "{refusal}");
+        let node =
+            describe(&cluster, "a2=other --wrap-command {node}.sh --unwrap-command cat").expect("valid");
+        assert_eq!(node.wrap_command.as_deref(), Some("a2.sh"));
+    }
+}
