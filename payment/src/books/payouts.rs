@@ -49,6 +49,7 @@ pub(super) fn decide(state: &dyn State, command: &[u8]) -> Verdict<Decision> {
         let PurseCommand::Release(release) = command else {
             return Err("nothing was released to this user".into());
         };
+        super::erase::check_kept(state, id.tag)?;
         return store(state, id, None, Purse::new(release), Change::Due);
     };
     let answers_with_purse = matches!(command, PurseCommand::Order { .. });

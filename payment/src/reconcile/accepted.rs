@@ -7,7 +7,8 @@
 //! The check holds while the event runs, because a row is written after its opening is accepted and before it
 //! is acked. At rest both bounds are equal.
 //!
-//! Rows and evidence of all events are counted, because the queue's counts also cover all events.
+//! Rows and evidence of all events are counted, because the queue's counts also cover all events. For a
+//! deleted event, the counts in its deletion record stand in for them.
 //!
 //! Limits: an attacker who acks openings and writes as much evidence for the same partition is detected only
 //! by the number of forgeries. Memory grows by a 16-byte digest for each `not_claimed` or `duplicate`
@@ -20,10 +21,11 @@ use queue::api::Stats;
 use queue::partitioner::partition_of;
 use ticket::id::{PacketId, UserId};
 
-use super::audit::Auditor;
+use super::audit::{Auditor, read_row};
 use super::ranked::Section;
 use super::report::Finding;
 use crate::bulk::each;
+use crate::deletion::Deletion;
 use crate::keyspace::{self, BuildTag};
 use crate::open::route_of;
 use crate::rejection::Rejection;
@@ -33,6 +35,8 @@ use crate::row::{Reason, Row, RowState};
 pub(super) struct Settled {
     tag: BuildTag,
     funded: BTreeSet<BuildTag>,
+    /// Builds that are being erased. What is left of them is not counted.
+    erasing: BTreeSet<BuildTag>,
     counts: Vec<u64>,
     /// Digests of the openings whose evidence is counted, and that may also have a row. Claims change between
     /// two deliveries, a dead letter may be settled after its purge, and a duplicate may be reinstated.
@@ -51,10 +55,20 @@ impl Settled {
         Ok(Settled {
             tag,
             funded,
+            erasing: BTreeSet::new(),
             counts: vec![0; partitions],
             counted: BTreeSet::new(),
             purged: BTreeMap::new(),
         })
+    }
+
+    /// Counts the rows and evidence that deleted events had. Call it before any are fed in.
+    pub fn add_deleted(&mut self, deletions: &[Deletion]) {
+        for Deletion { record, erased_at } in deletions {
+            let counts = self.counts.iter_mut().zip(&record.settled);
+            counts.for_each(|(count, deleted)| *count = count.saturating_add(*deleted));
+            self.erasing.extend(erased_at.is_none().then(|| record.build.tag()));
+        }
     }
 
     pub fn partitions(&self) -> usize {
@@ -68,18 +82,24 @@ impl Settled {
 
     /// Returns true for a packet of a build that was never funded here.
     pub fn is_foreign(&self, packet: PacketId) -> bool {
-        !self.funded.contains(&packet.build_tag)
+        !self.funded.contains(&packet.build_tag) && !self.erasing.contains(&packet.build_tag)
     }
 
     /// Counts a rejection of any build. What cannot be read is a finding elsewhere.
     pub fn evidence(&mut self, auditor: &mut Auditor<'_>, key: &[u8], value: &[u8]) {
         let Some((packet, user)) = keyspace::parse_rejected(key) else { return };
-        let partition = self.partition(packet, user);
-        self.counts[partition] += 1;
         if self.is_foreign(packet) {
             auditor.list_at(Section::ForeignEvidence, 0);
             auditor.finding(Finding::Foreign { packet, user });
         }
+        if !self.erasing.contains(&packet.build_tag) {
+            self.count_evidence(packet, user, value);
+        }
+    }
+
+    fn count_evidence(&mut self, packet: PacketId, user: UserId, value: &[u8]) {
+        let partition = self.partition(packet, user);
+        self.counts[partition] += 1;
         let Ok(Rejection { reason, opening }) = Rejection::decode(packet, user, value) else { return };
         if matches!(reason, Reason::NotClaimed | Reason::Purged | Reason::Duplicate) {
             self.counted.insert(digest(&Row::of(&opening, RowState::Pending)));
@@ -96,9 +116,10 @@ impl Settled {
         self.counts[partition] += 1;
     }
 
-    /// Returns the partition in which a row counts; `None` if its evidence is counted instead.
+    /// Returns the partition in which a row counts; `None` if its evidence or its deletion is counted instead.
     pub fn partition_of_row(&self, row: &Row) -> Option<usize> {
         let is_counted = !self.counted.is_empty() && self.counted.contains(&digest(row));
+        let is_counted = is_counted || self.erasing.contains(&row.packet.build_tag);
         (!is_counted).then(|| self.partition(row.packet, row.user))
     }
 
@@ -135,6 +156,24 @@ impl Settled {
             }
         }
     }
+}
+
+/// Counts the rows and evidence of one build in each partition of the queue, as reconcile does.
+pub async fn count_settled(kv: &dyn Kv, tag: BuildTag, partitions: usize) -> Result<Vec<u64>, KvError> {
+    let mut settled = Settled::new(kv, tag, partitions).await?;
+    each(kv, keyspace::of_build(keyspace::REJECTED, tag), |key, value| {
+        if let Some((packet, user)) = keyspace::parse_rejected(key) {
+            settled.count_evidence(packet, user, value);
+        }
+    })
+    .await?;
+    each(kv, keyspace::of_build(keyspace::ROW, tag), |key, value| {
+        if let Some(partition) = read_row(key, value).ok().and_then(|row| settled.partition_of_row(&row)) {
+            settled.counts[partition] += 1;
+        }
+    })
+    .await?;
+    Ok(settled.counts)
 }
 
 /// Returns a digest of the opening that left a row, whatever state the row is in.

@@ -1,0 +1,72 @@
+//! The command that erases a deleted event from a group's books.
+//!
+//! ```text
+//!   18 erase    tag 4     sent to every group, with the build's deletion record as its witness
+//!
+//!   hongbao/erased/  tag 4     the one key that stays; no value
+//! ```
+//! Invariants: a group erases nothing while its purses owe money. An erased build is never funded, preloaded
+//! or released again.
+
+use std::error::Error;
+
+use bytes::Bytes;
+use kvsvr::procedure::{Decision, State};
+use ticket::id::BuildId;
+
+use crate::deletion::DELETED_PREFIX;
+use crate::keyspace::{self, ACCOUNT, BuildTag, FUND, INSTANT, REJECTED, ROW};
+use crate::payout::id::{DUE, PURSES, SUMS, sums_key};
+use crate::payout::sums::GroupSums;
+
+const ERASE: u8 = 18;
+pub(super) const ERASED: &[u8] = b"hongbao/erased/";
+
+/// The tables whose keys begin with a build's tag, in the order of their keys. Old logs must replay alike, so
+/// a further table needs a new command.
+pub(crate) const TABLES_OF_A_BUILD: [&[u8]; 8] = [ACCOUNT, FUND, DUE, SUMS, PURSES, INSTANT, REJECTED, ROW];
+
+/// Returns the command that erases a build.
+pub fn erase_command(build: BuildId) -> Bytes {
+    [&[ERASE][..], &build.tag()].concat().into()
+}
+
+pub(super) fn is_meant(command: &[u8]) -> bool {
+    command.first() == Some(&ERASE)
+}
+
+pub(super) fn decide(state: &dyn State, command: &[u8]) -> Result<Decision, Box<dyn Error>> {
+    let tag: BuildTag = command[1..].try_into().map_err(|_| "the books cannot decode this command")?;
+    if deleted_build(state).is_none_or(|build| build.tag() != tag) {
+        return Err("treasurers have not deleted this build: use `hongbao event delete`".into());
+    }
+    if is_erased(state, tag) {
+        return Ok(Decision::default());
+    }
+    if let Some(stored) = state.get(&sums_key(tag)) {
+        let sums = GroupSums::decode(&stored).ok_or("the sums of payouts cannot be read")?.sums;
+        if !sums.owed.is_zero() || !sums.sending.is_zero() {
+            return Err("the build's purses still owe money: see `hongbao payout status`".into());
+        }
+    }
+    let emptied = TABLES_OF_A_BUILD.map(|table| keyspace::of_build(table, tag).into()).into();
+    let mark = (keyspace::of_build(ERASED, tag).into(), Bytes::new());
+    Ok(Decision { emptied, ..Decision::new(vec![mark], Bytes::new()) })
+}
+
+/// Returns the build whose deletion record is the command's witness.
+fn deleted_build(state: &dyn State) -> Option<BuildId> {
+    str::from_utf8(&state.witness()?.key).ok()?.strip_prefix(DELETED_PREFIX)?.parse().ok()
+}
+
+fn is_erased(state: &dyn State, tag: BuildTag) -> bool {
+    state.get(&keyspace::of_build(ERASED, tag)).is_some()
+}
+
+/// Refuses a command that would begin the books of an erased build anew.
+pub(super) fn check_kept(state: &dyn State, tag: BuildTag) -> Result<(), Box<dyn Error>> {
+    if is_erased(state, tag) {
+        return Err("the event of this build was deleted: build the plan again".into());
+    }
+    Ok(())
+}
