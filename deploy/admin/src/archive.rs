@@ -1,0 +1,188 @@
+//! Writes the archive of an event, opens it, and checks that it still equals the cluster.
+//!
+//! Invariants: only an event that has ended and is refunded is archived. An archive is used only with the build
+//! directory whose manifest it names, and only if that directory's finance key has signed it.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+
+use access::records;
+use futures_util::future::BoxFuture;
+use kvsvr::api::Kv;
+use payment::archive::balances::Balances;
+use payment::archive::{self, Archive, ArchiveError, Subject};
+use payment::reconcile::Report;
+use payment::reconcile::journals::issuers;
+use ticket::control::{ENDED_PREFIX, EventRecord, EventState};
+use ticket::id::BuildId;
+use ticket::journal::open_chunk;
+use ticket::sign::{SigningKey, VerifyingKey};
+use world::blocking::off_the_scheduler;
+use world::clock::{Clock, SystemClock};
+use world::disk::Disk;
+
+use crate::connection::Connected;
+use crate::distribute::BuildDir;
+use crate::error::{Context, ErrorKind, OpError, Result};
+use crate::issues::Chunks;
+use crate::money::Money;
+use crate::release::{INCOMPLETE, UNJOURNALLED};
+
+const ARCHIVE_AGAIN: &str = "repeat `hongbao event archive`";
+
+impl From<ArchiveError> for OpError {
+    fn from(error: ArchiveError) -> OpError {
+        let kind = match error {
+            ArchiveError::Kv(error) => return OpError::from(error).of_read(),
+            ArchiveError::Queue(error) => return OpError::from(error).of_read(),
+            ArchiveError::Io(ref error) if error.kind() == io::ErrorKind::NotFound => ErrorKind::NotFound,
+            ArchiveError::Io(_) => ErrorKind::Other,
+            ArchiveError::Moved => ErrorKind::Conflict,
+            ArchiveError::Damaged(_)
+            | ArchiveError::Foreign
+            | ArchiveError::OtherSigner(_)
+            | ArchiveError::Books(_) => ErrorKind::Unverified,
+        };
+        OpError::new(kind, error.to_string())
+    }
+}
+
+fn about(path: &Path, error: ArchiveError) -> OpError {
+    let error = OpError::from(error);
+    OpError::new(error.kind, format!("{}: {error}", path.display()))
+}
+
+/// Opens an archive and checks every byte. `Unverified` if it was altered, or `signer` has not signed it.
+pub fn verify(disk: &dyn Disk, path: &Path, signer: &VerifyingKey) -> Result<Archive> {
+    off_the_scheduler(|| Archive::open(disk, path, signer)).map_err(|error| about(path, error))
+}
+
+/// Does the same for the archive of a build directory. `Refused` if it belongs to another one.
+pub fn open(build: &BuildDir, path: &Path) -> Result<Arc<Archive>> {
+    let archive = verify(&*build.disk, path, &build.signer)?;
+    let summary = archive.summary();
+    ErrorKind::Refused.unless((summary.build, summary.manifest) == (build.manifest.build, build.digest), || {
+        format!(
+            "{} holds event {} (build {}), which did not end with the plan in {}: name the build directory \
+             that was in force last",
+            path.display(),
+            summary.event,
+            summary.build,
+            build.path.display()
+        )
+    })?;
+    Ok(Arc::new(archive))
+}
+
+/// Returns the money of a build as its archive holds it. Nothing can be changed through it.
+pub fn money(archive: &Arc<Archive>, build: &BuildDir) -> Money {
+    let clock: Arc<dyn Clock> = Arc::new(SystemClock::new());
+    Money::new(Arc::clone(archive) as _, Arc::clone(archive) as _, build, &clock)
+}
+
+/// Copies an archive's journals to the build directory, and reconciles its [`money`].
+pub async fn reconcile(archive: &Archive, money: &Money) -> Result<Report> {
+    let sources = money.sources();
+    let restored = off_the_scheduler(|| archive.restore_journals(&*sources.disk, &sources.build_dir));
+    restored.map_err(|error| about(&sources.build_dir, error))?;
+    let report = payment::reconcile::reconcile(sources, BTreeSet::new()).await;
+    report.context(ErrorKind::Other, "reconciling")
+}
+
+/// An event whose sponsors have their money back.
+pub struct Refunded {
+    /// `None` for an event that was replaced before records of past events were kept.
+    pub record: Option<EventRecord>,
+    pub balances: Balances,
+}
+
+impl Refunded {
+    /// Reads a build's event. `Refused` unless it has ended and is refunded.
+    pub async fn read(kv: &dyn Kv, build: BuildId) -> Result<Refunded> {
+        let record = records::event_of(kv, build).await?.map(|found| found.record);
+        match &record {
+            Some(EventRecord { event, state, .. }) => {
+                ErrorKind::Refused.unless(*state == EventState::Ended, || {
+                    let cure = "close it, credit its packets, and run `hongbao refund run` first";
+                    format!("event {event} is {}, not ended: {cure}", state.name())
+                })?;
+            }
+            None => {
+                let mark = kv.get(format!("{ENDED_PREFIX}{build}").as_bytes()).await?;
+                mark.context(ErrorKind::NotFound, format_args!("build {build} never ran in this cluster"))?;
+            }
+        }
+        let balances = Balances::read(kv, build).await?;
+        ErrorKind::Refused.unless(balances.batches_open == 0, || {
+            let open = balances.batches_open;
+            format!("{open} orders of build {build} are not refunded: repeat `hongbao refund run` first")
+        })?;
+        Ok(Refunded { record, balances })
+    }
+}
+
+/// Reconciles a refunded event, writes its archive to `path`, and opens that. Findings do not stop it: the
+/// archive names them.
+pub fn write<'a>(
+    money: &'a Money,
+    (connected, build): (&'a Connected, &'a BuildDir),
+    path: &'a Path,
+) -> BoxFuture<'a, Result<Arc<Archive>>> {
+    Box::pin(async move {
+        let sources = money.sources();
+        let key = SigningKey::load(&*build.disk, &build.path.join("keys/sign.key"));
+        let key = key.context(ErrorKind::Denied, "reading sign.key")?;
+        check_replaceable(build, path)?;
+        let Refunded { record, .. } = Refunded::read(&*sources.kv, build.manifest.build).await?;
+        if let Some(record) = &record {
+            build.check_event(record)?;
+        }
+        let report = money.reconcile(connected).await?;
+        let subject = Subject {
+            record: record.as_ref(),
+            manifest: build.digest,
+            findings: finding_kinds(&report),
+            report: &report,
+            has_backend: connected.cluster.payout.is_some(),
+        };
+        archive::write(sources, subject, &key, path).await.map_err(|error| about(path, error))?;
+        open(build, path)
+    })
+}
+
+/// Refuses to replace anything but an archive of this build. Another event's may be its only copy.
+fn check_replaceable(build: &BuildDir, path: &Path) -> Result<()> {
+    let is_own = || archive::build_of(&*build.disk, path).is_ok_and(|found| found == build.manifest.build);
+    ErrorKind::Conflict.unless(!build.disk.exists(path) || is_own(), || {
+        format!("{} exists, and is not an archive of this event: choose another name", path.display())
+    })
+}
+
+fn finding_kinds(report: &Report) -> Vec<String> {
+    let mut kinds: Vec<&str> = report.mismatches.keys().copied().collect();
+    kinds.extend((0 < report.unjournalled.count).then_some(UNJOURNALLED));
+    kinds.extend((!report.complete || !report.missing_journals.is_empty()).then_some(INCOMPLETE));
+    kinds.into_iter().map(str::to_owned).collect()
+}
+
+/// Checks that an archive has the cluster's books and records, and every journal entry of the nodes that
+/// answer. `Conflict` if it lacks something.
+pub async fn check_current(archive: &Archive, connected: &Connected, kv: &dyn Kv) -> Result<()> {
+    let build = archive.summary().build;
+    let content = Box::pin(archive::content_digest(kv, build)).await?;
+    ErrorKind::Conflict.unless(content == archive.summary().content, || {
+        format!("the event's books or records have changed since the archive was written: {ARCHIVE_AGAIN}")
+    })?;
+    let keys = issuers(kv, build).await?;
+    let mut others = Chunks::list(connected, kv, build, archive.chunks()?).await?;
+    while let Some((name, bytes)) = others.fetch().await {
+        // A node that starts begins an empty journal, also after the event.
+        let entries = keys.get(&name.issuer).and_then(|key| open_chunk(build, name, &bytes, key).ok());
+        ErrorKind::Conflict.unless(entries.is_some_and(|entries| entries.is_empty()), || {
+            format!("the archive lacks the part {name} of a journal of issue: {ARCHIVE_AGAIN}")
+        })?;
+    }
+    Ok(())
+}

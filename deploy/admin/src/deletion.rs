@@ -1,0 +1,184 @@
+//! The conditions for deleting an event, the request for it, and the nodes' progress with it.
+//!
+//! The treasurer's machine and the node judge a request by the same function. Only the machine has the archive
+//! itself, so only it can compare every row (`archive.rs`).
+//!
+//! Invariant: no event is deleted whose purses owe money, or whose money has moved since its archive.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use access::records;
+use kvsvr::api::Kv;
+use payment::archive::{SignedSummary, Summary};
+use payment::deletion;
+use payment::payout::mandate::{Mandate, mandate_key};
+use serde::{Deserialize, Serialize};
+use ticket::control::key_list_key;
+use ticket::id::BuildId;
+use ticket::keys::KeyList;
+use ticket::money::Fen;
+use world::{NodeId, UnixMs};
+
+use crate::archive::Refunded;
+use crate::connection::{Connected, REPORT_WITHIN};
+use crate::error::{ErrorKind, Result};
+
+/// The kind of objection to credits that no purse has, because hongbao was not asked to pay them.
+pub const UNRELEASED: &str = "unreleased";
+/// Interval at which a caller who waits asks the nodes.
+pub const ASK_EVERY: Duration = Duration::from_millis(200);
+
+/// The body of `POST /v1/builds/{build}/deletion`.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct DeleteRequest {
+    pub archive: SignedSummary,
+    /// Kinds of objections that the treasurer accepts.
+    #[serde(default)]
+    pub accept: BTreeSet<String>,
+}
+
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct DeleteOutcome {
+    /// False if the event was already deleted.
+    pub changed: bool,
+}
+
+/// One node's answer to `GET /v1/builds/{build}/deletion`.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Clearance {
+    /// True once nothing of the event is left on this node's disk.
+    pub freed: bool,
+    pub serving: bool,
+    /// The reason why the node's last attempt failed.
+    pub problem: Option<String>,
+}
+
+/// A request that meets every condition.
+pub struct Deletable {
+    pub summary: Summary,
+    /// Credited money that was never released for payment.
+    pub unreleased: Fen,
+}
+
+impl DeleteRequest {
+    /// Judges the request for a build that is not deleted yet. `Refused` if it is too early, `Unverified` if
+    /// the archive is not this event's, and `Conflict` if money has moved since it was written.
+    pub async fn check(&self, kv: &dyn Kv, build: BuildId, now: UnixMs) -> Result<Deletable> {
+        let summary = self.archive.open()?;
+        let Refunded { record, balances } = Refunded::read(kv, build).await?;
+        let is_signed =
+            record.is_none_or(|it| (it.signer, it.manifest) == (summary.signer, summary.manifest));
+        ErrorKind::Unverified.unless(summary.build == build && is_signed, || {
+            format!("the archive was not made from the build directory with which build {build} ended")
+        })?;
+        let event = &summary.event;
+        ErrorKind::Refused.unless(balances.unpaid().is_zero(), || {
+            let cure = "see `hongbao payout status`, and archive the event when all is paid or lapsed";
+            format!("event {event} still owes its winners {} yuan: {cure}", balances.unpaid())
+        })?;
+        ErrorKind::Conflict.unless(balances.digest == summary.balances, || {
+            format!("money of event {event} has moved since it was archived: repeat `hongbao event archive`")
+        })?;
+        let unreleased = balances.unreleased();
+        if !unreleased.is_zero() {
+            self.check_unreleased(kv, &summary, unreleased, now).await?;
+        }
+        let open: Vec<&str> =
+            summary.findings.iter().filter(|kind| !self.accept.contains(*kind)).map(String::as_str).collect();
+        ErrorKind::Refused.unless(open.is_empty(), || {
+            format!(
+                "event {event} did not reconcile when it was archived: see `hongbao reconcile run`. To delete \
+                 it anyway, add --accept {} --reason WHY",
+                open.join(" --accept ")
+            )
+        })?;
+        check_no_leak(kv, &summary).await?;
+        Ok(Deletable { summary, unreleased })
+    }
+
+    async fn check_unreleased(&self, kv: &dyn Kv, summary: &Summary, fen: Fen, now: UnixMs) -> Result<()> {
+        let event = &summary.event;
+        ErrorKind::Refused.unless(self.accept.contains(UNRELEASED), || {
+            format!(
+                "{fen} yuan of event {event} were credited but never released for payment: pay them with \
+                 `hongbao reconcile run --release`. If the winners were paid in another way, add --accept \
+                 {UNRELEASED} --reason WHY"
+            )
+        })?;
+        let mandate = records::get::<Mandate>(kv, &mandate_key(summary.build)).await?;
+        let mut grants = mandate.iter().flat_map(|mandate| &mandate.record.grants);
+        ErrorKind::Refused.unless(grants.all(|grant| grant.until_ms < now), || {
+            format!("a treasurer may still be releasing money of event {event}: see `hongbao payout status`")
+        })
+    }
+}
+
+/// Keeps the active event while it has a revoked node, because the next activation warns of that node's key.
+async fn check_no_leak(kv: &dyn Kv, summary: &Summary) -> Result<()> {
+    let is_active = records::event(kv).await?.is_some_and(|active| active.record.build == summary.build);
+    let keys = records::get::<KeyList>(kv, &key_list_key(summary.build)).await?;
+    ErrorKind::Refused.unless(!is_active || keys.is_none_or(|keys| keys.record.nodes.is_empty()), || {
+        let why = "the next activation checks that its history.key was replaced";
+        format!("a node was revoked in event {}, and {why}: activate the next event first", summary.event)
+    })
+}
+
+/// Refuses a build whose event was deleted.
+pub async fn check_kept(kv: &dyn Kv, build: BuildId) -> Result<()> {
+    let deleted = deletion::read(kv, build).await?;
+    let event = deleted.map(|deleted| deleted.record.event);
+    ErrorKind::Refused.unless(event.is_none(), || {
+        format!(
+            "event {} (build {build}) was deleted: read its archive with --archive FILE, or build the plan \
+             again for a new event",
+            event.unwrap_or_default()
+        )
+    })
+}
+
+fn path(build: BuildId) -> String {
+    format!("/v1/builds/{build}/deletion")
+}
+
+/// Asks a node to delete an event. `Refused` until a second treasurer has approved it, if it needs one.
+pub async fn delete(connected: &Connected, build: BuildId, request: &DeleteRequest) -> Result<DeleteOutcome> {
+    connected.command(|_| false, &path(build), (request, false), "repeat the command").await
+}
+
+/// The nodes, by how far they have come with a deletion.
+#[derive(Clone, Debug, Default, Serialize)]
+pub struct Progress {
+    pub freed: Vec<NodeId>,
+    /// Nodes that serve and are still at work.
+    pub working: Vec<NodeId>,
+    /// Nodes that do not answer or do not serve. They free their disks when they are back.
+    pub absent: Vec<NodeId>,
+    /// What holds up the working nodes.
+    pub problems: Vec<String>,
+}
+
+impl Progress {
+    pub async fn read(connected: &Connected, build: BuildId) -> Progress {
+        let mut progress = Progress::default();
+        let answers =
+            connected.ask_all::<Clearance>(&connected.cluster.nodes, &path(build), REPORT_WITHIN).await;
+        for (node, answer) in answers {
+            match answer {
+                Ok(Clearance { freed: true, .. }) => progress.freed.push(node),
+                Ok(Clearance { serving: true, problem, .. }) => {
+                    progress.working.push(node);
+                    progress.problems.extend(problem.map(|problem| format!("{node}: {problem}")));
+                }
+                _ => progress.absent.push(node),
+            }
+        }
+        progress
+    }
+
+    /// Returns true if every node that serves has freed its disk. None does before the groups are erased.
+    pub fn is_done(&self) -> bool {
+        !self.freed.is_empty() && self.working.is_empty()
+    }
+}
