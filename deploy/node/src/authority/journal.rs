@@ -12,19 +12,23 @@ use admin::journal::{ENTRIES_KEPT, HEAD_KEY, JournalHead, JournalPage, Note, PAG
 use bytes::Bytes;
 use kvsvr::api::Kv;
 use kvsvr::procedure::{Decision, Procedure, State};
+use payment::deletion::DELETED_PREFIX;
 use serde::{Deserialize, Serialize};
 use ticket::control::{decode, encode};
 use world::{NodeId, UnixMs};
 
-/// The system group's procedure: the commands of `access::ownership`, and journal appends.
+use crate::deletion;
+
+/// The system group's procedure: the commands of `access::ownership`, deletions, and journal appends.
 pub const SYSTEM: Procedure = Procedure { tables: &TABLES, decide };
 
-const TABLES: [&[u8]; OWNERSHIP.tables.len() + 1] = {
-    let mut tables = [HEAD_KEY.as_bytes(); OWNERSHIP.tables.len() + 1];
-    tables.split_at_mut(1).1.copy_from_slice(OWNERSHIP.tables);
+const TABLES: [&[u8]; OWNERSHIP.tables.len() + 2] = {
+    let mut tables = [HEAD_KEY.as_bytes(); OWNERSHIP.tables.len() + 2];
+    tables[1] = DELETED_PREFIX.as_bytes();
+    tables.split_at_mut(2).1.copy_from_slice(OWNERSHIP.tables);
     tables
 };
-/// First byte of an [`Append`], before its JSON. Other commands begin with a brace.
+/// First byte of an [`Append`], before its JSON. The commands of `ownership` begin with a brace.
 const APPEND: &[u8] = b"j";
 /// Maximum size of an [`Append`], since the state machine reads a page of entries at once. It must not
 /// change: replicas of every version must decide a committed command alike.
@@ -56,6 +60,9 @@ impl Append {
 
 /// Decides a command of the system group. The answer to an [`Append`] is the number of its entry.
 fn decide(state: &dyn State, command: &Bytes) -> Result<Decision, Box<dyn Error>> {
+    if let Some(deletion) = deletion::command::Command::decode(command) {
+        return deletion?.decide(state);
+    }
     let Some(append) = Append::decode(command) else { return (OWNERSHIP.decide)(state, command) };
     if APPEND_BYTES_MAX < command.len() {
         return Err(format!("an entry of the journal has at most {APPEND_BYTES_MAX} bytes").into());
