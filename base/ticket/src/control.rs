@@ -2,9 +2,11 @@
 //!
 //! ```text
 //!   hongbao/event                      EventRecord   the active build, its slots in wall time, state and rules
+//!   hongbao/past/<build>               EventRecord   an event that the next one has replaced: closed or ended
 //!   hongbao/ended/<build>              marks a build whose event has ended; no value
 //!   hongbao/keylist/<build>            KeyList       data keys that may be used, and those that were revoked
-//!   hongbao/instant/<build>            InstantRecord the build's instant amounts are loaded
+//!   hongbao/instant/<edition>          InstantRecord the instant amounts of a build or amendment are loaded
+//!   hongbao/booked/<build>             the switch of the plan whose deposits are booked: crate `node`
 //!   hongbao/exposures/<build>          ExposureRecord  how often pages were shown
 //!   hongbao/resources                  ResourceRecord  versions of the resources, and who gets which
 //!   hongbao/revoked                    RevokedRecord   certificates that no node trusts any more
@@ -15,6 +17,7 @@
 //!   hongbao/issuer/<build>/<node>/<boot epoch>       IssuerRecord  verifies the process's journal, written once
 //!   hongbao/endorsed/<build>/<endorsement>           a node vouches for such a key: `keys/endorsement.rs`
 //!   hongbao/payout/<build>, hongbao/payer            mandates, and the payers' lease: crate `payment`
+//!   hongbao/nodes                                    nodes that were added or removed: crate `admin`
 //!   hongbao/journal, people, approval                who may do what, and who did: crate `admin`
 //!   hongbao/claim/<build tag>/<slot>/<file>/<from>/<generation>            ClaimRecord   written once
 //!   hongbao/claim/<build tag>/<slot>/<file>/<from>/<generation>/returned   ReturnRecord  written once
@@ -34,9 +37,11 @@ use serde::{Deserialize, Serialize};
 use world::{Epoch, NodeId, UnixMs, ZoneId};
 
 use crate::digest::Digest;
+use crate::edition::Edition;
 use crate::id::{BuildId, FileNo, Owner, SlotNo};
 pub use crate::limits::CONTROL_FORMAT as FORMAT;
 use crate::sign::VerifyingKey;
+pub use crate::steering::SlotWindow;
 use crate::steering::Steering;
 
 pub const EVENT_KEY: &str = "hongbao/event";
@@ -44,6 +49,7 @@ pub const RESOURCES_KEY: &str = "hongbao/resources";
 pub const REVOKED_KEY: &str = "hongbao/revoked";
 pub const SESSIONS_KEY: &str = "hongbao/sessions";
 pub const NAME_KEY: &str = "hongbao/name-key";
+pub const PAST_PREFIX: &str = "hongbao/past/";
 pub const ENDED_PREFIX: &str = "hongbao/ended/";
 pub const KEY_LIST_PREFIX: &str = "hongbao/keylist/";
 pub const ZONE_PREFIX: &str = "hongbao/zone/";
@@ -52,12 +58,16 @@ pub const ISSUER_PREFIX: &str = "hongbao/issuer/";
 pub const CLAIM_PREFIX: &str = "hongbao/claim/";
 const RETURNED: &str = "/returned";
 
+pub fn past_key(build: BuildId) -> String {
+    format!("{PAST_PREFIX}{build}")
+}
+
 pub fn key_list_key(build: BuildId) -> String {
     format!("{KEY_LIST_PREFIX}{build}")
 }
 
-pub fn instant_key(build: BuildId) -> String {
-    format!("hongbao/instant/{build}")
+pub fn instant_key(edition: impl Into<Edition>) -> String {
+    format!("hongbao/instant/{}", edition.into())
 }
 
 pub fn exposures_key(build: BuildId) -> String {
@@ -155,14 +165,6 @@ pub enum EventState {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SlotWindow {
-    pub slot: SlotNo,
-    pub id: String,
-    pub start_ms: UnixMs,
-    pub end_ms: UnixMs,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EventRecord {
     pub format: u32,
     pub event: String,
@@ -178,7 +180,7 @@ pub struct EventRecord {
     /// Last moment at which a closed event's packets may be opened. Absent in every other state.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub opens_until_ms: Option<UnixMs>,
-    /// BLAKE3 of the build's manifest: no other build directory may move this event's money.
+    /// BLAKE3 of the manifest in force: no other build directory may move this event's money.
     pub manifest: Digest,
     pub signer: VerifyingKey,
     #[serde(default)]
@@ -192,6 +194,11 @@ impl EventState {
 }
 
 impl EventRecord {
+    /// Returns the edition of the build that is in force.
+    pub fn edition(&self) -> Edition {
+        Edition { build: self.build, amendment: self.steering.amendments.last().map(|it| it.id) }
+    }
+
     /// Returns true if the event comes from `hongbao migrate`, so that only its books are left to close.
     pub fn is_migrated(&self) -> bool {
         self.steering.migrated_ms.is_some()
@@ -356,6 +363,9 @@ pub struct ClaimRecord {
     /// Unissued records that the owner holds, including this claim. A crash skips at most this many.
     pub held: u32,
     pub at_ms: UnixMs,
+    /// Records of stopped sponsors that the owner has passed over in this slot so far.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub withheld: u64,
 }
 
 /// Records that the owner of a claim did not issue and never will.
@@ -364,6 +374,14 @@ pub struct ReturnRecord {
     pub format: u32,
     pub first: u32,
     pub at_ms: UnixMs,
+    /// The same count as in [`ClaimRecord`], at the time of the return.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub withheld: u64,
+}
+
+/// Returns true for a count that records leave out, so that earlier releases store the same bytes.
+pub fn is_zero(count: &u64) -> bool {
+    *count == 0
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -30,9 +30,9 @@ macro_rules! numbers {
 numbers! {
     /// A sponsor's order: the `batch_id` column of the budget.
     BatchId: u16;
-    /// A time window of the event: its place in the script, from 0.
+    /// A time window of the event: its place in the script, from 0. An amendment adds higher numbers.
     SlotNo: u16;
-    /// A ticket file: its place in the manifest, from 0; unique within a build.
+    /// A ticket file: numbered from 0, and unique within an edition and all that it follows from.
     FileNo: u32;
     /// A data key of the build, from 1.
     KeyId: u16;

@@ -2,6 +2,7 @@
 //!
 //! ```text
 //!   BuildSecret  --HKDF(salt build id, info domain|key id)-->  data key 1..=key_count   (records)
+//!                --HKDF(salt amendment id)--> the secret of an amendment's data keys
 //!                --see `slots`--> ZoneKey    (with another zone's share it unseals what a node opens and settles with)
 //!   SealMaster   --HKDF(info domain|node)--.
 //!   ProofMaster  --HKDF(info domain|node)--'-> NodeSealKey  (one node's tickets, and its proofs of issue in them)
@@ -38,6 +39,7 @@ use world::mutant::{Mutant, armed};
 use world::rng::{self, EntropyError};
 use zeroize::Zeroizing;
 
+use crate::edition::AmendmentId;
 use crate::error::FileError;
 use crate::id::{BuildId, EventTag, KeyId};
 use crate::limits::CONTROL_FORMAT as FORMAT;
@@ -212,6 +214,15 @@ secrets! {
 }
 
 impl BuildSecret {
+    /// Returns the secret from which an amendment's data keys derive; this one for the original build.
+    #[must_use]
+    pub fn of_amendment(&self, amendment: Option<AmendmentId>) -> BuildSecret {
+        match amendment {
+            None => self.clone(),
+            Some(id) => BuildSecret(derive(&self.0, &id.0, &[b"hongbao/amendment/v1"])),
+        }
+    }
+
     #[cfg(any(feature = "mint", feature = "open"))]
     pub(crate) fn data_key(&self, build: BuildId, key: KeyId) -> SecretBytes {
         assert!(key.0 >= 1, "data keys are numbered from 1");

@@ -5,12 +5,14 @@
 //! and is pinned by a golden-bytes test. Minting and opening are separate features with separate keyrings. An
 //! access node enables neither, so it can neither create nor read amounts.
 
+pub mod amendment;
 #[cfg(any(feature = "mint", feature = "open"))]
 mod cipher;
 pub mod claims;
 pub mod control;
 pub mod countersign;
 pub mod digest;
+pub mod edition;
 mod error;
 pub mod file;
 #[cfg(any(feature = "mint", feature = "open"))]
@@ -36,6 +38,7 @@ pub mod seal;
 pub mod sessions;
 pub mod sign;
 pub mod steering;
+pub mod succession;
 mod text;
 pub mod token;
 pub mod user;

@@ -6,11 +6,12 @@
 //!   NAME.json.sig      Ed25519 over domain | 0 | the file's bytes, as hex
 //! ```
 //! Both are JSON with a `format` field and without unknown fields. Format 2 adds `period_limits`; a build without such
-//! limits has format 1.
+//! limits has format 1. An amended build has format 3 (`amendment`).
 //!
 //! Invariant: a loaded document is signed by the planner and consistent. Every total equals the sum of its
 //! parts, to the fen and to the packet, and each file has at most one holder per zone.
 
+mod editions;
 mod validate;
 
 use std::collections::BTreeMap;
@@ -22,8 +23,12 @@ use serde::{Deserialize, Serialize};
 use world::disk::Disk;
 use world::{NodeId, UnixMs};
 
+pub use self::editions::Planned;
+use crate::amendment::{Amendment, AmendmentId, Lot};
+pub use crate::amendment::{FileBatch, InstantEntry};
 use crate::control::from_json;
 use crate::digest::Digest;
+use crate::edition::file_name;
 use crate::error::FileError;
 use crate::id::{BatchId, BuildId, FileNo, KeyId, SlotNo};
 use crate::money::Fen;
@@ -34,6 +39,8 @@ use crate::user_limits::{PeriodLimits, UserLimits};
 pub const MANIFEST_FORMAT: u32 = 1;
 /// Format of a build with limits for each slot or day.
 pub const MANIFEST_FORMAT_WITH_PERIODS: u32 = 2;
+/// Format of an amended build.
+pub const MANIFEST_FORMAT_AMENDED: u32 = 3;
 
 /// Returns the format of a manifest or roster that holds these limits.
 pub fn format_for(period_limits: &PeriodLimits) -> u32 {
@@ -43,8 +50,10 @@ pub fn format_for(period_limits: &PeriodLimits) -> u32 {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct FileEntry {
-    /// The file's number, which is its index in the list.
     pub no: FileNo,
+    /// The amendment that minted it; `None` for the original build.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub amendment: Option<AmendmentId>,
     pub slot: SlotNo,
     pub home: NodeId,
     /// Nodes that hold the file, at most one per zone: the home node, then the others in takeover order.
@@ -57,7 +66,7 @@ pub struct FileEntry {
 impl FileEntry {
     /// Returns the file's path in a build directory, such as `files/000012.hbt`.
     pub fn path_in(&self, dir: &Path) -> PathBuf {
-        dir.join("files").join(format!("{:06}.hbt", self.no.0))
+        dir.join("files").join(file_name(&format!("{:06}.hbt", self.no.0), self.amendment))
     }
 }
 
@@ -118,6 +127,9 @@ pub struct Roster {
     pub event: String,
     pub scheme: String,
     pub build: BuildId,
+    /// The newest amendment.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub amendment: Option<AmendmentId>,
     /// Packets one user may be given in the event; 0 means any number.
     pub claims_per_user_max: u32,
     /// Packets one user may be given of one sponsor; 0 means any number.
@@ -132,7 +144,7 @@ pub struct Roster {
     pub pages: Vec<PageEntry>,
     /// For shakes that win nothing; may be empty.
     pub consolations: Vec<ConsolationEntry>,
-    /// In the order of their number, from 0.
+    /// In the order of their number.
     pub files: Vec<FileEntry>,
 }
 
@@ -150,15 +162,8 @@ pub struct BatchEntry {
     pub split: String,
     pub min_fen: Fen,
     pub max_fen: Fen,
+    /// Packets and money that were funded: the most that any edition's budget named.
     pub count: u64,
-    pub amount_fen: Fen,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct FileBatch {
-    pub batch: BatchId,
-    pub count: u32,
     pub amount_fen: Fen,
 }
 
@@ -176,17 +181,6 @@ pub struct KeyEntry {
     pub count: u64,
     /// Money sealed with this key, which is the maximum loss if the key leaks.
     pub amount_fen: Fen,
-}
-
-/// The packets that are credited as they settle, listed in `instant.bin`. Without any, `min_fen` is [`Fen::MAX`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct InstantEntry {
-    pub min_fen: Fen,
-    pub count: u64,
-    pub amount_fen: Fen,
-    pub size_bytes: u64,
-    pub digest: Digest,
 }
 
 /// Complete description of a build, which finance holds. For fields of the same name see [`Roster`].
@@ -222,9 +216,15 @@ pub struct Manifest {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub windows: Vec<WindowEntry>,
     pub batches: Vec<BatchEntry>,
-    /// In the order of their id, from 1.
+    /// In the order of their id, from 1. Those of replaced files protect nothing.
     pub keys: Vec<KeyEntry>,
     pub files: Vec<ManifestFile>,
+    /// Only in an amended manifest: use [`Manifest::lots`].
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub lots: Vec<Lot>,
+    /// Oldest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub amendments: Vec<Amendment>,
 }
 
 /// Document that is published with a signature: [`Manifest`] or [`Roster`].
@@ -273,7 +273,7 @@ pub fn load_signed<T: Signed>(disk: &dyn Disk, path: &Path, key: &VerifyingKey) 
         let cure = "copy it from the planning machine again, or name the right key";
         return Err(FileError::new(path, format!("it is not signed by the key {key}: {cure}")));
     }
-    let formats = MANIFEST_FORMAT..=MANIFEST_FORMAT_WITH_PERIODS;
+    let formats = MANIFEST_FORMAT..=MANIFEST_FORMAT_AMENDED;
     let document = from_json::<T>(&bytes, formats).map_err(|cause| format!("it cannot be read: {cause}"));
     let sound = document.and_then(|document| match document.validate() {
         Ok(()) => Ok(document),
@@ -295,7 +295,7 @@ impl Manifest {
         UserLimits::planned(self.claims_per_user_max, self.claims_per_sponsor_max, &self.period_limits)
     }
 
-    /// Returns the number of data keys of each slot, or `None` if two slots share a key.
+    /// Returns the number of data keys of each slot of a build without amendments, or `None` if two slots share a key.
     pub fn keys_by_slot(&self) -> Option<Vec<u16>> {
         let mut keys = self.keys.iter();
         let of_slot = |slot: &SlotEntry| {
@@ -323,6 +323,7 @@ impl Manifest {
             event: self.event.clone(),
             scheme: self.scheme.clone(),
             build: self.build,
+            amendment: self.edition().amendment,
             claims_per_user_max: self.claims_per_user_max,
             claims_per_sponsor_max: self.claims_per_sponsor_max,
             period_limits: self.period_limits.clone(),

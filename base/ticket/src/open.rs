@@ -9,15 +9,18 @@
 
 mod version1;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use self::version1::Version1Cipher;
 use crate::cipher::{LANES, RecordCipher, Secret};
+use crate::edition::{AmendmentId, Edition};
 use crate::file::FIRST_FILE_VERSION;
 use crate::id::{BuildId, FileNo, KeyId, PacketId, SlotNo};
 use crate::keys::slots::{SealedSlots, SlotKeys};
 use crate::keys::{BuildSecret, KeyList, KeyRefusal};
 use crate::limits::RECORD_LEN;
+use crate::manifest::Manifest;
 use crate::money::Fen;
 use crate::record::{Flags, Position, Record};
 
@@ -52,6 +55,9 @@ pub enum RecordError {
 #[derive(Clone)]
 pub struct OpenKeyring {
     build: BuildId,
+    amendment: Option<AmendmentId>,
+    /// Keys of files that an amendment has replaced. They count as unknown.
+    retired: Arc<BTreeSet<KeyId>>,
     list: KeyList,
     // Index is the key id - 1; `None` until the key is here.
     ciphers: Vec<Option<Arc<RecordCipher>>>,
@@ -64,7 +70,38 @@ impl OpenKeyring {
     pub fn new(secret: &BuildSecret, build: BuildId, key_count: u16, list: KeyList) -> OpenKeyring {
         let cipher = |key| Some(Arc::new(RecordCipher::new(&secret.data_key(build, key), build, key)));
         let ciphers = (1..=key_count).map(KeyId).map(cipher).collect();
-        OpenKeyring { build, list, ciphers, version1: Vec::new() }
+        OpenKeyring { ciphers, ..OpenKeyring::locked(build, 0, list) }
+    }
+
+    /// Returns all keys of a build that may be amended.
+    pub fn of(secret: &BuildSecret, manifest: &Manifest, list: KeyList) -> OpenKeyring {
+        if manifest.amendments.is_empty() {
+            return OpenKeyring::new(secret, manifest.build, manifest.key_count, list);
+        }
+        let mut ring = OpenKeyring::locked_of(manifest, list);
+        for lot in &manifest.lots {
+            let secret = secret.of_amendment(lot.amendment);
+            for key in lot.keys() {
+                let cipher = RecordCipher::new(&secret.data_key(manifest.build, key), manifest.build, key);
+                ring.put(key, Some(cipher));
+            }
+        }
+        ring
+    }
+
+    /// Returns a keyring that holds no keys yet, of a build that may be amended.
+    pub fn locked_of(manifest: &Manifest, list: KeyList) -> OpenKeyring {
+        let amendment = manifest.edition().amendment;
+        let unused = manifest.keys.iter().filter(|key| amendment.is_some() && key.count == 0);
+        let retired = Arc::new(unused.map(|key| key.key).collect());
+        OpenKeyring { amendment, retired, ..OpenKeyring::locked(manifest.build, manifest.key_count, list) }
+    }
+
+    fn put(&mut self, key: KeyId, cipher: Option<RecordCipher>) {
+        let index = usize::from(key.0).checked_sub(1);
+        if let Some(place) = index.and_then(|index| self.ciphers.get_mut(index)) {
+            *place = cipher.map(Arc::new);
+        }
     }
 
     /// Returns the same keyring for a build whose ticket files have this version.
@@ -78,16 +115,16 @@ impl OpenKeyring {
 
     /// Returns a keyring of `build` that holds no keys yet.
     pub fn locked(build: BuildId, key_count: u16, list: KeyList) -> OpenKeyring {
-        OpenKeyring { build, list, ciphers: vec![None; usize::from(key_count)], version1: Vec::new() }
+        let ciphers = vec![None; usize::from(key_count)];
+        OpenKeyring { build, amendment: None, retired: Arc::default(), list, ciphers, version1: Vec::new() }
     }
 
     /// Returns the same keyring with the data keys of one more slot.
     #[must_use]
     pub fn with_slot(&self, keys: &SlotKeys) -> OpenKeyring {
         let mut ring = self.clone();
-        let places = (1..=u16::MAX).map(KeyId).zip(&mut ring.ciphers).skip(keys.before);
-        for ((key, place), data_key) in places.zip(&keys.data) {
-            *place = Some(Arc::new(RecordCipher::new(data_key, self.build, key)));
+        for (key, data_key) in &keys.data {
+            ring.put(*key, Some(RecordCipher::new(data_key, self.build, *key)));
         }
         ring
     }
@@ -96,7 +133,7 @@ impl OpenKeyring {
     #[must_use]
     pub fn without_slot(&self, sealed: &SealedSlots, slot: SlotNo) -> OpenKeyring {
         let mut ring = self.clone();
-        ring.ciphers.get_mut(sealed.places(slot)).unwrap_or_default().fill(None);
+        sealed.ids(slot).iter().for_each(|key| ring.put(*key, None));
         ring
     }
 
@@ -110,13 +147,18 @@ impl OpenKeyring {
         self.build
     }
 
+    pub fn edition(&self) -> Edition {
+        Edition { build: self.build, amendment: self.amendment }
+    }
+
     fn cipher(&self, key: KeyId) -> Result<&RecordCipher, RecordError> {
         let refusal = self.list.check(key);
         if refusal == Err(KeyRefusal::Revoked) {
             return Err(RecordError::Revoked(key));
         }
         let index = usize::from(key.0).checked_sub(1).ok_or(RecordError::UnknownKey(key))?;
-        let place = self.ciphers.get(index).ok_or(RecordError::UnknownKey(key))?;
+        let place = self.ciphers.get(index).filter(|_| !self.retired.contains(&key));
+        let place = place.ok_or(RecordError::UnknownKey(key))?;
         refusal.map_err(|_| RecordError::NotWhitelisted(key))?;
         let cipher = place.as_ref().ok_or(RecordError::Locked(key))?;
         assert!(cipher.key() == key, "the clear key id chooses the key");

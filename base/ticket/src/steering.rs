@@ -5,6 +5,8 @@
 use serde::{Deserialize, Serialize};
 use world::UnixMs;
 
+use crate::digest::Digest;
+use crate::edition::AmendmentId;
 use crate::id::SlotNo;
 use crate::rules::RuleTimeline;
 
@@ -23,6 +25,30 @@ pub struct Released {
 pub struct FormerEnd {
     pub slot: SlotNo,
     pub end_ms: UnixMs,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SlotWindow {
+    pub slot: SlotNo,
+    pub id: String,
+    pub start_ms: UnixMs,
+    pub end_ms: UnixMs,
+}
+
+/// An amendment that is in force, with what is needed to take it back.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AmendmentRecord {
+    pub id: AmendmentId,
+    /// Time of the switch.
+    pub at_ms: UnixMs,
+    /// Digest of the manifest that it replaced.
+    pub base: Digest,
+    /// The slots that it dropped or gave other times, as they stood before.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub former_slots: Vec<SlotWindow>,
+    /// Slots whose unclaimed packets it carried over. They never issue again.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub spent_slots: Vec<SlotNo>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -48,6 +74,24 @@ pub struct Steering {
     /// Time at which `hongbao migrate` closed this event. No node can issue or open its packets since.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub migrated_ms: Option<UnixMs>,
+    /// Amendments in force, oldest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub amendments: Vec<AmendmentRecord>,
+    /// Amendments that were taken back.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub withdrawn: Vec<AmendmentId>,
+}
+
+impl Steering {
+    /// Returns how often the plan was switched. An amendment that was taken back counts twice.
+    pub fn switches(&self) -> u64 {
+        (self.amendments.len() + 2 * self.withdrawn.len()) as u64
+    }
+
+    /// Returns true if an amendment has carried over the rest of this slot.
+    pub fn is_spent(&self, slot: SlotNo) -> bool {
+        self.amendments.iter().any(|amendment| amendment.spent_slots.contains(&slot))
+    }
 }
 
 #[cfg(test)]

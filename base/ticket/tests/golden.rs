@@ -216,6 +216,27 @@ fn key_file_texts() {
 }
 
 #[test]
+fn amended_sealed_slots_bytes() {
+    let id = ticket::edition::AmendmentId([7; 8]);
+    let lot = ticket::amendment::Lot {
+        slot: SlotNo(4),
+        amendment: Some(id),
+        keys_before: 8,
+        key_count: 1,
+        first_packet: 0,
+    };
+    let bytes = secret().seal_amended_slots((BUILD, id), (Some(&master()), None), [SlotNo(4)], &[lot]);
+    check(
+        "sealed keys of an amended build",
+        &bytes,
+        "0002 01 0707070707070707 \
+         0004 0001 0009 27164d6bcdf8530d0111ce46b990d56e07f670176d8685120750a5031fa26544 \
+         4c77cb1a2d9b2ff4d66f48b86bffd6bb4dd781799fc1d036288b3df46d393649 3ca47a3446c96a766bdd9906b7b80f95 \
+         ffff 0000 5cf384171484dabd857864479a3358a9e58f1208d4fb57d2269f7b2fcf6ebdf9 0f6436b3b51b11a404a087131ed1a33c",
+    );
+}
+
+#[test]
 fn sealed_slots_bytes() {
     let bytes = secret().seal_slots(BUILD, (Some(&master()), Some(&proof_master())), &[0, 1]);
     check(
@@ -258,10 +279,19 @@ fn control_record_texts() {
     let node = node();
     let zone_epoch = Epoch(4);
     let at_ms = UnixMs(5);
-    let claim = control::ClaimRecord { format, node, boot_epoch: 9, zone_epoch, to: 140, held: 150, at_ms };
+    let claim = control::ClaimRecord {
+        format,
+        node,
+        boot_epoch: 9,
+        zone_epoch,
+        to: 140,
+        held: 150,
+        at_ms,
+        withheld: 0,
+    };
     let expected = r#"{"format":1,"node":"b2","boot_epoch":9,"zone_epoch":4,"to":140,"held":150,"at_ms":5}"#;
     assert_eq!(text(control::encode(&claim)), expected);
-    let returned = control::ReturnRecord { format, first: 17, at_ms: UnixMs(5) };
+    let returned = control::ReturnRecord { format, first: 17, at_ms: UnixMs(5), withheld: 0 };
     assert_eq!(text(control::encode(&returned)), r#"{"format":1,"first":17,"at_ms":5}"#);
     let boot = control::BootRecord { format, boot_epoch: 9 };
     assert_eq!(text(control::encode(&boot)), r#"{"format":1,"boot_epoch":9}"#);

@@ -49,7 +49,8 @@ impl Fixture {
         let written = write_file(&path, &header, (0..count).map(record)).expect("written");
         let TicketFileHeader { slot, home, no, .. } = header;
         let Written { size_bytes, digest } = written;
-        let entry = FileEntry { no, slot, home, holders: vec![home], count, size_bytes, digest };
+        let entry =
+            FileEntry { amendment: None, no, slot, home, holders: vec![home], count, size_bytes, digest };
         Fixture { _dir: dir, path, entry }
     }
 

@@ -18,11 +18,16 @@
 //! A blank slot without data keys follows the last one. It unlocks the master secrets while no slot is
 //! running.
 //!
-//! Numbers are big-endian. The plaintext is determined by the build, so one key and nonce never encrypt two
+//! Format 2 is that of an amended build. The amendment's id (8) follows the roles. Each slot begins with its
+//! number (2), and lists the ids of its data keys (2 each) after their count. The blank slot has the highest
+//! number. The nonce begins with the amendment's id, and the AAD is the slot's number and the keys' ids.
+//!
+//! Numbers are big-endian. The plaintext is determined by the edition, so one key and nonce never encrypt two
 //! different contents.
 //!
 //! Invariant: all disks of one zone together decrypt nothing. The disks of two zones decrypt everything.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 
 use aes_gcm::{AeadInOut, Aes256Gcm, KeyInit};
@@ -33,13 +38,18 @@ use super::{
     BuildSecret, KeyTextError, ProofMaster, SECRET_LEN, SealMaster, SecretBytes, SlotShare, derive, key_file,
     key_text, parse_key,
 };
+use crate::amendment::{AmendmentId, Lot};
 use crate::error::FileError;
 use crate::id::{BuildId, KeyId, SlotNo};
 
 /// Zones of a data centre.
 pub const ZONES: u8 = 3;
 
+/// The blank slot of an amended build.
+pub const BLANK_SLOT: SlotNo = SlotNo(u16::MAX);
+
 const FORMAT: u16 = 1;
+const FORMAT_AMENDED: u16 = 2;
 const OPENS: u8 = 1;
 const SETTLES: u8 = 2;
 const TAG_LEN: usize = 16;
@@ -65,46 +75,99 @@ impl BuildSecret {
 
     /// Encrypts the keys that a node needs for a build. `data_keys` gives the number of data keys of each
     /// slot. A node that opens needs `seals`, and a node that settles needs `proofs`.
-    pub fn seal_slots(
-        &self,
-        build: BuildId,
-        (seals, proofs): (Option<&SealMaster>, Option<&ProofMaster>),
-        data_keys: &[u16],
-    ) -> Vec<u8> {
-        let roles = u8::from(seals.is_some()) * OPENS + u8::from(proofs.is_some()) * SETTLES;
-        let secrets: Vec<&SecretBytes> =
-            seals.map(|seals| &seals.0).into_iter().chain(proofs.map(|proofs| &proofs.0)).collect();
-        let [zone, other] = [0, 1].map(|zone| self.zone_key(build, zone));
+    pub fn seal_slots(&self, build: BuildId, masters: Masters<'_>, data_keys: &[u16]) -> Vec<u8> {
+        let roles = roles_of(masters);
         let mut file = [&FORMAT.to_be_bytes()[..], &[roles]].concat();
         let mut before = 0;
         for (slot, count) in (0..=u16::MAX).map(SlotNo).zip(data_keys) {
-            let missing = other.share(build, slot, 0).expect("zone 1 lacks another part");
-            let mut content =
-                Zeroizing::new(Vec::<u8>::with_capacity(SECRET_LEN * (2 + usize::from(*count))));
-            secrets.iter().for_each(|secret| content.extend_from_slice(secret.as_slice()));
-            for number in before + 1..=before + usize::from(*count) {
-                let key = KeyId(u16::try_from(number).expect("data keys are numbered by u16"));
-                content.extend_from_slice(self.data_key(build, key).as_slice());
-            }
-            let (nonce, aad) = context(roles, slot, before);
-            let cipher = zone.cipher(build, slot, &missing);
-            let tag = cipher.encrypt_inout_detached((&nonce).into(), &aad, content.as_mut_slice().into());
-            let tag: [u8; TAG_LEN] = tag.expect("2 MiB are within AES-GCM's limits").into();
-            file.extend([&count.to_be_bytes()[..], content.as_slice(), &tag].concat());
-            before += usize::from(*count);
+            let ids = consecutive(before, *count).expect("data keys are numbered by u16");
+            let keys: Vec<SecretBytes> = ids.iter().map(|key| self.data_key(build, *key)).collect();
+            file.extend(count.to_be_bytes());
+            file.extend(self.seal_slot((build, slot), masters, &keys, &context(roles, slot, before)));
+            before += count;
         }
         file
     }
+
+    /// Does the same for a build whose newest amendment is `amendment`, and which has these slots and lots.
+    pub fn seal_amended_slots(
+        &self,
+        (build, amendment): (BuildId, AmendmentId),
+        masters: Masters<'_>,
+        slots: impl IntoIterator<Item = SlotNo>,
+        lots: &[Lot],
+    ) -> Vec<u8> {
+        let roles = roles_of(masters);
+        let mut file = [&FORMAT_AMENDED.to_be_bytes()[..], &[roles], &amendment.0].concat();
+        for slot in slots.into_iter().chain([BLANK_SLOT]) {
+            let mut ids = Vec::new();
+            let mut keys = Vec::new();
+            for lot in lots.iter().filter(|lot| lot.slot == slot) {
+                let secret = self.of_amendment(lot.amendment);
+                ids.extend(lot.keys());
+                keys.extend(lot.keys().map(|key| secret.data_key(build, key)));
+            }
+            let count = u16::try_from(ids.len()).expect("data keys are numbered by u16");
+            file.extend(slot.0.to_be_bytes());
+            file.extend(count.to_be_bytes());
+            file.extend(ids.iter().flat_map(|key| key.0.to_be_bytes()));
+            let context = amended_context(roles, amendment, slot, &ids);
+            file.extend(self.seal_slot((build, slot), masters, &keys, &context));
+        }
+        file
+    }
+
+    /// Returns the encrypted keys of one slot, followed by their tag.
+    fn seal_slot(
+        &self,
+        (build, slot): (BuildId, SlotNo),
+        (seals, proofs): Masters<'_>,
+        data_keys: &[SecretBytes],
+        Context { nonce, aad }: &Context,
+    ) -> Vec<u8> {
+        let masters = seals.map(|seals| &seals.0).into_iter().chain(proofs.map(|proofs| &proofs.0));
+        let mut content = Zeroizing::new(Vec::<u8>::with_capacity(SECRET_LEN * (2 + data_keys.len())));
+        masters.chain(data_keys).for_each(|secret| content.extend_from_slice(secret.as_slice()));
+        let [zone, other] = [0, 1].map(|zone| self.zone_key(build, zone));
+        let missing = other.share(build, slot, 0).expect("zone 1 lacks another part");
+        let cipher = zone.cipher(build, slot, &missing);
+        let tag = cipher.encrypt_inout_detached(nonce.into(), aad, content.as_mut_slice().into());
+        let tag: [u8; TAG_LEN] = tag.expect("2 MiB are within AES-GCM's limits").into();
+        [content.as_slice(), &tag].concat()
+    }
 }
 
-fn context(roles: u8, slot: SlotNo, before: usize) -> ([u8; 12], [u8; 6]) {
+/// The secret of the seals for a node that opens, and that of the proofs for one that settles.
+type Masters<'a> = (Option<&'a SealMaster>, Option<&'a ProofMaster>);
+
+fn roles_of((seals, proofs): Masters<'_>) -> u8 {
+    u8::from(seals.is_some()) * OPENS + u8::from(proofs.is_some()) * SETTLES
+}
+
+/// Returns the ids of `count` keys that follow `before` others; `None` if they exceed 16 bits.
+fn consecutive(before: u16, count: u16) -> Option<Vec<KeyId>> {
+    (1..=count).map(|number| before.checked_add(number).map(KeyId)).collect()
+}
+
+/// Nonce and associated data of one slot's keys.
+struct Context {
+    nonce: [u8; 12],
+    aad: Vec<u8>,
+}
+
+fn context(roles: u8, slot: SlotNo, before: u16) -> Context {
     let mut nonce = [0; 12];
-    let mut aad = [0; 6];
     nonce[11] = roles;
-    aad[..2].copy_from_slice(&slot.0.to_be_bytes());
-    let before = u32::try_from(before).expect("data keys are numbered by u16");
-    aad[2..].copy_from_slice(&before.to_be_bytes());
-    (nonce, aad)
+    Context { nonce, aad: [&slot.0.to_be_bytes()[..], &u32::from(before).to_be_bytes()].concat() }
+}
+
+fn amended_context(roles: u8, amendment: AmendmentId, slot: SlotNo, ids: &[KeyId]) -> Context {
+    let mut nonce = [0; 12];
+    nonce[..8].copy_from_slice(&amendment.0);
+    nonce[9..11].copy_from_slice(&FORMAT_AMENDED.to_be_bytes());
+    nonce[11] = roles;
+    let numbers = std::iter::once(slot.0).chain(ids.iter().map(|key| key.0));
+    Context { nonce, aad: numbers.flat_map(u16::to_be_bytes).collect() }
 }
 
 impl ZoneKey {
@@ -135,19 +198,18 @@ impl ZoneKey {
         sealed: &SealedSlots,
         missing: &SlotShare,
     ) -> Option<SlotKeys> {
-        let (before, sealed_keys) = sealed.slots.get(usize::from(slot.0))?;
-        let (content, tag) = sealed_keys.split_last_chunk::<TAG_LEN>()?;
+        let SealedSlot { ids, context: Context { nonce, aad }, keys } = sealed.slots.get(&slot)?;
+        let (content, tag) = keys.split_last_chunk::<TAG_LEN>()?;
         let mut content = Zeroizing::new(content.to_vec());
-        let (nonce, aad) = context(sealed.roles, slot, *before);
         let cipher = self.cipher(build, slot, missing);
         let opened =
-            cipher.decrypt_inout_detached((&nonce).into(), &aad, content.as_mut_slice().into(), tag.into());
+            cipher.decrypt_inout_detached(nonce.into(), aad, content.as_mut_slice().into(), tag.into());
         opened.ok()?;
         let mut secrets = content.as_chunks::<SECRET_LEN>().0.iter().copied().map(Zeroizing::new);
         let mut of_role = |role: u8| if sealed.roles & role == 0 { None } else { secrets.next() };
         let seals = of_role(OPENS).map(SealMaster);
         let proofs = of_role(SETTLES).map(ProofMaster);
-        Some(SlotKeys { seals, proofs, before: *before, data: secrets.collect() })
+        Some(SlotKeys { seals, proofs, data: ids.iter().copied().zip(secrets).collect() })
     }
 
     pub fn to_text(&self) -> Zeroizing<String> {
@@ -175,8 +237,20 @@ key_file!(ZoneKey);
 /// The encrypted keys of all slots, as stored on a node's disk.
 pub struct SealedSlots {
     roles: u8,
-    /// Number of data keys of the slots before, and the slot's keys with their tag.
-    slots: Vec<(usize, Vec<u8>)>,
+    slots: BTreeMap<SlotNo, SealedSlot>,
+}
+
+struct SealedSlot {
+    ids: Vec<KeyId>,
+    context: Context,
+    /// The encrypted keys, and their tag.
+    keys: Vec<u8>,
+}
+
+fn take_u16(rest: &mut &[u8]) -> Option<u16> {
+    let (number, after) = rest.split_first_chunk()?;
+    *rest = after;
+    Some(u16::from_be_bytes(*number))
 }
 
 impl SealedSlots {
@@ -190,33 +264,43 @@ impl SealedSlots {
         self.roles & SETTLES != 0
     }
 
-    /// Returns the positions of a slot's data keys among all data keys.
-    #[cfg(feature = "open")]
-    pub(crate) fn places(&self, slot: SlotNo) -> std::ops::Range<usize> {
-        let secrets = self.roles.count_ones() as usize;
-        let of = |(before, keys): &(usize, Vec<u8>)| *before..before + keys.len() / SECRET_LEN - secrets;
-        self.slots.get(usize::from(slot.0)).map_or(0..0, of)
+    /// Returns the ids of a slot's data keys.
+    pub(crate) fn ids(&self, slot: SlotNo) -> &[KeyId] {
+        self.slots.get(&slot).map_or(&[], |slot| &slot.ids)
     }
 
-    /// Reads what [`BuildSecret::seal_slots`] wrote; `None` for anything else.
-    pub fn parse(bytes: &[u8]) -> Option<SealedSlots> {
-        let ([f0, f1, roles], mut rest) = bytes.split_first_chunk::<3>()?;
-        if u16::from_be_bytes([*f0, *f1]) != FORMAT || !(1..=3).contains(roles) {
-            return None;
-        }
-        let mut slots = Vec::new();
+    /// Reads what [`BuildSecret::seal_slots`] or [`BuildSecret::seal_amended_slots`] wrote; `None` for
+    /// anything else.
+    pub fn parse(mut rest: &[u8]) -> Option<SealedSlots> {
+        let format = take_u16(&mut rest)?;
+        let roles = *rest.split_off_first().filter(|roles| (1..=3).contains(*roles))?;
+        let amendment = match format {
+            FORMAT => None,
+            FORMAT_AMENDED => Some(AmendmentId(rest.split_off(..size_of::<AmendmentId>())?.try_into().ok()?)),
+            _ => return None,
+        };
+        let mut slots = BTreeMap::new();
         let mut before = 0;
         while !rest.is_empty() {
-            let (count, after) = rest.split_first_chunk::<2>()?;
-            let count = usize::from(u16::from_be_bytes(*count));
-            let keys = roles.count_ones() as usize + count;
-            let (sealed, after) = after.split_at_checked(keys * SECRET_LEN + TAG_LEN)?;
-            slots.push((before, sealed.to_vec()));
-            before += count;
-            rest = after;
+            let (slot, ids, context) = if let Some(amendment) = amendment {
+                let slot = SlotNo(take_u16(&mut rest)?);
+                let count = take_u16(&mut rest)?;
+                let ids: Vec<KeyId> =
+                    (0..count).map(|_| take_u16(&mut rest).map(KeyId)).collect::<Option<_>>()?;
+                let context = amended_context(roles, amendment, slot, &ids);
+                (slot, ids, context)
+            } else {
+                let slot = SlotNo(u16::try_from(slots.len()).ok()?);
+                let count = take_u16(&mut rest)?;
+                let found = (slot, consecutive(before, count)?, context(roles, slot, before));
+                before += count;
+                found
+            };
+            let secrets = roles.count_ones() as usize + ids.len();
+            let keys = rest.split_off(..secrets * SECRET_LEN + TAG_LEN)?.to_vec();
+            slots.insert(slot, SealedSlot { ids, context, keys });
         }
-        let is_possible = before <= usize::from(u16::MAX);
-        is_possible.then_some(SealedSlots { roles: *roles, slots })
+        Some(SealedSlots { roles, slots })
     }
 }
 
@@ -226,7 +310,5 @@ pub struct SlotKeys {
     pub seals: Option<SealMaster>,
     /// Secret of the proofs, if it settles.
     pub proofs: Option<ProofMaster>,
-    /// Number of data keys of the slots before.
-    pub(crate) before: usize,
-    pub(crate) data: Vec<SecretBytes>,
+    pub(crate) data: Vec<(KeyId, SecretBytes)>,
 }

@@ -14,7 +14,16 @@ fn file(no: u32, slot: u16, home: &str, parts: &[(u16, u32, u64)]) -> ManifestFi
     let count = parts.iter().map(|(_, count, _)| count).sum();
     let size_bytes = crate::file::file_size(count);
     let digest = Digest::of(&no.to_be_bytes());
-    let entry = FileEntry { no: FileNo(no), slot: SlotNo(slot), home, holders, count, size_bytes, digest };
+    let entry = FileEntry {
+        amendment: None,
+        no: FileNo(no),
+        slot: SlotNo(slot),
+        home,
+        holders,
+        count,
+        size_bytes,
+        digest,
+    };
     let batches = parts.iter().map(|&(batch, count, fen)| {
         let batch = BatchId(batch);
         let amount_fen = Fen::new(fen);
@@ -54,6 +63,8 @@ fn manifest() -> Manifest {
     let amount_fen = Fen::new(450);
     let digest = Digest::of(b"instant");
     Manifest {
+        lots: Vec::new(),
+        amendments: Vec::new(),
         format: MANIFEST_FORMAT,
         event: "spring".to_owned(),
         scheme: "A".to_owned(),
@@ -165,7 +176,7 @@ fn check_signed_text(text: &str, words: &str) {
 #[test]
 fn signed_nonsense_is_refused_by_what_is_wrong_with_it() {
     check_signed_text("{", "it cannot be read");
-    check_signed_text(r#"{"format":3,"new":1}"#, "its format is 3");
+    check_signed_text(r#"{"format":4,"new":1}"#, "its format is 4");
     check_signed_text(r#"{"format":1}"#, "it cannot be read: missing field");
     let good = String::from_utf8(encode(&manifest())).expect("JSON");
     let unknown = good.replacen("{", "{\"surprise\":1,", 1);

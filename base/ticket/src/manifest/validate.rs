@@ -1,17 +1,20 @@
 //! Checks that a manifest or roster is consistent, before it is signed and when it is loaded.
 //!
-//! Invariant: in a valid document, every total equals the sum of its parts, to the fen and to the packet.
+//! Invariant: in a valid document, every total equals the sum of its parts, to the fen and to the packet. In an
+//! amended one, no batch can hand out more than was funded.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use super::{FileEntry, Manifest, Roster, Signed, SlotEntry, format_for};
+use super::{FileEntry, MANIFEST_FORMAT_AMENDED, Manifest, Roster, Signed, SlotEntry, format_for};
+use crate::amendment::{AMENDMENTS_MAX, Packets};
 use crate::file::file_size;
-use crate::id::BatchId;
+use crate::id::{BatchId, SlotNo};
 use crate::limits::{FILE_HOLDERS_MAX, FILE_RECORDS_MAX};
 use crate::money::{self, Fen};
 use crate::user_limits::PeriodLimits;
 
 const OVERFLOW: &str = "a sum is larger than any budget";
+const CARRIED: &str = "it carries over packets that its files do not hold";
 
 /// Returns this sentence as an error unless the condition holds.
 macro_rules! ensure {
@@ -27,10 +30,11 @@ impl Signed for Roster {
     const DOMAIN: &str = "hongbao/roster";
 
     fn validate(&self) -> Result<(), String> {
-        validate_slots(&self.slots)?;
-        validate_periods(self.format, &self.period_limits, &self.slots)?;
+        let is_amended = self.amendment.is_some();
+        validate_slots(&self.slots, is_amended)?;
+        validate_periods(self.format, &self.period_limits, &self.slots, is_amended)?;
         ensure!(self.pages.is_sorted_by(|a, b| a.batch < b.batch), "its pages are not in order");
-        validate_files(&self.slots, self.files.iter())
+        validate_files(&self.slots, self.files.iter(), is_amended)
     }
 }
 
@@ -38,13 +42,19 @@ impl Signed for Manifest {
     const DOMAIN: &str = "hongbao/manifest";
 
     fn validate(&self) -> Result<(), String> {
-        validate_slots(&self.slots)?;
-        validate_periods(self.format, &self.period_limits, &self.slots)?;
-        validate_files(&self.slots, self.files.iter().map(|file| &file.entry))?;
+        let is_amended = !self.amendments.is_empty();
+        validate_slots(&self.slots, is_amended)?;
+        validate_periods(self.format, &self.period_limits, &self.slots, is_amended)?;
+        validate_files(&self.slots, self.files.iter().map(|file| &file.entry), is_amended)?;
+        if is_amended {
+            self.validate_carried()?;
+            self.validate_lots()?;
+        }
+        ensure!(is_amended || self.lots.is_empty(), "it lists lots, but no amendment");
         self.validate_batches()?;
         self.validate_keys()?;
         for window in &self.windows {
-            let slot = self.slots.get(usize::from(window.slot.0));
+            let slot = self.slot(window.slot);
             let is_within =
                 slot.is_some_and(|slot| slot.start_ms <= window.start_ms && window.end_ms <= slot.end_ms);
             ensure!(
@@ -79,19 +89,67 @@ impl Manifest {
                 *amount = amount.checked_add(part.amount_fen).ok_or(OVERFLOW)?;
             }
         }
+        for part in self.amendments.iter().flat_map(|it| &it.carried).flat_map(|it| &it.batches) {
+            let (count, amount) = parts.entry(part.batch).or_default();
+            *count = count.checked_sub(u64::from(part.count)).ok_or(CARRIED)?;
+            *amount = amount.checked_sub(part.amount_fen).ok_or(CARRIED)?;
+        }
         ensure!(self.batches.is_sorted_by(|a, b| a.batch < b.batch), "its batches are not in order");
         for batch in &self.batches {
             let id = batch.batch;
             let planned = batch.count;
             let budget = batch.amount_fen;
             let (count, amount) = parts.remove(&id).unwrap_or_default();
+            let is_funded = !self.amendments.is_empty() && count <= planned && amount <= budget;
             ensure!(
-                (count, amount) == (planned, budget),
+                is_funded || (count, amount) == (planned, budget),
                 "batch {id} has {planned} packets of {budget} yuan, but its files hold {count} of {amount}"
             );
         }
         ensure!(parts.is_empty(), "its files hold a batch that it does not list");
-        self.check_total("batches", self.batches.iter().map(|batch| (batch.count, batch.amount_fen)))
+        let funded = Packets { count: self.count, amount_fen: self.amount_fen };
+        check_total("batches", self.batches.iter().map(|batch| (batch.count, batch.amount_fen)), funded)
+    }
+
+    /// Checks that what was carried over lies within the files, and was carried only once.
+    fn validate_carried(&self) -> Result<(), String> {
+        ensure!(self.amendments.len() <= AMENDMENTS_MAX, "it has more than {AMENDMENTS_MAX} amendments");
+        for amendment in &self.amendments {
+            let in_order = amendment.carried.is_sorted_by(|a, b| a.file < b.file);
+            ensure!(in_order, "the files that amendment {} carries over are not in order", amendment.id);
+            for carried in &amendment.carried {
+                let no = carried.file;
+                let file = self.file(no).ok_or(CARRIED)?;
+                let mut ranges: Vec<_> = self.carried_ranges(no).collect();
+                ranges.sort_by_key(|range| range.start);
+                let within = ranges.iter().all(|range| !range.is_empty() && range.end <= file.entry.count);
+                let apart = ranges.is_sorted_by(|a, b| a.end <= b.start);
+                ensure!(within && apart, "the ranges carried over from file {no} overlap or exceed it");
+                let records: u64 = carried.ranges.iter().map(|range| u64::from(range.to - range.from)).sum();
+                let packets: u64 = carried.batches.iter().map(|part| u64::from(part.count)).sum();
+                ensure!(
+                    records == packets,
+                    "{records} records of file {no} are carried as {packets} packets"
+                );
+            }
+        }
+        ensure!(self.checked_planned().is_some(), "{CARRIED}");
+        Ok(())
+    }
+
+    /// Checks that every file has a lot, and that lots share no key.
+    fn validate_lots(&self) -> Result<(), String> {
+        let listed: BTreeSet<_> = self.lots.iter().map(|lot| (lot.slot, lot.amendment)).collect();
+        let filled: BTreeSet<_> = self.files.iter().map(|it| (it.entry.slot, it.entry.amendment)).collect();
+        ensure!(listed == filled && listed.len() == self.lots.len(), "its lots are not those of its files");
+        let mut keys_before = 0;
+        for lot in &self.lots {
+            let last = u32::from(lot.keys_before) + u32::from(lot.key_count);
+            let is_next = keys_before <= u32::from(lot.keys_before) && last <= u32::from(self.key_count);
+            ensure!(is_next, "the keys of a lot of slot {} are not its own", lot.slot);
+            keys_before = last;
+        }
+        Ok(())
     }
 
     /// Checks that keys are numbered from 1, none protects more than it may, and together they protect all.
@@ -104,46 +162,71 @@ impl Manifest {
             let most = self.key_budget_fen;
             ensure!(amount <= most, "key {id} protects {amount} yuan, more than {most}");
         }
-        self.check_total("keys", self.keys.iter().map(|key| (key.count, key.amount_fen)))
-    }
-
-    fn check_total(&self, what: &str, parts: impl Iterator<Item = (u64, Fen)> + Clone) -> Result<(), String> {
-        let count = parts.clone().map(|(count, _)| count).try_fold(0, u64::checked_add).ok_or(OVERFLOW)?;
-        let amount = money::sum(parts.map(|(_, amount)| amount)).ok_or(OVERFLOW)?;
-        let all = self.count;
-        let budget = self.amount_fen;
-        ensure!(
-            (count, amount) == (all, budget),
-            "its {what} add up to {count} packets of {amount} yuan, but the total is {all} of {budget}"
-        );
-        Ok(())
+        let mut sealed = Packets::default();
+        for part in self.files.iter().flat_map(|file| &file.batches) {
+            sealed = sealed.checked_add(part.packets()).ok_or(OVERFLOW)?;
+        }
+        check_total("keys", self.keys.iter().map(|key| (key.count, key.amount_fen)), sealed)
     }
 }
 
-fn validate_slots(slots: &[SlotEntry]) -> Result<(), String> {
-    for (place, slot) in slots.iter().enumerate() {
-        ensure!(usize::from(slot.slot.0) == place, "slot {} is listed at position {place}", slot.slot);
-        ensure!(slot.start_ms < slot.end_ms, "slot {} ends before it starts", slot.slot);
-    }
-    ensure!(slots.is_sorted_by(|a, b| a.end_ms <= b.start_ms), "its slots overlap or are not in order");
+fn check_total(
+    what: &str,
+    parts: impl Iterator<Item = (u64, Fen)> + Clone,
+    total: Packets,
+) -> Result<(), String> {
+    let count = parts.clone().map(|(count, _)| count).try_fold(0, u64::checked_add).ok_or(OVERFLOW)?;
+    let amount = money::sum(parts.map(|(_, amount)| amount)).ok_or(OVERFLOW)?;
+    let Packets { count: all, amount_fen: budget } = total;
+    ensure!(
+        (count, amount) == (all, budget),
+        "its {what} add up to {count} packets of {amount} yuan, but the total is {all} of {budget}"
+    );
     Ok(())
 }
 
-fn validate_periods(format: u32, limits: &PeriodLimits, slots: &[SlotEntry]) -> Result<(), String> {
-    ensure!(format == format_for(limits), "format {format} does not fit its limits for slots and days");
-    let days = if limits.claims_per_day_max.is_some() { slots.len() } else { 0 };
+/// Checks the slots. Those of an amended build may overlap: it keeps the planned times of slots that have
+/// begun, whenever they ran.
+fn validate_slots(slots: &[SlotEntry], is_amended: bool) -> Result<(), String> {
+    for (place, slot) in slots.iter().enumerate() {
+        let is_in_place = is_amended || usize::from(slot.slot.0) == place;
+        ensure!(is_in_place, "slot {} is listed at position {place}", slot.slot);
+        ensure!(slot.start_ms < slot.end_ms, "slot {} ends before it starts", slot.slot);
+    }
+    let numbers: BTreeSet<SlotNo> = slots.iter().map(|slot| slot.slot).collect();
+    ensure!(numbers.len() == slots.len(), "two of its slots have the same number");
+    let in_order = is_amended || slots.is_sorted_by(|a, b| a.end_ms <= b.start_ms);
+    ensure!(in_order, "its slots overlap or are not in order");
+    Ok(())
+}
+
+fn validate_periods(
+    format: u32,
+    limits: &PeriodLimits,
+    slots: &[SlotEntry],
+    is_amended: bool,
+) -> Result<(), String> {
+    let expected = if is_amended { MANIFEST_FORMAT_AMENDED } else { format_for(limits) };
+    ensure!(format == expected, "format {format} does not fit its limits for slots and days");
+    let numbers = slots.iter().map(|slot| usize::from(slot.slot.0) + 1).max().unwrap_or(0);
+    let days = if limits.claims_per_day_max.is_some() { numbers } else { 0 };
     ensure!(limits.days.len() == days, "it names the days of {} slots, not of {days}", limits.days.len());
     Ok(())
 }
 
-fn validate_files<'a>(slots: &[SlotEntry], files: impl Iterator<Item = &'a FileEntry>) -> Result<(), String> {
-    let mut counts = vec![0u64; slots.len()];
+fn validate_files<'a>(
+    slots: &[SlotEntry],
+    files: impl Iterator<Item = &'a FileEntry>,
+    is_amended: bool,
+) -> Result<(), String> {
+    let mut counts: BTreeMap<SlotNo, u64> = slots.iter().map(|slot| (slot.slot, 0)).collect();
+    let mut last = None;
     for (place, file) in files.enumerate() {
         let no = file.no;
-        ensure!(
-            u32::try_from(place).is_ok_and(|place| place == no.0),
-            "file {no} is listed at position {place}"
-        );
+        let is_dense = u32::try_from(place).is_ok_and(|place| place == no.0) && file.amendment.is_none();
+        let is_in_place = if is_amended { last < Some(no) } else { is_dense };
+        ensure!(is_in_place, "file {no} is listed at position {place}");
+        last = Some(no);
         ensure!(file.holders.first() == Some(&file.home), "the first holder of file {no} is not its home");
         ensure!(file.holders.len() <= FILE_HOLDERS_MAX, "file {no} has too many holders");
         let mut zones: Vec<_> = file.holders.iter().map(|holder| holder.zone()).collect();
@@ -154,14 +237,13 @@ fn validate_files<'a>(slots: &[SlotEntry], files: impl Iterator<Item = &'a FileE
             file.size_bytes == file_size(file.count),
             "the size of file {no} does not match its record count"
         );
-        ensure!(
-            usize::from(file.slot.0) < slots.len(),
-            "file {no} belongs to slot {}, which does not exist",
-            file.slot
-        );
-        counts[usize::from(file.slot.0)] += u64::from(file.count);
+        let Some(count) = counts.get_mut(&file.slot) else {
+            return Err(format!("file {no} belongs to slot {}, which does not exist", file.slot));
+        };
+        *count += u64::from(file.count);
     }
-    for (slot, count) in slots.iter().zip(counts) {
+    for slot in slots {
+        let count = counts[&slot.slot];
         ensure!(
             slot.count == count,
             "slot {} has {} packets, but its files hold {count}",

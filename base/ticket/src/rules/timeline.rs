@@ -4,6 +4,7 @@
 //!   changed   from now on, permanently or until a time      overrides what was planned for that time
 //!   planned   for a future period                           rejected if it conflicts with another plan
 //!   moved     with the slot for which they were planned
+//!   cancelled when an amendment replaces a slot's windows
 //! ```
 //! A temporary change is stored together with its end, so no process has to be running to undo it.
 //!
@@ -165,6 +166,29 @@ impl RuleTimeline {
         for Temporary { key, value, during, .. } in planned {
             let from = follow(during.start).max(now);
             next = next.changed_from(now, &BTreeMap::from([(key, value)]), from, Some(follow(during.end)))?;
+        }
+        Ok(next)
+    }
+
+    /// Cancels the temporary values that the chosen rules have in a future period.
+    pub fn cancelled(
+        &self,
+        now: UnixMs,
+        period: Range<UnixMs>,
+        is_chosen: impl Fn(&String) -> bool,
+    ) -> Result<RuleTimeline, RuleError> {
+        let mut next = self.clone();
+        for Temporary { key, lasting, during, .. } in self.temporary(now) {
+            let common = during.start.max(period.start)..during.end.min(period.end);
+            // What is in force already was not planned for this period.
+            if is_chosen(&key) && now < during.start && !common.is_empty() {
+                next = next.changed_from(
+                    now,
+                    &BTreeMap::from([(key, lasting)]),
+                    common.start,
+                    Some(common.end),
+                )?;
+            }
         }
         Ok(next)
     }
