@@ -12,20 +12,15 @@
 //! has tiers. The lines of one kind are sorted by mean packet value, highest first, and rounded together. No
 //! prefix of a column is off by a whole packet, so a slot's money cannot drift.
 //!
-//! For data keys, cells are ordered by slot, then batch, then file. A key takes consecutive cells while they
-//! fit its budget. Each slot begins a new key, so that keys can be activated slot by slot. A cell that
-//! exceeds one key's budget gets keys of its own.
-//!
 //! Invariant: money and counts add up to the budget, over the slots of each batch and over the cells of each
 //! file. For each kind, a slot's packets are within one packet of its share, and its money is within one
-//! largest packet. Each line is within one packet of its share. No key protects more than its budget.
+//! largest packet. Each line is within one packet of its share.
 
 use std::collections::BTreeMap;
 
 use rand::Rng;
-use ticket::id::{FileNo, KeyId, SlotNo};
-use ticket::manifest::KeyEntry;
-use ticket::money::Fen;
+use ticket::amendment::{AmendmentId, Lot};
+use ticket::id::{FileNo, SlotNo};
 use ticket::record::Kind;
 use world::NodeId;
 use world::rng::Stream;
@@ -34,6 +29,7 @@ use super::amount;
 use super::budget::{Batch, Split, Tier};
 use super::error::BuildError;
 use super::inputs::Plan;
+use super::key_ranges::{KeyAssigner, KeyRange};
 use super::limits::{FILE_COUNT_MAX, FILES_PER_NODE_MIN, KEY_COUNT_MAX};
 use super::placement::Placement;
 use super::round::Table;
@@ -80,6 +76,45 @@ pub(crate) struct Apportionment {
     pub key_count: u16,
 }
 
+impl Apportionment {
+    pub fn packets(&self) -> u64 {
+        self.files.iter().map(|file| u64::from(file.count)).sum()
+    }
+
+    /// Moves the numbers of files, packets and keys behind those of an earlier edition.
+    pub fn renumber(
+        &mut self,
+        first_file: FileNo,
+        first_packet: u64,
+        keys_before: u16,
+    ) -> Result<(), BuildError> {
+        let cure = "raise seal.key_budget_yuan";
+        let too_many =
+            || BuildError::Amend(format!("the event would use over {KEY_COUNT_MAX} data keys; {cure}"));
+        self.key_count = self.key_count.checked_add(keys_before).ok_or_else(too_many)?;
+        for file in &mut self.files {
+            file.no.0 += first_file.0;
+            file.first += first_packet;
+            for cell in &mut file.cells {
+                cell.keys.first += keys_before;
+                cell.keys.last += keys_before;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns one lot for each slot with files.
+    pub fn lots(&self, amendment: Option<AmendmentId>) -> Vec<Lot> {
+        let lot = |files: &[FilePlan]| {
+            let keys = || files.iter().flat_map(|file| &file.cells).map(|cell| cell.keys);
+            let keys_before = keys().map(|keys| keys.first).min().expect("a file has a cell") - 1;
+            let key_count = keys().map(|keys| keys.last).max().expect("a file has a cell") - keys_before;
+            Lot { slot: files[0].slot, amendment, keys_before, key_count, first_packet: files[0].first }
+        };
+        self.files.chunk_by(|a, b| a.slot == b.slot).map(lot).collect()
+    }
+}
+
 /// A batch's place in the budget, and a number of its packets.
 type Share = (u32, u64);
 
@@ -89,28 +124,37 @@ pub(crate) fn apportion(
     placement: Placement,
     seeds: &Seeds,
 ) -> Result<Apportionment, BuildError> {
-    let batches = &plan.budget.batches;
-    let slots = divide(plan, scheme, seeds);
+    let slots: Vec<_> = (0u16..).map(SlotNo).zip(divide(plan, scheme, seeds)).collect();
+    let apportionment = apportion_shares(plan, &slots, placement, seeds)?;
+    let packets = apportionment.packets();
+    assert!(packets == plan.budget.count(), "{packets} packets have files of {}", plan.budget.count());
+    let fen = apportionment.files.iter().map(FilePlan::total_fen).sum::<u64>();
+    let total = plan.budget.total();
+    assert!(fen == total.get(), "{fen} fen have files of {} fen", total.get());
+    Ok(apportionment)
+}
+
+/// Divides each slot's shares among files.
+pub(crate) fn apportion_shares(
+    plan: &Plan,
+    slots: &[(SlotNo, Vec<SlotShare>)],
+    placement: Placement,
+    seeds: &Seeds,
+) -> Result<Apportionment, BuildError> {
     let nodes = placement.nodes();
     let mut homes = Table::new(nodes.len());
-    for shares in &slots {
+    for (_, shares) in slots {
         homes.push(shares.iter().map(|share| share.count).sum(), nodes.iter().map(|_| 1));
     }
     let homes = homes.round(&mut seeds.stream(Purpose::NODES, 0));
     let mut files = Vec::new();
     let mut keys = KeyAssigner::new(plan.script.key_budget);
-    for ((slot, shares), records) in (0u16..).zip(&slots).zip(homes.chunks(nodes.len())) {
-        let slot = SlotNo(slot);
+    for ((slot, shares), records) in slots.iter().zip(homes.chunks(nodes.len())) {
         let from = files.len();
-        add_files(slot, nodes.iter().copied().zip(records.iter().copied()), placement, seeds, &mut files)?;
+        add_files(*slot, nodes.iter().copied().zip(records.iter().copied()), placement, seeds, &mut files)?;
         keys.begin_slot();
-        add_cells(slot, batches, shares, &mut files[from..], &mut keys, seeds);
+        add_cells(*slot, &plan.budget.batches, shares, &mut files[from..], &mut keys, seeds);
     }
-    let packets = files.last().map_or(0, FilePlan::end);
-    assert!(packets == plan.budget.count(), "{packets} packets have files of {}", plan.budget.count());
-    let fen = files.iter().map(FilePlan::total_fen).sum::<u64>();
-    let total = plan.budget.total();
-    assert!(fen == total.get(), "{fen} fen have files of {} fen", total.get());
     Ok(Apportionment { files, key_count: keys.finish()? })
 }
 
@@ -351,105 +395,4 @@ pub(crate) fn judge(plan: &Plan, scheme: &Scheme, found: &BTreeMap<(u16, u32), T
         }
     }
     broken
-}
-
-/// Consecutive data keys for the packets of one cell.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct KeyRange {
-    pub first: u16,
-    pub last: u16,
-}
-
-pub(crate) struct KeyAssigner {
-    budget_fen: u64,
-    /// Keys given out so far; the last is the current one. May pass the limit: `finish` refuses that.
-    given: u64,
-    /// Money that the current key protects; `None`: it takes no more.
-    spent_fen: Option<u64>,
-}
-
-impl KeyAssigner {
-    pub fn new(budget: Fen) -> KeyAssigner {
-        assert!(budget.get() > 0, "the script was checked to give keys a budget");
-        KeyAssigner { budget_fen: budget.get(), given: 0, spent_fen: None }
-    }
-
-    pub(crate) fn begin_slot(&mut self) {
-        self.spent_fen = None;
-    }
-
-    pub(crate) fn assign(&mut self, total_fen: u64, largest: Fen) -> KeyRange {
-        let first = match self.spent_fen {
-            _ if total_fen > self.budget_fen => {
-                let first = self.given + 1;
-                self.given += keys_within(self.budget_fen, total_fen, largest.get());
-                self.spent_fen = None;
-                first
-            }
-            Some(spent) if spent + total_fen <= self.budget_fen => {
-                self.spent_fen = Some(spent + total_fen);
-                self.given
-            }
-            _ => {
-                self.given += 1;
-                self.spent_fen = Some(total_fen);
-                self.given
-            }
-        };
-        assert!((1..=self.given).contains(&first), "keys {first} to {} are given out", self.given);
-        // Numbers past the limit are never used: `finish` refuses them.
-        let narrow = |key: u64| u16::try_from(key).unwrap_or(u16::MAX);
-        KeyRange { first: narrow(first), last: narrow(self.given) }
-    }
-
-    pub fn finish(self) -> Result<u16, BuildError> {
-        let given = self.given;
-        let budget = Fen::new(self.budget_fen);
-        u16::try_from(given).map_err(|_| {
-            let needed = format!("the event needs {given} data keys of {budget} yuan each");
-            let cure = "raise seal.key_budget_yuan";
-            BuildError::Placement(format!("{needed}, but the maximum is {KEY_COUNT_MAX}; {cure}"))
-        })
-    }
-}
-
-/// Returns the maximum number of keys that a cell needs if each key takes packets until the next would not
-/// fit. A full key holds more than its budget minus one packet, and two consecutive keys hold more than one
-/// budget.
-fn keys_within(budget_fen: u64, total_fen: u64, largest_fen: u64) -> u64 {
-    assert!(largest_fen <= budget_fen, "a packet of {largest_fen} fen, and keys protect {budget_fen}");
-    let by_packet = total_fen / (budget_fen - largest_fen + 1) + 1;
-    let by_pairs = total_fen / (budget_fen + 1) * 2 + 1;
-    by_packet.min(by_pairs)
-}
-
-pub(crate) struct CellKeys {
-    budget_fen: u64,
-    last: u16,
-    next: Option<u16>,
-}
-
-impl CellKeys {
-    pub fn new(KeyRange { first, last }: KeyRange, budget: Fen) -> CellKeys {
-        assert!((1..=last).contains(&first), "a cell has keys {first} to {last}");
-        CellKeys { budget_fen: budget.get(), last, next: Some(first) }
-    }
-
-    /// Returns the next key with as many of the cell's remaining packets as it may protect.
-    pub fn next(&mut self, amounts: &[u32]) -> KeyEntry {
-        let key = self.next.filter(|key| *key <= self.last).expect("enough keys were reserved");
-        self.next = key.checked_add(1);
-        let mut count = 0;
-        let mut amount_fen = 0;
-        for amount in amounts {
-            if amount_fen + u64::from(*amount) > self.budget_fen {
-                break;
-            }
-            count += 1;
-            amount_fen += u64::from(*amount);
-        }
-        assert!(count > 0, "no packet is worth more than a key may protect");
-        assert!(amount_fen <= self.budget_fen, "key {key} protects {amount_fen} of {}", self.budget_fen);
-        KeyEntry { key: KeyId(key), count, amount_fen: Fen::new(amount_fen) }
-    }
 }

@@ -2,11 +2,16 @@
 //!
 //! Each file owns a range of dense numbers, so a bitmap of one file finds every duplicate in the build.
 //!
+//! An amended build has one audit for each edition, which judges that edition's remaining files by its budget.
+//!
 //! Invariant: only decrypted records are counted. Every mismatch is reported with its location.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use parking_lot::Mutex;
+use ticket::amendment::{AmendmentId, InstantEntry, Lot};
 use ticket::file::TicketFile;
-use ticket::id::{BatchId, PacketId};
+use ticket::id::{BatchId, FileNo, KeyId, PacketId};
 use ticket::keys::{BuildSecret, KeyList};
 use ticket::manifest::{Manifest, ManifestFile};
 use ticket::money::Fen;
@@ -25,8 +30,12 @@ pub(crate) struct Audit<'a> {
     problems: &'a Problems,
     keyring: OpenKeyring,
     permutation: Permutation,
-    /// The dense number at which each file begins.
-    firsts: Vec<u64>,
+    /// The amendment whose files are judged; `None` for the original's.
+    amendment: Option<AmendmentId>,
+    /// The dense number at which each of them begins.
+    firsts: BTreeMap<FileNo, u64>,
+    /// The dense number at which each of them ends, by the one at which it begins.
+    ends: BTreeMap<u64, u64>,
     totals: Mutex<Totals>,
 }
 
@@ -78,14 +87,25 @@ impl Multiset {
 impl<'a> Audit<'a> {
     pub fn new(
         (manifest, version): (&'a Manifest, u16),
-        budget: &'a Budget,
+        (amendment, budget): (Option<AmendmentId>, &'a Budget),
         secret: &BuildSecret,
         problems: &'a Problems,
     ) -> Self {
-        let firsts = manifest.files.iter().scan(0, |next, file| {
-            *next += u64::from(file.entry.count);
-            Some(*next - u64::from(file.entry.count))
-        });
+        let mut firsts = BTreeMap::new();
+        let mut ends = BTreeMap::new();
+        let mut next = 0;
+        let mut slot = None;
+        for ManifestFile { entry, .. } in manifest.files.iter().filter(|it| it.entry.amendment == amendment) {
+            if slot.replace(entry.slot) != Some(entry.slot) {
+                let lot =
+                    manifest.lots.iter().find(|lot| (lot.slot, lot.amendment) == (entry.slot, amendment));
+                next = lot.map_or(next, |lot| lot.first_packet);
+            }
+            firsts.insert(entry.no, next);
+            let end = next.saturating_add(u64::from(entry.count));
+            ends.insert(next, end);
+            next = end;
+        }
         let tiers = |batch: &Batch| vec![0; batch.split.tiers().len()];
         let totals = Totals {
             keys: vec![Tally::default(); usize::from(manifest.key_count)],
@@ -98,10 +118,11 @@ impl<'a> Audit<'a> {
             manifest,
             budget,
             problems,
-            keyring: OpenKeyring::new(secret, manifest.build, manifest.key_count, all)
-                .for_version(version, secret),
+            keyring: OpenKeyring::of(secret, manifest, all).for_version(version, secret),
             permutation: Permutation::new(secret.to_text().as_bytes(), manifest.build),
-            firsts: firsts.collect(),
+            amendment,
+            firsts,
+            ends,
             totals: Mutex::new(totals),
         }
     }
@@ -110,9 +131,11 @@ impl<'a> Audit<'a> {
         self.budget.batches.binary_search_by_key(&batch, |known| known.id).ok()
     }
 
-    /// Opens and counts one file, whose bytes are known to be those in the manifest.
+    /// Opens and counts one file, whose bytes are known to be those in the manifest. Ignores a file of another
+    /// edition.
     pub fn file(&self, file: &ManifestFile, loaded: &TicketFile, scratch: &mut AuditScratch) {
         let no = file.entry.no;
+        let Some(&first) = self.firsts.get(&no) else { return };
         if !self.prepare(file, scratch) {
             self.problems.note(format!("file {no} holds a batch that the budget does not have"));
             return;
@@ -122,7 +145,6 @@ impl<'a> Audit<'a> {
         numbers.clear();
         numbers.extend(records.iter().map(|record| Record(*record).serial()));
         self.permutation.invert(numbers);
-        let first = self.firsts[no.0 as usize];
         let mut instants = Multiset::default();
         self.keyring.open_all((file.entry.slot, no), records, |index, opened| {
             let problem = |what: String| self.problems.note(format!("file {no} record {index}: {what}"));
@@ -225,11 +247,15 @@ impl<'a> Audit<'a> {
         totals.instants.merge(instants);
     }
 
-    pub fn finish(self, instants: Option<&InstantFile>) {
-        let Audit { manifest, budget, problems, totals, .. } = self;
-        let totals = totals.into_inner();
+    /// Compares the sums with the manifest, and with this edition's list of instant packets.
+    pub fn finish(self, instants: Option<&(InstantFile, InstantEntry)>) {
+        let Audit { manifest, budget, problems, .. } = self;
+        let totals = self.totals.lock();
+        let lots = manifest.lots.iter().filter(|lot| lot.amendment != self.amendment);
+        let foreign: BTreeSet<KeyId> = lots.flat_map(Lot::keys).collect();
         for (key, found) in manifest.keys.iter().zip(&totals.keys) {
-            let planned = Tally::new(key.count, key.amount_fen);
+            let is_foreign = foreign.contains(&key.key);
+            let planned = if is_foreign { Tally::default() } else { Tally::new(key.count, key.amount_fen) };
             problems.ensure(*found == planned, || {
                 format!("key {} sealed {found}, but the manifest says {planned}", key.key)
             });
@@ -237,7 +263,9 @@ impl<'a> Audit<'a> {
                 format!("key {} protects more than {} yuan", key.key, manifest.key_budget_fen)
             });
         }
-        for ((batch, found), tiers) in budget.batches.iter().zip(&totals.batches).zip(&totals.tiers) {
+        // Only without amendments do the files hold exactly one budget.
+        let batches = budget.batches.iter().filter(|_| manifest.amendments.is_empty());
+        for ((batch, found), tiers) in batches.zip(&totals.batches).zip(&totals.tiers) {
             let planned = Tally::new(batch.count, batch.total);
             problems.ensure(*found == planned, || {
                 format!("batch {} holds {found}, but the budget says {planned}", batch.id)
@@ -245,29 +273,42 @@ impl<'a> Audit<'a> {
             let same = batch.split.tiers().iter().map(|tier| tier.count).eq(tiers.iter().copied());
             problems.ensure(same, || format!("the tiers of batch {} do not match the budget", batch.id));
         }
-        if let Some(list) = instants {
-            check_instants(list, totals.instants, manifest, problems);
+        if let Some((list, entry)) = instants {
+            self.check_instants(list, entry, totals.instants);
         }
     }
-}
 
-/// Checks that the instant list holds exactly the packets that are marked so, in order.
-fn check_instants(list: &InstantFile, marked: Multiset, manifest: &Manifest, problems: &Problems) {
-    let mut listed = Multiset::default();
-    let mut sum = Tally::default();
-    let mut last = None;
-    for block in list.blocks() {
-        for (packet, amount) in problems.take(block).unwrap_or_default() {
-            let ordered = last.is_none_or(|last| last < packet) && packet.build_tag == manifest.build.tag();
-            problems.ensure(ordered, || format!("the instant list is not in order at packet {packet}"));
-            last = Some(packet);
-            listed.add(packet, amount);
-            sum.add(Tally::new(1, amount));
-        }
+    /// Returns true if a packet of this edition lies in a file that no amendment has replaced.
+    fn remains(&self, packet: PacketId) -> bool {
+        let mut number = [packet.serial];
+        self.permutation.invert(&mut number);
+        let end = self.ends.range(..=number[0]).next_back();
+        self.manifest.amendments.is_empty() || end.is_some_and(|(_, end)| number[0] < *end)
     }
-    let said = Tally::new(manifest.instant.count, manifest.instant.amount_fen);
-    problems.ensure(sum == said, || format!("the instant list holds {sum}, but the manifest says {said}"));
-    problems.ensure(listed == marked, || {
-        "the instant list differs from the packets that are marked for instant credit".to_owned()
-    });
+
+    /// Checks that the instant list holds exactly the packets that are marked so, in order.
+    fn check_instants(&self, list: &InstantFile, entry: &InstantEntry, marked: Multiset) {
+        let problems = self.problems;
+        let tag = self.manifest.build.tag();
+        let mut listed = Multiset::default();
+        let mut sum = Tally::default();
+        let mut last = None;
+        for block in list.blocks() {
+            for (packet, amount) in problems.take(block).unwrap_or_default() {
+                let ordered = last.is_none_or(|last| last < packet) && packet.build_tag == tag;
+                problems.ensure(ordered, || format!("the instant list is not in order at packet {packet}"));
+                last = Some(packet);
+                if self.remains(packet) {
+                    listed.add(packet, amount);
+                }
+                sum.add(Tally::new(1, amount));
+            }
+        }
+        let said = Tally::new(entry.count, entry.amount_fen);
+        problems
+            .ensure(sum == said, || format!("the instant list holds {sum}, but the manifest says {said}"));
+        problems.ensure(listed == marked, || {
+            "the instant list differs from the packets that are marked for instant credit".to_owned()
+        });
+    }
 }

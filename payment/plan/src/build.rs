@@ -12,19 +12,21 @@ use std::path::{Path, PathBuf};
 use rayon::prelude::*;
 use serde::Serialize;
 use ticket::digest::Digest;
+use ticket::edition::AmendmentId;
 use ticket::file::{TicketFileHeader, write_file};
 use ticket::id::{BuildId, EventTag, KeyId, SlotNo};
+use ticket::keys::BuildSecret;
 use ticket::manifest::{
     BatchEntry, ConsolationEntry, FileBatch, FileEntry, InstantEntry, KeyEntry, Manifest, ManifestFile,
     SlotEntry, publish_signed,
 };
 use ticket::money::Fen;
+use ticket::sign::SigningKey;
 use world::clock::Clock;
 use world::disk::{Disk, PartialDir, RealDisk, sync_dir};
 use world::rng::Seed;
 
 use super::apportion::{Apportionment, FilePlan, apportion};
-use super::budget::Batch;
 use super::error::{BuildError, PlanError};
 use super::inputs::{self, Plan};
 use super::instant::ExternalSorter;
@@ -32,6 +34,7 @@ use super::limits::INSTANT_CHUNK_MAX;
 use super::minter::{MintScratch, Minter};
 use super::permutation::Permutation;
 use super::placement::Placement;
+use super::script::Scheme;
 use super::seeds::Seeds;
 
 #[derive(Clone, Debug)]
@@ -78,25 +81,22 @@ pub fn build(options: &BuildOptions, watch: Watch<'_>) -> Result<BuildSummary, B
     let started = watch.clock.uptime();
     let placement = options.placement.validate().map_err(BuildError::Placement)?;
     let plan = inputs::load(&RealDisk, &options.budget, &options.script)?;
-    let scheme = plan.scheme(&options.scheme).ok_or_else(|| {
-        let known: Vec<&str> = plan.script.schemes.iter().map(|scheme| &*scheme.id).collect();
-        BuildError::UnknownScheme(format!("{:?}; it has {}", options.scheme, known.join(", ")))
-    })?;
+    let scheme = find_scheme(&plan, &options.scheme)?;
     let seed = options.seed.map_or_else(Seed::from_os, Ok);
     let seed = seed.map_err(|error| BuildError::System(error.to_string()))?;
     let seeds = Seeds::new(&seed, &plan, &scheme.id, placement);
-    let pool = rayon::ThreadPoolBuilder::new().num_threads(options.jobs).build();
-    let pool = pool.map_err(|error| BuildError::System(error.to_string()))?;
+    let pool = thread_pool(options.jobs)?;
 
-    let dir = PartialDir::create(&options.out).map_err(|source| match source.kind() {
-        io::ErrorKind::AlreadyExists => BuildError::Exists(options.out.clone()),
-        _ => BuildError::write(&options.out, source),
-    })?;
+    let dir = begin_dir(&options.out)?;
     let apportionment = apportion(&plan, scheme, placement, &seeds)?;
     let run = Run { plan: &plan, seeds: &seeds, apportionment: &apportionment, dir: dir.path(), watch };
     let planned = Manifest { seeded: options.seed.is_some(), ..planned_manifest(&plan, &scheme.id) };
-    let manifest = pool.install(|| run.mint(planned))?;
-    run.finish(&manifest)?;
+    let build = seeds.build_id();
+    let minted = pool.install(|| run.mint((build, &seeds.build_secret(), None)))?;
+    let manifest = minted.complete(Manifest { build, ..planned });
+    publish_documents(dir.path(), &plan, &manifest, &seeds.sign_key())?;
+    let keys = dir.path().join("keys");
+    run.publish_keys(&keys).map_err(|source| BuildError::write(&keys, source))?;
     if (watch.stop)() {
         return Err(BuildError::Stopped);
     }
@@ -117,31 +117,95 @@ pub fn build(options: &BuildOptions, watch: Watch<'_>) -> Result<BuildSummary, B
     })
 }
 
-struct Run<'a> {
-    plan: &'a Plan,
-    seeds: &'a Seeds,
-    apportionment: &'a Apportionment,
-    dir: &'a Path,
-    watch: Watch<'a>,
+pub(crate) fn find_scheme<'p>(plan: &'p Plan, id: &str) -> Result<&'p Scheme, BuildError> {
+    plan.scheme(id).ok_or_else(|| {
+        let known: Vec<&str> = plan.script.schemes.iter().map(|scheme| &*scheme.id).collect();
+        BuildError::UnknownScheme(format!("{id:?}; it has {}", known.join(", ")))
+    })
+}
+
+pub(crate) fn thread_pool(jobs: usize) -> Result<rayon::ThreadPool, BuildError> {
+    let pool = rayon::ThreadPoolBuilder::new().num_threads(jobs).build();
+    pool.map_err(|error| BuildError::System(error.to_string()))
+}
+
+pub(crate) fn begin_dir(out: &Path) -> Result<PartialDir, BuildError> {
+    PartialDir::create(out).map_err(|source| match source.kind() {
+        io::ErrorKind::AlreadyExists => BuildError::Exists(out.to_owned()),
+        _ => BuildError::write(out, source),
+    })
+}
+
+/// Writes the signed documents of an edition, and the inputs that they name.
+pub(crate) fn publish_documents(
+    dir: &Path,
+    plan: &Plan,
+    manifest: &Manifest,
+    sign_key: &SigningKey,
+) -> Result<(), BuildError> {
+    let at = |name: &str| dir.join(name);
+    let put =
+        |name: &str, outcome: io::Result<()>| outcome.map_err(|source| BuildError::write(&at(name), source));
+    put("manifest.json", publish_signed(&RealDisk, &at("manifest.json"), manifest, sign_key))?;
+    put("roster.json", publish_signed(&RealDisk, &at("roster.json"), &manifest.roster(), sign_key))?;
+    put("budget.csv", RealDisk.publish(&at("budget.csv"), &plan.budget_bytes))?;
+    put("script.toml", RealDisk.publish(&at("script.toml"), &plan.script_bytes))
+}
+
+/// The files that one run has written.
+pub(crate) struct Minted {
+    pub files: Vec<ManifestFile>,
+    /// By id, from 1. Keys of earlier editions have sealed nothing here.
+    pub keys: Vec<KeyEntry>,
+    pub instant: InstantEntry,
+}
+
+impl Minted {
+    /// Adds these files to the manifest of a new build.
+    fn complete(self, mut planned: Manifest) -> Manifest {
+        let Minted { files, keys, instant } = self;
+        let sealed: u64 = keys.iter().map(|key| key.amount_fen.get()).sum();
+        let total = planned.amount_fen.get();
+        assert!(sealed == total, "{sealed} fen are sealed of a budget of {total} fen");
+        for ManifestFile { entry, .. } in &files {
+            planned.slots[usize::from(entry.slot.0)].count += u64::from(entry.count);
+        }
+        let key_count = u16::try_from(keys.len()).expect("keys have 16-bit ids");
+        Manifest { key_count, instant, keys, files, ..planned }
+    }
+}
+
+pub(crate) struct Run<'a> {
+    pub plan: &'a Plan,
+    pub seeds: &'a Seeds,
+    pub apportionment: &'a Apportionment,
+    pub dir: &'a Path,
+    pub watch: Watch<'a>,
 }
 
 impl Run<'_> {
-    fn mint(&self, planned: Manifest) -> Result<Manifest, BuildError> {
+    /// Writes the ticket files and `instant.bin`, for a build with this secret or for an amendment of it.
+    pub fn mint(
+        &self,
+        (build, secret, amendment): (BuildId, &BuildSecret, Option<AmendmentId>),
+    ) -> Result<Minted, BuildError> {
         let write_error = |source| BuildError::write(self.dir, source);
-        let build = self.seeds.build_id();
-        let key_count = self.apportionment.key_count;
         let batches = &self.plan.budget.batches;
         let min = self.plan.script.instant_min;
-        let bound = |batch: &Batch| if min.is_some_and(|min| batch.max >= min) { batch.count } else { 0 };
-        let bounds: Vec<u64> = batches.iter().map(bound).collect();
+        let mut bounds = vec![0; batches.len()];
+        for cell in self.apportionment.files.iter().flat_map(|file| &file.cells) {
+            if min.is_some_and(|min| batches[cell.batch as usize].max >= min) {
+                bounds[cell.batch as usize] += u64::from(cell.count);
+            }
+        }
         let instants = ExternalSorter::new(self.dir, build, min, &bounds, INSTANT_CHUNK_MAX);
         let instants = instants.map_err(write_error)?;
-        let secret = self.seeds.build_secret();
         let minter = Minter {
             batches,
             build,
+            amendment,
             seeds: self.seeds,
-            secret: &secret,
+            secret: &secret.of_amendment(amendment),
             permutation: Permutation::new(secret.to_text().as_bytes(), build),
             key_budget: self.plan.script.key_budget,
             instants: &instants,
@@ -155,16 +219,8 @@ impl Run<'_> {
         sync_dir(&folder).map_err(|source| BuildError::write(&folder, source))?;
         let instant = instants.finish().map_err(write_error)?;
 
-        let keys = sum_keys(key_count, minted.iter().flat_map(|(_, keys)| keys));
-        let sealed: u64 = keys.iter().map(|key| key.amount_fen.get()).sum();
-        let total = planned.amount_fen.get();
-        assert!(sealed == total, "{sealed} fen are sealed of a budget of {total} fen");
-        let files: Vec<ManifestFile> = minted.into_iter().map(|(file, _)| file).collect();
-        let mut slots = planned.slots.clone();
-        for ManifestFile { entry, .. } in &files {
-            slots[usize::from(entry.slot.0)].count += u64::from(entry.count);
-        }
-        Ok(Manifest { build, key_count, instant, slots, keys, files, ..planned })
+        let keys = sum_keys(self.apportionment.key_count, minted.iter().flat_map(|(_, keys)| keys));
+        Ok(Minted { files: minted.into_iter().map(|(file, _)| file).collect(), keys, instant })
     }
 
     /// Mints and writes one file. Returns it with what each key sealed in it.
@@ -181,7 +237,16 @@ impl Run<'_> {
         let FilePlan { no, slot, count, .. } = *file;
         let home = file.holders[0];
         let holders = file.holders.clone();
-        let mut entry = FileEntry { no, slot, home, holders, count, size_bytes: 0, digest: Digest::of(b"") };
+        let mut entry = FileEntry {
+            amendment: minter.amendment,
+            no,
+            slot,
+            home,
+            holders,
+            count,
+            size_bytes: 0,
+            digest: Digest::of(b""),
+        };
         let event = EventTag::of(&self.plan.script.event.id);
         let header = TicketFileHeader { event, build: minter.build, slot, home, no, count };
         let path = entry.path_in(self.dir);
@@ -196,19 +261,6 @@ impl Run<'_> {
             amount_fen: Fen::new(cell.total_fen),
         });
         Ok((ManifestFile { entry, batches: batches.collect() }, scratch.keys.clone()))
-    }
-
-    fn finish(&self, manifest: &Manifest) -> Result<(), BuildError> {
-        let sign_key = self.seeds.sign_key();
-        let at = |name: &str| self.dir.join(name);
-        let put = |name: &str, outcome: io::Result<()>| {
-            outcome.map_err(|source| BuildError::write(&at(name), source))
-        };
-        put("manifest.json", publish_signed(&RealDisk, &at("manifest.json"), manifest, &sign_key))?;
-        put("roster.json", publish_signed(&RealDisk, &at("roster.json"), &manifest.roster(), &sign_key))?;
-        put("budget.csv", RealDisk.publish(&at("budget.csv"), &self.plan.budget_bytes))?;
-        put("script.toml", RealDisk.publish(&at("script.toml"), &self.plan.script_bytes))?;
-        put("keys", self.publish_keys(&at("keys")))
     }
 
     fn publish_keys(&self, dir: &Path) -> io::Result<()> {
@@ -237,7 +289,7 @@ fn sum_keys<'a>(key_count: u16, uses: impl Iterator<Item = &'a KeyEntry>) -> Vec
 }
 
 /// Returns what budget and script lay down for a manifest: all but what is minted.
-fn planned_manifest(plan: &Plan, scheme: &str) -> Manifest {
+pub(crate) fn planned_manifest(plan: &Plan, scheme: &str) -> Manifest {
     let Plan { budget, script, .. } = plan;
     let slots = (0u16..).zip(&script.slots).map(|(no, slot)| SlotEntry {
         slot: SlotNo(no),
@@ -293,5 +345,7 @@ fn planned_manifest(plan: &Plan, scheme: &str) -> Manifest {
         batches: batches.collect(),
         keys: Vec::new(),
         files: Vec::new(),
+        lots: Vec::new(),
+        amendments: Vec::new(),
     }
 }

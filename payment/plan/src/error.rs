@@ -93,6 +93,9 @@ pub enum BuildError {
     Exists(PathBuf),
     #[error("{0}")]
     Placement(String),
+    /// The build cannot be amended as asked.
+    #[error("{0}")]
+    Amend(String),
     #[error("stopped before the build was complete; nothing was left behind")]
     Stopped,
     #[error("{0}")]

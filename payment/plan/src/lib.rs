@@ -11,6 +11,7 @@
 //!
 //! Not here: distribution of the files (deploy), issuing (access), opening and settling.
 
+mod amend;
 mod amount;
 mod apportion;
 mod audit;
@@ -22,28 +23,34 @@ mod error;
 mod input_file;
 mod inputs;
 mod instant;
+mod key_ranges;
 mod limits;
 mod minter;
+mod overview;
 mod permutation;
 mod placement;
 mod round;
 mod sampling;
 mod script;
 mod seeds;
+mod show;
 mod tally;
 mod template;
 mod verify;
 
+pub use amend::{AmendOptions, AmendSummary, amend};
 pub use budget::{Batch, Budget, Split, Tier, grid};
 pub use build::{BuildOptions, BuildSummary, Watch, build};
 pub use capacity::{Costs, Crowd, PARTITION_MESSAGES_MAX, Proposal, SlotProposal};
 pub use error::{BuildError, CheckError, PlanError, VerifyError};
 pub use inputs::{CheckSummary, PageRow, Plan, check, load, parse};
 pub use instant::InstantFile;
+pub use overview::{AmountRange, ByKind, Overview, SchemeSum, SlotSum, SponsorSum, overview};
 pub use placement::Placement;
 pub use script::{Exposure, Scheme, Slot};
+pub use show::{Shown, show};
 pub use template::Template;
-pub use verify::{Shown, VerifyOptions, VerifySummary, show, verify};
+pub use verify::{VerifyOptions, VerifySummary, verify};
 
 #[cfg(test)]
 mod tests;

@@ -9,6 +9,7 @@ use std::io;
 use std::ops::Range;
 
 use rand::Rng;
+use ticket::edition::AmendmentId;
 use ticket::id::{BuildId, PacketId};
 use ticket::keys::BuildSecret;
 use ticket::limits::RECORD_LEN;
@@ -19,9 +20,10 @@ use ticket::record::{Flags, Record};
 use world::rng::Stream;
 
 use super::amount::{self, SplitScratch};
-use super::apportion::{Cell, CellKeys, FilePlan};
+use super::apportion::{Cell, FilePlan};
 use super::budget::Batch;
 use super::instant::ExternalSorter;
+use super::key_ranges::CellKeys;
 use super::permutation::Permutation;
 use super::sampling::shuffle;
 use super::script::Exposure;
@@ -33,6 +35,7 @@ const AT_ONCE: usize = 64;
 pub(crate) struct Minter<'a> {
     pub batches: &'a [Batch],
     pub build: BuildId,
+    pub amendment: Option<AmendmentId>,
     pub seeds: &'a Seeds,
     pub secret: &'a BuildSecret,
     pub permutation: Permutation,

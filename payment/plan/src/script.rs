@@ -97,7 +97,12 @@ pub struct Script {
 impl Script {
     /// Returns the date on which the first slot starts, in the event's time zone.
     pub(crate) fn first_day(&self) -> Option<Date> {
-        Calendar::new(&self.event.timezone)?.date_of(self.slots.first()?)
+        self.date_of(self.slots.first()?.start_ms)
+    }
+
+    /// Returns the date of a moment in the event's time zone.
+    pub(crate) fn date_of(&self, at: UnixMs) -> Option<Date> {
+        Calendar::new(&self.event.timezone)?.date_of(at)
     }
 
     /// Returns the page that is shown with a sponsor's packets: the first that names the sponsor, or none.
@@ -321,10 +326,10 @@ impl Calendar {
         since_epoch.map(UnixMs).map_err(|_| TimeError { message: "is before 1970", cure: "correct the year" })
     }
 
-    /// Returns the local date on which a slot starts.
-    fn date_of(&self, slot: &Slot) -> Option<Date> {
-        let start = Timestamp::from_millisecond(i64::try_from(slot.start_ms.0).ok()?).ok()?;
-        Some(self.0.to_datetime(start).date())
+    /// Returns the local date of a moment.
+    fn date_of(&self, at: UnixMs) -> Option<Date> {
+        let moment = Timestamp::from_millisecond(i64::try_from(at.0).ok()?).ok()?;
+        Some(self.0.to_datetime(moment).date())
     }
 
     /// Numbers the dates on which slots start, from 0, and returns the number of each slot's date.
@@ -332,7 +337,7 @@ impl Calendar {
         let mut numbers = BTreeMap::new();
         let day_of = |slot: &Slot| {
             let next = u16::try_from(numbers.len()).unwrap_or(u16::MAX);
-            *numbers.entry(self.date_of(slot)).or_insert(next)
+            *numbers.entry(self.date_of(slot.start_ms)).or_insert(next)
         };
         slots.iter().map(day_of).collect()
     }

@@ -6,6 +6,7 @@
 //! Invariant: a change of inputs, scheme, placement or seed changes the build id, the keys and the random
 //! streams, so no nonce is ever used for two different records.
 
+use ticket::edition::AmendmentId;
 use ticket::id::BuildId;
 use ticket::keys::{BuildSecret, ProofMaster, SealMaster};
 use ticket::sign::SigningKey;
@@ -26,6 +27,7 @@ impl Purpose {
     pub(crate) const MONEY_OVER_FILES: Purpose = Purpose("hongbao 2026 plan v2 money over files");
     pub(crate) const AMOUNTS: Purpose = Purpose("hongbao 2026 plan v2 amounts");
     pub(crate) const PLACES: Purpose = Purpose("hongbao 2026 plan v2 places");
+    pub(crate) const FIRST_PACKET: Purpose = Purpose("hongbao 2026 plan v2 first packet");
 }
 
 pub(crate) struct Seeds {
@@ -53,6 +55,11 @@ impl Seeds {
     pub(crate) fn build_id(&self) -> BuildId {
         let derived = self.derive("hongbao 2026 plan v2 build id");
         BuildId(derived[..16].try_into().expect("16 of 32 bytes"))
+    }
+
+    pub(crate) fn amendment_id(&self) -> AmendmentId {
+        let derived = self.derive("hongbao 2026 plan v2 amendment id");
+        AmendmentId(derived[..8].try_into().expect("8 of 32 bytes"))
     }
 
     pub(crate) fn build_secret(&self) -> BuildSecret {

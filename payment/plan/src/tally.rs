@@ -20,6 +20,12 @@ impl Tally {
         self.packets = self.packets.saturating_add(other.packets);
         self.fen = self.fen.saturating_add(other.fen);
     }
+
+    /// Compares the mean amounts of the packets.
+    pub fn compare_mean(self, other: Tally) -> std::cmp::Ordering {
+        let product = |fen: u64, packets: u64| u128::from(fen) * u128::from(packets);
+        product(self.fen, other.packets).cmp(&product(other.fen, self.packets))
+    }
 }
 
 impl fmt::Display for Tally {

@@ -1,10 +1,13 @@
 //! Whole plans: the sample event, and a small one that has every kind, split and rule in it.
 
+mod amending;
+mod any_amendment;
 mod any_budget;
 mod building;
 mod fairness;
 mod findings;
 mod forgery;
+mod overview;
 mod spreadsheets;
 mod workbooks;
 

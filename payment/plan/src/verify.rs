@@ -1,34 +1,35 @@
-//! `plan verify` checks a build directory against its signatures and its own inputs. `plan show` lists its
-//! content as table rows.
+//! `plan verify` checks a build directory against its signatures and its own inputs.
 //!
-//! Invariant: any single flipped bit in any file of the directory is found. The figures shown are those of
-//! the signed manifest.
+//! Invariant: any single flipped bit in any file of the directory is found.
 //!
 //! Not here: whether the directory's own public key is the right one (compare it by hand).
+
+mod amended;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use rayon::prelude::*;
 use serde::Serialize;
+use ticket::amendment::{AmendmentId, InstantEntry};
 use ticket::digest::Digest;
+use ticket::edition::file_name;
 use ticket::file::{FIRST_FILE_VERSION, TicketFile, version_of};
-use ticket::id::{BatchId, BuildId, EventTag, SlotNo};
+use ticket::id::{BuildId, EventTag};
 use ticket::keys::{BuildSecret, ProofMaster, SealMaster};
-use ticket::manifest::{BatchEntry, FileEntry, Manifest, Roster, SlotEntry, load_signed};
-use ticket::money::Fen;
-use ticket::record::Kind;
+use ticket::manifest::{FileEntry, Manifest, Roster, load_signed};
+use ticket::money::{self, Fen};
 use ticket::sign::{Signature, SigningKey, VerifyingKey};
-use world::UnixMs;
 use world::disk::{Disk, RealDisk};
 
+pub(crate) use self::amended::{EARLIER_FILES, earlier_dir};
 use super::apportion::judge;
 use super::audit::{Audit, AuditScratch};
 use super::budget::{self, Budget, Findings};
 use super::build::Watch;
 use super::error::{PlanErrors, Problems, VerifyError};
 use super::input_file::Origin;
-use super::inputs::{self, PageRow, Plan, page_rows};
+use super::inputs::{self, Plan};
 use super::instant::InstantFile;
 use super::script::Script;
 use super::tally::Tally;
@@ -63,30 +64,30 @@ pub fn verify(dir: &Path, options: VerifyOptions, watch: Watch<'_>) -> Result<Ve
     let secret = check.keys(options.full);
     check.documents();
     check.names();
-    let budget = check.inputs();
-    let instants = InstantFile::load(&RealDisk, &dir.join("instant.bin"), manifest.build, &manifest.instant);
-    let instants = problems.take(instants);
+    let budgets = check.budgets();
     let pool = rayon::ThreadPoolBuilder::new().num_threads(options.jobs).build();
     let pool = pool.map_err(|error| VerifyError::System(error.to_string()))?;
-    let audit = match (&budget, &secret) {
-        (Some(budget), Some(secret)) if options.full => {
-            Some(Audit::new((&manifest, version), budget, secret, &problems))
+    let lists = check.instant_lists();
+    let mut audits = Vec::new();
+    if let Some(secret) = secret.filter(|_| options.full) {
+        for (amendment, budget) in check.editions().map(|(amendment, _)| amendment).zip(&budgets) {
+            audits.push(Audit::new((&manifest, version), (amendment, budget), &secret, &problems));
         }
-        _ => None,
-    };
-    pool.install(|| check.files(audit.as_ref()));
+    }
+    pool.install(|| check.files(&audits));
     if (watch.stop)() {
         return Err(VerifyError::Stopped);
     }
-    if let Some(audit) = audit {
-        audit.finish(instants.as_ref());
+    for (audit, list) in audits.into_iter().zip(&lists) {
+        audit.finish(list.as_ref());
     }
     problems.into_result()?;
     Ok(VerifySummary {
         build: manifest.build,
         full: options.full,
-        records: manifest.count,
-        total_fen: manifest.amount_fen,
+        records: manifest.keys.iter().map(|key| key.count).sum(),
+        total_fen: money::sum(manifest.keys.iter().map(|key| key.amount_fen))
+            .expect("it was checked to add up"),
         files: manifest.files.len() as u64,
         keys: u64::from(manifest.key_count),
         bytes: manifest.files.iter().map(|file| file.entry.size_bytes).sum(),
@@ -108,6 +109,33 @@ struct Check<'a> {
 impl Check<'_> {
     fn read(&self, path: &Path) -> Option<Vec<u8>> {
         self.problems.take(RealDisk.read(path).map_err(|error| format!("{}: {error}", path.display())))
+    }
+
+    /// Returns each edition's amendment and its instant packets, oldest first.
+    fn editions(&self) -> impl Iterator<Item = (Option<AmendmentId>, InstantEntry)> {
+        let amendments = self.manifest.amendments.iter().map(|it| (Some(it.id), it.instant));
+        [(None, self.manifest.instant)].into_iter().chain(amendments)
+    }
+
+    fn instant_lists(&self) -> Vec<Option<(InstantFile, InstantEntry)>> {
+        let load = |(amendment, entry)| {
+            let path = self.dir.join(file_name("instant.bin", amendment));
+            let list = InstantFile::load(&RealDisk, &path, self.manifest.build, &entry);
+            Some((self.problems.take(list)?, entry))
+        };
+        self.editions().map(load).collect()
+    }
+
+    /// Checks the inputs, and returns each edition's budget; none if one cannot be read.
+    fn budgets(&self) -> Vec<Budget> {
+        if self.manifest.amendments.is_empty() {
+            return self.inputs().into_iter().collect();
+        }
+        let stages = amended::history(self.dir, self.manifest, self.problems).unwrap_or_default();
+        if let Some(original) = stages.first() {
+            Check { dir: &earlier_dir(self.dir, 0), manifest: &original.manifest, ..*self }.inputs();
+        }
+        stages.into_iter().map(|stage| stage.plan.budget).collect()
     }
 
     /// Checks the keys and returns the build's secret. The secret ones need not leave the planning
@@ -161,12 +189,14 @@ impl Check<'_> {
     fn names(&self) {
         let documents = ["manifest.json", "manifest.json.sig", "roster.json", "roster.json.sig"];
         // Reconcile collects journals there, and activation notes that the build has begun.
-        let others = ["begun", "budget.csv", "files", "instant.bin", "journals", "keys", "script.toml"];
+        let others = ["begun", "budget.csv", "files", "journals", "keys", "payout.json", "script.toml"];
+        let lists = self.editions().map(|(amendment, _)| PathBuf::from(file_name("instant.bin", amendment)));
+        let earlier = self.manifest.amendment().map(|_| PathBuf::from("earlier"));
         let keys = ["build.key", "proof.key", "seal.key", "sign.key", "sign.pub"];
         let session_keys =
             ["session.key", "session.pub"].into_iter().filter(|_| self.version == FIRST_FILE_VERSION);
         let keys = keys.into_iter().chain(session_keys);
-        let top = documents.into_iter().chain(others).map(PathBuf::from);
+        let top = documents.into_iter().chain(others).map(PathBuf::from).chain(lists).chain(earlier);
         let files = self.manifest.files.iter().map(|file| file.entry.path_in(Path::new("")));
         let known = top.chain(keys.map(|name| Path::new("keys").join(name))).chain(files);
         let known: BTreeSet<PathBuf> = known.collect();
@@ -283,15 +313,13 @@ impl Check<'_> {
         }
     }
 
-    fn files(&self, audit: Option<&Audit<'_>>) {
+    fn files(&self, audits: &[Audit<'_>]) {
         self.manifest.files.par_iter().for_each_init(AuditScratch::default, |scratch, file| {
             if (self.watch.stop)() {
                 return;
             }
-            if let Some(loaded) = self.file(&file.entry)
-                && let Some(audit) = audit
-            {
-                audit.file(file, &loaded, scratch);
+            if let Some(loaded) = self.file(&file.entry) {
+                audits.iter().for_each(|audit| audit.file(file, &loaded, scratch));
             }
             (self.watch.progress)(u64::from(file.entry.count));
         });
@@ -307,61 +335,6 @@ impl Check<'_> {
     }
 }
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
-pub struct Sum {
-    pub packets: u64,
-    pub amount_fen: Fen,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct SlotRow {
-    pub slot: SlotNo,
-    pub id: String,
-    pub start_ms: UnixMs,
-    pub end_ms: UnixMs,
-    pub files: u64,
-    /// Per kind; kinds without packets are missing.
-    pub kinds: BTreeMap<Kind, Sum>,
-    pub total: Sum,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct BatchRow {
-    pub batch: BatchId,
-    pub sponsor: String,
-    pub account: String,
-    pub kind: Kind,
-    pub split: String,
-    pub min_fen: Fen,
-    pub max_fen: Fen,
-    /// By slot number.
-    pub slots: Vec<Sum>,
-    pub total: Sum,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Shown {
-    pub event: String,
-    pub scheme: String,
-    pub timezone: String,
-    pub build: BuildId,
-    pub files: u64,
-    pub keys: u64,
-    pub instant: Sum,
-    pub total: Sum,
-    pub slots: Vec<SlotRow>,
-    pub batches: Vec<BatchRow>,
-    pub pages: Vec<PageRow>,
-}
-
-impl Sum {
-    fn add(&mut self, packets: u64, amount: Fen) {
-        self.packets += packets;
-        let sum = self.amount_fen.checked_add(amount);
-        self.amount_fen = sum.expect("a loaded manifest was checked to add up within 64 bits");
-    }
-}
-
 pub(crate) fn load_manifest(disk: &dyn Disk, dir: &Path) -> Result<Manifest, VerifyError> {
     let path = dir.join("manifest.json");
     if !disk.exists(&path) {
@@ -370,51 +343,4 @@ pub(crate) fn load_manifest(disk: &dyn Disk, dir: &Path) -> Result<Manifest, Ver
     let key = VerifyingKey::load(disk, &dir.join("keys/sign.pub"));
     let key = key.map_err(|error| VerifyError::Failed(vec![error.to_string()]))?;
     load_signed(disk, &path, &key).map_err(|error| VerifyError::Failed(vec![error.to_string()]))
-}
-
-pub fn show(disk: &dyn Disk, dir: &Path) -> Result<Shown, VerifyError> {
-    let manifest = load_manifest(disk, dir)?;
-    let kinds = manifest.batches.iter().map(|batch| (batch.batch, batch.kind));
-    let kinds: BTreeMap<BatchId, Kind> = kinds.collect();
-    let slots = manifest.slots.iter().cloned().map(|SlotEntry { slot, id, start_ms, end_ms, .. }| {
-        let kinds = BTreeMap::new();
-        let total = Sum::default();
-        SlotRow { slot, id, start_ms, end_ms, files: 0, kinds, total }
-    });
-    let mut slots: Vec<SlotRow> = slots.collect();
-    let mut parts: BTreeMap<BatchId, Vec<Sum>> = BTreeMap::new();
-    for file in &manifest.files {
-        let at = usize::from(file.entry.slot.0);
-        let slot = &mut slots[at];
-        slot.files += 1;
-        for part in &file.batches {
-            let packets = u64::from(part.count);
-            let amount = part.amount_fen;
-            slot.kinds.entry(kinds[&part.batch]).or_default().add(packets, amount);
-            slot.total.add(packets, amount);
-            let row = parts.entry(part.batch).or_insert_with(|| vec![Sum::default(); manifest.slots.len()]);
-            row[at].add(packets, amount);
-        }
-    }
-    let batches = manifest.batches.into_iter().map(|entry| {
-        let BatchEntry { batch, sponsor, account, kind, split, min_fen, max_fen, count, amount_fen, .. } =
-            entry;
-        let slots = parts.remove(&batch).unwrap_or_default();
-        let total = Sum { packets: count, amount_fen };
-        BatchRow { batch, sponsor, account, kind, split, min_fen, max_fen, slots, total }
-    });
-    let pages = manifest.consolations.iter().map(|page| (&*page.page, page.weight, page.exposures_max));
-    Ok(Shown {
-        batches: batches.collect(),
-        pages: page_rows(pages),
-        event: manifest.event,
-        scheme: manifest.scheme,
-        timezone: manifest.timezone,
-        build: manifest.build,
-        files: manifest.files.len() as u64,
-        keys: u64::from(manifest.key_count),
-        instant: Sum { packets: manifest.instant.count, amount_fen: manifest.instant.amount_fen },
-        total: Sum { packets: manifest.count, amount_fen: manifest.amount_fen },
-        slots,
-    })
 }

@@ -1,0 +1,174 @@
+//! `plan amend`: a build, changed inputs and the event's progress in; the build's next edition out.
+//!
+//! ```text
+//!   lineup    which slots the plan has now, and which of them may still change
+//!   census    what the files hold, and what is carried over
+//!   spread    what each batch has left, which lots stay, and what is minted for each slot
+//!   assemble  the new manifest, and the directory around it
+//! ```
+//! Invariants: the files of slots that have begun never change. No batch can hand out more than its row of the
+//! new budget. The output appears whole or not at all, and the amended directory is only read.
+
+mod assemble;
+mod base;
+mod census;
+mod directory;
+mod lineup;
+mod rest;
+mod spread;
+
+use std::path::PathBuf;
+
+use serde::Serialize;
+use ticket::amendment::{AmendmentId, Changes, Packets, Progress};
+use ticket::id::BuildId;
+use ticket::manifest::Manifest;
+use ticket::succession;
+use world::disk::RealDisk;
+use world::rng::Seed;
+
+use self::base::Base;
+use self::census::Census;
+use self::lineup::Lineup;
+use super::apportion::apportion_shares;
+use super::build::{Run, Watch, begin_dir, find_scheme, thread_pool};
+use super::error::{BuildError, PlanError};
+use super::inputs::{self, Plan};
+use super::placement::Placement;
+use super::script::Scheme;
+use super::seeds::Seeds;
+
+#[derive(Clone, Debug)]
+pub struct AmendOptions {
+    /// Directory of the edition in force.
+    pub build: PathBuf,
+    /// `None` keeps the build's own budget, script or scheme.
+    pub budget: Option<PathBuf>,
+    pub script: Option<PathBuf>,
+    pub scheme: Option<String>,
+    pub out: PathBuf,
+    pub progress: Progress,
+    /// Access nodes in each zone; `None` for as many as the build has.
+    pub nodes_per_zone: Option<u8>,
+    /// Number of threads; 0: one per core.
+    pub jobs: usize,
+    /// Makes the amendment repeatable, for tests. `None`: from the operating system.
+    pub seed: Option<Seed>,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub struct AmendSummary {
+    pub build: BuildId,
+    pub amendment: AmendmentId,
+    pub event: String,
+    pub scheme: String,
+    pub timezone: String,
+    pub minted: Packets,
+    pub files_minted: u64,
+    pub files_kept: u64,
+    pub changes: Changes,
+    pub seconds: f64,
+    /// Warnings about the inputs.
+    pub warnings: Vec<PlanError>,
+    /// Parts of the inputs that have no effect, and money that no slot takes.
+    pub notes: Vec<String>,
+}
+
+pub fn amend(options: &AmendOptions, watch: Watch<'_>) -> Result<AmendSummary, BuildError> {
+    let started = watch.clock.uptime();
+    let base = Base::load(&options.build, options.progress.manifest)?;
+    let budget = options.budget.clone().unwrap_or_else(|| options.build.join("budget.csv"));
+    let script = options.script.clone().unwrap_or_else(|| options.build.join("script.toml"));
+    let plan = inputs::load(&RealDisk, &budget, &script)?;
+    let scheme = find_scheme(&plan, options.scheme.as_ref().unwrap_or(&base.manifest.scheme))?;
+    base.check_fixed_terms(&plan)?;
+    let nodes_per_zone = options.nodes_per_zone.unwrap_or_else(|| base.nodes_per_zone());
+    let placement = Placement { nodes_per_zone, ..Placement::default() };
+    let placement = placement.validate().map_err(BuildError::Placement)?;
+    let seeds = Seeds::new(&seed_of(options)?, &plan, &scheme.id, placement);
+
+    let dir = begin_dir(&options.out)?;
+    let job = Job { base: &base, plan: &plan, scheme, progress: &options.progress, placement, seeds: &seeds };
+    let mut notes = Vec::new();
+    let manifest = thread_pool(options.jobs)?.install(|| job.mint(dir.path(), watch, &mut notes))?;
+    directory::finish(&base, &plan, &manifest, dir.path())?;
+    if (watch.stop)() {
+        return Err(BuildError::Stopped);
+    }
+    dir.publish().map_err(|source| BuildError::write(&options.out, source))?;
+
+    let amendment = manifest.amendment().expect("it was just added").clone();
+    let files_minted = succession::files_only_in(&manifest, &base.manifest).count() as u64;
+    Ok(AmendSummary {
+        build: manifest.build,
+        amendment: amendment.id,
+        files_minted,
+        files_kept: manifest.files.len() as u64 - files_minted,
+        event: manifest.event,
+        scheme: manifest.scheme,
+        timezone: manifest.timezone,
+        minted: amendment.minted,
+        changes: amendment.changes,
+        seconds: watch.clock.uptime().saturating_sub(started).as_secs_f64(),
+        warnings: plan.warnings,
+        notes,
+    })
+}
+
+/// Returns a seed that differs whenever the amended edition or the progress does.
+fn seed_of(options: &AmendOptions) -> Result<Seed, BuildError> {
+    let seed = options.seed.map_or_else(Seed::from_os, Ok);
+    let seed = seed.map_err(|error| BuildError::System(error.to_string()))?;
+    let mut hasher = blake3::Hasher::new_derive_key("hongbao 2026 plan amendment");
+    hasher.update(&seed.0).update(&ticket::control::encode(&options.progress));
+    Ok(Seed(*hasher.finalize().as_bytes()))
+}
+
+/// The inputs of one amendment.
+struct Job<'a> {
+    base: &'a Base,
+    plan: &'a Plan,
+    scheme: &'a Scheme,
+    progress: &'a Progress,
+    placement: Placement,
+    seeds: &'a Seeds,
+}
+
+impl Job<'_> {
+    /// Mints what has changed into `dir`, and returns the new manifest.
+    fn mint(
+        &self,
+        dir: &std::path::Path,
+        watch: Watch<'_>,
+        notes: &mut Vec<String>,
+    ) -> Result<Manifest, BuildError> {
+        let Job { base, plan, scheme, progress, placement, seeds } = *self;
+        let lineup = Lineup::new(base, (plan, scheme), progress, notes)?;
+        let mut census = Census::take(base, &progress.unclaimed)?;
+        let spread = spread::spread((base, plan), &lineup, &mut census, seeds, notes)?;
+        let mut apportionment = apportion_shares(plan, &spread.shares, placement, seeds)?;
+        let first_packet = base.free_packets(apportionment.packets(), seeds)?;
+        apportionment.renumber(base.manifest.next_numbers().0, first_packet, base.manifest.key_count)?;
+
+        let id = seeds.amendment_id();
+        let keys = (base.manifest.build, &base.secret, Some(id));
+        let minted = Run { plan, seeds, apportionment: &apportionment, dir, watch }.mint(keys)?;
+        let parts = assemble::Parts {
+            id,
+            made_ms: progress.now_ms,
+            first_packet,
+            lots: apportionment.lots(Some(id)),
+            replaced: spread.replaced,
+            carried: census.carried,
+            minted,
+        };
+        let manifest = assemble::manifest(base, (plan, scheme), lineup, parts);
+        let is_same = manifest.amendment().is_some_and(|amendment| amendment.changes.is_empty());
+        if is_same && succession::touched_slots(&base.manifest, &manifest).is_empty() {
+            let why = "these inputs change nothing in the slots that have not begun";
+            return Err(BuildError::Amend(format!("{why}: check --budget, --script and --scheme")));
+        }
+        succession::check(&base.manifest, base.digest, &manifest).expect("the planner follows its own rules");
+        Ok(manifest)
+    }
+}
