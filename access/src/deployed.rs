@@ -63,13 +63,7 @@ pub(crate) fn load_build(
     disk: &dyn Disk,
     event: &EventRecord,
 ) -> Result<(Roster, NodeSealKey), Box<dyn std::error::Error>> {
-    let dir = build_dir(&config.data_dir, event.build);
-    let trusted = VerifyingKey::load(disk, &trusted_key_path(&config.data_dir, event.build))?;
-    let roster: Roster = load_signed(disk, &dir.join("roster.json"), &trusted)?;
-    if roster.build != event.build || roster.event != event.event {
-        let found = format!("the roster in {} belongs to build {}", dir.display(), roster.build);
-        return Err(format!("{found} of event {}: deploy the right build there", roster.event).into());
-    }
+    let roster = load_roster(config, disk, event)?;
     let path = seal_key_path(&config.data_dir, event.build, config.node);
     let key = NodeSealKey::load(disk, &path)?;
     if key.node() != config.node {
@@ -77,4 +71,20 @@ pub(crate) fn load_build(
         return Err(format!("{found}: deploy this node's own key").into());
     }
     Ok((roster, key))
+}
+
+/// Loads the roster of the edition in force, checked against the planner's signature.
+pub(crate) fn load_roster(
+    config: &NodeConfig,
+    disk: &dyn Disk,
+    event: &EventRecord,
+) -> Result<Roster, Box<dyn std::error::Error>> {
+    let dir = build_dir(&config.data_dir, event.build);
+    let trusted = VerifyingKey::load(disk, &trusted_key_path(&config.data_dir, event.build))?;
+    let roster: Roster = load_signed(disk, &dir.join(event.edition().file_name("roster.json")), &trusted)?;
+    if roster.edition() != event.edition() || roster.event != event.event {
+        let found = format!("the roster in {} belongs to build {}", dir.display(), roster.edition());
+        return Err(format!("{found} of event {}: deploy the right build there", roster.event).into());
+    }
+    Ok(roster)
 }

@@ -33,7 +33,6 @@ const ANY: u64 = u64::MAX;
 
 #[derive(Debug, Default)]
 struct CountedPage {
-    planned: Option<u64>,
     promised: AtomicU64,
     /// Exposures that this process may show in all, if some were promised.
     granted: AtomicU64,
@@ -48,34 +47,53 @@ pub struct Exposures {
     node: NodeId,
     build: BuildId,
     nodes: u64,
-    pages: BTreeMap<String, CountedPage>,
+    /// Promises of the plan in force, by page.
+    planned: BTreeMap<String, Option<u64>>,
+    /// Also the pages that an amendment has removed, whose grants are returned.
+    pages: BTreeMap<String, Arc<CountedPage>>,
 }
 
 impl Exposures {
     /// Starts without grants: no promised page is shown before the first adjustment.
     pub fn new(node: NodeId, roster: &Roster) -> Exposures {
-        let pages = roster.consolations.iter().map(|entry| {
-            let page = CountedPage { planned: entry.exposures_max, ..CountedPage::default() };
-            (entry.page.clone(), page)
-        });
-        let nodes: BTreeSet<&NodeId> = roster.files.iter().flat_map(|entry| &entry.holders).collect();
-        let nodes = u64::try_from(nodes.len()).expect("a count fits").max(1);
-        let exposures = Exposures { node, build: roster.build, nodes, pages: pages.collect() };
+        let exposures = Exposures::with_counts(node, roster, BTreeMap::new());
         exposures.promise(&Rules::default());
         exposures
+    }
+
+    /// Returns the exposures of another edition, which share their counts with these. Its promises apply
+    /// from the next call of [`Exposures::promise`].
+    pub(crate) fn amended(&self, roster: &Roster) -> Exposures {
+        Exposures::with_counts(self.node, roster, self.pages.clone())
+    }
+
+    fn with_counts(
+        node: NodeId,
+        roster: &Roster,
+        mut pages: BTreeMap<String, Arc<CountedPage>>,
+    ) -> Exposures {
+        let mut planned = BTreeMap::new();
+        for entry in &roster.consolations {
+            planned.insert(entry.page.clone(), entry.exposures_max);
+            pages.entry(entry.page.clone()).or_default();
+        }
+        let nodes: BTreeSet<&NodeId> = roster.files.iter().flat_map(|entry| &entry.holders).collect();
+        let nodes = u64::try_from(nodes.len()).expect("a count fits").max(1);
+        Exposures { node, build: roster.build, nodes, planned, pages }
     }
 
     /// Applies the promises of these rules. The next adjustment returns any grants beyond them.
     pub fn promise(&self, rules: &Rules) {
         for (name, page) in &self.pages {
-            let promised = rules.exposures_max(name, page.planned).unwrap_or(ANY);
+            let planned = self.planned.get(name);
+            let promised = planned.map_or(0, |planned| rules.exposures_max(name, *planned).unwrap_or(ANY));
             page.promised.store(promised, Ordering::Relaxed);
         }
     }
 
     /// Returns true if the page may be shown: nothing was promised, or its grant is not used up.
     pub fn may_show(&self, page: &str) -> bool {
-        let has_left = |page: &CountedPage| {
+        let has_left = |page: &Arc<CountedPage>| {
             page.promised.load(Ordering::Relaxed) == ANY
                 || page.shown.load(Ordering::Relaxed) < page.granted.load(Ordering::Relaxed)
         };
@@ -95,7 +113,7 @@ impl Exposures {
         if self.pages.is_empty() {
             return Ok(());
         }
-        let count = |page: &CountedPage| {
+        let count = |page: &Arc<CountedPage>| {
             let shown = page.shown.load(Ordering::Relaxed);
             shown - page.counted.swap(shown, Ordering::Relaxed)
         };
@@ -162,17 +180,18 @@ fn ready(promised: u64, left: u64, recent: u64, nodes: u64) -> u64 {
     reserve.max(recent.saturating_mul(2)).min(left.div_ceil(nodes))
 }
 
-/// Adjusts the grants until `ended`, then returns the unused ones. `is_running` says whether a slot runs.
+/// Adjusts the grants of the current exposures until their sender is dropped, then returns the unused ones.
+/// `is_running` says whether a slot runs.
 pub async fn keep(
-    exposures: Arc<Exposures>,
+    mut current: watch::Receiver<Arc<Exposures>>,
     kv: Arc<dyn Kv>,
     is_running: impl Fn() -> bool,
-    mut ended: watch::Receiver<()>,
 ) {
     loop {
-        let is_running = is_running();
-        exposures.adjust_in_time(&*kv, is_running).await;
-        if tokio::time::timeout(ADJUST_EVERY, ended.changed()).await.is_ok() {
+        let exposures = Arc::clone(&current.borrow_and_update());
+        exposures.adjust_in_time(&*kv, is_running()).await;
+        if let Ok(Err(_)) = tokio::time::timeout(ADJUST_EVERY, current.changed()).await {
+            let exposures = Arc::clone(&current.borrow());
             return exposures.adjust_in_time(&*kv, false).await;
         }
     }
@@ -232,6 +251,24 @@ mod tests {
             at.adjust(&kv, false).await.expect("adjusted");
         }
         assert_eq!(recorded(&kv, "card").await, seen);
+    }
+
+    #[tokio::test]
+    async fn a_promise_goes_on_through_an_amendment_that_raises_it() {
+        let kv = LocalKv::new(1);
+        let before = start("a1");
+        before.adjust(&kv, true).await.expect("adjusted");
+        let mut seen = show(&before, "card", 20);
+        let mut amended = roster(&[(0, &["a1"], 1)]);
+        amended.consolations = vec![page("card", Some(PROMISED + 5))];
+        let after = before.amended(&amended);
+        after.promise(&Rules::default());
+        for _ in 0..20 {
+            after.adjust(&kv, true).await.expect("adjusted");
+            seen += show(&after, "card", 30_000);
+        }
+        assert_eq!(seen, PROMISED + 5);
+        assert!(!after.may_show("greeting"), "the amendment has removed it");
     }
 
     #[tokio::test]

@@ -4,12 +4,14 @@
 //! ```text
 //!   change     of an event that is            to one that is
 //!   activate   none, or another that ended    open
+//!   succeed    another, closed or ended       open; the other one becomes a past event
 //!   steer      open, paused or closed         open or paused; or closed as it was
 //!   close      open, paused or closed         closed, with a last moment for opens
 //!   end        closed, and that has passed    ended
+//!   amend      open or paused                 as it was, with another manifest
 //! ```
-//! Invariants: an event keeps its build, manifest and signer. Each change increments its version. `ended` is
-//! final, because refunds depend on it.
+//! Invariants: an event keeps its build and signer, and its manifest unless it is amended. Each change increments its version. `ended` is
+//! final, because refunds depend on it. A past event can only be closed anew, or ended.
 //!
 //! This module does not check who approved a change. Nor does it check slots and rules (crate `node`), which
 //! later releases may extend.
@@ -27,6 +29,7 @@ use world::UnixMs;
 #[serde(rename_all = "lowercase")]
 pub enum Change {
     Activate,
+    Succeed,
     Steer,
     Close,
     End,
@@ -36,6 +39,7 @@ impl std::fmt::Display for Change {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(match self {
             Change::Activate => "activate",
+            Change::Succeed => "succeed",
             Change::Steer => "steer",
             Change::Close => "close",
             Change::End => "end",
@@ -69,6 +73,11 @@ impl Part {
     }
 }
 
+/// Returns the build that an event's record names.
+pub(crate) fn build_of(record: &[u8]) -> Result<BuildId, Box<dyn Error>> {
+    Ok(decode::<Part>(EVENT_KEY, record)?.build)
+}
+
 /// Checks that a change decided at `at_ms` may turn the record `before` into `after`, a record of `build`.
 pub(crate) fn check(
     change: Change,
@@ -86,6 +95,9 @@ pub(crate) fn check(
         (Change::Activate, None) => is.state == Open,
         (Change::Activate, Some(was)) => is.state == Open && was.state == Ended && was.build != is.build,
         (_, None) => false,
+        (Change::Succeed, Some(was)) => {
+            is.state == Open && matches!(was.state, Closed | Ended) && was.build != is.build
+        }
         (_, Some(was)) if !goes_on(was) => false,
         (Change::Steer, Some(was)) => match is.state {
             Open | Paused => true,
@@ -102,6 +114,19 @@ pub(crate) fn check(
     let told = |it: &Part| format!("{} ({}, version {})", it.event, it.state.name(), it.steering.version);
     let was = was.as_ref().map_or_else(|| "no event".to_owned(), told);
     Err(format!("the step `{change}` cannot change {was} into {}", told(&is)).into())
+}
+
+/// Checks that an amendment, or its withdrawal, may turn the record `before` into `after`.
+pub(crate) fn check_amendment(before: &[u8], after: &[u8], build: BuildId) -> Result<(), Box<dyn Error>> {
+    let was: Part = decode(EVENT_KEY, before)?;
+    let is: Part = decode(EVENT_KEY, after)?;
+    let is_next = was.steering.version.checked_add(1) == Some(is.steering.version);
+    let goes_on = matches!(was.state, Open | Paused) && (is.state, is.opens_until_ms) == (was.state, None);
+    let renewed = Part { manifest: is.manifest.clone(), ..was };
+    if is_next && goes_on && is.build == build && renewed.identity() == is.identity() {
+        return Ok(());
+    }
+    Err(format!("event {} is {}, and cannot be amended so", renewed.event, renewed.state.name()).into())
 }
 
 #[cfg(test)]

@@ -5,7 +5,9 @@
 //!   boot     takes the node's next boot epoch, and registers the key of its journal
 //!   claim    takes an unclaimed place, if the boot epoch, the active zone's epoch and the event are current
 //!   return   gives back the rest of this node's claim; only the first return counts
-//!   event    activates, steers, closes or ends the event (see `lifecycle`), if its record is unchanged
+//!   event    activates, steers, closes or ends the event (see `lifecycle`), if its record is unchanged;
+//!            the record of an event that another has succeeded is kept among the past ones
+//!   amend    switches the event to another edition, if its record is unchanged and what it replaces is unclaimed
 //! ```
 //! Invariant: in a running group, only this procedure changes these records, and the state machine encodes
 //! them. Members of different releases apply the same log. So every release must interpret these records, and
@@ -22,10 +24,10 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use ticket::control::{
     BOOT_PREFIX, BootRecord, CLAIM_PREFIX, ClaimPlace, ClaimRecord, ControlError, ENDED_PREFIX, EVENT_KEY,
-    FORMAT, ISSUER_PREFIX, IssuerRecord, ReturnRecord, ZoneRecord, ZoneState, boot_key, decode, encode,
-    issuer_key, zone_key,
+    FORMAT, ISSUER_PREFIX, IssuerRecord, PAST_PREFIX, ReturnRecord, ZoneRecord, ZoneState, boot_key, decode,
+    encode, issuer_key, past_key, zone_key,
 };
-use ticket::id::{BuildId, Owner};
+use ticket::id::{BuildId, FileNo, Owner};
 use ticket::sign::VerifyingKey;
 use world::mutant::{Mutant, armed};
 use world::{Epoch, NodeId, UnixMs};
@@ -40,6 +42,7 @@ pub const OWNERSHIP: Procedure = Procedure {
         ISSUER_PREFIX.as_bytes(),
         EVENT_KEY.as_bytes(),
         ENDED_PREFIX.as_bytes(),
+        PAST_PREFIX.as_bytes(),
     ],
     decide,
 };
@@ -57,11 +60,60 @@ pub struct Command {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase", deny_unknown_fields)]
 pub enum Step {
-    Boot { boot_epoch: u32, key: VerifyingKey },
-    Claim { place: ClaimPlace, record: ClaimRecord, event_revision: i64 },
-    Return { place: ClaimPlace, first: u32, at_ms: UnixMs },
+    Boot {
+        boot_epoch: u32,
+        key: VerifyingKey,
+    },
+    Claim {
+        place: ClaimPlace,
+        record: ClaimRecord,
+        event_revision: i64,
+    },
+    Return {
+        place: ClaimPlace,
+        first: u32,
+        at_ms: UnixMs,
+        #[serde(default, skip_serializing_if = "ticket::control::is_zero")]
+        withheld: u64,
+    },
     // The record is stored as it is sent: a member of an earlier version would drop fields.
-    Event { change: Change, revision: Option<i64>, record: String, at_ms: UnixMs },
+    Event {
+        change: Change,
+        revision: Option<i64>,
+        record: String,
+        at_ms: UnixMs,
+    },
+    Amend {
+        revision: i64,
+        record: String,
+        unclaimed: Vec<Unclaimed>,
+    },
+}
+
+/// The same place in consecutive files, which nobody may have claimed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Unclaimed {
+    pub first: ClaimPlace,
+    pub files: u16,
+}
+
+impl Unclaimed {
+    /// Joins places that differ only by consecutive files, so that a command with many stays small.
+    pub fn of(places: impl IntoIterator<Item = ClaimPlace>) -> Vec<Unclaimed> {
+        let mut runs: Vec<Unclaimed> = Vec::new();
+        for place in places {
+            match runs.last_mut().filter(|run| run.files < u16::MAX && run.place(run.files) == place) {
+                Some(run) => run.files += 1,
+                None => runs.push(Unclaimed { first: place, files: 1 }),
+            }
+        }
+        runs
+    }
+
+    fn place(&self, number: u16) -> ClaimPlace {
+        ClaimPlace { file: FileNo(self.first.file.0.wrapping_add(u32::from(number))), ..self.first }
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -133,27 +185,62 @@ fn decide(state: &dyn State, command: &Bytes) -> Result<Decision, Box<dyn Error>
             }
             vec![(place.key(build), encode(&record))]
         }
-        Step::Return { place, first, at_ms } => {
+        Step::Return { place, first, at_ms, withheld } => {
             let key = place.return_key(build);
             match read::<ClaimRecord>(state, &place.key(build))? {
                 Some(claim) if claim.node != node || first < place.from => {
                     return Err(format!("{node} cannot write {key}: it does not own this range").into());
                 }
                 Some(_) if state.get(key.as_bytes()).is_none() => {
-                    vec![(key, encode(&ReturnRecord { format: FORMAT, first, at_ms }))]
+                    vec![(key, encode(&ReturnRecord { format: FORMAT, first, at_ms, withheld }))]
                 }
                 // An earlier sending arrived; or a restored cluster lacks the claim, and nothing is left to return.
                 _ => Vec::new(),
             }
         }
-        Step::Event { change, revision, record, at_ms } => match state.get(EVENT_KEY.as_bytes()) {
-            // An earlier sending arrived.
-            Some(stands) if stands == record => Vec::new(),
-            _ if state.revision(EVENT_KEY.as_bytes()) != revision => return Ok(outdated()),
-            _ => change_event(state, (change, at_ms), build, record)?,
-        },
+        Step::Event { change, revision, record, at_ms } => {
+            let key = event_key(state, build);
+            match state.get(key.as_bytes()) {
+                // An earlier sending arrived.
+                Some(stands) if stands == record => Vec::new(),
+                _ if state.revision(key.as_bytes()) != revision => return Ok(outdated()),
+                _ => change_event(state, (change, at_ms), build, record)?,
+            }
+        }
+        Step::Amend { revision, record, unclaimed } => {
+            return amend(state, build, (revision, record), &unclaimed);
+        }
     };
     Ok(decision(&Answer::Done, writes))
+}
+
+/// Switches the plan. A claim is thus either older than the switch and prevents it, or names the new record.
+fn amend(
+    state: &dyn State,
+    build: BuildId,
+    (revision, record): (i64, String),
+    unclaimed: &[Unclaimed],
+) -> Result<Decision, Box<dyn Error>> {
+    let before = state.get(EVENT_KEY.as_bytes()).ok_or("no event is active")?;
+    // An earlier sending arrived.
+    if before == record {
+        return Ok(decision(&Answer::Done, Vec::new()));
+    }
+    let mut places = unclaimed.iter().flat_map(|run| (0..run.files).map(|number| run.place(number)));
+    let is_claimed = places.any(|place| state.get(place.key(build).as_bytes()).is_some());
+    let is_current = state.revision(EVENT_KEY.as_bytes()) == Some(revision);
+    if !is_current || (is_claimed && !armed(Mutant::AmendIgnoresClaims)) {
+        return Ok(decision(&Answer::Outdated, Vec::new()));
+    }
+    lifecycle::check_amendment(&before, record.as_bytes(), build)?;
+    Ok(decision(&Answer::Done, vec![(EVENT_KEY.to_owned(), record.into_bytes())]))
+}
+
+/// Returns the key of the record that a change of this build's event replaces. Logs of earlier releases have
+/// no past events, so their changes all go to the active one.
+fn event_key(state: &dyn State, build: BuildId) -> String {
+    let past = past_key(build);
+    if state.get(past.as_bytes()).is_some() { past } else { EVENT_KEY.to_owned() }
 }
 
 fn change_event(
@@ -162,7 +249,13 @@ fn change_event(
     build: BuildId,
     record: String,
 ) -> Result<Writes, Box<dyn Error>> {
-    let before = state.get(EVENT_KEY.as_bytes());
+    let key = event_key(state, build);
+    if key != EVENT_KEY && !matches!(change, Change::Close | Change::End) {
+        return Err(
+            format!("the event of build {build} is a past one, and can only be closed or ended").into()
+        );
+    }
+    let before = state.get(key.as_bytes());
     let ended = format!("{ENDED_PREFIX}{build}");
     lifecycle::check(change, (before.as_deref(), record.as_bytes()), build, at_ms)?;
     if state.get(ended.as_bytes()).is_some() {
@@ -171,7 +264,10 @@ fn change_event(
         )
         .into());
     }
-    let mut writes = vec![(EVENT_KEY.to_owned(), record.into_bytes())];
+    let mut writes = vec![(key, record.into_bytes())];
+    if let Some(replaced) = before.filter(|_| change == Change::Succeed) {
+        writes.push((past_key(lifecycle::build_of(&replaced)?), replaced.to_vec()));
+    }
     writes.extend((change == Change::End).then_some((ended, Vec::new())));
     Ok(writes)
 }

@@ -22,16 +22,17 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use ticket::claims::{Owner, SlotClaims};
 use ticket::control::{
-    BootRecord, ClaimPlace, ClaimRecord, EVENT_KEY, EventRecord, ZoneRecord, boot_key, claims_prefix, decode,
-    encode, slot_claims_prefix, zone_key,
+    BootRecord, ClaimPlace, ClaimRecord, EVENT_KEY, EventRecord, PAST_PREFIX, ZoneRecord, boot_key,
+    claims_prefix, decode, encode, past_key, slot_claims_prefix, zone_key,
 };
+use ticket::edition::Edition;
 use ticket::id::{BuildId, SlotNo};
 use ticket::manifest::Roster;
 use ticket::sign::VerifyingKey;
 use world::{NodeId, UnixMs};
 
 use crate::lifecycle::Change;
-use crate::ownership::{Answer, Command, Step};
+use crate::ownership::{Answer, Command, Step, Unclaimed};
 
 /// Time that an access node gives the store for one call.
 const KV_TIMEOUT: Duration = Duration::from_millis(1_500);
@@ -71,6 +72,39 @@ pub async fn get<T: DeserializeOwned>(kv: &dyn Kv, key: &str) -> Result<Option<V
 
 pub async fn event(kv: &dyn Kv) -> Result<Option<Versioned<EventRecord>>, RecordError> {
     get(kv, EVENT_KEY).await
+}
+
+/// Reads the event of `build`, whether it is the active one or a past one. An event that an earlier release
+/// replaced has no record.
+pub async fn event_of(kv: &dyn Kv, build: BuildId) -> Result<Option<Versioned<EventRecord>>, RecordError> {
+    // In this order, an event that is replaced between the two reads is still found.
+    match event(kv).await?.filter(|active| active.record.build == build) {
+        Some(active) => Ok(Some(active)),
+        None => get(kv, &past_key(build)).await,
+    }
+}
+
+/// Returns the edition of a build that is in force, or was at its end. For a build that never ran, that is the
+/// original.
+pub async fn edition_of(kv: &dyn Kv, build: BuildId) -> Result<Edition, RecordError> {
+    Ok(event_of(kv, build).await?.map_or(build.into(), |event| event.record.edition()))
+}
+
+/// Reads all events that have a record, oldest first. The active one is the last, unless there is none.
+pub async fn events(kv: &dyn Kv) -> Result<Vec<Versioned<EventRecord>>, RecordError> {
+    loop {
+        let active = event(kv).await?;
+        let mut pairs = kv.range(PAST_PREFIX.as_bytes()).await?.pairs;
+        pairs.sort_by_key(|pair| pair.create_revision);
+        let mut events: Vec<Versioned<EventRecord>> =
+            pairs.iter().map(Versioned::read).collect::<Result<_, _>>()?;
+        let build = active.as_ref().map(|active| active.record.build);
+        // Otherwise the active event was replaced between the two reads.
+        if events.iter().all(|past| Some(past.record.build) != build) {
+            events.extend(active);
+            return Ok(events);
+        }
+    }
 }
 
 /// Reads all records below `prefix`, by the rest of their keys.
@@ -150,6 +184,20 @@ pub async fn change_event(
 ) -> Result<bool, KvError> {
     let json = String::from_utf8(encode(record)).expect("JSON is text");
     let step = Step::Event { change, revision, record: json, at_ms };
+    Ok(resend(|| execute(kv, node, record.build, step.clone())).await? == Answer::Done)
+}
+
+/// Asks the system group to switch the event to another edition, if its record still has `revision` and
+/// nobody has claimed these places. Returns true if `record` is now stored.
+pub async fn amend_event(
+    kv: &dyn Kv,
+    node: NodeId,
+    revision: i64,
+    record: &EventRecord,
+    unclaimed: Vec<ClaimPlace>,
+) -> Result<bool, KvError> {
+    let json = String::from_utf8(encode(record)).expect("JSON is text");
+    let step = Step::Amend { revision, record: json, unclaimed: Unclaimed::of(unclaimed) };
     Ok(resend(|| execute(kv, node, record.build, step.clone())).await? == Answer::Done)
 }
 

@@ -50,9 +50,19 @@ pub fn roster(files: &[(u16, &[&str], u32)]) -> Roster {
         let holders: Vec<NodeId> = holders.iter().map(|name| node(name)).collect();
         let size_bytes = ticket::file::file_size(count);
         let digest = Digest::of(b"");
-        FileEntry { no: FileNo(no), slot: SlotNo(slot), home: holders[0], holders, count, size_bytes, digest }
+        FileEntry {
+            amendment: None,
+            no: FileNo(no),
+            slot: SlotNo(slot),
+            home: holders[0],
+            holders,
+            count,
+            size_bytes,
+            digest,
+        }
     };
     Roster {
+        amendment: None,
         format: MANIFEST_FORMAT,
         event: EVENT.into(),
         scheme: "A".into(),
@@ -109,9 +119,13 @@ pub fn store() -> LocalKv {
     LocalKv::with_system(kvsvr::procedure::Procedure { tables: &[], ..crate::ownership::OWNERSHIP })
 }
 
+/// Number of batches, through which the records of a file cycle.
+pub const BATCHES: u8 = 10;
+
 /// Returns a record that holds its place.
 pub fn record(file: FileNo, index: u32) -> Record {
     let mut bytes = [0u8; 26];
+    bytes[3] = u8::try_from(index % u32::from(BATCHES)).expect("small");
     bytes[4..8].copy_from_slice(&file.0.to_be_bytes());
     bytes[8..12].copy_from_slice(&index.to_be_bytes());
     Record(bytes)

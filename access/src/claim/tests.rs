@@ -458,3 +458,19 @@ proptest! {
         runtime.block_on(check_acts(acts));
     }
 }
+
+#[test]
+fn a_small_late_sponsor_gets_its_share_when_users_ask_for_less_than_is_released() {
+    let mut scene = Scene { demand: 20, ..scene() };
+    let holders: &[&str] = &["a1", "b1", "c1"];
+    scene.roster = roster(&[(0, holders, COUNT), (0, holders, COUNT / 1_000)]);
+    scene.roster.files[1].amendment = Some(AmendmentId([1; 8]));
+    scene.claims = SlotClaims::new(SlotNo(0), scene.roster.files.iter().map(|entry| (entry.no, entry.count)));
+    let mut claimed = [0; 2];
+    while claimed[0] < COUNT / 2 {
+        let target = scene.decide("a1", 99_000).target.expect("much is overdue");
+        scene.claims.claim(target.place, &taken("a1", target.to));
+        claimed[target.place.file.0 as usize] = target.to;
+    }
+    assert!((4..=5).contains(&claimed[1]), "{} of 10, when half of the others are out", claimed[1]);
+}

@@ -87,7 +87,7 @@ impl Driver {
         let Some(serving) = self.serving.as_ref() else { return nothing };
         let Some(files) = serving.holdings.get(&window.slot) else { return nothing };
         let Some(claims) = serving.follower.slots.get(&window.slot) else { return nothing };
-        if self.state.failed_over {
+        if self.state.failed_over || !self.knows_files_of(window.slot) {
             return nothing;
         }
         if self.progress.slot != window.slot {
@@ -96,7 +96,9 @@ impl Driver {
         let now = self.clock.now();
         let lead_ms = lead_ms(&window, files.homes, self.round_trips);
         let uptime_ms = u64::try_from(self.clock.uptime().as_millis()).unwrap_or(u64::MAX);
-        let demand = self.progress.meter.read(uptime_ms, self.issuer.counters.eligible(), lead_ms);
+        // Withheld records use up the stock as well, and must not crowd out the other sponsors' packets.
+        let wanted = self.issuer.counters.eligible() + self.state.withheld(window.slot);
+        let demand = self.progress.meter.read(uptime_ms, wanted, lead_ms);
         let Some(pace) = serving.snapshot.terms.paces.get(&window.slot) else { return nothing };
         let share = pace.share(now);
         let situation = Situation {
@@ -133,7 +135,9 @@ impl Driver {
         let Some(serving) = &mut self.serving else { return };
         let files = serving.holdings.get(&target.place.slot);
         let file = files.and_then(|slot| slot.files.iter().find(|file| file.entry.no == target.place.file));
-        let (Some(intent), Some(file)) = (intent, file.cloned()) else { return };
+        let (Some(mut intent), Some(file)) = (intent, file.cloned()) else { return };
+        // Read after `unissued`, so that a record that is withheld in between never counts as given.
+        intent.record.withheld = self.state.withheld(target.place.slot);
         let at = (&*self.disk, &*self.config.data_dir);
         match off_the_scheduler(|| serving.read(at, &file.entry, target.place.from..target.to)) {
             Ok(records) => self.pending = Some(Pending { intent, file, records, is_in_doubt: false }),
@@ -205,7 +209,7 @@ impl Driver {
         let current = self.serving.as_ref().map(|serving| serving.roster.build);
         if (current, self.state.boot_epoch) != (Some(build), Some(record.boot_epoch)) {
             // It was sent for an earlier build, whose files are not read any more.
-            return self.returns.add(build, place, place.from, self.clock.now());
+            return self.returns.add(build, place, place.from, 0, self.clock.now());
         }
         self.progress.claims_made += 1;
         // The store decides the length. It equals the requested one, because no other claim is sent while one

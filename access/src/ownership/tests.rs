@@ -19,7 +19,7 @@ fn record() -> ClaimRecord {
     let node = node("a1");
     let zone_epoch = Epoch(4);
     let at_ms = UnixMs(7);
-    ClaimRecord { format: FORMAT, node, boot_epoch: 2, zone_epoch, to: 40, held: 10, at_ms }
+    ClaimRecord { format: FORMAT, node, boot_epoch: 2, zone_epoch, to: 40, held: 10, at_ms, withheld: 0 }
 }
 
 #[tokio::test]
@@ -53,7 +53,7 @@ async fn a_node_claims_once_in_the_epochs_that_stand_and_returns_what_is_its_own
     let again = send("a1", claim(ClaimRecord { to: 50, ..record() })).await;
     assert_eq!(again, Ok(Answer::Claimed(record())));
 
-    let rest = |first| Step::Return { place: PLACE, first, at_ms: UnixMs(7) };
+    let rest = |first| Step::Return { place: PLACE, first, at_ms: UnixMs(7), withheld: 0 };
     assert!(is_refused(send("b1", rest(33)).await));
     assert!(is_refused(send("a1", rest(29)).await));
     for first in [35, 31] {
@@ -82,9 +82,38 @@ fn the_format_is_frozen() {
         r#""record":{"format":1,"node":"a1","boot_epoch":2,"zone_epoch":4,"to":40,"held":10,"at_ms":7}"#;
     let step = Step::Claim { place: PLACE, record: record(), event_revision: 9 };
     check(step, &format!(r#"{{"claim":{{{place},{claim},"event_revision":9}}}}"#));
-    let step = Step::Return { place: PLACE, first: 35, at_ms: UnixMs(7) };
+    let step = Step::Return { place: PLACE, first: 35, at_ms: UnixMs(7), withheld: 0 };
     check(step, &format!(r#"{{"return":{{{place},"first":35,"at_ms":7}}}}"#));
     let step =
         Step::Event { change: Change::Close, revision: Some(9), record: "{}".into(), at_ms: UnixMs(7) };
     check(step, r#"{"event":{"change":"close","revision":9,"record":"{}","at_ms":7}}"#);
+}
+
+#[tokio::test]
+async fn a_claim_either_prevents_an_amendment_or_is_outdated_by_it() {
+    let kv = LocalKv::with_system(OWNERSHIP);
+    let a1 = node("a1");
+    for boot_epoch in [1, 2] {
+        execute(&kv, a1, BUILD, boot(boot_epoch)).await.expect("started");
+    }
+    set_zone(&kv, "a1", ZoneState::Active, 4).await;
+    let event = crate::testkit::event(&[]);
+    records::change_event(&kv, a1, (Change::Activate, UnixMs(0)), None, &event).await.expect("active");
+    let event_revision = records::event(&kv).await.expect("read").expect("active").revision;
+    let in_file = |file| ClaimPlace { file: FileNo(file), ..PLACE };
+    let claim = async |file| {
+        execute(&kv, a1, BUILD, Step::Claim { place: in_file(file), record: record(), event_revision }).await
+    };
+    let mut amended = ticket::control::EventRecord { manifest: ticket::digest::Digest::of(b"new"), ..event };
+    amended.steering.version += 1;
+    let amend = async |record, files: std::ops::Range<u32>| {
+        records::amend_event(&kv, a1, event_revision, record, files.map(in_file).collect()).await
+    };
+
+    assert_eq!(claim(2).await, Ok(Answer::Done));
+    assert_eq!(amend(&amended, 0..5).await, Ok(false));
+    let other_grace = ticket::control::EventRecord { open_grace_ms: 77, ..amended.clone() };
+    assert!(matches!(amend(&other_grace, 3..5).await, Err(KvError::Refused(_))));
+    assert_eq!([amend(&amended, 3..5).await, amend(&amended, 3..5).await], [Ok(true), Ok(true)]);
+    assert_eq!(claim(3).await, Ok(Answer::Outdated));
 }
