@@ -11,9 +11,10 @@
 //!             the batch is not refunded                           evidence
 //!   purge     nothing: stored data may be what blocked it         evidence
 //!   fund      the batch is not funded                             the deposit
+//!   adjust    the switch of the plan is newer than the deposit's  the deposit, and the posting of the difference
 //!   refund    the event has ended; nothing is pending             all that is left; later openings earn nothing
 //! ```
-//! `books/payouts.rs` has the commands about purses.
+//! `books/payouts.rs` has the commands about purses, and `books/erase.rs` the one for deleted events.
 //!
 //! Nothing else writes these tables, so no client can create money, move it twice, or undo a credit.
 //!
@@ -24,6 +25,7 @@
 //! be replaced.
 
 mod command;
+mod erase;
 mod payouts;
 
 use std::collections::BTreeSet;
@@ -32,7 +34,7 @@ use std::error::Error;
 use bytes::Bytes;
 use kvsvr::procedure::{Decision, Procedure, State, Witness};
 use serde::Deserialize;
-use ticket::control::{EVENT_KEY, EventState, KEY_LIST_PREFIX};
+use ticket::control::{EVENT_KEY, EventState, KEY_LIST_PREFIX, PAST_PREFIX};
 use ticket::id::{BatchId, BuildId, KeyId, PacketId};
 use ticket::keys::KeyList;
 use ticket::money::Fen;
@@ -41,9 +43,11 @@ use world::NodeId;
 use world::mutant::{Mutant, armed};
 
 pub(crate) use command::Command;
-pub use command::{KINDS, credits, preloads};
+pub use command::{KINDS, credits, preloads, refunds};
+pub(crate) use erase::TABLES_OF_A_BUILD;
+pub use erase::erase_command;
 
-use crate::keyspace::{self, BuildTag};
+use crate::keyspace::{self, BuildTag, Deposit};
 use crate::ledger::{Account, AccountKind, Ledger, Transfer};
 use crate::payout::command::PurseCommand;
 use crate::payout::id::{DUE, PURSES, SUMS};
@@ -61,6 +65,7 @@ pub const BOOKS: Procedure = Procedure {
         PURSES,
         DUE,
         SUMS,
+        erase::ERASED,
     ],
     decide,
 };
@@ -87,6 +92,9 @@ fn decide(state: &dyn State, command: &Bytes) -> Verdict {
     if PurseCommand::is_meant(command) {
         return payouts::decide(state, command);
     }
+    if erase::is_meant(command) {
+        return erase::decide(state, command);
+    }
     let command = Command::decode(command).ok_or("the books cannot decode this command")?;
     if command.partition().is_some_and(|partition| !state.holds(&partition)) {
         return Err("another data group keeps this part of the books".into());
@@ -101,9 +109,11 @@ fn decide(state: &dyn State, command: &Bytes) -> Verdict {
         Command::Finish(row, reason) => finish(state, &row, reason),
         Command::Reinstate(opening) => reinstate(state, &opening),
         Command::Preload(packet, amount) => {
+            erase::check_kept(state, packet.build_tag)?;
             enter(state, keyspace::instant(packet).key, amount, || format!("packet {packet} is preloaded"))
         }
         Command::Fund(tag, batch, amount) => {
+            erase::check_kept(state, tag)?;
             let record = keyspace::fund(tag, batch).key;
             let mut entered = enter(state, record, amount, || format!("batch {batch} was funded"))?;
             if !entered.writes.is_empty() {
@@ -111,6 +121,7 @@ fn decide(state: &dyn State, command: &Bytes) -> Verdict {
             }
             Ok(entered)
         }
+        Command::Adjust(tag, batch, deposit) => adjust(state, tag, batch, deposit),
         Command::Refund(tag, batch) => refund(state, tag, batch),
     }
 }
@@ -263,9 +274,31 @@ fn enter(state: &dyn State, key: Bytes, amount: Fen, what: impl FnOnce() -> Stri
     }
 }
 
+/// Sets a batch's deposit after an amendment, or after one was taken back. A delayed command changes nothing.
+fn adjust(state: &dyn State, tag: BuildTag, batch: BatchId, deposit: Deposit) -> Verdict {
+    let key = keyspace::fund(tag, batch).key;
+    let unreadable = || StoredError::new("deposit", format!("batch {batch}"), "wrong length");
+    let stored = state.get(&key).map(|bytes| keyspace::parse_deposit(&bytes).ok_or_else(unreadable));
+    let stored = stored.transpose()?.unwrap_or_default();
+    if deposit.switch <= stored.switch {
+        return Ok(Decision::default());
+    }
+    let mut writes = vec![(key, keyspace::deposit_value(deposit))];
+    if deposit.fen != stored.fen {
+        if balance(state, Account { tag, batch, kind: AccountKind::Refunded })?.is_some() {
+            return Err(format!("batch {batch} is refunded, so its deposit cannot change").into());
+        }
+        let transfer = if stored.fen < deposit.fen { Transfer::fund } else { Transfer::unfund };
+        writes.extend(post(state, &transfer(tag, batch, Fen::new(deposit.fen.abs_diff(stored.fen)))?)?);
+    }
+    Ok(Decision::new(writes, Bytes::new()))
+}
+
 /// Refunds what this group has left of a batch. Afterwards the group rejects the batch's openings.
 fn refund(state: &dyn State, tag: BuildTag, batch: BatchId) -> Verdict {
-    let event = state.witness().filter(|witness| witness.key == EVENT_KEY).ok_or("no event is active")?;
+    // No log of an earlier version has a past event as its witness.
+    let is_event = |key: &Bytes| key == EVENT_KEY || key.starts_with(PAST_PREFIX.as_bytes());
+    let event = state.witness().filter(|witness| is_event(&witness.key)).ok_or("no event is active")?;
     let EventPart { build, state: event } = serde_json::from_slice(&event.value)?;
     if build.tag() != tag {
         return Err(format!("the active event runs build {build}; name that build instead").into());

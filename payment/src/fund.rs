@@ -8,13 +8,13 @@
 use std::fmt::Display;
 
 use kvsvr::api::{Kv, KvError};
-use ticket::id::PacketId;
+use ticket::id::{BatchId, PacketId};
 use ticket::manifest::Manifest;
 use ticket::money::{self, Fen};
 
 use crate::books::Command;
 use crate::bulk;
-use crate::keyspace;
+use crate::keyspace::{self, Deposit};
 
 /// Reason why funding or preloading is incomplete. Retry, unless the message names something to fix first.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -38,6 +38,22 @@ pub async fn fund(kv: &dyn Kv, manifest: &Manifest) -> Result<(), FundError> {
     Ok(bulk::execute(kv, &deposits, None).await?)
 }
 
+/// Sets the deposits of these batches to what `manifest` says, which is in force after this `switch` of the
+/// plan. A batch that it lacks gets nothing.
+pub async fn adjust(
+    kv: &dyn Kv,
+    manifest: &Manifest,
+    batches: impl IntoIterator<Item = BatchId>,
+    switch: u64,
+) -> Result<(), KvError> {
+    let command = |batch| {
+        let fen = manifest.batch(batch).map_or(0, |entry| entry.amount_fen.get());
+        Command::Adjust(manifest.build.tag(), batch, Deposit { fen, switch })
+    };
+    let commands: Vec<Command> = batches.into_iter().map(command).collect();
+    bulk::execute(kv, &commands, None).await
+}
+
 /// Preloads the packets that are credited at once, as `plan::InstantFile` reads and verifies them.
 pub async fn preload(
     kv: &dyn Kv,
@@ -50,7 +66,8 @@ pub async fn preload(
             block.into_iter().map(|(packet, amount)| Command::Preload(packet, amount)).collect();
         bulk::execute(kv, &commands, None).await?;
     }
-    check_preloaded(kv, manifest).await
+    // The store also holds the packets of earlier editions, and of amendments that were taken back.
+    if manifest.amendments.is_empty() { check_preloaded(kv, manifest).await } else { Ok(()) }
 }
 
 /// Checks the number and the sum of the preloaded packets. An extra one would be credited without ever being

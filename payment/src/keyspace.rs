@@ -7,7 +7,7 @@
 //!   instant/   packet 12                        packet 12        fen u64         preloaded before the event
 //!   rejected/  packet 12 | user 8 | proof 12    packet 12        Rejection       an opening that got no row
 //!   acct/      tag 4 | batch 2 | kind 1         of the posting   fen i64         sub-account, one per group
-//!   fund/      tag 4 | batch 2                  tag 4 | batch 2  fen u64         the sponsor's money came in
+//!   fund/      tag 4 | batch 2                  tag 4 | batch 2  fen u64         the sponsor's money came in; see `Deposit`
 //!   unread/    digest 16                        digest 16        see `unread`    a message that is not an opening
 //! ```
 //! Every packet id also begins with `tag`, so two builds share no key.
@@ -31,7 +31,7 @@ pub(crate) const FUND: &[u8] = b"fund/";
 pub(crate) const UNDECODABLE: &[u8] = b"unread/";
 
 /// The first four bytes of a build id, as in every packet id.
-pub(crate) type BuildTag = [u8; 4];
+pub type BuildTag = [u8; 4];
 
 /// State of a batch's money. The numbers are stored: frozen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -152,6 +152,24 @@ pub(crate) fn fen_value(fen: u64) -> Bytes {
 
 pub(crate) fn parse_fen(value: &[u8]) -> Option<u64> {
     Some(u64::from_be_bytes(value.try_into().ok()?))
+}
+
+/// The money that a batch was funded with. After an amendment, the stored value is fen u64 | switch u64.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Deposit {
+    pub fen: u64,
+    /// Number of the switch of the plan that set it; 0 for the activation.
+    pub switch: u64,
+}
+
+pub(crate) fn deposit_value(Deposit { fen, switch }: Deposit) -> Bytes {
+    [fen.to_be_bytes(), switch.to_be_bytes()].concat().into()
+}
+
+pub fn parse_deposit(value: &[u8]) -> Option<Deposit> {
+    let (fen, switch) = value.split_first_chunk()?;
+    let switch = if switch.is_empty() { 0 } else { u64::from_be_bytes(switch.try_into().ok()?) };
+    Some(Deposit { fen: u64::from_be_bytes(*fen), switch })
 }
 
 pub(crate) fn balance_value(fen: i64) -> Bytes {

@@ -60,6 +60,11 @@ impl Transfer {
         Transfer::new(tag, batch, [AccountKind::Sponsor, AccountKind::Escrow], amount)
     }
 
+    /// Returns the reversal of a deposit whose amendment was taken back.
+    pub fn unfund(tag: BuildTag, batch: BatchId, amount: Fen) -> Checked {
+        Transfer::new(tag, batch, [AccountKind::Escrow, AccountKind::Sponsor], amount)
+    }
+
     /// Returns the transfer that brings a row's money to its current state; `None` for a rejected row.
     pub fn of_row(Row { packet, amount, state, .. }: &Row) -> Option<Checked> {
         let to = match state {

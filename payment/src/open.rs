@@ -30,6 +30,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use world::mutant::{Mutant, armed};
 use world::{NodeId, UnixMs};
 
+use crate::events;
 use crate::keyspace::{self, BuildTag};
 use crate::limits::Limits;
 use crate::row::Row;
@@ -89,6 +90,11 @@ impl PacketOpener {
         PacketOpener { late, ..self }
     }
 
+    /// Returns true if `sealed` is a ticket of this opener's build for `user`.
+    pub fn is_ours(&self, user: UserId, sealed: &[u8]) -> bool {
+        self.unsealer.open(user, sealed).is_ok()
+    }
+
     /// Opens `sealed` for `user`. A retry is safe after any answer. `now` is the wall-clock time, and
     /// `uptime` is that of this process.
     pub async fn open(
@@ -104,7 +110,11 @@ impl PacketOpener {
         let issued = self.unsealer.open(user.id, sealed).map_err(|_| Code::BadTicket)?;
         let opening = match self.verify(&view.event, &keys, user, &issued, now).await {
             Ok(opening) => opening,
-            Err(code) if code == Code::BadTicket || code.retryable() => return Err(code),
+            Err(code) if code.retryable() => return Err(code),
+            Err(Code::BadTicket | Code::KeyUnlisted) if self.is_outdated(&view.event, &keys).await => {
+                return Err(Code::Unavailable);
+            }
+            Err(Code::BadTicket) => return Err(Code::BadTicket),
             // It may have been opened in time.
             Err(late) => {
                 let (Issue { record, slot, .. }, _, proof) = &issued;
@@ -126,6 +136,12 @@ impl PacketOpener {
             // Settled without a row, it was evidence of a forgery.
             Answer::Settled => self.ask_books(user, packet).await?.ok_or(Code::AlreadyOpened),
         }
+    }
+
+    /// Returns true if a ticket that an access node has sealed may belong to a newer edition than these.
+    async fn is_outdated(&self, event: &EventRecord, keys: &OpenKeyring) -> bool {
+        let is_replaced = events::is_outdated(&*self.kv, keys.edition());
+        event.edition() != keys.edition() || is_replaced.await.unwrap_or(true)
     }
 
     async fn verify(

@@ -9,6 +9,7 @@
 //!   6 refund    tag 4 | batch 2           refunds what a group has left; sent to every group
 //!   8 purge     body                      a dead letter is about to leave the queue
 //!   9 reinstate opening                   an opening settled as a duplicate replaces a rejected row
+//!  16 adjust    switch 8 | fen 8 | tag 4 | batch 2     the batch's deposit after this switch of the plan
 //! ```
 //! The first byte also identifies the format. A command whose encoding changes gets a new number, unless no
 //! release reads the logs with the old encoding (docs/design/money.md). Openings and rows have their own
@@ -22,11 +23,11 @@ use ticket::id::{BatchId, BuildId, PacketId};
 use ticket::money::Fen;
 use ticket::opening::Opening;
 
-use crate::keyspace::{self, BuildTag, parts};
+use crate::keyspace::{self, BuildTag, Deposit, parts};
 use crate::row::{Reason, Row};
 
-/// Numbers and names of the kinds of commands. Those from 10 on are about purses (`payout/command.rs`).
-pub const KINDS: [(u8, &str); 14] = [
+/// Numbers and names of the kinds of commands. Those from 10 to 15 are about purses (`payout/command.rs`).
+pub const KINDS: [(u8, &str); 16] = [
     (1, "settle"),
     (2, "keep"),
     (3, "finish"),
@@ -41,6 +42,8 @@ pub const KINDS: [(u8, &str); 14] = [
     (13, "note"),
     (14, "request"),
     (15, "lapse"),
+    (16, "adjust"),
+    (18, "erase"),
 ];
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -50,6 +53,7 @@ pub(crate) enum Command {
     Finish(Row, Option<Reason>),
     Preload(PacketId, Fen),
     Fund(BuildTag, BatchId, Fen),
+    Adjust(BuildTag, BatchId, Deposit),
     Refund(BuildTag, BatchId),
     Purge(Bytes),
     Reinstate(Opening),
@@ -70,6 +74,14 @@ pub fn credits(command: &Bytes, build: BuildId) -> bool {
     }
 }
 
+/// Returns the tag of the build that a command refunds; `None` for any other command.
+pub fn refunds(command: &Bytes) -> Option<BuildTag> {
+    match Command::decode(command)? {
+        Command::Refund(tag, _) => Some(tag),
+        _ => None,
+    }
+}
+
 impl Command {
     pub fn encode(&self) -> Bytes {
         let code = |reason: Option<Reason>| reason.map_or(0, |reason| reason as u8);
@@ -84,6 +96,9 @@ impl Command {
             }
             Command::Fund(tag, batch, amount) => {
                 [&[5u8][..], &amount.get().to_be_bytes(), tag, &batch.0.to_be_bytes()].concat()
+            }
+            Command::Adjust(tag, batch, Deposit { fen, switch }) => {
+                [&[16u8][..], &switch.to_be_bytes(), &fen.to_be_bytes(), tag, &batch.0.to_be_bytes()].concat()
             }
             Command::Refund(tag, batch) => [&[6u8][..], tag, &batch.0.to_be_bytes()].concat(),
             Command::Purge(body) => [&[8u8][..], &body[..]].concat(),
@@ -121,6 +136,12 @@ impl Command {
                 let (tag, of) = parts::<4, 2>(&[6], command)?;
                 Command::Refund(tag, batch(of))
             }
+            16 => {
+                let (numbers, [t0, t1, t2, t3, b0, b1]) = parts::<16, 6>(&[16], command)?;
+                let (switch, fen) = parts::<8, 8>(&[], &numbers)?;
+                let deposit = Deposit { fen: u64::from_be_bytes(fen), switch: u64::from_be_bytes(switch) };
+                Command::Adjust([t0, t1, t2, t3], batch([b0, b1]), deposit)
+            }
             8 => Command::Purge(command.slice(1..)),
             9 => Command::Reinstate(Opening::decode(&command[1..]).ok()?),
             _ => return None,
@@ -137,7 +158,7 @@ impl Command {
             Command::Keep(body) => keyspace::undecodable(body),
             Command::Purge(body) => Opening::decode(body)
                 .map_or_else(|_| keyspace::undecodable(body), |opening| keyspace::row(opening.packet)),
-            Command::Fund(tag, batch, _) => keyspace::fund(*tag, *batch),
+            Command::Fund(tag, batch, _) | Command::Adjust(tag, batch, _) => keyspace::fund(*tag, *batch),
             Command::Refund(..) => return None,
         };
         Some(place.partition)
@@ -179,6 +200,10 @@ mod tests {
                 "040000000000000102010203040005000000000006".to_owned(),
             ),
             (Command::Fund(tag, batch, Fen::new(258)), "050000000000000102010203040005".to_owned()),
+            (
+                Command::Adjust(tag, batch, Deposit { fen: 258, switch: 3 }),
+                "1000000000000000030000000000000102010203040005".to_owned(),
+            ),
             (Command::Refund(tag, batch), "06010203040005".to_owned()),
         ] {
             let encoded = command.encode();

@@ -176,3 +176,17 @@ proptest! {
         });
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_deposit_follows_the_newest_switch_in_whatever_order_the_commands_arrive() {
+    let scene = Scene::new().await;
+    let tag = scene.test.build.tag();
+    let batch = BatchId(9);
+    for (switch, fen, expected) in [(1, 500, 500), (1, 500, 500), (3, 800, 800), (2, 0, 800), (4, 0, 0)] {
+        scene.settle(&[Command::Adjust(tag, batch, Deposit { fen, switch })]).await.expect("adjusted");
+        let (accounts, _) = crate::refund::accounts(&scene.kv, tag).await.expect("read");
+        let balance = |kind| accounts.balance(Account { tag, batch, kind });
+        assert_eq!([balance(AccountKind::Escrow), balance(AccountKind::Sponsor)], [expected, -expected]);
+    }
+    scene.clean_report("after a deposit was taken back").await;
+}

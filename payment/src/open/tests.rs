@@ -329,3 +329,14 @@ async fn an_answer_that_did_not_come_is_never_a_yes_or_a_no() {
     // The third one did happen, and the user gets the same packet.
     setting.check(1, &ticket, NOW, Ok(true)).await;
 }
+
+#[tokio::test]
+async fn an_opener_that_has_not_heard_of_an_amendment_asks_for_a_retry() {
+    let setting = Setting::new();
+    let ticket = setting.test.ticket(1, 0);
+    setting.keys.send_replace(Arc::new(OpenKeyring::locked(setting.test.build, 0, KeyList::all(KEY_COUNT))));
+    setting.check(1, &ticket, NOW, Err(Code::BadTicket)).await;
+    let amended = ticket::control::encode(&setting.test.amended_event());
+    setting.kv.put(ticket::control::EVENT_KEY.as_bytes(), &amended).await.expect("written");
+    setting.check(1, &ticket, NOW, Err(Code::Unavailable)).await;
+}

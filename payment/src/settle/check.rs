@@ -50,8 +50,9 @@ pub(super) fn amount(keys: &OpenKeyring, proofs: &Proofs, opening: &Opening) -> 
     }
     match keys.open(opening.position(), &opening.record) {
         Ok(packet) => Some(packet.amount),
-        Err(RecordError::Locked(_) | RecordError::Revoked(_) | RecordError::NotWhitelisted(_)) => None,
-        Err(_) => Some(Fen::new(0)),
+        Err(RecordError::BadTag(_) | RecordError::BadContent(_)) => Some(Fen::new(0)),
+        // An unknown key may be that of an amendment which this node lacks.
+        Err(_) => None,
     }
 }
 

@@ -20,6 +20,15 @@ use crate::row::RowState;
 use crate::testing::build::{KEY_COUNT, NOW, TestBuild};
 use crate::testing::{Scene, block_on, every_fault, lives};
 
+fn settler_seeing(scene: &Scene, event: ticket::control::EventRecord) -> Settler {
+    let view = EventView { event, limits: Arc::default(), confirmed: Duration::ZERO };
+    let event = tokio::sync::watch::channel(Some(Arc::new(view))).1;
+    let keys = tokio::sync::watch::channel(scene.test.all_keys()).1;
+    let settler = scene.settler(Injector::default());
+    settler.add(EventWatches { event, keys }, scene.test.proofs());
+    settler
+}
+
 #[tokio::test(start_paused = true)]
 async fn large_packets_are_credited_at_once_and_small_ones_wait() {
     let scene = Scene::new().await;
@@ -123,9 +132,7 @@ async fn a_restored_cluster_pays_what_nobody_had_claimed_in_a_slot_that_had_begu
     let mut event = scene.test.event(EventState::Open);
     event.steering.restored_ms = Some(NOW);
     scene.set_event(&event).await;
-    let view = EventView { event, limits: Arc::default(), confirmed: Duration::ZERO };
-    let mut settler = scene.settler(Injector::default());
-    settler.claims = Mutex::new(Claims::new(tokio::sync::watch::channel(Some(Arc::new(view))).1));
+    let settler = settler_seeing(&scene, event);
 
     let node = "b1".parse().expect("a node");
     let stolen = scene.test.proven(Opening { node, ..openings[1] });
@@ -159,15 +166,13 @@ async fn an_opening_does_not_wait_for_a_slot_that_ran_or_will_not() {
     for state in [EventState::Open, EventState::Closed] {
         let scene = Scene { clock: Arc::new(ManualClock::at(NOW)), ..Scene::new().await };
         let openings = scene.enqueue(&[scene.test.opening(1, 20)]).await;
-        let mut settler = scene.settler(Injector::default());
         let mut event = scene.test.event(state);
         if state == EventState::Open {
             // It was cut short by an outage, and is to run again.
             let slot = openings[0].slot;
             event.steering.released = vec![Released { slot, at_ms: NOW, share_ppb: 1 }];
         }
-        let view = EventView { event, limits: Arc::default(), confirmed: Duration::ZERO };
-        settler.watches.event = tokio::sync::watch::channel(Some(Arc::new(view))).1;
+        let settler = settler_seeing(&scene, event);
         assert_eq!(settler.settle_once().await, Ok((1, 1)), "{state:?}");
         assert_eq!(scene.audit(&openings).state(&scene.test, 20), Some(RowState::Credited));
     }
@@ -391,4 +396,17 @@ async fn check(opens: &[(u64, usize)], forged: &[usize], lives: &[Vec<(u64, Faul
         let expected = [Altered, Duplicate, Forged, NotClaimed, NotIssued];
         assert!(expected.contains(&rejection.reason), "{:?}", rejection.reason);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_settler_that_lacks_an_amendment_calls_no_opening_forged() {
+    let scene = Scene::new().await;
+    scene.set_event(&scene.test.amended_event()).await;
+    let openings = scene.enqueue(&[scene.test.opening(1, 1)]).await;
+    let without_its_key = OpenKeyring::locked(scene.test.build, 0, KeyList::all(KEY_COUNT));
+    let settler = scene.settler_with(Injector::default(), Arc::new(without_its_key));
+    assert_eq!(settler.amount_of(&openings[0]), None);
+    assert_eq!(settler.settle_once().await, Ok((1, 0)));
+    scene.drain().await;
+    assert_eq!(scene.audit(&openings).state(&scene.test, 1), Some(RowState::Pending));
 }
