@@ -148,7 +148,7 @@ impl BuildDir {
     }
 
     /// Returns the sealed keys of all slots, for a node that needs these master secrets.
-    fn slot_keys(
+    pub(crate) fn slot_keys(
         &self,
         secret: &BuildSecret,
         masters: (Option<&SealMaster>, Option<&ProofMaster>),
@@ -207,7 +207,12 @@ impl BuildDir {
         // Sending takes its time; finding out that nobody is there must not.
         connected.reach(node).await?;
         let path = format!("/v1/builds/{build}/roster");
-        let missing: Vec<FileNo> = connected.call(node, Method::PUT, &path, roster).await?;
+        let mut answer = connected.call(node, Method::PUT, &path, roster.clone()).await;
+        if build.amendment.is_some() && answer.as_ref().is_err_and(|error| error.kind == ErrorKind::Denied) {
+            self.send_secrets(connected, node).await?;
+            answer = connected.call(node, Method::PUT, &path, roster).await;
+        }
+        let missing: Vec<FileNo> = answer?;
         for group in missing.chunks(PUSHES_IN_FLIGHT) {
             let sends = group.iter().map(|no| async move {
                 let entry = self.roster.file(*no);

@@ -48,6 +48,22 @@ pub async fn install(kv: &dyn Kv, build: BuildId, list: &KeyList) -> Result<Keys
     Ok(report(build, &current(kv, build).await?, installed))
 }
 
+/// Adds an amendment's keys to the list, up to `key_count`. Revoked keys stay revoked.
+pub async fn extend(kv: &dyn Kv, build: BuildId, key_count: u16) -> Result<()> {
+    for _ in 0..ATTEMPTS_MAX {
+        let Versioned { record: mut list, revision } = current(kv, build).await?;
+        let listed = list.whitelist.len();
+        list.whitelist.extend((1..=key_count).map(KeyId));
+        let key = control::key_list_key(build);
+        if listed == list.whitelist.len()
+            || records::compare_and_set(kv, &key, Some(revision), &list, Vec::new()).await?
+        {
+            return Ok(());
+        }
+    }
+    Err(OpError::new(ErrorKind::Conflict, "other commands keep changing the key list: try again"))
+}
+
 /// Revokes or reactivates keys. `Invalid` if the build has no such key, `NotFound` if it has no list,
 /// `Conflict` if others keep changing it.
 pub async fn change(kv: &dyn Kv, build: BuildId, verb: Verb, request: &KeysRequest) -> Result<KeysReport> {
