@@ -1,5 +1,6 @@
 //! An event's files on this node's disk: tickets, keys, journals of issue and resources.
 
+pub(crate) mod amended_secrets;
 pub(crate) mod arrival;
 pub(crate) mod issue_journals;
 pub(crate) mod resources;

@@ -34,6 +34,7 @@ use world::disk::Disk;
 use world::net::Net;
 use world::{NodeId, ZoneId};
 
+use crate::cluster::node_list::NodeList;
 use crate::files::store::TicketStore;
 use crate::process::tasks::Tasks;
 
@@ -48,9 +49,18 @@ pub struct JournalStore {
     disk: Arc<dyn Disk>,
     kv: Arc<dyn Kv>,
     /// Entries, and first chunks, that this run may yet take from another node.
-    room: Mutex<BTreeMap<(BuildId, NodeId), (u64, u64)>>,
+    room: Mutex<BTreeMap<(BuildId, NodeId), Room>>,
     /// Held during a search, which reads every chunk of a build.
     search_turn: tokio::sync::Mutex<()>,
+}
+
+/// What one node has sent of its journals of a build.
+#[derive(Clone, Copy, Default)]
+struct Room {
+    entries: u64,
+    starts: u64,
+    /// Records of the build, when they were last counted. An amendment may have added some.
+    records: u64,
 }
 
 impl JournalStore {
@@ -75,10 +85,12 @@ impl JournalStore {
         issuers: &BTreeMap<Owner, VerifyingKey>,
         user: UserId,
     ) -> Result<Search> {
+        let event = records::event_of(&*self.kv, build).await?;
+        let edition = event.map_or(build.into(), |event| event.record.edition());
         let _turn = self.search_turn.lock().await;
         off_the_scheduler(|| {
             // Without the roster the wins are found all the same, but not the ids of their packets.
-            let files = self.store.roster(build).map(|roster| roster.files).unwrap_or_default();
+            let files = self.store.roster(edition).map(|roster| roster.files).unwrap_or_default();
             let build_dir = self.store.tickets_dir(build);
             let held =
                 HeldJournals { disk: &*self.disk, build_dir: &build_dir, build, files: &files, issuers };
@@ -110,29 +122,37 @@ impl JournalStore {
         }
         let entries =
             open_chunk(build, name, bytes, key).context(ErrorKind::Unverified, "verifying a journal")?;
-        let (room, starts) = match rooms.get(&(build, name.issuer.node)) {
-            Some(room) => *room,
-            None => {
-                (self.store.roster(build)?.files.iter().map(|file| u64::from(file.count)).sum(), STARTS_MAX)
-            }
-        };
+        let mut room = rooms.get(&(build, name.issuer.node)).copied().unwrap_or_default();
         // Only the first chunk may be empty for nothing: there would be no end of them.
-        let taken = entries.len().max(usize::from(0 < name.number));
-        let room =
-            room.checked_sub(taken as u64).zip(starts.checked_sub(u64::from(name.number == 0))).context(
-                ErrorKind::Refused,
-                format_args!(
-                    "{name}: its node reports more packets than the build has, or too many restarts"
-                ),
-            )?;
+        room.entries += entries.len().max(usize::from(0 < name.number)) as u64;
+        room.starts += u64::from(name.number == 0);
+        if room.records <= room.entries {
+            room.records = self.records_of(build)?;
+        }
+        ErrorKind::Refused.unless(room.entries <= room.records && room.starts <= STARTS_MAX, || {
+            format!("{name}: its node reports more packets than the build has, or too many restarts")
+        })?;
         publish_chunk(&*self.disk, &dir, name, bytes)
             .context(ErrorKind::Other, format_args!("writing {name}"))?;
         rooms.insert((build, name.issuer.node), room);
         Ok(())
     }
 
+    /// Returns the records of the largest edition of a build. Fails if this node has no roster of it.
+    fn records_of(&self, build: BuildId) -> Result<u64> {
+        let mut editions = self.store.editions(build);
+        if editions.is_empty() {
+            editions.push(build.into());
+        }
+        let mut largest = 0;
+        for edition in editions {
+            largest = largest.max(self.store.roster(edition)?.slots.iter().map(|slot| slot.count).sum());
+        }
+        Ok(largest)
+    }
+
     /// Keeps shipping this node's journals to another node. Never returns.
-    pub(crate) async fn ship(self: Arc<Self>, mut client: HttpClient, access: Arc<AccessNode>) {
+    async fn ship(self: Arc<Self>, mut keeper: Keeper, access: Arc<AccessNode>) {
         // Builds of this run, and the chunks of each that the other node has said to have.
         let mut builds: BTreeMap<BuildId, Option<BTreeSet<ChunkName>>> = BTreeMap::new();
         loop {
@@ -140,8 +160,11 @@ impl JournalStore {
             if let Some(build) = access.status().build {
                 builds.entry(build).or_default();
             }
+            if keeper.replace_if_removed(self.node) {
+                builds.values_mut().for_each(|there| *there = None);
+            }
             for (build, there) in &mut builds {
-                if let Err(failure) = self.ship_missing(&mut client, *build, there).await {
+                if let Err(failure) = self.ship_missing(&mut keeper.client, *build, there).await {
                     tracing::debug!(%build, %failure, "cannot copy the journal to another zone yet");
                     // It may answer with another disk.
                     *there = None;
@@ -180,17 +203,46 @@ impl JournalStore {
     }
 }
 
+/// A node of another zone that keeps copies of this node's journals.
+#[derive(Clone)]
+struct Keeper {
+    node: Node,
+    client: HttpClient,
+    nodes: Arc<NodeList>,
+    net: Arc<dyn Net>,
+}
+
+impl Keeper {
+    fn new(node: &Node, nodes: &Arc<NodeList>, net: &Arc<dyn Net>) -> Keeper {
+        let client = client_of(Arc::clone(net), node);
+        Keeper { node: node.clone(), client, nodes: Arc::clone(nodes), net: Arc::clone(net) }
+    }
+
+    /// Turns to another node of the zone if the keeper has left the cluster, and returns true then. A keeper
+    /// stays when nodes are added, because those may not run yet.
+    fn replace_if_removed(&mut self, own: NodeId) -> bool {
+        let cluster = self.nodes.cluster();
+        if cluster.nodes.contains(&self.node) {
+            return false;
+        }
+        let zone = self.node.id.zone();
+        let Some(next) = keepers(&cluster, own, 0, |node| node.id.zone() == zone).pop() else { return false };
+        *self = Keeper::new(next, &self.nodes, &self.net);
+        true
+    }
+}
+
 /// Starts a task for each node that keeps copies of this one's journals.
 pub(crate) fn start_shipping(
     tasks: &mut Tasks,
-    cluster: &Cluster,
+    nodes: &Arc<NodeList>,
     node: NodeId,
     net: &Arc<dyn Net>,
     (journals, access): (&Arc<JournalStore>, &Arc<AccessNode>),
 ) {
-    for keeper in keepers(cluster, node, 0, |_| true) {
-        let arguments = (Arc::clone(journals), client_of(Arc::clone(net), keeper), Arc::clone(access));
-        tasks.run(arguments, |(journals, client, access)| journals.ship(client, access));
+    for keeper in keepers(&nodes.cluster(), node, 0, |_| true) {
+        let arguments = (Arc::clone(journals), Keeper::new(keeper, nodes, net), Arc::clone(access));
+        tasks.run(arguments, |(journals, keeper, access)| journals.ship(keeper, access));
     }
 }
 
@@ -225,8 +277,16 @@ mod tests {
         let holders = vec![node];
         let size_bytes = file_size(2);
         let digest = Digest::of(b"");
-        let file =
-            FileEntry { no: FileNo(0), slot: SlotNo(0), home: node, holders, count: 2, size_bytes, digest };
+        let file = FileEntry {
+            amendment: None,
+            no: FileNo(0),
+            slot: SlotNo(0),
+            home: node,
+            holders,
+            count: 2,
+            size_bytes,
+            digest,
+        };
         deploy(data.path(), vec![file]);
         let store = Arc::new(TicketStore::new(Arc::new(RealDisk), data.path(), node));
         let journals = JournalStore::new(node, store, Arc::new(RealDisk), Arc::new(LocalKv::new(1)));

@@ -9,10 +9,12 @@
 //!                        slots.keys                            openers and settlers: sealed slot keys
 //!                        zone.key                              the same: the zone's part of their key
 //! ```
+//! An amended edition has its own roster, mark, manifest and slot keys, with its id in their names.
+//!
 //! Invariants: a file counts as verified only after its digest on this disk has matched the signed roster.
 //! After a restart the files are verified again, a few with each query, so that no query waits for gigabytes.
 //! Until then, the previous run's mark counts. The only secrets that pass through the admin endpoints are
-//! shares of slot keys (`slot_keys.rs`).
+//! shares of slot keys (`slot_keys.rs`), and an amendment's manifest and sealed keys (`amended_secrets.rs`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -20,10 +22,13 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use access::deployed::{build_dir, seal_key_path};
+use access::seat::files_of;
+use admin::config::Node;
 use admin::distribute::load_manifest;
-use admin::error::{Context, ErrorKind, Result};
+use admin::error::{Context, ErrorKind, OpError, Result};
 use parking_lot::Mutex;
 use ticket::digest::Digest;
+use ticket::edition::Edition;
 use ticket::file::TicketFile;
 use ticket::id::{BuildId, FileNo};
 use ticket::keys::NodeSealKey;
@@ -31,7 +36,9 @@ use ticket::keys::slots::{SealedSlots, ZoneKey};
 use ticket::manifest::{FileEntry, Manifest, Roster, load_signed, signature_path};
 use ticket::sign::VerifyingKey;
 use world::NodeId;
+use world::blocking::off_the_scheduler;
 use world::disk::Disk;
+use world::subject::NodeRole;
 use world::wrap::{self, is_plain};
 
 use crate::files::arrival::{Arrival, Arrivals};
@@ -43,13 +50,15 @@ pub struct TicketStore {
     disk: Arc<dyn Disk>,
     data_dir: PathBuf,
     node: NodeId,
-    verified: Mutex<BTreeMap<BuildId, Verified>>,
+    /// True for an access node, which also holds files of a build that was not made for it.
+    issues: bool,
+    verified: Mutex<BTreeMap<Edition, Verified>>,
     arrivals: Arc<Arrivals>,
 }
 
 #[derive(Default)]
 struct Verified {
-    files: BTreeSet<FileNo>,
+    files: BTreeMap<FileNo, Digest>,
     /// Those of them that an earlier run verified and this one has not read yet.
     unread: Vec<FileEntry>,
 }
@@ -57,7 +66,28 @@ struct Verified {
 impl TicketStore {
     pub fn new(disk: Arc<dyn Disk>, data_dir: &Path, node: NodeId) -> TicketStore {
         let data_dir = data_dir.to_owned();
-        TicketStore { disk, data_dir, node, verified: Mutex::default(), arrivals: Arc::default() }
+        TicketStore {
+            disk,
+            data_dir,
+            node,
+            issues: false,
+            verified: Mutex::default(),
+            arrivals: Arc::default(),
+        }
+    }
+
+    /// Returns the store of a node with the roles that `node` has.
+    pub fn of(disk: Arc<dyn Disk>, node: &Node) -> TicketStore {
+        TicketStore {
+            issues: node.plays(NodeRole::Access),
+            ..TicketStore::new(disk, &node.data_dir, node.id)
+        }
+    }
+
+    /// Returns the builds of which this disk has files or journals.
+    pub(crate) fn builds(&self) -> BTreeSet<BuildId> {
+        let names = self.disk.list(&self.data_dir.join("tickets")).unwrap_or_default();
+        names.iter().filter_map(|name| name.parse().ok()).collect()
     }
 
     pub(crate) fn tickets_dir(&self, build: BuildId) -> PathBuf {
@@ -68,41 +98,77 @@ impl TicketStore {
         self.data_dir.join("secrets").join(build.to_string())
     }
 
+    /// Deletes the ticket files, journals and secrets of all editions of a build, if there are any.
+    pub(crate) fn remove_build(&self, build: BuildId) -> io::Result<()> {
+        for folder in [self.secrets_dir(build), self.tickets_dir(build)] {
+            if self.disk.exists(&folder) {
+                off_the_scheduler(|| self.disk.remove_dir_all(&folder))?;
+                self.verified.lock().retain(|held, _| held.build != build);
+            }
+        }
+        Ok(())
+    }
+
     /// Returns the signed roster of a build. `NotFound` if it was not pushed, `Denied` if the build's secrets
     /// are not installed, `Unverified` if the trusted key did not sign it.
-    pub fn roster(&self, build: BuildId) -> Result<Roster> {
-        let path = self.tickets_dir(build).join("roster.json");
+    pub fn roster(&self, edition: impl Into<Edition>) -> Result<Roster> {
+        let edition = edition.into();
+        let path = self.roster_path(edition);
         let is_there = self.disk.exists(&path);
-        ErrorKind::NotFound.unless(is_there, || format!("build {build} was not pushed to {}", self.node))?;
-        let trusted = self.trusted_key(build)?;
+        ErrorKind::NotFound
+            .unless(is_there, || format!("build {edition} was not pushed to {}", self.node))?;
+        let trusted = self.trusted_key(edition.build)?;
         let roster: Roster =
             load_signed(&*self.disk, &path, &trusted).context(ErrorKind::Unverified, "reading the roster")?;
-        let found = roster.build;
+        let found = roster.edition();
         ErrorKind::Unverified
-            .unless(found == build, || format!("the roster belongs to another build, {found}"))?;
+            .unless(found == edition, || format!("the roster belongs to another build, {found}"))?;
         Ok(roster)
+    }
+
+    fn roster_path(&self, edition: Edition) -> PathBuf {
+        self.tickets_dir(edition.build).join(edition.file_name("roster.json"))
+    }
+
+    fn secret_path(&self, edition: Edition, name: &str) -> PathBuf {
+        self.secrets_dir(edition.build).join(edition.file_name(name))
+    }
+
+    /// Returns the editions of a build whose rosters were pushed here.
+    pub(crate) fn editions(&self, build: BuildId) -> Vec<Edition> {
+        let names = self.disk.list(&self.tickets_dir(build)).unwrap_or_default();
+        let edition = |name: &String| match name.strip_prefix("roster")?.strip_suffix(".json")? {
+            "" => Some(Edition::from(build)),
+            id => Some(Edition { build, amendment: Some(id.strip_prefix('-')?.parse().ok()?) }),
+        };
+        names.iter().filter_map(edition).collect()
     }
 
     /// Returns the manifest that `deploy keys` installed, the digest of its file, and its signer. `Denied` if
     /// the secrets are not installed, `Unverified` if the signature does not match.
-    pub fn manifest(&self, build: BuildId) -> Result<(Manifest, Digest, VerifyingKey)> {
-        let signer = self.trusted_key(build)?;
-        let path = self.secrets_dir(build).join("manifest.json");
+    pub fn manifest(&self, edition: impl Into<Edition>) -> Result<(Manifest, Digest, VerifyingKey)> {
+        let edition = edition.into();
+        let signer = self.trusted_key(edition.build)?;
+        let path = self.secret_path(edition, "manifest.json");
+        if edition.amendment.is_some() && !self.disk.exists(&path) {
+            return Err(self.lacks_secrets(edition));
+        }
         let (manifest, digest) = load_manifest(&*self.disk, &path, &signer)?;
-        let found = manifest.build;
+        let found = manifest.edition();
         ErrorKind::Unverified
-            .unless(found == build, || format!("the manifest belongs to another build, {found}"))?;
+            .unless(found == edition, || format!("the manifest belongs to another build, {found}"))?;
         Ok((manifest, digest, signer))
     }
 
     /// Returns true if `deploy keys` has installed the keys to open or settle packets of a build.
-    pub(crate) fn has_slot_keys(&self, build: BuildId) -> bool {
-        let secrets = self.secrets_dir(build);
-        ["sign.pub", "slots.keys"].iter().all(|name| self.disk.exists(&secrets.join(name)))
+    pub(crate) fn has_slot_keys(&self, edition: Edition) -> bool {
+        let paths =
+            [self.secrets_dir(edition.build).join("sign.pub"), self.secret_path(edition, "slots.keys")];
+        paths.iter().all(|path| self.disk.exists(path))
     }
 
-    pub(crate) fn sealed_slots(&self, build: BuildId) -> Result<SealedSlots> {
-        let path = self.secrets_dir(build).join("slots.keys");
+    pub(crate) fn sealed_slots(&self, edition: Edition) -> Result<SealedSlots> {
+        let path = self.secret_path(edition, "slots.keys");
         SealedSlots::load(&*self.disk, &path).context(ErrorKind::Denied, "reading the keys of the slots")
     }
 
@@ -147,68 +213,126 @@ impl TicketStore {
     /// Stores a pushed roster, and returns the files that this node lacks. An invalid roster changes nothing.
     pub(crate) fn put_roster(
         &self,
-        build: BuildId,
+        edition: Edition,
         bytes: &[u8],
         signature: &str,
     ) -> Result<BTreeSet<FileNo>> {
+        let build = edition.build;
         let trusted = self.trusted_key(build)?;
         let parsed = signature.trim().parse().context(ErrorKind::Invalid, "reading the signature")?;
         let domain = <Roster as ticket::manifest::Signed>::DOMAIN;
         let verified = trusted.verify(domain, bytes, &parsed);
         verified.context(ErrorKind::Unverified, "checking the roster's signature")?;
+        // All editions have one signer, so a roster could replace another edition's.
+        let pushed: Roster =
+            serde_json::from_slice(bytes).context(ErrorKind::Invalid, "reading the roster")?;
+        let found = pushed.edition();
+        ErrorKind::Unverified
+            .unless(found == edition, || format!("the roster belongs to another build, {found}"))?;
+        self.check_secrets(edition)?;
         wrap::forget_failures();
         self.unwrap_keys(build)?;
         let dir = self.tickets_dir(build);
-        let path = dir.join("roster.json");
+        let path = self.roster_path(edition);
         let made = self.disk.create_dir_all(&dir.join("files"));
         made.context(ErrorKind::Other, "making the build's folder")?;
         let text = format!("{}\n", signature.trim());
         for (path, bytes) in [(&signature_path(&path), text.as_bytes()), (&path, bytes)] {
             self.disk.publish(path, bytes).context(ErrorKind::Other, "writing the roster")?;
         }
-        let roster = self.roster(build)?;
+        let roster = self.roster(edition)?;
         let verified = self.verified_files(&roster);
         Ok(self.held(&roster).map(|file| file.no).filter(|no| !verified.contains(no)).collect())
     }
 
+    /// Checks that this node has the same kinds of secrets for an amendment as for the other editions. `Denied`
+    /// otherwise.
+    pub(crate) fn check_secrets(&self, edition: Edition) -> Result<()> {
+        if edition.amendment.is_none() {
+            return Ok(());
+        }
+        let held = self.disk.list(&self.secrets_dir(edition.build)).unwrap_or_default();
+        let lacks = |(kind, name): (&str, &str)| {
+            held.iter().any(|file| file.starts_with(kind)) && !held.contains(&edition.file_name(name))
+        };
+        let kinds = [("manifest", "manifest.json"), ("slots", "slots.keys")];
+        if kinds.into_iter().any(lacks) { Err(self.lacks_secrets(edition)) } else { Ok(()) }
+    }
+
+    pub(crate) fn put_secret(&self, edition: Edition, name: &str, bytes: &[u8]) -> Result<()> {
+        let published = self.disk.publish(&self.secret_path(edition, name), bytes);
+        published.context(ErrorKind::Other, format_args!("writing {name} of build {edition}"))
+    }
+
+    fn lacks_secrets(&self, edition: Edition) -> OpError {
+        let cure = match edition.amendment {
+            Some(_) => "run `hongbao deploy push` with the directory of that amendment",
+            None => {
+                "run `hongbao deploy keys`; for a node on another machine, also install a new `hongbao cluster \
+                 bundle`"
+            }
+        };
+        OpError::new(ErrorKind::Denied, format!("{} has no secrets of build {edition}: {cure}", self.node))
+    }
+
     fn held<'r>(&self, roster: &'r Roster) -> impl Iterator<Item = &'r FileEntry> {
-        roster.files.iter().filter(move |file| file.holders.contains(&self.node))
+        files_of(roster, self.node, self.issues)
     }
 
     /// Returns the verified files of a build. Only the first call after a start reads the roster.
-    pub fn verified(&self, build: BuildId) -> Result<BTreeSet<FileNo>> {
-        if let Some(known) = self.verified.lock().get_mut(&build) {
-            self.read_again(build, known);
-            return Ok(known.files.clone());
+    pub fn verified(&self, edition: impl Into<Edition>) -> Result<BTreeSet<FileNo>> {
+        let edition = edition.into();
+        if let Some(known) = self.verified.lock().get_mut(&edition) {
+            self.read_again(edition, known);
+            return Ok(known.files.keys().copied().collect());
         }
-        Ok(self.verified_files(&self.roster(build)?))
+        Ok(self.verified_files(&self.roster(edition)?))
     }
 
     fn verified_files(&self, roster: &Roster) -> BTreeSet<FileNo> {
         let mut verified = self.verified.lock();
-        let known = verified.entry(roster.build).or_insert_with(|| self.take_over(roster));
-        self.read_again(roster.build, known);
-        known.files.clone()
+        let known = self.known(&mut verified, roster);
+        self.read_again(roster.edition(), known);
+        known.files.keys().copied().collect()
+    }
+
+    fn known<'v>(&self, verified: &'v mut BTreeMap<Edition, Verified>, roster: &Roster) -> &'v mut Verified {
+        let taken_over =
+            (!verified.contains_key(&roster.edition())).then(|| self.take_over(verified, roster));
+        verified.entry(roster.edition()).or_insert(taken_over.unwrap_or_default())
     }
 
     /// Returns the files that an earlier run verified: all or, without its mark, those that are sound now.
-    fn take_over(&self, roster: &Roster) -> Verified {
-        let mine = self.held(roster);
-        let mark = self.disk.read(&self.mark_path(roster.build));
-        if let (Ok(mark), Ok(ours)) = (mark, self.mark(roster.build))
+    /// Files that another edition shares are not read again.
+    fn take_over(&self, others: &BTreeMap<Edition, Verified>, roster: &Roster) -> Verified {
+        let edition = roster.edition();
+        let mark = self.disk.read(&self.mark_path(edition));
+        if let (Ok(mark), Ok(ours)) = (mark, self.mark(edition))
             && mark == ours
         {
-            let unread: Vec<FileEntry> = mine.cloned().collect();
-            return Verified { files: unread.iter().map(|file| file.no).collect(), unread };
+            // That run may have shared no seat.
+            let dir = self.tickets_dir(roster.build);
+            let is_covered = |file: &&FileEntry| {
+                file.holders.contains(&self.node) || self.disk.exists(&file.path_in(&dir))
+            };
+            let unread: Vec<FileEntry> = self.held(roster).filter(is_covered).cloned().collect();
+            return Verified { files: unread.iter().map(|file| (file.no, file.digest)).collect(), unread };
         }
-        let sound = mine.filter(|file| self.is_sound(roster.build, file));
-        let known = Verified { files: sound.map(|file| file.no).collect(), unread: Vec::new() };
+        let mut known = Verified::default();
+        for file in self.held(roster) {
+            let sharing = others.values().find(|other| other.files.get(&file.no) == Some(&file.digest));
+            if sharing.is_some() || self.is_sound(roster.build, file) {
+                known.files.insert(file.no, file.digest);
+            }
+            known.unread.extend(sharing.filter(|other| other.unread.contains(file)).map(|_| file.clone()));
+        }
         self.mark_if_complete(roster, &known);
         known
     }
 
     /// Verifies a few more of an earlier run's files again. A damaged one has to be pushed again.
-    fn read_again(&self, build: BuildId, known: &mut Verified) {
+    fn read_again(&self, edition: Edition, known: &mut Verified) {
+        let build = edition.build;
         let mut bytes = 0;
         while bytes < READ_AGAIN_BYTES
             && let Some(file) = known.unread.pop()
@@ -223,7 +347,7 @@ impl TicketStore {
                 "a ticket file was damaged: repeat `hongbao deploy push`"
             );
             known.files.remove(&file.no);
-            let mark = self.mark_path(build);
+            let mark = self.mark_path(edition);
             if self.disk.exists(&mark)
                 && let Err(error) = self.disk.remove(&mark)
             {
@@ -237,11 +361,11 @@ impl TicketStore {
         self.disk.exists(&path) && TicketFile::load(&*self.disk, &path, file).is_ok()
     }
 
-    fn note_verified(&self, roster: &Roster, no: FileNo) {
+    fn note_verified(&self, roster: &Roster, entry: &FileEntry) {
         let mut verified = self.verified.lock();
-        let known = verified.entry(roster.build).or_insert_with(|| self.take_over(roster));
-        known.unread.retain(|file| file.no != no);
-        known.files.insert(no);
+        let known = self.known(&mut verified, roster);
+        known.unread.retain(|file| file.no != entry.no);
+        known.files.insert(entry.no, entry.digest);
         self.mark_if_complete(roster, known);
     }
 
@@ -250,8 +374,8 @@ impl TicketStore {
         if known.files.len() < self.held(roster).count() || !known.unread.is_empty() {
             return;
         }
-        let marked = self.mark(roster.build);
-        let marked = marked.and_then(|mark| self.disk.publish(&self.mark_path(roster.build), &mark));
+        let marked = self.mark(roster.edition());
+        let marked = marked.and_then(|mark| self.disk.publish(&self.mark_path(roster.edition()), &mark));
         if let Err(error) = marked {
             tracing::warn!(
                 build = %roster.build,
@@ -262,19 +386,20 @@ impl TicketStore {
     }
 
     /// Names the very files that were verified: the digest of their roster.
-    fn mark(&self, build: BuildId) -> io::Result<Vec<u8>> {
-        let roster = self.disk.read(&self.tickets_dir(build).join("roster.json"))?;
+    fn mark(&self, edition: Edition) -> io::Result<Vec<u8>> {
+        let roster = self.disk.read(&self.roster_path(edition))?;
         Ok(Digest::of(&roster).to_string().into_bytes())
     }
 
-    fn mark_path(&self, build: BuildId) -> PathBuf {
-        self.tickets_dir(build).join("verified")
+    fn mark_path(&self, edition: Edition) -> PathBuf {
+        self.tickets_dir(edition.build).join(edition.file_name("verified"))
     }
 
     /// Starts receiving a pushed file. `Invalid` if it does not belong on this node, `Conflict` if it is
     /// already being pushed. Also fails as [`TicketStore::roster`] does.
-    pub(crate) fn receive(&self, build: BuildId, no: FileNo) -> Result<Arrival> {
-        let roster = self.roster(build)?;
+    pub(crate) fn receive(&self, edition: impl Into<Edition>, no: FileNo) -> Result<Arrival> {
+        let roster = self.roster(edition)?;
+        let build = roster.build;
         let entry = self.entry(&roster, no)?;
         let path = entry.path_in(&self.tickets_dir(build));
         let name = format!("file {no} of build {build}");
@@ -282,19 +407,20 @@ impl TicketStore {
     }
 
     /// Counts a file that has arrived as verified, if it can be loaded. `Unverified` otherwise.
-    pub fn accept(&self, build: BuildId, no: FileNo) -> Result<()> {
-        let roster = self.roster(build)?;
+    pub fn accept(&self, edition: impl Into<Edition>, no: FileNo) -> Result<()> {
+        let roster = self.roster(edition)?;
+        let build = roster.build;
         let entry = self.entry(&roster, no)?;
         TicketFile::load(&*self.disk, &entry.path_in(&self.tickets_dir(build)), entry)
             .context(ErrorKind::Unverified, "verifying the received file")?;
-        self.note_verified(&roster, no);
+        self.note_verified(&roster, entry);
         Ok(())
     }
 
     fn entry<'r>(&self, roster: &'r Roster, no: FileNo) -> Result<&'r FileEntry> {
-        let entry = roster.files.iter().find(|file| file.no == no);
+        let entry = roster.file(no);
         let entry = entry.context(ErrorKind::NotFound, format_args!("the roster has no file {no}"))?;
-        ErrorKind::Invalid.unless(entry.holders.contains(&self.node), || {
+        ErrorKind::Invalid.unless(self.held(roster).any(|file| file.no == no), || {
             format!("file {no} does not belong on {}: see `holders` in the roster", self.node)
         })?;
         Ok(entry)
@@ -303,125 +429,13 @@ impl TicketStore {
     /// Returns the key with which finance signs a build's files and releases. `Denied` if it is not installed.
     pub(crate) fn trusted_key(&self, build: BuildId) -> Result<VerifyingKey> {
         let path = self.secrets_dir(build).join("sign.pub");
-        ErrorKind::Denied.unless(self.disk.exists(&path), || {
-            let cure =
-                "run `hongbao deploy keys`; for a node on another machine, also install a new `hongbao \
-                 cluster bundle`";
-            format!("{} has no secrets of build {build}: {cure}", self.node)
-        })?;
+        if !self.disk.exists(&path) {
+            return Err(self.lacks_secrets(build.into()));
+        }
         let doing = "reading sign.pub (installed by `hongbao deploy keys` or the node's bundle)";
         VerifyingKey::load(&*self.disk, &path).context(ErrorKind::Denied, doing)
     }
 }
 
 #[cfg(test)]
-pub(crate) mod tests {
-    use serde_json::json;
-    use ticket::file::{TicketFileHeader, write_file};
-    use ticket::id::SlotNo;
-    use ticket::manifest::publish_signed;
-    use ticket::record::Record;
-    use ticket::sign::SigningKey;
-    use world::disk::RealDisk;
-
-    use super::*;
-
-    pub(crate) const BUILD: BuildId = BuildId([5; 16]);
-
-    /// Gives a node the signed roster of these files, and the key to trust it by.
-    pub(crate) fn deploy(data_dir: &Path, files: Vec<FileEntry>) {
-        let slots = json!([{ "slot": 0, "id": "s", "start_ms": 1, "end_ms": 2, "count": 2 }]);
-        let slots = serde_json::from_value(slots).expect("slots");
-        let roster = Roster { build: BUILD, slots, files, ..crate::event::steer::tests::roster() };
-        let key = SigningKey::from_bytes([3; 32]);
-        let secrets = data_dir.join("secrets").join(BUILD.to_string());
-        std::fs::create_dir_all(&secrets).expect("made");
-        key.verifying_key().publish(&secrets.join("sign.pub")).expect("published");
-        let dir = build_dir(data_dir, BUILD);
-        std::fs::create_dir_all(dir.join("files")).expect("made");
-        publish_signed(&RealDisk, &dir.join("roster.json"), &roster, &key).expect("published");
-    }
-
-    fn store(dir: &Path) -> Arc<TicketStore> {
-        Arc::new(TicketStore::new(Arc::new(RealDisk), dir, "a1".parse().expect("a node")))
-    }
-
-    fn push(store: &Arc<TicketStore>, no: u32, bytes: &[u8]) -> Result<()> {
-        bytes.chunks(50).try_fold(store.receive(BUILD, FileNo(no))?, Arrival::append)?.finish()?;
-        store.accept(BUILD, FileNo(no))
-    }
-
-    /// A build of two files for a1 on the planner's disk; its roster signed, its key trusted by a1.
-    fn planned(planner: &Path, data_dir: &Path) -> Vec<Vec<u8>> {
-        let home: NodeId = "a1".parse().expect("a node");
-        let file = |no: u32| {
-            let header = TicketFileHeader {
-                event: ticket::id::EventTag::of("e"),
-                build: BUILD,
-                slot: SlotNo(0),
-                home,
-                no: FileNo(no),
-                count: 1,
-            };
-            let path = planner.join(no.to_string());
-            let written = write_file(&path, &header, [Record([7; 26])]).expect("written");
-            FileEntry {
-                no: FileNo(no),
-                slot: SlotNo(0),
-                home,
-                holders: vec![home],
-                count: 1,
-                size_bytes: written.size_bytes,
-                digest: written.digest,
-            }
-        };
-        deploy(data_dir, vec![file(0), file(1)]);
-        (0..2).map(|no| std::fs::read(planner.join(no.to_string())).expect("written")).collect()
-    }
-
-    #[test]
-    fn verified_files_count_after_a_restart_and_a_damaged_one_is_found() {
-        let planner = tempfile::tempdir().expect("tempdir");
-        let data = tempfile::tempdir().expect("tempdir");
-        let files = planned(planner.path(), data.path());
-        let running = store(data.path());
-        let verified = |store: &Arc<TicketStore>| store.verified(BUILD).expect("a roster").len();
-        assert_eq!(verified(&running), 0);
-        for (no, bytes) in (0..).zip(&files) {
-            push(&running, no, bytes).expect("taken");
-        }
-        assert_eq!(verified(&running), 2);
-        let restarted = store(data.path());
-        assert_eq!(verified(&restarted), 2);
-        assert!(restarted.verified.lock()[&BUILD].unread.is_empty(), "read again, in small steps");
-
-        let damaged = build_dir(data.path(), BUILD).join("files/000001.hbt");
-        std::fs::write(&damaged, b"rot").expect("written");
-        for _ in 0..2 {
-            assert_eq!(verified(&store(data.path())), 1, "with the mark, and then without");
-        }
-        let restarted = store(data.path());
-        push(&restarted, 1, &files[1]).expect("taken");
-        assert_eq!((verified(&restarted), verified(&store(data.path()))), (2, 2));
-    }
-
-    #[test]
-    fn a_file_that_is_another_or_does_not_end_leaves_the_old_one_and_nothing_else() {
-        let planner = tempfile::tempdir().expect("tempdir");
-        let data = tempfile::tempdir().expect("tempdir");
-        let files = planned(planner.path(), data.path());
-        let store = store(data.path());
-        push(&store, 0, &files[0]).expect("taken");
-        let mut altered = files[0].clone();
-        altered[60] ^= 1;
-        for bytes in [&files[1][..], &altered, &files[0][1..], &[&files[0][..], b"and more"].concat()] {
-            assert_eq!(push(&store, 0, bytes).expect_err("another file").kind, ErrorKind::Unverified);
-        }
-        let begun = store.receive(BUILD, FileNo(0)).expect("begun");
-        assert_eq!(push(&store, 0, &files[0]).expect_err("one at a time").kind, ErrorKind::Conflict);
-        drop(begun.append(&files[0][..9]).expect("written"));
-        push(&store, 0, &files[0]).expect("the turn is over");
-        let there = std::fs::read_dir(build_dir(data.path(), BUILD).join("files")).expect("a folder");
-        assert_eq!(there.count(), 1, "something was left behind");
-    }
-}
+pub(crate) mod tests;

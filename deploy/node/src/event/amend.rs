@@ -1,0 +1,181 @@
+//! Switches the active event to an amendment, or back, on any node.
+//!
+//! ```text
+//!   check: the edition follows, its slots have not begun, carried ranges are free, two copies    changes nothing
+//!     |
+//!     v
+//!   add its keys to the key list -> the event's record -> book the deposits                      each repeatable
+//! ```
+//! Invariant: the record is the only switch. It is written only if nothing that it replaces has been claimed.
+
+pub(crate) mod deposits;
+pub mod switch;
+
+use std::collections::BTreeSet;
+
+use access::records::{self, Versioned};
+use admin::amend::{AmendRequest, can_carry, check_open, free_ranges, words};
+use admin::api::EventOutcome;
+use admin::error::{Context, ErrorKind, OpError, Result};
+use admin::{copies, journal, keys};
+use kvsvr::api::Kv;
+use ticket::amendment::Edition;
+use ticket::control::{ClaimPlace, EventRecord};
+use ticket::manifest::Manifest;
+use ticket::succession;
+use world::blocking::off_the_scheduler;
+use world::{Clock, UnixMs};
+
+use crate::cluster::upgraded;
+use crate::context::AdminContext;
+use crate::event::record;
+
+/// Deposits that the journal's entry lists one by one.
+const NOTED_DEPOSITS_MAX: usize = 10;
+
+/// Carries out a request, unless the event is already as it asks. `Conflict` if the event changed meanwhile or
+/// runs another edition, `Refused` if a check fails, `Unverified` if this node holds another manifest.
+pub async fn amend(admin: &AdminContext, request: &AmendRequest) -> Result<EventOutcome> {
+    let kv = &*admin.kv;
+    let event = records::event(kv).await?.context(ErrorKind::NotFound, "no event is active")?;
+    let Versioned { record, revision } = event;
+    if request.is_done(&record) {
+        let warnings = if request.dry_run { Vec::new() } else { book(admin, &record).await };
+        let report = record::report(admin).await?;
+        return Ok(EventOutcome { report, changed: false, warnings });
+    }
+    let (earlier, amended) = editions(admin, &record, request)?;
+    if request.version != record.steering.version {
+        return Err(record::changed_meanwhile());
+    }
+    let (from, to) = if request.undo { (&amended, &earlier) } else { (&earlier, &amended) };
+    let decide = |now| match request.undo {
+        true => switch::undone(&record, &earlier, &amended, now),
+        false => switch::applied(&record, &earlier, (&amended, request.manifest), now),
+    };
+    let mut unclaimed = switch::replaced_places(from, to);
+    decide(admin.clock.now())?;
+    if !request.undo {
+        upgraded::check(admin, "amendments").await?;
+        unclaimed.extend(carried_places(kv, &record, &earlier, &amended, admin.clock.now()).await?);
+    }
+    let roster = to.roster();
+    let mut warnings = copies::judge(&copies::ask(&admin.connected(), &roster).await, &roster)?;
+    if !request.dry_run {
+        keys::extend(kv, record.build, to.key_count).await?;
+    }
+    // Asking the nodes takes time, in which a slot may have begun.
+    let next = decide(admin.clock.now())?;
+    if !request.dry_run {
+        if !records::amend_event(kv, admin.node, revision, &next, unclaimed).await? {
+            check_done_meanwhile(kv, request, revision).await?;
+        }
+        note(&record, &next, &amended);
+        warnings.extend(book(admin, &next).await);
+    }
+    let report = record::report_after(admin, next, !request.dry_run).await?;
+    Ok(EventOutcome { report, changed: !request.dry_run, warnings })
+}
+
+/// Loads the edition before the amendment and the amendment, and checks that the event runs the right one.
+fn editions(
+    admin: &AdminContext,
+    record: &EventRecord,
+    request: &AmendRequest,
+) -> Result<(Manifest, Manifest)> {
+    let event = &record.event;
+    let id = request.amendment;
+    ErrorKind::Refused.unless(record.build == request.build, || {
+        format!("the active event {event} runs build {}, not {}", record.build, request.build)
+    })?;
+    check_open(record)?;
+    let (amended, digest, _) = off_the_scheduler(|| admin.manifest(request.edition()))?;
+    ErrorKind::Unverified.unless(digest == request.manifest, || {
+        format!("{} holds another manifest of amendment {id}: repeat `hongbao deploy keys`", admin.node)
+    })?;
+    let previous = amended.amendments.iter().rev().nth(1).map(|previous| previous.id);
+    let earlier = Edition { build: record.build, amendment: previous };
+    let expected = if request.undo { request.edition() } else { earlier };
+    ErrorKind::Conflict.unless(record.edition() == expected, || match request.undo {
+        true => format!("amendment {id} is not the newest one in force, and only that can be taken back"),
+        false => format!(
+            "amendment {id} does not follow the plan that event {event} runs now: repeat `hongbao plan amend` \
+             with the directory in force"
+        ),
+    })?;
+    let (earlier, earlier_digest, _) = off_the_scheduler(|| admin.manifest(earlier))?;
+    let in_force = if request.undo { digest } else { earlier_digest };
+    let follows = succession::check(&earlier, earlier_digest, &amended);
+    follows.context(ErrorKind::Unverified, format_args!("amendment {id} is invalid"))?;
+    ErrorKind::Unverified.unless(in_force == record.manifest, || {
+        format!(
+            "{} holds another manifest than event {event} names: repeat `hongbao deploy keys`",
+            admin.node
+        )
+    })?;
+    Ok((earlier, amended))
+}
+
+/// Checks that the ranges which an amendment carries over are free, and returns their places.
+async fn carried_places(
+    kv: &dyn Kv,
+    record: &EventRecord,
+    earlier: &Manifest,
+    amended: &Manifest,
+    now: UnixMs,
+) -> Result<Vec<ClaimPlace>> {
+    let roster = earlier.roster();
+    let carried = amended.amendment().map_or(&[][..], |amendment| &amendment.carried);
+    let mut places = Vec::new();
+    for slot in switch::spent_slots(amended) {
+        let free = free_ranges(kv, &roster, slot).await?;
+        let files = carried.iter().filter(|it| roster.file(it.file).is_some_and(|file| file.slot == slot));
+        for (file, range) in files.flat_map(|it| it.ranges.iter().map(|range| (it.file, range))) {
+            let is_free = free.get(&file).is_some_and(|ranges| ranges.contains(range));
+            ErrorKind::Refused.unless(is_free && can_carry(record, slot, now), || {
+                let id = roster.slot(slot).map_or("", |slot| &slot.id);
+                format!("slot {id} has run again since its rest was counted: repeat `hongbao plan amend`")
+            })?;
+            places.push(ClaimPlace { slot, file, from: range.from, generation: range.generation });
+        }
+    }
+    Ok(places)
+}
+
+/// Explains why the store did not switch, unless another node was a moment faster with the same request.
+async fn check_done_meanwhile(kv: &dyn Kv, request: &AmendRequest, revision: i64) -> Result<()> {
+    match records::event(kv).await? {
+        Some(seen) if request.is_done(&seen.record) => Ok(()),
+        Some(seen) if seen.revision == revision => Err(OpError::new(
+            ErrorKind::Refused,
+            "a node has begun to issue packets that this would replace; nothing was changed. Plan a new \
+             amendment with `hongbao plan amend`",
+        )),
+        _ => Err(record::changed_meanwhile()),
+    }
+}
+
+fn note(before: &EventRecord, after: &EventRecord, amended: &Manifest) {
+    let [was, is] = [before, after].map(EventRecord::edition);
+    tracing::warn!(event = %after.event, %was, %is, "the event's plan was switched");
+    let mut lines = vec![format!("plan: {was} -> {is}")];
+    if let Some(amendment) = amended.amendment().filter(|_| is == amended.edition()) {
+        let deposits = &amendment.changes.deposits;
+        let sponsors: BTreeSet<u32> = amendment.changes.packets.iter().map(|it| it.sponsor_id).collect();
+        lines.extend(deposits.iter().take(NOTED_DEPOSITS_MAX).map(words::deposit));
+        lines.push(format!(
+            "{} deposits in all; the packets of {} sponsors change",
+            deposits.len(),
+            sponsors.len()
+        ));
+    }
+    lines.push(format!("version: {} -> {}", before.steering.version, after.steering.version));
+    journal::note(lines);
+}
+
+/// Books the deposits. A failure is only a warning, because the control nodes keep trying.
+async fn book(admin: &AdminContext, event: &EventRecord) -> Vec<String> {
+    let booked = deposits::book(&*admin.kv, &admin.store, event).await;
+    let warning = |error| format!("the deposits are not booked yet, and the nodes keep trying: {error}");
+    booked.err().map(warning).into_iter().collect()
+}
