@@ -11,9 +11,9 @@ use plan::InstantFile;
 /// rejects it. It is safe to repeat.
 pub fn load<'a>(money: &'a Money, build: &'a BuildDir) -> BoxFuture<'a, Result<u64>> {
     Box::pin(async move {
-        let path = build.path.join("instant.bin");
         let manifest = &build.manifest;
-        let list = InstantFile::load(&*build.disk, &path, manifest.build, &manifest.instant);
+        let path = build.path.join(manifest.edition().file_name("instant.bin"));
+        let list = InstantFile::load(&*build.disk, &path, manifest.build, manifest.own_instant());
         let list = list.context(ErrorKind::Unverified, "reading the instant amounts")?;
         money.load_instant(list.blocks()).await
     })

@@ -17,6 +17,10 @@ pub fn build(options: &BuildOptions) -> Result<BuildSummary> {
     watched(|watch| plan::build(options, watch).map_err(built))
 }
 
+pub fn amend(options: &plan::AmendOptions) -> Result<plan::AmendSummary> {
+    watched(|watch| plan::amend(options, watch).map_err(built))
+}
+
 pub fn verify(dir: &Path, options: VerifyOptions) -> Result<VerifySummary> {
     watched(|watch| plan::verify(dir, options, watch).map_err(verified))
 }
@@ -43,9 +47,10 @@ fn watched<T>(work: impl FnOnce(Watch<'_>) -> Result<T>) -> Result<T> {
 
 pub(crate) fn built(error: BuildError) -> OpError {
     let kind = match &error {
-        BuildError::Check(_) | BuildError::UnknownScheme { .. } | BuildError::Placement(_) => {
-            ErrorKind::Invalid
-        }
+        BuildError::Check(_)
+        | BuildError::UnknownScheme { .. }
+        | BuildError::Placement(_)
+        | BuildError::Amend(_) => ErrorKind::Invalid,
         BuildError::Exists { .. } => ErrorKind::Conflict,
         BuildError::Stopped | BuildError::System(_) | BuildError::Write { .. } => ErrorKind::Other,
     };

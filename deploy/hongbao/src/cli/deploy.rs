@@ -1,4 +1,4 @@
-//! `hongbao deploy keys|push|activate|close|status`: takes a build from its directory to a running event.
+//! `hongbao deploy keys|push|activate|amend|close|status`: takes a build from its directory to a running event.
 //!
 //! Invariant: each command completes even if one zone is down or stalled. It reports what that zone lacks,
 //! and repeating the command later brings the zone up to date.
@@ -8,23 +8,21 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use admin::api::{Accept, EventOutcome, EventReport, Step};
+use admin::api::{Accept, EventOutcome, Step};
 use admin::connection::{Connected, REPORT_WITHIN};
 use admin::copies::{self, NodeCopies};
 use admin::distribute::{BuildDir, Schedule};
 use admin::error::{ErrorKind, OpError, Result};
 use admin::money::Money;
-use admin::text::local_time;
 use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 use clap::{Args, Subcommand};
-use ticket::control::EventRecord;
 use ticket::id::FileNo;
 use ticket::manifest::{Manifest, Roster};
 use world::disk::RealDisk;
 use world::{NodeId, ZoneId};
 
 use super::connection::{Place, Target, Why};
-use super::event::{self, Change, Consent, duration, in_ms};
+use super::event::{self, Change, Consent, duration, in_ms, show_event};
 use crate::instant;
 use crate::output::{Format, grouped, print, table, yuan};
 
@@ -66,14 +64,20 @@ pub enum DeployCommand {
         #[command(flatten)]
         why: Why,
     },
+    /// Switch the running event to an amendment, from the next slot that has not begun
+    ///
+    /// Make the amendment with `plan amend`, and send it with `deploy push`. With --out, this command does both
+    /// first: `deploy amend --build OLD --scheme B --out NEW` switches the scheme.
+    Amend(super::amend::DeployArgs),
     /// Stop issuing packets, and start the grace period in which users can still open theirs
     ///
     /// The grace period is 24 hours, unless --grace or the script's `open_grace_minutes` sets another. The
-    /// refund and the next event wait until it is over. To shorten it, repeat this command with --grace.
+    /// refund waits until it is over, but the next event can begin. To shorten it, repeat this command with
+    /// --grace, and with --build if the next event has begun.
     Close {
         #[command(flatten)]
         change: Change,
-        /// Grace period, such as 0, 90s or 1h. The refund and the next event wait until it is over [default:
+        /// Grace period, such as 0, 90s or 1h. The refund waits until it is over [default:
         /// the script's `open_grace_minutes`, or 24 hours]
         #[arg(long, value_name = "TIME", value_parser = duration)]
         grace: Option<Duration>,
@@ -139,15 +143,22 @@ pub async fn run(command: DeployCommand, format: Format) -> Result<()> {
         DeployCommand::Push { place, why } => {
             let (connected, build) = place.open_deployable()?;
             let connected = why.give(connected);
+            let money = Money::connect(&connected, &build).await?;
+            admin::deletion::check_kept(&*money.sources().kv, build.manifest.build).await?;
             let pushed = build.push(&connected).await?;
             show_copies(&build.roster, &pushed, format)?;
-            instant::load(&Money::connect(&connected, &build).await?, &build).await.map(drop)
+            // An amendment's amounts need its approval, so `deploy amend` loads them.
+            if build.manifest.amendments.is_empty() {
+                instant::load(&money, &build).await?;
+            }
+            Ok(())
         }
         DeployCommand::Activate { place, times, accept, consent, why } => {
             let (connected, build) = place.open_deployable()?;
             let accept = accept.into_iter().collect();
             activate(&why.give(connected), &build, times, &accept, &consent, format).await
         }
+        DeployCommand::Amend(args) => Box::pin(super::amend::deploy(args, format)).await,
         DeployCommand::Close { change, grace } => {
             event::run(change, Step::Close { grace_ms: grace.map(in_ms) }, format).await
         }
@@ -157,7 +168,7 @@ pub async fn run(command: DeployCommand, format: Format) -> Result<()> {
                 Some(dir) => BuildDir::load(Arc::new(RealDisk), &dir)?.roster,
                 None => {
                     let (event, _) = admin::event::active(&connected).await?;
-                    connected.get(&format!("/v1/builds/{}/roster", event.build)).await?
+                    connected.get(&format!("/v1/builds/{}/roster", event.edition())).await?
                 }
             };
             show_copies(&roster, &copies::ask(&connected, &roster).await, format)
@@ -277,17 +288,6 @@ fn show_plan(manifest: &Manifest) -> String {
     let orders = grouped(manifest.batches.len() as u64);
     let packets = grouped(manifest.count);
     format!("to be booked: {} yuan of {orders} orders for {packets} packets", yuan(manifest.amount_fen.get()))
-}
-
-fn show_event(report: &EventReport) -> String {
-    let Some(event) = &report.event else { return "no event is active".to_owned() };
-    let state = event.state_at(report.now_ms).name();
-    let slots = event.slots.iter().map(|slot| {
-        let [start, end] = [slot.start_ms, slot.end_ms].map(|at| local_time(at, &event.timezone));
-        format!("\n  {:<20} {start} to {end}", slot.id)
-    });
-    let EventRecord { event, scheme, build, .. } = event;
-    format!("event {event} scheme {scheme} build {build} is {state}{}", slots.collect::<String>())
 }
 
 #[cfg(test)]

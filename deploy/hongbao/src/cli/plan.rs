@@ -1,5 +1,6 @@
 //! `hongbao plan init|check|build|verify|show|capacity`: prepares an event. These commands need no cluster.
 
+mod html;
 mod paying;
 
 use std::path::PathBuf;
@@ -57,6 +58,18 @@ pub enum PlanCommand {
         #[arg(short, long, default_value_t = 0)]
         jobs: usize,
     },
+    /// Make the next edition of the running event's build, for the slots that have not begun
+    ///
+    /// Sponsors may join, leave or change their amounts; slots may be added, dropped or given other shares. Only
+    /// what changes is minted. The event stays as it is until `deploy amend`.
+    Amend(super::amend::PlanArgs),
+    /// Show what an amendment changes, by sponsor and slot
+    Diff {
+        /// Directory that `plan amend` created. With a second one: the earlier edition
+        dir: PathBuf,
+        /// A later edition to compare with the first directory
+        later: Option<PathBuf>,
+    },
     /// Verify the digests and signatures of a build
     Verify {
         /// Build directory that `plan build` created
@@ -75,6 +88,12 @@ pub enum PlanCommand {
         /// Also show every batch
         #[arg(long)]
         batches: bool,
+        /// Print one self-contained HTML page with charts instead; redirect it to a file
+        #[arg(long, conflicts_with = "batches")]
+        html: bool,
+        /// With --html: the scheme to set beside the build's own [default: the script's first other one]
+        #[arg(long, value_name = "SCHEME", requires = "html")]
+        compare: Option<String>,
     },
     /// Estimate the nodes, quota and queue partitions that an event needs, and how long paying takes
     Capacity(CapacityArgs),
@@ -127,10 +146,14 @@ pub async fn run(command: PlanCommand, format: Format) -> Result<()> {
             let options = BuildOptions { budget, script, scheme, out, placement, jobs, seed };
             print(format, &build(&options)?, show_build)
         }
+        PlanCommand::Amend(args) => Box::pin(super::amend::plan(args, format)).await,
+        PlanCommand::Diff { dir, later: None } => super::amend::diff(None, &dir, format),
+        PlanCommand::Diff { dir, later: Some(later) } => super::amend::diff(Some(&dir), &later, format),
         PlanCommand::Verify { dir, full, jobs } => {
             print(format, &verify(&dir, VerifyOptions { full, jobs })?, show_verify)
         }
-        PlanCommand::Show { dir, batches } => {
+        PlanCommand::Show { dir, html: true, compare, .. } => html::run(&dir, compare.as_deref()),
+        PlanCommand::Show { dir, batches, .. } => {
             let shown = plan::show(&RealDisk, &dir).map_err(verified)?;
             print(format, &shown, |shown| show(shown, batches))
         }

@@ -1,0 +1,240 @@
+//! `hongbao plan amend`, `plan diff` and `deploy amend`: change the slots of a running event that have not
+//! begun.
+//!
+//! Invariant: only `deploy amend` changes the event, and every command can be repeated.
+
+mod diff;
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use admin::amend::{self, AmendRequest};
+use admin::connection::Connected;
+use admin::copies;
+use admin::distribute::BuildDir;
+use admin::error::{ErrorKind, Result};
+use admin::money::Money;
+use clap::Args;
+use plan::{AmendOptions, AmendSummary};
+use world::disk::RealDisk;
+
+pub use self::diff::run as diff;
+use super::connection::{Place, Why};
+use super::event::{Consent, show_event};
+use crate::output::{Format, grouped, print, printable, yuan};
+use crate::{instant, planner};
+
+/// The inputs that an amendment changes.
+#[derive(Debug, Args)]
+#[group(id = "changes", multiple = true)]
+pub struct Changed {
+    /// The whole event's budget, with the changes [default: the build's]
+    #[arg(long, requires = "out")]
+    budget: Option<PathBuf>,
+    /// The whole event's script, with the changes [default: the build's]
+    #[arg(long, requires = "out")]
+    script: Option<PathBuf>,
+    /// Scheme for the slots that have not begun [default: the build's]
+    #[arg(long, requires = "out")]
+    scheme: Option<String>,
+    /// Also hand out what the slots that are over have left
+    #[arg(long, requires = "out")]
+    carry_over: bool,
+}
+
+#[derive(Debug, Args)]
+pub struct PlanArgs {
+    #[command(flatten)]
+    place: Place,
+    #[command(flatten)]
+    changed: Changed,
+    /// Build directory to create. It appears only when it is complete
+    #[arg(long)]
+    out: PathBuf,
+    /// Number of access nodes in each zone, for the new files [default: as in the build]
+    #[arg(long)]
+    nodes_per_zone: Option<u8>,
+    /// Number of threads; 0 means one per core
+    #[arg(short, long, default_value_t = 0)]
+    jobs: usize,
+}
+
+#[derive(Debug, Args)]
+pub struct DeployArgs {
+    #[command(flatten)]
+    place: Place,
+    #[command(flatten)]
+    changed: Changed,
+    /// Plan the amendment of --build into this directory first, and push it
+    #[arg(long, requires = "changes")]
+    out: Option<PathBuf>,
+    /// Take the amendment back. That is possible until a slot that it changes begins
+    #[arg(long, conflicts_with = "out")]
+    undo: bool,
+    /// Check the amendment and show the result, but leave the event as it is
+    #[arg(long)]
+    dry_run: bool,
+    #[command(flatten)]
+    consent: Consent,
+    #[command(flatten)]
+    why: Why,
+}
+
+/// Runs `plan amend`.
+pub async fn plan(args: PlanArgs, format: Format) -> Result<()> {
+    let (connected, build) = args.place.open_deployable()?;
+    let options = options(&connected, &build, &args.changed, &args.out).await?;
+    let summary =
+        planner::amend(&AmendOptions { nodes_per_zone: args.nodes_per_zone, jobs: args.jobs, ..options })?;
+    warn(&summary);
+    warn_if_refused(&connected, &build, &args.out).await;
+    print(format, &summary, |summary| {
+        let out = args.out.display();
+        let next =
+            format!("Next: `hongbao deploy push --build {out}`, then `hongbao deploy amend --build {out}`.");
+        format!("{}\n\n{}\n{next}", diff::show(&summary.changes, &summary.timezone), show_minted(summary))
+    })
+}
+
+async fn options(
+    connected: &Connected,
+    build: &BuildDir,
+    changed: &Changed,
+    out: &Path,
+) -> Result<AmendOptions> {
+    Ok(AmendOptions {
+        build: build.path.clone(),
+        budget: changed.budget.clone(),
+        script: changed.script.clone(),
+        scheme: changed.scheme.clone(),
+        out: out.to_owned(),
+        progress: amend::progress(connected, build, changed.carry_over).await?,
+        nodes_per_zone: None,
+        jobs: 0,
+        seed: None,
+    })
+}
+
+fn warn(summary: &AmendSummary) {
+    let warnings = summary.warnings.iter().map(ToString::to_string);
+    for warning in warnings.chain(summary.notes.iter().cloned()) {
+        eprintln!("hongbao: warning: {}", printable(&warning));
+    }
+}
+
+/// Tells at once if the event's actual times leave no room for the new slots.
+async fn warn_if_refused(connected: &Connected, build: &BuildDir, out: &Path) {
+    let Ok((event, now)) = admin::event::active(connected).await else { return };
+    let Ok(new) = BuildDir::load(Arc::new(RealDisk), out) else { return };
+    let switched =
+        node::event::amend::switch::applied(&event, &build.manifest, (&new.manifest, new.digest), now);
+    if let Err(refusal) = switched {
+        eprintln!("hongbao: warning: `deploy amend` would refuse this now: {refusal}");
+    }
+}
+
+fn show_minted(summary: &AmendSummary) -> String {
+    format!(
+        "Amendment {}: minted {} packets of {} yuan in {} files, and kept {} files, in {:.1} s.",
+        summary.amendment,
+        grouped(summary.minted.count),
+        yuan(summary.minted.amount_fen.get()),
+        grouped(summary.files_minted),
+        grouped(summary.files_kept),
+        summary.seconds
+    )
+}
+
+/// Runs `deploy amend`.
+pub async fn deploy(args: DeployArgs, format: Format) -> Result<()> {
+    let (connected, mut build) = args.place.open_deployable()?;
+    let connected = args.why.give(connected);
+    if let Some(out) = &args.out {
+        build = plan_and_push(&connected, &build, &args.changed, out).await?;
+    }
+    let (event, _) = admin::event::active(&connected).await?;
+    let request =
+        AmendRequest { undo: args.undo, dry_run: args.dry_run, ..AmendRequest::new(&build, &event)? };
+    if !request.is_done(&event) {
+        // A second treasurer is asked only for what can be done.
+        let would = amend::amend(&connected, &AmendRequest { dry_run: true, ..request.clone() }).await?;
+        let preview = format!("{}\nthen: {}", show_request(&build, args.undo), show_event(&would.report));
+        if args.dry_run {
+            would.warnings.iter().for_each(|line| eprintln!("hongbao: {line}"));
+            return print(format, &would, |_| format!("dry run: {preview}"));
+        }
+        args.consent.check(&event.event, Some(&build.manifest.event), async { Ok(preview) }).await?;
+    }
+    // A person may have taken a while to confirm, and rules may have changed meanwhile.
+    let version = admin::event::active(&connected).await?.0.steering.version;
+    let outcome = amend::amend(&connected, &AmendRequest { version, ..request }).await?;
+    outcome.warnings.iter().for_each(|line| eprintln!("hongbao: {line}"));
+    let is_in_force = outcome.report.event.as_ref().is_some_and(|event| event.manifest == build.digest);
+    if is_in_force && !args.dry_run {
+        load_instant(&connected, &build).await;
+    }
+    print(format, &outcome, |outcome| {
+        let done = match (outcome.changed, args.undo) {
+            (false, _) => "Nothing changed.".to_owned(),
+            (true, true) => {
+                "The amendment was taken back. Use the directory that it amended again.".to_owned()
+            }
+            (true, false) => {
+                format!("The amendment is in force. Use --build {} from now on.", build.path.display())
+            }
+        };
+        format!("{}\n{done}", show_event(&outcome.report))
+    })
+}
+
+fn show_request(build: &BuildDir, undo: bool) -> String {
+    let changes = build.manifest.amendment().map(|amendment| &amendment.changes);
+    let changes = changes.map(|changes| diff::show(changes, &build.manifest.timezone)).unwrap_or_default();
+    format!("{}:\n{changes}", if undo { "to be taken back" } else { "to be changed" })
+}
+
+/// Plans an amendment into `out`, unless an earlier run of the same command did, and pushes it.
+async fn plan_and_push(
+    connected: &Connected,
+    base: &BuildDir,
+    changed: &Changed,
+    out: &Path,
+) -> Result<BuildDir> {
+    if !out.exists() {
+        let summary = planner::amend(&options(connected, base, changed, out).await?)?;
+        warn(&summary);
+        eprintln!("hongbao: {}", show_minted(&summary));
+    }
+    let build = BuildDir::load(Arc::new(RealDisk), out)?;
+    ErrorKind::Conflict.unless(is_result_of(&build, base, changed), || {
+        format!("{} exists, and is not this amendment: name another directory with --out", out.display())
+    })?;
+    copies::judge(&build.push(connected).await?, &build.roster)?;
+    Ok(build)
+}
+
+/// Returns true if `build` is what these changes make of `base`.
+fn is_result_of(build: &BuildDir, base: &BuildDir, changed: &Changed) -> bool {
+    let input = |given: &Option<PathBuf>, name| given.clone().unwrap_or_else(|| base.path.join(name));
+    let plan =
+        plan::load(&RealDisk, &input(&changed.budget, "budget.csv"), &input(&changed.script, "script.toml"));
+    let Ok(plan) = plan else { return false };
+    let inputs = [&plan.budget_bytes, &plan.script_bytes].map(|bytes| ticket::digest::Digest::of(bytes));
+    let manifest = &build.manifest;
+    let follows = manifest.amendment().is_some_and(|amendment| {
+        amendment.base == base.digest && (changed.carry_over || amendment.carried.is_empty())
+    });
+    let scheme = changed.scheme.as_ref().unwrap_or(&base.manifest.scheme);
+    follows && manifest.scheme == *scheme && inputs == [manifest.budget_digest, manifest.script_digest]
+}
+
+/// Loads the amendment's large packets. Without that they wait for reconcile, so a failure is only a warning.
+async fn load_instant(connected: &Connected, build: &BuildDir) {
+    let loaded = async { instant::load(&Money::connect(connected, build).await?, build).await };
+    if let Err(error) = loaded.await {
+        eprintln!(
+            "hongbao: warning: {error}. Repeat this command within an hour; otherwise the amendment's large \
+             packets are credited by reconcile, not at once"
+        );
+    }
+}

@@ -1,0 +1,88 @@
+//! `hongbao plan diff`: shows what an amendment changes, by sponsor and slot.
+//!
+//! Invariant: the changes are those in the signed manifest, which a node checks before it applies them.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use admin::amend::words;
+use admin::distribute::BuildDir;
+use admin::error::{Context, ErrorKind, Result};
+use serde::Serialize;
+use ticket::amendment::{AmendmentId, Changes, Packets};
+use ticket::digest::Digest;
+use ticket::id::BuildId;
+use ticket::succession;
+use world::disk::RealDisk;
+
+use crate::output::{Format, grouped, print, printable, table, yuan};
+
+#[derive(Serialize)]
+struct Diff {
+    event: String,
+    build: BuildId,
+    amendment: Option<AmendmentId>,
+    /// Digest of the manifest, as the request for approval names it.
+    manifest: Digest,
+    #[serde(flatten)]
+    changes: Changes,
+}
+
+/// Shows the newest amendment in `dir` or, given `from`, the difference between two editions.
+pub fn run(from: Option<&Path>, dir: &Path, format: Format) -> Result<()> {
+    let build = BuildDir::load(Arc::new(RealDisk), dir)?;
+    let manifest = &build.manifest;
+    let changes = match from {
+        Some(from) => {
+            let earlier = BuildDir::load(Arc::new(RealDisk), from)?.manifest;
+            ErrorKind::Invalid.unless(earlier.build == manifest.build, || {
+                format!("{} and {} are not editions of one build", from.display(), dir.display())
+            })?;
+            succession::changes(&earlier, manifest)
+        }
+        None => {
+            let why = format_args!("{} is no amendment: make one with `hongbao plan amend`", dir.display());
+            manifest.amendment().context(ErrorKind::Invalid, why)?.changes.clone()
+        }
+    };
+    let event = manifest.event.clone();
+    let amendment = manifest.edition().amendment;
+    let diff = Diff { event, build: manifest.build, amendment, manifest: build.digest, changes };
+    print(format, &diff, |diff| {
+        let edition = diff.amendment.map_or("the original plan".to_owned(), |id| format!("amendment {id}"));
+        let head = format!("event {}, {edition}, manifest {}", diff.event, diff.manifest);
+        format!("{head}\n\n{}", show(&diff.changes, &manifest.timezone))
+    })
+}
+
+/// Returns the changes as a table and a list.
+pub(super) fn show(changes: &Changes, timezone: &str) -> String {
+    let deposits = changes.deposits.iter().map(words::deposit);
+    let terms = changes.terms.iter().map(|change| words::term(change, timezone));
+    let lines: Vec<String> = deposits.chain(terms).map(|line| printable(&line)).collect();
+    if changes.packets.is_empty() {
+        return ["No packets change.".to_owned()].into_iter().chain(lines).collect::<Vec<_>>().join("\n");
+    }
+    let mut sums = [Packets::default(); 2];
+    let mut rows = Vec::new();
+    for change in &changes.packets {
+        let sides = [change.before, change.after];
+        rows.push(row([change.sponsor_id.to_string(), change.sponsor.clone(), change.slot.clone()], sides));
+        for (sum, side) in sums.iter_mut().zip(sides) {
+            *sum = sum.checked_add(side).unwrap_or(*sum);
+        }
+    }
+    rows.push(row([String::new(), "all of these".to_owned(), String::new()], sums));
+    let heads = ["id", "sponsor", "slot", "packets", "after", "change", "yuan", "after", "change"];
+    [table(&heads, rows)].into_iter().chain(lines).collect::<Vec<_>>().join("\n")
+}
+
+fn row(names: [String; 3], [before, after]: [Packets; 2]) -> Vec<String> {
+    let figures = |was: u64, is: u64, text: fn(u64) -> String| {
+        let sign = if is < was { "-" } else { "+" };
+        [text(was), text(is), format!("{sign}{}", text(is.abs_diff(was)))]
+    };
+    let packets = figures(before.count, after.count, grouped);
+    let money = figures(before.amount_fen.get(), after.amount_fen.get(), yuan);
+    names.into_iter().chain(packets).chain(money).collect()
+}
