@@ -55,7 +55,8 @@ pub struct Session {
     pub(crate) key: u64,
     pub(crate) issued: UnixMs,
     pub expires: UnixMs,
-    pub(crate) event: u64,
+    /// Tag of the event to which it is limited; 0 for none.
+    pub event: u64,
     pub(crate) token: u64,
 }
 

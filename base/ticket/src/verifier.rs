@@ -28,7 +28,7 @@ const SIGNATURE_CHECKS_MAX: usize = 4;
 /// Time by which a token's `iat` may precede the publication of its key: issuers round it down, and clocks differ.
 const PUBLICATION_LAG: Duration = Duration::from_secs(2);
 /// Event tag of a session that is valid in every event, and of a cluster without an active event.
-const ANY_EVENT: u64 = 0;
+pub const ANY_EVENT: u64 = 0;
 static NO_AUDIENCES: BTreeSet<String> = BTreeSet::new();
 
 /// Everything that one node uses to verify tokens at one moment.
