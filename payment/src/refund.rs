@@ -28,6 +28,7 @@ use ticket::money::{self, Fen};
 
 use crate::books::Command;
 use crate::bulk::{self, Walk};
+use crate::events::{self, Backlog};
 use crate::keyspace::{self, BuildTag};
 use crate::ledger::{Account, AccountKind, Ledger};
 use crate::row::{Row, RowState};
@@ -69,10 +70,12 @@ pub fn refund<'a>(
     manifest: &'a Manifest,
 ) -> BoxFuture<'a, Result<Fen, RefundError>> {
     Box::pin(async move {
-        check_drained(queue).await?;
+        check_drained(kv, queue, manifest.build.tag()).await?;
         let due = dues(kv, manifest).await?;
         let refunds: Vec<_> = due.keys().map(|batch| Command::Refund(manifest.build.tag(), *batch)).collect();
-        bulk::execute(kv, &refunds, Some(EVENT_KEY)).await.map_err(|error| match error {
+        let event = events::stored(kv, manifest.build).await?;
+        let witness = event.as_ref().map_or(EVENT_KEY.into(), |event| String::from_utf8_lossy(&event.key));
+        bulk::execute(kv, &refunds, Some(&witness)).await.map_err(|error| match error {
             KvError::Refused(why) | KvError::Denied(why) => RefundError::Guard(why),
             error => error.into(),
         })?;
@@ -90,7 +93,7 @@ pub fn outlook<'a>(
     manifest: &'a Manifest,
 ) -> BoxFuture<'a, Result<Outlook, RefundError>> {
     Box::pin(async move {
-        check_drained(queue).await?;
+        check_drained(kv, queue, manifest.build.tag()).await?;
         let dues = dues(kv, manifest).await?;
         let fen = money::sum(dues.values().map(|due| due.fen)).expect("dues are at most the budgets");
         let packets = dues.values().map(|due| due.packets).sum();
@@ -108,9 +111,9 @@ pub async fn unpaid(kv: &dyn Kv, manifest: &Manifest) -> Result<usize, KvError> 
     Ok(due.filter(|batch| found.refunded(tag, batch.batch).is_none()).count())
 }
 
-/// Checks that no opening waits for its money.
-pub async fn check_drained(queue: &dyn Queue) -> Result<(), RefundError> {
-    let Stats { ready, in_flight, delayed, dead, .. } = queue.stats().await?;
+/// Checks that no opening of a build waits for its money.
+pub async fn check_drained(kv: &dyn Kv, queue: &dyn Queue, tag: BuildTag) -> Result<(), RefundError> {
+    let Stats { ready, in_flight, delayed, dead, .. } = Backlog::count::<RefundError>(kv, queue, tag).await?;
     if (ready, in_flight, delayed, dead) == (0, 0, 0, 0) {
         return Ok(());
     }

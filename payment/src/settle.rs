@@ -11,6 +11,8 @@
 //! that node had claimed the record, and the slot has begun. Any other opening is kept as evidence, apart
 //! from the row.
 //!
+//! One settler serves the active event and the past ones that are not refunded, because they share the queue.
+//!
 //! A message whose command got no answer is delivered again, and the books then report what they hold.
 //!
 //! Invariant: a message is acked only after the books have answered for it. A delivery counts as failed only
@@ -19,6 +21,7 @@
 mod batch;
 mod check;
 mod claims;
+mod served;
 
 use std::future::Future;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -29,13 +32,13 @@ use bytes::Bytes;
 use futures_util::future::{join_all, select_ok};
 use kvsvr::api::{Kv, KvError};
 use kvsvr::limits::{CALL_DEADLINE, DATA_VALUE_BYTES_MAX};
+use parking_lot::Mutex;
 use queue::api::{NackCause, Queue, QueueError};
 use ticket::id::{BatchId, BuildId};
 use ticket::money::Fen;
 use ticket::opening::Opening;
 use ticket::proof::Proofs;
 use ticket::user::NameKey;
-use tokio::sync::Mutex;
 use world::Clock;
 use world::mutant::{Mutant, armed};
 
@@ -43,7 +46,7 @@ use crate::counters::Counters;
 use crate::keyspace;
 use crate::open::EventWatches;
 use crate::row::Reason;
-use claims::Claims;
+use served::Served;
 
 // A body that is no opening is kept as evidence, whatever its size.
 const _: () = assert!(4 + 8 + queue::limits::BODY_LEN_MAX <= DATA_VALUE_BYTES_MAX);
@@ -77,11 +80,9 @@ pub(crate) enum SettleError {
 pub struct Settler {
     kv: Arc<dyn Kv>,
     queue: Arc<dyn Queue>,
-    watches: EventWatches,
-    proofs: Proofs,
     clock: Arc<dyn Clock>,
-    build: BuildId,
-    claims: Mutex<Claims>,
+    /// Builds whose keys are here.
+    builds: Mutex<Vec<Arc<Served>>>,
     name_key: OnceLock<NameKey>,
     counters: Counters,
     /// Fen in the rows that it inserted, by their state.
@@ -107,17 +108,13 @@ impl Settler {
         let reasons = Reason::NAMES.into_iter().filter(|(reason, _)| !reason.is_retired());
         let counters = Counters::new(names.chain(reasons.map(|(_, name)| name)));
         let amounts = Counters::new(["credited", "pending"]);
-        let build = watches.keys.borrow().build();
-        let claims = Mutex::new(Claims::new(watches.event.clone()));
+        let builds = Mutex::new(vec![Arc::new(Served::new(watches, proofs))]);
         let (failures, doubtful, denied) = Default::default();
         Settler {
             kv,
             queue,
-            watches,
-            proofs,
             clock,
-            build,
-            claims,
+            builds,
             name_key: OnceLock::new(),
             counters,
             amounts,
@@ -127,8 +124,21 @@ impl Settler {
         }
     }
 
-    pub fn build(&self) -> BuildId {
-        self.build
+    /// Settles the openings of one more build from the next batch on.
+    pub fn add(&self, watches: EventWatches, proofs: Proofs) {
+        let served = Served::new(watches, proofs);
+        let mut builds = self.builds.lock();
+        builds.retain(|known| known.build != served.build);
+        builds.push(Arc::new(served));
+    }
+
+    /// Drops the keys of a build. Without any build, the settler leases nothing.
+    pub fn remove(&self, build: BuildId) {
+        self.builds.lock().retain(|served| served.build != build);
+    }
+
+    pub fn serves(&self, build: BuildId) -> bool {
+        self.builds.lock().iter().any(|served| served.build == build)
     }
 
     pub fn counters(&self) -> &Counters {
@@ -153,8 +163,10 @@ impl Settler {
     /// unless a node really issued it, so that an opener learns nothing beyond its users' tickets. Returns
     /// `None` before the slot begins, and while the data key is missing, revoked or unlisted.
     pub fn amount_of(&self, opening: &Opening) -> Option<Fen> {
-        check::amount(&self.watches.keys.borrow(), &self.proofs, opening)
-            .filter(|_| self.has_begun(opening.slot))
+        let is_its = |served: &&Arc<Served>| served.build.tag() == opening.packet.build_tag;
+        let served = self.builds.lock().iter().find(is_its).cloned()?;
+        let amount = check::amount(&served.watches.keys.borrow(), &served.proofs, opening);
+        amount.filter(|_| served.has_begun(opening.slot, self.clock.now()))
     }
 
     /// Settles batches until `stop` resolves; finishes the batch it has begun.
@@ -190,9 +202,14 @@ impl Settler {
 
     /// Takes one batch. Returns the numbers of messages leased and acked.
     pub(crate) async fn settle_once(&self) -> Result<(usize, usize), SettleError> {
+        let builds = self.builds.lock().clone();
+        let Some(any) = builds.first() else {
+            tokio::time::sleep(WAIT).await;
+            return Ok((0, 0));
+        };
         if self.doubtful.load(Ordering::Relaxed) {
             // Their places are spread over the data groups; one that answers is enough.
-            let funds = (0..PROBES).map(|batch| keyspace::fund(self.build.tag(), BatchId(batch)));
+            let funds = (0..PROBES).map(|batch| keyspace::fund(any.build.tag(), BatchId(batch)));
             select_ok(funds.map(|fund| self.kv.read(vec![fund]))).await?;
             self.doubtful.store(false, Ordering::Relaxed);
         }
@@ -205,7 +222,7 @@ impl Settler {
             self.ack(deliveries.iter().map(|delivery| delivery.receipt.clone()).collect()).await;
         }
         self.doubtful.store(true, Ordering::Relaxed);
-        let settled = tokio::time::timeout(SETTLED_WITHIN, self.settle(&deliveries)).await;
+        let settled = tokio::time::timeout(SETTLED_WITHIN, self.settle(&builds, &deliveries)).await;
         let none = || vec![Err(NackCause::Outage); leased];
         let (outcomes, failure) = match settled {
             Ok(Ok(outcomes)) => (outcomes, None),

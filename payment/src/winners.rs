@@ -20,6 +20,7 @@ use serde::Serialize;
 use ticket::id::{BatchId, BuildId};
 use ticket::manifest::Manifest;
 
+use crate::events::Backlog;
 use crate::keyspace;
 use crate::ledger::{Account, AccountKind, Ledger};
 use crate::refund::{self, Part};
@@ -95,7 +96,7 @@ pub struct Winners<'a> {
     queue: &'a dyn Queue,
     manifest: &'a Manifest,
     /// Counts of the queue at the start. `None` for a refunded build: the queue then holds the next event's opens.
-    queue_before: Option<Stats>,
+    queue_before: Option<Backlog>,
     accounts_before: Ledger,
     group: u32,
     last_key: Option<Bytes>,
@@ -110,7 +111,8 @@ impl<'a> Winners<'a> {
         manifest: &'a Manifest,
     ) -> Result<Winners<'a>, WinnersError> {
         let is_refunded = refund::unpaid(kv, manifest).await? == 0;
-        let queue_before = if is_refunded { None } else { Some(queue.stats().await?) };
+        let backlog = Backlog::read::<WinnersError>(kv, queue, manifest.build.tag());
+        let queue_before = if is_refunded { None } else { Some(backlog.await?) };
         let accounts_before = accounts(kv, manifest).await?;
         if accounts_before.iter().next().is_none() {
             return Err(WinnersError::NeverBegan(manifest.build));
@@ -167,10 +169,10 @@ impl<'a> Winners<'a> {
         let mut summary =
             Summary { sums: self.sums, equals_books, queued: 0, dead_letters: 0, complete: equals_books };
         if let Some(before) = &self.queue_before {
-            let after = self.queue.stats().await?;
-            summary.queued = waiting(&after);
-            summary.dead_letters = after.dead;
-            summary.complete &= is_drained(before) && is_drained(&after) && before.accepted == after.accepted;
+            let after = Backlog::read::<WinnersError>(self.kv, self.queue, self.manifest.build.tag()).await?;
+            summary.queued = waiting(&after.total());
+            summary.dead_letters = after.total().dead;
+            summary.complete &= after.is_still_since(before);
         }
         Ok(summary)
     }
@@ -200,10 +202,6 @@ impl<'a> Winners<'a> {
 
 fn waiting(stats: &Stats) -> u64 {
     stats.ready + stats.in_flight + stats.delayed
-}
-
-fn is_drained(stats: &Stats) -> bool {
-    waiting(stats) == 0 && stats.dead == 0
 }
 
 async fn accounts(kv: &dyn Kv, manifest: &Manifest) -> Result<Ledger, WinnersError> {
