@@ -10,6 +10,7 @@
 mod admission;
 mod fast_path;
 mod grpc;
+mod packets;
 mod page;
 mod payout;
 mod resources;
@@ -276,7 +277,7 @@ impl Edge {
         let token =
             words.filter(|(scheme, _)| scheme.eq_ignore_ascii_case(b"bearer ")).map(|(_, token)| token);
         let (session, renewed) = self.session(token, source, time)?;
-        Ok(Caller { user: session.owner(), renewed })
+        Ok(Caller { user: session.owner(), event: session.event, renewed })
     }
 
     /// Checks a token. Returns its session, and the countersigned token if the signature had to be checked.
@@ -322,12 +323,12 @@ impl Edge {
 
     /// Serves a shake, for the router and the fast path.
     fn answer_shake(&self, caller: Caller, body: &[u8], time: (UnixMs, Duration)) -> Reply {
-        let Caller { user, renewed } = caller;
+        let Caller { user, event, renewed } = caller;
         let request = if body.is_empty() { Ok(ShakeRequest::default()) } else { parse(body) };
         let shake = |request: ShakeRequest| {
             self.node.issuer.shake_with(user.id, request.history.as_deref(), request.resources, time)
         };
-        let shaken = request.map(shake);
+        let shaken = self.check_shaker(event).and(request).map(shake);
         let is_closed = matches!(shaken, Ok(wire::Shaken::Closed { .. }));
         let served = |shaken: wire::Shaken| Reply {
             status: StatusCode::OK,
@@ -378,22 +379,6 @@ impl Edge {
         }
         opened
     }
-
-    /// Lists a page of the user's packets, newest first, starting after the packet `after` if one is given.
-    pub(crate) async fn packets(&self, user: User, after: &str) -> Result<PacketList, Refusal> {
-        let after = (!after.is_empty()).then(|| after.parse::<PacketId>()).transpose();
-        let after = after.map_err(|_| bad_request("`after` is not a packet id.".to_owned()))?;
-        let opener = Arc::clone(&self.opener);
-        let listing = async move { opener.packets(&user, after).await.ok_or(NO_LIST) };
-        let list = self.in_turn(user.id, listing).await.unwrap_or(Err(NO_LIST));
-        self.node.issuer.counters.lists_failed.fetch_add(list.is_err().into(), Ordering::Relaxed);
-        let mut list = list?;
-        // Else it may stand on another page, opened at another node.
-        if after.is_none() && !list.more {
-            list.won = self.node.issuer.won(user.id, &list.packets, self.clock.now());
-        }
-        Ok(list)
-    }
 }
 
 type Body = Result<Bytes, BytesRejection>;
@@ -402,6 +387,8 @@ type Body = Result<Bytes, BytesRejection>;
 /// is extracted from the headers, so no body is read without a session.
 struct Caller {
     user: User,
+    /// Tag of the event to which the session is limited.
+    event: u64,
     renewed: Option<String>,
 }
 
@@ -425,25 +412,6 @@ async fn shake(State(edge): State<Arc<Edge>>, caller: Caller, body: Body) -> Rep
 
 async fn open(State(edge): State<Arc<Edge>>, caller: Caller, body: Body) -> Reply {
     edge.answer_open(caller, read_body(body).and_then(|body| read_ticket(&body))).await
-}
-
-#[derive(Deserialize)]
-struct PageQuery {
-    /// Last packet of the page before; empty for the first page.
-    #[serde(default)]
-    after: String,
-}
-
-async fn packets(
-    State(edge): State<Arc<Edge>>,
-    Caller { user, renewed }: Caller,
-    query: Result<Query<PageQuery>, QueryRejection>,
-) -> Response {
-    let listed = match query {
-        Ok(Query(PageQuery { after })) => edge.packets(user, &after).await,
-        Err(error) => Err(bad_request(format!("The query is not valid: {error}."))),
-    };
-    uncached(answer(renewed, listed))
 }
 
 fn uncached(reply: Reply) -> Response {

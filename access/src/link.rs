@@ -287,7 +287,11 @@ impl Link {
         let user = session.user;
         let edge = &self.links.edge;
         let (now, uptime) = edge.clock.read();
-        if let Err(refusal) = edge.check(&session, self.trusted, now) {
+        let mut allowed = edge.check(&session, self.trusted, now);
+        if matches!(call, Some(request::Call::Shake(_))) {
+            allowed = allowed.and_then(|()| edge.check_shaker(session.event));
+        }
+        if let Err(refusal) = allowed {
             self.reply(id, error(refusal, 0));
             return false;
         }

@@ -5,6 +5,7 @@ use std::borrow::Cow;
 
 pub use access_client::wire::{ListedPacket, OpenedPacket, PacketList, Payout, UserPurse};
 use async_trait::async_trait;
+use serde::Deserialize;
 use ticket::id::PacketId;
 use ticket::seal::Sealed;
 use ticket::user::User;
@@ -32,14 +33,24 @@ pub enum PayoutFailure {
     Unknown,
 }
 
+/// The events that a list of packets covers.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Events {
+    #[default]
+    Active,
+    /// The active one, and then the past ones from the newest on.
+    All,
+}
+
 #[async_trait]
 pub trait Opener: Send + Sync + 'static {
     /// Opens `ticket` for `user`. `Ok` means durable on two zones.
     async fn open(&self, user: &User, ticket: &Sealed) -> Result<OpenedPacket, OpenRefusal>;
 
-    /// Lists one page of what `user` opened in the active event, starting after the packet `after`. Returns
+    /// Lists one page of what `user` opened in these events, starting after the packet `after`. Returns
     /// `None` if the list is unavailable right now.
-    async fn packets(&self, user: &User, after: Option<PacketId>) -> Option<PacketList>;
+    async fn packets(&self, user: &User, events: Events, after: Option<PacketId>) -> Option<PacketList>;
 
     /// Returns the money of `user`, also of earlier events.
     async fn payout(&self, user: &User) -> Result<Payout, PayoutFailure>;

@@ -1,7 +1,7 @@
 //! Status of an access node, for people and for other nodes.
 //!
 //! Invariants: every answered shake and open is counted once, under its outcome or as shed. `issued` counts
-//! what this process sealed, and never includes records that a crash skipped.
+//! what this process sealed, and never includes records that a crash skipped or that were withheld.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use access_client::wire::Shaken;
 use parking_lot::Mutex;
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 use ticket::control::EventRecord;
 use ticket::id::{BuildId, SlotNo};
 use ticket::resources::ResourceRecord;
@@ -22,13 +22,7 @@ use ticket::user::NameKey;
 use crate::claimer::ClaimOutcome;
 use crate::overload::CLASSES;
 use crate::shelf::ShelfRange;
-
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SlotStatus {
-    pub issued: u64,
-    /// Records claimed and not issued yet.
-    pub held: u64,
-}
+pub use crate::shelf::SlotStatus;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct NodeStatus {
@@ -41,6 +35,8 @@ pub struct NodeStatus {
     /// True while its zone is failed over: it claims nothing until the zone is restored.
     pub failed_over: bool,
     pub stopping: bool,
+    /// True while the ticket files of the running or next slot have not been pushed to it.
+    pub lacks_files: bool,
     pub event: Option<String>,
     pub build: Option<BuildId>,
     /// Age of its last reading of the store; none before the first.
@@ -68,9 +64,12 @@ pub(crate) struct StatusSnapshot {
     pub boot_epoch: Option<u32>,
     pub superseded: bool,
     pub failed_over: bool,
+    pub lacks_files: bool,
     pub event: Option<String>,
     /// Number by which sessions name that event; 0 for none.
     pub event_tag: u64,
+    /// Tags of the past events whose tickets can still be opened. Their sessions allow all but shakes.
+    pub closing: Vec<u64>,
     pub build: Option<BuildId>,
     /// Record of that event, also while its build is not loaded here.
     pub record: Option<Arc<EventRecord>>,
@@ -86,25 +85,29 @@ pub(crate) struct StatusSnapshot {
     pub trusts: bool,
     /// Uptime at the last good reading of the store.
     pub viewed_at: Option<Duration>,
-    /// Records issued from ranges that are no longer on the shelf.
-    pub issued: BTreeMap<SlotNo, u64>,
+    /// Records issued and withheld from ranges that are no longer on the shelf.
+    pub closed: BTreeMap<SlotNo, SlotStatus>,
     pub shelf: Vec<Arc<ShelfRange>>,
     pub problems: Vec<String>,
 }
 
 impl StatusSnapshot {
     pub fn slots(&self) -> BTreeMap<SlotNo, SlotStatus> {
-        let mut slots: BTreeMap<SlotNo, SlotStatus> = BTreeMap::new();
-        for (slot, issued) in &self.issued {
-            slots.entry(*slot).or_default().issued += issued;
-        }
+        let mut slots = self.closed.clone();
         for range in &self.shelf {
             let slot = slots.entry(range.place.slot).or_default();
-            let position = range.position();
-            slot.issued += u64::from(position - range.place.from);
-            slot.held += u64::from(range.to - position);
+            let status = range.status();
+            slot.add_used(&status);
+            slot.held += status.held;
         }
         slots
+    }
+
+    /// Returns the number of records that this process has withheld in `slot`.
+    pub fn withheld(&self, slot: SlotNo) -> u64 {
+        let on_shelf = self.shelf.iter().filter(|range| range.place.slot == slot);
+        let on_shelf: u64 = on_shelf.map(|range| range.status().withheld).sum();
+        on_shelf + self.closed.get(&slot).map_or(0, |closed| closed.withheld)
     }
 }
 

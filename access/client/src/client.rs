@@ -222,6 +222,16 @@ impl<T: Transport> Client<T> {
         self.call(session, Call::to(&format!("/v1/packets{query}")), read).await
     }
 
+    /// Does the same for the active event and the past ones. It is not available over links.
+    pub async fn packets_of_all_events(
+        &mut self,
+        session: &mut Session,
+        after: Option<PacketId>,
+    ) -> Result<PacketList, CallError> {
+        let after = after.map(|packet| packet.to_string()).unwrap_or_default();
+        self.call(session, Call::to(&format!("/v1/packets?events=all&after={after}")), read).await
+    }
+
     /// Returns what the user is owed and was paid, and what unpaid money waits for. It is not available over
     /// links.
     pub async fn payout(&mut self, session: &mut Session) -> Result<Payout, CallError> {

@@ -144,7 +144,8 @@ fn call_of(request: &Request<'_>) -> Option<Call> {
             Call::Open(pb::Open { ticket: Bytes::copy_from_slice(&ticket_of(&ticket)?) })
         }
         path => {
-            let (_, after) = path.strip_prefix("/v1/packets")?.split_once('=').unwrap_or_default();
+            let query = path.strip_prefix("/v1/packets").filter(|query| !query.starts_with("?events="))?;
+            let (_, after) = query.split_once('=').unwrap_or_default();
             Call::ListPackets(pb::ListPackets { after: after.to_owned() })
         }
     })

@@ -184,6 +184,9 @@ pub struct ListedPacket {
     pub paid: Option<Fen>,
     #[serde(rename = "opened_at", serialize_with = "write_date", deserialize_with = "read_date")]
     pub opened_ms: UnixMs,
+    /// Id of the packet's event; `None` in a list of the active event only.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub event: Option<String>,
 }
 
 /// The body of every refusal of the admin and edge APIs.

@@ -8,15 +8,17 @@ use std::time::Duration;
 
 use kvsvr::api::Kv;
 use serde::de::DeserializeOwned;
-use ticket::control::{NAME_KEY, RESOURCES_KEY, SESSIONS_KEY, key_list_key};
+use ticket::control::{EventState, NAME_KEY, RESOURCES_KEY, SESSIONS_KEY, key_list_key};
 use ticket::id::BuildId;
 use ticket::keys::KeyList;
 use ticket::resources::ResourceRecord;
 use ticket::sessions::SessionRecord;
+use ticket::token::event_tag;
 use ticket::user::{NameKey, NameKeyRecord};
 use tokio::sync::{Notify, watch};
-use world::{Clock, NodeId};
+use world::{Clock, NodeId, UnixMs};
 
+use crate::past::PastEvents;
 use crate::records::{View, bounded, get};
 
 /// Result of one look at the store. Errors are sentences for `status`.
@@ -28,6 +30,8 @@ pub(super) struct Look {
     pub name_key: Result<Option<NameKey>, String>,
     /// True if the keys of a node have leaked.
     pub has_leak: Result<bool, String>,
+    /// Tags of the past events whose tickets can still be opened.
+    pub closing: Result<Vec<u64>, String>,
     /// Uptime at its end.
     pub at: Duration,
 }
@@ -41,6 +45,7 @@ pub(super) async fn keep_looking(
 ) {
     let mut build = None;
     let mut known_name_key = None;
+    let mut past = PastEvents::default();
     loop {
         let next = tokio::time::sleep(poll);
         let (view, resources, sessions, name_key, mut has_leak) = tokio::join!(
@@ -56,8 +61,21 @@ pub(super) async fn keep_looking(
             build = active;
             has_leak = read_leak(&*kv, active).await;
         }
+        // A store that is silent is not waited for twice.
+        let closing = match &view {
+            Ok(_) => read_closing(&*kv, &mut past, active, clock.now()).await,
+            Err(error) => Err(format!("the store cannot be read: {error}")),
+        };
         let view = view.map_err(|error| format!("the store cannot be read: {error}"));
-        looks.send_replace(Some(Look { view, resources, sessions, name_key, has_leak, at: clock.uptime() }));
+        looks.send_replace(Some(Look {
+            view,
+            resources,
+            sessions,
+            name_key,
+            has_leak,
+            closing,
+            at: clock.uptime(),
+        }));
         tokio::select! {
             biased;
             () = outdated.notified() => {}
@@ -73,6 +91,24 @@ async fn read_name_key(kv: &dyn Kv, known: Option<NameKey>) -> Result<Option<Nam
     }
     let record = read::<NameKeyRecord>(kv, NAME_KEY, "key for users' names").await?;
     Ok(record.map(|record| record.key))
+}
+
+async fn read_closing(
+    kv: &dyn Kv,
+    past: &mut PastEvents,
+    active: Option<BuildId>,
+    now: UnixMs,
+) -> Result<Vec<u64>, String> {
+    let events = bounded(past.read(kv, active)).await;
+    let mut closing = Vec::new();
+    for event in events.map_err(|error| format!("the past events cannot be read: {error}"))? {
+        if event.state == EventState::Ended || event.last_ticket_ends() < now {
+            past.finish(event.build);
+        } else if event.accepts_opens(now) {
+            closing.push(event_tag(&event.event));
+        }
+    }
+    Ok(closing)
 }
 
 async fn read_leak(kv: &dyn Kv, build: Option<BuildId>) -> Result<bool, String> {

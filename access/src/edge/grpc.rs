@@ -23,6 +23,8 @@ type Answer = Result<tonic::Response<pb::Reply>, Status>;
 struct UserCalls {
     edge: Arc<Edge>,
     user: User,
+    /// Tag of the event to which the session is limited.
+    event: u64,
 }
 
 pub(super) async fn serve(
@@ -30,11 +32,11 @@ pub(super) async fn serve(
     caller: Result<Caller, Refusal>,
     request: axum::extract::Request,
 ) -> Response {
-    let Caller { user, renewed } = match caller {
+    let Caller { user, event, renewed } = match caller {
         Ok(caller) => caller,
         Err(refusal) => return refusal.status(RETRY_AFTER_MS).into_http(),
     };
-    let mut calls = CallsServer::new(UserCalls { edge, user }).max_decoding_message_size(BODY_LEN_MAX);
+    let mut calls = CallsServer::new(UserCalls { edge, user, event }).max_decoding_message_size(BODY_LEN_MAX);
     let Ok(mut response) = calls.call(request).await;
     if net::correct_oversized(response.headers_mut()) {
         response = TOO_LARGE.status(RETRY_AFTER_MS).into_http();
@@ -53,7 +55,8 @@ impl UserCalls {
 #[async_trait]
 impl Calls for UserCalls {
     async fn shake(&self, request: Request<pb::Shake>) -> Answer {
-        self.reply(Ok(self.edge.shake_body(self.user.id, request.get_ref(), self.edge.clock.read())))
+        let shake = |()| self.edge.shake_body(self.user.id, request.get_ref(), self.edge.clock.read());
+        self.reply(self.edge.check_shaker(self.event).map(shake))
     }
 
     async fn open(&self, request: Request<pb::Open>) -> Answer {

@@ -45,7 +45,7 @@ const NOT_HERE: Refusal = later("unavailable", "This node does not have these fi
 
 pub(super) async fn manifest(
     State(edge): State<Arc<Edge>>,
-    Caller { user, renewed }: Caller,
+    Caller { user, renewed, .. }: Caller,
     asked: HeaderMap,
 ) -> Reply {
     let manifest = from_disk(move || edge.manifest_of(user.id, &asked)).await;

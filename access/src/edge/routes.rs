@@ -25,7 +25,7 @@ pub(super) fn calls() -> Vec<(&'static str, MethodRouter<Arc<Edge>>)> {
     vec![
         ("/v1/shake", post(shake)),
         ("/v1/open", post(open)),
-        ("/v1/packets", get(packets)),
+        ("/v1/packets", get(packets::list)),
         ("/v1/payout", get(payout::show).post(payout::withdraw)),
         ("/v1/resources/manifest", get(resources::manifest)),
         ("/v1/resources/{digest}", get(resources::object)),
@@ -74,6 +74,7 @@ pub(super) async fn health(State(edge): State<Arc<Edge>>) -> Response {
         _ if status.failed_over => (StatusCode::SERVICE_UNAVAILABLE, "failed over"),
         // No packet can be claimed or opened here.
         _ if status.is_cut_off() => (StatusCode::SERVICE_UNAVAILABLE, "cut off"),
+        _ if status.lacks_files => (StatusCode::SERVICE_UNAVAILABLE, "no files"),
         None if status.issues && status.knows_sessions && status.event.is_none() => {
             (StatusCode::SERVICE_UNAVAILABLE, "no event")
         }

@@ -1,5 +1,7 @@
 //! Checks session tokens, and remembers the genuine ones.
 
+use ticket::verifier::ANY_EVENT;
+
 use super::*;
 
 /// Verifier of session tokens, with a cache.
@@ -46,7 +48,7 @@ impl Sessions {
         let verifier = self.verifier(known, &key_sets, now)?;
         // A known session whose key is unknown goes back to its token: another node may have a newer key set, or the
         // issuer was added again with other settings.
-        let verdict_on = |session: Session| match verifier.check(&session) {
+        let verdict_on = |session: Session| match check_session(verifier, &session, known) {
             Err(Rejection::UnknownKey) => None,
             checked => Some(checked.map(|()| (session, None))),
         };
@@ -68,7 +70,7 @@ impl Sessions {
         let was_genuine = countersigned.or(remembered).is_some();
         let session = self.verify(&verifier, token, was_genuine, source, uptime)?;
         self.genuine.insert(digest, session);
-        verifier.check(&session)?;
+        check_session(verifier, &session, known)?;
         Ok((session, Some(self.countersigner.countersign(token, &session))))
     }
 
@@ -98,7 +100,7 @@ impl Sessions {
 
     /// Checks that a genuine session is valid by what the store has shown.
     pub fn check(&self, session: &Session, known: &StatusSnapshot, now: UnixMs) -> Result<(), Rejection> {
-        self.verifier(known, &self.key_sets.current(), now)?.check(session)
+        check_session(self.verifier(known, &self.key_sets.current(), now)?, session, known)
     }
 
     fn verifier<'a>(
@@ -116,6 +118,28 @@ impl Sessions {
             event: known.event_tag,
             now,
         })
+    }
+}
+
+/// Checks a genuine session. One for a past event stays valid while that event's tickets can be opened, and
+/// [`Edge::check_shaker`] keeps it from shaking.
+fn check_session(verifier: Verifier<'_>, session: &Session, known: &StatusSnapshot) -> Result<(), Rejection> {
+    match verifier.check(session) {
+        Err(Rejection::WrongEvent) if known.closing.contains(&session.event) => {
+            Verifier { event: session.event, ..verifier }.check(session)
+        }
+        checked => checked,
+    }
+}
+
+impl Edge {
+    /// Refuses a shake to a session that is for another event than the active one. `event` is its tag.
+    pub(crate) fn check_shaker(&self, event: u64) -> Result<(), Refusal> {
+        if event == ANY_EVENT || [ANY_EVENT, event].contains(&self.node.status.load().event_tag) {
+            return Ok(());
+        }
+        self.node.issuer.counters.token_rejected(&Rejection::WrongEvent);
+        Err(UNAUTHORIZED)
     }
 }
 

@@ -72,7 +72,12 @@ impl Opener for TestOpener {
         Ok(*self.opened.lock().insert(OpenedPacket { packet: issue.record.packet_id(BUILD), amount }))
     }
 
-    async fn packets(&self, user: &User, after: Option<PacketId>) -> Option<PacketList> {
+    async fn packets(
+        &self,
+        user: &User,
+        _: crate::opener::Events,
+        after: Option<PacketId>,
+    ) -> Option<PacketList> {
         assert_eq!(user.id.0, USER);
         tokio::task::yield_now().await;
         let OpenedPacket { packet, amount } = (*self.opened.lock())?;
@@ -81,7 +86,8 @@ impl Opener for TestOpener {
         let opened_ms = START;
         let paid = self.payout.lock().as_ref().map(|_| amount);
         let progress = paid.map(|_| "paid".to_owned());
-        let packets = vec![ListedPacket { packet, amount, sponsor, state, progress, paid, opened_ms }];
+        let packets =
+            vec![ListedPacket { packet, amount, sponsor, state, progress, paid, opened_ms, event: None }];
         Some(PacketList {
             packets,
             more: after == Some(packet) || self.full.load(Ordering::SeqCst),

@@ -1,0 +1,50 @@
+//! Serves `GET /v1/packets`, by which users list what they opened in the active event or in all events.
+//!
+//! Invariant: without `events=all`, a list holds only packets of the active event, and names no event.
+
+use super::*;
+use crate::opener::Events;
+
+#[derive(Deserialize)]
+pub(super) struct PageQuery {
+    /// Last packet of the page before; empty for the first page.
+    #[serde(default)]
+    after: String,
+    #[serde(default)]
+    events: Events,
+}
+
+impl Edge {
+    /// Lists a page of the user's packets in the active event, newest first, starting after the packet `after`
+    /// if one is given.
+    pub(crate) async fn packets(&self, user: User, after: &str) -> Result<PacketList, Refusal> {
+        self.packets_of(user, Events::Active, after).await
+    }
+
+    async fn packets_of(&self, user: User, events: Events, after: &str) -> Result<PacketList, Refusal> {
+        let after = (!after.is_empty()).then(|| after.parse::<PacketId>()).transpose();
+        let after = after.map_err(|_| bad_request("`after` is not a packet id.".to_owned()))?;
+        let opener = Arc::clone(&self.opener);
+        let listing = async move { opener.packets(&user, events, after).await.ok_or(NO_LIST) };
+        let list = self.in_turn(user.id, listing).await.unwrap_or(Err(NO_LIST));
+        self.node.issuer.counters.lists_failed.fetch_add(list.is_err().into(), Ordering::Relaxed);
+        let mut list = list?;
+        // Else it may stand on another page, opened at another node.
+        if after.is_none() && !list.more {
+            list.won = self.node.issuer.won(user.id, &list.packets, self.clock.now());
+        }
+        Ok(list)
+    }
+}
+
+pub(super) async fn list(
+    State(edge): State<Arc<Edge>>,
+    Caller { user, renewed, .. }: Caller,
+    query: Result<Query<PageQuery>, QueryRejection>,
+) -> Response {
+    let listed = match query {
+        Ok(Query(PageQuery { after, events })) => edge.packets_of(user, events, &after).await,
+        Err(error) => Err(bad_request(format!("The query is not valid: {error}."))),
+    };
+    uncached(answer(renewed, listed))
+}
