@@ -77,6 +77,12 @@ pub struct NodeReport {
     /// True if the node's data groups can apply commands about purses.
     #[serde(default)]
     pub knows_purses: bool,
+    /// True if the node knows amendments, past events and their deletion.
+    #[serde(default)]
+    pub knows_editions: bool,
+    /// Builds of past events that this node has lately seen end, in the sense of `ended`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub ended_past: Vec<BuildId>,
     /// Absent unless the node is a payer.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub payer: Option<PayerStatus>,
@@ -369,6 +375,9 @@ pub struct Figures {
     pub frozen: u64,
     /// Upper bound of the packets held by processes that have exited. They are refunded.
     pub skipped: u64,
+    /// Packets of stopped sponsors that nodes passed over. They are refunded.
+    #[serde(default)]
+    pub withheld: u64,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,10 +1,13 @@
-//! Reads and changes the active event.
+//! Reads and changes the active event, and finds past ones.
 
+use access::records;
 use futures_util::future::BoxFuture;
 use ticket::control::EventRecord;
+use ticket::id::BuildId;
 use world::UnixMs;
 
 use crate::api::{EventOutcome, EventReport, EventRequest, Step};
+use crate::clients;
 use crate::connection::{Connected, operation_name};
 use crate::error::{Context, ErrorKind, Result};
 
@@ -12,6 +15,17 @@ use crate::error::{Context, ErrorKind, Result};
 pub async fn active(connected: &Connected) -> Result<(EventRecord, UnixMs)> {
     let report = connected.event().await?;
     Ok((report.active()?.clone(), report.now_ms))
+}
+
+/// Reads the event of a build, which may be a past one, and the event time. The event is `None` if it has no
+/// record.
+pub async fn of_build(connected: &Connected, build: BuildId) -> Result<(Option<EventRecord>, UnixMs)> {
+    let EventReport { event, now_ms, .. } = connected.event().await?;
+    if let Some(active) = event.filter(|active| active.build == build) {
+        return Ok((Some(active), now_ms));
+    }
+    let kv = clients::kv(&connected.cluster, &connected.net, connected.near().await);
+    Ok((records::event_of(&kv, build).await?.map(|past| past.record), now_ms))
 }
 
 impl EventRequest {

@@ -6,6 +6,7 @@
 //! Not here: the endpoints (crate `node`), and options, tables and exit codes (crate `hongbao`).
 
 pub mod activity;
+pub mod amend;
 pub mod api;
 pub mod archive;
 pub mod clients;
