@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use access::node::AccessNode;
 use admin::config::Cluster;
+use admin::connection::Connected;
 use admin::error::{Context, ErrorKind, OpError, Result};
 use axum::body::{Body, Bytes, to_bytes};
 use kvsvr::api::Kv;
@@ -12,6 +13,7 @@ use queue::partition::Partition;
 use replica::host::Host;
 use serde::de::DeserializeOwned;
 use ticket::digest::Digest;
+use ticket::edition::Edition;
 use ticket::id::BuildId;
 use ticket::manifest::{Manifest, Roster};
 use ticket::sign::VerifyingKey;
@@ -20,7 +22,9 @@ use world::event_time::EventClock;
 use world::net::{Net, RefusalCounters, Tls};
 use world::{NodeId, UnixMs};
 
+use crate::cluster::node_list::NodeList;
 use crate::cluster::timekeeper::Links;
+use crate::deletion::janitor::Janitor;
 use crate::files::issue_journals::JournalStore;
 use crate::files::resources::ResourceStore;
 use crate::files::store::TicketStore;
@@ -31,7 +35,7 @@ use crate::payouts::payer::PayerRole;
 pub(super) async fn receive(words: &[&str], body: Body) -> Result<Bytes> {
     let mebibytes_max = match words {
         // Lists of all files or keys, some 200 bytes each.
-        ["builds", _, "roster" | "keys"] | ["resources", "manifest"] => 64,
+        ["builds", _, "roster" | "keys" | "secrets"] | ["resources", "manifest"] => 64,
         _ => 1,
     };
     let what = format!("receiving the request (at most {mebibytes_max} MiB)");
@@ -40,7 +44,9 @@ pub(super) async fn receive(words: &[&str], body: Body) -> Result<Bytes> {
 
 pub struct AdminContext {
     pub node: NodeId,
+    /// The `cluster.toml` with which this node started. Nodes that came or left since are in `nodes`.
     pub cluster: Cluster,
+    pub nodes: Arc<NodeList>,
     pub net: Arc<dyn Net>,
     pub clock: Arc<EventClock>,
     pub(crate) links: Arc<Links>,
@@ -50,6 +56,7 @@ pub struct AdminContext {
     pub store: Arc<TicketStore>,
     pub journals: Arc<JournalStore>,
     pub resources: Arc<ResourceStore>,
+    pub(crate) janitor: Arc<Janitor>,
     pub host: Arc<Host>,
     /// `None` unless the node is a voter.
     pub control: Option<Arc<ControlMember>>,
@@ -66,14 +73,25 @@ pub struct AdminContext {
 }
 
 impl AdminContext {
-    /// Reads the roster of a build. `Unavailable` if this node has no valid one, so that the caller tries the
-    /// next node.
-    pub fn roster(&self, build: BuildId) -> Result<Roster> {
-        self.store.roster(build).map_err(|error| self.elsewhere(&error))
+    /// Returns a client of the nodes that the cluster has now.
+    pub fn connected(&self) -> Connected {
+        Connected::without_token(Cluster::clone(&self.nodes.cluster()), Arc::clone(&self.net))
     }
 
-    pub fn manifest(&self, build: BuildId) -> Result<(Manifest, Digest, VerifyingKey)> {
-        self.store.manifest(build).map_err(|error| self.elsewhere(&error))
+    /// Reads the roster of a build. `Unavailable` if this node has no valid one, so that the caller tries the
+    /// next node.
+    pub fn roster(&self, edition: impl Into<Edition>) -> Result<Roster> {
+        self.store.roster(edition).map_err(|error| self.elsewhere(&error))
+    }
+
+    pub fn manifest(&self, edition: impl Into<Edition>) -> Result<(Manifest, Digest, VerifyingKey)> {
+        self.store.manifest(edition).map_err(|error| self.elsewhere(&error))
+    }
+
+    /// Returns the edition of a build that is in force, or was at its end. For a build that never ran, that
+    /// is the original.
+    pub async fn edition(&self, build: BuildId) -> Result<Edition> {
+        Ok(access::records::edition_of(&*self.kv, build).await?)
     }
 
     fn elsewhere(&self, error: &OpError) -> OpError {

@@ -1,9 +1,13 @@
 //! The active event: activating it, steering it, and answering questions about it.
 
 pub mod activate;
+pub mod amend;
 pub(crate) mod balances;
 pub mod dead_letters;
+pub(crate) mod history;
 pub(crate) mod record;
 pub(crate) mod slots;
+pub mod sponsors;
 pub mod steer;
+pub(crate) mod succession;
 pub(crate) mod support;

@@ -1,38 +1,37 @@
-//! Runs a node's opener and settler, once it has the keys of the active build's first slot.
+//! Runs a node's openers and its settler, for the active event and for past ones that are not finished. Each
+//! build's opener starts once the node has the keys of its first slot.
 //!
-//! Invariants: both work for the active build, under the current key list in KvSvr. A revoked key is refused
-//! within a second, without a restart. Once a node reports that a build has ended, it acknowledges no open of
-//! that build; refunds rely on this.
+//! Invariants: they work under each build's current key list in KvSvr. A revoked key is refused within a second,
+//! without a restart. Once a node reports that a build has ended, it acknowledges no open of that build; refunds
+//! rely on this.
 
+mod lanes;
 pub(crate) mod late_opens;
 mod lists;
 mod purses;
 mod reminders;
+mod served;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use access::opener::{OpenRefusal, OpenedPacket, Opener, PacketList, Payout, PayoutFailure};
-use access::records::{self, Versioned};
+use access::opener::{Events, OpenRefusal, OpenedPacket, Opener, PacketList, Payout, PayoutFailure};
+use access::past::PastEvents;
+use access::records;
 use admin::error::Result;
-use arc_swap::ArcSwapOption;
+use arc_swap::{ArcSwap, ArcSwapOption};
 use async_trait::async_trait;
 use kvsvr::api::Kv;
 use parking_lot::Mutex;
-use payment::limits::Limits;
-use payment::open::decide::{Code, EventView};
-use payment::open::{EventWatches, PacketOpener};
+use payment::events::is_refunded;
+use payment::open::decide::Code;
 use payment::settle::Settler;
-use queue::api::Queue;
 use queue::client::QueueClient;
-use ticket::control::{EventRecord, EventState, key_list_key};
+use ticket::control::{EventRecord, EventState};
 use ticket::id::{BatchId, BuildId, PacketId};
-use ticket::keys::KeyList;
-use ticket::open::OpenKeyring;
-use ticket::proof::Proofs;
-use ticket::seal::{Sealed, Unsealer};
+use ticket::seal::Sealed;
 use ticket::user::User;
 use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinHandle;
@@ -41,12 +40,16 @@ use world::metrics::Histogram;
 use world::subject::NodeRole;
 use world::{Clock, UnixMs};
 
+use self::lanes::{Lanes, PastLane};
 use self::lists::GROUP_LISTS_MAX;
 use self::purses::Purses;
-use crate::files::slot_keys::{Neighbours, SlotLocks};
+use self::served::Served;
+use crate::files::slot_keys::Neighbours;
 use crate::files::store::TicketStore;
 
 const LOOK_EVERY: Duration = Duration::from_millis(250);
+/// Past events whose end a node reports. The refund of another one waits until every view of it is stale.
+const ENDED_PAST_MAX: usize = 16;
 
 /// Conditions that the opener and settler may wait for, as `hongbao status` shows them.
 const SECRETS: &str =
@@ -60,45 +63,36 @@ pub struct Payments {
     pub(crate) queue: Arc<QueueClient>,
     clock: Arc<dyn Clock>,
     store: Arc<TicketStore>,
-    /// The active build, and the sponsor of each of its batches.
-    sponsors: ArcSwapOption<(BuildId, BTreeMap<BatchId, String>)>,
+    /// Those of the active build.
+    sponsors: ArcSwapOption<Sponsors>,
+    /// Events whose packets users can list.
+    catalog: lists::Catalog,
     /// Places for lists that ask the queue, by partition.
     lists: Vec<Semaphore>,
     /// Places for lists that read rows, by data group.
     row_lists: Vec<Semaphore>,
     /// The users' purses; `None` in a cluster without payouts. Unset on a node that may not read them.
     purses: OnceLock<Option<Purses>>,
-    opener: ArcSwapOption<PacketOpener>,
+    lanes: ArcSwap<Lanes>,
     settler: ArcSwapOption<Settler>,
     /// Reason for a node to wait that opens or settles; `None` if it can.
     waits_for: Mutex<Option<&'static str>>,
     paused: AtomicBool,
-    /// Cloned by every open while it is under way.
-    opening: Arc<()>,
     ended: Mutex<Option<BuildId>>,
+    /// The latest first.
+    ended_past: Mutex<Vec<BuildId>>,
     /// Durations of opens.
     pub open_times: Histogram,
 }
 
-struct Active {
-    build: BuildId,
-    limits: Arc<Limits>,
-    event: watch::Sender<Option<Arc<EventView>>>,
-    keys: watch::Sender<Arc<OpenKeyring>>,
-    key_list: KeyList,
-    locks: SlotLocks,
-}
+/// A build, and the sponsor of each of its batches.
+type Sponsors = (BuildId, BTreeMap<BatchId, String>);
 
-impl Active {
-    /// Takes back the keys of slots that are over, by the event as it was last seen.
-    fn forget(&mut self, now: UnixMs) {
-        let Some(view) = self.event.borrow().clone() else { return };
-        let fewer = self.locks.close(&self.keys.borrow(), &view.event, now);
-        if let Some(ring) = fewer {
-            self.keys.send_replace(Arc::new(ring));
-            tracing::info!("dropped the keys of slots that are over");
-        }
-    }
+/// The events that this node follows.
+#[derive(Default)]
+struct Followed {
+    served: BTreeMap<BuildId, Served>,
+    past: PastEvents,
 }
 
 /// A settler at work, and how to stop it.
@@ -112,10 +106,8 @@ impl Payments {
         store: Arc<TicketStore>,
     ) -> Arc<Payments> {
         let sponsors = ArcSwapOption::empty();
-        let opener = ArcSwapOption::empty();
         let settler = ArcSwapOption::empty();
         let paused = AtomicBool::new(false);
-        let opening = Arc::new(());
         let waits_for = Mutex::new(Some(SECRETS));
         let ended = Mutex::new(None);
         let [lists, row_lists] = [queue.partitions(), kv.data_groups()]
@@ -126,15 +118,16 @@ impl Payments {
             clock,
             store,
             sponsors,
+            catalog: lists::Catalog::default(),
             lists,
             row_lists,
             purses: OnceLock::new(),
-            opener,
+            lanes: ArcSwap::default(),
             settler,
             waits_for,
             paused,
-            opening,
             ended,
+            ended_past: Mutex::default(),
             open_times: Histogram::default(),
         })
     }
@@ -147,6 +140,11 @@ impl Payments {
     /// Returns the build that this node has seen end, once no open of it is in flight.
     pub fn ended(&self) -> Option<BuildId> {
         *self.ended.lock()
+    }
+
+    /// Returns the same for past events.
+    pub(crate) fn ended_past(&self) -> Vec<BuildId> {
+        self.ended_past.lock().clone()
     }
 
     /// Returns what the opener or settler lacks for issued packets; `None` if nothing.
@@ -169,21 +167,21 @@ impl Payments {
     ) {
         self.serve_purses(&others);
         // Those of a run that ended in a panic hear no more of the event.
-        self.opener.store(None);
+        self.lanes.store(Arc::default());
         self.settler.store(None);
-        let mut active = None;
+        let mut followed = Followed::default();
         let mut settling = None;
         let mut is_due = false;
         let work = async {
             loop {
-                match self.look(&mut active, &others).await {
+                match self.look(&mut followed, &others).await {
                     Ok(due) => is_due = due,
                     Err(failure) => {
                         tracing::warn!(%failure, "cannot update the opener and settler; retrying")
                     }
                 }
                 // Also while KvSvr does not answer.
-                active.iter_mut().for_each(|active| active.forget(self.clock.now()));
+                followed.served.values_mut().for_each(|served| served.forget(self.clock.now()));
                 let settles = is_due && !*drained.borrow() && !self.paused.load(Ordering::Relaxed);
                 self.settle(&mut settling, settles);
                 tokio::time::sleep(LOOK_EVERY).await;
@@ -230,107 +228,88 @@ impl Payments {
     }
 
     /// Brings the roles up to date; returns true if openings are to be settled.
-    async fn look(&self, active: &mut Option<Active>, others: &Neighbours) -> Result<bool> {
+    async fn look(&self, followed: &mut Followed, others: &Neighbours) -> Result<bool> {
         // Taken before the question: the answer is at least as new as this.
         let asked_at = self.clock.uptime();
-        let Some(Versioned { record, .. }) = records::event(&*self.kv).await? else {
-            *self.waits_for.lock() = None;
-            return Ok(false);
-        };
-        if active.take_if(|active| active.build != record.build).is_some() {
-            self.opener.store(None);
-            self.settler.store(None);
-            // The settler of the former build ends first.
-            return Ok(false);
+        let active = records::event(&*self.kv).await?.map(|active| active.record);
+        let past = followed.past.read(&*self.kv, active.as_ref().map(|active| active.build)).await?;
+        self.take_in(followed, (active.as_ref(), &past), asked_at);
+
+        let mut waits_for = None;
+        if let Some(record) = &active {
+            let served = followed.served.get_mut(&record.build).expect("it was taken in");
+            let lacks = self.equip(served, (record, asked_at), others).await?;
+            waits_for = lacks.filter(|_| record.state != EventState::Ended && !record.is_migrated());
         }
-        if let Some(active) = active {
-            let limits = Arc::clone(&active.limits);
-            let view = EventView { event: record.clone(), limits, confirmed: asked_at };
-            active.event.send_replace(Some(Arc::new(view)));
-        }
-        // Opens that begin from here on see the end; those that began before are counted.
-        if record.state == EventState::Ended && Arc::strong_count(&self.opening) == 1 {
-            *self.ended.lock() = Some(record.build);
-        }
-        self.bring_up_to_date(active, &record, asked_at).await?;
-        let waits_for = match active {
-            Some(active) => {
-                self.unlock(active, &record, others).await;
-                active.locks.waits(&record, self.clock.now()).then_some(SHARE)
+        self.sponsors.store(active.as_ref().and_then(|record| followed.served[&record.build].sponsors()));
+        *self.waits_for.lock() = waits_for;
+
+        for record in &past {
+            // What a past event lacks does not keep the node from serving the active one.
+            if let Err(failure) = self.look_after_past(followed, (record, asked_at), others).await {
+                tracing::warn!(build = %record.build, %failure, "cannot serve a past event; retrying");
             }
-            None => Some(SECRETS),
-        };
-        *self.waits_for.lock() =
-            waits_for.filter(|_| record.state != EventState::Ended && !record.is_migrated());
-        Ok(active.is_some() && !is_held(&record, self.clock.now()))
+        }
+        let is_held = active.is_some_and(|record| is_held(&record, self.clock.now()));
+        Ok(followed.served.values().any(Served::has_keys) && !is_held)
     }
 
-    /// Gives opener and settler the key list as it stands now; loads a build that is new here.
-    async fn bring_up_to_date(
+    /// Shows openers and settler the events as they were read, and drops those that are no longer followed.
+    fn take_in(
         &self,
-        active: &mut Option<Active>,
-        record: &EventRecord,
+        Followed { served, .. }: &mut Followed,
+        (active, past): (Option<&EventRecord>, &[EventRecord]),
         confirmed: Duration,
-    ) -> Result<()> {
-        if !self.store.has_slot_keys(record.build) {
-            return Ok(());
+    ) {
+        let events = || past.iter().chain(active);
+        for (build, _) in served.extract_if(.., |build, _| events().all(|record| record.build != *build)) {
+            self.settler().iter().for_each(|settler| settler.remove(build));
         }
-        // Without a list no key is known to be good.
-        let found = records::get::<KeyList>(&*self.kv, &key_list_key(record.build)).await?;
-        let Some(Versioned { record: list, .. }) = found else { return Ok(()) };
-        match active {
-            None => *active = Some(self.activate(record, confirmed, list)?),
-            Some(active) if list != active.key_list => {
-                let ring = active.keys.borrow().with_list(list.clone());
-                active.keys.send_replace(Arc::new(ring));
-                active.key_list = list;
-                tracing::warn!("the key list has changed");
+        for record in events() {
+            let served = served.entry(record.build).or_insert_with(|| Served::new(record.build));
+            served.confirm(record, confirmed);
+            // Opens that begin from here on see the end; those that began before are counted.
+            if record.state == EventState::Ended && served.lane.is_idle() {
+                self.note_ended(record.build, active.is_some_and(|active| active.build == record.build));
             }
-            Some(_) => {}
+        }
+        let now = self.clock.now();
+        let lane = |record: &EventRecord| Arc::clone(&served[&record.build].lane);
+        let past = past.iter().map(|it| PastLane { lane: lane(it), accepts_opens: it.accepts_opens(now) });
+        self.lanes.store(Arc::new(Lanes { active: active.map(lane), past: past.collect() }));
+    }
+
+    fn note_ended(&self, build: BuildId, is_active: bool) {
+        if is_active {
+            *self.ended.lock() = Some(build);
+            return;
+        }
+        let mut ended = self.ended_past.lock();
+        ended.retain(|known| *known != build);
+        ended.insert(0, build);
+        ended.truncate(ENDED_PAST_MAX);
+    }
+
+    /// Serves a past event, or stops following it. An opener is done when it has reported the end, and a settler
+    /// after the refund.
+    async fn look_after_past(
+        &self,
+        followed: &mut Followed,
+        (record, confirmed): (&EventRecord, Duration),
+        others: &Neighbours,
+    ) -> Result<()> {
+        let build = record.build;
+        let settles = others.connected.cluster.node(others.node).is_ok_and(|it| it.plays(NodeRole::Settler));
+        let is_reported = self.ended_past.lock().contains(&build);
+        let is_over =
+            record.state == EventState::Ended && (!settles || is_refunded(&*self.kv, build.tag()).await?);
+        let served = followed.served.get_mut(&build).expect("it was taken in");
+        if !is_over {
+            self.equip(served, (record, confirmed), others).await?;
+        } else if is_reported || !served.has_keys() {
+            followed.past.finish(build);
         }
         Ok(())
-    }
-
-    fn activate(&self, record: &EventRecord, confirmed: Duration, key_list: KeyList) -> Result<Active> {
-        let (manifest, ..) = self.store.manifest(record.build)?;
-        let locks = SlotLocks::load(&self.store, record.build)?;
-        let ring = OpenKeyring::locked(record.build, manifest.key_count, key_list.clone());
-        let limits = Arc::new(Limits::of(&manifest));
-        let view = EventView { event: record.clone(), limits: Arc::clone(&limits), confirmed };
-        let event = watch::Sender::new(Some(Arc::new(view)));
-        let keys = watch::Sender::new(Arc::new(ring));
-        let sponsors = manifest.batches.into_iter().map(|batch| (batch.batch, batch.sponsor)).collect();
-        self.sponsors.store(Some(Arc::new((record.build, sponsors))));
-        Ok(Active { build: record.build, limits, event, keys, key_list, locks })
-    }
-
-    /// Gives opener and settler the keys of the slots that begin; starts them with the first.
-    async fn unlock(&self, active: &mut Active, record: &EventRecord, others: &Neighbours) {
-        let opened = Box::pin(active.locks.open(others, record, self.clock.now())).await;
-        for slot in opened {
-            let ring = active.keys.borrow().with_slot(&slot);
-            active.keys.send_replace(Arc::new(ring));
-            let watches = || EventWatches { event: active.event.subscribe(), keys: active.keys.subscribe() };
-            let kv = || Arc::clone(&self.kv);
-            let queue = || Arc::clone(&self.queue) as Arc<dyn Queue>;
-            if let Some(seals) = slot.seals
-                && self.opener.load().is_none()
-            {
-                let unsealer = Unsealer::new(seals, &record.event, record.build);
-                let late = slot.proofs.is_none().then(|| late_opens::start(others, record.build));
-                let opener = PacketOpener::new(queue(), kv(), unsealer, watches()).asking(late);
-                self.opener.store(Some(Arc::new(opener)));
-                tracing::info!(build = %record.build, "opening packets");
-            }
-            if let Some(proofs) = slot.proofs
-                && self.settler.load().is_none()
-            {
-                let proofs = Proofs::new(proofs, &record.event, record.build);
-                let settler = Settler::new(kv(), queue(), watches(), proofs, Arc::clone(&self.clock));
-                self.settler.store(Some(Arc::new(settler)));
-                tracing::info!(build = %record.build, "settling openings");
-            }
-        }
     }
 }
 
@@ -344,18 +323,15 @@ fn is_held(record: &EventRecord, now: UnixMs) -> bool {
 #[async_trait]
 impl Opener for Payments {
     async fn open(&self, user: &User, ticket: &Sealed) -> Result<OpenedPacket, OpenRefusal> {
-        let _under_way = Arc::clone(&self.opening);
         let began = self.clock.uptime();
-        let opened = match self.opener.load_full() {
-            Some(opener) => opener.open(*user, ticket, (self.clock.now(), began)).await,
-            None => Err(Code::Unavailable),
-        };
+        let (opened, is_past) = self.lanes.load_full().open(user, ticket, (self.clock.now(), began)).await;
         self.open_times.observe(self.clock.uptime().saturating_sub(began));
         let refusal = |code: Code| {
             let message = code.message().into();
             let retryable = code.retryable();
             let limit = match code {
-                Code::LimitReached(reached) => Some(reached),
+                // The limit of a past event says nothing about the packets that are issued now.
+                Code::LimitReached(reached) if !is_past => Some(reached),
                 _ => None,
             };
             OpenRefusal { code: code.name(), message, retryable, limit }
@@ -363,8 +339,8 @@ impl Opener for Payments {
         opened.map(|opened| OpenedPacket { packet: opened.packet, amount: opened.amount }).map_err(refusal)
     }
 
-    async fn packets(&self, user: &User, after: Option<PacketId>) -> Option<PacketList> {
-        let listed = self.list(user, after).await;
+    async fn packets(&self, user: &User, events: Events, after: Option<PacketId>) -> Option<PacketList> {
+        let listed = self.list(user, events, after).await;
         listed
             .inspect_err(
                 |failure| tracing::warn!(user = %user.id, %failure, "a user's packets cannot be listed"),

@@ -8,7 +8,6 @@ pub(crate) mod metrics;
 pub(crate) mod payer;
 pub(crate) mod reports;
 pub(crate) mod rules;
-pub(crate) mod upgrade;
 
 #[cfg(test)]
 pub(crate) mod testing;

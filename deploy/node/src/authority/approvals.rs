@@ -282,16 +282,19 @@ async fn in_use(kv: &dyn Kv, beginning: &str, now: UnixMs) -> Result<BTreeMap<St
     Ok(found)
 }
 
+const CREDIT_OF: &str = "credit or turn down all pending packets of build ";
+
 /// Returns the prefix of every deed that credits packets of this build. Nodes of every version find a stored
 /// approval by these words, so they must not change.
 pub(crate) fn credit_of(build: BuildId) -> String {
-    format!("credit or turn down all pending packets of build {build}")
+    format!("{CREDIT_OF}{build}")
 }
 
-/// Returns true while an approved credit of the active build is under way.
-pub(crate) async fn may_credit(kv: &dyn Kv, now: UnixMs) -> Result<bool> {
-    let Some(active) = records::event(kv).await? else { return Ok(false) };
-    Ok(!in_use(kv, &credit_of(active.record.build), now).await?.is_empty())
+/// Returns the builds for which an approved credit is under way.
+pub(crate) async fn credited_builds(kv: &dyn Kv, now: UnixMs) -> Result<Vec<BuildId>> {
+    let approvals = in_use(kv, CREDIT_OF, now).await?;
+    let build = |approval: &Approval| approval.deed[CREDIT_OF.len()..].split([',', ' ']).next()?.parse().ok();
+    Ok(approvals.values().filter_map(build).collect())
 }
 
 /// Spends the approvals under which a person has credited packets of a build.

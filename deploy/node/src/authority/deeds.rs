@@ -13,9 +13,11 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use access::records;
+use admin::amend::{AmendRequest, words};
 use admin::api::{
     Accept, ActivateRequest, EventRequest, KeysRequest, Letters, PurgeRequest, SessionsRequest, Stake, Step,
 };
+use admin::deletion::DeleteRequest;
 use admin::error::{Context, ErrorKind, OpError, Result};
 use admin::http::json_body;
 use admin::journal::Outcome;
@@ -29,8 +31,10 @@ use payment::ledger::AccountKind;
 use payment::refund::accounts;
 use ticket::control::{EventRecord, EventState, encode};
 use ticket::digest::Digest;
+use ticket::edition::Edition;
 use ticket::id::{BuildId, KeyId};
 use ticket::login::IssuerSettings;
+use ticket::manifest::Manifest;
 use ticket::money::Fen;
 use ticket::sessions::SessionKey;
 use world::UnixMs;
@@ -40,7 +44,8 @@ use world::subject::Subject;
 use crate::authority::approvals::{self, Deed, DeedEnd};
 use crate::authority::people;
 use crate::context::parse_json;
-use crate::event::{activate, record};
+use crate::deletion;
+use crate::event::{record, succession};
 use crate::logins::sessions;
 use crate::payouts::desk::Desk;
 use crate::payouts::rules::Asker;
@@ -50,12 +55,30 @@ const FIGURES_WITHIN: Duration = Duration::from_secs(1);
 /// A revision that no record has. A request that names it can change nothing.
 const NO_REVISION: i64 = -1;
 
-/// Returns the packets of a build: those under some data keys, or all.
-pub(crate) type Worth = Box<dyn Fn(BuildId, Option<&BTreeSet<KeyId>>) -> Result<Stake> + Send + Sync>;
+/// Returns the packets of an edition: those under some data keys, or all.
+pub(crate) type Worth = Box<dyn Fn(Edition, Option<&BTreeSet<KeyId>>) -> Result<Stake> + Send + Sync>;
+
+/// Returns the manifest of an edition.
+pub(crate) type Manifests = Box<dyn Fn(Edition) -> Result<Manifest> + Send + Sync>;
+
+/// The node's knowledge of builds.
+pub(crate) struct Builds {
+    pub worth: Worth,
+    pub manifest: Manifests,
+}
+
+#[cfg(test)]
+impl Builds {
+    /// Returns builds of this worth that have no amendments.
+    pub fn worth(worth: Worth) -> Builds {
+        Builds { worth, manifest: Box::new(|_| Err(OpError::new(ErrorKind::NotFound, "no manifest"))) }
+    }
+}
 
 /// A request that only a treasurer may make.
 pub(crate) enum Proposal {
     Activate(Box<ActivateRequest>),
+    Amend(AmendRequest),
     /// A close, a reopening or the end.
     Event(EventRequest),
     ActivateKeys(BuildId, KeysRequest),
@@ -67,6 +90,7 @@ pub(crate) enum Proposal {
     /// Any step of payouts except a pause.
     Payout(PayoutRequest),
     Purge(Letters),
+    Delete(BuildId, DeleteRequest),
     AddSessionKey {
         id: String,
         key: Box<SessionKey>,
@@ -84,6 +108,7 @@ pub(crate) enum Proposal {
 pub(crate) async fn recognise(kv: &dyn Kv, call: (&str, &[&str]), body: &[u8]) -> Result<Option<Proposal>> {
     Ok(match call {
         ("PUT", ["event"]) => Some(Proposal::Activate(parse_json(body)?)),
+        ("POST", ["amendment"]) => Some(Proposal::Amend(parse_json(body)?)),
         ("POST", ["event"]) => {
             let request: EventRequest = parse_json(body)?;
             let takes_two = match request.step {
@@ -96,6 +121,10 @@ pub(crate) async fn recognise(kv: &dyn Kv, call: (&str, &[&str]), body: &[u8]) -
         ("POST", ["builds", build, "keys", "activate"]) => {
             let build = build.parse().context(ErrorKind::Invalid, "invalid build id")?;
             Some(Proposal::ActivateKeys(build, parse_json(body)?))
+        }
+        ("POST", ["builds", build, "deletion"]) => {
+            let build = build.parse().context(ErrorKind::Invalid, "invalid build id")?;
+            Some(Proposal::Delete(build, parse_json(body)?))
         }
         ("POST", ["money"]) => match parse_json(body)? {
             MoneyRequest { build, step: MoneyStep::Credit { accept, pending }, .. } => {
@@ -144,7 +173,7 @@ pub(crate) struct Verdict {
 
 pub(crate) struct Judge<'j> {
     pub kv: &'j dyn Kv,
-    pub worth: &'j Worth,
+    pub builds: &'j Builds,
     pub payouts: &'j Desk,
     pub asker: &'j str,
     /// Holder of the asker's certificate, if the connection names one.
@@ -160,8 +189,14 @@ impl Judge<'_> {
             Proposal::ActivateKeys(build, request) => return self.activate_keys(build, request).await,
             Proposal::AddTreasurer(request) => return self.add_treasurer(request).await,
             Proposal::Payout(request) => return self.change_payouts(request).await,
+            Proposal::Amend(request) => return self.amend(request).await,
             Proposal::Activate(request) => self.activate(&request).await?,
             Proposal::Credit { build, findings, pending } => Some(credit(build, &findings, pending)),
+            Proposal::Delete(build, request) => {
+                let sentence = deletion::sentence(self.kv, build, &request, self.now).await?;
+                // A build is deleted only once, so there is no version to name.
+                sentence.map(|sentence| Deed { sentence, figures: None, end: DeedEnd::Write { version: 0 } })
+            }
             Proposal::Purge(letters) => Some(purge(letters)),
             Proposal::AddSessionKey { id, key, revision } => {
                 self.add_session_key(&id, &key, revision).await?
@@ -174,14 +209,21 @@ impl Judge<'_> {
     /// Judges an activation. Its request names no version, because a build can begin only once.
     async fn activate(&self, request: &ActivateRequest) -> Result<Option<Deed>> {
         let EventRecord { event, build, scheme, .. } = &request.event;
-        let version = match records::event(self.kv).await? {
+        let replaced = records::event(self.kv).await?;
+        let version = match &replaced {
             None => 0,
             Some(active) if active.record.build == *build => return Ok(None),
-            Some(ended) if ended.record.state == EventState::Ended => ended.revision,
-            Some(active) => return Err(activate::not_ended(&active.record)),
+            Some(last) if matches!(last.record.state, EventState::Closed | EventState::Ended) => {
+                last.revision
+            }
+            Some(active) => return Err(succession::not_closed(&active.record)),
         };
-        let worth = (self.worth)(*build, None)?;
+        let worth = (self.builds.worth)(request.event.edition(), None)?;
         let mut sentence = format!("activate event {event} (build {build}, scheme {scheme}) with {worth}");
+        if let Some(closed) = replaced.map(|last| last.record).filter(|last| last.state == EventState::Closed)
+        {
+            sentence.push_str(&format!(", so that event {} can never reopen", closed.event));
+        }
         for accepted in &request.accept {
             sentence.push_str(match accepted {
                 Accept::Seeded => ", although its keys follow from a seed",
@@ -192,9 +234,33 @@ impl Judge<'_> {
         Ok(Some(Deed { sentence, figures: None, end: DeedEnd::Write { version } }))
     }
 
-    async fn change_event(&self, mut request: EventRequest) -> Result<Verdict> {
+    /// Judges an amendment, or its withdrawal. The sentence names the manifest, which holds every change.
+    async fn amend(&self, mut request: AmendRequest) -> Result<Verdict> {
         let active =
             records::event(self.kv).await?.context(ErrorKind::NotFound, "no event is active")?.record;
+        let version = active.steering.version;
+        if request.is_done(&active) || request.build != active.build {
+            // It can change nothing, also if the event changes before the endpoint looks.
+            request.version = u64::MAX;
+            return Ok(Verdict { deed: None, request: Some(json_body(&request)?) });
+        }
+        if request.version != version {
+            return Err(record::changed_meanwhile());
+        }
+        let manifest = (self.builds.manifest)(request.edition())?;
+        let changes = manifest.amendment().map(|it| words::lines(&it.changes, &manifest.timezone).join("; "));
+        let AmendRequest { build, amendment, manifest, undo, .. } = request;
+        let verb = if undo { "take back" } else { "apply" };
+        let event = &active.event;
+        let sentence =
+            format!("{verb} amendment {amendment} of event {event} (build {build}, manifest {manifest})");
+        let deed =
+            Deed { sentence, figures: changes, end: DeedEnd::Write { version: version.cast_signed() } };
+        Ok(Verdict { deed: Some(deed), request: None })
+    }
+
+    async fn change_event(&self, mut request: EventRequest) -> Result<Verdict> {
+        let active = record::meant(self.kv, &request).await?.record;
         request.build.get_or_insert(active.build);
         if active.steering.version < request.version {
             return Err(record::changed_meanwhile());
@@ -214,15 +280,16 @@ impl Judge<'_> {
             request.step = Step::Close { grace_ms: None };
             return Ok(Verdict { deed: None, request: Some(json_body(&request)?) });
         }
-        let figures = tokio::time::timeout(FIGURES_WITHIN, self.unopened(active.build)).await.ok().flatten();
+        let figures =
+            tokio::time::timeout(FIGURES_WITHIN, self.unopened(active.edition())).await.ok().flatten();
         let deed = Deed { sentence, figures, end: DeedEnd::Write { version } };
         Ok(Verdict { deed: Some(deed), request: Some(json_body(&request)?) })
     }
 
     /// Says what a build is worth, and how much of that is in packets that nobody has opened.
-    async fn unopened(&self, build: BuildId) -> Option<String> {
-        let worth = (self.worth)(build, None).ok()?;
-        let (books, _) = accounts(self.kv, build.tag()).await.ok()?;
+    async fn unopened(&self, edition: Edition) -> Option<String> {
+        let worth = (self.builds.worth)(edition, None).ok()?;
+        let (books, _) = accounts(self.kv, edition.build.tag()).await.ok()?;
         let mut escrow = books.iter().filter(|(account, _)| account.kind == AccountKind::Escrow);
         let left = escrow.try_fold(0_i64, |sum, (_, fen)| sum.checked_add(fen))?;
         let left = Fen::new(left.try_into().ok()?);
@@ -236,10 +303,11 @@ impl Judge<'_> {
         let is_revoked = !list.revoked.is_disjoint(&request.keys) || !list.nodes.is_disjoint(&request.nodes);
         let mut deed = None;
         if is_current(seen, list.revision)? && is_revoked {
+            let edition = records::edition_of(self.kv, build).await?;
             // A node may claim any packet.
             let worth = match request.nodes.is_empty() {
-                true => (self.worth)(build, Some(&request.keys))?.to_string(),
-                false => format!("at most {}", (self.worth)(build, None)?),
+                true => (self.builds.worth)(edition, Some(&request.keys))?.to_string(),
+                false => format!("at most {}", (self.builds.worth)(edition, None)?),
             };
             let names = keys::names(&request.keys, &request.nodes);
             let sentence = format!(

@@ -7,9 +7,9 @@
 //! Invariants: a person's write is proposed only if the journal has an entry for that person and node that is
 //! less than a minute old. A purge runs only after an entry that names its messages. With two treasurers,
 //! credits are accepted only during an approved credit or release, and a purge only for the approved letters.
-//! No node accepts a refund while the queue holds an opening. Purses change only under the writer's own grant.
+//! No node accepts a refund while the queue holds an opening of that build. Purses change only under the writer's own grant.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::future::ready;
 use std::sync::Arc;
@@ -24,12 +24,17 @@ use http::{Request, Response};
 use http_body_util::{BodyExt, Full};
 use kvsvr::api::Kv;
 use kvsvr::outcome::CallError;
+use kvsvr::wire::native::WriteRequest;
+use payment::books;
+use payment::keyspace::BuildTag;
 use payment::payout::mandate::Scope;
 use payment::refund::check_drained;
 use prost::Message;
 use queue::api::Queue;
 use queue::wire::pb::{PurgeReply, PurgeRequest};
+use ticket::control::EventRecord;
 use ticket::control::EventState;
+use ticket::edition::Edition;
 use ticket::id::BuildId;
 use tokio::sync::Mutex;
 use tonic::body::Body;
@@ -39,7 +44,7 @@ use world::net::{PeerIdentity, Source};
 use world::subject::{PersonRole, Subject};
 use world::{Clock, NodeId};
 
-use crate::authority::rights::{Checked, Consent, INSTANT_PREFIX};
+use crate::authority::rights::{Checked, Consent, Credits, INSTANT_PREFIX};
 use crate::authority::{approvals, journal};
 use crate::payouts::{reports, rules};
 
@@ -51,6 +56,8 @@ const REFUSALS: [Code; 3] = [Code::FailedPrecondition, Code::InvalidArgument, Co
 /// Time for which one entry stands: crediting an event takes thousands of writes.
 const ENTRY_FOR: Duration = Duration::from_secs(60);
 const COUNTED_WITHIN: Duration = Duration::from_secs(1);
+/// Time after an amendment in which a treasurer may load its instant amounts.
+const AMENDMENT_LOADED_WITHIN: Duration = Duration::from_secs(3_600);
 const WRITE_BYTES_MAX: usize = 64 << 20;
 const WRITTEN_WITHIN: Duration = Duration::from_secs(3);
 
@@ -74,20 +81,34 @@ impl DirectWrites {
         Arc::new(DirectWrites { node, kv, queue, clock, takes_two, entered: Mutex::default() })
     }
 
-    /// Lets a write in, and returns its limits.
-    async fn admit(&self, by: String, from: Source) -> Result<Consent> {
+    /// Lets a write in, and returns its limits. `refunded` has the builds that it refunds.
+    async fn admit(&self, by: String, from: Source, refunded: &BTreeSet<BuildTag>) -> Result<Consent> {
         self.enter(by.clone(), from).await?;
         let grants = self.grants_of(&by).await?;
-        let no_refund = self.no_refund().await?;
+        let no_refund = self.no_refund(refunded).await?;
         if !self.takes_two {
-            return Ok(Consent { credits: true, no_refund, loaded: Vec::new(), grants });
+            return Ok(Consent { credits: Credits::All, no_refund, loaded: Vec::new(), grants });
         }
+        let loaded = self.loaded().await?;
+        let credits = Credits::Of(approvals::credited_builds(&*self.kv, self.clock.now()).await?);
+        Ok(Consent { credits, no_refund, loaded, grants })
+    }
+
+    /// Returns the builds whose instant amounts may not change. An approved amendment may load its own, once.
+    async fn loaded(&self) -> Result<Vec<BuildId>> {
         // By the keys alone: a treasurer writes the values.
-        let loaded = self.kv.range(INSTANT_PREFIX.as_bytes()).await?.pairs.into_iter();
-        let loaded =
-            loaded.filter_map(|pair| str::from_utf8(&pair.key[INSTANT_PREFIX.len()..]).ok()?.parse().ok());
-        let credits = approvals::may_credit(&*self.kv, self.clock.now()).await?;
-        Ok(Consent { credits, no_refund, loaded: loaded.collect(), grants })
+        let pairs = self.kv.range(INSTANT_PREFIX.as_bytes()).await?.pairs;
+        let names = pairs.iter().filter_map(|pair| str::from_utf8(&pair.key[INSTANT_PREFIX.len()..]).ok());
+        let editions: Vec<Edition> = names.filter_map(|name| name.parse().ok()).collect();
+        let event = records::event(&*self.kv).await?.map(|event| event.record);
+        let is_loading = |event: &EventRecord| {
+            let newest = event.steering.amendments.last();
+            let is_recent =
+                newest.is_some_and(|it| self.clock.now() < it.at_ms.plus(AMENDMENT_LOADED_WITHIN));
+            is_recent && !editions.contains(&event.edition())
+        };
+        let loading = event.filter(is_loading).map(|event| event.build);
+        Ok(editions.iter().map(|edition| edition.build).filter(|build| Some(*build) != loading).collect())
     }
 
     async fn grants_of(&self, certified: &str) -> Result<Vec<(BuildId, Scope)>> {
@@ -100,18 +121,28 @@ impl DirectWrites {
     }
 
     /// Says why a refund has to wait. It would take the money of what the queue holds, as a purge does.
-    async fn no_refund(&self) -> Result<Option<String>> {
-        // The end comes first: until then the queue fills again.
-        if records::event(&*self.kv).await?.is_none_or(|event| event.record.state != EventState::Ended) {
-            return Ok(Some(
-                "the event has not ended: use `hongbao refund run`, which ends it first".to_owned(),
-            ));
+    async fn no_refund(&self, refunded: &BTreeSet<BuildTag>) -> Result<Option<String>> {
+        if refunded.is_empty() {
+            return Ok(Some("this write cannot be checked as a refund: use `hongbao refund run`".to_owned()));
         }
-        // A queue that is silent holds up refunds, and nothing else.
-        Ok(match tokio::time::timeout(COUNTED_WITHIN, check_drained(&*self.queue)).await {
-            Ok(drained) => drained.err().map(|why| why.to_string()),
-            Err(_) => Some("cannot check that the queue is empty: repeat the command".to_owned()),
-        })
+        let events = records::events(&*self.kv).await?;
+        for tag in refunded {
+            // The end comes first: until then the queue fills again.
+            let event = events.iter().find(|event| event.record.build.tag() == *tag);
+            if event.is_none_or(|event| event.record.state != EventState::Ended) {
+                let why = "the event has not ended: use `hongbao refund run`, which ends it first";
+                return Ok(Some(why.to_owned()));
+            }
+            // A queue that is silent holds up refunds, and nothing else.
+            match tokio::time::timeout(COUNTED_WITHIN, check_drained(&*self.kv, &*self.queue, *tag)).await {
+                Ok(Ok(())) => {}
+                Ok(Err(why)) => return Ok(Some(why.to_string())),
+                Err(_) => {
+                    return Ok(Some("cannot check that the queue is empty: repeat the command".to_owned()));
+                }
+            }
+        }
+        Ok(None)
     }
 
     async fn enter(&self, by: String, from: Source) -> Result<()> {
@@ -198,6 +229,12 @@ fn message<T: Message + Default>(body: &[u8]) -> Option<T> {
     T::decode(body.get(5..).filter(|rest| body[..5] == (rest.len() as u64).to_be_bytes()[3..])?).ok()
 }
 
+/// Returns the builds that the write in a gRPC body refunds.
+fn refunded_by(body: &[u8]) -> BTreeSet<BuildTag> {
+    let units = message::<WriteRequest>(body).map(|write| write.units).unwrap_or_default();
+    units.iter().filter_map(|unit| books::refunds(&unit.command)).collect()
+}
+
 fn command(by: String, from: Source, call: &str) -> Command {
     let role = PersonRole::Treasurer;
     let from = from.to_string();
@@ -255,8 +292,9 @@ impl Service<Request<Body>> for Journalled {
             let Ok(body) = axum::body::to_bytes(axum::body::Body::new(body), WRITE_BYTES_MAX).await else {
                 return Ok(CallError::Unavailable(String::new()).status().into_http());
             };
+            let refunded = refunded_by(&body);
             let mut request = Request::from_parts(head, Body::new(Full::new(body)));
-            match tokio::time::timeout(WRITTEN_WITHIN, writes.admit(by, from)).await {
+            match tokio::time::timeout(WRITTEN_WITHIN, writes.admit(by, from, &refunded)).await {
                 Ok(Ok(consent)) => {
                     request.extensions_mut().insert(consent);
                     checked.call(request).await
@@ -302,9 +340,10 @@ mod tests {
     #[tokio::test]
     async fn a_refund_waits_for_the_end_and_for_every_opening_in_the_queue() {
         let (kv, _, writes) = scene();
-        let why = async || writes.admit("ada".to_owned(), Source::default()).await.expect("let in").no_refund;
-        assert!(why().await.is_some_and(|why| why.contains("not ended")));
         let ended = crate::event::steer::tests::event(EventState::Ended, Some(1));
+        let refunded = [ended.build.tag()].into();
+        let why = async || writes.no_refund(&refunded).await.expect("read");
+        assert!(why().await.is_some_and(|why| why.contains("not ended")));
         assert_eq!(records::compare_and_set(&*kv, EVENT_KEY, None, &ended, Vec::new()).await, Ok(true));
         assert_eq!(why().await, None);
         let [route, key, dedup_id] = ["user", "packet", "id"].map(Into::into);

@@ -72,7 +72,13 @@ struct Row {
 
 const ROWS: &[Row] = &[
     Row { service: BOOKS, calls: &["settle", "keep"], prefix: "", nodes: &[Settler], people: None },
-    Row { service: BOOKS, calls: &["fund", "purge"], prefix: "", nodes: &[Control], people: None },
+    Row {
+        service: BOOKS,
+        calls: &["fund", "adjust", "purge", "erase"],
+        prefix: "",
+        nodes: &[Control],
+        people: None,
+    },
     Row {
         service: BOOKS,
         calls: &["preload", "finish", "reinstate", "refund"],
@@ -211,11 +217,28 @@ pub(crate) fn check_read(request: &Extensions, read: &BatchGetRequest) -> Result
     permit((&[Settler, Control], Some(Operator)), caller, || "read this table of the books".to_owned())
 }
 
+/// The builds whose packets a treasurer may credit without a grant.
+#[derive(Clone)]
+pub(crate) enum Credits {
+    /// No second treasurer has to approve.
+    All,
+    /// Those for which a second treasurer has approved it.
+    Of(Vec<BuildId>),
+}
+
+impl Credits {
+    fn allow(&self, command: &Bytes) -> bool {
+        match self {
+            Credits::All => true,
+            Credits::Of(builds) => builds.iter().any(|build| books::credits(command, *build)),
+        }
+    }
+}
+
 /// Limits on a treasurer's write that depend on state outside the data groups.
 #[derive(Clone)]
 pub(crate) struct Consent {
-    /// True if a second treasurer has approved credits, or none has to.
-    pub credits: bool,
+    pub credits: Credits,
     /// Reason why nothing may be refunded now.
     pub no_refund: Option<String>,
     /// Builds whose instant amounts are loaded. Amounts added later would be credited without an approval.
@@ -248,7 +271,7 @@ pub(crate) fn check_commands(request: &Extensions, write: &WriteRequest) -> Resu
     };
     let mut crediting =
         commands().filter(|command| matches!(command.first().map(kind), Some("finish" | "reinstate")));
-    if !credits && !crediting.all(is_granted) {
+    if !crediting.all(|command| credits.allow(command) || is_granted(command)) {
         let cure = "request that with `hongbao reconcile run --credit`";
         return Err(format!("a second treasurer must approve credits: {cure}"));
     }
@@ -263,13 +286,19 @@ pub(crate) fn check_commands(request: &Extensions, write: &WriteRequest) -> Resu
 
 /// Refuses a command of the system group in another node's name, or from a node without the role for it.
 pub(crate) fn check_owner(request: &Extensions, unit: &Unit) -> Result<(), String> {
-    let (owner, roles, what) = match Append::decode(&unit.command) {
+    let deletion = crate::deletion::command::Command::decode(&unit.command);
+    let (owner, roles, what) = match (Append::decode(&unit.command), deletion) {
+        (_, Some(deletion)) => {
+            (deletion.map_err(|error| error.to_string())?.node, &[Control][..], "delete an event")
+        }
         // Each node writes down what people do there.
-        Some(append) => {
+        (Some(append), None) => {
             (append.map_err(|error| error.to_string())?.node, NodeRole::ALL, "write to the audit journal")
         }
-        None => match Command::decode(&unit.command).map_err(|error| error.to_string())? {
-            Command { node, step: Step::Event { .. }, .. } => (node, &[Control][..], "change the event"),
+        (None, None) => match Command::decode(&unit.command).map_err(|error| error.to_string())? {
+            Command { node, step: Step::Event { .. } | Step::Amend { .. }, .. } => {
+                (node, &[Control][..], "change the event")
+            }
             Command { node, .. } => (node, &[Access][..], "register a start, or claim or return packets"),
         },
     };

@@ -45,11 +45,10 @@ use replica::state::PinnedState;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use ticket::control::{
-    BOOT_PREFIX, BootRecord, EVENT_KEY, EventRecord, FORMAT, boot_key, decode, key_list_key,
+    BOOT_PREFIX, BootRecord, EVENT_KEY, EventRecord, FORMAT, KEY_LIST_PREFIX, boot_key, decode,
 };
 use ticket::id::BuildId;
 use ticket::journal::{ChunkName, publish_chunk};
-use ticket::keys::KeyList;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
@@ -120,10 +119,10 @@ async fn pin_together(admin: &AdminContext) -> Result<Pinned> {
 }
 
 /// Returns the revisions of what allows refunds and rejections, which change the books.
-async fn permissions(kv: &dyn Kv) -> Result<(Option<i64>, Option<i64>)> {
-    let Some(event) = records::event(kv).await? else { return Ok((None, None)) };
-    let keys = records::get::<KeyList>(kv, &key_list_key(event.record.build)).await?;
-    Ok((Some(event.revision), keys.map(|keys| keys.revision)))
+async fn permissions(kv: &dyn Kv) -> Result<Vec<i64>> {
+    let mut revisions: Vec<i64> = records::events(kv).await?.iter().map(|event| event.revision).collect();
+    revisions.extend(kv.range(KEY_LIST_PREFIX.as_bytes()).await?.pairs.iter().map(|list| list.mod_revision));
+    Ok(revisions)
 }
 
 /// Pins the queue, then claims and event, then the books: a packet is claimed before it is opened, and

@@ -1,7 +1,7 @@
 //! Makes a build the active event, on any node.
 //!
 //! ```text
-//!   check: previous event refunded, no leaked key, slots, manifest and signer, seed,
+//!   check: previous event closed, no leaked key, slots, manifest and signer, seed,
 //!          not run before, instant amounts loaded, two copies of every file      changes nothing
 //!     |
 //!     v
@@ -9,12 +9,8 @@
 //! ```
 //! Invariant: nothing is booked before every check has passed, and the event starts only after all is booked.
 
-use std::time::Duration;
-
-use access::lifecycle::Change;
-use access::records::{self, Versioned};
+use access::records;
 use admin::api::{Accept, ActivateRequest, EventOutcome};
-use admin::connection::Connected;
 use admin::error::{ErrorKind, OpError, Result};
 use admin::{copies, journal, keys};
 use kvsvr::api::Kv;
@@ -25,46 +21,43 @@ use ticket::keys::KeyList;
 use ticket::manifest::{Manifest, SlotEntry, WindowEntry};
 use ticket::rules::{RuleTimeline, Rules};
 use ticket::steering::{Released, Steering};
-use world::subject::NodeRole;
-use world::{Clock, NodeId, UnixMs};
+use world::{Clock, UnixMs};
 
 use crate::context::AdminContext;
-use crate::event::{record, steer};
+use crate::event::amend::switch::with_windows;
+use crate::event::{record, steer, succession};
 
-/// Makes the requested build the active event, unless it already is. `Conflict` if another event has not
-/// ended, `Refused` if a check fails, `Unverified` if this node holds another manifest.
+/// Makes the requested build the active event, unless it already is. `Conflict` if another event is not
+/// closed, `Refused` if a check fails, `Unverified` if this node holds another manifest.
 pub async fn activate(admin: &AdminContext, request: &ActivateRequest) -> Result<EventOutcome> {
     let kv = &*admin.kv;
     let now = admin.clock.now();
     let record = &request.event;
-    let (before, revision) = match records::event(kv).await? {
-        None => ("none".to_owned(), None),
-        Some(Versioned { record: active, .. }) if active.build == record.build => {
-            check_same(record, &active)?;
-            let report = record::report(admin).await?;
-            return Ok(EventOutcome { report, changed: false, warnings: Vec::new() });
-        }
-        Some(Versioned { record: ended, revision }) if ended.state == EventState::Ended => {
-            check_refunded(admin, &ended).await?;
-            check_no_leak(admin, &ended, request).await?;
-            (ended.event, Some(revision))
-        }
-        Some(Versioned { record: active, .. }) => return Err(not_ended(&active)),
-    };
+    admin::deletion::check_kept(kv, record.build).await?;
+    let active = records::event(kv).await?;
+    let revision = active.as_ref().map(|active| active.revision);
+    let last = active.map(|active| active.record);
+    if let Some(active) = last.as_ref().filter(|active| active.build == record.build) {
+        check_same(record, active)?;
+        let report = record::report(admin).await?;
+        return Ok(EventOutcome { report, changed: false, warnings: Vec::new() });
+    }
+    let change = succession::check(admin, last.as_ref(), request).await?;
+    let before = last.map_or("none".to_owned(), |last| last.event);
     check_slots(record, now)?;
     check_not_past(request, now)?;
     let manifest = check_build(admin, request)?;
     let record = &with_rules(record, &manifest.slots, &manifest.windows, now)?;
     check_money(kv, &manifest, admin.cluster.treasurers).await?;
     let roster = admin.roster(record.build)?;
-    let connected = Connected::without_token(admin.cluster.clone(), admin.net.clone());
+    let connected = admin.connected();
     let warnings = copies::judge(&copies::ask(&connected, &roster).await, &roster)?;
     if !request.dry_run {
         let funded = fund::fund(kv, &manifest).await;
         funded.map_err(|error| OpError::repeatable("booking the sponsors' money", &error))?;
         // The first key list comes from the build; from then on it is changed in KvSvr only.
         keys::install(kv, record.build, &KeyList::all(manifest.key_count)).await?;
-        if !records::change_event(kv, admin.node, (Change::Activate, now), revision, record).await?
+        if !records::change_event(kv, admin.node, (change, now), revision, record).await?
             && records::event(kv).await?.is_none_or(|active| active.record.build != record.build)
         {
             return Err(record::changed_meanwhile());
@@ -77,18 +70,6 @@ pub async fn activate(admin: &AdminContext, request: &ActivateRequest) -> Result
     }
     let report = record::report_after(admin, record.clone(), !request.dry_run).await?;
     Ok(EventOutcome { report, changed: !request.dry_run, warnings })
-}
-
-/// Returns the refusal to activate a build while another one is active.
-pub(crate) fn not_ended(active: &EventRecord) -> OpError {
-    let message = format!(
-        "event {} (build {}) is {}, and a cluster runs one event at a time. End it first: run `hongbao \
-         deploy close`, `hongbao reconcile run --credit` and `hongbao refund run`, in that order",
-        active.event,
-        active.build,
-        active.state.name()
-    );
-    OpError::new(ErrorKind::Conflict, message)
 }
 
 pub fn first_rules() -> Rules {
@@ -105,50 +86,11 @@ fn with_rules(
 ) -> Result<EventRecord> {
     let started = record.running(now).filter(|window| window.start_ms < now).into_iter();
     let released = started.map(|window| Released { slot: window.slot, at_ms: now, share_ppb: 0 }).collect();
-    let mut rules = RuleTimeline { first: first_rules(), then: Vec::new() };
-    for window in windows {
-        let planned = &slots[usize::from(window.slot.0)];
-        let Some(slot) = record.slots.iter().find(|slot| slot.slot == window.slot) else { continue };
-        // The slot may begin at another time than planned, and be shorter.
-        let [length, planned_length] = [(slot.start_ms, slot.end_ms), (planned.start_ms, planned.end_ms)]
-            .map(|(start, end)| end.since(start).as_millis());
-        let in_slot = |at: UnixMs| {
-            let after_ms = at.since(planned.start_ms).as_millis() * length / planned_length;
-            let after_ms = u64::try_from(after_ms).expect("a window ends with its slot");
-            slot.start_ms.plus(Duration::from_millis(after_ms))
-        };
-        let during = in_slot(window.start_ms)..in_slot(window.end_ms);
-        let changed = rules.planned(&window.rules, now, during);
-        rules = changed.map_err(|error| OpError::new(ErrorKind::Invalid, error.to_string()))?;
-    }
+    let first = RuleTimeline { first: first_rules(), then: Vec::new() };
+    let rules = with_windows(first, record, slots, windows, now);
+    let rules = rules.map_err(|error| OpError::new(ErrorKind::Invalid, error.to_string()))?;
     let steering = Steering { rules, released, ..Steering::default() };
     Ok(EventRecord { steering, ..record.clone() })
-}
-
-/// The money of an ended event goes back through its being the active one.
-async fn check_refunded(admin: &AdminContext, ended: &EventRecord) -> Result<()> {
-    let (manifest, ..) = admin.manifest(ended.build)?;
-    let event = &ended.event;
-    let open = refund::unpaid(&*admin.kv, &manifest).await?;
-    ErrorKind::Refused.unless(open == 0, || {
-        let cure = "repeat `hongbao refund run` for it first";
-        format!("event {event} has ended, but {open} of its orders are not refunded: {cure}")
-    })
-}
-
-/// Nodes distrust the key that they share only during the event in which one of them was revoked.
-async fn check_no_leak(admin: &AdminContext, ended: &EventRecord, request: &ActivateRequest) -> Result<()> {
-    let revoked = keys::show(&*admin.kv, ended.build).await?.nodes;
-    let had_it =
-        |node: &&NodeId| admin.cluster.node(**node).map_or(true, |node| node.plays(NodeRole::Access));
-    let Some(node) = revoked.iter().find(had_it) else { return Ok(()) };
-    ErrorKind::Refused.unless(request.accept.contains(&Accept::HistoryKey), || {
-        let cure = "replace that file on all nodes, restart them, and add --accept history-key";
-        format!(
-            "{node} was revoked in event {}, and anyone with its history.key can shake as any user: {cure}",
-            ended.event
-        )
-    })
 }
 
 /// The same build under another manifest or signer is a forgery.

@@ -18,7 +18,7 @@ use crate::payouts::reports::store_error;
 
 /// Maximum number of purses that are read to divide the paid money among the batches.
 const PURSES_MAX: u64 = 1_000;
-const DAMAGED: &str = "the books are damaged: run `hongbao reconcile run` for details";
+pub(super) const DAMAGED: &str = "the books are damaged: run `hongbao reconcile run` for details";
 
 /// Returns the balances. `Unverified` if an account cannot be read, or has the wrong sign.
 pub(crate) async fn read(kv: &dyn Kv, build: BuildId) -> Result<Balances> {
@@ -31,6 +31,11 @@ pub(crate) async fn read(kv: &dyn Kv, build: BuildId) -> Result<Balances> {
     } else {
         None
     };
+    Ok(Balances { batches: by_batch(kv, build).await?, paid_fen: sums.paid, paid_fen_by_batch })
+}
+
+/// Returns the balances of each batch, and fails as [`read`] does.
+pub(super) async fn by_batch(kv: &dyn Kv, build: BuildId) -> Result<BTreeMap<BatchId, BatchBalances>> {
     let (accounts, unreadable) = refund::accounts(kv, build.tag()).await?;
     ErrorKind::Unverified.unless(unreadable.is_empty(), || DAMAGED.to_owned())?;
     let mut batches: BTreeMap<BatchId, BatchBalances> = BTreeMap::new();
@@ -46,7 +51,7 @@ pub(crate) async fn read(kv: &dyn Kv, build: BuildId) -> Result<Balances> {
         let fen = fen.and_then(|fen| u64::try_from(fen).ok());
         *field = Fen::new(fen.context(ErrorKind::Unverified, DAMAGED)?);
     }
-    Ok(Balances { batches, paid_fen: sums.paid, paid_fen_by_batch })
+    Ok(batches)
 }
 
 async fn paid_by_batch(kv: &dyn Kv, build: BuildId) -> Result<BTreeMap<BatchId, Fen>> {

@@ -1,4 +1,4 @@
-//! Reads and changes the active event's record in KvSvr.
+//! Reads and changes the active event's record in KvSvr. A past event can only be closed anew, or ended.
 //!
 //! Invariant: every change is conditional on what was read, names the intended event, and records the id of
 //! its command.
@@ -10,12 +10,12 @@ use admin::error::{Context, ErrorKind, OpError, Result};
 use admin::journal;
 use kvsvr::api::Kv;
 use ticket::control::{self, EventRecord, ExposureRecord};
-use ticket::id::BuildId;
+use ticket::edition::Edition;
 use ticket::manifest::{ConsolationEntry, Roster};
-use ticket::rules::Rules;
+use ticket::rules::{Rules, sponsor_of};
 use world::{Clock, NodeId, UnixMs};
 
-use crate::cluster::zones;
+use crate::cluster::{upgraded, zones};
 use crate::context::AdminContext;
 use crate::event::{slots, steer};
 
@@ -33,7 +33,7 @@ pub async fn report(admin: &AdminContext) -> Result<EventReport> {
             now_ms,
         });
     };
-    let roster = admin.roster(event.build)?;
+    let roster = admin.roster(event.edition())?;
     let nodes = zones::ask_nodes(admin).await;
     let slots = slots::report(&*admin.kv, &roster, &slots::answering(&nodes)).await?;
     let pages = exposures(&*admin.kv, &roster, event.steering.rules.at(now_ms)).await?;
@@ -48,7 +48,14 @@ pub(crate) async fn report_after(
     changed: bool,
 ) -> Result<EventReport> {
     match report(admin).await {
-        Ok(report) => Ok(EventReport { event: Some(event), ..report }),
+        Ok(mut report) => {
+            // The figures are the active event's.
+            if report.event.as_ref().is_some_and(|active| active.build != event.build) {
+                report.slots.clear();
+                report.pages.clear();
+            }
+            Ok(EventReport { event: Some(event), ..report })
+        }
         Err(error) if changed => Err(OpError { kind: ErrorKind::Unknown, ..error }),
         Err(error) => Err(error),
     }
@@ -73,7 +80,10 @@ pub async fn change(admin: &AdminContext, request: &EventRequest) -> Result<Even
     if let Step::SetRules { rules, .. } | Step::PlanRules { rules, .. } = &request.step {
         for place in rules.keys().filter_map(|key| key.strip_prefix("quota_per_s.")) {
             place.parse().map_or(Ok(()), |zone| admin.cluster.check_zone(zone))?;
-            place.parse().map_or(Ok(()), |node| admin.cluster.node(node).map(drop))?;
+            place.parse().map_or(Ok(()), |node| admin.nodes.cluster().node(node).map(drop))?;
+        }
+        if rules.keys().any(|key| sponsor_of(key).is_some()) {
+            upgraded::check_without_delay(admin, "`sponsor stop`").await?;
         }
     }
     let (event, changed) =
@@ -89,11 +99,10 @@ pub async fn take(
     kv: &dyn Kv,
     node: NodeId,
     request: &EventRequest,
-    roster: impl FnOnce(BuildId) -> Result<Roster>,
+    roster: impl FnOnce(Edition) -> Result<Roster>,
     now: UnixMs,
 ) -> Result<(EventRecord, bool)> {
-    let event = records::event(kv).await?.context(ErrorKind::NotFound, "no event is active")?;
-    let Versioned { record, revision } = event;
+    let Versioned { record, revision } = meant(kv, request).await?;
     ErrorKind::Refused.unless(request.event == record.event, || {
         format!("the active event is {}, not {}; nothing was changed", record.event, request.event)
     })?;
@@ -110,7 +119,7 @@ pub async fn take(
         })?;
         return Ok((record, true));
     }
-    let roster = roster(record.build)?;
+    let roster = roster(record.edition())?;
     let claimed_ppb = match &request.step {
         Step::MoveSlot { slot, .. } => slots::claimed_ppb(kv, &roster, slot).await?,
         _ => 0,
@@ -146,10 +155,22 @@ pub async fn take(
         return Ok((next, true));
     }
     // Another node may have been a moment faster with the same request.
-    match records::event(kv).await? {
+    match records::event_of(kv, record.build).await? {
         Some(seen) if was_taken(&seen.record, request) => Ok((seen.record, true)),
         _ => Err(changed_meanwhile()),
     }
+}
+
+/// Returns the event that a request is judged by. That is the active one, unless the request closes or ends
+/// the build of a past one. `NotFound` if no event is active.
+pub(crate) async fn meant(kv: &dyn Kv, request: &EventRequest) -> Result<Versioned<EventRecord>> {
+    let winds_up = matches!(request.step, Step::Close { .. } | Step::End);
+    if let Some(build) = request.build.filter(|_| winds_up)
+        && let Some(event) = records::event_of(kv, build).await?
+    {
+        return Ok(event);
+    }
+    records::event(kv).await?.context(ErrorKind::NotFound, "no event is active")
 }
 
 /// True if the change that followed the version that the request names is the request's own: it was sent to

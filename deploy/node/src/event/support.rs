@@ -43,6 +43,7 @@ pub(crate) async fn packet(admin: &AdminContext, packet: PacketId) -> Result<Tra
 
 pub(crate) async fn statement(admin: &AdminContext, build: BuildId) -> Result<Statement> {
     let _turn = admin.statement_turn.lock().await;
-    let (manifest, ..) = off_the_scheduler(|| admin.manifest(build))?;
+    let edition = admin.edition(build).await?;
+    let (manifest, ..) = off_the_scheduler(|| admin.manifest(edition))?;
     support::statement(&*admin.kv, &manifest).await
 }

@@ -12,6 +12,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
+use std::sync::Arc;
 use std::time::Duration;
 
 use access::records::{self, Versioned};
@@ -20,14 +21,16 @@ use admin::connection::Connected;
 use admin::error::{Context, ErrorKind, Result};
 use kvsvr::api::Kv;
 use ticket::control::{EventRecord, EventState, SlotWindow};
+use ticket::edition::Edition;
 use ticket::id::{BuildId, SlotNo};
 use ticket::keys::SlotShare;
-use ticket::keys::slots::{SealedSlots, SlotKeys, ZoneKey};
+use ticket::keys::slots::{BLANK_SLOT, SealedSlots, SlotKeys, ZoneKey};
 use ticket::open::OpenKeyring;
 use world::blocking::off_the_scheduler;
 use world::subject::{NodeRole, Subject};
 use world::{NodeId, UnixMs};
 
+use crate::cluster::node_list::NodeList;
 use crate::files::issue_journals::keepers;
 use crate::files::store::TicketStore;
 
@@ -45,8 +48,8 @@ const ANSWERED_WITHIN: Duration = Duration::from_secs(1);
 /// Shares as their key texts.
 type Shares = BTreeMap<SlotNo, String>;
 
-/// Returns this zone's share `number` of each slot that has begun or is about to. `NotFound` if another build
-/// is active, `Denied` if this node neither opens nor settles.
+/// Returns this zone's share `number` of each slot that has begun or is about to. `NotFound` if the build has
+/// no event, `Denied` if this node neither opens nor settles.
 pub(crate) async fn shares(
     kv: &dyn Kv,
     store: &TicketStore,
@@ -54,9 +57,9 @@ pub(crate) async fn shares(
     asker: Option<&Subject>,
     now: UnixMs,
 ) -> Result<Shares> {
-    let active = records::event(kv).await?.filter(|active| active.record.build == build);
+    let event = records::event_of(kv, build).await?;
     let Versioned { record, .. } =
-        active.context(ErrorKind::NotFound, format_args!("build {build} is not active"))?;
+        event.context(ErrorKind::NotFound, format_args!("build {build} was not activated"))?;
     let key = off_the_scheduler(|| store.zone_key(build))?;
     // Plain connections name nobody.
     let settles = asker.is_none_or(|asker| asker.plays(NodeRole::Settler));
@@ -84,17 +87,25 @@ fn needed(event: &EventRecord, settles: bool, time: Range<UnixMs>) -> BTreeSet<S
     let runs = |window: &&SlotWindow| goes_on && window.start_ms <= time.end && time.start < window.end_ms;
     // It has no data keys, and without it no ticket is read: it comes early.
     let is_near = |window: &&SlotWindow| event.has_begun(window.slot, time.end.plus(SETTLERS_AHEAD.asked));
-    let blank = event.slots.iter().find(is_near).and(u16::try_from(event.slots.len()).ok()).map(SlotNo);
+    let blank = event.slots.iter().find(is_near).and(blank_slot(event));
     begun().filter(runs).map(|window| window.slot).chain(blank).collect()
+}
+
+fn blank_slot(event: &EventRecord) -> Option<SlotNo> {
+    match event.edition().amendment {
+        Some(_) => Some(BLANK_SLOT),
+        None => u16::try_from(event.slots.len()).ok().map(SlotNo),
+    }
 }
 
 /// This node's id, and its connection to the other nodes.
 pub(crate) struct Neighbours {
     pub node: NodeId,
     pub connected: Connected,
+    pub nodes: Arc<NodeList>,
 }
 
-/// The sealed keys of the active build, and the slots that are unsealed.
+/// The sealed keys of one build, and the slots that are unsealed.
 pub(crate) struct SlotLocks {
     sealed: SealedSlots,
     zone: ZoneKey,
@@ -105,9 +116,9 @@ pub(crate) struct SlotLocks {
 }
 
 impl SlotLocks {
-    pub fn load(store: &TicketStore, build: BuildId) -> Result<SlotLocks> {
-        let sealed = store.sealed_slots(build)?;
-        let zone = off_the_scheduler(|| store.zone_key(build))?;
+    pub fn load(store: &TicketStore, edition: Edition) -> Result<SlotLocks> {
+        let sealed = store.sealed_slots(edition)?;
+        let zone = off_the_scheduler(|| store.zone_key(edition.build))?;
         Ok(SlotLocks { sealed, zone, opened: BTreeSet::new(), turn: 0 })
     }
 
@@ -142,7 +153,8 @@ impl SlotLocks {
             return Vec::new();
         }
         let has_keys = |node: &Node| node.plays(NodeRole::Opener) || node.plays(NodeRole::Settler);
-        let asked = keepers(&others.connected.cluster, others.node, self.turn, has_keys);
+        let cluster = others.nodes.cluster();
+        let asked = keepers(&cluster, others.node, self.turn, has_keys);
         let asked: Vec<Node> = asked.into_iter().cloned().collect();
         self.turn += 1;
         let path = format!("/v1/builds/{}/shares/{}", event.build, self.zone.zone());

@@ -2,8 +2,8 @@
 //!
 //! A node of release 0.1.0 cannot read an opening with a name: as a settler it would drop the money, and as a
 //! voter it would diverge. So an upgraded cluster gets its name key only when every node reports that it
-//! reads names. A new cluster gets it at once. The record that allows payouts is written the same way
-//! (`payouts/upgrade.rs`).
+//! reads names. A new cluster gets it at once. The records that allow newer features are written the same
+//! way (`cluster/upgraded.rs`).
 //!
 //! Invariant: the name key is written once.
 
@@ -18,8 +18,8 @@ use ticket::control::{FORMAT, NAME_KEY, SESSIONS_KEY};
 use ticket::sessions::SessionRecord;
 use ticket::user::{NameKey, NameKeyRecord};
 
+use crate::cluster::upgraded::{EDITIONS, PURSES};
 use crate::files::slot_keys::Neighbours;
-use crate::payouts::upgrade;
 
 const TRY_AGAIN_AFTER: Duration = Duration::from_millis(200);
 const ASK_AGAIN_AFTER: Duration = Duration::from_secs(2);
@@ -40,7 +40,8 @@ impl FirstRecords {
         }
         tokio::join!(
             self.register_name_key(&*kv, &others.connected),
-            upgrade::register(&*kv, &others.connected)
+            PURSES.register(&*kv, &others.connected),
+            EDITIONS.register(&*kv, &others.connected)
         );
     }
 
@@ -63,7 +64,7 @@ impl FirstRecords {
         let absent = [SESSIONS_KEY, NAME_KEY].map(|key| records::unchanged(key, None));
         let sessions = records::put(SESSIONS_KEY, &self.sessions);
         let name_key = records::put(NAME_KEY, &self.name_key_record());
-        records::write(kv, absent.into(), vec![sessions, name_key, upgrade::put()]).await?;
+        records::write(kv, absent.into(), vec![sessions, name_key, PURSES.put(), EDITIONS.put()]).await?;
         Ok(())
     }
 

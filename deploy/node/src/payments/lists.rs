@@ -4,17 +4,24 @@
 //! Invariants: lists that wait for one Raft group leave room for lists that need other groups. A purse that
 //! cannot be read costs a list only the packets' progress.
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
 use access::edge::LISTS_MAX;
-use access::opener::{ListedPacket, PacketList};
+use access::opener::{Events, ListedPacket, PacketList};
+use access::past;
 use admin::error::{Context, ErrorKind, Result};
+use payment::deletion;
 use payment::open::route_of;
 use payment::row::{Row, RowState};
 use payment::trace::progress::{Progress, Shares};
 use payment::trace::{TracedOpen, groups_of, newest, trace_user};
 use queue::api::Traced;
 use queue::partitioner::partition_of;
-use ticket::id::{BuildId, PacketId, UserId};
+use ticket::control::EventRecord;
+use ticket::id::{BatchId, BuildId, PacketId, UserId};
 use ticket::user::User;
+use world::blocking::off_the_scheduler;
 
 use super::Payments;
 
@@ -24,21 +31,110 @@ const LISTED_MAX: usize = 20;
 /// Lists that ask one Raft group at once. Without a leader they wait, and others need places.
 pub(super) const GROUP_LISTS_MAX: usize = LISTS_MAX / 4;
 
+/// Past events that a list covers. Each costs a call to the queue.
+const PAST_EVENTS_MAX: usize = 20;
+
+/// The latest events. They are read when a user first asks, and again after the active build has changed.
+#[derive(Default)]
+pub(super) struct Catalog(tokio::sync::Mutex<Option<Listing>>);
+
+struct Listing {
+    active: Option<BuildId>,
+    /// The newest first.
+    events: Arc<[Named]>,
+}
+
+/// The names by which users know an event. They are empty if this node cannot tell them.
+struct Named {
+    build: BuildId,
+    event: String,
+    sponsors: BTreeMap<BatchId, String>,
+}
+
+/// The part of a user's packets in one build that is to be listed.
+struct Part<'s> {
+    build: BuildId,
+    sponsors: &'s BTreeMap<BatchId, String>,
+    after: Option<PacketId>,
+    most: usize,
+}
+
 impl Payments {
     /// Makes a page of a user's list; `None` while too many wait for the same group.
-    pub(super) async fn list(&self, user: &User, after: Option<PacketId>) -> Result<Option<PacketList>> {
-        let active = self.sponsors.load_full().context(ErrorKind::Unavailable, "no build is active here")?;
-        let (build, sponsors) = &*active;
+    pub(super) async fn list(
+        &self,
+        user: &User,
+        events: Events,
+        after: Option<PacketId>,
+    ) -> Result<Option<PacketList>> {
+        let active = self.sponsors.load_full();
+        if events == Events::Active {
+            let (build, sponsors) = &*active.context(ErrorKind::Unavailable, "no build is active here")?;
+            return self.list_part(user, Part { build: *build, sponsors, after, most: LISTED_MAX }).await;
+        }
+        let active_build = self.lanes.load().active.as_ref().map(|lane| lane.build);
+        let catalog = self.catalog(active_build).await?;
+        let is_before = |named: &&Named| after.is_some_and(|packet| packet.build_tag != named.build.tag());
+        let mut page = PacketList::default();
+        for named in catalog.iter().skip_while(is_before) {
+            // An amendment may have added sponsors since the catalog was read.
+            let newer = active.as_deref().filter(|(build, _)| *build == named.build);
+            let part = Part {
+                build: named.build,
+                sponsors: newer.map_or(&named.sponsors, |(_, sponsors)| sponsors),
+                after: after.filter(|packet| packet.build_tag == named.build.tag()),
+                // With no room left, the part only tells whether there are more.
+                most: LISTED_MAX - page.packets.len(),
+            };
+            let Some(part) = self.list_part(user, part).await? else { return Ok(None) };
+            let with_event = |packet| ListedPacket { event: Some(named.event.clone()), ..packet };
+            page.packets.extend(part.packets.into_iter().map(with_event));
+            if part.more {
+                page.more = true;
+                break;
+            }
+        }
+        Ok(Some(page))
+    }
+
+    /// Returns the active event and the latest past ones.
+    async fn catalog(&self, active: Option<BuildId>) -> Result<Arc<[Named]>> {
+        let mut known = self.catalog.0.lock().await;
+        if let Some(listing) = known.as_ref().filter(|listing| listing.active == active) {
+            return Ok(Arc::clone(&listing.events));
+        }
+        let deleted = deletion::read_all(&*self.kv).await?;
+        let mut builds = past::builds(&*self.kv).await?;
+        builds.retain(|(build, _)| deleted.iter().all(|deletion| deletion.record.build != *build));
+        let builds = builds.into_iter().take(1 + PAST_EVENTS_MAX);
+        let catalog: Arc<[Named]> =
+            off_the_scheduler(|| builds.map(|(build, record)| self.named(build, record)).collect());
+        *known = Some(Listing { active, events: Arc::clone(&catalog) });
+        Ok(catalog)
+    }
+
+    fn named(&self, build: BuildId, record: Option<EventRecord>) -> Named {
+        let edition = record.as_ref().map_or(build.into(), EventRecord::edition);
+        let Ok((manifest, ..)) = self.store.manifest(edition) else {
+            let event = record.map(|record| record.event).unwrap_or_default();
+            return Named { build, event, sponsors: BTreeMap::new() };
+        };
+        let sponsors = manifest.batches.into_iter().map(|batch| (batch.batch, batch.sponsor)).collect();
+        Named { build, event: manifest.event, sponsors }
+    }
+
+    async fn list_part(&self, user: &User, part: Part<'_>) -> Result<Option<PacketList>> {
+        let Part { build, sponsors, after, most } = part;
         let route = route_of(build.tag(), user.id);
         let places = &self.lists[partition_of(&route, self.queue.partitions()) as usize];
         let Ok(place) = places.try_acquire() else { return Ok(None) };
         let mut opened = self.queue.trace(route).await?.messages;
         drop(place);
-        let more = newest(&mut opened, after, LISTED_MAX);
+        let more = newest(&mut opened, after, most);
         let Some(mut opens) = self.trace(user.id, &opened).await? else { return Ok(None) };
         // Another name may have the same number.
         opens.retain(|open| open.row.owner() == *user);
-        let shares = self.shares(*build, user, &opens).await;
+        let shares = self.shares(build, user, &opens).await;
         let share = |row: &Row| shares.as_ref().map(|shares| shares.get(row.packet).copied());
         let listed = |TracedOpen { row, .. }: TracedOpen| ListedPacket {
             packet: row.packet,
@@ -48,6 +144,7 @@ impl Payments {
             progress: share(&row).map(|share| Progress::of(row.state, share.as_ref()).name().to_owned()),
             paid: share(&row).flatten().map(|share| share.paid),
             opened_ms: row.opened_ms,
+            event: None,
         };
         Ok(Some(PacketList { packets: opens.into_iter().map(listed).collect(), more, won: None }))
     }

@@ -5,19 +5,24 @@ use std::path::Path;
 use futures_util::FutureExt;
 use kvsvr::client::{Client, ClientConfig};
 use kvsvr::testing::{Fault, Injector, LocalKv};
-use payment::open::route_of;
+use payment::open::decide::EventView;
+use payment::open::{EventWatches, PacketOpener, route_of};
 use payment::trace::groups_of;
-use queue::api::{Enqueued, NewMessage, Traced};
+use queue::api::{Enqueued, NewMessage, Queue, Traced};
 use queue::partitioner::partition_of;
 use queue::testing::LocalQueue;
 use ticket::id::UserId;
-use ticket::keys::ProofMaster;
-use ticket::limits::PROOF_LEN;
+use ticket::keys::{KeyList, ProofMaster, SealMaster};
+use ticket::limits::{PROOF_LEN, SEALED_LEN};
+use ticket::open::OpenKeyring;
+use ticket::proof::Proofs;
+use ticket::seal::Unsealer;
 use world::NodeId;
 use world::clock::SystemClock;
 use world::disk::RealDisk;
 use world::net::{Net, TcpNet};
 
+use super::lanes::Lane;
 use super::*;
 use crate::event::steer::tests::event;
 
@@ -59,6 +64,25 @@ async fn settler(faults: &Injector) -> Arc<Settler> {
     let watches = EventWatches { event: watch::channel(None).1, keys };
     let proofs = Proofs::new(ProofMaster::from_bytes([1; 32]), "gala", build);
     Arc::new(Settler::new(Arc::new(kv.through(faults.clone())), Arc::new(queue), watches, proofs, clock))
+}
+
+#[tokio::test]
+async fn a_node_that_cannot_read_the_tickets_of_an_event_in_its_grace_calls_no_ticket_invalid() {
+    let event = event(EventState::Open, None);
+    let build = event.build;
+    let unsealer = Unsealer::new(SealMaster::from_bytes([1; 32]), &event.event, build);
+    let view = EventView { event, limits: Arc::default(), confirmed: Duration::ZERO };
+    let keys = watch::channel(Arc::new(OpenKeyring::locked(build, 1, KeyList::all(1)))).1;
+    let watches = EventWatches { event: watch::channel(Some(Arc::new(view))).1, keys };
+    let queue = Arc::new(LocalQueue::new(1, Arc::new(SystemClock::new())));
+    let active = Lane::new(build);
+    active.opener.get_or_init(|| PacketOpener::new(queue, Arc::new(LocalKv::new(1)), unsealer, watches));
+    for (accepts_opens, code) in [(true, Code::Unavailable), (false, Code::BadTicket)] {
+        let past = vec![PastLane { lane: Lane::new(BuildId([9; 16])), accepts_opens }];
+        let lanes = Lanes { active: Some(Arc::clone(&active)), past };
+        let opened = lanes.open(&UserId(1).into(), &[0; SEALED_LEN], (UnixMs(0), Duration::ZERO)).await;
+        assert_eq!(opened, (Err(code), false));
+    }
 }
 
 #[tokio::test]
@@ -112,11 +136,11 @@ async fn users_whose_partition_has_no_leader_leave_places_to_others() {
         (0..).map(UserId).filter(is_there)
     };
     let first: Vec<User> = users(0).take(GROUP_LISTS_MAX).map(User::from).collect();
-    let mut waiting: Vec<_> = first.iter().map(|user| payments.packets(user, None)).collect();
+    let mut waiting: Vec<_> = first.iter().map(|user| payments.packets(user, Events::Active, None)).collect();
     assert!(waiting.iter_mut().all(|list| list.now_or_never().is_none()));
     let [same, other] = [0, 1].map(|partition| {
         let user = users(partition).nth(GROUP_LISTS_MAX).expect("there are many");
-        payments.packets(&user.into(), None).now_or_never()
+        payments.packets(&user.into(), Events::Active, None).now_or_never()
     });
     assert_eq!(same, Some(None), "no place is left to users of the same partition");
     assert_eq!(other, None, "a user of another partition has one");

@@ -15,12 +15,13 @@ use futures_util::future::BoxFuture;
 use kvsvr::api::Kv;
 use payment::payout::mandate::{Mandate, mandate_key};
 use payment::payout::settings::Backend;
+use ticket::edition::Edition;
 use ticket::id::BuildId;
 use world::UnixMs;
 use world::subject::Subject;
 
 use super::rules::{Asker, Build, Case, Change};
-use super::upgrade::{self, Answers};
+use crate::cluster::upgraded::{Answers, PURSES};
 
 /// Revision by which a request says that a build has no mandate.
 const ABSENT: i64 = 0;
@@ -32,7 +33,7 @@ pub(crate) trait Premises: Send + Sync {
     /// Returns the back end in `cluster.toml`.
     fn backend(&self) -> Option<Backend>;
 
-    fn build(&self, build: BuildId) -> Result<Build>;
+    fn build(&self, edition: Edition) -> Result<Build>;
 
     /// Returns true if the sponsors' money of a build was booked in this cluster.
     fn is_funded(&self, build: BuildId) -> BoxFuture<'_, Result<bool>>;
@@ -106,21 +107,22 @@ impl Desk {
 
     async fn plan(&self, request: &PayoutRequest, asker: Asker<'_>, now: UnixMs) -> Result<Plan> {
         let seen: Option<Versioned<Mandate>> = records::get(&*self.kv, &mandate_key(request.build)).await?;
-        let effect = self.decide(request, asker, seen.as_ref().map(|seen| &seen.record), now)?;
+        let effect = self.decide(request, asker, seen.as_ref().map(|seen| &seen.record), now).await?;
         if seen.is_none() {
             self.check_may_begin(request.build).await?;
         }
         Ok(Plan { revision: seen.map(|seen| seen.revision), effect })
     }
 
-    fn decide(
+    async fn decide(
         &self,
         request: &PayoutRequest,
         asker: Asker<'_>,
         mandate: Option<&Mandate>,
         now: UnixMs,
     ) -> Result<Effect> {
-        let build = || self.premises.build(request.build);
+        let edition = records::edition_of(&*self.kv, request.build).await?;
+        let build = || self.premises.build(edition);
         let case = Case { request, asker, mandate, backend: self.premises.backend(), build: &build, now };
         match case.decide()? {
             Some(change) => Ok(Effect::Change(change)),
@@ -133,7 +135,7 @@ impl Desk {
         ErrorKind::Refused.unless(is_active || self.premises.is_funded(build).await?, || {
             format!("build {build} was never activated in this cluster: pass the directory of one that was")
         })?;
-        upgrade::check(&*self.kv, &self.premises.ask_voters().await).await
+        PURSES.check(&*self.kv, &self.premises.ask_voters().await, "payouts").await
     }
 }
 

@@ -15,6 +15,7 @@ use payment::payout::purse::{NoteKind, Purse};
 use payment::payout::settings::Backend;
 use payment::payout::store::{self, StoreError};
 use percent_encoding::percent_decode_str;
+use ticket::edition::Edition;
 use ticket::id::BuildId;
 use ticket::user::Login;
 use world::Clock;
@@ -22,7 +23,7 @@ use world::blocking::off_the_scheduler;
 
 use super::desk::Premises;
 use super::rules::Build;
-use super::upgrade::{self, Answers};
+use crate::cluster::upgraded::{Answers, PURSES};
 use crate::context::AdminContext;
 
 pub(crate) async fn report(admin: &AdminContext) -> Result<PayoutsReport> {
@@ -80,14 +81,15 @@ impl Premises for AdminContext {
         self.cluster.payout.as_ref().map(|payout| payout.backend)
     }
 
-    fn build(&self, build: BuildId) -> Result<Build> {
-        let (manifest, _, signer) = off_the_scheduler(|| self.manifest(build))?;
+    fn build(&self, edition: Edition) -> Result<Build> {
+        let (manifest, _, signer) = off_the_scheduler(|| self.manifest(edition))?;
         Ok(Build { event: manifest.event, timezone: manifest.timezone, budget: manifest.amount_fen, signer })
     }
 
     fn is_funded(&self, build: BuildId) -> BoxFuture<'_, Result<bool>> {
         Box::pin(async move {
-            let (manifest, ..) = off_the_scheduler(|| self.manifest(build))?;
+            let edition = self.edition(build).await?;
+            let (manifest, ..) = off_the_scheduler(|| self.manifest(edition))?;
             let batch = manifest.batches.iter().find(|batch| !batch.amount_fen.is_zero());
             let Some(batch) = batch else { return Ok(false) };
             let found = self.kv.read(vec![keyspace::fund(build.tag(), batch.batch)]).await?;
@@ -97,6 +99,6 @@ impl Premises for AdminContext {
 
     fn ask_voters(&self) -> BoxFuture<'_, Answers> {
         let connected = Connected::without_token(self.cluster.clone(), self.net.clone());
-        Box::pin(async move { upgrade::ask_voters(&connected).await })
+        Box::pin(async move { PURSES.ask(&connected).await })
     }
 }

@@ -9,6 +9,7 @@ use futures_util::future::BoxFuture;
 use kvsvr::testing::LocalKv;
 use payment::payout::mandate::{SignedTerms, Terms};
 use payment::payout::settings::Backend;
+use ticket::edition::Edition;
 use ticket::id::BuildId;
 use ticket::money::Fen;
 use ticket::sign::SigningKey;
@@ -16,7 +17,7 @@ use world::UnixMs;
 
 use super::desk::{Desk, Premises};
 use super::rules::Build;
-use super::upgrade::Answers;
+use crate::cluster::upgraded::Answers;
 
 /// The only build that was activated.
 pub const BUILD: BuildId = BuildId([1; 16]);
@@ -48,7 +49,7 @@ impl Premises for Gala {
         Some(self.0)
     }
 
-    fn build(&self, _: BuildId) -> Result<Build> {
+    fn build(&self, _: Edition) -> Result<Build> {
         let signer = finance().verifying_key();
         Ok(Build { event: "gala".to_owned(), timezone: String::new(), budget: BUDGET, signer })
     }

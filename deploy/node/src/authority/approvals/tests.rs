@@ -102,6 +102,17 @@ fn the_words_that_identify_a_credit_and_a_purge_are_frozen() {
     assert_eq!(purge_of(digest), format!("purge the dead letters with digest {digest}"));
 }
 
+#[tokio::test]
+async fn an_approved_credit_covers_only_its_own_build() {
+    let kv = LocalKv::new(1);
+    let build = BuildId([7; 16]);
+    let sentence = format!("{}, in spite of these findings: row 1", credit_of(build));
+    let credit = Deed { sentence, figures: None, end: DeedEnd::PeersPort };
+    approved(&kv, &credit).await;
+    take(&kv, "ada", &credit, "", NOW).await.expect("approved");
+    assert_eq!(credited_builds(&kv, NOW).await.expect("read"), [build]);
+}
+
 /// Version 0.1.0 does not record whether an approval was used.
 #[tokio::test]
 async fn an_approval_of_version_0_1_0_is_listed_and_allows_nothing() {
@@ -118,7 +129,7 @@ async fn an_approval_of_version_0_1_0_is_listed_and_allows_nothing() {
     let listed = list(&kv, NOW).await.expect("readable");
     assert_eq!(listed[id].state, ApprovalState::Obsolete);
     assert_eq!(listed[id].reason, "payday");
-    assert!(!may_credit(&kv, NOW).await.expect("read"));
+    assert_eq!(credited_builds(&kv, NOW).await.expect("read"), []);
     approve(&kv, id, "bob", NOW).await.expect_err("obsolete");
     let credit = Deed { sentence, figures: None, end: DeedEnd::PeersPort };
     take(&kv, "ada", &credit, "", NOW).await.expect_err("she has to ask again");

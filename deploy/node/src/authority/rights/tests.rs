@@ -50,9 +50,10 @@ fn settlers_settle_control_nodes_book_deposits_and_treasurers_pay() {
             let mut request = Extensions::new();
             request.insert(PeerIdentity::known(caller.clone()));
             let is_allowed = check_commands(&request, &write).is_ok();
-            for (credits, no_refund, refused) in
-                [(false, None, &[3, 9][..]), (true, Some("too early".to_owned()), &[6])]
-            {
+            for (credits, no_refund, refused) in [
+                (Credits::Of(Vec::new()), None, &[3, 9][..]),
+                (Credits::All, Some("too early".to_owned()), &[6]),
+            ] {
                 request.insert(Consent { credits, no_refund, loaded: Vec::new(), grants: Vec::new() });
                 assert_eq!(
                     check_commands(&request, &write).is_ok(),
@@ -65,7 +66,7 @@ fn settlers_settle_control_nodes_book_deposits_and_treasurers_pay() {
         (0..=u8::MAX).filter(allows).collect()
     };
     let given = [may(node("a1", [Settler])), may(node("a1", [Control])), may(person(Treasurer))];
-    assert_eq!(given, [vec![1, 2], vec![5, 8], vec![3, 4, 6, 9]]);
+    assert_eq!(given, [vec![1, 2], vec![5, 8, 16, 18], vec![3, 4, 6, 9]]);
     let kinds = KINDS.iter().filter(|(kind, _)| !PurseCommand::is_meant(&[*kind]));
     assert_eq!(given.iter().flatten().count(), kinds.count(), "somebody may give each command");
     assert!(may(node("a1", [Access, Opener, Voter, Payer])).is_empty());
@@ -77,7 +78,7 @@ fn nothing_more_is_preloaded_of_a_build_that_is_loaded() {
     let mut request = Extensions::new();
     request.insert(PeerIdentity::known(person(Treasurer)));
     request.insert(Consent {
-        credits: true,
+        credits: Credits::All,
         no_refund: None,
         loaded: vec![BuildId([7; 16])],
         grants: Vec::new(),
@@ -205,7 +206,7 @@ fn access_nodes_claim_and_control_nodes_close_in_their_own_names() {
     let may = |step| may_send(Command::encode("a1".parse().expect("a node"), BuildId([7; 16]), step));
     let place = ClaimPlace { slot: SlotNo(0), file: FileNo(0), from: 0, generation: 0 };
     let at_ms = UnixMs(1);
-    assert_eq!(may(Step::Return { place, first: 0, at_ms }), [true, false, false, false]);
+    assert_eq!(may(Step::Return { place, first: 0, at_ms, withheld: 0 }), [true, false, false, false]);
     let change = access::lifecycle::Change::Close;
     let record = String::new();
     assert_eq!(may(Step::Event { change, revision: None, record, at_ms }), [false, true, false, false]);

@@ -45,7 +45,12 @@ fn unit(command: Bytes) -> Unit {
 fn send(caller: &Subject, grants: &[(BuildId, Scope)], units: Vec<Unit>) -> Result<(), String> {
     let mut request = Extensions::new();
     request.insert(PeerIdentity::known(caller.clone()));
-    request.insert(Consent { credits: false, no_refund: None, loaded: Vec::new(), grants: grants.to_vec() });
+    request.insert(Consent {
+        credits: Credits::Of(Vec::new()),
+        no_refund: None,
+        loaded: Vec::new(),
+        grants: grants.to_vec(),
+    });
     check_commands(&request, &WriteRequest { units, ..WriteRequest::default() })
 }
 

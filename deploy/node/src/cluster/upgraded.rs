@@ -1,0 +1,165 @@
+//! Keeps a feature from being used until every node that must know it has reported that it does.
+//!
+//! A voter of an earlier version would reject the feature's commands, and diverge from the others. Control
+//! nodes record when all have reported the feature, so that a zone that is lost later holds nothing up. A new
+//! cluster gets the records at once (`logins/name_key.rs`).
+//!
+//! Invariant: a check fails before every node has made that report, and while one reports otherwise.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use access::records;
+use admin::api::NodeReport;
+use admin::config::Node;
+use admin::connection::Connected;
+use admin::error::{ErrorKind, Result};
+use kvsvr::api::{ControlOp, Kv};
+use serde::Serialize;
+use ticket::control::FORMAT;
+use world::NodeId;
+
+use crate::context::AdminContext;
+
+const ASK_AGAIN_AFTER: Duration = Duration::from_secs(2);
+
+/// Commands or records that earlier versions do not know.
+pub(crate) struct Feature {
+    /// Key of the record which says that all have reported it.
+    key: &'static str,
+    is_for_voters_only: bool,
+    is_known: fn(&NodeReport) -> bool,
+}
+
+/// The commands about purses.
+pub(crate) const PURSES: Feature =
+    Feature { key: "hongbao/knows-purses", is_for_voters_only: true, is_known: |report| report.knows_purses };
+
+/// Amendments, past events and their deletion. Access nodes, openers and settlers must know them too.
+pub(crate) const EDITIONS: Feature = Feature {
+    key: "hongbao/knows-editions",
+    is_for_voters_only: false,
+    is_known: |report| report.knows_editions,
+};
+
+/// Each node's word on whether it knows a feature; `None` if it does not answer.
+pub(crate) type Answers = BTreeMap<NodeId, Option<bool>>;
+
+#[derive(Serialize)]
+struct Record {
+    format: u32,
+}
+
+/// Checks that every node knows [`EDITIONS`]. `Refused`, naming the nodes that stand in the way. `what`
+/// follows "a version of hongbao without" in the error.
+pub(crate) async fn check(admin: &AdminContext, what: &str) -> Result<()> {
+    EDITIONS.check(&*admin.kv, &EDITIONS.ask(&admin.connected()).await, what).await
+}
+
+/// Does the same as [`check`], but asks no node once all have reported. An urgent command must not wait for a
+/// zone that is down.
+pub(crate) async fn check_without_delay(admin: &AdminContext, what: &str) -> Result<()> {
+    if EDITIONS.is_recorded(&*admin.kv).await? {
+        return Ok(());
+    }
+    check(admin, what).await
+}
+
+impl Feature {
+    /// Returns the write which records that all know the feature.
+    pub fn put(&self) -> ControlOp {
+        records::put(self.key, &Record { format: FORMAT })
+    }
+
+    pub async fn ask(&self, connected: &Connected) -> Answers {
+        let cluster = &connected.cluster;
+        let must_know = |node: &&Node| !self.is_for_voters_only || cluster.is_voter(node.id);
+        let nodes: Vec<Node> = cluster.nodes.iter().filter(must_know).cloned().collect();
+        let reports = connected.reports(&nodes).await.into_iter();
+        reports.map(|(node, report)| (node, report.as_ref().ok().map(self.is_known))).collect()
+    }
+
+    /// Returns once the cluster has the record, whichever node wrote it.
+    pub async fn register(&self, kv: &dyn Kv, connected: &Connected) {
+        loop {
+            match self.record_if_all_know(kv, self.ask(connected)).await {
+                Ok(true) => return,
+                Ok(false) => {}
+                Err(error) => tracing::info!(%error, record = self.key, "cannot record an upgrade; retrying"),
+            }
+            tokio::time::sleep(ASK_AGAIN_AFTER).await;
+        }
+    }
+
+    /// Returns true if the cluster has the record now. The nodes are asked only if it had none.
+    async fn record_if_all_know(&self, kv: &dyn Kv, answers: impl Future<Output = Answers>) -> Result<bool> {
+        if self.is_recorded(kv).await? {
+            return Ok(true);
+        }
+        if answers.await.values().any(|knows| *knows != Some(true)) {
+            return Ok(false);
+        }
+        records::write(kv, vec![records::unchanged(self.key, None)], vec![self.put()]).await?;
+        Ok(true)
+    }
+
+    async fn is_recorded(&self, kv: &dyn Kv) -> Result<bool> {
+        Ok(kv.get(self.key.as_bytes()).await?.is_some())
+    }
+
+    /// Checks that the feature may be used. `Refused`, naming the nodes that stand in the way.
+    pub async fn check(&self, kv: &dyn Kv, answers: &Answers, what: &str) -> Result<()> {
+        let saying = |answer: Option<bool>| {
+            let nodes = answers.iter().filter(|(_, given)| **given == answer);
+            nodes.map(|(node, _)| node.to_string()).collect::<Vec<_>>().join(", ")
+        };
+        let nodes = if self.is_for_voters_only { "voters" } else { "nodes" };
+        let outdated = saying(Some(false));
+        ErrorKind::Refused.unless(outdated.is_empty(), || {
+            format!("these {nodes} run a version of hongbao without {what}: {outdated}. Upgrade them first")
+        })?;
+        let silent = saying(None);
+        ErrorKind::Refused.unless(silent.is_empty() || self.is_recorded(kv).await?, || {
+            format!(
+                "these {nodes} do not answer, and may run a version of hongbao without {what}: {silent}. \
+                 Upgrade and start them first"
+            )
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::ready;
+
+    use kvsvr::testing::LocalKv;
+
+    use super::*;
+
+    fn with_third(third: Option<bool>) -> Answers {
+        let nodes = ["a1", "b1", "c1"].map(|node| node.parse().expect("a node"));
+        nodes.into_iter().zip([Some(true), Some(true), third]).collect()
+    }
+
+    #[tokio::test]
+    async fn a_silent_node_holds_up_a_feature_only_until_it_has_once_reported_that_it_knows_it() {
+        let kv = LocalKv::new(1);
+        for third in [None, Some(false)] {
+            assert!(!PURSES.record_if_all_know(&kv, ready(with_third(third))).await.expect("read"));
+        }
+        let refusal = PURSES.check(&kv, &with_third(None), "payouts").await.expect_err("c1 never reported");
+        assert!(refusal.message.contains("without payouts: c1."), "{refusal}");
+
+        assert!(PURSES.record_if_all_know(&kv, ready(with_third(Some(true)))).await.expect("written"));
+        PURSES.check(&kv, &with_third(None), "payouts").await.expect("c1 has reported");
+        EDITIONS.check(&kv, &with_third(None), "amendments").await.expect_err("it reported only purses");
+    }
+
+    #[tokio::test]
+    async fn a_node_that_was_downgraded_holds_up_a_feature_in_spite_of_the_record() {
+        let kv = LocalKv::new(1);
+        kv.txn(Vec::new(), vec![PURSES.put()]).await.expect("written");
+        let refusal = PURSES.check(&kv, &with_third(Some(false)), "payouts").await.expect_err("c1 is old");
+        assert!(refusal.message.contains("without payouts: c1."), "{refusal}");
+    }
+}

@@ -1,0 +1,126 @@
+//! Decides whether the next event may take the place of the active one, and by which change.
+//!
+//! Invariant: an event gives way without leaving its record only when it is refunded, so that nothing needs the
+//! record any more.
+
+use access::lifecycle::Change;
+use access::records;
+use admin::api::{Accept, ActivateRequest};
+use admin::error::{ErrorKind, OpError, Result};
+use admin::keys;
+use payment::events::is_refunded;
+use ticket::control::{EventRecord, EventState};
+use world::subject::NodeRole;
+use world::{Clock, NodeId, UnixMs};
+
+use crate::cluster::upgraded;
+use crate::context::AdminContext;
+
+/// Past events that have not ended. Every node polls their records, and holds their keys.
+const UNENDED_MAX: usize = 8;
+
+/// Returns the change that makes the requested event the active one. `last` is the active event, if there is one.
+/// `Conflict` if that is not closed, `Refused` if another check fails.
+pub(super) async fn check(
+    admin: &AdminContext,
+    last: Option<&EventRecord>,
+    request: &ActivateRequest,
+) -> Result<Change> {
+    if let Some(running) = last.filter(|last| !matches!(last.state, EventState::Closed | EventState::Ended)) {
+        return Err(not_closed(running));
+    }
+    let events = records::events(&*admin.kv).await?.into_iter().map(|event| event.record);
+    let unended: Vec<EventRecord> = events.filter(|event| event.state != EventState::Ended).collect();
+    check_unended(&unended, &request.event)?;
+    for event in unended.iter().chain(last.filter(|last| last.state == EventState::Ended)) {
+        check_no_leak(admin, event, request).await?;
+    }
+    let Some(last) = last else { return Ok(Change::Activate) };
+    check_opens_are_on(last, admin.clock.now())?;
+    let is_finished = last.state == EventState::Ended && is_refunded(&*admin.kv, last.build.tag()).await?;
+    // Its dead letters have keys of an old format, by which the queue cannot tell whose they are.
+    ErrorKind::Refused.unless(is_finished || !last.is_migrated(), || {
+        format!(
+            "event {} was migrated, and is not refunded: run `hongbao refund run` for it first",
+            last.event
+        )
+    })?;
+    match upgraded::check(admin, "events that begin before the last one is refunded").await {
+        Ok(()) => Ok(Change::Succeed),
+        Err(outdated) if outdated.kind == ErrorKind::Refused && is_finished => Ok(Change::Activate),
+        Err(error) => Err(error),
+    }
+}
+
+/// Returns the refusal to activate a build while another one issues packets, or may go on to.
+pub(crate) fn not_closed(active: &EventRecord) -> OpError {
+    let message = format!(
+        "event {} (build {}) is {}, and a cluster runs one event at a time. Close it first with `hongbao deploy \
+         close`; its grace period, payouts and refund can overlap with the next event. To change its sponsors or \
+         slots instead, use `hongbao plan amend`",
+        active.event,
+        active.build,
+        active.state.name()
+    );
+    OpError::new(ErrorKind::Conflict, message)
+}
+
+fn check_unended(unended: &[EventRecord], next: &EventRecord) -> Result<()> {
+    ErrorKind::Refused.unless(unended.iter().all(|event| event.build != next.build), || {
+        format!("build {} has already run, and a past event cannot reopen: build the plan again", next.build)
+    })?;
+    ErrorKind::Refused.unless(unended.len() <= UNENDED_MAX, || {
+        let oldest = &unended[0].event;
+        format!("{UNENDED_MAX} past events have not ended: run `hongbao refund run` for {oldest} first")
+    })
+}
+
+/// The rules of a past event cannot change, so its winners could not open their packets.
+fn check_opens_are_on(closed: &EventRecord, now: UnixMs) -> Result<()> {
+    let Some(until) = closed.opens_until_ms.filter(|until| now <= *until) else { return Ok(()) };
+    let is_on = [now, until].iter().all(|at| closed.steering.rules.at(*at).switches.opens);
+    ErrorKind::Refused.unless(is_on, || {
+        format!("event {} has opens switched off: run `hongbao switch set opens on` first", closed.event)
+    })
+}
+
+/// Nodes distrust the key that they share only while the event in which one of them was revoked is active.
+async fn check_no_leak(admin: &AdminContext, event: &EventRecord, request: &ActivateRequest) -> Result<()> {
+    let revoked = keys::show(&*admin.kv, event.build).await?.nodes;
+    let had_it =
+        |node: &&NodeId| admin.cluster.node(**node).map_or(true, |node| node.plays(NodeRole::Access));
+    let Some(node) = revoked.iter().find(had_it) else { return Ok(()) };
+    ErrorKind::Refused.unless(request.accept.contains(&Accept::HistoryKey), || {
+        let cure = "replace that file on all nodes, restart them, and add --accept history-key";
+        format!(
+            "{node} was revoked in event {}, and anyone with its history.key can shake as any user: {cure}",
+            event.event
+        )
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use ticket::id::BuildId;
+
+    use super::*;
+    use crate::event::steer::tests::event;
+
+    #[test]
+    fn opens_that_are_switched_off_hold_up_the_next_event_only_during_the_grace() {
+        let mut closed = event(EventState::Closed, Some(410));
+        check_opens_are_on(&closed, UnixMs(400)).expect("they are on");
+        closed.steering.rules.first.switches.opens = false;
+        check_opens_are_on(&closed, UnixMs(410)).expect_err("winners could never open");
+        check_opens_are_on(&closed, UnixMs(411)).expect("the grace is over");
+    }
+
+    #[test]
+    fn the_number_of_past_events_that_have_not_ended_is_bounded() {
+        let next = EventRecord { build: BuildId([0xee; 16]), ..event(EventState::Open, None) };
+        let closed = |count| vec![event(EventState::Closed, Some(410)); count];
+        check_unended(&closed(UNENDED_MAX), &next).expect("as many as may be");
+        let refusal = check_unended(&closed(UNENDED_MAX + 1), &next).expect_err("one more");
+        assert!(refusal.message.contains("hongbao refund run"), "{refusal}");
+    }
+}
