@@ -1,4 +1,5 @@
 //! `hongbao pause`, `hongbao resume` and `hongbao deploy close`: change the state of the active event.
+//! `deploy close` also changes the grace period of a past one.
 //!
 //! Invariant: a command that changes an event shows what that means in packets and yuan. It needs the event's
 //! id, which a person types or a script passes. The nodes check the id again.
@@ -98,6 +99,18 @@ impl Because {
     }
 }
 
+/// Describes the event and its slots.
+pub(super) fn show_event(report: &EventReport) -> String {
+    let Some(event) = &report.event else { return "no event is active".to_owned() };
+    let state = event.state_at(report.now_ms).name();
+    let slots = event.slots.iter().map(|slot| {
+        let [start, end] = [slot.start_ms, slot.end_ms].map(|at| local_time(at, &event.timezone));
+        format!("\n  {:<20} {start} to {end}", slot.id)
+    });
+    let EventRecord { event, scheme, build, .. } = event;
+    format!("event {event} scheme {scheme} build {build} is {state}{}", slots.collect::<String>())
+}
+
 /// Parses `90`, `90s`, `10m` or `24h`.
 pub fn duration(text: &str) -> Result<Duration, String> {
     if let Ok(seconds) = text.parse() {
@@ -139,15 +152,16 @@ pub(crate) fn in_ms(length: Duration) -> u64 {
 pub async fn run(change: Change, step: Step, format: Format) -> Result<()> {
     let connected = change.target.connect()?;
     let build = change.build.map(|dir| BuildDir::load(Arc::new(RealDisk), &dir)).transpose()?;
-    let (event, _) = admin::event::active(&connected).await?;
-    if let Some(build) = &build {
-        build.check_event(&event)?;
-    }
-    let request = change.because.request(&event, step);
+    let (event, is_past) = meant(&connected, build.as_ref(), &step).await?;
+    let request = EventRequest { build: Some(event.build), ..change.because.request(&event, step) };
     let preview = async {
         let would = EventRequest { dry_run: true, ..request.clone() };
         let after = admin::event::change(&connected, would).await?;
-        Ok(format!("{}\nthen: {}", standing(&connected, &event).await?, change_sentence(&after.report)))
+        Ok(format!(
+            "{}\nthen: {}",
+            standing(&connected, &event).await?,
+            change_sentence(&after.report, is_past)
+        ))
     };
     let built = build.as_ref().map(|build| build.manifest.event.as_str());
     change.consent.check(&event.event, built, preview).await?;
@@ -157,7 +171,25 @@ pub async fn run(change: Change, step: Step, format: Format) -> Result<()> {
         eprintln!("hongbao: --ttl changes nothing: the event is already paused for at least that long");
     }
     warn_of_silent(&connected, &outcome.report);
-    print(format, &outcome, |outcome| change_sentence(&outcome.report))
+    print(format, &outcome, |outcome| change_sentence(&outcome.report, is_past))
+}
+
+/// Returns the event that a step is for, and true if it is a past one. Only a close can be for a past event.
+async fn meant(connected: &Connected, build: Option<&BuildDir>, step: &Step) -> Result<(EventRecord, bool)> {
+    let report = connected.event().await?;
+    let Some(build) = build else { return Ok((report.active()?.clone(), false)) };
+    let id = build.manifest.build;
+    let is_active = report.event.as_ref().is_some_and(|active| active.build == id);
+    let past = if is_active { None } else { admin::event::of_build(connected, id).await?.0 };
+    let Some(past) = past else {
+        build.check_event(report.active()?)?;
+        return Ok((report.active()?.clone(), false));
+    };
+    ErrorKind::Refused.unless(matches!(step, Step::Close { .. }), || {
+        format!("event {} has given way to a later one, and can no longer be paused or reopened", past.event)
+    })?;
+    build.check_event(&past)?;
+    Ok((past, true))
 }
 
 /// Names the nodes that may not have heard of a change.
@@ -168,7 +200,7 @@ pub(super) fn warn_of_silent(connected: &Connected, report: &EventReport) {
     }
 }
 
-fn change_sentence(report: &EventReport) -> String {
+fn change_sentence(report: &EventReport, is_past: bool) -> String {
     use ticket::control::EventState::{Closed, Ended, Open, Paused};
     let Some(event) = &report.event else { return String::new() };
     let state = event.state_at(report.now_ms);
@@ -189,7 +221,10 @@ fn change_sentence(report: &EventReport) -> String {
         }
         Closed => {
             let until = event.opens_until_ms.map(time);
-            let cure = "the refund waits until then. To reopen the event, run `hongbao resume`";
+            let cure = match is_past {
+                true => "the refund waits until then",
+                false => "the refund waits until then. To reopen the event, run `hongbao resume`",
+            };
             format!(
                 "no packets are issued, but won packets can be opened until {}; {cure}",
                 until.unwrap_or_default()
@@ -203,6 +238,8 @@ fn change_sentence(report: &EventReport) -> String {
 pub(super) async fn standing(connected: &Connected, event: &EventRecord) -> Result<String> {
     let report = connected.event().await?;
     let issued: u64 = report.slots.iter().map(|slot| slot.all.given).sum();
+    let is_active = report.event.as_ref().is_some_and(|active| active.build == event.build);
+    let issued = if is_active { format!("{} packets were issued; ", grouped(issued)) } else { String::new() };
     let kv = clients::kv(&connected.cluster, &connected.net, connected.near().await);
     let (books, _) = refund::accounts(&kv, event.build.tag()).await?;
     let sum = |kind| {
@@ -215,7 +252,7 @@ pub(super) async fn standing(connected: &Connected, event: &EventRecord) -> Resu
     );
     let state = event.state_at(report.now_ms).name();
     let event = &event.event;
-    Ok(format!("event {event} is {state}: {} packets were issued; {money}", grouped(issued)))
+    Ok(format!("event {event} is {state}: {issued}{money}"))
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! `hongbao key list|revoke|activate`: manages the data keys of the active build, and nodes whose keys
+//! `hongbao key list|revoke|activate`: manages the data keys of a build, and nodes whose keys
 //! leaked.
 //!
 //! Invariant: one command revokes a key everywhere, within a second and without a restart. Packets under that
@@ -6,24 +6,30 @@
 //! because its journal names them.
 
 use std::collections::BTreeSet;
+use std::path::PathBuf;
 
-use admin::api::{KeysReport, KeysRequest};
+use access::records;
+use admin::api::{EventReport, KeysReport, KeysRequest};
+use admin::clients;
+use admin::connection::Connected;
 use admin::error::{OpError, Result};
 use admin::http::json_body;
 use admin::keys::names;
 use clap::{Args, Subcommand};
 use http::Method;
-use ticket::id::KeyId;
+use ticket::control::EventState;
+use ticket::id::{BuildId, KeyId};
 use world::NodeId;
 
 use super::connection::Target;
 use super::event::warn_of_silent;
+use super::events::build_named;
 use crate::output::{Format, confirm, print};
 
 #[derive(Debug, Subcommand)]
 pub enum KeyCommand {
-    /// Show which data keys of the active build may be used
-    List(Target),
+    /// Show which data keys of a build may be used
+    List(Keys),
     /// Revoke data keys, or the keys of a node
     ///
     /// Packets under a revoked data key are no longer opened, settled or credited. A packet from a revoked
@@ -34,12 +40,30 @@ pub enum KeyCommand {
 }
 
 #[derive(Debug, Args)]
+pub struct Keys {
+    #[command(flatten)]
+    target: Target,
+    /// Build directory or build id of a past event [default: the active event's build]
+    #[arg(long)]
+    build: Option<PathBuf>,
+}
+
+impl Keys {
+    fn build(&self, report: &EventReport) -> Result<BuildId> {
+        match &self.build {
+            Some(named) => build_named(named),
+            None => Ok(report.active()?.build),
+        }
+    }
+}
+
+#[derive(Debug, Args)]
 pub struct Operation {
     /// Numbers of data keys, or names of nodes
     #[arg(required = true, value_parser = leaked)]
     keys: Vec<Leaked>,
     #[command(flatten)]
-    target: Target,
+    of: Keys,
     /// Reason to record in the journal
     #[arg(long, default_value = "", hide_default_value = true)]
     reason: String,
@@ -68,10 +92,9 @@ fn leaked(text: &str) -> Result<Leaked, String> {
 /// Runs `key`. Exits with 3 if no build is active or the node is unknown, and 2 if the key is unknown.
 pub async fn run(command: KeyCommand, format: Format) -> Result<()> {
     match command {
-        KeyCommand::List(target) => {
-            let connected = target.connect()?;
-            let (event, _) = admin::event::active(&connected).await?;
-            let build = event.build;
+        KeyCommand::List(keys) => {
+            let connected = keys.target.connect()?;
+            let build = keys.build(&connected.event().await?)?;
             let report: KeysReport = connected.get(&format!("/v1/builds/{build}/keys")).await?;
             print(format, &report, sentence)
         }
@@ -81,9 +104,9 @@ pub async fn run(command: KeyCommand, format: Format) -> Result<()> {
 }
 
 async fn operate(operation: Operation, verb: &str, format: Format) -> Result<()> {
-    let connected = operation.target.connect()?;
+    let connected = operation.of.target.connect()?;
     let event = connected.event().await?;
-    let build = event.active()?.build;
+    let build = operation.of.build(&event)?;
     let mut keys = BTreeSet::new();
     let mut nodes = BTreeSet::new();
     for leaked in operation.keys {
@@ -124,7 +147,21 @@ async fn operate(operation: Operation, verb: &str, format: Format) -> Result<()>
             "hongbao: anyone with the certificate of {node} can still act as that node; to revoke it, run {cure}"
         );
     }
+    if verb == "revoke" && !named.is_empty() {
+        warn_of_other_events(&connected, build).await;
+    }
     print(format, &report, sentence)
+}
+
+/// Names the other events that are not over. A stolen node holds its keys for each of them.
+async fn warn_of_other_events(connected: &Connected, revoked_in: BuildId) {
+    let kv = clients::kv(&connected.cluster, &connected.net, connected.near().await);
+    // The revocation stands, also if this hint cannot be given.
+    let events = records::events(&kv).await.unwrap_or_default().into_iter().map(|event| event.record);
+    for other in events.filter(|event| event.build != revoked_in && event.state != EventState::Ended) {
+        let cure = format!("repeat this command with --build {}", other.build);
+        eprintln!("hongbao: event {} has not ended, and has its own key list: {cure}", other.event);
+    }
 }
 
 fn sentence(report: &KeysReport) -> String {

@@ -20,6 +20,7 @@ use node::cluster::snapshot::{self, Contents};
 use replica::host::Engines;
 use replica::member_id::MemberId;
 use serde_json::json;
+use ticket::control::EventState;
 use tokio::sync::mpsc;
 use world::Clock;
 use world::clock::SystemClock;
@@ -119,12 +120,17 @@ async fn save(file: &Path, target: &Target) -> Result<Contents> {
     ))
 }
 
-/// Sends the active event's journals of issue, as far as the nodes that answer have them.
+/// Sends the journals of issue of the active event and of every event that has not ended, as far as the nodes
+/// that answer have them.
 async fn send_journals(connected: &Connected, pieces: mpsc::Sender<Bytes>) -> Result<()> {
     let kv = clients::kv(&connected.cluster, &connected.net, connected.near().await);
-    if let Some(event) = records::event(&kv).await? {
-        let build = event.record.build;
+    let active = records::event(&kv).await?.map(|active| active.record.build);
+    let mut events = records::events(&kv).await?;
+    events.retain(|event| event.record.state != EventState::Ended || Some(event.record.build) == active);
+    if !events.is_empty() {
         tokio::time::sleep(JOURNALLED_AFTER).await;
+    }
+    for build in events.into_iter().map(|event| event.record.build) {
         let mut chunks = Chunks::list(connected, &kv, build, BTreeSet::new()).await?;
         while let Some((name, bytes)) = chunks.fetch().await
             && pieces.send(snapshot::journal_part(Some((build, name, &bytes)))).await.is_ok()

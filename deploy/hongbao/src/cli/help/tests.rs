@@ -85,7 +85,7 @@ fn purposes_and_examples_fit_on_one_line() {
 #[test]
 fn the_help_of_close_names_the_default_grace_and_what_waits_for_it() {
     let help = help_of("hongbao deploy close").split_whitespace().collect::<Vec<_>>().join(" ");
-    for expected in ["24 hours", "The refund and the next event wait"] {
+    for expected in ["24 hours", "The refund waits"] {
         assert!(help.contains(expected), "{help}");
     }
 }

@@ -58,7 +58,7 @@ pub async fn run(command: PacketCommand, format: Format) -> Result<()> {
     answer["progress"] = json!(trace.row.as_ref().and_then(|row| payout.progress(row)).map(Progress::name));
     answer["paid_fen"] = json!(trace.row.as_ref().and_then(|row| payout.paid(row)));
     let now = match payout {
-        Payout::Released(_) => admin::event::active(&connected).await?.1,
+        Payout::Released(_) => connected.event().await?.now_ms,
         _ => UnixMs::default(),
     };
     let purse = payout.report(now, &|at| format.time(at, &timezone));
