@@ -1,7 +1,7 @@
 //! Options that most commands share: the cluster to talk to, the build directory, and the reason.
 
 use std::ffi::OsString;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use admin::config::Cluster;
@@ -9,6 +9,7 @@ use admin::connection::Connected;
 use admin::distribute::BuildDir;
 use admin::error::{Context, ErrorKind, OpError, Result};
 use clap::Args;
+use payment::archive::Archive;
 use ticket::sign::SigningKey;
 use world::disk::{Disk, RealDisk};
 
@@ -148,6 +149,12 @@ impl Place {
     /// Connects to the cluster and loads the build directory.
     pub fn open(&self) -> Result<(Connected, BuildDir)> {
         Ok((self.target.connect()?, BuildDir::load(Arc::new(RealDisk), &self.build)?))
+    }
+
+    /// Loads the build directory, and verifies the archive of its event. No cluster is needed.
+    pub fn open_archive(&self, file: &Path) -> Result<(Arc<Archive>, BuildDir)> {
+        let build = BuildDir::load(Arc::new(RealDisk), &self.build)?;
+        Ok((admin::archive::open(&build, file)?, build))
     }
 
     /// Opens a build that nodes can serve. `Refused` for a build of version 1.

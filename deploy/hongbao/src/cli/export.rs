@@ -16,9 +16,8 @@ use admin::error::Result;
 use clap::Subcommand;
 
 use self::ledger::LedgerKind;
-use self::source::Source;
+use self::source::{Origin, Source};
 use self::table::FileKind;
-use super::connection::Place;
 use crate::output::Format;
 
 #[derive(Debug, Subcommand)]
@@ -29,7 +28,7 @@ pub enum ExportCommand {
     /// of the active event or of an earlier one.
     Winners {
         #[command(flatten)]
-        place: Place,
+        origin: Origin,
         /// File to write or replace; its extension selects the format: .xlsx, .csv or .jsonl
         #[arg(long, value_name = "FILE")]
         out: PathBuf,
@@ -40,7 +39,7 @@ pub enum ExportCommand {
     /// shown. It names no user and no other sponsor.
     Statement {
         #[command(flatten)]
-        place: Place,
+        origin: Origin,
         /// Folder for the files sponsor-ID.xlsx and sponsor-ID.html
         #[arg(long, value_name = "DIR")]
         out: PathBuf,
@@ -51,7 +50,7 @@ pub enum ExportCommand {
     /// Write the event's double-entry postings, for accounting
     Ledger {
         #[command(flatten)]
-        place: Place,
+        origin: Origin,
         /// File to write or replace; its extension selects the format: .csv, .xlsx, .jsonl or .beancount
         #[arg(long, value_name = "FILE")]
         out: PathBuf,
@@ -64,16 +63,16 @@ pub enum ExportCommand {
 /// Runs `export`. Exits with 3 if the build was never activated, and 8 if its packets do not match the books.
 pub async fn run(command: ExportCommand, format: Format) -> Result<()> {
     match command {
-        ExportCommand::Winners { place, out } => {
+        ExportCommand::Winners { origin, out } => {
             let kind = FileKind::of(&out)?;
-            winners::run(&Source::open(&place).await?, &out, kind, format).await
+            winners::run(&Source::open(&origin).await?, &out, kind, format).await
         }
-        ExportCommand::Statement { place, out, sponsor } => {
-            statement::run(&Source::open(&place).await?, &out, sponsor, format).await
+        ExportCommand::Statement { origin, out, sponsor } => {
+            statement::run(&Source::open(&origin).await?, &out, sponsor, format).await
         }
-        ExportCommand::Ledger { place, out, detail } => {
+        ExportCommand::Ledger { origin, out, detail } => {
             let kind = LedgerKind::of(&out)?;
-            ledger::run(&Source::open(&place).await?, &out, kind, detail, format).await
+            ledger::run(&Source::open(&origin).await?, &out, kind, detail, format).await
         }
     }
 }

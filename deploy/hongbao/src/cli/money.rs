@@ -7,7 +7,7 @@ mod follow;
 mod journal;
 mod objections;
 mod payouts;
-mod progress;
+pub(super) mod progress;
 mod provider_statement;
 mod reconcile;
 mod statement;
@@ -93,6 +93,9 @@ pub enum RefundCommand {
         /// the active event's build]
         #[arg(long)]
         build: Option<PathBuf>,
+        /// Read this file from `event archive`, instead of a cluster. --build must be the directory
+        #[arg(long, value_name = "FILE", requires = "build")]
+        archive: Option<PathBuf>,
     },
 }
 
@@ -100,8 +103,11 @@ pub enum RefundCommand {
 pub async fn refund(command: RefundCommand, format: Format) -> Result<()> {
     let (place, consent, why) = match command {
         RefundCommand::Run { place, consent, why } => (place, consent, why),
-        RefundCommand::Show { target, build } => {
-            let statement = SponsorStatement::read(&target, build.as_deref()).await?;
+        RefundCommand::Show { target, build, archive } => {
+            let statement = match archive.as_deref().zip(build.as_deref()) {
+                Some((file, dir)) => SponsorStatement::of_archive(file, dir).await?,
+                None => SponsorStatement::read(&target, build.as_deref()).await?,
+            };
             return print(format, &statement.to_json(), |_| statement.to_table());
         }
     };

@@ -1,43 +1,72 @@
-//! The build and the cluster from which an export reads.
+//! The build, and the cluster or archive, from which an export reads.
+
+use std::path::PathBuf;
+use std::sync::Arc;
 
 use admin::clients;
 use admin::distribute::BuildDir;
 use admin::error::{ErrorKind, OpError, Result};
-use kvsvr::client::Client as KvClient;
+use clap::Args;
+use kvsvr::api::Kv;
 use payment::payout::mandate::{self, Mandate, MandateError};
 use payment::payout::store::StoreError;
 use payment::winners::{Winners, WinnersError};
-use queue::client::QueueClient;
+use queue::api::Queue;
 use ticket::manifest::Manifest;
 use world::UnixMs;
 
 use crate::cli::connection::Place;
 
+#[derive(Debug, Args)]
+pub struct Origin {
+    #[command(flatten)]
+    place: Place,
+    /// Read this file from `event archive`, instead of a cluster
+    #[arg(long, value_name = "FILE")]
+    archive: Option<PathBuf>,
+}
+
 pub(super) struct Source {
     build: BuildDir,
-    pub kv: KvClient,
-    queue: QueueClient,
+    pub kv: Arc<dyn Kv>,
+    queue: Arc<dyn Queue>,
     /// True if users can still open packets of this build, or will be able to.
     pub is_running: bool,
     /// True if `cluster.toml` names a back end for payouts.
     pub has_backend: bool,
-    /// The cluster's time at the start of the export.
+    /// The cluster's time at the start of the export, or of the archive.
     pub now: UnixMs,
 }
 
 impl Source {
-    pub async fn open(place: &Place) -> Result<Source> {
-        let (connected, build) = place.open()?;
-        let (active, now) = admin::event::active(&connected).await?;
-        let is_active = active.build == build.manifest.build;
-        if is_active {
-            build.check_event(&active)?;
-        }
-        let near = connected.near().await;
+    pub async fn open(Origin { place, archive }: &Origin) -> Result<Source> {
+        let Some(file) = archive else { return Source::connect(place).await };
+        let (archive, build) = place.open_archive(file)?;
+        let has_backend = archive.summary().has_backend;
+        let now = archive.summary().archived_ms;
         Ok(Source {
-            kv: clients::kv(&connected.cluster, &connected.net, near),
-            queue: clients::queue(&connected.cluster, &connected.net, near)?,
-            is_running: is_active && active.accepts_opens(now),
+            build,
+            kv: Arc::clone(&archive) as _,
+            queue: archive,
+            is_running: false,
+            has_backend,
+            now,
+        })
+    }
+
+    async fn connect(place: &Place) -> Result<Source> {
+        let (connected, build) = place.open()?;
+        let near = connected.near().await;
+        let kv = clients::kv(&connected.cluster, &connected.net, near);
+        admin::deletion::check_kept(&kv, build.manifest.build).await?;
+        let (event, now) = admin::event::of_build(&connected, build.manifest.build).await?;
+        if let Some(event) = &event {
+            build.check_event(event)?;
+        }
+        Ok(Source {
+            kv: Arc::new(kv),
+            queue: Arc::new(clients::queue(&connected.cluster, &connected.net, near)?),
+            is_running: event.is_some_and(|event| event.accepts_opens(now)),
             has_backend: connected.cluster.payout.is_some(),
             build,
             now,
@@ -49,11 +78,11 @@ impl Source {
     }
 
     pub async fn winners(&self) -> Result<Winners<'_>> {
-        Winners::begin(&self.kv, &self.queue, self.manifest()).await.map_err(failure)
+        Winners::begin(&*self.kv, &*self.queue, self.manifest()).await.map_err(failure)
     }
 
     pub async fn mandate(&self) -> Result<Option<Mandate>> {
-        mandate::read(&self.kv, self.manifest().build).await.map_err(|error| match error {
+        mandate::read(&*self.kv, self.manifest().build).await.map_err(|error| match error {
             MandateError::Kv(error) => error.into(),
             MandateError::Unreadable(error) => damaged(error),
         })

@@ -13,7 +13,7 @@ const EVERY_ON_TERMINAL: Duration = Duration::from_secs(2);
 const EVERY_IN_LOG: Duration = Duration::from_secs(10);
 
 /// A writer that drops lines which come too soon, or repeat the last.
-pub(super) struct Ticker {
+pub(in crate::cli) struct Ticker {
     every: Duration,
     shown_at: Instant,
     shown: String,
@@ -46,7 +46,7 @@ pub(super) fn say(line: &str) {
 }
 
 /// Returns the function to which reconcile reports its progress.
-pub(super) fn of_reconcile() -> impl Fn(Progress) + Send + Sync + 'static {
+pub(in crate::cli) fn of_reconcile() -> impl Fn(Progress) + Send + Sync + 'static {
     let ticker = Mutex::new(Ticker::new());
     move |progress| match progress.stage {
         Stage::Resuming => say(&progress.to_string()),

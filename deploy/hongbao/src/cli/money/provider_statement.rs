@@ -8,10 +8,10 @@ mod read;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
-use admin::clients;
 use admin::connection::Connected;
 use admin::distribute::BuildDir;
 use admin::error::{ErrorKind, OpError, Result};
+use admin::money::Money;
 use admin::payout::{self, PayoutStep};
 use admin::text::{local_time, timezone};
 use clap::Args;
@@ -58,9 +58,10 @@ pub struct StatementArgs {
 impl StatementArgs {
     /// Adds the findings and figures about payouts to a report, and pauses payouts if they call for it. It does
     /// nothing without `--statement`. `accept` has the kinds of findings that the treasurer accepts.
+    /// `connected` is `None` for an archive, which has no payouts to pause.
     pub async fn compare(
         &self,
-        connected: &Connected,
+        (money, connected): (&Money, Option<&Connected>),
         build: &BuildDir,
         accept: &[String],
         report: &mut Report,
@@ -68,12 +69,15 @@ impl StatementArgs {
         if self.statement.is_empty() {
             return Ok(());
         }
-        let payouts = payout::report(connected).await?;
-        let statement = self.read(build, payouts.now_ms)?;
+        let payouts = match connected {
+            Some(connected) => Some(payout::report(connected).await?),
+            None => None,
+        };
+        let now = payouts.as_ref().map_or_else(|| money.sources().clock.now(), |payouts| payouts.now_ms);
+        let statement = self.read(build, now)?;
         let create = |path: &PathBuf| TableFile::create(path, FileKind::of(path)?, DIFFERENCES);
         let mut differences = self.differences.as_ref().map(create).transpose()?;
-        let kv = clients::kv(&connected.cluster, &connected.net, connected.near().await);
-        let books = Books { kv: &kv, key: build.signer, now: payouts.now_ms };
+        let books = Books { kv: &*money.sources().kv, key: build.signer, now };
 
         let mut alarms = BTreeSet::new();
         let mut written = Ok(());
@@ -89,10 +93,13 @@ impl StatementArgs {
         eprintln!("hongbao: comparing the purses with their rows and the statement");
         let compared = Box::pin(statement::compare(books, statement, report, &mut see)).await;
         // Also after a failure: what was found until then is true.
-        let mandate =
-            payouts.builds.iter().map(|own| &own.mandate).find(|own| own.terms().build == report.build);
+        let mut mandates = payouts.iter().flat_map(|payouts| &payouts.builds).map(|own| &own.mandate);
+        let mandate = mandates.find(|own| own.terms().build == report.build);
         let is_paying = mandate.is_some_and(|mandate| mandate.paused.is_none());
-        let paused = is_paying && !alarms.is_empty() && pause(connected, build, alarms).await;
+        let paused = match connected {
+            Some(connected) if is_paying && !alarms.is_empty() => pause(connected, build, alarms).await,
+            _ => false,
+        };
         compared.map_err(failure)?;
         report.payouts.iter_mut().for_each(|figures| figures.paused = paused);
         written?;

@@ -116,13 +116,8 @@ pub async fn reconcile(command: ReconcileCommand, format: Format) -> Result<()> 
     money.check_meant(args.earlier).await?;
     if !args.release && !args.follow {
         let mut reconciled = check_and_credit(&money, &connected, &args).await?;
-        Box::pin(args.statement.compare(
-            (&money, Some(&connected)),
-            &build,
-            &args.accept,
-            &mut reconciled.report,
-        ))
-        .await?;
+        let books = (&money, Some(&connected));
+        Box::pin(args.statement.compare(books, &build, &args.accept, &mut reconciled.report)).await?;
         return conclude(reconciled, (&money, pays_out, &build), args, format).await;
     }
     build.check_deployable()?;

@@ -1,0 +1,226 @@
+//! `hongbao event archive`, `event verify` and `event delete`: keeps a past event in one signed file, and
+//! frees the cluster of it (docs/event/archive.md).
+//!
+//! Invariant: a deletion is requested only after the whole archive was verified and compared with the cluster.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use admin::archive;
+use admin::connection::Connected;
+use admin::deletion::{self, ASK_EVERY, DeleteRequest, Progress, UNRELEASED};
+use admin::error::{Context, ErrorKind, OpError, Result};
+use admin::money::Money;
+use admin::release::{INCOMPLETE, UNJOURNALLED};
+use clap::builder::PossibleValuesParser;
+use clap::{Args, Subcommand};
+use payment::archive::Archive;
+use payment::archive::balances::Balances;
+use payment::deletion::Totals;
+use payment::reconcile::report::Finding;
+use serde_json::{Value, json};
+use ticket::id::BuildId;
+use ticket::sign::VerifyingKey;
+use tokio::time::Instant;
+use world::Clock;
+use world::NodeId;
+use world::clock::SystemClock;
+use world::disk::RealDisk;
+
+use super::connection::{Place, Why};
+use super::event::{Consent, duration};
+use super::money::progress::{self, Ticker};
+use crate::output::{Format, grouped, print, printable, yuan};
+
+#[derive(Debug, Subcommand)]
+pub enum ArchiveCommand {
+    /// Write a refunded event's books, records and journals to one signed file
+    ///
+    /// `reconcile run`, `refund show` and `export` read it with --archive, without a cluster. They also need the
+    /// build directory, so keep both.
+    Archive {
+        #[command(flatten)]
+        place: Place,
+        /// File to write. It may replace only an archive of the same event
+        #[arg(long, value_name = "FILE")]
+        out: PathBuf,
+    },
+    /// Check that an archive was signed by finance and is unaltered, and show its id and totals
+    Verify {
+        /// File that `event archive` wrote
+        file: PathBuf,
+        /// Finance's public key: keys/sign.pub in the build directory
+        #[arg(long)]
+        key: PathBuf,
+    },
+    /// Delete an archived event from every node, for good
+    ///
+    /// The event must be refunded and owe no payouts, and its archive must be current. Nodes that are down
+    /// delete their part when they return. Repeat the command to see how far the nodes have come.
+    Delete(DeleteArgs),
+}
+
+#[derive(Debug, Args)]
+pub struct DeleteArgs {
+    #[command(flatten)]
+    place: Place,
+    /// File that `event archive` wrote
+    #[arg(long, value_name = "FILE")]
+    archive: PathBuf,
+    /// Delete despite findings of this kind, or despite `unreleased` credits. The approval names them
+    #[arg(long, value_name = "KIND", requires = "reason", value_parser = kinds(), hide_possible_values = true)]
+    accept: Vec<String>,
+    /// Check every condition, and change nothing
+    #[arg(long)]
+    dry_run: bool,
+    /// Time to wait for the nodes to free their disks. They continue without this command
+    #[arg(long, value_name = "DURATION", default_value = "10m", value_parser = duration)]
+    wait: Duration,
+    #[command(flatten)]
+    consent: Consent,
+    #[command(flatten)]
+    why: Why,
+}
+
+fn kinds() -> PossibleValuesParser {
+    PossibleValuesParser::new(Finding::KINDS.into_iter().chain([INCOMPLETE, UNJOURNALLED, UNRELEASED]))
+}
+
+/// Runs the commands. Exits with 4 if an archive is outdated, 7 if it is too early, and 8 if an archive was
+/// altered.
+pub async fn run(command: ArchiveCommand, format: Format) -> Result<()> {
+    match command {
+        ArchiveCommand::Archive { place, out } => write(&place, &out, format).await,
+        ArchiveCommand::Verify { file, key } => {
+            let key = VerifyingKey::load(&RealDisk, &key).context(ErrorKind::Invalid, "reading the key")?;
+            show(&archive::verify(&RealDisk, &file, &key)?, &file, format)
+        }
+        ArchiveCommand::Delete(args) => delete(args, format).await,
+    }
+}
+
+async fn write(place: &Place, out: &Path, format: Format) -> Result<()> {
+    let (connected, build) = place.open()?;
+    let money = Money::connect(&connected, &build).await?.with_progress(progress::of_reconcile());
+    let kv = &*money.sources().kv;
+    deletion::check_kept(kv, build.manifest.build).await?;
+    let written = archive::write(&money, (&connected, &build), out).await?;
+    let unpaid = Balances::read(&*written, build.manifest.build).await?.unpaid();
+    if !unpaid.is_zero() {
+        let unpaid = yuan(unpaid.get());
+        eprintln!("hongbao: warning: {unpaid} yuan are still to be paid; archive the event again afterwards");
+    }
+    show(&written, out, format)
+}
+
+fn describe(archive: &Archive, file: &Path) -> Value {
+    let summary = archive.summary();
+    json!({
+        "file": file.display().to_string(),
+        "archive": archive.signed().id(),
+        "event": summary.event,
+        "build": summary.build,
+        "archived_ms": summary.archived_ms,
+        "totals": summary.totals,
+        "findings": summary.findings,
+    })
+}
+
+fn totals(Totals { funded, credited, refunded, paid, lapsed, packets }: Totals) -> String {
+    let [funded, credited, refunded, paid, lapsed] =
+        [funded, credited, refunded, paid, lapsed].map(|fen| yuan(fen.get()));
+    format!(
+        "{funded} yuan funded, {credited} credited in {} packets ({paid} paid, {lapsed} lapsed), {refunded} refunded",
+        grouped(packets)
+    )
+}
+
+fn show(archive: &Archive, file: &Path, format: Format) -> Result<()> {
+    let summary = archive.summary();
+    print(format, &describe(archive, file), |_| {
+        let event = printable(&summary.event);
+        let findings = match summary.findings.is_empty() {
+            true => "it reconciled without findings".to_owned(),
+            false => format!("findings of reconcile: {}", summary.findings.join(", ")),
+        };
+        let lines = [
+            format!("{}: signed and unaltered, archive {}", file.display(), archive.signed().id()),
+            format!("event {event}, build {}, as of {}", summary.build, format.time(summary.archived_ms, "")),
+            totals(summary.totals),
+            findings,
+        ];
+        lines.join("\n")
+    })
+}
+
+async fn delete(args: DeleteArgs, format: Format) -> Result<()> {
+    let (connected, directory) = args.place.open()?;
+    let connected = args.why.give(connected);
+    let build = directory.manifest.build;
+    let event = &directory.manifest.event;
+    let archive = archive::open(&directory, &args.archive)?;
+    let kv = Arc::clone(&Money::connect(&connected, &directory).await?.sources().kv);
+    let mut outcome = describe(&archive, &args.archive);
+    outcome["dry_run"] = json!(args.dry_run);
+    outcome["changed"] = json!(false);
+    if let Some(deleted) = payment::deletion::read(&*kv, build).await? {
+        let approved = deleted.record.archive;
+        if approved != archive.signed().id() {
+            eprintln!("hongbao: warning: the event was deleted with another file; keep archive {approved}");
+        }
+    } else {
+        let request =
+            DeleteRequest { archive: archive.signed().clone(), accept: args.accept.into_iter().collect() };
+        request.check(&*kv, build, SystemClock::new().now()).await?;
+        eprintln!("hongbao: comparing the archive with the cluster");
+        archive::check_current(&archive, &connected, &*kv).await?;
+        let preview = format!(
+            "event {event}: {}\nEvery node would delete its files, keys, rows, purses and users' names for good. \
+             Only {} and the build directory would remain",
+            totals(archive.summary().totals),
+            args.archive.display()
+        );
+        if args.dry_run {
+            return print(format, &outcome, |_| preview.clone());
+        }
+        args.consent.check(event, Some(event), async { Ok(preview) }).await?;
+        outcome["changed"] = json!(deletion::delete(&connected, build, &request).await?.changed);
+    }
+    let progress = await_nodes(&connected, build, args.wait).await;
+    outcome["nodes"] = json!(progress);
+    print(format, &outcome, |_| format!("event {event} is deleted{}", nodes_lines(&progress)))?;
+    if progress.is_done() {
+        return Ok(());
+    }
+    let message = "the nodes are still freeing their disks: repeat the command to see their progress";
+    Err(OpError::new(ErrorKind::Unavailable, message))
+}
+
+async fn await_nodes(connected: &Connected, build: BuildId, patience: Duration) -> Progress {
+    let started = Instant::now();
+    let mut ticker = Ticker::new();
+    loop {
+        let progress = Progress::read(connected, build).await;
+        if progress.is_done() || patience <= started.elapsed() {
+            return progress;
+        }
+        ticker.tick(|| format!("waiting for the nodes{}", nodes_lines(&progress)));
+        tokio::time::sleep(ASK_EVERY).await;
+    }
+}
+
+/// Returns a line for each kind of node, and each problem. Every line begins with a line break.
+fn nodes_lines(Progress { freed, working, absent, problems }: &Progress) -> String {
+    let kinds = [
+        ("disk freed", freed),
+        ("still at work", working),
+        ("not serving; they free their disks when they return", absent),
+    ];
+    let line = |(label, nodes): (&str, &Vec<NodeId>)| {
+        let names: Vec<String> = nodes.iter().map(NodeId::to_string).collect();
+        (!names.is_empty()).then(|| format!("\n{label}: {}", names.join(", ")))
+    };
+    let problems = problems.iter().map(|problem| format!("\n  {}", printable(problem)));
+    kinds.into_iter().filter_map(line).chain(problems).collect()
+}
