@@ -1,7 +1,7 @@
 //! `hongbao plan show --html`: renders a build as one page of charts.
 //!
-//! Invariants: the page has no scripts and loads nothing. It holds no account number and no minted amount, and
-//! each chart has a bounded number of rows. A build always gives the same bytes.
+//! Invariants: the page has no scripts and loads nothing. It reveals no packet's amount, and each chart has a
+//! bounded number of rows. A build always gives the same bytes.
 
 mod amendments;
 mod chart;
@@ -73,7 +73,7 @@ fn summary(overview: &Overview) -> String {
     ];
     let funded_fen: u64 = overview.sponsors.iter().map(|sponsor| sponsor.funded_fen.get()).sum();
     if planned.amount_fen.get() < funded_fen {
-        tiles.push(("yuan funded, not planned", yuan(funded_fen - planned.amount_fen.get())));
+        tiles.push(("yuan left unplanned", yuan(funded_fen - planned.amount_fen.get())));
     }
     let tile = |(name, value): &(&str, String)| {
         format!("<div>{}{}</div>", element("dt", name), element("dd", value))
@@ -257,7 +257,7 @@ fn side_by_side(own: &SchemeSum, other: &SchemeSum, measure: Measure) -> String 
         let bars = sums.map(|sum| Bar::by_kind(&sum, measure));
         Row { label: group_label(left, |(id, _)| id), detail: String::new(), bars }
     });
-    let left = format!("{} in {} (this build)", measure.name(), own.id);
+    let left = format!("{} in {}", measure.name(), own.id);
     let right = format!("{} in {}", measure.name(), other.id);
     bars(["slot", &left, &right], &rows.collect::<Vec<_>>(), Scale::Shared)
 }

@@ -28,7 +28,9 @@ pub(super) fn section(manifest: &Manifest) -> String {
     }
     let numbered = (1..).zip(&manifest.amendments);
     let all: String = numbered.map(|(number, it)| amendment(number, it, &manifest.timezone)).collect();
-    element("h2", "Amendments") + &element("p", "All other figures on this page include them.") + &all
+    element("h2", "Amendments")
+        + &element("p", "The figures by kind, slot, sponsor and amount include them.")
+        + &all
 }
 
 fn amendment(number: u32, amendment: &Amendment, timezone: &str) -> String {

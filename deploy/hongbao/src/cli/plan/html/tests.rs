@@ -61,7 +61,7 @@ fn every_chart_has_its_figures() {
         "Aurora sponsor 7 200.00 100 Cedar sponsor 8 108.00 10",
         "70.00 to 90.00 yuan about 1 packet 29.2% 0.9%",
         "card Aurora, 25.0% of the weights 5,000 20,000",
-        "packets in A (this build) packets in B early 55 11 late 55 99",
+        "packets in A packets in B early 55 11 late 55 99",
         "30.80 late",
     ];
     check(&overview(ORDERS, SCRIPT), None, &expected);
