@@ -1,4 +1,5 @@
-//! An operator stops a sponsor in the running slot, on real processes, and the books still close to the fen.
+//! An operator stops a sponsor in the running slot, on real processes. The stop outlasts an amendment, and
+//! the books still close to the fen.
 //!
 //! Not here: that no record is lost or counted twice in any order of events; `access` tests that.
 
@@ -13,7 +14,8 @@ const OTHER: &str = "Borealis Tea";
 /// The stopped sponsor has three packets of four.
 const ORDERS: &str = "1,1,Aurora Soda,ESC-1,logo,3000,6000.00,0.50,5.00,lucky,,2016-01-25\n\
                       2,2,Borealis Tea,ESC-2,logo,1000,2000.00,0.50,5.00,lucky,,2016-01-26\n";
-const FUNDED_FEN: u64 = 800_000;
+const LATE_ORDER: &str = "3,3,Cedar Bank,ESC-3,logo,500,1000.00,0.50,5.00,lucky,,2016-01-27\n";
+const FUNDED_FEN: u64 = 900_000;
 const WINNERS_PER_NODE: usize = 3;
 
 struct Evening {
@@ -34,7 +36,7 @@ impl Evening {
     fn begin() -> Evening {
         let cluster = DevCluster::up();
         let dir = Path::new(cluster.dir());
-        event::build(dir, "gala", ORDERS, 1, &["rain"], &[]);
+        event::build(dir, "gala", ORDERS, 1, &["rain", "encore"], &[]);
         let [budget, script, build] = ["gala.csv", "gala.toml", "with-page"].map(|name| dir.join(name));
         let page = "[[page]]\nid = \"soda\"\nsponsor_id = 1\nweight = 1000000\n";
         fs::write(&script, fs::read_to_string(&script).expect("the script") + page).expect("written");
@@ -74,6 +76,16 @@ impl Evening {
         }
     }
 
+    /// Adds a sponsor to the second slot.
+    fn amend(&mut self) {
+        let [budget, amended] = ["gala.csv", "amended"].map(|name| Path::new(self.cluster.dir()).join(name));
+        fs::write(&budget, fs::read_to_string(&budget).expect("the budget") + LATE_ORDER).expect("written");
+        let line =
+            format!("deploy amend --build BUILD --budget {} --out {} --yes", path(&budget), path(&amended));
+        self.cluster.types(&line, &self.build).expect(0);
+        self.build = amended;
+    }
+
     fn check_that_the_stop_is_shown(&self) {
         self.cluster.run("status").says(0, &["sponsor 1 is stopped until `hongbao sponsor resume 1`"]);
         self.cluster.run("rules history").says(0, &["stop sponsor 1", "withdrawn"]);
@@ -107,6 +119,7 @@ fn a_stopped_sponsor_gives_nothing_more_while_the_other_goes_on_and_the_books_cl
     evening.cluster.run("sponsor stop 1 --reason withdrawn --yes").says(0, &[STOPPED, "refunded"]);
     evening.cluster.run("sponsor stop 1 --yes").says(0, &["nothing changed"]);
     evening.wait_for_page(&loser, "greeting");
+    evening.amend();
     for node in NODES.repeat(WINNERS_PER_NODE) {
         let winner = evening.win(node);
         assert_eq!(winner.packet["sponsor"], OTHER, "at {node}");
