@@ -311,7 +311,7 @@ fn take<'a>(snapshot: &'a IssuerSnapshot, window: &SlotWindow, now: UnixMs) -> O
     }
     let share = snapshot.last_share.at(now, snapshot.terms.paces.get(&window.slot)?);
     let mut of_slot = snapshot.ranges.iter().filter(|range| range.place.slot == window.slot);
-    of_slot.find_map(|range| Some((&**range, range.take(share)?)))
+    of_slot.find_map(|range| Some((&**range, range.take(share, &snapshot.terms.stopped_batches)?)))
 }
 
 #[cfg(test)]

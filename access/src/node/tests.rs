@@ -1,6 +1,8 @@
 //! Running nodes over one store, judged by the tickets that users hold, not by what nodes say about themselves.
 
+mod arrival;
 mod periods;
+mod sponsors;
 mod store;
 
 use std::collections::BTreeMap;

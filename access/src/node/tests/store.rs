@@ -16,7 +16,8 @@ async fn a_node_far_from_the_store_does_not_ask_for_what_others_have_taken() {
         let place = ClaimPlace { slot: SlotNo(0), file: FileNo(0), from, generation: 0 };
         let format = FORMAT;
         let to = from + 1;
-        let record = ClaimRecord { format, node, boot_epoch: 1, zone_epoch, to, held: 1, at_ms: START };
+        let record =
+            ClaimRecord { format, node, boot_epoch: 1, zone_epoch, to, held: 1, at_ms: START, withheld: 0 };
         records::put(place.key(BUILD), &record)
     };
     users.shake(&at);
