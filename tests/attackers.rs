@@ -372,7 +372,9 @@ async fn records_of_others_are_claimed() {
         let (place, ClaimKind::Claim) = place else { continue };
         let theirs: ClaimRecord = decode("a claim", &claim.value).expect("a claim");
         for name in [node, theirs.node] {
-            refused(send(name, Step::Return { place, first: place.from, at_ms: UnixMs(1) }).await);
+            refused(
+                send(name, Step::Return { place, first: place.from, at_ms: UnixMs(1), withheld: 0 }).await,
+            );
         }
         let place = ClaimPlace { generation: place.generation + 1, ..place };
         let record = ClaimRecord { node, boot_epoch: 1, ..theirs };

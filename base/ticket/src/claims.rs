@@ -166,11 +166,11 @@ mod tests {
         let node = node.parse().expect("a node");
         let zone_epoch = Epoch(0);
         let at_ms = UnixMs(0);
-        ClaimRecord { format: FORMAT, node, boot_epoch: 1, zone_epoch, to, held: to, at_ms }
+        ClaimRecord { format: FORMAT, node, boot_epoch: 1, zone_epoch, to, held: to, at_ms, withheld: 0 }
     }
 
     fn rest(first: u32) -> ReturnRecord {
-        ReturnRecord { format: FORMAT, first, at_ms: UnixMs(0) }
+        ReturnRecord { format: FORMAT, first, at_ms: UnixMs(0), withheld: 0 }
     }
 
     #[test]

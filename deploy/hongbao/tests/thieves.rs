@@ -182,10 +182,16 @@ impl Event {
         let money = Money::new(kv.clone(), queue.clone(), &self.build, &clock);
         hongbao::instant::load(&money, &self.build).await.expect("loaded");
         for &(file, to) in claims {
-            let zone_epoch = Epoch(1);
-            let at_ms = clock.now();
-            let claim =
-                ClaimRecord { format: FORMAT, node: a1, boot_epoch: 1, zone_epoch, to, held: to, at_ms };
+            let claim = ClaimRecord {
+                format: FORMAT,
+                node: a1,
+                boot_epoch: 1,
+                zone_epoch: Epoch(1),
+                to,
+                held: to,
+                at_ms: clock.now(),
+                withheld: 0,
+            };
             let place = ClaimPlace { slot: SlotNo(0), file, from: 0, generation: 0 }.key(manifest.build);
             kv.put(place.as_bytes(), &encode(&claim)).await.expect("claimed");
         }

@@ -70,7 +70,8 @@ async fn a_row_that_nobody_had_claimed_stops_it() {
     let (scene, _) = Scene::settled(&[(1, 1)]).await;
     let Opening { slot, file, .. } = scene.test.packets[1];
     let key = ClaimPlace { slot, file, from: 0, generation: 0 }.return_key(scene.test.build);
-    let returned = ReturnRecord { format: FORMAT, first: 0, at_ms: scene.test.packets[1].issued_ms };
+    let returned =
+        ReturnRecord { format: FORMAT, first: 0, at_ms: scene.test.packets[1].issued_ms, withheld: 0 };
     scene.kv.put(key.as_bytes(), &encode(&returned)).await.expect("returned");
     assert_eq!(difference_of(&mut Run::new(&scene)).await, Difference::NotIssued);
 }
