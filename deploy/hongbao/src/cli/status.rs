@@ -16,7 +16,7 @@ use clap::Args;
 use node::cluster::{timekeeper, zones};
 use serde_json::json;
 use ticket::control::{EventRecord, EventState};
-use ticket::rules::value_text;
+use ticket::rules::{STOPPED, sponsor_of, value_text};
 use world::clock::SystemClock;
 use world::{Clock, NodeId, UnixMs};
 
@@ -258,7 +258,7 @@ pub(super) fn pause_warning(event: &EventRecord, now: UnixMs) -> String {
     format!("\nwarning: event {} is paused until {}`hongbao resume`", event.event, until.unwrap_or_default())
 }
 
-/// Describes what is degraded or switched off, and until when. An ended event has no such warnings.
+/// Describes what is degraded, switched off or stopped, and until when. An ended event has no such warnings.
 pub(super) fn rule_warnings(event: &EventRecord, now: UnixMs) -> impl Iterator<Item = String> {
     let courses = event.steering.rules.courses(now).into_iter().filter(|_| event.state != EventState::Ended);
     courses.filter_map(|(rule, course)| {
@@ -266,10 +266,12 @@ pub(super) fn rule_warnings(event: &EventRecord, now: UnixMs) -> impl Iterator<I
         let cure = match rule.strip_prefix("switch.") {
             Some(name) if value == "off" => format!("`hongbao switch set {name} on`"),
             None if rule == "degrade" && value != "L0" => "`hongbao degrade set L0`".to_owned(),
+            None if value == STOPPED => format!("`hongbao sponsor resume {}`", sponsor_of(&rule)?),
             _ => return None,
         };
+        let subject = sponsor_of(&rule).map_or_else(|| rule.clone(), |id| format!("sponsor {id}"));
         let until = course.get(1).map(|(at, _)| format!("{} or ", local_time(*at, &event.timezone)));
-        Some(format!("{rule} is {value} until {}{cure}", until.unwrap_or_default()))
+        Some(format!("{subject} is {value} until {}{cure}", until.unwrap_or_default()))
     })
 }
 

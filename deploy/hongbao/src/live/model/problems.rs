@@ -286,6 +286,10 @@ impl Findings<'_> {
             let text = [&*format!("The switch for {name} is off."), &*format!("“{zh}”开关已关闭。")];
             self.add(Warning, "switched_off", text, &format!("switch set {name} on")).needs(Operator);
         }
+        for id in &rules.stopped_sponsors {
+            let text = [&*format!("Sponsor {id} is stopped."), &*format!("赞助商 {id} 已停止投放。")];
+            self.add(Warning, "sponsor_stopped", text, &format!("sponsor resume {id}")).needs(Operator);
+        }
         for slot in picture.slots.fresh().into_iter().flatten().filter(|slot| slot.is_behind) {
             let en =
                 format!("Slot {} is behind its plan: few users shake, or rules hold packets back.", slot.id);
