@@ -1,6 +1,8 @@
 //! Tests of real processes, one module each. They share one binary, because each binary links the whole
 //! system.
 
+mod amendments;
+mod archive;
 mod attackers;
 mod audit;
 mod authority;
@@ -17,7 +19,9 @@ mod drain;
 mod etcd_compare;
 mod etcd_newest;
 mod etcd_python;
+mod evening;
 mod event_faults;
+mod events;
 mod failover;
 mod floods;
 mod issuers;
@@ -29,6 +33,7 @@ mod members;
 mod mending;
 mod metrics;
 mod money_snapshot;
+mod nodes;
 mod openapi;
 mod operate;
 mod package;
@@ -51,6 +56,7 @@ mod sessions;
 mod snapshot;
 mod speed;
 mod sponsor_exports;
+mod sponsor_stop;
 mod still;
 mod stop;
 mod strangers;

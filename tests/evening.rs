@@ -1,0 +1,415 @@
+//! An evening on real processes, in which sponsors leave, join and are stopped, the scheme changes, and a zone
+//! dies. Finance's papers must agree with what the users were told.
+//!
+//! The slots are activated an hour ahead. The test moves each to the present, and skips its rest.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Duration;
+
+use admin::text::local_time;
+use serde_json::{Value, json};
+use tests::{Background, DevCluster, NODES, Ran, eventually, here, operate, path, program, run};
+use world::Clock;
+use world::clock::SystemClock;
+
+const PACKETS_PER_USER: usize = 2;
+/// A user who shakes in every slot, and one who opens a packet of the first slot in the last.
+const REGULAR: u64 = 1;
+const LATECOMER: u64 = 2;
+const FIRST_PASSER_BY: u64 = 100;
+/// Packets that are won after the stop. Otherwise one in three would be the stopped sponsor's.
+const WINS_AFTER_STOP: usize = 18;
+/// Time between `slot move` and the slot's start, which must not have passed when the command arrives.
+const NOTICE: Duration = Duration::from_secs(3);
+
+const SCRIPT: &str = r#"
+slot = [
+    { id = "first", start = "2016-02-07T20:00:00", end = "2016-02-07T20:10:00" },
+    { id = "second", start = "2016-02-07T21:00:00", end = "2016-02-07T21:10:00" },
+    { id = "third", start = "2016-02-07T22:00:00", end = "2016-02-07T22:10:00" },
+    { id = "fourth", start = "2016-02-07T23:00:00", end = "2016-02-07T23:10:00" },
+]
+scheme = [
+    { id = "A", share.logo = { first = 25, second = 25, third = 25, fourth = 25 } },
+    { id = "B", share.logo = { first = 25, second = 25, third = 40, fourth = 10 } },
+]
+page = [{ id = "greeting", weight = 1 }]
+event = { id = "gala", name = "An evening", timezone = "UTC", claims_per_user = 2 }
+seal = { key_budget_yuan = "1000.00" }
+instant = { min_yuan = "3.00" }
+"#;
+
+/// A sponsor with one batch, which has the same number.
+#[derive(Clone, Copy)]
+struct Sponsor {
+    id: u64,
+    name: &'static str,
+    packets: u64,
+    fen: u64,
+}
+
+const STAYS: Sponsor = Sponsor { id: 1, name: "Aurora", packets: 7_200, fen: 1_440_001 };
+const WITHDRAWS: Sponsor = Sponsor { id: 2, name: "Borealis", packets: 400, fen: 80_002 };
+const IS_STOPPED: Sponsor = Sponsor { id: 3, name: "Cirrus", packets: 7_200, fen: 1_430_003 };
+const JOINS: Sponsor = Sponsor { id: 4, name: "Dune", packets: 5_400, fen: 1_070_004 };
+const SPONSORS: [Sponsor; 4] = [STAYS, WITHDRAWS, IS_STOPPED, JOINS];
+
+/// A packet as its user was told.
+struct Opened {
+    user: u64,
+    batch: u64,
+    slot: &'static str,
+    fen: u64,
+}
+
+struct Evening {
+    /// The node that was killed, and that the cluster's directory no longer knows as its own.
+    restarted: Option<Background>,
+    cluster: DevCluster,
+    /// The directory of the edition in force.
+    build: PathBuf,
+    slot: &'static str,
+    opened: BTreeMap<String, Opened>,
+    next_user: u64,
+}
+
+fn yuan(fen: u64) -> String {
+    format!("{}.{:02}", fen / 100, fen % 100)
+}
+
+impl Evening {
+    fn activate(sponsors: &[Sponsor]) -> Evening {
+        let cluster = DevCluster::up();
+        let build = Path::new(cluster.dir()).join("original");
+        let evening = Evening {
+            restarted: None,
+            cluster,
+            build,
+            slot: "",
+            opened: BTreeMap::new(),
+            next_user: FIRST_PASSER_BY,
+        };
+        let script = evening.file("script.toml");
+        fs::write(&script, SCRIPT).expect("written");
+        let inputs = format!("--budget {} --script {script}", evening.budget(sponsors));
+        let line = format!("plan build {inputs} --scheme A --out {}", path(&evening.build));
+        run(Command::new(program()).args(line.split(' '))).expect(0);
+        for step in ["keys", "push", "activate --start-in 3600 --slot 600 --yes"] {
+            evening.types(&format!("deploy {step} --build BUILD")).expect(0);
+        }
+        evening
+    }
+
+    fn file(&self, name: &str) -> String {
+        format!("{}/{name}", self.cluster.dir())
+    }
+
+    fn types(&self, line: &str) -> Ran {
+        self.cluster.types(line, &self.build)
+    }
+
+    fn json(&self, line: &str) -> Value {
+        self.types(&format!("{line} -o json")).expect(0).json()
+    }
+
+    /// Writes a budget, and returns its path.
+    fn budget(&self, sponsors: &[Sponsor]) -> String {
+        let mut text = "batch_id,merchant_id,merchant_name,account,kind,count,total_yuan,min_yuan,max_yuan,\
+                        split,funded_on\n"
+            .to_owned();
+        for Sponsor { id, name, packets, fen } in sponsors {
+            text += &format!(
+                "{id},{id},{name},ESC-{id},logo,{packets},{},0.50,5.00,lucky,2016-01-25\n",
+                yuan(*fen)
+            );
+        }
+        let file = self.file("budget.csv");
+        fs::write(&file, text).expect("written");
+        file
+    }
+
+    /// Plans an amendment into the directory `name`, and installs its keys.
+    fn prepare(&mut self, name: &str, options: &str) {
+        let out = self.file(name);
+        self.types(&format!("plan amend --build BUILD {options} --out {out}")).expect(0);
+        self.build = out.into();
+        self.types("deploy keys --build BUILD").expect(0);
+    }
+
+    fn put_in_force(&self) {
+        self.types("deploy push --build BUILD").expect(0);
+        self.types("deploy amend --build BUILD --yes").expect(0);
+    }
+
+    /// Starts a node that has missed a push, which it needs before it serves.
+    fn restart(&mut self, node: &str) {
+        self.restarted = Some(Background::start(&mut self.cluster.serve(node)));
+        eventually("every node serves", || {
+            self.types("deploy push --build BUILD");
+            (self.types("status").code == 0).then_some(())
+        });
+    }
+
+    fn begin_slot(&mut self, slot: &'static str) {
+        eventually("the slot is moved to the present", || {
+            let start = local_time(SystemClock::new().now().plus(NOTICE), "UTC");
+            let time_of_day = start.split(' ').nth(1).expect("a date, a time and an offset");
+            let moved = self.types(&format!("slot move {slot} --start {time_of_day} --yes"));
+            (!moved.err.contains("in the past")).then(|| moved.expect(0))
+        });
+        self.slot = slot;
+    }
+
+    /// Ends the running slot, and waits until no node issues from it any more.
+    fn end_slot(&mut self) {
+        self.types(&format!("slot skip {} --yes", self.slot)).expect(0);
+        for node in NODES {
+            eventually("the slot is over", || {
+                let (_, token) = self.passer_by();
+                self.cluster.shake(node, &token)["ticket"].is_null().then_some(())
+            });
+        }
+    }
+
+    fn passer_by(&mut self) -> (u64, String) {
+        self.next_user += 1;
+        (self.next_user, self.cluster.user(self.next_user))
+    }
+
+    fn win(&self, node: &str, token: &str) -> Value {
+        eventually("a packet is won", || {
+            Some(self.cluster.shake(node, token)).filter(|it| it["ticket"].is_string())
+        })
+    }
+
+    /// Opens a packet of the running slot, and notes it. Returns the status of the answer.
+    fn open(&mut self, node: &str, (user, token): (u64, &str), won: &Value) -> u16 {
+        let ticket = won["ticket"].as_str().expect("a ticket");
+        let open = || Some(self.cluster.open(node, token, ticket)).filter(|(status, _)| *status != 503);
+        let (status, packet) = eventually("the open is decided", open);
+        if let Some((id, fen)) = packet["packet_id"].as_str().zip(packet["amount_fen"].as_u64()) {
+            let batch = id.split('-').nth(1).and_then(|batch| batch.parse().ok()).expect("a batch");
+            let earlier = self.opened.insert(id.to_owned(), Opened { user, batch, slot: self.slot, fen });
+            assert!(earlier.is_none(), "packet {id} was opened twice");
+        }
+        status
+    }
+
+    /// Has the regular win at a node that has not seen this user, and open the packet.
+    fn regular_plays(&mut self, node: &str) -> u16 {
+        let token = self.cluster.user(REGULAR);
+        let won = self.win(node, &token);
+        self.open(node, (REGULAR, &token), &won)
+    }
+
+    /// Has a new user win and open a packet. Returns the answer to the shake.
+    fn passer_by_plays(&mut self, node: &str) -> Value {
+        let (user, token) = self.passer_by();
+        let won = self.win(node, &token);
+        assert_eq!(self.open(node, (user, &token), &won), 200);
+        won
+    }
+
+    /// Has users play at every node, until packets of exactly these sponsors were opened.
+    fn crowd_plays(&mut self, sponsors: &[Sponsor]) {
+        let expected: BTreeSet<String> = sponsors.iter().map(|sponsor| sponsor.name.to_owned()).collect();
+        let mut seen = BTreeSet::new();
+        eventually(&format!("every sponsor's packets go out in slot {}", self.slot), || {
+            for node in NODES {
+                seen.insert(self.passer_by_plays(node)["sponsor"].as_str().expect("a sponsor").to_owned());
+            }
+            seen.is_superset(&expected).then_some(())
+        });
+        assert_eq!(seen, expected, "in slot {}", self.slot);
+    }
+
+    fn stop(&mut self, sponsor: Sponsor) {
+        self.types(&format!("sponsor stop {} --yes", sponsor.id)).expect(0);
+        // An answer that follows this later rule shows that its node has seen the stop.
+        self.types("rules set shows.logo=video --yes").expect(0);
+        for node in NODES.iter().cycle().take(WINS_AFTER_STOP) {
+            let won = eventually("the node has seen the stop", || {
+                Some(self.passer_by_plays(node)).filter(|won| won["kind"] == "video")
+            });
+            assert_ne!(won["sponsor"], sponsor.name);
+        }
+    }
+
+    /// Waits until each user's wallet holds what that user has opened.
+    fn await_payments(&self) {
+        let mut owed: BTreeMap<String, u64> = BTreeMap::new();
+        for packet in self.opened.values() {
+            *owed.entry(packet.user.to_string()).or_default() += packet.fen;
+        }
+        eventually("every user is paid", || (self.cluster.balances() == owed).then_some(()));
+    }
+
+    fn play_slots(&mut self) {
+        self.prepare("without-borealis", &format!("--budget {}", self.budget(&[STAYS, IS_STOPPED])));
+        self.put_in_force();
+        self.begin_slot("first");
+        self.crowd_plays(&[STAYS, IS_STOPPED]);
+        assert_eq!(self.regular_plays("a1"), 200);
+        let latecomer = self.cluster.user(LATECOMER);
+        let kept = self.win("b1", &latecomer);
+        self.end_slot();
+
+        let all = [STAYS, IS_STOPPED, JOINS];
+        self.prepare("with-dune", &format!("--budget {} --carry-over", self.budget(&all)));
+        self.put_in_force();
+        self.begin_slot("second");
+        self.crowd_plays(&all);
+        assert_eq!(self.regular_plays("b1"), 200);
+        self.end_slot();
+        // So the journals are written, and the kill loses no entry.
+        self.await_payments();
+
+        self.prepare("scheme-b", "--scheme B");
+        self.cluster.kill("c1");
+        self.put_in_force();
+        self.restart("c1");
+        self.begin_slot("third");
+        self.crowd_plays(&all);
+        assert_eq!(self.regular_plays("c1"), 409, "the limit holds across amendments");
+        self.stop(IS_STOPPED);
+
+        self.slot = "first";
+        assert_eq!(self.open("c1", (LATECOMER, &latecomer), &kept), 200);
+    }
+
+    /// Returns the number and the fen of a sponsor's packets that users have opened.
+    fn opened_of(&self, sponsor: Sponsor) -> (u64, u64) {
+        let own = self.opened.values().filter(|packet| packet.batch == sponsor.id);
+        own.fold((0, 0), |(packets, fen), packet| (packets + 1, fen + packet.fen))
+    }
+
+    fn check_statements(&self) {
+        let exported =
+            self.json(&format!("export statement --build BUILD --out {}", self.file("statements")));
+        let statements = exported["sponsors"].as_array().expect("statements");
+        assert_eq!(statements.len(), SPONSORS.len());
+        for (sponsor, statement) in SPONSORS.into_iter().zip(statements) {
+            let (packets, fen) = self.opened_of(sponsor);
+            assert_eq!(statement["sponsor"], sponsor.name);
+            assert_eq!(statement["funded"], json!({ "packets": sponsor.packets, "fen": sponsor.fen }));
+            assert_eq!(statement["credited"], json!({ "packets": packets, "fen": fen }), "{statement}");
+            assert_eq!(statement["payouts"]["paid_fen"], fen, "{statement}");
+            assert_eq!(statement["refunded"]["fen"], sponsor.fen - fen, "{statement}");
+            assert_eq!(statement["is_final"], true, "{statement}");
+
+            let page = fs::read_to_string(statement["files"][1].as_str().expect("a path")).expect("a page");
+            assert!(page.contains("Plan amended"), "{page}");
+            for other in SPONSORS.iter().filter(|other| other.id != sponsor.id) {
+                assert!(!page.contains(other.name), "{page}");
+            }
+        }
+        assert_eq!(self.opened_of(WITHDRAWS), (0, 0));
+    }
+
+    fn read_table(&self, export: &str) -> Vec<BTreeMap<String, String>> {
+        let file = self.file("table.csv");
+        self.types(&format!("export {export} --build BUILD --out {file}")).expect(0);
+        let mut reader = csv::Reader::from_path(file).expect("a table");
+        reader.deserialize().map(|row| row.expect("a row")).collect()
+    }
+
+    fn check_winners(&self) {
+        let winners = self.read_table("winners");
+        assert_eq!(winners.len(), self.opened.len());
+        let mut packets_of: BTreeMap<u64, usize> = BTreeMap::new();
+        for winner in winners {
+            let told = &self.opened[&winner["packet_id"]];
+            assert_eq!(winner["user"], told.user.to_string());
+            assert_eq!(winner["amount_fen"], told.fen.to_string());
+            assert_eq!(winner["slot"], told.slot);
+            *packets_of.entry(told.user).or_default() += 1;
+        }
+        assert_eq!(packets_of.into_values().max(), Some(PACKETS_PER_USER));
+    }
+
+    fn check_deposits(&self, amendments: &Value) {
+        let ledger = self.read_table("ledger");
+        let deposits =
+            ledger.iter().filter(|leg| leg["kind"] == "funded" && leg["account"].ends_with(":Cash"));
+        let deposits: Vec<_> = deposits
+            .map(|leg| (leg["sponsor"].as_str(), leg["debit_yuan"].clone(), leg["reference"].as_str()))
+            .collect();
+        let joined = amendments[1]["id"].as_str().expect("an id");
+        let expected =
+            SPONSORS.map(|it| (it.name, yuan(it.fen), if it.id == JOINS.id { joined } else { "" }));
+        assert_eq!(deposits, expected);
+    }
+}
+
+#[test]
+fn statements_are_right_to_the_fen_after_sponsors_leave_join_and_stop_and_a_zone_dies() {
+    let mut evening = Evening::activate(&[STAYS, WITHDRAWS, IS_STOPPED]);
+    let original = evening.build.clone();
+    let follow = ["reconcile", "run", "--follow", "--build", path(&original), "--dir", evening.cluster.dir()];
+    let mut follower = Background::start(Command::new(program()).args(follow));
+    eventually("the follower has begun", || original.join("payout.json").exists().then_some(()));
+
+    evening.play_slots();
+    evening.await_payments();
+    evening.types("deploy close --build BUILD --grace 0 --yes").expect(0);
+    let followed = eventually("the follower ends", || follower.0.try_wait().expect("a process"));
+    assert_eq!(followed.code(), Some(0));
+
+    for line in ["reconcile run", "refund show", "refund run --yes"] {
+        let refused = evening.cluster.types(&format!("{line} --build BUILD"), &original);
+        refused.says(4, &["outdated", &format!("--build {}", path(&evening.build))]);
+    }
+    let report = evening.json("reconcile run --build BUILD")["report"].take();
+    assert_eq!(report["verdict"], "clean", "{report}");
+    assert_eq!(report["amendments"].as_array().map(Vec::len), Some(3));
+    assert_eq!(evening.json("refund run --build BUILD --yes")["amendments"], report["amendments"]);
+    assert_eq!(evening.json("refund show")["amendments"], report["amendments"]);
+    evening.check_statements();
+    evening.check_winners();
+    evening.check_deposits(&report["amendments"]);
+
+    let audit = here().join("../docs/audit/check_build.py");
+    run(Command::new("/usr/bin/python3").arg(audit).arg(&evening.build)).says(0, &["3 amendments"]);
+}
+
+#[test]
+fn a_follower_that_cannot_find_the_new_plan_stops_and_says_how_to_go_on() {
+    let mut evening = Evening::activate(&[STAYS]);
+    let original = evening.build.clone();
+    fs::create_dir(evening.file("elsewhere")).expect("a folder");
+    evening.prepare("elsewhere/scheme-b", "--scheme B");
+    let dir = evening.cluster.dir().to_owned();
+    let follow = format!("reconcile run --follow --build {} -o json", path(&original));
+    let follower = std::thread::spawn(move || operate(&dir, &follow));
+    eventually("the follower has begun", || original.join("payout.json").exists().then_some(()));
+
+    evening.put_in_force();
+    eventually("the follower stops", || follower.is_finished().then_some(()));
+    let stopped =
+        follower.join().expect("it ran").says(4, &["was amended", "repeat the command with --build"]);
+    assert_eq!(stopped.json()["ending"], "amended");
+}
+
+#[test]
+fn an_amendment_that_was_taken_back_leaves_nothing_in_the_ledger_or_the_report() {
+    let mut evening = Evening::activate(&[STAYS]);
+    let original = evening.build.clone();
+    let ledger = |evening: &Evening| {
+        let file = evening.file("ledger.beancount");
+        evening.cluster.types(&format!("export ledger --build BUILD --out {file}"), &original).expect(0);
+        fs::read_to_string(file).expect("a ledger")
+    };
+    let before = ledger(&evening);
+    evening.prepare("with-dune", &format!("--budget {}", evening.budget(&[STAYS, JOINS])));
+    evening.types("reconcile run --build BUILD").says(4, &["not in force", "hongbao deploy amend"]);
+    evening.put_in_force();
+    evening.types("deploy amend --build BUILD --undo --yes").expect(0);
+    evening.types("reconcile run --build BUILD").says(4, &["taken back", path(&original)]);
+
+    assert_eq!(ledger(&evening), before);
+    let report = evening.cluster.types("reconcile run --build BUILD", &original).expect(0).out;
+    assert!(!report.contains(JOINS.name), "{report}");
+}
