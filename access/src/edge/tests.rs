@@ -134,11 +134,14 @@ impl Scene {
     /// Starts an edge half a second before the first slot, which has two packets.
     async fn new(change: impl FnOnce(&mut EdgeConfig)) -> Scene {
         let mut deployment = Deployment::new(&[(0, &["a1"], 2), (1, &["a1"], 1)], -500);
-        let batch = BatchId(0);
-        let kind = Kind::Logo;
-        let sponsor = "Acme".to_owned();
-        let page = String::new();
-        deployment.roster.pages = vec![PageEntry { batch, sponsor_id: 1, sponsor, kind, page }];
+        let entry = |batch: u8| PageEntry {
+            batch: BatchId(batch.into()),
+            sponsor_id: 1,
+            sponsor: "Acme".to_owned(),
+            kind: Kind::Logo,
+            page: String::new(),
+        };
+        deployment.roster.pages = (0..crate::testkit::BATCHES).map(entry).collect();
         deployment.publish();
         deployment.activate(|_| {}).await;
         let (payout, full, slow, entered, go_on) = Default::default();
