@@ -100,6 +100,8 @@ const WORDS = {
 /** The journal's descriptions of commands (`admin/src/journal/action.rs`). Others stay in English. */
 const ACTIONS = {
   'activate an event': '启动活动',
+  'amend the event': '变更活动计划',
+  'take an amendment back': '撤回计划变更',
   'pause the event': '暂停活动',
   'resume the event': '恢复活动',
   'close the event': '关闭活动',
