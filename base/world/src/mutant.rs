@@ -120,6 +120,10 @@ mutants! {
     ChangeNotTold = "change-not-told",
     /// A vote counts only if it arrives within the shortest election timeout, and that timeout never grows.
     ElectionsRigid = "elections-rigid",
+    /// The store accepts an amendment although records that it replaces or carries over are claimed.
+    AmendIgnoresClaims = "amend-ignores-claims",
+    /// The store accepts a claim from a plan that an amendment has replaced.
+    ClaimIgnoresAmendment = "claim-ignores-amendment",
 }
 
 static ARMED: AtomicU8 = AtomicU8::new(u8::MAX);
