@@ -17,6 +17,7 @@ use ticket::rules::{RuleError, RuleTimeline};
 use ticket::steering::AmendmentRecord;
 use ticket::succession::touched_slots;
 use world::UnixMs;
+use world::mutant::{Mutant, armed};
 
 use crate::event::steer;
 
@@ -104,7 +105,8 @@ fn switched(
     let touched = touched_slots(from, to);
     let time = |at| local_time(at, &record.timezone);
     for window in record.slots.iter().filter(|window| touched.contains(&window.slot)) {
-        ErrorKind::Refused.unless(!record.has_begun(window.slot, now), || {
+        let has_begun = record.has_begun(window.slot, now) && !armed(Mutant::AmendIgnoresClaims);
+        ErrorKind::Refused.unless(!has_begun, || {
             format!("slot {} would change, but it began at {}: {cure}", window.id, time(window.start_ms))
         })?;
     }
