@@ -22,12 +22,13 @@ use payment::reconcile::Report as Reconciled;
 use payment::row::{Reason, Row};
 use serde::{Deserialize, Serialize};
 use ticket::id::{KeyId, PacketId};
+use ticket::record::Position;
 use world::NodeId;
 
 use super::books::Books;
 use super::crowd::Memory;
 pub use findings::{Findings, Moment, Verdict, Violation};
-use i1_minting::Plan;
+use i1_minting::{Order, Plan};
 use i2_claims::ControlWrite;
 use i5_balance::Reading;
 
@@ -55,7 +56,10 @@ pub struct Issue {
 pub type Owners = BTreeMap<RecordPlace, u64>;
 
 pub struct Evidence<'a> {
+    /// The plan that was in force at the end.
     pub plan: &'a Plan,
+    /// What was funded under the plans that were in force before it.
+    pub former_orders: &'a [Order],
     /// Writes to claims and zones, each with its revision, from the first one on.
     pub control: &'a [(i64, ControlWrite)],
     /// Records that left a node, in order.
@@ -88,9 +92,22 @@ pub fn money(evidence: &Evidence<'_>) -> Vec<Verdict> {
         i2_claims::check(evidence.control, issues, &rows),
         i3_issue_once::check(issues, &rows, contested, evidence.unrecorded),
         i4_opens_kept::check(memory, books, &plan.packets, evidence.revoked, &owners),
-        i5_balance::check(plan, evidence.readings, evidence.reconciles, books, made_up),
+        i5_balance::check(
+            plan,
+            evidence.former_orders,
+            evidence.readings,
+            evidence.reconciles,
+            books,
+            made_up,
+        ),
         i6_only_the_plan::check(&plan.packets, books, evidence.barred, memory, &owners),
     ]
+}
+
+impl From<Position> for RecordPlace {
+    fn from(Position { slot, file, index }: Position) -> RecordPlace {
+        RecordPlace { slot: slot.0, file: file.0, index }
+    }
 }
 
 impl RecordPlace {

@@ -357,6 +357,7 @@ async fn compare(
         zones: &zones,
         money: judge::Evidence {
             plan: &plan,
+            former_orders: &[],
             control: &control,
             issues,
             // A killed node loses a second; more would mean that there are no journals.

@@ -32,6 +32,7 @@ pub type Packets = BTreeMap<PacketId, Packet>;
 
 pub struct Plan {
     pub build: BuildId,
+    /// What each sponsor has funded.
     pub orders: Vec<Order>,
     pub packets: Packets,
     pub minted: Verdict,
@@ -39,25 +40,31 @@ pub struct Plan {
 
 impl Plan {
     pub fn open(build: &BuildDir, orders: Vec<Order>) -> Result<Plan> {
-        let manifest = &build.manifest;
-        let secret = BuildSecret::load(&*build.disk, &build.path.join("keys").join("build.key"));
-        let secret = secret.context(ErrorKind::Other, "reading the build's key")?;
-        let all = KeyList::all(manifest.key_count);
-        let keys = OpenKeyring::new(&secret, manifest.build, manifest.key_count, all);
-        let mut packets = Vec::new();
-        for file in &manifest.files {
-            let entry = &file.entry;
-            let loaded = TicketFile::load(&*build.disk, &entry.path_in(&build.path), entry);
-            let loaded = loaded.context(ErrorKind::Other, "reading a ticket file")?;
-            for (index, record) in (0..).zip(loaded.records()) {
-                let at = Position { slot: entry.slot, file: entry.no, index };
-                packets.push(keys.open(at, &record).context(ErrorKind::Other, "opening a record")?);
-            }
-        }
+        let packets = decrypt(build)?;
         let minted = check(&orders, &packets);
         let packets = packets.into_iter().map(|packet| (packet.id, packet)).collect();
-        Ok(Plan { build: manifest.build, orders, packets, minted })
+        Ok(Plan { build: build.manifest.build, orders, packets, minted })
     }
+}
+
+/// Decrypts every record of a build's files, except those that an amendment has carried over.
+pub fn decrypt(build: &BuildDir) -> Result<Vec<Packet>> {
+    let manifest = &build.manifest;
+    let secret = BuildSecret::load(&*build.disk, &build.path.join("keys").join("build.key"));
+    let secret = secret.context(ErrorKind::Other, "reading the build's key")?;
+    let keys = OpenKeyring::of(&secret, manifest, KeyList::all(manifest.key_count));
+    let mut packets = Vec::new();
+    for file in &manifest.files {
+        let entry = &file.entry;
+        let loaded = TicketFile::load(&*build.disk, &entry.path_in(&build.path), entry);
+        let loaded = loaded.context(ErrorKind::Other, "reading a ticket file")?;
+        let is_carried = |index: &u32| manifest.carried_ranges(entry.no).any(|range| range.contains(index));
+        for (index, record) in (0..).zip(loaded.records()).filter(|(index, _)| !is_carried(index)) {
+            let at = Position { slot: entry.slot, file: entry.no, index };
+            packets.push(keys.open(at, &record).context(ErrorKind::Other, "opening a record")?);
+        }
+    }
+    Ok(packets)
 }
 
 pub fn check(orders: &[Order], packets: &[Packet]) -> Verdict {

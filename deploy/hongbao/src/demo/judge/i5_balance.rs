@@ -46,8 +46,10 @@ type Forged = BTreeMap<BatchId, u64>;
 
 /// Checks the readings, in order of time, the reconciles before crediting and after the refund, and the
 /// credited rows. Findings about packets that an insider forged are expected, and are not violations.
+/// Until the last reading, a deposit may also be one of `former_orders`, which amendments have replaced.
 pub fn check(
     plan: &Plan,
+    former_orders: &[Order],
     readings: &[Reading],
     reconciles: [&Reconciled; 2],
     books: &Books,
@@ -58,7 +60,7 @@ pub fn check(
     for row in made_up.iter().filter_map(|packet| books.rows.get(packet)) {
         *forged.entry(row.packet.batch).or_default() += row.amount.get();
     }
-    flow(&plan.orders, readings, &forged, &mut findings);
+    flow(&[&plan.orders, former_orders].concat(), readings, &forged, &mut findings);
     for (report, forged) in reconciles.into_iter().zip([&forged, &Forged::new()]) {
         differences(report, made_up, forged, &mut findings);
         lines(&plan.orders, &report.batches, forged, &mut findings);
@@ -75,6 +77,7 @@ pub fn check(
     });
     if let Some(reading) = readings.last() {
         paid(reading, books, &mut findings);
+        funded(&plan.orders, reading, &mut findings);
     }
     findings.verdict(|_| {
         let [credited, refunded, budget] =
@@ -118,6 +121,17 @@ fn paid(last: &Reading, books: &Books, findings: &mut Findings) {
     }
 }
 
+/// Checks that in the end each sponsor has paid in exactly the order.
+fn funded(orders: &[Order], last: &Reading, findings: &mut Findings) {
+    for (batch, accounts) in &last.accounts {
+        let paid_in = -i128::from(of(accounts, AccountKind::Sponsor));
+        let ordered = orders.iter().find(|order| order.batch == *batch).map_or(0, |order| order.amount.get());
+        findings.must(paid_in == i128::from(ordered), Some(last.at), || {
+            format!("in the end the sponsor of batch {batch} has paid in {paid_in} fen, not {ordered}")
+        });
+    }
+}
+
 fn of(balances: &Balances, kind: AccountKind) -> i64 {
     balances.get(&kind).copied().unwrap_or(0)
 }
@@ -131,9 +145,10 @@ fn flow(orders: &[Order], readings: &[Reading], forged: &Forged, findings: &mut 
         for (batch, now) in &reading.accounts {
             balanced(*batch, now, reading.at, findings);
             let last = before.insert(*batch, now.clone()).unwrap_or_default();
-            let order = orders.iter().find(|order| order.batch == *batch);
+            let of_batch = orders.iter().filter(|order| order.batch == *batch);
+            let ordered: Vec<u64> = of_batch.map(|order| order.amount.get()).collect();
             one_batch(
-                (*batch, order, forged.get(batch).copied().unwrap_or(0)),
+                (*batch, &ordered, forged.get(batch).copied().unwrap_or(0)),
                 &last,
                 now,
                 reading,
@@ -144,7 +159,7 @@ fn flow(orders: &[Order], readings: &[Reading], forged: &Forged, findings: &mut 
 }
 
 fn one_batch(
-    (batch, order, forged): (BatchId, Option<&Order>, u64),
+    (batch, ordered, forged): (BatchId, &[u64], u64),
     last: &Balances,
     now: &Balances,
     reading: &Reading,
@@ -152,9 +167,9 @@ fn one_batch(
 ) {
     let at = Some(reading.at);
     let paid_in = -i128::from(of(now, AccountKind::Sponsor));
-    let ordered = order.map(|order| order.amount.get());
-    findings.must(paid_in == 0 || Some(paid_in) == ordered.map(i128::from), at, || {
-        format!("the sponsor of batch {batch} paid in {paid_in} fen, but ordered {}", ordered.unwrap_or(0))
+    findings.must(paid_in == 0 || ordered.iter().any(|fen| i128::from(*fen) == paid_in), at, || {
+        let ordered = ordered.first().unwrap_or(&0);
+        format!("the sponsor of batch {batch} paid in {paid_in} fen, but ordered {ordered}")
     });
     for kind in AccountKind::ALL.into_iter().filter(|kind| *kind != AccountKind::Sponsor) {
         let was = of(last, kind);
@@ -276,6 +291,18 @@ mod tests {
         check_accounts(&[[-100, -10, 0, 110, 0]], &["account escrow of batch 1 stands at -10 fen"]);
         let said = "the sponsor of batch 1 paid in 200 fen, but ordered 100";
         check_accounts(&[[-200, 200, 0, 0, 0]], &[said]);
+    }
+
+    #[test]
+    fn the_deposit_of_a_replaced_plan_is_accepted_until_the_last_reading() {
+        let former = Order { amount: Fen::new(150), ..order() };
+        let readings = [reading([-150, 150, 0, 0, 0])];
+        let mut findings = Findings::new("I5", PROPERTY);
+        flow(&[order(), former], &readings, &Forged::new(), &mut findings);
+        expect(&findings.clone().verdict(|_| String::new()), &[]);
+        funded(&[order()], &readings[0], &mut findings);
+        let said = "in the end the sponsor of batch 1 has paid in 150 fen, not 100";
+        expect(&findings.verdict(|_| String::new()), &[said]);
     }
 
     #[test]
