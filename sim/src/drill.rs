@@ -27,9 +27,9 @@ pub mod users;
 pub use parse::parse_for;
 
 /// Ids of the invariants that a drill may name in `must_hold`.
-pub const INVARIANTS: [&str; 25] = [
-    "I1", "I2", "I3", "I4", "I5", "I6", "I7", "I8", "I9", "I10", "I11", "I14", "I15", "EXPOSURE", "LIMIT",
-    "LOAD", "OP", "PB", "QC", "QD", "QL", "RES", "RULES", "SEAL", "SKIP",
+pub const INVARIANTS: [&str; 26] = [
+    "I1", "I2", "I3", "I4", "I5", "I6", "I7", "I8", "I9", "I10", "I11", "I14", "I15", "AMEND", "EXPOSURE",
+    "LIMIT", "LOAD", "OP", "PB", "QC", "QD", "QL", "RES", "RULES", "SEAL", "SKIP",
 ];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

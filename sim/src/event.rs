@@ -5,6 +5,8 @@
 //!
 //! Invariant: every byte follows from the seed, and none depends on the temporary directory's name.
 
+pub mod terms;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::fs;
@@ -26,8 +28,11 @@ use world::rng::Seed;
 use world::subject::NodeRole;
 use world::{NodeId, UnixMs};
 
+use self::terms::Terms;
+use crate::drill::own_event::inputs::slot_table;
 use crate::env::disk::SimDisk;
 use crate::env::rocks::Scratch;
+use crate::env::time::EPOCH_MS;
 use crate::knobs::{Knobs, Purpose, stream};
 
 /// Path, on every node's disk, of the secret that authenticates claim histories.
@@ -53,13 +58,7 @@ pub struct Minted {
 impl Minted {
     /// Mints the event of a seed with the production planner.
     pub fn mint(seed: u64, knobs: &Knobs, nodes: &[NodeId]) -> Result<Minted, OpError> {
-        let dir = Scratch::place();
-        // A dead process with the same number may have left one.
-        let _ = fs::remove_dir_all(&dir);
-        fs::create_dir_all(&dir).context(ErrorKind::Other, format!("creating {}", dir.display()))?;
-        let minted = Minted::mint_in(&dir, seed, knobs, nodes);
-        let _ = fs::remove_dir_all(&dir);
-        minted
+        in_real_directory(|dir| Minted::mint_in(dir, seed, knobs, nodes))
     }
 
     fn mint_in(dir: &Path, seed: u64, knobs: &Knobs, nodes: &[NodeId]) -> Result<Minted, OpError> {
@@ -103,7 +102,18 @@ impl Minted {
     }
 }
 
-fn read_tree(root: &Path) -> Result<Tree, OpError> {
+/// Does the work in a temporary directory, because the planner needs a real disk.
+pub(crate) fn in_real_directory<T>(work: impl FnOnce(&Path) -> Result<T, OpError>) -> Result<T, OpError> {
+    let dir = Scratch::place();
+    // A dead process with the same number may have left one.
+    let _ = fs::remove_dir_all(&dir);
+    fs::create_dir_all(&dir).context(ErrorKind::Other, format!("creating {}", dir.display()))?;
+    let done = work(&dir);
+    let _ = fs::remove_dir_all(&dir);
+    done
+}
+
+pub(crate) fn read_tree(root: &Path) -> Result<Tree, OpError> {
     let mut tree = Vec::new();
     let mut folders = vec![PathBuf::new()];
     while let Some(folder) = folders.pop() {
@@ -133,6 +143,11 @@ pub(crate) fn write_tree(disk: &SimDisk, root: &Path, tree: &Tree) {
         let written = disk.create_dir_all(folder).and_then(|()| disk.publish(&path, bytes));
         written.expect("a fresh simulated disk takes everything");
     }
+}
+
+/// Returns the budget and the script from which the event is minted.
+pub fn terms(knobs: &Knobs) -> Result<Terms, OpError> {
+    Terms::parse(budget(knobs), &script(knobs))
 }
 
 pub fn orders(knobs: &Knobs) -> Vec<Order> {
@@ -173,10 +188,42 @@ fn script(knobs: &Knobs) -> String {
     let mut shares = Vec::new();
     for slot in 0..knobs.slots {
         let time = |minute: &str| format!("\"2026-02-16T{:02}:{minute}:00\"", 8 + slot);
-        let _ = writeln!(slots, "[[slot]]\nid = \"s{slot}\"\nstart = {}\nend = {}\n", time("00"), time("30"));
+        if let Some(times) = knobs.slots_at.filter(|_| knobs.amended) {
+            let start_ms = EPOCH_MS + times.starts_ms()[slot as usize];
+            slots.push_str(&slot_table(
+                &format!("s{slot}"),
+                UnixMs(start_ms)..UnixMs(start_ms + times.length_ms),
+            ));
+        } else {
+            let _ =
+                writeln!(slots, "[[slot]]\nid = \"s{slot}\"\nstart = {}\nend = {}\n", time("00"), time("30"));
+        }
         let share = 100 * (slot + 1) / knobs.slots - 100 * slot / knobs.slots;
         shares.push(format!("\"s{slot}\" = {share}"));
     }
     let text = include_str!("event/script.toml").replace("{claims}", &knobs.claims_per_user.to_string());
     text.replace("{slots}\n", &slots).replace("{shares}", &shares.join(", "))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::schedule::Change;
+
+    #[test]
+    fn the_planner_accepts_the_terms_after_any_changes() {
+        for seed in 0..20 {
+            let mut knobs = Knobs::derive(seed);
+            knobs.amend();
+            let mut terms = terms(&knobs).expect("the first terms");
+            let mut chance = stream(seed, Purpose::Amendments, 0);
+            for _ in 0..20 {
+                let change = Change::ALL[chance.random_range(0..Change::ALL.len())];
+                terms.change(change, chance.random_range(0..3), &mut chance);
+                let read = Terms::parse(terms.budget_csv(), &terms.script());
+                let read = read.unwrap_or_else(|error| panic!("seed {seed}, {}: {error}", change.name()));
+                assert_eq!(read.orders(), terms.orders());
+            }
+        }
+    }
 }

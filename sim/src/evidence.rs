@@ -13,7 +13,8 @@ use hongbao::demo::judge::i5_balance::Reading;
 use payment::reconcile::Report as Reconciled;
 use queue::api::Stats;
 use ticket::digest::Digest;
-use ticket::id::{BuildId, FileNo, KeyId, PacketId, SlotNo};
+use ticket::edition::Edition;
+use ticket::id::{FileNo, KeyId, PacketId, SlotNo};
 use world::{NodeId, ZoneId};
 
 use crate::history::access::{AccessHistory, Issue, LinkHistory};
@@ -56,6 +57,8 @@ pub struct Evidence {
     pub issues: Vec<Issue>,
     /// Every write to claims and zones, by revision.
     pub control: Vec<(i64, ControlWrite)>,
+    /// Each edition that came into force, with the revision of the switch. The first is the activated build.
+    pub switches: Vec<(i64, Edition)>,
     /// Accounts of all batches, in order of time.
     pub accounts: Vec<Reading>,
     pub forged: BTreeSet<PacketId>,
@@ -99,7 +102,10 @@ pub struct Closing {
     /// Last reconcile, after credit and refund.
     pub after: Reconciled,
     pub books: Books,
-    pub build: BuildId,
+    /// The edition in force at the end.
+    pub edition: Edition,
+    /// Number of times that an amendment came into force or was taken back.
+    pub switches: u64,
     /// Slots as `slot list` shows them at the end.
     pub slots: Vec<SlotFigures>,
     /// Number of claims and returns that were written for the build.

@@ -9,6 +9,7 @@
 //!              controller.rs       commits a stale decision about a zone
 //!              auditor.rs          records claims, zones and accounts all the time
 //!              publisher.rs        publishes resources, which the crowd downloads
+//!              amender.rs          amends the event, and stops sponsors
 //!              treasurer.rs        releases credits, pauses payouts, and reads the purses
 //!              insider.rs          has the build's keys and forges packets
 //!   bank       bank.rs             the wallet that payers pay through

@@ -2,21 +2,25 @@
 //!
 //! Invariant: a run that did not finish gets no verdict about its final state. I10 names what it waited for.
 
+use std::sync::Arc;
+
 use hongbao::demo::books::Books;
+use hongbao::demo::judge::i1_minting::{Order, Plan};
 use hongbao::demo::judge::i2_claims::ControlWrite;
 use hongbao::demo::judge::{self, i2_claims, i3_issue_once, i5_balance, i6_only_the_plan};
 use node::event::activate::first_rules;
 use queue::partition::PartitionConfig;
 
 use crate::convergence;
+use crate::editions::KnownEdition;
 use crate::evidence::{Closing, Evidence, Recorded};
 use crate::history::kv::KvHistory;
 use crate::knobs::{Flow, Knobs, Scenario};
 use crate::oracle::i9_island::{self, Outages};
 use crate::oracle::{
-    Findings, Verdict, bank, commands, exposures, i7_nothing_lost, i8_leases, i8_replay, i8_watchers,
-    i10_convergence, i10_survivors, i11_refused, i14_flow, i14_visits, i15_limits, i15_orders, i15_rest,
-    i15_winners, limits, links, load, queue_delivery, resources, rules, seals, skipped,
+    Findings, Verdict, amendments, bank, commands, exposures, i7_nothing_lost, i8_leases, i8_replay,
+    i8_watchers, i10_convergence, i10_survivors, i11_refused, i14_flow, i14_visits, i15_limits, i15_orders,
+    i15_rest, i15_winners, limits, links, load, queue_delivery, resources, rules, seals, skipped, stops,
 };
 use crate::run_state::RunState;
 use crate::stage::Stage;
@@ -56,10 +60,14 @@ pub fn judge(stage: &Stage, knobs: &Knobs, ending: &Ending, outages: &Outages) -
         let excused = |verdict: Verdict| if is_excused { verdict.or_nothing_to_see() } else { verdict };
         verdicts.extend(money(stage, &evidence, closing).into_iter().map(excused).chain(flow));
         verdicts.extend(payouts(stage, &evidence, closing, knobs));
+        verdicts.extend(knobs.amended.then(|| excused(amended(&stage.shared, &evidence, Some(closing)))));
+        let sponsors = stage.shared.editions.get(closing.edition).sponsors();
+        verdicts.extend(knobs.stops_sponsors.then(|| stops::check(&evidence, &sponsors).or_nothing_to_see()));
         let event = stage.shared.event.lock();
         let windows = event.as_ref().filter(|_| !knobs.steered).map_or(&[][..], |event| &event.slots);
         let seen = (&evidence.issues[..], &evidence.conditions.probes[..]);
-        verdicts.push(skipped::check(&closing.slots, windows, &evidence.control, seen));
+        let stopped = stops::records(&evidence, &sponsors);
+        verdicts.push(skipped::check(&closing.slots, windows, &evidence.control, seen, &stopped));
         verdicts.extend((!evidence.surges.is_empty()).then(|| load::check(&evidence).or_nothing_to_see()));
         verdicts
             .extend(knobs.linked.then(|| links::check(&evidence, &closing.books.rows).or_nothing_to_see()));
@@ -122,9 +130,13 @@ pub fn clients(evidence: &Evidence) -> Vec<Verdict> {
 /// Checks the event's money: I1 to I6, seals and limits.
 fn money(stage: &Stage, evidence: &Evidence, closing: &Closing) -> Vec<Verdict> {
     let Some(memory) = &evidence.memory else { return Vec::new() };
-    let build = stage.build(closing.build);
+    let build = stage.shared.editions.get(closing.edition);
+    let editions = in_force(&stage.shared, evidence);
+    let former_orders: Vec<Order> =
+        editions.iter().flat_map(|(_, known)| known.plan.orders.clone()).collect();
     let mut verdicts = judge::money(&judge::Evidence {
         plan: &build.plan,
+        former_orders: &former_orders,
         control: &evidence.control,
         issues: &evidence.issues,
         unrecorded: 0,
@@ -136,6 +148,9 @@ fn money(stage: &Stage, evidence: &Evidence, closing: &Closing) -> Vec<Verdict> 
         barred: &evidence.barred,
         made_up: &evidence.forged,
     });
+    // I1 holds for every edition that the planner made, also for those that are not in force.
+    let others = stage.shared.editions.all().into_iter().filter(|known| known.edition() != closing.edition);
+    verdicts.extend(others.map(|known| known.plan.minted.clone()).filter(|minted| !minted.held));
     if let Some(embezzled) = &evidence.embezzled {
         // The threat model admits this one credit. I15 checks that it is not paid.
         let mut books = Books { rows: closing.books.rows.clone(), ..Books::default() };
@@ -150,16 +165,32 @@ fn money(stage: &Stage, evidence: &Evidence, closing: &Closing) -> Vec<Verdict> 
             &owners,
         ));
     }
-    let pages = &build.manifest.consolations;
+    let pages = &build.dir.manifest.consolations;
     let exposed = exposures::check(&evidence.visits, pages);
     let has_promise = pages.iter().any(|page| page.exposures_max.is_some());
     verdicts.extend([
         seals::check(&evidence.issues),
-        limits::check(&closing.books, build.manifest.claims_per_user_max),
+        limits::check(&closing.books, build.dir.manifest.claims_per_user_max),
         if has_promise { exposed } else { exposed.or_nothing_to_see() },
         resources::check(&evidence.published, &memory.downloads).or_nothing_to_see(),
     ]);
     verdicts
+}
+
+/// Returns the editions that came into force, each with the revision of its switch.
+fn in_force(shared: &RunState, evidence: &Evidence) -> Vec<(i64, Arc<KnownEdition>)> {
+    evidence.switches.iter().map(|(revision, edition)| (*revision, shared.editions.get(*edition))).collect()
+}
+
+/// Checks AMEND. Until the event is closed it checks only claims, because the last switch may not be known.
+fn amended(shared: &RunState, evidence: &Evidence, closing: Option<&Closing>) -> Verdict {
+    let editions = in_force(shared, evidence);
+    let plans: Vec<(i64, &Plan)> =
+        editions.iter().map(|(revision, known)| (*revision, &known.plan)).collect();
+    match closing {
+        Some(closing) => amendments::check(&plans, &evidence.control, &evidence.issues, &closing.books),
+        None => amendments::check(&plans, &evidence.control, &[], &Books::default()),
+    }
 }
 
 /// Checks I15 and the bank's books. Only a run in which no money was payable may lack evidence.
@@ -170,8 +201,8 @@ fn payouts(stage: &Stage, evidence: &Evidence, closing: &Closing, knobs: &Knobs)
     };
     let limits = &knobs.payouts.limits;
     let is_over = knobs.payouts.deadline_after_ms.is_some();
-    let plan = &stage.build(closing.build).plan.packets;
-    let confirmed = i15_winners::confirmed(plan, &evidence.issues, &closing.books.rows);
+    let build = stage.shared.editions.get(closing.edition);
+    let confirmed = i15_winners::confirmed(&build.plan.packets, &evidence.issues, &closing.books.rows);
     let unless =
         |is_excused: bool, verdict: Verdict| if is_excused { verdict.or_nothing_to_see() } else { verdict };
     let nobody_won = confirmed.is_empty();
@@ -181,7 +212,7 @@ fn payouts(stage: &Stage, evidence: &Evidence, closing: &Closing, knobs: &Knobs)
     let mut verdicts = vec![
         unless(nobody_won, i15_rest::check(rest, limits, is_over)),
         unless(nobody_won, i15_winners::check(&confirmed, &memory.acked, &history.bank, rest)),
-        unless(none_was_sent, i15_orders::check(history, closing.build)),
+        unless(none_was_sent, i15_orders::check(history, closing.edition.build)),
         unless(none_was_sent, i15_limits::check(history, limits)),
         unless(none_was_sent, bank::check(rest, limits)),
     ];
@@ -190,7 +221,9 @@ fn payouts(stage: &Stage, evidence: &Evidence, closing: &Closing, knobs: &Knobs)
 }
 
 fn flowed(stage: &Stage, evidence: &Evidence, closing: &Closing, flow: Flow) -> Verdict {
-    let manifest = &stage.build(closing.build).manifest;
+    // A slot's files do not change once it has begun, so the last edition has those of every slot.
+    let build = stage.shared.editions.get(closing.edition);
+    let manifest = &build.dir.manifest;
     let rules = first_rules();
     let per_user = manifest.claims_per_user_max;
     let interval_ms = rules.user_interval_ms;
@@ -221,11 +254,16 @@ pub(crate) fn so_far(shared: &RunState) -> Option<Verdict> {
         i11_refused::check(&evidence.hostile),
     ];
     let orders = build.map(|build| i15_orders::check(&evidence.payouts, build));
-    verdicts.into_iter().chain(orders).find(|verdict| verdict.violation_count > 0)
+    let claims = (1 < evidence.switches.len()).then(|| amended(shared, &evidence, None));
+    verdicts.into_iter().chain(orders).chain(claims).find(|verdict| verdict.violation_count > 0)
 }
 
 /// Describes what the watch on claims has not reported yet.
 pub(crate) fn still_unseen(evidence: &Evidence) -> Option<String> {
+    let switches = evidence.closing.as_ref().map(|closing| closing.switches);
+    if switches.is_some_and(|switches| evidence.switches.len() as u64 <= switches) {
+        return Some("the watch to report every switch of the plan".to_owned());
+    }
     let claims = evidence.closing.as_ref().map_or(0, |closing| closing.claims);
     let of_claims = |(_, write): &&(i64, ControlWrite)| !matches!(write, ControlWrite::Zone { .. });
     let seen = evidence.control.iter().filter(of_claims).count();

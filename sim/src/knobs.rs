@@ -37,6 +37,8 @@ pub enum Purpose {
     Bank = 7,
     Steering = 9,
     Topology = 11,
+    /// Particulars of amendments.
+    Amendments = 12,
     /// Lives of followers; 1 is added for the pause of payouts.
     Follower = 20,
     Devices = 1 << 48,
@@ -74,6 +76,12 @@ const LONG_SLOTS: u32 = 2;
 const LONG_SLOTS_SAFETY_MS: u64 = 20_500;
 /// Minimum number of users in such an event, so that each waits out the interval between two shakes.
 const LONG_SLOTS_USERS: u64 = 40;
+
+/// First seed that may draw amendments. Tests pin lower seeds, and `make sim` takes higher ones.
+const AMENDED_FROM_SEED: u64 = 1_000_000;
+const AMENDED_ONE_IN: u32 = 4;
+/// Slots of an amended event, unless I14 judges it: enough that several are still to come.
+const AMENDED_SLOTS: u32 = 5;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Scenario {
@@ -162,6 +170,10 @@ pub struct Knobs {
     /// must have it.
     pub c_only_opens: bool,
     pub payouts: Payouts,
+    /// True if the operator amends the event. Its script then has the simulated times of its slots.
+    pub amended: bool,
+    /// True if the operator stops and resumes sponsors.
+    pub stops_sponsors: bool,
 }
 
 impl Knobs {
@@ -212,6 +224,8 @@ impl Knobs {
             page_bytes: None,
             c_only_opens: false,
             payouts: Payouts::PLAIN,
+            amended: false,
+            stops_sponsors: false,
         };
         let event = knobs.scenario == Scenario::Event;
         // In some events the slots are known beforehand, so that faults come when files are claimed.
@@ -225,7 +239,22 @@ impl Knobs {
         knobs.page_bytes = pick(chance, &[None, None, Some(1), Some(400)]);
         knobs.c_only_opens = chance.random_ratio(1, 4);
         knobs.payouts = Payouts::draw(chance);
+        if chance.random_ratio(1, AMENDED_ONE_IN) && event && AMENDED_FROM_SEED <= seed {
+            knobs.amend();
+        }
         knobs
+    }
+
+    /// Turns the run into an event with amendments. In half of those that I14 does not judge, sponsors are
+    /// also stopped.
+    pub fn amend(&mut self) {
+        self.scenario = Scenario::Event;
+        self.amended = true;
+        if self.flow.is_none() {
+            self.slots = AMENDED_SLOTS;
+            self.stops_sponsors = self.shakes_per_second.is_multiple_of(2);
+        }
+        self.slots_at = Some(self.slots_to_the_end());
     }
 
     pub(crate) fn roles(&self, node: NodeId) -> BTreeSet<NodeRole> {
@@ -263,6 +292,7 @@ impl Knobs {
         self.greedy_one_in = 0;
         // I14 knows only the pace with which an event begins.
         self.steered = false;
+        self.stops_sponsors = false;
         self.flow = Some(Flow::IfSeen);
     }
 
@@ -299,6 +329,8 @@ impl Knobs {
             page_bytes: None,
             c_only_opens: false,
             payouts: Payouts::PLAIN,
+            amended: drill.schedule.amends(),
+            stops_sponsors: drill.schedule.stops(),
             ..Knobs::derive(seed)
         };
         knobs.take_own(drill);
@@ -357,6 +389,13 @@ mod tests {
             assert!(slots.end_ms() <= knobs.safety_ms + LAST_SLOT_ENDS_AFTER_MS);
             assert!(knobs.safety_ms + 2_000 < slots.end_ms(), "no user could shake in peace: {slots:?}");
         }
+    }
+
+    #[test]
+    fn fresh_seeds_draw_amendments_and_pinned_ones_do_not() {
+        let amended = |first: u64| (first..first + 1_000).filter(|seed| Knobs::derive(*seed).amended).count();
+        assert_eq!(amended(AMENDED_FROM_SEED - 1_000), 0);
+        assert!((120..260).contains(&amended(AMENDED_FROM_SEED)));
     }
 
     #[test]

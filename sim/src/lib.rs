@@ -17,6 +17,7 @@ mod client_faults;
 mod convergence;
 mod drill;
 pub mod drill_files;
+mod editions;
 mod env;
 mod event;
 mod evidence;

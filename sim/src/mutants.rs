@@ -40,6 +40,12 @@ fn pay_at_once(knobs: &mut Knobs) {
     knobs.claims_per_user = 50;
 }
 
+/// Lets the operator change the rules. I14 is then off, because it expects the planned pace.
+fn steer(knobs: &mut Knobs) {
+    knobs.steered = true;
+    knobs.flow = None;
+}
+
 fn preset(mutant: Mutant) -> Preset {
     use {Class as C, Mutant as M};
     match mutant {
@@ -88,24 +94,20 @@ fn preset(mutant: Mutant) -> Preset {
             knobs.greedy_one_in = 1;
         }),
         M::LoweredLimitIgnored => Preset::new(EVENT, &[], |knobs| {
-            knobs.steered = true;
-            knobs.flow = None;
+            steer(knobs);
             knobs.greedy_one_in = 1;
         }),
         M::LineIgnored => Preset::new(EVENT, &[(C::Surge, 30)], as_drawn),
         M::ChangeNotTold => Preset::new(EVENT, &[], |knobs| knobs.linked = true),
         M::RefundTwice => Preset::new(EVENT, &[], as_drawn),
-        M::QuotaIgnored | M::TtlIgnored | M::OpensLast => {
-            // Each user may win many packets, and I14 is off because it expects the planned pace.
-            Preset::new(EVENT, &[], |knobs| {
-                knobs.steered = true;
-                knobs.flow = None;
-                knobs.claims_per_user = 50;
-            })
-        }
+        // `amend-ignores-claims` also disables the node's check that a slot has begun, which hides the store's.
+        M::AmendIgnoresClaims | M::ClaimIgnoresAmendment => Preset::new(EVENT, &[], Knobs::amend),
+        M::QuotaIgnored | M::TtlIgnored | M::OpensLast => Preset::new(EVENT, &[], |knobs| {
+            steer(knobs);
+            knobs.claims_per_user = 50;
+        }),
         M::FilesIgnored => Preset::new(EVENT, &[], |knobs| {
-            knobs.steered = true;
-            knobs.flow = None;
+            steer(knobs);
             knobs.linked = false;
         }),
     }

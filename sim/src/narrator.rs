@@ -22,16 +22,17 @@ pub(crate) fn story(drill: &Drill, seed: u64, stage: &Stage, end_ms: u64) -> Sto
     let mut releases = Vec::new();
     if let Some(event) = &event {
         story.slots(event.slots.iter().map(band));
-        let planned = &stage.build(event.build).manifest.slots;
+        let build = stage.shared.editions.get(event.edition());
+        let planned = event.slots.iter().filter_map(|window| build.dir.manifest.slot(window.slot));
         releases.extend(story.slots.iter().zip(planned).map(|(band, slot)| release(band, slot.count)));
     }
     story.commands(&evidence.commands);
     story.users = Users::of(&evidence.visits, &releases);
     story.steps = advice::steps(drill, &evidence.commands, &story.spells);
     if let Some(closing) = &evidence.closing {
-        let build = stage.build(closing.build);
+        let build = stage.shared.editions.get(closing.edition);
         let finished = Finished {
-            slots: &build.manifest.slots,
+            slots: &build.dir.manifest.slots,
             packets: &build.plan.packets,
             issues: &evidence.issues,
             books: &closing.books,

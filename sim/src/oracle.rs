@@ -7,6 +7,7 @@ use hongbao::demo::judge::Moment;
 pub use hongbao::demo::judge::{Findings, Verdict};
 use payment::payout::purse::OrderState;
 
+pub mod amendments;
 pub mod bank;
 pub mod commands;
 pub mod exposures;
@@ -20,6 +21,7 @@ pub mod i15_limits;
 pub mod i15_orders;
 pub mod i15_rest;
 pub mod i15_winners;
+pub mod i1_amended;
 pub mod i7_nothing_lost;
 pub mod i8_leases;
 pub mod i8_replay;
@@ -33,6 +35,7 @@ pub mod resources;
 pub mod rules;
 pub mod seals;
 pub mod skipped;
+pub mod stops;
 
 #[cfg(test)]
 pub mod i15_testing;

@@ -10,7 +10,7 @@
 //! Invariant: everything in the summary except the real times follows from the seed.
 
 use std::backtrace::{Backtrace, BacktraceStatus};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
@@ -41,8 +41,9 @@ use crate::nemesis::Nemesis;
 use crate::oracle::i10_survivors::Survival;
 use crate::oracle::i14_calm::Illness;
 use crate::oracle::{Verdict, i14_flow};
-use crate::schedule::derive::{derive, mix};
-use crate::schedule::{Class, Scene, Schedule, validate};
+use crate::run_state::RunState;
+use crate::schedule::derive::{amend, derive, mix};
+use crate::schedule::{Amending, Class, Scene, Schedule, validate};
 use crate::stage::Stage;
 use crate::topology::{NODES_PER_ZONE_MAX, Topology};
 use crate::{convergence, mutants, narrator, trace};
@@ -71,6 +72,9 @@ pub struct Deviations {
     /// Give every seed slots that are long enough to check that packets reach users in every zone (I14)
     #[arg(long, conflicts_with = "drill")]
     pub i14: bool,
+    /// Give every seed an event that the operator amends while it runs
+    #[arg(long, conflicts_with = "drill")]
+    pub amend: bool,
     /// Use this schedule (JSON) instead of the seed's
     #[arg(long, conflicts_with = "calm")]
     pub schedule: Option<PathBuf>,
@@ -99,7 +103,7 @@ pub struct Deviations {
 impl Deviations {
     /// Returns these options as command-line arguments.
     pub fn words(&self) -> Vec<OsString> {
-        let flags = [("--calm", self.calm), ("--i14", self.i14)];
+        let flags = [("--calm", self.calm), ("--i14", self.i14), ("--amend", self.amend)];
         let options: [(&str, Option<OsString>); 7] = [
             ("--nodes-per-zone", self.nodes_per_zone.map(|nodes| nodes.to_string().into())),
             ("--engine", self.engine.map(|engine| engine.to_string().into())),
@@ -166,6 +170,9 @@ pub struct Summary {
     /// Counts of the injected faults and their effects, by name.
     pub faults: BTreeMap<String, u64>,
     pub lost_writes: u64,
+    /// Number of amendments that came into force, including those that were taken back later.
+    #[serde(default)]
+    pub amendments: u64,
     pub invariants: Vec<Verdict>,
     /// True if every invariant held that must hold.
     pub ok: bool,
@@ -203,6 +210,7 @@ pub fn run(seed: u64, options: &Options) -> Result<Summary, OpError> {
     let ok = invariants.iter().filter(must).all(|verdict| verdict.held);
     let mut faults = nemesis.counts;
     let replay = options.what.replay(seed);
+    let amendments = count_amendments(&stage.shared);
     faults.extend(stage.shared.effects());
     let story = options.drill.as_ref().map(|drill| {
         let mut story = narrator::story(drill, seed, &stage, simulated_ms);
@@ -233,6 +241,7 @@ pub fn run(seed: u64, options: &Options) -> Result<Summary, OpError> {
         operations,
         faults,
         lost_writes: nemesis.lost_writes,
+        amendments,
         invariants,
         ok,
         trace,
@@ -242,16 +251,36 @@ pub fn run(seed: u64, options: &Options) -> Result<Summary, OpError> {
     })
 }
 
+/// Returns the number of amendments that came into force, and counts their changes as effects.
+fn count_amendments(shared: &RunState) -> u64 {
+    let switches = shared.evidence().switches.clone();
+    let mut seen = BTreeSet::new();
+    for (_, edition) in switches {
+        if !seen.insert(edition) {
+            shared.happened("amendments-undone");
+            continue;
+        }
+        for change in &shared.editions.get(edition).changes {
+            shared.happened(&format!("amended-{}", change.name()));
+        }
+    }
+    seen.iter().filter(|edition| edition.amendment.is_some()).count() as u64
+}
+
 fn knobs(seed: u64, options: &Options) -> Knobs {
     let mut knobs = match &options.drill {
         Some(drill) => Knobs {
-            flow: drill.must_hold.contains(i14_flow::ID).then_some(Flow::MustBeSeen),
+            // I14 expects every released packet to go out, also those of a stopped sponsor.
+            flow: (drill.wants(i14_flow::ID) && !drill.schedule.stops()).then_some(Flow::MustBeSeen),
             ..Knobs::of_drill(seed, drill)
         },
         None => Knobs::derive(seed),
     };
     if options.what.i14 {
         knobs.lengthen_slots();
+    }
+    if options.what.amend {
+        knobs.amend();
     }
     if let Some(mutant) = options.what.mutant.or(options.what.preset) {
         mutants::shape(mutant, &mut knobs);
@@ -298,10 +327,15 @@ fn scene(knobs: &Knobs) -> Scene {
 }
 
 fn plan(seed: u64, knobs: &Knobs, options: &Options) -> Result<(Vec<Class>, Schedule), OpError> {
-    if options.what.calm {
-        return Ok((Vec::new(), Schedule::default()));
-    }
     let scene = scene(knobs);
+    let amending = Amending { is_struck: !options.what.calm, has_stops: knobs.stops_sponsors };
+    let amended = |schedule| match knobs.amended {
+        true => amend(seed, &scene, FAULTS_FROM_MS, schedule, amending),
+        false => schedule,
+    };
+    if options.what.calm {
+        return Ok((Vec::new(), amended(Schedule::default())));
+    }
     let drilled = options.drill.as_ref().map(|drill| &drill.schedule);
     if let Some(written) = drilled.or(options.schedule.as_ref()) {
         return match validate(written, &scene).first() {
@@ -316,7 +350,7 @@ fn plan(seed: u64, knobs: &Knobs, options: &Options) -> Result<(Vec<Class>, Sche
     if let Some(mutant) = options.what.mutant.or(options.what.preset) {
         mutants::stir(mutant, &mut mix);
     }
-    let schedule = derive(seed, &scene, FAULTS_FROM_MS, &mix);
+    let schedule = amended(derive(seed, &scene, FAULTS_FROM_MS, &mix));
     Ok((mix.into_keys().collect(), schedule))
 }
 
@@ -420,7 +454,8 @@ fn unfinished(stage: &Stage, knobs: &Knobs, now_ms: u64) -> Option<String> {
     Some(format!("the cluster to converge ({unmet})"))
 }
 
-/// Records which nodes lack a sound copy of a ticket file of the running slot: I14 excuses them.
+/// Records which nodes lack a sound copy of a ticket file of the running slot, or the roster of an amendment:
+/// I14 excuses them.
 fn record_ticket_files(stage: &Stage, now_ms: u64) {
     let Some(event) = stage.shared.event.lock().clone() else { return };
     let now_at_ms = EPOCH_MS + now_ms;
@@ -431,10 +466,14 @@ fn record_ticket_files(stage: &Stage, now_ms: u64) {
         let copy = site.disk().content(&file.path_in(&folder));
         copy.is_some_and(|bytes| Digest::of(&bytes) == file.digest)
     };
-    let files = stage.build(event.build).manifest.files.iter().map(|file| &file.entry);
-    let files: Vec<&FileEntry> = files.filter(|file| file.slot == slot.slot).collect();
+    let build = stage.shared.editions.get(event.edition());
+    let files: Vec<&FileEntry> =
+        build.dir.roster.files.iter().filter(|file| file.slot == slot.slot).collect();
+    let roster = folder.join(event.edition().file_name("roster.json"));
     for site in &stage.sites {
-        let lacks = files.iter().any(|file| file.holders.contains(&site.id) && !is_sound(site, file));
+        let lacks_a_file = files.iter().any(|file| file.holders.contains(&site.id) && !is_sound(site, file));
+        let missed_a_push = event.edition().amendment.is_some() && site.disk().content(&roster).is_none();
+        let lacks = lacks_a_file || missed_a_push;
         stage.shared.evidence().conditions.note(site.id, Illness::Tickets, lacks, now_ms);
     }
 }

@@ -3,12 +3,14 @@
 //! Invariant: servers never read this state. Clients reach them only over the network.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::{Mutex, MutexGuard};
 use ticket::control::EventRecord;
 
 use crate::client_faults::ClientFaults;
+use crate::editions::{Editions, KnownEdition};
 use crate::env::time;
 use crate::evidence::Evidence;
 use crate::history::{Moment, Moments};
@@ -17,8 +19,9 @@ use crate::history::{Moment, Moments};
 pub struct RunState {
     healed: AtomicBool,
     go_home: AtomicBool,
-    /// `None` until the event is active.
+    /// The event as it was activated or last amended; `None` until it is active.
     pub event: Mutex<Option<EventRecord>>,
+    pub editions: Editions,
     /// `None` until the operators have read it. The crowd needs it to know its named users' numbers.
     pub name_key: Mutex<Option<ticket::user::NameKey>>,
     pub client_faults: ClientFaults,
@@ -33,6 +36,20 @@ impl RunState {
     /// record (issue_recorder.rs).
     pub fn evidence(&self) -> MutexGuard<'_, Evidence> {
         self.evidence.lock()
+    }
+
+    /// Returns the edition that was last seen in force; `None` until the event is active.
+    pub fn in_force(&self) -> Option<Arc<KnownEdition>> {
+        let edition = self.event.lock().as_ref()?.edition();
+        self.editions.find(edition)
+    }
+
+    /// Keeps a record of the event if its plan was switched more often than that of the known one.
+    pub fn learn_switch(&self, record: &EventRecord) {
+        let mut event = self.event.lock();
+        if event.as_ref().is_some_and(|known| known.steering.switches() < record.steering.switches()) {
+            *event = Some(record.clone());
+        }
     }
 
     pub fn heal(&self) {

@@ -11,12 +11,14 @@ use world::{NodeId, ZoneId};
 
 use crate::topology::Topology;
 
+mod amendment;
 pub mod derive;
 mod episode;
 pub mod fault;
 mod shrink;
 mod validate;
 
+pub use amendment::{Amending, Change, Changes};
 pub use fault::{Class, Fault, Kind};
 pub use shrink::shrink;
 pub use validate::validate;
@@ -77,6 +79,13 @@ pub enum Order {
     Replace(NodeId),
     Push(Build),
     Activate(Build),
+    /// Plans an amendment with these changes, pushes it, and switches to it.
+    Amend(Changes),
+    /// Takes back the newest amendment.
+    Undo,
+    /// Stops the packets of the sponsor with this id.
+    Stop(u32),
+    Resume(u32),
 }
 
 /// Writes the command that an operator types.
@@ -89,6 +98,10 @@ impl Display for Order {
             Order::Replace(node) => write!(f, "kv member replace {node}"),
             Order::Push(build) => write!(f, "deploy push --build {}", build.name()),
             Order::Activate(build) => write!(f, "deploy activate --build {}", build.name()),
+            Order::Amend(_) => write!(f, "deploy amend"),
+            Order::Undo => write!(f, "deploy amend --undo"),
+            Order::Stop(sponsor) => write!(f, "sponsor stop {sponsor}"),
+            Order::Resume(sponsor) => write!(f, "sponsor resume {sponsor}"),
         }
     }
 }
@@ -121,6 +134,16 @@ pub struct Schedule {
 }
 
 impl Schedule {
+    /// Returns true if a command amends the event, or takes an amendment back.
+    pub(crate) fn amends(&self) -> bool {
+        self.commands.iter().any(|command| matches!(command.order, Order::Amend(_) | Order::Undo))
+    }
+
+    /// Returns true if a command stops a sponsor.
+    pub(crate) fn stops(&self) -> bool {
+        self.commands.iter().any(|command| matches!(command.order, Order::Stop(_)))
+    }
+
     /// Returns true if the bank has faults, and nothing else happens.
     pub(crate) fn is_of_bank_only(&self) -> bool {
         let is_banks = |fault: &Fault| matches!(fault.kind, Kind::BankFault(_));

@@ -26,21 +26,20 @@ use payment::payout::settings::{Backend, Limits, Settings};
 use queue::api::Queue;
 use queue::partition::PartitionConfig;
 use replica::config::ReplicaConfig;
-use ticket::id::BuildId;
-use ticket::manifest::Manifest;
 use ticket::sign::SigningKey;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use world::background::spawn;
 use world::{GroupId, NodeId};
 
+use crate::editions::KnownEdition;
 use crate::env::clock::SimClock;
 use crate::env::disk::SimDisk;
 use crate::env::net::sim_net;
 use crate::env::rocks::Scratch;
 use crate::env::storage::SimStorage;
 use crate::env::time::EPOCH_MS;
-use crate::event::{HISTORY_KEY, Minted, orders, resource_key, write_tree};
+use crate::event::{HISTORY_KEY, Minted, orders, resource_key, terms, write_tree};
 use crate::host::auditor;
 use crate::host::controller::{self, ControllerTask};
 use crate::host::crowd::CrowdHost;
@@ -49,7 +48,7 @@ use crate::host::etcd::lease::LeaseHolder;
 use crate::host::hostile::HostileClient;
 use crate::host::kv::{KvClient, KvWatcher, Native, final_scan};
 use crate::host::node::{DATA_DIR, Site};
-use crate::host::operator::Tools;
+use crate::host::operator::{Amender, Tools};
 use crate::host::orders::{Given, obey};
 use crate::host::queue::{Line, QueueClient, count};
 use crate::host::{APPS, BANK, CROWD, OPERATOR, bank, probe};
@@ -78,12 +77,6 @@ const PAYER_PAUSES: payer::Tuning = payer::Tuning {
     poll_max: Duration::from_secs(3),
 };
 
-/// Build of the operators, as the oracles need it.
-pub struct KnownBuild {
-    pub manifest: Manifest,
-    pub plan: Plan,
-}
-
 pub struct Stage {
     pub sim: turmoil::Sim<'static>,
     /// All nodes, in the order of the topology.
@@ -95,8 +88,6 @@ pub struct Stage {
     pub tasks: mpsc::UnboundedSender<ControllerTask>,
     /// All groups, in the order in which schedules number them.
     pub groups: Vec<GroupId>,
-    /// The first build and, if the schedule needs it, the late one.
-    pub builds: Vec<KnownBuild>,
     /// Build that is never deployed. The `stale-build` damage puts its files on a node.
     pub stale: Option<Arc<Minted>>,
 }
@@ -135,13 +126,14 @@ impl Stage {
         }
         let disk = SimDisk::new();
         let mut builds = BTreeMap::new();
-        let mut known = Vec::new();
+        let amender = Amender::new(seed, disk.clone());
         for (name, minted, knobs) in &deployed {
             let dir = Path::new("/builds").join(name.name());
             write_tree(&disk, &dir, &minted.build);
             let build = BuildDir::load(Arc::new(disk.mount()), &dir)?;
             let plan = Plan::open(&build, orders(knobs))?;
-            known.push(KnownBuild { manifest: build.manifest.clone(), plan });
+            setup.shared.editions.add(KnownEdition { dir: build.clone(), plan, changes: Vec::new() });
+            amender.add(build.manifest.edition(), terms(knobs)?);
             builds.insert(*name, build);
         }
         let shared = Arc::clone(&setup.shared);
@@ -149,18 +141,13 @@ impl Stage {
         shared.evidence().only_bank_fails = schedule.is_of_bank_only();
         let (orders, given) = mpsc::unbounded_channel();
         let (tasks, told) = mpsc::unbounded_channel();
-        setup.add_operator(&mut sim, builds, given, told)?;
+        setup.add_operator(&mut sim, (builds, amender), given, told)?;
         sim.client(BANK, bank::run(Arc::clone(&shared), stream(seed, Purpose::Bank, 0)).boxed_local());
         setup.add_crowd(&mut sim, minted.session_key.clone());
         let apps = Arc::clone(&setup);
         sim.client(APPS, async move { Ok(apps.run_apps().await?) }.boxed_local());
         let voters = sites.iter().filter(|site| knobs.topology.is_voter(site.id)).cloned().collect();
-        Ok(Stage { sim, sites, voters, shared, orders, tasks, groups: groups(knobs), builds: known, stale })
-    }
-
-    /// Returns a build; the first one if the run has no such build.
-    pub fn build(&self, build: BuildId) -> &KnownBuild {
-        self.builds.iter().find(|known| known.manifest.build == build).unwrap_or(&self.builds[0])
+        Ok(Stage { sim, sites, voters, shared, orders, tasks, groups: groups(knobs), stale })
     }
 }
 
@@ -261,7 +248,8 @@ impl Setup {
             let site = Arc::clone(&runs);
             async move {
                 if setup.knobs.scenario == Scenario::Event && setup.knobs.topology.is_issuer(site.id) {
-                    let always = setup.knobs.flow.is_some() || setup.knobs.steered;
+                    let Knobs { flow, steered, stops_sponsors, .. } = setup.knobs;
+                    let always = flow.is_some() || steered || stops_sponsors;
                     let shared = Arc::clone(&setup.shared);
                     spawn(Box::pin(probe::run(Arc::clone(&site), setup.kv_near(site.id), shared, always)));
                 }
@@ -273,7 +261,7 @@ impl Setup {
     fn add_operator(
         self: &Arc<Self>,
         sim: &mut turmoil::Sim<'static>,
-        builds: BTreeMap<Build, BuildDir>,
+        (builds, amender): (BTreeMap<Build, BuildDir>, Amender),
         given: mpsc::UnboundedReceiver<Given>,
         told: mpsc::UnboundedReceiver<ControllerTask>,
     ) -> Result<(), OpError> {
@@ -290,7 +278,7 @@ impl Setup {
             let shared = Arc::clone(shared);
             let knobs = knobs.clone();
             let seed = *seed;
-            let tools = Arc::new(Tools { connected, builds, kv, queue, clock, shared, knobs, seed });
+            let tools = Arc::new(Tools { connected, builds, amender, kv, queue, clock, shared, knobs, seed });
             spawn(Box::pin(obey(Arc::clone(&tools), given)));
             spawn(Box::pin(controller::stand_by(Arc::clone(&tools), told)));
             if tools.knobs.scenario == Scenario::Event {

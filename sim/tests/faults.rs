@@ -18,6 +18,10 @@ type Run = (Vec<String>, Effects);
 
 /// Runs with files of `tests/faults`.
 const FAULTS: &[(&str, Effects)] = &[
+    // A build that is replaced before the activation never issues.
+    ("drill run late-build.toml", &[("operator", 3)]),
+    // A stopped sponsor's packets stay behind, and the others go out.
+    ("drill run sponsor-stop.toml", &[("sponsors-stopped", 1), ("sponsors-resumed", 1)]),
     // A lost disk is no member until the new one is put in its place.
     ("drill run lost-disk.toml", &[("lose-disk", 1), ("disk-replaced", 1)]),
     // A node refuses a disk that is not its own or not whole.
@@ -107,6 +111,7 @@ const DRILLS: &[(&str, Effects)] = &[
     ("blackout.toml", &[("unsynced-writes-lost", 1)]),
     ("crowd-in-one-zone.toml", &[("slots-given-out", 2)]),
     ("key-leak.toml", &[("operator", 1)]),
+    ("late-sponsor.toml", &[("amended-leave", 1), ("amended-join", 1), ("amendments-undone", 1)]),
     ("late-start.toml", &[("slots-given-out", 2)]),
     ("mistaken-failover.toml", &[("failover-refused-without-force", 3), ("slots-given-out", 2)]),
     ("old-zone-returns.toml", &[("old-controller-turned-down", 2)]),

@@ -27,6 +27,19 @@ fn a_fixed_set_of_seeds_holds_every_invariant() {
 }
 
 #[test]
+fn a_seed_with_amendments_holds_every_invariant_and_counts_them() {
+    let (out, said) = run(&format!("{PROGRAM} run --seed 10 --amend --calm --engine memory -o json"), 0);
+    let summary: serde_json::Value = serde_json::from_str(&out).expect("JSON");
+    assert!(summary["amendments"].as_u64() > Some(0), "{said}");
+}
+
+#[test]
+fn a_claim_from_a_replaced_plan_is_detected() {
+    let (_, said) = run(&format!("{PROGRAM} run --seed 2 --calm --mutant claim-ignores-amendment"), 11);
+    assert!(said.contains("outside the plan in force"), "{said}");
+}
+
+#[test]
 fn a_broken_invariant_ends_with_exit_code_11_and_the_command_that_repeats_it() {
     let (_, said) = run(&format!("{PROGRAM} run --seed 3 --mutant delete-forgotten"), 11);
     assert!(said.contains("replay: hongbao-sim run --seed 3 --mutant delete-forgotten"), "{said}");

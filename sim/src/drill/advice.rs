@@ -9,7 +9,7 @@ use world::ZoneId;
 use super::Drill;
 use super::lanes::{Condition, Spell};
 use crate::history::{OPERATOR_CLIENT, OperatorHistory};
-use crate::schedule::{Class, Order};
+use crate::schedule::{Change, Class, Order};
 
 /// Command to type, and the situation that calls for it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -33,6 +33,27 @@ const LOOKS: [(Class, &str, &str); 3] = [
     (Class::Clock, "To see whose clock is wrong", "doctor"),
 ];
 
+/// The build directories that the steps name: `build`, and a new one for each amendment.
+#[derive(Default)]
+struct Directories {
+    /// Those of the amendments in force, oldest first.
+    amendments: Vec<String>,
+    made: u32,
+}
+
+impl Directories {
+    fn in_force(&self) -> String {
+        self.amendments.last().map_or("build", String::as_str).to_owned()
+    }
+
+    /// Names the directory of the next amendment, which is then in force.
+    fn add(&mut self) -> String {
+        self.made += 1;
+        self.amendments.push(format!("amended-{}", self.made));
+        self.in_force()
+    }
+}
+
 /// Returns the steps of a run, in order. `spells` are the conditions of its zones.
 pub fn steps(drill: &Drill, commands: &OperatorHistory, spells: &[Spell]) -> Vec<Step> {
     let mut steps = vec![
@@ -42,11 +63,12 @@ pub fn steps(drill: &Drill, commands: &OperatorHistory, spells: &[Spell]) -> Vec
     let occurs = |class: Class| drill.schedule.faults.iter().any(|fault| fault.kind.row().class == class);
     steps.extend(LOOKS.iter().filter(|(class, ..)| occurs(*class)).map(|(_, when, words)| step(when, words)));
     let mut failed_over: Vec<ZoneId> = Vec::new();
+    let mut directories = Directories::default();
     let mut last = None;
     for op in commands.ops().iter().filter(|op| op.client == OPERATOR_CLIENT) {
         let order = op.call.order;
         let Some(reply) = op.reply() else { continue };
-        if last.replace(order) == Some(order) {
+        if last.replace(order) == Some(order) && !matches!(order, Order::Amend(_) | Order::Undo) {
             continue;
         }
         match order {
@@ -61,11 +83,12 @@ pub fn steps(drill: &Drill, commands: &OperatorHistory, spells: &[Spell]) -> Vec
             Order::Restore(zone) => failed_over.retain(|other| *other != zone),
             _ => {}
         }
-        steps.push(of_order(order, reply.was_forced));
+        steps.push(of_order(order, reply.was_forced, &mut directories));
     }
     // The run restores the remaining zones when all faults have ended.
-    steps.extend(failed_over.into_iter().map(|zone| of_order(Order::Restore(zone), false)));
-    steps.push(step("After the last slot, to check the books", "reconcile run --build build"));
+    steps.extend(failed_over.into_iter().map(|zone| of_order(Order::Restore(zone), false, &mut directories)));
+    let reconcile = format!("reconcile run --build {}", directories.in_force());
+    steps.push(step("After the last slot, to check the books", &reconcile));
     if let Some(cluster) = &drill.cluster {
         let target = format!(" {}", quoted(&format!("--cluster={}", cluster.scale.file)));
         steps.iter_mut().for_each(|step| step.command.push_str(&target));
@@ -83,7 +106,7 @@ fn is_up(spells: &[Spell], zone: ZoneId, at_ms: u64) -> bool {
     now.all(|spell| spell.condition == Condition::Up)
 }
 
-fn of_order(order: Order, was_forced: bool) -> Step {
+fn of_order(order: Order, was_forced: bool, directories: &mut Directories) -> Step {
     match order {
         Order::Failover(zone) => {
             let (still, force) = if was_forced { (" but still serves", " --force") } else { ("", "") };
@@ -105,8 +128,30 @@ fn of_order(order: Order, was_forced: bool) -> Step {
             &format!("When {node} runs on an empty disk"),
             &format!("{order} --reason 'the disk has failed'"),
         ),
-        Order::Push(_) => step("When nodes lack the build's files", "deploy push --build build"),
+        Order::Push(_) => step(
+            "When nodes lack the build's files",
+            &format!("deploy push --build {}", directories.in_force()),
+        ),
         Order::Activate(_) => step("When the new build is pushed", "deploy activate --build build"),
+        Order::Amend(changes) => {
+            let carry_over = if changes.contains(Change::CarryOver) { " --carry-over" } else { "" };
+            let inputs = format!("--budget budget.csv --script script.toml{carry_over}");
+            let base = directories.in_force();
+            let out = directories.add();
+            step(
+                "When the budget or the script has changed",
+                &format!("{order} --build {base} {inputs} --out {out}"),
+            )
+        }
+        Order::Undo => {
+            let undone = directories.in_force();
+            directories.amendments.pop();
+            step("When the amendment was a mistake", &format!("{order} --build {undone}"))
+        }
+        Order::Stop(sponsor) => {
+            step(&format!("When sponsor {sponsor} must stop at once"), &order.to_string())
+        }
+        Order::Resume(sponsor) => step(&format!("When sponsor {sponsor} may go on"), &order.to_string()),
     }
 }
 
@@ -168,11 +213,15 @@ mod tests {
             Order::Replace(b4),
             Order::Push(Build::Late),
             Order::Activate(Build::Late),
+            Order::Amend(vec![Change::CarryOver].into()),
+            Order::Undo,
+            Order::Stop(1_001),
+            Order::Resume(1_001),
         ];
         let file = "-Li's gala/$cluster.toml";
         let own = OwnCluster::new(&cluster("abc", "1=access 4"), file.to_owned()).expect("a cluster");
         let lines = lines(Some(own), &played(orders.map(|order| done(order, true))));
-        assert_eq!(lines.len(), 12, "{lines:#?}");
+        assert_eq!(lines.len(), 16, "{lines:#?}");
         for line in lines {
             let split = Command::new("sh").args(["-c", &format!("printf '%s\\n' {line}")]).output();
             let words = String::from_utf8(split.expect("a shell starts").stdout).expect("text");
@@ -187,6 +236,18 @@ mod tests {
         let failover = || done(Order::Failover(node("b1").zone()), false);
         let expected = ["hongbao zone failover b --reason 'zone b has failed'", "hongbao zone restore b"];
         assert_eq!(zone_lines(&played([failover(), failover()])), expected);
+    }
+
+    #[test]
+    fn each_step_names_the_directory_in_force() {
+        let amend = Order::Amend(vec![Change::Join].into());
+        let lines = lines(None, &played([amend, amend, Order::Undo].map(|order| done(order, false))));
+        let expected = [
+            "hongbao deploy amend --build amended-1 --budget budget.csv --script script.toml --out amended-2",
+            "hongbao deploy amend --undo --build amended-2",
+            "hongbao reconcile run --build amended-1",
+        ];
+        assert_eq!(lines[lines.len() - expected.len()..], expected);
     }
 
     #[test]

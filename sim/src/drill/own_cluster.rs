@@ -86,8 +86,8 @@ impl ClusterScale {
         }
         if !self.nodes_without_packets.is_empty() {
             sentences.push(format!(
-                "Warning: users would win nothing at {}, and none are simulated there. Builds need the same \
-                 access nodes in every zone, numbered from 1.",
+                "Not simulated: {}. A build names only the access nodes that every zone has, and further ones \
+                 share their files.",
                 list(&self.nodes_without_packets)
             ));
         }
@@ -109,6 +109,6 @@ mod tests {
         let sentences = own.scale.sentences();
         assert_eq!(sentences[0], "Cluster: 3 of 5 nodes, a1, b1 and c1.");
         assert_eq!(sentences[1], "Storage: all 2 data groups and 3 of 16 queue partitions.");
-        assert!(sentences[2].starts_with("Warning: users would win nothing at a2 and b2"), "{sentences:?}");
+        assert!(sentences[2].starts_with("Not simulated: a2 and b2."), "{sentences:?}");
     }
 }

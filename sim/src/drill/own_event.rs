@@ -11,7 +11,7 @@
 //!
 //! Not here: the script's windows of rules. The oracles know only the rules with which an event begins.
 
-mod inputs;
+pub mod inputs;
 mod timing;
 
 use std::ops::Range;
@@ -168,7 +168,7 @@ fn real_slots(plan: &Plan, scheme: &Scheme) -> Vec<RealSlot> {
 }
 
 /// Divides `whole` in proportion to the weights. The parts add up to it, unless all weights are 0.
-fn apportion(whole: u64, weights: &[u64]) -> Vec<u64> {
+pub fn apportion(whole: u64, weights: &[u64]) -> Vec<u64> {
     let all: u64 = weights.iter().sum();
     let mut weighed = 0;
     let mut given = 0;

@@ -1,4 +1,4 @@
-//! Watches claims and zones from the first revision on, and reads the sponsors' accounts periodically.
+//! Watches claims, zones and amendments from the first revision on, and reads the sponsors' accounts periodically.
 //!
 //! Invariant: every record is read over the network, at one revision or by one linearizable read per group.
 
@@ -29,10 +29,25 @@ pub async fn watch(kv: Client, shared: Arc<RunState>) {
         let batch = watcher.next().await.expect("the cluster's own records are not compacted");
         for event in &batch.events {
             let write = ControlWrite::of(event).expect("a record of the cluster can be read");
+            record_switch(event, &shared);
             let mut evidence = shared.evidence();
             evidence.conditions.changes.extend(change(event, write.as_ref()));
             evidence.control.extend(write);
         }
+    }
+}
+
+/// Records the edition in force, if this write changes it.
+fn record_switch(event: &WatchEvent, shared: &RunState) {
+    let WatchEvent::Put(pair) = event else { return };
+    if pair.key != EVENT_KEY.as_bytes() {
+        return;
+    }
+    let record: EventRecord = control::decode(EVENT_KEY, &pair.value).expect("the event's record");
+    shared.learn_switch(&record);
+    let switches = &mut shared.evidence().switches;
+    if switches.last().is_none_or(|(_, edition)| *edition != record.edition()) {
+        switches.push((pair.mod_revision, record.edition()));
     }
 }
 

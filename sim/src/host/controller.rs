@@ -56,8 +56,8 @@ async fn decide_now(tools: &Tools, zone: ZoneId, verb: ZoneVerb) -> Result<Opera
     let kv = &*tools.kv;
     let zones = read_zones(kv).await?;
     let event = records::event(kv).await?.map(|event| event.record);
-    let roster =
-        event.as_ref().and_then(|event| tools.build_of(event.build)).map(|build| build.roster.clone());
+    let known = event.as_ref().and_then(|event| tools.shared.editions.find(event.edition()));
+    let roster = known.map(|known| known.dir.roster.clone());
     // It assumes that every node is healthy.
     let verified = roster.iter().flat_map(|roster| &roster.files).map(|file| file.no).collect();
     let well = NodeView { serving: true, verified, ..NodeView::default() };

@@ -10,6 +10,7 @@
 //! Invariant: an attempt without an answer is retried, but a failed verification is final. After the faults
 //! end, the event issues packets at the planned pace again.
 
+mod amender;
 mod insider;
 mod publisher;
 mod treasurer;
@@ -43,6 +44,7 @@ use ticket::rules::value_text;
 use world::rng::Stream;
 use world::{Clock, UnixMs};
 
+pub use self::amender::Amender;
 use self::treasurer::Treasurer;
 use super::auditor::read_accounts;
 use super::pause;
@@ -104,6 +106,7 @@ pub struct Tools {
     pub connected: Arc<Connected>,
     /// Builds on the operators' disk.
     pub builds: BTreeMap<Build, BuildDir>,
+    pub amender: Amender,
     pub kv: Arc<dyn Kv>,
     pub queue: Arc<dyn Queue>,
     pub clock: Arc<dyn Clock>,
@@ -117,18 +120,20 @@ impl Tools {
         self.builds.get(&build).ok_or_else(|| not_found(format!("there is no {} build", build.name())))
     }
 
-    pub(crate) fn build_of(&self, id: BuildId) -> Option<&BuildDir> {
-        self.builds.values().find(|build| build.manifest.build == id)
-    }
-
     fn money(&self, build: &BuildDir) -> Money {
         Money::new(Arc::clone(&self.kv), Arc::clone(&self.queue), build, &self.clock)
     }
 
     /// Runs `deploy push`. Fails while any node lacks files: two copies would do, but nothing pushes the
-    /// third one later.
+    /// third one later. Of an amended build it pushes the edition in force.
     pub async fn push(&self, build: Build) -> Result<Vec<NodeCopies>, OpError> {
         let build = self.build(build)?;
+        let in_force =
+            self.shared.in_force().filter(|known| known.dir.manifest.build == build.manifest.build);
+        self.push_to_all(in_force.as_ref().map_or(build, |known| &known.dir)).await
+    }
+
+    async fn push_to_all(&self, build: &BuildDir) -> Result<Vec<NodeCopies>, OpError> {
         let pushed = build.push(&self.connected).await?;
         hongbao::instant::load(&self.money(build), build).await?;
         match pushed.iter().find(|node| node.verified < node.expected) {
@@ -170,7 +175,7 @@ impl Tools {
     }
 
     fn schedule(&self, build: &BuildDir) -> Schedule {
-        if self.knobs.own_event.is_some() {
+        if self.knobs.own_event.is_some() || self.knobs.amended {
             return Schedule::AsPlanned;
         }
         if let Some(slots) = self.knobs.slots_at {
@@ -197,22 +202,24 @@ impl Tools {
         self.insist("all files to be on all nodes", async || self.push(Build::First).await).await?;
         let report = self.insist("the event to be active", async || self.make_active().await).await?;
         let event = report.event.ok_or_else(|| not_found("no event is active"))?;
-        let strange = || not_found(format!("the operator does not have build {}", event.build));
-        let build = self.build_of(event.build).ok_or_else(strange)?;
+        let activated = shared.editions.get(event.edition());
         *shared.event.lock() = Some(event.clone());
-        let treasurer = Treasurer::new(self, build);
+        let treasurer = Treasurer::new(self, &activated.dir);
         let ends = |event: &EventRecord| event.slots.last().map(|slot| slot.end_ms);
         let mut last_end = ends(&event);
         shared.wait_for("the slots to run and the faults to end");
         tokio::select! {
             biased;
             () = until(|| shared.healed()) => {}
-            Err(failure) = treasurer.keep_up() => return Err(failure),
+            Err(failure) = treasurer.keep_up(), if !self.knobs.amended => return Err(failure),
+            Err(failure) = self.keep_up_with_amendments(), if self.knobs.amended => return Err(failure),
+            () = self.catch_up_nodes(), if self.knobs.amended => {}
             () = treasurer.pause_once(), if self.knobs.payouts.is_paused_once => {}
             () = self.steer_at_random(), if self.knobs.steered => {}
             Err(failure) = publisher::go_on(self), if self.knobs.steered => return Err(failure),
-            Err(failure) = insider::run(self, build) => return Err(failure),
+            Err(failure) = insider::run(self) => return Err(failure),
         }
+        self.finish_amending().await?;
         if self.knobs.steered {
             // Users see everything again after a moment with nothing but opens.
             for step in [Step::Resume, as_planned(), set("degrade", "L4", Some(DEGRADED_AT_LAST_MS))] {
@@ -227,11 +234,17 @@ impl Tools {
             biased;
             () = until(|| last_end.is_none_or(|end| end <= self.clock.now())) => {}
             // If all users are at one node and it gets a new disk, nobody wins until it has the files.
-            () = self.push_again(), if self.knobs.crowd_at.is_some() => {}
+            () = self.push_again(), if self.knobs.crowd_at.is_some() || self.knobs.amended => {}
         }
         shared.send_home();
         shared.wait_for("the crowd to finish");
         until(|| shared.evidence().memory.is_some()).await;
+        if self.knobs.amended {
+            let (event, _) =
+                self.insist("the final plan", async || event::active(&self.connected).await).await?;
+            shared.learn_switch(&event);
+            return self.settle(&Treasurer::new(self, &shared.editions.get(event.edition()).dir)).await;
+        }
         self.settle(&treasurer).await
     }
 
@@ -392,7 +405,9 @@ impl Tools {
         let full = slots.iter().filter(|slot| Some(FULL_PERCENT) <= out_percent(slot));
         self.shared.count("slots-given-out", full.count() as u64);
         self.shared.wait_for("the replicas to agree");
-        let closing = Closing { before, after, books, build, slots, claims, revoked };
+        let edition = dir.manifest.edition();
+        let switches = self.shared.event.lock().as_ref().map_or(0, |event| event.steering.switches());
+        let closing = Closing { before, after, books, edition, switches, slots, claims, revoked };
         self.shared.evidence().closing = Some(closing);
         Ok(())
     }

@@ -8,6 +8,7 @@ use std::time::Duration;
 use admin::api::ZoneRequest;
 use admin::error::{ErrorKind, OpError};
 use admin::{event, membership, zone};
+use ticket::rules::{STOPPED, UNSET};
 use tokio::sync::mpsc;
 use world::background::spawn;
 
@@ -26,16 +27,18 @@ pub(crate) struct Given {
     pub until_done: bool,
 }
 
-/// Runs commands one at a time. Commands that are retried until they succeed run concurrently.
+/// Runs commands one at a time. Commands that are retried until they succeed run concurrently, and
+/// amendments wait only for each other.
 pub(crate) async fn obey(tools: Arc<Tools>, mut orders: mpsc::UnboundedReceiver<Given>) {
     while let Some(Given { call, until_done }) = orders.recv().await {
-        if !until_done {
+        let is_for_finance = matches!(call.order, Order::Amend(_) | Order::Undo);
+        if !until_done && !is_for_finance {
             carry_out(&tools, call).await;
             continue;
         }
         let tools = Arc::clone(&tools);
         spawn(Box::pin(async move {
-            while !carry_out(&tools, call).await {
+            while !carry_out(&tools, call).await && until_done {
                 tokio::time::sleep(AGAIN_AFTER).await;
             }
         }));
@@ -105,6 +108,14 @@ async fn send(tools: &Tools, order: Order) -> Result<OperatorReply, OpError> {
             let report = tools.activate(build).await?;
             let active = report.event.map(|event| format!("build {} is active", event.build));
             (true, active.unwrap_or_else(|| "no build is active".to_owned()))
+        }
+        Order::Amend(changes) => (true, tools.amend(changes).await?),
+        Order::Undo => (true, tools.undo().await?),
+        Order::Stop(sponsor) => {
+            (tools.set_sponsor(sponsor, STOPPED).await?, format!("sponsor {sponsor} is stopped"))
+        }
+        Order::Resume(sponsor) => {
+            (tools.set_sponsor(sponsor, UNSET).await?, format!("sponsor {sponsor} takes part"))
         }
     };
     Ok(OperatorReply { changed, was_forced, said })

@@ -151,7 +151,7 @@ impl Nemesis {
                 Some(whole.iter().enumerate().map(|(at, byte)| byte ^ u8::from(at == draw)).collect())
             }
             TicketDamage::Exchanged => {
-                let other = tickets(stage).find(|other| other.no != entry.no);
+                let other = tickets(stage).into_iter().find(|other| other.no != entry.no);
                 other.and_then(|other| disk.content(&other.path_in(&folder)))
             }
             TicketDamage::StaleBuild => {
@@ -169,20 +169,21 @@ impl Nemesis {
     }
 
     fn next_file_of(&self, stage: &Stage, node: NodeId) -> Option<(FileEntry, String)> {
-        let event = stage.shared.event.lock();
-        let event = event.as_ref()?;
+        let event = stage.shared.event.lock().clone()?;
+        let tickets = tickets(stage);
         let now_ms = EPOCH_MS + self.now_ms;
         let to_come = event.slots.iter().filter(|slot| now_ms + TAKEN_UP_BEFORE_MS < slot.start_ms.0);
         let evidence = stage.shared.evidence();
         let damaged = &evidence.damaged_ticket_files;
-        let mut files = to_come.flat_map(|slot| tickets(stage).filter(|file| file.slot == slot.slot));
+        let mut files = to_come.flat_map(|slot| tickets.iter().filter(|file| file.slot == slot.slot));
         let file = files.find(|file| file.home == node && !damaged.contains(&(node, file.slot, file.no)))?;
         Some((file.clone(), event.build.to_string()))
     }
 }
 
-fn tickets(stage: &Stage) -> impl Iterator<Item = &FileEntry> {
-    stage.builds[0].manifest.files.iter().map(|file| &file.entry)
+/// Returns the files of the plan in force.
+fn tickets(stage: &Stage) -> Vec<FileEntry> {
+    stage.shared.in_force().map(|known| known.dir.roster.files.clone()).unwrap_or_default()
 }
 
 /// Makes a disk fast again, with free space.

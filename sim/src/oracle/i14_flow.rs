@@ -111,7 +111,7 @@ struct Seen<'a> {
     brisk: &'a Calm,
 }
 
-/// Packets that one node can issue in a slot, by home node, and the times at which any node issued them.
+/// Packets that one node can issue in a slot, by home node and lot, and the times at which any node issued them.
 struct Stock {
     sequences: Vec<u64>,
     issued: Vec<(u64, NodeId)>,
@@ -123,7 +123,7 @@ impl Stock {
         let mut by_home = BTreeMap::new();
         let mut numbers = BTreeSet::new();
         for file in held {
-            *by_home.entry(file.home).or_insert(0) += u64::from(file.count);
+            *by_home.entry((file.home, file.amendment)).or_insert(0) += u64::from(file.count);
             numbers.insert(file.no.0);
         }
         let of_slot = |issue: &&Issue| issue.place.slot == slot && numbers.contains(&issue.place.file);

@@ -5,7 +5,7 @@
 //!
 //! Limits: the number kept is not checked in events whose pace or times change. Reconcile checks the amounts.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use admin::api::SlotFigures;
 use hongbao::demo::judge::i2_claims::{self, ControlWrite};
@@ -15,7 +15,7 @@ use world::NodeId;
 use super::i14_calm::{PROBE_WITHIN_MS, ProbeWrite};
 use super::{Findings, Verdict};
 use crate::env::time::EPOCH_MS;
-use crate::history::access::Issue;
+use crate::history::access::{Issue, RecordPlace};
 
 /// Time's worth of packets that a process may always keep: one claim in a short slot.
 const CLAIM_MS: u64 = 400;
@@ -34,11 +34,13 @@ fn claim_ms(probes: &[ProbeWrite], node: NodeId, window: &SlotWindow) -> u64 {
 }
 
 /// Compares the figures of `slot list` with the recorded issues. `windows` are the slots that ran as planned.
+/// `stopped` are the records of sponsors who were stopped at some time: nodes may pass over them.
 pub fn check(
     slots: &[SlotFigures],
     windows: &[SlotWindow],
     control: &[(i64, ControlWrite)],
     (issues, probes): (&[Issue], &[ProbeWrite]),
+    stopped: &BTreeSet<RecordPlace>,
 ) -> Verdict {
     let mut findings = Findings::new("SKIP", "few packets are skipped, and none of them counts as given");
     // I2 says what is wrong with them.
@@ -58,10 +60,14 @@ pub fn check(
         let Some(window) = windows.iter().find(|window| window.slot == *slot) else { continue };
         let mut claimed = BTreeMap::new();
         for (place, claim) in claims.iter().filter(|(place, _)| place.slot == *slot) {
-            *claimed.entry((claim.node, claim.boot)).or_insert(0) += u64::from(claim.to - place.from);
+            let records =
+                (place.from..claim.to).map(|index| RecordPlace { slot: slot.0, file: place.file.0, index });
+            let due = records.filter(|record| !stopped.contains(record));
+            *claimed.entry((claim.node, claim.boot)).or_insert(0) += due.count() as u64;
         }
         for ((node, boot), claimed) in claimed {
-            let issued = issues().filter(|issue| (issue.node, issue.boot) == (node, boot.into())).count();
+            let own = issues().filter(|issue| (issue.node, issue.boot) == (node, boot.into()));
+            let issued = own.filter(|issue| !stopped.contains(&issue.place)).count();
             let kept = claimed.saturating_sub(issued as u64);
             let of_claim = planned * claim_ms(probes, node, window) / (window.end_ms.0 - window.start_ms.0);
             let most = (planned / 100).max(of_claim).max(1);
@@ -119,7 +125,8 @@ mod tests {
             let probes = [probe(PROBE_WITHIN_MS), probe(probe_ms)];
             let all = Figures { given, skipped, ..Figures::default() };
             let slots = [SlotFigures { slot, planned: 1_000, all, zones: [(a1.zone(), all)].into() }];
-            expect(&check(&slots, std::slice::from_ref(&window), &control, (&issues, &probes)), expected);
+            let windows = std::slice::from_ref(&window);
+            expect(&check(&slots, windows, &control, (&issues, &probes), &BTreeSet::new()), expected);
         }
     }
 }

@@ -9,6 +9,8 @@ use rand::RngExt;
 use rand::seq::IndexedRandom;
 use ticket::id::{BatchId, FileNo, KeyId, PacketId, SlotNo, UserId};
 use ticket::money::Fen;
+use ticket::open::Packet;
+use ticket::record::{Flags, Kind, Position};
 use world::rng::Seed;
 use world::{NodeId, UnixMs};
 
@@ -211,6 +213,17 @@ pub fn spoil_a_read(history: &KvHistory, seed: u64) -> Option<KvHistory> {
     let mut ops = history.ops.clone();
     ops[*at].outcome = Outcome::Done(KvReply { revision: *revision, wrote: false, found: vec![pair] });
     Some(KvHistory { ops })
+}
+
+/// Returns a packet of batch 1 that is the only record of its file.
+pub fn packet(slot: u16, file: u32, fen: u64) -> Packet {
+    Packet {
+        position: Position { slot: SlotNo(slot), file: FileNo(file), index: 0 },
+        id: PacketId { build_tag: [1; 4], batch: BatchId(1), serial: file.into() },
+        amount: Fen::new(fen),
+        flags: Flags::new(Kind::Logo, false),
+        key: KeyId(1),
+    }
 }
 
 pub fn row(serial: u64, user: u64, fen: u64, state: RowState) -> Row {

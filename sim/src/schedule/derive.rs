@@ -12,10 +12,12 @@ use rand::RngExt;
 use world::rng::Seed;
 
 use super::episode::Builder;
-use super::{Class, Scene, Schedule};
+use super::{Amending, Class, Scene, Schedule};
 
 /// Number of the mix's random stream; those of the classes follow it.
 const MIX_STREAM: u64 = 1 << 32;
+/// Number of the random stream of amendments.
+const AMENDMENTS_STREAM: u64 = MIX_STREAM - 1;
 /// One class in this many is on.
 const ON_ONE_IN: u32 = 3;
 /// One seed in this many has slow survivors. Their episode fills most of the time for faults.
@@ -77,7 +79,19 @@ pub fn derive(seed: u64, scene: &Scene, from_ms: u64, mix: &Mix) -> Schedule {
             builder.episode(class, operated, &mut chance);
         }
     }
-    let mut schedule = builder.schedule;
+    in_order(builder.schedule)
+}
+
+/// Adds the amendments of a seed to its schedule.
+pub fn amend(seed: u64, scene: &Scene, from_ms: u64, schedule: Schedule, amending: Amending) -> Schedule {
+    let mut chance = Seed::from_number(seed).stream(AMENDMENTS_STREAM);
+    let mut builder = Builder::new(scene, from_ms, &mut chance);
+    builder.schedule = schedule;
+    builder.amendments(amending, &mut chance);
+    in_order(builder.schedule)
+}
+
+fn in_order(mut schedule: Schedule) -> Schedule {
     schedule.faults.sort_by_key(|fault| fault.from_ms);
     schedule.commands.sort_by_key(|command| command.at_ms);
     schedule
@@ -112,10 +126,26 @@ mod tests {
         }
     }
 
+    fn amended(seed: u64, scene: &Scene) -> Schedule {
+        let schedule = derive(seed, scene, 3_000, &mix(seed, Class::ALL));
+        amend(seed, scene, 3_000, schedule, Amending { is_struck: true, has_stops: true })
+    }
+
+    #[test]
+    fn every_seed_can_be_amended_and_its_schedule_can_be_played() {
+        let scene = scene("a1 a2 b1 b2 c1 c2");
+        for seed in 0..500 {
+            let schedule = amended(seed, &scene);
+            assert!(schedule.amends(), "seed {seed}");
+            let problems = validate(&schedule, &scene);
+            assert!(problems.is_empty(), "seed {seed}: {} in {schedule:#?}", problems[0]);
+        }
+    }
+
     #[test]
     fn a_schedule_reads_back_from_json_and_toml() {
         for seed in 0..100 {
-            let schedule = derive(seed, &scene("a1 b1 c1"), 3_000, &mix(seed, Class::ALL));
+            let schedule = amended(seed, &scene("a1 b1 c1"));
             let json = serde_json::to_string(&schedule).expect("plain data");
             assert_eq!(serde_json::from_str::<Schedule>(&json).expect("what was written"), schedule);
             let toml = toml::to_string(&schedule).expect("plain data");

@@ -16,6 +16,8 @@
 //! Invariant: a node is down for one reason at a time, and only one zone's disks are damaged. An episode that
 //! does not fit into the schedule is dropped.
 
+mod amendments;
+
 use std::ops::RangeInclusive;
 
 use rand::RngExt;

@@ -78,6 +78,9 @@ fn line(summary: &Summary) -> String {
         summary.operations,
         faults.join(", "),
     );
+    if 0 < summary.amendments {
+        text.push_str(&format!("; amendments that came into force: {}", summary.amendments));
+    }
     for verdict in summary.invariants.iter().filter(|verdict| !verdict.held) {
         text.push_str(&format!("\n    {}: {}", verdict.id, verdict.detail));
     }
@@ -101,6 +104,11 @@ fn conclude(summaries: &[Summary]) -> Result<(), OpError> {
         simulated_ms as f64 / cpu_ms.max(1) as f64,
         sum(|summary| summary.operations),
     );
+    let amendments = sum(|summary| summary.amendments);
+    if 0 < amendments {
+        let seeds = sum(|summary| summary.amendments.min(1));
+        text.push_str(&format!("\n{amendments} amendments came into force, in {seeds} seeds"));
+    }
     let mut faults: BTreeMap<&str, u64> = BTreeMap::new();
     for (name, count) in summaries.iter().flat_map(|summary| &summary.faults) {
         *faults.entry(name).or_default() += count;

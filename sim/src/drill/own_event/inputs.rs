@@ -4,12 +4,15 @@
 
 use std::cmp::Reverse;
 use std::fmt::Write as _;
+use std::ops::Range;
 
 use hongbao::demo::judge::i1_minting::Order;
 use jiff::Timestamp;
 use plan::{Batch, Budget, Exposure, Plan, Scheme, Split, Tier};
 use ticket::money::{self, Fen};
+use ticket::record::Kind;
 use ticket::user_limits::LimitKind;
+use world::UnixMs;
 
 use super::timing::Timing;
 use super::{SHARE_WHOLE, apportion, part, share_in};
@@ -59,12 +62,13 @@ impl Inputs {
     }
 
     pub fn orders(&self) -> Vec<Order> {
-        let order = |batch: &Batch| {
-            let Batch { id, count, total, min, max, .. } = *batch;
-            Order { batch: id, count, amount: total, min, max }
-        };
-        self.budget.batches.iter().map(order).collect()
+        self.budget.batches.iter().map(order_of).collect()
     }
+}
+
+pub fn order_of(batch: &Batch) -> Order {
+    let Batch { id, count, total, min, max, .. } = *batch;
+    Order { batch: id, count, amount: total, min, max }
 }
 
 /// Returns the batches with the packets of the simulated slots, divided by `divisor`.
@@ -94,7 +98,7 @@ fn batches(plan: &Plan, scheme: &Scheme, timing: &Timing, divisor: u64) -> Vec<B
 }
 
 /// Returns the batch with another number of packets, and about the same mean amount.
-fn scaled(batch: &Batch, count: u64) -> Batch {
+pub fn scaled(batch: &Batch, count: u64) -> Batch {
     let Split::Tiers(tiers) = &batch.split else {
         let fen = u128::from(batch.total.get()) * u128::from(count) / u128::from(batch.count);
         let total = Fen::new(u64::try_from(fen).expect("a scaled batch has few packets"));
@@ -136,23 +140,30 @@ fn head(plan: &Plan, key_budget: Fen) -> String {
 /// Writes the simulated slots, and a scheme that spreads all packets over them.
 fn slots(plan: &Plan, scheme: &Scheme, timing: &Timing) -> String {
     let slots = &plan.script.slots[timing.slots.clone()];
-    let time =
-        |at_ms: u64| Timestamp::from_millisecond((EPOCH_MS + at_ms).cast_signed()).expect("a near time");
     let mut text = String::new();
     for (slot, window_ms) in slots.iter().zip(&timing.windows_ms) {
-        let start = time(window_ms.start);
-        let end = time(window_ms.end);
-        let _ = writeln!(text, "[[slot]]\nid = \"{}\"\nstart = \"{start}\"\nend = \"{end}\"", slot.id);
+        let times = UnixMs(EPOCH_MS + window_ms.start)..UnixMs(EPOCH_MS + window_ms.end);
+        text.push_str(&slot_table(&slot.id, times));
     }
     text.push_str("[[scheme]]\nid = \"A\"\n");
     for (kind, shares) in &scheme.share {
         let shares: Vec<u64> = shares[timing.slots.clone()].iter().copied().map(u64::from).collect();
         for (slot, share) in slots.iter().zip(apportion(SHARE_WHOLE, &shares)) {
-            let percent = format!("{}.{:02}", share / 100, share % 100);
-            let _ = writeln!(text, "share.{}.\"{}\" = {percent}", kind.as_str(), slot.id);
+            text.push_str(&share_line(*kind, &slot.id, share));
         }
     }
     text
+}
+
+/// Writes the table of one slot.
+pub fn slot_table(id: &str, times: Range<UnixMs>) -> String {
+    let time = |at: UnixMs| Timestamp::from_millisecond(at.0.cast_signed()).expect("a near time");
+    format!("[[slot]]\nid = \"{id}\"\nstart = \"{}\"\nend = \"{}\"\n", time(times.start), time(times.end))
+}
+
+/// Writes the line of a scheme that gives a slot its share of a kind, in hundredths of a percent.
+pub fn share_line(kind: Kind, slot: &str, share: u64) -> String {
+    format!("share.{}.\"{slot}\" = {}.{:02}\n", kind.as_str(), share / 100, share % 100)
 }
 
 /// Writes the pages. They name no sponsor, who may have no batch left.

@@ -67,7 +67,7 @@ const TRIES: u32 = 60;
 const TAKEN_AT_ONCE: usize = 8;
 const TAKEN_FOR: Duration = Duration::from_secs(5);
 
-pub async fn run(tools: &Tools, build: &BuildDir) -> Result<(), OpError> {
+pub async fn run(tools: &Tools) -> Result<(), OpError> {
     let takes = armed(Mutant::OpeningsTaken);
     let stolen = sim_net_as("a1", if takes { NodeRole::Settler } else { NodeRole::Opener });
     let queue = clients::queue(&tools.connected.cluster, &stolen, None)?;
@@ -79,12 +79,14 @@ pub async fn run(tools: &Tools, build: &BuildDir) -> Result<(), OpError> {
     let mut chance = stream(tools.seed, Purpose::Forger, 0);
     for number in 0..tools.knobs.forged_packets {
         pause(&mut chance, 500..4_000).await;
-        let claim = loop {
-            if let Some(claim) = draw_claim(tools, build, &mut chance).await {
-                break claim;
+        let (known, claim) = loop {
+            let known = tools.in_force();
+            if let Some(claim) = draw_claim(tools, &known.dir, &mut chance).await {
+                break (known, claim);
             }
             tokio::time::sleep(AGAIN_AFTER).await;
         };
+        let build = &known.dir;
         let forged = forge(tools, build, number, claim, &mut chance)?;
         tools.shared.evidence().forged.insert(forged.packet);
         enqueue((tools, &queue), &forged, "packets-made-up").await;
@@ -102,8 +104,15 @@ pub async fn run(tools: &Tools, build: &BuildDir) -> Result<(), OpError> {
         let slot = SlotNo(place.slot);
         let file = FileNo(place.file);
         let index = place.index;
-        let squatter = steal(build, Opening { user: UserId(user), slot, file, index, node, ..forged })?;
-        enqueue((tools, &queue), &squatter, "ids-of-winners-taken").await;
+        // An amendment may have added the file since.
+        if build
+            .manifest
+            .file(file)
+            .is_some_and(|known| known.entry.slot == slot && index < known.entry.count)
+        {
+            let squatter = steal(build, Opening { user: UserId(user), slot, file, index, node, ..forged })?;
+            enqueue((tools, &queue), &squatter, "ids-of-winners-taken").await;
+        }
         ack_for_another(tools).await?;
         forge_the_end(tools, build).await;
         payouts::tamper_with_a_purse(tools, build).await;
@@ -220,6 +229,8 @@ fn forge(
     let batch = &manifest.batches[chance.random_range(0..manifest.batches.len())];
     let key = KeyId(chance.random_range(1..=manifest.key_count));
     let amount = Fen::new(chance.random_range(1..=500));
+    let lot = manifest.lots.iter().find(|lot| lot.keys().any(|own| own == key));
+    let secret = secret.of_amendment(lot.and_then(|lot| lot.amendment));
     let sealer = RecordSealer::new(&secret, manifest.build, key);
     let serial = SERIALS_FROM + u64::from(number);
     let flags = Flags::new(batch.kind, false);
@@ -267,7 +278,7 @@ fn steal(build: &BuildDir, opening: Opening) -> Result<Opening, OpError> {
 fn real_packet(build: &BuildDir, file: FileNo, index: u32) -> Result<(Record, Packet), OpError> {
     let manifest = &build.manifest;
     let disk = &*build.disk;
-    let entry = &manifest.files[file.0 as usize].entry;
+    let entry = &manifest.file(file).context(ErrorKind::Other, "the plan has no such file")?.entry;
     let position = Position { slot: entry.slot, file, index };
     let file = TicketFile::load(disk, &entry.path_in(&build.path), entry);
     let file = file.context(ErrorKind::Other, "reading a ticket file")?;
@@ -276,7 +287,7 @@ fn real_packet(build: &BuildDir, file: FileNo, index: u32) -> Result<(Record, Pa
     let secret = BuildSecret::load(disk, &build.path.join("keys/build.key"));
     let secret = secret.context(ErrorKind::Other, "reading the build's key")?;
     let keys = KeyList::all(manifest.key_count);
-    let keys = OpenKeyring::new(&secret, manifest.build, manifest.key_count, keys);
+    let keys = OpenKeyring::of(&secret, manifest, keys);
     let opened = keys.open(position, &record).context(ErrorKind::Other, "opening a record")?;
     Ok((record, opened))
 }

@@ -16,6 +16,7 @@ const START_MS: u64 = 10_000;
 
 fn evidence(run: &Recording) -> Evidence<'_> {
     let file = |(no, home): (u32, &str)| FileEntry {
+        amendment: None,
         no: FileNo(no),
         slot: SlotNo(0),
         home: node(home),
