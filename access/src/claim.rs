@@ -16,7 +16,7 @@
 //!                              b1 once it is half a lead late, c1 once it is a whole lead late
 //! ```
 //! The files that an amendment adds to a slot are sequences of their own, so its packets go out over the whole
-//! slot. A home's sequences are claimed in the order in which their records fall due.
+//! slot. A node keeps a home's sequences equally far along.
 //!
 //! Invariant: a record has one owner whatever this module decides, because the store decides every claim (see
 //! `ownership`). Clocks and these rules only determine which node goes first.
@@ -191,7 +191,7 @@ pub fn next(situation: &Situation<'_>) -> Decision {
                 continue;
             }
             let to = end_of_claim(situation, file, free.place.from, most).min(free.to);
-            offers.push(Offer { file, range: FreeRange { place: free.place, to }, due });
+            offers.push(Offer { file, range: FreeRange { place: free.place, to } });
         }
     }
     // Of equal ones the first: the node's own.
@@ -204,23 +204,31 @@ pub fn next(situation: &Situation<'_>) -> Decision {
 struct Offer<'a> {
     file: &'a HeldFile,
     range: FreeRange,
-    /// Time at which its first record falls due.
-    due: UnixMs,
 }
 
-/// Returns a range of another sequence of the same home, if that is over a lead behind `largest`. Otherwise a
-/// small sponsor who joined late would win only when users ask for more than is released.
+impl Offer<'_> {
+    /// Returns how many of `whole` equal parts of its sequence lie before the range.
+    fn progress(&self, whole: u64) -> u64 {
+        let before = u64::from(self.file.offset) + u64::from(self.range.place.from);
+        part_of(whole, before, u64::from(self.file.sequence))
+    }
+}
+
+/// Returns a range of another sequence of the same home, if that is behind `largest` by more than a lead's part
+/// of the slot. Otherwise a small sponsor who joined late would win only when users ask for more than is released.
 fn lagging(situation: &Situation<'_>, offers: &[Offer<'_>], largest: &Offer<'_>) -> Option<FreeRange> {
     let ours = &largest.file.entry;
     let is_sibling = |offer: &&Offer<'_>| {
         offer.file.entry.home == ours.home && offer.file.entry.amendment != ours.amendment
     };
-    let oldest = offers.iter().filter(is_sibling).min_by_key(|offer| offer.due)?;
-    if largest.due.0 <= oldest.due.0.saturating_add(situation.lead_ms) {
+    let slot_ms = situation.pace.end.0.saturating_sub(situation.pace.start.0);
+    let last = offers.iter().filter(is_sibling).min_by_key(|offer| offer.progress(slot_ms))?;
+    if largest.progress(slot_ms) <= last.progress(slot_ms).saturating_add(situation.lead_ms) {
         return None;
     }
-    let FreeRange { place, to } = oldest.range;
-    let level = situation.pace.share(largest.due).of(oldest.file.sequence).saturating_sub(oldest.file.offset);
+    let FreeRange { place, to } = last.range;
+    let level = largest.progress(u64::from(last.file.sequence)).saturating_sub(u64::from(last.file.offset));
+    let level = u32::try_from(level).unwrap_or(u32::MAX);
     Some(FreeRange { place, to: level.clamp(place.from + 1, to) })
 }
 

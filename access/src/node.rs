@@ -101,6 +101,11 @@ impl AccessNode {
         })
     }
 
+    /// Returns the active event, as the store last showed it.
+    pub fn event(&self) -> Option<Arc<ticket::control::EventRecord>> {
+        self.status.load().record.clone()
+    }
+
     /// Returns the versions of the resources, as the store last showed them.
     pub(crate) fn resources(&self) -> Arc<ResourceRecord> {
         self.status.load().resources.clone().unwrap_or_default()
@@ -118,6 +123,7 @@ impl AccessNode {
             boot_epoch: status.boot_epoch,
             superseded: status.superseded,
             failed_over: status.failed_over,
+            lacks_files: status.lacks_files,
             stopping: self.stopping.load(Ordering::Relaxed),
             event: status.event.clone(),
             build: status.build,

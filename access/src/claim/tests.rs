@@ -69,9 +69,13 @@ fn taken(name: &str, to: u32) -> ClaimRecord {
 
 impl Scene {
     fn decide(&self, name: &str, after_ms: u64) -> Decision {
+        self.decide_at(&pace(), name, after_ms)
+    }
+
+    fn decide_at(&self, pace: &Pace, name: &str, after_ms: u64) -> Decision {
         next(&Situation {
             files: &holdings(&self.roster, node(name))[&SlotNo(0)],
-            pace: &pace(),
+            pace,
             claims: &self.claims,
             faulty: &self.faulty,
             lead_ms: LEAD_MS,
@@ -461,16 +465,20 @@ proptest! {
 
 #[test]
 fn a_small_late_sponsor_gets_its_share_when_users_ask_for_less_than_is_released() {
-    let mut scene = Scene { demand: 20, ..scene() };
     let holders: &[&str] = &["a1", "b1", "c1"];
-    scene.roster = roster(&[(0, holders, COUNT), (0, holders, COUNT / 1_000)]);
-    scene.roster.files[1].amendment = Some(AmendmentId([1; 8]));
-    scene.claims = SlotClaims::new(SlotNo(0), scene.roster.files.iter().map(|entry| (entry.no, entry.count)));
-    let mut claimed = [0; 2];
-    while claimed[0] < COUNT / 2 {
-        let target = scene.decide("a1", 99_000).target.expect("much is overdue");
-        scene.claims.claim(target.place, &taken("a1", target.to));
-        claimed[target.place.file.0 as usize] = target.to;
+    let mut roster = roster(&[(0, holders, COUNT), (0, holders, COUNT / 1_000)]);
+    roster.files[1].amendment = Some(AmendmentId([1; 8]));
+    let mut at_once = testkit::event(&[(START, START + 100_000)]);
+    at_once.steering.rules.first.set("finish_percent", "1").expect("a rule");
+    for pace in [pace(), Pace::new(&at_once, &at_once.slots[0])] {
+        let claims = SlotClaims::new(SlotNo(0), roster.files.iter().map(|entry| (entry.no, entry.count)));
+        let mut scene = Scene { demand: 20, roster: roster.clone(), claims, ..scene() };
+        let mut claimed = [0; 2];
+        while claimed[0] < COUNT / 2 {
+            let target = scene.decide_at(&pace, "a1", 99_000).target.expect("much is overdue");
+            scene.claims.claim(target.place, &taken("a1", target.to));
+            claimed[target.place.file.0 as usize] = target.to;
+        }
+        assert_eq!(claimed[1], 5, "of 10, when half of the others are out");
     }
-    assert!((4..=5).contains(&claimed[1]), "{} of 10, when half of the others are out", claimed[1]);
 }
