@@ -122,7 +122,7 @@ mutants! {
     ElectionsRigid = "elections-rigid",
     /// The store accepts an amendment although records that it replaces or carries over are claimed.
     AmendIgnoresClaims = "amend-ignores-claims",
-    /// The store accepts a claim from a plan that an amendment has replaced.
+    /// A node keeps claiming from a plan that an amendment has replaced.
     ClaimIgnoresAmendment = "claim-ignores-amendment",
 }
 

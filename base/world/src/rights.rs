@@ -137,6 +137,7 @@ const ROWS: &[Row] = &[
     // These list users, or contain all data.
     row(Admin, Unrecorded(Operator), "GET", &["/v1/builds/*/journals/*", "/v1/snapshot"]),
     row(Admin, Unrecorded(Operator), "PUT", &["/v1/builds/*/files/*", "/v1/resources/files/*"]),
+    row(Admin, Unrecorded(Operator), "PUT", &["/v1/builds/*/secrets"]),
     row(Admin, Command(Operator), "PUT", &["/v1/builds/*/roster", "/v1/builds/*/keys", "/v1/resources/manifest"]),
     row(Admin, Command(Operator), "POST", &["/v1/zones/*/failover", "/v1/zones/*/restore", "/v1/drain"]),
     row(Admin, Command(Operator), "POST", &["/v1/rebalance", "/v1/members/*", "/v1/nodes", "/v1/queue/redrive"]),
@@ -144,7 +145,7 @@ const ROWS: &[Row] = &[
     row(Admin, Command(Operator), "POST", &["/v1/event", "/v1/sessions", "/v1/resources", "/v1/payouts"]),
     row(Admin, Command(Treasurer), "PUT", &["/v1/event", "/v1/people"]),
     row(Admin, Command(Treasurer), "POST", &["/v1/builds/*/keys/activate", "/v1/money", "/v1/approvals/*"]),
-    row(Admin, Command(Treasurer), "POST", &["/v1/queue/purge", "/v1/builds/*/deletion"]),
+    row(Admin, Command(Treasurer), "POST", &["/v1/queue/purge", "/v1/builds/*/deletion", "/v1/amendment"]),
     row(Admin, Unrecorded(Viewer), "GET", &["/v1/builds/*/deletion"]),
 
     row(Edge, Session, "POST", &["/v1/shake", "/v1/open", "/v1/payout"]),
