@@ -50,8 +50,10 @@ use crate::authority::journal::SYSTEM;
 use crate::authority::people::takes_two;
 use crate::authority::rights::{Checked, check_commands, check_owner, check_read, check_txn};
 use crate::cluster::layout::{self, Layout, Witnesses};
+use crate::cluster::node_list::NodeList;
 use crate::cluster::timekeeper::Timekeeper;
 use crate::context::AdminContext;
+use crate::deletion::janitor::Janitor;
 use crate::endpoints;
 use crate::files::issue_journals::JournalStore;
 use crate::files::resources::ResourceStore;
@@ -115,7 +117,7 @@ impl Running {
 
         let kv: Arc<dyn Kv> = Arc::new(clients::kv(&cluster, &environment.net, Some(id)));
         let queue = Arc::new(clients::queue(&cluster, &environment.net, Some(id))?);
-        let store = Arc::new(TicketStore::new(Arc::clone(&environment.disk), &node.data_dir, id));
+        let store = Arc::new(TicketStore::of(Arc::clone(&environment.disk), &node));
         let disk = || Arc::clone(&environment.disk);
         let clock = || Arc::clone(&environment.clock);
         let payments = Payments::new(Arc::clone(&kv), queue, clock(), Arc::clone(&store));
@@ -130,6 +132,7 @@ impl Running {
         let (drained, is_drained) = watch::channel(false);
         let context = Arc::new(AdminContext {
             node: id,
+            nodes: NodeList::new(&cluster),
             cluster,
             net: Arc::clone(&environment.net),
             clock: timekeeper.clock.clone(),
@@ -139,6 +142,7 @@ impl Running {
             store,
             journals,
             resources: Arc::new(resources),
+            janitor: Janitor::new(&node, disk()),
             host: Arc::clone(&host),
             control: groups.as_ref().map(|groups| Arc::clone(&groups.control)),
             partitions: groups.as_ref().map(|groups| groups.partitions.clone()).unwrap_or_default(),
@@ -154,10 +158,11 @@ impl Running {
         let limits = settings.listeners.secure(environment.tls.as_ref()).paged(environment.tuning.page_bytes);
         let admin = (Arc::clone(&context), admin_token);
         let (mut services, failures) = Services::open(ports, limits, groups.as_ref(), &edge, admin);
-        let background =
-            Background { timekeeper, first_records: settings.first_records, is_confirmed, is_drained };
-        background.start(&mut services.tasks, &context, &node, &environment);
+        let first_records = settings.first_records;
+        let close_ports = services.users.stop_signal();
+        let background = Background { timekeeper, first_records, is_confirmed, is_drained, close_ports };
         let kv = groups.map(|groups| groups.kv);
+        background.start(&mut services.tasks, (&context, kv.clone()), &node, &environment);
         Ok(Running { host, access, payments, payer, kv, writer, services, failures })
     }
 

@@ -3,6 +3,9 @@
 pub(crate) mod first_zone;
 pub mod layout;
 pub(crate) mod members;
+pub(crate) mod node_list;
+pub(crate) mod nodes;
 pub mod snapshot;
 pub mod timekeeper;
+pub(crate) mod upgraded;
 pub mod zones;

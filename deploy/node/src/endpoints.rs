@@ -19,7 +19,8 @@ use axum::{Json, Router};
 use futures_util::StreamExt;
 use serde::{Deserialize, Serialize};
 use ticket::control::{self, ZoneState};
-use ticket::id::{FileNo, UserId};
+use ticket::edition::Edition;
+use ticket::id::{BuildId, FileNo, UserId};
 use ticket::journal::{CHUNK_BYTES_MAX, ChunkName};
 use ticket::keys::KeyList;
 use world::Clock;
@@ -29,12 +30,13 @@ use world::subject::PersonRole::Treasurer;
 
 use crate::authority::guard::{Call, Guard, unknown, words};
 use crate::authority::{approvals, deeds, journal, people};
-use crate::cluster::{members, snapshot, zones};
+use crate::cluster::{members, nodes, snapshot, zones};
 use crate::context::{AdminContext, parse_json, receive};
+use crate::deletion;
 use crate::event::dead_letters::{check_redrive, redrive, write_off};
-use crate::event::{activate, balances, record, support};
+use crate::event::{activate, amend, balances, history, record, support};
 use crate::files::arrival::Arrival;
-use crate::files::{resources, slot_keys};
+use crate::files::{amended_secrets, resources, slot_keys};
 use crate::health::machine;
 use crate::logins::sessions;
 use crate::payments::late_opens;
@@ -56,12 +58,14 @@ pub fn router(admin: Arc<AdminContext>, token: Option<String>) -> Router {
     let kv = Arc::clone(&admin.kv);
     let clock = Arc::clone(&admin.clock);
     let judge = Arc::clone(&admin);
-    let worth = move |build, keys: Option<&_>| {
-        let (manifest, ..) = judge.manifest(build)?;
+    let worth = move |edition: Edition, keys: Option<&_>| {
+        let (manifest, ..) = judge.manifest(edition)?;
         Ok(Stake::of(&manifest, keys))
     };
-    let guard =
-        Guard::new((admin.node, kv, clock), token, admin.cluster.treasurers, Box::new(worth), desk(&admin));
+    let reader = Arc::clone(&admin);
+    let manifests = move |edition: Edition| Ok(off_the_scheduler(|| reader.manifest(edition))?.0);
+    let builds = deeds::Builds { worth: Box::new(worth), manifest: Box::new(manifests) };
+    let guard = Guard::new((admin.node, kv, clock), token, admin.cluster.treasurers, builds, desk(&admin));
     Router::new().fallback(move |request: Request| async move {
         guard.pass(request, |call| answer(admin, call)).await.map_err(Refusal)
     })
@@ -74,7 +78,7 @@ fn desk(admin: &Arc<AdminContext>) -> Desk {
 async fn answer(admin: Arc<AdminContext>, Call { method, path, body, by, holder }: Call) -> Result<Response> {
     match (method.as_str(), &*words(&path)) {
         ("PUT", ["builds", build, "files", file]) => {
-            let build = parse(build)?;
+            let build: Edition = parse(build)?;
             let file = FileNo(parse(file)?);
             take_in(off_the_scheduler(|| admin.store.receive(build, file))?, body).await?;
             local(|| admin.store.accept(build, file))
@@ -92,6 +96,14 @@ async fn answer(admin: Arc<AdminContext>, Call { method, path, body, by, holder 
             let key = admin.journals.key(build, name.issuer).await?;
             local(|| admin.journals.take(build, name, &bytes, &key))
         }
+        ("PUT", words @ ["builds", build, "secrets"]) => {
+            let secrets = parse_json(&receive(words, body).await?)?;
+            local(|| amended_secrets::put(&admin.store, admin.node, parse(build)?, &secrets))
+        }
+        ("POST", words @ ["amendment"]) => {
+            let request = parse_json(&receive(words, body).await?)?;
+            json(Box::pin(amend::amend(&admin, &request)).await?)
+        }
         (_, ["builds", build, "shares", number]) => {
             let share = (parse(build)?, parse(number)?);
             let now = admin.clock.now();
@@ -101,6 +113,12 @@ async fn answer(admin: Arc<AdminContext>, Call { method, path, body, by, holder 
             let request = parse_json(&receive(words, body).await?)?;
             let asker = Asker::new(&by, holder.as_ref());
             json(Box::pin(desk(&admin).take(&request, asker, admin.clock.now())).await?)
+        }
+        ("POST", words @ ["builds", build, "deletion"]) => {
+            let request = parse_json(&receive(words, body).await?)?;
+            crate::cluster::upgraded::check(&admin, "the deletion of events").await?;
+            let asked = (by.as_str(), admin.clock.now());
+            json(Box::pin(deletion::delete((&*admin.kv, admin.node), parse(build)?, &request, asked)).await?)
         }
         (_, words) if method.is_safe() => Box::pin(read(&admin, words)).await,
         call @ (_, words) => {
@@ -133,20 +151,24 @@ async fn read(admin: &AdminContext, words: &[&str]) -> Result<Response> {
         ["machine"] => local(|| machine::report(admin)),
         ["time"] => json(admin.clock.readings()),
         ["zones"] => json(zones::zones(admin).await?),
+        ["nodes"] => local(|| Ok(nodes::report(admin))),
         ["members"] => json(members::report(&admin.host, &admin.cluster)),
         ["certificates", "revoked"] => json(pki::revoked(kv).await?),
         ["builds", build] => local(|| {
             // Files are worth nothing to a node without its keys.
-            admin.store.unwrap_keys(parse(build)?)?;
-            admin.store.verified(parse(build)?)
+            let edition: Edition = parse(build)?;
+            admin.store.unwrap_keys(edition.build)?;
+            admin.store.check_secrets(edition)?;
+            admin.store.verified(edition)
         }),
-        ["builds", build, "roster"] => local(|| admin.roster(parse(build)?)),
+        ["builds", build, "roster"] => local(|| admin.roster(parse::<Edition>(build)?)),
         ["builds", build, "keys"] => json(keys::show(kv, parse(build)?).await?),
         ["builds", build, "journals"] => local(|| admin.journals.held(parse(build)?)),
         ["builds", build, "journals", chunk] => {
             let bytes = off_the_scheduler(|| admin.journals.read(parse(build)?, parse(chunk)?))?;
             Ok(bytes.into_response())
         }
+        ["builds", build, "deletion"] => json(admin.janitor.clearance(parse(build)?, admin.report().serving)),
         ["builds", build, "balances"] => json(balances::read(kv, parse(build)?).await?),
         ["builds", build, "statement"] => json(support::statement(admin, parse(build)?).await?),
         ["builds", build, "opens", id] => json(support::opens(admin, parse(build)?, id).await?),
@@ -157,6 +179,8 @@ async fn read(admin: &AdminContext, words: &[&str]) -> Result<Response> {
         ["payouts"] => json(reports::report(admin).await?),
         ["packets", id] => json(support::packet(admin, parse(id)?).await?),
         ["event"] => json(record::report(admin).await?),
+        ["events"] => json(history::list(admin).await?),
+        ["events", build] => json(history::show(admin, parse(build)?).await?),
         ["journal", from] => json(journal::page(kv, parse(from)?).await?),
         ["people"] => {
             let people = people::all(kv).await?.into_iter();
@@ -190,6 +214,7 @@ async fn change(
             json(zones::operate(admin, parse(zone)?, wanted, &parse_json(body)?).await?)
         }
         ("POST", ["drain"]) => json(members::drain(&admin.host, &admin.drained, &parse_json(body)?).await),
+        ("POST", ["nodes"]) => json(Box::pin(nodes::change(admin, &parse_json(body)?)).await?),
         ("POST", ["rebalance"]) => json(members::rebalance(&admin.host).await),
         ("POST", ["members", node]) => {
             let node = admin.cluster.node(parse(node)?)?;
@@ -209,25 +234,18 @@ async fn change(
         }
         ("POST", ["builds", build, "amounts"]) => {
             let build = parse(build)?;
-            let settler = admin.payments.settler().filter(|settler| settler.build() == build);
+            let settler = admin.payments.settler().filter(|settler| settler.serves(build));
             let settler = settler.context(ErrorKind::Unavailable, "this node does not settle that build")?;
             json(late_opens::amounts(&settler, &parse_json::<Vec<String>>(body)?)?)
         }
         ("PUT", ["builds", build, "keys"]) => {
             let list = control::decode::<KeyList>("the key list", body);
-            json(
-                keys::install(kv, parse(build)?, &list.context(ErrorKind::Invalid, "invalid request body")?)
-                    .await?,
-            )
+            let list = list.context(ErrorKind::Invalid, "invalid request body")?;
+            json(keys::install(kv, parse(build)?, &list).await?)
         }
         ("POST", ["builds", build, "keys", verb @ ("revoke" | "activate")]) => {
             let verb = if *verb == "revoke" { Verb::Revoke } else { Verb::Activate };
-            let build = parse(build)?;
-            let request: KeysRequest = parse_json(body)?;
-            // A key that has leaked is revoked without it, too.
-            let of = request.nodes.is_empty().then_some(&request.keys);
-            let named = admin.manifest(build).ok().map(|(manifest, ..)| Stake::of(&manifest, of));
-            json(KeysReport { named, ..keys::change(kv, build, verb, &request).await? })
+            json(change_keys(admin, parse(build)?, verb, &parse_json(body)?).await?)
         }
         ("PUT", ["event"]) => json(activate::activate(admin, &parse_json(body)?).await?),
         ("POST", ["event"]) => json(record::change(admin, &parse_json(body)?).await?),
@@ -244,6 +262,19 @@ async fn change(
         }
         _ => Err(unknown(words)),
     }
+}
+
+async fn change_keys(
+    admin: &AdminContext,
+    build: BuildId,
+    verb: Verb,
+    request: &KeysRequest,
+) -> Result<KeysReport> {
+    // A key that has leaked is revoked without the manifest, too.
+    let of = request.nodes.is_empty().then_some(&request.keys);
+    let manifest = admin.manifest(admin.edition(build).await?).ok();
+    let named = manifest.map(|(manifest, ..)| Stake::of(&manifest, of));
+    Ok(KeysReport { named, ..keys::change(&*admin.kv, build, verb, request).await? })
 }
 
 #[derive(Deserialize)]

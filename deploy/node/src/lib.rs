@@ -7,6 +7,7 @@ pub mod assembly;
 pub mod authority;
 pub mod cluster;
 mod context;
+mod deletion;
 mod endpoints;
 pub mod event;
 mod files;

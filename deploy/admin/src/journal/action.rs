@@ -6,10 +6,12 @@
 //! Invariant: a request is described by the same fields that its endpoint acts on, never by a text search. If
 //! the entry kept too little of it, the description is a more general one.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use serde::de::{Deserializer, MapAccess, Visitor};
 use serde_json::{Map, Value};
+use ticket::rules::{STOPPED, sponsor_of};
 
 use crate::api::Step;
 
@@ -21,12 +23,15 @@ pub(super) fn describe(call: &str, request: &str) -> String {
     let step = &request["step"];
     let action = match (method, &words[..]) {
         ("PUT", ["event"]) => "activate an event".to_owned(),
+        ("POST", ["amendment"]) if request["undo"] == true => "take an amendment back".to_owned(),
+        ("POST", ["amendment"]) => "amend the event".to_owned(),
         ("POST", ["event"]) => event_step(step),
         ("POST", ["money"]) => money_step(step).to_owned(),
         ("POST", ["payouts"]) => payout_step(step).to_owned(),
         ("POST", ["approvals", _]) => "approve a request".to_owned(),
         ("PUT", ["people"]) => person(&request),
         ("PUT", ["builds", _, "roster"]) => "push a build".to_owned(),
+        ("POST", ["builds", _, "deletion"]) => "delete an event".to_owned(),
         ("PUT", ["builds", _, "keys"]) => "install a key list".to_owned(),
         ("POST", ["builds", _, "keys", "revoke"]) => "revoke keys".to_owned(),
         ("POST", ["builds", _, "keys", "activate"]) => "reactivate revoked keys".to_owned(),
@@ -35,6 +40,7 @@ pub(super) fn describe(call: &str, request: &str) -> String {
         ("POST", ["drain"]) if request["drain"] == false => "undrain a node".to_owned(),
         ("POST", ["drain"]) if request["drain"] == true => "drain a node".to_owned(),
         ("POST", ["drain"]) => "drain or undrain a node".to_owned(),
+        ("POST", ["nodes"]) => node_step(step),
         ("POST", ["rebalance"]) => "rebalance leaders".to_owned(),
         ("POST", ["members", node]) => format!("replace the disk of {node}"),
         ("POST", ["queue", "redrive"]) => "redrive dead letters".to_owned(),
@@ -55,12 +61,27 @@ fn event_step(step: &Value) -> String {
         Ok(Step::Resume) => "resume the event".to_owned(),
         Ok(Step::Close { .. }) => "close the event".to_owned(),
         Ok(Step::End) => "end the event for its refund".to_owned(),
-        Ok(Step::SetRules { .. }) => "set rules".to_owned(),
+        Ok(Step::SetRules { rules, .. }) => sponsor_step(&rules).unwrap_or_else(|| "set rules".to_owned()),
         Ok(Step::PlanRules { slot, .. }) => format!("set rules for slot {slot}"),
         Ok(Step::MoveSlot { slot, .. }) => format!("move slot {slot}"),
         Ok(Step::ExtendSlot { slot, .. }) => format!("extend slot {slot}"),
         Ok(Step::SkipSlot { slot }) => format!("skip slot {slot}"),
         Err(_) => "change the event".to_owned(),
+    }
+}
+
+/// Describes rules that do nothing but stop or resume one sponsor.
+fn sponsor_step(rules: &BTreeMap<String, String>) -> Option<String> {
+    let (key, value) = rules.first_key_value().filter(|_| rules.len() == 1)?;
+    let verb = if value == STOPPED { "stop" } else { "resume" };
+    Some(format!("{verb} sponsor {}", sponsor_of(key)?))
+}
+
+fn node_step(step: &Value) -> String {
+    match (step["add"]["id"].as_str(), step["remove"].as_str()) {
+        (Some(node), None) => format!("add node {node}"),
+        (None, Some(node)) => format!("remove node {node}"),
+        _ => "add or remove a node".to_owned(),
     }
 }
 
@@ -166,6 +187,9 @@ mod tests {
         check_step(r#"{"close":{"grace_ms":0}}"#, "close the event");
         check_step(r#""end""#, "end the event for its refund");
         check_step(r#"{"move_slot":{"slot":"s2","start_ms":7}}"#, "move slot s2");
+        check_step(r#"{"set_rules":{"rules":{"sponsor.7":"stopped"}}}"#, "stop sponsor 7");
+        check_step(r#"{"set_rules":{"rules":{"sponsor.7":"none"}}}"#, "resume sponsor 7");
+        check_step(r#"{"set_rules":{"rules":{"sponsor.7":"none","switch.opens":"off"}}}"#, "set rules");
         check_step(r#"{"step_of_a_later_version":{}}"#, "change the event");
     }
 

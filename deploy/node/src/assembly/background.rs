@@ -4,15 +4,19 @@ use std::sync::Arc;
 
 use admin::config::Node;
 use admin::connection::Connected;
+use kvsvr::server::KvServer;
 use tokio::sync::watch;
 use world::background::persist;
 use world::subject::NodeRole;
 
 use super::environment::Environment;
 use crate::authority::certificates;
+use crate::cluster::node_list::UserService;
 use crate::cluster::timekeeper::Timekeeper;
 use crate::cluster::{first_zone, layout, members};
 use crate::context::AdminContext;
+use crate::deletion::janitor::Stores;
+use crate::event::amend::deposits;
 use crate::files::issue_journals;
 use crate::files::slot_keys::Neighbours;
 use crate::logins::key_sets::KeyLoader;
@@ -27,16 +31,24 @@ pub(super) struct Background {
     /// True if the disk or a voter has confirmed the layout of `cluster.toml`.
     pub is_confirmed: bool,
     pub is_drained: watch::Receiver<bool>,
+    /// The signal that closes the users' ports.
+    pub close_ports: watch::Sender<bool>,
 }
 
 impl Background {
     /// Starts every task. Their order is part of a simulated run, so changing it changes what a seed does.
-    pub fn start(self, tasks: &mut Tasks, context: &AdminContext, node: &Node, environment: &Environment) {
-        let Background { timekeeper, first_records, is_confirmed, is_drained } = self;
+    pub fn start(
+        self,
+        tasks: &mut Tasks,
+        (context, server): (&AdminContext, Option<KvServer>),
+        node: &Node,
+        environment: &Environment,
+    ) {
+        let Background { timekeeper, first_records, is_confirmed, is_drained, close_ports } = self;
         let AdminContext { cluster, kv, host, access, payments, journals, .. } = context;
         let Environment { net, outside, disk, clock, tls, .. } = environment;
         let connected = Connected::without_token(cluster.clone(), Arc::clone(net));
-        let others = Arc::new(Neighbours { node: node.id, connected });
+        let others = Arc::new(Neighbours { node: node.id, connected, nodes: Arc::clone(&context.nodes) });
         tasks.spawn(|stopped| {
             let arguments = (Arc::clone(payments), Arc::clone(&others), stopped.clone(), is_drained.clone());
             persist(stopped, arguments, |(own, others, stopped, drained)| own.run(others, stopped, drained))
@@ -48,7 +60,7 @@ impl Background {
         KeyLoader::new(outside, Arc::clone(disk), Arc::clone(clock), &node.data_dir)
             .start(tasks, node, access);
         tasks.run((Arc::clone(kv), tls.clone()), |(kv, tls)| certificates::follow_revoked(kv, tls));
-        issue_journals::start_shipping(tasks, cluster, node.id, net, (journals, access));
+        issue_journals::start_shipping(tasks, &context.nodes, node.id, net, (journals, access));
         tasks.run((Arc::clone(host), is_drained), |(host, drained)| members::keep_drained(host, drained));
         if node.plays(NodeRole::Control) {
             tasks.run((Arc::clone(kv), node.id.zone(), clock.now()), first_zone::register);
@@ -58,6 +70,17 @@ impl Background {
         }
         if let Some(payer) = &context.payer {
             tasks.run(Arc::clone(payer), PayerRole::run);
+        }
+        let service = UserService { node: node.id, access: Arc::clone(access), close_ports };
+        let arguments = (Arc::clone(&context.nodes), Arc::clone(kv), service);
+        tasks.run(arguments, |(nodes, kv, service)| nodes.follow(kv, service));
+        let queue = Arc::clone(&payments.queue);
+        let files = Arc::clone(&context.store);
+        let stores = Stores { kv: Arc::clone(kv), queue, files, host: Arc::clone(host), server };
+        tasks.run((Arc::clone(&context.janitor), stores), |(janitor, stores)| janitor.run(stores));
+        if node.plays(NodeRole::Control) {
+            tasks
+                .run((Arc::clone(kv), Arc::clone(&context.store), Arc::clone(access)), deposits::keep_booked);
         }
     }
 }

@@ -34,7 +34,7 @@ use world::subject::{PersonRole, Subject};
 use world::{Clock, NodeId};
 
 use crate::authority::approvals::{self, DeedEnd, Permit};
-use crate::authority::deeds::{self, Judge, Proposal, Verdict, Worth};
+use crate::authority::deeds::{self, Builds, Judge, Proposal, Verdict};
 use crate::authority::journal;
 use crate::authority::people::{self, ADMIN, ANYBODY, People};
 use crate::authority::rights;
@@ -68,7 +68,7 @@ pub(crate) struct Guard {
     token: Option<String>,
     /// True if moving or writing off money needs two treasurers.
     takes_two: bool,
-    worth: Worth,
+    builds: Builds,
     payouts: Desk,
     known: tokio::sync::Mutex<Known>,
     wrong: Mutex<AuthThrottle>,
@@ -133,14 +133,14 @@ impl Guard {
         (node, kv, clock): (NodeId, Arc<dyn Kv>, Arc<dyn Clock>),
         token: Option<String>,
         treasurers: u8,
-        worth: Worth,
+        builds: Builds,
         payouts: Desk,
     ) -> Arc<Guard> {
         let wrong = Mutex::new(AuthThrottle::new(WRONG_TOKENS_MAX, WRONG_TOKEN_EVERY));
         let takes_two = people::takes_two(treasurers, token.as_deref());
         let known = tokio::sync::Mutex::default();
         let last_wrong = Mutex::default();
-        Arc::new(Guard { node, kv, clock, token, takes_two, worth, payouts, known, wrong, last_wrong })
+        Arc::new(Guard { node, kv, clock, token, takes_two, builds, payouts, known, wrong, last_wrong })
     }
 
     /// Authorises a request, and runs `work` on it.
@@ -190,7 +190,11 @@ impl Guard {
             asked.reason = percent_decode_str(reason).decode_utf8_lossy().into_owned();
         }
         let is_trial = asked.dry_run
-            && matches!(words[..], ["event" | "zones" | "drain" | "members", ..] | ["builds", _, "keys", _]);
+            && matches!(
+                words[..],
+                ["event" | "amendment" | "zones" | "drain" | "members" | "nodes", ..]
+                    | ["builds", _, "keys", _]
+            );
         let call = Call { method, path, body: Body::from(body.clone()), by: caller.name.clone(), holder };
         if is_trial {
             return work(call).await;
@@ -301,8 +305,8 @@ impl Guard {
     }
 
     fn judge<'j>(&'j self, asker: &'j str, holder: Option<&'j Subject>) -> Judge<'j> {
-        let Guard { kv, worth, payouts, clock, .. } = self;
-        Judge { kv: &**kv, worth, payouts, asker, holder, now: clock.now() }
+        let Guard { kv, builds, payouts, clock, .. } = self;
+        Judge { kv: &**kv, builds, payouts, asker, holder, now: clock.now() }
     }
 
     /// Returns a request to add a treasurer in a form that can change nothing, if `asker` has carried it out

@@ -321,6 +321,9 @@ fn movable<'a>(event: &'a mut EventRecord, id: &str, now: UnixMs) -> Result<&'a 
     ErrorKind::Refused.unless(is_over || now < window.start_ms, || {
         format!("slot {id} is already running: to give it more time, use `hongbao slot extend {id} --by 5m`")
     })?;
+    ErrorKind::Refused.unless(!event.steering.is_spent(window.slot), || {
+        format!("slot {id} cannot run again: an amendment has carried its remaining packets over")
+    })?;
     let mut former = event.steering.former_ends.iter().filter(|former| former.slot == window.slot);
     let is_final = former.any(|former| window.end_ms < former.end_ms) || event.may_lack_claims(window.slot);
     ErrorKind::Refused.unless(!is_over || !is_final, || {

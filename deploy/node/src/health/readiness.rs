@@ -31,10 +31,15 @@ impl AdminContext {
         let groups: Vec<GroupReport> = self.host.status().into_iter().map(group).collect();
         let access = self.access.status();
         let problems = self.host.problems();
-        let verified = access.build.and_then(|build| self.store.verified(build).ok()).unwrap_or_default();
+        let verified = self
+            .access
+            .event()
+            .and_then(|event| self.store.verified(event.edition()).ok())
+            .unwrap_or_default();
         let opens = self.cluster.node(self.node).is_ok_and(|node| node.plays(Opener) || node.plays(Settler));
         let keys = self.payments.waits_for().filter(|_| opens).map(str::to_owned);
         let waiting_for = waiting_for(&groups, &problems, &access, !verified.is_empty()).or(keys);
+        let waiting_for = self.nodes.waits_for(self.node).map(str::to_owned).or(waiting_for);
         // While the command runs, the access role asks KvSvr nothing.
         let unwraps = self.cluster.node(self.node).is_ok_and(|node| node.unwrap_command.is_some());
         let may_hang = unwraps && access.boot_epoch.is_none() && groups.iter().all(|it| it.leader.is_some());
@@ -59,6 +64,8 @@ impl AdminContext {
             wall_ahead_ms: self.clock.wall_ahead_ms(),
             reads_names: true,
             knows_purses: true,
+            knows_editions: true,
+            ended_past: self.payments.ended_past(),
             payer: self.payer.as_ref().map(|payer| payer.status()),
             tls: self.tls.as_deref().map(certificates::report),
             program: Some(program::current()),
@@ -96,6 +103,9 @@ fn waiting_for(
             return Some("a control node to store the first session key".to_owned());
         }
         Some(_) => {}
+    }
+    if access.lacks_files {
+        return Some(EVENT_FILES.to_owned());
     }
     // Without an event there is nothing to seal, and so nothing to wait for.
     if access.issues && access.event.is_some() && access.boot_epoch.is_none() {

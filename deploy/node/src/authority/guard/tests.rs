@@ -16,6 +16,7 @@ use world::clock::ManualClock;
 use world::subject::NodeRole;
 
 use super::*;
+use crate::authority::deeds::Worth;
 use crate::payouts::testing::desk;
 
 const NOW: UnixMs = UnixMs(1_000_000);
@@ -47,8 +48,13 @@ impl Scene {
         let clock = Arc::new(ManualClock::at(NOW));
         let worth: Worth = Box::new(|_, _| Ok(Stake { packets: 3, fen: Fen::new(900) }));
         let node = "a1".parse().expect("a node");
-        let guard =
-            Guard::new((node, kv.clone(), clock.clone()), Some(ADMIN.to_owned()), 2, worth, desk(&kv));
+        let guard = Guard::new(
+            (node, kv.clone(), clock.clone()),
+            Some(ADMIN.to_owned()),
+            2,
+            Builds::worth(worth),
+            desk(&kv),
+        );
         Scene { kv, clock, guard }
     }
 
@@ -176,7 +182,8 @@ async fn a_credit_takes_a_second_treasurer_and_again_for_every_other_finding() {
     let credit = async |accept: &[&str], packets: u64| {
         tell(json!({ "credit": { "accept": accept, "pending": { "packets": packets, "fen": 700 } } })).await
     };
-    let may_credit = async || approvals::may_credit(&*scene.kv, scene.clock.now()).await.expect("read");
+    let may_credit =
+        async || !approvals::credited_builds(&*scene.kv, scene.clock.now()).await.expect("read").is_empty();
     for accept in [&[][..], &["row 1"]] {
         let (status, refusal) = credit(accept, 2).await;
         assert_eq!(status, 409, "{refusal}");

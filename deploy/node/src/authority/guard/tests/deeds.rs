@@ -26,6 +26,7 @@ use world::clock::ManualClock;
 
 use super::super::*;
 use crate::authority::approvals::tests::id_in;
+use crate::authority::deeds::Worth;
 use crate::event::record;
 use crate::event::steer::tests::{event, roster};
 use crate::logins::sessions;
@@ -89,8 +90,13 @@ impl Office {
         }
         let worth: Worth = Box::new(|_, _| Ok(Stake { packets: 3, fen: Fen::new(900) }));
         let node = "a1".parse().expect("a node");
-        let guard =
-            Guard::new((node, kv.clone(), clock.clone()), Some(ADMIN.to_owned()), 2, worth, desk(&kv));
+        let guard = Guard::new(
+            (node, kv.clone(), clock.clone()),
+            Some(ADMIN.to_owned()),
+            2,
+            Builds::worth(worth),
+            desk(&kv),
+        );
         let office = Office { kv, clock, guard };
         office.install(BUILD, state).await;
         office
@@ -383,7 +389,7 @@ async fn an_approval_lets_credits_in_from_the_command_until_it_is_done() {
     let credit = request(json!({ "credit": { "accept": [], "pending": { "packets": 2, "fen": 700 } } }));
     let credited =
         |outcome: &str| request(json!({ "credited": { "outcome": outcome, "message": "", "changes": [] } }));
-    let may_credit = async || approvals::may_credit(&*office.kv, NOW).await.expect("read");
+    let may_credit = async || !approvals::credited_builds(&*office.kv, NOW).await.expect("read").is_empty();
 
     office.approve(MONEY, &credit).await;
     assert!(!may_credit().await);
