@@ -3,6 +3,7 @@
 //! Invariant: a command prints its data to standard output, as a table or as one JSON object. It prints
 //! everything else to standard error, and exits with a code from `exit.rs`.
 
+mod amend;
 mod amendments;
 mod archive;
 mod audit;

@@ -182,16 +182,7 @@ impl Event {
         let money = Money::new(kv.clone(), queue.clone(), &self.build, &clock);
         hongbao::instant::load(&money, &self.build).await.expect("loaded");
         for &(file, to) in claims {
-            let claim = ClaimRecord {
-                format: FORMAT,
-                node: a1,
-                boot_epoch: 1,
-                zone_epoch: Epoch(1),
-                to,
-                held: to,
-                at_ms: clock.now(),
-                withheld: 0,
-            };
+            let claim = claim_of_a1(to, clock.now());
             let place = ClaimPlace { slot: SlotNo(0), file, from: 0, generation: 0 }.key(manifest.build);
             kv.put(place.as_bytes(), &encode(&claim)).await.expect("claimed");
         }
@@ -230,6 +221,20 @@ impl Event {
             Row::decode(packet, &value).expect("a row")
         });
         rows.filter(|row| row.state == RowState::Credited).map(|row| row.amount.get()).collect()
+    }
+}
+
+fn claim_of_a1(to: u32, at_ms: world::UnixMs) -> ClaimRecord {
+    let node = node("a1");
+    ClaimRecord {
+        format: FORMAT,
+        node,
+        boot_epoch: 1,
+        zone_epoch: Epoch(1),
+        to,
+        held: to,
+        at_ms,
+        withheld: 0,
     }
 }
 
