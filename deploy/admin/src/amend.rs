@@ -21,10 +21,10 @@ use world::UnixMs;
 
 pub use self::secrets::{SLOT_KEYS_DOMAIN, Secrets, signed_slot_keys};
 use crate::api::EventOutcome;
+use crate::clients;
 use crate::connection::Connected;
 use crate::distribute::BuildDir;
 use crate::error::{Context, ErrorKind, Result};
-use crate::{clients, event};
 
 /// Body of `POST /v1/amendment`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -91,7 +91,10 @@ pub fn progress<'a>(
     carry_over: bool,
 ) -> BoxFuture<'a, Result<Progress>> {
     Box::pin(async move {
-        let (event, now) = event::active(connected).await?;
+        let report = connected.event().await?;
+        let now = report.now_ms;
+        let cure = "before `deploy activate`, change a plan by running `hongbao plan build` again";
+        let event = report.event.context(ErrorKind::NotFound, format_args!("no event is active: {cure}"))?;
         build.check_event(&event)?;
         check_open(&event)?;
         let open = event.slots.iter().map(|window| window.slot).filter(|slot| !event.has_begun(*slot, now));

@@ -301,7 +301,7 @@ async fn check_event(checks: &mut Checks, connected: &Connected, named: Option<R
                     rule_warnings(event, report.now_ms).map(warning),
                 );
             }
-            event.map(|event| event.build)
+            event.map(|event| event.edition())
         }
         Err(failure) => return checks.add_asked("event", "", Err(failure)),
     };
