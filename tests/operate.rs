@@ -174,7 +174,7 @@ fn what_must_not_begin_books_nothing() {
     cluster.types("deploy activate --build BUILD --start-in 1 --yes --accept seeded", &trial).expect(0);
     let second = cluster.types("deploy activate --build BUILD --start-in 1 --yes", &gala).expect(4);
     assert!(second.err.contains("trial"), "{}", second.err);
-    assert!(second.err.contains("`hongbao refund run`"), "closing is not enough: {}", second.err);
+    assert!(second.err.contains("`hongbao deploy close`"), "{}", second.err);
     cluster
         .types("reconcile run --build BUILD", &gala)
         .says(7, &["active event trial", "was never activated"]);
