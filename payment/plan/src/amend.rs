@@ -70,7 +70,7 @@ pub struct AmendSummary {
     pub seconds: f64,
     /// Warnings about the inputs.
     pub warnings: Vec<PlanError>,
-    /// Parts of the inputs that have no effect, and money that no slot takes.
+    /// Doubtful changes, parts of the inputs that have no effect, and money that no slot takes.
     pub notes: Vec<String>,
 }
 
@@ -89,7 +89,7 @@ pub fn amend(options: &AmendOptions, watch: Watch<'_>) -> Result<AmendSummary, B
 
     let dir = begin_dir(&options.out)?;
     let job = Job { base: &base, plan: &plan, scheme, progress: &options.progress, placement, seeds: &seeds };
-    let mut notes = Vec::new();
+    let mut notes = base.doubts(&plan);
     let manifest = thread_pool(options.jobs)?.install(|| job.mint(dir.path(), watch, &mut notes))?;
     directory::finish(&base, &plan, &manifest, dir.path())?;
     if (watch.stop)() {

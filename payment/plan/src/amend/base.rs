@@ -2,6 +2,7 @@
 //!
 //! Invariant: manifest, budget and script are those that the event in the cluster names.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
@@ -14,6 +15,7 @@ use ticket::money::Fen;
 use ticket::sign::SigningKey;
 use world::disk::{Disk, RealDisk};
 
+use crate::budget::Batch;
 use crate::error::BuildError;
 use crate::input_file::Origin;
 use crate::inputs::{Plan, parse_from};
@@ -106,13 +108,40 @@ impl Base {
             let Some(funded) = self.manifest.batch(batch.id) else { continue };
             if (funded.sponsor_id, funded.kind) != (batch.sponsor_id, batch.kind) {
                 problems.push(format!(
-                    "line {} of the budget: batch {} was funded by sponsor {} for {} packets; give this row a \
-                     new batch_id",
+                    "line {} of the budget: batch {} was funded by sponsor {} for {} packets; restore that, and give \
+                     new money a new batch_id",
                     batch.line, batch.id, funded.sponsor_id, funded.kind
                 ));
             }
         }
         if problems.is_empty() { Ok(()) } else { Err(BuildError::Amend(problems.join("\n"))) }
+    }
+
+    /// Returns a warning for each change that moves money, and is easily made by a slip in the spreadsheet.
+    pub fn doubts(&self, plan: &Plan) -> Vec<String> {
+        let rows = &plan.budget.batches;
+        let is_removed = |was: &&Batch| rows.binary_search_by_key(&was.id, |row| row.id).is_err();
+        let removed = self.plan.budget.batches.iter().filter(is_removed);
+        let removed: BTreeMap<u32, &Batch> = removed.map(|was| (was.sponsor_id, was)).collect();
+        let mut doubts = Vec::new();
+        for row in rows {
+            let Batch { line, id, sponsor_id, account, total, .. } = row;
+            match (self.manifest.batch(*id), removed.get(sponsor_id)) {
+                (Some(was), _) if was.account != *account => doubts.push(format!(
+                    "line {line} of the budget: the refund of batch {id} goes to account {account}, and no \
+                     longer to {}",
+                    was.account
+                )),
+                (None, Some(was)) => doubts.push(format!(
+                    "line {line} of the budget: batch {id} is booked as a further deposit of {total} yuan, and \
+                     the rest of the removed batch {} is refunded. If sponsor {sponsor_id} has not paid twice, \
+                     restore the batch_id",
+                    was.id
+                )),
+                _ => {}
+            }
+        }
+        doubts
     }
 
     pub fn nodes_per_zone(&self) -> u8 {

@@ -216,7 +216,7 @@ fn what_cannot_be_amended_is_refused_with_its_place_and_the_fix() {
             SCRIPT.to_owned(),
             "line 5 of the budget: batch 5 has 30 packets",
         ),
-        (BUDGET.replace("12,13,Dahlia", "12,15,Dahlia"), SCRIPT.to_owned(), "give this row a new batch_id"),
+        (BUDGET.replace("12,13,Dahlia", "12,15,Dahlia"), SCRIPT.to_owned(), "give new money a new batch_id"),
         (
             BUDGET.to_owned(),
             SCRIPT.replace("claims_per_user = 3", "claims_per_user = 4"),
@@ -230,6 +230,14 @@ fn what_cannot_be_amended_is_refused_with_its_place_and_the_fix() {
     }
     evening.begun = [0, 1, 2].map(SlotNo).into();
     assert!(evening.amend(BUDGET, SCRIPT, "B").unwrap_err().to_string().contains("every slot has begun"));
+}
+
+#[test]
+fn a_renumbered_row_and_another_account_are_pointed_out() {
+    let budget = BUDGET.replace("12,13,Dahlia", "14,13,Dahlia").replace("ESC-3-L", "ESC-9");
+    let notes = after_the_first_slot().amend(&budget, SCRIPT, "A").unwrap().notes;
+    assert!(notes[0].ends_with("batch 5 goes to account ESC-9, and no longer to ESC-3-L"), "{notes:?}");
+    assert!(notes[1].contains("batch 14 is booked as a further deposit of 7600.00 yuan"), "{notes:?}");
 }
 
 #[test]
