@@ -327,9 +327,10 @@ pub fn check_refund_is_due(event: &EventRecord, now: UnixMs) -> Result<()> {
         let until = event.opens_until_ms.map(|at| local_time(at, &event.timezone)).unwrap_or_default();
         format!(
             "the packets of event {} can be opened until {until}. Do these steps in order:\n\
-             1. Wait until then, or shorten the grace period with `hongbao deploy close --grace`.\n\
+             1. Wait until then, or shorten the grace period with `hongbao deploy close --grace TIME --build DIR`.\n\
              2. Credit the pending packets with `hongbao reconcile run --credit`, or pay them with `--release`.\n\
-             3. Repeat `hongbao refund run`.",
+             3. Repeat `hongbao refund run`.\n\
+             Give each of these commands the same --build as this one.",
             event.event
         )
     })
