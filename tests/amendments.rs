@@ -91,6 +91,7 @@ fn a_zone_that_missed_the_switch_issues_nothing_from_the_replaced_plan() {
     let (options, amended) = with_budget(&original, "amended", LATECOMER);
     let (rival_options, rival) = with_budget(&original, "rival", &format!("{ORDER}{LATECOMER}"));
     cluster.run(&format!("plan amend {rival_options}")).expect(0);
+    cluster.types("deploy amend --build BUILD --yes", &rival).says(7, &["hongbao deploy push --build"]);
     cluster.types("deploy push --build BUILD", &rival).expect(0);
 
     cluster.signal("c1", "STOP");
@@ -135,5 +136,7 @@ fn what_a_slot_has_left_is_carried_over_and_cannot_go_out_twice() {
     let shown = hongbao(&["plan", "show", path(&amended), "-o", "json"]).json();
     assert_eq!([0, 1].map(|slot| shown["slots"][slot]["total"]["amount_fen"].clone()), [0, 600_000]);
     assert_eq!(funded_fen(&cluster), 600_000);
+    assert_eq!(cluster.json("slot list")["slots"][0]["carried_over"], true);
+    assert!(cluster.types("deploy push --build BUILD", &original).expect(0).err.contains("is outdated"));
     start_soon(&cluster, "first").says(7, &["carried its remaining packets over"]);
 }

@@ -12,7 +12,7 @@ use admin::amend::{self, AmendRequest};
 use admin::connection::Connected;
 use admin::copies;
 use admin::distribute::BuildDir;
-use admin::error::{ErrorKind, Result};
+use admin::error::{ErrorKind, OpError, Result};
 use admin::money::Money;
 use clap::Args;
 use plan::{AmendOptions, AmendSummary};
@@ -71,7 +71,7 @@ pub struct DeployArgs {
     /// Take the amendment back. That is possible until a slot that it changes begins
     #[arg(long, conflicts_with = "out")]
     undo: bool,
-    /// Check the amendment and show the result, but leave the event as it is
+    /// Check the amendment and show the result, but leave the event as it is. --out still plans and pushes
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
@@ -157,7 +157,8 @@ pub async fn deploy(args: DeployArgs, format: Format) -> Result<()> {
         AmendRequest { undo: args.undo, dry_run: args.dry_run, ..AmendRequest::new(&build, &event)? };
     if !request.is_done(&event) {
         // A second treasurer is asked only for what can be done.
-        let would = amend::amend(&connected, &AmendRequest { dry_run: true, ..request.clone() }).await?;
+        let would = amend::amend(&connected, &AmendRequest { dry_run: true, ..request.clone() }).await;
+        let would = would.map_err(|failure| explain(failure, &build))?;
         let preview = format!("{}\nthen: {}", show_request(&build, args.undo), show_event(&would.report));
         if args.dry_run {
             would.warnings.iter().for_each(|line| eprintln!("hongbao: {line}"));
@@ -177,7 +178,10 @@ pub async fn deploy(args: DeployArgs, format: Format) -> Result<()> {
         let done = match (outcome.changed, args.undo) {
             (false, _) => "Nothing changed.".to_owned(),
             (true, true) => {
-                "The amendment was taken back. Use the directory that it amended again.".to_owned()
+                let earlier = outcome.report.event.as_ref().and_then(|event| build.find_in_force(event));
+                let earlier = earlier.map(|earlier| format!("--build {}", earlier.path.display()));
+                let earlier = earlier.unwrap_or("the directory that it amended".to_owned());
+                format!("The amendment was taken back. Use {earlier} again.")
             }
             (true, false) => {
                 format!("The amendment is in force. Use --build {} from now on.", build.path.display())
@@ -185,6 +189,16 @@ pub async fn deploy(args: DeployArgs, format: Format) -> Result<()> {
         };
         format!("{}\n{done}", show_event(&outcome.report))
     })
+}
+
+/// Names the missing step if the nodes answer that they lack the amendment.
+fn explain(failure: OpError, build: &BuildDir) -> OpError {
+    let lacks_it = failure.message.contains(&format!("no secrets of build {}", build.manifest.edition()));
+    if failure.kind != ErrorKind::Unavailable || !lacks_it {
+        return failure;
+    }
+    let cure = format!("run `hongbao deploy push --build {}` first", build.path.display());
+    OpError::new(ErrorKind::Refused, format!("the nodes do not have this amendment yet: {cure}"))
 }
 
 fn show_request(build: &BuildDir, undo: bool) -> String {
@@ -203,7 +217,7 @@ async fn plan_and_push(
     if !out.exists() {
         let summary = planner::amend(&options(connected, base, changed, out).await?)?;
         warn(&summary);
-        eprintln!("hongbao: {}", show_minted(&summary));
+        eprintln!("{}\n\n{}", diff::show(&summary.changes, &summary.timezone), show_minted(&summary));
     }
     let build = BuildDir::load(Arc::new(RealDisk), out)?;
     ErrorKind::Conflict.unless(is_result_of(&build, base, changed), || {

@@ -145,6 +145,7 @@ pub async fn run(command: DeployCommand, format: Format) -> Result<()> {
             let connected = why.give(connected);
             let money = Money::connect(&connected, &build).await?;
             admin::deletion::check_kept(&*money.sources().kv, build.manifest.build).await?;
+            warn_if_outdated(&connected, &build).await;
             let pushed = build.push(&connected).await?;
             show_copies(&build.roster, &pushed, format)?;
             // An amendment's amounts need its approval, so `deploy amend` loads them.
@@ -173,6 +174,15 @@ pub async fn run(command: DeployCommand, format: Format) -> Result<()> {
             };
             show_copies(&roster, &copies::ask(&connected, &roster).await, format)
         }
+    }
+}
+
+/// Warns if an amendment has replaced this edition. Pushing it is allowed, because taking that back needs it.
+async fn warn_if_outdated(connected: &Connected, build: &BuildDir) {
+    let Ok((event, _)) = admin::event::active(connected).await else { return };
+    let is_replaced = event.steering.amendments.iter().any(|amendment| amendment.base == build.digest);
+    if is_replaced && let Err(outdated) = build.check_event(&event) {
+        eprintln!("hongbao: warning: {outdated}");
     }
 }
 

@@ -107,6 +107,7 @@ async fn list(target: &Target, format: Format) -> Result<()> {
         for (field, text) in [("id", &*window.id), ("state", state), ("start", &*start), ("end", &*end)] {
             slot[field] = json!(text);
         }
+        slot["carried_over"] = json!(event.steering.is_spent(window.slot));
         slots.push(slot);
     }
     let id = &event.event;
@@ -121,7 +122,11 @@ async fn list(target: &Target, format: Format) -> Result<()> {
         let pages: String = report.pages.iter().map(page).collect();
         let legend = "frozen: held by a node that does not answer; skipped: held by a node when it stopped; \
                       withheld: of a stopped sponsor";
-        format!("event {id} is {state}\n{}\n{legend}{pages}", table(&head, rows))
+        let spent = event.slots.iter().filter(|window| event.steering.is_spent(window.slot));
+        let carried =
+            |id| format!("\nslot {id}: what it left was carried over, and is also planned in later slots");
+        let carried: String = spent.map(|window| carried(&window.id)).collect();
+        format!("event {id} is {state}\n{}\n{legend}{carried}{pages}", table(&head, rows))
     })
 }
 

@@ -3,6 +3,7 @@
 //!
 //! Invariant: what could not be looked up is reported as unknown, never as absent.
 
+mod deleted;
 mod limits;
 pub(super) mod packet;
 mod payout;

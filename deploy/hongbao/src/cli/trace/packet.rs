@@ -69,6 +69,11 @@ pub async fn run(command: PacketCommand, format: Format) -> Result<()> {
         printable(&lines.join("\n"))
     })?;
 
+    if settled(&trace).is_empty() {
+        let mut notes = super::deleted::notes(&connected).await.into_iter();
+        let note = notes.find(|(build, _)| build.tag() == id.build_tag).map(|(_, note)| note);
+        ErrorKind::NotFound.unless(note.is_none(), || note.unwrap_or_default())?;
+    }
     ErrorKind::NotFound.unless(!settled(&trace).is_empty(), || match trace.funded_batch {
         true => format!(
             "the books show no open of packet {id}; `hongbao user show` also lists packets that are unopened or in the queue"

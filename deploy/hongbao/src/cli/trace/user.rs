@@ -63,7 +63,8 @@ pub async fn run(command: UserCommand, format: Format) -> Result<()> {
     let name = users::shown(id);
     let user = find_user(&connected, id).await?;
     let mut histories = Vec::new();
-    for (build, record) in &known {
+    let deleted = super::deleted::notes(&connected).await;
+    for (build, record) in known.iter().filter(|(build, _)| !deleted.contains_key(build)) {
         let history = History::read(&connected, &support, *build, record.as_ref(), &user).await?;
         let is_active = report.event.as_ref().is_some_and(|active| active.build == *build);
         histories.push(History { is_active, ..history });
@@ -77,14 +78,19 @@ pub async fn run(command: UserCommand, format: Format) -> Result<()> {
     answer["user"] = json!(user.id);
     answer["user_id"] = json!(id);
     answer["events"] = json!(events);
+    answer["deleted_builds"] = json!(deleted.keys().collect::<Vec<_>>());
     print(format, &answer, |_| {
         let shown = histories.iter().zip(&events).map(|(history, event)| show(&name, history, event));
-        printable(&shown.collect::<Vec<_>>().join("\n\n"))
+        printable(&shown.chain(deleted.values().cloned()).collect::<Vec<_>>().join("\n\n"))
     })?;
 
     ErrorKind::NotFound.unless(histories.iter().any(History::has_opened), || {
         let earlier = if histories.len() > 1 { " or in an earlier one" } else { "" };
-        format!("user {name} has opened no packet in event {}{earlier}\n{JOURNALS_LAG}", newest.event)
+        let events = match deleted.is_empty() {
+            true => format!("event {}{earlier}", newest.event),
+            false => "the events that were not deleted".to_owned(),
+        };
+        format!("user {name} has opened no packet in {events}\n{JOURNALS_LAG}")
     })
 }
 
