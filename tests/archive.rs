@@ -179,7 +179,7 @@ fn a_deletion_frees_every_node_of_that_event_alone_also_after_crashes() {
         keys.filter(|key| key.contains(&first_build[..8])).map(|key| key.split('/').nth(1)).collect();
     assert_eq!(left, ["deleted", "deleted", "ended", "past"].map(Some));
     first.run(&cluster, "reconcile run").says(7, &["was deleted", "--archive"]);
-    cluster.run("user show 404").says(3, &["event spring was deleted"]);
+    assert!(cluster.run("user show 404").expect(3).out.contains("event spring was deleted"));
     cluster
         .run(&format!("packet trace {}-1-000000000001", &first_build[..8]))
         .says(3, &["spring was deleted"]);
