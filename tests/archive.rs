@@ -232,7 +232,7 @@ fn a_deletion_takes_paid_winners_a_current_archive_and_two_treasurers() {
 /// The size of a node's data directory.
 #[derive(Clone, Copy, Debug)]
 struct Size {
-    /// What `du` counts, which includes 8 MiB that RocksDB reserves for its manifests.
+    /// Bytes that `du` counts, including 8 MiB that RocksDB reserves for its manifests.
     allocated_bytes: u64,
     written_bytes: u64,
 }
@@ -253,7 +253,7 @@ fn size_of(cluster: &DevCluster, node: &str) -> Size {
 #[test]
 #[ignore = "long: plays ten events"]
 fn after_ten_deleted_events_a_disk_holds_at_most_a_fifth_more_than_after_the_first() {
-    /// What an event leaves for good: its entries in the audit journal, and its line in `event list`.
+    /// Bytes that an event leaves for good: its entries in the audit journal, and its line in `event list`.
     const LEFT_BYTES_MAX: u64 = 64 << 10;
     let desk = tempfile::tempdir().expect("a directory");
     let cluster = DevCluster::up();

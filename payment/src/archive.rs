@@ -49,7 +49,7 @@ fn books_key(group: u32, key: &[u8]) -> Vec<u8> {
     [&[BOOKS][..], &group.to_be_bytes(), key].concat()
 }
 
-/// What an archive says about itself. Nodes judge a deletion by it, without the file.
+/// An archive's summary of itself. Nodes judge a deletion by it, without the file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Summary {
     pub format: u32,

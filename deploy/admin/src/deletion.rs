@@ -155,7 +155,7 @@ pub struct Progress {
     pub working: Vec<NodeId>,
     /// Nodes that do not answer or do not serve. They free their disks when they are back.
     pub absent: Vec<NodeId>,
-    /// What holds up the working nodes.
+    /// Problems that hold up the working nodes.
     pub problems: Vec<String>,
 }
 

@@ -30,7 +30,7 @@ impl Stage {
     }
 }
 
-/// Where the sponsors' money is.
+/// The sponsors' money, by its state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Funds {
     pub funded_fen: Fen,
@@ -41,7 +41,7 @@ pub struct Funds {
     pub unopened_fen: Fen,
 }
 
-/// What became of the credits. Both are parts of [`Funds::credited_fen`].
+/// Paid and lapsed money. Both are parts of [`Funds::credited_fen`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Paid {
     pub paid_fen: Fen,

@@ -122,7 +122,7 @@ impl Follower {
     }
 
     /// Goes on with the edition in `dir`, after [`FollowError::Amended`]. Journals stay in the first directory.
-    /// What the follower knows remains true, because an amendment keeps the files of slots that have begun.
+    /// The follower's knowledge stays true, because an amendment keeps the files of slots that have begun.
     pub fn adopt(&mut self, dir: &Path) -> Result<(), FileError> {
         let records = Records::open(&self.sources.disk, dir)?;
         self.releaser.adopt(records.manifest());

@@ -1,4 +1,4 @@
-//! What a settler holds for one build: its keys, its event and its claims.
+//! A settler's state for one build: its keys, its event and its claims.
 //!
 //! Invariant: an opening earns money only under the keys, proofs and claims of the build that it names.
 

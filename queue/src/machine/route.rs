@@ -1,4 +1,4 @@
-//! What a partition remembers about a route: the counts for its caps, and its dedup ids.
+//! A partition's memory of a route: the counts for its caps, and its dedup ids.
 //!
 //! Both are in one record, so accepting a message takes one read and one write, with or without caps
 //! (docs/design/queue.md).

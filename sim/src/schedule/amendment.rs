@@ -1,4 +1,4 @@
-//! What an amendment of a schedule changes. The seed chooses the sponsor, the slot and the amounts when the
+//! The changes of a scheduled amendment. The seed chooses the sponsor, the slot and the amounts when the
 //! operator plans it.
 //!
 //! Invariant: the changes of one amendment are a set, and apply in the order of [`Change::ALL`].
@@ -71,7 +71,7 @@ impl From<Changes> for Vec<Change> {
     }
 }
 
-/// What accompanies the amendments of a run.
+/// Circumstances of the amendments of a run.
 #[derive(Clone, Copy, Debug)]
 pub struct Amending {
     /// True if zones are cut off or killed during amendments.

@@ -58,7 +58,7 @@ pub type Owners = BTreeMap<RecordPlace, u64>;
 pub struct Evidence<'a> {
     /// The plan that was in force at the end.
     pub plan: &'a Plan,
-    /// What was funded under the plans that were in force before it.
+    /// Money that was funded under the plans that were in force before it.
     pub former_orders: &'a [Order],
     /// Writes to claims and zones, each with its revision, from the first one on.
     pub control: &'a [(i64, ControlWrite)],

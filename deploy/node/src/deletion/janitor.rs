@@ -57,7 +57,7 @@ pub(crate) struct Janitor {
     problem: Mutex<Option<String>>,
 }
 
-/// What a janitor works on.
+/// The parts of a node that a janitor works on.
 #[derive(Clone)]
 pub(crate) struct Stores {
     pub kv: Arc<dyn Kv>,

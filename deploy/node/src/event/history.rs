@@ -26,7 +26,7 @@ use crate::context::AdminContext;
 use crate::event::balances::{self, DAMAGED};
 use crate::payouts::reports::store_error;
 
-/// What the cluster and this node hold of one event.
+/// The data that the cluster and this node hold of one event.
 struct Known {
     build: BuildId,
     record: Option<EventRecord>,

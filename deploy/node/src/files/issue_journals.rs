@@ -54,7 +54,7 @@ pub struct JournalStore {
     search_turn: tokio::sync::Mutex<()>,
 }
 
-/// What one node has sent of its journals of a build.
+/// The size of the journals that one node has sent for a build.
 #[derive(Clone, Copy, Default)]
 struct Room {
     entries: u64,

@@ -1,4 +1,4 @@
-//! What a node holds of one event in order to open and settle its packets.
+//! The keys and terms with which a node opens and settles one event's packets.
 //!
 //! Invariant: the keys follow the event's record, its edition and its key list, whether the event is the active
 //! one or a past one.

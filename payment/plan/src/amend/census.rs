@@ -47,7 +47,7 @@ impl Stock {
 pub(super) struct Census<'a> {
     base: &'a Base,
     pub stocks: BTreeMap<BatchId, BTreeMap<LotId, Stock>>,
-    /// What this amendment carries over, by file.
+    /// Ranges that this amendment carries over, by file.
     pub carried: Vec<Carried>,
 }
 

@@ -83,7 +83,8 @@ impl Lineup {
             let no = was.map_or(next_slot, |was| was.slot);
             next_slot.0 += u16::from(was.is_none());
             numbers.push(Some(no));
-            let (start_ms, end_ms) = (slot.start_ms, slot.end_ms);
+            let start_ms = slot.start_ms;
+            let end_ms = slot.end_ms;
             slots.push(SlotEntry { slot: no, id: slot.id.clone(), start_ms, end_ms, count: 0, curve: [] });
         }
         let open: Vec<SlotNo> = numbers.iter().flatten().copied().collect();

@@ -36,7 +36,7 @@ const LOTS_MAX: usize = 4;
 const WEIGHT_BITS: u32 = 32;
 
 pub(super) struct Spread {
-    /// What is minted, by slot.
+    /// Packets to mint, by slot.
     pub shares: Vec<(SlotNo, Vec<SlotShare>)>,
     pub replaced: BTreeSet<LotId>,
 }

@@ -32,7 +32,7 @@ pub type Packets = BTreeMap<PacketId, Packet>;
 
 pub struct Plan {
     pub build: BuildId,
-    /// What each sponsor has funded.
+    /// Money that each sponsor has funded.
     pub orders: Vec<Order>,
     pub packets: Packets,
     pub minted: Verdict,
