@@ -258,6 +258,16 @@ impl Setup {
         });
     }
 
+    /// Returns the cluster as the operator's file describes it. `deploy push` chooses an amendment's keys by the
+    /// roles in that file, so they must be those of the nodes' certificates.
+    fn operators_cluster(&self) -> Cluster {
+        let mut cluster = self.cluster.clone();
+        if self.knobs.amended {
+            cluster.nodes.iter_mut().for_each(|node| node.roles = self.knobs.roles(node.id));
+        }
+        cluster
+    }
+
     fn add_operator(
         self: &Arc<Self>,
         sim: &mut turmoil::Sim<'static>,
@@ -265,7 +275,8 @@ impl Setup {
         given: mpsc::UnboundedReceiver<Given>,
         told: mpsc::UnboundedReceiver<ControllerTask>,
     ) -> Result<(), OpError> {
-        let connected = Arc::new(Connected::to(self.cluster.clone(), sim_net(), &SimDisk::new().mount())?);
+        let connected =
+            Arc::new(Connected::to(self.operators_cluster(), sim_net(), &SimDisk::new().mount())?);
         let setup = Arc::clone(self);
         let run = async move {
             let Setup { seed, knobs, cluster, shared } = &*setup;
