@@ -148,7 +148,10 @@ fn remainder(batch: &BatchEntry, spent: Part) -> Result<Part, RefundError> {
 async fn dues(kv: &dyn Kv, manifest: &Manifest) -> Result<BTreeMap<BatchId, Part>, RefundError> {
     let (credited, pending) = credited(kv, manifest).await?;
     if 0 < pending {
-        return guard(format!("{pending} packets are pending; run `hongbao reconcile run --credit` first"));
+        return guard(format!(
+            "{pending} packets are pending; first run `hongbao reconcile run --credit`, or `--release` to \
+             pay the winners too"
+        ));
     }
     let tag = manifest.build.tag();
     let found = sound_accounts(kv, tag).await?;

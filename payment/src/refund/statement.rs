@@ -41,6 +41,9 @@ pub struct SponsorShares {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Statement {
+    /// The event's name; empty in the answer of an older node.
+    #[serde(default)]
+    pub event: String,
     pub sponsors: Vec<SponsorShares>,
     pub total: Shares,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -108,7 +111,12 @@ pub async fn statement(kv: &dyn Kv, manifest: &Manifest) -> Result<Statement, Re
     assert!(total.add_up(), "the sponsors' money does not add up: {total:?}");
     let budget = Part { fen: manifest.amount_fen, packets: manifest.count };
     assert!(total.funded == budget, "sponsors funded {:?} of a budget of {budget:?}", total.funded);
-    Ok(Statement { sponsors, total, amendments: AmendmentSummary::all(manifest) })
+    Ok(Statement {
+        event: manifest.event.clone(),
+        sponsors,
+        total,
+        amendments: AmendmentSummary::all(manifest),
+    })
 }
 
 fn unreadable_purse(error: StoreError) -> RefundError {

@@ -96,7 +96,8 @@ impl SponsorStatement {
             row(&line.sponsor, accounts, &line.shares)
         });
         let total = row("all", self.accounts.is_some().then(String::new), &self.statement.total);
-        let mut rows = table(&head, sponsors.chain([total]));
+        let mut rows = self.title();
+        rows.push_str(&table(&head, sponsors.chain([total])));
         rows.extend(self.payouts_table().map(|payouts| format!("\n{payouts}")));
         rows.push_str(&amendments::show(&self.statement.amendments, &self.timezone));
         match &self.accounts {
@@ -105,6 +106,13 @@ impl SponsorStatement {
                 format!("{rows}\n{SEVERAL_ACCOUNTS}")
             }
             Some(_) => rows,
+        }
+    }
+
+    fn title(&self) -> String {
+        match self.statement.event.as_str() {
+            "" => String::new(),
+            event => format!("event {event}\n"),
         }
     }
 
@@ -141,7 +149,9 @@ mod tests {
 
     fn of_acme(accounts: Option<&[&str]>) -> SponsorStatement {
         let acme = SponsorShares { sponsor_id: 4, sponsor: "Acme".to_owned(), shares: Shares::default() };
-        let statement = Statement { sponsors: vec![acme], total: Shares::default(), amendments: Vec::new() };
+        let event = "gala".to_owned();
+        let statement =
+            Statement { event, sponsors: vec![acme], total: Shares::default(), amendments: Vec::new() };
         let accounts =
             accounts.map(|own| BTreeMap::from([(4, own.iter().map(ToString::to_string).collect())]));
         SponsorStatement { statement, accounts, timezone: String::new() }
@@ -155,6 +165,13 @@ mod tests {
         assert!(line.contains(ACCOUNT), "{shown}");
         assert!(!shown.contains(SEVERAL_ACCOUNTS), "{shown}");
         assert_eq!(statement.to_json()["sponsors"][0]["accounts"], json!([ACCOUNT]));
+    }
+
+    #[test]
+    fn a_statement_names_its_event() {
+        let statement = of_acme(None);
+        assert_eq!(statement.to_table().lines().next(), Some("event gala"));
+        assert_eq!(statement.to_json()["event"], "gala");
     }
 
     #[test]
