@@ -11,6 +11,7 @@ use tests::{DevCluster, Ran, eventually, hongbao, path};
 use world::Clock;
 use world::clock::SystemClock;
 
+use crate::nodes;
 use crate::people::Office;
 
 const HEADER: &str =
@@ -139,4 +140,33 @@ fn what_a_slot_has_left_is_carried_over_and_cannot_go_out_twice() {
     assert_eq!(cluster.json("slot list")["slots"][0]["carried_over"], true);
     assert!(cluster.types("deploy push --build BUILD", &original).expect(0).err.contains("is outdated"));
     start_soon(&cluster, "first").says(7, &["carried its remaining packets over"]);
+}
+
+#[test]
+fn an_amended_event_takes_a_new_node_and_its_tickets_outlive_it() {
+    let mut cluster = DevCluster::up_without_payouts();
+    let original = pushed(&cluster);
+    cluster.types("deploy activate --build BUILD --start-in 3600 --slot 600 --yes", &original).expect(0);
+    let (options, amended) = with_budget(&original, "amended", LATECOMER);
+    cluster.run(&format!("deploy amend {options} --yes")).expect(0);
+
+    cluster.types("node add a2 --build BUILD --yes", &original).says(4, &["is outdated", path(&amended)]);
+    nodes::add(&mut cluster, &format!("a2 --build {}", path(&amended)));
+    cluster.types("deploy push --build BUILD", &amended).expect(0);
+    start_soon(&cluster, "first").expect(0);
+    let winner = cluster.user(1);
+    let ticket = cluster.ticket("a2", &winner);
+
+    cluster.types("deploy close --grace 1h --yes --build BUILD", &amended).expect(0);
+    cluster.begin(&cluster.build("finale", &[]), 600);
+    cluster.kill("c1");
+    cluster.up_again();
+    let opened =
+        eventually("c1 opens", || Some(cluster.open("c1", &winner, &ticket)).filter(|it| it.0 != 503));
+    assert_eq!((opened.0, &opened.1["amount_fen"]), (200, &Value::from(400)), "{}", opened.1);
+    let shown = eventually("the packet is credited", || {
+        Some(cluster.json("event show gala")).filter(|shown| shown["credited_fen"] == 400)
+    });
+    assert_eq!(shown["amendments"].as_array().map(Vec::len), Some(1), "{shown}");
+    cluster.run("event show gala").says(0, &["Bluefin Air"]);
 }

@@ -10,7 +10,7 @@ use tests::{
 };
 
 /// Adds a node to a dev cluster, on ports that no other test takes.
-fn add(cluster: &mut DevCluster, line: &str) -> Value {
+pub(crate) fn add(cluster: &mut DevCluster, line: &str) -> Value {
     let added = cluster.json(&format!("node add {line} --base-port {} --yes", free_base_port()));
     cluster.status = cluster.json("dev status");
     added

@@ -89,6 +89,9 @@ impl Add {
         let node = Node { data_dir: dir.path().join(&node.data_dir), ..node };
         let load = |path: &PathBuf| BuildDir::load(Arc::new(RealDisk), path);
         let builds = self.builds.iter().map(load).collect::<Result<Vec<BuildDir>>>()?;
+        for build in &builds {
+            build.check_edition(&connected).await?;
+        }
         if is_dev && is_new {
             dev::nodes::check_ports(&node)?;
         }
