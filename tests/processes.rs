@@ -25,6 +25,7 @@ mod events;
 mod failover;
 mod floods;
 mod issuers;
+mod large_budget;
 mod large_commands;
 mod layout;
 mod limits;

@@ -209,17 +209,27 @@ impl Connected {
         path: &str,
         body: Bytes,
     ) -> Result<T> {
-        let answer = self.send_any(&after, method, path, body);
-        let answer = answer.await?;
-        serde_json::from_slice(&answer)
-            .context(ErrorKind::Other, format!("cannot parse the response to {path}"))
+        let answer = self.send_any((&after, Duration::ZERO), method, path, body);
+        parse_answer(path, &answer.await?)
+    }
+
+    /// Works like [`Connected::call_any`], for a call on which a healthy node may `work` for long.
+    pub async fn call_any_for<T: DeserializeOwned>(
+        &self,
+        work: Duration,
+        method: Method,
+        path: &str,
+        body: Bytes,
+    ) -> Result<T> {
+        let answer = self.send_any((&|_| false, work), method, path, body);
+        parse_answer(path, &answer.await?)
     }
 
     /// Returns the answer to a [`Connected::call_any`]. Boxed, so that it is compiled here once, and not for
     /// each type of answer.
     fn send_any<'a>(
         &'a self,
-        after: &dyn Fn(NodeId) -> bool,
+        (after, work): (&dyn Fn(NodeId) -> bool, Duration),
         method: Method,
         path: &'a str,
         body: Bytes,
@@ -228,7 +238,7 @@ impl Connected {
         let mut nodes: Vec<&Node> = nodes.collect();
         let silent = self.silent.lock().clone();
         nodes.sort_by_key(|node| (silent.contains(&node.id), after(node.id), node.id));
-        let within = time_for(&body);
+        let within = time_for(&body) + work;
         Box::pin(async move {
             let path = &*[path, &self.query].concat();
             let ask = |node: &'a Node| {
@@ -247,7 +257,7 @@ impl Connected {
                     self.silent.lock().insert(node.id);
                 }
                 let answer = if rest.len() > 0 {
-                    tokio::time::timeout(ASK_NEXT_AFTER, asked.next()).await.ok()
+                    tokio::time::timeout(ASK_NEXT_AFTER + work, asked.next()).await.ok()
                 } else {
                     Some(asked.next().await)
                 };
@@ -272,6 +282,10 @@ impl Connected {
             }
         })
     }
+}
+
+fn parse_answer<T: DeserializeOwned>(path: &str, answer: &[u8]) -> Result<T> {
+    serde_json::from_slice(answer).context(ErrorKind::Other, format!("cannot parse the response to {path}"))
 }
 
 fn time_for(body: &Bytes) -> Duration {

@@ -4,21 +4,21 @@
 //! Invariants: only the directory whose manifest and signer an event names may move that event's money. The
 //! secret that mints packets never leaves the directory.
 
+mod push;
+
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use access::deployed::{build_dir, seal_key_path};
-use bytes::Bytes;
-use futures_util::future::{BoxFuture, join_all, try_join_all};
+use futures_util::future::BoxFuture;
 use http::Method;
 use ticket::control::{EventRecord, EventState, FORMAT, SlotWindow};
 use ticket::digest::Digest;
-use ticket::id::FileNo;
 use ticket::keys::slots::ZONES;
 use ticket::keys::{BuildSecret, ProofMaster, SealMaster};
-use ticket::manifest::{Manifest, Roster, load_signed, signature_path};
+use ticket::manifest::{Manifest, Roster, load_signed};
 use ticket::sign::VerifyingKey;
 use ticket::steering::Steering;
 use world::disk::Disk;
@@ -26,14 +26,14 @@ use world::subject::NodeRole;
 use world::wrap::wrapped_by;
 use world::{NodeId, UnixMs};
 
+pub use self::push::PushProgress;
 use crate::api::{Accept, ActivateRequest, EventOutcome};
-use crate::config::Node;
 use crate::connection::Connected;
-use crate::copies::NodeCopies;
 use crate::error::{Context, ErrorKind, OpError, Result};
 use crate::http::json_body;
 
-const PUSHES_IN_FLIGHT: usize = 4;
+/// Time that a node may need for each order and each file of a build that it activates.
+const ACTIVATION_PER_ENTRY: Duration = Duration::from_millis(1);
 
 #[derive(Clone)]
 pub struct BuildDir {
@@ -164,68 +164,6 @@ impl BuildDir {
         Ok(secret.seal_slots(*build, masters, &[data_keys, vec![0]].concat()))
     }
 
-    /// Sends the roster and files to all reachable nodes in parallel. Only missing files are sent, so a
-    /// repeat catches up a node that was down. [`judge`](crate::copies::judge) says whether the copies
-    /// suffice. Fails if every node failed, with `Unknown` if any node's outcome is unknown.
-    pub fn push<'a>(&'a self, connected: &'a Connected) -> BoxFuture<'a, Result<Vec<NodeCopies>>> {
-        Box::pin(async move {
-            self.check_deployable()?;
-            self.check_holders(connected)?;
-            let roster = self.read(&self.path.join("roster.json"))?;
-            let signature = self.read(&signature_path(&self.path.join("roster.json")))?;
-            let body = serde_json::json!({
-                "roster": String::from_utf8_lossy(&roster),
-                "signature": String::from_utf8_lossy(&signature),
-            });
-            let body = Bytes::from(body.to_string());
-            let nodes = connected.cluster.nodes.iter();
-            let answers = join_all(nodes.map(|node| self.push_to(connected, node, body.clone()))).await;
-            if answers.iter().all(Result::is_err) {
-                let failure = worst(answers.into_iter().filter_map(Result::err));
-                return Err(failure.if_unknown("repeat the command, which sends only what is missing"));
-            }
-            let named = connected.cluster.nodes.iter().zip(answers);
-            Ok(named.map(|(node, answer)| NodeCopies::new(node, &self.roster, answer)).collect())
-        })
-    }
-
-    /// Checks that the nodes which hold the build's files issue packets.
-    fn check_holders(&self, connected: &Connected) -> Result<()> {
-        let holders: BTreeSet<NodeId> =
-            self.roster.files.iter().flat_map(|file| file.holders.clone()).collect();
-        let mut nodes = connected.cluster.nodes.iter().filter(|node| holders.contains(&node.id));
-        let idle = nodes.find(|node| !node.plays(NodeRole::Access));
-        ErrorKind::Refused.unless(idle.is_none(), || {
-            let id = idle.map(|node| node.id.to_string()).unwrap_or_default();
-            let cure = "in each zone, give that role to the lowest-numbered nodes";
-            format!("the build has files for {id}, which lacks the role access in cluster.toml: {cure}")
-        })
-    }
-
-    async fn push_to(&self, connected: &Connected, node: &Node, roster: Bytes) -> Result<Vec<FileNo>> {
-        let build = self.manifest.edition();
-        // Sending takes its time; finding out that nobody is there must not.
-        connected.reach(node).await?;
-        let path = format!("/v1/builds/{build}/roster");
-        let mut answer = connected.call(node, Method::PUT, &path, roster.clone()).await;
-        if build.amendment.is_some() && answer.as_ref().is_err_and(|error| error.kind == ErrorKind::Denied) {
-            self.send_secrets(connected, node).await?;
-            answer = connected.call(node, Method::PUT, &path, roster).await;
-        }
-        let missing: Vec<FileNo> = answer?;
-        for group in missing.chunks(PUSHES_IN_FLIGHT) {
-            let sends = group.iter().map(|no| async move {
-                let entry = self.roster.file(*no);
-                let entry = entry.context(ErrorKind::Unverified, format!("no file {no} in the roster"))?;
-                let path = format!("/v1/builds/{build}/files/{no}");
-                let file = entry.path_in(&self.path);
-                connected.call::<()>(node, Method::PUT, &path, Bytes::from(self.read(&file)?)).await
-            });
-            try_join_all(sends).await?;
-        }
-        connected.call(node, Method::GET, &format!("/v1/builds/{build}"), Bytes::new()).await
-    }
-
     /// Makes this build the active event, or reports its state if it already is. `Refused` if a check fails,
     /// `Conflict` if another event has not ended, `Unverified` if the nodes hold another manifest.
     pub fn activate<'a>(
@@ -245,7 +183,9 @@ impl BuildDir {
                 let why = "its winners hold tickets that this cluster would pay again";
                 format!("build {} was activated before: {why}. Build the plan again", self.manifest.build)
             })?;
-            let answer = connected.call_any(|_| false, Method::PUT, "/v1/event", json_body(&request)?).await;
+            let entries = u32::try_from(self.manifest.batches.len() + self.manifest.files.len());
+            let work = ACTIVATION_PER_ENTRY * entries.expect("the planner limits both");
+            let answer = connected.call_any_for(work, Method::PUT, "/v1/event", json_body(&request)?).await;
             let cure = "check `hongbao slot list`, or repeat the command, which is safe";
             let outcome: EventOutcome = answer.map_err(|error: OpError| error.of_command(dry_run, cure))?;
             if outcome.changed {
@@ -349,12 +289,6 @@ fn kind_of(name: &str) -> (&str, &str) {
     (stem.split_once('-').map_or(stem, |(kind, _)| kind), extension)
 }
 
-/// Returns the first error whose outcome is unknown, or else the first: one node that may have acted is
-/// enough.
-fn worst(failures: impl Iterator<Item = OpError>) -> OpError {
-    failures.min_by_key(|failure| failure.kind != ErrorKind::Unknown).expect("a cluster has nodes")
-}
-
 #[cfg(test)]
 mod tests {
     use serde_json::json;
@@ -382,20 +316,6 @@ mod tests {
         .expect("a manifest");
         publish_signed(&RealDisk, &dir.join("manifest.json"), &manifest, &key).expect("published");
         publish_signed(&RealDisk, &dir.join("roster.json"), &roster(Vec::new()), &key).expect("published");
-    }
-
-    #[test]
-    fn an_unknown_outcome_at_any_node_is_that_of_the_push() {
-        use ErrorKind::{Denied, Unavailable, Unknown};
-        for (kinds, expected) in [
-            ([Unavailable, Denied, Unavailable], (Unavailable, "0")),
-            ([Unavailable, Denied, Unknown], (Unknown, "2")),
-            ([Unavailable, Unknown, Unknown], (Unknown, "1")),
-        ] {
-            let failures = (0..).zip(kinds).map(|(number, kind)| OpError::new(kind, number.to_string()));
-            let failure = worst(failures);
-            assert_eq!((failure.kind, &*failure.message), expected);
-        }
     }
 
     #[test]

@@ -31,6 +31,7 @@ mod payout;
 mod people;
 pub(crate) mod plan;
 mod plan_init;
+mod progress;
 mod queue;
 mod resource;
 mod rules;

@@ -30,7 +30,7 @@ use world::disk::RealDisk;
 
 use super::connection::{Place, Why};
 use super::event::{Consent, duration};
-use super::money::progress::{self, Ticker};
+use super::progress::{self, Ticker};
 use crate::output::{Format, grouped, print, printable, yuan};
 
 #[derive(Debug, Subcommand)]

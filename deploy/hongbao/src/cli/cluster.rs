@@ -12,6 +12,7 @@ use clap::{Args, Subcommand};
 use world::NodeId;
 
 use super::connection::DIR_VARIABLE;
+use crate::cli::progress::for_each_node;
 use crate::cluster_dir::ports::{PortChoice, Ports};
 use crate::cluster_dir::{self, ClusterDir, Purpose};
 use crate::output::{Format, print};
@@ -126,7 +127,8 @@ pub(super) fn run(command: ClusterCommand, format: Format) -> Result<()> {
     };
     let nodes = made.cluster()?.nodes;
     let bundle = |node: &Node| -> Result<String> { Ok(made.bundle(node.id)?.display().to_string()) };
-    let bundles = nodes.iter().map(bundle).collect::<Result<Vec<String>>>()?;
+    let bundles =
+        for_each_node(&nodes, "bundles are packed", bundle).into_iter().collect::<Result<Vec<String>>>()?;
     print(format, &serde_json::json!({ "bundles": bundles }), |_| {
         let next = "Unpack each bundle on its node's machine, as root: tar -xf a1.tar -C /var/lib/hongbao";
         format!("{}\n{next}", bundles.join("\n"))

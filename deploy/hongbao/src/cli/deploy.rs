@@ -23,6 +23,7 @@ use world::{NodeId, ZoneId};
 
 use super::connection::{Place, Target, Why};
 use super::event::{self, Change, Consent, duration, in_ms, show_event};
+use crate::cli::progress::{self, for_each_node};
 use crate::instant;
 use crate::output::{Format, grouped, print, table, yuan};
 
@@ -146,7 +147,8 @@ pub async fn run(command: DeployCommand, format: Format) -> Result<()> {
             let money = Money::connect(&connected, &build).await?;
             admin::deletion::check_kept(&*money.sources().kv, build.manifest.build).await?;
             warn_if_outdated(&connected, &build).await;
-            let pushed = build.push(&connected).await?;
+            let show = progress::of_push(connected.cluster.nodes.len());
+            let pushed = build.push_showing(&connected, &show).await?;
             show_copies(&build.roster, &pushed, format)?;
             // An amendment's amounts need its approval, so `deploy amend` loads them.
             if build.manifest.amendments.is_empty() {
@@ -191,8 +193,13 @@ fn install_keys(place: &Place, only: Option<NodeId>, format: Format) -> Result<(
     let (connected, build) = place.open_deployable()?;
     let mut installed = Vec::new();
     let mut refused = Vec::new();
-    for node in connected.cluster.nodes.iter().filter(|known| only.is_none_or(|node| node == known.id)) {
-        match build.install_secrets(node.id, &node.roles, &node.data_dir, node.wrap_command.as_deref()) {
+    let mut nodes = connected.cluster.nodes.clone();
+    nodes.retain(|known| only.is_none_or(|node| node == known.id));
+    let outcomes = for_each_node(&nodes, "nodes have their keys", |node| {
+        build.install_secrets(node.id, &node.roles, &node.data_dir, node.wrap_command.as_deref())
+    });
+    for (node, outcome) in nodes.iter().zip(outcomes) {
+        match outcome {
             Ok(()) => installed.push(node.id),
             Err(failure) => refused.push((node.id, failure)),
         }

@@ -7,7 +7,6 @@ mod follow;
 mod journal;
 mod objections;
 mod payouts;
-pub(super) mod progress;
 mod provider_statement;
 mod reconcile;
 mod statement;

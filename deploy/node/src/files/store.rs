@@ -54,6 +54,8 @@ pub struct TicketStore {
     issues: bool,
     verified: Mutex<BTreeMap<Edition, Verified>>,
     arrivals: Arc<Arrivals>,
+    /// The roster that was last pushed, so that it is not parsed again for each of its files.
+    pushed: Mutex<Option<Arc<Roster>>>,
 }
 
 #[derive(Default)]
@@ -73,6 +75,7 @@ impl TicketStore {
             issues: false,
             verified: Mutex::default(),
             arrivals: Arc::default(),
+            pushed: Mutex::default(),
         }
     }
 
@@ -104,6 +107,7 @@ impl TicketStore {
             if self.disk.exists(&folder) {
                 off_the_scheduler(|| self.disk.remove_dir_all(&folder))?;
                 self.verified.lock().retain(|held, _| held.build != build);
+                self.pushed.lock().take_if(|roster| roster.build == build);
             }
         }
         Ok(())
@@ -124,6 +128,11 @@ impl TicketStore {
         ErrorKind::Unverified
             .unless(found == edition, || format!("the roster belongs to another build, {found}"))?;
         Ok(roster)
+    }
+
+    fn pushed_roster(&self, edition: Edition) -> Result<Arc<Roster>> {
+        let pushed = self.pushed.lock().clone().filter(|roster| roster.edition() == edition);
+        pushed.map_or_else(|| self.roster(edition).map(Arc::new), Ok)
     }
 
     fn roster_path(&self, edition: Edition) -> PathBuf {
@@ -240,7 +249,8 @@ impl TicketStore {
         for (path, bytes) in [(&signature_path(&path), text.as_bytes()), (&path, bytes)] {
             self.disk.publish(path, bytes).context(ErrorKind::Other, "writing the roster")?;
         }
-        let roster = self.roster(edition)?;
+        let roster = Arc::new(self.roster(edition)?);
+        *self.pushed.lock() = Some(Arc::clone(&roster));
         let verified = self.verified_files(&roster);
         Ok(self.held(&roster).map(|file| file.no).filter(|no| !verified.contains(no)).collect())
     }
@@ -398,7 +408,7 @@ impl TicketStore {
     /// Starts receiving a pushed file. `Invalid` if it does not belong on this node, `Conflict` if it is
     /// already being pushed. Also fails as [`TicketStore::roster`] does.
     pub(crate) fn receive(&self, edition: impl Into<Edition>, no: FileNo) -> Result<Arrival> {
-        let roster = self.roster(edition)?;
+        let roster = self.pushed_roster(edition.into())?;
         let build = roster.build;
         let entry = self.entry(&roster, no)?;
         let path = entry.path_in(&self.tickets_dir(build));
@@ -408,7 +418,7 @@ impl TicketStore {
 
     /// Counts a file that has arrived as verified, if it can be loaded. `Unverified` otherwise.
     pub fn accept(&self, edition: impl Into<Edition>, no: FileNo) -> Result<()> {
-        let roster = self.roster(edition)?;
+        let roster = self.pushed_roster(edition.into())?;
         let build = roster.build;
         let entry = self.entry(&roster, no)?;
         TicketFile::load(&*self.disk, &entry.path_in(&self.tickets_dir(build)), entry)

@@ -13,7 +13,7 @@ use payment::reconcile::follow::Stop;
 use serde_json::{Value, json};
 
 use super::payouts::{packets, sums_text, terms_json, terms_text};
-use super::progress::{Ticker, say};
+use crate::cli::progress::{Ticker, say};
 use crate::output::{Format, grouped, print, printable, yuan};
 
 /// Time that the summary waits for the totals of the purses.

@@ -27,10 +27,11 @@ use super::journal::{change, tell};
 use super::objections::{gap, kinds, objection};
 use super::payouts::Payouts;
 use super::provider_statement::{self, StatementArgs};
-use super::{follow, progress, time};
+use super::{follow, time};
 use crate::cli::amendments;
 use crate::cli::connection::Place;
 use crate::cli::findings::describe;
+use crate::cli::progress;
 use crate::output::{Format, grouped, print, table, yuan};
 
 #[derive(Debug, Subcommand)]

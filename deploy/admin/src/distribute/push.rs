@@ -1,0 +1,175 @@
+//! Sends a build's roster and files to the nodes.
+//!
+//! Invariant: at most [`NODES_IN_FLIGHT`] times [`FILES_IN_FLIGHT`] files are in memory, however many nodes there
+//! are. A node that does not answer takes no place from the others.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use futures_util::future::{BoxFuture, join_all};
+use futures_util::{StreamExt, TryStreamExt, stream};
+use http::Method;
+use parking_lot::Mutex;
+use ticket::id::FileNo;
+use ticket::manifest::signature_path;
+use tokio::sync::Semaphore;
+use world::NodeId;
+use world::subject::NodeRole;
+
+use super::BuildDir;
+use crate::config::Node;
+use crate::connection::Connected;
+use crate::copies::NodeCopies;
+use crate::error::{Context, ErrorKind, OpError, Result};
+
+const NODES_IN_FLIGHT: usize = 16;
+/// Files that one node is sent at once.
+const FILES_IN_FLIGHT: usize = 4;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct PushProgress {
+    /// Nodes that have their files, or have failed.
+    pub nodes_done: usize,
+    pub files_sent: u64,
+    pub bytes_sent: u64,
+}
+
+/// One run of a push.
+struct Push<'a> {
+    build: &'a BuildDir,
+    connected: &'a Connected,
+    /// The request that carries the signed roster.
+    roster: Bytes,
+    places: Semaphore,
+    progress: Mutex<PushProgress>,
+    show: &'a (dyn Fn(PushProgress) + Sync),
+}
+
+impl BuildDir {
+    /// Sends the roster and files to all reachable nodes in parallel. Only missing files are sent, so a
+    /// repeat catches up a node that was down. [`judge`](crate::copies::judge) says whether the copies
+    /// suffice. Fails if every node failed, with `Unknown` if any node's outcome is unknown.
+    pub fn push<'a>(&'a self, connected: &'a Connected) -> BoxFuture<'a, Result<Vec<NodeCopies>>> {
+        self.push_showing(connected, &|_| {})
+    }
+
+    /// Works like [`BuildDir::push`], and calls `show` after each file and each node.
+    pub fn push_showing<'a>(
+        &'a self,
+        connected: &'a Connected,
+        show: &'a (dyn Fn(PushProgress) + Sync),
+    ) -> BoxFuture<'a, Result<Vec<NodeCopies>>> {
+        Box::pin(async move {
+            self.check_deployable()?;
+            self.check_holders(connected)?;
+            let roster = self.roster_request()?;
+            let places = Semaphore::new(NODES_IN_FLIGHT);
+            let push = Push { build: self, connected, roster, places, progress: Mutex::default(), show };
+            let answers = join_all(connected.cluster.nodes.iter().map(|node| push.to(node))).await;
+            if answers.iter().all(Result::is_err) {
+                let failure = worst(answers.into_iter().filter_map(Result::err));
+                return Err(failure.if_unknown("repeat the command, which sends only what is missing"));
+            }
+            let named = connected.cluster.nodes.iter().zip(answers);
+            Ok(named.map(|(node, answer)| NodeCopies::new(node, &self.roster, answer)).collect())
+        })
+    }
+
+    fn roster_request(&self) -> Result<Bytes> {
+        let roster = self.read(&self.path.join("roster.json"))?;
+        let signature = self.read(&signature_path(&self.path.join("roster.json")))?;
+        let body = serde_json::json!({
+            "roster": String::from_utf8_lossy(&roster),
+            "signature": String::from_utf8_lossy(&signature),
+        });
+        Ok(Bytes::from(body.to_string()))
+    }
+
+    /// Checks that the nodes which hold the build's files issue packets.
+    fn check_holders(&self, connected: &Connected) -> Result<()> {
+        let holders: BTreeSet<NodeId> =
+            self.roster.files.iter().flat_map(|file| file.holders.clone()).collect();
+        let mut nodes = connected.cluster.nodes.iter().filter(|node| holders.contains(&node.id));
+        let idle = nodes.find(|node| !node.plays(NodeRole::Access));
+        ErrorKind::Refused.unless(idle.is_none(), || {
+            let id = idle.map(|node| node.id.to_string()).unwrap_or_default();
+            let cure = "in each zone, give that role to the lowest-numbered nodes";
+            format!("the build has files for {id}, which lacks the role access in cluster.toml: {cure}")
+        })
+    }
+}
+
+impl Push<'_> {
+    /// Returns the files that the node has verified afterwards.
+    async fn to(&self, node: &Node) -> Result<Vec<FileNo>> {
+        let verified = self.send_missing(node).await;
+        self.note(|progress| progress.nodes_done += 1);
+        verified
+    }
+
+    async fn send_missing(&self, node: &Node) -> Result<Vec<FileNo>> {
+        let connected = self.connected;
+        let edition = self.build.manifest.edition();
+        // Sending takes its time; finding out that nobody is there must not.
+        connected.reach(node).await?;
+        let _place = self.places.acquire().await.expect("nobody closes it");
+        let path = format!("/v1/builds/{edition}/roster");
+        let mut answer = connected.call(node, Method::PUT, &path, self.roster.clone()).await;
+        if edition.amendment.is_some() && answer.as_ref().is_err_and(|error| error.kind == ErrorKind::Denied)
+        {
+            self.build.send_secrets(connected, node).await?;
+            answer = connected.call(node, Method::PUT, &path, self.roster.clone()).await;
+        }
+        let missing: Vec<FileNo> = answer?;
+        stream::iter(missing)
+            .map(Ok)
+            .try_for_each_concurrent(FILES_IN_FLIGHT, |no| self.send(node, no))
+            .await?;
+        connected.call(node, Method::GET, &format!("/v1/builds/{edition}"), Bytes::new()).await
+    }
+
+    async fn send(&self, node: &Node, no: FileNo) -> Result<()> {
+        let build = self.build;
+        let entry =
+            build.roster.file(no).context(ErrorKind::Unverified, format!("no file {no} in the roster"))?;
+        let content = Bytes::from(build.read(&entry.path_in(&build.path))?);
+        let path = format!("/v1/builds/{}/files/{no}", build.manifest.edition());
+        self.connected.call::<()>(node, Method::PUT, &path, content).await?;
+        self.note(|progress| {
+            progress.files_sent += 1;
+            progress.bytes_sent += entry.size_bytes;
+        });
+        Ok(())
+    }
+
+    fn note(&self, change: impl FnOnce(&mut PushProgress)) {
+        let mut progress = self.progress.lock();
+        change(&mut progress);
+        (self.show)(*progress);
+    }
+}
+
+/// Returns the first error whose outcome is unknown, or else the first: one node that may have acted is
+/// enough.
+fn worst(failures: impl Iterator<Item = OpError>) -> OpError {
+    failures.min_by_key(|failure| failure.kind != ErrorKind::Unknown).expect("a cluster has nodes")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_unknown_outcome_at_any_node_is_that_of_the_push() {
+        use ErrorKind::{Denied, Unavailable, Unknown};
+        for (kinds, expected) in [
+            ([Unavailable, Denied, Unavailable], (Unavailable, "0")),
+            ([Unavailable, Denied, Unknown], (Unknown, "2")),
+            ([Unavailable, Unknown, Unknown], (Unknown, "1")),
+        ] {
+            let failures = (0..).zip(kinds).map(|(number, kind)| OpError::new(kind, number.to_string()));
+            let failure = worst(failures);
+            assert_eq!((failure.kind, &*failure.message), expected);
+        }
+    }
+}
