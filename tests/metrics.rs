@@ -86,6 +86,27 @@ fn metrics_have_rules_and_a_page_follow_an_event_and_tell_failures_of_the_system
 }
 
 #[test]
+fn idle_nodes_wait_for_changes_and_read_no_records() {
+    const ANSWERS: f64 = 60.0;
+    let cluster = DevCluster::up_without_payouts();
+    let build = cluster.build("gala", &[]);
+    for line in ["keys", "push", "activate --start-in 3600 --yes"] {
+        cluster.types(&format!("deploy {line} --build BUILD"), &build).expect(0);
+    }
+    let reads = |kind: &str| {
+        let pages = NODES.map(|node| metrics(&cluster, node));
+        total(&pages, &format!("hongbao_system_reads_total{{kind=\"{kind}\"}}"))
+    };
+    assert!(0.0 < reads("range"), "the activation has read records");
+    eventually("many requests for changes are answered between two reads of records", || {
+        let ranges = reads("range");
+        let changes = reads("changes");
+        eventually("the nodes keep asking", || (changes + ANSWERS <= reads("changes")).then_some(()));
+        (reads("range") == ranges).then_some(())
+    });
+}
+
+#[test]
 fn the_start_time_changes_only_when_the_node_restarts() {
     let mut cluster = DevCluster::up();
     let started = |cluster: &DevCluster, node| total(&[metrics(cluster, node)], "hongbao_start_time_seconds");

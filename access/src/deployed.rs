@@ -25,6 +25,7 @@ pub struct NodeConfig {
     /// Authenticates ticket histories.
     pub(crate) history_key: SharedKey,
     pub users_max: usize,
+    /// Longest pause of the driver, and the interval of polls while the store is polled.
     pub poll: Duration,
     /// False if the node only checks sessions and forwards opens and lists.
     pub issues: bool,

@@ -37,7 +37,7 @@ use ticket::manifest::Roster;
 use ticket::seal::NodeSealer;
 use ticket::sign::SigningKey;
 use ticket::token::event_tag;
-use tokio::sync::{Notify, watch};
+use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 use world::disk::Disk;
@@ -45,14 +45,16 @@ use world::mutant::{Mutant, armed};
 use world::{Clock, UnixMs};
 
 use self::boot::register;
-use self::look::{Look, keep_looking};
+use self::look::{Look, Looks};
 use crate::claim::{ClaimIntent, HeldFile, RoundTrips, SlotFiles, holdings};
 use crate::claimer::Returns;
 use crate::deployed::{NodeConfig, load_build};
 use crate::exposures::{self, Exposures};
+use crate::follower::Follower;
 use crate::issuer::{Issuer, IssuerSnapshot};
 use crate::journal::{self, Journal};
-use crate::records::{Follower, View};
+use crate::mirror::Reading;
+use crate::records::View;
 use crate::shake::{Terms, phase};
 use crate::shelf::{Meter, ShelfRange};
 use crate::status::StatusSnapshot;
@@ -115,9 +117,8 @@ pub struct Driver {
     returns: Returns,
     view: View,
     state: StatusSnapshot,
-    /// True between a claim that the store rejected and the next look, which `outdated` requests.
+    /// True between a claim that the store rejected and the next look.
     is_outdated: bool,
-    outdated: Arc<Notify>,
     serving: Option<Serving>,
     progress: SlotProgress,
     pending: Option<Pending>,
@@ -159,7 +160,6 @@ impl Driver {
             view: View::default(),
             state: StatusSnapshot::default(),
             is_outdated: false,
-            outdated: Arc::default(),
             serving: None,
             progress: SlotProgress::default(),
             pending: None,
@@ -171,23 +171,19 @@ impl Driver {
     }
 
     /// Takes turns until the node stops, then returns all unissued records.
-    pub async fn run(mut self, mut stopped: watch::Receiver<bool>) {
-        let (looked, looks) = watch::channel(None);
-        let world = (Arc::clone(&self.kv), Arc::clone(&self.clock));
-        let node = self.config.node;
-        let poll = self.config.poll;
-        let outdated = Arc::clone(&self.outdated);
+    pub async fn run(mut self, readings: watch::Receiver<Reading>, mut stopped: watch::Receiver<bool>) {
         tokio::select! {
             biased;
             _ = stopped.changed() => {}
-            () = keep_looking(world, (node, poll), outdated, looked) => {}
-            () = self.take_turns(looks) => {}
+            () = self.take_turns(readings) => {}
         }
         self.shut_down().await;
     }
 
-    async fn take_turns(&mut self, mut looks: watch::Receiver<Option<Look>>) {
+    async fn take_turns(&mut self, mut readings: watch::Receiver<Reading>) {
         let issuer = Arc::clone(&self.issuer);
+        let mut looks = Looks::default();
+        readings.mark_changed();
         loop {
             // Nothing may be issued that no journal keeps.
             if let Some(Err(ended)) = self.keepers.try_join_next()
@@ -195,14 +191,15 @@ impl Driver {
             {
                 std::panic::resume_unwind(panic);
             }
-            let is_new = looks.has_changed().is_ok_and(|is_new| is_new);
-            let look = if is_new { looks.borrow_and_update().clone() } else { None };
+            let is_new = readings.has_changed().is_ok_and(|is_new| is_new);
+            let reading = is_new.then(|| readings.borrow_and_update().clone());
+            let look = reading.and_then(|reading| looks.look(reading, self.config.node, self.clock.now()));
             let pause = self.turn(look).await;
             let least = tokio::time::sleep(TURN_PAUSE_MIN);
             tokio::select! {
                 biased;
                 () = tokio::time::sleep(pause) => {}
-                _ = looks.changed() => looks.mark_changed(),
+                Ok(()) = readings.changed() => readings.mark_changed(),
                 () = issuer.demand.missed() => {}
                 () = self.follow() => {}
             }

@@ -2,11 +2,15 @@
 //! promised.
 //!
 //! A node shows a promised page only as often as the store has granted. Once a second, it requests two
-//! seconds' worth of views and returns the rest. Until the slot ends, idle nodes together hold 0.5% of a
+//! seconds' worth of views and returns the rest. In a cluster of more than 100 nodes, that interval is longer.
+//! Until the slot ends, idle nodes together hold 0.5% of a
 //! promise, or at least one view each. The plan sets the promises, and rules can change them at any time.
 //!
 //! Invariant: no node is granted more than the remainder of the promise. A crash costs the sponsor the node's
 //! two seconds' worth of views, and never adds a view.
+
+pub mod command;
+mod stored;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -14,16 +18,20 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use kvsvr::api::{Kv, KvError};
-use ticket::control::{ExposureRecord, exposures_key};
 use ticket::id::BuildId;
 use ticket::manifest::Roster;
 use ticket::rules::Rules;
 use tokio::sync::watch;
 use world::NodeId;
 
-use crate::records::{self, RecordError};
+use self::command::Views;
+use self::stored::Stored;
+pub use self::stored::{begin_sum, totals};
+use crate::records::RecordError;
 
 const ADJUST_EVERY: Duration = Duration::from_secs(1);
+/// Time between two adjustments of any nodes, on average, below which each node adjusts less often.
+const ADJUSTMENTS_APART: Duration = Duration::from_millis(10);
 const WRITES_MAX: u32 = 4;
 /// Idle nodes together hold one part in this many of a promise.
 const RESERVE_DIVISOR: u64 = 200;
@@ -43,7 +51,7 @@ struct CountedPage {
     earlier: OnceLock<u64>,
 }
 
-pub struct Exposures {
+pub(crate) struct Exposures {
     node: NodeId,
     build: BuildId,
     nodes: u64,
@@ -118,18 +126,15 @@ impl Exposures {
             shown - page.counted.swap(shown, Ordering::Relaxed)
         };
         let recent: Vec<u64> = self.pages.values().map(count).collect();
-        let key = exposures_key(self.build);
         for _ in 0..WRITES_MAX {
-            let seen = records::get::<ExposureRecord>(kv, &key).await?;
-            let revision = seen.as_ref().map(|seen| seen.revision);
-            let record = seen.map(|seen| seen.record).unwrap_or_default();
-            let (next, grants) = self.next(&record, &recent, is_running);
-            if next != record {
+            let stored = Stored::read(kv, self.build, self.node).await?;
+            let (changes, grants) = self.next(&stored, &recent, is_running);
+            if !changes.is_empty() {
                 // What is returned is not shown any more, whatever becomes of the write.
                 for (page, grant) in self.pages.values().zip(&grants) {
                     page.granted.fetch_min(*grant, Ordering::Relaxed);
                 }
-                if !records::compare_and_set(kv, &key, revision, &next, Vec::new()).await? {
+                if !stored.write(kv, changes).await? {
                     continue;
                 }
             }
@@ -138,38 +143,52 @@ impl Exposures {
             }
             return Ok(());
         }
-        let reason = format!("{key}: {WRITES_MAX} writes in a row conflicted with those of other nodes");
+        let reason = format!("{WRITES_MAX} writes in a row conflicted with those of other nodes");
         Err(KvError::Unavailable(reason).into())
     }
 
-    /// Returns the record with this node's grants as they should be, and the grant of this process by page.
-    /// `recent` gives the exposures since the last adjustment.
-    fn next(&self, record: &ExposureRecord, recent: &[u64], is_running: bool) -> (ExposureRecord, Vec<u64>) {
-        let mut next = record.clone();
+    /// Returns this node's counts that should change, and the grant of this process by page. `recent` gives the
+    /// exposures since the last adjustment.
+    fn next(&self, stored: &Stored, recent: &[u64], is_running: bool) -> (BTreeMap<String, Views>, Vec<u64>) {
+        let mut changes = BTreeMap::new();
         let mut grants = Vec::with_capacity(recent.len());
         for ((name, page), recent) in self.pages.iter().zip(recent) {
-            let ours = record.pages.get(name).and_then(|nodes| nodes.get(&self.node)).copied().unwrap_or(0);
+            let ours = stored.own.of(name);
             let shown = page.shown.load(Ordering::Relaxed);
             let used = page.earlier.get_or_init(|| ours).saturating_add(shown);
-            let others = record.total(name).saturating_sub(ours);
+            let others = stored.sum.of(name).saturating_sub(ours);
             let promised = page.promised.load(Ordering::Relaxed);
             let left = promised.saturating_sub(others).saturating_sub(used);
             let is_granted = is_running && promised != ANY;
             let ready = if is_granted { ready(promised, left, *recent, self.nodes) } else { 0 };
-            if used.saturating_add(ready) != ours {
-                next.pages.entry(name.clone()).or_default().insert(self.node, used.saturating_add(ready));
+            let count = used.saturating_add(ready);
+            if count != ours {
+                let asks_for_more = ours.max(used) < count;
+                changes.insert(name.clone(), Views { count, promised: asks_for_more.then_some(promised) });
             }
             grants.push(shown.saturating_add(ready));
         }
-        (next, grants)
+        (changes, grants)
     }
 
-    async fn adjust_in_time(&self, kv: &dyn Kv, is_running: bool) {
+    /// Returns true if the grants were adjusted.
+    async fn adjust_in_time(&self, kv: &dyn Kv, is_running: bool) -> bool {
         match tokio::time::timeout(ADJUST_EVERY, self.adjust(kv, is_running)).await {
-            Ok(Ok(())) => {}
+            Ok(Ok(())) => return true,
             Ok(Err(error)) => tracing::debug!(%error, "cannot adjust the grants of page views"),
             Err(_) => tracing::debug!("cannot adjust the grants of page views: the store did not answer"),
         }
+        false
+    }
+
+    fn has_uncounted_views(&self) -> bool {
+        self.pages
+            .values()
+            .any(|page| page.shown.load(Ordering::Relaxed) != page.counted.load(Ordering::Relaxed))
+    }
+
+    fn interval(&self) -> Duration {
+        ADJUST_EVERY.max(ADJUSTMENTS_APART * u32::try_from(self.nodes).expect("nodes have 16-bit ids"))
     }
 }
 
@@ -182,17 +201,24 @@ fn ready(promised: u64, left: u64, recent: u64, nodes: u64) -> u64 {
 
 /// Adjusts the grants of the current exposures until their sender is dropped, then returns the unused ones.
 /// `is_running` says whether a slot runs.
-pub async fn keep(
+pub(crate) async fn keep(
     mut current: watch::Receiver<Arc<Exposures>>,
     kv: Arc<dyn Kv>,
     is_running: impl Fn() -> bool,
 ) {
+    // Between slots, a node that holds no grants has nothing to tell the store.
+    let mut is_at_rest = true;
     loop {
         let exposures = Arc::clone(&current.borrow_and_update());
-        exposures.adjust_in_time(&*kv, is_running()).await;
-        if let Ok(Err(_)) = tokio::time::timeout(ADJUST_EVERY, current.changed()).await {
+        let is_running = is_running();
+        if is_running || !is_at_rest || exposures.has_uncounted_views() {
+            is_at_rest = exposures.adjust_in_time(&*kv, is_running).await && !is_running;
+        }
+        let pause = if is_running { exposures.interval() } else { ADJUST_EVERY };
+        if let Ok(Err(_)) = tokio::time::timeout(pause, current.changed()).await {
             let exposures = Arc::clone(&current.borrow());
-            return exposures.adjust_in_time(&*kv, false).await;
+            exposures.adjust_in_time(&*kv, false).await;
+            return;
         }
     }
 }
@@ -202,6 +228,7 @@ mod tests {
     use kvsvr::testing::LocalKv;
 
     use super::*;
+    use crate::ownership::OWNERSHIP;
     use crate::testkit::{BUILD, node, page, roster};
 
     const PROMISED: u64 = 20_000;
@@ -224,14 +251,41 @@ mod tests {
         seen
     }
 
+    async fn summed() -> LocalKv {
+        let kv = LocalKv::with_system(OWNERSHIP);
+        begin_sum(&kv, BUILD).await.expect("written");
+        kv
+    }
+
     async fn recorded(kv: &LocalKv, page: &str) -> u64 {
-        let grants = records::get::<ExposureRecord>(kv, &exposures_key(BUILD)).await;
-        grants.expect("get").expect("grants").record.total(page)
+        totals(kv, BUILD).await.expect("read").of(page)
+    }
+
+    #[tokio::test]
+    async fn nodes_that_read_the_same_sum_all_count_unless_they_exceed_the_promise() {
+        let kv = summed().await;
+        let read = async |name| Stored::read(&kv, BUILD, node(name)).await.expect("read");
+        let card = |count, promised| BTreeMap::from([("card".to_owned(), Views { count, promised })]);
+        let [a1, a1_delayed, b1, c1] =
+            [read("a1").await, read("a1").await, read("b1").await, read("c1").await];
+        assert_eq!(a1.write(&kv, card(40, Some(100))).await, Ok(true));
+        assert_eq!(b1.write(&kv, card(60, Some(100))).await, Ok(true));
+        assert_eq!(c1.write(&kv, card(1, Some(100))).await, Ok(false));
+        assert_eq!(a1_delayed.write(&kv, card(10, None)).await, Ok(false));
+        assert_eq!(recorded(&kv, "card").await, 100);
     }
 
     #[tokio::test]
     async fn a_promise_is_kept_to_one_percent_wherever_users_are() {
-        let kv = LocalKv::new(1);
+        keeps_the_promise(summed().await).await;
+    }
+
+    #[tokio::test]
+    async fn so_is_that_of_an_event_without_a_sum() {
+        keeps_the_promise(LocalKv::new(1)).await;
+    }
+
+    async fn keeps_the_promise(kv: LocalKv) {
         let nodes = ["a1", "b1", "c1"].map(start);
         let mut seen = 0;
         for second in 0..200 {
@@ -255,7 +309,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_promise_goes_on_through_an_amendment_that_raises_it() {
-        let kv = LocalKv::new(1);
+        let kv = summed().await;
         let before = start("a1");
         before.adjust(&kv, true).await.expect("adjusted");
         let mut seen = show(&before, "card", 20);
@@ -273,7 +327,7 @@ mod tests {
 
     #[tokio::test]
     async fn pages_are_counted_without_a_promise_too() {
-        let kv = LocalKv::new(1);
+        let kv = summed().await;
         let nodes = ["a1", "b1"].map(start);
         for at in &nodes {
             assert_eq!(show(at, "greeting", 300), 300);
@@ -284,7 +338,7 @@ mod tests {
 
     #[tokio::test]
     async fn rules_change_a_promise_while_the_event_runs() {
-        let kv = LocalKv::new(1);
+        let kv = summed().await;
         let at = start("a1");
         let mut rules = Rules::default();
         let mut seen = 0;
@@ -304,7 +358,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_crash_costs_exposures_and_adds_none() {
-        let kv = LocalKv::new(1);
+        let kv = summed().await;
         let mut at = start("a1");
         let mut seen = 0;
         let mut lost = 0;

@@ -24,6 +24,7 @@ use crate::deployed::NodeConfig;
 use crate::driver::Driver;
 use crate::issuer::Issuer;
 use crate::key_sets::{SessionView, SharedKeySets};
+use crate::mirror::Mirror;
 use crate::pacing::Share;
 use crate::shake::phase;
 use crate::status::{NodeStatus, StatusSnapshot};
@@ -46,7 +47,7 @@ impl AccessNode {
     /// Starts a node: it serves as soon as the store answers and a slot runs.
     pub fn start(
         config: NodeConfig,
-        kv: Arc<dyn Kv>,
+        (kv, mirror): (Arc<dyn Kv>, &Mirror),
         disk: Arc<dyn Disk>,
         clock: Arc<dyn Clock>,
     ) -> Arc<AccessNode> {
@@ -59,10 +60,12 @@ impl AccessNode {
         let stopping = AtomicBool::new(false);
         let stop = watch::Sender::new(false);
         // After a panic another driver begins, as after a crash: with a boot epoch of its own.
-        let arguments = (config, environment, (Arc::clone(&issuer), Arc::clone(&status)), stop.subscribe());
-        let driver = persist(stop.subscribe(), arguments, |(config, environment, shared, stopped)| {
-            Driver::new(config, environment, shared).run(stopped)
-        });
+        let shared = (Arc::clone(&issuer), Arc::clone(&status));
+        let arguments = (config, environment, shared, mirror.readings(), stop.subscribe());
+        let driver =
+            persist(stop.subscribe(), arguments, |(config, environment, shared, readings, stopped)| {
+                Driver::new(config, environment, shared).run(readings, stopped)
+            });
         let driver = Mutex::new(Some(tokio::spawn(driver)));
         let key_sets = Arc::default();
         Arc::new(AccessNode {

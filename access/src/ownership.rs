@@ -8,6 +8,7 @@
 //!   event    activates, steers, closes or ends the event (see `lifecycle`), if its record is unchanged;
 //!            the record of an event that another has succeeded is kept among the past ones
 //!   amend    switches the event to another edition, if its record is unchanged and what it replaces is unclaimed
+//!   expose   changes the node's counts of page views and their sum, if its counts are unchanged
 //! ```
 //! Invariant: in a running group, only this procedure changes these records, and the state machine encodes
 //! them. Members of different releases apply the same log. So every release must interpret these records, and
@@ -16,6 +17,7 @@
 //! The crate `node` checks that a command comes from the node that it names. `ticket::claims` resolves
 //! overlapping ranges.
 
+use std::collections::BTreeMap;
 use std::error::Error;
 
 use bytes::Bytes;
@@ -29,9 +31,11 @@ use ticket::control::{
 };
 use ticket::id::{BuildId, FileNo, Owner};
 use ticket::sign::VerifyingKey;
+use ticket::view_counts::{node_views_key, view_sum_key};
 use world::mutant::{Mutant, armed};
 use world::{Epoch, NodeId, UnixMs};
 
+use crate::exposures::command::{self, Views};
 use crate::lifecycle::{self, Change};
 
 /// Procedure of the system group.
@@ -87,6 +91,10 @@ pub enum Step {
         revision: i64,
         record: String,
         unclaimed: Vec<Unclaimed>,
+    },
+    Expose {
+        revision: Option<i64>,
+        pages: BTreeMap<String, Views>,
     },
 }
 
@@ -210,6 +218,7 @@ fn decide(state: &dyn State, command: &Bytes) -> Result<Decision, Box<dyn Error>
         Step::Amend { revision, record, unclaimed } => {
             return amend(state, build, (revision, record), &unclaimed);
         }
+        Step::Expose { revision, pages } => return expose(state, (build, node), revision, pages),
     };
     Ok(decision(&Answer::Done, writes))
 }
@@ -234,6 +243,23 @@ fn amend(
     }
     lifecycle::check_amendment(&before, record.as_bytes(), build)?;
     Ok(decision(&Answer::Done, vec![(EVENT_KEY.to_owned(), record.into_bytes())]))
+}
+
+fn expose(
+    state: &dyn State,
+    (build, node): (BuildId, NodeId),
+    revision: Option<i64>,
+    pages: BTreeMap<String, Views>,
+) -> Result<Decision, Box<dyn Error>> {
+    let sum_key = view_sum_key(build);
+    let own_key = node_views_key(build, node);
+    let sum = read(state, &sum_key)?.ok_or("the event has no sum of page views")?;
+    let own = read(state, &own_key)?.unwrap_or_default();
+    let is_current = state.revision(own_key.as_bytes()) == revision;
+    Ok(match command::count(sum, own, pages).filter(|_| is_current) {
+        Some((sum, own)) => decision(&Answer::Done, vec![(sum_key, encode(&sum)), (own_key, encode(&own))]),
+        None => decision(&Answer::Outdated, Vec::new()),
+    })
 }
 
 /// Returns the key of the record that a change of this build's event replaces. Logs of earlier releases have

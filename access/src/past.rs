@@ -1,14 +1,16 @@
 //! Lists the builds of a cluster's events, and follows the past events that still matter to a node.
 //!
-//! Invariant: an event becomes a past one only when the active build changes. So past events are listed only
-//! then, and a poll costs nothing for those that the caller has finished with.
+//! Invariant: a past event that the caller has finished with is not parsed again until the active build changes.
 
-use futures_util::future::try_join_all;
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
 use kvsvr::api::Kv;
-use ticket::control::{ENDED_PREFIX, EventRecord, past_key};
+use ticket::control::{ENDED_PREFIX, EventRecord, PAST_PREFIX, past_key};
 use ticket::id::BuildId;
 
-use crate::records::{self, RecordError};
+use crate::mirror::Records;
+use crate::records::{self, RecordError, Versioned};
 
 /// Returns every build whose event began in this cluster, the newest first, with the event's record. An event
 /// that an earlier release replaced has none.
@@ -25,39 +27,40 @@ pub async fn builds(kv: &dyn Kv) -> Result<Vec<(BuildId, Option<EventRecord>)>, 
     Ok(builds)
 }
 
-/// The past events that a node polls.
+/// The past events that a node follows.
 #[derive(Debug, Default)]
 pub struct PastEvents {
-    is_listed: bool,
-    /// The active build at the last listing.
-    listed_under: Option<BuildId>,
-    followed: Vec<BuildId>,
+    active: Option<BuildId>,
+    /// Keys of the events that were finished with while that build was active.
+    finished: BTreeSet<Bytes>,
 }
 
 impl PastEvents {
-    /// Reads the events that are followed, oldest first. `active` is the build that was just read as active.
-    pub async fn read(
+    /// Returns the events that are followed, oldest first. `active` is the active build of the same records.
+    pub fn read(
         &mut self,
-        kv: &dyn Kv,
+        records: &Records,
         active: Option<BuildId>,
     ) -> Result<Vec<EventRecord>, RecordError> {
-        let events: Vec<EventRecord> = if self.is_listed && self.listed_under == active {
-            let keys: Vec<String> = self.followed.iter().copied().map(past_key).collect();
-            let found = try_join_all(keys.iter().map(|key| records::get::<EventRecord>(kv, key))).await?;
-            found.into_iter().flatten().map(|event| event.record).collect()
-        } else {
-            let all = records::events(kv).await?.into_iter().map(|event| event.record);
-            all.take_while(|event| Some(event.build) != active).collect()
-        };
-        self.is_listed = true;
-        self.listed_under = active;
-        self.followed = events.iter().map(|event| event.build).collect();
-        Ok(events)
+        if self.active != active {
+            *self = PastEvents { active, finished: BTreeSet::new() };
+        }
+        let mut pairs: Vec<_> =
+            records.below(PAST_PREFIX).filter(|pair| !self.finished.contains(&pair.key)).collect();
+        pairs.sort_by_key(|pair| pair.create_revision);
+        let events: Vec<Versioned<EventRecord>> =
+            pairs.into_iter().map(Versioned::read).collect::<Result<_, _>>()?;
+        // The active event may have been replaced while the records were read.
+        Ok(events
+            .into_iter()
+            .map(|event| event.record)
+            .take_while(|event| Some(event.build) != active)
+            .collect())
     }
 
-    /// Stops reading an event, until the next one is activated.
+    /// Stops following an event, until the next one is activated.
     pub fn finish(&mut self, build: BuildId) {
-        self.followed.retain(|followed| *followed != build);
+        self.finished.insert(past_key(build).into());
     }
 }
 
@@ -149,13 +152,13 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_finished_event_is_not_polled_again() {
-        let kv = overlapping().await;
+    async fn a_finished_event_is_not_followed_any_more() {
+        let records = Records::read(&overlapping().await, &[PAST_PREFIX.into()]).await.expect("read");
         let mut past = PastEvents::default();
         for _ in 0..2 {
-            assert_eq!(past.read(&kv, Some(build(2))).await.expect("read").len(), 1);
+            assert_eq!(past.read(&records, Some(build(2))).expect("read").len(), 1);
         }
         past.finish(build(1));
-        assert_eq!(past.read(&kv, Some(build(2))).await.expect("read"), []);
+        assert_eq!(past.read(&records, Some(build(2))).expect("read"), []);
     }
 }

@@ -1,8 +1,7 @@
 //! Reads and writes the cluster's own records in KvSvr. An access node decides by a [`View`] of them.
 //!
-//! A view is read completely or not at all: if any part fails, the old view stays. Its parts may come from
-//! different revisions. That is safe, because each write is conditional on the revisions that it saw. There
-//! are too many claims to poll, so they are loaded at one revision and watched from there.
+//! A view is parsed completely or not at all: if any part fails, the old view stays. It may be outdated. That is
+//! safe, because each write is conditional on the revisions that it saw.
 //!
 //! Invariants: an unreadable value is never treated as absent. No write replaces a record that its writer has
 //! not seen. Only one process uses a boot epoch. The epoch owns that process's claims, and makes its nonces
@@ -13,20 +12,17 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::stream::{self, BoxStream};
-use futures_util::{FutureExt, StreamExt};
-use kvsvr::api::{
-    Compare, ControlOp, KeyValue, Kv, KvError, RangePage, TxnOutcome, Watch, WatchBatch, WatchEnd, WatchEvent,
-};
+use futures_util::TryStreamExt;
+use kvsvr::api::{Compare, ControlOp, KeyValue, Kv, KvError, TxnOutcome, pages};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use ticket::claims::{Owner, SlotClaims};
 use ticket::control::{
-    BootRecord, ClaimPlace, ClaimRecord, EVENT_KEY, EventRecord, PAST_PREFIX, ZoneRecord, boot_key,
-    claims_prefix, decode, encode, past_key, slot_claims_prefix, zone_key,
+    BootRecord, ClaimPlace, EVENT_KEY, EventRecord, PAST_PREFIX, ZoneRecord, boot_key, claim_pages, decode,
+    encode, past_key,
 };
 use ticket::edition::Edition;
-use ticket::id::{BuildId, SlotNo};
+use ticket::id::{BuildId, FileNo, SlotNo};
 use ticket::manifest::Roster;
 use ticket::sign::VerifyingKey;
 use world::{NodeId, UnixMs};
@@ -35,7 +31,7 @@ use crate::lifecycle::Change;
 use crate::ownership::{Answer, Command, Step, Unclaimed};
 
 /// Time that an access node gives the store for one call.
-const KV_TIMEOUT: Duration = Duration::from_millis(1_500);
+pub(crate) const KV_TIMEOUT: Duration = Duration::from_millis(1_500);
 /// Time that a write may take before it is sent again.
 const WRITE_WITHIN: Duration = Duration::from_millis(1_000);
 const WRITES_MAX: u32 = 4;
@@ -123,19 +119,30 @@ pub async fn range<K: FromStr + Ord, T: DeserializeOwned>(
     Ok(records)
 }
 
-pub async fn slot_claims(
+/// Reads the claims of all files of a slot.
+pub async fn slot_claims(kv: &dyn Kv, roster: &Roster, slot: SlotNo) -> Result<SlotClaims, RecordError> {
+    let files = roster.files.iter().filter(|entry| entry.slot == slot).map(|entry| (entry.no, entry.count));
+    let (claims, _) = file_claims(kv, (roster.build, slot), &files.collect()).await?;
+    Ok(claims)
+}
+
+/// Reads the claims of some files, whose lengths are given. Also returns a revision through which none is missing;
+/// `None` without files.
+pub(crate) async fn file_claims(
     kv: &dyn Kv,
-    roster: &Roster,
-    slot: SlotNo,
-) -> Result<(SlotClaims, RangePage), RecordError> {
-    let page = kv.range(slot_claims_prefix(roster.build, slot).as_bytes()).await?;
-    let files = roster.files.iter().filter(|entry| entry.slot == slot);
-    let mut claims = SlotClaims::new(slot, files.map(|entry| (entry.no, entry.count)));
-    for pair in &page.pairs {
-        let added = claims.add_pair(roster.build, &String::from_utf8_lossy(&pair.key), &pair.value);
-        added.map_err(unreadable)?;
+    (build, slot): (BuildId, SlotNo),
+    files: &BTreeMap<FileNo, u32>,
+) -> Result<(SlotClaims, Option<i64>), RecordError> {
+    let mut claims = SlotClaims::new(slot, files.clone());
+    let mut revisions = Vec::new();
+    let mut pages = pages(kv, claim_pages(build, slot, files.keys().copied()));
+    while let Some(page) = pages.try_next().await? {
+        revisions.push(page.revision);
+        for pair in &page.pairs {
+            claims.add_pair(build, &String::from_utf8_lossy(&pair.key), &pair.value).map_err(unreadable)?;
+        }
     }
-    Ok((claims, page))
+    Ok((claims, revisions.into_iter().min()))
 }
 
 /// Returns the condition that a record still has this revision. `None` requires it to be absent.
@@ -234,16 +241,6 @@ pub(crate) struct View {
     pub boot: Option<Versioned<BootRecord>>,
 }
 
-impl View {
-    pub async fn read(kv: &dyn Kv, node: NodeId) -> Result<View, RecordError> {
-        let zone = zone_key(node.zone());
-        let boot = boot_key(node);
-        let (event, zone, boot) =
-            futures_util::try_join!(bounded(event(kv)), bounded(get(kv, &zone)), bounded(get(kv, &boot)))?;
-        Ok(View { event, zone, boot })
-    }
-}
-
 /// Sends a command of `node` once.
 pub async fn execute(kv: &dyn Kv, node: NodeId, build: BuildId, step: Step) -> Result<Answer, KvError> {
     let answer = bounded(kv.execute_control(Command::encode(node, build, step))).await?;
@@ -284,106 +281,12 @@ pub(crate) async fn take_boot_epoch(
     Err(refused("another process of this node took a boot epoch at the same moment").into())
 }
 
-pub(crate) struct Follower {
-    build: BuildId,
-    pub slots: BTreeMap<SlotNo, SlotClaims>,
-    watch: Option<BoxStream<'static, Result<WatchBatch, WatchEnd>>>,
-}
-
-/// Turns a watch into a stream that keeps its pending call. A cancelled call would reconnect, and a busy
-/// driver would cancel each one before its answer arrived.
-fn batches(watch: Box<dyn Watch>) -> BoxStream<'static, Result<WatchBatch, WatchEnd>> {
-    stream::unfold(watch, async |mut watch| Some((watch.next().await, watch))).boxed()
-}
-
-impl Follower {
-    /// Follows `build`, of which nothing is loaded yet.
-    pub fn new(build: BuildId) -> Follower {
-        Follower { build, slots: BTreeMap::new(), watch: None }
-    }
-
-    pub async fn load(&mut self, kv: &dyn Kv, roster: &Roster, slot: SlotNo) -> Result<(), RecordError> {
-        if self.slots.contains_key(&slot) {
-            return Ok(());
-        }
-        let (claims, page) = bounded(slot_claims(kv, roster, slot)).await?;
-        self.slots.insert(slot, claims);
-        let from = page.revision + 1;
-        self.watch.get_or_insert_with(|| batches(kv.watch(claims_prefix(self.build).as_bytes(), from)));
-        Ok(())
-    }
-
-    /// Adds a claim that the store has just shown.
-    pub fn add(&mut self, place: ClaimPlace, record: &ClaimRecord) {
-        if let Some(claims) = self.slots.get_mut(&place.slot) {
-            claims.claim(place, record);
-        }
-    }
-
-    /// Waits for other nodes' claims and applies them. This is cancel-safe.
-    pub async fn follow(&mut self) {
-        let Some(watch) = &mut self.watch else { return std::future::pending().await };
-        match watch.next().await.expect("the stream has no end") {
-            Ok(batch) => self.take_in(&batch),
-            Err(end) => self.start_over(&end),
-        }
-    }
-
-    /// Takes in the claims of others that have arrived.
-    pub fn catch_up(&mut self) {
-        while self.follow().now_or_never().is_some() {}
-    }
-
-    fn take_in(&mut self, batch: &WatchBatch) {
-        for event in &batch.events {
-            let WatchEvent::Put(pair) = event else {
-                return self.start_over(&WatchEnd::Refused("a claim was deleted".to_owned()));
-            };
-            let key = String::from_utf8_lossy(&pair.key);
-            let Some((place, _)) = ClaimPlace::parse(self.build, &key) else { continue };
-            let Some(claims) = self.slots.get_mut(&place.slot) else { continue };
-            if let Err(error) = claims.add_pair(self.build, &key, &pair.value) {
-                tracing::error!(slot = %place.slot, %error, "a claim is unreadable; reloading the slot's claims");
-                self.slots.remove(&place.slot);
-            }
-        }
-    }
-
-    fn start_over(&mut self, end: &WatchEnd) {
-        tracing::warn!(%end, "the watch on claims ended; reloading them");
-        self.slots.clear();
-        self.watch = None;
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use kvsvr::testing::{Fault, LocalKv};
     use ticket::control::{BOOT_PREFIX, FORMAT};
 
     use super::*;
-
-    /// Watch that takes a round trip to say that it is over.
-    struct Far;
-
-    #[async_trait::async_trait]
-    impl Watch for Far {
-        async fn next(&mut self) -> Result<WatchBatch, WatchEnd> {
-            tokio::time::sleep(Duration::from_millis(20)).await;
-            Err(WatchEnd::Compacted { revision: 1 })
-        }
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn a_watch_gets_its_answer_although_nobody_waits_for_it() {
-        let mut follower =
-            Follower { watch: Some(batches(Box::new(Far))), ..Follower::new(BuildId([1; 16])) };
-        for _ in 0..6 {
-            follower.catch_up();
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-        assert!(follower.watch.is_none());
-    }
 
     #[tokio::test]
     async fn a_record_is_replaced_only_by_who_has_seen_it() {

@@ -24,6 +24,7 @@ use world::{Epoch, NodeId, UnixMs};
 
 use crate::claim::{HeldFile, holdings};
 use crate::deployed::{NodeConfig, build_dir, seal_key_path, trusted_key_path};
+use crate::mirror::Mirror;
 use crate::node::AccessNode;
 
 pub const BUILD: BuildId = BuildId([0x5a; 16]);
@@ -226,7 +227,9 @@ impl Deployment {
         let config = NodeConfig { poll: Duration::from_millis(10), issues, ..config };
         let kv = Arc::new(self.kv.through(faults));
         let clock = Arc::clone(&self.clock);
-        AccessNode::start(config, kv, Arc::new(RealDisk), clock)
+        let mirror = Mirror::new(config.node, &[], config.poll);
+        tokio::spawn(Arc::clone(&mirror).follow(kv.clone(), clock.clone()));
+        AccessNode::start(config, (kv, &mirror), Arc::new(RealDisk), clock)
     }
 
     pub fn unsealer(&self) -> Unsealer {

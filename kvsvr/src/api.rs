@@ -9,7 +9,9 @@
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use futures_util::stream::{self, BoxStream, StreamExt};
 
+use crate::limits::PAGES_IN_FLIGHT;
 pub use crate::wire::mvccpb::KeyValue;
 /// Error of a call. `Unknown` is not a failure: the write may have been applied, or may still be.
 pub use world::net::leader::GroupError as KvError;
@@ -98,6 +100,25 @@ pub struct WatchBatch {
     pub through: i64,
 }
 
+/// The events of some keys of the system group since a revision.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Changes {
+    /// Whole revisions, in order. There may be none.
+    pub events: Vec<WatchEvent>,
+    /// The revision through which the events are complete.
+    pub through: i64,
+    /// True if they include every write that was acknowledged before the call. Otherwise more follow.
+    pub is_current: bool,
+}
+
+/// The time at which [`Kv::changes`] answers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Answering {
+    AtOnce,
+    /// After the first change, or after at most [`CHANGES_WAIT`](crate::limits::CHANGES_WAIT) without one.
+    OnChange,
+}
+
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum WatchEnd {
     /// The next events were compacted away before they could be read.
@@ -150,6 +171,23 @@ pub trait Kv: Send + Sync + 'static {
     /// Watches the keys of the system group that begin with `prefix`, from revision `from` on.
     fn watch(&self, prefix: &[u8], from: i64) -> Box<dyn Watch>;
 
+    /// Watches at least the keys from `first` up to `end`, which is excluded.
+    fn watch_between(&self, first: &[u8], end: &[u8], from: i64) -> Box<dyn Watch> {
+        let shared = first.iter().zip(end).take_while(|(one, other)| one == other).count();
+        self.watch(&first[..shared], from)
+    }
+
+    /// Returns what has happened after a revision to the keys that begin with one of `prefixes`. `None` means
+    /// that the store cannot tell, and the caller has to read the keys.
+    async fn changes(
+        &self,
+        _prefixes: &[Bytes],
+        _after: i64,
+        _answering: Answering,
+    ) -> Result<Option<Changes>, KvError> {
+        Ok(None)
+    }
+
     /// Sets a key of the system group and returns the new revision.
     async fn put(&self, key: &[u8], value: &[u8]) -> Result<i64, KvError> {
         let write = ControlOp::Put(Bytes::copy_from_slice(key), Bytes::copy_from_slice(value));
@@ -184,4 +222,11 @@ pub trait Kv: Send + Sync + 'static {
         after: Option<&[u8]>,
         limit: usize,
     ) -> Result<Vec<(Bytes, Bytes)>, KvError>;
+}
+
+/// Reads the keys of the system group below each prefix, a few prefixes at a time, and returns them in order. Each
+/// page has its own revision.
+pub fn pages(kv: &dyn Kv, prefixes: Vec<String>) -> BoxStream<'_, Result<RangePage, KvError>> {
+    let read = move |prefix: String| async move { kv.range(prefix.as_bytes()).await };
+    stream::iter(prefixes).map(read).buffered(PAGES_IN_FLIGHT).boxed()
 }

@@ -36,10 +36,14 @@ use crate::outcome::member_error;
 use crate::route::data_group;
 use crate::translate::{self, malformed};
 use crate::wire::native::data_kv_client::DataKvClient;
-use crate::wire::{BatchGetRequest, RangeRequest, ScanRequest, Unit as WireUnit, UnitReply, WriteRequest};
+use crate::wire::{
+    BatchGetRequest, ChangesRequest, RangeRequest, ScanRequest, Unit as WireUnit, UnitReply, WriteRequest,
+};
 
 /// Index of the system group in the client's table of leaders. The data groups follow it.
 const SYSTEM_GROUP: u32 = 0;
+/// Index under which that table remembers the member that last answered a call which any member serves.
+const ANY_MEMBER: u32 = u32::MAX;
 /// Time after which the client sends a read to another node. It is longer than an election.
 const READ_PATIENCE: Duration = Duration::from_millis(1_000);
 /// Time after which the client sends a command to another node.
@@ -277,6 +281,26 @@ impl Kv for Client {
 
     fn watch(&self, prefix: &[u8], from: i64) -> Box<dyn Watch> {
         Box::new(Client::watch(self, prefix, Some(from)))
+    }
+
+    fn watch_between(&self, first: &[u8], end: &[u8], from: i64) -> Box<dyn Watch> {
+        Box::new(self.watch_range(Bytes::copy_from_slice(first), Bytes::copy_from_slice(end), Some(from)))
+    }
+
+    async fn changes(
+        &self,
+        prefixes: &[Bytes],
+        after: i64,
+        answering: Answering,
+    ) -> Result<Option<Changes>, KvError> {
+        let wait = answering == Answering::OnChange;
+        let request = ChangesRequest { prefixes: prefixes.to_vec(), after, wait };
+        let group = if wait { ANY_MEMBER } else { SYSTEM_GROUP };
+        match self.call(group, Effect::Read, request, rpc!(control_changes)).await {
+            // A voter of release 0.1.0 lacks the call.
+            Err(KvError::Denied(_)) => Ok(None),
+            response => translate::changes(response?).map_err(KvError::Unavailable),
+        }
     }
 
     async fn write(&self, units: Vec<Unit>) -> Vec<Result<UnitOutcome, KvError>> {

@@ -146,7 +146,7 @@ impl ControlPort {
         Ok(reply)
     }
 
-    async fn barrier(&self, serializable: bool, readers: Readers) -> Result<(), CallError> {
+    pub(crate) async fn barrier(&self, serializable: bool, readers: Readers) -> Result<(), CallError> {
         match readers {
             _ if serializable => {}
             Readers::Leader => self.group.read_barrier().await?,

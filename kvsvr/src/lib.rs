@@ -40,6 +40,8 @@ mod native;
 #[cfg(feature = "server")]
 pub mod quota;
 #[cfg(feature = "server")]
+mod record_history;
+#[cfg(feature = "server")]
 pub mod server;
 #[cfg(feature = "server")]
 pub mod snapshot;

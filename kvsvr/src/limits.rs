@@ -89,6 +89,20 @@ pub const WATCH_RESPONSES_QUEUED_MAX: usize = 16;
 /// Pause between progress notifications of a watch that wants them; etcd's default.
 pub const WATCH_PROGRESS_INTERVAL: Duration = Duration::from_secs(600);
 
+/// Maximum prefixes in one request for changes.
+pub const CHANGES_PREFIXES_MAX: usize = 64;
+/// Pages of history that one request for changes searches.
+pub const CHANGES_PAGES_MAX: usize = 8;
+/// Interval at which a member answers all requests that wait for changes. They share one round of Raft.
+pub const CHANGES_WAIT: Duration = Duration::from_millis(300);
+/// Ranges that a client reads at once when it reads in pages.
+pub const PAGES_IN_FLIGHT: usize = 8;
+/// Interval at which the system group is compacted.
+pub const RECORDS_COMPACTED_EVERY: Duration = Duration::from_secs(60);
+/// Time for which the system group keeps its history. It outlasts a watch's progress interval, so that no
+/// compaction overtakes a watch without events.
+pub const RECORD_HISTORY_KEPT: Duration = Duration::from_secs(900);
+
 /// Maximum duration of a client call, including retries.
 pub const CALL_DEADLINE: Duration = Duration::from_secs(5);
 /// Maximum time that a server spends on one request. It is shorter than the client's deadline, so that the
@@ -117,6 +131,7 @@ const _: () = assert!(2 * DATA_VALUE_BYTES_MAX + DATA_KEY_BYTES_MAX + 64 < WRITE
 const _: () = assert!(WATCH_PAGE_BYTES * 4 < WATCH_RING_BYTES);
 const _: () = assert!(WATCH_PAGE_BYTES * 2 < MESSAGE_BYTES_MAX);
 const _: () = assert!(SWEEP_EVENTS_PER_SWEEP >= SWEEP_EVENTS_PER_COMMAND);
+const _: () = assert!(WATCH_PROGRESS_INTERVAL.as_secs() < RECORD_HISTORY_KEPT.as_secs());
 const _: () = assert!(SERVE_DEADLINE.as_millis() < CALL_DEADLINE.as_millis());
 const _: () = assert!(ANSWER_PATIENCE.as_millis() * 2 < SERVE_DEADLINE.as_millis());
 const _: () = assert!(LEASE_TTL_MIN_S * 1_000 > 4 * LEASE_TICK.as_millis() as i64);

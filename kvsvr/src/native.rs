@@ -1,9 +1,11 @@
 //! The native service. It serves batches for the data groups, and the system group for hongbao's own client.
 //!
-//! Invariant: a member answers calls only for groups that it leads, but it always serves watches. The client
-//! finds the leaders itself, because it calls many groups at once and forwarding would double the traffic.
+//! Invariant: a member answers calls only for groups that it leads, but it always serves watches and requests
+//! that wait for changes. The client finds the leaders itself, because it calls many groups at once and
+//! forwarding would double the traffic.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use prost::Message;
@@ -14,7 +16,9 @@ use tonic::{Extensions, Request, Response, Status, Streaming};
 
 use crate::control_port::{AnswerMemory, ControlPort, Readers, accepted};
 use crate::etcd::{Answer, Answers, WatchService};
-use crate::limits::{BATCH_GET_KEYS_MAX, SCAN_PAGE_BYTES_MAX, WRITE_BYTES_MAX, WRITE_UNITS_MAX};
+use crate::limits::{
+    BATCH_GET_KEYS_MAX, CHANGES_PREFIXES_MAX, SCAN_PAGE_BYTES_MAX, WRITE_BYTES_MAX, WRITE_UNITS_MAX,
+};
 use crate::machine::control::check;
 use crate::machine::data;
 use crate::outcome::CallError;
@@ -29,8 +33,29 @@ const _: () = assert!(WRITE_BYTES_MAX + 8 * WRITE_UNITS_MAX < replica::limits::C
 /// A check that the caller may read or write what a request names. Its error is shown to people.
 pub(crate) type Rights<T> = fn(&Extensions, &T) -> Result<(), String>;
 
+/// A function that reduces a witness to what these units need, before it is copied into their log entry.
+pub type Excerpt = Arc<dyn Fn(KeyValue, &[Unit]) -> KeyValue + Send + Sync>;
+
+/// The reads of the system group that a member has answered.
+#[derive(Debug, Default)]
+pub struct SystemReads {
+    ranges: AtomicU64,
+    changes: AtomicU64,
+    watches: AtomicU64,
+}
+
+impl SystemReads {
+    /// Returns the counts by the kind of read.
+    pub fn counts(&self) -> [(&'static str, u64); 3] {
+        [("range", &self.ranges), ("changes", &self.changes), ("watch", &self.watches)]
+            .map(|(kind, count)| (kind, count.load(Ordering::Relaxed)))
+    }
+}
+
 #[derive(Clone)]
 pub struct NativeService {
+    pub(crate) reads: Arc<SystemReads>,
+    pub(crate) excerpt: Excerpt,
     pub(crate) system: ControlPort,
     pub(crate) record_rights: Rights<TxnRequest>,
     pub(crate) command_rights: Rights<Unit>,
@@ -75,7 +100,29 @@ impl data_kv_server::DataKv for NativeService {
         request: Request<Streaming<WatchRequest>>,
     ) -> Answer<Answers<WatchResponse>> {
         let (metadata, extensions, requests) = request.into_parts();
-        Ok(Response::new(self.watch.on_behalf_of(&extensions).serve(requests, &metadata)?))
+        let responses = self.watch.on_behalf_of(&extensions).serve(requests, &metadata)?;
+        self.reads.watches.fetch_add(1, Ordering::Relaxed);
+        Ok(Response::new(responses))
+    }
+
+    async fn control_changes(&self, request: Request<ChangesRequest>) -> Answer<ChangesResponse> {
+        let (_, extensions, request) = request.into_parts();
+        check_count("request", request.prefixes.len(), CHANGES_PREFIXES_MAX, "prefixes")?;
+        let hub = &self.watch.hub;
+        if request.wait {
+            hub.await_change(&request, extensions.get()).await?;
+        }
+        let readers = if request.wait { Readers::Anybody } else { Readers::Leader };
+        self.system.barrier(false, readers).await?;
+        let mut memory = AnswerMemory::of(extensions.get());
+        let found = memory.fill(|fits| {
+            let found = hub.changes(&request)?;
+            fits(found.encoded_len());
+            Ok(found)
+        });
+        let found = found.await?;
+        self.reads.changes.fetch_add(1, Ordering::Relaxed);
+        Ok(memory.respond(found))
     }
 
     async fn write(&self, request: Request<WriteRequest>) -> Answer<WriteResponse> {
@@ -91,7 +138,8 @@ impl data_kv_server::DataKv for NativeService {
                 let record = translate::get_request(key);
                 let found =
                     self.system.range(&Author::default(), &record, Readers::Anybody, &mut memory).await;
-                found?.kvs.pop()
+                self.reads.ranges.fetch_add(1, Ordering::Relaxed);
+                found?.kvs.pop().map(|record| (self.excerpt)(record, &units))
             }
         };
         let command = store(&DataCommand { units, witness });
@@ -142,6 +190,7 @@ impl data_kv_server::DataKv for NativeService {
     async fn control_range(&self, request: Request<RangeRequest>) -> Answer<RangeResponse> {
         let (request, mut memory) = begin(request);
         let found = self.system.range(&Author::default(), &request, Readers::Leader, &mut memory).await?;
+        self.reads.ranges.fetch_add(1, Ordering::Relaxed);
         Ok(memory.respond(found))
     }
 
@@ -151,6 +200,7 @@ impl data_kv_server::DataKv for NativeService {
         let author = Author::default();
         if check::is_read_only(&request) {
             let answer = self.system.read_txn(&author, &request, Readers::Leader, &mut memory).await?;
+            self.reads.ranges.fetch_add(1, Ordering::Relaxed);
             return Ok(memory.respond(answer));
         }
         let command = ControlCommand { command: Some(Command::Txn(request)), author: Some(author) };

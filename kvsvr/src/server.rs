@@ -22,10 +22,11 @@ use crate::control_port::ControlPort;
 use crate::etcd::{Endpoint, EtcdPort, Forwarder, Identity, MemberInfo, SERVICES, WatchService};
 use crate::lease::LeaseManager;
 use crate::limits::{ANSWER_BYTES_MAX, MESSAGE_BYTES_MAX, SNAPSHOTS_MAX};
-use crate::machine::control::history::is_swept_below;
+pub use crate::native::{Excerpt, SystemReads};
 use crate::native::{NativeService, Rights};
 use crate::outcome::CallError;
 use crate::quota::Quota;
+use crate::record_history;
 use crate::wire::*;
 
 /// The KV services of one node.
@@ -48,6 +49,7 @@ pub struct KvGroups {
     pub data: Vec<Arc<dyn Member>>,
     pub data_rights: Rights<WriteRequest>,
     pub read_rights: Rights<BatchGetRequest>,
+    pub excerpt: Excerpt,
 }
 
 impl KvServer {
@@ -86,30 +88,40 @@ impl KvServer {
             identity,
             port,
         };
-        let KvGroups { record_rights, command_rights, data_rights, read_rights, .. } = groups;
+        let KvGroups { record_rights, command_rights, data_rights, read_rights, excerpt, .. } = groups;
         let watch = system_watch;
         let data = groups.data;
-        let native =
-            NativeService { system, record_rights, command_rights, watch, data, data_rights, read_rights };
+        let native = NativeService {
+            reads: Arc::default(),
+            excerpt,
+            system,
+            record_rights,
+            command_rights,
+            watch,
+            data,
+            data_rights,
+            read_rights,
+        };
         KvServer { native, endpoint, stopping }
     }
 
-    /// Expires leases and counts leader changes. Must run as long as the services do.
+    /// Expires leases, counts leader changes and compacts the system group. Must run as long as the services do.
     pub async fn run(self) {
-        tokio::join!(Arc::clone(&self.endpoint.lease_manager).run(), self.endpoint.count_leaders());
+        tokio::join!(
+            Arc::clone(&self.endpoint.lease_manager).run(),
+            self.endpoint.count_leaders(),
+            record_history::keep_short(&self.native.system),
+        );
     }
 
     /// Returns true once this member of the system group has dropped its history below `revision`. If the
     /// member leads, it proposes that. Call it on every voter until it returns true.
     pub async fn drop_record_history(&self, revision: i64) -> Result<bool, CallError> {
-        let system = &self.native.system;
-        let is_dropped = || system.read(|view| is_swept_below(view, revision));
-        if !is_dropped()? && system.group.term_token().is_some() {
-            // A refusal means that an earlier attempt has compacted, but may not have swept.
-            system.propose(Command::Compact(CompactionRequest { revision, physical: false })).await?;
-            system.sweep().await?;
-        }
-        is_dropped()
+        record_history::drop_below(&self.native.system, revision).await
+    }
+
+    pub fn system_reads(&self) -> Arc<SystemReads> {
+        Arc::clone(&self.native.reads)
     }
 
     /// Ends the streams that never end by themselves. A graceful shutdown waits for them otherwise.

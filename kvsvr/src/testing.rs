@@ -25,19 +25,23 @@ use replica::machine::Machine;
 use replica::testing::LocalMachine;
 
 use crate::api::{
-    Compare, ControlOp, DataKey, KeyValue, Kv, KvError, RangePage, TxnOutcome, Unit, UnitOutcome, Watch,
-    WatchBatch, WatchEnd, WatchEvent,
+    Answering, Changes, Compare, ControlOp, DataKey, KeyValue, Kv, KvError, RangePage, TxnOutcome, Unit,
+    UnitOutcome, Watch, WatchBatch, WatchEnd, WatchEvent,
 };
+use crate::limits::WATCH_PAGE_BYTES;
 use crate::machine::control::{self, ControlMachine};
 use crate::machine::data::{self, DataMachine};
 use crate::procedure::Procedure;
 use crate::route::data_group;
 use crate::translate;
 use crate::unserved::{self, failed};
+use crate::watch::{Page, collect_changes};
 use crate::wire::*;
 
 /// Interval at which a watch polls.
 const WATCH_EVERY: Duration = Duration::from_millis(2);
+/// Time for which every request for changes waits, if it may.
+const CHANGES_AFTER: Duration = Duration::from_millis(10);
 
 /// Returns the paths of all methods in the protocol files of a folder.
 pub fn methods(folder: &Path) -> BTreeSet<String> {
@@ -148,6 +152,17 @@ impl LocalKv {
         unserved::answer(self.control.read().view(), request)
     }
 
+    fn control_changes(&self, request: &ChangesRequest) -> Result<Option<Changes>, KvError> {
+        let machine = self.control.read();
+        let newest = control::revision(machine.view()).map_err(failed)?;
+        let page = |from| {
+            let replay = control::replay(machine.view(), from, WATCH_PAGE_BYTES)?;
+            Ok(replay.ok().map(|(events, through)| Page::new(events, through)))
+        };
+        let response = collect_changes(request, newest, page).map_err(failed)?;
+        translate::changes(response).map_err(KvError::Unavailable)
+    }
+
     fn group_of(&self, partition: &[u8]) -> &DataGroup {
         &self.data[data_group(partition, self.data_groups()) as usize]
     }
@@ -215,6 +230,19 @@ impl Kv for LocalKv {
     fn watch(&self, prefix: &[u8], from: i64) -> Box<dyn Watch> {
         let prefix = Bytes::copy_from_slice(prefix);
         Box::new(LocalWatch { kv: self.clone(), prefix, from: from.max(1) })
+    }
+
+    async fn changes(
+        &self,
+        prefixes: &[Bytes],
+        after: i64,
+        answering: Answering,
+    ) -> Result<Option<Changes>, KvError> {
+        if answering == Answering::OnChange {
+            tokio::time::sleep(CHANGES_AFTER).await;
+        }
+        let request = ChangesRequest { prefixes: prefixes.to_vec(), after, wait: false };
+        self.faults.read(async { self.control_changes(&request) }).await
     }
 
     async fn write(&self, units: Vec<Unit>) -> Vec<Result<UnitOutcome, KvError>> {

@@ -5,7 +5,9 @@
 
 use bytes::Bytes;
 
-use crate::api::{self, Compare, ControlOp, DataOp, KvError, RangePage, TxnOutcome, UnitOutcome};
+use crate::api::{
+    self, Changes, Compare, ControlOp, DataOp, KvError, RangePage, TxnOutcome, UnitOutcome, WatchEvent,
+};
 use crate::wire::etcdserverpb::response_op::Response;
 use crate::wire::native::op::{InsertIfAbsent, Op as Kind, Put};
 use crate::wire::native::unit_reply::Outcome;
@@ -100,6 +102,22 @@ pub(crate) fn txn_outcome(response: TxnResponse) -> Result<TxnOutcome, String> {
 pub(crate) fn range_page(response: RangeResponse) -> Result<RangePage, String> {
     let header = response.header.ok_or_else(|| malformed("it has no header"))?;
     Ok(RangePage { pairs: response.kvs, revision: header.revision })
+}
+
+/// Converts an event; `None` if it has no key.
+pub(crate) fn event(event: mvccpb::Event) -> Option<WatchEvent> {
+    let pair = event.kv?;
+    if event.r#type == mvccpb::event::EventType::Delete as i32 {
+        return Some(WatchEvent::Delete { key: pair.key, revision: pair.mod_revision });
+    }
+    Some(WatchEvent::Put(pair))
+}
+
+pub(crate) fn changes(response: ChangesResponse) -> Result<Option<Changes>, String> {
+    let ChangesResponse { events, through, more, lost } = response;
+    let events: Option<Vec<WatchEvent>> = events.into_iter().map(event).collect();
+    let events = events.ok_or_else(|| malformed("an event has no key"))?;
+    Ok((!lost).then_some(Changes { events, through, is_current: !more }))
 }
 
 /// Converts a unit. Its partition key is dropped, because it only selects the group.

@@ -14,6 +14,7 @@
 //! Invariant: a watch receives every event that it asked for once and in order, and a revision is never
 //! split.
 
+mod changes;
 mod hub;
 mod ring;
 mod session;
@@ -21,6 +22,7 @@ mod subscriptions;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use changes::collect_changes;
 pub use hub::{Hub, Subscription};
 pub use session::Session;
 pub(crate) use session::refused;
@@ -46,7 +48,7 @@ pub struct Page {
 }
 
 impl Page {
-    fn new(events: Vec<Event>, through: i64) -> Page {
+    pub(crate) fn new(events: Vec<Event>, through: i64) -> Page {
         Page { changes: events.into_iter().map(Change::new).collect(), through }
     }
 }

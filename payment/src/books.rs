@@ -26,6 +26,7 @@
 
 mod command;
 mod erase;
+mod excerpt;
 mod payouts;
 
 use std::collections::BTreeSet;
@@ -46,6 +47,7 @@ pub(crate) use command::Command;
 pub use command::{KINDS, credits, preloads, refunds};
 pub(crate) use erase::TABLES_OF_A_BUILD;
 pub use erase::erase_command;
+pub use excerpt::KeyExcerpts;
 
 use crate::keyspace::{self, BuildTag, Deposit};
 use crate::ledger::{Account, AccountKind, Ledger, Transfer};
@@ -126,12 +128,16 @@ fn decide(state: &dyn State, command: &Bytes) -> Verdict {
     }
 }
 
+fn parse_keys(value: &[u8]) -> Option<KeyList> {
+    let KeysPart { whitelist, blacklist, nodes } = serde_json::from_slice(value).ok()?;
+    Some(KeyList { whitelist, blacklist, nodes, ..KeyList::none() })
+}
+
 /// Returns the build's key list from the command's witness, because the settler's own copy may be stale.
 fn key_list(state: &dyn State, tag: BuildTag) -> Verdict<&KeyList> {
     let read = |witness: &Witness| -> Option<(BuildId, KeyList)> {
         let build = str::from_utf8(&witness.key).ok()?.strip_prefix(KEY_LIST_PREFIX)?.parse().ok()?;
-        let KeysPart { whitelist, blacklist, nodes } = serde_json::from_slice(&witness.value).ok()?;
-        Some((build, KeyList { whitelist, blacklist, nodes, ..KeyList::none() }))
+        Some((build, parse_keys(&witness.value)?))
     };
     match state.witness().and_then(|witness| witness.decoded(read)) {
         Some(Some((build, keys))) if build.tag() == tag => Ok(keys),

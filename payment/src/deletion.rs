@@ -10,7 +10,7 @@
 
 use std::collections::BTreeMap;
 
-use kvsvr::api::{Kv, KvError};
+use kvsvr::api::{KeyValue, Kv, KvError};
 use serde::{Deserialize, Serialize};
 use ticket::control::{self, decode};
 use ticket::digest::Digest;
@@ -106,9 +106,12 @@ pub async fn read_all(kv: &dyn Kv) -> Result<Vec<Deletion>, KvError> {
 }
 
 async fn read_below(kv: &dyn Kv, prefix: &str) -> Result<Vec<Deletion>, KvError> {
-    let pairs = kv.range(prefix.as_bytes()).await?.pairs;
-    let (marks, records): (Vec<_>, Vec<_>) =
-        pairs.iter().partition(|pair| pair.key.ends_with(ERASED.as_bytes()));
+    parse(kv.range(prefix.as_bytes()).await?.pairs.iter())
+}
+
+/// Parses pairs from below [`DELETED_PREFIX`].
+pub fn parse<'p>(pairs: impl Iterator<Item = &'p KeyValue>) -> Result<Vec<Deletion>, KvError> {
+    let (marks, records): (Vec<_>, Vec<_>) = pairs.partition(|pair| pair.key.ends_with(ERASED.as_bytes()));
     let marks: BTreeMap<&[u8], i64> = marks.iter().map(|mark| (&mark.key[..], mark.mod_revision)).collect();
     let mut deletions = Vec::with_capacity(records.len());
     for pair in records {

@@ -87,6 +87,7 @@ const PURE: &[&str] = &[
     "access/src/pacing.rs",
     "access/src/claim.rs",
     "access/src/lifecycle.rs",
+    "access/src/exposures/command.rs",
     "access/src/ownership.rs",
     "access/src/overload.rs",
     "access/client/src/decide.rs",

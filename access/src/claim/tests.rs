@@ -4,11 +4,13 @@ use kvsvr::api::Kv;
 use kvsvr::testing::LocalKv;
 use proptest::prelude::*;
 use ticket::control::{
-    BootRecord, ClaimKind, EVENT_KEY, ReturnRecord, ZoneState, boot_key, claims_prefix, encode,
+    BOOT_PREFIX, BootRecord, ClaimKind, EVENT_KEY, ReturnRecord, ZONE_PREFIX, ZoneState, boot_key,
+    claims_prefix, encode,
 };
 
 use super::*;
 use crate::claimer::{ClaimOutcome, claim};
+use crate::mirror::Records;
 use crate::ownership::Step;
 use crate::records::{self, Versioned};
 use crate::shelf::Meter;
@@ -381,11 +383,16 @@ struct Actor {
     won: Vec<ClaimPlace>,
 }
 
+async fn view_of(kv: &LocalKv, name: &str) -> View {
+    let prefixes = [EVENT_KEY, ZONE_PREFIX, BOOT_PREFIX].map(Into::into);
+    Records::read(kv, &prefixes).await.expect("read").view(node(name)).expect("valid records")
+}
+
 impl Actor {
     async fn look(&mut self, kv: &LocalKv) {
-        self.view = View::read(kv, node(self.name)).await.expect("read");
+        self.view = view_of(kv, self.name).await;
         let claims = records::slot_claims(kv, &self.scene.roster, SlotNo(0)).await;
-        self.scene.claims = claims.expect("claims that fit each other").0;
+        self.scene.claims = claims.expect("claims that fit each other");
     }
 
     /// Decides by what it saw, at any time, and writes. Returns true if it owns more now.
@@ -415,7 +422,7 @@ async fn check_acts(acts: Vec<Act>) {
     for name in ["a1", "b1", "c1"] {
         let boot = BootRecord { format: FORMAT, boot_epoch: 1 };
         kv.put(boot_key(node(name)).as_bytes(), &encode(&boot)).await.expect("put");
-        let view = View::read(&kv, node(name)).await.expect("read");
+        let view = view_of(&kv, name).await;
         actors.push(Actor { name, scene: scene(), view, open: Vec::new(), won: Vec::new() });
     }
     for (kind, who, after_ms, amount, which) in acts {

@@ -12,7 +12,7 @@ use world::mutant::{Mutant, armed};
 use super::Driver;
 use crate::claim::holdings;
 use crate::deployed::load_roster;
-use crate::records::Follower;
+use crate::follower::Follower;
 use crate::shake::Terms;
 
 impl Driver {

@@ -1,12 +1,8 @@
-//! Polls the records that a node follows. One poll is called a look. Looks run beside the driver's turns, so
-//! no claim waits for one.
-//!
-//! Invariant: only one look runs at a time, so the results never go back in time.
+//! Takes what the driver needs from the node's copy of the records. One such step is called a look.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use kvsvr::api::Kv;
 use serde::de::DeserializeOwned;
 use ticket::control::{EventState, NAME_KEY, RESOURCES_KEY, SESSIONS_KEY, key_list_key};
 use ticket::id::BuildId;
@@ -15,14 +11,13 @@ use ticket::resources::ResourceRecord;
 use ticket::sessions::SessionRecord;
 use ticket::token::event_tag;
 use ticket::user::{NameKey, NameKeyRecord};
-use tokio::sync::{Notify, watch};
-use world::{Clock, NodeId, UnixMs};
+use world::{NodeId, UnixMs};
 
+use crate::mirror::{Reading, Records};
 use crate::past::PastEvents;
-use crate::records::{View, bounded, get};
+use crate::records::{RecordError, View};
 
 /// Result of one look at the store. Errors are sentences for `status`.
-#[derive(Clone)]
 pub(super) struct Look {
     pub view: Result<View, String>,
     pub resources: Result<Option<Arc<ResourceRecord>>, String>,
@@ -32,92 +27,71 @@ pub(super) struct Look {
     pub has_leak: Result<bool, String>,
     /// Tags of the past events whose tickets can still be opened.
     pub closing: Result<Vec<u64>, String>,
-    /// Uptime at its end.
+    /// Uptime of the store's answer.
     pub at: Duration,
 }
 
-/// Looks every `poll`, and at once when `outdated` is notified; never returns.
-pub(super) async fn keep_looking(
-    (kv, clock): (Arc<dyn Kv>, Arc<dyn Clock>),
-    (node, poll): (NodeId, Duration),
-    outdated: Arc<Notify>,
-    looks: watch::Sender<Option<Look>>,
-) {
-    let mut build = None;
-    let mut known_name_key = None;
-    let mut past = PastEvents::default();
-    loop {
-        let next = tokio::time::sleep(poll);
-        let (view, resources, sessions, name_key, mut has_leak) = tokio::join!(
-            View::read(&*kv, node),
-            read(&*kv, RESOURCES_KEY, "versions of resources"),
-            read(&*kv, SESSIONS_KEY, "session keys"),
-            read_name_key(&*kv, known_name_key),
-            read_leak(&*kv, build),
-        );
-        known_name_key = name_key.clone().unwrap_or(known_name_key);
-        let active = view.as_ref().map_or(build, |view| view.event.as_ref().map(|seen| seen.record.build));
-        if active != build {
-            build = active;
-            has_leak = read_leak(&*kv, active).await;
-        }
-        // A store that is silent is not waited for twice.
-        let closing = match &view {
-            Ok(_) => read_closing(&*kv, &mut past, active, clock.now()).await,
-            Err(error) => Err(format!("the store cannot be read: {error}")),
-        };
+/// The memory of earlier looks, which saves parsing.
+#[derive(Default)]
+pub(super) struct Looks {
+    past: PastEvents,
+    /// The build and revision of the key list that was last parsed, and whether it names a node.
+    leak: Option<((BuildId, i64), bool)>,
+}
+
+impl Looks {
+    /// Returns `None` before the first attempt to read the store has ended.
+    pub fn look(&mut self, Reading { records, failure }: Reading, node: NodeId, now: UnixMs) -> Option<Look> {
+        let records = records.or_else(|| failure.is_some().then(Records::default))?;
+        let view = failure.map_or_else(|| records.view(node), |failure| Err(RecordError::Kv(failure)));
         let view = view.map_err(|error| format!("the store cannot be read: {error}"));
-        looks.send_replace(Some(Look {
+        let active = view.as_ref().map(|view| view.event.as_ref().map(|seen| seen.record.build));
+        let active = active.map_err(String::clone);
+        let name_key = read::<NameKeyRecord>(&records, NAME_KEY, "key for users' names");
+        Some(Look {
+            resources: read(&records, RESOURCES_KEY, "versions of resources"),
+            sessions: read(&records, SESSIONS_KEY, "session keys"),
+            name_key: name_key.map(|found| found.map(|record| record.key)),
+            has_leak: active.clone().and_then(|active| self.has_leak(&records, active)),
+            closing: active.and_then(|active| self.closing(&records, active, now)),
+            at: records.answered,
             view,
-            resources,
-            sessions,
-            name_key,
-            has_leak,
-            closing,
-            at: clock.uptime(),
-        }));
-        tokio::select! {
-            biased;
-            () = outdated.notified() => {}
-            () = next => {}
+        })
+    }
+
+    fn closing(
+        &mut self,
+        records: &Records,
+        active: Option<BuildId>,
+        now: UnixMs,
+    ) -> Result<Vec<u64>, String> {
+        let events = self.past.read(records, active);
+        let mut closing = Vec::new();
+        for event in events.map_err(|error| format!("the past events cannot be read: {error}"))? {
+            if event.state == EventState::Ended || event.last_ticket_ends() < now {
+                self.past.finish(event.build);
+            } else if event.accepts_opens(now) {
+                closing.push(event_tag(&event.event));
+            }
         }
+        Ok(closing)
     }
-}
 
-/// Reads the name key unless it is known: it never changes.
-async fn read_name_key(kv: &dyn Kv, known: Option<NameKey>) -> Result<Option<NameKey>, String> {
-    if known.is_some() {
-        return Ok(known);
-    }
-    let record = read::<NameKeyRecord>(kv, NAME_KEY, "key for users' names").await?;
-    Ok(record.map(|record| record.key))
-}
-
-async fn read_closing(
-    kv: &dyn Kv,
-    past: &mut PastEvents,
-    active: Option<BuildId>,
-    now: UnixMs,
-) -> Result<Vec<u64>, String> {
-    let events = bounded(past.read(kv, active)).await;
-    let mut closing = Vec::new();
-    for event in events.map_err(|error| format!("the past events cannot be read: {error}"))? {
-        if event.state == EventState::Ended || event.last_ticket_ends() < now {
-            past.finish(event.build);
-        } else if event.accepts_opens(now) {
-            closing.push(event_tag(&event.event));
+    fn has_leak(&mut self, records: &Records, build: Option<BuildId>) -> Result<bool, String> {
+        let Some(build) = build else { return Ok(false) };
+        let key = key_list_key(build);
+        let Some(revision) = records.revision_of(&key) else { return Ok(false) };
+        if let Some((_, has_leak)) = self.leak.filter(|(parsed, _)| *parsed == (build, revision)) {
+            return Ok(has_leak);
         }
+        let list = read::<KeyList>(records, &key, "revoked keys")?;
+        let has_leak = list.is_some_and(|list| !list.nodes.is_empty());
+        self.leak = Some(((build, revision), has_leak));
+        Ok(has_leak)
     }
-    Ok(closing)
 }
 
-async fn read_leak(kv: &dyn Kv, build: Option<BuildId>) -> Result<bool, String> {
-    let Some(build) = build else { return Ok(false) };
-    let list = read::<KeyList>(kv, &key_list_key(build), "revoked keys").await?;
-    Ok(list.is_some_and(|list| !list.nodes.is_empty()))
-}
-
-async fn read<T: DeserializeOwned>(kv: &dyn Kv, key: &str, what: &str) -> Result<Option<Arc<T>>, String> {
-    let found = bounded(get(kv, key)).await.map_err(|error| format!("the {what} cannot be read: {error}"))?;
+fn read<T: DeserializeOwned>(records: &Records, key: &str, what: &str) -> Result<Option<Arc<T>>, String> {
+    let found = records.get(key).map_err(|error| format!("the {what} cannot be read: {error}"))?;
     Ok(found.map(|found| Arc::new(found.record)))
 }

@@ -12,7 +12,7 @@ use std::time::Duration;
 use ticket::claims::FreeRange;
 use ticket::control::{ClaimRecord, SlotWindow};
 use ticket::file::{CheckedFile, FileError, RecordRange};
-use ticket::id::FileNo;
+use ticket::id::{FileNo, SlotNo};
 use ticket::manifest::FileEntry;
 use world::disk::Disk;
 use world::mutant::{Mutant, armed};
@@ -73,9 +73,13 @@ impl Driver {
         serving.follower.catch_up();
         let is_near =
             |slot: &&SlotWindow| slot.start_ms.0.saturating_sub(LOAD_AHEAD_MS) <= now.0 && now < slot.end_ms;
-        for window in serving.snapshot.event.slots.iter().filter(is_near) {
-            let loaded = serving.follower.load(&*self.kv, &serving.roster, window.slot).await;
-            loaded.map_err(|error| error.to_string())?;
+        let near: Vec<SlotNo> =
+            serving.snapshot.event.slots.iter().filter(is_near).map(|it| it.slot).collect();
+        serving.follower.retain(&near);
+        for slot in near {
+            let Some(held) = serving.holdings.get(&slot) else { continue };
+            let files = held.files.iter().map(|file| (file.entry.no, file.entry.count));
+            serving.follower.load(&*self.kv, slot, files).await.map_err(|error| error.to_string())?;
         }
         Ok(())
     }
@@ -86,7 +90,7 @@ impl Driver {
         let Some(window) = self.running().cloned() else { return nothing };
         let Some(serving) = self.serving.as_ref() else { return nothing };
         let Some(files) = serving.holdings.get(&window.slot) else { return nothing };
-        let Some(claims) = serving.follower.slots.get(&window.slot) else { return nothing };
+        let Some(claims) = serving.follower.claims(window.slot) else { return nothing };
         if self.state.failed_over || !self.knows_files_of(window.slot) {
             return nothing;
         }
@@ -171,27 +175,19 @@ impl Driver {
             ClaimOutcome::Mine(record) => self.own(pending, &record),
             ClaimOutcome::Theirs(record) => self.note_claim(&pending, &record),
             ClaimOutcome::Outdated => {
-                self.look_again();
-                // A record that cannot be read is not asked for again and again.
-                let is_fresh = |at: Duration| self.clock.uptime() < at + 2 * self.config.poll;
+                self.is_outdated = true;
                 let outdated = format!(
                     "cannot claim packets of slot {slot}: the event, the zone or the boot record changed"
                 );
-                return self.state.viewed_at.is_some_and(is_fresh).then_some(()).ok_or(outdated);
+                return self.store_answers().then_some(()).ok_or(outdated);
             }
             ClaimOutcome::NotMade(reason) | ClaimOutcome::Unknown(reason) => {
                 // The store is in trouble: look before the next one.
-                self.look_again();
+                self.is_outdated = true;
                 return Err(format!("cannot claim packets of slot {slot}: {reason}"));
             }
         }
         Ok(())
-    }
-
-    /// Makes no claim before the next look, and asks for that now.
-    fn look_again(&mut self) {
-        self.is_outdated = true;
-        self.outdated.notify_one();
     }
 
     fn note_claim(&mut self, pending: &Pending, record: &ClaimRecord) {

@@ -78,7 +78,7 @@ async fn scene(files: &[(u16, &[&str], u32)], after_ms: i64) -> (Deployment, Arc
 }
 
 async fn claims(scene: &Deployment) -> ticket::claims::SlotClaims {
-    records::slot_claims(&scene.kv, &scene.roster, SlotNo(0)).await.expect("claims that fit each other").0
+    records::slot_claims(&scene.kv, &scene.roster, SlotNo(0)).await.expect("claims that fit each other")
 }
 
 /// Counts the records of the first slot that no node has claimed.

@@ -124,6 +124,11 @@ impl SlotClaims {
         of_file.map(|(place, to)| FreeRange { place: *place, to: *to })
     }
 
+    /// Returns the process that has written the claim of a place.
+    pub fn claimant(&self, place: ClaimPlace) -> Option<Owner> {
+        self.claims.get(&place).map(|claimed| claimed.owner)
+    }
+
     /// Returns the process that may issue a record, or `None` while the record is free.
     pub fn owner(&self, file: FileNo, index: u32) -> Option<Owner> {
         let place = |from, generation| ClaimPlace { slot: self.slot, file, from, generation };

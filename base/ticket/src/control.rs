@@ -7,7 +7,9 @@
 //!   hongbao/keylist/<build>            KeyList       data keys that may be used, and those that were revoked
 //!   hongbao/instant/<edition>          InstantRecord the instant amounts of a build or amendment are loaded
 //!   hongbao/booked/<build>             the switch of the plan whose deposits are booked: crate `node`
-//!   hongbao/exposures/<build>          ExposureRecord  how often pages were shown
+//!   hongbao/exposures/<build>          ExposureRecord  how often pages were shown, unless there is a sum
+//!   hongbao/exposures/<build>/sum      ViewCounts    how often pages were shown at all nodes
+//!   hongbao/exposures/<build>/<node>   ViewCounts    one node's part of that sum
 //!   hongbao/resources                  ResourceRecord  versions of the resources, and who gets which
 //!   hongbao/revoked                    RevokedRecord   certificates that no node trusts any more
 //!   hongbao/sessions                   SessionRecord   keys that vouch for users' sessions, and revoked sessions
@@ -29,7 +31,7 @@
 //!
 //! Invariant: every write is conditional on the epoch or revision that its writer saw.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
 use serde::de::DeserializeOwned;
@@ -100,6 +102,13 @@ pub fn slot_claims_prefix(build: BuildId, slot: SlotNo) -> String {
 
 pub fn file_claims_prefix(build: BuildId, slot: SlotNo, file: FileNo) -> String {
     format!("{}{:010}/", slot_claims_prefix(build, slot), file.0)
+}
+
+/// Returns the prefixes of the pages in which the claims of these files are read. A page is the claims of ten
+/// files with consecutive numbers, so it may include other files.
+pub fn claim_pages(build: BuildId, slot: SlotNo, files: impl IntoIterator<Item = FileNo>) -> Vec<String> {
+    let tens: BTreeSet<u32> = files.into_iter().map(|file| file.0 / 10).collect();
+    tens.into_iter().map(|ten| format!("{}{ten:09}", slot_claims_prefix(build, slot))).collect()
 }
 
 /// Identity of a range: its first record, and how often that record has been returned.

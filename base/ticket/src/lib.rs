@@ -44,3 +44,4 @@ pub mod token;
 pub mod user;
 pub mod user_limits;
 pub mod verifier;
+pub mod view_counts;

@@ -81,6 +81,7 @@ const ROWS: &[Row] = &[
     row(Peers, Certified(&[Settler, Control, Payer], Some(Operator)), KV, &["Scan"]),
     row(Peers, Certified(&[Opener, Settler, Control, Payer], Some(Treasurer)), KV, &["Write"]),
     row(Peers, Certified(NodeRole::ALL, Some(Viewer)), KV, &["ControlRange", "ControlWatch", "ControlTxn"]),
+    row(Peers, Certified(NodeRole::ALL, Some(Viewer)), KV, &["ControlChanges"]),
     row(Peers, Certified(NodeRole::ALL, None), KV, &["ControlExecute"]),
     row(Peers, Certified(&[Opener], None), QUEUE, &["Enqueue"]),
     row(Peers, Certified(&[Settler], None), QUEUE, &["Lease", "AwaitReady", "Ack", "Nack"]),

@@ -133,7 +133,7 @@ pub async fn free_ranges(
     roster: &Roster,
     slot: SlotNo,
 ) -> Result<BTreeMap<FileNo, Vec<CarriedRange>>> {
-    let (claims, _) = records::slot_claims(kv, roster, slot).await?;
+    let claims = records::slot_claims(kv, roster, slot).await?;
     let mut files: BTreeMap<FileNo, Vec<CarriedRange>> = BTreeMap::new();
     for free in roster.files.iter().filter(|file| file.slot == slot).flat_map(|file| claims.free(file.no)) {
         let range = CarriedRange { from: free.place.from, to: free.to, generation: free.place.generation };

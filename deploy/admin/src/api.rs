@@ -80,6 +80,9 @@ pub struct NodeReport {
     /// True if the node knows amendments, past events and their deletion.
     #[serde(default)]
     pub knows_editions: bool,
+    /// True if the node counts exposures by a command.
+    #[serde(default)]
+    pub knows_view_sums: bool,
     /// Builds of past events that this node has lately seen end, in the sense of `ended`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub ended_past: Vec<BuildId>,

@@ -17,6 +17,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use access::edge::Edge;
+use access::mirror::Mirror;
 use access::node::AccessNode;
 use admin::clients;
 use admin::config::{CONTROL_GROUP, Cluster, Node, QUEUE_GROUPS_FROM, SYSTEM_GROUP, group_name};
@@ -43,7 +44,7 @@ use world::rights::PortKind;
 use world::subject::NodeRole;
 use world::{GroupId, NodeId, rng};
 
-use self::background::Background;
+use self::background::{Background, FOLLOWED_RECORDS};
 pub use self::environment::{Environment, Tuning};
 use crate::authority::direct_writes::{DirectWrites, Journalled};
 use crate::authority::journal::SYSTEM;
@@ -62,7 +63,7 @@ use crate::payments::Payments;
 use crate::payouts::payer::{self, PayerRole};
 use crate::process::listeners::Listeners;
 use crate::process::settings::Settings;
-use crate::process::storage::{data_machine, identify};
+use crate::process::storage::{data_machine, identify, key_excerpts};
 use crate::process::tasks::Tasks;
 
 /// Time that a stopping node has to hand its leaderships over. The others elect leaders for what is left.
@@ -120,11 +121,13 @@ impl Running {
         let store = Arc::new(TicketStore::of(Arc::clone(&environment.disk), &node));
         let disk = || Arc::clone(&environment.disk);
         let clock = || Arc::clone(&environment.clock);
-        let payments = Payments::new(Arc::clone(&kv), queue, clock(), Arc::clone(&store));
+        let mirror = Mirror::new(id, &FOLLOWED_RECORDS, settings.access.poll);
+        let payments =
+            Payments::new((Arc::clone(&kv), Arc::clone(&mirror)), queue, clock(), Arc::clone(&store));
         // Before the access role takes up the last tickets, which only one start may read.
         let ports = Ports::bind(&*environment.net, &node, groups.is_some()).await?;
         let resources = ResourceStore::new(disk(), node.data_dir.clone(), settings.resource_key);
-        let access = AccessNode::start(settings.access, Arc::clone(&kv), disk(), clock());
+        let access = AccessNode::start(settings.access, (Arc::clone(&kv), &mirror), disk(), clock());
         let journals = Arc::new(JournalStore::new(id, Arc::clone(&store), disk(), Arc::clone(&kv)));
         let edge = Edge::new(settings.edge, Arc::clone(&access), Arc::clone(&payments) as _, clock());
         let payer = PayerRole::of(&cluster, &node, payer_parts(&environment, &kv, &store));
@@ -139,6 +142,9 @@ impl Running {
             links: Arc::clone(&timekeeper.links),
             started_at: environment.clock.now(),
             kv,
+            mirror,
+            tally: Default::default(),
+            system_reads: groups.as_ref().map(|groups| groups.kv.system_reads()).unwrap_or_default(),
             store,
             journals,
             resources: Arc::new(resources),
@@ -332,6 +338,7 @@ async fn add_groups(
             data,
             data_rights: check_commands,
             read_rights: check_read,
+            excerpt: key_excerpts(),
         },
         Arc::new(move || storage.state_bytes(&data_dir)),
         quota,

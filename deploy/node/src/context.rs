@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use access::mirror::Mirror;
 use access::node::AccessNode;
 use admin::config::Cluster;
 use admin::connection::Connected;
@@ -9,6 +10,7 @@ use admin::error::{Context, ErrorKind, OpError, Result};
 use axum::body::{Body, Bytes, to_bytes};
 use kvsvr::api::Kv;
 use kvsvr::control_member::ControlMember;
+use kvsvr::server::SystemReads;
 use queue::partition::Partition;
 use replica::host::Host;
 use serde::de::DeserializeOwned;
@@ -18,6 +20,7 @@ use ticket::id::BuildId;
 use ticket::manifest::{Manifest, Roster};
 use ticket::sign::VerifyingKey;
 use tokio::sync::watch;
+use world::blocking::off_the_scheduler;
 use world::event_time::EventClock;
 use world::net::{Net, RefusalCounters, Tls};
 use world::{NodeId, UnixMs};
@@ -25,6 +28,7 @@ use world::{NodeId, UnixMs};
 use crate::cluster::node_list::NodeList;
 use crate::cluster::timekeeper::Links;
 use crate::deletion::janitor::Janitor;
+use crate::event::tally::Tally;
 use crate::files::issue_journals::JournalStore;
 use crate::files::resources::ResourceStore;
 use crate::files::store::TicketStore;
@@ -53,6 +57,10 @@ pub struct AdminContext {
     /// Event time at which this process started.
     pub(crate) started_at: UnixMs,
     pub kv: Arc<dyn Kv>,
+    pub(crate) mirror: Arc<Mirror>,
+    pub(crate) tally: Tally,
+    /// All zero unless the node is a voter.
+    pub(crate) system_reads: Arc<SystemReads>,
     pub store: Arc<TicketStore>,
     pub journals: Arc<JournalStore>,
     pub resources: Arc<ResourceStore>,
@@ -85,7 +93,7 @@ impl AdminContext {
     }
 
     pub fn manifest(&self, edition: impl Into<Edition>) -> Result<(Manifest, Digest, VerifyingKey)> {
-        self.store.manifest(edition).map_err(|error| self.elsewhere(&error))
+        off_the_scheduler(|| self.store.manifest(edition)).map_err(|error| self.elsewhere(&error))
     }
 
     /// Returns the edition of a build that is in force, or was at its end. For a build that never ran, that

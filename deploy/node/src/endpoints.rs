@@ -63,7 +63,7 @@ pub fn router(admin: Arc<AdminContext>, token: Option<String>) -> Router {
         Ok(Stake::of(&manifest, keys))
     };
     let reader = Arc::clone(&admin);
-    let manifests = move |edition: Edition| Ok(off_the_scheduler(|| reader.manifest(edition))?.0);
+    let manifests = move |edition: Edition| Ok(reader.manifest(edition)?.0);
     let builds = deeds::Builds { worth: Box::new(worth), manifest: Box::new(manifests) };
     let guard = Guard::new((admin.node, kv, clock), token, admin.cluster.treasurers, builds, desk(&admin));
     Router::new().fallback(move |request: Request| async move {

@@ -17,9 +17,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use access::mirror::{Mirror, Records};
 use access::opener::{Events, OpenRefusal, OpenedPacket, Opener, PacketList, Payout, PayoutFailure};
 use access::past::PastEvents;
-use access::records;
 use admin::error::Result;
 use arc_swap::{ArcSwap, ArcSwapOption};
 use async_trait::async_trait;
@@ -29,7 +29,7 @@ use payment::events::is_refunded;
 use payment::open::decide::Code;
 use payment::settle::Settler;
 use queue::client::QueueClient;
-use ticket::control::{EventRecord, EventState};
+use ticket::control::{EVENT_KEY, EventRecord, EventState};
 use ticket::id::{BatchId, BuildId, PacketId};
 use ticket::seal::Sealed;
 use ticket::user::User;
@@ -47,7 +47,8 @@ use self::served::Served;
 use crate::files::slot_keys::Neighbours;
 use crate::files::store::TicketStore;
 
-const LOOK_EVERY: Duration = Duration::from_millis(250);
+/// Longest time between two looks. The store's answers cause one sooner.
+const LOOK_EVERY: Duration = Duration::from_millis(400);
 /// Past events whose end a node reports. The refund of another one waits until every view of it is stale.
 const ENDED_PAST_MAX: usize = 16;
 
@@ -60,6 +61,7 @@ const RIGHT: &str =
 
 pub struct Payments {
     kv: Arc<dyn Kv>,
+    mirror: Arc<Mirror>,
     pub(crate) queue: Arc<QueueClient>,
     clock: Arc<dyn Clock>,
     store: Arc<TicketStore>,
@@ -100,7 +102,7 @@ type Settling = (watch::Sender<bool>, JoinHandle<()>);
 
 impl Payments {
     pub fn new(
-        kv: Arc<dyn Kv>,
+        (kv, mirror): (Arc<dyn Kv>, Arc<Mirror>),
         queue: Arc<QueueClient>,
         clock: Arc<dyn Clock>,
         store: Arc<TicketStore>,
@@ -114,6 +116,7 @@ impl Payments {
             .map(|groups| (0..groups).map(|_| Semaphore::new(GROUP_LISTS_MAX)).collect());
         Arc::new(Payments {
             kv,
+            mirror,
             queue,
             clock,
             store,
@@ -172,19 +175,24 @@ impl Payments {
         let mut followed = Followed::default();
         let mut settling = None;
         let mut is_due = false;
+        let mut readings = self.mirror.readings();
         let work = async {
             loop {
-                match self.look(&mut followed, &others).await {
-                    Ok(due) => is_due = due,
-                    Err(failure) => {
-                        tracing::warn!(%failure, "cannot update the opener and settler; retrying")
+                // The access role reports a store that does not answer.
+                if let Some(records) = self.mirror.records() {
+                    match self.look(&records, &mut followed, &others).await {
+                        Ok(due) => is_due = due,
+                        Err(failure) => {
+                            tracing::warn!(%failure, "cannot update the opener and settler; retrying")
+                        }
                     }
                 }
                 // Also while KvSvr does not answer.
                 followed.served.values_mut().for_each(|served| served.forget(self.clock.now()));
                 let settles = is_due && !*drained.borrow() && !self.paused.load(Ordering::Relaxed);
                 self.settle(&mut settling, settles);
-                tokio::time::sleep(LOOK_EVERY).await;
+                // Either way it is time to look.
+                let _ = tokio::time::timeout(LOOK_EVERY, readings.changed()).await;
             }
         };
         tokio::select! {
@@ -228,17 +236,15 @@ impl Payments {
     }
 
     /// Brings the roles up to date; returns true if openings are to be settled.
-    async fn look(&self, followed: &mut Followed, others: &Neighbours) -> Result<bool> {
-        // Taken before the question: the answer is at least as new as this.
-        let asked_at = self.clock.uptime();
-        let active = records::event(&*self.kv).await?.map(|active| active.record);
-        let past = followed.past.read(&*self.kv, active.as_ref().map(|active| active.build)).await?;
-        self.take_in(followed, (active.as_ref(), &past), asked_at);
+    async fn look(&self, records: &Records, followed: &mut Followed, others: &Neighbours) -> Result<bool> {
+        let active = records.get::<EventRecord>(EVENT_KEY)?.map(|active| active.record);
+        let past = followed.past.read(records, active.as_ref().map(|active| active.build))?;
+        self.take_in(followed, (active.as_ref(), &past), records.confirmed);
 
         let mut waits_for = None;
         if let Some(record) = &active {
             let served = followed.served.get_mut(&record.build).expect("it was taken in");
-            let lacks = self.equip(served, (record, asked_at), others).await?;
+            let lacks = self.equip(served, (record, records), others).await?;
             waits_for = lacks.filter(|_| record.state != EventState::Ended && !record.is_migrated());
         }
         self.sponsors.store(active.as_ref().and_then(|record| followed.served[&record.build].sponsors()));
@@ -246,7 +252,7 @@ impl Payments {
 
         for record in &past {
             // What a past event lacks does not keep the node from serving the active one.
-            if let Err(failure) = self.look_after_past(followed, (record, asked_at), others).await {
+            if let Err(failure) = self.look_after_past(followed, (record, records), others).await {
                 tracing::warn!(build = %record.build, %failure, "cannot serve a past event; retrying");
             }
         }
@@ -295,7 +301,7 @@ impl Payments {
     async fn look_after_past(
         &self,
         followed: &mut Followed,
-        (record, confirmed): (&EventRecord, Duration),
+        (record, records): (&EventRecord, &Records),
         others: &Neighbours,
     ) -> Result<()> {
         let build = record.build;
@@ -305,7 +311,7 @@ impl Payments {
             record.state == EventState::Ended && (!settles || is_refunded(&*self.kv, build.tag()).await?);
         let served = followed.served.get_mut(&build).expect("it was taken in");
         if !is_over {
-            self.equip(served, (record, confirmed), others).await?;
+            self.equip(served, (record, records), others).await?;
         } else if is_reported || !served.has_keys() {
             followed.past.finish(build);
         }

@@ -9,7 +9,7 @@ use world::clock::SystemClock;
 use world::net::TcpNet;
 
 use super::*;
-use crate::limits::DATA_VALUE_BYTES_MAX;
+use crate::limits::{CHANGES_PAGES_MAX, CHANGES_WAIT, DATA_VALUE_BYTES_MAX, WATCH_PAGE_BYTES};
 use crate::testing::commands::{compact, delete, logged, put};
 use crate::testing::trio::Trio;
 
@@ -58,6 +58,60 @@ async fn a_watch_is_not_kept_by_members_without_a_leader() {
     assert!(told.is_err(), "a member that is cut off keeps it: {told:?}");
     trio.shared.elect(Some(trio.members[2].node));
     assert_eq!(next(&mut watcher).await.expect("goes on").events.len(), 1);
+}
+
+async fn changes(client: &Client, after: i64, answering: Answering) -> Option<Changes> {
+    client.changes(&["a/".into(), "c".into()], after, answering).await.expect("answered")
+}
+
+#[tokio::test]
+async fn changes_are_those_of_the_prefixes_and_unknown_beyond_the_history() {
+    let (trio, client) = trio().await;
+    for command in [put("a/1", "x"), put("b/1", "y"), delete("a/1", ""), put("c", "z"), put("d", "")] {
+        trio.shared.propose(logged(command)).await.expect("taken");
+    }
+    for answering in [Answering::AtOnce, Answering::OnChange] {
+        let Changes { events, through, is_current } = changes(&client, 1, answering).await.expect("kept");
+        assert_eq!(events.iter().map(WatchEvent::revision).collect::<Vec<_>>(), [2, 4, 5]);
+        assert_eq!(events[1], WatchEvent::Delete { key: "a/1".into(), revision: 4 });
+        assert_eq!((through, is_current), (6, true));
+        let nothing = Changes { events: Vec::new(), through: 6, is_current: true };
+        assert_eq!(changes(&client, 5, answering).await, Some(nothing));
+        assert_eq!(changes(&client, 7, answering).await, None, "a revision of another store");
+    }
+    trio.shared.propose(logged(compact(4))).await.expect("taken");
+    assert_eq!(changes(&client, 2, Answering::AtOnce).await, None);
+}
+
+#[tokio::test]
+async fn a_long_history_of_changes_comes_in_parts() {
+    let (trio, client) = trio().await;
+    let value = Bytes::from(vec![7; WATCH_PAGE_BYTES]);
+    for _ in 0..=CHANGES_PAGES_MAX {
+        trio.shared.propose(logged(put("c", value.clone()))).await.expect("taken");
+    }
+    let first = changes(&client, 1, Answering::AtOnce).await.expect("kept");
+    let rest = changes(&client, first.through, Answering::AtOnce).await.expect("kept");
+    assert_eq!((first.events.len(), first.is_current), (CHANGES_PAGES_MAX, false));
+    assert_eq!((rest.events.len(), rest.is_current), (1, true));
+}
+
+#[tokio::test]
+async fn a_member_without_a_leader_never_says_that_nothing_has_changed() {
+    let (trio, client) = trio_with_deadline(4 * CHANGES_WAIT).await;
+    trio.shared.elect(None);
+    let answer = client.changes(&["c".into()], 1, Answering::OnChange).await;
+    assert!(matches!(answer, Err(KvError::Unavailable(_))), "{answer:?}");
+}
+
+#[tokio::test]
+async fn a_watch_between_two_keys_leaves_out_the_others() {
+    let (trio, client) = trio().await;
+    for key in ["f1", "f4", "f2"] {
+        trio.shared.propose(logged(put(key, "v"))).await.expect("taken");
+    }
+    let batch = client.watch_between(b"f2", b"f4", 1).next().await.expect("goes on");
+    assert_eq!(batch.events.iter().map(WatchEvent::key).collect::<Vec<_>>(), ["f2"]);
 }
 
 fn put_data(values: &[usize]) -> Unit {

@@ -53,6 +53,10 @@ impl Client {
     /// `from`, or now if that is `None`. It uses any member that answers, the nearest first.
     pub fn watch(&self, prefix: &[u8], from: Option<i64>) -> Watcher {
         let RangeRequest { key, range_end, .. } = translate::prefix_request(prefix);
+        self.watch_range(key, range_end, from)
+    }
+
+    pub(super) fn watch_range(&self, key: Bytes, range_end: Bytes, from: Option<i64>) -> Watcher {
         let peers = Arc::clone(&self.peers);
         let order = self.leaders.members().to_vec();
         let position = from.map(|from| from.max(1));
@@ -146,7 +150,7 @@ fn meaning(position: &mut Position, response: WatchResponse) -> Meaning {
     let Some(next) = *position else {
         return Meaning::Broken(malformed("events came before the watch was created"));
     };
-    let events: Option<Vec<WatchEvent>> = response.events.into_iter().map(event).collect();
+    let events: Option<Vec<WatchEvent>> = response.events.into_iter().map(translate::event).collect();
     let Some(mut events) = events else {
         return Meaning::Broken(malformed("an event has no key"));
     };
@@ -160,14 +164,6 @@ fn meaning(position: &mut Position, response: WatchResponse) -> Meaning {
         return Meaning::Nothing;
     }
     Meaning::Events(WatchBatch { events, through: header.revision })
-}
-
-fn event(event: mvccpb::Event) -> Option<WatchEvent> {
-    let pair = event.kv?;
-    if event.r#type == mvccpb::event::EventType::Delete as i32 {
-        return Some(WatchEvent::Delete { key: pair.key, revision: pair.mod_revision });
-    }
-    Some(WatchEvent::Put(pair))
 }
 
 #[cfg(test)]

@@ -24,7 +24,7 @@ mod tests;
 pub struct WatchService {
     port: ControlPort,
     identity: Identity,
-    hub: Arc<Hub>,
+    pub(crate) hub: Arc<Hub>,
     pub(crate) leader: Arc<LeaderMonitor>,
     stopping: signal::Sender<bool>,
     progress_interval: Duration,

@@ -103,6 +103,7 @@ fn server(
         data: vec![data.member(node)],
         data_rights: |_, _| Ok(()),
         read_rights: |_, _| Ok(()),
+        excerpt: Arc::new(|record, _| record),
     };
     let identity = Identity { cluster_id: 0xC1, node };
     KvServer::new(identity, members, Arc::new(TcpNet), clock, groups, Arc::new(|| 4_096), Quota::new(0))

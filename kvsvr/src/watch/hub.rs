@@ -17,6 +17,7 @@ use parking_lot::Mutex;
 use replica::engine::EngineError;
 use replica::member::{Member, read_long_with, read_with};
 use tokio::sync::Notify;
+use tokio::time::Instant;
 use world::net::{Caller, MemoryReservation};
 
 use super::ring::Ring;
@@ -31,6 +32,7 @@ pub struct Hub {
     shared: Mutex<Shared>,
     // A subscriber left; the feed ends with the last one.
     left: Notify,
+    pub(super) began: Instant,
 }
 
 #[derive(Default)]
@@ -67,7 +69,7 @@ pub struct Subscription {
 
 impl Hub {
     pub fn new(group: Arc<dyn Member>) -> Arc<Hub> {
-        Arc::new(Hub { group, shared: Mutex::default(), left: Notify::new() })
+        Arc::new(Hub { group, shared: Mutex::default(), left: Notify::new(), began: Instant::now() })
     }
 
     pub fn revision(&self) -> Result<i64, EngineError> {
@@ -158,6 +160,15 @@ impl Hub {
     pub(crate) fn replay(&self, from: i64) -> Result<Result<Page, i64>, EngineError> {
         let replay = read_long_with(&*self.group, |view| control::replay(view, from, WATCH_PAGE_BYTES))?;
         Ok(replay.map(|(events, through)| Page::new(events, through)))
+    }
+
+    /// Reads a page from the ring, or else from the store. Returns `None` if it is compacted.
+    pub(super) fn page(&self, from: i64) -> Result<Option<Page>, EngineError> {
+        let recent = self.shared.lock().ring.read(from, WATCH_PAGE_BYTES);
+        match recent.filter(|page| from <= page.through) {
+            Some(page) => Ok(Some(page)),
+            None => Ok(self.replay(from)?.ok()),
+        }
     }
 
     /// Returns the pair before a change, or `None` if there was none or it is compacted. A failed read is an

@@ -26,9 +26,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 
+use futures_util::TryStreamExt;
 use kvsvr::api::{Kv, KvError};
 use ticket::claims::{Owner, SlotClaims};
-use ticket::control::{EventRecord, IssuerRecord, decode, issuers_prefix, slot_claims_prefix};
+use ticket::control::{EventRecord, IssuerRecord, claim_pages, decode, issuers_prefix};
 use ticket::id::{BuildId, FileNo, SlotNo};
 use ticket::journal::{ChunkName, JournalEntry, held_chunks, open_chunk};
 use ticket::keys::{ProofMaster, endorsement};
@@ -223,10 +224,15 @@ impl<'a> Journals<'a> {
         let build = self.manifest.build;
         for slot in self.manifest.slots.iter().map(|slot| slot.slot) {
             let files = self.manifest.files.iter().map(|file| &file.entry).filter(|entry| entry.slot == slot);
+            let prefixes = claim_pages(build, slot, files.clone().map(|entry| entry.no));
             let mut claims = SlotClaims::new(slot, files.map(|entry| (entry.no, entry.count)));
-            for pair in self.sources.kv.range(slot_claims_prefix(build, slot).as_bytes()).await?.pairs {
-                let added = claims.add_pair(build, &String::from_utf8_lossy(&pair.key), &pair.value);
-                self.contradiction = added.err().map(|error| error.to_string()).or(self.contradiction.take());
+            let mut pages = kvsvr::api::pages(&*self.sources.kv, prefixes);
+            while let Some(page) = pages.try_next().await? {
+                for pair in page.pairs {
+                    let added = claims.add_pair(build, &String::from_utf8_lossy(&pair.key), &pair.value);
+                    self.contradiction =
+                        added.err().map(|error| error.to_string()).or(self.contradiction.take());
+                }
             }
             for (place, owned) in claims.owned() {
                 self.owned.entry(place.file).or_default().push(place.from..owned.to);

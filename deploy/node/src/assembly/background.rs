@@ -4,7 +4,10 @@ use std::sync::Arc;
 
 use admin::config::Node;
 use admin::connection::Connected;
+use admin::nodes::NODES_KEY;
 use kvsvr::server::KvServer;
+use payment::deletion::DELETED_PREFIX;
+use ticket::control::REVOKED_KEY;
 use tokio::sync::watch;
 use world::background::persist;
 use world::subject::NodeRole;
@@ -17,12 +20,16 @@ use crate::cluster::{first_zone, layout, members};
 use crate::context::AdminContext;
 use crate::deletion::janitor::Stores;
 use crate::event::amend::deposits;
+use crate::event::tally;
 use crate::files::issue_journals;
 use crate::files::slot_keys::Neighbours;
 use crate::logins::key_sets::KeyLoader;
 use crate::logins::name_key::FirstRecords;
 use crate::payouts::payer::PayerRole;
 use crate::process::tasks::Tasks;
+
+/// The records that these tasks read from the node's mirror, beyond those of the access role.
+pub(super) const FOLLOWED_RECORDS: [&str; 3] = [REVOKED_KEY, NODES_KEY, DELETED_PREFIX];
 
 /// The tasks' inputs beyond the node's [`AdminContext`].
 pub(super) struct Background {
@@ -40,13 +47,15 @@ impl Background {
     pub fn start(
         self,
         tasks: &mut Tasks,
-        (context, server): (&AdminContext, Option<KvServer>),
+        (context, server): (&Arc<AdminContext>, Option<KvServer>),
         node: &Node,
         environment: &Environment,
     ) {
         let Background { timekeeper, first_records, is_confirmed, is_drained, close_ports } = self;
-        let AdminContext { cluster, kv, host, access, payments, journals, .. } = context;
+        let AdminContext { cluster, kv, mirror, host, access, payments, journals, .. } = &**context;
         let Environment { net, outside, disk, clock, tls, .. } = environment;
+        let arguments = (Arc::clone(mirror), Arc::clone(kv), Arc::clone(clock));
+        tasks.run(arguments, |(mirror, kv, clock)| mirror.follow(kv, clock));
         let connected = Connected::without_token(cluster.clone(), Arc::clone(net));
         let others = Arc::new(Neighbours { node: node.id, connected, nodes: Arc::clone(&context.nodes) });
         tasks.spawn(|stopped| {
@@ -59,7 +68,9 @@ impl Background {
         tasks.run(timekeeper, Timekeeper::run);
         KeyLoader::new(outside, Arc::clone(disk), Arc::clone(clock), &node.data_dir)
             .start(tasks, node, access);
-        tasks.run((Arc::clone(kv), tls.clone()), |(kv, tls)| certificates::follow_revoked(kv, tls));
+        tasks.run((Arc::clone(mirror), tls.clone()), |(mirror, tls)| {
+            certificates::follow_revoked(mirror, tls)
+        });
         issue_journals::start_shipping(tasks, &context.nodes, node.id, net, (journals, access));
         tasks.run((Arc::clone(host), is_drained), |(host, drained)| members::keep_drained(host, drained));
         if node.plays(NodeRole::Control) {
@@ -72,15 +83,26 @@ impl Background {
             tasks.run(Arc::clone(payer), PayerRole::run);
         }
         let service = UserService { node: node.id, access: Arc::clone(access), close_ports };
-        let arguments = (Arc::clone(&context.nodes), Arc::clone(kv), service);
-        tasks.run(arguments, |(nodes, kv, service)| nodes.follow(kv, service));
+        let arguments = (Arc::clone(&context.nodes), Arc::clone(mirror), service);
+        tasks.run(arguments, |(nodes, mirror, service)| nodes.follow(mirror, service));
         let queue = Arc::clone(&payments.queue);
         let files = Arc::clone(&context.store);
-        let stores = Stores { kv: Arc::clone(kv), queue, files, host: Arc::clone(host), server };
+        let stores = Stores {
+            kv: Arc::clone(kv),
+            mirror: Arc::clone(mirror),
+            queue,
+            files,
+            host: Arc::clone(host),
+            server,
+        };
         tasks.run((Arc::clone(&context.janitor), stores), |(janitor, stores)| janitor.run(stores));
         if node.plays(NodeRole::Control) {
             tasks
                 .run((Arc::clone(kv), Arc::clone(&context.store), Arc::clone(access)), deposits::keep_booked);
+        }
+        // Other control nodes read the claims when they are first asked.
+        if node.plays(NodeRole::Control) && cluster.is_voter(node.id) {
+            tasks.run(Arc::clone(context), tally::keep_up);
         }
     }
 }

@@ -6,22 +6,26 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use access::mirror::Mirror;
 use admin::api::TlsReport;
-use admin::pki;
-use kvsvr::api::Kv;
+use ticket::control::{REVOKED_KEY, RevokedRecord};
 use ticket::digest::Digest;
 use world::net::Tls;
 
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
-/// Polls the list of revoked certificates, and reloads changed certificate files even if nobody connects.
+/// Follows the list of revoked certificates, and reloads changed certificate files even if nobody connects.
 /// Never returns.
-pub(crate) async fn follow_revoked(kv: Arc<dyn Kv>, tls: Option<Arc<Tls>>) {
+pub(crate) async fn follow_revoked(mirror: Arc<Mirror>, tls: Option<Arc<Tls>>) {
     let Some(tls) = tls else { return std::future::pending().await };
     loop {
-        match pki::revoked(&*kv).await {
-            Ok(list) => tls.revoke(list.certificates.keys().map(|certificate| certificate.0).collect()),
-            Err(error) => {
+        match mirror.records().map(|records| records.get::<RevokedRecord>(REVOKED_KEY)) {
+            None => {}
+            Some(Ok(found)) => {
+                let list = found.unwrap_or_default().record;
+                tls.revoke(list.certificates.keys().map(|certificate| certificate.0).collect());
+            }
+            Some(Err(error)) => {
                 tracing::debug!(%error, "cannot read the list of revoked certificates; keeping the last one")
             }
         }

@@ -87,7 +87,13 @@ const ROWS: &[Row] = &[
         people: Some(Treasurer),
     },
     Row { service: RECORDS, calls: &["Write", "Delete"], prefix: "", nodes: &[Control], people: None },
-    Row { service: RECORDS, calls: &["Write"], prefix: EXPOSURES_PREFIX, nodes: &[Access], people: None },
+    Row {
+        service: RECORDS,
+        calls: &["Write"],
+        prefix: EXPOSURES_PREFIX,
+        nodes: &[Access, Control],
+        people: None,
+    },
     Row { service: RECORDS, calls: &["Write"], prefix: ENDORSEMENT_PREFIX, nodes: &[Access], people: None },
     Row { service: RECORDS, calls: &["Write"], prefix: LEASE_KEY, nodes: &[Payer], people: None },
     Row { service: RECORDS, calls: &["Write"], prefix: INSTANT_PREFIX, nodes: &[], people: Some(Treasurer) },
@@ -299,6 +305,7 @@ pub(crate) fn check_owner(request: &Extensions, unit: &Unit) -> Result<(), Strin
             Command { node, step: Step::Event { .. } | Step::Amend { .. }, .. } => {
                 (node, &[Control][..], "change the event")
             }
+            Command { node, step: Step::Expose { .. }, .. } => (node, &[Access][..], "count page views"),
             Command { node, .. } => (node, &[Access][..], "register a start, or claim or return packets"),
         },
     };
@@ -316,9 +323,14 @@ pub(crate) fn check_owner(request: &Extensions, unit: &Unit) -> Result<(), Strin
 fn check_put(caller: &Subject, put: &PutRequest) -> Result<(), String> {
     let key = String::from_utf8_lossy(&put.key);
     check(WRITE, &key, caller)?;
-    // While this one cannot be read, nobody steers the event.
-    if key.starts_with(EXPOSURES_PREFIX) {
-        decode::<ExposureRecord>(&key, &put.value).map_err(|error| error.to_string())?;
+    match key.strip_prefix(EXPOSURES_PREFIX) {
+        // A control node begins the sum. Access nodes count by a command, which is in their own name.
+        Some(rest) if rest.contains('/') => {
+            permit((&[Control], None), caller, || format!("write the record {key}"))?
+        }
+        // While this one cannot be read, nobody steers the event.
+        Some(_) => drop(decode::<ExposureRecord>(&key, &put.value).map_err(|error| error.to_string())?),
+        None => {}
     }
     if key.starts_with(ENDORSEMENT_PREFIX) && !put.value.is_empty() {
         return Err(format!("the record {key} must be empty"));

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use access::mirror::Mirror;
 use access::node::AccessNode;
 use access::records;
 use admin::config::Cluster;
@@ -82,11 +83,16 @@ impl NodeList {
     }
 
     /// Follows the record, and ends the service of users if this node is removed. Never returns.
-    pub(crate) async fn follow(self: Arc<Self>, kv: Arc<dyn Kv>, service: UserService) {
+    pub(crate) async fn follow(self: Arc<Self>, mirror: Arc<Mirror>, service: UserService) {
         loop {
-            match self.read(&*kv).await {
-                Ok((record, _)) => self.take_in(record),
-                Err(error) => tracing::debug!(%error, "cannot read the list of nodes; keeping the last one"),
+            match mirror.records().map(|records| records.get::<NodesRecord>(NODES_KEY)) {
+                None => {}
+                Some(Ok(stored)) => {
+                    self.take_in(NodesRecord::of(&self.file, stored.map(|stored| stored.record)))
+                }
+                Some(Err(error)) => {
+                    tracing::debug!(%error, "cannot read the list of nodes; keeping the last one")
+                }
             }
             if self.is_removed(service.node) && !self.has_left() {
                 service.end().await;

@@ -42,6 +42,13 @@ pub(crate) const EDITIONS: Feature = Feature {
     is_known: |report| report.knows_editions,
 };
 
+/// The command that counts exposures. An access node that lacks it would not see the others' views.
+pub(crate) const VIEW_SUMS: Feature = Feature {
+    key: "hongbao/knows-view-sums",
+    is_for_voters_only: false,
+    is_known: |report| report.knows_view_sums,
+};
+
 /// Each node's word on whether it knows a feature; `None` if it does not answer.
 pub(crate) type Answers = BTreeMap<NodeId, Option<bool>>;
 
@@ -103,7 +110,7 @@ impl Feature {
         Ok(true)
     }
 
-    async fn is_recorded(&self, kv: &dyn Kv) -> Result<bool> {
+    pub async fn is_recorded(&self, kv: &dyn Kv) -> Result<bool> {
         Ok(kv.get(self.key.as_bytes()).await?.is_some())
     }
 

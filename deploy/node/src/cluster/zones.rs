@@ -106,7 +106,7 @@ pub async fn operate(
 async fn frozen(admin: &AdminContext, view: &View, answering: &Answering, zone: ZoneId) -> Option<u64> {
     let (Some(event), Some(roster)) = (&view.event, &view.roster) else { return Some(0) };
     let Some(running) = event.running(admin.clock.now()) else { return Some(0) };
-    let read = slots::report(&*admin.kv, roster, answering);
+    let read = slots::report((&*admin.kv, &admin.tally), roster, answering);
     let slots = tokio::time::timeout(READ_WITHIN, read).await.ok()?.ok()?;
     let figures = slots.iter().find(|slot| slot.slot == running.slot).and_then(|slot| slot.zones.get(&zone));
     Some(figures.map_or(0, |figures| figures.frozen))

@@ -14,6 +14,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use access::mirror::Mirror;
 use admin::config::Node;
 use admin::deletion::Clearance;
 use admin::error::{Context, ErrorKind, Result};
@@ -22,12 +23,12 @@ use kvsvr::api::Kv;
 use kvsvr::server::KvServer;
 use parking_lot::Mutex;
 use payment::books::erase_command;
-use payment::deletion::{self, deleted_key, record_prefixes};
+use payment::deletion::{self, DELETED_PREFIX, deleted_key, record_prefixes};
 use queue::client::QueueClient;
 use queue::wire::pb::ForgetRequest;
 use replica::host::Host;
 use serde::{Deserialize, Serialize};
-use ticket::control::{FORMAT, decode, encode};
+use ticket::control::{FORMAT, claim_pages, decode, encode};
 use ticket::id::BuildId;
 use world::NodeId;
 use world::blocking::off_the_scheduler;
@@ -61,6 +62,7 @@ pub(crate) struct Janitor {
 #[derive(Clone)]
 pub(crate) struct Stores {
     pub kv: Arc<dyn Kv>,
+    pub mirror: Arc<Mirror>,
     pub queue: Arc<QueueClient>,
     pub files: Arc<TicketStore>,
     pub host: Arc<Host>,
@@ -92,7 +94,8 @@ impl Janitor {
         loop {
             tokio::time::sleep(LOOK_EVERY).await;
             // Other tasks report a store that does not answer.
-            let Ok(deletions) = deletion::read_all(&*stores.kv).await else { continue };
+            let Some(records) = stores.mirror.records() else { continue };
+            let Ok(deletions) = deletion::parse(records.below(DELETED_PREFIX)) else { continue };
             let mut outcome = Ok(());
             let mut erased = Vec::new();
             for deleted in deletions {
@@ -121,7 +124,8 @@ impl Janitor {
         for partition in 0..stores.queue.partitions() {
             forget_routes(&stores.queue, partition, build).await?;
         }
-        for prefix in record_prefixes(build) {
+        // The claims may not fit one answer, so those of the known files go first.
+        for prefix in [claim_pages_of(&stores.files, build), record_prefixes(build)].concat() {
             let pairs = kv.range(prefix.as_bytes()).await?.pairs;
             for some in pairs.chunks(DROPPED_MAX) {
                 let keys = some.iter().map(|pair| String::from_utf8_lossy(&pair.key).into_owned()).collect();
@@ -155,6 +159,15 @@ impl Janitor {
         tracing::info!("freed the disk of the deleted events");
         Ok(())
     }
+}
+
+/// Returns the pages of claims of the files that this node's rosters of a build name.
+fn claim_pages_of(files: &TicketStore, build: BuildId) -> Vec<String> {
+    let rosters = files.editions(build).into_iter().filter_map(|edition| files.roster(edition).ok());
+    let entries = rosters.flat_map(|roster| roster.files);
+    let pages: BTreeSet<String> =
+        entries.flat_map(|entry| claim_pages(build, entry.slot, [entry.no])).collect();
+    pages.into_iter().collect()
 }
 
 async fn forget_routes(queue: &QueueClient, partition: u32, build: BuildId) -> Result<()> {

@@ -5,11 +5,11 @@
 //!          not run before, instant amounts loaded, two copies of every file      changes nothing
 //!     |
 //!     v
-//!   book the sponsors' money -> initial key list -> the event's record           each at most once
+//!   book the sponsors' money -> initial key list and sum of views -> the event's record     each at most once
 //! ```
 //! Invariant: nothing is booked before every check has passed, and the event starts only after all is booked.
 
-use access::records;
+use access::{exposures, records};
 use admin::api::{Accept, ActivateRequest, EventOutcome};
 use admin::error::{ErrorKind, OpError, Result};
 use admin::{copies, journal, keys};
@@ -23,6 +23,7 @@ use ticket::rules::{RuleTimeline, Rules};
 use ticket::steering::{Released, Steering};
 use world::{Clock, UnixMs};
 
+use crate::cluster::upgraded::VIEW_SUMS;
 use crate::context::AdminContext;
 use crate::event::amend::switch::with_windows;
 use crate::event::{record, steer, succession};
@@ -57,6 +58,9 @@ pub async fn activate(admin: &AdminContext, request: &ActivateRequest) -> Result
         funded.map_err(|error| OpError::repeatable("booking the sponsors' money", &error))?;
         // The first key list comes from the build; from then on it is changed in KvSvr only.
         keys::install(kv, record.build, &KeyList::all(manifest.key_count)).await?;
+        if VIEW_SUMS.is_recorded(kv).await? {
+            exposures::begin_sum(kv, record.build).await?;
+        }
         if !records::change_event(kv, admin.node, (change, now), revision, record).await?
             && records::event(kv).await?.is_none_or(|active| active.record.build != record.build)
         {

@@ -9,7 +9,7 @@ use admin::api::{EventOutcome, EventReport, EventRequest, PageFigures, Step};
 use admin::error::{Context, ErrorKind, OpError, Result};
 use admin::journal;
 use kvsvr::api::Kv;
-use ticket::control::{self, EventRecord, ExposureRecord};
+use ticket::control::EventRecord;
 use ticket::edition::Edition;
 use ticket::manifest::{ConsolationEntry, Roster};
 use ticket::rules::{Rules, sponsor_of};
@@ -35,7 +35,7 @@ pub async fn report(admin: &AdminContext) -> Result<EventReport> {
     };
     let roster = admin.roster(event.edition())?;
     let nodes = zones::ask_nodes(admin).await;
-    let slots = slots::report(&*admin.kv, &roster, &slots::answering(&nodes)).await?;
+    let slots = slots::report((&*admin.kv, &admin.tally), &roster, &slots::answering(&nodes)).await?;
     let pages = exposures(&*admin.kv, &roster, event.steering.rules.at(now_ms)).await?;
     let silent = nodes.iter().filter(|(_, report)| report.is_none()).map(|(node, _)| *node).collect();
     Ok(EventReport { event: Some(event), slots, pages, silent, now_ms })
@@ -62,13 +62,12 @@ pub(crate) async fn report_after(
 }
 
 async fn exposures(kv: &dyn Kv, roster: &Roster, rules: &Rules) -> Result<Vec<PageFigures>> {
-    let found = records::get(kv, &control::exposures_key(roster.build)).await?;
-    let record: ExposureRecord = found.map(|found| found.record).unwrap_or_default();
+    let totals = access::exposures::totals(kv, roster.build).await?;
     let figures = |entry: &ConsolationEntry| {
         let sponsor = roster.pages.iter().find(|batch| Some(batch.sponsor_id) == entry.sponsor_id);
         let page = entry.page.clone();
         let promised = rules.exposures_max(&entry.page, entry.exposures_max);
-        let shown = record.total(&page);
+        let shown = totals.of(&page);
         PageFigures { page, sponsor: sponsor.map(|batch| batch.sponsor.clone()), promised, shown }
     };
     Ok(roster.consolations.iter().map(figures).collect())

@@ -17,12 +17,14 @@ use access::records::{self, Versioned};
 use access::status::SlotStatus;
 use admin::api::{Figures, NodeReport, SlotFigures};
 use admin::error::Result;
-use kvsvr::api::{KeyValue, Kv};
-use ticket::claims::{Owner, SlotClaims};
-use ticket::control::{BOOT_PREFIX, BootRecord, ClaimKind, ClaimPlace, ClaimRecord, ReturnRecord};
+use kvsvr::api::Kv;
+use ticket::claims::Owner;
+use ticket::control::{BOOT_PREFIX, BootRecord};
 use ticket::id::SlotNo;
 use ticket::manifest::Roster;
 use world::NodeId;
+
+use super::tally::{SlotTally, Tally};
 
 /// Processes that answer, by node, with what they have issued and withheld in each slot.
 pub(crate) type Answering = BTreeMap<NodeId, (u32, BTreeMap<SlotNo, SlotStatus>)>;
@@ -35,79 +37,38 @@ pub fn answering(reports: &BTreeMap<NodeId, Option<NodeReport>>) -> Answering {
     reports.iter().filter_map(process).collect()
 }
 
-pub async fn report(kv: &dyn Kv, roster: &Roster, answering: &Answering) -> Result<Vec<SlotFigures>> {
+pub(crate) async fn report(
+    (kv, tally): (&dyn Kv, &Tally),
+    roster: &Roster,
+    answering: &Answering,
+) -> Result<Vec<SlotFigures>> {
     // Nodes that the roster does not name claim packets too.
     let boots: BTreeMap<NodeId, Versioned<BootRecord>> = records::range(kv, BOOT_PREFIX).await?;
     let last_boots = boots.into_iter().map(|(node, boot)| (node, boot.record.boot_epoch)).collect();
-    let mut slots = Vec::new();
-    for slot in &roster.slots {
-        let (claims, page) = records::slot_claims(kv, roster, slot.slot).await?;
-        slots.push(count(roster, slot.slot, (&claims, &page.pairs[..]), answering, &last_boots)?);
-    }
-    Ok(slots)
+    let figures = |tallies: &BTreeMap<SlotNo, SlotTally>| {
+        let slots = roster.slots.iter().map(|slot| slot.slot);
+        slots.map(|slot| count(roster, slot, &tallies[&slot], answering, &last_boots)).collect()
+    };
+    tally.visit(kv, roster, figures).await
 }
 
 /// Returns the part of a slot's packets that nodes have claimed and not returned, in billionths.
 pub(crate) async fn claimed_ppb(kv: &dyn Kv, roster: &Roster, id: &str) -> Result<u64> {
     let Some(slot) = roster.slots.iter().find(|slot| slot.id == id) else { return Ok(0) };
-    let (claims, _) = records::slot_claims(kv, roster, slot.slot).await?;
+    let claims = records::slot_claims(kv, roster, slot.slot).await?;
     let claimed: u128 = claims.owned().map(|(place, range)| u128::from(range.to - place.from)).sum();
     let claimed_ppb = claimed * 1_000_000_000 / u128::from(slot.count.max(1));
     Ok(u64::try_from(claimed_ppb).expect("nodes claim at most what there is"))
 }
 
-/// The state of a process in a slot, according to its claims and returns.
-#[derive(Clone, Copy, Default)]
-struct LastWord {
-    /// Revision and place of its last claim.
-    claim: Option<(i64, ClaimPlace)>,
-    /// Upper bound of the records that it still holds.
-    held: u64,
-    withheld: u64,
-}
-
-/// Reads a slot's claims and returns, which come in the order of their keys.
-fn last_words(roster: &Roster, pairs: &[KeyValue]) -> Result<BTreeMap<Owner, LastWord>> {
-    let mut words: BTreeMap<Owner, LastWord> = BTreeMap::new();
-    // A return follows its claim.
-    let mut previous: Option<(ClaimPlace, Owner)> = None;
-    for pair in pairs {
-        match ClaimPlace::parse(roster.build, &String::from_utf8_lossy(&pair.key)) {
-            Some((place, ClaimKind::Claim)) => {
-                let Versioned { record: claim, revision } = Versioned::<ClaimRecord>::read(pair)?;
-                let owner = Owner { node: claim.node, boot_epoch: claim.boot_epoch };
-                previous = Some((place, owner));
-                let word = words.entry(owner).or_default();
-                word.withheld = word.withheld.max(claim.withheld);
-                if word.claim < Some((revision, place)) {
-                    word.claim = Some((revision, place));
-                    word.held = u64::from(claim.held);
-                }
-            }
-            Some((place, ClaimKind::Return)) => {
-                let Some((_, owner)) = previous.filter(|(claimed, _)| *claimed == place) else { continue };
-                let word = words.entry(owner).or_default();
-                word.withheld = word.withheld.max(Versioned::<ReturnRecord>::read(pair)?.record.withheld);
-                // A process returns its last claim after all the others.
-                if word.claim.is_some_and(|(_, last)| last == place) {
-                    word.held = 0;
-                }
-            }
-            None => {}
-        }
-    }
-    Ok(words)
-}
-
 fn count(
     roster: &Roster,
     slot: SlotNo,
-    (claims, pairs): (&SlotClaims, &[KeyValue]),
+    SlotTally { claims, words }: &SlotTally,
     answering: &Answering,
     last_boots: &BTreeMap<NodeId, u32>,
-) -> Result<SlotFigures> {
+) -> SlotFigures {
     let files = || roster.files.iter().filter(|entry| entry.slot == slot);
-    let written = last_words(roster, pairs)?;
     let mut zones: BTreeMap<_, Figures> = BTreeMap::new();
     for entry in files() {
         let free: u64 = claims.free(entry.no).map(|free| u64::from(free.to - free.place.from)).sum();
@@ -119,7 +80,7 @@ fn count(
     }
     for (owner, records) in owned {
         let figures = zones.entry(owner.node.zone()).or_default();
-        let word = written.get(&owner).copied().unwrap_or_default();
+        let word = words.get(&owner).copied().unwrap_or_default();
         let (held, withheld, place) = match answering.get(&owner.node) {
             // Its report may be older than its claims, and some of its returns may wait.
             Some((boot_epoch, slots)) if *boot_epoch == owner.boot_epoch => {
@@ -147,7 +108,7 @@ fn count(
     let planned = files().map(|entry| u64::from(entry.count)).sum();
     let counted = all.given + all.left + all.frozen + all.skipped + all.withheld;
     assert_eq!(counted, planned, "packets of slot {slot} vanish");
-    Ok(SlotFigures { slot, planned, all, zones })
+    SlotFigures { slot, planned, all, zones }
 }
 
 #[cfg(test)]
@@ -155,7 +116,9 @@ mod tests {
     use admin::api::{EventRequest, Step};
     use kvsvr::testing::LocalKv;
     use serde_json::{from_value, json};
-    use ticket::control::{EVENT_KEY, EventState, FORMAT, boot_key, encode};
+    use ticket::control::{
+        ClaimPlace, ClaimRecord, EVENT_KEY, EventState, FORMAT, ReturnRecord, boot_key, encode,
+    };
     use ticket::id::{BuildId, FileNo};
     use ticket::steering::Released;
     use world::{Epoch, UnixMs, ZoneId};
@@ -183,7 +146,8 @@ mod tests {
         Roster { slots: slots.expect("slots"), files: files.expect("files"), ..steer::tests::roster() }
     }
 
-    struct Store(LocalKv);
+    /// A store, and one tally of it for all reports of a test.
+    struct Store(LocalKv, Tally);
 
     impl Store {
         async fn put(&self, key: String, value: Vec<u8>) {
@@ -224,7 +188,10 @@ mod tests {
                 )
             };
             let answering = answering.iter().map(process).collect();
-            let slots = report(&self.0, &roster(), &answering).await.expect("figures");
+            let slots = report((&self.0, &self.1), &roster(), &answering).await.expect("figures");
+            let read_anew =
+                report((&self.0, &Tally::default()), &roster(), &answering).await.expect("figures");
+            assert_eq!(slots, read_anew);
             assert_eq!(slots[0].planned, 200);
             let Figures { given, left, frozen, skipped, .. } =
                 slots[0].zones[&name.parse::<ZoneId>().expect("a zone")];
@@ -234,7 +201,7 @@ mod tests {
 
     #[tokio::test]
     async fn what_a_process_holds_is_left_frozen_or_skipped_but_never_given() {
-        let store = Store(LocalKv::new(1));
+        let store = Store(LocalKv::new(1), Tally::default());
         store.boot("a1", 1).await;
         store.claim("a1", 1, (0, 0, 30), 30).await;
         store.claim("a1", 1, (0, 30, 50), 22).await;
@@ -259,9 +226,9 @@ mod tests {
 
     #[tokio::test]
     async fn withheld_packets_are_never_given_whatever_becomes_of_their_process() {
-        let store = Store(LocalKv::new(1));
+        let store = Store(LocalKv::new(1), Tally::default());
         let figures = async |answering: &Answering| {
-            let all = report(&store.0, &roster(), answering).await.expect("figures")[0].all;
+            let all = report((&store.0, &store.1), &roster(), answering).await.expect("figures")[0].all;
             [all.given, all.withheld, all.frozen]
         };
         store.boot("a1", 1).await;
@@ -279,7 +246,7 @@ mod tests {
 
     #[tokio::test]
     async fn what_a_silent_node_holds_is_frozen_also_if_it_was_added_after_the_build() {
-        let store = Store(LocalKv::new(1));
+        let store = Store(LocalKv::new(1), Tally::default());
         store.boot("a2", 1).await;
         store.claim("a2", 1, (0, 0, 30), 10).await;
         assert_eq!(store.zone("a", &[]).await, [20, 70, 10, 0]);
@@ -288,7 +255,7 @@ mod tests {
     #[tokio::test]
     async fn a_missed_slot_runs_again_without_what_was_claimed() {
         let procedure = kvsvr::procedure::Procedure { tables: &[], ..access::ownership::OWNERSHIP };
-        let store = Store(LocalKv::with_system(procedure));
+        let store = Store(LocalKv::with_system(procedure), Tally::default());
         store.claim("a1", 1, (0, 0, 50), 50).await;
         store.give_back((0, 0, 40)).await;
         let event = steer::tests::event(EventState::Open, None);

@@ -120,6 +120,8 @@ impl AdminContext {
         let help = "Time until this node's earliest certificate expiry.";
         page.labelled("hongbao_certificate_expires_seconds", help, expires);
         page.labelled("hongbao_refusals_total", "Callers rejected by this node's ports.", refusals);
+        let help = "Reads of the cluster's own records that this voter has answered.";
+        page.by("kind", "hongbao_system_reads_total", help, self.system_reads.counts());
         let help = "Lease requests rejected because the consumer held too many messages.";
         page.figure("hongbao_queue_leases_refused_total", help, leases_refused);
     }

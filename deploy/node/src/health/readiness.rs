@@ -65,6 +65,7 @@ impl AdminContext {
             reads_names: true,
             knows_purses: true,
             knows_editions: true,
+            knows_view_sums: true,
             ended_past: self.payments.ended_past(),
             payer: self.payer.as_ref().map(|payer| payer.status()),
             tls: self.tls.as_deref().map(certificates::report),

@@ -18,7 +18,7 @@ use ticket::control::{FORMAT, NAME_KEY, SESSIONS_KEY};
 use ticket::sessions::SessionRecord;
 use ticket::user::{NameKey, NameKeyRecord};
 
-use crate::cluster::upgraded::{EDITIONS, PURSES};
+use crate::cluster::upgraded::{EDITIONS, PURSES, VIEW_SUMS};
 use crate::files::slot_keys::Neighbours;
 
 const TRY_AGAIN_AFTER: Duration = Duration::from_millis(200);
@@ -41,7 +41,8 @@ impl FirstRecords {
         tokio::join!(
             self.register_name_key(&*kv, &others.connected),
             PURSES.register(&*kv, &others.connected),
-            EDITIONS.register(&*kv, &others.connected)
+            EDITIONS.register(&*kv, &others.connected),
+            VIEW_SUMS.register(&*kv, &others.connected)
         );
     }
 
@@ -64,7 +65,8 @@ impl FirstRecords {
         let absent = [SESSIONS_KEY, NAME_KEY].map(|key| records::unchanged(key, None));
         let sessions = records::put(SESSIONS_KEY, &self.sessions);
         let name_key = records::put(NAME_KEY, &self.name_key_record());
-        records::write(kv, absent.into(), vec![sessions, name_key, PURSES.put(), EDITIONS.put()]).await?;
+        let writes = vec![sessions, name_key, PURSES.put(), EDITIONS.put(), VIEW_SUMS.put()];
+        records::write(kv, absent.into(), writes).await?;
         Ok(())
     }
 

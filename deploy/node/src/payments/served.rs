@@ -6,7 +6,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use access::records::{self, Versioned};
+use access::mirror::Records;
+use access::records::Versioned;
 use admin::error::Result;
 use payment::limits::Limits;
 use payment::open::decide::EventView;
@@ -72,7 +73,7 @@ struct Keys {
     limits: Arc<Limits>,
     event: watch::Sender<Option<Arc<EventView>>>,
     ring: watch::Sender<Arc<OpenKeyring>>,
-    key_list: KeyList,
+    key_list: Versioned<KeyList>,
     locks: SlotLocks,
     /// Keys that an amendment has unsealed. They may be the first, with which opener and settler start.
     unsealed: Vec<SlotKeys>,
@@ -95,10 +96,10 @@ impl Payments {
     pub(super) async fn equip(
         &self,
         served: &mut Served,
-        (record, confirmed): (&EventRecord, Duration),
+        (record, records): (&EventRecord, &Records),
         others: &Neighbours,
     ) -> Result<Option<&'static str>> {
-        self.bring_up_to_date(&mut served.keys, record, confirmed).await?;
+        self.bring_up_to_date(&mut served.keys, record, records)?;
         let Some(keys) = &mut served.keys else { return Ok(Some(SECRETS)) };
         let lacks = Box::pin(self.follow_amendment(keys, record, others)).await?;
         self.unlock(keys, &served.lane, record, others).await;
@@ -106,35 +107,38 @@ impl Payments {
     }
 
     /// Gives opener and settler the key list as it stands now; loads a build that is new here.
-    async fn bring_up_to_date(
+    fn bring_up_to_date(
         &self,
         keys: &mut Option<Keys>,
         record: &EventRecord,
-        confirmed: Duration,
+        records: &Records,
     ) -> Result<()> {
-        if keys.is_none() && !self.store.has_slot_keys(record.edition()) {
+        let key = key_list_key(record.build);
+        let is_needed = match keys {
+            Some(keys) => Some(keys.key_list.revision) != records.revision_of(&key),
+            None => self.store.has_slot_keys(record.edition()),
+        };
+        if !is_needed {
             return Ok(());
         }
         // Without a list no key is known to be good.
-        let found = records::get::<KeyList>(&*self.kv, &key_list_key(record.build)).await?;
-        let Some(Versioned { record: list, .. }) = found else { return Ok(()) };
+        let Some(list) = records.get::<KeyList>(&key)? else { return Ok(()) };
         match keys {
-            None => *keys = Some(self.load(record, confirmed, list)?),
-            Some(keys) if list != keys.key_list => {
-                let ring = keys.ring.borrow().with_list(list.clone());
+            None => *keys = Some(self.load(record, records.confirmed, list)?),
+            Some(keys) => {
+                let ring = keys.ring.borrow().with_list(list.record.clone());
                 keys.ring.send_replace(Arc::new(ring));
                 keys.key_list = list;
                 tracing::warn!("the key list has changed");
             }
-            Some(_) => {}
         }
         Ok(())
     }
 
-    fn load(&self, record: &EventRecord, confirmed: Duration, key_list: KeyList) -> Result<Keys> {
+    fn load(&self, record: &EventRecord, confirmed: Duration, key_list: Versioned<KeyList>) -> Result<Keys> {
         let (manifest, ..) = self.store.manifest(record.edition())?;
         let locks = SlotLocks::load(&self.store, record.edition())?;
-        let ring = OpenKeyring::locked_of(&manifest, key_list.clone());
+        let ring = OpenKeyring::locked_of(&manifest, key_list.record.clone());
         let limits = Arc::new(Limits::of(&manifest));
         let view = EventView { event: record.clone(), limits: Arc::clone(&limits), confirmed };
         let event = watch::Sender::new(Some(Arc::new(view)));
@@ -171,7 +175,7 @@ impl Payments {
             return Ok(Some(SHARE));
         }
         let (manifest, ..) = off_the_scheduler(|| self.store.manifest(edition))?;
-        let locked = OpenKeyring::locked_of(&manifest, keys.key_list.clone());
+        let locked = OpenKeyring::locked_of(&manifest, keys.key_list.record.clone());
         let ring = unsealed.iter().fold(locked, |ring, slot| ring.with_slot(slot));
         keys.limits = Arc::new(Limits::of(&manifest));
         // An open reads the keys first, so it never pairs new keys with limits that lack their sponsors.

@@ -48,7 +48,8 @@ fn without_leaders() -> Arc<Payments> {
     let queue = QueueClient::new(&net, 2, &members).expect("an address");
     let kv = Client::new(net, ClientConfig::new(members, 2));
     let store = Arc::new(TicketStore::new(Arc::new(RealDisk), Path::new("unused"), node));
-    Payments::new(Arc::new(kv), Arc::new(queue), Arc::new(SystemClock::new()), store)
+    let mirror = Mirror::new(node, &[], LOOK_EVERY);
+    Payments::new((Arc::new(kv), mirror), Arc::new(queue), Arc::new(SystemClock::new()), store)
 }
 
 /// Returns a settler for which a message waits, and whose KV fails as it is told.

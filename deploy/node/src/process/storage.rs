@@ -4,11 +4,14 @@
 //! log writer's durable points.
 
 use std::path::Path;
+use std::sync::Arc;
 
 use admin::config::{Cluster, Node, Skipped};
 use admin::error::{Context, ErrorKind, OpError, Result};
 use kvsvr::machine::data::DataMachine;
-use payment::books::BOOKS;
+use kvsvr::server::Excerpt;
+use parking_lot::Mutex;
+use payment::books::{BOOKS, KeyExcerpts};
 use replica::engine::EngineError;
 use replica::engine::rocks::{Memory, Mode, RocksEngine};
 use replica::host::Engines;
@@ -84,4 +87,10 @@ pub(crate) fn identify(
 
 pub(crate) fn data_machine(cluster: &Cluster, group: GroupId) -> DataMachine {
     DataMachine { procedure: BOOKS, group: group.0 - 1, groups: cluster.kv.data_groups }
+}
+
+/// Returns the function that keeps unused keys out of the data groups' logs.
+pub(crate) fn key_excerpts() -> Excerpt {
+    let excerpts = Mutex::new(KeyExcerpts::default());
+    Arc::new(move |witness, units| excerpts.lock().excerpt(witness, units.iter().map(|unit| &unit.command)))
 }

@@ -209,7 +209,7 @@ async fn take_openings(tools: &Tools, queue: &QueueClient) {
 async fn draw_claim(tools: &Tools, build: &BuildDir, chance: &mut Stream) -> Option<(ClaimPlace, Owned)> {
     let mut found = Vec::new();
     for slot in &build.manifest.slots {
-        let (claims, _) = slot_claims(&*tools.kv, &build.roster, slot.slot).await.ok()?;
+        let claims = slot_claims(&*tools.kv, &build.roster, slot.slot).await.ok()?;
         found.extend(claims.owned().filter(|(place, owned)| place.from < owned.to));
     }
     (!found.is_empty()).then(|| found[chance.random_range(0..found.len())])

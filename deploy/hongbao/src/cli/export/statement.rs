@@ -9,7 +9,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 use std::path::{Path, PathBuf};
 
-use access::records;
 use admin::error::{Context, ErrorKind, Result};
 use admin::support;
 use admin::text::local_time;
@@ -17,10 +16,10 @@ use payment::amended::SlotChange;
 use payment::refund::{Part, Payouts, Shares, SponsorShares};
 use serde::Serialize;
 use ticket::amendment::{Packets, TermChange};
-use ticket::control::{ExposureRecord, exposures_key};
 use ticket::id::BatchId;
 use ticket::manifest::Manifest;
 use ticket::money::{self, Fen};
+use ticket::view_counts::ViewCounts;
 use world::disk::{Disk, RealDisk};
 
 use self::changes::OwnChange;
@@ -130,8 +129,7 @@ async fn read(source: &Source, out: &Path, only: Option<u32>) -> Result<Vec<Stat
         }
     }
     winners.finish().await.map_err(failure)?;
-    let views = records::get::<ExposureRecord>(&*source.kv, &exposures_key(manifest.build)).await?;
-    let views = views.map(|views| views.record).unwrap_or_default();
+    let views = access::exposures::totals(&*source.kv, manifest.build).await?;
 
     let statement = |money: SponsorShares| {
         let id = money.sponsor_id;
@@ -149,14 +147,14 @@ async fn read(source: &Source, out: &Path, only: Option<u32>) -> Result<Vec<Stat
 }
 
 /// Returns the views of a sponsor's pages, including pages that an amendment has removed.
-fn exposures(manifest: &Manifest, id: u32, changes: &[OwnChange], views: &ExposureRecord) -> Vec<PageViews> {
+fn exposures(manifest: &Manifest, id: u32, changes: &[OwnChange], views: &ViewCounts) -> Vec<PageViews> {
     let planned = manifest.consolations.iter().filter(|page| page.sponsor_id == Some(id));
     let planned = planned.map(|it| (it.page.as_str(), it.exposures_max));
     let mut removed: BTreeSet<&str> = changes.iter().flat_map(OwnChange::removed_pages).collect();
     removed.retain(|page| manifest.consolations.iter().all(|it| it.page != *page));
     let pages = planned.chain(removed.into_iter().map(|page| (page, None)));
     pages
-        .map(|(page, promised)| PageViews { page: page.to_owned(), promised, shown: views.total(page) })
+        .map(|(page, promised)| PageViews { page: page.to_owned(), promised, shown: views.of(page) })
         .collect()
 }
 

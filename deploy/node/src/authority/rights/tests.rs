@@ -190,6 +190,16 @@ fn what_every_node_needs_stays_readable() {
 }
 
 #[test]
+fn only_a_control_node_writes_the_sum_of_page_views() {
+    let a2: world::NodeId = "a2".parse().expect("a node");
+    let put = PutRequest { key: "hongbao/exposures/5a/sum".into(), ..PutRequest::default() };
+    for (role, may) in [(Access, false), (Control, true)] {
+        let caller = Subject::Node { zone: a2.zone(), node: a2, roles: [role].into() };
+        assert_eq!(check_put(&caller, &put).is_ok(), may, "{role}");
+    }
+}
+
+#[test]
 fn access_nodes_claim_and_control_nodes_close_in_their_own_names() {
     let may_send = |command: Bytes| {
         [node("a1", [Access]), node("a1", [Control]), node("b1", all_roles()), person(Treasurer)].map(
