@@ -22,6 +22,7 @@ use world::UnixMs;
 use crate::payout::mandate::mandate_key;
 
 pub const DELETED_PREFIX: &str = "hongbao/deleted/";
+pub const BOOKED_PREFIX: &str = "hongbao/booked/";
 const ERASED: &str = "/erased";
 
 pub fn deleted_key(build: BuildId) -> String {
@@ -39,7 +40,7 @@ pub(crate) fn journal_key_prefixes(build: BuildId) -> [String; 2] {
 
 /// Returns the key of the record that says up to which amendment a build's deposits are booked.
 pub fn booked_key(build: BuildId) -> String {
-    format!("hongbao/booked/{build}")
+    format!("{BOOKED_PREFIX}{build}")
 }
 
 /// Returns the prefixes of all records that belong to a build or its amendments, and are deleted with it.

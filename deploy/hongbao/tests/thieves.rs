@@ -188,7 +188,12 @@ impl Event {
         }
 
         kv.put(key_list_key(manifest.build).as_bytes(), &encode(&keys)).await.expect("listed");
-        let view = EventView { event, limits: Arc::new(Limits::of(manifest)), confirmed: clock.uptime() };
+        let view = EventView {
+            event,
+            limits: Arc::new(Limits::of(manifest)),
+            confirmed: clock.uptime(),
+            awaits_deposits: false,
+        };
         let event = watch::Sender::new(Some(Arc::new(view)));
         let keys = watch::Sender::new(Arc::new(self.keys.with_list(keys)));
         let watches = EventWatches { event: event.subscribe(), keys: keys.subscribe() };

@@ -55,6 +55,7 @@ const ENDED_PAST_MAX: usize = 16;
 /// Conditions that the opener and settler may wait for, as `hongbao status` shows them.
 const SECRETS: &str =
     "the secrets of the event's build: run `hongbao deploy keys` and install the node's new bundle";
+const AMENDED_KEYS: &str = "the keys of the amendment in force: run `hongbao deploy push` with its build";
 const SHARE: &str = "another zone to send its share of the slot's keys: check that the other zones serve";
 const RIGHT: &str =
     "a certificate with the role settler: run `hongbao tls issue` and install the new certificate";
@@ -239,7 +240,7 @@ impl Payments {
     async fn look(&self, records: &Records, followed: &mut Followed, others: &Neighbours) -> Result<bool> {
         let active = records.get::<EventRecord>(EVENT_KEY)?.map(|active| active.record);
         let past = followed.past.read(records, active.as_ref().map(|active| active.build))?;
-        self.take_in(followed, (active.as_ref(), &past), records.confirmed);
+        self.take_in(followed, (active.as_ref(), &past), records);
 
         let mut waits_for = None;
         if let Some(record) = &active {
@@ -265,7 +266,7 @@ impl Payments {
         &self,
         Followed { served, .. }: &mut Followed,
         (active, past): (Option<&EventRecord>, &[EventRecord]),
-        confirmed: Duration,
+        records: &Records,
     ) {
         let events = || past.iter().chain(active);
         for (build, _) in served.extract_if(.., |build, _| events().all(|record| record.build != *build)) {
@@ -273,7 +274,7 @@ impl Payments {
         }
         for record in events() {
             let served = served.entry(record.build).or_insert_with(|| Served::new(record.build));
-            served.confirm(record, confirmed);
+            served.confirm(record, records);
             // Opens that begin from here on see the end; those that began before are counted.
             if record.state == EventState::Ended && served.lane.is_idle() {
                 self.note_ended(record.build, active.is_some_and(|active| active.build == record.build));

@@ -85,6 +85,8 @@ pub struct EventView {
     /// Uptime of this process when the view was last confirmed. A change of the wall clock cannot make it
     /// look fresher.
     pub confirmed: Duration,
+    /// True from a switch of the plan until its deposits are booked. Nothing is settled meanwhile.
+    pub awaits_deposits: bool,
 }
 
 /// Returns the view if packets of `build` may be judged by it. Fails if it is stale or belongs to another

@@ -47,7 +47,7 @@ impl Setting {
 
     fn view(&self, state: EventState) -> EventView {
         let limits = Arc::new(Limits::of(&self.test.manifest));
-        EventView { event: self.test.event(state), limits, confirmed: at(NOW).1 }
+        EventView { event: self.test.event(state), limits, confirmed: at(NOW).1, awaits_deposits: false }
     }
 
     fn see(&self, view: EventView) {

@@ -137,6 +137,10 @@ impl Settler {
         outcomes: &mut [Outcome],
     ) -> Result<Vec<(usize, Command)>, KvError> {
         let keys = served.watches.keys.borrow().clone();
+        // After the keys: those of an amendment arrive later than the view that says this.
+        if served.awaits_deposits() {
+            return Ok(Vec::new());
+        }
         let openings: Vec<_> = messages.iter().map(|message| message.opening).collect();
         let has_names = openings.iter().flatten().any(|opening| opening.name.is_some());
         let name_key = if has_names { self.name_key().await? } else { None };

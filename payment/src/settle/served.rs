@@ -25,6 +25,10 @@ impl Served {
         Served { build, watches, proofs, claims }
     }
 
+    pub fn awaits_deposits(&self) -> bool {
+        self.watches.event.borrow().as_ref().is_some_and(|view| view.awaits_deposits)
+    }
+
     /// Returns true if packets of `slot` may be out by `now`, whichever clock is right.
     pub fn has_begun(&self, slot: SlotNo, now: UnixMs) -> bool {
         let latest = now.plus(AGREE_WITHIN);

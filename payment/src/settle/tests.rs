@@ -21,7 +21,11 @@ use crate::testing::build::{KEY_COUNT, NOW, TestBuild};
 use crate::testing::{Scene, block_on, every_fault, lives};
 
 fn settler_seeing(scene: &Scene, event: ticket::control::EventRecord) -> Settler {
-    let view = EventView { event, limits: Arc::default(), confirmed: Duration::ZERO };
+    let view = EventView { event, limits: Arc::default(), confirmed: Duration::ZERO, awaits_deposits: false };
+    settler_with_view(scene, view)
+}
+
+fn settler_with_view(scene: &Scene, view: EventView) -> Settler {
     let event = tokio::sync::watch::channel(Some(Arc::new(view))).1;
     let keys = tokio::sync::watch::channel(scene.test.all_keys()).1;
     let settler = scene.settler(Injector::default());
@@ -60,6 +64,17 @@ async fn keys_are_checked_again_at_settlement() {
     let stored = scene.audit(&openings);
     assert_eq!(stored.state(&scene.test, 0), Some(RowState::Rejected(Reason::KeyRevoked)));
     assert_eq!(stored.state(&scene.test, 3), Some(RowState::Rejected(Reason::KeyUnlisted)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_opening_waits_in_the_queue_until_an_amendments_deposits_are_booked() {
+    let scene = Scene::new().await;
+    let openings = scene.enqueue(&[scene.test.opening(1, 1)]).await;
+    let event = scene.test.event(ticket::control::EventState::Open);
+    let view = EventView { event, limits: Arc::default(), confirmed: Duration::ZERO, awaits_deposits: true };
+    assert_eq!(settler_with_view(&scene, view).settle_once().await, Ok((1, 0)));
+    scene.drain().await;
+    assert_eq!(scene.audit(&openings).state(&scene.test, 1), Some(RowState::Pending));
 }
 
 #[tokio::test(start_paused = true)]

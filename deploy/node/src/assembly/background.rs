@@ -6,7 +6,7 @@ use admin::config::Node;
 use admin::connection::Connected;
 use admin::nodes::NODES_KEY;
 use kvsvr::server::KvServer;
-use payment::deletion::DELETED_PREFIX;
+use payment::deletion::{BOOKED_PREFIX, DELETED_PREFIX};
 use ticket::control::REVOKED_KEY;
 use tokio::sync::watch;
 use world::background::persist;
@@ -29,7 +29,7 @@ use crate::payouts::payer::PayerRole;
 use crate::process::tasks::Tasks;
 
 /// The records that these tasks read from the node's mirror, beyond those of the access role.
-pub(super) const FOLLOWED_RECORDS: [&str; 3] = [REVOKED_KEY, NODES_KEY, DELETED_PREFIX];
+pub(super) const FOLLOWED_RECORDS: [&str; 4] = [REVOKED_KEY, NODES_KEY, DELETED_PREFIX, BOOKED_PREFIX];
 
 /// The tasks' inputs beyond the node's [`AdminContext`].
 pub(super) struct Background {

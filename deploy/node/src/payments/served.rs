@@ -4,7 +4,6 @@
 //! one or a past one.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use access::mirror::Records;
 use access::records::Versioned;
@@ -27,7 +26,8 @@ use world::UnixMs;
 use world::blocking::off_the_scheduler;
 
 use super::lanes::Lane;
-use super::{Payments, SECRETS, SHARE, Sponsors, late_opens};
+use super::{AMENDED_KEYS, Payments, SECRETS, SHARE, Sponsors, late_opens};
+use crate::event::amend::deposits;
 use crate::files::slot_keys::{Neighbours, SlotLocks};
 
 pub(super) struct Served {
@@ -49,16 +49,26 @@ impl Served {
         self.keys.as_ref().map(|keys| Arc::clone(&keys.sponsors))
     }
 
-    /// Shows opener and settler the event as it stood at the uptime `confirmed`, or later.
-    pub fn confirm(&self, record: &EventRecord, confirmed: Duration) {
+    /// Shows opener and settler the event as these records have it.
+    pub fn confirm(&self, record: &EventRecord, records: &Records) {
         if let Some(keys) = &self.keys {
-            let view = EventView { event: record.clone(), limits: Arc::clone(&keys.limits), confirmed };
+            let view = view_of(record, records, &keys.limits);
             keys.event.send_replace(Some(Arc::new(view)));
         }
     }
 
     pub fn forget(&mut self, now: UnixMs) {
         self.keys.iter_mut().for_each(|keys| keys.forget(now));
+    }
+}
+
+fn view_of(record: &EventRecord, records: &Records, limits: &Arc<Limits>) -> EventView {
+    let awaits_deposits = deposits::are_awaited(records, record);
+    EventView {
+        event: record.clone(),
+        limits: Arc::clone(limits),
+        confirmed: records.confirmed,
+        awaits_deposits,
     }
 }
 
@@ -124,7 +134,7 @@ impl Payments {
         // Without a list no key is known to be good.
         let Some(list) = records.get::<KeyList>(&key)? else { return Ok(()) };
         match keys {
-            None => *keys = Some(self.load(record, records.confirmed, list)?),
+            None => *keys = Some(self.load(record, records, list)?),
             Some(keys) => {
                 let ring = keys.ring.borrow().with_list(list.record.clone());
                 keys.ring.send_replace(Arc::new(ring));
@@ -135,12 +145,12 @@ impl Payments {
         Ok(())
     }
 
-    fn load(&self, record: &EventRecord, confirmed: Duration, key_list: Versioned<KeyList>) -> Result<Keys> {
+    fn load(&self, record: &EventRecord, records: &Records, key_list: Versioned<KeyList>) -> Result<Keys> {
         let (manifest, ..) = self.store.manifest(record.edition())?;
         let locks = SlotLocks::load(&self.store, record.edition())?;
         let ring = OpenKeyring::locked_of(&manifest, key_list.record.clone());
         let limits = Arc::new(Limits::of(&manifest));
-        let view = EventView { event: record.clone(), limits: Arc::clone(&limits), confirmed };
+        let view = view_of(record, records, &limits);
         let event = watch::Sender::new(Some(Arc::new(view)));
         let ring = watch::Sender::new(Arc::new(ring));
         Ok(Keys {
@@ -167,7 +177,7 @@ impl Payments {
             return Ok(None);
         }
         if !self.store.has_slot_keys(edition) {
-            return Ok(Some(SECRETS));
+            return Ok(Some(AMENDED_KEYS));
         }
         let mut locks = SlotLocks::load(&self.store, edition)?;
         let unsealed = locks.open(others, record, self.clock.now()).await;

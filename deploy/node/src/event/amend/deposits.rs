@@ -2,6 +2,7 @@
 //!
 //! The switch is one write to the system group, and the deposits lie in the data groups. So they are booked
 //! afterwards: by the node that switched, and by every control node until a record says that it is done.
+//! Settlers wait for that record, so no batch spends money before its deposit is in the books.
 //!
 //! Invariant: each booking names its switch, so a delayed one never undoes a later one.
 
@@ -9,6 +10,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use access::mirror::Records;
 use access::node::AccessNode;
 use access::records;
 use admin::error::Result;
@@ -26,33 +28,52 @@ use crate::files::store::TicketStore;
 const LOOK_EVERY: Duration = Duration::from_secs(2);
 
 /// The switch up to which a build's deposits are booked.
-#[derive(Serialize, Deserialize)]
+#[derive(Default, Serialize, Deserialize)]
 struct Booked {
     format: u32,
     switch: u64,
+    /// Amendments that had been taken back by then. Their deposits are reversed for good, so a node with a new
+    /// disk does not need their manifests.
+    #[serde(default)]
+    withdrawn: usize,
+}
+
+/// Returns true unless the records show that the deposits of the event's edition are booked.
+pub(crate) fn are_awaited(records: &Records, event: &EventRecord) -> bool {
+    let booked = records.get::<Booked>(&booked_key(event.build)).ok().flatten();
+    booked.unwrap_or_default().record.switch < event.steering.switches()
 }
 
 /// Books the deposits of the event's edition, unless that is done.
 pub(crate) async fn book(kv: &dyn Kv, store: &TicketStore, event: &EventRecord) -> Result<()> {
     let switch = event.steering.switches();
     let key = booked_key(event.build);
-    let seen = records::get::<Booked>(kv, &key).await?;
-    if switch <= seen.as_ref().map_or(0, |seen| seen.record.switch) {
-        return Ok(());
+    // Another node may record an earlier switch meanwhile.
+    loop {
+        let seen = records::get::<Booked>(kv, &key).await?;
+        let revision = seen.as_ref().map(|seen| seen.revision);
+        let before = seen.unwrap_or_default().record;
+        if switch <= before.switch {
+            return Ok(());
+        }
+        adjust(kv, store, event, &before).await?;
+        let booked = Booked { format: FORMAT, switch, withdrawn: event.steering.withdrawn.len() };
+        if records::compare_and_set(kv, &key, revision, &booked, Vec::new()).await? {
+            return Ok(());
+        }
     }
+}
+
+async fn adjust(kv: &dyn Kv, store: &TicketStore, event: &EventRecord, before: &Booked) -> Result<()> {
     let load =
         |edition: Edition| off_the_scheduler(|| store.manifest(edition)).map(|(manifest, ..)| manifest);
     let manifest = load(event.edition())?;
     let mut batches: BTreeSet<BatchId> = manifest.amendments.iter().flat_map(funded_by).collect();
-    for id in &event.steering.withdrawn {
+    for id in event.steering.withdrawn.iter().skip(before.withdrawn) {
         let withdrawn = load(Edition { build: event.build, amendment: Some(*id) })?;
         batches.extend(withdrawn.amendment().into_iter().flat_map(funded_by));
     }
-    fund::adjust(kv, &manifest, batches, switch).await?;
-    // If another node wrote it meanwhile, the next look tells for which switch.
-    let booked = Booked { format: FORMAT, switch };
-    records::compare_and_set(kv, &key, seen.map(|seen| seen.revision), &booked, Vec::new()).await?;
-    Ok(())
+    Ok(fund::adjust(kv, &manifest, batches, event.steering.switches()).await?)
 }
 
 fn funded_by(amendment: &Amendment) -> impl Iterator<Item = BatchId> {
@@ -71,7 +92,9 @@ pub(crate) async fn keep_booked((kv, store, access): (Arc<dyn Kv>, Arc<TicketSto
         }
         match book(&*kv, &store, &event).await {
             Ok(()) => done = state,
-            Err(error) => tracing::info!(%error, "cannot book an amendment's deposits; retrying"),
+            Err(error) => {
+                tracing::warn!(%error, "cannot book an amendment's deposits, so settlement waits; retrying")
+            }
         }
     }
 }
