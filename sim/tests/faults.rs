@@ -99,8 +99,10 @@ const FAULTS: &[(&str, Effects)] = &[
             ("purse-commands-refused", 9),
         ],
     ),
+    // A node with a new disk switches the plan, and lacks an amendment that was taken back before.
+    ("run --seed 1798690181 --amend", &[("amendments-undone", 1), ("lose-disk", 1)]),
     // Claims grow with a slow store, so that slots still empty: with users in all zones, and in one.
-    ("run --seed 40 --i14 --schedule slow-store.json", &[("latency", 2), ("slots-given-out", 1)]),
+    ("run --seed 50 --i14 --schedule slow-store.json", &[("latency", 2), ("slots-given-out", 2)]),
     ("run --seed 63 --nodes-per-zone 1 --i14 --schedule slow-store.json", &[("latency", 2)]),
 ];
 

@@ -334,6 +334,10 @@ impl Tools {
     async fn restore_zones(&self) -> Result<(), OpError> {
         let zones: ZonesReport = self.connected.get("/v1/zones").await?;
         let Some(zone) = zones.zones.iter().find(|zone| zone.state != "active") else { return Ok(()) };
+        // A node that missed the last amendment does not serve without it.
+        if self.knobs.amended && self.push(Build::First).await.is_err() {
+            return not_yet("a node lacks the plan in force");
+        }
         admin::zone::request(&self.connected, zone.zone, "restore", because("healed")).await?;
         not_yet("restored one zone; checking the others")
     }
