@@ -143,7 +143,7 @@ impl Running {
             started_at: environment.clock.now(),
             kv,
             mirror,
-            tally: Default::default(),
+            tally: Arc::default(),
             system_reads: groups.as_ref().map(|groups| groups.kv.system_reads()).unwrap_or_default(),
             store,
             journals,

@@ -58,7 +58,7 @@ pub struct AdminContext {
     pub(crate) started_at: UnixMs,
     pub kv: Arc<dyn Kv>,
     pub(crate) mirror: Arc<Mirror>,
-    pub(crate) tally: Tally,
+    pub(crate) tally: Arc<Tally>,
     /// All zero unless the node is a voter.
     pub(crate) system_reads: Arc<SystemReads>,
     pub store: Arc<TicketStore>,

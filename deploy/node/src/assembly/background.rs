@@ -47,12 +47,12 @@ impl Background {
     pub fn start(
         self,
         tasks: &mut Tasks,
-        (context, server): (&Arc<AdminContext>, Option<KvServer>),
+        (context, server): (&AdminContext, Option<KvServer>),
         node: &Node,
         environment: &Environment,
     ) {
         let Background { timekeeper, first_records, is_confirmed, is_drained, close_ports } = self;
-        let AdminContext { cluster, kv, mirror, host, access, payments, journals, .. } = &**context;
+        let AdminContext { cluster, kv, mirror, host, access, payments, journals, .. } = context;
         let Environment { net, outside, disk, clock, tls, .. } = environment;
         let arguments = (Arc::clone(mirror), Arc::clone(kv), Arc::clone(clock));
         tasks.run(arguments, |(mirror, kv, clock)| mirror.follow(kv, clock));
@@ -97,12 +97,14 @@ impl Background {
         };
         tasks.run((Arc::clone(&context.janitor), stores), |(janitor, stores)| janitor.run(stores));
         if node.plays(NodeRole::Control) {
-            tasks
-                .run((Arc::clone(kv), Arc::clone(&context.store), Arc::clone(access)), deposits::keep_booked);
-        }
-        // Other control nodes read the claims when they are first asked.
-        if node.plays(NodeRole::Control) && cluster.is_voter(node.id) {
-            tasks.run(Arc::clone(context), tally::keep_up);
+            let sources = (Arc::clone(kv), Arc::clone(&context.store), Arc::clone(access));
+            tasks.run(sources.clone(), deposits::keep_booked);
+            // Other control nodes read the claims when they are first asked.
+            if cluster.is_voter(node.id) {
+                tasks.run((Arc::clone(&context.tally), sources), |(tally, sources)| {
+                    tally::keep_up(tally, sources)
+                });
+            }
         }
     }
 }

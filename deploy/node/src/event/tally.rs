@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use access::node::AccessNode;
 use access::records::Versioned;
 use admin::error::Result;
 use bytes::Bytes;
@@ -22,7 +23,7 @@ use ticket::manifest::Roster;
 use tokio::sync::Mutex;
 use world::blocking::off_the_scheduler;
 
-use crate::context::AdminContext;
+use crate::files::store::TicketStore;
 
 const UPDATE_EVERY: Duration = Duration::from_secs(10);
 
@@ -147,20 +148,23 @@ impl Tally {
 }
 
 /// Keeps the tally of the active event close to the store, so that no command has much to read. Never returns.
-pub(crate) async fn keep_up(admin: Arc<AdminContext>) {
+pub(crate) async fn keep_up(
+    tally: Arc<Tally>,
+    (kv, store, access): (Arc<dyn Kv>, Arc<TicketStore>, Arc<AccessNode>),
+) {
     let mut roster: Option<Roster> = None;
     loop {
-        let edition = admin.access.event().map(|event| event.edition());
+        let edition = access.event().map(|event| event.edition());
         if roster.as_ref().map(Roster::edition) != edition {
-            roster = edition.and_then(|edition| off_the_scheduler(|| admin.roster(edition)).ok());
+            roster = edition.and_then(|edition| off_the_scheduler(|| store.roster(edition)).ok());
         }
         match &roster {
             Some(roster) => {
-                if let Err(error) = admin.tally.visit(&*admin.kv, roster, |_| ()).await {
+                if let Err(error) = tally.visit(&*kv, roster, |_| ()).await {
                     tracing::debug!(%error, "cannot read the event's claims; retrying");
                 }
             }
-            None => *admin.tally.loaded.lock().await = None,
+            None => *tally.loaded.lock().await = None,
         }
         tokio::time::sleep(UPDATE_EVERY).await;
     }
