@@ -61,6 +61,9 @@ pub fn check(
         *forged.entry(row.packet.batch).or_default() += row.amount.get();
     }
     flow(&[&plan.orders, former_orders].concat(), readings, &forged, &mut findings);
+    for report in reconciles {
+        unordered(&plan.orders, &report.batches, &forged, &mut findings);
+    }
     for (report, forged) in reconciles.into_iter().zip([&forged, &Forged::new()]) {
         differences(report, made_up, forged, &mut findings);
         lines(&plan.orders, &report.batches, forged, &mut findings);
@@ -230,8 +233,18 @@ fn lines(orders: &[Order], lines: &[BatchLine], forged: &Forged, findings: &mut 
             )
         });
     }
+}
+
+/// Checks the batches that nobody ordered. One of an amendment that was taken back may hold forged packets, and
+/// nothing else.
+fn unordered(orders: &[Order], lines: &[BatchLine], forged: &Forged, findings: &mut Findings) {
     for line in lines.iter().filter(|line| orders.iter().all(|order| order.batch != line.batch)) {
-        findings.violation(None, format!("the reconcile has a batch {} that nobody ordered", line.batch));
+        let has_no_money =
+            [line.budget_fen, line.credited.fen, line.refunded_fen, line.unissued_fen] == [0; 4];
+        let is_forged = forged.get(&line.batch) == Some(&line.pending.fen.saturating_add(line.rejected.fen));
+        findings.must(has_no_money && is_forged, None, || {
+            format!("the reconcile has a batch {} that nobody ordered", line.batch)
+        });
     }
 }
 
@@ -270,6 +283,23 @@ mod tests {
         let mut findings = Findings::new("I5", PROPERTY);
         lines(&[order()], &[line], &Forged::from([(BATCH, 9)]), &mut findings);
         expect(&findings.verdict(|_| String::new()), expected);
+    }
+
+    #[test]
+    fn a_batch_that_nobody_ordered_holds_only_forged_packets() {
+        let check = |[pending, credited]: [u64; 2], forged: Forged, expected: &[&str]| {
+            let mut line = BatchLine { batch: BATCH, ..BatchLine::default() };
+            line.pending.fen = pending;
+            line.credited.fen = credited;
+            let mut findings = Findings::new("I5", PROPERTY);
+            unordered(&[], &[line], &forged, &mut findings);
+            expect(&findings.verdict(|_| String::new()), expected);
+        };
+        let said = "the reconcile has a batch 1 that nobody ordered";
+        check([9, 0], Forged::from([(BATCH, 9)]), &[]);
+        check([10, 0], Forged::from([(BATCH, 9)]), &[said]);
+        check([9, 9], Forged::from([(BATCH, 9)]), &[said]);
+        check([0, 0], Forged::new(), &[said]);
     }
 
     #[test]
