@@ -47,7 +47,8 @@ done
 together=$(measure)
 leader=$("$program" status -o json | python3 -c '
 import json, sys
-print(next(group["leader"] for group in json.load(sys.stdin)["nodes"][0]["groups"] if group["name"] == "system"))')
+groups = json.load(sys.stdin)["nodes"][0]["report"]["groups"]
+print(next(group["leader"] for group in groups if group["name"] == "system"))')
 
 echo "$alone $together" | awk -v added=$((3 * (per_zone - 1))) -v leader="$leader" \
   -v whole=$((seconds * $(getconf CLK_TCK))) '{
