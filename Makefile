@@ -15,7 +15,7 @@
 #   fix          what can be mended by machine
 #   bench        our own figures, as a table and as JSON; then bench-limits
 #   bench-limits limits on latencies and ratios in real time; needs an idle machine
-#   bench-peers  KvSvr beside etcd, shakes beside nginx and Redis, in turn
+#   bench-peers  KvSvr beside etcd, the queue beside RabbitMQ and NATS, shakes beside nginx and Redis
 
 SHELL := /bin/bash
 TARGET := $(if $(CARGO_TARGET_DIR),$(CARGO_TARGET_DIR),target)
@@ -83,6 +83,8 @@ endif
 verify-cheap: setup-tests
 	cargo fmt --all --check
 	cargo clippy --locked --workspace --all-targets --no-deps -- -D warnings
+	cargo fmt --manifest-path tests/peers/Cargo.toml --check
+	cargo clippy --locked --manifest-path tests/peers/Cargo.toml --target-dir $(TARGET)/peers -- -D warnings
 	deploy/setup/lint.sh
 
 deny:
@@ -109,4 +111,5 @@ bench-limits: setup
 bench-peers: setup
 	@cargo build --locked --release -p hongbao
 	@deploy/setup/bench-peers.sh $(TARGET)/release/hongbao
+	@deploy/setup/bench-queues.sh $(TARGET)/release/hongbao
 	@deploy/setup/bench-shake.sh $(TARGET)/release/hongbao

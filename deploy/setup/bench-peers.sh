@@ -20,7 +20,7 @@ cleanup() {
 }
 trap cleanup EXIT
 
-etcd=$("$(dirname "$0")/etcd.sh")
+etcd=$("$(dirname "$0")/peer.sh" etcd)
 
 # Three members of etcd, as a default installation would run them, on ports of their own.
 base=23790

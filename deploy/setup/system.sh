@@ -33,7 +33,11 @@ echo "installing ${missing[*]}" >&2
 # Tests and comparisons start servers of their own: the services that come along would hold ports of ours.
 services=()
 for package in "${missing[@]}"; do
-  case $package in etcd-server) services+=(etcd) ;; prometheus | nginx | redis-server) services+=("$package") ;; esac
+  case $package in
+    etcd-server) services+=(etcd) ;;
+    rabbitmq-server) services+=(rabbitmq-server epmd epmd.socket) ;;
+    prometheus | nginx | redis-server) services+=("$package") ;;
+  esac
 done
 control() {
   # Without systemd nothing starts them.
