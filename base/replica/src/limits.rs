@@ -15,6 +15,8 @@ pub(crate) const ENTRY_BYTES_MAX: usize = 8 << 20;
 /// Maximum proposals of one group that are appended but not applied. The next is built while one is in
 /// flight.
 pub(crate) const PROPOSALS_IN_FLIGHT_MAX: usize = 2;
+/// Time after a proposal for which the next one waits to become as large.
+pub(crate) const FILL_WITHIN: Duration = Duration::from_millis(4);
 /// Maximum yields to other tasks before a proposal is built, if the previous one held several commands.
 pub(crate) const GATHER_YIELDS_MAX: usize = 32;
 /// Maximum consecutive yields that add no command.

@@ -21,7 +21,7 @@ use crate::wire::{pb, unavailable};
 
 const CALLS_MAX: usize = 4;
 /// Units that must wait for each call under way before another one begins.
-const WAITING_PER_CALL: usize = 8;
+const WAITING_PER_CALL: usize = 64;
 /// Bytes that may wait in one batcher; more is refused for now.
 const WAITING_BYTES_MAX: usize = 64 * BATCH_BYTES_MAX;
 

@@ -1,7 +1,8 @@
-//! Batches many small commands into a few large proposals, without a timer.
+//! Batches many small commands into a few large proposals.
 //!
-//! Commands collect in the backlog while earlier proposals are in flight and while other ready tasks run. So
-//! batches grow with load, and a single command never waits. A proposal costs the same whatever it holds.
+//! Commands collect in the backlog while earlier proposals are in flight and while other ready tasks run. A
+//! proposal costs the same whatever it holds, so one that would be smaller than the last waits briefly for more. So
+//! batches grow with load, and a single caller never waits.
 //!
 //! Invariant: each command is answered exactly once. The answer is "refused" or "not the leader" only if the
 //! command certainly reached no log. Every other failure is "unknown".
@@ -19,12 +20,13 @@ use openraft::impls::ProgressResponder;
 use openraft::raft::ClientWriteResult;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
+use tokio::time::{Instant, sleep_until};
 
 use crate::backlog::{Backlog, Bounds, Full};
 use crate::error::ProposeError;
 use crate::group::Group;
 use crate::limits::{
-    BACKLOG_BYTES_MAX, BACKLOG_COMMANDS_MAX, GATHER_YIELDS_IN_VAIN_MAX, GATHER_YIELDS_MAX,
+    BACKLOG_BYTES_MAX, BACKLOG_COMMANDS_MAX, FILL_WITHIN, GATHER_YIELDS_IN_VAIN_MAX, GATHER_YIELDS_MAX,
     PROPOSAL_BYTES_MAX, PROPOSAL_COMMANDS_MAX, PROPOSALS_IN_FLIGHT_MAX,
 };
 use crate::member::Member;
@@ -89,21 +91,40 @@ impl Batcher {
     }
 }
 
+/// The size and the time of a group's latest proposal.
+struct Latest {
+    commands: usize,
+    at: Instant,
+}
+
+impl Latest {
+    /// Returns the time until which this many commands wait for more; `None` if they need not.
+    fn delays(&self, waiting: usize, now: Instant) -> Option<Instant> {
+        let until = self.at + FILL_WITHIN;
+        ((1..self.commands).contains(&waiting) && now < until).then_some(until)
+    }
+}
+
 impl Group {
     pub(crate) async fn propose_batches(self: Arc<Self>) {
         let Batcher { backlog, arrived } = &self.batcher;
         let mut in_flight = FuturesUnordered::new();
-        let mut alone = true;
+        let mut latest = Latest { commands: 1, at: Instant::now() };
         loop {
+            let mut delayed_until = None;
             while in_flight.len() < PROPOSALS_IN_FLIGHT_MAX {
-                if !alone {
+                delayed_until = latest.delays(backlog.lock().len(), Instant::now());
+                if delayed_until.is_some() {
+                    break;
+                }
+                if 1 < latest.commands {
                     self.batcher.gather().await;
                 }
                 let taken = backlog.lock().take();
                 if taken.is_empty() {
                     break;
                 }
-                alone = taken.len() == 1;
+                latest = Latest { commands: taken.len(), at: Instant::now() };
                 let (commands, callers): (Vec<Bytes>, Vec<Caller>) = taken.into_iter().unzip();
                 let proposal = Proposal::pack(self.now().0, commands.iter().map(Bytes::as_ref));
                 let (responder, result) = ProgressResponder::complete_only();
@@ -117,6 +138,7 @@ impl Group {
                 biased;
                 Some((result, callers)) = in_flight.next(), if !in_flight.is_empty() => self.settle(result, callers),
                 () = arrived.notified(), if in_flight.len() < PROPOSALS_IN_FLIGHT_MAX => {}
+                () = sleep_until(delayed_until.unwrap_or(latest.at)), if delayed_until.is_some() => {}
             }
         }
     }
@@ -187,5 +209,16 @@ mod tests {
         assert_eq!(batcher.backlog.lock().len(), 11);
         batcher.gather().await;
         assert_eq!(batcher.backlog.lock().len(), 12, "it came later");
+    }
+
+    #[test]
+    fn only_a_proposal_that_is_smaller_than_the_last_waits_and_only_briefly() {
+        let at = Instant::now();
+        let until = at + FILL_WITHIN;
+        assert_eq!(Latest { commands: 8, at }.delays(7, at), Some(until));
+        assert_eq!(Latest { commands: 8, at }.delays(8, at), None);
+        assert_eq!(Latest { commands: 8, at }.delays(7, until), None);
+        assert_eq!(Latest { commands: 8, at }.delays(0, at), None);
+        assert_eq!(Latest { commands: 1, at }.delays(1, at), None);
     }
 }
