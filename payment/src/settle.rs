@@ -51,7 +51,8 @@ use served::Served;
 // A body that is no opening is kept as evidence, whatever its size.
 const _: () = assert!(4 + 8 + queue::limits::BODY_LEN_MAX <= DATA_VALUE_BYTES_MAX);
 
-const BATCH_MAX: usize = 256;
+/// Openings in one batch. They are split over all data groups, so a smaller one would make small log entries.
+const BATCH_MAX: usize = queue::limits::BATCH_LEN_MAX;
 /// Length of a lease: users whose openings a settler held when its zone died wait this long for their money.
 const LEASE: Duration = Duration::from_secs(10);
 /// Time after which a batch is returned to the queue, so that an outage ends in a nack instead of an expired
