@@ -47,6 +47,7 @@ mod payout_providers;
 mod payout_wallet;
 mod payouts;
 mod people;
+mod placement;
 mod plan;
 mod promises;
 mod quota;

@@ -1,4 +1,4 @@
-//! The benchmarks of reconcile and payouts fill a cluster of their own, and print their figures.
+//! The benchmarks of reconcile, payouts and size fill a cluster of their own, and print their figures.
 
 use serde_json::Value;
 use tests::hongbao;
@@ -35,4 +35,22 @@ fn the_benchmark_of_payouts_follows_every_open_into_the_wallet() {
     assert_eq!(number(&figures, "opens"), 100);
     let delays = ["p50_ms", "p99_ms", "max_ms"].map(|field| number(&figures, field));
     assert!(0 < delays[0] && delays.is_sorted(), "{figures}");
+}
+
+#[test]
+fn the_benchmark_of_a_growing_store_reports_each_step() {
+    let steps = bench("stored --packets 300 --steps 2 --cache-mb 8");
+    assert_eq!([0, 1].map(|step| number(&steps[step], "stored")), [300, 600]);
+    assert!(1 << 20 < number(&steps[1], "peak_bytes"), "{steps}");
+}
+
+#[test]
+#[ignore = "long: 42 nodes"]
+fn an_event_on_thirty_nodes_gives_out_its_packets_and_the_books_agree() {
+    let runs = bench("scale --rate 50");
+    let sizes =
+        [0, 1, 2].map(|run| ["nodes", "storage_nodes_per_zone"].map(|field| number(&runs[run], field)));
+    assert_eq!(sizes, [[3, 1], [9, 2], [30, 3]]);
+    assert_eq!(runs[2]["roles"].as_array().map(Vec::len), Some(3), "{runs}");
+    assert!(98 * number(&runs[2], "packets") <= 100 * number(&runs[2], "opened"), "{runs}");
 }

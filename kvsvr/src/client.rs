@@ -12,19 +12,18 @@ mod watch;
 pub use crate::api::{WatchBatch, WatchEnd, WatchEvent};
 pub use watch::Watcher;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use parking_lot::Mutex;
 use prost::Message;
 use tokio::time::Instant;
 use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
+use world::net::Net;
+use world::net::directory::{Directory, Listing};
 use world::net::leader::{Effect, LeaderClient, MemberError, Parts, Terms};
-use world::net::{self, Net};
 use world::{NodeId, rpc};
 
 use crate::api::*;
@@ -67,30 +66,6 @@ impl ClientConfig {
     }
 }
 
-/// One gRPC channel per node. A channel connects on first use and reconnects automatically.
-pub(crate) struct Peers {
-    net: Arc<dyn Net>,
-    addresses: BTreeMap<NodeId, String>,
-    channels: Mutex<BTreeMap<NodeId, Channel>>,
-}
-
-impl Peers {
-    pub(crate) fn new(net: Arc<dyn Net>, addresses: impl IntoIterator<Item = (NodeId, String)>) -> Peers {
-        Peers { net, addresses: addresses.into_iter().collect(), channels: Mutex::default() }
-    }
-
-    /// Returns the channel to a node, or `None` if the node is unknown or its address is invalid.
-    pub(crate) fn channel(&self, node: NodeId) -> Option<Channel> {
-        let mut channels = self.channels.lock();
-        if let Some(channel) = channels.get(&node) {
-            return Some(channel.clone());
-        }
-        let channel = net::channel(&self.net, self.addresses.get(&node)?).ok()?;
-        channels.insert(node, channel.clone());
-        Some(channel)
-    }
-}
-
 /// The network implementation of [`Kv`]. It finds each group's leader and follows leader changes.
 ///
 /// ```no_run
@@ -101,7 +76,7 @@ impl Peers {
 /// use world::NodeId;
 /// use world::net::Net;
 ///
-/// // `net` presents the certificate of a node that may write. `nodes` are the voters' peers addresses.
+/// // `net` presents the certificate of a node that may write. `nodes` are all storage nodes' peers addresses.
 /// async fn sell(
 ///     net: Arc<dyn Net>,
 ///     nodes: Vec<(NodeId, String)>,
@@ -119,7 +94,6 @@ impl Peers {
 /// }
 /// ```
 pub struct Client {
-    peers: Arc<Peers>,
     leaders: LeaderClient,
     deadline: Duration,
     data_groups: u32,
@@ -133,9 +107,13 @@ impl Client {
     /// Panics if `config` has no endpoint or no data group.
     pub fn new(net: Arc<dyn Net>, config: ClientConfig) -> Client {
         let ClientConfig { endpoints, data_groups, deadline } = config;
+        Client { deadline, ..Client::following(Directory::new(net, Listing::of(endpoints)), data_groups) }
+    }
+
+    /// Creates a client whose nodes may change. In `directory`, the system group is 0 and the data groups follow.
+    pub fn following(directory: Arc<Directory>, data_groups: u32) -> Client {
         assert!(data_groups > 0, "a cluster has at least one data group");
-        let leaders = LeaderClient::new(endpoints.iter().map(|(node, _)| *node).collect());
-        Client { peers: Arc::new(Peers::new(net, endpoints)), leaders, deadline, data_groups }
+        Client { leaders: LeaderClient::new(directory), deadline: CALL_DEADLINE, data_groups }
     }
 
     async fn call<M, T, F>(
@@ -160,7 +138,7 @@ impl Client {
             let mut request = Request::new(message.clone());
             // The server cancels a call that its caller no longer waits for.
             request.set_timeout(patience);
-            let sent = self.peers.channel(node).map(|channel| {
+            let sent = self.leaders.directory().channel(node).map(|channel| {
                 let client = DataKvClient::new(channel)
                     .max_decoding_message_size(ANSWER_BYTES_MAX)
                     .max_encoding_message_size(ANSWER_BYTES_MAX);

@@ -30,7 +30,6 @@ use world::NodeId;
 
 use self::metrics::Metrics;
 use crate::auth::Authenticator;
-use crate::client::Peers;
 use crate::control_port::ControlPort;
 use crate::lease::LeaseManager;
 use crate::machine::control::{self, alarm};

@@ -51,3 +51,5 @@ pub mod testing;
 pub mod unserved;
 #[cfg(feature = "server")]
 mod watch;
+#[cfg(feature = "server")]
+mod witness;

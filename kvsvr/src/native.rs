@@ -13,7 +13,9 @@ use replica::codec::store;
 use replica::engine::View;
 use replica::member::{Member, read_with};
 use tonic::{Extensions, Request, Response, Status, Streaming};
+use world::net::directory::{Held, NotHeld};
 
+use crate::api::KvError;
 use crate::control_port::{AnswerMemory, ControlPort, Readers, accepted};
 use crate::etcd::{Answer, Answers, WatchService};
 use crate::limits::{
@@ -26,6 +28,7 @@ use crate::translate;
 use crate::wire::native::batch_get_response::Value;
 use crate::wire::native::scan_response::Pair;
 use crate::wire::*;
+use crate::witness::RemoteWitnesses;
 
 // One log entry takes a whole write. In a command each unit has a tag and a length besides.
 const _: () = assert!(WRITE_BYTES_MAX + 8 * WRITE_UNITS_MAX < replica::limits::COMMAND_BYTES_MAX);
@@ -52,26 +55,67 @@ impl SystemReads {
     }
 }
 
+/// The data groups that a node holds, and the checks of calls to them.
+#[derive(Clone)]
+pub struct DataGroups {
+    pub members: Arc<Held<dyn Member>>,
+    pub write_rights: Rights<WriteRequest>,
+    pub read_rights: Rights<BatchGetRequest>,
+    pub excerpt: Excerpt,
+}
+
+/// A node's member of the system group, and the checks of calls to it.
+pub(crate) struct SystemService {
+    pub reads: Arc<SystemReads>,
+    pub port: ControlPort,
+    pub record_rights: Rights<TxnRequest>,
+    pub command_rights: Rights<Unit>,
+    pub watch: WatchService,
+}
+
+#[derive(Clone)]
+pub(crate) enum SystemGroup {
+    Here(Arc<SystemService>),
+    Elsewhere(Arc<RemoteWitnesses>),
+}
+
 #[derive(Clone)]
 pub struct NativeService {
-    pub(crate) reads: Arc<SystemReads>,
-    pub(crate) excerpt: Excerpt,
-    pub(crate) system: ControlPort,
-    pub(crate) record_rights: Rights<TxnRequest>,
-    pub(crate) command_rights: Rights<Unit>,
-    pub(crate) watch: WatchService,
-    pub(crate) data: Vec<Arc<dyn Member>>,
-    pub(crate) data_rights: Rights<WriteRequest>,
-    pub(crate) read_rights: Rights<BatchGetRequest>,
+    pub(crate) system: SystemGroup,
+    pub(crate) data: DataGroups,
 }
 
 impl NativeService {
-    fn group(&self, number: u32) -> Result<&dyn Member, CallError> {
-        let group = self.data.get(number as usize).map(|group| &**group);
-        let count = self.data.len();
-        group.ok_or_else(|| {
-            CallError::Invalid(format!("there is no data group {number}: this cluster has {count}"))
+    fn group(&self, number: u32) -> Result<Arc<dyn Member>, CallError> {
+        self.data.members.get(number).map_err(|absence| match absence {
+            NotHeld::NoSuchGroup { count } => {
+                CallError::Invalid(format!("there is no data group {number}: this cluster has {count}"))
+            }
+            NotHeld::Elsewhere(hint) => CallError::NotLeader { hint },
         })
+    }
+
+    fn system(&self) -> Result<&SystemService, CallError> {
+        match &self.system {
+            SystemGroup::Here(system) => Ok(system),
+            SystemGroup::Elsewhere(_) => Err(CallError::NotLeader { hint: None }),
+        }
+    }
+
+    /// Reads a record of the system group, linearizable.
+    async fn witness(&self, key: &[u8], memory: &mut AnswerMemory) -> Result<Option<KeyValue>, CallError> {
+        match &self.system {
+            SystemGroup::Here(system) => {
+                let record = translate::get_request(key);
+                let found = system.port.range(&Author::default(), &record, Readers::Anybody, memory).await;
+                system.reads.ranges.fetch_add(1, Ordering::Relaxed);
+                Ok(found?.kvs.pop())
+            }
+            SystemGroup::Elsewhere(witnesses) => witnesses.read(key).await.map_err(|error| match error {
+                KvError::Refused(reason) => CallError::Invalid(reason),
+                other => CallError::Unavailable(other.to_string()),
+            }),
+        }
     }
 }
 
@@ -99,21 +143,23 @@ impl data_kv_server::DataKv for NativeService {
         &self,
         request: Request<Streaming<WatchRequest>>,
     ) -> Answer<Answers<WatchResponse>> {
+        let system = self.system()?;
         let (metadata, extensions, requests) = request.into_parts();
-        let responses = self.watch.on_behalf_of(&extensions).serve(requests, &metadata)?;
-        self.reads.watches.fetch_add(1, Ordering::Relaxed);
+        let responses = system.watch.on_behalf_of(&extensions).serve(requests, &metadata)?;
+        system.reads.watches.fetch_add(1, Ordering::Relaxed);
         Ok(Response::new(responses))
     }
 
     async fn control_changes(&self, request: Request<ChangesRequest>) -> Answer<ChangesResponse> {
+        let system = self.system()?;
         let (_, extensions, request) = request.into_parts();
         check_count("request", request.prefixes.len(), CHANGES_PREFIXES_MAX, "prefixes")?;
-        let hub = &self.watch.hub;
+        let hub = &system.watch.hub;
         if request.wait {
             hub.await_change(&request, extensions.get()).await?;
         }
         let readers = if request.wait { Readers::Anybody } else { Readers::Leader };
-        self.system.barrier(false, readers).await?;
+        system.port.barrier(false, readers).await?;
         let mut memory = AnswerMemory::of(extensions.get());
         let found = memory.fill(|fits| {
             let found = hub.changes(&request)?;
@@ -121,12 +167,12 @@ impl data_kv_server::DataKv for NativeService {
             Ok(found)
         });
         let found = found.await?;
-        self.reads.changes.fetch_add(1, Ordering::Relaxed);
+        system.reads.changes.fetch_add(1, Ordering::Relaxed);
         Ok(memory.respond(found))
     }
 
     async fn write(&self, request: Request<WriteRequest>) -> Answer<WriteResponse> {
-        check_right(&request, self.data_rights)?;
+        check_right(&request, self.data.write_rights)?;
         let (WriteRequest { group, units, witness }, mut memory) = begin(request);
         let group = self.group(group)?;
         let count = units.len();
@@ -134,13 +180,7 @@ impl data_kv_server::DataKv for NativeService {
         let witness = match &witness[..] {
             [] => None,
             // The server reads the record itself, because a caller could forge it.
-            key => {
-                let record = translate::get_request(key);
-                let found =
-                    self.system.range(&Author::default(), &record, Readers::Anybody, &mut memory).await;
-                self.reads.ranges.fetch_add(1, Ordering::Relaxed);
-                found?.kvs.pop().map(|record| (self.excerpt)(record, &units))
-            }
+            key => self.witness(key, &mut memory).await?.map(|record| (self.data.excerpt)(record, &units)),
         };
         let command = store(&DataCommand { units, witness });
         let reply = group.propose(command).await.map_err(CallError::from)?;
@@ -150,7 +190,7 @@ impl data_kv_server::DataKv for NativeService {
     }
 
     async fn batch_get(&self, request: Request<BatchGetRequest>) -> Answer<BatchGetResponse> {
-        check_right(&request, self.read_rights)?;
+        check_right(&request, self.data.read_rights)?;
         let (BatchGetRequest { group, keys }, mut memory) = begin(request);
         let group = self.group(group)?;
         check_count("batch", keys.len(), BATCH_GET_KEYS_MAX, "keys")?;
@@ -169,7 +209,7 @@ impl data_kv_server::DataKv for NativeService {
             fits(page_bytes);
             Ok(values)
         };
-        let values = memory.fill(|fits| read_with(group, |view| page(view, fits))).await?;
+        let values = memory.fill(|fits| read_with(&*group, |view| page(view, fits))).await?;
         Ok(memory.respond(BatchGetResponse { values }))
     }
 
@@ -179,7 +219,7 @@ impl data_kv_server::DataKv for NativeService {
         group.read_barrier().await.map_err(CallError::from)?;
         let page = |view: &dyn View| data::scan(view, &prefix, after.as_deref(), limit as usize);
         let pairs = memory.fill(|fits| {
-            let pairs = read_with(group, page)?;
+            let pairs = read_with(&*group, page)?;
             fits(pairs.iter().map(|(key, value)| key.len() + value.len()).sum());
             Ok(pairs)
         });
@@ -188,31 +228,34 @@ impl data_kv_server::DataKv for NativeService {
     }
 
     async fn control_range(&self, request: Request<RangeRequest>) -> Answer<RangeResponse> {
+        let system = self.system()?;
         let (request, mut memory) = begin(request);
-        let found = self.system.range(&Author::default(), &request, Readers::Leader, &mut memory).await?;
-        self.reads.ranges.fetch_add(1, Ordering::Relaxed);
+        let found = system.port.range(&Author::default(), &request, Readers::Leader, &mut memory).await?;
+        system.reads.ranges.fetch_add(1, Ordering::Relaxed);
         Ok(memory.respond(found))
     }
 
     async fn control_txn(&self, request: Request<TxnRequest>) -> Answer<TxnResponse> {
-        check_right(&request, self.record_rights)?;
+        let system = self.system()?;
+        check_right(&request, system.record_rights)?;
         let (request, mut memory) = begin(request);
         let author = Author::default();
         if check::is_read_only(&request) {
-            let answer = self.system.read_txn(&author, &request, Readers::Leader, &mut memory).await?;
-            self.reads.ranges.fetch_add(1, Ordering::Relaxed);
+            let answer = system.port.read_txn(&author, &request, Readers::Leader, &mut memory).await?;
+            system.reads.ranges.fetch_add(1, Ordering::Relaxed);
             return Ok(memory.respond(answer));
         }
         let command = ControlCommand { command: Some(Command::Txn(request)), author: Some(author) };
-        match accepted(self.system.execute(command).await?)? {
+        match accepted(system.port.execute(command).await?)? {
             Reply::Txn(response) => Ok(memory.respond(response)),
             _ => Err(mismatched_reply()),
         }
     }
 
     async fn control_execute(&self, request: Request<Unit>) -> Answer<UnitReply> {
-        check_right(&request, self.command_rights)?;
-        match accepted(self.system.propose(Command::Execute(request.into_inner().command)).await?)? {
+        let system = self.system()?;
+        check_right(&request, system.command_rights)?;
+        match accepted(system.port.propose(Command::Execute(request.into_inner().command)).await?)? {
             Reply::Execute(reply) => Ok(Response::new(reply)),
             _ => Err(mismatched_reply()),
         }

@@ -15,24 +15,27 @@ use tokio::sync::{Semaphore, watch};
 use tonic::service::Routes;
 use world::Clock;
 use world::net::Net;
+use world::net::directory::{Directory, Listing};
 
+use crate::api::Kv;
 use crate::auth::Authenticator;
-use crate::client::Peers;
 use crate::control_port::ControlPort;
 use crate::etcd::{Endpoint, EtcdPort, Forwarder, Identity, MemberInfo, SERVICES, WatchService};
 use crate::lease::LeaseManager;
 use crate::limits::{ANSWER_BYTES_MAX, MESSAGE_BYTES_MAX, SNAPSHOTS_MAX};
-pub use crate::native::{Excerpt, SystemReads};
-use crate::native::{NativeService, Rights};
+pub use crate::native::{DataGroups, Excerpt, SystemReads};
+use crate::native::{NativeService, Rights, SystemGroup, SystemService};
 use crate::outcome::CallError;
 use crate::quota::Quota;
 use crate::record_history;
 use crate::wire::*;
+use crate::witness::RemoteWitnesses;
 
 /// The KV services of one node.
 #[derive(Clone)]
 pub struct KvServer {
-    native: NativeService,
+    system: Arc<SystemService>,
+    data: DataGroups,
     endpoint: Endpoint,
     stopping: watch::Sender<bool>,
 }
@@ -45,11 +48,7 @@ pub struct KvGroups {
     pub command_rights: Rights<Unit>,
     /// Group 0, which holds the keys of etcd's clients.
     pub control: Arc<dyn Member>,
-    /// The data groups in order of their numbers.
-    pub data: Vec<Arc<dyn Member>>,
-    pub data_rights: Rights<WriteRequest>,
-    pub read_rights: Rights<BatchGetRequest>,
-    pub excerpt: Excerpt,
+    pub data: DataGroups,
 }
 
 impl KvServer {
@@ -67,7 +66,7 @@ impl KvServer {
         let system = ControlPort { group: groups.system };
         let port = ControlPort { group: groups.control };
         let addresses = members.iter().map(|member| (member.node, member.peer_address.clone()));
-        let peers = Arc::new(Peers::new(net, addresses));
+        let peers = Directory::new(net, Listing::of(addresses));
         let stopping = watch::Sender::new(false);
         let authenticator = Authenticator::new(port.clone(), Arc::clone(&clock));
         let system_watch = WatchService::new(system.clone(), identity.clone(), stopping.clone(), None);
@@ -88,21 +87,11 @@ impl KvServer {
             identity,
             port,
         };
-        let KvGroups { record_rights, command_rights, data_rights, read_rights, excerpt, .. } = groups;
-        let watch = system_watch;
-        let data = groups.data;
-        let native = NativeService {
-            reads: Arc::default(),
-            excerpt,
-            system,
-            record_rights,
-            command_rights,
-            watch,
-            data,
-            data_rights,
-            read_rights,
-        };
-        KvServer { native, endpoint, stopping }
+        let KvGroups { record_rights, command_rights, data, .. } = groups;
+        let reads = Arc::default();
+        let system =
+            SystemService { reads, port: system, record_rights, command_rights, watch: system_watch };
+        KvServer { system: Arc::new(system), data, endpoint, stopping }
     }
 
     /// Expires leases, counts leader changes and compacts the system group. Must run as long as the services do.
@@ -110,18 +99,18 @@ impl KvServer {
         tokio::join!(
             Arc::clone(&self.endpoint.lease_manager).run(),
             self.endpoint.count_leaders(),
-            record_history::keep_short(&self.native.system),
+            record_history::keep_short(&self.system.port),
         );
     }
 
     /// Returns true once this member of the system group has dropped its history below `revision`. If the
     /// member leads, it proposes that. Call it on every voter until it returns true.
     pub async fn drop_record_history(&self, revision: i64) -> Result<bool, CallError> {
-        record_history::drop_below(&self.native.system, revision).await
+        record_history::drop_below(&self.system.port, revision).await
     }
 
     pub fn system_reads(&self) -> Arc<SystemReads> {
-        Arc::clone(&self.native.reads)
+        Arc::clone(&self.system.reads)
     }
 
     /// Ends the streams that never end by themselves. A graceful shutdown waits for them otherwise.
@@ -131,11 +120,10 @@ impl KvServer {
 
     /// Adds the services of the peers port.
     pub fn peer_routes(&self, routes: Routes) -> Routes {
-        let native = data_kv_server::DataKvServer::new(self.native.clone())
-            .max_decoding_message_size(ANSWER_BYTES_MAX)
-            .max_encoding_message_size(usize::MAX);
+        let system = SystemGroup::Here(Arc::clone(&self.system));
+        let routes = add_native(routes, NativeService { system, data: self.data.clone() });
         let forward = control_hop_server::ControlHopServer::new(self.endpoint.clone());
-        routes.add_service(native).add_service(forward.max_decoding_message_size(MESSAGE_BYTES_MAX))
+        routes.add_service(forward.max_decoding_message_size(MESSAGE_BYTES_MAX))
     }
 
     /// Returns the service of the etcd port; its server has to accept HTTP/1 as well.
@@ -167,4 +155,17 @@ impl KvServer {
             .add_service(maintenance_server::MaintenanceServer::new(endpoint()));
         EtcdPort::new(kv, routes.into_axum_router(), endpoint())
     }
+}
+
+/// Adds the service of the peers port on a node that holds only data groups. It reads witnesses through `kv`.
+pub fn data_routes(routes: Routes, data: DataGroups, kv: Arc<dyn Kv>) -> Routes {
+    let system = SystemGroup::Elsewhere(Arc::new(RemoteWitnesses::new(kv)));
+    add_native(routes, NativeService { system, data })
+}
+
+fn add_native(routes: Routes, service: NativeService) -> Routes {
+    let server = data_kv_server::DataKvServer::new(service)
+        .max_decoding_message_size(ANSWER_BYTES_MAX)
+        .max_encoding_message_size(usize::MAX);
+    routes.add_service(server)
 }

@@ -12,7 +12,6 @@
 //! Invariant: a call that may have taken effect is never reported as refused or unavailable. Enqueue and ack
 //! are idempotent, so they are retried until their deadline and only then reported as `Unknown`.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
@@ -25,8 +24,9 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 use tonic::transport::Channel;
 use tonic::{Response, Status};
-use world::net::leader::{Answer, Effect, LeaderClient, Parts, Terms};
-use world::net::{AddressError, Net, channel};
+use world::net::directory::{Directory, Listing};
+use world::net::leader::{Answer, Effect, LeaderClient, MemberError, Parts, Terms};
+use world::net::{AddressError, Net};
 use world::{NodeId, rpc};
 
 use crate::api::{Delivery, Enqueued, NackCause, NewMessage, Queue, QueueError, Stats};
@@ -108,15 +108,22 @@ pub struct QueueClient {
 }
 
 impl QueueClient {
-    /// Creates a client for a queue with this many partitions. `endpoints` lists the members, nearest first,
-    /// and must include every zone.
+    /// Creates a client for a queue with this many partitions. `endpoints` lists all storage nodes, nearest
+    /// first.
     pub fn new(
         net: &Arc<dyn Net>,
         partitions: u32,
         endpoints: &[(NodeId, String)],
     ) -> Result<QueueClient, AddressError> {
+        QueueClient::following(Directory::new(Arc::clone(net), Listing::of(endpoints.to_vec())), partitions)
+    }
+
+    /// Creates a client whose nodes may change. The groups of `directory` are the partitions.
+    pub fn following(directory: Arc<Directory>, partitions: u32) -> Result<QueueClient, AddressError> {
         assert!(partitions > 0, "a queue has at least one partition");
-        let members = Arc::new(Members::new(net, partitions, endpoints)?);
+        directory.prepare()?;
+        let left_out = Mutex::new(vec![None; partitions as usize]);
+        let members = Arc::new(Members { leaders: LeaderClient::new(directory), left_out });
         let batcher = |partition| {
             let members = Arc::clone(&members);
             let waiting = Mutex::default();
@@ -339,29 +346,12 @@ impl QueueClient {
 
 /// The members of the queue, calls to the leader of a partition, and partitions that are left alone.
 struct Members {
-    rpcs: BTreeMap<NodeId, Rpc>,
     leaders: LeaderClient,
     /// End of the time for which each partition is left out of sweeps.
     left_out: Mutex<Vec<Option<Instant>>>,
 }
 
 impl Members {
-    fn new(
-        net: &Arc<dyn Net>,
-        partitions: u32,
-        endpoints: &[(NodeId, String)],
-    ) -> Result<Members, AddressError> {
-        let mut rpcs = BTreeMap::new();
-        for (node, address) in endpoints {
-            let rpc = Rpc::new(channel(net, address)?)
-                .max_decoding_message_size(GRPC_BYTES_MAX)
-                .max_encoding_message_size(GRPC_BYTES_MAX);
-            rpcs.insert(*node, rpc);
-        }
-        let leaders = LeaderClient::new(endpoints.iter().map(|(node, _)| *node).collect());
-        Ok(Members { rpcs, leaders, left_out: Mutex::new(vec![None; partitions as usize]) })
-    }
-
     /// Returns the partitions that are not left out, in a circle that begins at `first`.
     fn healthy(&self, first: u32) -> Vec<u32> {
         let now = Instant::now();
@@ -387,8 +377,17 @@ impl Members {
         F: Future<Output = Result<Response<T>, Status>>,
     {
         let send = |node: NodeId, _: Duration| {
-            let sent = rpc(self.rpcs[&node].clone(), request.clone());
-            async move { sent.await.map(Response::into_inner).map_err(|status| member_error(&status)) }
+            let sent = self.leaders.directory().channel(node).map(|channel| {
+                let client = Rpc::new(channel)
+                    .max_decoding_message_size(GRPC_BYTES_MAX)
+                    .max_encoding_message_size(GRPC_BYTES_MAX);
+                rpc(client, request.clone())
+            });
+            async move {
+                let sent =
+                    sent.ok_or_else(|| MemberError::Unreachable("its address is not known".to_owned()))?;
+                sent.await.map(Response::into_inner).map_err(|status| member_error(&status))
+            }
         };
         Ok(self.leaders.call(partition, terms, send).await?)
     }

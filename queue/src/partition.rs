@@ -90,10 +90,6 @@ impl Partition {
         Partition { number, count, log, clock, config, key, leases, leases_refused, repeated }
     }
 
-    pub(crate) fn number(&self) -> u32 {
-        self.number
-    }
-
     /// Returns the number of lease requests that this member refused because too many messages were in
     /// flight.
     pub fn leases_refused(&self) -> u64 {

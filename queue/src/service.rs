@@ -3,12 +3,12 @@
 //! Invariant: this module makes no decisions. Permissions are checked before a call arrives here: openers
 //! enqueue, and settlers lease and ack (docs/design/security.md).
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use tonic::service::Routes;
 use tonic::{Request, Response, Status};
+use world::net::directory::{Held, NotHeld};
 use world::net::{PeerIdentity, Source};
 
 use crate::api::{NackCause, QueueError};
@@ -20,21 +20,28 @@ use crate::wire::{PartitionError, pb};
 
 /// The partitions on this host, whether or not it leads them.
 pub struct Service {
-    partitions: BTreeMap<u32, Arc<Partition>>,
+    partitions: Arc<Held<Partition>>,
 }
 
 impl Service {
+    /// Adds the service of a host that holds all partitions, which are given in the order of their numbers.
     pub fn add_to(routes: Routes, partitions: Vec<Arc<Partition>>) -> Routes {
-        let partitions = partitions.into_iter().map(|partition| (partition.number(), partition)).collect();
+        Service::add_held(routes, Held::all_of(partitions))
+    }
+
+    /// Adds the service of a host whose partitions come and go.
+    pub fn add_held(routes: Routes, partitions: Arc<Held<Partition>>) -> Routes {
         let server = QueueServer::new(Service { partitions })
             .max_decoding_message_size(GRPC_BYTES_MAX)
             .max_encoding_message_size(GRPC_BYTES_MAX);
         routes.add_service(server)
     }
 
-    fn partition(&self, number: u32) -> Result<&Partition, Status> {
-        let found = self.partitions.get(&number).map(Arc::as_ref);
-        found.ok_or_else(|| refuse(format!("there is no partition {number}")))
+    fn partition(&self, number: u32) -> Result<Arc<Partition>, Status> {
+        self.partitions.get(number).map_err(|absence| match absence {
+            NotHeld::NoSuchGroup { .. } => refuse(format!("there is no partition {number}")),
+            NotHeld::Elsewhere(hint) => PartitionError::NotLeader { hint }.into(),
+        })
     }
 }
 

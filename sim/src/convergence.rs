@@ -5,6 +5,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 
+use admin::placement::Placement;
+use replica::member::Member;
 use world::GroupId;
 
 use crate::evidence::Evidence;
@@ -33,11 +35,26 @@ pub(crate) fn record_survivors(stage: &Stage, now_ms: u64) {
     }
 }
 
+/// Records the sets of voters that the leaders have now, if groups move.
+pub(crate) fn record_voters(stage: &Stage, now_ms: u64) {
+    let hosts = stage.sites.iter().filter(|_| stage.has_moves).filter_map(|site| site.groups());
+    for host in hosts {
+        for id in &stage.groups {
+            let Some(group) = host.group(*id).filter(|group| group.is_leader()) else { continue };
+            for voters in group.members().majorities {
+                let nodes = voters.iter().map(|voter| voter.node).collect();
+                stage.shared.evidence().voter_sets.entry((id.0, nodes)).or_insert(now_ms);
+            }
+        }
+    }
+}
+
 /// Gathers the evidence of I10. States are hashed only on request, because that takes time.
 pub fn healed(stage: &Stage, evidence: &Evidence, after_ms: u64, with_states: bool) -> Healed {
     let mut replicas = Vec::new();
     let mut members = BTreeSet::new();
-    for site in &stage.voters {
+    let mut left_over = Vec::new();
+    for site in &stage.sites {
         let Some(host) = site.groups() else { continue };
         let mut hashes = if with_states { hashes(site) } else { BTreeMap::new() };
         members.insert(host.identity().member.to_string());
@@ -57,7 +74,11 @@ pub fn healed(stage: &Stage, evidence: &Evidence, after_ms: u64, with_states: bo
                     + usize::from(status.joint),
             });
         }
+        left_over.extend(
+            hashes.into_keys().filter(|group| stage.groups.contains(group)).map(|group| (site.id, group.0)),
+        );
     }
+    let places = || evidence.placement.iter().flat_map(Placement::places);
     let unsettled = evidence.closing.as_ref().map(|closing| {
         let outstanding = &closing.after.outstanding;
         outstanding.ready + outstanding.in_flight + outstanding.delayed
@@ -67,6 +88,9 @@ pub fn healed(stage: &Stage, evidence: &Evidence, after_ms: u64, with_states: bo
         nodes: stage.voters.iter().map(|site| site.id).collect(),
         down: stage.sites.iter().filter(|site| site.groups().is_none()).map(|site| site.id).collect(),
         members,
+        holders: places().map(|(group, place)| (group.0, place.holders.iter().copied().collect())).collect(),
+        is_moving: stage.has_moves && !evidence.placement.as_ref().is_some_and(Placement::is_settled),
+        left_over,
         groups: stage.groups.iter().map(|group| group.0).collect(),
         replicas,
         probes: evidence.probes.clone(),

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use admin::api::SlotFigures;
+use admin::placement::Placement;
 use hongbao::demo::books::Books;
 use hongbao::demo::crowd::Memory;
 use hongbao::demo::judge::i2_claims::ControlWrite;
@@ -25,6 +26,7 @@ use crate::history::{HostileHistory, Moment, OperatorHistory};
 use crate::oracle::i8_leases::LeaseLife;
 use crate::oracle::i10_survivors::Survival;
 use crate::oracle::i14_calm::Conditions;
+use crate::oracle::placement::VoterSets;
 
 /// Operations of a set of clients, and the store's contents after they finished.
 #[derive(Default)]
@@ -43,6 +45,9 @@ pub struct Evidence {
     /// True for each zone that serves after all faults have ended.
     pub probes: BTreeMap<ZoneId, bool>,
     pub survival: Option<Survival>,
+    pub voter_sets: VoterSets,
+    /// The placement as it was last read after the faults, if groups move.
+    pub placement: Option<Placement>,
     pub hostile: HostileHistory,
     pub queue: Recorded<QueueHistory, QueueContents>,
     /// The queue's own counts, in order of time.

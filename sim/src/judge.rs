@@ -20,7 +20,8 @@ use crate::oracle::i9_island::{self, Outages};
 use crate::oracle::{
     Findings, Verdict, amendments, bank, commands, exposures, i7_nothing_lost, i8_leases, i8_replay,
     i8_watchers, i10_convergence, i10_survivors, i11_refused, i14_flow, i14_visits, i15_limits, i15_orders,
-    i15_rest, i15_winners, limits, links, load, queue_delivery, resources, rules, seals, skipped, stops,
+    i15_rest, i15_winners, limits, links, load, placement, queue_delivery, resources, rules, seals, skipped,
+    stops,
 };
 use crate::run_state::RunState;
 use crate::stage::Stage;
@@ -48,6 +49,7 @@ pub fn judge(stage: &Stage, knobs: &Knobs, ending: &Ending, outages: &Outages) -
     }
     let evidence = stage.shared.evidence();
     verdicts.push(converged(stage, &evidence, knobs, ending));
+    verdicts.extend(knobs.moves.then(|| placement::check(&evidence.voter_sets)));
     let groups = stage.groups.iter().map(|group| group.0).collect();
     verdicts.extend(evidence.survival.as_ref().map(|survival| i10_survivors::check(survival, &groups)));
     if let (Scenario::Event, Some(closing)) = (knobs.scenario, &evidence.closing) {
@@ -252,6 +254,7 @@ pub(crate) fn so_far(shared: &RunState) -> Option<Verdict> {
         i8_replay::check(&evidence.kv.history, None),
         i8_replay::check(&evidence.etcd.history, None),
         i11_refused::check(&evidence.hostile),
+        placement::check(&evidence.voter_sets),
     ];
     let orders = build.map(|build| i15_orders::check(&evidence.payouts, build));
     let claims = (1 < evidence.switches.len()).then(|| amended(shared, &evidence, None));

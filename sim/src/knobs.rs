@@ -39,6 +39,8 @@ pub enum Purpose {
     Topology = 11,
     /// Particulars of amendments.
     Amendments = 12,
+    /// Whether groups move; 1 is added for the moves.
+    Moves = 13,
     /// Lives of followers; 1 is added for the pause of payouts.
     Follower = 20,
     Devices = 1 << 48,
@@ -77,7 +79,11 @@ const LONG_SLOTS_SAFETY_MS: u64 = 20_500;
 /// Minimum number of users in such an event, so that each waits out the interval between two shakes.
 const LONG_SLOTS_USERS: u64 = 40;
 
-/// First seed that may draw amendments. Tests pin lower seeds, and `make sim` takes higher ones.
+/// The number of the node in each zone that is a second storage node if groups move.
+const SECOND_STORAGE_NODE: u8 = 2;
+/// Of the seeds with several nodes a zone, groups move in one of this many.
+const MOVES_ONE_IN: u32 = 2;
+/// First seed that may draw amendments and moves. Tests pin lower seeds, and `make sim` takes higher ones.
 const AMENDED_FROM_SEED: u64 = 1_000_000;
 const AMENDED_ONE_IN: u32 = 4;
 /// Slots of an amended event, unless I14 judges it: enough that several are still to come.
@@ -174,6 +180,8 @@ pub struct Knobs {
     pub amended: bool,
     /// True if the operator stops and resumes sponsors.
     pub stops_sponsors: bool,
+    /// True if each zone has two storage nodes, between which the operator moves groups.
+    pub moves: bool,
 }
 
 impl Knobs {
@@ -226,6 +234,7 @@ impl Knobs {
             payouts: Payouts::PLAIN,
             amended: false,
             stops_sponsors: false,
+            moves: false,
         };
         let event = knobs.scenario == Scenario::Event;
         // In some events the slots are known beforehand, so that faults come when files are claimed.
@@ -242,7 +251,26 @@ impl Knobs {
         if chance.random_ratio(1, AMENDED_ONE_IN) && event && AMENDED_FROM_SEED <= seed {
             knobs.amend();
         }
+        let may_move = 1 < knobs.topology.issuers_per_zone && AMENDED_FROM_SEED <= seed;
+        knobs.moves = may_move && stream(seed, Purpose::Moves, 0).random_ratio(1, MOVES_ONE_IN);
         knobs
+    }
+
+    /// Turns the run into one in which groups move.
+    pub fn move_groups(&mut self) {
+        self.moves = true;
+        if self.topology.issuers_per_zone < SECOND_STORAGE_NODE {
+            self.topology = Topology::uniform(SECOND_STORAGE_NODE);
+        }
+    }
+
+    /// Returns true for a storage node that is not its zone's first voter.
+    pub(crate) fn is_further_storage(&self, node: NodeId) -> bool {
+        self.moves && node.number() == SECOND_STORAGE_NODE
+    }
+
+    pub(crate) fn is_storage(&self, node: NodeId) -> bool {
+        self.topology.is_voter(node) || self.is_further_storage(node)
     }
 
     /// Turns the run into an event with amendments. In half of those that I14 does not judge, sponsors are
@@ -265,7 +293,13 @@ impl Knobs {
     /// Returns a node's roles in the cluster file.
     pub(crate) fn listed_roles(&self, node: NodeId) -> BTreeSet<NodeRole> {
         let pays = self.payouts.without_payer != Some(node.zone());
-        self.topology.roles(node).into_iter().filter(|role| pays || *role != NodeRole::Payer).collect()
+        let stores = self.is_further_storage(node).then_some(NodeRole::Voter);
+        self.topology
+            .roles(node)
+            .into_iter()
+            .chain(stores)
+            .filter(|role| pays || *role != NodeRole::Payer)
+            .collect()
     }
 
     /// Returns the knobs of the build that is made after a sponsor has reduced an order.
@@ -331,6 +365,7 @@ impl Knobs {
             payouts: Payouts::PLAIN,
             amended: drill.schedule.amends(),
             stops_sponsors: drill.schedule.stops(),
+            moves: false,
             ..Knobs::derive(seed)
         };
         knobs.take_own(drill);

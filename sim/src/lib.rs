@@ -15,6 +15,7 @@
 mod bank;
 mod client_faults;
 mod convergence;
+mod deviations;
 mod drill;
 pub mod drill_files;
 mod editions;

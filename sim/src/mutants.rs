@@ -99,6 +99,9 @@ fn preset(mutant: Mutant) -> Preset {
         }),
         M::LineIgnored => Preset::new(EVENT, &[(C::Surge, 30)], as_drawn),
         M::ChangeNotTold => Preset::new(EVENT, &[], |knobs| knobs.linked = true),
+        M::TwoHoldersInZone | M::StaleRouteAccepted | M::LearnerCounted => {
+            Preset::new(EVENT, &[], Knobs::move_groups)
+        }
         M::RefundTwice => Preset::new(EVENT, &[], as_drawn),
         // `amend-ignores-claims` also disables the node's check that a slot has begun, which hides the store's.
         M::AmendIgnoresClaims | M::ClaimIgnoresAmendment => Preset::new(EVENT, &[], Knobs::amend),
@@ -118,6 +121,7 @@ pub fn shape(mutant: Mutant, knobs: &mut Knobs) {
     knobs.scenario = scenario.unwrap_or(knobs.scenario);
     // Further nodes would take faults away from the voters, where most mutants are.
     knobs.topology = Topology::uniform(1);
+    knobs.moves = false;
     adjust(knobs);
 }
 

@@ -30,6 +30,7 @@ pub mod i9_island;
 pub mod limits;
 pub mod links;
 pub mod load;
+pub mod placement;
 pub mod queue_delivery;
 pub mod resources;
 pub mod rules;

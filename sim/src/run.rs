@@ -11,7 +11,6 @@
 
 use std::backtrace::{Backtrace, BacktraceStatus};
 use std::collections::{BTreeMap, BTreeSet};
-use std::ffi::OsString;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -19,18 +18,15 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use admin::error::{Context, ErrorKind, OpError};
 use admin::payout::CLOCK_MARGIN;
-use clap::{Args, value_parser};
 use parking_lot::Mutex;
 use rustix::time::ClockId;
 use serde::{Deserialize, Serialize};
 use ticket::digest::Digest;
 use ticket::manifest::FileEntry;
-use world::mutant::Mutant;
 
+pub use crate::deviations::Deviations;
 use crate::drill::Drill;
-use crate::drill::advice::quoted;
 use crate::drill::story::Story;
-use crate::drill_files::OwnFiles;
 use crate::env::backend::EngineKind;
 use crate::env::rocks::Scratch;
 use crate::env::time::{self, EPOCH_MS};
@@ -45,7 +41,7 @@ use crate::run_state::RunState;
 use crate::schedule::derive::{amend, derive, mix};
 use crate::schedule::{Amending, Class, Scene, Schedule, validate};
 use crate::stage::Stage;
-use crate::topology::{NODES_PER_ZONE_MAX, Topology};
+use crate::topology::{Topology, ZONES};
 use crate::{convergence, mutants, narrator, trace};
 
 /// Maximum time from the end of the faults to the end of the run.
@@ -62,80 +58,6 @@ const FAULTS_FROM_MS: u64 = 1_500;
 pub static REACHED_MS: AtomicU64 = AtomicU64::new(0);
 /// Start of the line that a run prints to its error output at the first panic.
 pub const FIRST_PANIC: &str = "the first panic";
-
-/// Command-line options that override what the seed derives.
-#[derive(Args, Clone, Debug, Default)]
-pub struct Deviations {
-    /// Inject no faults
-    #[arg(long)]
-    pub calm: bool,
-    /// Give every seed slots that are long enough to check that packets reach users in every zone (I14)
-    #[arg(long, conflicts_with = "drill")]
-    pub i14: bool,
-    /// Give every seed an event that the operator amends while it runs
-    #[arg(long, conflicts_with = "drill")]
-    pub amend: bool,
-    /// Use this schedule (JSON) instead of the seed's
-    #[arg(long, conflicts_with = "calm")]
-    pub schedule: Option<PathBuf>,
-    /// Use this drill, by its name or its file, instead of the seed's schedule
-    #[arg(long, conflicts_with_all = ["calm", "schedule"])]
-    pub drill: Option<PathBuf>,
-    #[command(flatten)]
-    pub own: OwnFiles,
-    /// Run this many nodes in each zone [default: 1 for even seeds and for presets, else 2 or 3]
-    #[arg(long, conflicts_with = "drill", value_parser = value_parser!(u8).range(1..=i64::from(NODES_PER_ZONE_MAX)))]
-    pub nodes_per_zone: Option<u8>,
-    /// Enable a mutant (a deliberate bug) to see whether an oracle detects it
-    #[arg(long)]
-    pub mutant: Option<Mutant>,
-    /// Use this mutant's scenario and faults without enabling the mutant
-    #[arg(long, alias = "habitat", conflicts_with = "mutant")]
-    pub preset: Option<Mutant>,
-    /// Use this storage engine instead of the one that the seed chooses
-    #[arg(long)]
-    pub engine: Option<EngineKind>,
-    /// Log targets and levels to include in the trace, for example info,openraft=debug
-    #[arg(long)]
-    pub filter: Option<String>,
-}
-
-impl Deviations {
-    /// Returns these options as command-line arguments.
-    pub fn words(&self) -> Vec<OsString> {
-        let flags = [("--calm", self.calm), ("--i14", self.i14), ("--amend", self.amend)];
-        let options: [(&str, Option<OsString>); 7] = [
-            ("--nodes-per-zone", self.nodes_per_zone.map(|nodes| nodes.to_string().into())),
-            ("--engine", self.engine.map(|engine| engine.to_string().into())),
-            ("--schedule", self.schedule.clone().map(Into::into)),
-            ("--drill", self.drill.clone().map(Into::into)),
-            ("--mutant", self.mutant.map(|mutant| mutant.name().into())),
-            ("--preset", self.preset.map(|mutant| mutant.name().into())),
-            ("--filter", self.filter.clone().map(Into::into)),
-        ];
-        let mut words: Vec<OsString> = Vec::new();
-        words.extend(flags.iter().filter(|(_, set)| *set).map(|(flag, _)| OsString::from(flag)));
-        for (option, value) in options {
-            words.extend(value.into_iter().flat_map(|value| [OsString::from(option), value]));
-        }
-        words.extend(self.own.words());
-        words
-    }
-
-    /// Returns the command that replays the seed.
-    fn replay(&self, seed: u64) -> String {
-        if let Some(drill) = &self.drill {
-            let own = self.own.words();
-            let own: String =
-                own.iter().map(|word| format!(" {}", quoted(&word.to_string_lossy()))).collect();
-            return format!("hongbao drill replay {} --seed {seed}{own}", quoted(&drill.to_string_lossy()));
-        }
-        let schedule = self.schedule.as_ref().map(|_| "FILE".into());
-        let words = Deviations { schedule, filter: None, ..self.clone() }.words();
-        let words = words.iter().map(|word| format!(" {}", word.display()));
-        format!("hongbao-sim run --seed {seed}{}", words.collect::<String>())
-    }
-}
 
 /// Options of a run. The seed decides the rest.
 #[derive(Clone, Debug, Default)]
@@ -287,7 +209,11 @@ fn knobs(seed: u64, options: &Options) -> Knobs {
     }
     let drilled = options.drill.as_ref().map(|drill| drill.topology.clone());
     if let Some(topology) = drilled.or(options.what.nodes_per_zone.map(Topology::uniform)) {
+        knobs.moves &= topology.nodes().len() > ZONES.into();
         knobs.topology = topology;
+    }
+    if options.what.moves {
+        knobs.move_groups();
     }
     knobs.engine = options.what.engine.unwrap_or(knobs.engine);
     knobs
@@ -406,6 +332,7 @@ fn drive(stage: &mut Stage, knobs: &Knobs, nemesis: &mut Nemesis, hunted: bool) 
         }
         look_at_ms = now_ms + LOOK_EVERY_MS;
         convergence::record_survivors(stage, now_ms);
+        convergence::record_voters(stage, now_ms);
         if knobs.flow.is_some() {
             record_ticket_files(stage, now_ms);
         }

@@ -11,7 +11,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use admin::clients;
 use admin::config::{CONTROL_GROUP, QUEUE_GROUPS_FROM, SYSTEM_GROUP};
-use admin::config::{Cluster, Kv as KvShape, Listeners, Node, Queue as QueueShape};
+use admin::config::{Cluster, GroupList, Kv as KvShape, Listeners, Node, Queue as QueueShape};
 use admin::connection::Connected;
 use admin::distribute::BuildDir;
 use admin::error::{Context, ErrorKind, OpError};
@@ -48,7 +48,7 @@ use crate::host::etcd::lease::LeaseHolder;
 use crate::host::hostile::HostileClient;
 use crate::host::kv::{KvClient, KvWatcher, Native, final_scan};
 use crate::host::node::{DATA_DIR, Site};
-use crate::host::operator::{Amender, Tools};
+use crate::host::operator::{Amender, Tools, mover};
 use crate::host::orders::{Given, obey};
 use crate::host::queue::{Line, QueueClient, count};
 use crate::host::{APPS, BANK, CROWD, OPERATOR, bank, probe};
@@ -81,8 +81,10 @@ pub struct Stage {
     pub sim: turmoil::Sim<'static>,
     /// All nodes, in the order of the topology.
     pub sites: Vec<Arc<Site>>,
-    /// The nodes among them that store replicas, one in each zone.
+    /// The first voter of each zone.
     pub voters: Vec<Arc<Site>>,
+    /// True if groups move to further storage nodes.
+    pub has_moves: bool,
     pub shared: Arc<RunState>,
     pub orders: mpsc::UnboundedSender<Given>,
     pub tasks: mpsc::UnboundedSender<ControllerTask>,
@@ -147,7 +149,17 @@ impl Stage {
         let apps = Arc::clone(&setup);
         sim.client(APPS, async move { Ok(apps.run_apps().await?) }.boxed_local());
         let voters = sites.iter().filter(|site| knobs.topology.is_voter(site.id)).cloned().collect();
-        Ok(Stage { sim, sites, voters, shared, orders, tasks, groups: groups(knobs), stale })
+        Ok(Stage {
+            sim,
+            sites,
+            voters,
+            has_moves: knobs.moves,
+            shared,
+            orders,
+            tasks,
+            groups: groups(knobs),
+            stale,
+        })
     }
 }
 
@@ -175,6 +187,8 @@ fn cluster(knobs: &Knobs, nodes: &[NodeId], minted: &Minted) -> Cluster {
     let node = |id: &NodeId| Node {
         id: *id,
         roles: knobs.listed_roles(*id),
+        groups: knobs.is_further_storage(*id).then(GroupList::default),
+        cache_mb: None,
         data_dir: PathBuf::from(DATA_DIR),
         listen: None,
         listen_ports: Default::default(),
@@ -292,6 +306,9 @@ impl Setup {
             let tools = Arc::new(Tools { connected, builds, amender, kv, queue, clock, shared, knobs, seed });
             spawn(Box::pin(obey(Arc::clone(&tools), given)));
             spawn(Box::pin(controller::stand_by(Arc::clone(&tools), told)));
+            if tools.knobs.moves {
+                spawn(Box::pin(mover::run(Arc::clone(&tools))));
+            }
             if tools.knobs.scenario == Scenario::Event {
                 Box::pin(tools.run()).await?;
             }

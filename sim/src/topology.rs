@@ -15,7 +15,7 @@ use world::subject::NodeRole;
 use world::{NodeId, ZoneId};
 
 pub const ZONES: u8 = 3;
-/// Maximum number of nodes in a zone that a drill file or an option may ask for.
+/// Maximum number of nodes in a zone that a drill file may ask for.
 pub const NODES_PER_ZONE_MAX: u8 = 8;
 /// Maximum number of access nodes in a zone of an operator's cluster that are simulated.
 const ACCESS_NODES_MAX: u8 = 3;

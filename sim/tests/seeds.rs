@@ -34,6 +34,25 @@ fn a_seed_with_amendments_holds_every_invariant_and_counts_them() {
 }
 
 #[test]
+fn a_seed_in_which_groups_move_under_faults_holds_every_invariant() {
+    let (out, said) = run(&format!("{PROGRAM} run --seed 3 --moves --engine memory -o json"), 0);
+    let summary: serde_json::Value = serde_json::from_str(&out).expect("JSON");
+    let verdicts = summary["invariants"].as_array().expect("verdicts");
+    let placement = verdicts.iter().find(|verdict| verdict["id"] == "placement").expect("a verdict");
+    // A cluster has at most six groups, each with one set of voters until it moves.
+    assert!(Some(6) < placement["checked"].as_u64(), "{said}");
+}
+
+#[test]
+#[ignore = "long: 150 nodes"]
+fn an_event_on_150_nodes_holds_every_invariant() {
+    let (out, said) = run(&format!("{PROGRAM} run --seed 3 --nodes-per-zone 50 --moves --calm -o json"), 0);
+    let summary: serde_json::Value = serde_json::from_str(&out).expect("JSON");
+    assert_eq!(summary["nodes"], 150, "{said}");
+    assert_eq!(summary["scenario"], "event", "{said}");
+}
+
+#[test]
 fn a_claim_from_a_replaced_plan_is_detected() {
     let (_, said) = run(&format!("{PROGRAM} run --seed 2 --calm --mutant claim-ignores-amendment"), 11);
     assert!(said.contains("outside the plan in force"), "{said}");

@@ -107,6 +107,7 @@ const PURE: &[&str] = &[
     "deploy/hongbao/src/demo/judge",
     "deploy/hongbao/src/live/model",
     "deploy/admin/src/failover",
+    "deploy/admin/src/placement",
     "deploy/node/src/process/listeners.rs",
     "deploy/node/src/event/steer",
     "sim/src/target.rs",

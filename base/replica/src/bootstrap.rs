@@ -46,6 +46,10 @@ impl Obstacles {
         self.known.lock().iter().map(|(group, obstacle)| format!("{group}: {}", obstacle.text)).collect()
     }
 
+    pub(crate) fn forget(&self, group: GroupId) {
+        self.set(group, None);
+    }
+
     fn set(&self, group: GroupId, obstacle: Option<Obstacle>) {
         let mut known = self.known.lock();
         if known.get(&group) == obstacle.as_ref() {
@@ -62,10 +66,20 @@ impl Obstacles {
 }
 
 impl Group {
-    /// Bootstraps the group or waits for it. Then finds out whether this disk is still a member.
-    pub(crate) async fn join(self: Arc<Self>, voters: Vec<(NodeId, String)>, obstacles: Arc<Obstacles>) {
-        let found = self.preferred == self.own.node;
+    /// Bootstraps the group from `founders`, or waits for it. Then finds out whether this disk is still a member.
+    pub(crate) async fn join(
+        self: Arc<Self>,
+        founders: Option<Vec<(NodeId, String)>>,
+        obstacles: Arc<Obstacles>,
+    ) {
         while !self.is_formed() {
+            let Some(voters) = self.fellow_voters() else {
+                obstacles.set(self.id, None);
+                tokio::time::sleep(MEMBER_PAUSE).await;
+                continue;
+            };
+            // A group that has other holders exists already.
+            let found = self.preferred == self.own.node && founders.as_ref() == Some(&voters);
             let obstacle = match judge(self.own, &voters, found, &self.ask(&voters, found).await) {
                 Ok(members) => self.initialize(members).await.err().map(stuck),
                 Err(obstacle) => Some(obstacle),
@@ -75,15 +89,26 @@ impl Group {
             tokio::time::sleep(if hurry { FOUNDER_PAUSE } else { MEMBER_PAUSE }).await;
         }
         loop {
-            if self.leader().is_some() {
-                obstacles.set(self.id, None);
-            } else if let Err(stuck @ Obstacle { stuck: true, .. }) =
-                judge(self.own, &voters, false, &self.ask(&voters, false).await)
-            {
-                obstacles.set(self.id, Some(stuck));
+            match self.fellow_voters().filter(|_| self.leader().is_none()) {
+                None => obstacles.set(self.id, None),
+                Some(voters) => {
+                    let judged = judge(self.own, &voters, false, &self.ask(&voters, false).await);
+                    if let Err(stuck @ Obstacle { stuck: true, .. }) = judged {
+                        obstacles.set(self.id, Some(stuck));
+                    }
+                }
             }
             tokio::time::sleep(MEMBER_PAUSE).await;
         }
+    }
+
+    /// Returns the nodes that are meant to vote, if this one is among them and stays.
+    fn fellow_voters(&self) -> Option<Vec<(NodeId, String)>> {
+        let own = self.own.node;
+        let holders = self.holders.lock();
+        let is_voter = holders.voters.iter().any(|(node, _)| *node == own);
+        let is_leaving = holders.incoming.as_ref().is_some_and(|(node, _)| node.zone() == own.zone());
+        (is_voter && !is_leaving).then(|| holders.voters.clone())
     }
 
     /// Asks all voters at once; this member answers for itself.

@@ -36,26 +36,38 @@ impl Group {
     /// Call it until it returns [`Step::Done`]; it is safe to interrupt. With `look`, it only reports the
     /// step.
     pub async fn replace(&self, new: MemberId, address: &str, look: bool) -> Result<Step, ChangeError> {
+        let _turn = self.changing.lock().await;
         if !self.is_leader() {
             return Err(ChangeError::NotLeader { hint: self.leader() });
         }
         let step = self.members().next_step(new)?;
-        if look {
-            return Ok(step);
+        if !look {
+            self.change_members(&step, Some(new), address).await?;
         }
+        Ok(step)
+    }
+
+    /// Carries out a step. `new` is the member that it may add, at `address`.
+    pub(crate) async fn change_members(
+        &self,
+        step: &Step,
+        new: Option<MemberId>,
+        address: &str,
+    ) -> Result<(), ChangeError> {
         let ids = |members: &BTreeSet<MemberId>| -> BTreeSet<u64> {
             members.iter().map(|member| member.raft_id()).collect()
         };
-        let change = match &step {
+        let change = match step {
             // An empty change completes a joint change whose leader was lost between its two entries.
             Step::FinishChange => ChangeMembers::AddVoterIds(BTreeSet::new()),
             Step::AddLearner => {
+                let new = new.expect("only a disk that answers is added");
                 let peer = Peer { addr: address.to_owned() };
                 ChangeMembers::AddNodes(BTreeMap::from([(new.raft_id(), peer)]))
             }
             Step::SetVoters(voters) => ChangeMembers::ReplaceAllVoters(ids(voters)),
             Step::RemoveLearners(learners) => ChangeMembers::RemoveNodes(ids(learners)),
-            Step::Wait { .. } | Step::Done => return Ok(step),
+            Step::Wait { .. } | Step::Done => return Ok(()),
         };
         // Members that the change leaves without a vote are members no longer.
         let written = tokio::time::timeout(CHANGE_DEADLINE, self.raft.change_membership(change, false)).await;
@@ -65,7 +77,7 @@ impl Group {
         // New voters take two log entries, into the joint configuration and out of it: either may fail.
         let nothing_done = !matches!(step, Step::SetVoters(_));
         match written {
-            Ok(_) => Ok(step),
+            Ok(_) => Ok(()),
             Err(RaftError::APIError(ClientWriteError::ForwardToLeader(forward))) if nothing_done => {
                 Err(ChangeError::NotLeader { hint: forward.leader_id.and_then(node_of) })
             }

@@ -167,6 +167,11 @@ pub trait Engine: View + 'static {
         Ok(())
     }
 
+    /// Does the same as [`Engine::compact`] for the keys with `from <= key < to`.
+    fn compact_between(&self, _from: &[u8], _to: &[u8]) -> Result<(), EngineError> {
+        Ok(())
+    }
+
     /// Returns an error if the engine has failed, even in background work that no caller waited for.
     fn check(&self) -> Result<(), EngineError> {
         Ok(())

@@ -43,11 +43,34 @@ use crate::state::{State, StateStore};
 use crate::status::{Counts, GroupStatus, MemberStatus, Standing};
 use crate::types::{LogId, TypeConfig};
 
+/// The nodes that are meant to hold a group, each with its Raft address. Only its log says who its members are.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Holders {
+    pub voters: Vec<(NodeId, String)>,
+    /// The destination of a move.
+    pub incoming: Option<(NodeId, String)>,
+}
+
+impl Holders {
+    pub(crate) fn all(&self) -> impl Iterator<Item = &(NodeId, String)> {
+        self.voters.iter().chain(&self.incoming)
+    }
+
+    pub(crate) fn includes(&self, node: NodeId) -> bool {
+        self.all().any(|(holder, _)| *holder == node)
+    }
+}
+
 pub struct Group {
     pub(crate) id: GroupId,
     pub(crate) own: MemberId,
-    /// The preferred leader.
+    /// The first leader. Its zone is the preferred one.
     pub(crate) preferred: NodeId,
+    pub(crate) holders: Mutex<Holders>,
+    /// The last entry that this disk has held and deleted (`log::departure`).
+    pub(crate) forgotten: Option<LogId>,
+    /// Held from the decision about a change of the members to its end.
+    pub(crate) changing: tokio::sync::Mutex<()>,
     pub(crate) config: ReplicaConfig,
     pub(crate) raft: Raft<TypeConfig, StateStore>,
     pub(crate) state: Arc<State>,
@@ -95,6 +118,13 @@ impl Group {
             }
         };
         tokio::time::timeout(self.config.election_patience(), settled).await.unwrap_or(false)
+    }
+
+    /// Tells this member which nodes are meant to hold the group now. It accepts their calls even before its log
+    /// names them.
+    pub fn set_holders(&self, holders: Holders) {
+        self.links.configure(holders.all());
+        *self.holders.lock() = holders;
     }
 
     pub fn is_leader(&self) -> bool {
@@ -208,6 +238,9 @@ impl Member for Group {
     }
 
     async fn read_barrier(&self) -> Result<(), ReadError> {
+        if armed(Mutant::StaleRouteAccepted) && !self.holders.lock().includes(self.own.node) {
+            return Ok(());
+        }
         if !self.is_leader() {
             return Err(ReadError::NotLeader { hint: self.leader() });
         }

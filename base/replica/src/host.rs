@@ -20,11 +20,11 @@ use crate::change::ChangeError;
 use crate::config::ReplicaConfig;
 use crate::engine::{Engine, EngineError};
 use crate::error::{ReadError, TransferError};
-use crate::group::Group;
 use crate::group::batcher::Batcher;
 use crate::group::reads::ReadGate;
+use crate::group::{Group, Holders};
 use crate::identity::{HOST_GROUP, Identity, LOG_DIR, REPLACE, STATE_DIR};
-use crate::log::{BootstrapVote, LogReader, LogStore, LogWriter};
+use crate::log::{BootstrapVote, Departure, LogReader, LogStore, LogWriter};
 use crate::machine::Machine;
 use crate::member::Member;
 use crate::member_id::MemberId;
@@ -35,7 +35,7 @@ use crate::network::pace::BeatPace;
 use crate::network::registry::Registry;
 use crate::network::service::PeerService;
 use crate::reclaim::ReclaimError;
-use crate::state::{AnyMachine, PinnedState, ReadCache, State, StateStore};
+use crate::state::{AnyMachine, PinnedState, ReadCache, State, StateStore, erase};
 use crate::status::GroupStatus;
 use crate::types::{LogId, TypeConfig};
 
@@ -73,11 +73,19 @@ pub struct Host {
     replica: ReplicaConfig,
     raft: Arc<openraft::Config>,
     clock: Arc<dyn Clock>,
-    engines: Engines,
-    cache: Arc<ReadCache>,
+    pub(crate) engines: Engines,
+    pub(crate) cache: Arc<ReadCache>,
     links: Arc<Links>,
     registry: Arc<Registry>,
     obstacles: Arc<Obstacles>,
+}
+
+/// The circumstances in which a member starts.
+struct Start {
+    holders: Holders,
+    first_leader: NodeId,
+    /// True if the group may be new.
+    may_form: bool,
 }
 
 /// Steps taken in the groups that are led here.
@@ -128,23 +136,44 @@ impl Host {
         voters: &[(NodeId, String)],
         first_leader: NodeId,
     ) -> Result<Arc<Group>, HostError> {
-        self.add(id, Box::new(machine), voters.to_vec(), first_leader).await
+        check_members(id, voters, first_leader)?;
+        let holders = Holders { voters: voters.to_vec(), incoming: None };
+        self.add(id, Box::new(machine), Start { holders, first_leader, may_form: true }).await
+    }
+
+    /// Starts this node's member of a group that exists already. The member waits to hear from a leader.
+    pub async fn join_group(
+        &self,
+        id: GroupId,
+        machine: impl Machine,
+        holders: Holders,
+        first_leader: NodeId,
+    ) -> Result<Arc<Group>, HostError> {
+        self.add(id, Box::new(machine), Start { holders, first_leader, may_form: false }).await
+    }
+
+    /// Tells this host the Raft addresses of nodes. They go before those that a log remembers.
+    pub fn set_addresses(&self, nodes: &[(NodeId, String)]) {
+        self.links.configure(nodes);
+    }
+
+    pub fn group(&self, id: GroupId) -> Option<Arc<Group>> {
+        self.registry.get(id)
     }
 
     fn add(
         &self,
         id: GroupId,
         machine: Box<dyn AnyMachine>,
-        voters: Vec<(NodeId, String)>,
-        first_leader: NodeId,
+        start: Start,
     ) -> BoxFuture<'_, Result<Arc<Group>, HostError>> {
         Box::pin(async move {
-            check_members(id, &voters, first_leader)?;
             if self.registry.get(id).is_some() {
                 return Err(HostError::Duplicate(id));
             }
-            self.links.configure(&voters);
+            self.links.configure(start.holders.all());
             let refused = |error| refused(id, error);
+            let forgotten = self.prepare_return(id).await.map_err(refused)?;
             let engine = Arc::clone(&self.engines.state);
             let cache = Arc::clone(&self.cache);
             let state = Arc::new(State::open(id, engine, machine, cache).map_err(refused)?);
@@ -157,37 +186,52 @@ impl Host {
             let reader = log.reader();
             let vote_writes = log.vote_writes.subscribe();
             let pace = BeatPace::new(&self.replica);
-            let factory = Factory { group: id, links: Arc::clone(&self.links), pace };
+            let factory = Factory { group: id, links: Arc::clone(&self.links), pace, forgotten };
             let store = StateStore { core: Arc::clone(&state) };
             let raft =
                 Raft::new(self.own.member.raft_id(), Arc::clone(&self.raft), factory, log, store).await;
             let raft = raft.map_err(|fatal| HostError::Stopped { group: id, reason: fatal.to_string() })?;
-            let group = self.start_group(id, first_leader, raft, state, bootstrap_vote, reader);
+            let founders = start.may_form.then(|| start.holders.voters.clone());
+            let group = self.start_group((id, start), raft, state, (bootstrap_vote, forgotten), reader);
             if !armed(Mutant::ElectionsRigid) {
                 let pacing = Arc::clone(&group).pace_elections(vote_writes);
                 group.tasks.lock().push(tokio::spawn(pacing));
             }
             self.registry.insert(id, Arc::clone(&group));
-            let joining = Arc::clone(&group).join(voters, Arc::clone(&self.obstacles));
+            let joining = Arc::clone(&group).join(founders, Arc::clone(&self.obstacles));
             group.tasks.lock().push(tokio::spawn(joining));
             Ok(group)
         })
     }
 
+    /// Prepares the disk for a group that may have moved away from it. Returns the last entry that it deleted.
+    async fn prepare_return(&self, id: GroupId) -> Result<Option<LogId>, EngineError> {
+        let Some(departure) = Departure::load(&*self.engines.log, id)? else { return Ok(None) };
+        if !departure.is_back {
+            // A crash may have interrupted the erasure.
+            erase(&*self.engines.state, &self.cache, id)?;
+            let stored = Departure { is_back: true, ..departure }.store(&self.engines.log_writer, id).await;
+            stored.map_err(|error| EngineError::Failed(error.to_string()))?;
+        }
+        Ok(departure.last)
+    }
+
     /// Starts the tasks around a member that has opened its log and its state.
     fn start_group(
         &self,
-        id: GroupId,
-        preferred: NodeId,
+        (id, start): (GroupId, Start),
         raft: Raft<TypeConfig, StateStore>,
         state: Arc<State>,
-        bootstrap_vote: BootstrapVote,
+        (bootstrap_vote, forgotten): (BootstrapVote, Option<LogId>),
         log: LogReader,
     ) -> Arc<Group> {
         let group = Arc::new(Group {
             id,
             own: self.own.member,
-            preferred,
+            preferred: start.first_leader,
+            holders: Mutex::new(start.holders),
+            forgotten,
+            changing: tokio::sync::Mutex::default(),
             config: self.replica.clone(),
             raft,
             state,
@@ -218,6 +262,7 @@ impl Host {
             group.halt().await;
             drop(group);
             released.await;
+            self.obstacles.forget(id);
         }
         let settled = self.engines.log_writer.settled().await;
         settled.map_err(|error| refused(id, EngineError::Failed(error.to_string())))
@@ -247,7 +292,7 @@ impl Host {
 
     /// Takes the next step in replacing a node's other disks with `new`, at `address`, in every group that
     /// this host leads. Call it on every host until every group returns [`Step::Done`]. With `look`, it
-    /// changes nothing.
+    /// changes nothing. A group in which the node has no vote is refused with `NotVoter`.
     pub fn replace<'a>(
         &'a self,
         new: MemberId,
@@ -257,10 +302,12 @@ impl Host {
         Box::pin(async move {
             let mut led = self.registry.all();
             led.retain(|_, group| group.status().is_leader);
-            let Some(first) = led.keys().next() else { return Ok(Vec::new()) };
-            let found = self.links.handshake(address, *first, false).await?;
-            if found.member != new {
-                return Err(format!("{address} answers as {}, not as {new}", found.member));
+            let voting = led.iter().find(|(_, group)| group.members().voter_of(new.node).is_ok());
+            if let Some((id, _)) = voting {
+                let found = self.links.handshake(address, *id, false).await?;
+                if found.member != new {
+                    return Err(format!("{address} answers as {}, not as {new}", found.member));
+                }
             }
             let mut steps = Vec::new();
             for (id, group) in led {
@@ -296,6 +343,13 @@ impl Host {
         }
     }
 
+    /// Makes the snapshots of all groups recent ones, which do not keep on disk what was deleted until now.
+    pub(crate) async fn renew_snapshots(&self) {
+        for group in self.registry.all().into_values() {
+            group.renew_snapshot().await;
+        }
+    }
+
     /// Frees the disk of everything that any group deleted before the call. It rewrites both engines, and
     /// needs a quorum.
     pub fn reclaim(&self) -> BoxFuture<'_, Result<(), ReclaimError>> {
@@ -317,14 +371,11 @@ impl Host {
         })
     }
 
-    /// Hands the groups that this host leads to their preferred leaders. Returns what was tried.
+    /// Hands the groups that this host leads to their preferred zones. Returns what was tried.
     pub async fn rebalance(&self) -> Vec<(GroupId, NodeId, Result<(), TransferError>)> {
         let mut moves = Vec::new();
         for (id, group) in self.registry.all() {
-            let preferred = group.preferred;
-            if preferred != self.node() && group.status().is_leader {
-                moves.push((id, preferred, group.transfer_leader(preferred).await));
-            }
+            moves.extend(group.return_leadership().await.map(|(to, outcome)| (id, to, outcome)));
         }
         moves
     }

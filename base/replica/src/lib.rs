@@ -30,6 +30,7 @@ pub mod machine;
 pub mod member;
 pub mod member_id;
 pub mod members;
+pub mod moving;
 mod network;
 pub mod reclaim;
 pub mod restore;

@@ -5,6 +5,7 @@
 //! Invariant: a write that a callback or `save_vote` confirmed survives a power cut, and so does every write
 //! that was queued before it.
 
+mod departure;
 mod keys;
 mod reader;
 pub mod skip;
@@ -13,6 +14,7 @@ mod tail;
 pub(crate) mod vote_write;
 mod writer;
 
+pub(crate) use departure::Departure;
 pub use reader::LogReader;
 pub(crate) use reader::has_begun;
 pub(crate) use store::BootstrapVote;

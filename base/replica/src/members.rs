@@ -5,13 +5,17 @@
 //! ```
 //!
 //! Invariant: after every allowed change, a majority of the voters is known to be alive and caught up, so a
-//! change cannot make the group unavailable. A voter that answers is never replaced, because it has lost
+//! change cannot make the group unavailable. A disk that answers is never replaced, because it has lost
 //! nothing. A voter is removed only when another takes its place.
+
+mod moves;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use world::NodeId;
 
+pub(crate) use self::moves::Destination;
+pub use self::moves::MoveStep;
 use crate::member_id::MemberId;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -83,10 +87,8 @@ impl View {
     /// Returns the next step towards making `new` its node's only disk and a voter. Call it again after each
     /// step.
     pub(crate) fn next_step(&self, new: MemberId) -> Result<Step, MemberError> {
-        if self.majorities.len() > 1 {
-            // Each set is checked alone, because their union may hold two lost disks of one node.
-            self.majorities.iter().try_for_each(|voters| self.check_quorum(voters))?;
-            return Ok(Step::FinishChange);
+        if let Some(step) = self.unfinished_change()? {
+            return Ok(step);
         }
         let others = |members: &BTreeSet<MemberId>| -> BTreeSet<MemberId> {
             members.iter().filter(|member| member.node == new.node && **member != new).copied().collect()
@@ -106,6 +108,21 @@ impl View {
             };
         }
         let replaced = *old_voters.first().ok_or(MemberError::NotVoter { node: new.node })?;
+        self.promote(new, replaced)
+    }
+
+    /// Returns the step that leaves a joint configuration, if the group is in one.
+    fn unfinished_change(&self) -> Result<Option<Step>, MemberError> {
+        if self.majorities.len() <= 1 {
+            return Ok(None);
+        }
+        // Each set is checked alone, because their union may hold two lost disks of one node.
+        self.majorities.iter().try_for_each(|voters| self.check_quorum(voters))?;
+        Ok(Some(Step::FinishChange))
+    }
+
+    /// Returns the next step towards giving `new` the vote of `replaced`.
+    fn promote(&self, new: MemberId, replaced: MemberId) -> Result<Step, MemberError> {
         if !self.learners.contains(&new) {
             self.check_quorum(&self.voters)?;
             return Ok(Step::AddLearner);

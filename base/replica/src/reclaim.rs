@@ -33,6 +33,15 @@ pub enum ReclaimError {
 }
 
 impl Group {
+    /// Replaces the reported snapshot with one of this moment. It gives up if the replica stops.
+    pub(crate) async fn renew_snapshot(&self) {
+        self.state.renew_snapshot();
+        let applied = self.status().applied_index;
+        while self.status().snapshot_index < applied && self.snapshot().await.is_ok() {
+            tokio::time::sleep(LOOK_EVERY).await;
+        }
+    }
+
     /// Takes a snapshot of all that is applied now, and purges the log up to it.
     pub(crate) async fn empty_log(&self) -> Result<(), ReadError> {
         let applied = self.status().applied_index;

@@ -15,7 +15,8 @@ mod read_cache;
 mod snapshot;
 mod store;
 
-pub(crate) use live::{AnyMachine, Check, applied_on, view_on};
+pub(crate) use keys::range_of;
+pub(crate) use live::{AnyMachine, Check, applied_on, erase, view_on};
 pub use live::{PinnedState, State};
 pub(crate) use read_cache::ReadCache;
 pub(crate) use snapshot::{Amend, StateSnapshot};

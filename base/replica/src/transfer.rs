@@ -10,6 +10,16 @@ use crate::group::Group;
 use crate::member::Member;
 
 impl Group {
+    /// Hands leadership to the voter of the preferred zone. Returns `None` if this member is that voter, or does
+    /// not lead.
+    pub async fn return_leadership(&self) -> Option<(NodeId, Result<(), TransferError>)> {
+        let preferred = self.members().voter_in(self.preferred.zone())?.node;
+        if preferred == self.own.node || !self.is_leader() {
+            return None;
+        }
+        Some((preferred, self.transfer_leader(preferred).await))
+    }
+
     /// Hands leadership to `to` and waits until it leads.
     pub(crate) async fn hand_over(&self, to: NodeId) -> Result<(), TransferError> {
         if !self.is_leader() {

@@ -124,6 +124,12 @@ mutants! {
     AmendIgnoresClaims = "amend-ignores-claims",
     /// A node keeps claiming from a plan that an amendment has replaced.
     ClaimIgnoresAmendment = "claim-ignores-amendment",
+    /// A group's new holder takes the vote of another zone, so that its own zone has two.
+    TwoHoldersInZone = "two-holders-in-zone",
+    /// A node keeps its copy of a group that has moved away, and answers reads from it.
+    StaleRouteAccepted = "stale-route-accepted",
+    /// A move counts as complete when its destination is a learner.
+    LearnerCounted = "learner-counted",
 }
 
 static ARMED: AtomicU8 = AtomicU8::new(u8::MAX);

@@ -3,7 +3,7 @@
 //! This file only declares and re-exports. The files name each other in one direction, from top to bottom:
 //! ```text
 //!   serving     serve > fast_path, body, authority > listener > port
-//!   calling     web_client > http_client, fetch;  grpc, leader, tls_net, tcp > names
+//!   calling     web_client > http_client, fetch;  leader > directory > grpc;  tls_net, tcp > names
 //!   security    tls > certificate
 //!   limits      memory_budget, auth_throttle > connections, fair_share, proxies > source
 //!   bytes       transport > identity, threads > buffers;  frames, pages, oversized
@@ -15,6 +15,7 @@ mod body;
 pub mod buffers;
 mod certificate;
 mod connections;
+pub mod directory;
 mod fair_share;
 mod fast_path;
 mod fetch;

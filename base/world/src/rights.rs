@@ -124,11 +124,14 @@ const ROWS: &[Row] = &[
     row(Admin, Certified(&[Access], Some(Operator)), "PUT", &["/v1/builds/*/journals/*"]),
     row(Admin, Certified(&[Opener, Settler], None), "GET", &["/v1/builds/*/shares/*"]),
     row(Admin, Certified(&[Opener], None), "POST", &["/v1/builds/*/amounts"]),
+    // The voter that saves a snapshot collects the groups of its zone's other storage nodes.
+    row(Admin, VOTERS, "POST", &["/v1/pins/*"]),
+    row(Admin, VOTERS, "GET", &["/v1/pins/*/*"]),
     row(Admin, Unrecorded(Viewer), "GET", &["/v1/zones", "/v1/members", "/v1/machine", "/v1/certificates/revoked"]),
     row(Admin, Unrecorded(Viewer), "GET", &["/v1/event", "/v1/sessions", "/v1/builds/*/roster", "/v1/builds/*/keys"]),
     row(Admin, Unrecorded(Viewer), "GET", &["/v1/events", "/v1/events/*"]),
     row(Admin, Unrecorded(Viewer), "GET", &["/v1/journal/*", "/v1/people", "/v1/approvals"]),
-    row(Admin, Unrecorded(Viewer), "GET", &["/v1/sessions/view", "/v1/nodes"]),
+    row(Admin, Unrecorded(Viewer), "GET", &["/v1/sessions/view", "/v1/nodes", "/v1/placement"]),
     row(Admin, Unrecorded(Viewer), "GET", &["/v1/resources", "/v1/resources/held", "/v1/resources/verified"]),
     // Support queries. The node reads the books, the queue and the journals, which a viewer may not read
     // directly.
@@ -142,7 +145,7 @@ const ROWS: &[Row] = &[
     row(Admin, Command(Operator), "PUT", &["/v1/builds/*/roster", "/v1/builds/*/keys", "/v1/resources/manifest"]),
     row(Admin, Command(Operator), "POST", &["/v1/zones/*/failover", "/v1/zones/*/restore", "/v1/drain"]),
     row(Admin, Command(Operator), "POST", &["/v1/rebalance", "/v1/members/*", "/v1/nodes", "/v1/queue/redrive"]),
-    row(Admin, Command(Operator), "POST", &["/v1/certificates/revoked", "/v1/builds/*/keys/revoke"]),
+    row(Admin, Command(Operator), "POST", &["/v1/certificates/revoked", "/v1/builds/*/keys/revoke", "/v1/placement"]),
     row(Admin, Command(Operator), "POST", &["/v1/event", "/v1/sessions", "/v1/resources", "/v1/payouts"]),
     row(Admin, Command(Treasurer), "PUT", &["/v1/event", "/v1/people"]),
     row(Admin, Command(Treasurer), "POST", &["/v1/builds/*/keys/activate", "/v1/money", "/v1/approvals/*"]),

@@ -35,6 +35,9 @@ pub struct GroupReport {
     pub last_index: u64,
     /// Disks that vote in the group, as far as this node knows: `c1-3f2a91c0de77`.
     pub voters: Vec<String>,
+    /// True while the group moves to this node or away from it.
+    #[serde(default)]
+    pub is_moving: bool,
 }
 
 /// The `waiting_for` of a node that was down when the event's files were pushed. Commands compare this text.
@@ -83,6 +86,12 @@ pub struct NodeReport {
     /// True if the node counts exposures by a command.
     #[serde(default)]
     pub knows_view_sums: bool,
+    /// True if the node follows groups that move.
+    #[serde(default)]
+    pub knows_placement: bool,
+    /// The numbers of data groups and of partitions, which a node that holds only some cannot be asked to count.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub group_counts: Option<[u32; 2]>,
     /// Builds of past events that this node has lately seen end, in the sense of `ended`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub ended_past: Vec<BuildId>,

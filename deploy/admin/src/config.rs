@@ -5,9 +5,11 @@
 
 pub mod edit;
 pub mod former;
+mod groups;
 mod node;
 mod payout;
 mod raft;
+mod storage;
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -21,30 +23,20 @@ use world::net::{HttpVersion, IDLE_TIMEOUT_MS, Net, Network, TcpNet, Tls, TlsNet
 use world::subject::{NodeRole, is_name};
 use world::{GroupId, NodeId, ZoneId, wrap};
 
+pub use self::groups::{
+    CONTROL_GROUP, DATA_GROUPS_MAX, GroupList, PARTITIONS_MAX, QUEUE_GROUPS_FROM, SYSTEM_GROUP, group_name,
+};
 pub use self::node::{Node, all_roles};
 pub use self::raft::Raft;
+pub use self::storage::STORAGE_NODES_MAX;
 use crate::error::{Context, ErrorKind, OpError, Result};
 
-/// The control group belongs to the clients of the etcd API. Data groups follow it.
-pub const CONTROL_GROUP: GroupId = GroupId(0);
-/// The cluster's own records: zones, claims, the event.
-pub const SYSTEM_GROUP: GroupId = GroupId(99);
-pub const QUEUE_GROUPS_FROM: u32 = 100;
-pub const DATA_GROUPS_MAX: u32 = 64;
-pub const PARTITIONS_MAX: u32 = 64;
 /// Bytes that the keys of etcd's clients may take when the file sets no quota.
 const QUOTA_BYTES_DEFAULT: u64 = 2 << 30;
+const CACHE_MB_MIN: u64 = 8;
+const CACHE_MB_MAX: u64 = 1 << 22;
 /// File name, without extension, of the certificate and key of the person who runs commands on a machine.
 pub const PERSON: &str = "person";
-
-pub fn group_name(group: GroupId) -> String {
-    match group {
-        CONTROL_GROUP => "control".to_owned(),
-        SYSTEM_GROUP => "system".to_owned(),
-        GroupId(number) if number >= QUEUE_GROUPS_FROM => format!("queue {}", number - QUEUE_GROUPS_FROM),
-        GroupId(number) => format!("data {number}"),
-    }
-}
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -256,6 +248,9 @@ impl Cluster {
                 ));
             }
             node.check_listen_ports()?;
+            if let Some(cache_mb) = node.cache_mb {
+                within(&format!("node {}: cache_mb", node.id), cache_mb.into(), CACHE_MB_MIN, CACHE_MB_MAX)?;
+            }
             for address in node.addresses() {
                 let parts = address.rsplit_once(':');
                 if parts.is_none_or(|(host, port)| host.is_empty() || port.parse::<u16>().is_err()) {
@@ -271,7 +266,7 @@ impl Cluster {
             }
         }
         match self.zones().len() {
-            3 => self.check_roles().and_then(|()| self.check_payout()),
+            3 => self.check_roles().and_then(|()| self.check_payout()).and_then(|()| self.check_storage()),
             zones => Err(format!("the nodes are in {zones} zones, but a cluster needs exactly 3")),
         }
     }
@@ -309,11 +304,12 @@ impl Cluster {
         }
     }
 
-    /// Returns the digest of the settings that must be equal on every machine: everything but paths.
+    /// Returns the digest of the settings that must be equal on every machine: everything but paths, and
+    /// the lists of groups, which change while the nodes run.
     pub fn digest(&self) -> Digest {
         let mut same =
             Cluster { tls_dir: None, admin_token_file: None, history_key_file: None, ..self.clone() };
-        same.nodes.iter_mut().for_each(|node| node.data_dir.clear());
+        same.nodes.iter_mut().for_each(|node| *node = node.shared());
         same.payout.iter_mut().for_each(|payout| payout.ca_file = None);
         same.payout_files_mut().into_iter().for_each(PathBuf::clear);
         Digest::of(&ticket::control::encode(&same))
@@ -388,25 +384,10 @@ impl Cluster {
         [SYSTEM_GROUP, CONTROL_GROUP].into_iter().chain(data).chain(partitions).collect()
     }
 
-    /// Returns the first node with the voter role in each zone, with its Raft address. Each holds every
-    /// group.
-    pub fn voters(&self) -> Vec<(NodeId, String)> {
-        let first = |zone| {
-            let may = self.nodes.iter().filter(|node| node.id.zone() == zone && node.plays(NodeRole::Voter));
-            may.min_by_key(|node| node.id)
-        };
-        let voters = self.zones().into_iter().filter_map(first);
-        voters.map(|node| (node.id, node.raft.clone())).collect()
-    }
-
     /// Returns true if commands send people's tokens to this node. A compromised node could collect them, so
     /// with TLS only voters and control nodes get them: those already have more power than a token gives.
     pub fn shows_tokens_to(&self, node: &Node) -> bool {
         self.tls_dir.is_none() || node.plays(NodeRole::Control) || self.is_voter(node.id)
-    }
-
-    pub fn is_voter(&self, node: NodeId) -> bool {
-        self.voters().iter().any(|(voter, _)| *voter == node)
     }
 }
 

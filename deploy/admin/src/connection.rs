@@ -119,7 +119,7 @@ impl Connected {
     pub async fn reports(&self, nodes: &[Node]) -> Vec<(NodeId, Result<NodeReport>)> {
         let mut answers = self.ask_all::<NodeReport>(nodes, "/v1/status", REPORT_WITHIN).await;
         let reports = answers.iter_mut().filter_map(|(_, answer)| answer.as_mut().ok());
-        votes::check(&self.cluster.voters(), reports.collect());
+        votes::check(reports.collect());
         answers
     }
 

@@ -65,12 +65,11 @@ pub struct Change<'a> {
 
 impl<'a> Change<'a> {
     /// Prepares to make `disk` the only disk of `node`. `NotFound` if there is no such node, `Refused` if it
-    /// is not a voter.
+    /// is no storage node.
     pub fn new(connected: &'a Connected, node: NodeId, disk: String, reason: &'a str) -> Result<Change<'a>> {
         connected.cluster.node(node)?;
-        let holds = connected.cluster.is_voter(node);
-        ErrorKind::Refused
-            .unless(holds, || format!("{node} holds no groups: only the voter of each zone does"))?;
+        let holds = connected.cluster.is_storage_node(node);
+        ErrorKind::Refused.unless(holds, || format!("{node} holds no groups: only storage nodes do"))?;
         let groups = connected.cluster.groups().into_iter().map(|group| group.0).collect();
         Ok(Change { connected, node, disk, reason, groups })
     }
@@ -94,7 +93,7 @@ impl<'a> Change<'a> {
     fn ask(&self, dry_run: bool) -> BoxFuture<'_, Result<Steps>> {
         Box::pin(async move {
             self.connected.look_up(|node| &node.admin).await;
-            let asked = self.connected.cluster.nodes.iter().map(|node| async move {
+            let asked = self.connected.cluster.storage_nodes().into_iter().map(|node| async move {
                 // A node that loses power never answers. The next round shows what it did.
                 let answer = tokio::time::timeout(REPORT_WITHIN, self.step(node, dry_run)).await;
                 let silent = |_| Err(OpError::new(ErrorKind::Unknown, "no answer in time"));

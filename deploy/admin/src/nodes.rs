@@ -6,12 +6,11 @@
 //! The record holds only these changes, so `cluster.toml` still decides the settings of the nodes that it
 //! names. See `docs/design/nodes.md`.
 //!
-//! Invariant: the record never changes the voters.
+//! Invariant: the record never changes the first voters.
 
 pub mod journals;
 
 use std::collections::BTreeSet;
-use std::path::PathBuf;
 use std::time::Duration;
 
 use http::Method;
@@ -140,7 +139,7 @@ impl NodesRecord {
         let cluster = next.apply(file);
         cluster.validate().context(ErrorKind::Invalid, format_args!("cannot add {id}"))?;
         ErrorKind::Refused.unless(cluster.voters() == file.voters(), || {
-            format!("{id} would replace the voter of zone {}: leave out the role voter", id.zone())
+            format!("{id} would replace the voter of zone {}: leave out the role voter, or give a storage node a higher number", id.zone())
         })?;
         Ok(next)
     }
@@ -169,7 +168,7 @@ pub fn check_no_voter(cluster: &Cluster, id: NodeId) -> Result<()> {
 
 /// Returns a node as all machines describe it.
 pub fn without_paths(node: &Node) -> Node {
-    Node { data_dir: PathBuf::new(), ..node.clone() }
+    node.shared()
 }
 
 /// Returns [`Cluster::digest`], but whatever the order of the nodes.

@@ -7,6 +7,7 @@
 //! - `link` and `shake` win packets at a node of a dev cluster, over long links and over HTTP. `link` also measures the
 //!   memory of links, and `shake` any other web server.
 //! - `reconcile` and `payout` fill a cluster of their own, and measure what happens after the opens.
+//! - `scale` and `stored` measure what an event costs with more nodes, and with more packets in the store.
 //! - `failover` and `drain` measure how long writers wait when the leader's zone is killed or drained.
 //! - `churn` measures memory and disk while keys are overwritten and compacted.
 //! - `win` fills a dev cluster's books with winners.
@@ -31,9 +32,11 @@ mod payout;
 mod probes;
 mod reconcile;
 mod rehearsal;
+mod scale;
 mod shake;
 mod slow_syncs;
 mod stage;
+mod stored;
 mod times;
 mod users;
 mod win;
@@ -79,6 +82,10 @@ pub enum BenchCommand {
     Reconcile(reconcile::ReconcileArgs),
     /// Measure orders a second, or the time from open to wallet, on three local nodes
     Payout(payout::PayoutArgs),
+    /// Run an event on 3, 9 and 30 local nodes, and show what each role costs
+    Scale(scale::ScaleArgs),
+    /// Fill three local nodes in steps, and measure processor time and memory as the store grows
+    Stored(stored::StoredArgs),
     /// Kill the leader's zone of a local cluster repeatedly, and measure how long nobody can write
     Failover(failover::FailoverArgs),
     /// Drain the leader's zone repeatedly, and measure the longest wait of a put
@@ -136,6 +143,8 @@ pub async fn run(command: BenchCommand, format: Format) -> Result<()> {
         BenchCommand::Win(args) => win::run(args, format).await,
         BenchCommand::Reconcile(args) => Box::pin(reconcile::run(args, format)).await,
         BenchCommand::Payout(args) => Box::pin(payout::run(args, format)).await,
+        BenchCommand::Scale(args) => Box::pin(scale::run(args, format)).await,
+        BenchCommand::Stored(args) => Box::pin(stored::run(args, format)).await,
         BenchCommand::Failover(args) => Box::pin(failover::run(args, format)).await,
         BenchCommand::Drain(args) => Box::pin(drain::run(args, format)).await,
         BenchCommand::Churn(args) => Box::pin(churn::run(args, format)).await,

@@ -25,6 +25,7 @@ mod member;
 mod migrate;
 mod money;
 mod money_snapshot;
+mod moves;
 mod nodes;
 mod payments_file;
 mod payout;

@@ -33,6 +33,7 @@ use std::process::Command;
 use admin::config::{Cluster, Kv, Listeners, Node, PERSON, Queue, all_roles, read_secret};
 use admin::error::{Context, ErrorKind, Result};
 use admin::pki::{Authority, PersonRole, Subject};
+use admin::placement::spread;
 use data_encoding::HEXLOWER;
 use payment::payout::settings::Settings;
 use providers::Surroundings;
@@ -72,6 +73,22 @@ pub(crate) enum Purpose {
     Dev { insecure: bool },
 }
 
+/// The nodes and groups of a new cluster.
+#[derive(Clone, Debug)]
+pub(crate) struct Shape {
+    pub nodes: Vec<Node>,
+    pub kv: Kv,
+    pub queue: Queue,
+    /// True if every node with the role voter gets a share of the groups.
+    pub spreads: bool,
+}
+
+impl From<Vec<Node>> for Shape {
+    fn from(nodes: Vec<Node>) -> Shape {
+        Shape { nodes, kv: Kv::default(), queue: Queue::default(), spreads: false }
+    }
+}
+
 #[derive(Debug)]
 pub(crate) struct ClusterDir {
     dir: PathBuf,
@@ -92,6 +109,8 @@ pub(crate) fn node(id: NodeId, host: &str, ports: Ports) -> Node {
     Node {
         id,
         roles: all_roles(),
+        groups: None,
+        cache_mb: None,
         data_dir,
         listen,
         listen_ports: Default::default(),
@@ -112,7 +131,7 @@ impl ClusterDir {
     pub(crate) fn create(
         dir: &Path,
         name: &str,
-        nodes: Vec<Node>,
+        shape: impl Into<Shape>,
         treasurers: u8,
         payout: Option<Settings>,
         purpose: Purpose,
@@ -127,7 +146,8 @@ impl ClusterDir {
         let key = || SigningKey::generate().context(ErrorKind::Other, "generating a key");
         let session = key()?;
         let resource = key()?;
-        let cluster = Cluster {
+        let Shape { nodes, kv, queue, spreads } = shape.into();
+        let mut cluster = Cluster {
             name: name.to_owned(),
             id: Some(format!("{name}-{}", HEXLOWER.encode(&secret()?[..8]))),
             session_public_key: session.verifying_key().to_text(),
@@ -136,8 +156,8 @@ impl ClusterDir {
             admin_token_file: Some(PathBuf::from(ADMIN_TOKEN)),
             treasurers,
             history_key_file: Some(PathBuf::from(HISTORY_KEY)),
-            kv: Kv::default(),
-            queue: Queue::default(),
+            kv,
+            queue,
             listeners: Listeners::default(),
             raft: admin::config::Raft::default(),
             payout,
@@ -145,6 +165,10 @@ impl ClusterDir {
             skipped: Vec::new(),
         };
         cluster.validate().context(ErrorKind::Invalid, "describing the cluster")?;
+        if spreads {
+            spread::over_all_voters(&mut cluster)?;
+            cluster.validate().context(ErrorKind::Invalid, "describing the cluster")?;
+        }
         let mut text = toml::to_string(&cluster).context(ErrorKind::Other, "describing the cluster")?;
         if purpose == Purpose::Production && cluster.payout.is_none() {
             text.push_str(PAYOUT_EXAMPLE);
@@ -350,7 +374,7 @@ mod tests {
 
     fn create(dir: &Path, names: &[&str]) -> Result<ClusterDir> {
         let nodes = names.iter().map(|name| node(id(name), &format!("{name}.example.org"), PORTS));
-        ClusterDir::create(dir, "gala", nodes.collect(), 2, None, Purpose::Production)
+        ClusterDir::create(dir, "gala", Vec::from_iter(nodes), 2, None, Purpose::Production)
     }
 
     fn tar(words: &[&str], file: &Path) -> String {

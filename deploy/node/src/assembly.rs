@@ -1,7 +1,7 @@
 //! Assembles a node from its roles: replica host, KV, queue, access, opener, settler and listeners.
 //!
 //! ```text
-//!   voter              replicas of all groups; Raft, peers and etcd ports; only a zone's first voter
+//!   voter              on a storage node: replicas, Raft and peers ports; on a zone's first also the etcd port
 //!   access, opener     edge; with both also long links
 //!   settler            takes openings from the queue
 //!   payer              pays released money through the back end
@@ -12,6 +12,7 @@
 
 mod background;
 mod environment;
+mod groups;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,39 +20,31 @@ use std::time::Duration;
 use access::edge::Edge;
 use access::mirror::Mirror;
 use access::node::AccessNode;
-use admin::clients;
-use admin::config::{CONTROL_GROUP, Cluster, Node, QUEUE_GROUPS_FROM, SYSTEM_GROUP, group_name};
+use admin::config::{CONTROL_GROUP, Cluster, Node, group_name};
 use admin::error::{Context, ErrorKind, OpError, Result};
 use futures_util::future::BoxFuture;
 use kvsvr::api::Kv;
 use kvsvr::control_member::ControlMember;
-use kvsvr::etcd::{Identity, MemberInfo};
-use kvsvr::machine::control::ControlMachine;
-use kvsvr::quota::Quota;
-use kvsvr::server::{KvGroups, KvServer};
-use payment::open::check_envelope;
+use kvsvr::server::KvServer;
 use payment::payout::payer::PayerStatus;
-use queue::machine::QueueMachine;
-use queue::partition::{Partition, PartitionConfig};
 use replica::host::{Host, HostConfig};
 use replica::log::LogWriter;
-use replica::member::Member;
 use tokio::sync::{mpsc, watch};
-use tonic::service::Routes;
+use world::NodeId;
 use world::background::stop_of;
 use world::net::{Incoming, Net, Port};
 use world::rights::PortKind;
 use world::subject::NodeRole;
-use world::{GroupId, NodeId, rng};
 
 use self::background::{Background, FOLLOWED_RECORDS};
 pub use self::environment::{Environment, Tuning};
+use self::groups::Groups;
 use crate::authority::direct_writes::{DirectWrites, Journalled};
-use crate::authority::journal::SYSTEM;
 use crate::authority::people::takes_two;
-use crate::authority::rights::{Checked, check_commands, check_owner, check_read, check_txn};
+use crate::authority::rights::Checked;
 use crate::cluster::layout::{self, Layout, Witnesses};
 use crate::cluster::node_list::NodeList;
+use crate::cluster::placement::PlacementView;
 use crate::cluster::timekeeper::Timekeeper;
 use crate::context::AdminContext;
 use crate::deletion::janitor::Janitor;
@@ -59,11 +52,13 @@ use crate::endpoints;
 use crate::files::issue_journals::JournalStore;
 use crate::files::resources::ResourceStore;
 use crate::files::store::TicketStore;
+use crate::groups::keeper::Keeper;
+use crate::groups::mover::Mover;
 use crate::payments::Payments;
 use crate::payouts::payer::{self, PayerRole};
 use crate::process::listeners::Listeners;
 use crate::process::settings::Settings;
-use crate::process::storage::{data_machine, identify, key_excerpts};
+use crate::process::storage::identify;
 use crate::process::tasks::Tasks;
 
 /// Time that a stopping node has to hand its leaderships over. The others elect leaders for what is left.
@@ -79,17 +74,11 @@ pub struct Running {
     access: Arc<AccessNode>,
     payments: Arc<Payments>,
     payer: Option<Arc<PayerRole>>,
-    /// Only with copies of the groups.
+    /// Only on a first voter.
     kv: Option<KvServer>,
     writer: LogWriter,
     services: Services,
     failures: mpsc::Receiver<OpError>,
-}
-
-struct Groups {
-    kv: KvServer,
-    control: Arc<ControlMember>,
-    partitions: Vec<Arc<Partition>>,
 }
 
 impl Running {
@@ -111,13 +100,13 @@ impl Running {
         let (timekeeper, witnesses) = ask_voters(&cluster, id, &environment).await;
         let environment = Environment { clock: timekeeper.clock.clone(), ..environment };
         let Hosted { host, writer, is_confirmed } = start_host(&cluster, &node, &environment, &witnesses)?;
-        let groups = match cluster.is_voter(id) {
-            true => Some(add_groups(&cluster, id, &environment, &host, settings.quota).await?),
-            false => None,
-        };
+        let nodes = NodeList::new(&cluster);
+        let placement = PlacementView::new(id, Arc::clone(&nodes), &environment.net);
+        let groups =
+            Groups::start(&cluster, &environment, (&host, &placement.directories), settings.quota).await?;
 
-        let kv: Arc<dyn Kv> = Arc::new(clients::kv(&cluster, &environment.net, Some(id)));
-        let queue = Arc::new(clients::queue(&cluster, &environment.net, Some(id))?);
+        let kv: Arc<dyn Kv> = Arc::new(placement.directories.kv_client(&cluster));
+        let queue = Arc::new(placement.directories.queue_client(&cluster)?);
         let store = Arc::new(TicketStore::of(Arc::clone(&environment.disk), &node));
         let disk = || Arc::clone(&environment.disk);
         let clock = || Arc::clone(&environment.clock);
@@ -125,7 +114,7 @@ impl Running {
         let payments =
             Payments::new((Arc::clone(&kv), Arc::clone(&mirror)), queue, clock(), Arc::clone(&store));
         // Before the access role takes up the last tickets, which only one start may read.
-        let ports = Ports::bind(&*environment.net, &node, groups.is_some()).await?;
+        let ports = Ports::bind(&*environment.net, &node, &cluster).await?;
         let resources = ResourceStore::new(disk(), node.data_dir.clone(), settings.resource_key);
         let access = AccessNode::start(settings.access, (Arc::clone(&kv), &mirror), disk(), clock());
         let journals = Arc::new(JournalStore::new(id, Arc::clone(&store), disk(), Arc::clone(&kv)));
@@ -135,7 +124,7 @@ impl Running {
         let (drained, is_drained) = watch::channel(false);
         let context = Arc::new(AdminContext {
             node: id,
-            nodes: NodeList::new(&cluster),
+            nodes,
             cluster,
             net: Arc::clone(&environment.net),
             clock: timekeeper.clock.clone(),
@@ -144,14 +133,16 @@ impl Running {
             kv,
             mirror,
             tally: Arc::default(),
-            system_reads: groups.as_ref().map(|groups| groups.kv.system_reads()).unwrap_or_default(),
+            system_reads: groups.first.as_ref().map(|first| first.kv.system_reads()).unwrap_or_default(),
             store,
             journals,
             resources: Arc::new(resources),
             janitor: Janitor::new(&node, disk()),
             host: Arc::clone(&host),
-            control: groups.as_ref().map(|groups| Arc::clone(&groups.control)),
-            partitions: groups.as_ref().map(|groups| groups.partitions.clone()).unwrap_or_default(),
+            placement,
+            pins: Arc::default(),
+            control: groups.first.as_ref().map(|first| Arc::clone(&first.control)),
+            partitions: Arc::clone(&groups.replicas.partitions),
             access: Arc::clone(&access),
             payments: Arc::clone(&payments),
             payer: payer.clone(),
@@ -163,11 +154,11 @@ impl Running {
 
         let limits = settings.listeners.secure(environment.tls.as_ref()).paged(environment.tuning.page_bytes);
         let admin = (Arc::clone(&context), admin_token);
-        let (mut services, failures) = Services::open(ports, limits, groups.as_ref(), &edge, admin);
+        let (mut services, failures) = Services::open(ports, limits, &groups, &edge, admin);
         let first_records = settings.first_records;
         let close_ports = services.users.stop_signal();
         let background = Background { timekeeper, first_records, is_confirmed, is_drained, close_ports };
-        let kv = groups.map(|groups| groups.kv);
+        let kv = groups.first.map(|first| first.kv);
         background.start(&mut services.tasks, (&context, kv.clone()), &node, &environment);
         Ok(Running { host, access, payments, payer, kv, writer, services, failures })
     }
@@ -277,83 +268,15 @@ fn start_host(
     start().inspect_err(|_| writer.stop())
 }
 
-/// Joins every group. Leaders are spread: group n is first led by voter n modulo their number.
-async fn add_groups(
-    cluster: &Cluster,
-    id: NodeId,
-    environment: &Environment,
-    host: &Arc<Host>,
-    quota: Quota,
-) -> Result<Groups> {
-    let voters = cluster.voters();
-    let first_leader = |number: u32| {
-        let (node, _) = voters[number as usize % voters.len()];
-        node
-    };
-    let system = host.add_group(SYSTEM_GROUP, ControlMachine(SYSTEM), &voters, first_leader(2)).await;
-    let system = system.context(ErrorKind::Other, "joining the system group")?;
-    let control =
-        ControlMember::start(Arc::clone(host), CONTROL_GROUP, voters.clone(), first_leader(0)).await;
-    let control = control.context(ErrorKind::Other, "joining the control group")?;
-    let mut data: Vec<Arc<dyn Member>> = Vec::new();
-    for number in 1..=cluster.kv.data_groups {
-        let machine = data_machine(cluster, GroupId(number));
-        let group = host.add_group(GroupId(number), machine, &voters, first_leader(number)).await;
-        data.push(group.context(ErrorKind::Other, format!("joining data group {number}"))?);
-    }
-    let mut partitions = Vec::new();
-    for number in 0..cluster.queue.partitions {
-        let id = GroupId(QUEUE_GROUPS_FROM + number);
-        let group = host.add_group(id, QueueMachine::new(), &voters, first_leader(number + 1)).await;
-        let group = group.context(ErrorKind::Other, format!("joining queue partition {number}"))?;
-        let config = PartitionConfig { validate: check_envelope, ..environment.tuning.partition };
-        let key = rng::secret_bytes().context(ErrorKind::Other, "making a key for receipts")?;
-        let place = (number, cluster.queue.partitions);
-        let clock = Arc::clone(&environment.clock);
-        partitions.push(Arc::new(Partition::new(place, group, clock, config, key)));
-    }
-    let scheme = if environment.tls.is_some() { "https" } else { "http" };
-    let members = cluster.nodes.iter().filter(|node| cluster.is_voter(node.id)).map(|node| {
-        let peer_address = node.peers.clone();
-        let etcd_address = node.etcd.clone();
-        MemberInfo { node: node.id, peer_address, etcd_address, scheme }
-    });
-    // The id tells a restored cluster from the one it came from, which may share its keys.
-    let mut digest = blake3::Hasher::new();
-    digest.update(cluster.disk_mark().as_bytes()).update(&[0]).update(cluster.session_public_key.as_bytes());
-    let cluster_id = u64::from_be_bytes(digest.finalize().as_bytes()[..8].try_into().expect("eight bytes"));
-    let identity = Identity { cluster_id, node: id };
-    let storage = Arc::clone(&environment.storage);
-    let data_dir = cluster.node(id)?.data_dir.clone();
-    let kv = KvServer::new(
-        identity,
-        members.collect(),
-        Arc::clone(&environment.net),
-        Arc::clone(&environment.clock),
-        KvGroups {
-            system,
-            record_rights: check_txn,
-            command_rights: check_owner,
-            control: Arc::clone(&control) as _,
-            data,
-            data_rights: check_commands,
-            read_rights: check_read,
-            excerpt: key_excerpts(),
-        },
-        Arc::new(move || storage.state_bytes(&data_dir)),
-        quota,
-    );
-    Ok(Groups { kv, control, partitions })
-}
-
 /// Ends the node when one of its members has stopped: its storage failed, and what that holds is no
 /// longer known. Nothing is acknowledged any more by then; a start reads everything again. The member that
 /// serves etcd's clients is started again by itself, if its storage can be read.
-async fn watch_groups(host: Arc<Host>, control: Arc<ControlMember>, fail: mpsc::Sender<OpError>) {
+async fn watch_groups(host: Arc<Host>, control: Option<Arc<ControlMember>>, fail: mpsc::Sender<OpError>) {
+    let restarts = async { Some(control?.run().await) };
     let message = tokio::select! {
         biased;
         message = stopped_member(&host) => message,
-        error = control.run() => format!("cannot restart the control group: {error}"),
+        Some(error) = restarts => format!("cannot restart the control group: {error}"),
     };
     // Nobody listening means that the node is stopping.
     let _ = fail.send(OpError::new(ErrorKind::Other, message)).await;
@@ -374,38 +297,31 @@ async fn stopped_member(host: &Host) -> String {
     }
 }
 
-fn peer_routes(groups: &Groups) -> Routes {
-    let routes = groups.kv.peer_routes(Routes::default());
-    queue::service::Service::add_to(routes, groups.partitions.clone()).prepare()
-}
-
 /// Ports that a node has bound, by its roles.
 struct Ports {
-    /// For the other voters, the other nodes, and etcd's clients.
-    members: Option<[Incoming; 3]>,
+    /// For the other storage nodes, and for all nodes.
+    members: Option<[Incoming; 2]>,
+    etcd: Option<Incoming>,
     edge: Option<Incoming>,
     link: Option<Incoming>,
     admin: Incoming,
 }
 
 impl Ports {
-    async fn bind(net: &dyn Net, node: &Node, has_groups: bool) -> Result<Ports> {
+    async fn bind(net: &dyn Net, node: &Node, cluster: &Cluster) -> Result<Ports> {
         let issues = node.plays(NodeRole::Access);
         let opens = node.plays(NodeRole::Opener);
-        let members = match has_groups {
-            true => {
-                let at = |address| listen(net, node, address);
-                Some([at(&node.raft).await?, at(&node.peers).await?, at(&node.etcd).await?])
-            }
-            false => None,
-        };
+        let at = |address| listen(net, node, address);
+        let stores = cluster.is_storage_node(node.id);
+        let members = if stores { Some([at(&node.raft).await?, at(&node.peers).await?]) } else { None };
+        let etcd = if cluster.is_voter(node.id) { Some(at(&node.etcd).await?) } else { None };
         let edge = if node.has_users() { Some(listen(net, node, &node.edge).await?) } else { None };
         let link = match &node.link {
             // Over one link a user shakes and opens.
             Some(address) if issues && opens => Some(listen(net, node, address).await?),
             _ => None,
         };
-        Ok(Ports { members, edge, link, admin: listen(net, node, &node.admin).await? })
+        Ok(Ports { members, etcd, edge, link, admin: listen(net, node, &node.admin).await? })
     }
 }
 
@@ -426,25 +342,34 @@ impl Services {
     fn open(
         ports: Ports,
         limits: Listeners,
-        groups: Option<&Groups>,
+        groups: &Groups,
         edge: &Arc<Edge>,
         (admin, token): (Arc<AdminContext>, Option<String>),
     ) -> (Services, mpsc::Receiver<OpError>) {
         let (fail, failures) = mpsc::channel(8);
         let [mut peers, mut users, mut tasks] = [(); 3].map(|()| Tasks::new(fail.clone()));
-        if let (Some(groups), Some([to_raft, to_peers, to_etcd])) = (groups, ports.members) {
+        if let Some([to_raft, to_peers]) = ports.members {
             let host = &admin.host;
             let takes_two = takes_two(admin.cluster.treasurers, token.as_deref());
             let stores = (Arc::clone(&admin.kv), admin.payments.queue.clone() as _);
             let writes = DirectWrites::new(admin.node, stores, admin.clock.clone(), takes_two);
             let raft = Checked { port: PortKind::Raft, routes: host.peer_routes().prepare() };
             peers.serve(to_raft, raft, limits.raft);
-            let checked = Checked { port: PortKind::Peers, routes: peer_routes(groups) };
+            let checked = Checked { port: PortKind::Peers, routes: groups.peer_routes(&admin.kv) };
             peers.serve(to_peers, Journalled { checked, writes }, limits.peers);
-            tasks.serve(to_etcd, groups.kv.etcd_port(), limits.etcd);
-            tasks.run(groups.kv.clone(), KvServer::run);
-            let arguments = (Arc::clone(host), Arc::clone(&groups.control), fail);
+            if let (Some(first), Some(to_etcd)) = (&groups.first, ports.etcd) {
+                tasks.serve(to_etcd, first.kv.etcd_port(), limits.etcd);
+                tasks.run(first.kv.clone(), KvServer::run);
+            }
+            let arguments = (Arc::clone(host), admin.control.clone(), fail);
             tasks.run(arguments, |(host, control, fail)| watch_groups(host, control, fail));
+            let replicas = Arc::clone(&groups.replicas);
+            let view = Arc::clone(&admin.placement);
+            let kv = Arc::clone(&admin.kv);
+            let keeper =
+                Keeper { replicas, view: Arc::clone(&view), kv: Arc::clone(&kv), failures: tasks.failures() };
+            tasks.run(keeper, Keeper::run);
+            tasks.run(Mover { host: Arc::clone(host), view, kv }, Mover::run);
         }
         if let Some(to_edge) = ports.edge {
             let to_users = Port { fast_path: Some(access::edge::fast_path(edge)), ..limits.edge };

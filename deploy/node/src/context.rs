@@ -22,10 +22,13 @@ use ticket::sign::VerifyingKey;
 use tokio::sync::watch;
 use world::blocking::off_the_scheduler;
 use world::event_time::EventClock;
+use world::net::directory::Held;
 use world::net::{Net, RefusalCounters, Tls};
 use world::{NodeId, UnixMs};
 
 use crate::cluster::node_list::NodeList;
+use crate::cluster::pins::Pins;
+use crate::cluster::placement::PlacementView;
 use crate::cluster::timekeeper::Links;
 use crate::deletion::janitor::Janitor;
 use crate::event::tally::Tally;
@@ -66,9 +69,11 @@ pub struct AdminContext {
     pub resources: Arc<ResourceStore>,
     pub(crate) janitor: Arc<Janitor>,
     pub host: Arc<Host>,
-    /// `None` unless the node is a voter.
+    pub(crate) placement: Arc<PlacementView>,
+    pub(crate) pins: Arc<Pins>,
+    /// `None` unless the node is a first voter.
     pub control: Option<Arc<ControlMember>>,
-    pub partitions: Vec<Arc<Partition>>,
+    pub partitions: Arc<Held<Partition>>,
     pub access: Arc<AccessNode>,
     pub payments: Arc<Payments>,
     /// `None` unless the node is a payer.

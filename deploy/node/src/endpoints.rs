@@ -7,10 +7,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use admin::api::{Health, KeysReport, KeysRequest, NodeReport, PurgeRequest, SignedManifest, Stake};
-use admin::clients;
 use admin::error::{Context, ErrorKind, OpError, Result};
 use admin::keys::{self, Verb};
 use admin::pki;
+use admin::placement::{Placement, PlacementRequest};
 use axum::body::{Body, to_bytes};
 use axum::extract::Request;
 use axum::http::{StatusCode, header};
@@ -23,14 +23,15 @@ use ticket::edition::Edition;
 use ticket::id::{BuildId, FileNo, UserId};
 use ticket::journal::{CHUNK_BYTES_MAX, ChunkName};
 use ticket::keys::KeyList;
-use world::Clock;
 use world::blocking::off_the_scheduler;
 use world::metrics::CONTENT_TYPE;
 use world::subject::PersonRole::Treasurer;
+use world::subject::Subject;
+use world::{Clock, GroupId};
 
 use crate::authority::guard::{Call, Guard, unknown, words};
 use crate::authority::{approvals, deeds, journal, people};
-use crate::cluster::{members, nodes, snapshot, zones};
+use crate::cluster::{members, nodes, saver, upgraded, zones};
 use crate::context::{AdminContext, parse_json, receive};
 use crate::deletion;
 use crate::event::dead_letters::{check_redrive, redrive, write_off};
@@ -116,10 +117,11 @@ async fn answer(admin: Arc<AdminContext>, Call { method, path, body, by, holder 
         }
         ("POST", words @ ["builds", build, "deletion"]) => {
             let request = parse_json(&receive(words, body).await?)?;
-            crate::cluster::upgraded::check(&admin, "the deletion of events").await?;
+            upgraded::check(&admin, "the deletion of events").await?;
             let asked = (by.as_str(), admin.clock.now());
             json(Box::pin(deletion::delete((&*admin.kv, admin.node), parse(build)?, &request, asked)).await?)
         }
+        (_, words @ ["pins", ..]) => Box::pin(pins(&admin, holder.as_ref(), words, body)).await,
         (_, words) if method.is_safe() => Box::pin(read(&admin, words)).await,
         call @ (_, words) => {
             let body = receive(words, body).await?;
@@ -152,7 +154,8 @@ async fn read(admin: &AdminContext, words: &[&str]) -> Result<Response> {
         ["time"] => json(admin.clock.readings()),
         ["zones"] => json(zones::zones(admin).await?),
         ["nodes"] => local(|| Ok(nodes::report(admin))),
-        ["members"] => json(members::report(&admin.host, &admin.cluster)),
+        ["placement"] => json(admin.placement.read(kv).await?.0),
+        ["members"] => json(members::report(&admin.host, &admin.nodes.cluster())),
         ["certificates", "revoked"] => json(pki::revoked(kv).await?),
         ["builds", build] => local(|| {
             // Files are worth nothing to a node without its keys.
@@ -194,7 +197,7 @@ async fn read(admin: &AdminContext, words: &[&str]) -> Result<Response> {
             let record = resources::report(kv).await?.record;
             local(|| Ok(admin.resources.held(&record, *which == "verified")))
         }
-        ["snapshot"] => Ok(snapshot::save(admin).await?.into_response()),
+        ["snapshot"] => Ok(saver::save(admin).await?.into_response()),
         _ => Err(unknown(words)),
     }
 }
@@ -207,7 +210,7 @@ async fn change(
 ) -> Result<Response> {
     let kv = &*admin.kv;
     let now = admin.clock.now();
-    let queue = || clients::queue(&admin.cluster, &admin.net, Some(admin.node));
+    let queue = &admin.payments.queue;
     match (method, words) {
         ("POST", ["zones", zone, verb @ ("failover" | "restore")]) => {
             let wanted = if *verb == "restore" { ZoneState::Active } else { ZoneState::Failed };
@@ -217,15 +220,16 @@ async fn change(
         ("POST", ["nodes"]) => json(Box::pin(nodes::change(admin, &parse_json(body)?)).await?),
         ("POST", ["rebalance"]) => json(members::rebalance(&admin.host).await),
         ("POST", ["members", node]) => {
-            let node = admin.cluster.node(parse(node)?)?;
-            json(members::change(&admin.host, node, &parse_json(body)?).await?)
+            let cluster = admin.nodes.cluster();
+            json(members::change(&admin.host, cluster.node(parse(node)?)?, &parse_json(body)?).await?)
         }
+        ("POST", ["placement"]) => json(Box::pin(move_groups(admin, &parse_json(body)?)).await?),
         ("POST", ["queue", "redrive"]) => {
             check_redrive(kv).await?;
-            json(redrive(&queue()?).await?)
+            json(redrive(queue).await?)
         }
         ("POST", ["queue", "purge"]) => {
-            json(write_off(&queue()?, kv, parse_json::<PurgeRequest>(body)?.letters, now).await?)
+            json(write_off(queue, kv, parse_json::<PurgeRequest>(body)?.letters, now).await?)
         }
         ("POST", ["certificates", "revoked"]) => json(pki::revoke(kv, &parse_json(body)?, by, now).await?),
         ("PUT", ["builds", build, "roster"]) => {
@@ -259,6 +263,33 @@ async fn change(
             let pushed = parse_json::<SignedManifest>(body)?;
             let record = resources::report(kv).await?.record;
             local(|| admin.resources.take(&pushed, record))
+        }
+        _ => Err(unknown(words)),
+    }
+}
+
+async fn move_groups(admin: &AdminContext, request: &PlacementRequest) -> Result<Placement> {
+    upgraded::check_moves(admin).await?;
+    admin.placement.change(&*admin.kv, &admin.cluster, request).await
+}
+
+/// Pins groups for a snapshot, or streams one of them. Only a first voter may ask, because they hold all data.
+async fn pins(
+    admin: &AdminContext,
+    caller: Option<&Subject>,
+    words: &[&str],
+    body: Body,
+) -> Result<Response> {
+    let is_voter = |caller: &Subject| admin.cluster.voters().iter().any(|(voter, _)| caller.is_node(*voter));
+    ErrorKind::Denied
+        .unless(caller.is_none_or(is_voter), || "only a zone's first voter may pin groups".to_owned())?;
+    match words {
+        [_, name] => {
+            let request = parse_json(&receive(words, body).await?)?;
+            json(admin.pins.pin(&admin.host, parse(name)?, &request).await?)
+        }
+        [_, name, group] => {
+            Ok(saver::part(admin.pins.take(parse(name)?, GroupId(parse(group)?))?).into_response())
         }
         _ => Err(unknown(words)),
     }

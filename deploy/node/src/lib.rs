@@ -11,6 +11,7 @@ mod deletion;
 mod endpoints;
 pub mod event;
 mod files;
+mod groups;
 pub mod health;
 mod logins;
 pub mod migrate;
@@ -81,7 +82,7 @@ pub async fn run(cluster_file: &Path, id: NodeId, insecure: bool) -> Result<()> 
         outside: Arc::new(TcpNet),
         tls,
         disk: Arc::new(RealDisk),
-        storage: Arc::new(RocksStorage),
+        storage: Arc::new(RocksStorage::of(cluster.node(id)?)),
         descriptors,
         line: threads.clone().map(|threads| threads as _),
         threads,

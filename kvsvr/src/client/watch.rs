@@ -32,7 +32,7 @@ enum Meaning {
 
 /// A watch of the cluster's own records, created by [`Client::watch`].
 pub struct Watcher {
-    peers: Arc<Peers>,
+    peers: Arc<Directory>,
     order: Vec<NodeId>,
     key: Bytes,
     range_end: Bytes,
@@ -57,8 +57,8 @@ impl Client {
     }
 
     pub(super) fn watch_range(&self, key: Bytes, range_end: Bytes, from: Option<i64>) -> Watcher {
-        let peers = Arc::clone(&self.peers);
-        let order = self.leaders.members().to_vec();
+        let peers = Arc::clone(self.leaders.directory());
+        let order = peers.listing().members(SYSTEM_GROUP).to_vec();
         let position = from.map(|from| from.max(1));
         Watcher { peers, order, key, range_end, position, stream: None, turn: 0 }
     }

@@ -13,6 +13,7 @@
 //! leader says so. A request is forwarded at most one hop, because only a leader executes forwarded requests.
 
 use std::collections::BTreeMap;
+use world::net::directory::Directory;
 
 use bytes::Bytes;
 use futures_util::TryStreamExt;
@@ -207,12 +208,12 @@ fn may_repeat(status: &Status) -> bool {
 /// Streams from this member to the members that may lead. Clones share them.
 #[derive(Clone)]
 pub(crate) struct Forwarder {
-    peers: Arc<Peers>,
+    peers: Arc<Directory>,
     ways: Arc<Mutex<BTreeMap<NodeId, Mux>>>,
 }
 
 impl Forwarder {
-    pub(crate) fn new(peers: Arc<Peers>) -> Forwarder {
+    pub(crate) fn new(peers: Arc<Directory>) -> Forwarder {
         Forwarder { peers, ways: Arc::default() }
     }
 

@@ -6,6 +6,7 @@
 use std::convert::Infallible;
 use std::sync::Arc;
 
+use replica::member::Member;
 use replica::testing::Local;
 pub use replica::testing::nodes;
 use tokio::net::TcpListener;
@@ -13,6 +14,7 @@ use tokio::task::JoinSet;
 use tonic::body::Body;
 use tonic::codegen::{Service, http};
 use tonic::transport::Channel;
+use world::net::directory::Held;
 use world::net::{Limits, Port, RefusalCounters, TcpNet, incoming};
 use world::{Clock, NodeId};
 
@@ -21,7 +23,7 @@ use crate::machine::control::ControlMachine;
 use crate::machine::data::DataMachine;
 use crate::procedure::{Decision, Procedure};
 use crate::quota::Quota;
-use crate::server::{KvGroups, KvServer};
+use crate::server::{DataGroups, KvGroups, KvServer};
 
 /// A procedure that returns the witness if the command is its key.
 const WITNESS: Procedure = Procedure {
@@ -100,10 +102,12 @@ fn server(
         record_rights: |_, _| Ok(()),
         command_rights: |_, _| Ok(()),
         control,
-        data: vec![data.member(node)],
-        data_rights: |_, _| Ok(()),
-        read_rights: |_, _| Ok(()),
-        excerpt: Arc::new(|record, _| record),
+        data: DataGroups {
+            members: Held::all_of(vec![data.member(node) as Arc<dyn Member>]),
+            write_rights: |_, _| Ok(()),
+            read_rights: |_, _| Ok(()),
+            excerpt: Arc::new(|record, _| record),
+        },
     };
     let identity = Identity { cluster_id: 0xC1, node };
     KvServer::new(identity, members, Arc::new(TcpNet), clock, groups, Arc::new(|| 4_096), Quota::new(0))

@@ -32,9 +32,11 @@ use replica::engine::{Batch, Engine, EngineError, View, Visit};
 use super::backend::{EngineBackend, EngineDisk};
 
 /// Larger than the log of any run, because another thread writes a full memtable.
-const LOG_MEMORY: Memory = Memory { write_buffer_bytes: 16 << 20, block_cache_bytes: 8 << 20 };
+const LOG_MEMORY: Memory =
+    Memory { write_buffer_bytes: 16 << 20, block_cache_bytes: 8 << 20, background_jobs: 2 };
 /// Larger than the state of any run.
-const STATE_MEMORY: Memory = Memory { write_buffer_bytes: 64 << 20, block_cache_bytes: 8 << 20 };
+const STATE_MEMORY: Memory =
+    Memory { write_buffer_bytes: 64 << 20, block_cache_bytes: 8 << 20, background_jobs: 2 };
 /// File that names the manifest in force.
 const CURRENT: &str = "CURRENT";
 const WORKS: &str = "the disk of the simulating machine works";

@@ -12,6 +12,7 @@
 
 mod amender;
 mod insider;
+pub mod mover;
 mod publisher;
 mod treasurer;
 

@@ -128,7 +128,7 @@ impl Nemesis {
         self.harmed.remove(&site.id);
         self.start(stage, site);
         let push = (self.knobs.scenario == Scenario::Event).then_some(Order::Push(Build::First));
-        let replace = self.knobs.topology.is_voter(site.id).then_some(Order::Replace(site.id));
+        let replace = self.knobs.is_storage(site.id).then_some(Order::Replace(site.id));
         for order in replace.into_iter().chain(push) {
             let call = OperatorCall { order, expect: Expect::Any };
             // Without a receiver the run has no operator.

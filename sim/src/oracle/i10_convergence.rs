@@ -34,18 +34,29 @@ pub struct Replica {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Healed {
     pub after_ms: u64,
-    /// Nodes that store replicas.
+    /// The first voters. They hold the groups that are not in `holders`.
     pub nodes: BTreeSet<NodeId>,
     /// Nodes that do not run, with or without replicas.
     pub down: BTreeSet<NodeId>,
-    /// Expected voters: each node with the disk that is in its machine.
+    /// Each node with the disk that is in its machine.
     pub members: BTreeSet<String>,
+    /// The nodes on which the placement has each group.
+    pub holders: BTreeMap<u32, BTreeSet<NodeId>>,
+    pub is_moving: bool,
+    /// Groups of which a node has a state on its disk, although it runs no member.
+    pub left_over: Vec<(NodeId, u32)>,
     pub groups: BTreeSet<u32>,
     pub replicas: Vec<Replica>,
     /// True for each zone that answered a client, false for one that did not.
     pub probes: BTreeMap<ZoneId, bool>,
     /// Messages left in the queue, if settlers were to drain it.
     pub unsettled: Option<u64>,
+}
+
+impl Healed {
+    fn holders_of(&self, group: u32) -> &BTreeSet<NodeId> {
+        self.holders.get(&group).unwrap_or(&self.nodes)
+    }
 }
 
 /// Condition on one group; returns a description of its violation.
@@ -76,7 +87,10 @@ pub(crate) fn unmet(healed: &Healed) -> Option<String> {
     });
     let zones: BTreeSet<ZoneId> = healed.nodes.iter().map(|node| node.zone()).collect();
     let left = healed.unsettled.filter(|left| *left > 0);
-    of_groups
+    let left_over = healed.left_over.first();
+    (healed.is_moving.then(|| "groups are still moving".to_owned()))
+        .or(of_groups)
+        .or_else(|| left_over.map(|(node, group)| format!("{node} has not erased group {group}")))
         .or_else(|| healed.down.first().map(|node| format!("{node} does not run")))
         .or_else(|| zones.into_iter().find_map(|zone| is_not_served(zone, healed)))
         .or_else(|| left.map(|left| format!("{left} messages are not settled")))
@@ -92,7 +106,11 @@ fn is_not_served(zone: ZoneId, healed: &Healed) -> Option<String> {
 
 fn every_node_answers(group: u32, replicas: &[&Replica], healed: &Healed) -> Option<String> {
     let there: BTreeSet<NodeId> = replicas.iter().map(|replica| replica.node).collect();
-    let missing = healed.nodes.difference(&there).next()?;
+    let holders = healed.holders_of(group);
+    if let Some(surplus) = there.difference(holders).next() {
+        return Some(format!("{surplus} runs group {group}, which is placed elsewhere"));
+    }
+    let missing = holders.difference(&there).next()?;
     Some(format!("{missing} does not answer for group {group}"))
 }
 
@@ -111,10 +129,13 @@ fn one_leader(group: u32, replicas: &[&Replica], _: &Healed) -> Option<String> {
 }
 
 fn same_members(group: u32, replicas: &[&Replica], healed: &Healed) -> Option<String> {
-    let strange = |replica: &&&Replica| replica.voters != healed.members || replica.others > 0;
+    let holders: Vec<String> = healed.holders_of(group).iter().map(ToString::to_string).collect();
+    let holds = |member: &&String| holders.iter().any(|node| member.split('-').next() == Some(node));
+    let members: BTreeSet<String> = healed.members.iter().filter(holds).cloned().collect();
+    let strange = |replica: &&&Replica| replica.voters != members || replica.others > 0;
     let Replica { node, voters, others, .. } = replicas.iter().find(strange)?;
     let voters = list(&Vec::from_iter(voters));
-    let members = list(&Vec::from_iter(&healed.members));
+    let members = list(&Vec::from_iter(&members));
     Some(format!(
         "{node} lists voters {voters} and {others} non-voters in group {group}; the voters should be {members}"
     ))
@@ -166,7 +187,17 @@ mod tests {
             unsettled: Some(0),
             members: nodes.iter().map(ToString::to_string).collect(),
             nodes,
+            ..Healed::default()
         }
+    }
+
+    #[test]
+    fn every_group_must_rest_where_it_is_placed_and_nowhere_else() {
+        check_with(Some("groups are still moving"), |healed| healed.is_moving = true);
+        check_with(Some("a1 runs group 1, which is placed elsewhere"), |healed| {
+            healed.holders.insert(1, ["a2", "b1", "c1"].map(node).into());
+        });
+        check_with(Some("a2 has not erased group 1"), |healed| healed.left_over.push((node("a2"), 1)));
     }
 
     #[test]

@@ -14,7 +14,8 @@ use crate::engine::sim::{SimDisk, SimEngine};
 use crate::engine::{Batch, Engine, Op, View};
 use crate::testing::{MemoryView, copy_image};
 
-pub(crate) const SMALL: Memory = Memory { write_buffer_bytes: 64 << 10, block_cache_bytes: 1 << 20 };
+pub(crate) const SMALL: Memory =
+    Memory { write_buffer_bytes: 64 << 10, block_cache_bytes: 1 << 20, background_jobs: 2 };
 
 #[derive(Clone, Debug)]
 enum Step {

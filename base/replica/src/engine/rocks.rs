@@ -21,8 +21,9 @@ use std::sync::{Arc, OnceLock};
 use bytes::Bytes;
 use rocksdb::properties::BACKGROUND_ERRORS;
 use rocksdb::{
-    BlockBasedOptions, BottommostLevelCompaction, Cache, CompactOptions, DB, DBCompressionType,
-    DBRawIterator, DBRecoveryMode, LogLevel, Options, ReadOptions, Snapshot, WriteBatch, WriteOptions,
+    BlockBasedIndexType, BlockBasedOptions, BottommostLevelCompaction, Cache, CompactOptions, DB,
+    DBCompressionType, DBRawIterator, DBRecoveryMode, LogLevel, Options, ReadOptions, Snapshot, WriteBatch,
+    WriteOptions,
 };
 
 use crate::engine::{Batch, Engine, EngineError, Op, View, Visit};
@@ -41,18 +42,24 @@ pub enum Mode {
 pub struct Memory {
     /// Size of one memtable. Up to four exist while flushes lag.
     pub write_buffer_bytes: usize,
+    /// Size of the cache of blocks, which includes indexes and filters.
     pub block_cache_bytes: usize,
+    /// Flushes and compactions that may run at once.
+    pub background_jobs: u16,
 }
 
 impl Default for Memory {
     fn default() -> Memory {
-        Memory { write_buffer_bytes: 64 << 20, block_cache_bytes: 128 << 20 }
+        Memory { write_buffer_bytes: 64 << 20, block_cache_bytes: 128 << 20, background_jobs: 2 }
     }
 }
 
 pub const OPEN_FILES_MAX: i32 = 1_024;
 /// Bytes of write-ahead log beyond which RocksDB flushes memtables to shorten it.
 const WAL_BYTES_MAX: u64 = 512 << 20;
+/// Size of a table of the state. [`OPEN_FILES_MAX`] of them hold 256 GiB; beyond that, tables are opened again and
+/// again.
+const STATE_FILE_BYTES: u64 = 256 << 20;
 const WRITE_BUFFERS_MAX: i32 = 4;
 /// Size from which a batch is slow to write. Writes of all other groups wait for it.
 const LARGE_BATCH_BYTES: usize = 1 << 20;
@@ -107,6 +114,21 @@ impl RocksEngine {
     /// Remembers the first failure of a write or sync for ever.
     fn sticky(&self, result: Result<(), rocksdb::Error>) -> Result<(), EngineError> {
         result.map_err(|error| self.failed.get_or_init(|| engine_error(&error)).clone())
+    }
+
+    fn compact_range(&self, from: Option<&[u8]>, to: Option<&[u8]>) -> Result<(), EngineError> {
+        self.healthy()?;
+        let mut options = CompactOptions::default();
+        // Without this, a file that only moves down a level keeps its deleted keys.
+        options.set_bottommost_level_compaction(BottommostLevelCompaction::ForceOptimized);
+        // Writes would stall if other compactions had to wait.
+        options.set_exclusive_manual_compaction(false);
+        off_the_scheduler(|| {
+            // The flush also ends the write-ahead file.
+            self.sticky(self.db.flush())?;
+            self.db.compact_range_opt(from, to, &options);
+            self.check()
+        })
     }
 
     fn write_with(&self, batch: Batch, sync: bool) -> Result<(), EngineError> {
@@ -170,18 +192,11 @@ impl Engine for RocksEngine {
     }
 
     fn compact(&self) -> Result<(), EngineError> {
-        self.healthy()?;
-        let mut options = CompactOptions::default();
-        // Without this, a file that only moves down a level keeps its deleted keys.
-        options.set_bottommost_level_compaction(BottommostLevelCompaction::ForceOptimized);
-        // Writes would stall if other compactions had to wait.
-        options.set_exclusive_manual_compaction(false);
-        off_the_scheduler(|| {
-            // The flush also ends the write-ahead file.
-            self.sticky(self.db.flush())?;
-            self.db.compact_range_opt(None::<&[u8]>, None::<&[u8]>, &options);
-            self.check()
-        })
+        self.compact_range(None, None)
+    }
+
+    fn compact_between(&self, from: &[u8], to: &[u8]) -> Result<(), EngineError> {
+        self.compact_range(Some(from), Some(to))
     }
 
     // RocksDB retries failed background work, sometimes forever, and stalls writes when its memory is full.
@@ -236,7 +251,8 @@ fn options(mode: Mode, memory: Memory) -> Options {
     options.set_compression_type(DBCompressionType::None);
     options.set_write_buffer_size(memory.write_buffer_bytes);
     options.set_max_write_buffer_number(WRITE_BUFFERS_MAX);
-    options.set_max_background_jobs(2);
+    options.set_max_background_jobs(memory.background_jobs.into());
+    options.set_max_subcompactions((memory.background_jobs / 2).into());
     options.set_max_open_files(OPEN_FILES_MAX);
     options.set_bytes_per_sync(1 << 20);
     // RocksDB's own log files: short, few, and no periodic statistics.
@@ -262,6 +278,11 @@ fn options(mode: Mode, memory: Memory) -> Options {
             options.set_memtable_whole_key_filtering(true);
             options.set_memtable_prefix_bloom_ratio(MEMTABLE_FILTER_SHARE);
             table.set_bloom_filter(10.0, false);
+            // A lookup that misses the cache then reads 4 KiB of a table's filter and index, not all of them.
+            table.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
+            table.set_partition_filters(true);
+            table.set_pin_top_level_index_and_filter(true);
+            options.set_target_file_size_base(STATE_FILE_BYTES);
         }
     }
     options.set_block_based_table_factory(&table);

@@ -11,6 +11,7 @@
 //!   kind 5  bootstrap   index 0   pb::BootstrapVote  written once, before the group is formed
 //!   kinds 6 and 7                                   retired; do not reuse
 //!   kind 8  skipped     its own   pb::SkippedEntry  of the host, then group and digest; kept
+//!   kind 9  departure   index 0   pb::Departure     once the group has moved away; kept
 //! ```
 //!
 //! Invariant: big-endian, so that the order of keys is the order of entries. Numbers are frozen.
@@ -30,6 +31,7 @@ pub(super) enum Kind {
     Entry = 4,
     BootstrapVote = 5,
     Skipped = 8,
+    Departure = 9,
 }
 
 /// Returns the key of a value that exists once per group.
@@ -77,6 +79,7 @@ mod tests {
         assert_eq!(single(group, Kind::Committed)[4], 2);
         assert_eq!(single(group, Kind::Purged)[4], 3);
         assert_eq!(single(group, Kind::BootstrapVote)[4], 5);
+        assert_eq!(single(group, Kind::Departure)[4], 9);
         assert_eq!(
             skipped(group, 0x05, "0"),
             [255, 255, 255, 255, 8, 0, 0, 0, 0, 0, 0, 0, 5, 1, 2, 3, 4, 48]

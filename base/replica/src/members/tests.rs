@@ -92,3 +92,61 @@ fn a_disk_that_answers_a_group_without_quorum_and_other_nodes_are_left_alone() {
         assert_eq!(next, Err(expected), "{voters}, {learners}, {alive}, {new}");
     }
 }
+
+/// Returns the step that `leader` takes towards a2, at which `disk` answers.
+fn step_to_a2(
+    view: &View,
+    leader: &str,
+    disk: Option<&str>,
+    is_wanted: bool,
+) -> Result<MoveStep, MemberError> {
+    view.next_move(member(leader), Destination { node: member("a2").node, disk: disk.map(member), is_wanted })
+}
+
+#[test]
+fn a_vote_moves_step_by_step_from_wherever_the_group_stands() {
+    let promotion = MoveStep::Change(Step::SetVoters(members("a2 b1 c1")));
+    let removal = |names| MoveStep::Change(Step::RemoveLearners(members(names)));
+    for (voters, learners, alive, expected) in [
+        ("a1 b1 c1", "", "a1 b1 c1", MoveStep::Change(Step::AddLearner)),
+        ("a1 b1 c1", "a2", "a1 b1 c1 a2=900", MoveStep::Change(Step::Wait { lag: Some(100) })),
+        ("a1 b1 c1", "a2", "a1 b1 c1 a2", promotion.clone()),
+        ("a1 b1 c1", "a2", "b1 c1 a2", promotion),
+        ("a1 b1 c1", "a2.9", "a1 b1 c1", removal("a2.9")),
+        ("a2 b1 c1", "a1.2 c1.2", "a2 b1", removal("a1.2")),
+        ("a2 b1 c1", "c1.2", "a2 b1", MoveStep::Ended(member("a2").node)),
+    ] {
+        let next = step_to_a2(&view(voters, learners, alive), "b1", Some("a2"), true);
+        assert_eq!(next, Ok(expected), "{voters}, {learners}, {alive}");
+    }
+}
+
+#[test]
+fn a_leader_hands_over_before_it_loses_its_vote() {
+    let next = step_to_a2(&view("a1 b1 c1", "a2", "a1 a2 c1"), "a1", Some("a2"), true);
+    assert_eq!(next, Ok(MoveStep::HandOver(member("c1").node)));
+}
+
+#[test]
+fn a_move_waits_for_its_destination_for_a_quorum_and_for_the_last_change() {
+    let calm = view("a1 b1 c1", "", "a1 b1 c1");
+    assert_eq!(step_to_a2(&calm, "b1", None, true), Ok(MoveStep::Change(Step::Wait { lag: None })));
+    let lonely = view("a1 b1 c1", "a2", "a2 b1");
+    assert_eq!(
+        step_to_a2(&lonely, "b1", Some("a2"), true),
+        Err(MemberError::NoQuorum { alive: 1, count: 3 })
+    );
+    let pending = View { pending: true, ..view("a2 b1 c1", "", "a2 b1 c1") };
+    assert_eq!(step_to_a2(&pending, "b1", Some("a2"), true), Err(MemberError::InProgress));
+}
+
+#[test]
+fn a_move_that_is_called_off_is_taken_back_unless_its_destination_votes() {
+    for (voters, learners, expected) in [
+        ("a1 b1 c1", "a2", MoveStep::Change(Step::RemoveLearners(members("a2")))),
+        ("a1 b1 c1", "", MoveStep::Ended(member("a1").node)),
+        ("a2 b1 c1", "", MoveStep::Ended(member("a2").node)),
+    ] {
+        assert_eq!(step_to_a2(&view(voters, learners, "b1 c1"), "b1", None, false), Ok(expected));
+    }
+}

@@ -39,7 +39,7 @@ use crate::limits::{
 use crate::member_id::MemberId;
 use crate::state::{SnapshotData, StateSnapshot};
 use crate::types::{
-    AppendRequest, AppendResult, Peer, TransferRequest, TypeConfig, Vote, VoteRequest, VoteResponse,
+    AppendRequest, AppendResult, LogId, Peer, TransferRequest, TypeConfig, Vote, VoteRequest, VoteResponse,
 };
 
 type RpcError = RPCError<TypeConfig>;
@@ -49,6 +49,8 @@ pub(crate) struct Factory {
     pub(crate) group: GroupId,
     pub(crate) links: Arc<Links>,
     pub(crate) pace: BeatPace,
+    /// The last entry that this disk has held and deleted (`log::departure`).
+    pub(crate) forgotten: Option<LogId>,
 }
 
 pub(crate) struct Client {
@@ -56,6 +58,7 @@ pub(crate) struct Client {
     /// True if it is for heartbeats, which share another stream than replication.
     beats: bool,
     pace: BeatPace,
+    forgotten: Option<LogId>,
     /// The link, or an error text if the address or the member id is invalid.
     link: Result<Arc<Link>, String>,
 }
@@ -66,7 +69,7 @@ impl Factory {
             Some(member) => self.links.to(Some(member), &peer.addr).map_err(|error| error.to_string()),
             None => Err(format!("{target:#x} is not a valid member id")),
         };
-        Client { group: self.group, beats, pace: self.pace, link }
+        Client { group: self.group, beats, pace: self.pace, forgotten: self.forgotten, link }
     }
 }
 
@@ -102,6 +105,9 @@ impl Client {
     }
 
     async fn ask_for_vote(&self, request: &VoteRequest, ttl: Duration, pre: bool) -> Rpc<VoteResponse> {
+        if request.last_log_id < self.forgotten {
+            return Err(unreachable("this member has not caught up with what its disk has held"));
+        }
         let message = vote_request_to_pb(self.group.0, request);
         let reply = self.call(message, ttl, |mut calls, request| async move {
             if pre { calls.pre_vote(request).await } else { calls.vote(request).await }

@@ -60,8 +60,8 @@ impl Links {
         Arc::new(Links { own, net, addresses: Mutex::default(), links: Mutex::default() })
     }
 
-    pub(crate) fn configure(&self, voters: &[(NodeId, String)]) {
-        self.addresses.lock().extend(voters.iter().cloned());
+    pub(crate) fn configure<'n>(&self, nodes: impl IntoIterator<Item = &'n (NodeId, String)>) {
+        self.addresses.lock().extend(nodes.into_iter().cloned());
     }
 
     /// Returns the link to `member`, at its node's configured address or else at `address`. A link is created

@@ -53,6 +53,10 @@ fn unavailable(error: impl ToString) -> Status {
 impl Group {
     /// Returns true if the node is known to have a member in the group, or if this member has no data yet.
     fn admits(&self, node: NodeId) -> bool {
+        // A member that has missed a move can learn of it only from the new holder, if that leads.
+        if self.holders.lock().includes(node) {
+            return true;
+        }
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
         let members = metrics.membership_config.membership().nodes();
@@ -126,6 +130,9 @@ impl Group {
         let own_vote = self.raft.server_metrics().borrow_watched().vote;
         let request = vote_request_from_pb(request, &own_vote)?;
         check_vote(&self.raft, &request.vote).map_err(unavailable)?;
+        if request.last_log_id < self.forgotten {
+            return Err(unavailable("the candidate lacks entries that this disk has held"));
+        }
         let answer = if pre { self.raft.pre_vote(request).await } else { self.raft.vote(request).await };
         answer.map(|answer| vote_response_to_pb(&answer)).map_err(unavailable)
     }
@@ -216,9 +223,8 @@ impl Registry {
         let found = self.group(group)?;
         match found.admits(from.node) {
             true => Ok(found),
-            false => {
-                Err(Status::failed_precondition(format!("{from} is not a member of {}", GroupId(group))))
-            }
+            // A former holder calls until it learns of its move, so this is no fault of the link.
+            false => Err(Status::permission_denied(format!("{from} is not a member of {}", GroupId(group)))),
         }
     }
 

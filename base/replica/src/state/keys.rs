@@ -39,6 +39,12 @@ pub(super) fn state(group: GroupId, generation: u32) -> Bytes {
     Bytes::copy_from_slice(&range(group, generation))
 }
 
+/// Returns the bounds of all keys of a group.
+pub(crate) fn range_of(group: GroupId) -> (Bytes, Bytes) {
+    let prefix = group.0.to_be_bytes();
+    (Bytes::copy_from_slice(&prefix), prefix_end(&prefix))
+}
+
 pub(super) fn other_generations(group: GroupId, current: u32) -> [(Bytes, Bytes); 2] {
     let current_prefix = state(group, current);
     let above = (prefix_end(&current_prefix), prefix_end(&group.0.to_be_bytes()));

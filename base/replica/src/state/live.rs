@@ -269,6 +269,17 @@ pub(crate) fn applied_on(view: &dyn View, group: GroupId) -> Result<Option<LogId
     Ok(head.applied.as_ref().map(codec::log_id_from_pb).transpose()?)
 }
 
+/// Durably deletes the state of a group that does not run.
+pub(crate) fn erase(engine: &dyn Engine, cache: &ReadCache, group: GroupId) -> Result<(), EngineError> {
+    let (from, to) = keys::range_of(group);
+    if is_empty(engine, &from, &to)? {
+        return Ok(());
+    }
+    // A member that returns begins with the first generation again.
+    cache.clear();
+    engine.write_durable(Batch::with(|batch| batch.delete_range(from, to)))
+}
+
 /// Returns the keys of a group's machine, straight from the engine.
 pub(crate) fn view_on(view: &dyn View, group: GroupId) -> Result<PrefixView<'_>, EngineError> {
     let head: pb::StateHead = load(view, group, Kind::Head)?.unwrap_or_default();

@@ -32,7 +32,8 @@ pub const LOG: &str = "log";
 /// Disk 7 of node b1.
 const LEADER: u64 = 0x0101_0000_0000_0007;
 /// Small, so that memtables are flushed and files are compacted all the time.
-const MEMORY: Memory = Memory { write_buffer_bytes: 96 << 10, block_cache_bytes: 1 << 20 };
+const MEMORY: Memory =
+    Memory { write_buffer_bytes: 96 << 10, block_cache_bytes: 1 << 20, background_jobs: 2 };
 
 fn say(mut out: &File, line: &Line) {
     let line = serde_json::to_string(line).expect("plain fields");

@@ -167,7 +167,7 @@ fn free_address() -> String {
 
 /// Opens a node's own data directory, or an empty one.
 pub fn open(dir: &Path, id: NodeId) -> (Engines, Identity) {
-    let memory = Memory { write_buffer_bytes: 16 << 20, block_cache_bytes: 16 << 20 };
+    let memory = Memory { write_buffer_bytes: 16 << 20, block_cache_bytes: 16 << 20, background_jobs: 2 };
     std::fs::create_dir_all(dir).expect("a directory");
     let engine = |name: &str, mode: Mode| -> Arc<dyn Engine> {
         RocksEngine::open(&dir.join(name), mode, memory).expect("what is left opens")
@@ -305,6 +305,19 @@ impl Cluster {
             host.add_group(GROUP, Chain::default(), &voters, node("a1")).await.expect("a group")
         });
         running.groups.insert(GROUP, restarted.await.expect("the start"));
+    }
+
+    /// Erases one member, as after a move away, and starts it again, as for a move back.
+    pub async fn erase_and_rejoin(&mut self, name: &str) {
+        let running = self.running.get_mut(&node(name)).expect("it runs");
+        drop(running.groups.remove(&GROUP));
+        let host = Arc::clone(&running.host);
+        let rejoined = running.runtime.as_ref().expect("a runtime").spawn(async move {
+            host.remove_group(GROUP).await.expect("a log that can be written");
+            host.erase_group(GROUP).await.expect("erased");
+            host.join_group(GROUP, Chain::default(), Default::default(), node("a1")).await.expect("a group")
+        });
+        running.groups.insert(GROUP, rejoined.await.expect("the start"));
     }
 
     pub fn dir(&self, name: &str) -> &Path {

@@ -3,6 +3,7 @@
 mod cluster;
 mod identity;
 mod latency;
+mod moves;
 mod power;
 mod replication;
 mod snapshots;

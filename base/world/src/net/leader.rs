@@ -7,10 +7,13 @@
 //!       | it may have been done      -> ask again if that is harmless, else `Unknown` at once
 //!       | deadline                   -> `Unavailable` if it surely was not done, else `Unknown`
 //! ```
+//! A node that does not hold the group answers like a follower, and names a node that does.
+//!
 //! Invariant: a call with [`Effect::Once`] is sent again only if the earlier attempt certainly had no effect.
 //! A call that may have had an effect never ends as refused or unavailable.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -18,6 +21,7 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, sleep_until, timeout};
 use tonic::Status;
 
+use super::directory::{Directory, Listing};
 use crate::NodeId;
 use crate::backoff::Backoff;
 
@@ -106,23 +110,19 @@ pub fn never_sent(status: &Status) -> bool {
 }
 
 /// The members of some groups, and the last known leader of each group.
-#[derive(Debug)]
 pub struct LeaderClient {
-    members: Vec<NodeId>,
-    /// Index into `members` for each group. It is the nearest member until more is known.
-    leaders: Mutex<BTreeMap<u32, usize>>,
+    directory: Arc<Directory>,
+    /// The node to ask first, for each group. It is the nearest member until more is known.
+    leaders: Mutex<BTreeMap<u32, NodeId>>,
 }
 
 impl LeaderClient {
-    /// Creates a client of groups that all have these members, the nearest first.
-    pub fn new(members: Vec<NodeId>) -> LeaderClient {
-        assert!(!members.is_empty(), "a group has at least one member");
-        LeaderClient { members, leaders: Mutex::default() }
+    pub fn new(directory: Arc<Directory>) -> LeaderClient {
+        LeaderClient { directory, leaders: Mutex::default() }
     }
 
-    /// Returns the members, the nearest first.
-    pub fn members(&self) -> &[NodeId] {
-        &self.members
+    pub fn directory(&self) -> &Arc<Directory> {
+        &self.directory
     }
 
     /// Sends a call until it is answered, fails for good, or reaches its deadline. `send` receives the member
@@ -136,8 +136,10 @@ impl LeaderClient {
     where
         F: Future<Output = Result<T, MemberError>>,
     {
-        let first = self.leaders.lock().get(&group).copied().unwrap_or_default();
-        let mut attempts = Attempts::new(&self.members, first, terms);
+        let listing = self.directory.listing();
+        let members = listing.members(group);
+        let last = self.leaders.lock().get(&group).copied().filter(|node| listing.knows(*node));
+        let mut attempts = Attempts::new((&listing, group), last.unwrap_or(members[0]), terms);
         loop {
             let left = terms.deadline.saturating_duration_since(Instant::now());
             if left.is_zero() {
@@ -145,9 +147,9 @@ impl LeaderClient {
             }
             let asked = attempts.target;
             let patience = terms.attempt.min(left);
-            let node = self.members[asked];
-            let mut pending = Pending { client: self, group, asked, suspect: terms.effect != Effect::Wait };
-            let answer = timeout(patience, send(node, patience)).await;
+            let suspect = terms.effect != Effect::Wait;
+            let mut pending = Pending { client: self, group, members, asked, suspect };
+            let answer = timeout(patience, send(asked, patience)).await;
             pending.suspect = false;
             let error = match answer {
                 Ok(Ok(reply)) => {
@@ -156,7 +158,7 @@ impl LeaderClient {
                 }
                 Ok(Err(error)) => error,
                 Err(_) => {
-                    let reason = format!("{node} did not answer within {} ms", patience.as_millis());
+                    let reason = format!("{asked} did not answer within {} ms", patience.as_millis());
                     GroupError::Unknown(reason).into()
                 }
             };
@@ -171,9 +173,9 @@ impl LeaderClient {
     }
 
     /// Has the next calls begin at another member, unless another call has found a better one meanwhile.
-    fn move_on(&self, group: u32, from: usize, to: usize) {
+    fn move_on(&self, group: u32, from: NodeId, to: NodeId) {
         let mut leaders = self.leaders.lock();
-        let leader = leaders.entry(group).or_default();
+        let leader = leaders.entry(group).or_insert(from);
         if *leader == from {
             *leader = to;
         }
@@ -228,16 +230,24 @@ impl<I> Parts<I> {
 struct Pending<'c> {
     client: &'c LeaderClient,
     group: u32,
-    asked: usize,
+    members: &'c [NodeId],
+    asked: NodeId,
     suspect: bool,
 }
 
 impl Drop for Pending<'_> {
     fn drop(&mut self) {
         if self.suspect {
-            self.client.move_on(self.group, self.asked, (self.asked + 1) % self.client.members.len());
+            self.client.move_on(self.group, self.asked, next_after(self.members, self.asked));
         }
     }
+}
+
+/// Returns the member that follows `node`. A node that is not listed stands for the member in its zone.
+fn next_after(members: &[NodeId], node: NodeId) -> NodeId {
+    let listed = members.iter().position(|member| *member == node);
+    let place = listed.or_else(|| members.iter().position(|member| member.zone() == node.zone()));
+    members[place.map_or(0, |place| (place + 1) % members.len())]
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -249,52 +259,53 @@ enum Next {
 
 /// The attempts of one call so far. Pure: errors in, the next step out.
 struct Attempts<'m> {
+    listing: &'m Listing,
     members: &'m [NodeId],
     terms: Terms,
-    /// Place of the member that is asked next.
-    target: usize,
+    /// The node that is asked next.
+    target: NodeId,
     asked: usize,
     backoff: Backoff,
     /// The member that did not answer last: not worth a hint until the next pause.
-    silent: Option<usize>,
+    silent: Option<NodeId>,
     /// The reason why an attempt may have had an effect.
     unknown: Option<String>,
     last: GroupError,
 }
 
 impl Attempts<'_> {
-    fn new(members: &[NodeId], target: usize, terms: Terms) -> Attempts<'_> {
+    fn new((listing, group): (&Listing, u32), target: NodeId, terms: Terms) -> Attempts<'_> {
+        let members = listing.members(group);
         let last = GroupError::Unavailable("the deadline passed before any member was asked".to_owned());
         let backoff = Backoff::new(PAUSE_MIN, terms.pause_max);
-        Attempts { members, terms, target, asked: 0, backoff, silent: None, unknown: None, last }
+        Attempts { listing, members, terms, target, asked: 0, backoff, silent: None, unknown: None, last }
     }
 
     fn judge(&mut self, error: MemberError) -> Next {
-        let asked = self.target;
-        let node = self.members[self.target];
+        let node = self.target;
         self.asked += 1;
-        self.target = (asked + 1) % self.members.len();
+        self.target = next_after(self.members, node);
         match error {
             MemberError::NotLeader(leader) => {
                 self.last = GroupError::Unavailable(format!("{node} does not lead the group"));
-                let hinted = self.members.iter().position(|member| Some(*member) == leader);
+                let hinted = leader.filter(|leader| self.listing.knows(*leader));
                 // A member that names itself, or one that was just silent, knows nothing new.
-                if let Some(hinted) = hinted.filter(|hinted| *hinted != asked && Some(*hinted) != self.silent)
+                if let Some(hinted) = hinted.filter(|hinted| *hinted != node && Some(*hinted) != self.silent)
                 {
                     self.target = hinted;
                 }
             }
             MemberError::Unreachable(reason) => {
-                self.silent = Some(asked);
+                self.silent = Some(node);
                 self.last = GroupError::Unavailable(format!("{node}: {reason}"));
             }
             MemberError::Busy(reason) => {
-                self.target = asked;
+                self.target = node;
                 self.last = GroupError::Unavailable(format!("{node}: {reason}"));
                 return self.rest();
             }
             MemberError::Group(GroupError::Unknown(reason)) => {
-                self.silent = Some(asked);
+                self.silent = Some(node);
                 match self.terms.effect {
                     Effect::Once => return Next::End(GroupError::Unknown(reason)),
                     Effect::Idempotent => self.unknown = Some(reason),
@@ -308,7 +319,7 @@ impl Attempts<'_> {
                 self.last = GroupError::Unavailable(format!("{node}: {reason}"));
             }
             MemberError::Group(error) => {
-                self.target = asked;
+                self.target = node;
                 self.last = error;
                 return Next::End(self.give_up());
             }
@@ -329,125 +340,4 @@ impl Attempts<'_> {
 }
 
 #[cfg(test)]
-mod tests {
-    use std::cell::RefCell;
-
-    use super::*;
-
-    const SECOND: Duration = Duration::from_secs(1);
-
-    fn node(name: &str) -> NodeId {
-        name.parse().expect("a node")
-    }
-
-    fn members() -> Vec<NodeId> {
-        ["a1", "b1", "c1"].map(node).to_vec()
-    }
-
-    fn terms(effect: Effect) -> Terms {
-        Terms {
-            effect,
-            deadline: Instant::now() + SECOND,
-            attempt: SECOND / 2,
-            pause_max: PAUSE_MIN * 3 / 2,
-            patient: true,
-        }
-    }
-
-    fn refused() -> GroupError {
-        GroupError::Refused("no".to_owned())
-    }
-
-    fn unknown() -> GroupError {
-        GroupError::Unknown("reset".to_owned())
-    }
-
-    #[test]
-    fn hints_are_followed_unless_they_lead_back_to_a_silent_member() {
-        let members = members();
-        let mut attempts = Attempts::new(&members, 0, terms(Effect::Read));
-        let mut check = |error: MemberError, next: Next, target: usize| {
-            assert_eq!((attempts.judge(error), attempts.target), (next, target));
-        };
-        check(MemberError::NotLeader(Some(node("c1"))), Next::Ask, 2);
-        check(unknown().into(), Next::Ask, 0);
-        check(MemberError::NotLeader(Some(node("c1"))), Next::Ask, 1);
-        check(MemberError::NotLeader(Some(node("b1"))), Next::Pause(PAUSE_MIN), 2);
-        check(MemberError::Busy("full".to_owned()), Next::Pause(PAUSE_MIN * 3 / 2), 2);
-        check(MemberError::Unreachable("refused".to_owned()), Next::Ask, 0);
-        check(MemberError::NotLeader(None), Next::Ask, 1);
-        check(refused().into(), Next::End(refused()), 1);
-    }
-
-    #[test]
-    fn what_may_have_been_done_is_repeated_only_if_that_is_harmless_and_never_called_failed() {
-        let members = members();
-        let ends = [Effect::Once, Effect::Idempotent, Effect::Read].map(|effect| {
-            let mut attempts = Attempts::new(&members, 0, terms(effect));
-            let first = attempts.judge(unknown().into());
-            assert_eq!(attempts.target, 1, "the next call begins elsewhere");
-            if first == Next::Ask { attempts.judge(refused().into()) } else { first }
-        });
-        assert_eq!(ends, [unknown(), unknown(), refused()].map(Next::End));
-    }
-
-    #[test]
-    fn a_caller_without_patience_hears_at_once_that_a_group_is_unavailable() {
-        let members = members();
-        let error = |reason: &str| GroupError::Unavailable(reason.to_owned());
-        let cases = [(true, Next::Ask, "a1: full"), (false, Next::End(error("full")), "full")];
-        for (patient, next, reason) in cases {
-            let mut attempts = Attempts::new(&members, 0, Terms { patient, ..terms(Effect::Idempotent) });
-            assert_eq!(attempts.judge(error("full").into()), next);
-            assert_eq!(attempts.give_up(), error(reason));
-        }
-    }
-
-    #[tokio::test]
-    async fn the_leader_is_remembered_until_it_is_silent() {
-        let client = LeaderClient::new(members());
-        let asked = RefCell::new(Vec::new());
-        let lead = async |leader: &str| {
-            let leader = node(leader);
-            let send = |member: NodeId, _: Duration| {
-                asked.borrow_mut().push(member);
-                let other = MemberError::NotLeader(Some(leader));
-                std::future::ready(if member == leader { Ok(()) } else { Err(other) })
-            };
-            client.call(7, terms(Effect::Once), send).await.expect("it leads");
-            asked.take()
-        };
-        assert_eq!(lead("c1").await, [node("a1"), node("c1")], "the nearest first");
-        assert_eq!(lead("c1").await, [node("c1")]);
-        for (effect, first) in [(Effect::Wait, "c1"), (Effect::Read, "a1")] {
-            let silent = client.call(7, terms(effect), |_, _| std::future::pending::<Result<(), _>>());
-            assert!(timeout(SECOND / 100, silent).await.is_err(), "the caller gives up");
-            assert_eq!(lead(first).await, [node(first)], "{effect:?}");
-        }
-    }
-
-    #[tokio::test]
-    async fn answers_come_back_in_the_places_of_their_items() {
-        let mut parts = Parts::default();
-        let mut answers = [0; 5];
-        for (place, item) in [30, 11, 32, 23, 14].into_iter().enumerate() {
-            parts.add(item / 10, place, item);
-        }
-        parts
-            .send(&mut answers, |group, items| async move { items.iter().map(|item| item + group).collect() })
-            .await;
-        assert_eq!(answers, [33, 12, 35, 25, 15]);
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn a_call_ends_by_its_deadline_and_says_what_it_knows() {
-        let client = LeaderClient::new(members());
-        let short = |effect| Terms { deadline: Instant::now() + SECOND / 10, ..terms(effect) };
-        let closed = |_, _| std::future::ready(Err::<(), _>(MemberError::Unreachable("closed".to_owned())));
-        let ended = client.call(1, short(Effect::Once), closed).await;
-        assert!(matches!(ended, Err(GroupError::Unavailable(_))), "{ended:?}");
-        let silent = |_, _| std::future::pending::<Result<(), MemberError>>();
-        let ended = client.call(1, short(Effect::Idempotent), silent).await;
-        assert!(matches!(ended, Err(GroupError::Unknown(_))), "{ended:?}");
-    }
-}
+mod tests;

@@ -1,11 +1,12 @@
-//! Adds and removes a `[[node]]` in the text of `cluster.toml`, and keeps its comments and its order.
+//! Adds, removes and changes a `[[node]]` in the text of `cluster.toml`, and keeps its comments and its order.
 //!
 //! Invariant: an edited text is returned only if it parses to the old cluster with exactly that change.
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
+use toml::Spanned;
 use world::NodeId;
 
-use super::{Cluster, Node};
+use super::{Cluster, GroupList, Node};
 use crate::error::{Context, ErrorKind, Result};
 
 #[derive(Serialize)]
@@ -37,6 +38,36 @@ pub fn without_node(text: &str, id: NodeId) -> Result<String> {
     }
     let edited = format!("{}\n", edited.trim_end());
     checked(text, edited, |nodes| nodes.retain(|node| node.id != id))
+}
+
+/// The places of the nodes' lists of groups in a text.
+#[derive(Deserialize)]
+struct Lists {
+    node: Vec<List>,
+}
+
+#[derive(Deserialize)]
+struct List {
+    id: NodeId,
+    groups: Option<Spanned<GroupList>>,
+}
+
+/// Returns the text in which every node that has the key `groups` lists those that `groups_of` returns.
+pub fn with_groups(text: &str, groups_of: impl Fn(NodeId) -> GroupList) -> Result<String> {
+    let lists: Lists = toml::from_str(text).context(ErrorKind::Invalid, "reading cluster.toml")?;
+    let mut edited = text.to_owned();
+    // From the end, so that the earlier places stay right.
+    for List { id, groups } in lists.node.into_iter().rev() {
+        let wanted = groups_of(id);
+        if let Some(listed) = groups.filter(|listed| *listed.get_ref() != wanted) {
+            edited.replace_range(listed.span(), &toml::Value::from(wanted.names()).to_string());
+        }
+    }
+    checked(text, edited, |nodes| {
+        for node in nodes.iter_mut().filter(|node| node.groups.is_some()) {
+            node.groups = Some(groups_of(node.id));
+        }
+    })
 }
 
 /// Splits a text before each header of a table. A node's own subtables stay with it.
@@ -86,6 +117,15 @@ mod tests {
         node.listen_ports.insert("edge".to_owned(), 8_443);
         let added = with_node(&text(), &node).expect("added");
         assert_eq!(without_node(&added, node.id).expect("removed"), text());
+    }
+
+    #[test]
+    fn changing_the_groups_of_a_node_changes_nothing_else() {
+        let listing =
+            |groups: &str| text().replace("id = \"b1\"", &format!("id = \"b1\"\ngroups = {groups} # big"));
+        let edited =
+            with_groups(&listing("[\n  'data 2',\n]"), |_| "data 1-2,queue 0".parse().expect("groups"));
+        assert_eq!(edited.expect("edited"), listing(r#"["data 1-2", "queue 0"]"#));
     }
 
     #[test]

@@ -10,6 +10,8 @@ use serde::{Deserialize, Serialize};
 use world::NodeId;
 use world::subject::{NodeRole, Subject};
 
+use super::groups::GroupList;
+
 /// One machine, with the addresses at which others call it. Without `listen`, it listens at those addresses.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -19,6 +21,12 @@ pub struct Node {
     /// The node's roles, which its certificate must also name. All except payer by default.
     #[serde(default = "all_roles", skip_serializing_if = "is_all")]
     pub roles: BTreeSet<NodeRole>,
+    /// The data groups and partitions that it holds for its zone. The key makes a voter a storage node.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub groups: Option<GroupList>,
+    /// Mebibytes of its storage's cache; a quarter of its memory by default.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cache_mb: Option<u32>,
     /// Folder for all of the node's data. A relative path starts at the folder of `cluster.toml`.
     pub data_dir: PathBuf,
     /// IP address to listen at: `0.0.0.0` for all.
@@ -51,6 +59,13 @@ pub struct Node {
 impl Node {
     pub fn plays(&self, role: NodeRole) -> bool {
         self.roles.contains(&role)
+    }
+
+    /// Returns the node as all machines describe it: without its folder, and with an empty list of groups.
+    #[must_use]
+    pub fn shared(&self) -> Node {
+        let groups = self.groups.as_ref().map(|_| GroupList::default());
+        Node { data_dir: PathBuf::new(), groups, ..self.clone() }
     }
 
     /// Returns true if users call it.

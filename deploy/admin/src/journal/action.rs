@@ -41,6 +41,7 @@ pub(super) fn describe(call: &str, request: &str) -> String {
         ("POST", ["drain"]) if request["drain"] == true => "drain a node".to_owned(),
         ("POST", ["drain"]) => "drain or undrain a node".to_owned(),
         ("POST", ["nodes"]) => node_step(step),
+        ("POST", ["placement"]) => "move groups".to_owned(),
         ("POST", ["rebalance"]) => "rebalance leaders".to_owned(),
         ("POST", ["members", node]) => format!("replace the disk of {node}"),
         ("POST", ["queue", "redrive"]) => "redrive dead letters".to_owned(),

@@ -116,7 +116,7 @@ pub async fn measure(dir: Option<PathBuf>, seconds: u64, insecure: bool) -> Resu
 }
 
 fn unlimited(insecure: bool) -> Setting {
-    Setting { slot: SLOT, quota_per_s: u32::MAX, insecure, named: false }
+    Setting { insecure, ..Setting::BURST }
 }
 
 async fn measure_in(setting: Setting, dir: Option<PathBuf>, seconds: u64) -> Result<Figures> {
@@ -283,6 +283,13 @@ mod tests {
         for wrong in [None, Some(0.0), Some(-1.0), Some(f64::NAN), Some(1e300)] {
             assert!(costs(wrong).is_err_and(|error| error.kind == ErrorKind::Invalid), "{wrong:?}");
         }
+    }
+
+    #[test]
+    fn events_are_sized_by_what_a_cluster_accepts() {
+        assert_eq!(plan::GROUPS_MAX, u64::from(admin::config::PARTITIONS_MAX));
+        assert_eq!(plan::GROUPS_MAX, u64::from(admin::config::DATA_GROUPS_MAX));
+        assert_eq!(plan::GROUPS_MAX, admin::config::STORAGE_NODES_MAX as u64);
     }
 
     #[test]

@@ -52,11 +52,15 @@ const LOOK_EVERY: Duration = Duration::from_millis(100);
 /// Time without progress after which filling fails.
 const PATIENCE: Duration = Duration::from_secs(60);
 /// Time in which a node writes down what it has issued.
-const JOURNALLED_WITHIN: Duration = Duration::from_millis(1_500);
+pub(super) const JOURNALLED_WITHIN: Duration = Duration::from_millis(1_500);
 
 /// Returns the budget and the script of an event in which `rows` packets of one fen can be opened.
 pub(super) fn event(rows: u64) -> [String; 2] {
-    let count = rows + rows / ROWS_PER_SPARE + SPARE_MIN;
+    event_of(rows + rows / ROWS_PER_SPARE + SPARE_MIN)
+}
+
+/// Returns the budget and the script of an event of exactly `count` packets of one fen.
+pub(super) fn event_of(count: u64) -> [String; 2] {
     let each = yuan(AMOUNT.get());
     let total = yuan(count * AMOUNT.get()).replace(',', "");
     let batch = format!("1,1001,Aurora Soda,ESC-1001-L,logo,{count},{total},{each},{each},fixed,,2016-01-25");
@@ -66,7 +70,7 @@ pub(super) fn event(rows: u64) -> [String; 2] {
 /// Returns the setting of a stage whose slot lasts long enough to open `rows` packets.
 pub(super) fn setting(rows: u64) -> Setting {
     let slot = 2 * SLOT + Duration::from_secs(rows / ROWS_PER_SECOND_MIN);
-    Setting { slot, quota_per_s: u32::MAX, insecure: false, named: false }
+    Setting { slot, ..Setting::BURST }
 }
 
 struct Filler {

@@ -139,7 +139,7 @@ pub async fn run(args: OverloadArgs, format: Format) -> Result<()> {
     let time = Duration::from_secs(args.seconds);
     eprintln!("hongbao: starting three zones; the load lasts {} s", (2 * ONSET + MEASURED + time).as_secs());
     move_to(&for_nodes)?;
-    let setting = Setting { slot: SLOT + time, quota_per_s: QUOTA_PER_S, insecure: false, named: false };
+    let setting = Setting { slot: SLOT + time, quota_per_s: QUOTA_PER_S, ..Setting::BURST };
     let overload = on_stage(args.dir, setting, async |stage: Stage| {
         move_to(&for_crowd)?;
         let threads = UserThreads::start(CROWD_THREADS_MAX)

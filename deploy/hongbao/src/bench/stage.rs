@@ -1,6 +1,6 @@
-//! Three nodes on this machine with an event of their own, for benchmarks that play a crowd.
+//! A cluster on this machine with an event of their own, for benchmarks that play a crowd.
 //!
-//! Invariant: all packets of the slot are released when it starts, and no user is told to shake less often.
+//! Invariant: no user is told to shake less often.
 
 use std::ops::Range;
 use std::path::PathBuf;
@@ -13,12 +13,16 @@ use admin::config::Node;
 use admin::connection::Connected;
 use admin::distribute::BuildDir;
 use admin::error::Result;
+use admin::moves;
+use tokio::time::Instant;
 use world::Clock;
 use world::clock::SystemClock;
 use world::disk::RealDisk;
+use world::subject::NodeRole;
 
 use super::users::Users;
-use crate::demo::workspace::Workspace;
+use crate::cluster_dir::{ClusterDir, Purpose, Shape};
+use crate::demo::workspace::{Workspace, free_ports};
 use crate::dev::layout::DevDir;
 use crate::dev::process::processor_time;
 use crate::dev::{self, party};
@@ -28,7 +32,7 @@ const SCRIPT: &str = include_str!("../../../events/capacity/script.toml");
 
 /// Usual length of the slot. Packets can be opened long after it.
 pub(super) const SLOT: Duration = Duration::from_secs(60);
-const SLOT_AFTER: Duration = Duration::from_secs(1);
+const PLACED_WITHIN: Duration = Duration::from_secs(60);
 /// Time within which a change of the rules is in force at all nodes.
 const IN_FORCE_WITHIN: Duration = Duration::from_secs(1);
 
@@ -41,6 +45,7 @@ pub(super) struct Stage {
     /// Directory of the cluster.
     pub dir: PathBuf,
     pub build: BuildDir,
+    pub slot_begins: Instant,
 }
 
 /// Settings of the cluster and its event.
@@ -54,6 +59,22 @@ pub(super) struct Setting {
     pub insecure: bool,
     /// True for users with names instead of numbers.
     pub named: bool,
+    /// Time from the activation to the slot.
+    pub lead: Duration,
+    /// True if the packets are released during the slot, and the work begins before it.
+    pub is_paced: bool,
+}
+
+impl Setting {
+    /// A slot that releases all its packets when it starts, to nodes without a quota.
+    pub const BURST: Setting = Setting {
+        slot: SLOT,
+        quota_per_s: u32::MAX,
+        insecure: false,
+        named: false,
+        lead: Duration::from_secs(1),
+        is_paced: false,
+    };
 }
 
 /// Runs `work` during the slot, in `dir` or a temporary directory, and cleans up afterwards.
@@ -73,8 +94,30 @@ pub(super) async fn on_stage_of<T>(
     work: impl AsyncFnOnce(Stage) -> Result<T>,
 ) -> Result<T> {
     let workspace = Workspace::create(dir, None, [&budget, &script], None)?;
+    play_in(&workspace, setting, work).await
+}
+
+/// Does the same on a cluster of this many nodes without payouts, which `shape` describes from its first port.
+pub(super) async fn on_shaped_stage<T>(
+    [budget, script]: [String; 2],
+    dir: Option<PathBuf>,
+    (nodes, shape): (usize, impl FnOnce(u16) -> Result<Shape>),
+    setting: Setting,
+    work: impl AsyncFnOnce(Stage) -> Result<T>,
+) -> Result<T> {
+    let workspace = Workspace::create(dir, None, [&budget, &script], Some(free_ports(nodes)?))?;
+    let purpose = Purpose::Dev { insecure: setting.insecure };
+    ClusterDir::create(&workspace.cluster_dir(), "dev", shape(workspace.base_port)?, 1, None, purpose)?;
+    play_in(&workspace, setting, work).await
+}
+
+async fn play_in<T>(
+    workspace: &Workspace,
+    setting: Setting,
+    work: impl AsyncFnOnce(Stage) -> Result<T>,
+) -> Result<T> {
     let played = async {
-        let stage = Stage::raise(&workspace, setting).await?;
+        let stage = Stage::raise(workspace, setting).await?;
         Box::pin(work(stage)).await
     };
     workspace.host(Box::pin(played)).await
@@ -82,22 +125,31 @@ pub(super) async fn on_stage_of<T>(
 
 impl Stage {
     async fn raise(workspace: &Workspace, setting: Setting) -> Result<Stage> {
-        let Setting { slot, quota_per_s, insecure, named } = setting;
+        let Setting { slot, quota_per_s, insecure, named, lead, is_paced } = setting;
         let status = dev::up(&workspace.cluster_dir(), Some(workspace.base_port), insecure).await?;
         let dev = DevDir::load(&workspace.cluster_dir())?;
         let cluster = dev.cluster()?;
         let net = cluster.net()?;
         let connected = Connected::to(cluster, net, &RealDisk)?;
         let inputs = (workspace.budget.clone(), workspace.script.clone());
-        let build = party::build(inputs, &workspace.build_dir())?;
-        Box::pin(party::play(&connected, &build, [SLOT_AFTER, slot, Duration::ZERO], &|_| {})).await?;
+        let issuers = connected.cluster.nodes.iter().filter(|node| node.plays(NodeRole::Access));
+        let nodes_per_zone = issuers.map(|node| node.id.number()).max().unwrap_or(1);
+        let build = party::build(inputs, &workspace.build_dir(), nodes_per_zone)?;
+        moves::await_end(&connected, PLACED_WITHIN, |placement| !placement.is_settled(), |_| {}).await?;
+        let event = Box::pin(party::play(&connected, &build, [lead, slot, Duration::ZERO], &|_| {})).await?;
+        let clock = Arc::new(SystemClock::new());
+        let slot_begins = Instant::now() + event.slots[0].start_ms.since(clock.now());
         let dir = workspace.cluster_dir();
         let users = Arc::new(Users::of_dev(&dir, named).await?);
         let pids = status.nodes.iter().filter_map(|node| node.pid).collect();
-        let stage = Stage { connected, clock: Arc::new(SystemClock::new()), users, pids, dir, build };
+        let stage = Stage { connected, clock, users, pids, dir, build, slot_begins };
         let quota = quota_per_s.to_string();
-        stage.set(&[("finish_percent", "1"), ("user_interval_ms", "0"), ("quota_per_s", &*quota)]).await?;
-        tokio::time::sleep(SLOT_AFTER).await;
+        let mut rules = vec![("user_interval_ms", "0"), ("quota_per_s", &*quota)];
+        rules.extend((!is_paced).then_some(("finish_percent", "1")));
+        stage.set(&rules).await?;
+        if !is_paced {
+            tokio::time::sleep(lead).await;
+        }
         Ok(stage)
     }
 

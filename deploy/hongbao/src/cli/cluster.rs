@@ -5,7 +5,7 @@ use std::ffi::OsStr;
 use std::net::IpAddr;
 use std::path::PathBuf;
 
-use admin::config::Node;
+use admin::config::{DATA_GROUPS_MAX, Kv, Node, PARTITIONS_MAX, Queue};
 use admin::error::Result;
 use admin::pki::NodeRole;
 use clap::{Args, Subcommand};
@@ -14,7 +14,7 @@ use world::NodeId;
 use super::connection::DIR_VARIABLE;
 use crate::cli::progress::for_each_node;
 use crate::cluster_dir::ports::{PortChoice, Ports};
-use crate::cluster_dir::{self, ClusterDir, Purpose};
+use crate::cluster_dir::{self, ClusterDir, Purpose, Shape};
 use crate::output::{Format, print};
 
 /// Lowest port that a process without privileges can bind.
@@ -33,6 +33,8 @@ pub(super) enum ClusterCommand {
         nodes: Vec<Machine>,
         #[command(flatten)]
         ports: PortArgs,
+        #[command(flatten)]
+        groups: GroupArgs,
         /// Number of treasurers who must agree to commands that affect money: 1 or 2
         #[arg(long, default_value_t = 2, value_parser = clap::value_parser!(u8).range(1..=2))]
         treasurers: u8,
@@ -70,6 +72,26 @@ pub(super) struct PortArgs {
     /// One port of all nodes or of one node, such as edge=8443 or a1.etcd=12379; repeat for each port
     #[arg(long = "port", value_name = "[NODE.]NAME=PORT")]
     choices: Vec<PortChoice>,
+}
+
+#[derive(Debug, Args)]
+pub(super) struct GroupArgs {
+    /// Number of data groups, which hold the books. It cannot change later
+    #[arg(long, default_value_t = Kv::default().data_groups, value_parser = clap::value_parser!(u32).range(1..=i64::from(DATA_GROUPS_MAX)))]
+    data_groups: u32,
+    /// Number of partitions of the queue. It cannot change later
+    #[arg(long, default_value_t = Queue::default().partitions, value_parser = clap::value_parser!(u32).range(1..=i64::from(PARTITIONS_MAX)))]
+    partitions: u32,
+    /// Spread the groups over all nodes that have the role voter [default: each zone's first voter holds them all]
+    #[arg(long)]
+    spread: bool,
+}
+
+impl GroupArgs {
+    fn shape(&self, nodes: Vec<Node>) -> Shape {
+        let kv = Kv { data_groups: self.data_groups, ..Kv::default() };
+        Shape { nodes, kv, queue: Queue { partitions: self.partitions }, spreads: self.spread }
+    }
 }
 
 impl PortArgs {
@@ -113,7 +135,7 @@ pub(super) fn parse_machine(text: &str) -> Result<Machine, String> {
 
 pub(super) fn run(command: ClusterCommand, format: Format) -> Result<()> {
     let made = match command {
-        ClusterCommand::Init { dir, nodes, ports, treasurers, wrap_command, unwrap_command } => {
+        ClusterCommand::Init { dir, nodes, ports, groups, treasurers, wrap_command, unwrap_command } => {
             let mut nodes = ports.assign(&nodes)?;
             for node in &mut nodes {
                 let own = |command: &String| command.replace("{node}", &node.id.to_string());
@@ -121,7 +143,7 @@ pub(super) fn run(command: ClusterCommand, format: Format) -> Result<()> {
                     [&wrap_command, &unwrap_command].map(|command| command.as_ref().map(own));
             }
             let name = dir.file_name().and_then(OsStr::to_str).unwrap_or("hongbao");
-            ClusterDir::create(&dir, name, nodes, treasurers, None, Purpose::Production)?
+            ClusterDir::create(&dir, name, groups.shape(nodes), treasurers, None, Purpose::Production)?
         }
         ClusterCommand::Bundle { dir } => ClusterDir::load(&dir)?,
     };

@@ -5,6 +5,7 @@
 //! `status` shows the current state of the nodes.
 
 mod lists;
+mod placement;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -20,7 +21,7 @@ use admin::nodes::{NODES_PATH, NodesReport, settings};
 use admin::people::Person;
 use admin::pki::PersonRole;
 use admin::program::Program;
-use admin::{clients, copies, journal, keys, payout};
+use admin::{clients, copies, journal, keys, moves, payout};
 use clap::Args;
 use node::cluster::timekeeper;
 use queue::api::Queue;
@@ -142,6 +143,11 @@ pub(super) async fn run(Doctor { target, build }: Doctor, format: Format) -> Res
     if reports.iter().any(|(_, report)| report.groups.iter().any(|group| group.leader.is_some())) {
         check_event(&mut checks, &connected, build.map(|build| build.roster)).await;
         check_records(&mut checks, &connected, now).await;
+        if cluster.has_several_storage_nodes() {
+            let found = moves::placement(&connected).await.map(|now| placement::differences(cluster, &now));
+            let found = found.map(|found| found.into_iter().map(warning).collect());
+            checks.add_asked("placement", "every group is where this file says", found);
+        }
     }
     let failed = checks.0.iter().filter(|line| line.verdict == Verdict::Fail);
     let mut failed: Vec<&str> = failed.map(|line| line.check).collect();

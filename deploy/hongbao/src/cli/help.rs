@@ -123,6 +123,7 @@ const EXAMPLES: &[&str] = &[
     "hongbao queue peek --dead",
     "hongbao money snapshot save money.snapshot",
     "hongbao migrate --cluster cluster.toml --data b1=copies/b1 --data c1=copies/c1 --yes",
+    "hongbao kv rebalance --dry-run",
     "hongbao kv member replace b1 --reason \"the disk failed\"",
     "hongbao person token ada.token",
     "hongbao approve a6297986ef8a08f28924a8617c95db6a",

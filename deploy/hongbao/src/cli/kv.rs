@@ -13,6 +13,7 @@ use serde_json::json;
 use super::connection::Target;
 use super::log::{self, LogCommand};
 use super::member::{self, MemberCommand};
+use super::moves::Rebalance;
 use super::snapshot::{self, SnapshotCommand};
 use crate::output::{Format, print, print_text};
 use crate::pipes;
@@ -27,9 +28,13 @@ pub enum KvCommand {
         #[command(flatten)]
         target: Target,
     },
-    /// List the members of the Raft groups, or replace a lost disk
+    /// List the members of the Raft groups, move groups, or replace a lost disk
     #[command(subcommand)]
     Member(MemberCommand),
+    /// Spread the data groups and partitions evenly over each zone's storage nodes, while the cluster serves
+    ///
+    /// It shows its plan first. The nodes carry the moves out, and finish them after any crash.
+    Rebalance(Rebalance),
     /// Inspect or repair the Raft log of a stopped node
     #[command(subcommand)]
     Log(LogCommand),
@@ -57,6 +62,7 @@ pub async fn run(command: KvCommand, format: Format) -> Result<()> {
         KvCommand::Log(command) => log::run(&command, format).await,
         KvCommand::Snapshot(command) => Box::pin(snapshot::run(command, format)).await,
         KvCommand::Member(command) => Box::pin(member::run(command, format)).await,
+        KvCommand::Rebalance(order) => Box::pin(order.run(format)).await,
         KvCommand::Watch { prefix, from, target } => watch(&prefix, from, &target, format).await,
     }
 }

@@ -9,7 +9,7 @@ use std::io::Write;
 use std::num::ParseIntError;
 use std::path::{Path, PathBuf};
 
-use admin::config::{Cluster, Skipped};
+use admin::config::{Cluster, Node, Skipped};
 use admin::error::{Context, ErrorKind, OpError, Result};
 use clap::Subcommand;
 use node::process::storage::{RocksStorage, Storage};
@@ -216,10 +216,10 @@ async fn skip_entry(
     })
 }
 
-/// Refuses while a voter listens: it may apply the entry, and could not start again.
+/// Refuses while a storage node listens: it may apply the entry, and could not start again.
 async fn check_stopped(cluster: &Cluster) -> Result<()> {
-    for (node, address) in cluster.voters() {
-        let is_stopped = TcpNet.connect(&address).await.is_err();
+    for Node { id: node, raft, .. } in cluster.storage_nodes() {
+        let is_stopped = TcpNet.connect(raft).await.is_err();
         ErrorKind::Conflict.unless(is_stopped, || format!("{node} is running: stop all nodes first"))?;
     }
     Ok(())
@@ -227,7 +227,7 @@ async fn check_stopped(cluster: &Cluster) -> Result<()> {
 
 fn look(dir: &Path, group: GroupId, index: u64) -> Result<Summary> {
     log_dir(dir)?;
-    let engines = RocksStorage.open(dir)?;
+    let engines = RocksStorage::default().open(dir)?;
     let found = skip::look(&engines, group, index);
     engines.log_writer.stop();
     found.map_err(|error| match error {

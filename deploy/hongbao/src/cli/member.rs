@@ -17,6 +17,7 @@ use serde_json::json;
 use world::{GroupId, NodeId};
 
 use super::connection::Target;
+use super::moves::MoveGroups;
 use crate::output::{Format, confirm, print, table};
 
 #[derive(Debug, Subcommand)]
@@ -25,6 +26,8 @@ pub enum MemberCommand {
     List(Target),
     /// Replace a node's lost disk with its new one in every group
     Replace(Replace),
+    /// Move data groups or partitions to another storage node of their zone, while the cluster serves
+    Move(MoveGroups),
 }
 
 #[derive(Debug, Args)]
@@ -64,6 +67,7 @@ pub async fn run(command: MemberCommand, format: Format) -> Result<()> {
             print(format, &members, show)
         }
         MemberCommand::Replace(replace) => run_replace(&replace, format).await,
+        MemberCommand::Move(order) => order.run(format).await,
     }
 }
 
@@ -87,7 +91,7 @@ async fn run_replace(replace: &Replace, format: Format) -> Result<()> {
     let settled = settled(&groups);
     if !replace.dry_run && !settled {
         let name = node.id.to_string();
-        let count = groups.len();
+        let count = groups.values().filter(|group| group.step != "done").count();
         let loss = "the lost disk can never be used again";
         eprintln!("disk {disk} replaces the lost disk of {name} in {count} groups; {loss}");
         if !replace.yes {

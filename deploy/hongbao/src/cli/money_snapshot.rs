@@ -16,14 +16,12 @@ use admin::issues::Chunks;
 use bytes::Bytes;
 use clap::Subcommand;
 use node::cluster::layout::Layout;
-use node::cluster::snapshot::{self, Contents};
-use replica::host::Engines;
-use replica::member_id::MemberId;
+use node::cluster::snapshot::{self, Contents, NewDisk};
 use serde_json::json;
 use ticket::control::EventState;
 use tokio::sync::mpsc;
-use world::Clock;
 use world::clock::SystemClock;
+use world::{Clock, ZoneId};
 
 use super::connection::Target;
 use super::snapshot::{Made, NewCluster, PIECES_WAITING_MAX, START, failed, length, open, receive};
@@ -158,8 +156,8 @@ async fn restore(file: &Path, new: &NewCluster, format: Format) -> Result<()> {
             );
         }
     };
-    let fill = async |cluster: &Cluster, engines: &Engines, voters: &[(MemberId, String)]| {
-        let restored = snapshot::restore(open(file)?, cluster, (engines, voters), now).await;
+    let fill = async |cluster: &Cluster, disks: &[NewDisk], zone: ZoneId| {
+        let restored = snapshot::restore(open(file)?, cluster, (disks, zone), now).await;
         restored.map_err(|error| failed(file, &error))
     };
     let Made { dir, cluster_id, disks } = new.make(shape, fill).await?;

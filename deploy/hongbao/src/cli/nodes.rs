@@ -81,7 +81,7 @@ async fn list(connected: &Connected, format: Format) -> Result<()> {
     let NodesReport { mut nodes, removed, .. } = connected.get(NODES_PATH).await?;
     nodes.sort_by_key(|node| node.id);
     let describe = |node: &Node| {
-        let is_voter = connected.cluster.is_voter(node.id);
+        let is_voter = connected.cluster.is_storage_node(node.id);
         json!({ "node": node.id, "roles": node.roles, "votes": is_voter, "edge": node.edge, "admin": node.admin })
     };
     let shown = json!({ "nodes": nodes.iter().map(describe).collect::<Vec<_>>(), "removed": removed });

@@ -11,7 +11,7 @@ use std::io::{self, BufReader, Read, Write};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use admin::config::{CONTROL_GROUP, Cluster};
+use admin::config::{CONTROL_GROUP, Cluster, Node};
 use admin::error::{Context, ErrorKind, OpError, Result};
 use bytes::Bytes;
 use clap::{Args, Subcommand};
@@ -22,10 +22,9 @@ use kvsvr::wire::etcdserverpb::auth_client::AuthClient;
 use kvsvr::wire::etcdserverpb::cluster_client::ClusterClient;
 use kvsvr::wire::etcdserverpb::maintenance_client::MaintenanceClient;
 use kvsvr::wire::etcdserverpb::{AuthenticateRequest, MemberListRequest, SnapshotRequest};
+use node::cluster::snapshot::{NewDisk, voters_among};
 use node::process::storage::{RocksStorage, Storage};
-use replica::host::Engines;
 use replica::identity;
-use replica::member_id::MemberId;
 use replica::restore::SnapshotBootstrap;
 use serde::Serialize;
 use serde_json::json;
@@ -35,7 +34,7 @@ use tonic::transport::Channel;
 use tonic::{Code, Request, Status};
 use world::clock::SystemClock;
 use world::disk::{Disk, PartialDir, RealDisk, publish_with};
-use world::{Clock, NodeId, rng};
+use world::{Clock, NodeId, ZoneId, rng};
 
 use super::connection::Target;
 use crate::dev::layout::DevDir;
@@ -257,7 +256,12 @@ async fn restore(args: &Restore, format: Format) -> Result<()> {
     let file = &args.file;
     let Contents { revision, .. } = read(&mut open(file)?).map_err(|error| failed(file, &error))?;
     let now = SystemClock::new().now();
-    let fill = async |_: &Cluster, engines: &Engines, voters: &[(MemberId, String)]| {
+    let fill = async |cluster: &Cluster, disks: &[NewDisk], zone: ZoneId| {
+        let holders = cluster.configured_holders(CONTROL_GROUP);
+        let is_here =
+            |disk: &&NewDisk| disk.member.node.zone() == zone && holders.contains(&disk.member.node);
+        let NewDisk { engines, .. } = disks.iter().find(is_here).expect("every first voter has a disk");
+        let voters = &voters_among(disks, &holders);
         let mut pairs = Reader::new(open(file)?);
         pairs.begin().map_err(|error| failed(file, &error))?;
         let disk = SnapshotBootstrap { group: CONTROL_GROUP, voters, now };
@@ -290,12 +294,12 @@ pub(super) struct Made {
 }
 
 impl NewCluster {
-    /// Creates a data directory for each zone, and calls `fill` to put the groups into it. `change` may first
-    /// edit the cluster's description.
+    /// Creates a data directory for each storage node, and calls `fill` to put the groups into those of each
+    /// zone. `change` may first edit the cluster's description.
     pub(super) async fn make(
         &self,
         change: impl FnOnce(&mut Cluster),
-        fill: impl AsyncFn(&Cluster, &Engines, &[(MemberId, String)]) -> Result<()>,
+        fill: impl AsyncFn(&Cluster, &[NewDisk], ZoneId) -> Result<()>,
     ) -> Result<Made> {
         let making = || format!("making {}", self.dir.display());
         let in_the_way = || {
@@ -312,15 +316,15 @@ impl NewCluster {
         })?;
         let cluster = self.describe(partial.path(), change)?;
         let disks = open_disks(&cluster)?;
-        let voters: Vec<(MemberId, String)> =
-            disks.iter().map(|(_, member, address)| (*member, address.clone())).collect();
-        for (engines, ..) in &disks {
-            fill(&cluster, engines, voters.as_slice()).await?;
-            engines.log_writer.stop();
+        for zone in cluster.zones() {
+            fill(&cluster, &disks, zone).await?;
         }
-        drop(disks);
+        let close = |disk: NewDisk| {
+            disk.engines.log_writer.stop();
+            disk.member.to_string()
+        };
+        let disks = disks.into_iter().map(close).collect();
         partial.publish().context(ErrorKind::Other, making())?;
-        let disks = voters.into_iter().map(|(member, _)| member.to_string()).collect();
         let dir = self.dir.display().to_string();
         let cluster_id = cluster.disk_mark().to_owned();
         Ok(Made { dir, cluster_id, disks })
@@ -356,16 +360,16 @@ impl NewCluster {
     }
 }
 
-/// Opens a new disk for each voter, with its address.
-fn open_disks(cluster: &Cluster) -> Result<Vec<(Engines, MemberId, String)>> {
-    let begin = |(node, address): (NodeId, String)| -> Result<(Engines, MemberId, String)> {
-        let dir = &cluster.node(node)?.data_dir;
+/// Opens a new disk for each storage node.
+fn open_disks(cluster: &Cluster) -> Result<Vec<NewDisk>> {
+    let begin = |node: &Node| -> Result<NewDisk> {
+        let dir = &node.data_dir;
         fs::create_dir_all(dir).context(ErrorKind::Other, format!("making {}", dir.display()))?;
-        let engines = RocksStorage.open(dir)?;
+        let engines = RocksStorage::default().open(dir)?;
         let mark = cluster.disk_mark();
-        let identity = identity::settle(&RealDisk, dir, mark, node, &*engines.log, &*engines.state)
+        let identity = identity::settle(&RealDisk, dir, mark, node.id, &*engines.log, &*engines.state)
             .context(ErrorKind::Other, format!("marking {}", dir.display()))?;
-        Ok((engines, identity.member, address))
+        Ok(NewDisk { engines, member: identity.member, address: node.raft.clone() })
     };
-    cluster.voters().into_iter().map(begin).collect()
+    cluster.storage_nodes().into_iter().map(begin).collect()
 }

@@ -193,6 +193,7 @@ fn entries_behind(own: &[GroupReport], all: &[&GroupReport]) -> u64 {
 fn copy_state(report: &NodeReport, all: &[&GroupReport]) -> String {
     match entries_behind(&report.groups, all) {
         _ if report.groups.is_empty() => "keeps none".to_owned(),
+        _ if report.groups.iter().any(|group| group.is_moving) => "moving".to_owned(),
         _ if report.groups.iter().any(|group| group.leader.is_none()) => "not updated".to_owned(),
         behind if behind <= UP_TO_DATE_WITHIN => "up to date".to_owned(),
         behind => format!("{} writes behind", grouped(behind)),
@@ -319,6 +320,7 @@ mod tests {
             applied_index,
             last_index: applied_index,
             voters: Vec::new(),
+            is_moving: false,
         };
         let a1 = [member(0, 10), member(1, 200)];
         let b1 = [member(0, 7), member(1, 195)];

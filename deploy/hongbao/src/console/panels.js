@@ -171,10 +171,12 @@ function zoneCard(zone) {
 }
 
 /** @param {ClusterNode} node */
-function nodeChip({ node, state, is_voter, rates, why }) {
+function nodeChip({ node, state, is_voter, holds, moving, rates, why }) {
+  const held = holds.length > 0 ? ` · ${holds.join(', ')}` : '';
+  const moved = moving.length > 0 ? ` · ⇄ ${moving.join(', ')}` : '';
   const isWell = state === 'serving' || state === 'unknown';
-  return element(`div.node.${state}`, { title: `${node}: ${why ?? say(state)}` },
-    element('b', {}, is_voter ? `${node}◆` : node),
+  return element(`div.node.${state}`, { title: `${node}: ${why ?? say(state)}${held}${moved}` },
+    element('b', {}, is_voter ? `${node}${moving.length > 0 ? '⇄' : '◆'}` : node),
     element('span.state', {}, say(state)),
     element('span.rate', {}, isWell ? rate(rates?.shakes) : '✕'));
 }

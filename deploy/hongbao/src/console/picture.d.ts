@@ -29,6 +29,8 @@ export interface ClusterNode {
   node: string;
   state: string;
   is_voter: boolean;
+  holds: string[];
+  moving: string[];
   leads: { store: string; parts: number; of: number }[];
   rates: Rates | null;
   why: string | null;

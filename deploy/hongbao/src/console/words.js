@@ -33,7 +33,7 @@ const WORDS = {
 
   zones: ['Zones', '园区'],
   zone: ['Zone {0}', '园区 {0}'],
-  zones_legend: ['◆ keeps a copy of the data · figures are shakes per second', '◆ 存有数据副本 · 数字为每秒摇一摇'],
+  zones_legend: ['◆ keeps a copy of the data · ⇄ data is moving · figures are shakes per second', '◆ 存有数据副本 · ⇄ 数据迁移中 · 数字为每秒摇一摇'],
   zone_rates: ['{0} shakes/s · {1} opens/s', '摇 {0}/秒 · 拆 {1}/秒'],
   leads: ['Leads', '主副本'],
   leads_nothing: ['nothing', '无'],

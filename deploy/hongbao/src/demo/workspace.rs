@@ -10,9 +10,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use admin::error::{Context, ErrorKind, OpError, Result};
 use tokio::signal::unix::{SignalKind, signal};
 
+use crate::cluster_dir::ports::PORTS_PER_NODE;
+use crate::dev::layout::NODES;
 use crate::dev::{self, party};
-
-const PORTS: u16 = 30;
 
 pub struct Workspace {
     pub dir: PathBuf,
@@ -40,7 +40,7 @@ impl Workspace {
         ErrorKind::Conflict
             .unless(empty, || format!("{} is not empty: empty it, or pass another --dir", dir.display()))?;
         let (budget, script) = given.map_or_else(|| party::write_inputs(&dir, budget, script), Ok)?;
-        let base_port = base_port.map_or_else(free_ports, Ok)?;
+        let base_port = base_port.map_or_else(|| free_ports(NODES.len()), Ok)?;
         Ok(Workspace { dir, budget, script, base_port, temporary, keep: AtomicBool::new(false) })
     }
 
@@ -96,12 +96,13 @@ impl Workspace {
     }
 }
 
-/// Finds free ports below the ephemeral range, so that no outgoing connection takes one meanwhile.
-fn free_ports() -> Result<u16> {
-    let is_free = |base: u16| (base..base + PORTS).all(|port| TcpListener::bind(("127.0.0.1", port)).is_ok());
-    let found = (7_000..28_000).step_by(usize::from(PORTS)).find(|base| is_free(*base));
+/// Finds free ports for this many nodes below the ephemeral range, so that no outgoing connection takes one meanwhile.
+pub(crate) fn free_ports(nodes: usize) -> Result<u16> {
+    let ports = PORTS_PER_NODE * u16::try_from(nodes).expect("a cluster has fewer than 1,000 nodes");
+    let is_free = |base: u16| (base..base + ports).all(|port| TcpListener::bind(("127.0.0.1", port)).is_ok());
+    let found = (7_000..28_000).step_by(usize::from(ports)).find(|base| is_free(*base));
     found.context(
         ErrorKind::Conflict,
-        "found no 30 consecutive free ports: pass the first of such a range with --base-port",
+        format!("found no {ports} consecutive free ports: pass the first of such a range with --base-port"),
     )
 }

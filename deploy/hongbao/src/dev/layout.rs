@@ -27,7 +27,7 @@ const BASE_PORT: u16 = 7000;
 /// Place of the embedded wallet's port, which follows those of the first node.
 const WALLET_PORT_OFFSET: u16 = 6;
 const _: () = assert!(WALLET_PORT_OFFSET < PORTS_PER_NODE);
-const NODES: [&str; 3] = ["a1", "b1", "c1"];
+pub(crate) const NODES: [&str; 3] = ["a1", "b1", "c1"];
 
 const WORKERS: &str = "TOKIO_WORKER_THREADS";
 
@@ -179,7 +179,7 @@ fn is_here(address: &str) -> bool {
     address.rsplit_once(':').is_some_and(|(host, _)| TcpListener::bind(format!("{host}:0")).is_ok())
 }
 
-fn fresh_nodes(base_port: u16) -> Result<Vec<Node>> {
+pub(crate) fn fresh_nodes(base_port: u16) -> Result<Vec<Node>> {
     let mut nodes = Vec::new();
     for (place, name) in NODES.into_iter().enumerate() {
         let ports = Ports::block(base_port, place)?;

@@ -120,7 +120,7 @@ async fn begin(connected: &Connected, dir: &Path, before: Option<EventRecord>) -
         fs::remove_dir_all(&out).context(ErrorKind::Other, format!("deleting {}", out.display()))?;
     }
     fs::create_dir_all(dir).context(ErrorKind::Other, format!("making {}", dir.display()))?;
-    let build = build(write_inputs(dir, BUDGET, SCRIPT)?, &out)?;
+    let build = build(write_inputs(dir, BUDGET, SCRIPT)?, &out, 1)?;
     Box::pin(play(connected, &build, [FIRST_SLOT_AFTER, SLOT, GAP], &|_| {})).await.map(drop)
 }
 
@@ -133,10 +133,14 @@ pub(crate) fn write_inputs(dir: &Path, budget: &str, script: &str) -> Result<(Pa
     Ok((budget_file, script_file))
 }
 
-pub(crate) fn build((budget, script): (PathBuf, PathBuf), out: &Path) -> Result<BuildDir> {
+pub(crate) fn build(
+    (budget, script): (PathBuf, PathBuf),
+    out: &Path,
+    nodes_per_zone: u8,
+) -> Result<BuildDir> {
     let scheme = "A".to_owned();
     let out = out.to_owned();
-    let placement = Placement::default();
+    let placement = Placement { nodes_per_zone, ..Placement::default() };
     let options = BuildOptions { budget, script, scheme, out, placement, jobs: 0, seed: None };
     planner::build(&options)?;
     BuildDir::load(Arc::new(RealDisk), &options.out)

@@ -48,6 +48,7 @@ const HISTORY_MAX: usize = 180;
 pub struct Setting {
     pub cluster: String,
     pub nodes: Vec<NodeId>,
+    /// The storage nodes, with their Raft addresses.
     pub voters: Vec<(NodeId, String)>,
     /// Words that make a command find this cluster, such as ` --dir gala`.
     pub options: String,
@@ -60,7 +61,8 @@ impl Setting {
         let nodes = cluster.nodes.iter().map(|node| node.id).collect();
         let is_local = cluster.nodes.iter().all(|node| node.admin.starts_with("127."));
         let is_dev = is_local && cluster.name == "dev";
-        Setting { cluster: cluster.name.clone(), nodes, voters: cluster.voters(), options, is_dev }
+        let voters = cluster.storage_nodes().into_iter().map(|node| (node.id, node.raft.clone())).collect();
+        Setting { cluster: cluster.name.clone(), nodes, voters, options, is_dev }
     }
 }
 
@@ -277,7 +279,7 @@ impl Observed {
     fn reports(&self, at: Duration) -> BTreeMap<NodeId, NodeReport> {
         let fresh = |(node, watched): (&NodeId, &Watched)| Some((*node, watched.report.fresh(at)?.clone()));
         let mut reports: BTreeMap<NodeId, NodeReport> = self.nodes.iter().filter_map(fresh).collect();
-        votes::check(&self.setting.voters, reports.values_mut().collect());
+        votes::check(reports.values_mut().collect());
         reports
     }
 

@@ -84,7 +84,8 @@ async fn sample(shared: Arc<Shared>) {
 }
 
 async fn poll_node(shared: Arc<Shared>, node: Node) {
-    let period = if shared.connected.cluster.is_voter(node.id) { VOTER_EVERY } else { OTHER_NODE_EVERY };
+    let period =
+        if shared.connected.cluster.is_storage_node(node.id) { VOTER_EVERY } else { OTHER_NODE_EVERY };
     let mut client = shared.connected.client(&node);
     let mut ticks = ticks(period);
     loop {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use admin::config::Node;
 use admin::connection::Connected;
 use admin::nodes::NODES_KEY;
+use admin::placement::PLACEMENT_KEY;
 use kvsvr::server::KvServer;
 use payment::deletion::{BOOKED_PREFIX, DELETED_PREFIX};
 use ticket::control::REVOKED_KEY;
@@ -29,7 +30,8 @@ use crate::payouts::payer::PayerRole;
 use crate::process::tasks::Tasks;
 
 /// The records that these tasks read from the node's mirror, beyond those of the access role.
-pub(super) const FOLLOWED_RECORDS: [&str; 4] = [REVOKED_KEY, NODES_KEY, DELETED_PREFIX, BOOKED_PREFIX];
+pub(super) const FOLLOWED_RECORDS: [&str; 5] =
+    [REVOKED_KEY, NODES_KEY, PLACEMENT_KEY, DELETED_PREFIX, BOOKED_PREFIX];
 
 /// The tasks' inputs beyond the node's [`AdminContext`].
 pub(super) struct Background {
@@ -85,6 +87,7 @@ impl Background {
         let service = UserService { node: node.id, access: Arc::clone(access), close_ports };
         let arguments = (Arc::clone(&context.nodes), Arc::clone(mirror), service);
         tasks.run(arguments, |(nodes, mirror, service)| nodes.follow(mirror, service));
+        tasks.run((Arc::clone(&context.placement), Arc::clone(mirror)), |(view, mirror)| view.follow(mirror));
         let queue = Arc::clone(&payments.queue);
         let files = Arc::clone(&context.store);
         let stores = Stores {

@@ -23,6 +23,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use access::ownership::{Command, Step};
+use admin::placement::PLACEMENT_KEY;
 use bytes::Bytes;
 use futures_util::future::Either;
 use http::{Extensions, Request, Response};
@@ -44,7 +45,7 @@ use tonic::codegen::Service;
 use tonic::service::Routes;
 use world::net::PeerIdentity;
 use world::rights::{PortKind, Right};
-use world::subject::NodeRole::{Access, Control, Payer, Settler};
+use world::subject::NodeRole::{Access, Control, Payer, Settler, Voter};
 use world::subject::PersonRole::{Operator, Treasurer};
 use world::subject::{NodeRole, PersonRole, Subject};
 
@@ -95,6 +96,14 @@ const ROWS: &[Row] = &[
         people: None,
     },
     Row { service: RECORDS, calls: &["Write"], prefix: ENDORSEMENT_PREFIX, nodes: &[Access], people: None },
+    // A group's leader records the end of its move.
+    Row {
+        service: RECORDS,
+        calls: &["Write"],
+        prefix: PLACEMENT_KEY,
+        nodes: &[Voter, Control],
+        people: None,
+    },
     Row { service: RECORDS, calls: &["Write"], prefix: LEASE_KEY, nodes: &[Payer], people: None },
     Row { service: RECORDS, calls: &["Write"], prefix: INSTANT_PREFIX, nodes: &[], people: Some(Treasurer) },
 ];

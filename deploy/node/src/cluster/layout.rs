@@ -2,8 +2,8 @@
 //! values, a node would look for packets and limits in the wrong group, and find nothing.
 //!
 //! ```text
-//!   the disk holds data or queue groups     its record decides; without one (0.1.0, a restore), its groups
-//!   it holds none (new, or not a voter)     the voters decide, at the start or when the first answers
+//!   the disk holds data or queue groups     its record decides; without one (0.1.0), its groups
+//!   it holds none (new, or no storage)      the voters decide, at the start or when the first answers
 //!
 //!   the record     {"format":1,"data_groups":2,"partitions":2}
 //! ```
@@ -21,7 +21,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use admin::api::{GroupReport, NodeReport};
+use admin::api::NodeReport;
 use admin::config::{Cluster, DATA_GROUPS_MAX, Node, PARTITIONS_MAX, QUEUE_GROUPS_FROM};
 use admin::connection::Connected;
 use admin::error::{Context, ErrorKind, Result};
@@ -109,7 +109,7 @@ impl Witnesses {
         let voters = cluster.nodes.iter().filter(|node| node.id != own && cluster.is_voter(node.id));
         let voters: Vec<Node> = voters.cloned().collect();
         let answers = connected.ask_all::<NodeReport>(&voters, "/v1/status", within).await.into_iter();
-        Witnesses(answers.filter_map(|(node, report)| Some((node, formed(&report.ok()?.groups)?))).collect())
+        Witnesses(answers.filter_map(|(node, report)| Some((node, formed(&report.ok()?)?))).collect())
     }
 
     /// Returns true if a voter confirms a layout, and false if none has answered. `Refused` if they have
@@ -123,15 +123,24 @@ impl Witnesses {
     }
 }
 
-/// Counts a voter's groups, unless one of them is not formed. A group is formed only if every voter has it.
-fn formed(groups: &[GroupReport]) -> Option<Layout> {
+/// Returns a voter's layout, unless one of its groups is not formed. A group is formed only if every voter has
+/// that layout.
+fn formed(report: &NodeReport) -> Option<Layout> {
+    let groups = &report.groups;
+    if groups.iter().any(|group| group.voters.is_empty() && !group.is_moving) {
+        return None;
+    }
+    if let Some([data_groups, partitions]) = report.group_counts {
+        return Some(Layout { data_groups, partitions });
+    }
+    // A voter of an earlier version holds every group.
     let count = |numbers: std::ops::Range<u32>| {
         let found = groups.iter().filter(|group| numbers.contains(&group.group)).count();
         u32::try_from(found).ok().filter(|found| *found > 0)
     };
     let data_groups = count(1..1 + DATA_GROUPS_MAX)?;
     let partitions = count(QUEUE_GROUPS_FROM..QUEUE_GROUPS_FROM + PARTITIONS_MAX)?;
-    groups.iter().all(|group| !group.voters.is_empty()).then_some(Layout { data_groups, partitions })
+    Some(Layout { data_groups, partitions })
 }
 
 /// Checks the layout of `cluster.toml` against the disk in `dir`, or else the witnesses, and records it.
@@ -156,11 +165,14 @@ pub(crate) fn settle(
         None => witnesses.confirm(configured)?,
     };
     if recorded != Some(configured) {
-        let record = encode(&Record { format: FORMAT, layout: configured });
-        let written = at_rest::record_settings(engines, record.into());
+        let written = record(engines, configured);
         written.context(ErrorKind::Other, format_args!("recording the settings in {}", dir.display()))?;
     }
     Ok(is_confirmed)
+}
+
+pub(super) fn record(engines: &Engines, layout: Layout) -> Result<(), EngineError> {
+    at_rest::record_settings(engines, encode(&Record { format: FORMAT, layout }).into())
 }
 
 /// Derives a layout from the groups on a disk; `None` if it holds neither data nor queue groups. If it holds

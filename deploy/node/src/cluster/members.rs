@@ -20,7 +20,7 @@ use admin::journal;
 use replica::change::ChangeError;
 use replica::host::Host;
 use replica::member_id::{DiskNo, MemberId};
-use replica::members::Step;
+use replica::members::{MemberError, Step};
 use replica::status::GroupStatus;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -72,7 +72,7 @@ pub async fn change(host: &Host, node: &Node, request: &MemberRequest) -> Result
         MemberId { node: node.id, disk: DiskNo::parse(&request.disk).context(ErrorKind::Invalid, wrong)? };
     let steps = host.replace(new, &node.raft, request.dry_run).await;
     let steps = steps.map_err(|reason| OpError::new(ErrorKind::Refused, reason))?;
-    let groups: Vec<GroupStep> = steps.into_iter().map(|(group, step)| told(group, step)).collect();
+    let groups: Vec<GroupStep> = steps.into_iter().map(|(group, step)| told(group, node.id, step)).collect();
     for group in groups.iter().filter(|group| !request.dry_run && !matches!(&*group.step, "wait" | "done")) {
         tracing::warn!(
             member = %new,
@@ -87,7 +87,7 @@ pub async fn change(host: &Host, node: &Node, request: &MemberRequest) -> Result
     Ok(StepsReport { groups })
 }
 
-fn told(group: GroupId, step: Result<Step, ChangeError>) -> GroupStep {
+fn told(group: GroupId, node: NodeId, step: Result<Step, ChangeError>) -> GroupStep {
     let (step, detail) = match step {
         Ok(Step::FinishChange) => ("finish_change", "finishing an interrupted change".to_owned()),
         Ok(Step::AddLearner) => ("add_learner", "the new disk is added without a vote".to_owned()),
@@ -102,6 +102,9 @@ fn told(group: GroupId, step: Result<Step, ChangeError>) -> GroupStep {
             ("remove_learners", format!("{} never voted and is removed", old.join(", ")))
         }
         Ok(Step::Done) => ("done", "the members are up to date".to_owned()),
+        Err(ChangeError::Refused(MemberError::NotVoter { .. })) => {
+            ("done", format!("{node} does not hold it"))
+        }
         // Neither says that nothing can be done: the present leader is asked next.
         Err(error @ (ChangeError::Unknown(_) | ChangeError::NotLeader { .. })) => {
             ("unknown", error.to_string())

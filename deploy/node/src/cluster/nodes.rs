@@ -2,20 +2,23 @@
 //!
 //! Invariant: a node is removed only if the others hold each of its files in two zones, for every slot that is
 //! not over. The write is conditional on the list that was checked, so two removals cannot count on each other.
+//! A storage node is removed only if it holds no group.
 //!
 //! Not here: the journals of a node that leaves, which the command copies (`admin::nodes::journals`).
 
-use access::records;
+use access::records::{self, unchanged};
 use admin::config::Cluster;
 use admin::connection::Connected;
 use admin::copies;
 use admin::error::{ErrorKind, OpError, Result};
 use admin::journal;
 use admin::nodes::{NODES_KEY, NodeStep, NodesOutcome, NodesReport, NodesRequest, settings, without_paths};
+use admin::placement::PLACEMENT_KEY;
 use ticket::control::EventState;
 use world::subject::NodeRole;
 use world::{Clock, NodeId};
 
+use crate::cluster::upgraded;
 use crate::context::AdminContext;
 
 const ATTEMPTS_MAX: usize = 3;
@@ -42,9 +45,18 @@ pub(crate) async fn change(admin: &AdminContext, request: &NodesRequest) -> Resu
         if next == record {
             return Ok(NodesOutcome { changed: false, warnings: Vec::new() });
         }
+        let (placement, placed_at) = admin.placement.read(kv).await?;
+        let mut conditions = vec![unchanged(NODES_KEY, revision)];
         let (note, warnings) = match &request.step {
-            NodeStep::Add(node) => (format!("node {}: added at {}", node.id, node.admin), Vec::new()),
+            NodeStep::Add(node) => {
+                if node.groups.is_some() || node.cache_mb.is_some() {
+                    upgraded::check_moves(admin).await?;
+                }
+                (format!("node {}: added at {}", node.id, node.admin), Vec::new())
+            }
             NodeStep::Remove(id) => {
+                placement.check_unused(*id)?;
+                conditions.push(unchanged(PLACEMENT_KEY, placed_at));
                 let before = record.apply(&admin.cluster);
                 (format!("node {id}: removed"), check_files(admin, before, *id).await?)
             }
@@ -52,7 +64,9 @@ pub(crate) async fn change(admin: &AdminContext, request: &NodesRequest) -> Resu
         if request.dry_run {
             return Ok(NodesOutcome { changed: false, warnings });
         }
-        if records::compare_and_set(kv, NODES_KEY, revision, &next, Vec::new()).await? {
+        let outcome = records::write(kv, conditions, vec![records::put(NODES_KEY, &next)]).await?;
+        // An earlier sending may have arrived first.
+        if outcome.succeeded || admin.nodes.read(kv).await?.0 == next {
             journal::note([note]);
             return Ok(NodesOutcome { changed: true, warnings });
         }

@@ -1,4 +1,4 @@
-//! Saves all groups of a running cluster as one file, and restores a cluster from it.
+//! The file that holds all groups of a cluster, and the restoring of a cluster from it.
 //!
 //! ```text
 //!   list, group, ..., chunk, ..., end     each as `kvsvr::snapshot` writes a group
@@ -6,167 +6,97 @@
 //!   chunk    "<build>/<name>" -> a chunk of a journal of issue
 //!   end      no pair. A node's stream stops after the groups, since no node has all journals
 //! ```
-//! Groups are pinned one after another while money moves between them. An opening goes through the queue into
-//! the books, so the queue is pinned first, and delivers nothing until the books are pinned too.
 //!
-//! Invariants: every opening that the queue holds as acked has its row, and every row has an opening in the
-//! queue. A restored cluster issues no record that the old one may have issued after the snapshot, and reuses
+//! Invariants: a restored cluster issues no record that the old one may have issued after the snapshot, and reuses
 //! none of the old cluster's boot epochs. It pays nobody until treasurers resume payouts.
+//!
+//! Not here: pinning the groups of a running cluster (`saver.rs`).
 
 use std::collections::BTreeMap;
 use std::io::{self, BufRead, BufReader, Read};
-use std::time::Duration;
 
 use access::deployed::build_dir;
-use access::records::{self, put};
-use admin::clients;
+use access::records::put;
 use admin::config::{CONTROL_GROUP, Cluster, QUEUE_GROUPS_FROM, SYSTEM_GROUP, group_name};
-use admin::error::{Context, ErrorKind, OpError, Result};
 use admin::journal::{Command, End, HEAD_KEY, JournalHead, Note, Outcome, entry_key};
 use admin::people::APPROVAL_PREFIX;
+use admin::placement::{PLACEMENT_KEY, Placement};
 use admin::text::local_time;
-use axum::body::{Body, Bytes};
-use futures_util::future::try_join_all;
-use futures_util::stream;
-use kvsvr::api::{ControlOp, Kv};
+use axum::body::Bytes;
+use kvsvr::api::ControlOp;
 use kvsvr::limits::TXN_OPS_MAX;
 use kvsvr::machine::control::ControlMachine;
-use kvsvr::snapshot::{self, Reader, Sink};
+use kvsvr::snapshot::{self, Reader};
 use kvsvr::unserved;
 use payment::payout::mandate::{MANDATE_PREFIX, Mandate};
-use queue::limits::PAUSE_MS_MAX;
 use queue::machine::QueueMachine;
-use replica::engine::{EngineError, View, Visit};
+use replica::engine::{EngineError, Visit};
 use replica::host::Engines;
 use replica::machine::{At, Txn};
 use replica::member_id::MemberId;
+use replica::moving::record_departure;
 use replica::restore::SnapshotBootstrap;
-use replica::state::PinnedState;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use ticket::control::{
-    BOOT_PREFIX, BootRecord, EVENT_KEY, EventRecord, FORMAT, KEY_LIST_PREFIX, boot_key, decode,
-};
+use ticket::control::{BOOT_PREFIX, BootRecord, EVENT_KEY, EventRecord, FORMAT, boot_key, decode};
 use ticket::id::BuildId;
 use ticket::journal::{ChunkName, publish_chunk};
-use tokio::runtime::Handle;
-use tokio::sync::mpsc;
-use tokio::time::timeout;
 use world::disk::{Disk, RealDisk};
 use world::subject::PersonRole;
-use world::{GroupId, UnixMs, rng};
+use world::{GroupId, NodeId, UnixMs, ZoneId};
 
+use super::layout::{self, Layout};
 use crate::authority::people::ANYBODY;
-use crate::context::AdminContext;
 use crate::event::steer;
 use crate::payouts::rules;
 use crate::process::storage::data_machine;
 
-const PAUSE: Duration = Duration::from_millis(PAUSE_MS_MAX);
-const TRIES: u32 = 5;
-/// Longest silence of a reader. As long as it reads, old versions stay on the disk.
-const READ_WITHIN: Duration = Duration::from_secs(30);
-const PIECES_WAITING_MAX: usize = 4;
 /// No node starts more often.
 const START_MS_MIN: u64 = 100;
 
-type Pinned = Vec<(GroupId, PinnedState)>;
-
-/// Streams a snapshot as it is written. `Unavailable` if another node may be able to provide one.
-pub(crate) async fn save(admin: &AdminContext) -> Result<Body> {
-    let groups = pin_together(admin).await?;
-    let (pieces, arriving) = mpsc::channel(PIECES_WAITING_MAX);
-    let runtime = Handle::current();
-    tokio::task::spawn_blocking(move || {
-        let mut is_read = true;
-        let mut send = |piece: io::Result<Bytes>| {
-            is_read =
-                is_read && matches!(runtime.block_on(timeout(READ_WITHIN, pieces.send(piece))), Ok(Ok(())));
-            is_read
-        };
-        let written = write(&groups, &mut |piece| send(Ok(piece)));
-        if let Err(error) = written {
-            tracing::error!(%error, "cannot finish writing a snapshot");
-            // Breaks the connection, so that its reader asks another node.
-            send(Err(error.into()));
-        }
-    });
-    let pieces = stream::unfold(arriving, |mut arriving: mpsc::Receiver<io::Result<Bytes>>| async move {
-        let piece = arriving.recv().await?;
-        Some((piece, arriving))
-    });
-    Ok(Body::from_stream(pieces))
+/// The new disk of a storage node.
+pub struct NewDisk {
+    pub engines: Engines,
+    pub member: MemberId,
+    /// The node's Raft address.
+    pub address: String,
 }
 
-/// Pins all groups so that they fit together.
-async fn pin_together(admin: &AdminContext) -> Result<Pinned> {
-    let queue = clients::queue(&admin.cluster, &admin.net, Some(admin.node))?;
-    for _ in 0..TRIES {
-        let name = rng::secret_bytes().context(ErrorKind::Other, "generating an id for the queue's pause")?;
-        let name = u64::from_be_bytes(name[..8].try_into().expect("eight bytes"));
-        let before = permissions(&*admin.kv).await?;
-        queue.pause(name, PAUSE).await?;
-        let pinned = pin(admin).await;
-        // Also after an error: users wait for their money.
-        let was_paused = queue.pause(name, Duration::ZERO).await?;
-        if was_paused && permissions(&*admin.kv).await? == before {
-            return pinned;
-        }
-    }
-    let message =
-        format!("a leader or the event changed during each of {TRIES} attempts: repeat the command");
-    Err(OpError::new(ErrorKind::Unavailable, message))
+/// Returns the members and addresses of these nodes' disks.
+pub fn voters_among(disks: &[NewDisk], nodes: &[NodeId]) -> Vec<(MemberId, String)> {
+    let chosen = disks.iter().filter(|disk| nodes.contains(&disk.member.node));
+    chosen.map(|disk| (disk.member, disk.address.clone())).collect()
 }
 
-/// Returns the revisions of what allows refunds and rejections, which change the books.
-async fn permissions(kv: &dyn Kv) -> Result<Vec<i64>> {
-    let mut revisions: Vec<i64> = records::events(kv).await?.iter().map(|event| event.revision).collect();
-    revisions.extend(kv.range(KEY_LIST_PREFIX.as_bytes()).await?.pairs.iter().map(|list| list.mod_revision));
-    Ok(revisions)
-}
-
-/// Pins the queue, then claims and event, then the books: a packet is claimed before it is opened, and
-/// sponsors' money is booked before the event begins.
-async fn pin(admin: &AdminContext) -> Result<Pinned> {
-    let Cluster { kv, queue, .. } = &admin.cluster;
-    let partitions = (0..queue.partitions).map(|number| GroupId(QUEUE_GROUPS_FROM + number)).collect();
-    let data = (1..=kv.data_groups).map(GroupId).collect();
-    let mut pinned = Pinned::new();
-    for groups in [partitions, vec![SYSTEM_GROUP, CONTROL_GROUP], data] {
-        let pins = groups.into_iter().map(|group| async move {
-            let state = admin.host.pin(group).await;
-            Ok::<_, OpError>((group, state.context(ErrorKind::Unavailable, group_name(group))?))
-        });
-        pinned.extend(try_join_all(pins).await?);
-    }
-    Ok(pinned)
-}
-
-fn write(groups: &[(GroupId, PinnedState)], sink: Sink<'_>) -> Result<(), EngineError> {
-    snapshot::write(0, &mut *sink, |visit: Visit<'_>| {
-        let mut list = groups.iter().map(|(group, state)| (group.0.to_be_bytes(), state.now.0.to_be_bytes()));
-        let _ = list.try_for_each(|(group, clock)| visit(&group, &clock));
-        Ok(())
-    })?;
-    for (_, state) in groups {
-        snapshot::write(0, &mut *sink, |visit: Visit<'_>| state.view().scan(&[], &[], false, visit))?;
-    }
-    Ok(())
-}
-
-/// Encodes a journal chunk as a part of a snapshot or, for `None`, the end marker.
-pub fn journal_part(chunk: Option<(BuildId, ChunkName, &[u8])>) -> Bytes {
+/// Encodes a part of a snapshot from the pairs that `list` visits.
+fn part(list: impl FnOnce(Visit<'_>)) -> Bytes {
     let mut part = Vec::new();
     let mut sink = |piece: Bytes| {
         part.extend_from_slice(&piece);
         true
     };
     let written = snapshot::write(0, &mut sink, |visit: Visit<'_>| {
-        let _ = chunk.map(|(build, name, bytes)| visit(format!("{build}/{name}").as_bytes(), bytes));
+        list(visit);
         Ok(())
     });
     written.expect("no engine is read");
     part.into()
+}
+
+/// Encodes the list of groups with their clocks, with which a snapshot begins.
+pub(super) fn list_part(groups: &[(GroupId, UnixMs)]) -> Bytes {
+    part(|visit| {
+        let _ = groups
+            .iter()
+            .try_for_each(|(group, clock)| visit(&group.0.to_be_bytes(), &clock.0.to_be_bytes()));
+    })
+}
+
+/// Encodes a journal chunk as a part of a snapshot or, for `None`, the end marker.
+pub fn journal_part(chunk: Option<(BuildId, ChunkName, &[u8])>) -> Bytes {
+    part(|visit| {
+        let _ = chunk.map(|(build, name, bytes)| visit(format!("{build}/{name}").as_bytes(), bytes));
+    })
 }
 
 /// Reads what follows the groups, and hands on each chunk whose digest is right. Returns false if nothing
@@ -266,12 +196,12 @@ pub fn verify(source: &mut dyn Read) -> io::Result<Contents> {
     contents.ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "the snapshot is cut off"))
 }
 
-/// Writes all groups to one new disk, and the journals to every voter's. `now` must be the same for all disks
-/// of the new cluster.
+/// Writes each group to the new disk of its holder in one zone, and the journals to every first voter's. `now`
+/// must be the same for all zones of the new cluster.
 pub async fn restore(
     mut source: impl BufRead,
     cluster: &Cluster,
-    (engines, voters): (&Engines, &[(MemberId, String)]),
+    (disks, zone): (&[NewDisk], ZoneId),
     now: UnixMs,
 ) -> io::Result<()> {
     let mut snapshot = Snapshot::open(&mut source)?;
@@ -280,12 +210,24 @@ pub async fn restore(
     let fence = |txn: &mut Txn<'_>| fence(txn, cluster, saved, now);
     for (group, _) in snapshot.groups {
         snapshot.pairs.begin()?;
-        let disk = SnapshotBootstrap { group, voters, now };
+        let holders = cluster.configured_holders(group);
+        let in_zone = || disks.iter().filter(|disk| disk.member.node.zone() == zone);
+        let holder = in_zone().find(|disk| holders.contains(&disk.member.node));
+        let NewDisk { engines, member, .. } = holder.expect("every storage node has a disk");
+        // A first voter would take the group for a new one.
+        for first in in_zone().filter(|disk| disk.member != *member && cluster.is_voter(disk.member.node)) {
+            record_departure(&first.engines, group).await?;
+        }
+        let disk = SnapshotBootstrap { group, voters: &voters_among(disks, &holders), now };
         let pairs = &mut snapshot.pairs;
         match group {
             SYSTEM_GROUP => disk.put(engines, ControlMachine::PLAIN, pairs, &fence).await?,
             _ => bootstrap(disk, cluster, engines, pairs).await?,
         }
+    }
+    // A disk that holds only some of the groups could not count them.
+    for disk in disks.iter().filter(|disk| disk.member.node.zone() == zone) {
+        layout::record(&disk.engines, Layout::of(cluster)).map_err(io::Error::other)?;
     }
     read_journals(source, |build, name, bytes| {
         let voters = cluster.nodes.iter().filter(|node| cluster.is_voter(node.id));
@@ -324,6 +266,9 @@ fn fence(txn: &mut Txn<'_>, cluster: &Cluster, saved: UnixMs, now: UnixMs) -> io
     for (key, boot_epoch) in boots {
         let boot_epoch = boot_epoch.saturating_add(starts_max);
         writes.push(put(key, &BootRecord { format: FORMAT, boot_epoch }));
+    }
+    if cluster.has_several_storage_nodes() {
+        writes.push(put(PLACEMENT_KEY, &Placement::as_configured(cluster)));
     }
     // The old cluster may have spent them.
     let approvals = unserved::range(txn, APPROVAL_PREFIX.as_bytes()).map_err(io::Error::other)?.pairs;

@@ -49,6 +49,13 @@ pub(crate) const VIEW_SUMS: Feature = Feature {
     is_known: |report| report.knows_view_sums,
 };
 
+/// Further storage nodes, and the moves of groups. A node that lacks this would not find a group that has moved.
+pub(crate) const MOVES: Feature = Feature {
+    key: "hongbao/knows-placement",
+    is_for_voters_only: false,
+    is_known: |report| report.knows_placement,
+};
+
 /// Each node's word on whether it knows a feature; `None` if it does not answer.
 pub(crate) type Answers = BTreeMap<NodeId, Option<bool>>;
 
@@ -72,6 +79,15 @@ pub(crate) async fn check_without_delay(admin: &AdminContext, what: &str) -> Res
     check(admin, what).await
 }
 
+/// Checks that every node knows [`MOVES`]. It asks no node once all have reported, because a move is a way to leave
+/// a node that is down.
+pub(crate) async fn check_moves(admin: &AdminContext) -> Result<()> {
+    if MOVES.is_recorded(&*admin.kv).await? {
+        return Ok(());
+    }
+    MOVES.check(&*admin.kv, &MOVES.ask(&admin.connected()).await, "further storage nodes").await
+}
+
 impl Feature {
     /// Returns the write which records that all know the feature.
     pub fn put(&self) -> ControlOp {
@@ -80,7 +96,7 @@ impl Feature {
 
     pub async fn ask(&self, connected: &Connected) -> Answers {
         let cluster = &connected.cluster;
-        let must_know = |node: &&Node| !self.is_for_voters_only || cluster.is_voter(node.id);
+        let must_know = |node: &&Node| !self.is_for_voters_only || cluster.is_storage_node(node.id);
         let nodes: Vec<Node> = cluster.nodes.iter().filter(must_know).cloned().collect();
         let reports = connected.reports(&nodes).await.into_iter();
         reports.map(|(node, report)| (node, report.as_ref().ok().map(self.is_known))).collect()

@@ -152,7 +152,7 @@ pub(crate) async fn ask_nodes(admin: &AdminContext) -> BTreeMap<NodeId, Option<N
         (node.id, tokio::time::timeout(ASK_WITHIN, ask).await.ok().and_then(Result::ok))
     });
     let mut nodes: BTreeMap<_, _> = futures_util::future::join_all(asks).await.into_iter().collect();
-    votes::check(&admin.cluster.voters(), nodes.values_mut().flatten().collect());
+    votes::check(nodes.values_mut().flatten().collect());
     nodes
 }
 

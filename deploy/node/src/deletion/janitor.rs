@@ -66,7 +66,7 @@ pub(crate) struct Stores {
     pub queue: Arc<QueueClient>,
     pub files: Arc<TicketStore>,
     pub host: Arc<Host>,
-    /// `None` unless the node is a voter.
+    /// `None` unless the node is a first voter.
     pub server: Option<KvServer>,
 }
 
@@ -150,6 +150,8 @@ impl Janitor {
                 // The system group's leader is about to.
                 return Ok(());
             }
+        }
+        if !stores.host.status().is_empty() {
             stores.host.reclaim().await.context(ErrorKind::Unavailable, "compacting the storage")?;
         }
         let freed = Freed { format: FORMAT, builds: erased.iter().map(|(build, _)| *build).collect() };

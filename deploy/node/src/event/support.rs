@@ -3,7 +3,6 @@
 //! Invariants: no response holds a record, a proof, or the amount of an unopened packet. A node runs one
 //! journal search and one statement at a time, so that viewers cannot take its processors from users.
 
-use admin::clients;
 use admin::error::{Context, ErrorKind, Result};
 use admin::support::{self, Opens};
 use payment::names;
@@ -23,7 +22,7 @@ pub(crate) async fn opens(admin: &AdminContext, build: BuildId, encoded: &str) -
     let text = percent_decode_str(encoded).decode_utf8().context(ErrorKind::Invalid, "invalid user id")?;
     let login = text.parse::<Login>().context(ErrorKind::Invalid, "invalid user id")?;
     let Some(user) = names::find(&*admin.kv, login).await? else { return Ok(Opens::default()) };
-    let queue = clients::queue(&admin.cluster, &admin.net, Some(admin.node))?;
+    let queue = admin.placement.directories.queue_client(&admin.cluster)?;
     Opens::read(&*admin.kv, &queue, build, &user).await
 }
 

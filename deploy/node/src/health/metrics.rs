@@ -88,19 +88,21 @@ impl AdminContext {
 
     /// Returns the counts of the partitions that this node leads; `None` if it leads none.
     async fn led_partitions(&self) -> Option<Stats> {
-        let stats = self.partitions.iter().map(|partition| timeout(QUEUE_WITHIN, partition.stats()));
+        let partitions = self.partitions.all();
+        let stats = partitions.iter().map(|partition| timeout(QUEUE_WITHIN, partition.stats()));
         let led = join_all(stats).await.into_iter().filter_map(|stats| stats.ok()?.ok());
         led.reduce(|sum, stats| sum.plus(&stats))
     }
 
     fn write_node(&self, page: &mut Page, report: &NodeReport) {
-        let voteless = votes::lacking(&self.cluster.voters(), report, &[report]).len();
+        let voteless = votes::lacking(report, &[report]).len();
         let ahead = report.wall_ahead_ms as f64 / 1_000.0;
         let refusals = self.refusals.iter().flat_map(|(port, refusals)| {
             let labels = move |reason: &str| format!("{},{}", label("port", port), label("reason", reason));
             refusals.counts().map(move |(reason, count)| (labels(reason), count))
         });
-        let leases_refused: u64 = self.partitions.iter().map(|partition| partition.leases_refused()).sum();
+        let leases_refused: u64 =
+            self.partitions.all().iter().map(|partition| partition.leases_refused()).sum();
         page.figure("hongbao_serving", "1 if this node serves in all its roles.", u8::from(report.serving));
         let started = self.started_at.0 as f64 / 1_000.0;
         page.figure("hongbao_start_time_seconds", "Unix time at which this process started.", started);
@@ -112,6 +114,8 @@ impl AdminContext {
             restarts,
         );
         page.figure("hongbao_groups_without_vote", "Raft groups that lack the vote of this disk.", voteless);
+        let moving = report.groups.iter().filter(|group| group.is_moving).count();
+        page.figure("hongbao_groups_moving", "Raft groups that move to this node or away from it.", moving);
         page.figure("hongbao_wall_clock_ahead_seconds", "Offset from the nearest zone's clock.", ahead);
         let expires = self.tls.iter().map(|tls| {
             let left_ms = tls.expires().0 as f64 - self.clock.now().0 as f64;

@@ -18,7 +18,13 @@ const CHECK_ZONES: &str = "check that the other zones are up, and that they and 
 
 impl AdminContext {
     pub fn report(&self) -> NodeReport {
+        let known = self.placement.known();
+        let is_moving = |status: &GroupStatus| {
+            let place = known.as_ref().and_then(|known| known.placement.place(status.group));
+            place.is_some_and(|place| !place.rests_on(self.node))
+        };
         let group = |status: GroupStatus| GroupReport {
+            is_moving: is_moving(&status),
             group: status.group.0,
             name: group_name(status.group),
             leader: status.leader,
@@ -66,13 +72,15 @@ impl AdminContext {
             knows_purses: true,
             knows_editions: true,
             knows_view_sums: true,
+            knows_placement: true,
+            group_counts: Some([self.cluster.kv.data_groups, self.cluster.queue.partitions]),
             ended_past: self.payments.ended_past(),
             payer: self.payer.as_ref().map(|payer| payer.status()),
             tls: self.tls.as_deref().map(certificates::report),
             program: Some(program::current()),
             activity,
         };
-        votes::check(&self.cluster.voters(), vec![&mut report]);
+        votes::check(vec![&mut report]);
         report
     }
 }
@@ -121,7 +129,7 @@ fn waiting_for(
 
 /// Describes the groups without a leader; `None` if every group has one.
 fn missing_leaders(groups: &[GroupReport], problems: &[String]) -> Option<String> {
-    let leaderless = groups.iter().filter(|group| group.leader.is_none());
+    let leaderless = groups.iter().filter(|group| group.leader.is_none() && !group.is_moving);
     let names: Vec<&str> = leaderless.map(|group| group.name.as_str()).collect();
     let which = match names[..] {
         [] => return None,
@@ -147,6 +155,7 @@ mod tests {
             applied_index: 0,
             last_index: 0,
             voters: Vec::new(),
+            is_moving: false,
         };
         let groups: Vec<_> =
             ["control", "data 1", "queue 0"].into_iter().zip(has_leader).map(group).collect();

@@ -13,12 +13,13 @@ use std::time::Duration;
 use access::records;
 use admin::connection::Connected;
 use admin::error::Result;
+use admin::placement::{PLACEMENT_KEY, Placement};
 use kvsvr::api::Kv;
 use ticket::control::{FORMAT, NAME_KEY, SESSIONS_KEY};
 use ticket::sessions::SessionRecord;
 use ticket::user::{NameKey, NameKeyRecord};
 
-use crate::cluster::upgraded::{EDITIONS, PURSES, VIEW_SUMS};
+use crate::cluster::upgraded::{EDITIONS, MOVES, PURSES, VIEW_SUMS};
 use crate::files::slot_keys::Neighbours;
 
 const TRY_AGAIN_AFTER: Duration = Duration::from_millis(200);
@@ -29,6 +30,8 @@ const ASK_AGAIN_AFTER: Duration = Duration::from_secs(2);
 pub(crate) struct FirstRecords {
     pub sessions: SessionRecord,
     pub name_key: NameKey,
+    /// The first moves, if `cluster.toml` has several storage nodes in a zone.
+    pub placement: Option<Placement>,
 }
 
 impl FirstRecords {
@@ -42,7 +45,8 @@ impl FirstRecords {
             self.register_name_key(&*kv, &others.connected),
             PURSES.register(&*kv, &others.connected),
             EDITIONS.register(&*kv, &others.connected),
-            VIEW_SUMS.register(&*kv, &others.connected)
+            VIEW_SUMS.register(&*kv, &others.connected),
+            MOVES.register(&*kv, &others.connected)
         );
     }
 
@@ -62,10 +66,11 @@ impl FirstRecords {
     }
 
     async fn write_into_new_cluster(&self, kv: &dyn Kv) -> Result<()> {
-        let absent = [SESSIONS_KEY, NAME_KEY].map(|key| records::unchanged(key, None));
+        let absent = [SESSIONS_KEY, NAME_KEY, PLACEMENT_KEY].map(|key| records::unchanged(key, None));
         let sessions = records::put(SESSIONS_KEY, &self.sessions);
         let name_key = records::put(NAME_KEY, &self.name_key_record());
-        let writes = vec![sessions, name_key, PURSES.put(), EDITIONS.put(), VIEW_SUMS.put()];
+        let mut writes = vec![sessions, name_key, PURSES.put(), EDITIONS.put(), VIEW_SUMS.put(), MOVES.put()];
+        writes.extend(self.placement.iter().map(|placement| records::put(PLACEMENT_KEY, placement)));
         records::write(kv, absent.into(), writes).await?;
         Ok(())
     }

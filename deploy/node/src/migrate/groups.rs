@@ -243,7 +243,7 @@ impl Converted {
         for dir in dirs {
             let path = dir.staged();
             RealDisk.create_dir_all(&path).context(ErrorKind::Other, doing(dir))?;
-            let engines = RocksStorage.open(&path)?;
+            let engines = RocksStorage::default().open(&path)?;
             let mark = cluster.disk_mark();
             let identity = identity::settle(&RealDisk, &path, mark, dir.node, &*engines.log, &*engines.state);
             let member = identity.context(ErrorKind::Other, doing(dir))?.member;

@@ -15,9 +15,11 @@ pub const DESCRIPTORS_MIN: u64 = 4_096;
 const STORAGE: u64 = 2 * OPEN_FILES_MAX as u64 + 128;
 /// For connections to other nodes, ticket files, logs and the runtime.
 const OWN_WORK: u64 = 512;
-/// For the other two voters, which need a few each, however large the cluster and its crowd are.
+/// For the storage nodes that share a group with this one, which need a few each.
 const RAFT: usize = 128;
 const RESERVED: u64 = STORAGE + OWN_WORK + RAFT as u64;
+/// Descriptors beyond which the edge has enough for 4,000 connections.
+const PLENTY: u64 = 18_816;
 /// Connections beyond which a port would need more memory than descriptors. Long links, which need least,
 /// have twice as many.
 const CONNECTIONS_MAX: u64 = 65_536;
@@ -32,6 +34,12 @@ pub(crate) fn threads_max(descriptors: u64) -> usize {
 /// Returns the descriptors for the threads beyond the first few, which are the node's own work.
 fn for_threads(descriptors: u64) -> u64 {
     (descriptors.saturating_sub(DESCRIPTORS_MIN) / 64).min(CONNECTIONS_MAX)
+}
+
+/// Returns the further descriptors of the Raft port: enough for 64 storage nodes in each of two other zones, if
+/// the process has plenty.
+fn for_placement(descriptors: u64) -> u64 {
+    (descriptors.saturating_sub(PLENTY) / 16).min(8 * RAFT as u64)
 }
 
 #[derive(Debug)]
@@ -51,9 +59,9 @@ impl Listeners {
             let cure = "raise LimitNOFILE of the service, or the hard limit of the shell (`ulimit -Hn`)";
             format!("this process may open {descriptors} files and a node needs {DESCRIPTORS_MIN}: {cure}")
         })?;
+        let for_callers = descriptors - RESERVED - for_threads(descriptors) - for_placement(descriptors);
         let share = |sixteenths: u64, connections_max: u64| {
-            let connections =
-                ((descriptors - RESERVED - for_threads(descriptors)) / 16 * sixteenths).min(connections_max);
+            let connections = (for_callers / 16 * sixteenths).min(connections_max);
             usize::try_from(connections).expect("at most 131,072")
         };
         let port = |limits: Limits, connections: usize| {
@@ -67,7 +75,7 @@ impl Listeners {
         };
         let proxies = Arc::new(Proxies { http: config.proxies.clone(), tcp: config.tcp_proxies.clone() });
         Ok(Listeners {
-            raft: port(Limits::for_programs("raft"), RAFT),
+            raft: port(Limits::for_programs("raft"), RAFT + for_placement(descriptors) as usize),
             peers: port(Limits::for_programs("peers"), share(2, CONNECTIONS_MAX)),
             edge: Port {
                 busy: access::edge::busy,

@@ -9,6 +9,7 @@ use access::deployed::NodeConfig;
 use access::edge::EdgeConfig;
 use admin::config::{Cluster, Node, read_secret};
 use admin::error::{Context, ErrorKind, Result};
+use admin::placement::Placement;
 use data_encoding::HEXLOWER_PERMISSIVE;
 use kvsvr::quota::Quota;
 use ticket::sessions::SessionRecord;
@@ -60,6 +61,7 @@ impl Settings {
             first_records: FirstRecords {
                 sessions: SessionRecord::new("cluster.toml", parse(&cluster.session_public_key)?),
                 name_key: NameKey(rng::secret_bytes().context(ErrorKind::Other, "generating a name key")?),
+                placement: cluster.has_several_storage_nodes().then(|| Placement::initial(cluster)),
             },
             resource_key: cluster.resource_public_key.as_ref().map(parse).transpose()?,
             listeners: Listeners::new(descriptors, &cluster.listeners)?,
@@ -124,7 +126,8 @@ mod tests {
             let has_tls = cluster.tls("a1", false)?.is_some();
             let has_token = cluster.admin_token(&RealDisk)?.is_some();
             let shared = (cluster.disk_mark(), cluster.groups(), cluster.voters(), has_tls, has_token);
-            Ok(format!("{settings:?} {shared:?}"))
+            let storage = crate::process::storage::RocksStorage::of(&cluster.nodes[0]);
+            Ok(format!("{settings:?} {shared:?} {storage:?}"))
         });
         made.unwrap_or_else(|failure| format!("refused: {failure}"))
     }

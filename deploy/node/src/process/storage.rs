@@ -22,6 +22,7 @@ use world::GroupId;
 use world::disk::Disk;
 
 use crate::cluster::layout::Layout;
+use crate::process::resources::{self, Resources};
 
 pub trait Storage: Send + Sync + 'static {
     /// Opens the engines of an earlier run, or creates them. Called inside the runtime that will run the
@@ -36,13 +37,21 @@ pub trait Storage: Send + Sync + 'static {
 
 /// RocksDB, with a dedicated thread that writes the log.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct RocksStorage;
+pub struct RocksStorage {
+    cache_mb: Option<u32>,
+}
+
+impl RocksStorage {
+    pub fn of(node: &Node) -> RocksStorage {
+        RocksStorage { cache_mb: node.cache_mb }
+    }
+}
 
 impl Storage for RocksStorage {
     fn open(&self, data_dir: &Path) -> Result<Engines> {
-        let open = |name: &str, mode: Mode| {
+        let open = |name: &str, mode: Mode, memory: Memory| {
             let path = data_dir.join(name);
-            RocksEngine::open(&path, mode, Memory::default()).map_err(|error| {
+            RocksEngine::open(&path, mode, memory).map_err(|error| {
                 let kind = match error {
                     EngineError::Corrupt(_) => ErrorKind::Unverified,
                     EngineError::Failed(_) => ErrorKind::Other,
@@ -50,8 +59,8 @@ impl Storage for RocksStorage {
                 OpError::new(kind, format!("opening {}: {error}", path.display()))
             })
         };
-        let log = open(LOG_DIR, Mode::Log)?;
-        let state = open(STATE_DIR, Mode::State)?;
+        let log = open(LOG_DIR, Mode::Log, resources::for_log())?;
+        let state = open(STATE_DIR, Mode::State, Resources::of_this_process().for_state(self.cache_mb))?;
         let log_writer =
             LogWriter::start_thread(log.clone()).context(ErrorKind::Other, "starting the log writer")?;
         Ok(Engines { log, log_writer, state })

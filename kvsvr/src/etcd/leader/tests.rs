@@ -9,6 +9,7 @@ use tokio::net::TcpListener;
 use tonic::service::Routes;
 use world::clock::SystemClock;
 use world::mux::MESSAGE_BYTES;
+use world::net::directory::Listing;
 use world::net::{Limits, TcpNet, incoming};
 
 use super::*;
@@ -28,7 +29,7 @@ fn put(bytes: usize) -> ControlCommand {
 
 /// Returns a forwarder that knows a1 by this address.
 fn forwarder_to(address: &str) -> Forwarder {
-    Forwarder::new(Arc::new(Peers::new(Arc::new(TcpNet), [(nodes()[0], address.to_owned())])))
+    Forwarder::new(Directory::new(Arc::new(TcpNet), Listing::of([(nodes()[0], address.to_owned())])))
 }
 
 #[tokio::test]

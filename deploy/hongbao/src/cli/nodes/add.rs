@@ -31,6 +31,10 @@ pub(in crate::cli) struct Add {
     /// access+opener by default. Give only the node in a dev cluster, or if cluster.toml describes it already
     #[arg(value_name = "NODE[=HOST[=ROLES]]", value_parser = newcomer)]
     node: Newcomer,
+    /// Make it a storage node, to which `kv rebalance` can move groups. It gets the role voter, and by default no
+    /// other
+    #[arg(long)]
+    storage: bool,
     /// Build directory whose keys the node gets, as by `deploy keys`; repeat for each build
     #[arg(long = "build", value_name = "BUILD")]
     builds: Vec<PathBuf>,
@@ -147,6 +151,10 @@ impl Add {
             }
         };
         node.roles = machine.and_then(|machine| machine.roles.clone()).unwrap_or(node.roles);
+        if self.storage {
+            node.roles.insert(NodeRole::Voter);
+            node.groups.get_or_insert_default();
+        }
         node.wrap_command = self.wrap_command.as_ref().map(own).or(node.wrap_command);
         node.unwrap_command = self.unwrap_command.as_ref().map(own).or(node.unwrap_command);
         let Some(known) = known else { return check_wrapping(cluster, &node).map(|()| node) };
@@ -170,13 +178,15 @@ impl Add {
             None => ports_of(voter_of(cluster, id)),
         };
         let node = cluster_dir::node(id, host, ports.with(&self.choices, id));
-        Ok(Node { roles: DEFAULT_ROLES.into(), ..node })
+        let roles = if self.storage { [NodeRole::Voter].into() } else { DEFAULT_ROLES.into() };
+        Ok(Node { roles, ..node })
     }
 
     fn next_steps(&self, dir: &ClusterDir, added: &Added) -> Vec<String> {
         let id = added.node.id;
         let mut steps = Vec::new();
-        if self.builds.is_empty() {
+        let only_stores = added.node.roles == [NodeRole::Voter].into();
+        if self.builds.is_empty() && !only_stores {
             let repack = if added.bundle.is_some() { " && hongbao cluster bundle" } else { "" };
             steps.push(format!(
                 "If a build is deployed: hongbao deploy keys --build BUILD --node {id}{repack}"
@@ -188,8 +198,11 @@ impl Add {
             steps.push(format!("Copy {id}.tar from {} to its machine. There: {start}", dir.path().display()));
         }
         let builds = self.builds.iter().map(|build| build.display().to_string());
-        let builds = builds.chain(self.builds.is_empty().then(|| "BUILD".to_owned()));
+        let builds = builds.chain((self.builds.is_empty() && !only_stores).then(|| "BUILD".to_owned()));
         steps.extend(builds.map(|build| format!("Send it its files: hongbao deploy push --build {build}")));
+        if added.node.groups.is_some() {
+            steps.push("Give it its share of the groups: hongbao kv rebalance".to_owned());
+        }
         steps.push("Check the cluster: hongbao doctor".to_owned());
         if added.node.has_users() {
             steps.push(format!("Add {} to the balancer", added.node.edge));
@@ -267,7 +280,7 @@ mod tests {
         let nodes =
             ["a1", "b1", "c1"].map(|name| cluster_dir::node(name.parse().expect("a node"), name, ports));
         let purpose = Purpose::Dev { insecure: true };
-        let made = ClusterDir::create(dir.path(), "gala", nodes.into(), 1, None, purpose).expect("made");
+        let made = ClusterDir::create(dir.path(), "gala", Vec::from(nodes), 1, None, purpose).expect("made");
         made.cluster().expect("valid")
     }
 

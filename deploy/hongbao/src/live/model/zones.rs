@@ -7,9 +7,10 @@ use std::time::Duration;
 
 use admin::activity::LinkReport;
 use admin::api::{GroupReport, NodeReport};
+use admin::config::{CONTROL_GROUP, GroupList, SYSTEM_GROUP};
 use serde::Serialize;
 use ticket::control;
-use world::{NodeId, ZoneId};
+use world::{GroupId, NodeId, ZoneId};
 
 use super::rates::Rates;
 use super::{Observed, Watched};
@@ -72,8 +73,12 @@ pub struct ZoneView {
 pub struct NodeView {
     pub node: NodeId,
     pub state: NodeState,
-    /// True if the node holds its zone's copy of the data.
+    /// True if the node holds some of its zone's copy of the data.
     pub is_voter: bool,
+    /// The data groups and partitions that it holds.
+    pub holds: GroupList,
+    /// Those that move to it or away from it.
+    pub moving: GroupList,
     pub leads: Vec<Lead>,
     pub rates: Option<Rates>,
     /// Reason why it does not serve.
@@ -110,9 +115,10 @@ pub fn leads(report: &NodeReport, all: &[&GroupReport]) -> Vec<Lead> {
         own.leader == Some(report.node) && !all.iter().any(is_newer)
     };
     let lead = |(kind, store): (&str, &'static str)| {
-        let groups = || report.groups.iter().filter(|group| is_of_kind(group, kind));
-        let parts = groups().filter(is_led).count();
-        (0 < parts).then(|| Lead { store, parts, of: groups().count() })
+        let parts = report.groups.iter().filter(|group| is_of_kind(group, kind)).filter(is_led).count();
+        let existing = all.iter().copied().chain(&report.groups).filter(|group| is_of_kind(group, kind));
+        let existing: BTreeSet<u32> = existing.map(|group| group.group).collect();
+        (0 < parts).then_some(Lead { store, parts, of: existing.len() })
     };
     STORES.into_iter().filter_map(lead).collect()
 }
@@ -123,7 +129,7 @@ pub fn hindrance(report: &NodeReport) -> Option<String> {
     if let Some(stopped) = report.groups.iter().find_map(|group| group.stopped.as_ref()) {
         return Some(format!("its storage has stopped ({stopped}): restart it"));
     }
-    if report.groups.iter().all(|group| group.leader.is_some()) {
+    if report.groups.iter().all(|group| group.leader.is_some() || group.is_moving) {
         return Some(format!("it waits for {waiting_for}"));
     }
     let cause = report.problems.first().map(|problem| format!(" ({problem})")).unwrap_or_default();
@@ -173,10 +179,19 @@ fn node_view(observed: &Observed, node: NodeId, watched: &Watched, reports: &Rep
         None if failure.is_some() => NodeState::Silent,
         None => NodeState::Unknown,
     };
+    let movable = |is_moving: bool| {
+        let own =
+            report.iter().flat_map(|report| &report.groups).filter(|group| group.is_moving == is_moving);
+        own.map(|group| GroupId(group.group))
+            .filter(|group| ![SYSTEM_GROUP, CONTROL_GROUP].contains(group))
+            .collect()
+    };
     NodeView {
         node,
         state,
         is_voter: observed.setting.voters.iter().any(|(voter, _)| *voter == node),
+        holds: movable(false),
+        moving: movable(true),
         leads: report.map(|report| leads(report, &groups)).unwrap_or_default(),
         rates: report.and(watched.rates),
         why: report.map_or_else(|| failure.map(|failure| failure.last.message.clone()), hindrance),

@@ -16,7 +16,7 @@ use crate::testing::{MemoryView, copy_image};
 use crate::types::{LeaderId, Vote};
 
 /// Large enough that everything stands in one write-ahead file.
-const MEMORY: Memory = Memory { write_buffer_bytes: 8 << 20, block_cache_bytes: 1 << 20 };
+const MEMORY: Memory = Memory { write_buffer_bytes: 8 << 20, block_cache_bytes: 1 << 20, background_jobs: 2 };
 
 /// A log file as RocksDB writes it: records with ascending sequence numbers, each `sizes` long.
 struct Written {

@@ -1,0 +1,58 @@
+//! Reads a cluster's placement, asks for moves, and waits for them.
+//!
+//! Invariant: this module keeps no state. The nodes carry a move out, whatever becomes of the command.
+
+use std::time::Duration;
+
+use http::Method;
+use tokio::time::Instant;
+
+use crate::connection::Connected;
+use crate::error::{ErrorKind, OpError, Result};
+use crate::http::json_body;
+use crate::placement::{Assignment, PLACEMENT_PATH, Placement, PlacementRequest};
+
+const ASK_AGAIN_AFTER: Duration = Duration::from_millis(200);
+
+pub async fn placement(connected: &Connected) -> Result<Placement> {
+    connected.get(PLACEMENT_PATH).await
+}
+
+/// Has the cluster want these assignments, and returns its placement. Fails as [`Placement::check`] does.
+pub async fn request(connected: &Connected, moves: Vec<Assignment>) -> Result<Placement> {
+    let body = json_body(&PlacementRequest { moves })?;
+    let answer = connected.call_any(|_| false, Method::POST, PLACEMENT_PATH, body).await;
+    answer.map_err(|error: OpError| error.of_command(false, "repeat the command, which is safe"))
+}
+
+/// Waits until no group is `is_open`, and shows each placement that it reads to `progress`. `Unavailable` if that
+/// takes longer than `within`.
+pub async fn await_end(
+    connected: &Connected,
+    within: Duration,
+    is_open: impl Fn(&Placement) -> bool,
+    mut progress: impl FnMut(&Placement),
+) -> Result<Placement> {
+    let started = Instant::now();
+    loop {
+        let failure = match placement(connected).await {
+            Ok(placement) => {
+                progress(&placement);
+                if !is_open(&placement) {
+                    return Ok(placement);
+                }
+                format!("{} still moving", placement.list(|place| !place.is_settled()))
+            }
+            Err(error) if error.is_transient() => error.message,
+            Err(error) => return Err(error),
+        };
+        ErrorKind::Unavailable.unless(started.elapsed() < within, || {
+            format!(
+                "the moves have not ended after {} s ({failure}). They continue without this command: see `hongbao \
+                 status` and `hongbao kv member list`, or repeat it to wait again",
+                within.as_secs()
+            )
+        })?;
+        tokio::time::sleep(ASK_AGAIN_AFTER).await;
+    }
+}
