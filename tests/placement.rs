@@ -274,7 +274,8 @@ fn a_new_cluster_places_its_groups_as_its_file_says() {
     let a2_base = free_base_port();
     let a2_ports = ["edge", "link", "admin", "etcd", "raft"].iter().zip(a2_base..);
     let a2_ports: String = a2_ports.map(|(name, port)| format!(" --port a2.{name}={port}")).collect();
-    let line = format!("cluster init --name gala --treasurers 1 {nodes} --spread --data-groups 4 {ports}{a2_ports}");
+    let line =
+        format!("cluster init --name gala --treasurers 1 {nodes} --spread --data-groups 4 {ports}{a2_ports}");
     operate(path(dir.path()), &line).expect(0);
     let cluster = DevCluster::up_in(dir, &[]);
     await_running(&cluster, "a2", &[3, 4, 101]);

@@ -5,16 +5,17 @@
 //!   shakes   users / time between two shakes of a user
 //!   opens    packets of the fastest slot / time in which they are released: each is opened at once
 //!
-//!   nodes of a zone    (shakes x shake + opens x packet) / busy          the third zone may be lost
+//!   storage nodes      opens x packet / busy                             of a zone; the third zone may be lost
+//!   access nodes       (shakes x shake + opens x packet) / busy
 //!   and at least       users / (2 x users whose connections a node holds)
-//!   on condition that  opens x packet <= busy                            one node a zone has the queue and the books
-//!   quota of a node    (nodes x busy - shakes x shake, at most busy) / packet / (2 x nodes)
+//!   quota of a node    (nodes x busy - shakes x shake, at most storage x busy) / packet / (2 x nodes)
 //!   settled after      length of the queue / rate of settlement          Little's law
 //! ```
-//! `packet` is the time to open and settle one packet. If there is not enough time for both, settlement waits
-//! until the slot ends.
+//! `packet` is the time to open and settle one packet. The measurement does not divide it between opener and
+//! storage, so both are sized for all of it. A single storage node is one of the access nodes; several are machines
+//! of their own. If not even the most storage nodes have time for both, settlement waits until the slot ends.
 //!
-//! Invariant: the proposed cluster can serve the event with one zone lost, at a load of [`BUSY_PERCENT_MAX`].
+//! Invariant: a cluster accepts the proposal, and can then serve the event with one zone lost, at a load of [`BUSY_PERCENT_MAX`].
 //!
 //! Not here: disk and network latency, which opens share because they are written in batches.
 
@@ -29,10 +30,13 @@ use super::script::{SHARE_WHOLE, Scheme};
 /// stayed below 50 % at the peak of 2016. At 70 %, calls wait far less than the 20 ms at which DAGOR sheds
 /// load (docs/design/edge.md).
 const BUSY_PERCENT_MAX: u128 = 70;
+const ZONES: u128 = 3;
 const ZONES_LEFT: u128 = 2;
 const SECOND_NS: u128 = 1_000_000_000;
 /// Maximum number of nodes in a zone: node numbers are 8 bits wide.
 const NODES_PER_ZONE_MAX: u128 = u8::MAX as u128;
+/// Maximum number of data groups, of partitions, and of storage nodes in a zone.
+pub const GROUPS_MAX: u64 = 64;
 /// Maximum number of messages in a partition of the queue.
 pub const PARTITION_MESSAGES_MAX: u64 = 5_000_000;
 
@@ -70,13 +74,22 @@ pub struct SlotProposal {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Proposal {
     pub shakes_per_s: u64,
+    /// Access nodes in each zone.
     pub nodes_per_zone: u64,
+    pub storage_nodes_per_zone: u64,
+    /// Machines in all zones together.
+    pub machines: u64,
+    /// What needs the most machines: `shakes`, `connections` or `opens`.
+    pub limited_by: &'static str,
     /// Nodes per zone that would suffice if connections were unlimited.
     pub nodes_for_processors: u64,
     /// Packets a second that each node may issue.
     pub quota_per_s: u64,
-    /// Partitions needed to hold the packets of any slot if settlement stalls.
+    pub data_groups: u64,
+    /// Partitions that hold the packets of any slot if settlement stalls, or as many as there can be.
     pub queue_partitions: u64,
+    /// Time for which settlement may stall until the queue is full; `None` if it holds any slot.
+    pub queue_full_after_s: Option<u64>,
     /// Time until the users of a lost zone are connected to the others.
     pub reconnected_after_s: u64,
     /// Operation that takes most of the processors' time.
@@ -133,49 +146,109 @@ impl Plan {
     }
 }
 
+/// The nodes that each zone needs.
+#[derive(Clone, Copy)]
+struct Needs {
+    shakes_per_s: u128,
+    /// Access nodes that have enough processors, and that have enough connections.
+    for_processors: u128,
+    for_connections: u128,
+    storage: u128,
+    /// True if shakes take more of the processors than packets do.
+    is_mostly_shakes: bool,
+}
+
+impl Needs {
+    fn access(self) -> u128 {
+        self.for_processors.max(self.for_connections)
+    }
+
+    fn all(self) -> u128 {
+        self.access() + if self.storage == 1 { 0 } else { self.storage }
+    }
+
+    fn limited_by(self) -> &'static str {
+        match self.for_processors < self.for_connections {
+            true => "connections",
+            false if self.is_mostly_shakes => "shakes",
+            false => "opens",
+        }
+    }
+
+    /// Checks that a zone can have that many nodes of these processors.
+    fn check(self, processors: u32) -> Result<(), String> {
+        if self.all() <= NODES_PER_ZONE_MAX {
+            return Ok(());
+        }
+        let Needs { shakes_per_s, for_processors, for_connections, storage, .. } = self;
+        let faster = "or use nodes with more processors";
+        let limit = match self.limited_by() {
+            "connections" => format!(
+                "the users' connections need {for_connections} nodes per zone; put proxies in front that pool \
+                 connections, and raise --users-per-node"
+            ),
+            "shakes" => format!(
+                "{shakes_per_s} shakes a second need {for_processors} nodes per zone; let users shake less often (rule \
+                 user_interval_ms), {faster}"
+            ),
+            _ => format!("the opens need {for_processors} nodes per zone; lengthen the slots, {faster}"),
+        };
+        Err(format!(
+            "the event needs {} machines of {processors} processors: in each zone {} for users and {storage} for \
+             storage, but the maximum is {NODES_PER_ZONE_MAX} in all\nthe first limit: {limit}",
+            ZONES * self.all(),
+            self.access()
+        ))
+    }
+}
+
 fn propose(slots: &[SlotLoad], crowd: Crowd, costs: &Costs) -> Result<Proposal, String> {
     let Costs { processors, shake_ns, connect_ns, open_ns, settle_ns } = *costs;
     let [shake_ns, connect_ns, open_ns, settle_ns] =
         [shake_ns, connect_ns, open_ns, settle_ns].map(|ns| u128::from(ns.max(1)));
     let processors_ns = ZONES_LEFT * u128::from(processors.max(1)) * SECOND_NS;
     let busy_ns = processors_ns * BUSY_PERCENT_MAX / 100;
-    check_speed(slots, open_ns, busy_ns)?;
+    let most_storage_ns = u128::from(GROUPS_MAX) * busy_ns;
+    check_speed(slots, open_ns, most_storage_ns)?;
 
     let shakes = (u128::from(crowd.users) * 1_000).div_ceil(u128::from(crowd.interval_ms.max(1)));
     let opens = slots.iter().map(SlotLoad::opens_per_s).max().unwrap_or(0);
-    let settles_later = busy_ns < opens * (open_ns + settle_ns);
+    let settles_later = most_storage_ns < opens * (open_ns + settle_ns);
     let packet_ns = if settles_later { open_ns } else { open_ns + settle_ns };
     let crowd_ns = shakes * shake_ns;
-    let nodes = (crowd_ns + opens * packet_ns).div_ceil(busy_ns).max(1);
-    if NODES_PER_ZONE_MAX < nodes {
-        let cure = "let users shake less often (rule user_interval_ms), or use nodes with more processors";
-        return Err(format!(
-            "{shakes} shakes a second need {nodes} nodes per zone, but the maximum is {NODES_PER_ZONE_MAX}; {cure}"
-        ));
-    }
-    let holders = u128::from(crowd.users).div_ceil(ZONES_LEFT * u128::from(crowd.users_per_node.max(1)));
-    if NODES_PER_ZONE_MAX < holders {
-        let cure = "put proxies in front that pool connections, and raise --users-per-node";
-        return Err(format!(
-            "the users' connections need {holders} nodes per zone, but the maximum is {NODES_PER_ZONE_MAX}; {cure}"
-        ));
-    }
-    let nodes_for_processors = narrow(nodes);
-    let nodes = nodes.max(holders);
-    let packets_ns = (nodes * busy_ns - crowd_ns).min(busy_ns);
+    let needs = Needs {
+        shakes_per_s: shakes,
+        for_processors: (crowd_ns + opens * packet_ns).div_ceil(busy_ns).max(1),
+        for_connections: u128::from(crowd.users)
+            .div_ceil(ZONES_LEFT * u128::from(crowd.users_per_node.max(1))),
+        storage: (opens * packet_ns).div_ceil(busy_ns).max(1),
+        is_mostly_shakes: opens * packet_ns <= crowd_ns,
+    };
+    needs.check(processors)?;
+    let nodes = needs.access();
+    let storage_ns = needs.storage * busy_ns;
+    let packets_ns = (nodes * busy_ns - crowd_ns).min(storage_ns);
     assert!(opens * packet_ns <= packets_ns, "{nodes} nodes have no time for {opens} opens a second");
 
-    let slots = settle(slots, busy_ns / settle_ns, settles_later);
+    let slots = settle(slots, storage_ns / settle_ns, settles_later);
     let fullest = slots.iter().map(|slot| slot.queue_depth.max(slot.packets)).max().unwrap_or(0);
+    let queue_partitions = partitions(fullest, narrow(needs.storage));
+    let room = queue_partitions * PARTITION_MESSAGES_MAX;
+    check_room(&slots, room)?;
     let idle_ns = nodes * (processors_ns - busy_ns);
     let times =
         [("shakes", crowd_ns), ("opens", opens * open_ns), ("settlement", opens * settle_ns)].into_iter();
     Ok(Proposal {
         shakes_per_s: narrow(shakes),
         nodes_per_zone: narrow(nodes),
-        nodes_for_processors,
+        storage_nodes_per_zone: narrow(needs.storage),
+        machines: narrow(ZONES * needs.all()),
+        limited_by: needs.limited_by(),
+        nodes_for_processors: narrow(needs.for_processors),
         quota_per_s: narrow((packets_ns / packet_ns).div_ceil(ZONES_LEFT * nodes)).min(u32::MAX.into()),
-        queue_partitions: fullest.div_ceil(PARTITION_MESSAGES_MAX).max(1),
+        data_groups: narrow(needs.storage),
+        queue_partitions,
+        queue_full_after_s: (room < fullest).then(|| room / narrow(opens)),
         reconnected_after_s: narrow((u128::from(crowd.users / 3) * connect_ns).div_ceil(idle_ns)),
         bottleneck: times.max_by_key(|(_, ns)| *ns).map_or("", |(name, _)| name),
         settles_later,
@@ -183,7 +256,25 @@ fn propose(slots: &[SlotLoad], crowd: Crowd, costs: &Costs) -> Result<Proposal, 
     })
 }
 
-/// Checks that two nodes can open what each slot releases. More nodes would not help.
+/// Returns the partitions that hold this many messages, or the most there can be. Each storage node gets equally many.
+fn partitions(messages: u64, storage_nodes: u64) -> u64 {
+    let each = messages.div_ceil(PARTITION_MESSAGES_MAX * storage_nodes);
+    each.clamp(1, GROUPS_MAX / storage_nodes) * storage_nodes
+}
+
+/// Checks that the queue holds what has to wait for settlement.
+fn check_room(slots: &[SlotProposal], room: u64) -> Result<(), String> {
+    let Some(SlotProposal { slot, queue_depth, .. }) = slots.iter().find(|slot| room < slot.queue_depth)
+    else {
+        return Ok(());
+    };
+    Err(format!(
+        "settlement cannot keep up, so {queue_depth} opens would wait after slot {slot}, but the queue holds {room}; \
+         lengthen the slots, or use nodes with more processors"
+    ))
+}
+
+/// Checks that the most storage nodes, which are busy for `busy_ns`, can open what each slot releases.
 fn check_speed(slots: &[SlotLoad], open_ns: u128, busy_ns: u128) -> Result<(), String> {
     let too_fast = slots.iter().filter(|slot| busy_ns < slot.opens_per_s() * open_ns).map(|slot| {
         let id = &slot.id;
@@ -191,7 +282,10 @@ fn check_speed(slots: &[SlotLoad], open_ns: u128, busy_ns: u128) -> Result<(), S
         let most = busy_ns / open_ns;
         let minutes = (slot.length_ms() * opens * open_ns).div_ceil(busy_ns * 60_000);
         let cure = format!("let it last {minutes} minutes, or use nodes with more processors");
-        format!("slot {id} releases {opens} packets a second, but two zones can open only {most}; {cure}")
+        format!(
+            "slot {id} releases {opens} packets a second, but two zones of {GROUPS_MAX} storage nodes can open only \
+             {most}; {cure}"
+        )
     });
     let too_fast: Vec<String> = too_fast.collect();
     if too_fast.is_empty() { Ok(()) } else { Err(too_fast.join("\n")) }
@@ -224,79 +318,4 @@ fn narrow(number: u128) -> u64 {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::inputs::parse;
-    use crate::tests::{BUDGET, SCRIPT};
-
-    /// Two zones of one node each may be busy for 14 seconds a second.
-    const COSTS: Costs = Costs {
-        processors: 10,
-        shake_ns: 10_000,
-        connect_ns: 30_000,
-        open_ns: 1_000_000,
-        settle_ns: 400_000,
-    };
-
-    /// Slots of 1,000 seconds, with pauses of 100.
-    fn sized(users: u64, packets: &[u64]) -> Result<Proposal, String> {
-        let slots = (0..).zip(packets).map(|(number, packets)| {
-            let start_ms = UnixMs(1_000_000_000 + number * 1_100_000);
-            let end_ms = UnixMs(start_ms.0 + 1_000_000);
-            SlotLoad { id: format!("rain-{number}"), start_ms, end_ms, packets: *packets }
-        });
-        propose(
-            &slots.collect::<Vec<_>>(),
-            Crowd { users, interval_ms: 1_000, users_per_node: u64::MAX },
-            &COSTS,
-        )
-    }
-
-    #[test]
-    fn a_cluster_is_as_large_as_its_crowd_and_its_packets_need() {
-        let check = |users, packets: &[u64], cluster: [u64; 4], bottleneck: &str, settled: &[(u64, u64)]| {
-            let found = sized(users, packets).expect("it can be handed out");
-            let Proposal { nodes_per_zone, quota_per_s, queue_partitions, reconnected_after_s, .. } = found;
-            let sizes = [nodes_per_zone, quota_per_s, queue_partitions, reconnected_after_s];
-            assert_eq!((sizes, found.bottleneck), (cluster, bottleneck), "{users} {packets:?}");
-            let after = found.slots.iter().map(|slot| (slot.queue_depth, slot.settled_after_s));
-            assert_eq!(after.collect::<Vec<_>>(), settled, "{users} {packets:?}");
-            assert_eq!(found.settles_later, settled.iter().any(|(depth, _)| 1_000_000 < *depth));
-        };
-        check(1_000_000, &[900_000], [1, 1_429, 1, 2], "shakes", &[(1_000, 1)]);
-        check(10_000_000, &[900_000], [8, 536, 1, 3], "shakes", &[(1_000, 1)]);
-        check(1_000, &[0, 8_100_000], [1, 4_996, 2, 1], "opens", &[(0, 0), (9_000, 1)]);
-        // No time is left for settlement until the slot is over, and too little before the next one.
-        let backlog = [(10_000_000, 286), (16_500_000, 472)];
-        check(1_000_000, &[10_000_000, 10_000_000], [2, 3_500, 4, 1], "opens", &backlog);
-    }
-
-    #[test]
-    fn an_event_that_no_cluster_can_hand_out_is_refused_with_the_cure() {
-        let check = |users, packets: &[u64], words: &[&str]| {
-            let refused = sized(users, packets).expect_err("too much");
-            assert!(words.iter().all(|word| refused.contains(word)), "{refused}");
-        };
-        check(1, &[1, 20_000_000], &["slot rain-1 releases 22223", "can open only 14000", "last 27 minutes"]);
-        check(10_000_000_000, &[1], &["7143 nodes per zone", "user_interval_ms"]);
-        check(u64::MAX, &[u64::MAX], &["slot rain-0"]);
-    }
-
-    #[test]
-    fn two_zones_hold_the_connections_of_all_users() {
-        let sized = |users| propose(&[], Crowd { users, interval_ms: 2_000, users_per_node: 65_536 }, &COSTS);
-        assert_eq!(
-            sized(2_000_000).map(|found| (found.nodes_per_zone, found.nodes_for_processors)),
-            Ok((16, 1))
-        );
-        assert!(sized(40_000_000).is_err_and(|why| why.contains("connections need 306 nodes")));
-    }
-
-    #[test]
-    fn a_slot_has_its_share_of_each_kind() {
-        let plan = parse(("budget.csv", BUDGET.into()), ("script.toml", SCRIPT.into())).expect("a plan");
-        let loads = plan.loads(plan.scheme("A").expect("a scheme"));
-        let packets: Vec<_> = loads.iter().map(|slot| (&*slot.id, slot.packets)).collect();
-        assert_eq!(packets, [("one", 31), ("two", 581), ("three", 1_871)]);
-    }
-}
+mod tests;

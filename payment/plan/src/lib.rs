@@ -41,7 +41,7 @@ mod verify;
 pub use amend::{AmendOptions, AmendSummary, amend};
 pub use budget::{Batch, Budget, Split, Tier, grid};
 pub use build::{BuildOptions, BuildSummary, Watch, build};
-pub use capacity::{Costs, Crowd, PARTITION_MESSAGES_MAX, Proposal, SlotProposal};
+pub use capacity::{Costs, Crowd, GROUPS_MAX, PARTITION_MESSAGES_MAX, Proposal, SlotProposal};
 pub use error::{BuildError, CheckError, PlanError, VerifyError};
 pub use inputs::{CheckSummary, PageRow, Plan, check, load, parse};
 pub use instant::InstantFile;

@@ -231,9 +231,24 @@ fn show_proposal(proposal: &Proposal) -> String {
     } else {
         ""
     };
+    let Proposal { machines, limited_by, data_groups, .. } = proposal;
+    let storage = match proposal.storage_nodes_per_zone {
+        1 => "1, which is one of those nodes".to_owned(),
+        several => format!("{several} more machines"),
+    };
+    let stall = proposal.queue_full_after_s.map(|seconds| {
+        format!(
+            "\nthe queue cannot hold a whole slot: opens are refused if settlement stalls for {} s",
+            grouped(seconds)
+        )
+    });
+    let stall = stall.unwrap_or_default();
     format!(
         "{slots}\nnodes a zone: {nodes_per_zone}, enough for {shakes} shakes a second with one zone lost{fewer}\n\
-         quota {} packets a second for each node; queue.partitions at least {queue_partitions}\n\
+         storage nodes a zone: {storage}\n\
+         machines in all: {machines}; their number is set by {limited_by}\n\
+         quota {} packets a second for each node\n\
+         kv.data_groups at least {data_groups}; queue.partitions at least {queue_partitions}{stall}\n\
          the users of a lost zone are connected again after {} s\n\
          most of the processors' time goes to {}{later}",
         grouped(*quota_per_s),

@@ -1,0 +1,82 @@
+//! Tests of the sizes that are proposed, and of the refusals.
+
+use super::*;
+use crate::inputs::parse;
+use crate::tests::{BUDGET, SCRIPT};
+
+/// Two zones of one node each may be busy for 14 seconds a second.
+const COSTS: Costs =
+    Costs { processors: 10, shake_ns: 10_000, connect_ns: 30_000, open_ns: 1_000_000, settle_ns: 400_000 };
+
+/// Slots of 1,000 seconds, with pauses of 100.
+fn sized(users: u64, packets: &[u64]) -> Result<Proposal, String> {
+    let slots = (0..).zip(packets).map(|(number, packets)| {
+        let start_ms = UnixMs(1_000_000_000 + number * 1_100_000);
+        let end_ms = UnixMs(start_ms.0 + 1_000_000);
+        SlotLoad { id: format!("rain-{number}"), start_ms, end_ms, packets: *packets }
+    });
+    propose(&slots.collect::<Vec<_>>(), Crowd { users, interval_ms: 1_000, users_per_node: u64::MAX }, &COSTS)
+}
+
+#[test]
+fn a_cluster_is_as_large_as_its_crowd_and_its_packets_need() {
+    let check = |users, packets: &[u64], cluster: [u64; 4], bottleneck: &str, settled: &[(u64, u64)]| {
+        let found = sized(users, packets).expect("it can be handed out");
+        let Proposal { nodes_per_zone, quota_per_s, queue_partitions, reconnected_after_s, .. } = found;
+        let sizes = [nodes_per_zone, quota_per_s, queue_partitions, reconnected_after_s];
+        assert_eq!((sizes, found.bottleneck), (cluster, bottleneck), "{users} {packets:?}");
+        let after = found.slots.iter().map(|slot| (slot.queue_depth, slot.settled_after_s));
+        assert_eq!(after.collect::<Vec<_>>(), settled, "{users} {packets:?}");
+        assert_eq!(found.settles_later, settled.iter().any(|(depth, _)| 1_000_000 < *depth));
+    };
+    check(1_000_000, &[900_000], [1, 1_429, 1, 2], "shakes", &[(1_000, 1)]);
+    check(10_000_000, &[900_000], [8, 536, 1, 3], "shakes", &[(1_000, 1)]);
+    check(1_000, &[0, 8_100_000], [1, 4_996, 2, 1], "opens", &[(0, 0), (9_000, 1)]);
+    // One storage node has no time for these.
+    check(1_000_000, &[10_000_000], [2, 3_215, 2, 1], "opens", &[(11_112, 1)]);
+}
+
+#[test]
+fn the_queue_gets_no_more_partitions_than_a_cluster_accepts() {
+    let found = sized(1_000_000, &[400_000_000]).expect("it can be handed out");
+    assert_eq!(found.storage_nodes_per_zone, 45);
+    assert_eq!(found.machines, 3 * (46 + 45));
+    assert_eq!(found.limited_by, "opens");
+    assert_eq!(found.queue_partitions, 45);
+    assert_eq!(found.queue_full_after_s, Some(506));
+}
+
+#[test]
+fn an_event_that_no_cluster_can_hand_out_is_refused_with_the_cure() {
+    let check = |users, packets: &[u64], words: &[&str]| {
+        let refused = sized(users, packets).expect_err("too much");
+        assert!(words.iter().all(|word| refused.contains(word)), "{refused}");
+    };
+    check(
+        1,
+        &[1, 1_280_000_000],
+        &["slot rain-1 releases 1422223", "can open only 896000", "last 27 minutes"],
+    );
+    check(1, &[700_000_000], &["700000000 opens would wait", "the queue holds 280000000"]);
+    check(
+        10_000_000_000,
+        &[1],
+        &["21429 machines of 10 processors", "7143 nodes per zone", "user_interval_ms"],
+    );
+    check(u64::MAX, &[u64::MAX], &["slot rain-0"]);
+}
+
+#[test]
+fn two_zones_hold_the_connections_of_all_users() {
+    let sized = |users| propose(&[], Crowd { users, interval_ms: 2_000, users_per_node: 65_536 }, &COSTS);
+    assert_eq!(sized(2_000_000).map(|found| (found.nodes_per_zone, found.nodes_for_processors)), Ok((16, 1)));
+    assert!(sized(40_000_000).is_err_and(|why| why.contains("connections need 306 nodes")));
+}
+
+#[test]
+fn a_slot_has_its_share_of_each_kind() {
+    let plan = parse(("budget.csv", BUDGET.into()), ("script.toml", SCRIPT.into())).expect("a plan");
+    let loads = plan.loads(plan.scheme("A").expect("a scheme"));
+    let packets: Vec<_> = loads.iter().map(|slot| (&*slot.id, slot.packets)).collect();
+    assert_eq!(packets, [("one", 31), ("two", 581), ("three", 1_871)]);
+}
