@@ -223,12 +223,22 @@ impl Deployment {
 
     /// Starts a node that issues packets, or only knows the event.
     pub fn start_as(&self, name: &str, faults: Injector, issues: bool) -> Arc<AccessNode> {
+        self.start_apart(name, (faults.clone(), faults), issues)
+    }
+
+    /// Starts a node whose mirror has faults of its own.
+    pub fn start_apart(
+        &self,
+        name: &str,
+        (faults, of_mirror): (Injector, Injector),
+        issues: bool,
+    ) -> Arc<AccessNode> {
         let config = NodeConfig::new(node(name), self.dir(name).to_owned(), [9; 32]);
         let config = NodeConfig { poll: Duration::from_millis(10), issues, ..config };
         let kv = Arc::new(self.kv.through(faults));
         let clock = Arc::clone(&self.clock);
         let mirror = Mirror::new(config.node, &[], config.poll);
-        tokio::spawn(Arc::clone(&mirror).follow(kv.clone(), clock.clone()));
+        tokio::spawn(Arc::clone(&mirror).follow(Arc::new(self.kv.through(of_mirror)), clock.clone()));
         AccessNode::start(config, (kv, &mirror), Arc::new(RealDisk), clock)
     }
 

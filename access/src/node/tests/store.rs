@@ -33,10 +33,15 @@ async fn a_node_far_from_the_store_does_not_ask_for_what_others_have_taken() {
 async fn after_a_panic_a_node_issues_nothing_until_it_has_another_boot_epoch() {
     let (scene, users) = scene(&[(0, &["a1"], 4_000)], MOMENT_MS).await;
     let faults = Injector::default();
-    let at = scene.start_through("a1", faults.clone());
+    let at = scene.start_apart("a1", (faults.clone(), Injector::default()), true);
     assert_eq!(users.take(&at, 100).await, 100);
     faults.panic_once();
-    eventually("it is noticed", || at.status().problems.concat().contains("panic")).await;
+    eventually("it is noticed", || {
+        // Demand makes the node call the store.
+        users.shake(&at);
+        at.status().problems.concat().contains("panic")
+    })
+    .await;
     assert!(!users.shake(&at));
     eventually("it begins anew", || at.status().boot_epoch == Some(2)).await;
     assert_eq!(users.take(&at, 100).await, 100);
