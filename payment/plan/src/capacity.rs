@@ -35,6 +35,8 @@ const ZONES_LEFT: u128 = 2;
 const SECOND_NS: u128 = 1_000_000_000;
 /// Maximum number of nodes in a zone: node numbers are 8 bits wide.
 const NODES_PER_ZONE_MAX: u128 = u8::MAX as u128;
+/// Disk space of an opened packet in one zone (docs/operating/sizing.md).
+const STORED_BYTES_PER_PACKET: u128 = 150;
 /// Maximum number of data groups, of partitions, and of storage nodes in a zone.
 pub const GROUPS_MAX: u64 = 64;
 /// Maximum number of messages in a partition of the queue.
@@ -77,6 +79,8 @@ pub struct Proposal {
     /// Access nodes in each zone.
     pub nodes_per_zone: u64,
     pub storage_nodes_per_zone: u64,
+    /// Disk space that the event's books and queue take on each storage node.
+    pub stored_bytes_per_node: u64,
     /// Machines in all zones together.
     pub machines: u64,
     /// What needs the most machines: `shakes`, `connections` or `opens`.
@@ -175,14 +179,24 @@ impl Needs {
         }
     }
 
-    /// Checks that a zone can have that many nodes of these processors.
-    fn check(self, processors: u32) -> Result<(), String> {
+    fn describe(self, processors: u32) -> String {
+        format!(
+            "the event needs {} machines of {processors} processors: in each zone {} for users and {} for storage, but \
+             a zone has at most {NODES_PER_ZONE_MAX}, of which {GROUPS_MAX} store",
+            ZONES * self.all(),
+            self.access(),
+            self.storage
+        )
+    }
+
+    /// Checks that a zone can have that many nodes.
+    fn check(self) -> Result<(), String> {
         if self.all() <= NODES_PER_ZONE_MAX {
             return Ok(());
         }
-        let Needs { shakes_per_s, for_processors, for_connections, storage, .. } = self;
+        let Needs { shakes_per_s, for_processors, for_connections, .. } = self;
         let faster = "or use nodes with more processors";
-        let limit = match self.limited_by() {
+        Err(match self.limited_by() {
             "connections" => format!(
                 "the users' connections need {for_connections} nodes per zone; put proxies in front that pool \
                  connections, and raise --users-per-node"
@@ -192,13 +206,7 @@ impl Needs {
                  user_interval_ms), {faster}"
             ),
             _ => format!("the opens need {for_processors} nodes per zone; lengthen the slots, {faster}"),
-        };
-        Err(format!(
-            "the event needs {} machines of {processors} processors: in each zone {} for users and {storage} for \
-             storage, but the maximum is {NODES_PER_ZONE_MAX} in all\nthe first limit: {limit}",
-            ZONES * self.all(),
-            self.access()
-        ))
+        })
     }
 }
 
@@ -209,7 +217,6 @@ fn propose(slots: &[SlotLoad], crowd: Crowd, costs: &Costs) -> Result<Proposal, 
     let processors_ns = ZONES_LEFT * u128::from(processors.max(1)) * SECOND_NS;
     let busy_ns = processors_ns * BUSY_PERCENT_MAX / 100;
     let most_storage_ns = u128::from(GROUPS_MAX) * busy_ns;
-    check_speed(slots, open_ns, most_storage_ns)?;
 
     let shakes = (u128::from(crowd.users) * 1_000).div_ceil(u128::from(crowd.interval_ms.max(1)));
     let opens = slots.iter().map(SlotLoad::opens_per_s).max().unwrap_or(0);
@@ -224,7 +231,8 @@ fn propose(slots: &[SlotLoad], crowd: Crowd, costs: &Costs) -> Result<Proposal, 
         storage: (opens * packet_ns).div_ceil(busy_ns).max(1),
         is_mostly_shakes: opens * packet_ns <= crowd_ns,
     };
-    needs.check(processors)?;
+    let limit = check_speed(slots, open_ns, most_storage_ns).and_then(|()| needs.check());
+    limit.map_err(|limit| format!("{}\nthe first limit: {limit}", needs.describe(processors)))?;
     let nodes = needs.access();
     let storage_ns = needs.storage * busy_ns;
     let packets_ns = (nodes * busy_ns - crowd_ns).min(storage_ns);
@@ -235,6 +243,7 @@ fn propose(slots: &[SlotLoad], crowd: Crowd, costs: &Costs) -> Result<Proposal, 
     let queue_partitions = partitions(fullest, narrow(needs.storage));
     let room = queue_partitions * PARTITION_MESSAGES_MAX;
     check_room(&slots, room)?;
+    let packets: u128 = slots.iter().map(|slot| u128::from(slot.packets)).sum();
     let idle_ns = nodes * (processors_ns - busy_ns);
     let times =
         [("shakes", crowd_ns), ("opens", opens * open_ns), ("settlement", opens * settle_ns)].into_iter();
@@ -242,6 +251,7 @@ fn propose(slots: &[SlotLoad], crowd: Crowd, costs: &Costs) -> Result<Proposal, 
         shakes_per_s: narrow(shakes),
         nodes_per_zone: narrow(nodes),
         storage_nodes_per_zone: narrow(needs.storage),
+        stored_bytes_per_node: narrow((packets * STORED_BYTES_PER_PACKET).div_ceil(needs.storage)),
         machines: narrow(ZONES * needs.all()),
         limited_by: needs.limited_by(),
         nodes_for_processors: narrow(needs.for_processors),

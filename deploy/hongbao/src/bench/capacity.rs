@@ -83,6 +83,8 @@ impl Figures {
             let wrong = format!("the processor time of {what} is missing or invalid: {cure}");
             us.map(|us| (us * 1e3) as u64).context(ErrorKind::Invalid, wrong)
         };
+        ErrorKind::Invalid
+            .unless(0 < self.processors, || "the figures need at least one processor".to_owned())?;
         Ok(Costs {
             processors: self.processors,
             shake_ns: ns(&self.shakes)?,

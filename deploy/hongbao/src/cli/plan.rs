@@ -234,8 +234,9 @@ fn show_proposal(proposal: &Proposal) -> String {
     let Proposal { machines, limited_by, data_groups, .. } = proposal;
     let storage = match proposal.storage_nodes_per_zone {
         1 => "1, which is one of those nodes".to_owned(),
-        several => format!("{several} more machines"),
+        several => format!("{several} more machines, including the first voter"),
     };
+    let stored = grouped(proposal.stored_bytes_per_node.div_ceil(1_000_000));
     let stall = proposal.queue_full_after_s.map(|seconds| {
         format!(
             "\nthe queue cannot hold a whole slot: opens are refused if settlement stalls for {} s",
@@ -245,7 +246,7 @@ fn show_proposal(proposal: &Proposal) -> String {
     let stall = stall.unwrap_or_default();
     format!(
         "{slots}\nnodes a zone: {nodes_per_zone}, enough for {shakes} shakes a second with one zone lost{fewer}\n\
-         storage nodes a zone: {storage}\n\
+         storage nodes a zone: {storage}; the packets take {stored} MB of disk on each\n\
          machines in all: {machines}; their number is set by {limited_by}\n\
          quota {} packets a second for each node\n\
          kv.data_groups at least {data_groups}; queue.partitions at least {queue_partitions}{stall}\n\

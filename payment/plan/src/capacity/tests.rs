@@ -41,6 +41,7 @@ fn the_queue_gets_no_more_partitions_than_a_cluster_accepts() {
     let found = sized(1_000_000, &[400_000_000]).expect("it can be handed out");
     assert_eq!(found.storage_nodes_per_zone, 45);
     assert_eq!(found.machines, 3 * (46 + 45));
+    assert_eq!(found.stored_bytes_per_node, 1_333_333_334);
     assert_eq!(found.limited_by, "opens");
     assert_eq!(found.queue_partitions, 45);
     assert_eq!(found.queue_full_after_s, Some(506));
@@ -55,7 +56,7 @@ fn an_event_that_no_cluster_can_hand_out_is_refused_with_the_cure() {
     check(
         1,
         &[1, 1_280_000_000],
-        &["slot rain-1 releases 1422223", "can open only 896000", "last 27 minutes"],
+        &["slot rain-1 releases 1422223", "can open only 896000", "102 for storage", "last 27 minutes"],
     );
     check(1, &[700_000_000], &["700000000 opens would wait", "the queue holds 280000000"]);
     check(
