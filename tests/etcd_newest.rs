@@ -120,7 +120,7 @@ fn observe(endpoints: &[Endpoint], mut kill: impl FnMut(usize)) -> String {
 #[test]
 #[ignore = "long: downloads etcd 3.5"]
 fn etcd_gives_the_recorded_answers() {
-    let newest = run(&mut Command::new(here().join("../deploy/setup/peer.sh")).arg("etcd")).expect(0);
+    let newest = run(Command::new(here().join("../deploy/setup/peer.sh")).arg("etcd")).expect(0);
     let mut members = Etcd::cluster(newest.out.trim(), 3, &[]);
     let endpoints: Vec<Endpoint> = members.iter().map(|member| member.endpoint.clone()).collect();
     let told = observe(&endpoints, |member| members[member].kill());

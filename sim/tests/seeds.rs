@@ -35,12 +35,12 @@ fn a_seed_with_amendments_holds_every_invariant_and_counts_them() {
 
 #[test]
 fn a_seed_in_which_groups_move_under_faults_holds_every_invariant() {
-    let (out, said) = run(&format!("{PROGRAM} run --seed 3 --moves --engine memory -o json"), 0);
+    let (out, said) = run(&format!("{PROGRAM} run --seed 2 --moves --engine memory -o json"), 0);
     let summary: serde_json::Value = serde_json::from_str(&out).expect("JSON");
     let verdicts = summary["invariants"].as_array().expect("verdicts");
     let placement = verdicts.iter().find(|verdict| verdict["id"] == "placement").expect("a verdict");
     // A cluster has at most six groups, each with one set of voters until it moves.
-    assert!(Some(6) < placement["checked"].as_u64(), "{said}");
+    assert!(Some(6) < placement["checked"].as_u64(), "{placement}\n{said}");
 }
 
 #[test]

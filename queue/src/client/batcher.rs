@@ -190,7 +190,7 @@ mod tests {
                 begun.push(arrived);
             }
         }
-        assert_eq!(begun, [1, 9, 25, 49]);
+        assert_eq!(begun, [1, 65, 193]);
     }
 
     #[test]

@@ -255,6 +255,7 @@ async fn every_call_that_is_documented_has_a_row_and_a_viewer_changes_nothing() 
         // Without certificates nothing tells nodes from people.
         if call.starts_with("PUT /v1/builds/b/journals")
             || call.contains("shares")
+            || call.contains("pins")
             || call.ends_with("amounts")
         {
             assert_eq!(scene.send("certified viewer", &call, Value::Null).await.0, 403, "{call}");
