@@ -132,7 +132,8 @@ fn every_group_moves_under_load_while_nodes_and_the_command_are_killed_and_nothi
         eventually("users are served meanwhile", || (more <= load.users()).then_some(()));
         cluster
             .run("kv rebalance --without a1 --without b1 --without c1 --timeout 1")
-            .says(6, &["still moving"]);
+            .says(6, &["still moving", "to c2"]);
+        cluster.run("kv member list").says(0, &["moving to c2: "]);
         cluster.run("dev up").expect(0);
         cluster.run("kv rebalance --without a1 --without b1 --without c1").expect(0);
     });
@@ -258,27 +259,54 @@ fn a_placed_cluster_is_drained_gets_a_new_disk_and_is_restored_from_a_snapshot()
     operate(path(dir.path()), &line).expect(0);
     let rehearsal = DevCluster::up_in(dir, &[]);
     assert_eq!(running(&rehearsal)["c1"], [1, 2, 100, 101]);
+    std::fs::remove_dir_all(build.join("journals")).expect("the later journals are gone");
     rehearsal.types("deploy keys --build BUILD", &build).expect(0);
     eventually("the rehearsal has the same books", || {
         let ran = rehearsal.types("reconcile run --build BUILD -o json", &build);
+        eprintln!("{}", ran.err);
         (ran.code == 0 && ran.json()["report"]["totals"]["credited"] == load.users()).then_some(())
     });
 }
 
 #[test]
 fn a_new_cluster_places_its_groups_as_its_file_says() {
-    let dir = tempfile::tempdir().expect("tempdir");
+    let dir = tempfile::Builder::new().prefix("gala").tempdir().expect("tempdir");
     let nodes = "--node a1=127.0.0.1 --node b1=127.0.0.1 --node c1=127.0.0.1 --node a2=127.0.0.1=voter";
     // Four nodes take 40 ports.
     let ports = format!("--base-port {} --port a2.peers={}", free_base_port(), free_base_port());
     let a2_base = free_base_port();
     let a2_ports = ["edge", "link", "admin", "etcd", "raft"].iter().zip(a2_base..);
     let a2_ports: String = a2_ports.map(|(name, port)| format!(" --port a2.{name}={port}")).collect();
-    let line =
-        format!("cluster init --name gala --treasurers 1 {nodes} --spread --data-groups 4 {ports}{a2_ports}");
+    let line = format!("cluster init --treasurers 1 {nodes} --spread --data-groups 4 {ports}{a2_ports}");
     operate(path(dir.path()), &line).expect(0);
     let cluster = DevCluster::up_in(dir, &[]);
     await_running(&cluster, "a2", &[3, 4, 101]);
     await_running(&cluster, "a1", &[1, 2, 100]);
     await_running(&cluster, "b1", &[1, 2, 3, 4, 100, 101]);
+}
+
+#[test]
+fn a_holder_that_starts_without_its_groups_does_not_count_as_serving() {
+    let cluster = with_storage_nodes(&["a2"]);
+    cluster.run("kv rebalance --yes").expect(0);
+    cluster.kill("a2");
+    let file = Path::new(cluster.dir()).join("cluster.toml");
+    let text = std::fs::read_to_string(&file).expect("the file");
+    let kept: Vec<&str> = text.lines().filter(|line| !line.starts_with("groups = ")).collect();
+    std::fs::write(&file, kept.join("\n")).expect("written");
+    let _a2 = Background::start(&mut cluster.serve("a2"));
+    eventually("status names the cause", || {
+        cluster.run("status -o json").out.contains("it should hold data 2, queue 1").then_some(())
+    });
+    assert_eq!(cluster.ask(("a2", "admin"), "GET /v1/health", &[], "").json().0, 503);
+}
+
+#[test]
+fn a_storage_node_that_joins_a_running_event_needs_nothing_of_its_build() {
+    let mut cluster = DevCluster::up_without_payouts();
+    let build = begin_event(&cluster);
+    add(&mut cluster, "b2 --storage");
+    assert!(!cluster.run("doctor -o json").out.contains("not pushed"));
+    let pushed = cluster.types("deploy push --build BUILD", &build).expect(0);
+    assert!(!pushed.err.contains("b2"), "{}", pushed.err);
 }

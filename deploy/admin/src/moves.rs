@@ -41,15 +41,15 @@ pub async fn await_end(
                 if !is_open(&placement) {
                     return Ok(placement);
                 }
-                format!("{} still moving", placement.list(|place| !place.is_settled()))
+                placement.describe_moves()
             }
             Err(error) if error.is_transient() => error.message,
             Err(error) => return Err(error),
         };
         ErrorKind::Unavailable.unless(started.elapsed() < within, || {
             format!(
-                "the moves have not ended after {} s ({failure}). They continue without this command: see `hongbao \
-                 status` and `hongbao kv member list`, or repeat it to wait again",
+                "the moves have not ended after {} s ({failure}). They continue without this command: check with \
+                 `hongbao status` that their destinations run, and repeat it to wait again",
                 within.as_secs()
             )
         })?;

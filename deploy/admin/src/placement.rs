@@ -135,6 +135,23 @@ impl Placement {
         self.groups.values().all(Place::is_settled)
     }
 
+    /// Returns the groups that are on their way to each node, or back to it after a move was called off.
+    pub fn arrivals(&self) -> BTreeMap<NodeId, GroupList> {
+        let mut arrivals: BTreeMap<NodeId, GroupList> = BTreeMap::new();
+        for (group, place) in self.places() {
+            for node in place.wanted.iter().filter(|node| !place.rests_on(**node)) {
+                arrivals.entry(*node).or_default().0.insert(group);
+            }
+        }
+        arrivals
+    }
+
+    /// Describes [`Placement::arrivals`].
+    pub fn describe_moves(&self) -> String {
+        let arrivals = self.arrivals().into_iter().map(|(node, groups)| format!("{groups} to {node}"));
+        format!("still moving: {}", arrivals.collect::<Vec<_>>().join("; "))
+    }
+
     /// Returns the assignments that make this record want what `goal` wants.
     pub fn towards(&self, goal: &Placement) -> Vec<Assignment> {
         let all = goal.places().flat_map(|(GroupId(group), place)| {

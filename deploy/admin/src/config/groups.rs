@@ -68,7 +68,8 @@ impl TryFrom<Vec<String>> for GroupList {
     type Error = String;
 
     fn try_from(names: Vec<String>) -> Result<GroupList, String> {
-        let runs = names.iter().map(|name| parse_run(name)).collect::<Result<Vec<_>, _>>()?;
+        let runs =
+            names.iter().flat_map(|name| name.split(',')).map(parse_run).collect::<Result<Vec<_>, _>>()?;
         Ok(runs.into_iter().flatten().collect())
     }
 }
@@ -78,7 +79,7 @@ impl FromStr for GroupList {
     type Err = String;
 
     fn from_str(text: &str) -> Result<GroupList, String> {
-        GroupList::try_from(text.split(',').map(str::to_owned).collect::<Vec<String>>())
+        GroupList::try_from(vec![text.to_owned()])
     }
 }
 

@@ -18,7 +18,19 @@ use super::{Cluster, Node};
 /// Maximum number of storage nodes in a zone. More could not each hold a data group.
 pub const STORAGE_NODES_MAX: usize = DATA_GROUPS_MAX as usize;
 
+impl Node {
+    /// Returns true for a storage node without other roles. It needs nothing of a build.
+    pub fn only_stores(&self) -> bool {
+        self.groups.is_some() && self.roles.iter().all(|role| *role == NodeRole::Voter)
+    }
+}
+
 impl Cluster {
+    /// Returns the nodes to which builds are pushed.
+    pub fn nodes_with_builds(&self) -> Vec<Node> {
+        self.nodes.iter().filter(|node| !node.only_stores()).cloned().collect()
+    }
+
     /// Returns the first node with the voter role in each zone, with its Raft address.
     pub fn voters(&self) -> Vec<(NodeId, String)> {
         let voters = self.zones().into_iter().filter_map(|zone| self.first_voter(zone));

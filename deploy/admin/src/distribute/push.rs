@@ -65,12 +65,13 @@ impl BuildDir {
             let roster = self.roster_request()?;
             let places = Semaphore::new(NODES_IN_FLIGHT);
             let push = Push { build: self, connected, roster, places, progress: Mutex::default(), show };
-            let answers = join_all(connected.cluster.nodes.iter().map(|node| push.to(node))).await;
+            let nodes = connected.cluster.nodes_with_builds();
+            let answers = join_all(nodes.iter().map(|node| push.to(node))).await;
             if answers.iter().all(Result::is_err) {
                 let failure = worst(answers.into_iter().filter_map(Result::err));
                 return Err(failure.if_unknown("repeat the command, which sends only what is missing"));
             }
-            let named = connected.cluster.nodes.iter().zip(answers);
+            let named = nodes.iter().zip(answers);
             Ok(named.map(|(node, answer)| NodeCopies::new(node, &self.roster, answer)).collect())
         })
     }

@@ -13,8 +13,8 @@ use super::{Assignment, Placement};
 use crate::config::{Cluster, QUEUE_GROUPS_FROM};
 use crate::error::{ErrorKind, Result};
 
-/// Returns the assignments that spread the groups over all storage nodes except those that are `left_out`.
-/// `Refused` if that leaves a zone without any.
+/// Returns the assignments that spread the groups over all storage nodes. If some are `left_out`, only their
+/// groups move. `Refused` if that leaves a zone without a storage node.
 pub fn evenly(cluster: &Cluster, placement: &Placement, left_out: &[NodeId]) -> Result<Vec<Assignment>> {
     let (data, partitions): (Vec<GroupId>, Vec<GroupId>) =
         placement.places().map(|(group, _)| group).partition(|group| group.0 < QUEUE_GROUPS_FROM);
@@ -22,7 +22,8 @@ pub fn evenly(cluster: &Cluster, placement: &Placement, left_out: &[NodeId]) -> 
     for zone in cluster.zones() {
         let nodes = cluster.storage_nodes().into_iter().map(|node| node.id);
         let nodes = nodes.filter(|node| node.zone() == zone && !left_out.contains(node));
-        let mut spread = Spread { cluster, placement, zone, given: nodes.map(|node| (node, 0)).collect() };
+        let given = nodes.map(|node| (node, 0)).collect();
+        let mut spread = Spread { cluster, placement, zone, given, only_empties: !left_out.is_empty() };
         ErrorKind::Refused.unless(!spread.given.is_empty(), || {
             format!("zone {zone} would have no storage node left: add one with `hongbao node add --storage`")
         })?;
@@ -57,6 +58,8 @@ struct Spread<'a> {
     zone: ZoneId,
     /// The number of groups of the kinds so far that each node gets.
     given: BTreeMap<NodeId, usize>,
+    /// True if these nodes keep what they have, even beyond their shares.
+    only_empties: bool,
 }
 
 impl Spread<'_> {
@@ -92,6 +95,7 @@ impl Spread<'_> {
         for group in groups {
             match self.wanted_holder(*group).and_then(|holder| room.get_mut(&holder)) {
                 Some(left @ 1..) => *left -= 1,
+                Some(_) if self.only_empties => {}
                 _ => homeless.push(group.0),
             }
         }

@@ -96,6 +96,13 @@ fn a_spread_placement_stays_as_it_is() {
 }
 
 #[test]
+fn emptying_a_node_moves_no_other_groups() {
+    let cluster = cluster(4, &[("a2", "data 1"), ("a3", "data 2-4"), ("b2", "data 1-4")]);
+    let moves = spread::evenly(&cluster, &Placement::as_configured(&cluster), &[node("a2")]);
+    assert_eq!(moves.expect("spread"), [Assignment { group: 1, to: node("a1") }]);
+}
+
+#[test]
 fn a_node_may_leave_only_when_it_is_emptied_and_the_last_of_a_zone_cannot_be() {
     let cluster = cluster(2, &[("a2", "data 1")]);
     let mut placement = Placement::as_configured(&cluster);

@@ -7,10 +7,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use admin::api::{MemberReport, MembersReport};
-use admin::config::group_name;
+use admin::config::{GroupList, group_name};
 use admin::connection::{Connected, REPORT_WITHIN};
 use admin::error::{ErrorKind, Result};
 use admin::membership::{self, Change, settled};
+use admin::moves;
 use clap::{Args, Subcommand};
 use serde::Serialize;
 use serde_json::json;
@@ -50,10 +51,12 @@ pub struct Replace {
     timeout: u64,
 }
 
-#[derive(Serialize)]
+#[derive(Default, Serialize)]
 struct Members {
     nodes: Vec<MembersReport>,
     unreachable: BTreeMap<NodeId, String>,
+    /// The groups that move, by their destinations.
+    moving: BTreeMap<NodeId, GroupList>,
 }
 
 /// Runs `kv member`. Exits with 7 if a guard refuses, and 6 if a node does not answer or the time is up.
@@ -72,12 +75,18 @@ pub async fn run(command: MemberCommand, format: Format) -> Result<()> {
 }
 
 async fn members(connected: &Connected) -> Members {
-    let mut members = Members { nodes: Vec::new(), unreachable: BTreeMap::new() };
+    let mut members = Members::default();
     for (node, answer) in connected.ask_all(&connected.cluster.nodes, "/v1/members", REPORT_WITHIN).await {
         match answer {
             Ok(report) => members.nodes.push(report),
             Err(failure) => drop(members.unreachable.insert(node, failure.to_string())),
         }
+    }
+    // The list is needed most when there is no quorum, so it does not depend on the placement.
+    if connected.cluster.has_several_storage_nodes()
+        && let Ok(Ok(placement)) = tokio::time::timeout(REPORT_WITHIN, moves::placement(connected)).await
+    {
+        members.moving = placement.arrivals();
     }
     members
 }
@@ -134,6 +143,7 @@ fn show(members: &Members) -> String {
     }
     let leaderless = leaderless(&members.nodes).into_iter().map(|group| group_name(GroupId(group)));
     text.extend(leaderless.map(|name| format!("\n{name}: no leader now")));
+    text.extend(members.moving.iter().map(|(node, groups)| format!("\nmoving to {node}: {groups}")));
     let silent = members.unreachable.iter();
     text.extend(silent.map(|(node, reason)| format!("\n{node} does not answer: {reason}")));
     text
@@ -155,7 +165,7 @@ mod tests {
             "node": "a1", "disk": "000000000001", "starts": 1, "groups": [0, 101], "leads": leads, "problems": [],
         });
         let node = serde_json::from_value(node).expect("a report");
-        let members = Members { nodes: vec![node], unreachable: BTreeMap::new() };
+        let members = Members { nodes: vec![node], ..Members::default() };
         assert!(show(&members).contains("queue 1: no leader now"), "{}", show(&members));
     }
 }

@@ -33,7 +33,7 @@ pub struct MoveGroups {
 
 #[derive(Debug, Args)]
 pub struct Rebalance {
-    /// Leave this storage node without groups, so that it can be removed; repeat for each node
+    /// Move only this storage node's groups, so that it is empty and can be removed; repeat for each node
     #[arg(long, value_name = "NODE")]
     without: Vec<NodeId>,
     /// Move the groups to the nodes that list them in cluster.toml, instead of spreading them evenly
@@ -131,10 +131,12 @@ impl Options {
         }
         if is_new {
             eprintln!("{}", show_plan(&outcome.moves));
+            report_called_off(&before, &after);
             if !self.yes {
                 confirm("cluster's name", &cluster.name)?;
             }
             moves::request(&connected, assignments).await?;
+            eprintln!("The nodes carry out the plan, even if this command is interrupted.");
         }
         if let Err(error) = self.write_file(&after) {
             eprintln!(
@@ -218,9 +220,17 @@ fn report_arrivals(waiting: &mut Vec<Planned>, placement: &Placement, total: usi
     }
 }
 
+/// Prints a line for each move that `before` wants and `after` does not.
+fn report_called_off(before: &Placement, after: &Placement) {
+    let kept = pending(after);
+    for Planned { name, to, .. } in pending(before).iter().filter(|planned| !kept.contains(planned)) {
+        eprintln!("It calls off the move of {name} to {to}.");
+    }
+}
+
 fn show_plan(moves: &[Planned]) -> String {
     if moves.is_empty() {
-        return "The plan calls off moves, and begins none.".to_owned();
+        return "The plan begins no move.".to_owned();
     }
     let mut by_way: BTreeMap<(NodeId, NodeId), GroupList> = BTreeMap::new();
     for planned in moves {

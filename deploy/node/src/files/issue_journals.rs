@@ -247,10 +247,11 @@ pub(crate) fn start_shipping(
 }
 
 /// Picks one node that satisfies `may` in each other zone. The nodes of turn 0 keep copies of this node's
-/// journals; later turns rotate through the others.
+/// journals; later turns rotate through the others. A node that only stores groups could not verify a journal.
 pub fn keepers(cluster: &Cluster, node: NodeId, turn: usize, may: impl Fn(&Node) -> bool) -> Vec<&Node> {
     let mut zones: BTreeMap<ZoneId, Vec<&Node>> = BTreeMap::new();
-    for other in cluster.nodes.iter().filter(|other| other.id.zone() != node.zone() && may(other)) {
+    let others = cluster.nodes.iter().filter(|other| other.id.zone() != node.zone() && !other.only_stores());
+    for other in others.filter(|other| may(other)) {
         zones.entry(other.id.zone()).or_default().push(other);
     }
     zones.into_values().map(|nodes| nodes[(usize::from(node.number()) + turn) % nodes.len()]).collect()

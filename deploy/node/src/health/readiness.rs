@@ -17,6 +17,20 @@ const CHECK_ZONES: &str = "check that the other zones are up, and that they and 
      in cluster.toml";
 
 impl AdminContext {
+    /// Describes the groups that are placed on this node although its file makes it no storage node.
+    fn unserved_groups(&self) -> Option<String> {
+        if self.cluster.is_storage_node(self.node) {
+            return None;
+        }
+        let groups = self.placement.known()?.placement.list(|place| place.needs(self.node));
+        (!groups.0.is_empty()).then(|| {
+            format!(
+                "the key `groups` in its cluster.toml: it should hold {groups}, but does not run them. Put the key \
+                 back, and restart it"
+            )
+        })
+    }
+
     pub fn report(&self) -> NodeReport {
         let known = self.placement.known();
         let is_moving = |status: &GroupStatus| {
@@ -45,6 +59,7 @@ impl AdminContext {
         let opens = self.cluster.node(self.node).is_ok_and(|node| node.plays(Opener) || node.plays(Settler));
         let keys = self.payments.waits_for().filter(|_| opens).map(str::to_owned);
         let waiting_for = waiting_for(&groups, &problems, &access, !verified.is_empty()).or(keys);
+        let waiting_for = self.unserved_groups().or(waiting_for);
         let waiting_for = self.nodes.waits_for(self.node).map(str::to_owned).or(waiting_for);
         // While the command runs, the access role asks KvSvr nothing.
         let unwraps = self.cluster.node(self.node).is_ok_and(|node| node.unwrap_command.is_some());

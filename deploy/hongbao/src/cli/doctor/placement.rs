@@ -10,8 +10,10 @@ use world::GroupId;
 pub(super) fn differences(file: &Cluster, placement: &Placement) -> Vec<String> {
     let mut found = Vec::new();
     if !placement.is_settled() {
-        let moving = placement.list(|place| !place.is_settled());
-        found.push(format!("still moving: {moving}; `hongbao kv rebalance` waits for that"));
+        found.push(format!(
+            "{}. If a destination is down, start it, or call its moves off with `hongbao kv rebalance --without NODE`",
+            placement.describe_moves()
+        ));
     }
     let elsewhere = placement.towards(&Placement::as_configured(file));
     if !elsewhere.is_empty() {
