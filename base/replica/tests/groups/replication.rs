@@ -216,6 +216,12 @@ async fn a_member_whose_machine_panics_stops_and_names_the_entry() {
 async fn leadership_moves_to_a_voter_that_has_caught_up() {
     let cluster = Cluster::with_one_command().await;
     let old = cluster.group("a1", GROUP);
+    // The command needed only one follower.
+    let has_answered = || {
+        let mut members = old.status().members.into_iter();
+        members.any(|it| it.member.node == node("b1") && it.alive && Some(0) < it.matched)
+    };
+    cluster.eventually("b1 has answered", has_answered).await;
     let before = old.term_token().expect("it leads");
     let asked = Instant::now();
     old.transfer_leader(node("b1")).await.expect("moved");
