@@ -78,11 +78,13 @@ END
 # Prints the messages a second of one system: `rate SYSTEM CLIENTS SECONDS`.
 rate() {
   local size=(--clients "$2" --seconds "$3")
+  # The peers' clients wait for ever if a server stops answering.
+  local bounded=(timeout --verbose $(($3 + 60)) "$load")
   case $1 in
     ours) "$program" bench queue --dir "$work/ours" "${size[@]}" -o json | sed -n 's/^ *"ops_per_second": *\([0-9]*\).*/\1/p' ;;
-    rabbitmq) "$load" rabbitmq amqp://127.0.0.1:23900 "${size[@]}" ;;
-    nats) "$load" nats nats://127.0.0.1:2394{0,1,2} "${size[@]}" ;;
-    nats_syncing) "$load" nats nats://127.0.0.1:2396{0,1,2} "${size[@]}" ;;
+    rabbitmq) "${bounded[@]}" rabbitmq amqp://127.0.0.1:23900 "${size[@]}" ;;
+    nats) "${bounded[@]}" nats nats://127.0.0.1:2394{0,1,2} "${size[@]}" ;;
+    nats_syncing) "${bounded[@]}" nats nats://127.0.0.1:2396{0,1,2} "${size[@]}" ;;
   esac
 }
 
