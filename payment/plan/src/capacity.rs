@@ -36,7 +36,7 @@ const SECOND_NS: u128 = 1_000_000_000;
 /// Maximum number of nodes in a zone: node numbers are 8 bits wide.
 const NODES_PER_ZONE_MAX: u128 = u8::MAX as u128;
 /// Disk space of an opened packet in one zone (docs/operating/sizing.md).
-const STORED_BYTES_PER_PACKET: u128 = 150;
+const STORED_BYTES_PER_PACKET: u128 = 200;
 /// Maximum number of data groups, of partitions, and of storage nodes in a zone.
 pub const GROUPS_MAX: u64 = 64;
 /// Maximum number of messages in a partition of the queue.

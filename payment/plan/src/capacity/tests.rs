@@ -41,7 +41,7 @@ fn the_queue_gets_no_more_partitions_than_a_cluster_accepts() {
     let found = sized(1_000_000, &[400_000_000]).expect("it can be handed out");
     assert_eq!(found.storage_nodes_per_zone, 45);
     assert_eq!(found.machines, 3 * (46 + 45));
-    assert_eq!(found.stored_bytes_per_node, 1_333_333_334);
+    assert_eq!(found.stored_bytes_per_node, 1_777_777_778);
     assert_eq!(found.limited_by, "opens");
     assert_eq!(found.queue_partitions, 45);
     assert_eq!(found.queue_full_after_s, Some(506));
