@@ -9,16 +9,7 @@ rounds=${ROUNDS:-3}
 seconds=${SECONDS_EACH:-5}
 clients=${CLIENTS:-"1 64 256 1000"}
 
-say() { printf '%s\n' "$*" >&2; }
-work=$(mktemp -d)
-started=()
-cleanup() {
-  "$program" dev down --dir "$work/ours" >/dev/null 2>&1 || true
-  for pid in "${started[@]}"; do kill "$pid" 2>/dev/null || true; done
-  wait
-  rm -rf "$work"
-}
-trap cleanup EXIT
+source "$(dirname "$0")/scratch.sh"
 
 etcd=$("$(dirname "$0")/peer.sh" etcd)
 

@@ -16,16 +16,7 @@ target=${CARGO_TARGET_DIR:-$here/../../target}/peers
 cargo build --locked --release --quiet --manifest-path "$here/../../tests/peers/Cargo.toml" --target-dir "$target"
 load=$target/release/peers
 
-say() { printf '%s\n' "$*" >&2; }
-work=$(mktemp -d)
-started=()
-cleanup() {
-  "$program" dev down --dir "$work/ours" >/dev/null 2>&1 || true
-  for pid in "${started[@]}"; do kill "$pid" 2>/dev/null || true; done
-  wait
-  rm -rf "$work"
-}
-trap cleanup EXIT
+source "$here/scratch.sh"
 
 # Repeats a command for a minute, until it succeeds: `await WHAT COMMAND…`.
 await() {

@@ -39,7 +39,7 @@ pub enum Purpose {
     Topology = 11,
     /// Particulars of amendments.
     Amendments = 12,
-    /// Whether groups move; 1 is added for the moves.
+    /// The choice whether groups move; 1 is added for the moves.
     Moves = 13,
     /// Lives of followers; 1 is added for the pause of payouts.
     Follower = 20,

@@ -29,7 +29,7 @@ pub struct Move {
     pub leadership: (u64, NodeId),
 }
 
-/// What a disk holds of a group.
+/// The state of a group on a disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Presence {
     /// The group has never moved away, and the disk has no entry of it.

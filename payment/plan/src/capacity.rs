@@ -83,7 +83,7 @@ pub struct Proposal {
     pub stored_bytes_per_node: u64,
     /// Machines in all zones together.
     pub machines: u64,
-    /// What needs the most machines: `shakes`, `connections` or `opens`.
+    /// The load that needs the most machines: `shakes`, `connections` or `opens`.
     pub limited_by: &'static str,
     /// Nodes per zone that would suffice if connections were unlimited.
     pub nodes_for_processors: u64,

@@ -1,4 +1,4 @@
-//! What a disk remembers of a group that has moved away from it.
+//! A disk's record of a group that has moved away from it.
 //!
 //! The group may come back, and the member then has its old id but none of its entries. A member that missed both
 //! moves still counts it as a voter, and the two could elect a leader that lacks acknowledged writes. So the disk

@@ -3,7 +3,7 @@
 //! Invariant: a pin keeps old versions on the disk, so it ends when it has been read, or soon after its saver has
 //! stopped asking.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -25,7 +25,7 @@ const SNAPSHOTS_MAX: usize = 16;
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct PinRequest {
-    pub groups: Vec<u32>,
+    pub groups: BTreeSet<u32>,
 }
 
 /// The clock of each pinned group.
