@@ -57,9 +57,19 @@ impl Default for Memory {
 pub const OPEN_FILES_MAX: i32 = 1_024;
 /// Bytes of write-ahead log beyond which RocksDB flushes memtables to shorten it.
 const WAL_BYTES_MAX: u64 = 512 << 20;
-/// Size of a table of the state. [`OPEN_FILES_MAX`] of them hold 256 GiB; beyond that, tables are opened again and
-/// again.
-const STATE_FILE_BYTES: u64 = 256 << 20;
+/// Size of a table in the state's smallest level. Small tables let a compaction pick the keys that overlap the next
+/// level least.
+const STATE_FILE_BYTES_MIN: u64 = 16 << 20;
+/// Growth of a table from one level to the next. [`OPEN_FILES_MAX`] tables then hold about a terabyte; beyond that,
+/// tables are opened again and again.
+const STATE_FILE_GROWTH: u8 = 4;
+/// Size of a partition of a table's filter or index. With RocksDB's 4 KiB, finding the partition costs more than
+/// reading the filter.
+const FILTER_PARTITION_BYTES: usize = 32 << 10;
+/// One lookup in 250 of an absent key then reads a block of the table.
+const FILTER_BITS_PER_KEY: f64 = 12.0;
+/// Lets the cache size its table by the blocks that it holds.
+const ANY_BLOCK_BYTES: usize = 0;
 const WRITE_BUFFERS_MAX: i32 = 4;
 /// Size from which a batch is slow to write. Writes of all other groups wait for it.
 const LARGE_BATCH_BYTES: usize = 1 << 20;
@@ -262,7 +272,7 @@ fn options(mode: Mode, memory: Memory) -> Options {
     options.set_keep_log_file_num(4);
     options.set_max_log_file_size(4 << 20);
     let mut table = BlockBasedOptions::default();
-    table.set_block_cache(&Cache::new_lru_cache(memory.block_cache_bytes));
+    table.set_block_cache(&Cache::new_hyper_clock_cache(memory.block_cache_bytes, ANY_BLOCK_BYTES));
     table.set_cache_index_and_filter_blocks(true);
     table.set_pin_l0_filter_and_index_blocks_in_cache(true);
     match mode {
@@ -277,12 +287,14 @@ fn options(mode: Mode, memory: Memory) -> Options {
             // A new key is looked up before it is written. The filter saves searching the whole memtable.
             options.set_memtable_whole_key_filtering(true);
             options.set_memtable_prefix_bloom_ratio(MEMTABLE_FILTER_SHARE);
-            table.set_bloom_filter(10.0, false);
-            // A lookup that misses the cache then reads 4 KiB of a table's filter and index, not all of them.
+            table.set_bloom_filter(FILTER_BITS_PER_KEY, false);
+            // A lookup that misses the cache then reads one partition of a table's filter, not all of it.
             table.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
             table.set_partition_filters(true);
+            table.set_metadata_block_size(FILTER_PARTITION_BYTES);
             table.set_pin_top_level_index_and_filter(true);
-            options.set_target_file_size_base(STATE_FILE_BYTES);
+            options.set_target_file_size_base(STATE_FILE_BYTES_MIN);
+            options.set_target_file_size_multiplier(STATE_FILE_GROWTH.into());
         }
     }
     options.set_block_based_table_factory(&table);
