@@ -46,6 +46,8 @@ pub use payouts::Payouts;
 use wallet::{DevWallet, WalletStatus};
 
 const SERVING_WITHIN: Duration = Duration::from_secs(60);
+/// Time after which `up` says what a node waits for.
+const EXPLAIN_AFTER: Duration = Duration::from_secs(10);
 /// Time that `down` waits after SIGTERM, and again after SIGKILL.
 const STOP_WITHIN: Duration = Duration::from_secs(15);
 const LOOK_EVERY: Duration = Duration::from_millis(50);
@@ -267,6 +269,7 @@ async fn start_until_serving(dev: &DevDir, cluster: &Cluster) -> Result<()> {
     };
     let mut started = BTreeSet::new();
     let mut waited = Duration::ZERO;
+    let mut is_explained = false;
     let mut awaited = cluster.nodes.iter().peekable();
     while let Some(next) = awaited.peek().copied() {
         for node in &cluster.nodes {
@@ -285,6 +288,13 @@ async fn start_until_serving(dev: &DevDir, cluster: &Cluster) -> Result<()> {
         if waited >= SERVING_WITHIN {
             let what = format!("is not serving after {} s", SERVING_WITHIN.as_secs());
             return failed(ErrorKind::Unavailable, next.id, &what);
+        }
+        if waited >= EXPLAIN_AFTER
+            && !is_explained
+            && let Some(Health { waiting_for: Some(what), .. }) = health(&net, &next.admin).await
+        {
+            eprintln!("hongbao: {} waits for {what}", next.id);
+            is_explained = true;
         }
         tokio::time::sleep(LOOK_EVERY).await;
         waited += LOOK_EVERY;
