@@ -45,6 +45,14 @@ fn the_benchmark_of_a_growing_store_reports_each_step() {
 }
 
 #[test]
+fn the_benchmark_of_a_growing_store_goes_on_with_padded_stores() {
+    let steps = bench("stored --packets 300 --steps 2 --pad-to 90000");
+    assert_eq!([0, 1].map(|step| number(&steps[step], "stored")), [300, 90_300]);
+    let bytes_per_packet = number(&steps[1], "disk_bytes") / 90_300;
+    assert!((100..200).contains(&bytes_per_packet), "{steps}");
+}
+
+#[test]
 #[ignore = "long: 42 nodes"]
 fn an_event_on_thirty_nodes_gives_out_its_packets_and_the_books_agree() {
     let runs = bench("scale --rate 50");

@@ -15,6 +15,7 @@ mod read_cache;
 mod snapshot;
 mod store;
 
+pub use keys::machine_key;
 pub(crate) use keys::range_of;
 pub(crate) use live::{AnyMachine, Check, applied_on, erase, view_on};
 pub use live::{PinnedState, State};

@@ -12,6 +12,7 @@
 //! Not here: compression (entries are opaque and short-lived) and column families (prefixes divide the one
 //! key space).
 
+pub mod padding;
 pub mod wal;
 
 use std::path::Path;

@@ -45,6 +45,14 @@ pub(crate) fn range_of(group: GroupId) -> (Bytes, Bytes) {
     (Bytes::copy_from_slice(&prefix), prefix_end(&prefix))
 }
 
+/// Splits a stored key into its group and the machine's key; `None` if no machine wrote it.
+pub fn machine_key(stored: &[u8]) -> Option<(GroupId, &[u8])> {
+    let (group, rest) = stored.split_first_chunk()?;
+    let (generation, key) = rest.split_first_chunk()?;
+    let is_state = GENERATION_FIRST <= u32::from_be_bytes(*generation);
+    is_state.then_some((GroupId(u32::from_be_bytes(*group)), key))
+}
+
 pub(super) fn other_generations(group: GroupId, current: u32) -> [(Bytes, Bytes); 2] {
     let current_prefix = state(group, current);
     let above = (prefix_end(&current_prefix), prefix_end(&group.0.to_be_bytes()));

@@ -104,7 +104,7 @@ impl Usage {
 }
 
 /// Sums the sizes of the files below `dir`. What RocksDB deletes meanwhile counts as nothing.
-fn bytes_in(dir: &Path) -> Result<u64> {
+pub(super) fn bytes_in(dir: &Path) -> Result<u64> {
     let entries = fs::read_dir(dir).context(ErrorKind::Other, format_args!("reading {}", dir.display()))?;
     let size = |entry: fs::DirEntry| {
         let metadata = entry.metadata().ok()?;

@@ -44,6 +44,9 @@ const SPARE_MIN: u64 = 3_000;
 /// Rows a second for which the slot is long enough.
 const ROWS_PER_SECOND_MIN: u64 = 500;
 
+/// 2^64 divided by the golden ratio. It is odd, so no two users get the same number.
+const SCATTER_FACTOR: u64 = 0x9e37_79b9_7f4a_7c15;
+
 const WORKERS: u64 = 48;
 const OPENINGS_PER_CALL: usize = 512;
 /// Openings in the queue at which the workers wait for the settlers.
@@ -73,6 +76,32 @@ pub(super) fn setting(rows: u64) -> Setting {
     Setting { slot, ..Setting::BURST }
 }
 
+/// The users who win the packets.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Winners {
+    /// Users 1, 2, 3 and so on, with this many packets each.
+    InOrder(u64),
+    /// Users in no order, as in a real crowd, with [`PACKETS_PER_USER_MAX`] packets each.
+    Scattered,
+}
+
+impl Winners {
+    fn packets_each(self) -> u64 {
+        match self {
+            Winners::InOrder(packets) => packets,
+            Winners::Scattered => PACKETS_PER_USER_MAX,
+        }
+    }
+
+    fn of_row(self, row: u64) -> UserId {
+        let number = row / self.packets_each() + 1;
+        match self {
+            Winners::InOrder(_) => UserId(number),
+            Winners::Scattered => UserId(number.wrapping_mul(SCATTER_FACTOR)),
+        }
+    }
+}
+
 struct Filler {
     build: BuildId,
     unsealer: Unsealer,
@@ -82,8 +111,8 @@ struct Filler {
     clock: Arc<dyn Clock>,
 }
 
-/// Opens one packet for each number in `rows`. The user of a row is its number divided by `per_user`, plus one.
-pub(super) async fn fill(stage: &Stage, rows: Range<u64>, per_user: u64) -> Result<()> {
+/// Opens one packet for each number in `rows`.
+pub(super) async fn fill(stage: &Stage, rows: Range<u64>, winners: Winners) -> Result<()> {
     let cluster = &stage.connected.cluster;
     let manifest = &stage.build.manifest;
     let master = SealMaster::load(&RealDisk, &stage.build.path.join("keys/seal.key"));
@@ -98,6 +127,7 @@ pub(super) async fn fill(stage: &Stage, rows: Range<u64>, per_user: u64) -> Resu
         users: Arc::clone(&stage.users),
         clock: Arc::clone(&stage.clock),
     });
+    let per_user = winners.packets_each();
     let share = (rows.end - rows.start).div_ceil(WORKERS * per_user) * per_user;
     let mut workers = JoinSet::new();
     for (worker, node) in (0..WORKERS).zip(cluster.nodes.iter().cycle()) {
@@ -105,7 +135,7 @@ pub(super) async fn fill(stage: &Stage, rows: Range<u64>, per_user: u64) -> Resu
         let own_rows = first..rows.end.min(first + share);
         let client = stage.client(node);
         let filler = Arc::clone(&filler);
-        workers.spawn(async move { filler.work(client, own_rows, per_user).await });
+        workers.spawn(async move { filler.work(client, own_rows, winners).await });
     }
     while let Some(finished) = workers.join_next().await {
         finished.expect("a worker does not panic")?;
@@ -115,10 +145,11 @@ pub(super) async fn fill(stage: &Stage, rows: Range<u64>, per_user: u64) -> Resu
 }
 
 impl Filler {
-    async fn work(&self, mut client: Client, rows: Range<u64>, per_user: u64) -> Result<()> {
+    async fn work(&self, mut client: Client, rows: Range<u64>, winners: Winners) -> Result<()> {
+        let per_user = winners.packets_each();
         let mut messages = Vec::new();
         for first in rows.clone().step_by(per_user as usize) {
-            let user = UserId(first / per_user + 1);
+            let user = winners.of_row(first);
             let mut session = Session::new(self.users.token(user.0));
             for _ in first..rows.end.min(first + per_user) {
                 let ticket = win(&mut client, &mut session).await?;

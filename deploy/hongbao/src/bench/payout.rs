@@ -25,7 +25,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use world::{Clock, UnixMs};
 
 use super::child::Child;
-use super::fill;
+use super::fill::{self, Winners};
 use super::stage::{Setting, Stage, on_stage_of};
 use super::users::Users;
 use super::win::{open, win};
@@ -142,12 +142,12 @@ fn reconcile_run(stage: &Stage, option: &str) -> Result<Child> {
 
 async fn backlog(stage: &Stage, orders: u64) -> Result<Backlog> {
     let steer = async |step| request(&stage.connected, stage.build.manifest.build, step, "a benchmark").await;
-    fill::fill(stage, 0..FIRST_USER, 1).await?;
+    fill::fill(stage, 0..FIRST_USER, Winners::InOrder(1)).await?;
     reconcile_run(stage, "--release")?.output().await?;
     await_payments(stage, FIRST_USER).await?;
     steer(PayoutStep::Pause).await?;
 
-    fill::fill(stage, FIRST_USER..FIRST_USER + orders, 1).await?;
+    fill::fill(stage, FIRST_USER..FIRST_USER + orders, Winners::InOrder(1)).await?;
     eprintln!("hongbao: releasing");
     let began = Instant::now();
     reconcile_run(stage, "--release")?.output().await?;
@@ -163,7 +163,7 @@ async fn backlog(stage: &Stage, orders: u64) -> Result<Backlog> {
 }
 
 async fn delays(stage: &Stage, opens: u64, rate: u64) -> Result<Delays> {
-    fill::fill(stage, 0..FIRST_USER, 1).await?;
+    fill::fill(stage, 0..FIRST_USER, Winners::InOrder(1)).await?;
     await_payments(stage, FIRST_USER).await?;
 
     let began = Instant::now();

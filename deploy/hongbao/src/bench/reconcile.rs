@@ -23,7 +23,7 @@ use tokio::time::Instant;
 use world::disk::RealDisk;
 
 use super::child::Child;
-use super::fill::{self, PACKETS_PER_USER_MAX};
+use super::fill::{self, PACKETS_PER_USER_MAX, Winners};
 use super::stage::{Stage, on_stage_of};
 use crate::cli::connection::Target;
 use crate::dev::process::peak_resident_bytes;
@@ -73,7 +73,7 @@ pub async fn run(args: ReconcileArgs, format: Format) -> Result<()> {
     let rows = args.rows;
     eprintln!("hongbao: starting three zones, and opening {} packets", grouped(rows));
     let figures = on_stage_of(fill::event(rows), args.dir, fill::setting(rows), async |stage: Stage| {
-        fill::fill(&stage, 0..rows, PACKETS_PER_USER_MAX).await?;
+        fill::fill(&stage, 0..rows, Winners::InOrder(PACKETS_PER_USER_MAX)).await?;
         eprintln!("hongbao: reconciling");
         let child = Child::start("bench reconcile", |command| {
             command.args(["--rows", &rows.to_string(), "--measure"]).args([&stage.dir, &stage.build.path])
