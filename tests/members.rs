@@ -35,7 +35,9 @@ fn a_wiped_disk_stays_out_until_it_is_replaced_and_then_three_vote_again() {
     let new = report(&members(), "c1").expect("c1 answers")["disk"].clone();
     assert_ne!(lost, new, "a wiped disk came back as the old one");
 
-    cluster.run("status").says(10, &["not serving: c1"]);
+    let status = cluster.run("status");
+    assert!(status.out.contains("c1: it waits for an operator to admit its disk"), "{}", status.out);
+    status.says(10, &["not serving: c1"]);
     cluster
         .run("zone failover a --force --reason test --yes")
         .says(7, &["both other zones must serve, and only 1", "c1"]);

@@ -294,6 +294,7 @@ async fn start_until_serving(dev: &DevDir, cluster: &Cluster) -> Result<()> {
             && let Some(Health { waiting_for: Some(what), .. }) = health(&net, &next.admin).await
         {
             eprintln!("hongbao: {} waits for {what}", next.id);
+            eprintln!("hongbao: still waiting; you can run other commands meanwhile, or interrupt this one");
             is_explained = true;
         }
         tokio::time::sleep(LOOK_EVERY).await;

@@ -127,10 +127,12 @@ impl DevDir {
         let read = || -> std::io::Result<String> {
             let mut file = File::open(self.path().join(name.to_string()).join("log"))?;
             let len = file.metadata()?.len();
-            file.seek(SeekFrom::Start(len.saturating_sub(2_000)))?;
+            let start = file.seek(SeekFrom::Start(len.saturating_sub(2_000)))?;
             let mut bytes = Vec::new();
             file.read_to_end(&mut bytes)?;
-            Ok(String::from_utf8_lossy(&bytes).into_owned())
+            let tail = String::from_utf8_lossy(&bytes);
+            let cut_line = tail.split_once('\n').filter(|(_, rest)| 0 < start && !rest.is_empty());
+            Ok(cut_line.map_or(&*tail, |(_, rest)| rest).to_owned())
         };
         read().unwrap_or_else(|error| format!("(the log cannot be read: {error})"))
     }

@@ -112,6 +112,9 @@ fn waiting_for(
     if let Some(stopped) = groups.iter().find_map(|group| group.stopped.as_ref()) {
         return Some(format!("a restart, because a Raft group stopped: {stopped}"));
     }
+    if let Some(replacement) = missing_replacement(groups, problems) {
+        return Some(replacement);
+    }
     if let Some(leaders) = missing_leaders(groups, problems) {
         return Some(leaders);
     }
@@ -140,6 +143,13 @@ fn waiting_for(
         return Some(why.unwrap_or_else(|| "KvSvr to register this start of the node".to_owned()));
     }
     None
+}
+
+/// Describes a new disk that the groups do not know. No election can help it.
+fn missing_replacement(groups: &[GroupReport], problems: &[String]) -> Option<String> {
+    let is_new = groups.iter().all(|group| group.voters.is_empty());
+    let problem = problems.iter().find(|problem| problem.contains("kv member replace"))?;
+    is_new.then(|| format!("an operator to admit its disk ({problem})"))
 }
 
 /// Describes the groups without a leader; `None` if every group has one.

@@ -129,7 +129,8 @@ pub fn hindrance(report: &NodeReport) -> Option<String> {
     if let Some(stopped) = report.groups.iter().find_map(|group| group.stopped.as_ref()) {
         return Some(format!("its storage has stopped ({stopped}): restart it"));
     }
-    if report.groups.iter().all(|group| group.leader.is_some() || group.is_moving) {
+    let is_unadmitted = waiting_for.contains(&format!("kv member replace {}", report.node));
+    if is_unadmitted || report.groups.iter().all(|group| group.leader.is_some() || group.is_moving) {
         return Some(format!("it waits for {waiting_for}"));
     }
     let cause = report.problems.first().map(|problem| format!(" ({problem})")).unwrap_or_default();
