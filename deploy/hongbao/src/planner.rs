@@ -27,9 +27,9 @@ pub fn verify(dir: &Path, options: VerifyOptions) -> Result<VerifySummary> {
 
 fn watched<T>(work: impl FnOnce(Watch<'_>) -> Result<T>) -> Result<T> {
     let bar = if person_watches() { ProgressBar::no_length() } else { ProgressBar::hidden() };
-    let style = ProgressStyle::with_template("  {spinner} {human_pos} {msg}, {per_sec}");
+    let style = ProgressStyle::with_template("  {spinner} {human_pos} {msg}, {per_sec:0}");
     bar.set_style(style.expect("a valid template"));
-    bar.set_message("records");
+    bar.set_message("packets");
     let listener = tokio::spawn(async {
         if tokio::signal::ctrl_c().await.is_ok() {
             STOP.store(true, Ordering::SeqCst);

@@ -203,7 +203,7 @@ impl Needs {
             ),
             "shakes" => format!(
                 "{shakes_per_s} shakes a second need {for_processors} nodes per zone; let users shake less often (rule \
-                 user_interval_ms), {faster}"
+                 user_interval_ms, and --every here), {faster}"
             ),
             _ => format!("the opens need {for_processors} nodes per zone; lengthen the slots, {faster}"),
         })
@@ -231,8 +231,8 @@ fn propose(slots: &[SlotLoad], crowd: Crowd, costs: &Costs) -> Result<Proposal, 
         storage: (opens * packet_ns).div_ceil(busy_ns).max(1),
         is_mostly_shakes: opens * packet_ns <= crowd_ns,
     };
-    let limit = check_speed(slots, open_ns, most_storage_ns).and_then(|()| needs.check());
-    limit.map_err(|limit| format!("{}\nthe first limit: {limit}", needs.describe(processors)))?;
+    check_limits(needs, check_speed(slots, open_ns, most_storage_ns))
+        .map_err(|limits| format!("{}\nthe first limit: {limits}", needs.describe(processors)))?;
     let nodes = needs.access();
     let storage_ns = needs.storage * busy_ns;
     let packets_ns = (nodes * busy_ns - crowd_ns).min(storage_ns);
@@ -263,6 +263,17 @@ fn propose(slots: &[SlotLoad], crowd: Crowd, costs: &Costs) -> Result<Proposal, 
         bottleneck: times.max_by_key(|(_, ns)| *ns).map_or("", |(name, _)| name),
         settles_later,
         slots,
+    })
+}
+
+/// Joins the check of the zones' size with that of the storage's `speed`. The limit that is exceeded most comes first.
+fn check_limits(needs: Needs, speed: Result<(), String>) -> Result<(), String> {
+    let Err(speed) = speed else { return needs.check() };
+    let is_access_worse = needs.storage * NODES_PER_ZONE_MAX < needs.access() * u128::from(GROUPS_MAX);
+    Err(match needs.check() {
+        Err(size) if is_access_worse => format!("{size}\nthe next limit: {speed}"),
+        Err(size) => format!("{speed}\nthe next limit: {size}"),
+        Ok(()) => speed,
     })
 }
 

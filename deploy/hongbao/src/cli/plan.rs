@@ -10,8 +10,8 @@ use admin::error::{Context, ErrorKind, OpError, Result};
 use admin::text::local_time;
 use clap::{Args, Subcommand};
 use plan::{
-    BuildError, BuildOptions, BuildSummary, CheckSummary, Crowd, PageRow, Placement, PlanError, Proposal,
-    Shown, SlotProposal, VerifyOptions, VerifySummary,
+    BuildError, BuildOptions, BuildSummary, CheckSummary, Crowd, GROUPS_MAX, PageRow, Placement, PlanError,
+    Proposal, Shown, SlotProposal, VerifyOptions, VerifySummary,
 };
 use serde_json::json;
 use world::disk::RealDisk;
@@ -234,7 +234,7 @@ fn show_proposal(proposal: &Proposal) -> String {
     let Proposal { machines, limited_by, data_groups, .. } = proposal;
     let storage = match proposal.storage_nodes_per_zone {
         1 => "1, which is one of those nodes".to_owned(),
-        several => format!("{several} more machines, including the first voter"),
+        several => format!("{several}, on machines of their own; one is the zone's first voter"),
     };
     let stored = grouped(proposal.stored_bytes_per_node.div_ceil(1_000_000));
     let stall = proposal.queue_full_after_s.map(|seconds| {
@@ -249,7 +249,8 @@ fn show_proposal(proposal: &Proposal) -> String {
          storage nodes a zone: {storage}; the packets take {stored} MB of disk on each\n\
          machines in all: {machines}; their number is set by {limited_by}\n\
          quota {} packets a second for each node\n\
-         kv.data_groups at least {data_groups}; queue.partitions at least {queue_partitions}{stall}\n\
+         kv.data_groups at least {data_groups}; queue.partitions at least {queue_partitions} (each at most \
+         {GROUPS_MAX}){stall}\n\
          the users of a lost zone are connected again after {} s\n\
          most of the processors' time goes to {}{later}",
         grouped(*quota_per_s),

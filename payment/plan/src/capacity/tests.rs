@@ -68,6 +68,17 @@ fn an_event_that_no_cluster_can_hand_out_is_refused_with_the_cure() {
 }
 
 #[test]
+fn the_limit_that_is_exceeded_most_is_named_first() {
+    let check = |users, first: &str, next: &str| {
+        let refused = sized(users, &[1_280_000_000]).expect_err("too much");
+        assert!(refused.contains(&format!("the first limit: {first}")), "{refused}");
+        assert!(refused.contains(&format!("the next limit: {next}")), "{refused}");
+    };
+    check(10_000_000_000, "10000000000 shakes", "slot rain-0");
+    check(200_000_000, "slot rain-0", "200000000 shakes");
+}
+
+#[test]
 fn two_zones_hold_the_connections_of_all_users() {
     let sized = |users| propose(&[], Crowd { users, interval_ms: 2_000, users_per_node: 65_536 }, &COSTS);
     assert_eq!(sized(2_000_000).map(|found| (found.nodes_per_zone, found.nodes_for_processors)), Ok((16, 1)));
