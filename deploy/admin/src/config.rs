@@ -33,8 +33,8 @@ use crate::error::{Context, ErrorKind, OpError, Result};
 
 /// Bytes that the keys of etcd's clients may take when the file sets no quota.
 const QUOTA_BYTES_DEFAULT: u64 = 2 << 30;
-const CACHE_MB_MIN: u64 = 8;
-const CACHE_MB_MAX: u64 = 1 << 22;
+pub const CACHE_MB_MIN: u64 = 8;
+pub const CACHE_MB_MAX: u64 = 1 << 22;
 /// File name, without extension, of the certificate and key of the person who runs commands on a machine.
 pub const PERSON: &str = "person";
 

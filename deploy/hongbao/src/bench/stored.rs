@@ -11,7 +11,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use admin::config::{DATA_GROUPS_MAX, Node, PARTITIONS_MAX, QUEUE_GROUPS_FROM};
+use admin::config::{CACHE_MB_MAX, CACHE_MB_MIN, DATA_GROUPS_MAX, Node, PARTITIONS_MAX, QUEUE_GROUPS_FROM};
 use admin::error::{Context, ErrorKind, Result};
 use clap::Args;
 use payment::keyspace::ROW;
@@ -36,17 +36,18 @@ const PADDED_PER_SECOND_MIN: u64 = 50_000;
 
 #[derive(Clone, Debug, Args)]
 pub(crate) struct StoredArgs {
-    /// Packets to open in each step; each user has three
+    /// Packets to open in each step, rounded up to three for each user
     #[arg(long, default_value_t = 600_000, value_parser = clap::value_parser!(u64).range(3..=100_000_000))]
     packets: u64,
     /// Number of steps
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u64).range(1..=100))]
     steps: u64,
-    /// After the first step, pad the stores to this many packets with copies. Allow up to 600 bytes of disk for each
+    /// After the first step, pad the stores with copies to at least this many packets. The three nodes together need
+    /// up to 600 bytes of disk for each
     #[arg(long, value_name = "PACKETS", value_parser = clap::value_parser!(u64).range(..=4_000_000_000))]
     pad_to: Option<u64>,
-    /// The nodes' cache_mb. A small one shows a store that has outgrown its cache [default: a quarter of the memory]
-    #[arg(long)]
+    /// Each node's cache in MiB. A small one shows a store that has outgrown its cache [default: a quarter of the memory]
+    #[arg(long, value_parser = clap::builder::RangedU64ValueParser::<u32>::new().range(CACHE_MB_MIN..=CACHE_MB_MAX))]
     cache_mb: Option<u32>,
     /// Use this directory instead of a temporary one, and keep it
     #[arg(long)]
@@ -72,6 +73,9 @@ pub async fn run(args: StoredArgs, format: Format) -> Result<()> {
     let all = packets * args.steps;
     ErrorKind::Invalid.unless(args.pad_to.is_none() || 1 < args.steps, || {
         "--pad-to pads the stores after the first step: set --steps to 2 or more".to_owned()
+    })?;
+    ErrorKind::Invalid.unless(args.pad_to.is_none_or(|pad_to| packets < pad_to), || {
+        format!("the first step already stores {} packets: set --pad-to higher", grouped(packets))
     })?;
     eprintln!("hongbao: starting three zones, and opening {} packets", grouped(all));
     let shape = |base_port| {
@@ -154,8 +158,10 @@ fn show(steps: &[Step]) -> String {
             format!("{} MiB", step.disk_bytes >> 20),
         ]
     };
-    table(
-        &["stored", "a second", "processor time", "to the first step", "peak memory", "disk"],
-        steps.iter().map(row),
+    let head =
+        ["packets stored", "packets a second", "time a packet", "÷ first step", "peak memory", "state"];
+    let steps = table(&head, steps.iter().map(row));
+    format!(
+        "{steps}\nThe time is processor time of all three nodes. Memory and state are one node's; the state is on disk."
     )
 }
