@@ -1,12 +1,24 @@
 //! A real process whose disk was wiped, and the command that replaces it.
 
+use std::io::{BufRead, BufReader};
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use serde_json::Value;
-use tests::{Background, DevCluster, run, within};
+use tests::{Background, DevCluster, program, run, within};
 
 fn report<'v>(members: &'v Value, node: &str) -> Option<&'v Value> {
     members["nodes"].as_array().expect("nodes").iter().find(|report| report["node"] == node)
+}
+
+/// Starts the nodes that are down, and ends the command once it has said something. The nodes keep running.
+fn first_words_of_dev_up(cluster: &DevCluster) -> String {
+    let mut command = Command::new(program());
+    command.args(["dev", "up", "--dir", cluster.dir()]).stdout(Stdio::null()).stderr(Stdio::piped());
+    let mut starting = Background(command.spawn().expect("the command starts"));
+    let mut line = String::new();
+    BufReader::new(starting.0.stderr.take().expect("its messages")).read_line(&mut line).expect("text");
+    line
 }
 
 #[test]
@@ -26,17 +38,19 @@ fn a_wiped_disk_stays_out_until_it_is_replaced_and_then_three_vote_again() {
     run(&mut cluster.serve("c1")).says(7, &["log-db of disk c1-", "is empty", "kv member replace"]);
     std::fs::remove_dir_all(&dir).expect("there");
 
-    let _serving = Background::start(&mut cluster.serve("c1"));
+    let said = first_words_of_dev_up(&cluster);
+    assert!(said.contains("c1 waits for an operator to admit its disk"), "{said}");
     within(Duration::from_secs(30), "c1 says that it is no member", || {
         let members = members();
         let problems = report(&members, "c1").map(|report| report["problems"].to_string());
-        problems.filter(|problems| problems.contains("kv member replace c1"))
+        problems.filter(|problems| problems.contains("kv member replace c1 --reason WHY"))
     });
     let new = report(&members(), "c1").expect("c1 answers")["disk"].clone();
     assert_ne!(lost, new, "a wiped disk came back as the old one");
 
     let status = cluster.run("status");
     assert!(status.out.contains("c1: it waits for an operator to admit its disk"), "{}", status.out);
+    assert!(status.out.contains("hongbao kv member replace c1 --reason 'new disk'"), "{}", status.out);
     status.says(10, &["not serving: c1"]);
     cluster
         .run("zone failover a --force --reason test --yes")

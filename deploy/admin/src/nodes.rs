@@ -160,7 +160,7 @@ pub fn check_no_voter(cluster: &Cluster, id: NodeId) -> Result<()> {
     ErrorKind::Refused.unless(!cluster.is_voter(id), || {
         format!(
             "{id} is the voter of zone {}, and every zone needs one. To move it to another disk or machine, \
-             start it there and run `hongbao kv member replace {id}`",
+             start it there and run `hongbao kv member replace {id} --reason WHY`",
             id.zone()
         )
     })

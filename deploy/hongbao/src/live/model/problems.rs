@@ -367,7 +367,7 @@ fn remedy(report: &NodeReport) -> (String, Option<PersonRole>) {
     let replace = format!("kv member replace {}", report.node);
     match report.waiting_for.as_deref() {
         Some(EVENT_FILES) => ("deploy push --build BUILD_DIR".to_owned(), Some(Operator)),
-        Some(what) if what.contains(&replace) => (replace, Some(Operator)),
+        Some(what) if what.contains(&replace) => (format!("{replace} --reason 'new disk'"), Some(Operator)),
         _ => ("status".to_owned(), None),
     }
 }
