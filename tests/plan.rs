@@ -7,6 +7,7 @@
 use std::fs;
 use std::path::Path;
 
+use serde_json::json;
 use tests::{Ran, here, hongbao, path};
 
 fn build(dir: &Path, more: &[&str]) -> Ran {
@@ -82,6 +83,33 @@ fn init_overwrites_nothing() {
 }
 
 /// Settlement is measured by the queue that the switch has let fill: both directions of it have to work.
+/// Sizes the sample event, in which a user may win one packet of each sponsor and `claims` in all.
+fn size_sample(claims: u32, users: u64) -> String {
+    let dir = inputs(["", ""], ["claims_per_user = 3", &format!("claims_per_user = {claims}")]);
+    let [budget, script, file] =
+        ["budget.csv", "script.toml", "figures.json"].map(|name| dir.path().join(name));
+    let cost = json!({
+        "what": "", "clients": 1, "seconds": 1, "ops": 1, "ops_per_second": 1, "p50_us": 1, "p99_us": 1,
+        "max_us": 1, "server_us_per_op": 30, "errors": 0,
+    });
+    let figures =
+        json!({ "processors": 2, "shakes": cost, "connections": cost, "opens": cost, "settled": cost });
+    fs::write(&file, figures.to_string()).expect("written");
+    let event = ["plan", "capacity", "--budget", path(&budget), "--script", path(&script), "--scheme", "A"];
+    hongbao(&[&event[..], &["--measured", path(&file), "--users", &users.to_string()]].concat()).expect(0).out
+}
+
+#[test]
+fn sizing_warns_if_the_users_cannot_win_all_packets() {
+    // The sample has 1,508,000 packets, of which the largest sponsor gives 142,000.
+    for (claims, needed, written) in [(3, 502_667, "502,667"), (30, 142_000, "142,000")] {
+        let too_few = size_sample(claims, needed - 1);
+        assert!(too_few.contains(&format!("at least {written} users take part")), "{too_few}");
+        let enough = size_sample(claims, needed);
+        assert!(!enough.contains("users take part"), "{enough}");
+    }
+}
+
 #[test]
 #[ignore = "long: takes the whole machine"]
 fn a_machine_is_measured_and_an_event_sized_by_its_figures() {

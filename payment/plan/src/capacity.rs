@@ -19,6 +19,8 @@
 //!
 //! Not here: disk and network latency, which opens share because they are written in batches.
 
+use std::collections::BTreeMap;
+
 use serde::Serialize;
 use ticket::rules::Rules;
 use world::UnixMs;
@@ -126,6 +128,20 @@ impl Plan {
     /// reason.
     pub fn capacity(&self, scheme: &Scheme, crowd: Crowd, costs: &Costs) -> Result<Proposal, String> {
         propose(&self.loads(scheme), crowd, costs)
+    }
+
+    /// Returns a lower bound on the users who must take part for all packets to go out, by the limits for one user.
+    pub fn users_for_all_packets(&self) -> u64 {
+        let mut by_sponsor = BTreeMap::new();
+        for batch in &self.budget.batches {
+            *by_sponsor.entry(batch.sponsor_id).or_insert(0) += batch.count;
+        }
+        let all: u64 = by_sponsor.values().sum();
+        let of_largest_sponsor = by_sponsor.into_values().max().unwrap_or(0);
+        let event = &self.script.event;
+        let for_event = all.div_ceil(event.packets_per_user_max.into());
+        let for_sponsor = event.packets_per_sponsor_max.map(|most| of_largest_sponsor.div_ceil(most.into()));
+        for_event.max(for_sponsor.unwrap_or(0))
     }
 
     /// Returns the packets of each slot, those of a kind rounded up.

@@ -204,11 +204,25 @@ async fn propose(args: CapacityArgs, format: Format) -> Result<()> {
         backends.iter().map(|settings| PayingTime::of(settings, users.min(packets), total_fen)).collect();
     let mut proposed = json!(proposal);
     proposed["paying"] = json!(paying);
+    let users_for_all_packets = plan.users_for_all_packets();
+    proposed["users_for_all_packets"] = json!(users_for_all_packets);
     print(format, &proposed, |_| {
         let mut text = show_proposal(&proposal);
+        if users < users_for_all_packets {
+            text += &too_few_users(users, users_for_all_packets);
+        }
         text.extend(paying.iter().map(|time| time.line(total_fen)));
         text
     })
+}
+
+fn too_few_users(users: u64, needed: u64) -> String {
+    format!(
+        "\nwarning: the script's limits for one user let {} users win only some of the packets; all go out only \
+         if at least {} users take part during the event",
+        grouped(users),
+        grouped(needed)
+    )
 }
 
 fn show_proposal(proposal: &Proposal) -> String {
