@@ -82,7 +82,6 @@ fn init_overwrites_nothing() {
     assert_eq!(fs::read_dir(dir.path()).expect("a directory").count(), 1, "something was left behind");
 }
 
-/// Settlement is measured by the queue that the switch has let fill: both directions of it have to work.
 /// Sizes the sample event, in which a user may win one packet of each sponsor and `claims` in all.
 fn size_sample(claims: u32, users: u64) -> String {
     let dir = inputs(["", ""], ["claims_per_user = 3", &format!("claims_per_user = {claims}")]);
@@ -110,6 +109,7 @@ fn sizing_warns_if_the_users_cannot_win_all_packets() {
     }
 }
 
+/// Settlement is measured by the queue that the switch has let fill: both directions of it have to work.
 #[test]
 #[ignore = "long: takes the whole machine"]
 fn a_machine_is_measured_and_an_event_sized_by_its_figures() {
