@@ -310,3 +310,25 @@ fn a_storage_node_that_joins_a_running_event_needs_nothing_of_its_build() {
     let pushed = cluster.types("deploy push --build BUILD", &build).expect(0);
     assert!(!pushed.err.contains("b2"), "{}", pushed.err);
 }
+
+fn publish_command(folder: &Path) -> String {
+    std::fs::write(folder.join("card.png"), "a red envelope").expect("written");
+    format!("resource publish {} --version 1", path(folder))
+}
+
+#[test]
+fn a_new_node_that_only_stores_lacks_no_resources() {
+    let mut cluster = with_storage_nodes(&[]);
+    let folder = tempfile::tempdir().expect("tempdir");
+    cluster.run(&publish_command(folder.path())).expect(0);
+    add(&mut cluster, "a2 --storage");
+    cluster.run("resource verify").says(0, &["a1 b1 c1"]);
+}
+
+#[test]
+fn a_node_that_only_stores_counts_as_no_copy_of_resources() {
+    let cluster = with_storage_nodes(&["a2"]);
+    let folder = tempfile::tempdir().expect("tempdir");
+    let published = cluster.json(&publish_command(folder.path()));
+    assert_eq!(published["nodes"], json!(NODES));
+}

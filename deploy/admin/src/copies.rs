@@ -62,7 +62,7 @@ impl NodeCopies {
 
 pub async fn ask(connected: &Connected, roster: &Roster) -> Vec<NodeCopies> {
     let path = format!("/v1/builds/{}", roster.edition());
-    let nodes = &connected.cluster.nodes_with_builds();
+    let nodes = &connected.cluster.nodes_with_files();
     let answers = connected.ask_all(nodes, &path, ASK_WITHIN).await;
     nodes.iter().zip(answers).map(|(node, (_, answer))| NodeCopies::new(node, roster, answer)).collect()
 }

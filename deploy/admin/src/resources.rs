@@ -77,15 +77,15 @@ impl ResourceDir {
         Ok(ResourceDir { manifest, signed: SignedManifest { manifest: text, signature }, disk, files })
     }
 
-    /// Sends the version to every reachable node, then adds it to the cluster's record. Only missing files
-    /// are sent, so a repeat catches up a node that was down. `Conflict` if the version exists with other
-    /// content, `Refused` if fewer than two zones have all files.
+    /// Sends the version to every reachable node that keeps files, then adds it to the cluster's record. Only
+    /// missing files are sent, so a repeat catches up a node that was down. `Conflict` if the version exists with
+    /// other content, `Refused` if fewer than two zones have all files.
     pub async fn publish(&self, connected: &Connected) -> Result<Published> {
         let ResourcesReport { revision, mut record } = connected.get("/v1/resources").await?;
         let digest = Digest::of(self.signed.manifest.as_bytes());
         let oldest = record.versions.keys().next().copied();
         record.add(&self.manifest, digest).context(ErrorKind::Conflict, "nothing was published")?;
-        let nodes = &connected.cluster.nodes;
+        let nodes = connected.cluster.nodes_with_files();
         let mut answers = join_all(nodes.iter().map(|node| self.push_to(connected, node))).await;
         if answers.iter().all(Result::is_err) {
             return Err(answers.swap_remove(0).expect_err("every answer is an error"));

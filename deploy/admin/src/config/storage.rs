@@ -26,8 +26,8 @@ impl Node {
 }
 
 impl Cluster {
-    /// Returns the nodes to which builds are pushed.
-    pub fn nodes_with_builds(&self) -> Vec<Node> {
+    /// Returns the nodes to which builds and resources are pushed.
+    pub fn nodes_with_files(&self) -> Vec<Node> {
         self.nodes.iter().filter(|node| !node.only_stores()).cloned().collect()
     }
 

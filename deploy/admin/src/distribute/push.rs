@@ -65,7 +65,7 @@ impl BuildDir {
             let roster = self.roster_request()?;
             let places = Semaphore::new(NODES_IN_FLIGHT);
             let push = Push { build: self, connected, roster, places, progress: Mutex::default(), show };
-            let nodes = connected.cluster.nodes_with_builds();
+            let nodes = connected.cluster.nodes_with_files();
             let answers = join_all(nodes.iter().map(|node| push.to(node))).await;
             if answers.iter().all(Result::is_err) {
                 let failure = worst(answers.into_iter().filter_map(Result::err));

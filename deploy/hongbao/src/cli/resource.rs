@@ -173,14 +173,15 @@ pub(super) async fn held(
         if reads { ("/v1/resources/verified", VERIFY_WITHIN) } else { ("/v1/resources/held", REPORT_WITHIN) };
     let mut nodes = BTreeMap::new();
     let mut lacks = Vec::new();
-    for (node, answer) in connected.ask_all::<BTreeSet<u32>>(&connected.cluster.nodes, path, within).await {
+    let asked = connected.cluster.nodes_with_files();
+    for (node, answer) in connected.ask_all::<BTreeSet<u32>>(&asked, path, within).await {
         match answer {
             Ok(held) => {
                 let missing = record.versions.keys().filter(|version| !held.contains(*version));
-                let cure = "repeat `hongbao resource publish` with its folder";
-                lacks.extend(
-                    missing.map(|version| format!("{node} lacks files of version {version}: {cure}")),
-                );
+                lacks.extend(missing.map(|version| {
+                    let fix = format!("repeat `hongbao resource publish DIR --version {version}`");
+                    format!("{node} lacks files of version {version}: {fix}")
+                }));
                 nodes.insert(node, held);
             }
             Err(error) if reads => lacks.push(format!("{}: repeat this command later", error.of(node))),
