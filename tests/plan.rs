@@ -109,6 +109,15 @@ fn sizing_warns_if_the_users_cannot_win_all_packets() {
     }
 }
 
+#[test]
+fn sizing_warns_if_a_slot_releases_packets_faster_than_the_users_shake() {
+    // The sample's main rain releases 420 packets a second.
+    let too_few = size_sample(3, 419);
+    assert!(too_few.contains("warning: slot 2230-main-rain releases"), "{too_few}");
+    let enough = size_sample(3, 420);
+    assert!(!enough.contains("faster than the users shake"), "{enough}");
+}
+
 /// Settlement is measured by the queue that the switch has let fill: both directions of it have to work.
 #[test]
 #[ignore = "long: takes the whole machine"]

@@ -196,12 +196,15 @@ impl Needs {
     }
 
     fn describe(self, processors: u32) -> String {
+        let storage = match self.storage {
+            1 => ", of which one also stores".to_owned(),
+            several => format!(" and {several} for storage"),
+        };
         format!(
-            "the event needs {} machines of {processors} processors: in each zone {} for users and {} for storage, but \
+            "the event needs {} machines of {processors} processors: in each zone {} for users{storage}, but \
              a zone has at most {NODES_PER_ZONE_MAX}, of which {GROUPS_MAX} store",
             ZONES * self.all(),
             self.access(),
-            self.storage
         )
     }
 

@@ -208,11 +208,25 @@ async fn propose(args: CapacityArgs, format: Format) -> Result<()> {
     proposed["users_for_all_packets"] = json!(users_for_all_packets);
     print(format, &proposed, |_| {
         let mut text = show_proposal(&proposal);
+        text.extend(too_few_shakes(&proposal));
         if users < users_for_all_packets {
             text += &too_few_users(users, users_for_all_packets);
         }
         text.extend(paying.iter().map(|time| time.line(total_fen)));
         text
+    })
+}
+
+/// Returns a warning if the fastest slot releases packets faster than the users shake.
+fn too_few_shakes(proposal: &Proposal) -> Option<String> {
+    let fastest = proposal.slots.iter().max_by_key(|slot| slot.opens_per_s)?;
+    (proposal.shakes_per_s < fastest.opens_per_s).then(|| {
+        format!(
+            "\nwarning: slot {} releases {} packets a second, which is faster than the users shake, so some may be \
+             left; lengthen the slot, or make fewer packets",
+            fastest.slot,
+            grouped(fastest.opens_per_s)
+        )
     })
 }
 
@@ -250,6 +264,10 @@ fn show_proposal(proposal: &Proposal) -> String {
         1 => "1, which is one of those nodes".to_owned(),
         several => format!("{several}, on machines of their own; one is the zone's first voter"),
     };
+    let reason = match (nodes_per_zone, proposal.storage_nodes_per_zone) {
+        (1, 1) => "no cluster has fewer".to_owned(),
+        _ => format!("their number is set by {limited_by}"),
+    };
     let stored = grouped(proposal.stored_bytes_per_node.div_ceil(1_000_000));
     let stall = proposal.queue_full_after_s.map(|seconds| {
         format!(
@@ -261,7 +279,7 @@ fn show_proposal(proposal: &Proposal) -> String {
     format!(
         "{slots}\nnodes a zone: {nodes_per_zone}, enough for {shakes} shakes a second with one zone lost{fewer}\n\
          storage nodes a zone: {storage}; the packets take {stored} MB of disk on each\n\
-         machines in all: {machines}; their number is set by {limited_by}\n\
+         machines in all: {machines}; {reason}\n\
          quota {} packets a second for each node\n\
          kv.data_groups at least {data_groups}; queue.partitions at least {queue_partitions} (each at most \
          {GROUPS_MAX}){stall}\n\

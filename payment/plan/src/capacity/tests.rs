@@ -62,7 +62,12 @@ fn an_event_that_no_cluster_can_hand_out_is_refused_with_the_cure() {
     check(
         10_000_000_000,
         &[1],
-        &["21429 machines of 10 processors", "7143 nodes per zone", "user_interval_ms"],
+        &[
+            "21429 machines of 10 processors",
+            "of which one also stores",
+            "7143 nodes per zone",
+            "user_interval_ms",
+        ],
     );
     check(u64::MAX, &[u64::MAX], &["slot rain-0"]);
 }
