@@ -32,8 +32,8 @@ pub(super) enum NodeCommand {
     /// Remove a node from a running cluster; the other nodes need no restart
     ///
     /// The node stops serving users and returns its packets. The command copies its journals to other nodes,
-    /// deletes it from cluster.toml, and revokes its certificates. It refuses to remove a voter, or to leave a
-    /// ticket file in fewer than two zones.
+    /// deletes it from cluster.toml, and revokes its certificates. It refuses to remove a zone's first voter or
+    /// a node that holds groups, or to leave a ticket file in fewer than two zones.
     Remove(remove::Remove),
 }
 
