@@ -37,13 +37,13 @@ const THIRTY_NODES: &str = "
     }";
 
 /// A command that prints until it is dropped.
-struct Printing {
+pub(crate) struct Printing {
     lines: Lines<BufReader<ChildStdout>>,
     process: Background,
 }
 
 impl Printing {
-    fn start(command: &mut Command) -> Printing {
+    pub(crate) fn start(command: &mut Command) -> Printing {
         command.env_remove("HONGBAO_DIR").env_remove("HONGBAO_CLUSTER");
         let mut process = command.stdin(Stdio::null()).stdout(Stdio::piped()).spawn().expect("it starts");
         let lines = BufReader::new(process.stdout.take().expect("its output")).lines();
@@ -55,7 +55,7 @@ impl Printing {
     }
 
     /// Reads pictures of `status --watch -o json` until one is as wanted.
-    fn picture(&mut self, what: &str, is_wanted: impl Fn(&Value) -> bool) -> Value {
+    pub(crate) fn picture(&mut self, what: &str, is_wanted: impl Fn(&Value) -> bool) -> Value {
         eventually(what, || {
             Some(serde_json::from_str(&self.line()).expect("a line of JSON")).filter(&is_wanted)
         })

@@ -7,6 +7,8 @@ use std::time::Duration;
 use serde_json::Value;
 use tests::{Background, DevCluster, program, run, within};
 
+use crate::console::Printing;
+
 fn report<'v>(members: &'v Value, node: &str) -> Option<&'v Value> {
     members["nodes"].as_array().expect("nodes").iter().find(|report| report["node"] == node)
 }
@@ -19,6 +21,13 @@ fn first_words_of_dev_up(cluster: &DevCluster) -> String {
     let mut line = String::new();
     BufReader::new(starting.0.stderr.take().expect("its messages")).read_line(&mut line).expect("text");
     line
+}
+
+/// Waits until the live picture offers this command for a problem.
+fn await_advice(cluster: &DevCluster, advice: &str) {
+    let mut watch = Command::new(program());
+    watch.args(["status", "--watch", "-o", "json", "--dir", cluster.dir()]);
+    Printing::start(&mut watch).picture(advice, |picture| picture["problems"].to_string().contains(advice));
 }
 
 #[test]
@@ -50,8 +59,9 @@ fn a_wiped_disk_stays_out_until_it_is_replaced_and_then_three_vote_again() {
 
     let status = cluster.run("status");
     assert!(status.out.contains("c1: it waits for an operator to admit its disk"), "{}", status.out);
-    assert!(status.out.contains("hongbao kv member replace c1 --reason 'new disk'"), "{}", status.out);
+    assert!(status.out.contains("hongbao kv member replace c1 --reason WHY"), "{}", status.out);
     status.says(10, &["not serving: c1"]);
+    await_advice(&cluster, "hongbao kv member replace c1 --reason 'new disk'");
     cluster
         .run("zone failover a --force --reason test --yes")
         .says(7, &["both other zones must serve, and only 1", "c1"]);
