@@ -44,6 +44,12 @@ fn a_seed_in_which_groups_move_under_faults_holds_every_invariant() {
 }
 
 #[test]
+fn a_payer_whose_wall_clock_has_passed_the_deadline_may_send_until_event_time_does() {
+    // In this seed, c1 pays shortly before the deadline while its wall clock is 2.8 s ahead.
+    run(&format!("{PROGRAM} run --seed 1798800842"), 0);
+}
+
+#[test]
 #[ignore = "long: 150 nodes"]
 fn an_event_on_150_nodes_holds_every_invariant() {
     let (out, said) = run(&format!("{PROGRAM} run --seed 3 --nodes-per-zone 50 --moves --calm -o json"), 0);

@@ -30,11 +30,11 @@ use payment::payout::payer::PayerStatus;
 use replica::host::{Host, HostConfig};
 use replica::log::LogWriter;
 use tokio::sync::{mpsc, watch};
-use world::NodeId;
 use world::background::stop_of;
 use world::net::{Incoming, Net, Port};
 use world::rights::PortKind;
 use world::subject::NodeRole;
+use world::{Clock, NodeId};
 
 use self::background::{Background, FOLLOWED_RECORDS};
 pub use self::environment::{Environment, Tuning};
@@ -70,6 +70,7 @@ const PART_WITHIN: Duration = Duration::from_millis(500);
 const LOOK_AT_STORAGE_EVERY: Duration = Duration::from_millis(500);
 
 pub struct Running {
+    clock: Arc<dyn Clock>,
     host: Arc<Host>,
     access: Arc<AccessNode>,
     payments: Arc<Payments>,
@@ -160,12 +161,17 @@ impl Running {
         let background = Background { timekeeper, first_records, is_confirmed, is_drained, close_ports };
         let kv = groups.first.map(|first| first.kv);
         background.start(&mut services.tasks, (&context, kv.clone()), &node, &environment);
-        Ok(Running { host, access, payments, payer, kv, writer, services, failures })
+        Ok(Running { clock: clock(), host, access, payments, payer, kv, writer, services, failures })
     }
 
     /// Returns the host of this node's Raft groups, for tools and the simulator.
     pub fn host(&self) -> &Arc<Host> {
         &self.host
+    }
+
+    /// Returns the event time, by which this node's roles act.
+    pub fn clock(&self) -> &Arc<dyn Clock> {
+        &self.clock
     }
 
     pub fn payments(&self) -> &Arc<Payments> {

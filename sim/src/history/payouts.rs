@@ -63,7 +63,7 @@ pub struct Decision {
 pub struct Sent {
     pub at_ms: u64,
     pub node: NodeId,
-    /// The time by the payer's own clock.
+    /// The event time of the payer's node.
     pub clock: UnixMs,
     pub id: OrderId,
     pub amount: Fen,

@@ -4,7 +4,7 @@
 //! Invariant: both ends are the production code's: its client, its signatures and its bodies.
 
 use std::future::pending;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -125,7 +125,7 @@ fn respond(verified: &Verified, secrets: &Secrets, answer: &Answer) -> Response 
 pub struct BankLine {
     wallet: Wallet,
     node: NodeId,
-    clock: SimClock,
+    event_clock: OnceLock<Arc<dyn Clock>>,
     shared: Arc<RunState>,
 }
 
@@ -133,7 +133,12 @@ impl BankLine {
     pub fn new(node: NodeId, clock: &SimClock, shared: &Arc<RunState>) -> BankLine {
         let client = WebClient::over(sim_net(), &address(), ANSWERED_WITHIN);
         let wallet = Wallet::new(client, PATH, Secrets::from_key(&KEY), Arc::new(clock.clone()));
-        BankLine { wallet, node, clock: clock.clone(), shared: Arc::clone(shared) }
+        BankLine { wallet, node, event_clock: OnceLock::new(), shared: Arc::clone(shared) }
+    }
+
+    /// Dates requests by the node's event time. The payer keeps the deadline by it, whatever the wall clock shows.
+    pub fn date_by(&self, event_clock: &Arc<dyn Clock>) {
+        self.event_clock.get_or_init(|| Arc::clone(event_clock));
     }
 }
 
@@ -145,7 +150,8 @@ impl Provider for BankLine {
 
     async fn send(&self, transfer: &Transfer) -> Answer {
         let Transfer { id, amount, .. } = *transfer;
-        let sent = Sent { at_ms: time::elapsed_ms(), node: self.node, clock: self.clock.now(), id, amount };
+        let clock = self.event_clock.get().expect("a payer runs only after its node has started").now();
+        let sent = Sent { at_ms: time::elapsed_ms(), node: self.node, clock, id, amount };
         self.shared.evidence().payouts.sent.push(sent);
         self.wallet.send(transfer).await
     }

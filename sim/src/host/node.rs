@@ -181,7 +181,7 @@ impl Site {
             identity: disk.content(&Path::new(DATA_DIR).join(FILE_NAME)),
         });
         let net = sim_net_of(self.id, self.secrets[0].roles[&self.id].clone());
-        let line = BankLine::new(self.id, &self.clock, &self.shared);
+        let line = Arc::new(BankLine::new(self.id, &self.clock, &self.shared));
         let environment = Environment {
             threads: None,
             line: Some(self.processor.clone()),
@@ -193,7 +193,7 @@ impl Site {
             storage: Arc::new(Recorded { storage, shared: Arc::clone(&self.shared) }),
             // With room for a surge from one address.
             descriptors: 2 * DESCRIPTORS_MIN,
-            tuning: Tuning { provider: Some(Arc::new(line)), ..self.tuning.clone() },
+            tuning: Tuning { provider: Some(line.clone()), ..self.tuning.clone() },
         };
         let (pushes, mut pushed) = mpsc::unbounded_channel();
         let mut running = match Running::start(self.cluster.clone(), self.id, environment).await {
@@ -205,6 +205,7 @@ impl Site {
                 return Ok(());
             }
         };
+        line.date_by(running.clock());
         let host = Arc::downgrade(running.host());
         *self.inside.lock() = Inside { pushes: Some(pushes), host, refusals: 0 };
         tracing::info!(node = %self.id, "started");

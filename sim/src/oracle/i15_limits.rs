@@ -1,6 +1,6 @@
 //! I15: payers keep the deadline, a pause, and the back end's rate, amounts and daily limit.
 //!
-//! Evidence: every request to pay as it left its payer, with the payer's own clock.
+//! Evidence: every request to pay as it left its payer, with the event time of the payer's node.
 //!
 //! Limits: the deadline is judged by the sender's clock. Once a clock has been wrong, two payers may hold the
 //! lease, so the rate is then judged for each payer alone. Questions about orders are not counted.
