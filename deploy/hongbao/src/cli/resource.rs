@@ -29,7 +29,7 @@ const MBIT_BYTES: u64 = 125_000;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum ResourceCommand {
-    /// Copy a folder to all nodes as a new version; no user gets it before a rollout
+    /// Copy a folder to the nodes as a new version; no user gets it before a rollout
     Publish {
         /// Folder with the files. A page's files are named `ID.*` or `ID/*`, after the page's id
         #[arg(value_name = "DIR")]
@@ -80,7 +80,7 @@ pub(super) enum ResourceCommand {
         #[command(flatten)]
         why: Why,
     },
-    /// Make every node verify all of its files; exit code 8 if a node lacks one or does not answer
+    /// Make the nodes verify all of their files; exit code 8 if a node lacks one or does not answer
     Verify(Target),
 }
 
