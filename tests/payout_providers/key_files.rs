@@ -82,7 +82,7 @@ fn a_wrong_file_is_named_with_its_fix() {
         ("merchant.key", "empty.key", "key_file", "not PEM or base64"),
         ("merchant.key", "merchant.p12", "key_file", "openssl pkcs12"),
         ("merchant.key", "locked.key", "key_file", "has a password"),
-        ("merchant.key", "short.key", "key_file", "2,048 to 4,096 bits"),
+        ("merchant.key", "short.key", "key_file", "2,048 to 8,192 bits"),
         ("merchant.key", "merchant.crt", "key_file", "holds no private key"),
         ("merchant.crt", "platform.crt", "cert_file", "not the certificate of key_file"),
         ("merchant.crt", "merchant.key", "cert_file", "holds no certificate"),

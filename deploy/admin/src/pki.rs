@@ -44,8 +44,7 @@ const ATTEMPTS_MAX: u32 = 8;
 /// The URI of a cluster's authority is this prefix, the cluster's name, and the suffix.
 const URI_PREFIX: &str = "hongbao://";
 const URI_SUFFIX: &str = "/authority";
-/// Kind of all keys. On P-384, rcgen's default, ring has no fast code, and a crowd that connects keeps nodes
-/// busy.
+/// Kind of all keys. P-384, rcgen's default, is slower, and a crowd that connects keeps nodes busy.
 static KEYS: &SignatureAlgorithm = &PKCS_ECDSA_P256_SHA256;
 const PEM_END: &str = "-----END CERTIFICATE-----\n";
 

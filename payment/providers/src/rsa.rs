@@ -7,11 +7,13 @@
 mod files;
 mod verifier;
 
+use aws_lc_rs::rand::SystemRandom;
+use aws_lc_rs::signature::{
+    KeyPair, RSA_PKCS1_2048_8192_SHA256, RSA_PKCS1_SHA256, RsaKeyPair, UnparsedPublicKey,
+};
 use base64_simd::STANDARD;
 use data_encoding::HEXUPPER;
 use http::{HeaderMap, HeaderValue, Method, header};
-use ring::rand::SystemRandom;
-use ring::signature::{RSA_PKCS1_2048_8192_SHA256, RSA_PKCS1_SHA256, RsaKeyPair, UnparsedPublicKey};
 use world::net::WebRequest;
 
 pub use self::files::{Certificate, KeyFile};
@@ -25,7 +27,7 @@ pub struct PrivateKey(RsaKeyPair);
 impl PrivateKey {
     /// Signs a text, and returns the signature in base64.
     pub fn sign(&self, text: &str) -> Result<String, Failure> {
-        let mut signature = vec![0; self.0.public().modulus_len()];
+        let mut signature = vec![0; self.0.public_modulus_len()];
         // This padding is deterministic, and does not use the generator.
         let signed = self.0.sign(&RSA_PKCS1_SHA256, &SystemRandom::new(), text.as_bytes(), &mut signature);
         signed.map_err(|_| Failure::Unknown("the private key cannot sign: replace its file".to_owned()))?;
@@ -33,7 +35,7 @@ impl PrivateKey {
     }
 
     fn public(&self) -> PublicKey {
-        PublicKey(self.0.public().as_ref().to_vec())
+        PublicKey(self.0.public_key().as_ref().to_vec())
     }
 }
 

@@ -155,10 +155,9 @@ impl Authorities {
     }
 }
 
-/// Returns all algorithms of *ring*: unlike on the cluster's ports, the other end is not ours to configure.
-#[allow(deprecated, reason = "it knows no post-quantum algorithms, like the provider of the cluster's ports")]
+/// Returns rustls's default algorithms: unlike on the cluster's ports, the other end is not ours to configure.
 fn provider() -> Arc<rustls::crypto::CryptoProvider> {
-    Arc::new(rustls::crypto::ring::default_provider())
+    Arc::new(rustls::crypto::aws_lc_rs::default_provider())
 }
 
 /// The means to connect to one server outside the cluster, and to check its name.

@@ -28,7 +28,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use rustls::client::Resumption;
 use rustls::crypto::CryptoProvider;
-use rustls::crypto::ring::{cipher_suite, kx_group};
+use rustls::crypto::aws_lc_rs::{cipher_suite, kx_group};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::danger::ClientCertVerifier;
@@ -385,10 +385,6 @@ impl Files {
     }
 }
 
-#[expect(
-    deprecated,
-    reason = "it knows no post-quantum algorithms; the one that does needs cmake on some machines"
-)]
 pub(super) fn provider() -> Arc<CryptoProvider> {
     // P-384 is left out. A server of rustls 0.23.49 would prefer it to the X25519 share that the client has
     // already sent, which costs another round trip and 3 ms of processor time.
@@ -405,7 +401,7 @@ pub(super) fn provider() -> Arc<CryptoProvider> {
         cipher_suite::TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256,
         cipher_suite::TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256,
     ];
-    Arc::new(CryptoProvider { kx_groups, cipher_suites, ..rustls::crypto::ring::default_provider() })
+    Arc::new(CryptoProvider { kx_groups, cipher_suites, ..rustls::crypto::aws_lc_rs::default_provider() })
 }
 
 fn wrong(path: &Path, error: &dyn fmt::Display) -> io::Error {

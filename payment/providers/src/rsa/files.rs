@@ -10,8 +10,8 @@
 use std::fmt::Display;
 use std::path::Path;
 
+use aws_lc_rs::signature::RsaKeyPair;
 use base64_simd::STANDARD;
-use ring::signature::RsaKeyPair;
 use world::disk::Disk;
 use world::text::normalized;
 use world::wrap::{CURE, unwrapped};
@@ -134,7 +134,7 @@ impl KeyFile {
         let pair = RsaKeyPair::from_pkcs8(der).or_else(|_| RsaKeyPair::from_der(der));
         let fix = "name the private key whose certificate the provider issued";
         pair.map(PrivateKey)
-            .map_err(|_| self.error(format!("it is no private RSA key of 2,048 to 4,096 bits: {fix}")))
+            .map_err(|_| self.error(format!("it is no private RSA key of 2,048 to 8,192 bits: {fix}")))
     }
 
     pub fn has_certificate(&self) -> bool {

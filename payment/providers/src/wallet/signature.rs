@@ -11,9 +11,9 @@
 use std::path::Path;
 use std::time::Duration;
 
+use aws_lc_rs::hmac;
 use data_encoding::{BASE64, BASE64_NOPAD};
 use http::{HeaderMap, HeaderName, HeaderValue};
-use ring::hmac;
 use world::disk::Disk;
 use world::{UnixMs, text, wrap};
 use zeroize::Zeroizing;
