@@ -27,7 +27,6 @@ pub mod refund;
 pub mod rejection;
 pub mod row;
 pub mod settle;
-mod text;
 pub mod trace;
 pub mod winners;
 

@@ -24,7 +24,7 @@ use serde::{Deserialize, Serialize};
 use ticket::control::EVENT_KEY;
 use ticket::id::BatchId;
 use ticket::manifest::{BatchEntry, Manifest};
-use ticket::money::{self, Fen};
+use ticket::money::{self, Fen, yuan};
 
 use crate::books::Command;
 use crate::bulk::{self, Walk};
@@ -32,7 +32,6 @@ use crate::events::{self, Backlog};
 use crate::keyspace::{self, BuildTag};
 use crate::ledger::{Account, AccountKind, Ledger};
 use crate::row::{Row, RowState};
-use crate::text::yuan;
 
 pub use payouts::Payouts;
 pub use statement::{Shares, SponsorShares, Statement, statement};

@@ -6,6 +6,7 @@
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
+use world::text::grouped;
 
 const FEN_PER_YUAN: u64 = 100;
 
@@ -80,11 +81,28 @@ pub fn sum(amounts: impl IntoIterator<Item = Fen>) -> Option<Fen> {
     amounts.into_iter().try_fold(Fen::ZERO, Fen::checked_add)
 }
 
+/// Formats fen as yuan for people: `-123456` becomes `-1,234.56`.
+pub fn yuan(fen: impl Into<i128>) -> String {
+    format_yuan(fen.into(), grouped)
+}
+
+/// Formats fen as yuan for programs, and as people type them: `-123456` becomes `-1234.56`.
+pub fn plain_yuan(fen: impl Into<i128>) -> String {
+    format_yuan(fen.into(), |whole| whole.to_string())
+}
+
+fn format_yuan(fen: i128, format_whole: fn(u128) -> String) -> String {
+    let sign = if fen < 0 { "-" } else { "" };
+    let whole = fen.unsigned_abs() / u128::from(FEN_PER_YUAN);
+    let cents = fen.unsigned_abs() % u128::from(FEN_PER_YUAN);
+    format!("{sign}{}.{cents:02}", format_whole(whole))
+}
+
 impl fmt::Display for Fen {
     /// As yuan with two digits after the point.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         // `pad` keeps widths and alignment of tables working.
-        f.pad(&format!("{}.{:02}", self.0 / FEN_PER_YUAN, self.0 % FEN_PER_YUAN))
+        f.pad(&plain_yuan(self.0))
     }
 }
 
@@ -119,6 +137,13 @@ mod tests {
         {
             check(text, "digits and at most one point");
         }
+    }
+
+    #[test]
+    fn yuan_are_written_with_sign_and_two_decimals() {
+        let amounts = [0, 5, -5, 188_468_958, -123_456];
+        assert_eq!(amounts.map(yuan), ["0.00", "0.05", "-0.05", "1,884,689.58", "-1,234.56"]);
+        assert_eq!(amounts.map(plain_yuan), ["0.00", "0.05", "-0.05", "1884689.58", "-1234.56"]);
     }
 
     #[test]

@@ -5,13 +5,16 @@
 //!
 //! Invariant: all these forms of one text give the same bytes, and bytes that are not text stay as they are.
 //!
-//! Not here: signed documents, whose signature covers their exact bytes.
+//! Not here: signed documents, whose signature covers their exact bytes. `display.rs` prepares text for output.
+
+mod display;
 
 use std::io;
 use std::path::Path;
 
 use zeroize::Zeroizing;
 
+pub use self::display::{excerpt, grouped, one_line, printable, printable_line};
 use crate::disk::Disk;
 
 const BYTE_ORDER_MARK: char = '\u{feff}';

@@ -23,6 +23,7 @@ use world::clock::SystemClock;
 use world::disk::{Disk, RealDisk};
 use world::net::Certificate;
 use world::subject::is_name;
+use world::text::excerpt;
 use world::wrap;
 use world::{Clock, UnixMs, rng};
 
@@ -252,7 +253,7 @@ pub async fn revoked(kv: &dyn Kv) -> Result<RevokedRecord> {
 
 /// Revokes certificates permanently. `Conflict` if others keep changing the list.
 pub async fn revoke(kv: &dyn Kv, request: &RevokeRequest, by: &str, now: UnixMs) -> Result<RevokedRecord> {
-    let short = |text: &str| text.chars().filter(|it| !it.is_control()).take(TEXT_MAX).collect();
+    let short = |text: &str| excerpt(text, TEXT_MAX);
     for _ in 0..ATTEMPTS_MAX {
         let found = records::get::<RevokedRecord>(kv, REVOKED_KEY).await?;
         let revision = found.as_ref().map(|found| found.revision);

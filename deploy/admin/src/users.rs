@@ -8,14 +8,13 @@ use kvsvr::api::Kv;
 use serde_json::{Value, json};
 use ticket::id::UserId;
 use ticket::user::Login;
+use world::text::printable_line;
 
 use crate::error::Result;
 
 /// Formats an id for a terminal. Users may choose their names, so control characters are escaped.
 pub fn shown(login: Login) -> String {
-    let spell =
-        |sign: char| if sign.is_control() { sign.escape_default().to_string() } else { sign.to_string() };
-    login.to_string().chars().map(spell).collect()
+    printable_line(&login.to_string())
 }
 
 /// Ids of the users that one report names.

@@ -53,9 +53,10 @@ use clap::{Args, Subcommand, ValueEnum};
 use kvsvr::api::{DataOp, Kv, Unit, UnitOutcome};
 use queue::api::{Cap, Enqueued, NewMessage, Queue};
 use serde_json::json;
+use world::text::grouped;
 
 use crate::cli::connection::Target;
-use crate::output::{Format, grouped, print};
+use crate::output::{Format, print};
 use load::{LoadArgs, Measured, closed_loop, compare, run_id};
 
 const KEYS_PER_CLIENT: u64 = 100_000;

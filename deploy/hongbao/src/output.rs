@@ -14,6 +14,8 @@ use comfy_table::presets::UTF8_FULL_CONDENSED;
 use comfy_table::{Cell, CellAlignment, ContentArrangement, Table};
 use serde::Serialize;
 use serde_json::Value;
+use ticket::money::yuan;
+use world::text::{grouped, printable};
 
 use crate::pipes;
 
@@ -81,15 +83,6 @@ pub fn table<R: IntoIterator<Item: ToString>>(heads: &[&str], rows: impl IntoIte
     table.to_string()
 }
 
-/// Escapes control characters, so that a reason in the journal cannot rewrite its reader's screen.
-pub fn printable(text: &str) -> String {
-    let spell = |sign: char| match sign.is_control() && sign != '\n' {
-        true => sign.escape_default().to_string(),
-        false => sign.to_string(),
-    };
-    text.chars().map(spell).collect()
-}
-
 /// Formats a list of objects as a table. Each head is a field's name, or `head=field` to show it under
 /// another name. Fen are shown as yuan.
 pub fn columns(heads: &[&str], objects: &Value) -> String {
@@ -117,18 +110,6 @@ fn is_number(text: &str) -> bool {
     unit.len() <= 2 && number.replace(',', "").parse::<f64>().is_ok()
 }
 
-/// Groups digits by three: `1508000` becomes `1,508,000`.
-pub fn grouped(number: u64) -> String {
-    let digits = number.to_string();
-    let groups = digits.as_bytes().rchunks(3).rev().map(String::from_utf8_lossy);
-    groups.collect::<Vec<_>>().join(",")
-}
-
-/// Formats fen as yuan: `188468958` becomes `1,884,689.58`.
-pub fn yuan(fen: u64) -> String {
-    format!("{}.{:02}", grouped(fen / 100), fen % 100)
-}
-
 /// Returns true if standard error is a terminal.
 pub fn person_watches() -> bool {
     io::stderr().is_terminal()
@@ -154,12 +135,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_are_grouped_by_three() {
-        assert_eq!(grouped(0), "0");
-        assert_eq!(grouped(999), "999");
-        assert_eq!(grouped(1_508_000), "1,508,000");
-        assert_eq!(yuan(188_468_958), "1,884,689.58");
-        assert_eq!(yuan(5), "0.05");
+    fn numbers_are_told_from_other_text() {
         assert!(["7", "-1", "1,508.00", "12 ms"].into_iter().all(is_number));
         assert!(!["", "-", "a1", "2016-02-07", "3 users complained"].into_iter().any(is_number));
     }

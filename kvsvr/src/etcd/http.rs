@@ -115,7 +115,7 @@ async fn health(State(endpoint): State<Endpoint>, Query(query): Parameters) -> R
     // etcd's field is a string, not a boolean.
     let word = healthy.is_ok();
     let reason = healthy.err().unwrap_or_default();
-    let reason: String = reason.chars().filter(|c| !c.is_control() && *c != '"' && *c != '\\').collect();
+    let reason = world::text::one_line(&reason).replace(['"', '\\'], "");
     json(code, format!("{{\"health\":\"{word}\",\"reason\":\"{reason}\"}}"))
 }
 

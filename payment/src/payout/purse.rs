@@ -22,6 +22,7 @@ use ticket::money::{self, Fen};
 use ticket::sign::{Signature, SigningKey, VerifyingKey};
 use ticket::user::Login;
 use world::UnixMs;
+use world::text::one_line;
 
 use super::id::{OrderId, PurseId};
 use super::sums::Sums;
@@ -187,7 +188,7 @@ impl Note {
     /// Creates a note. A long text is cut, and control characters become spaces.
     pub fn new(kind: NoteKind, text: &str) -> Note {
         let text = &text[..text.floor_char_boundary(NOTE_BYTES_MAX)];
-        Note { kind, text: text.replace(char::is_control, " ") }
+        Note { kind, text: one_line(text) }
     }
 
     pub(super) fn write(note: Option<&Note>, writer: &mut Writer) {

@@ -7,10 +7,11 @@ mod payouts;
 use std::fmt;
 
 use ticket::id::{BatchId, UserId};
+use ticket::money::yuan;
+use world::text::grouped;
 
 use super::plan::Difference;
 use super::report::{Finding, rule};
-use crate::text::{grouped, yuan};
 
 impl Finding {
     /// Explains the finding in plain sentences. `name` returns how a user is shown, such as the login id.

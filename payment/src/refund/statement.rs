@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use kvsvr::api::Kv;
 use serde::{Deserialize, Serialize};
 use ticket::manifest::{BatchEntry, Manifest};
+use ticket::money::yuan;
 
 use super::payouts::{self, Payouts};
 use super::{Part, RECONCILE, RefundError, credited, guard, remainder, sound_accounts};
@@ -15,7 +16,6 @@ use crate::amended::AmendmentSummary;
 use crate::ledger::{Account, AccountKind};
 use crate::payout::store::StoreError;
 use crate::payout::sums::Sums;
-use crate::text::yuan;
 
 /// Advice for every sign that the purses are wrong.
 const COMPARE: &str = "run `hongbao reconcile run --statement FILE` for details";

@@ -2,7 +2,8 @@
 //!
 //! Invariant: a figure that was not simulated is called an estimate, and has two significant digits.
 
-use hongbao::output::{grouped, yuan};
+use ticket::money::yuan;
+use world::text::grouped;
 
 use super::advice::Step;
 use super::lanes::Condition;
@@ -96,7 +97,7 @@ fn calls(name: &str, calls: Calls) -> Block {
 fn left_behind(left: &LeftBehind, scale: Option<&EventScale>) -> Vec<Block> {
     let event =
         scale.map(|scale| Sum { packets: scale.packets, amount_fen: scale.total_fen }).unwrap_or_default();
-    let planned = grouped(left.slots.iter().map(|rest| rest.planned).sum());
+    let planned = grouped(left.slots.iter().map(|rest| rest.planned).sum::<u64>());
     let Sum { packets, amount_fen } = left.simulated;
     let simulated = match packets {
         0 => format!("Simulated: nothing. All {planned} packets were credited to users."),

@@ -17,10 +17,10 @@ mod timing;
 use std::ops::Range;
 
 use admin::text::span as real_span;
-use hongbao::output::{grouped, yuan};
 use plan::{Plan, Scheme};
 use serde::{Deserialize, Serialize};
-use ticket::money::Fen;
+use ticket::money::{Fen, yuan};
+use world::text::grouped;
 
 pub use self::inputs::Inputs;
 use self::timing::Timing;

@@ -5,7 +5,8 @@
 
 use std::fmt::{self, Write as _};
 
-use hongbao::output::{printable, table};
+use hongbao::output::table;
+use world::text::printable;
 
 use super::advice::Step;
 use super::answers::{self, Block, Section};

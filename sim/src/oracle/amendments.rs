@@ -19,11 +19,10 @@ use std::collections::BTreeMap;
 use hongbao::demo::books::Books;
 use hongbao::demo::judge::i1_minting::Plan;
 use hongbao::demo::judge::i2_claims::{self, ControlWrite};
-use hongbao::output::yuan;
 use payment::row::RowState;
 use ticket::control::ClaimPlace;
 use ticket::id::BatchId;
-use ticket::money::Fen;
+use ticket::money::{Fen, yuan};
 use ticket::open::Packet;
 
 use super::{Findings, Verdict};
@@ -60,7 +59,7 @@ pub fn check(
     let credited = books.rows.values().filter(|row| row.state == RowState::Credited);
     judge_spending(last, credited.map(|row| (row.packet.batch, row.amount)), "credited", &mut findings);
     findings.verdict(|_| {
-        let funded = yuan(last.orders.iter().map(|order| order.amount.get()).sum());
+        let funded = yuan(last.orders.iter().map(|order| order.amount.get()).sum::<u64>());
         let switches = plans.len() - 1;
         format!(
             "switches of the plan: {switches}; {} of {funded} yuan issued, all from the plan in force",

@@ -17,9 +17,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use hongbao::demo::judge::i1_minting::{Order, Plan};
-use hongbao::output::{grouped, yuan};
 use ticket::id::{BatchId, SlotNo};
+use ticket::money::yuan;
 use ticket::open::Packet;
+use world::text::grouped;
 
 use super::{Findings, Verdict};
 
@@ -100,7 +101,7 @@ fn check(asked: &Asked<'_>, packets: &[Packet]) -> Verdict {
     }
     findings.verdict(|_| {
         let count = grouped(packets.len() as u64);
-        let total = yuan(all.values().map(|sum| sum.fen).sum());
+        let total = yuan(all.values().map(|sum| sum.fen).sum::<u64>());
         format!("{count} packets worth {total} yuan are in the amended plan, matching the budget")
     })
 }

@@ -12,6 +12,7 @@ use std::fmt;
 use serde::de::{Deserializer, MapAccess, Visitor};
 use serde_json::{Map, Value};
 use ticket::rules::{STOPPED, sponsor_of};
+use world::text::one_line;
 
 use crate::api::Step;
 
@@ -53,7 +54,7 @@ pub(super) fn describe(call: &str, request: &str) -> String {
         _ => call.to_owned(),
     };
     // Names come from the caller, who must not be able to add lines to a table.
-    action.replace(char::is_control, " ")
+    one_line(&action)
 }
 
 fn event_step(step: &Value) -> String {

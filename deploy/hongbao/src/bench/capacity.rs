@@ -28,10 +28,11 @@ use serde::{Deserialize, Serialize};
 use ticket::seal::Sealed;
 use tokio::sync::Mutex;
 use world::net::Net;
+use world::text::grouped;
 
 use super::load::{LoadArgs, Measured, closed_loop, with_server_time};
 use super::stage::{SLOT, Setting, Stage, on_stage};
-use crate::output::{Format, grouped, print, table};
+use crate::output::{Format, print, table};
 
 pub(crate) const SECONDS: u64 = 8;
 /// Longest measured time of an operation, in seconds. Shakes and connections fit in the slot together.

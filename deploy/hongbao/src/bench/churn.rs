@@ -26,12 +26,13 @@ use tokio::time::{Instant, sleep, timeout};
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 use world::NodeId;
+use world::text::grouped;
 
 use super::kv::etcd_clients;
 use super::rehearsal::{LocalCluster, voters};
 use crate::dev::layout::DevDir;
 use crate::dev::process::{peak_resident_bytes, resident_bytes};
-use crate::output::{Format, grouped, print, table};
+use crate::output::{Format, print, table};
 
 const PUTS_PER_TXN_MAX: u64 = 100;
 /// Maximum size of a transaction's values, so that it fits in a request.

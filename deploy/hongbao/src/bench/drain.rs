@@ -27,6 +27,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{Instant, sleep};
 use tonic::transport::Channel;
 use world::ZoneId;
+use world::text::grouped;
 
 use super::connect;
 use super::kv::{answer_of, etcd_clients};
@@ -34,7 +35,7 @@ use super::load::{Measured, Tally};
 use super::rehearsal::{QUIET, leader, voters};
 use super::times::{Times, milliseconds};
 use crate::cli::connection::Target;
-use crate::output::{Format, grouped, print};
+use crate::output::{Format, print};
 
 const WRITE_BEFORE: Duration = Duration::from_secs(1);
 const WRITE_AFTER: Duration = Duration::from_secs(2);

@@ -19,18 +19,18 @@ use queue::api::{NewMessage, Queue, QueueError};
 use queue::client::QueueClient;
 use ticket::id::{BuildId, UserId};
 use ticket::keys::SealMaster;
-use ticket::money::Fen;
+use ticket::money::{Fen, yuan};
 use ticket::opening::Opening;
 use ticket::seal::{Issue, Sealed, Unsealer};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 use world::Clock;
 use world::disk::RealDisk;
+use world::text::grouped;
 
 use super::stage::{SLOT, Setting, Stage};
 use super::users::Users;
 use super::win::win;
-use crate::output::{grouped, yuan};
 
 const BUDGET_HEAD: &str =
     "batch_id,sponsor_id,sponsor_name,account,kind,count,total_yuan,min_yuan,max_yuan,split,tiers,funded_on";

@@ -25,6 +25,7 @@ use tokio::sync::Mutex;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use world::NodeId;
+use world::text::grouped;
 
 use super::check_use_up;
 use super::device::{Place, dial};
@@ -33,7 +34,7 @@ use crate::cli::connection::DIR_VARIABLE;
 use crate::cli::token::Login;
 use crate::dev::layout::DevDir;
 use crate::dev::process::resident_bytes;
-use crate::output::{Format, grouped, print};
+use crate::output::{Format, print};
 
 const OPENED_AT_ONCE: u32 = 50;
 /// Time for each link.
@@ -99,7 +100,7 @@ pub async fn run(args: LinkArgs, format: Format) -> Result<()> {
         "connections": connections, "bytes_per_connection": bytes, "shakes": shakes, "packets": packets,
     });
     print(format, &report, |_| {
-        let connections = grouped(connections.into());
+        let connections = grouped(connections);
         let bytes = grouped(bytes);
         let lines = shakes.iter().zip(&packets);
         let lines = lines.map(|(shakes, won)| format!("\n{}, {} packets", shakes.line(), grouped(*won)));

@@ -18,9 +18,10 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 use world::net::UserThreads;
 use world::rng;
+use world::text::grouped;
 
 use crate::dev::process::processor_time;
-use crate::output::{Format, grouped, print};
+use crate::output::{Format, print};
 
 /// The highest latency that the histogram resolves, in microseconds.
 const LATENCY_US_MAX: u64 = 120_000_000;

@@ -35,12 +35,13 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
 use world::net::UserThreads;
 use world::rng::mix;
+use world::text::grouped;
 
 use super::device::{Device, dial};
 use super::load::{Measured, Tally};
 use super::stage::{SLOT, Setting, Stage, on_stage};
 use crate::dev::process::resident_bytes;
-use crate::output::{Format, grouped, print, table};
+use crate::output::{Format, print, table};
 
 /// Packets that each node issues in a second: one shake in some hundred wins, as in an event.
 const QUOTA_PER_S: u32 = 50;

@@ -22,6 +22,7 @@ use clap::Args;
 use serde::Serialize;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
+use world::text::grouped;
 use world::{Clock, UnixMs};
 
 use super::child::Child;
@@ -30,7 +31,7 @@ use super::stage::{Setting, Stage, on_stage_of};
 use super::users::Users;
 use super::win::{open, win};
 use crate::dev::wallet::DevWallet;
-use crate::output::{Format, grouped, print};
+use crate::output::{Format, print};
 
 /// The user who is paid before the measurement. The measured users follow.
 const FIRST_USER: u64 = 1;

@@ -21,13 +21,14 @@ use rustix::time::{ClockId, clock_gettime};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 use world::disk::RealDisk;
+use world::text::grouped;
 
 use super::child::Child;
 use super::fill::{self, PACKETS_PER_USER_MAX, Winners};
 use super::stage::{Stage, on_stage_of};
 use crate::cli::connection::Target;
 use crate::dev::process::peak_resident_bytes;
-use crate::output::{Format, grouped, print};
+use crate::output::{Format, print};
 
 #[derive(Clone, Debug, Args)]
 pub(crate) struct ReconcileArgs {

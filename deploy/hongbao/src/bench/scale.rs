@@ -30,6 +30,7 @@ use serde::Serialize;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep, sleep_until};
 use world::subject::NodeRole::{self, Access, Control, Opener, Settler, Voter};
+use world::text::grouped;
 use world::{NodeId, ZoneId};
 
 use super::fill;
@@ -40,7 +41,7 @@ use crate::cluster_dir::ports::Ports;
 use crate::cluster_dir::{self, Shape};
 use crate::dev::layout::DevDir;
 use crate::dev::process::{peak_resident_bytes, processor_time};
-use crate::output::{Format, grouped, print, table};
+use crate::output::{Format, print, table};
 
 const ZONES: u8 = 3;
 const NODES_MAX: i64 = 150;

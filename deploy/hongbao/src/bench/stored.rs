@@ -21,6 +21,7 @@ use replica::state::machine_key;
 use serde::Serialize;
 use tokio::time::Instant;
 use world::GroupId;
+use world::text::grouped;
 
 use super::churn::bytes_in;
 use super::fill::{self, PACKETS_PER_USER_MAX, Winners};
@@ -29,7 +30,7 @@ use crate::cluster_dir::Shape;
 use crate::dev;
 use crate::dev::layout::{NODES, fresh_nodes};
 use crate::dev::process::peak_resident_bytes;
-use crate::output::{Format, grouped, print, table};
+use crate::output::{Format, print, table};
 
 /// Packets a second at which the slot is long enough for padding.
 const PADDED_PER_SECOND_MIN: u64 = 50_000;

@@ -16,12 +16,14 @@ use admin::error::{ErrorKind, OpError, Result};
 use admin::money::Money;
 use clap::Args;
 use plan::{AmendOptions, AmendSummary};
+use ticket::money::yuan;
 use world::disk::RealDisk;
+use world::text::{grouped, printable};
 
 pub use self::diff::run as diff;
 use super::connection::{Place, Why};
 use super::event::{Consent, show_event};
-use crate::output::{Format, grouped, print, printable, yuan};
+use crate::output::{Format, print};
 use crate::{instant, planner};
 
 /// The inputs that an amendment changes.

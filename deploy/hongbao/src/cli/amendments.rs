@@ -2,8 +2,10 @@
 
 use admin::text::local_time;
 use payment::amended::{AmendmentSummary, SlotChange, SponsorChange};
+use ticket::money::yuan;
+use world::text::grouped;
 
-use crate::output::{grouped, table, yuan};
+use crate::output::table;
 
 const HEAD: [&str; 10] =
     ["amendment", "made", "scheme", "sponsor", "deposit", "slot", "before", "packets", "after", "packets"];

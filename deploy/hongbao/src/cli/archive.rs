@@ -21,17 +21,19 @@ use payment::deletion::Totals;
 use payment::reconcile::report::Finding;
 use serde_json::{Value, json};
 use ticket::id::BuildId;
+use ticket::money::yuan;
 use ticket::sign::VerifyingKey;
 use tokio::time::Instant;
 use world::Clock;
 use world::NodeId;
 use world::clock::SystemClock;
 use world::disk::RealDisk;
+use world::text::{grouped, printable};
 
 use super::connection::{Place, Why};
 use super::event::{Consent, duration};
 use super::progress::{self, Ticker};
-use crate::output::{Format, grouped, print, printable, yuan};
+use crate::output::{Format, print};
 
 #[derive(Debug, Subcommand)]
 pub enum ArchiveCommand {

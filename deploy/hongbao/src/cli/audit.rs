@@ -10,9 +10,10 @@ use admin::journal::{self, Act, Command, acts, check, join};
 use clap::Subcommand;
 use serde_json::json;
 use world::disk::{Disk, RealDisk};
+use world::text::grouped;
 
 use super::connection::Target;
-use crate::output::{Format, grouped, print, table};
+use crate::output::{Format, print, table};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum AuditCommand {

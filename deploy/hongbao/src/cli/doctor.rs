@@ -32,6 +32,7 @@ use ticket::digest::Digest;
 use ticket::manifest::Roster;
 use world::clock::SystemClock;
 use world::disk::RealDisk;
+use world::text::grouped;
 use world::{Clock, NodeId, UnixMs};
 
 use super::connection::Target;
@@ -39,7 +40,7 @@ use super::status::{
     FIRST_RELEASE, WARN_DAYS, certificate_warning, payer_warning, payout_warnings, problem_sentence,
     rule_warnings, zone_warning,
 };
-use crate::output::{Format, columns, grouped, print};
+use crate::output::{Format, columns, print};
 
 /// Time that a node may take to measure its disk.
 const MEASURED_WITHIN: Duration = Duration::from_secs(5);

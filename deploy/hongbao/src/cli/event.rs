@@ -20,11 +20,13 @@ use jiff::civil::Time;
 use payment::ledger::AccountKind;
 use payment::refund;
 use ticket::control::EventRecord;
+use ticket::money::yuan;
 use world::UnixMs;
 use world::disk::RealDisk;
+use world::text::grouped;
 
 use super::connection::Target;
-use crate::output::{Format, confirm, grouped, print, yuan};
+use crate::output::{Format, confirm, print};
 
 #[derive(Debug, Args)]
 pub struct Consent {

@@ -13,13 +13,14 @@ use admin::text::local_time;
 use clap::Subcommand;
 use ticket::amendment::{PacketChange, Packets};
 use ticket::id::BuildId;
-use ticket::money::Fen;
+use ticket::money::{Fen, yuan};
 use world::UnixMs;
 use world::disk::{Disk, RealDisk};
+use world::text::{grouped, printable};
 
 use super::archive::{self, ArchiveCommand};
 use super::connection::Target;
-use crate::output::{Format, grouped, print, printable, table, yuan};
+use crate::output::{Format, print, table};
 
 const NO_EVENT: &str = "no event has begun in this cluster: activate a build with `hongbao deploy activate`";
 const PLANNED_TIMES: &str = "An earlier release kept no record of this event, so its times are the script's.";

@@ -2,8 +2,7 @@
 
 use admin::users::UserIds;
 use payment::reconcile::report::Finding;
-
-use crate::output::printable;
+use world::text::printable;
 
 pub(super) fn describe(finding: &Finding, user_ids: &UserIds) -> String {
     printable(&format!("{}: {}", finding.kind(), finding.describe(|user| user_ids.shown(user))))

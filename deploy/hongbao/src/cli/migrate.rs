@@ -16,10 +16,11 @@ use ticket::control::EventState;
 use world::clock::SystemClock;
 use world::disk::{Disk, RealDisk};
 use world::net::TcpNet;
+use world::text::grouped;
 use world::{Clock, NodeId};
 
 use super::connection::Target;
-use crate::output::{Format, confirm, grouped, print, table};
+use crate::output::{Format, confirm, print, table};
 
 #[derive(Debug, Args)]
 pub(super) struct Migrate {

@@ -24,15 +24,17 @@ use payment::refund::Outlook;
 use serde_json::{Value, json};
 use ticket::control::EventState;
 use ticket::manifest::signature_path;
+use ticket::money::yuan;
 use ticket::sign::{Signature, VerifyingKey};
 use world::disk::{Disk, RealDisk};
+use world::text::grouped;
 
 use self::journal::{change, tell};
 pub use self::reconcile::{ReconcileCommand, reconcile};
 use self::statement::SponsorStatement;
 use super::connection::{Place, Target, Why};
 use super::event::Consent;
-use crate::output::{Format, grouped, print, yuan};
+use crate::output::{Format, print};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum ReportCommand {

@@ -21,11 +21,12 @@ use serde_json::json;
 use ticket::control::EventState;
 use tokio::sync::mpsc;
 use world::clock::SystemClock;
+use world::text::grouped;
 use world::{Clock, ZoneId};
 
 use super::connection::Target;
 use super::snapshot::{Made, NewCluster, PIECES_WAITING_MAX, START, failed, length, open, receive};
-use crate::output::{Format, grouped, print, table};
+use crate::output::{Format, print, table};
 
 /// Time after which an issued packet is in a chunk of its node's journal.
 const JOURNALLED_AFTER: Duration = Duration::from_millis(1_500);

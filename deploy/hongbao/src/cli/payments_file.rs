@@ -16,9 +16,9 @@ use payment::reconcile::statement::Reference;
 use plan::grid::{Grid, GridError, Row, cell_name};
 use world::UnixMs;
 use world::disk::{Disk, RealDisk};
+use world::text::{grouped, printable};
 
 pub(super) use self::words::Field;
-use crate::output::{grouped, printable};
 
 const COMPLAINTS_SHOWN_MAX: usize = 100;
 const NO_HEADER: &str =

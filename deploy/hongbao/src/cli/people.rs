@@ -18,11 +18,12 @@ use serde_json::json;
 use ticket::digest::Digest;
 use world::disk::{Disk, RealDisk};
 use world::subject::PersonRole;
+use world::text::printable;
 use world::{rng, wrap};
 
 use super::connection::{Target, Why};
 use super::event::standing;
-use crate::output::{Format, confirm, print, printable, table};
+use crate::output::{Format, confirm, print, table};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum PersonCommand {

@@ -14,14 +14,16 @@ use plan::{
     Proposal, Shown, SlotProposal, VerifyOptions, VerifySummary,
 };
 use serde_json::json;
+use ticket::money::yuan;
 use world::disk::RealDisk;
 use world::rng::Seed;
+use world::text::grouped;
 
 use self::paying::{BackendArgs, PayingTime};
 use super::event::{duration, in_ms};
 use super::plan_init::{self, InitArgs};
 use crate::bench::capacity::{self, Figures};
-use crate::output::{Format, grouped, print, table, yuan};
+use crate::output::{Format, print, table};
 use crate::planner::{build, built, verified, verify};
 
 #[derive(Debug, Subcommand)]

@@ -9,8 +9,9 @@ use admin::distribute::PushProgress;
 use payment::reconcile::{Progress, Stage};
 use rayon::prelude::*;
 use tokio::time::Instant;
+use world::text::grouped;
 
-use crate::output::{grouped, person_watches};
+use crate::output::person_watches;
 
 const EVERY_ON_TERMINAL: Duration = Duration::from_secs(2);
 const EVERY_IN_LOG: Duration = Duration::from_secs(10);

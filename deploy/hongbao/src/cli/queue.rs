@@ -24,9 +24,10 @@ use queue::wire::pb::{self, PeekRequest, Queued};
 use serde_json::{Value, json};
 use ticket::opening::Opening;
 use world::UnixMs;
+use world::text::grouped;
 
 use super::connection::{Target, Why};
-use crate::output::{Format, columns, confirm, grouped, print, table};
+use crate::output::{Format, columns, confirm, print, table};
 
 #[derive(Debug, Subcommand)]
 pub enum QueueCommand {

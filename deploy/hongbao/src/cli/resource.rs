@@ -17,11 +17,12 @@ use serde_json::json;
 use ticket::control::FORMAT;
 use ticket::resources::{ResourceManifest, ResourceRecord};
 use world::NodeId;
+use world::text::grouped;
 
 use super::connection::{Target, Why};
 use super::event::{duration, in_ms};
 use crate::cluster_dir::ClusterDir;
-use crate::output::{Format, grouped, print, table};
+use crate::output::{Format, print, table};
 
 /// Time that a node may take to read all of its files.
 const VERIFY_WITHIN: Duration = Duration::from_secs(60);

@@ -20,6 +20,7 @@ use serde_json::{Value, json};
 use ticket::control::EventRecord;
 use ticket::manifest::Roster;
 use ticket::rules::{STOPPED, sponsor_of, value_text};
+use world::text::{grouped, printable};
 use world::{NodeId, UnixMs, ZoneId};
 
 use self::limits::Limit;
@@ -27,7 +28,7 @@ use super::audit;
 use super::connection::Target;
 use super::event::{Because, duration, in_ms, moment, warn_of_silent};
 use super::status::pause_warning;
-use crate::output::{Format, confirm, grouped, print, printable, table};
+use crate::output::{Format, confirm, print, table};
 
 #[derive(Debug, Subcommand)]
 pub enum RulesCommand {

@@ -24,11 +24,12 @@ use ticket::countersign::without_countersignature;
 use ticket::login::{KeySet, KeySets, list};
 use ticket::token::token_tag;
 use ticket::user::Login;
+use world::text::printable;
 use world::{NodeId, UnixMs};
 
 use super::connection::{Target, Why};
 use super::user_id::find_user;
-use crate::output::{Format, confirm, print, printable, table};
+use crate::output::{Format, confirm, print, table};
 
 // It holds users' tokens.
 world::hidden!(SessionCommand);

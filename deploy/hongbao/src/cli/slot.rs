@@ -9,11 +9,12 @@ use clap::Subcommand;
 use node::event::steer::index_of;
 use serde_json::json;
 use ticket::control::{EventRecord, EventState};
+use world::text::grouped;
 
 use super::connection::Target;
 use super::event::{duration, moment};
 use super::rules::{Steering, steer};
-use crate::output::{Format, grouped, print, table};
+use crate::output::{Format, print, table};
 
 #[derive(Debug, Subcommand)]
 pub enum SlotCommand {

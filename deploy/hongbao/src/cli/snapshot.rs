@@ -34,11 +34,12 @@ use tonic::transport::Channel;
 use tonic::{Code, Request, Status};
 use world::clock::SystemClock;
 use world::disk::{Disk, PartialDir, RealDisk, publish_with};
+use world::text::grouped;
 use world::{Clock, NodeId, ZoneId, rng};
 
 use super::connection::Target;
 use crate::dev::layout::DevDir;
-use crate::output::{Format, grouped, print};
+use crate::output::{Format, print};
 
 const CAUGHT_UP_WITHIN: Duration = Duration::from_secs(5);
 /// Pieces of a snapshot that wait for the disk.

@@ -14,10 +14,11 @@ use ticket::control::EventRecord;
 use ticket::id::BatchId;
 use ticket::manifest::Roster;
 use ticket::rules::{STOPPED, UNSET, sponsor_key};
+use world::text::grouped;
 
 use super::connection::Target;
 use super::rules::{self, RuleChange, Steering};
-use crate::output::{Format, grouped, print, table};
+use crate::output::{Format, print, table};
 
 #[derive(Debug, Subcommand)]
 pub enum SponsorCommand {

@@ -16,15 +16,17 @@ use clap::Args;
 use node::cluster::{timekeeper, zones};
 use serde_json::json;
 use ticket::control::{EventRecord, EventState};
+use ticket::money::yuan;
 use ticket::rules::{STOPPED, sponsor_of, value_text};
 use world::clock::SystemClock;
+use world::text::{grouped, printable};
 use world::{Clock, NodeId, UnixMs};
 
 use super::connection::Target;
 use crate::live::model::{
     self, Lead, LinkState, Now, Observed, Picture, Problem, Records, Setting, Severity,
 };
-use crate::output::{Format, grouped, print, printable, table, yuan};
+use crate::output::{Format, print, table};
 
 type Answer = Result<NodeReport>;
 

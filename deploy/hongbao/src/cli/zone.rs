@@ -9,9 +9,10 @@ use admin::text::local_time;
 use admin::zone::{Drained, request};
 use clap::{Args, Subcommand};
 use world::ZoneId;
+use world::text::grouped;
 
 use super::connection::Target;
-use crate::output::{Format, confirm, grouped, print, table};
+use crate::output::{Format, confirm, print, table};
 
 /// The `state` of a zone that is failed over.
 const FAILED: &str = "failed";

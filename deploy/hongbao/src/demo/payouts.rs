@@ -9,12 +9,13 @@ use kvsvr::api::Kv;
 use payment::payout::store;
 use providers::wallet::embedded::Faults;
 use ticket::id::BuildId;
+use ticket::money::yuan;
 use tokio::time::Instant;
+use world::text::grouped;
 
 use super::judge::i15_paid::Payouts;
 use super::timeline::Timeline;
 use crate::dev::wallet::DevWallet;
-use crate::output::{grouped, yuan};
 
 /// Share of the wallet's requests that meet each of its faults.
 const FAULTS_PERCENT: u8 = 1;

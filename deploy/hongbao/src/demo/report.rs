@@ -11,13 +11,15 @@ use payment::row::RowState;
 use serde_json::{Value, json};
 use ticket::id::FileNo;
 use ticket::manifest::Manifest;
+use ticket::money::yuan;
+use world::text::grouped;
 use world::{UnixMs, ZoneId};
 
 use super::judge::i15_paid::{self, Payouts};
 use super::judge::{self, Findings, Verdict, i2_claims};
 use super::probe::{ProbedService, Trace, writable_again_ms};
 use super::timeline::Moment;
-use crate::output::{columns, grouped, table, yuan};
+use crate::output::{columns, table};
 
 pub struct Evidence<'a> {
     pub manifest: &'a Manifest,

@@ -23,9 +23,11 @@ use ticket::control::{CLAIM_PREFIX, EventRecord};
 use ticket::journal::JournalEntry;
 use ticket::keys::SealMaster;
 use ticket::manifest::Manifest;
+use ticket::money::yuan;
 use ticket::seal::Unsealer;
 use world::clock::SystemClock;
 use world::disk::RealDisk;
+use world::text::grouped;
 use world::{Clock, UnixMs, ZoneId};
 
 use super::books::{self, Books};
@@ -48,7 +50,6 @@ use crate::dev::layout::DevDir;
 use crate::dev::wallet::DevWallet;
 use crate::dev::{self, party};
 use crate::live::Live;
-use crate::output::{grouped, yuan};
 use crate::planner;
 
 const FIRST_SLOT_AFTER: Duration = Duration::from_millis(2_500);
@@ -96,7 +97,7 @@ pub async fn play(args: &DemoArgs, workspace: &Workspace) -> Result<Report> {
     let traces = probes.finish().await;
     demo.timeline.note(format!(
         "the users stop after {} shakes and {} acknowledged opens",
-        grouped(memory.shakes.values().sum()),
+        grouped(memory.shakes.values().sum::<u64>()),
         grouped(memory.acked.len() as u64)
     ));
     drain_queue(&demo).await?;

@@ -26,11 +26,11 @@ use ticket::control::{EventRecord, EventState, FORMAT};
 use ticket::resources::ResourceManifest;
 use ticket::sign::SigningKey;
 use world::disk::RealDisk;
+use world::text::grouped;
 
 use super::layout::DevDir;
 use super::process;
 use crate::cli::token::Login;
-use crate::output::grouped;
 use crate::{instant, planner};
 
 const BUDGET: &str = include_str!("../../../events/party/budget.csv");

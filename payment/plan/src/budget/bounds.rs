@@ -1,6 +1,6 @@
 //! The arithmetic of one order: can its total be split into its count of packets, each within its bounds?
 
-use ticket::money::Fen;
+use ticket::money::{Fen, plain_yuan};
 
 use super::column::Column;
 use super::findings::Fault;
@@ -80,13 +80,13 @@ impl Order {
 
     fn tier_faults(&self, tiers: &[Tier]) -> impl Iterator<Item = Fault> + use<> {
         let Order { count, total, .. } = *self;
-        let packets: u128 = tiers.iter().map(|tier| u128::from(tier.count)).sum();
-        let money = tiers.iter().map(|tier| product(tier.count, tier.face)).fold(0, u128::saturating_add);
-        let sum = if packets != u128::from(count) {
+        let packets: i128 = tiers.iter().map(|tier| i128::from(tier.count)).sum();
+        let money = tiers.iter().map(|tier| product(tier.count, tier.face)).fold(0, i128::saturating_add);
+        let sum = if packets != i128::from(count) {
             let message = format!("the tiers have {packets} packets, but count is {count}");
             Some(Fault::new(message, "make the tiers' counts add up to count"))
-        } else if money != u128::from(total.get()) {
-            let message = format!("the tiers hold {}, but total_yuan is {total}", yuan(money));
+        } else if money != i128::from(total.get()) {
+            let message = format!("the tiers hold {}, but total_yuan is {total}", plain_yuan(money));
             Some(Fault::new(message, "make face times count of all tiers add up to total_yuan"))
         } else {
             None
@@ -104,7 +104,7 @@ impl Order {
         let Order { count, total, .. } = *self;
         let face = Fen::new(total.get() / count);
         if !total.get().is_multiple_of(count) {
-            let divides = yuan(product(count, face));
+            let divides = plain_yuan(product(count, face));
             let message = format!("{total} does not divide into {count} equal packets, as {divides} would");
             return Some(Fault::new(
                 message,
@@ -119,16 +119,16 @@ impl Order {
 
     fn range_fault(&self) -> Option<Fault> {
         let Order { count, total, min, max, .. } = *self;
-        let fen = u128::from(total.get());
+        let fen = i128::from(total.get());
         let least = product(count, min);
         let most = product(count, max);
         if least > fen {
-            let need = format!("{count} packets of at least {min} need {}", yuan(least));
+            let need = format!("{count} packets of at least {min} need {}", plain_yuan(least));
             let cure = "lower count or min_yuan, or raise total_yuan";
             return Some(Fault::new(format!("{need}, but total_yuan is {total}"), cure));
         }
         (most < fen).then(|| {
-            let hold = format!("{count} packets of at most {max} hold {}", yuan(most));
+            let hold = format!("{count} packets of at most {max} hold {}", plain_yuan(most));
             Fault::new(
                 format!("{hold}, but total_yuan is {total}"),
                 "raise count or max_yuan, or lower total_yuan",
@@ -137,11 +137,6 @@ impl Order {
     }
 }
 
-fn product(count: u64, amount: Fen) -> u128 {
-    u128::from(count) * u128::from(amount.get())
-}
-
-/// Shows fen as yuan; also sums beyond what [`Fen`] holds.
-fn yuan(fen: u128) -> String {
-    format!("{}.{:02}", fen / 100, fen % 100)
+fn product(count: u64, amount: Fen) -> i128 {
+    i128::from(count).saturating_mul(i128::from(amount.get()))
 }

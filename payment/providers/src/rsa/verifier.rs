@@ -18,6 +18,7 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use world::UnixMs;
 use world::net::{Answer, HttpError};
+use world::text::excerpt;
 
 use super::PublicKey;
 
@@ -94,8 +95,7 @@ struct ErrorBody {
 
 /// Returns a provider's text as people may see it: short, and without control characters.
 pub fn shown(text: &str) -> String {
-    let printable = |character: char| if character.is_control() { ' ' } else { character };
-    text.chars().take(SHOWN_CHARS_MAX).map(printable).collect()
+    excerpt(text, SHOWN_CHARS_MAX)
 }
 
 pub struct Verifier {

@@ -25,7 +25,7 @@ use self::rules::RULES;
 pub use self::rules::{Finding, Rule, Verdict};
 pub use self::session::Trial;
 use self::session::{Heard, Session, question};
-use super::client::{Signed, Wallet, tame};
+use super::client::{Signed, Wallet, sanitize};
 use super::contract::{Reply, Request, Status};
 use super::signature::{SIGNATURE, Secrets, TOLERANCE};
 
@@ -225,7 +225,7 @@ async fn other_content_is_rejected(session: &Session<'_>, order: &Request, payme
 
 /// Checks that a later answer reports the same payment.
 fn expect_same(payment: &Reply, later: &Reply) -> Outcome {
-    let receipt = |reply: &Reply| tame(reply.receipt.as_deref().unwrap_or("none"));
+    let receipt = |reply: &Reply| sanitize(reply.receipt.as_deref().unwrap_or("none"));
     if later.status != Status::Paid {
         return Err(format!("it answered `{}` about an order that it has paid", later.status));
     }

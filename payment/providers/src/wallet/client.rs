@@ -12,6 +12,7 @@ use payment::payout::provider::{Answer, Provider, Transfer};
 use payment::payout::settings::Settings;
 use world::Clock;
 use world::net::{self, HttpError, WebClient, WebRequest};
+use world::text::excerpt;
 
 use super::contract::{Kind, Reply, Request, Status};
 use super::signature::{Secrets, Stamp};
@@ -120,13 +121,13 @@ fn judge(request: &Request, stamp: &Stamp, secrets: &Secrets, answer: &net::Answ
         Ok(reply) if reply.id == request.id && reply.payee == request.payee => meaning(&reply),
         Ok(_) => unknown("answered about another order or payee"),
         Err(error) => {
-            unknown(&format!("sent an answer that is not in the contract: {}", tame(&error.to_string())))
+            unknown(&format!("sent an answer that is not in the contract: {}", sanitize(&error.to_string())))
         }
     }
 }
 
 fn meaning(reply: &Reply) -> Answer {
-    let reason = || tame(reply.reason.as_deref().unwrap_or("the wallet gave no reason"));
+    let reason = || sanitize(reply.reason.as_deref().unwrap_or("the wallet gave no reason"));
     match reply.status {
         Status::Paid if reply.fen.is_zero() => {
             Answer::Unknown("the wallet says that it paid 0 fen".to_owned())
@@ -141,9 +142,8 @@ fn meaning(reply: &Reply) -> Answer {
 }
 
 /// Shortens a wallet's text to one line without control characters.
-pub(super) fn tame(text: &str) -> String {
-    let signs = text.trim().chars().take(REASON_CHARS_MAX);
-    signs.map(|sign| if sign.is_control() { ' ' } else { sign }).collect()
+pub(super) fn sanitize(text: &str) -> String {
+    excerpt(text, REASON_CHARS_MAX)
 }
 
 #[cfg(test)]

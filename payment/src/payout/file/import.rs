@@ -9,7 +9,7 @@ use std::fmt;
 use std::time::Duration;
 
 use serde::Serialize;
-use ticket::money::Fen;
+use ticket::money::{Fen, yuan};
 use ticket::user::Login;
 use world::UnixMs;
 
@@ -19,7 +19,6 @@ use crate::payout::id::{OrderId, PurseId};
 use crate::payout::purse::{ORDERS_MAX, Order, OrderState, Purse};
 use crate::payout::settings::{Backend, DAY};
 use crate::payout::store;
-use crate::text::yuan;
 
 /// Time after the deadline in which a payer's last request could still reach the back end.
 pub const LATE_REQUESTS_WITHIN: Duration = DAY;

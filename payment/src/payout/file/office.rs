@@ -5,7 +5,7 @@
 use kvsvr::api::{Kv, KvError};
 use serde::Serialize;
 use ticket::id::BuildId;
-use ticket::money::Fen;
+use ticket::money::{Fen, yuan};
 use ticket::sign::VerifyingKey;
 use ticket::user::Login;
 use world::UnixMs;
@@ -15,7 +15,6 @@ use crate::payout::id::OrderId;
 use crate::payout::mandate::{self, Mandate, MandateError, Pause, Terms};
 use crate::payout::purse::{NoteKind, Purse};
 use crate::payout::store::{self, Purses, StoreError};
-use crate::text::yuan;
 
 /// Purses that are named for each reason. The others are only counted.
 const NAMED_MAX: usize = 100;

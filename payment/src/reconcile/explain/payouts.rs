@@ -2,13 +2,15 @@
 
 use std::fmt;
 
+use ticket::money::yuan;
+use world::text::{grouped, printable_line};
+
 use crate::reconcile::report::{Discrepancy, PayoutFinding, RowFault};
-use crate::text::{grouped, yuan};
 
 impl fmt::Display for PayoutFinding {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         // Users may choose their names, and a name must not add lines to a report.
-        let user = self.user_id.map(|login| login.to_string().replace(char::is_control, "\u{fffd}"));
+        let user = self.user_id.map(|login| printable_line(&login.to_string()));
         let user = user.unwrap_or_default();
         let order = self.order.map(|id| format!("Order {id} of user {user}")).unwrap_or_default();
         f.write_str(&sentence(&self.what, &order, &user))?;

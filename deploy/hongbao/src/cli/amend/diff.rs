@@ -12,10 +12,12 @@ use serde::Serialize;
 use ticket::amendment::{AmendmentId, Changes, Packets};
 use ticket::digest::Digest;
 use ticket::id::BuildId;
+use ticket::money::yuan;
 use ticket::succession;
 use world::disk::RealDisk;
+use world::text::{grouped, printable};
 
-use crate::output::{Format, grouped, print, printable, table, yuan};
+use crate::output::{Format, print, table};
 
 #[derive(Serialize)]
 struct Diff {

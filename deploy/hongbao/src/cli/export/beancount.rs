@@ -10,6 +10,8 @@ use std::fmt::Write;
 use jiff::civil::Date;
 use payment::amended::{AmendmentSummary, SlotChange};
 use ticket::manifest::Manifest;
+use ticket::money::plain_yuan;
+use world::text::one_line;
 
 use super::postings::{Account, Balances, Transaction};
 
@@ -80,8 +82,7 @@ impl Names {
     pub fn assertions(&self, date: Date, balances: &Balances) -> String {
         let mut text = "\n".to_owned();
         for (account, fen) in balances {
-            let sign = if *fen < 0 { "-" } else { "" };
-            let yuan = format!("{sign}{}.{:02}", fen.abs() / 100, fen.abs() % 100);
+            let yuan = plain_yuan(*fen);
             let _ = writeln!(text, "{date} balance {}  {yuan} ~ 0 CNY", self.account(*account));
         }
         text
@@ -89,7 +90,7 @@ impl Names {
 }
 
 fn quoted(text: &str) -> String {
-    let escaped = text.replace('\\', "\\\\").replace('"', "\\\"").replace(char::is_control, " ");
+    let escaped = one_line(text).replace('\\', "\\\\").replace('"', "\\\"");
     format!("\"{escaped}\"")
 }
 

@@ -23,16 +23,17 @@ use payment::row::RowState;
 use serde::Serialize;
 use ticket::id::BatchId;
 use ticket::manifest::{BatchEntry, Manifest};
-use ticket::money::Fen;
+use ticket::money::{Fen, yuan};
 use world::UnixMs;
 use world::disk::{Disk, RealDisk};
+use world::text::grouped;
 
 use super::beancount::Names;
 use super::postings::{Account, Balances, Kind, Transaction, paid_parts, post};
 use super::source::{Source, damaged, failure, purse_failure};
 use super::table::{Cell, Column, FileKind, Layout, Output, TableFile};
 use crate::cli::amendments;
-use crate::output::{Format, grouped, print, table, yuan};
+use crate::output::{Format, print, table};
 
 const LAYOUT: Layout = Layout {
     sheet: "ledger",

@@ -18,14 +18,15 @@ use serde::Serialize;
 use ticket::amendment::{Packets, TermChange};
 use ticket::id::BatchId;
 use ticket::manifest::Manifest;
-use ticket::money::{self, Fen};
+use ticket::money::{self, Fen, yuan};
 use ticket::view_counts::ViewCounts;
 use world::disk::{Disk, RealDisk};
+use world::text::grouped;
 
 use self::changes::OwnChange;
 use super::source::{Source, damaged, failure};
 use super::table::{Cell, Column, FileKind, Layout, TableFile};
-use crate::output::{Format, grouped, print, table, yuan};
+use crate::output::{Format, print, table};
 
 const PAGE: &str = include_str!("statement.html");
 const LAYOUT: Layout = Layout {

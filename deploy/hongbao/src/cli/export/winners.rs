@@ -15,11 +15,13 @@ use payment::winners::{Summary, Winners};
 use serde::Serialize;
 use ticket::id::{BatchId, BuildId};
 use ticket::manifest::Manifest;
+use ticket::money::yuan;
+use world::text::grouped;
 
 use super::file::{Winner, WinnersFile};
 use super::source::{Source, failure};
 use super::table::FileKind;
-use crate::output::{Format, grouped, print, yuan};
+use crate::output::{Format, print};
 
 #[derive(Serialize)]
 struct Exported<'a> {

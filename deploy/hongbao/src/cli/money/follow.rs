@@ -11,10 +11,12 @@ use admin::release::{self, Course, Ending, FollowOptions, Followed, Progress, Tr
 use admin::text::{local_time, rfc3339};
 use payment::reconcile::follow::Stop;
 use serde_json::{Value, json};
+use ticket::money::yuan;
+use world::text::{grouped, printable};
 
 use super::payouts::{packets, sums_text, terms_json, terms_text};
 use crate::cli::progress::{Ticker, say};
-use crate::output::{Format, grouped, print, printable, yuan};
+use crate::output::{Format, print};
 
 /// Time that the summary waits for the totals of the purses.
 const SUMS_WITHIN: Duration = Duration::from_secs(3);

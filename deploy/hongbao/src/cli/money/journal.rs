@@ -3,8 +3,7 @@
 use admin::connection::Connected;
 use admin::money::Money;
 use admin::people::MoneyStep;
-
-use crate::output::yuan;
+use ticket::money::yuan;
 
 /// Describes the change of an account's balance.
 pub(super) fn change((account, before, after): (&str, u64, u64)) -> String {

@@ -7,8 +7,8 @@ use admin::release::{INCOMPLETE, UNJOURNALLED};
 use clap::builder::PossibleValuesParser;
 use payment::reconcile::Report;
 use payment::reconcile::report::Finding;
-
-use crate::output::{grouped, yuan};
+use ticket::money::yuan;
+use world::text::grouped;
 
 /// Causes of missing journals, each with what to do.
 const MISSING_JOURNALS: &str = "If a node is down, start it and repeat the command.\n\

@@ -7,8 +7,8 @@ use payment::payout::mandate::Terms;
 use payment::payout::sums::Sums;
 use payment::reconcile::Report;
 use serde_json::{Value, json};
-
-use crate::output::{grouped, printable, yuan};
+use ticket::money::yuan;
+use world::text::{grouped, printable};
 
 /// Maximum number of held-back users that an error lists.
 const OBSTACLES_SHOWN: usize = 10;

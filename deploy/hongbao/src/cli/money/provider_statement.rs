@@ -19,12 +19,13 @@ use payment::payout::mandate::MandateError;
 use payment::reconcile::report::{Finding, PayoutFigures, StatementFile};
 use payment::reconcile::statement::{self, Books, Statement};
 use payment::reconcile::{Report, Tally};
+use ticket::money::yuan;
 use world::UnixMs;
+use world::text::{grouped, printable};
 
 use self::read::Limits;
 use super::time;
 use crate::cli::export::table::{Cell, Column, FileKind, Layout, TableFile};
-use crate::output::{grouped, printable, yuan};
 
 const DIFFERENCES: Layout = Layout {
     sheet: "differences",

@@ -19,9 +19,10 @@ use payment::reconcile::Report;
 use payment::reconcile::report::{self, Accepted};
 use serde_json::{Value, json};
 use ticket::manifest::signature_path;
-use ticket::money::Fen;
+use ticket::money::{Fen, yuan};
 use ticket::sign::SigningKey;
 use world::disk::{Disk, RealDisk};
+use world::text::grouped;
 
 use super::journal::{change, tell};
 use super::objections::{gap, kinds, objection};
@@ -32,7 +33,7 @@ use crate::cli::amendments;
 use crate::cli::connection::Place;
 use crate::cli::findings::describe;
 use crate::cli::progress;
-use crate::output::{Format, grouped, print, table, yuan};
+use crate::output::{Format, print, table};
 
 #[derive(Debug, Subcommand)]
 pub enum ReconcileCommand {

@@ -22,12 +22,13 @@ use ticket::control::{Revocation, RevokedRecord};
 use ticket::digest::Digest;
 use world::disk::{Disk, RealDisk};
 use world::net::Certificate;
+use world::text::grouped;
 use world::{NodeId, UnixMs};
 
 use super::{Change, read_file, warn_of_silent, write_file};
 use crate::cluster_dir::ClusterDir;
 use crate::dev;
-use crate::output::{Format, grouped, print};
+use crate::output::{Format, print};
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct Remove {

@@ -15,9 +15,10 @@ use serde_json::json;
 use ticket::money::Fen;
 use ticket::user::Login;
 use world::rng;
+use world::text::printable;
 
 use crate::cli::connection::Target;
-use crate::output::{Format, confirm, print, printable, table};
+use crate::output::{Format, confirm, print, table};
 
 /// Largest test order: 100 yuan.
 const FEN_MAX: u64 = 10_000;

@@ -13,10 +13,12 @@ use admin::error::{ErrorKind, OpError, Result};
 use admin::text::{local_time, span};
 use plan::{AmountRange, ByKind, Overview, PageRow, SchemeSum, SlotSum, SponsorSum};
 use ticket::manifest::ConsolationEntry;
+use ticket::money::yuan;
 use world::disk::RealDisk;
+use world::text::grouped;
 
 use self::chart::{Bar, Measure, Row, Scale, bars, element, legend};
-use crate::output::{grouped, print_text, yuan};
+use crate::output::print_text;
 use crate::planner::verified;
 
 /// Maximum number of slots, sponsors or pages in one chart.
@@ -63,7 +65,7 @@ fn summary(overview: &Overview) -> String {
     let planned = overview.planned.total();
     let mut about = format!("Event {}, build {}.", manifest.event, manifest.edition());
     if let Some(most) = manifest.user_limits().event {
-        about += &format!(" Packets per user: at most {}.", grouped(most.into()));
+        about += &format!(" Packets per user: at most {}.", grouped(most));
     }
     let mut tiles = vec![
         ("yuan", yuan(planned.amount_fen.get())),

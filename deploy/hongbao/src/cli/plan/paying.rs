@@ -6,10 +6,10 @@ use payment::payout::purse::CREDITS_MAX;
 use payment::payout::settings::{Backend, Limits, Settings};
 use serde::Serialize;
 use ticket::id::BatchId;
-use ticket::money::Fen;
+use ticket::money::{Fen, yuan};
+use world::text::grouped;
 
 use crate::cli::connection::Target;
-use crate::output::{grouped, yuan};
 
 /// Batches that a warning names.
 const NAMED_MAX: usize = 10;

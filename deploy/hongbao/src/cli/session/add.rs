@@ -16,9 +16,10 @@ use ticket::sign::VerifyingKey;
 use tokio::time::Instant;
 use world::disk::RealDisk;
 use world::net::TcpNet;
+use world::text::printable;
 
 use super::{NodeView, Operation, change, current, show, views};
-use crate::output::{Format, printable};
+use crate::output::Format;
 
 /// Time for which the command waits until every node has tried to load a key set. Longer than one attempt.
 const LOADED_WITHIN: Duration = Duration::from_secs(15);

@@ -11,10 +11,11 @@ use ticket::countersign::without_countersignature;
 use ticket::login::list;
 use ticket::token::Rejection;
 use world::NodeId;
+use world::text::printable;
 
 use super::views;
 use crate::cli::connection::Target;
-use crate::output::{Format, print, printable};
+use crate::output::{Format, print};
 
 /// The claims that nodes read besides the one with the user's id.
 const OTHER_CLAIMS: [&str; 6] = ["iss", "aud", "exp", "nbf", "iat", "jti"];

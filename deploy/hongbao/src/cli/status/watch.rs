@@ -7,7 +7,9 @@ use std::time::Duration;
 
 use admin::error::Result;
 use admin::text::local_time;
+use ticket::money::yuan;
 use world::UnixMs;
+use world::text::{grouped, printable};
 
 use super::{advice, lead_words};
 use crate::cli::connection::Target;
@@ -16,7 +18,7 @@ use crate::live::model::{
     Amended, Figure, Freshness, LinkState, LinkView, Money, NodeState, Picture, Rates, SlotState, SlotView,
     ZoneState, ZoneView,
 };
-use crate::output::{Format, grouped, print_line, printable, table, yuan};
+use crate::output::{Format, print_line, table};
 use crate::pipes;
 
 const DRAW_EVERY: Duration = Duration::from_secs(1);

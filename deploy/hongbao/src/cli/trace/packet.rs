@@ -14,14 +14,15 @@ use payment::trace::progress::Progress;
 use serde_json::{Value, json};
 use ticket::id::{BuildId, PacketId, SlotNo};
 use ticket::manifest::Roster;
-use ticket::money::Fen;
+use ticket::money::{Fen, yuan};
 use ticket::user::Login;
+use world::text::printable;
 use world::{NodeId, UnixMs};
 
 use super::payout::{self, Payout};
 use super::words;
 use crate::cli::connection::Target;
-use crate::output::{Format, print, printable, table, yuan};
+use crate::output::{Format, print, table};
 
 #[derive(Debug, Subcommand)]
 pub enum PacketCommand {

@@ -23,14 +23,16 @@ use ticket::control::{EventRecord, EventState};
 use ticket::id::{BuildId, SlotNo};
 use ticket::manifest::Roster;
 use ticket::money;
+use ticket::money::yuan;
 use ticket::user::{Login, User};
 use world::UnixMs;
+use world::text::{grouped, printable};
 
 use super::payout::{self, Payout};
 use super::{limits, words};
 use crate::cli::connection::Target;
 use crate::cli::user_id::find_user;
-use crate::output::{Format, columns, grouped, print, printable, yuan};
+use crate::output::{Format, columns, print};
 
 const STATES: [&str; 3] = ["credited", "pending", "rejected"];
 const JOURNALS_LAG: &str =

@@ -10,11 +10,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use payment::payout::sums::Sums;
 use payment::row::RowState;
 use providers::wallet::embedded::Payment;
+use ticket::money::yuan;
+use world::text::grouped;
 
 use super::{Findings, Verdict};
 use crate::demo::books::Books;
 use crate::demo::crowd::Memory;
-use crate::output::{grouped, yuan};
 
 /// The two sides of all payouts, at the end.
 #[derive(Debug, Default)]

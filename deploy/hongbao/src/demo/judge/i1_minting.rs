@@ -12,12 +12,12 @@ use admin::error::{Context, ErrorKind, Result};
 use ticket::file::TicketFile;
 use ticket::id::{BatchId, BuildId, PacketId};
 use ticket::keys::{BuildSecret, KeyList};
-use ticket::money::Fen;
+use ticket::money::{Fen, yuan};
 use ticket::open::{OpenKeyring, Packet};
 use ticket::record::Position;
+use world::text::grouped;
 
 use super::{Findings, Verdict};
-use crate::output::{grouped, yuan};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Order {

@@ -18,10 +18,10 @@ use ticket::control::{
     decode,
 };
 use ticket::id::BuildId;
+use world::text::grouped;
 use world::{NodeId, ZoneId};
 
 use super::{Findings, Issue, RecordPlace, Verdict};
-use crate::output::grouped;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ControlWrite {

@@ -12,9 +12,9 @@ use std::collections::BTreeMap;
 
 use payment::row::Row;
 use ticket::id::PacketId;
+use world::text::grouped;
 
 use super::{Findings, Issue, RecordPlace, Verdict};
-use crate::output::grouped;
 
 /// Checks the issues, in order, and the rows. `contested` counts opens that were rejected because another
 /// user had the packet. `unrecorded` counts opened packets that may be missing from `issues`.

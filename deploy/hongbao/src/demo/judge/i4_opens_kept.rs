@@ -13,12 +13,12 @@ use std::collections::BTreeSet;
 
 use payment::row::{Reason, RowState};
 use ticket::id::{KeyId, PacketId, UserId};
+use world::text::grouped;
 
 use super::i1_minting::Packets;
 use super::{Findings, Owners, RecordPlace, Verdict};
 use crate::demo::books::Books;
 use crate::demo::crowd::{Acked, Memory};
-use crate::output::grouped;
 
 /// Judges the books by what the crowd was told. `revoked`: data keys that were revoked at some time.
 pub fn check(

@@ -24,11 +24,11 @@ use payment::reconcile::Report as Reconciled;
 use payment::reconcile::report::{BatchLine, Finding};
 use payment::row::RowState;
 use ticket::id::{BatchId, PacketId};
+use ticket::money::yuan;
 
 use super::i1_minting::{Order, Plan};
 use super::{Findings, Moment, Verdict};
 use crate::demo::books::{Accounts, Balances, Books};
-use crate::output::yuan;
 
 const PROPERTY: &str = "money is conserved, to the fen";
 

@@ -13,12 +13,12 @@ use std::collections::BTreeSet;
 use payment::row::{Row, RowState};
 use ticket::id::KeyId;
 use ticket::record::Position;
+use world::text::grouped;
 
 use super::i1_minting::Packets;
 use super::{Findings, Owners, RecordPlace, Verdict};
 use crate::demo::books::Books;
 use crate::demo::crowd::{Acked, Memory};
-use crate::output::grouped;
 
 /// Checks the credits and the thefts. `barred` holds the keys that were not valid for any opened packet.
 pub fn check(
@@ -29,7 +29,7 @@ pub fn check(
     owners: &Owners,
 ) -> Verdict {
     let mut findings = Findings::new("I6", "only planned packets are credited, and only to their winners");
-    let mut credits = 0;
+    let mut credits: u64 = 0;
     for row in books.rows.values().filter(|row| row.state == RowState::Credited) {
         credits += 1;
         let Row { packet, user, amount, .. } = row;

@@ -7,12 +7,13 @@ use clap::{Args, Subcommand};
 use providers::wallet::embedded::{self, Faults, Payment};
 use serde::Serialize;
 use serde_json::json;
-use ticket::money::{self, Fen};
+use ticket::money::{self, Fen, yuan};
 use world::disk::{Disk, RealDisk};
+use world::text::grouped;
 
 use super::DevWallet;
 use crate::dev::Dir;
-use crate::output::{Format, grouped, print, table, yuan};
+use crate::output::{Format, print, table};
 
 /// Maximum number of payees in a table. JSON has all.
 const ROWS_MAX: usize = 50;

@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use ticket::money::Fen;
 use ticket::user::Login;
 
-use crate::wallet::client::{Signed, Wallet, tame};
+use crate::wallet::client::{Signed, Wallet, sanitize};
 use crate::wallet::contract::{CURRENCY, Kind, Reply, Request, Status};
 
 const ID_PREFIX: &str = "ck";
@@ -48,7 +48,7 @@ impl Heard {
     pub fn summary(&self) -> String {
         match self {
             Heard::Reply(Reply { status, reason: Some(reason), .. }) => {
-                format!("`{status}` ({})", tame(reason))
+                format!("`{status}` ({})", sanitize(reason))
             }
             Heard::Reply(Reply { status, .. }) => format!("`{status}`"),
             Heard::Error(status, text) if text.is_empty() => status.to_string(),
@@ -120,14 +120,14 @@ impl Session<'_> {
             match answer.status {
                 StatusCode::OK => {
                     let reply = serde_json::from_slice(&answer.body).map_err(|error| {
-                        format!("its answer is not the contract's JSON: {}", tame(&error.to_string()))
+                        format!("its answer is not the contract's JSON: {}", sanitize(&error.to_string()))
                     })?;
                     let is_signed = self.wallet.secrets.verify(&signed.stamp, &answer.headers, &answer.body);
                     self.observe(request, &reply, is_signed);
                     return Ok(Heard::Reply(reply));
                 }
                 StatusCode::TOO_MANY_REQUESTS => tokio::time::sleep(RETRY_EVERY).await,
-                status => return Ok(Heard::Error(status, tame(&String::from_utf8_lossy(&answer.body)))),
+                status => return Ok(Heard::Error(status, sanitize(&String::from_utf8_lossy(&answer.body)))),
             }
         }
         Err(format!("it answered 429 to {TRIES_MAX} tries"))
@@ -159,7 +159,7 @@ impl Session<'_> {
             seen.unsigned.get_or_insert_with(|| format!("the answer `{status}` has no matching signature"));
         }
         if *id != request.id || *payee != request.payee || ![request.fen, self.trial.fen].contains(fen) {
-            let named = format!("id {}, payee {} and {} fen", tame(id), tame(payee), fen.get());
+            let named = format!("id {}, payee {} and {} fen", sanitize(id), sanitize(payee), fen.get());
             seen.bad_echo.get_or_insert_with(|| format!("the answer about {} names {named}", request.id));
         }
         if *status == Status::Paid {

@@ -14,7 +14,7 @@ use world::net::{HttpError, Net, WebClient, WebRequest};
 
 use super::faults::Faults;
 use super::ledger::Payment;
-use crate::wallet::client::tame;
+use crate::wallet::client::sanitize;
 use crate::wallet::signature::{Secrets, Stamp};
 
 pub(super) const CONTROL_PATH: &str = "/embedded-wallet/control";
@@ -95,7 +95,10 @@ impl Control {
             WebRequest { method: Method::POST, target: CONTROL_PATH.to_owned(), headers, body: body.into() };
         let answer = self.client.call(request).await?;
         if answer.status != StatusCode::OK {
-            return Err(ControlError::Rejected(answer.status, tame(&String::from_utf8_lossy(&answer.body))));
+            return Err(ControlError::Rejected(
+                answer.status,
+                sanitize(&String::from_utf8_lossy(&answer.body)),
+            ));
         }
         if !self.secrets.verify(&stamp, &answer.headers, &answer.body) {
             return Err(ControlError::Unverified);

@@ -11,9 +11,9 @@ use payment::payout::purse::OrderState;
 use payment::reconcile::statement::{Line, Place, Reference, Source, Statement};
 use plan::grid::Grid;
 use world::UnixMs;
+use world::text::printable;
 
 use crate::cli::payments_file::{self, Complaint, Field, PaymentRow, PaymentsFile, Reading};
-use crate::output::printable;
 
 /// The ends of the period that the caller has stated. They override a file's own.
 #[derive(Clone, Copy, Default)]

@@ -15,11 +15,12 @@ use kvsvr::api::{Kv, KvError};
 use payment::payout::file::{FileError, Held, HeldPurse, Office, Tally};
 use payment::payout::mandate::{MandateError, Scope};
 use payment::payout::store::StoreError;
+use ticket::money::yuan;
 use world::UnixMs;
+use world::text::{grouped, printable};
 
 use crate::cli::connection::Place;
 use crate::cli::event::Consent;
-use crate::output::{grouped, printable, yuan};
 
 /// Purses that the text for people names for each reason.
 const SHOWN_MAX: usize = 20;

@@ -17,12 +17,13 @@ use payment::payout::purse::Purse;
 use payment::payout::store;
 use payment::trace::standing::Standing;
 use serde_json::{Value, json};
-use ticket::money::{self, Fen};
+use ticket::money::{self, Fen, yuan};
 use ticket::user::Login;
+use world::text::grouped;
 
 use super::choice::{Choice, Rules};
 use super::scan::each_purse;
-use crate::output::{Format, columns, confirm, grouped, print, yuan};
+use crate::output::{Format, columns, confirm, print};
 
 #[derive(Debug, Args)]
 pub struct Retry {

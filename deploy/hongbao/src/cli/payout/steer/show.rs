@@ -11,9 +11,10 @@ use payment::payout::sums::Sums;
 use serde_json::{Value, json};
 use ticket::user::Login;
 use world::UnixMs;
+use world::text::printable;
 
 use super::choice::{Choice, NOT_BEGUN, Rules};
-use crate::output::{Format, columns, print, printable};
+use crate::output::{Format, columns, print};
 
 const SUMS: [&str; 5] =
     ["released=released_fen", "owed=owed_fen", "sending=sending_fen", "paid=paid_fen", "lapsed=lapsed_fen"];

@@ -11,12 +11,14 @@ use admin::payout::{BuildPayouts, PayoutsReport};
 use clap::Args;
 use payment::payout::mandate::{Grant, Pause};
 use serde_json::{Value, json};
+use ticket::money::yuan;
+use world::text::{grouped, printable};
 use world::{NodeId, UnixMs};
 
 use super::choice::{Choice, NOT_BEGUN, Rules};
 use super::scan::each_purse;
 use super::stuck::{self, Stuck};
-use crate::output::{Format, columns, grouped, print, printable, yuan};
+use crate::output::{Format, columns, print};
 
 const NO_BACK_END: &str = "this cluster only books credits: add [payout] to cluster.toml to pay winners";
 

@@ -8,9 +8,10 @@ use std::collections::BTreeMap;
 use admin::text::local_time;
 use ticket::amendment::{Amendment, Deposit, PacketChange, Term, TermChange};
 use ticket::manifest::Manifest;
+use ticket::money::yuan;
+use world::text::grouped;
 
 use super::chart::{Measure, element, table};
-use crate::output::{grouped, yuan};
 
 /// Maximum number of rows in each table of an amendment.
 const ROWS_MAX: usize = 12;

@@ -7,8 +7,8 @@
 
 use plan::{ByKind, SlotSum};
 use ticket::amendment::Packets;
-
-use crate::output::{grouped, printable, yuan};
+use ticket::money::yuan;
+use world::text::{grouped, printable};
 
 /// Width and height of a picture, in its own units. The page stretches it.
 const EXTENT: f64 = 1_000.0;
