@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::process::Command;
 
-use admin::pki::Authority;
+use admin::security::pki::Authority;
 use hongbao::cli::token::Login;
 use serde_json::json;
 use tests::login::LoginService;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use admin::clients;
 use admin::config::Cluster;
-use admin::distribute::BuildDir;
+use admin::event::distribute::BuildDir;
 use bytes::Bytes;
 use kvsvr::api::{Kv, KvError};
 use kvsvr::route::data_group;

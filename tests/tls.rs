@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use admin::config::PERSON;
-use admin::pki::{Authority, PersonRole, Subject};
+use admin::security::pki::{Authority, PersonRole, Subject};
 use hongbao::cli::token::Login;
 use hyper::Method;
 use kvsvr::api::Kv;

@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 
-use admin::placement::Placement;
+use admin::cluster::placement::Placement;
 use replica::member::Member;
 use world::GroupId;
 

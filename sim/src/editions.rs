@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use admin::distribute::BuildDir;
+use admin::event::distribute::BuildDir;
 use hongbao::demo::judge::RecordPlace;
 use hongbao::demo::judge::i1_minting::Plan;
 use parking_lot::Mutex;

@@ -14,8 +14,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use ::plan::{self, BuildOptions, Placement, Watch};
-use admin::distribute::BuildDir;
 use admin::error::{Context, ErrorKind, OpError};
+use admin::event::distribute::BuildDir;
 use data_encoding::HEXLOWER;
 use hongbao::demo::judge::i1_minting::Order;
 use rand::RngExt;

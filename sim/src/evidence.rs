@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use admin::api::SlotFigures;
-use admin::placement::Placement;
+use admin::cluster::placement::Placement;
 use hongbao::demo::books::Books;
 use hongbao::demo::crowd::Memory;
 use hongbao::demo::judge::i2_claims::ControlWrite;

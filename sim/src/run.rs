@@ -17,7 +17,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use admin::error::{Context, ErrorKind, OpError};
-use admin::payout::CLOCK_MARGIN;
+use admin::money::payout::CLOCK_MARGIN;
 use parking_lot::Mutex;
 use rustix::time::ClockId;
 use serde::{Deserialize, Serialize};

@@ -7,9 +7,9 @@ use std::time::Duration;
 use std::{fs, io};
 
 use admin::api::Accept;
+use admin::event::distribute::{BuildDir, Schedule};
 use admin::config::{Cluster, all_roles};
 use admin::connection::Connected;
-use admin::distribute::{BuildDir, Schedule};
 use admin::error::OpError;
 use admin::money::Money;
 use node::assembly::{Environment, Running, Tuning};

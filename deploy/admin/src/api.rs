@@ -1,6 +1,9 @@
 //! Requests and responses of the admin port, shared by nodes and commands. `docs/reference/admin.md` lists
 //! the endpoints, and `world::rights` says who may call them.
 
+pub mod activity;
+pub mod history;
+pub mod program;
 mod resources;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -101,9 +104,9 @@ pub struct NodeReport {
     /// Absent if the node speaks no TLS.
     pub tls: Option<TlsReport>,
     /// Absent from nodes of release 0.1.0.
-    pub program: Option<crate::program::Program>,
+    pub program: Option<crate::api::program::Program>,
     /// Absent from nodes that are older than the console.
-    pub activity: Option<crate::activity::Activity>,
+    pub activity: Option<crate::api::activity::Activity>,
 }
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]

@@ -11,9 +11,9 @@ use world::NodeId;
 use world::net::Net;
 use world::net::directory::{Directory, Listing};
 
+use crate::cluster::placement::Placement;
 use crate::config::{Cluster, QUEUE_GROUPS_FROM};
 use crate::error::{Context, ErrorKind, Result};
-use crate::placement::Placement;
 
 pub fn kv(cluster: &Cluster, net: &Arc<dyn Net>, near: Option<NodeId>) -> KvClient {
     Directories::new(cluster, net, near).kv_client(cluster)

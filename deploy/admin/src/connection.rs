@@ -2,6 +2,8 @@
 //!
 //! Invariant: a stalled node blocks no command, and an unknown outcome is never reported as a failure.
 
+pub mod votes;
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,7 +31,6 @@ use crate::api::{EventReport, NodeReport};
 use crate::config::{Cluster, Node};
 use crate::error::{Context, ErrorKind, OpError, Result};
 use crate::http::{HttpClient, admin_bytes, admin_call, admin_download, client_of, json_body};
-use crate::votes;
 
 pub(crate) const CALL_WITHIN: Duration = Duration::from_secs(15);
 /// Bytes of a request for which a call may take a millisecond longer.

@@ -1,5 +1,12 @@
 //! Reads and changes the active event, and finds past ones.
 
+pub mod amend;
+pub mod copies;
+pub mod distribute;
+mod edition;
+pub mod issues;
+pub mod resources;
+
 use access::records;
 use futures_util::future::BoxFuture;
 use ticket::control::EventRecord;

@@ -5,39 +5,25 @@
 //!
 //! Not here: the endpoints (crate `node`), and options, tables and exit codes (crate `hongbao`).
 
-pub mod activity;
-pub mod amend;
 pub mod api;
-pub mod archive;
 pub mod clients;
+pub mod cluster;
 pub mod config;
 pub mod connection;
-pub mod copies;
-pub mod deletion;
-pub mod distribute;
-mod edition;
 pub mod error;
 pub mod event;
-pub mod failover;
-pub mod history;
 pub mod http;
-pub mod issues;
-pub mod journal;
-pub mod key_source;
-pub mod keys;
-pub mod membership;
 pub mod money;
-pub mod moves;
-pub mod nodes;
-pub mod payout;
-pub mod people;
-pub mod pki;
-pub mod placement;
-pub mod program;
-pub mod release;
-pub mod resources;
-pub mod support;
+pub mod security;
 pub mod text;
-pub mod users;
-pub mod votes;
-pub mod zone;
+
+// The paths of release 0.2.0.
+#[doc(hidden)]
+pub use self::{
+    api::{activity, history, program},
+    cluster::{failover, membership, moves, nodes, placement, zone},
+    connection::votes,
+    event::{amend, copies, distribute, issues, resources},
+    money::{archive, deletion, payout, release, support, users},
+    security::{journal, key_source, keys, people, pki},
+};

@@ -3,6 +3,13 @@
 //! Invariants: only the build directory that its event names moves money. Nothing is refunded while an
 //! open may still be acknowledged, the queue holds its openings, or packets are pending.
 
+pub mod archive;
+pub mod deletion;
+pub mod payout;
+pub mod release;
+pub mod support;
+pub mod users;
+
 use std::error::Error;
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,13 +41,13 @@ use world::{Clock, UnixMs};
 use crate::api::{EventRequest, NodeReport, Step};
 use crate::config::Node;
 use crate::connection::{Connected, REPORT_WITHIN};
-use crate::distribute::BuildDir;
 use crate::error::{Context, ErrorKind, OpError, Result};
+use crate::event::distribute::BuildDir;
+use crate::event::issues::Chunks;
 use crate::http::json_body;
-use crate::issues::Chunks;
-use crate::people::{MoneyRequest, MoneyStep};
+use crate::money::users::UserIds;
+use crate::security::people::{MoneyRequest, MoneyStep};
 use crate::text::local_time;
-use crate::users::UserIds;
 use crate::{clients, event};
 
 /// After this long no opener acts on what it knew: its view is too old, and its last open has ended.

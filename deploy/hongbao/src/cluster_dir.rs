@@ -30,10 +30,10 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use admin::cluster::placement::spread;
 use admin::config::{Cluster, Kv, Listeners, Node, PERSON, Queue, all_roles, read_secret};
 use admin::error::{Context, ErrorKind, Result};
-use admin::pki::{Authority, PersonRole, Subject};
-use admin::placement::spread;
+use admin::security::pki::{Authority, PersonRole, Subject};
 use data_encoding::HEXLOWER;
 use payment::payout::settings::Settings;
 use providers::Surroundings;

@@ -1,8 +1,8 @@
 //! Loads the packets of a build that are credited at once. This is here because the crate that reads the list
 //! can also mint packets, so nodes and their library must not link it.
 
-use admin::distribute::BuildDir;
 use admin::error::{Context, ErrorKind, Result};
+use admin::event::distribute::BuildDir;
 use admin::money::Money;
 use futures_util::future::BoxFuture;
 use plan::InstantFile;

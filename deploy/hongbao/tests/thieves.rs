@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use access::deployed::seal_key_path;
-use admin::distribute::{BuildDir, Schedule};
+use admin::event::distribute::{BuildDir, Schedule};
 use admin::money::Money;
 use kvsvr::api::Kv;
 use kvsvr::testing::LocalKv;

@@ -6,14 +6,14 @@
 //! ```
 //! The endpoint writes one record. All else follows from that record, on every node by itself (`janitor`).
 //!
-//! Invariant: the record is written once, and only for an event that meets the conditions of `admin::deletion`.
+//! Invariant: the record is written once, and only for an event that meets the conditions of `admin::money::deletion`.
 
 pub(crate) mod command;
 pub(crate) mod janitor;
 
-use admin::deletion::{Deletable, DeleteOutcome, DeleteRequest};
 use admin::error::Result;
-use admin::journal;
+use admin::money::deletion::{Deletable, DeleteOutcome, DeleteRequest};
+use admin::security::journal;
 use kvsvr::api::Kv;
 use payment::archive::Summary;
 use payment::deletion::{self, DeletionRecord, Totals};

@@ -7,10 +7,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use admin::api::{Health, KeysReport, KeysRequest, NodeReport, PurgeRequest, SignedManifest, Stake};
+use admin::cluster::placement::{Placement, PlacementRequest};
 use admin::error::{Context, ErrorKind, OpError, Result};
-use admin::keys::{self, Verb};
-use admin::pki;
-use admin::placement::{Placement, PlacementRequest};
+use admin::security::keys::{self, Verb};
+use admin::security::pki;
 use axum::body::{Body, to_bytes};
 use axum::extract::Request;
 use axum::http::{StatusCode, header};

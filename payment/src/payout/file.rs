@@ -10,7 +10,7 @@
 //! Invariants: only purses that bear finance's signature are changed or listed. No step moves more than was
 //! approved. Each step is safe to repeat.
 //!
-//! Not here: the grant (`admin::payout`), and the files' formats (the command line).
+//! Not here: the grant (`admin::money::payout`), and the files' formats (the command line).
 
 pub mod export;
 pub mod import;

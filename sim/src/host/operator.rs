@@ -24,10 +24,10 @@ use std::time::Duration;
 use admin::api::{Accept, EventOutcome, EventReport, EventRequest, Step, ZoneRequest, ZonesReport};
 use admin::api::{KeysReport, KeysRequest, SlotFigures};
 use admin::connection::Connected;
-use admin::copies::NodeCopies;
-use admin::distribute::{BuildDir, Schedule};
 use admin::error::{ErrorKind, OpError};
 use admin::event;
+use admin::event::copies::NodeCopies;
+use admin::event::distribute::{BuildDir, Schedule};
 use admin::http::json_body;
 use admin::money::Money;
 use bytes::Bytes;
@@ -339,7 +339,7 @@ impl Tools {
         if self.knobs.amended && self.push(Build::First).await.is_err() {
             return not_yet("a node lacks the plan in force");
         }
-        admin::zone::request(&self.connected, zone.zone, "restore", because("healed")).await?;
+        admin::cluster::zone::request(&self.connected, zone.zone, "restore", because("healed")).await?;
         not_yet("restored one zone; checking the others")
     }
 

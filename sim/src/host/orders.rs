@@ -6,8 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use admin::api::ZoneRequest;
+use admin::cluster::{membership, zone};
 use admin::error::{ErrorKind, OpError};
-use admin::{event, membership, zone};
+use admin::event;
 use ticket::rules::{STOPPED, UNSET};
 use tokio::sync::mpsc;
 use world::background::spawn;

@@ -104,7 +104,7 @@ fn checked(text: &str, edited: String, change: impl FnOnce(&mut Vec<Node>)) -> R
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::nodes::tests::{described, file};
+    use crate::cluster::nodes::tests::{described, file};
 
     fn text() -> String {
         let tables = toml::to_string(&file(&["a1", "b1", "c1"])).expect("TOML");

@@ -13,9 +13,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use admin::api::DrainRequest;
+use admin::cluster::zone::Drained;
 use admin::connection::Connected;
 use admin::error::{Context, ErrorKind, OpError, Result};
-use admin::zone::Drained;
 use bytes::Bytes;
 use clap::Args;
 use futures_util::future::join_all;
@@ -155,5 +155,5 @@ async fn write(mut client: KvClient<Channel>, writer: u32, stop: &AtomicBool, ta
 
 async fn set_drained(connected: &Connected, zone: ZoneId, drain: bool) -> Result<Drained> {
     let request = DrainRequest { drain, reason: "bench drain".to_owned(), dry_run: false };
-    admin::zone::drain(connected, zone, &request).await
+    admin::cluster::zone::drain(connected, zone, &request).await
 }

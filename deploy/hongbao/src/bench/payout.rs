@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use access_client::{Client, Session};
 use admin::error::{Context, ErrorKind, OpError, Result};
-use admin::payout::{PayoutStep, request};
+use admin::money::payout::{PayoutStep, request};
 use clap::Args;
 use serde::Serialize;
 use tokio::task::JoinSet;

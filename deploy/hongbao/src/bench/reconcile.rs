@@ -12,8 +12,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use admin::distribute::BuildDir;
 use admin::error::{Context, ErrorKind, Result};
+use admin::event::distribute::BuildDir;
 use admin::money::Money;
 use clap::Args;
 use payment::reconcile::report::Verdict;

@@ -9,11 +9,11 @@ use std::time::Duration;
 
 use access_client::Client;
 use admin::api::{EventRequest, Step};
+use admin::cluster::moves;
 use admin::config::Node;
 use admin::connection::Connected;
-use admin::distribute::BuildDir;
 use admin::error::Result;
-use admin::moves;
+use admin::event::distribute::BuildDir;
 use tokio::time::Instant;
 use world::Clock;
 use world::clock::SystemClock;

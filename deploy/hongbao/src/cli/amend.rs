@@ -8,11 +8,11 @@ mod diff;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use admin::amend::{self, AmendRequest};
 use admin::connection::Connected;
-use admin::copies;
-use admin::distribute::BuildDir;
 use admin::error::{ErrorKind, OpError, Result};
+use admin::event::amend::{self, AmendRequest};
+use admin::event::copies;
+use admin::event::distribute::BuildDir;
 use admin::money::Money;
 use clap::Args;
 use plan::{AmendOptions, AmendSummary};

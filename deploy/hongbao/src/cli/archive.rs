@@ -7,12 +7,11 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use admin::archive;
 use admin::connection::Connected;
-use admin::deletion::{self, ASK_EVERY, DeleteRequest, Progress, UNRELEASED};
 use admin::error::{Context, ErrorKind, OpError, Result};
-use admin::money::Money;
-use admin::release::{INCOMPLETE, UNJOURNALLED};
+use admin::money::deletion::{self, ASK_EVERY, DeleteRequest, Progress, UNRELEASED};
+use admin::money::release::{INCOMPLETE, UNJOURNALLED};
+use admin::money::{Money, archive};
 use clap::builder::PossibleValuesParser;
 use clap::{Args, Subcommand};
 use payment::archive::Archive;

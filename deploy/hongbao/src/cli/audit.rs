@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use admin::connection::Connected;
 use admin::error::{Context, ErrorKind, Result};
-use admin::journal::{self, Act, Command, acts, check, join};
+use admin::security::journal::{self, Act, Command, acts, check, join};
 use clap::Subcommand;
 use serde_json::json;
 use world::disk::{Disk, RealDisk};

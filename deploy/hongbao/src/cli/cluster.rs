@@ -7,7 +7,7 @@ use std::path::PathBuf;
 
 use admin::config::{DATA_GROUPS_MAX, Kv, Node, PARTITIONS_MAX, Queue};
 use admin::error::Result;
-use admin::pki::NodeRole;
+use admin::security::pki::NodeRole;
 use clap::{Args, Subcommand};
 use world::NodeId;
 

@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use admin::config::Cluster;
 use admin::connection::Connected;
-use admin::distribute::BuildDir;
 use admin::error::{Context, ErrorKind, OpError, Result};
+use admin::event::distribute::BuildDir;
 use clap::Args;
 use payment::archive::Archive;
 use ticket::sign::SigningKey;
@@ -154,7 +154,7 @@ impl Place {
     /// Loads the build directory, and verifies the archive of its event. No cluster is needed.
     pub fn open_archive(&self, file: &Path) -> Result<(Arc<Archive>, BuildDir)> {
         let build = BuildDir::load(Arc::new(RealDisk), &self.build)?;
-        Ok((admin::archive::open(&build, file)?, build))
+        Ok((admin::money::archive::open(&build, file)?, build))
     }
 
     /// Opens a build that nodes can serve. `Refused` for a build of version 1.

@@ -10,9 +10,9 @@ use std::time::Duration;
 
 use admin::api::{Accept, EventOutcome, Step};
 use admin::connection::{Connected, REPORT_WITHIN};
-use admin::copies::{self, NodeCopies};
-use admin::distribute::{BuildDir, Schedule};
 use admin::error::{ErrorKind, OpError, Result};
+use admin::event::copies::{self, NodeCopies};
+use admin::event::distribute::{BuildDir, Schedule};
 use admin::money::Money;
 use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 use clap::{Args, Subcommand};
@@ -147,7 +147,7 @@ pub async fn run(command: DeployCommand, format: Format) -> Result<()> {
             let (connected, build) = place.open_deployable()?;
             let connected = why.give(connected);
             let money = Money::connect(&connected, &build).await?;
-            admin::deletion::check_kept(&*money.sources().kv, build.manifest.build).await?;
+            admin::money::deletion::check_kept(&*money.sources().kv, build.manifest.build).await?;
             warn_if_outdated(&connected, &build).await;
             let show = progress::of_push(connected.cluster.nodes.len());
             let pushed = build.push_showing(&connected, &show).await?;

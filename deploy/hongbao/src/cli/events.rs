@@ -5,10 +5,10 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use admin::api::history::{AmendmentSummary, EventDetails, EventList, EventSummary, Funds, Stage};
 use admin::connection::Connected;
-use admin::distribute::BuildDir;
 use admin::error::{Context, ErrorKind, Result};
-use admin::history::{AmendmentSummary, EventDetails, EventList, EventSummary, Funds, Stage};
+use admin::event::distribute::BuildDir;
 use admin::text::local_time;
 use clap::Subcommand;
 use ticket::amendment::{PacketChange, Packets};

@@ -1,6 +1,6 @@
 //! Prints reconcile's findings as sentences for finance. Each begins with its kind, which `--accept` takes.
 
-use admin::users::UserIds;
+use admin::money::users::UserIds;
 use payment::reconcile::report::Finding;
 use world::text::printable;
 

@@ -14,7 +14,7 @@ use admin::clients;
 use admin::connection::Connected;
 use admin::error::{OpError, Result};
 use admin::http::json_body;
-use admin::keys::names;
+use admin::security::keys::names;
 use clap::{Args, Subcommand};
 use http::Method;
 use ticket::control::EventState;

@@ -7,11 +7,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use admin::api::{MemberReport, MembersReport};
+use admin::cluster::membership::{self, Change, settled};
+use admin::cluster::moves;
 use admin::config::{GroupList, group_name};
 use admin::connection::{Connected, REPORT_WITHIN};
 use admin::error::{ErrorKind, Result};
-use admin::membership::{self, Change, settled};
-use admin::moves;
 use clap::{Args, Subcommand};
 use serde::Serialize;
 use serde_json::json;

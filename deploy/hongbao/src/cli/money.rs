@@ -15,9 +15,9 @@ mod time;
 use std::path::{Path, PathBuf};
 
 use admin::error::{Context, ErrorKind, Result};
-use admin::journal::End;
 use admin::money::{Money, check_refund_is_due};
-use admin::people::MoneyStep;
+use admin::security::journal::End;
+use admin::security::people::MoneyStep;
 use clap::Subcommand;
 use payment::reconcile::report;
 use payment::refund::Outlook;

@@ -12,7 +12,7 @@ use admin::clients;
 use admin::config::Cluster;
 use admin::connection::Connected;
 use admin::error::{ErrorKind, OpError, Result};
-use admin::issues::Chunks;
+use admin::event::issues::Chunks;
 use bytes::Bytes;
 use clap::Subcommand;
 use node::cluster::layout::Layout;

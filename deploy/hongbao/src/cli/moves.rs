@@ -8,11 +8,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use admin::cluster::moves;
+use admin::cluster::placement::{Assignment, Placement, spread};
 use admin::config::{Cluster, GroupList, Node, edit, group_name};
 use admin::connection::Connected;
 use admin::error::{Context, ErrorKind, Result};
-use admin::moves;
-use admin::placement::{Assignment, Placement, spread};
 use clap::Args;
 use serde::Serialize;
 use world::disk::{Disk, RealDisk};

@@ -7,10 +7,10 @@ mod remove;
 
 use std::path::PathBuf;
 
+use admin::cluster::nodes::{NODES_PATH, NodesReport};
 use admin::config::Node;
 use admin::connection::Connected;
 use admin::error::{Context, ErrorKind, Result};
-use admin::nodes::{NODES_PATH, NodesReport};
 use clap::{Args, Subcommand};
 use serde_json::json;
 use world::NodeId;

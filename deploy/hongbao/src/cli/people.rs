@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use admin::connection::Connected;
 use admin::error::{Context, ErrorKind, OpError, Result};
 use admin::http::json_body;
-use admin::people::{Approval, Person, PersonRequest};
+use admin::security::people::{Approval, Person, PersonRequest};
 use bytes::Bytes;
 use clap::{Args, Subcommand};
 use data_encoding::HEXLOWER;

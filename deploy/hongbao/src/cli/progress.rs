@@ -5,7 +5,7 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use admin::config::Node;
-use admin::distribute::PushProgress;
+use admin::event::distribute::PushProgress;
 use payment::reconcile::{Progress, Stage};
 use rayon::prelude::*;
 use tokio::time::Instant;

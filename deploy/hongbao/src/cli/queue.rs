@@ -12,7 +12,7 @@ use admin::clients;
 use admin::connection::Connected;
 use admin::error::{ErrorKind, OpError, Result};
 use admin::http::json_body;
-use admin::people::Approval;
+use admin::security::people::Approval;
 use bytes::Bytes;
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};

@@ -11,7 +11,7 @@ use std::time::Duration;
 use admin::api::{ResourceStep, ResourcesReport, ResourcesRequest, RolloutStep};
 use admin::connection::{Connected, REPORT_WITHIN};
 use admin::error::{ErrorKind, Result};
-use admin::resources::{Published, ResourceDir, change};
+use admin::event::resources::{Published, ResourceDir, change};
 use clap::{Subcommand, value_parser};
 use serde_json::json;
 use ticket::control::FORMAT;

@@ -115,7 +115,7 @@ pub(super) async fn run(command: SessionCommand, format: Format) -> Result<()> {
         }
         SessionCommand::Check { token, target } => check::run(&token, &target, format).await,
         SessionCommand::Revoke { users, tokens, operation } => {
-            let named = users.iter().map(|login| format!("user {}", admin::users::shown(*login)));
+            let named = users.iter().map(|login| format!("user {}", admin::money::users::shown(*login)));
             let counted = (!tokens.is_empty()).then(|| format!("{} tokens", tokens.len()));
             let whom = list(named.chain(counted));
             let question = format!("{whom} will be logged out");

@@ -5,12 +5,12 @@ mod watch;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use admin::api::program::Program;
 use admin::api::{GroupReport, NodeReport, TlsReport};
 use admin::clients;
 use admin::connection::Connected;
 use admin::error::{ErrorKind, OpError, Result};
-use admin::payout::{self, BuildPayouts, PayoutsReport, unpaid};
-use admin::program::Program;
+use admin::money::payout::{self, BuildPayouts, PayoutsReport, unpaid};
 use admin::text::local_time;
 use clap::Args;
 use node::cluster::{timekeeper, zones};

@@ -10,7 +10,7 @@ use admin::api::{NodeReport, RevokeRequest};
 use admin::config::PERSON;
 use admin::error::{Context, ErrorKind, OpError, Result};
 use admin::http::json_body;
-use admin::pki::{Authority, PersonRole, Subject};
+use admin::security::pki::{Authority, PersonRole, Subject};
 use admin::text::local_time;
 use clap::{Args, Subcommand};
 use http::Method;

@@ -4,9 +4,9 @@
 //! Repeating any of the commands changes nothing.
 
 use admin::api::{DrainRequest, ZoneOutcome, ZoneReport, ZoneRequest, ZonesReport};
+use admin::cluster::zone::{Drained, request};
 use admin::error::{ErrorKind, Result};
 use admin::text::local_time;
-use admin::zone::{Drained, request};
 use clap::{Args, Subcommand};
 use world::ZoneId;
 use world::text::grouped;
@@ -167,7 +167,7 @@ pub struct Drain {
 async fn drain(args: &Drain, drain: bool, format: Format) -> Result<()> {
     let connected = args.target.connect()?;
     let request = DrainRequest { drain, reason: args.reason.clone(), dry_run: args.dry_run };
-    let outcome = admin::zone::drain(&connected, args.zone, &request).await?;
+    let outcome = admin::cluster::zone::drain(&connected, args.zone, &request).await?;
     print(format, &outcome, drained_sentence)?;
     ErrorKind::Unavailable.unless(!drain || args.dry_run || outcome.left.is_empty(), || {
         let left = outcome.left.join(", ");

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use admin::connection::Connected;
 use admin::error::{Context, ErrorKind, OpError, Result};
-use admin::release::{FollowOptions, Treasury};
+use admin::money::release::{FollowOptions, Treasury};
 use kvsvr::api::Kv;
 use payment::payout::store;
 use providers::wallet::embedded::Faults;

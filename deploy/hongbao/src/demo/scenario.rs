@@ -11,9 +11,9 @@ use std::time::Duration;
 use admin::api::{EventRequest, Step, ZoneOutcome, ZoneRequest, ZonesReport};
 use admin::clients;
 use admin::connection::Connected;
-use admin::distribute::BuildDir;
 use admin::error::{Context, ErrorKind, Result};
-use admin::release::{ReleaseOptions, Treasury};
+use admin::event::distribute::BuildDir;
+use admin::money::release::{ReleaseOptions, Treasury};
 use kvsvr::api::Kv;
 use payment::reconcile::Report as Reconciled;
 use plan::{BuildOptions, BuildSummary, Placement, VerifyOptions};
@@ -217,7 +217,8 @@ async fn lose_zone(demo: &Demo<'_>) -> Result<(ZoneId, UnixMs)> {
     demo.timeline.note(format!("zone {zone} is down: {how}"));
     tokio::time::sleep(OPERATOR_REACTS_AFTER).await;
     let ZoneOutcome { epoch, frozen_packets, .. } =
-        admin::zone::request(&demo.connected, zone, "failover", because("the demo killed it")).await?;
+        admin::cluster::zone::request(&demo.connected, zone, "failover", because("the demo killed it"))
+            .await?;
     let count = frozen_packets.map_or_else(|| "the".to_owned(), |count| format!("up to {}", grouped(count)));
     let claimed = format!("no other zone will issue {count} packets that it had claimed");
     demo.timeline.note(format!("zone {zone} is failed over (epoch {epoch}); {claimed}"));
@@ -242,7 +243,8 @@ async fn bring_back(demo: &Demo<'_>, crowd: &Crowd, zone: ZoneId) -> Result<()> 
     }
     demo.timeline.note(format!("zone {zone} restarted from its disk, caught up, and is serving"));
     let outcome =
-        admin::zone::request(&demo.connected, zone, "restore", because("the demo restarted it")).await?;
+        admin::cluster::zone::request(&demo.connected, zone, "restore", because("the demo restarted it"))
+            .await?;
     demo.timeline.note(format!("zone {zone} is restored (epoch {}) and issues packets again", outcome.epoch));
     Ok(())
 }

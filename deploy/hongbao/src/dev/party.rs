@@ -17,10 +17,10 @@ use admin::api::{
 };
 use admin::config::Node;
 use admin::connection::Connected;
-use admin::distribute::{BuildDir, Schedule};
 use admin::error::{Context, ErrorKind, Result};
+use admin::event::distribute::{BuildDir, Schedule};
+use admin::event::resources::{ResourceDir, change};
 use admin::money::Money;
-use admin::resources::{ResourceDir, change};
 use plan::{BuildOptions, Placement};
 use ticket::control::{EventRecord, EventState, FORMAT};
 use ticket::resources::ResourceManifest;

@@ -4,7 +4,7 @@
 
 use admin::error::{Context, ErrorKind, Result};
 use admin::http::HttpClient;
-use admin::journal::{Act, BOOKS_ADMISSION, JournalEntry, JournalPage, Note, PAGE, acts};
+use admin::security::journal::{Act, BOOKS_ADMISSION, JournalEntry, JournalPage, Note, PAGE, acts};
 
 use super::route::Route;
 
@@ -69,7 +69,7 @@ impl Tail {
 
 #[cfg(test)]
 mod tests {
-    use admin::journal::{Command, End, JournalHead};
+    use admin::security::journal::{Command, End, JournalHead};
     use world::UnixMs;
     use world::subject::PersonRole;
 

@@ -15,13 +15,13 @@ mod zones;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use admin::activity::Balances;
+use admin::api::activity::Balances;
 use admin::api::{EventReport, NodeReport};
 use admin::config::Cluster;
+use admin::connection::votes;
 use admin::error::Result;
-use admin::journal::{Act, Outcome};
-use admin::payout::PayoutsReport;
-use admin::votes;
+use admin::money::payout::PayoutsReport;
+use admin::security::journal::{Act, Outcome};
 use queue::api::Stats;
 use serde::Serialize;
 use ticket::control::{EventRecord, EventState, ZoneRecord};

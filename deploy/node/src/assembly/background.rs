@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
+use admin::cluster::nodes::NODES_KEY;
+use admin::cluster::placement::PLACEMENT_KEY;
 use admin::config::Node;
 use admin::connection::Connected;
-use admin::nodes::NODES_KEY;
-use admin::placement::PLACEMENT_KEY;
 use kvsvr::server::KvServer;
 use payment::deletion::{BOOKED_PREFIX, DELETED_PREFIX};
 use ticket::control::REVOKED_KEY;

@@ -19,8 +19,8 @@ use std::collections::BTreeMap;
 
 use access::records::{self, Versioned};
 use admin::error::{Context, ErrorKind, OpError, Result};
-use admin::journal;
-use admin::people::{APPROVAL_PREFIX, Approval, ApprovalState};
+use admin::security::journal;
+use admin::security::people::{APPROVAL_PREFIX, Approval, ApprovalState};
 use kvsvr::api::{ControlOp, Kv};
 use ticket::control::FORMAT;
 use ticket::digest::Digest;

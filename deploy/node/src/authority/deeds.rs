@@ -13,17 +13,17 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use access::records;
-use admin::amend::{AmendRequest, words};
 use admin::api::{
     Accept, ActivateRequest, EventRequest, KeysRequest, Letters, PurgeRequest, SessionsRequest, Stake, Step,
 };
-use admin::deletion::DeleteRequest;
 use admin::error::{Context, ErrorKind, OpError, Result};
+use admin::event::amend::{AmendRequest, words};
 use admin::http::json_body;
-use admin::journal::Outcome;
-use admin::keys;
-use admin::payout::{PayoutRequest, PayoutStep};
-use admin::people::{MoneyRequest, MoneyStep, PersonRequest};
+use admin::money::deletion::DeleteRequest;
+use admin::money::payout::{PayoutRequest, PayoutStep};
+use admin::security::journal::Outcome;
+use admin::security::keys;
+use admin::security::people::{MoneyRequest, MoneyStep, PersonRequest};
 use admin::text::span;
 use axum::body::Bytes;
 use kvsvr::api::Kv;

@@ -18,7 +18,7 @@ use std::time::Duration;
 
 use access::records;
 use admin::error::{Context as _, ErrorKind, Result};
-use admin::journal::{BOOKS_ADMISSION, Command, End, Note, Outcome};
+use admin::security::journal::{BOOKS_ADMISSION, Command, End, Note, Outcome};
 use futures_util::future::{BoxFuture, Either};
 use http::{Request, Response};
 use http_body_util::{BodyExt, Full};
@@ -310,7 +310,7 @@ impl Service<Request<Body>> for Journalled {
 
 #[cfg(test)]
 mod tests {
-    use admin::journal::{HEAD_KEY, acts, check};
+    use admin::security::journal::{HEAD_KEY, acts, check};
     use kvsvr::testing::LocalKv;
     use queue::api::NewMessage;
     use queue::testing::LocalQueue;

@@ -14,9 +14,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use admin::error::{Context, ErrorKind, OpError, Result};
-use admin::journal::{Command, End, Note, Outcome, noted};
-use admin::payout::{PayoutRequest, PayoutStep};
-use admin::people::{MoneyRequest, MoneyStep};
+use admin::money::payout::{PayoutRequest, PayoutStep};
+use admin::security::journal::{Command, End, Note, Outcome, noted};
+use admin::security::people::{MoneyRequest, MoneyStep};
 use axum::body::{Body, Bytes};
 use axum::extract::Request;
 use axum::http::Method;

@@ -1,4 +1,4 @@
-//! Writes and serves the audit journal. `admin::journal` defines its format and checks its chain.
+//! Writes and serves the audit journal. `admin::security::journal` defines its format and checks its chain.
 //!
 //! Invariant: only the system group's state machine writes the journal, and it only appends. So no node can
 //! change an entry, or keep another node from writing one.
@@ -8,7 +8,9 @@ use std::error::Error;
 use access::ownership::OWNERSHIP;
 use access::records;
 use admin::error::{Context, ErrorKind, Result};
-use admin::journal::{ENTRIES_KEPT, HEAD_KEY, JournalHead, JournalPage, Note, PAGE, STORED_MAX, entry_key};
+use admin::security::journal::{
+    ENTRIES_KEPT, HEAD_KEY, JournalHead, JournalPage, Note, PAGE, STORED_MAX, entry_key,
+};
 use bytes::Bytes;
 use kvsvr::api::Kv;
 use kvsvr::procedure::{Decision, Procedure, State};
@@ -123,7 +125,7 @@ pub(crate) async fn page(kv: &dyn Kv, from: u64) -> Result<JournalPage> {
 
 #[cfg(test)]
 pub(crate) mod tests {
-    use admin::journal::{End, Outcome, join};
+    use admin::security::journal::{End, Outcome, join};
     use kvsvr::api::ControlOp;
     use kvsvr::testing::{Fault, Injector, LocalKv};
 
@@ -139,7 +141,7 @@ pub(crate) mod tests {
         write(kv, "a1".parse().expect("a node"), UnixMs(7), Note::Ended { of, end }).await
     }
 
-    /// Reads everything, as `admin::journal::read` does over the network.
+    /// Reads everything, as `admin::security::journal::read` does over the network.
     async fn read(kv: &LocalKv) -> (JournalHead, Vec<String>) {
         let mut entries = Vec::new();
         let mut from = 0;

@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 
 use access::records::{self, Versioned};
 use admin::error::{ErrorKind, OpError, Result};
-use admin::journal;
-use admin::people::{PEOPLE_PREFIX, Person, PersonRequest};
+use admin::security::journal;
+use admin::security::people::{PEOPLE_PREFIX, Person, PersonRequest};
 use kvsvr::api::Kv;
 use ticket::control::FORMAT;
 use ticket::digest::Digest;

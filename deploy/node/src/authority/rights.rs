@@ -23,7 +23,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use access::ownership::{Command, Step};
-use admin::placement::PLACEMENT_KEY;
+use admin::cluster::placement::PLACEMENT_KEY;
 use bytes::Bytes;
 use futures_util::future::Either;
 use http::{Extensions, Request, Response};

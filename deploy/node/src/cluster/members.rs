@@ -16,7 +16,7 @@ use admin::api::{
 };
 use admin::config::{Cluster, Node, group_name};
 use admin::error::{Context, ErrorKind, OpError, Result};
-use admin::journal;
+use admin::security::journal;
 use replica::change::ChangeError;
 use replica::host::Host;
 use replica::member_id::{DiskNo, MemberId};

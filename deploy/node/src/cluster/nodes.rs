@@ -4,16 +4,18 @@
 //! not over. The write is conditional on the list that was checked, so two removals cannot count on each other.
 //! A storage node is removed only if it holds no group.
 //!
-//! Not here: the journals of a node that leaves, which the command copies (`admin::nodes::journals`).
+//! Not here: the journals of a node that leaves, which the command copies (`admin::cluster::nodes::journals`).
 
 use access::records::{self, unchanged};
+use admin::cluster::nodes::{
+    NODES_KEY, NodeStep, NodesOutcome, NodesReport, NodesRequest, settings, without_paths,
+};
+use admin::cluster::placement::PLACEMENT_KEY;
 use admin::config::Cluster;
 use admin::connection::Connected;
-use admin::copies;
 use admin::error::{ErrorKind, OpError, Result};
-use admin::journal;
-use admin::nodes::{NODES_KEY, NodeStep, NodesOutcome, NodesReport, NodesRequest, settings, without_paths};
-use admin::placement::PLACEMENT_KEY;
+use admin::event::copies;
+use admin::security::journal;
 use ticket::control::EventState;
 use world::subject::NodeRole;
 use world::{Clock, NodeId};

@@ -13,11 +13,11 @@ use std::io;
 use std::time::Duration;
 
 use access::records;
+use admin::cluster::placement::Placement;
 use admin::config::{CONTROL_GROUP, Node, QUEUE_GROUPS_FROM, SYSTEM_GROUP};
 use admin::connection::Connected;
 use admin::error::{Context, ErrorKind, OpError, Result};
 use admin::http::json_body;
-use admin::placement::Placement;
 use axum::body::{Body, Bytes};
 use axum::http::Method;
 use futures_util::future::{join_all, try_join_all};

@@ -17,10 +17,10 @@ use std::io::{self, BufRead, BufReader, Read};
 
 use access::deployed::build_dir;
 use access::records::put;
+use admin::cluster::placement::{PLACEMENT_KEY, Placement};
 use admin::config::{CONTROL_GROUP, Cluster, QUEUE_GROUPS_FROM, SYSTEM_GROUP, group_name};
-use admin::journal::{Command, End, HEAD_KEY, JournalHead, Note, Outcome, entry_key};
-use admin::people::APPROVAL_PREFIX;
-use admin::placement::{PLACEMENT_KEY, Placement};
+use admin::security::journal::{Command, End, HEAD_KEY, JournalHead, Note, Outcome, entry_key};
+use admin::security::people::APPROVAL_PREFIX;
 use admin::text::local_time;
 use axum::body::Bytes;
 use kvsvr::api::ControlOp;

@@ -6,7 +6,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use admin::activity::LinkReport;
+use admin::api::activity::LinkReport;
 use admin::config::{Cluster, Node};
 use admin::http::{HttpClient, admin_call, client_of};
 use bytes::Bytes;

@@ -1,4 +1,4 @@
-//! Runs a zone operation on any node: gathers a view, lets [`admin::failover`] decide, and commits.
+//! Runs a zone operation on any node: gathers a view, lets [`admin::cluster::failover`] decide, and commits.
 //!
 //! Invariant: the write is conditional on the revision of every zone record that the decision used. If one
 //! has changed, nothing is written and the operator must look again. The conditions hold only once, so the
@@ -10,11 +10,11 @@ use std::time::Duration;
 
 use access::records::{self, RecordError, Versioned, unchanged};
 use admin::api::{NodeReport, ZoneOutcome, ZoneReport, ZoneRequest, ZonesReport};
+use admin::cluster::failover::{Guard, NodeView, Operation, View, decide};
+use admin::connection::votes;
 use admin::error::{Context, ErrorKind, OpError, Result};
-use admin::failover::{Guard, NodeView, Operation, View, decide};
 use admin::http::{admin_call, client_of};
-use admin::journal;
-use admin::votes;
+use admin::security::journal;
 use bytes::Bytes;
 use http::Method;
 use kvsvr::api::{Kv, TxnOutcome};

@@ -16,8 +16,8 @@ use std::time::Duration;
 
 use access::mirror::Mirror;
 use admin::config::Node;
-use admin::deletion::Clearance;
 use admin::error::{Context, ErrorKind, Result};
+use admin::money::deletion::Clearance;
 use bytes::Bytes;
 use kvsvr::api::Kv;
 use kvsvr::server::KvServer;

@@ -12,7 +12,8 @@
 use access::{exposures, records};
 use admin::api::{Accept, ActivateRequest, EventOutcome};
 use admin::error::{ErrorKind, OpError, Result};
-use admin::{copies, journal, keys};
+use admin::event::copies;
+use admin::security::{journal, keys};
 use kvsvr::api::Kv;
 use payment::fund::{FundError, check_preloaded};
 use payment::{fund, refund};
@@ -34,7 +35,7 @@ pub async fn activate(admin: &AdminContext, request: &ActivateRequest) -> Result
     let kv = &*admin.kv;
     let now = admin.clock.now();
     let record = &request.event;
-    admin::deletion::check_kept(kv, record.build).await?;
+    admin::money::deletion::check_kept(kv, record.build).await?;
     let active = records::event(kv).await?;
     let revision = active.as_ref().map(|active| active.revision);
     let last = active.map(|active| active.record);

@@ -14,10 +14,11 @@ pub mod switch;
 use std::collections::BTreeSet;
 
 use access::records::{self, Versioned};
-use admin::amend::{AmendRequest, can_carry, check_open, free_ranges, words};
 use admin::api::EventOutcome;
 use admin::error::{Context, ErrorKind, OpError, Result};
-use admin::{copies, journal, keys};
+use admin::event::amend::{AmendRequest, can_carry, check_open, free_ranges, words};
+use admin::event::copies;
+use admin::security::{journal, keys};
 use kvsvr::api::Kv;
 use ticket::amendment::Edition;
 use ticket::control::{ClaimPlace, EventRecord};

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use admin::activity::{Balances, BatchBalances};
+use admin::api::activity::{Balances, BatchBalances};
 use admin::error::{Context, ErrorKind, Result};
 use kvsvr::api::Kv;
 use payment::ledger::AccountKind;

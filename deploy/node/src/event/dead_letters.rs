@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use admin::api::{Letters, Stake};
 use admin::error::{ErrorKind, OpError, Result};
-use admin::journal;
+use admin::security::journal;
 use kvsvr::api::Kv;
 use queue::api::Queue;
 use queue::client::QueueClient;

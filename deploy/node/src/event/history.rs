@@ -6,11 +6,11 @@
 use std::collections::BTreeMap;
 
 use access::{past, records};
-use admin::activity::BatchBalances;
-use admin::error::{Context, ErrorKind, Result};
-use admin::history::{
+use admin::api::activity::BatchBalances;
+use admin::api::history::{
     AmendmentSummary, EventDetails, EventList, EventSummary, Funds, Paid, SponsorFunds, Stage,
 };
+use admin::error::{Context, ErrorKind, Result};
 use payment::deletion::{self, Deletion};
 use payment::events::is_refunded;
 use payment::payout::store;

@@ -7,7 +7,7 @@ use access::lifecycle::Change;
 use access::records::{self, Versioned};
 use admin::api::{EventOutcome, EventReport, EventRequest, PageFigures, Step};
 use admin::error::{Context, ErrorKind, OpError, Result};
-use admin::journal;
+use admin::security::journal;
 use kvsvr::api::Kv;
 use ticket::control::EventRecord;
 use ticket::edition::Edition;

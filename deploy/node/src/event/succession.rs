@@ -7,7 +7,7 @@ use access::lifecycle::Change;
 use access::records;
 use admin::api::{Accept, ActivateRequest};
 use admin::error::{ErrorKind, OpError, Result};
-use admin::keys;
+use admin::security::keys;
 use payment::events::is_refunded;
 use ticket::control::{EventRecord, EventState};
 use world::subject::NodeRole;

@@ -1,10 +1,10 @@
-//! Serves the support queries (`admin::support`) that a viewer may make.
+//! Serves the support queries (`admin::money::support`) that a viewer may make.
 //!
 //! Invariants: no response holds a record, a proof, or the amount of an unopened packet. A node runs one
 //! journal search and one statement at a time, so that viewers cannot take its processors from users.
 
 use admin::error::{Context, ErrorKind, Result};
-use admin::support::{self, Opens};
+use admin::money::support::{self, Opens};
 use payment::names;
 use payment::reconcile::journals::issuers;
 use payment::refund::Statement;

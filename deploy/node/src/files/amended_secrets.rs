@@ -2,8 +2,8 @@
 //!
 //! Invariant: nothing is stored unless the key from this node's bundle has signed it for this edition.
 
-use admin::amend::{SLOT_KEYS_DOMAIN, Secrets, signed_slot_keys};
 use admin::error::{Context, ErrorKind, Result};
+use admin::event::amend::{SLOT_KEYS_DOMAIN, Secrets, signed_slot_keys};
 use data_encoding::BASE64;
 use ticket::edition::Edition;
 use ticket::manifest::{Manifest, Signed};

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use access::records;
 use admin::api::{ResourceStep, ResourcesReport, ResourcesRequest, RolloutStep, SignedManifest};
 use admin::error::{Context, ErrorKind, Result};
-use admin::journal;
+use admin::security::journal;
 use kvsvr::api::Kv;
 use ticket::control::{self, RESOURCES_KEY};
 use ticket::digest::Digest;

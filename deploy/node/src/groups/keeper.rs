@@ -9,9 +9,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use admin::cluster::placement::Place;
 use admin::config::{Cluster, group_name};
 use admin::error::{OpError, Result};
-use admin::placement::Place;
 use kvsvr::api::Kv;
 use replica::group::Holders;
 use tokio::sync::mpsc;

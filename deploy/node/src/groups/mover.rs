@@ -10,9 +10,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use access::records;
+use admin::cluster::placement::{PLACEMENT_KEY, Place, Placement};
 use admin::config::group_name;
 use admin::error::Result;
-use admin::placement::{PLACEMENT_KEY, Place, Placement};
 use futures_util::future::join_all;
 use kvsvr::api::Kv;
 use replica::host::Host;

@@ -3,7 +3,7 @@
 //! Invariant: everything here is read from memory, so a node that is cut off answers as fast as any other.
 
 use access::status::NodeStatus;
-use admin::activity::{Activity, Counts};
+use admin::api::activity::{Activity, Counts};
 use world::Clock;
 
 use crate::context::AdminContext;

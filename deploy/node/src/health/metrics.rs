@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use access::status::NodeStatus;
 use admin::api::NodeReport;
-use admin::votes;
+use admin::connection::votes;
 use futures_util::future::join_all;
 use queue::api::Stats;
 use tokio::time::timeout;

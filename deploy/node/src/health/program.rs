@@ -5,7 +5,7 @@
 
 use std::sync::OnceLock;
 
-use admin::program::Program;
+use admin::api::program::Program;
 
 static COMMIT: OnceLock<&str> = OnceLock::new();
 

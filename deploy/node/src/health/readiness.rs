@@ -5,7 +5,7 @@
 use access::status::NodeStatus;
 use admin::api::{EVENT_FILES, GroupReport, NodeReport};
 use admin::config::group_name;
-use admin::votes;
+use admin::connection::votes;
 use replica::status::GroupStatus;
 use world::subject::NodeRole::{Opener, Settler};
 

@@ -17,7 +17,7 @@ use std::time::Duration;
 use access::key_sets::SharedKeySets;
 use access::node::AccessNode;
 use admin::config::Node;
-use admin::key_source::{KeyLocation, LoadError};
+use admin::security::key_source::{KeyLocation, LoadError};
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;

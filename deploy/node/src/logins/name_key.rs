@@ -11,9 +11,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use access::records;
+use admin::cluster::placement::{PLACEMENT_KEY, Placement};
 use admin::connection::Connected;
 use admin::error::Result;
-use admin::placement::{PLACEMENT_KEY, Placement};
 use kvsvr::api::Kv;
 use ticket::control::{FORMAT, NAME_KEY, SESSIONS_KEY};
 use ticket::sessions::SessionRecord;

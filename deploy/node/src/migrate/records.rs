@@ -8,8 +8,8 @@
 use std::path::{Path, PathBuf};
 
 use access::records::put;
-use admin::distribute::load_manifest;
 use admin::error::{Context, ErrorKind, Result};
+use admin::event::distribute::load_manifest;
 use bytes::Bytes;
 use kvsvr::api::ControlOp;
 use kvsvr::unserved;

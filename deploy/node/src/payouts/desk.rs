@@ -9,8 +9,8 @@ use std::sync::Arc;
 
 use access::records::{self, Versioned};
 use admin::error::{ErrorKind, OpError, Result};
-use admin::journal;
-use admin::payout::PayoutRequest;
+use admin::money::payout::PayoutRequest;
+use admin::security::journal;
 use futures_util::future::BoxFuture;
 use kvsvr::api::Kv;
 use payment::payout::mandate::{Mandate, mandate_key};

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use admin::payout::BuildPayouts;
+use admin::money::payout::BuildPayouts;
 use payment::payout::payer::{Counts, PayerStatus};
 use world::UnixMs;
 use world::metrics::{Page, label};

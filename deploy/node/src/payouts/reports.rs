@@ -4,7 +4,7 @@
 
 use admin::connection::Connected;
 use admin::error::{Context, ErrorKind, OpError, Result};
-use admin::payout::{BuildPayouts, PayoutsReport};
+use admin::money::payout::{BuildPayouts, PayoutsReport};
 use futures_util::future::BoxFuture;
 use kvsvr::api::Kv;
 use payment::keyspace;

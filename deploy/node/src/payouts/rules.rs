@@ -17,8 +17,8 @@
 use std::time::Duration;
 
 use admin::error::{Context, ErrorKind, Result};
-use admin::journal::Outcome;
-use admin::payout::{CLOCK_MARGIN, PayoutRequest, PayoutStep};
+use admin::money::payout::{CLOCK_MARGIN, PayoutRequest, PayoutStep};
+use admin::security::journal::Outcome;
 use admin::text::{local_time, rfc3339};
 use payment::payout::mandate::{Grant, Mandate, Pause, Scope, SignedTerms, Terms};
 use payment::payout::settings::{Backend, DAY};

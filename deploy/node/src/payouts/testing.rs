@@ -4,7 +4,7 @@ use std::future::ready;
 use std::sync::Arc;
 
 use admin::error::Result;
-use admin::payout::{PayoutRequest, PayoutStep};
+use admin::money::payout::{PayoutRequest, PayoutStep};
 use futures_util::future::BoxFuture;
 use kvsvr::testing::LocalKv;
 use payment::payout::mandate::{SignedTerms, Terms};

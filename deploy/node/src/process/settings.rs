@@ -7,9 +7,9 @@ use std::sync::Arc;
 
 use access::deployed::NodeConfig;
 use access::edge::EdgeConfig;
+use admin::cluster::placement::Placement;
 use admin::config::{Cluster, Node, read_secret};
 use admin::error::{Context, ErrorKind, Result};
-use admin::placement::Placement;
 use data_encoding::HEXLOWER_PERMISSIVE;
 use kvsvr::quota::Quota;
 use ticket::sessions::SessionRecord;

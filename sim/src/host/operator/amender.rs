@@ -14,10 +14,11 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use admin::amend::{self, AmendRequest};
-use admin::distribute::BuildDir;
 use admin::error::{Context, ErrorKind, OpError};
-use admin::{copies, event};
+use admin::event;
+use admin::event::amend::{self, AmendRequest};
+use admin::event::copies;
+use admin::event::distribute::BuildDir;
 use hongbao::demo::judge::i1_minting::decrypt;
 use parking_lot::Mutex;
 use plan::{AmendOptions, BuildError, Watch};

@@ -24,8 +24,8 @@ use std::time::Duration;
 
 use access::records::slot_claims;
 use admin::clients;
-use admin::distribute::BuildDir;
 use admin::error::{Context, ErrorKind, OpError};
+use admin::event::distribute::BuildDir;
 use kvsvr::api::KvError;
 use payment::limits::Limits;
 use queue::api::{NackCause, Queue, QueueError};

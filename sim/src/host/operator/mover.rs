@@ -6,9 +6,9 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
+use admin::cluster::moves;
+use admin::cluster::placement::{Assignment, Placement, spread};
 use admin::error::OpError;
-use admin::moves;
-use admin::placement::{Assignment, Placement, spread};
 use rand::RngExt;
 use rand::seq::IndexedRandom;
 use world::NodeId;

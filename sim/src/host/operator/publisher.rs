@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use admin::api::{ResourceStep, ResourcesReport, ResourcesRequest, RolloutStep};
 use admin::error::{ErrorKind, OpError};
-use admin::resources::{ResourceDir, change};
+use admin::event::resources::{ResourceDir, change};
 use ticket::control::FORMAT;
 use ticket::digest::Digest;
 use ticket::resources::ResourceManifest;

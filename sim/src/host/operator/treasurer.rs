@@ -8,10 +8,10 @@ use std::cell::Cell;
 use std::ops::Range;
 use std::time::Duration;
 
-use admin::distribute::BuildDir;
 use admin::error::{Context, ErrorKind, OpError};
-use admin::payout::{self, CLOCK_MARGIN, Payments, PayoutStep};
-use admin::release::{Ending, FollowOptions, Progress, ReleaseOptions, Treasury};
+use admin::event::distribute::BuildDir;
+use admin::money::payout::{self, CLOCK_MARGIN, Payments, PayoutStep};
+use admin::money::release::{Ending, FollowOptions, Progress, ReleaseOptions, Treasury};
 use kvsvr::route::data_group;
 use payment::payout::command::PurseCommand;
 use payment::payout::file::Office;

@@ -5,9 +5,9 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use admin::amend::words;
-use admin::distribute::BuildDir;
 use admin::error::{Context, ErrorKind, Result};
+use admin::event::amend::words;
+use admin::event::distribute::BuildDir;
 use serde::Serialize;
 use ticket::amendment::{AmendmentId, Changes, Packets};
 use ticket::digest::Digest;

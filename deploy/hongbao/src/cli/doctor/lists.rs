@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 
-use admin::nodes::NodesReport;
+use admin::cluster::nodes::NodesReport;
 use world::NodeId;
 
 /// Describes each node about which `file` and the nodes' `views` disagree, with the fix.

@@ -2,8 +2,8 @@
 //!
 //! Not here: whether the holders serve, which their reports say.
 
+use admin::cluster::placement::Placement;
 use admin::config::Cluster;
-use admin::placement::Placement;
 use world::GroupId;
 
 /// Describes moves that have not ended, and groups that are not where the file says, with the fix.

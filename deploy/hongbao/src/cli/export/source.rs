@@ -4,8 +4,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use admin::clients;
-use admin::distribute::BuildDir;
 use admin::error::{ErrorKind, OpError, Result};
+use admin::event::distribute::BuildDir;
 use clap::Args;
 use kvsvr::api::Kv;
 use payment::payout::mandate::{self, Mandate, MandateError};
@@ -58,7 +58,7 @@ impl Source {
         let (connected, build) = place.open()?;
         let near = connected.near().await;
         let kv = clients::kv(&connected.cluster, &connected.net, near);
-        admin::deletion::check_kept(&kv, build.manifest.build).await?;
+        admin::money::deletion::check_kept(&kv, build.manifest.build).await?;
         let (event, now) = admin::event::of_build(&connected, build.manifest.build).await?;
         if let Some(event) = &event {
             build.check_event(event)?;

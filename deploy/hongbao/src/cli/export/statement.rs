@@ -10,7 +10,7 @@ use std::fmt::Write;
 use std::path::{Path, PathBuf};
 
 use admin::error::{Context, ErrorKind, Result};
-use admin::support;
+use admin::money::support;
 use admin::text::local_time;
 use payment::amended::SlotChange;
 use payment::refund::{Part, Payouts, Shares, SponsorShares};

@@ -5,9 +5,9 @@
 use std::time::Duration;
 
 use admin::connection::Connected;
-use admin::distribute::BuildDir;
 use admin::error::{ErrorKind, OpError, Result};
-use admin::release::{self, Course, Ending, FollowOptions, Followed, Progress, Treasury};
+use admin::event::distribute::BuildDir;
+use admin::money::release::{self, Course, Ending, FollowOptions, Followed, Progress, Treasury};
 use admin::text::{local_time, rfc3339};
 use payment::reconcile::follow::Stop;
 use serde_json::{Value, json};

@@ -2,7 +2,7 @@
 
 use admin::connection::Connected;
 use admin::money::Money;
-use admin::people::MoneyStep;
+use admin::security::people::MoneyStep;
 use ticket::money::yuan;
 
 /// Describes the change of an account's balance.

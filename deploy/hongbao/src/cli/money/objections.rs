@@ -3,7 +3,7 @@
 //! Invariant: every finding and every gap of a report is an objection until a treasurer accepts its kind.
 
 use admin::error::{ErrorKind, OpError};
-use admin::release::{INCOMPLETE, UNJOURNALLED};
+use admin::money::release::{INCOMPLETE, UNJOURNALLED};
 use clap::builder::PossibleValuesParser;
 use payment::reconcile::Report;
 use payment::reconcile::report::Finding;

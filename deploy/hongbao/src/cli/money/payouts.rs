@@ -1,7 +1,7 @@
 //! The part of reconcile's output that concerns payouts. A cluster that pays nobody has none.
 
 use admin::error::{ErrorKind, Result};
-use admin::release::ReleaseOutcome;
+use admin::money::release::ReleaseOutcome;
 use admin::text::{local_time, rfc3339};
 use payment::payout::mandate::Terms;
 use payment::payout::sums::Sums;

@@ -9,10 +9,10 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use admin::connection::Connected;
-use admin::distribute::BuildDir;
 use admin::error::{ErrorKind, OpError, Result};
+use admin::event::distribute::BuildDir;
 use admin::money::Money;
-use admin::payout::{self, PayoutStep};
+use admin::money::payout::{self, PayoutStep};
 use admin::text::{local_time, timezone};
 use clap::Args;
 use payment::payout::mandate::MandateError;

@@ -6,13 +6,13 @@ use std::path::{Path, PathBuf};
 
 use admin::api::Stake;
 use admin::connection::Connected;
-use admin::distribute::BuildDir;
 use admin::error::{Context, ErrorKind, OpError, Result};
-use admin::journal::End;
+use admin::event::distribute::BuildDir;
 use admin::money::Money;
-use admin::people::MoneyStep;
-use admin::release::{self, FollowOptions, ReleaseOptions, Treasury, findings_to_approve};
-use admin::users::UserIds;
+use admin::money::release::{self, FollowOptions, ReleaseOptions, Treasury, findings_to_approve};
+use admin::money::users::UserIds;
+use admin::security::journal::End;
+use admin::security::people::MoneyStep;
 use clap::builder::NonEmptyStringValueParser;
 use clap::{ArgGroup, Args, Subcommand};
 use payment::reconcile::Report;
@@ -114,7 +114,7 @@ pub async fn reconcile(command: ReconcileCommand, format: Format) -> Result<()> 
     let (connected, build) = args.place.open()?;
     let pays_out = connected.cluster.payout.is_some();
     let money = Money::connect(&connected, &build).await?.with_progress(progress::of_reconcile());
-    admin::deletion::check_kept(&*money.sources().kv, build.manifest.build).await?;
+    admin::money::deletion::check_kept(&*money.sources().kv, build.manifest.build).await?;
     money.check_meant(args.earlier).await?;
     if !args.release && !args.follow {
         let mut reconciled = check_and_credit(&money, &connected, &args).await?;
@@ -142,8 +142,8 @@ pub async fn reconcile(command: ReconcileCommand, format: Format) -> Result<()> 
 
 async fn check_archive(file: &Path, args: RunArgs, format: Format) -> Result<()> {
     let (archive, build) = args.place.open_archive(file)?;
-    let money = admin::archive::money(&archive, &build).with_progress(progress::of_reconcile());
-    let mut report = admin::archive::reconcile(&archive, &money).await?;
+    let money = admin::money::archive::money(&archive, &build).with_progress(progress::of_reconcile());
+    let mut report = admin::money::archive::reconcile(&archive, &money).await?;
     args.statement.compare((&money, None), &build, &args.accept, &mut report).await?;
     let reconciled = Reconciled { report, credited_now: None, payouts: Payouts::default() };
     conclude(reconciled, (&money, archive.summary().has_backend, &build), args, format).await

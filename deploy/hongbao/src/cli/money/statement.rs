@@ -8,9 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 
-use admin::distribute::BuildDir;
 use admin::error::Result;
-use admin::support::Support;
+use admin::event::distribute::BuildDir;
+use admin::money::support::Support;
 use payment::refund::{Part, Payouts, Shares, Statement};
 use serde_json::{Value, json};
 use ticket::manifest::Manifest;
@@ -70,8 +70,8 @@ impl SponsorStatement {
     /// Reads the statement from the archive of the build in `dir`.
     pub async fn of_archive(file: &Path, dir: &Path) -> Result<SponsorStatement> {
         let build = BuildDir::load(Arc::new(RealDisk), dir)?;
-        let archive = admin::archive::open(&build, file)?;
-        let statement = admin::support::statement(&*archive, &build.manifest).await?;
+        let archive = admin::money::archive::open(&build, file)?;
+        let statement = admin::money::support::statement(&*archive, &build.manifest).await?;
         Ok(SponsorStatement::with_accounts(statement, &build.manifest))
     }
 

@@ -5,11 +5,11 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use admin::cluster::nodes::{self, NodeStep};
 use admin::config::{Cluster, Node, edit};
-use admin::distribute::BuildDir;
 use admin::error::{ErrorKind, OpError, Result};
-use admin::nodes::{self, NodeStep};
-use admin::pki::{Authority, NodeRole};
+use admin::event::distribute::BuildDir;
+use admin::security::pki::{Authority, NodeRole};
 use clap::Args;
 use serde::Serialize;
 use world::NodeId;

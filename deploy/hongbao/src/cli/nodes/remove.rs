@@ -9,12 +9,12 @@ use std::collections::BTreeMap;
 use std::fs;
 
 use admin::api::RevokeRequest;
+use admin::cluster::nodes::{self, NODES_PATH, NodeStep, NodesReport, journals};
 use admin::config::{Node, edit};
 use admin::connection::{Connected, REPORT_WITHIN};
 use admin::error::{Context, ErrorKind, OpError, Result};
 use admin::http::json_body;
-use admin::nodes::{self, NODES_PATH, NodeStep, NodesReport, journals};
-use admin::pki::Subject;
+use admin::security::pki::Subject;
 use clap::Args;
 use http::Method;
 use serde::Serialize;

@@ -8,7 +8,7 @@ use access::key_sets::SessionView;
 use admin::api::{SessionsReport, SessionsRequest};
 use admin::connection::Connected;
 use admin::error::{Context, ErrorKind, OpError, Result};
-use admin::key_source::{KeyLocation, read_key_file};
+use admin::security::key_source::{KeyLocation, read_key_file};
 use clap::Args;
 use ticket::login::{DEFAULT_USER_CLAIM, IssuerSettings, KeySet, KeySource, KeyUrl, list};
 use ticket::sessions::SessionKey;

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use admin::api::history::{EventList, Stage};
 use admin::connection::Connected;
-use admin::history::{EventList, Stage};
 use ticket::id::BuildId;
 
 /// Returns a sentence about each deleted event, by its build. A node that cannot list events yields none.

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 
 use admin::connection::Connected;
 use admin::error::{ErrorKind, Result};
-use admin::support::Support;
+use admin::money::support::Support;
+use admin::money::users::shown;
 use admin::text::local_time;
-use admin::users::shown;
 use clap::Subcommand;
 use payment::row::{Reason, Row, RowState};
 use payment::trace::Trace;

@@ -3,7 +3,7 @@
 //! Invariant: if the purse cannot be read, no packet has a progress, because a credited one may be paid.
 
 use admin::connection::Connected;
-use admin::support::{Support, UserPayouts};
+use admin::money::support::{Support, UserPayouts};
 use payment::payout::mandate::Mandate;
 use payment::payout::purse::{Order, Purse};
 use payment::payout::settings::Settings;

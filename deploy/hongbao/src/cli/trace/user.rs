@@ -10,8 +10,8 @@ use std::collections::BTreeSet;
 
 use admin::connection::Connected;
 use admin::error::{Context, ErrorKind, Result};
-use admin::support::{Opens, Support, Won};
-use admin::users;
+use admin::money::support::{Opens, Support, Won};
+use admin::money::users;
 use clap::Subcommand;
 use payment::refund::Part;
 use payment::row::{Reason, RowState};

@@ -7,8 +7,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use admin::distribute::BuildDir;
 use admin::error::{Context, ErrorKind, Result};
+use admin::event::distribute::BuildDir;
 use ticket::file::TicketFile;
 use ticket::id::{BatchId, BuildId, PacketId};
 use ticket::keys::{BuildSecret, KeyList};

@@ -8,7 +8,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use admin::activity::{Balances, BatchBalances};
+use admin::api::activity::{Balances, BatchBalances};
 use serde::Serialize;
 use ticket::manifest::Roster;
 use ticket::money::Fen;

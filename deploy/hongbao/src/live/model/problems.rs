@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use admin::api::{EVENT_FILES, NodeReport};
-use admin::payout::unpaid;
+use admin::money::payout::unpaid;
 use node::cluster::timekeeper;
 use serde::Serialize;
 use ticket::control::EventState;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use admin::activity::BatchBalances;
+use admin::api::activity::BatchBalances;
 use admin::error::{ErrorKind, OpError};
 use serde_json::{Value, from_value, json};
 use ticket::control::{self, FORMAT};

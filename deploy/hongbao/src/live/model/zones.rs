@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use admin::activity::LinkReport;
+use admin::api::activity::LinkReport;
 use admin::api::{GroupReport, NodeReport};
 use admin::config::{CONTROL_GROUP, GroupList, SYSTEM_GROUP};
 use serde::Serialize;

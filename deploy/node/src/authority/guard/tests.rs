@@ -4,7 +4,7 @@ mod deeds;
 
 use access::records;
 use admin::api::Stake;
-use admin::journal::{Act, acts, check, note};
+use admin::security::journal::{Act, acts, check, note};
 use axum::http::StatusCode;
 use axum::response::IntoResponse;
 use kvsvr::testing::LocalKv;

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use admin::journal::{End, Outcome};
-use admin::payout::{CLOCK_MARGIN, Payments, PayoutStep};
+use admin::money::payout::{CLOCK_MARGIN, Payments, PayoutStep};
+use admin::security::journal::{End, Outcome};
 use kvsvr::testing::LocalKv;
 use payment::payout::mandate::{self, Scope, Terms};
 use payment::payout::settings::DAY;

@@ -7,8 +7,8 @@
 use std::sync::Arc;
 
 use admin::clients;
-use admin::distribute::BuildDir;
 use admin::error::OpError;
+use admin::event::distribute::BuildDir;
 use admin::money::Money;
 use hongbao::demo::books::Books;
 use kvsvr::api::KvError;

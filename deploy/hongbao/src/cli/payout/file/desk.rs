@@ -2,13 +2,13 @@
 
 use admin::clients;
 use admin::connection::Connected;
-use admin::distribute::BuildDir;
 use admin::error::{ErrorKind, OpError, Result};
-use admin::journal::End;
-use admin::payout::{self, Payments, PayoutStep};
-use admin::release::Treasury;
+use admin::event::distribute::BuildDir;
+use admin::money::payout::{self, Payments, PayoutStep};
+use admin::money::release::Treasury;
+use admin::money::users::shown;
+use admin::security::journal::End;
 use admin::text::local_time;
-use admin::users::shown;
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 use kvsvr::api::{Kv, KvError};

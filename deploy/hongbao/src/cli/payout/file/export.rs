@@ -5,7 +5,7 @@
 use std::path::{Path, PathBuf};
 
 use admin::error::{Context, ErrorKind, Result};
-use admin::payout::PayoutStep;
+use admin::money::payout::PayoutStep;
 use admin::text::rfc3339;
 use clap::Args;
 use payment::payout::file::export::{Bounds, ExportOutlook, Listed};

@@ -5,7 +5,7 @@
 use std::path::Path;
 
 use admin::error::{ErrorKind, OpError, Result};
-use admin::payout::PayoutStep;
+use admin::money::payout::PayoutStep;
 use admin::text::timezone;
 use jiff::tz::TimeZone;
 use payment::payout::file::import::{Entry, ImportOutlook, Problem};

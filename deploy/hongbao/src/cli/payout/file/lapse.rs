@@ -1,7 +1,7 @@
 //! `hongbao payout lapse`: after the deadline, returns to the sponsors what winners are still owed.
 
 use admin::error::Result;
-use admin::payout::PayoutStep;
+use admin::money::payout::PayoutStep;
 use payment::payout::file::{LapseOutlook, Tally};
 use payment::payout::mandate::Scope;
 use serde::Serialize;

@@ -7,9 +7,9 @@ use std::sync::Arc;
 
 use admin::config::Cluster;
 use admin::connection::Connected;
-use admin::distribute::BuildDir;
 use admin::error::{ErrorKind, Result};
-use admin::payout::{self, BuildPayouts, PayoutsReport};
+use admin::event::distribute::BuildDir;
+use admin::money::payout::{self, BuildPayouts, PayoutsReport};
 use clap::Args;
 use payment::payout::mandate::Mandate;
 use payment::payout::purse::Purse;

@@ -3,7 +3,7 @@
 //! Invariant: a failure for one build keeps no other from being paused, or from being put up for approval.
 
 use admin::error::{OpError, Result};
-use admin::payout::{self, BuildPayouts, PayoutStep, unpaid};
+use admin::money::payout::{self, BuildPayouts, PayoutStep, unpaid};
 use clap::Args;
 use serde_json::json;
 use ticket::money::yuan;

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use admin::clients;
 use admin::connection::Connected;
 use admin::error::{ErrorKind, OpError, Result};
-use admin::payout::{self, PayoutsReport, unpaid};
+use admin::money::payout::{self, PayoutsReport, unpaid};
 use clap::Args;
 use kvsvr::api::Kv;
 use payment::payout::command::PurseCommand;

@@ -1,7 +1,7 @@
 //! Reads all purses of a build from the books, which needs the certificate of an operator.
 
 use admin::error::{ErrorKind, OpError, Result};
-use admin::payout::BuildPayouts;
+use admin::money::payout::BuildPayouts;
 use indicatif::ProgressBar;
 use kvsvr::api::Kv;
 use payment::payout::purse::Purse;

@@ -3,7 +3,7 @@
 //! Invariant: each packet's shares add up to its amount, and all of them to the purse's sums.
 
 use admin::error::{ErrorKind, Result};
-use admin::payout;
+use admin::money::payout;
 use clap::Args;
 use payment::payout::id::OrderId;
 use payment::payout::purse::{Credit, Order, Purse};

@@ -7,7 +7,7 @@ use admin::clients;
 use admin::config::Node;
 use admin::connection::Connected;
 use admin::error::Result;
-use admin::payout::{BuildPayouts, PayoutsReport};
+use admin::money::payout::{BuildPayouts, PayoutsReport};
 use clap::Args;
 use payment::payout::mandate::{Grant, Pause};
 use serde_json::{Value, json};

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use admin::payout::unpaid;
+use admin::money::payout::unpaid;
 use payment::payout::id::OrderId;
 use payment::payout::purse::{NoteKind, Purse};
 use payment::trace::standing::Standing;

@@ -7,9 +7,9 @@ use std::collections::BTreeMap;
 
 use access::records;
 use admin::api::{ActivateRequest, EventRequest, Stake, Step};
-use admin::journal::{acts, check};
-use admin::keys::{self, Verb};
-use admin::people::{ApprovalState, PersonRequest};
+use admin::security::journal::{acts, check};
+use admin::security::keys::{self, Verb};
+use admin::security::people::{ApprovalState, PersonRequest};
 use axum::http::StatusCode;
 use axum::response::IntoResponse;
 use kvsvr::testing::LocalKv;

@@ -1,6 +1,6 @@
 //! The deeds of payouts: each grant, and the end of a pause.
 
-use admin::payout::{CLOCK_MARGIN, Payments, PayoutStep};
+use admin::money::payout::{CLOCK_MARGIN, Payments, PayoutStep};
 use payment::payout::mandate::{self, Mandate, Scope};
 use payment::payout::settings::Backend;
 

@@ -20,9 +20,9 @@ use ticket::keys::KeyList;
 use ticket::money::Fen;
 use world::{NodeId, UnixMs};
 
-use crate::archive::Refunded;
 use crate::connection::{Connected, REPORT_WITHIN};
 use crate::error::{ErrorKind, Result};
+use crate::money::archive::Refunded;
 
 /// The kind of objection to credits that no purse has, because hongbao was not asked to pay them.
 pub const UNRELEASED: &str = "unreleased";

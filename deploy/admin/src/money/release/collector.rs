@@ -27,10 +27,10 @@ use tokio::time::{Instant, sleep};
 
 use crate::config::Node;
 use crate::connection::{Connected, REPORT_WITHIN};
-use crate::distribute::BuildDir;
 use crate::error::{Context, ErrorKind, OpError, Result};
+use crate::event::distribute::BuildDir;
+use crate::event::issues::Chunks;
 use crate::http::{HttpClient, admin_bytes};
-use crate::issues::Chunks;
 
 /// A process writes a chunk every second.
 const ASK_EVERY: Duration = Duration::from_millis(250);

@@ -7,10 +7,10 @@ use std::time::Duration;
 use http::Method;
 use tokio::time::Instant;
 
+use crate::cluster::placement::{Assignment, PLACEMENT_PATH, Placement, PlacementRequest};
 use crate::connection::Connected;
 use crate::error::{ErrorKind, OpError, Result};
 use crate::http::json_body;
-use crate::placement::{Assignment, PLACEMENT_PATH, Placement, PlacementRequest};
 
 const ASK_AGAIN_AFTER: Duration = Duration::from_millis(200);
 

@@ -15,7 +15,7 @@ use world::UnixMs;
 use world::subject::PersonRole;
 
 use crate::api::Stake;
-use crate::journal::End;
+use crate::security::journal::End;
 
 pub const PEOPLE_PREFIX: &str = "hongbao/people/";
 pub const APPROVAL_PREFIX: &str = "hongbao/approval/";

@@ -7,7 +7,7 @@ use ticket::money::Fen;
 use world::UnixMs;
 
 use crate::error::{ErrorKind, OpError, Result};
-use crate::users::UserIds;
+use crate::money::users::UserIds;
 
 /// A follower's options, with the defaults filled in.
 #[derive(Clone, Debug)]

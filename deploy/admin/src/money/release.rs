@@ -39,13 +39,13 @@ pub use self::ending::{Course, Ending, Followed};
 use self::pursuit::Pursuit;
 use self::terms::{TermsFile, Wish};
 use crate::connection::Connected;
-use crate::distribute::BuildDir;
 use crate::error::{Context, ErrorKind, OpError, Result};
-use crate::journal::End;
+use crate::event::distribute::BuildDir;
 use crate::money::Money;
-use crate::payout::{self, PayoutStep};
+use crate::money::payout::{self, PayoutStep};
+use crate::money::users::UserIds;
+use crate::security::journal::End;
 use crate::text::local_time;
-use crate::users::UserIds;
 
 /// Value of `--accept` for a report that was made while opens were being settled, or without all journals.
 pub const INCOMPLETE: &str = "incomplete";

@@ -16,8 +16,8 @@ use world::subject::NodeRole;
 
 use crate::config::Node;
 use crate::connection::Connected;
-use crate::distribute::BuildDir;
 use crate::error::{Context, ErrorKind, Result};
+use crate::event::distribute::BuildDir;
 use crate::http::json_body;
 
 pub const SLOT_KEYS_DOMAIN: &str = "hongbao/slot-keys";

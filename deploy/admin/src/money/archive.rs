@@ -24,11 +24,11 @@ use world::clock::{Clock, SystemClock};
 use world::disk::Disk;
 
 use crate::connection::Connected;
-use crate::distribute::BuildDir;
 use crate::error::{Context, ErrorKind, OpError, Result};
-use crate::issues::Chunks;
+use crate::event::distribute::BuildDir;
+use crate::event::issues::Chunks;
 use crate::money::Money;
-use crate::release::{INCOMPLETE, UNJOURNALLED};
+use crate::money::release::{INCOMPLETE, UNJOURNALLED};
 
 const ARCHIVE_AGAIN: &str = "repeat `hongbao event archive`";
 

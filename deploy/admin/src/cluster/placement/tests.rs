@@ -1,7 +1,7 @@
 //! Tests of the record of placement, of spreading, and of the groups in `cluster.toml`.
 
 use super::*;
-use crate::nodes::tests::file;
+use crate::cluster::nodes::tests::file;
 
 fn node(name: &str) -> NodeId {
     name.parse().expect("a node")

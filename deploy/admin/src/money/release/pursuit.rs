@@ -15,8 +15,8 @@ use world::Clock;
 use super::collector::Collector;
 use super::ending::{Course, Ending};
 use super::terms::TermsFile;
-use crate::distribute::BuildDir;
 use crate::error::{Context, ErrorKind, OpError, Result};
+use crate::event::distribute::BuildDir;
 use crate::text::local_time;
 
 const ROUND_EVERY: Duration = Duration::from_millis(200);

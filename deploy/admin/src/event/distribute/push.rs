@@ -19,8 +19,8 @@ use world::subject::NodeRole;
 use super::BuildDir;
 use crate::config::Node;
 use crate::connection::Connected;
-use crate::copies::NodeCopies;
 use crate::error::{Context, ErrorKind, OpError, Result};
+use crate::event::copies::NodeCopies;
 
 const NODES_IN_FLIGHT: usize = 16;
 /// Files that one node is sent at once.
@@ -47,7 +47,7 @@ struct Push<'a> {
 
 impl BuildDir {
     /// Sends the roster and files to all reachable nodes in parallel. Only missing files are sent, so a
-    /// repeat catches up a node that was down. [`judge`](crate::copies::judge) says whether the copies
+    /// repeat catches up a node that was down. [`judge`](crate::event::copies::judge) says whether the copies
     /// suffice. Fails if every node failed, with `Unknown` if any node's outcome is unknown.
     pub fn push<'a>(&'a self, connected: &'a Connected) -> BoxFuture<'a, Result<Vec<NodeCopies>>> {
         self.push_showing(connected, &|_| {})

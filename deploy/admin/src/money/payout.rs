@@ -24,7 +24,7 @@ use world::UnixMs;
 use crate::connection::Connected;
 use crate::error::{ErrorKind, Result};
 use crate::http::json_body;
-use crate::journal::End;
+use crate::security::journal::End;
 
 /// Time after a deadline in which a payer with a slow clock may still send an order. Treasurers wait for it.
 pub const CLOCK_MARGIN: Duration = Duration::from_secs(60);

@@ -23,8 +23,8 @@ pub use self::secrets::{SLOT_KEYS_DOMAIN, Secrets, signed_slot_keys};
 use crate::api::EventOutcome;
 use crate::clients;
 use crate::connection::Connected;
-use crate::distribute::BuildDir;
 use crate::error::{Context, ErrorKind, Result};
+use crate::event::distribute::BuildDir;
 
 /// Body of `POST /v1/amendment`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

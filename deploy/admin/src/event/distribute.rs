@@ -298,7 +298,7 @@ mod tests {
     use world::disk::RealDisk;
 
     use super::*;
-    use crate::failover::tests::roster;
+    use crate::cluster::failover::tests::roster;
 
     fn published(dir: &Path) {
         let key = SigningKey::from_bytes([1; 32]);

@@ -149,8 +149,8 @@ impl Zones {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::failover::tests::{entry, node, roster};
-    use crate::nodes::tests::described;
+    use crate::cluster::failover::tests::{entry, node, roster};
+    use crate::cluster::nodes::tests::described;
 
     /// `held`: the verified files of a1, b1 and c1; `None` for a node that is away.
     fn check(held: [Option<&[u32]>; 3], expected: Result<&[&str], &str>) {

@@ -17,8 +17,8 @@ use ticket::sign::VerifyingKey;
 use world::UnixMs;
 use world::disk::Disk;
 
-use crate::distribute::BuildDir;
 use crate::error::{Context, ErrorKind, OpError, Result};
+use crate::event::distribute::BuildDir;
 use crate::text::local_time;
 
 const FILE: &str = "payout.json";

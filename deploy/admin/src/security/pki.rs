@@ -31,7 +31,7 @@ pub use world::subject::{NodeRole, PersonRole, Subject};
 
 use crate::api::RevokeRequest;
 use crate::error::{Context, ErrorKind, OpError, Result};
-use crate::journal;
+use crate::security::journal;
 
 const AUTHORITY_DAYS: u32 = 3_650;
 const DAY: Duration = Duration::from_secs(86_400);

@@ -15,7 +15,7 @@ use world::NodeId;
 
 use crate::api::{KeysReport, KeysRequest};
 use crate::error::{Context, ErrorKind, OpError, Result};
-use crate::journal;
+use crate::security::journal;
 
 /// Attempts while other operators change the list at the same time.
 const ATTEMPTS_MAX: u32 = 8;

@@ -12,9 +12,9 @@ use ticket::control::EventRecord;
 use ticket::digest::Digest;
 
 use crate::connection::Connected;
-use crate::distribute::BuildDir;
 use crate::error::{ErrorKind, OpError, Result};
 use crate::event;
+use crate::event::distribute::BuildDir;
 
 impl BuildDir {
     /// Returns the directories beside this one.

@@ -91,7 +91,7 @@ impl Opens {
 
 /// Reads each sponsor's totals. `Refused` if the books are inconsistent.
 pub async fn statement(kv: &dyn Kv, manifest: &Manifest) -> Result<Statement> {
-    crate::deletion::check_kept(kv, manifest.build).await?;
+    crate::money::deletion::check_kept(kv, manifest.build).await?;
     refund::statement(kv, manifest).await.map_err(refund_error)
 }
 

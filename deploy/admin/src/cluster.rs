@@ -1,0 +1,8 @@
+//! The shape of a cluster, and the steps that change it: zones, nodes, Raft members and the placement of groups.
+
+pub mod failover;
+pub mod membership;
+pub mod moves;
+pub mod nodes;
+pub mod placement;
+pub mod zone;
