@@ -5,8 +5,8 @@ use std::path::Path;
 use std::process::Command;
 
 use admin::security::pki::Authority;
-use hongbao::cli::token::Login;
 use serde_json::json;
+use shell::login::Login;
 use tests::login::LoginService;
 use tests::{Answer, DevCluster, NODES, Nginx, PATIENCE, bearer, run, run_with_input, within};
 

@@ -7,9 +7,9 @@ use std::path::{Path, PathBuf};
 use std::process::{ChildStdout, Command, Stdio};
 use std::sync::Arc;
 
-use hongbao::cli::token::Login;
-use hongbao::demo::crowd::{Crowd, CrowdOptions};
+use judge::crowd::{Crowd, CrowdOptions};
 use serde_json::{Value, json};
+use shell::login::Login;
 use tests::event::build;
 use tests::zones::{self, Zones};
 use tests::{Background, DevCluster, eventually, hongbao, operate, path, program, run_with_input};

@@ -15,7 +15,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use hongbao::demo::crowd::{Crowd, CrowdOptions, Memory};
+use judge::crowd::{Crowd, CrowdOptions, Memory};
 use serde_json::Value;
 use tests::event::build;
 use tests::zones::{self, Zones};
@@ -84,8 +84,7 @@ fn restore(zones: &mut Zones, _: usize) {
 
 /// Sends users to their zones; those of one that does not answer go to the next.
 fn gather(zones: &Zones, fault: &Fault, round: u64) -> Crowd {
-    let login =
-        hongbao::cli::token::Login::of_dev(Path::new(zones.dir())).expect("the cluster's session key");
+    let login = shell::login::Login::of_dev(Path::new(zones.dir())).expect("the cluster's session key");
     let net = crate::tls::net(&zones.tls_dir(), admin::config::PERSON);
     let clock: Arc<dyn Clock> = Arc::new(SystemClock::new());
     let first_user = 1 + round * USERS;

@@ -6,8 +6,8 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use hongbao::cli::token::Login;
 use serde_json::Value;
+use shell::login::Login;
 use tests::event::{ORDER, build};
 use tests::{DevCluster, NODES, bearer, free_base_port, hongbao, path, within};
 use world::Clock;

@@ -6,8 +6,8 @@ use std::process::Command;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use hongbao::cli::token::Login;
 use serde_json::json;
+use shell::login::Login;
 use tests::{DevCluster, NODES, eventually, hongbao, path, run};
 
 const FILES: u64 = 6;

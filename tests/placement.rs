@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use hongbao::cli::token::Login;
 use serde_json::{Value, json};
+use shell::login::Login;
 use tests::{Background, DevCluster, NODES, eventually, free_base_port, hongbao, operate, path, program};
 
 use crate::nodes::add;

@@ -11,13 +11,13 @@ use std::time::Duration;
 
 use admin::config::PERSON;
 use admin::security::pki::{Authority, PersonRole, Subject};
-use hongbao::cli::token::Login;
 use hyper::Method;
 use kvsvr::api::Kv;
 use kvsvr::client::{Client, ClientConfig};
 use kvsvr::wire::etcdserverpb::PutRequest;
 use kvsvr::wire::etcdserverpb::kv_client::KvClient;
 use serde_json::{Value, json};
+use shell::login::Login;
 use tests::{
     Background, DevCluster, Endpoint, NODES, eventually, free_base_port, hongbao, path, program, run, within,
 };

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use hongbao::demo::device_faults::DeviceFaults;
+use judge::device_faults::DeviceFaults;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use world::NodeId;

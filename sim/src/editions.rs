@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use admin::event::distribute::BuildDir;
-use hongbao::demo::judge::RecordPlace;
-use hongbao::demo::judge::i1_minting::Plan;
+use judge::oracles::RecordPlace;
+use judge::oracles::i1_minting::Plan;
 use parking_lot::Mutex;
 use ticket::edition::Edition;
 

@@ -17,7 +17,7 @@ use ::plan::{self, BuildOptions, Placement, Watch};
 use admin::error::{Context, ErrorKind, OpError};
 use admin::event::distribute::BuildDir;
 use data_encoding::HEXLOWER;
-use hongbao::demo::judge::i1_minting::Order;
+use judge::oracles::i1_minting::Order;
 use rand::RngExt;
 use ticket::id::BatchId;
 use ticket::money::Fen;

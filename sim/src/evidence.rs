@@ -7,10 +7,10 @@ use std::ops::Range;
 
 use admin::api::SlotFigures;
 use admin::cluster::placement::Placement;
-use hongbao::demo::books::Books;
-use hongbao::demo::crowd::Memory;
-use hongbao::demo::judge::i2_claims::ControlWrite;
-use hongbao::demo::judge::i5_balance::Reading;
+use judge::books::Books;
+use judge::crowd::Memory;
+use judge::oracles::i2_claims::ControlWrite;
+use judge::oracles::i5_balance::Reading;
 use payment::reconcile::Report as Reconciled;
 use queue::api::Stats;
 use ticket::digest::Digest;

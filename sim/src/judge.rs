@@ -4,10 +4,10 @@
 
 use std::sync::Arc;
 
-use hongbao::demo::books::Books;
-use hongbao::demo::judge::i1_minting::{Order, Plan};
-use hongbao::demo::judge::i2_claims::ControlWrite;
-use hongbao::demo::judge::{self, i2_claims, i3_issue_once, i5_balance, i6_only_the_plan};
+use judge::books::Books;
+use judge::oracles::i1_minting::{Order, Plan};
+use judge::oracles::i2_claims::ControlWrite;
+use judge::oracles::{self, i2_claims, i3_issue_once, i5_balance, i6_only_the_plan};
 use node::event::activate::first_rules;
 use queue::partition::PartitionConfig;
 
@@ -136,7 +136,7 @@ fn money(stage: &Stage, evidence: &Evidence, closing: &Closing) -> Vec<Verdict> 
     let editions = in_force(&stage.shared, evidence);
     let former_orders: Vec<Order> =
         editions.iter().flat_map(|(_, known)| known.plan.orders.clone()).collect();
-    let mut verdicts = judge::money(&judge::Evidence {
+    let mut verdicts = oracles::money(&oracles::Evidence {
         plan: &build.plan,
         former_orders: &former_orders,
         control: &evidence.control,

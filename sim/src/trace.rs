@@ -21,8 +21,7 @@ use crate::env::time;
 use crate::issue_recorder::IssueRecorder;
 
 /// Default filter: targets and levels.
-pub const FILTER: &str =
-    "info,openraft=warn,hongbao::demo::crowd=debug,hyper=warn,h2=warn,tonic=warn,tower=warn";
+pub const FILTER: &str = "info,openraft=warn,judge::crowd=debug,hyper=warn,h2=warn,tonic=warn,tower=warn";
 
 #[derive(Default)]
 struct Sink {

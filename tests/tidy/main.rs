@@ -48,14 +48,37 @@ const CRATES: &[Crate] = &[
         allowed: "world ticket replica kvsvr queue access payment providers admin access-client",
     },
     Crate {
+        name: "judge",
+        folder: "deploy/judge",
+        allowed: "world ticket kvsvr queue access-client payment providers admin",
+    },
+    Crate {
+        name: "monitor",
+        folder: "deploy/monitor",
+        allowed: "world ticket kvsvr queue access admin node",
+    },
+    Crate {
+        name: "shell",
+        folder: "deploy/shell",
+        allowed: "world ticket replica payment plan providers admin",
+    },
+    Crate {
+        name: "lab",
+        folder: "deploy/lab",
+        allowed: "world ticket replica kvsvr queue access access-client payment plan providers admin node \
+                  judge monitor shell",
+    },
+    Crate {
         name: "hongbao",
         folder: "deploy/hongbao",
-        allowed: "world ticket replica kvsvr queue access payment providers plan admin node access-client commit",
+        allowed: "world commit ticket replica kvsvr queue access payment plan providers admin node \
+                  judge monitor shell lab",
     },
     Crate {
         name: "sim",
         folder: "sim",
-        allowed: "world ticket replica kvsvr queue access payment providers plan admin node hongbao access-client",
+        allowed: "world ticket replica kvsvr queue access access-client payment plan providers admin node \
+                  judge shell",
     },
     Crate { name: "tests", folder: "tests", allowed: "" },
     Crate { name: "tidy", folder: "tests/tidy", allowed: "" },
@@ -63,7 +86,7 @@ const CRATES: &[Crate] = &[
 
 /// Libraries of the command line, and the only folders that may use them.
 const SHELL: &[&str] = &["clap", "clap_complete", "comfy-table", "indicatif"];
-const SHELL_FOLDERS: &[&str] = &["deploy/hongbao", "sim", "tests"];
+const SHELL_FOLDERS: &[&str] = &["deploy/shell", "deploy/lab", "deploy/hongbao", "sim", "tests"];
 
 /// Decision cores: no async, no input or output, no clock, no chance. Beginnings of paths.
 const PURE: &[&str] = &[
@@ -104,8 +127,8 @@ const PURE: &[&str] = &[
     "payment/src/payout/purse",
     "payment/src/settle/check.rs",
     "payment/plan/src/capacity.rs",
-    "deploy/hongbao/src/demo/judge",
-    "deploy/hongbao/src/live/model",
+    "deploy/judge/src/oracles",
+    "deploy/monitor/src/live/model",
     "deploy/admin/src/cluster/failover",
     "deploy/admin/src/cluster/placement",
     "deploy/node/src/process/listeners.rs",

@@ -8,7 +8,6 @@ mod amendments;
 mod archive;
 mod audit;
 mod cluster;
-pub(crate) mod connection;
 mod console;
 mod deploy;
 mod doctor;
@@ -32,7 +31,6 @@ mod payout;
 mod people;
 pub(crate) mod plan;
 mod plan_init;
-mod progress;
 mod queue;
 mod resource;
 mod rules;
@@ -56,14 +54,13 @@ use std::time::Duration;
 use admin::api::Step;
 use admin::error::{Context, ErrorKind, OpError, Result};
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
+use lab::demo::DemoArgs;
 use rustix::fs::Mode;
 use rustix::process::{Resource, Rlimit, setrlimit, umask};
+use shell::exit;
+use shell::output::Format;
 use tracing_subscriber::filter::{EnvFilter, LevelFilter};
 use world::NodeId;
-
-use crate::demo::DemoArgs;
-use crate::exit;
-use crate::output::Format;
 
 const LOG_VARIABLE: &str = "HONGBAO_LOG";
 
@@ -92,7 +89,7 @@ enum Command {
     Demo(DemoArgs),
     /// Start and stop a three-zone cluster on this machine
     #[command(subcommand)]
-    Dev(crate::dev::DevCommand),
+    Dev(lab::dev::DevCommand),
     /// Create a cluster for several machines, and pack a bundle for each
     #[command(subcommand)]
     Cluster(cluster::ClusterCommand),
@@ -212,7 +209,7 @@ enum Command {
     User(trace::user::UserCommand),
     /// Measure the throughput and latency of a cluster, or of any etcd
     #[command(subcommand)]
-    Bench(crate::bench::BenchCommand),
+    Bench(lab::bench::BenchCommand),
     /// Rehearse failures in the simulator
     #[command(disable_help_flag = true)]
     Drill {
@@ -324,8 +321,8 @@ fn default_log(command: &Command) -> &'static str {
 async fn run(cli: Cli) -> Result<()> {
     let format = cli.output;
     match cli.command {
-        Command::Demo(args) => Box::pin(crate::demo::run(args, format)).await,
-        Command::Dev(command) => crate::dev::run(command, format).await,
+        Command::Demo(args) => Box::pin(lab::demo::run(args, format)).await,
+        Command::Dev(command) => lab::dev::run(command, format).await,
         Command::Cluster(command) => cluster::run(command, format),
         Command::Node(command) => Box::pin(nodes::run(command, format)).await,
         Command::Serve { cluster, node, insecure } => Box::pin(node::run(&cluster, node, insecure)).await,
@@ -365,14 +362,14 @@ async fn run(cli: Cli) -> Result<()> {
         Command::Audit(command) => audit::run(command, format).await,
         Command::Packet(command) => Box::pin(trace::packet::run(command, format)).await,
         Command::User(command) => Box::pin(trace::user::run(command, format)).await,
-        Command::Bench(command) => Box::pin(crate::bench::run(command, format)).await,
+        Command::Bench(command) => Box::pin(lab::bench::run(command, format)).await,
         Command::Session(command) => Box::pin(session::run(command, format)).await,
         Command::Token(command) => Box::pin(token::run(command, format)).await,
         Command::Tls(command) => Box::pin(tls::run(command, format)).await,
         Command::Completions { shell } => {
             let mut script = Vec::new();
             clap_complete::generate(shell, &mut Cli::command(), "hongbao", &mut script);
-            crate::output::print_text(&String::from_utf8_lossy(&script))
+            shell::output::print_text(&String::from_utf8_lossy(&script))
         }
     }
 }

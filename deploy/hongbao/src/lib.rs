@@ -1,20 +1,27 @@
-//! The `hongbao` program: the command line, clusters on one machine, the demo and the benchmarks.
+//! The command line of the `hongbao` program: it parses options and prints results.
 //!
 //! Invariant: nothing here decides about money or ownership. Commands ask the nodes (crate `node`) through
-//! the operators' library (crate `admin`), and print the result.
+//! the operators' library (crate `admin`).
 
-// First, so that its macro is in force in all other modules.
+// Its `eprintln` survives a closed pipe.
 #[macro_use]
-pub mod pipes;
+extern crate shell;
 
-mod bench;
 pub mod cli;
-mod cluster_dir;
-mod console;
-pub mod demo;
-mod dev;
-pub mod exit;
-pub mod instant;
-mod live;
-pub mod output;
-mod planner;
+
+// The paths of release 0.2.0.
+#[doc(hidden)]
+pub use shell::{exit, instant, pipes};
+
+#[doc(hidden)]
+pub mod demo {
+    pub use ::judge::{books, crowd, device_faults, oracles as judge, probe, request_log};
+    pub use lab::demo::{DemoArgs, Fault, run};
+}
+
+#[doc(hidden)]
+pub mod output {
+    pub use shell::output::*;
+    pub use ticket::money::yuan;
+    pub use world::text::{grouped, printable};
+}

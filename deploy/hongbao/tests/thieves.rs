@@ -180,7 +180,7 @@ impl Event {
         let queue = Arc::new(LocalQueue::new(2, Arc::clone(&clock)));
         fund(&*kv, manifest).await.expect("funded");
         let money = Money::new(kv.clone(), queue.clone(), &self.build, &clock);
-        hongbao::instant::load(&money, &self.build).await.expect("loaded");
+        shell::instant::load(&money, &self.build).await.expect("loaded");
         for &(file, to) in claims {
             let claim = claim_of_a1(to, clock.now());
             let place = ClaimPlace { slot: SlotNo(0), file, from: 0, generation: 0 }.key(manifest.build);

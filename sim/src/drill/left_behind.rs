@@ -13,8 +13,8 @@
 use std::collections::BTreeSet;
 
 use admin::api::SlotFigures;
-use hongbao::demo::books::Books;
-use hongbao::demo::judge::i1_minting::Packets;
+use judge::books::Books;
+use judge::oracles::i1_minting::Packets;
 use payment::row::RowState;
 use serde::{Deserialize, Serialize};
 use ticket::id::KeyId;

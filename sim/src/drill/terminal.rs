@@ -5,7 +5,7 @@
 
 use std::fmt::{self, Write as _};
 
-use hongbao::output::table;
+use shell::output::table;
 use world::text::printable;
 
 use super::advice::Step;

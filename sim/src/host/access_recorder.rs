@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use access_client::wire::LEVEL;
 use access_client::{CallError, Request, read};
-use hongbao::demo::request_log::RequestLog;
+use judge::request_log::RequestLog;
 use serde_json::Value;
 use world::NodeId;
 use world::net::{Answer, HttpError};

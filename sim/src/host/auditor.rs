@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use admin::error::OpError;
-use hongbao::demo::books;
-use hongbao::demo::judge::i2_claims::ControlWrite;
-use hongbao::demo::judge::i5_balance::Reading;
+use judge::books;
+use judge::oracles::i2_claims::ControlWrite;
+use judge::oracles::i5_balance::Reading;
 use kvsvr::api::{Kv, Watch};
 use kvsvr::client::{Client, WatchEvent};
 use ticket::control::{self, BOOT_PREFIX, EVENT_KEY, EventRecord, EventState, SlotWindow};

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use admin::config::Node;
-use hongbao::demo::crowd::{Crowd, CrowdOptions, Memory};
-use hongbao::demo::probe::Witnesses;
+use judge::crowd::{Crowd, CrowdOptions, Memory};
+use judge::probe::Witnesses;
 use ticket::id::UserId;
 use ticket::sign::SigningKey;
 use ticket::user::{Login, User};

@@ -9,7 +9,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
-use hongbao::demo::device_faults::CrashChance;
+use judge::device_faults::CrashChance;
 use kvsvr::api::{self, ControlOp, KeyValue, Kv, KvError, WatchEvent};
 use rand::RngExt;
 use tokio::time::timeout;

@@ -31,9 +31,9 @@ use admin::event::distribute::{BuildDir, Schedule};
 use admin::http::json_body;
 use admin::money::Money;
 use bytes::Bytes;
-use hongbao::demo::books::Books;
-use hongbao::demo::judge::i2_claims::ControlWrite;
 use http::Method;
+use judge::books::Books;
+use judge::oracles::i2_claims::ControlWrite;
 use kvsvr::api::Kv;
 use node::event::activate::first_rules;
 use queue::api::Queue;
@@ -136,7 +136,7 @@ impl Tools {
 
     async fn push_to_all(&self, build: &BuildDir) -> Result<Vec<NodeCopies>, OpError> {
         let pushed = build.push(&self.connected).await?;
-        hongbao::instant::load(&self.money(build), build).await?;
+        shell::instant::load(&self.money(build), build).await?;
         match pushed.iter().find(|node| node.verified < node.expected) {
             Some(node) => {
                 not_yet(format!("{} has verified {} of {} files", node.node, node.verified, node.expected))

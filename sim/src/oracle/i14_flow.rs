@@ -30,7 +30,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use access::pacing::release_ms;
-use hongbao::demo::judge::i2_claims::ControlWrite;
+use judge::oracles::i2_claims::ControlWrite;
 use ticket::manifest::FileEntry;
 use ticket::rules::Rules;
 use world::{NodeId, ZoneId};

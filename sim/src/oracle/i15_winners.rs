@@ -10,9 +10,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use hongbao::demo::crowd::Acked;
-use hongbao::demo::judge::i1_minting::Packets;
-use hongbao::demo::judge::{Issue, Owners, RecordPlace};
+use judge::crowd::Acked;
+use judge::oracles::i1_minting::Packets;
+use judge::oracles::{Issue, Owners, RecordPlace};
 use payment::payout::purse::OrderState;
 use payment::row::{Row, RowState};
 use ticket::id::PacketId;

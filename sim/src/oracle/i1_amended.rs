@@ -16,7 +16,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use hongbao::demo::judge::i1_minting::{Order, Plan};
+use judge::oracles::i1_minting::{Order, Plan};
 use ticket::id::{BatchId, SlotNo};
 use ticket::money::yuan;
 use ticket::open::Packet;

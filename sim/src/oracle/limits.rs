@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use hongbao::demo::books::Books;
+use judge::books::Books;
 use payment::row::RowState;
 use ticket::id::UserId;
 

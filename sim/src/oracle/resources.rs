@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use hongbao::demo::crowd::Download;
+use judge::crowd::Download;
 use ticket::digest::Digest;
 
 use super::{Findings, Verdict};

@@ -16,15 +16,15 @@ use admin::event::distribute::BuildDir;
 use admin::money::Money;
 use clap::Args;
 use plan::{AmendOptions, AmendSummary};
+use shell::options::{Place, Why};
+use shell::output::{Format, print};
+use shell::{instant, planner};
 use ticket::money::yuan;
 use world::disk::RealDisk;
 use world::text::{grouped, printable};
 
 pub use self::diff::run as diff;
-use super::connection::{Place, Why};
 use super::event::{Consent, show_event};
-use crate::output::{Format, print};
-use crate::{instant, planner};
 
 /// The inputs that an amendment changes.
 #[derive(Debug, Args)]

@@ -2,10 +2,9 @@
 
 use admin::text::local_time;
 use payment::amended::{AmendmentSummary, SlotChange, SponsorChange};
+use shell::output::table;
 use ticket::money::yuan;
 use world::text::grouped;
-
-use crate::output::table;
 
 const HEAD: [&str; 10] =
     ["amendment", "made", "scheme", "sponsor", "deposit", "slot", "before", "packets", "after", "packets"];

@@ -19,6 +19,9 @@ use payment::archive::balances::Balances;
 use payment::deletion::Totals;
 use payment::reconcile::report::Finding;
 use serde_json::{Value, json};
+use shell::options::{Place, Why};
+use shell::output::{Format, print};
+use shell::progress::{self, Ticker};
 use ticket::id::BuildId;
 use ticket::money::yuan;
 use ticket::sign::VerifyingKey;
@@ -29,10 +32,7 @@ use world::clock::SystemClock;
 use world::disk::RealDisk;
 use world::text::{grouped, printable};
 
-use super::connection::{Place, Why};
 use super::event::{Consent, duration};
-use super::progress::{self, Ticker};
-use crate::output::{Format, print};
 
 #[derive(Debug, Subcommand)]
 pub enum ArchiveCommand {

@@ -9,11 +9,10 @@ use admin::error::{Context, ErrorKind, Result};
 use admin::security::journal::{self, Act, Command, acts, check, join};
 use clap::Subcommand;
 use serde_json::json;
+use shell::options::Target;
+use shell::output::{Format, print, table};
 use world::disk::{Disk, RealDisk};
 use world::text::grouped;
-
-use super::connection::Target;
-use crate::output::{Format, print, table};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum AuditCommand {

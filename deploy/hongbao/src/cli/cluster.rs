@@ -9,13 +9,12 @@ use admin::config::{DATA_GROUPS_MAX, Kv, Node, PARTITIONS_MAX, Queue};
 use admin::error::Result;
 use admin::security::pki::NodeRole;
 use clap::{Args, Subcommand};
+use shell::cluster_dir::ports::{PortChoice, Ports};
+use shell::cluster_dir::{self, ClusterDir, Purpose, Shape};
+use shell::options::DIR_VARIABLE;
+use shell::output::{Format, print};
+use shell::progress::for_each_node;
 use world::NodeId;
-
-use super::connection::DIR_VARIABLE;
-use crate::cli::progress::for_each_node;
-use crate::cluster_dir::ports::{PortChoice, Ports};
-use crate::cluster_dir::{self, ClusterDir, Purpose, Shape};
-use crate::output::{Format, print};
 
 /// Lowest port that a process without privileges can bind.
 const UNPRIVILEGED_PORT_MIN: u16 = 1024;

@@ -2,12 +2,11 @@
 
 use admin::error::Result;
 use clap::Args;
+use monitor::console::Console;
+use monitor::live::Live;
 use serde_json::json;
-
-use super::connection::Target;
-use crate::console::Console;
-use crate::live::Live;
-use crate::output::{Format, print_line};
+use shell::options::Target;
+use shell::output::{Format, print_line};
 
 #[derive(Debug, Args)]
 pub struct ConsoleArgs {

@@ -16,6 +16,10 @@ use admin::event::distribute::{BuildDir, Schedule};
 use admin::money::Money;
 use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 use clap::{Args, Subcommand};
+use shell::instant;
+use shell::options::{Place, Target, Why};
+use shell::output::{Format, print, table};
+use shell::progress::{self, for_each_node};
 use ticket::id::FileNo;
 use ticket::manifest::{Manifest, Roster};
 use ticket::money::yuan;
@@ -23,11 +27,7 @@ use world::disk::RealDisk;
 use world::text::grouped;
 use world::{NodeId, ZoneId};
 
-use super::connection::{Place, Target, Why};
 use super::event::{self, Change, Consent, duration, in_ms, show_event};
-use crate::cli::progress::{self, for_each_node};
-use crate::instant;
-use crate::output::{Format, print, table};
 
 const NOT_DEPLOYED: &str = "this build has not been deployed, so it cannot be activated yet\n\
     Run `hongbao deploy keys` first. If nodes run on other machines, bring them a new `hongbao cluster bundle`.\n\

@@ -31,6 +31,8 @@ use node::cluster::timekeeper;
 use queue::api::Queue;
 use serde::Serialize;
 use serde_json::json;
+use shell::options::Target;
+use shell::output::{Format, columns, print};
 use ticket::control::EventState;
 use ticket::digest::Digest;
 use ticket::manifest::Roster;
@@ -39,12 +41,10 @@ use world::disk::RealDisk;
 use world::text::grouped;
 use world::{Clock, NodeId, UnixMs};
 
-use super::connection::Target;
 use super::status::{
     FIRST_RELEASE, WARN_DAYS, certificate_warning, payer_warning, payout_warnings, problem_sentence,
     rule_warnings, zone_warning,
 };
-use crate::output::{Format, columns, print};
 
 /// Time that a node may take to measure its disk.
 const MEASURED_WITHIN: Duration = Duration::from_secs(5);

@@ -9,8 +9,7 @@ use std::os::unix::process::CommandExt;
 use std::process::Command;
 
 use admin::error::{Context, ErrorKind, OpError, Result};
-
-use crate::output::Format;
+use shell::output::Format;
 
 const SIMULATOR: &str = "hongbao-sim";
 

@@ -19,14 +19,13 @@ use clap::Args;
 use jiff::civil::Time;
 use payment::ledger::AccountKind;
 use payment::refund;
+use shell::options::Target;
+use shell::output::{Format, confirm, print};
 use ticket::control::EventRecord;
 use ticket::money::yuan;
 use world::UnixMs;
 use world::disk::RealDisk;
 use world::text::grouped;
-
-use super::connection::Target;
-use crate::output::{Format, confirm, print};
 
 #[derive(Debug, Args)]
 pub struct Consent {

@@ -11,6 +11,8 @@ use admin::error::{Context, ErrorKind, Result};
 use admin::event::distribute::BuildDir;
 use admin::text::local_time;
 use clap::Subcommand;
+use shell::options::Target;
+use shell::output::{Format, print, table};
 use ticket::amendment::{PacketChange, Packets};
 use ticket::id::BuildId;
 use ticket::money::{Fen, yuan};
@@ -19,8 +21,6 @@ use world::disk::{Disk, RealDisk};
 use world::text::{grouped, printable};
 
 use super::archive::{self, ArchiveCommand};
-use super::connection::Target;
-use crate::output::{Format, print, table};
 
 const NO_EVENT: &str = "no event has begun in this cluster: activate a build with `hongbao deploy activate`";
 const PLANNED_TIMES: &str = "An earlier release kept no record of this event, so its times are the script's.";

@@ -14,11 +14,11 @@ use std::path::PathBuf;
 
 use admin::error::Result;
 use clap::Subcommand;
+use shell::output::Format;
 
 use self::ledger::LedgerKind;
 use self::source::{Origin, Source};
 use self::table::FileKind;
-use crate::output::Format;
 
 #[derive(Debug, Subcommand)]
 pub enum ExportCommand {

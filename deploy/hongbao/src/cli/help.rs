@@ -8,8 +8,7 @@ mod reference;
 mod tests;
 
 use clap::Command;
-
-use crate::exit;
+use shell::exit;
 
 /// Commands that serve one task.
 struct Group {

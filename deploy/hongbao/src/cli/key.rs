@@ -17,14 +17,14 @@ use admin::http::json_body;
 use admin::security::keys::names;
 use clap::{Args, Subcommand};
 use http::Method;
+use shell::options::Target;
+use shell::output::{Format, confirm, print};
 use ticket::control::EventState;
 use ticket::id::{BuildId, KeyId};
 use world::NodeId;
 
-use super::connection::Target;
 use super::event::warn_of_silent;
 use super::events::build_named;
-use crate::output::{Format, confirm, print};
 
 #[derive(Debug, Subcommand)]
 pub enum KeyCommand {

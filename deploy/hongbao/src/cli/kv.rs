@@ -9,14 +9,14 @@ use clap::Subcommand;
 use kvsvr::api::{Kv, Watch};
 use kvsvr::client::{WatchEnd, WatchEvent};
 use serde_json::json;
+use shell::options::Target;
+use shell::output::{Format, print, print_text};
+use shell::pipes;
 
-use super::connection::Target;
 use super::log::{self, LogCommand};
 use super::member::{self, MemberCommand};
 use super::moves::Rebalance;
 use super::snapshot::{self, SnapshotCommand};
-use crate::output::{Format, print, print_text};
-use crate::pipes;
 
 #[derive(Debug, Subcommand)]
 pub enum KvCommand {

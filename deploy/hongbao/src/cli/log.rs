@@ -17,11 +17,10 @@ use replica::engine::rocks::wal::{self, Cut, Damage, Kind, TrimError, WalFile};
 use replica::identity::LOG_DIR;
 use replica::log::skip::{self, SkipError, Summary};
 use serde_json::json;
+use shell::options::Target;
+use shell::output::{Format, print, table};
 use world::net::{Net, TcpNet};
 use world::{GroupId, NodeId};
-
-use super::connection::Target;
-use crate::output::{Format, print, table};
 
 #[derive(Debug, Subcommand)]
 pub enum LogCommand {

@@ -15,11 +15,11 @@ use admin::error::{ErrorKind, Result};
 use clap::{Args, Subcommand};
 use serde::Serialize;
 use serde_json::json;
+use shell::options::Target;
+use shell::output::{Format, confirm, print, table};
 use world::{GroupId, NodeId};
 
-use super::connection::Target;
 use super::moves::MoveGroups;
-use crate::output::{Format, confirm, print, table};
 
 #[derive(Debug, Subcommand)]
 pub enum MemberCommand {

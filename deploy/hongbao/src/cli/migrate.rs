@@ -12,15 +12,14 @@ use admin::error::{Context, ErrorKind, Result};
 use clap::Args;
 use node::migrate::{KEPT, Migration, Place, Summary};
 use serde::Serialize;
+use shell::options::Target;
+use shell::output::{Format, confirm, print, table};
 use ticket::control::EventState;
 use world::clock::SystemClock;
 use world::disk::{Disk, RealDisk};
 use world::net::TcpNet;
 use world::text::grouped;
 use world::{Clock, NodeId};
-
-use super::connection::Target;
-use crate::output::{Format, confirm, print, table};
 
 #[derive(Debug, Args)]
 pub(super) struct Migrate {

@@ -22,6 +22,8 @@ use clap::Subcommand;
 use payment::reconcile::report;
 use payment::refund::Outlook;
 use serde_json::{Value, json};
+use shell::options::{Place, Target, Why};
+use shell::output::{Format, print};
 use ticket::control::EventState;
 use ticket::manifest::signature_path;
 use ticket::money::yuan;
@@ -32,9 +34,7 @@ use world::text::grouped;
 use self::journal::{change, tell};
 pub use self::reconcile::{ReconcileCommand, reconcile};
 use self::statement::SponsorStatement;
-use super::connection::{Place, Target, Why};
 use super::event::Consent;
-use crate::output::{Format, print};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum ReportCommand {

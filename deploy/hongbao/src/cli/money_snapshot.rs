@@ -18,15 +18,15 @@ use clap::Subcommand;
 use node::cluster::layout::Layout;
 use node::cluster::snapshot::{self, Contents, NewDisk};
 use serde_json::json;
+use shell::options::Target;
+use shell::output::{Format, print, table};
 use ticket::control::EventState;
 use tokio::sync::mpsc;
 use world::clock::SystemClock;
 use world::text::grouped;
 use world::{Clock, ZoneId};
 
-use super::connection::Target;
 use super::snapshot::{Made, NewCluster, PIECES_WAITING_MAX, START, failed, length, open, receive};
-use crate::output::{Format, print, table};
 
 /// Time after which an issued packet is in a chunk of its node's journal.
 const JOURNALLED_AFTER: Duration = Duration::from_millis(1_500);

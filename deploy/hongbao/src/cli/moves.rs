@@ -15,11 +15,10 @@ use admin::connection::Connected;
 use admin::error::{Context, ErrorKind, Result};
 use clap::Args;
 use serde::Serialize;
+use shell::options::{Target, Why};
+use shell::output::{Format, confirm, print, table};
 use world::disk::{Disk, RealDisk};
 use world::{GroupId, NodeId};
-
-use super::connection::{Target, Why};
-use crate::output::{Format, confirm, print, table};
 
 #[derive(Debug, Args)]
 pub struct MoveGroups {

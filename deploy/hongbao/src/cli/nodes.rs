@@ -13,12 +13,11 @@ use admin::connection::Connected;
 use admin::error::{Context, ErrorKind, Result};
 use clap::{Args, Subcommand};
 use serde_json::json;
+use shell::cluster_dir::ClusterDir;
+use shell::options::{DIR_VARIABLE, Target, Why};
+use shell::output::{Format, confirm, print, table};
 use world::NodeId;
 use world::disk::{Disk, RealDisk};
-
-use super::connection::{DIR_VARIABLE, Target, Why};
-use crate::cluster_dir::ClusterDir;
-use crate::output::{Format, confirm, print, table};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum NodeCommand {

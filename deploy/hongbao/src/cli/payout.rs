@@ -6,8 +6,7 @@ mod steer;
 
 use admin::error::Result;
 use clap::Subcommand;
-
-use crate::output::Format;
+use shell::output::Format;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum PayoutCommand {

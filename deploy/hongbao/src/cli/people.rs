@@ -15,15 +15,15 @@ use clap::{Args, Subcommand};
 use data_encoding::HEXLOWER;
 use http::Method;
 use serde_json::json;
+use shell::options::{Target, Why};
+use shell::output::{Format, confirm, print, table};
 use ticket::digest::Digest;
 use world::disk::{Disk, RealDisk};
 use world::subject::PersonRole;
 use world::text::printable;
 use world::{rng, wrap};
 
-use super::connection::{Target, Why};
 use super::event::standing;
-use crate::output::{Format, confirm, print, table};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum PersonCommand {

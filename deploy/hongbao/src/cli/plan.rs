@@ -9,11 +9,14 @@ use std::time::Duration;
 use admin::error::{Context, ErrorKind, OpError, Result};
 use admin::text::local_time;
 use clap::{Args, Subcommand};
+use lab::bench::capacity::{self, Figures};
 use plan::{
     BuildError, BuildOptions, BuildSummary, CheckSummary, Crowd, GROUPS_MAX, PageRow, Placement, PlanError,
     Proposal, Shown, SlotProposal, VerifyOptions, VerifySummary,
 };
 use serde_json::json;
+use shell::output::{Format, print, table};
+use shell::planner::{build, built, verified, verify};
 use ticket::money::yuan;
 use world::disk::RealDisk;
 use world::rng::Seed;
@@ -22,9 +25,6 @@ use world::text::grouped;
 use self::paying::{BackendArgs, PayingTime};
 use super::event::{duration, in_ms};
 use super::plan_init::{self, InitArgs};
-use crate::bench::capacity::{self, Figures};
-use crate::output::{Format, print, table};
-use crate::planner::{build, built, verified, verify};
 
 #[derive(Debug, Subcommand)]
 pub enum PlanCommand {

@@ -11,11 +11,10 @@ use jiff::tz::TimeZoneDatabase;
 use plan::Template;
 use rust_xlsxwriter::{Workbook, XlsxError};
 use serde::Serialize;
+use shell::output::{Format, print};
 use world::Clock;
 use world::clock::SystemClock;
 use world::disk::{Disk, RealDisk};
-
-use crate::output::{Format, print};
 
 /// The number format under which a spreadsheet keeps what is typed as text.
 const TEXT_FORMAT: &str = "@";

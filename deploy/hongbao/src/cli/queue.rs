@@ -22,12 +22,11 @@ use queue::api::{Queue, Stats};
 use queue::client::QueueClient;
 use queue::wire::pb::{self, PeekRequest, Queued};
 use serde_json::{Value, json};
+use shell::options::{Target, Why};
+use shell::output::{Format, columns, confirm, print, table};
 use ticket::opening::Opening;
 use world::UnixMs;
 use world::text::grouped;
-
-use super::connection::{Target, Why};
-use crate::output::{Format, columns, confirm, print, table};
 
 #[derive(Debug, Subcommand)]
 pub enum QueueCommand {

@@ -14,15 +14,15 @@ use admin::error::{ErrorKind, Result};
 use admin::event::resources::{Published, ResourceDir, change};
 use clap::{Subcommand, value_parser};
 use serde_json::json;
+use shell::cluster_dir::ClusterDir;
+use shell::options::{Target, Why};
+use shell::output::{Format, print, table};
 use ticket::control::FORMAT;
 use ticket::resources::{ResourceManifest, ResourceRecord};
 use world::NodeId;
 use world::text::grouped;
 
-use super::connection::{Target, Why};
 use super::event::{duration, in_ms};
-use crate::cluster_dir::ClusterDir;
-use crate::output::{Format, print, table};
 
 /// Time that a node may take to read all of its files.
 const VERIFY_WITHIN: Duration = Duration::from_secs(60);

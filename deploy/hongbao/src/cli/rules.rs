@@ -17,6 +17,8 @@ use node::event::sponsors;
 use node::event::steer::{differences, index_of};
 use serde::Serialize;
 use serde_json::{Value, json};
+use shell::options::Target;
+use shell::output::{Format, confirm, print, table};
 use ticket::control::EventRecord;
 use ticket::manifest::Roster;
 use ticket::rules::{STOPPED, sponsor_of, value_text};
@@ -25,10 +27,8 @@ use world::{NodeId, UnixMs, ZoneId};
 
 use self::limits::Limit;
 use super::audit;
-use super::connection::Target;
 use super::event::{Because, duration, in_ms, moment, warn_of_silent};
 use super::status::pause_warning;
-use crate::output::{Format, confirm, print, table};
 
 #[derive(Debug, Subcommand)]
 pub enum RulesCommand {

@@ -20,6 +20,8 @@ use admin::http::json_body;
 use clap::{Args, Subcommand};
 use http::Method;
 use serde::Serialize;
+use shell::options::{Target, Why};
+use shell::output::{Format, confirm, print, table};
 use ticket::countersign::without_countersignature;
 use ticket::login::{KeySet, KeySets, list};
 use ticket::token::token_tag;
@@ -27,9 +29,7 @@ use ticket::user::Login;
 use world::text::printable;
 use world::{NodeId, UnixMs};
 
-use super::connection::{Target, Why};
 use super::user_id::find_user;
-use crate::output::{Format, confirm, print, table};
 
 // It holds users' tokens.
 world::hidden!(SessionCommand);

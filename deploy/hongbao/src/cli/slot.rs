@@ -8,13 +8,13 @@ use admin::error::Result;
 use clap::Subcommand;
 use node::event::steer::index_of;
 use serde_json::json;
+use shell::options::Target;
+use shell::output::{Format, print, table};
 use ticket::control::{EventRecord, EventState};
 use world::text::grouped;
 
-use super::connection::Target;
 use super::event::{duration, moment};
 use super::rules::{Steering, steer};
-use crate::output::{Format, print, table};
 
 #[derive(Debug, Subcommand)]
 pub enum SlotCommand {

@@ -22,12 +22,15 @@ use kvsvr::wire::etcdserverpb::auth_client::AuthClient;
 use kvsvr::wire::etcdserverpb::cluster_client::ClusterClient;
 use kvsvr::wire::etcdserverpb::maintenance_client::MaintenanceClient;
 use kvsvr::wire::etcdserverpb::{AuthenticateRequest, MemberListRequest, SnapshotRequest};
+use lab::dev::layout::DevDir;
 use node::cluster::snapshot::{NewDisk, voters_among};
 use node::process::storage::{RocksStorage, Storage};
 use replica::identity;
 use replica::restore::SnapshotBootstrap;
 use serde::Serialize;
 use serde_json::json;
+use shell::options::Target;
+use shell::output::{Format, print};
 use tokio::sync::mpsc;
 use tonic::metadata::AsciiMetadataValue;
 use tonic::transport::Channel;
@@ -36,10 +39,6 @@ use world::clock::SystemClock;
 use world::disk::{Disk, PartialDir, RealDisk, publish_with};
 use world::text::grouped;
 use world::{Clock, NodeId, ZoneId, rng};
-
-use super::connection::Target;
-use crate::dev::layout::DevDir;
-use crate::output::{Format, print};
 
 const CAUGHT_UP_WITHIN: Duration = Duration::from_secs(5);
 /// Pieces of a snapshot that wait for the disk.

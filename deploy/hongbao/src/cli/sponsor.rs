@@ -10,15 +10,15 @@ use admin::error::Result;
 use clap::Subcommand;
 use serde::Serialize;
 use serde_json::json;
+use shell::options::Target;
+use shell::output::{Format, print, table};
 use ticket::control::EventRecord;
 use ticket::id::BatchId;
 use ticket::manifest::Roster;
 use ticket::rules::{STOPPED, UNSET, sponsor_key};
 use world::text::grouped;
 
-use super::connection::Target;
 use super::rules::{self, RuleChange, Steering};
-use crate::output::{Format, print, table};
 
 #[derive(Debug, Subcommand)]
 pub enum SponsorCommand {

@@ -13,20 +13,19 @@ use admin::error::{ErrorKind, OpError, Result};
 use admin::money::payout::{self, BuildPayouts, PayoutsReport, unpaid};
 use admin::text::local_time;
 use clap::Args;
+use monitor::live::model::{
+    self, Lead, LinkState, Now, Observed, Picture, Problem, Records, Setting, Severity,
+};
 use node::cluster::{timekeeper, zones};
 use serde_json::json;
+use shell::options::Target;
+use shell::output::{Format, print, table};
 use ticket::control::{EventRecord, EventState};
 use ticket::money::yuan;
 use ticket::rules::{STOPPED, sponsor_of, value_text};
 use world::clock::SystemClock;
 use world::text::{grouped, printable};
 use world::{Clock, NodeId, UnixMs};
-
-use super::connection::Target;
-use crate::live::model::{
-    self, Lead, LinkState, Now, Observed, Picture, Problem, Records, Setting, Severity,
-};
-use crate::output::{Format, print, table};
 
 type Answer = Result<NodeReport>;
 

@@ -16,15 +16,14 @@ use clap::{Args, Subcommand};
 use http::Method;
 use serde::Serialize;
 use serde_json::json;
+use shell::cluster_dir::{CERTIFICATE_DAYS, ClusterDir};
+use shell::options::{DIR_VARIABLE, Target};
+use shell::output::{Format, confirm, print, table};
 use ticket::control::{Revocation, RevokedRecord};
 use ticket::digest::Digest;
 use world::disk::{Disk, RealDisk};
 use world::net::Certificate;
 use world::{NodeId, UnixMs};
-
-use super::connection::{DIR_VARIABLE, Target};
-use crate::cluster_dir::{CERTIFICATE_DAYS, ClusterDir};
-use crate::output::{Format, confirm, print, table};
 
 #[derive(Debug, Subcommand)]
 pub enum TlsCommand {

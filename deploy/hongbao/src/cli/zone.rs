@@ -8,11 +8,10 @@ use admin::cluster::zone::{Drained, request};
 use admin::error::{ErrorKind, Result};
 use admin::text::local_time;
 use clap::{Args, Subcommand};
+use shell::options::Target;
+use shell::output::{Format, confirm, print, table};
 use world::ZoneId;
 use world::text::grouped;
-
-use super::connection::Target;
-use crate::output::{Format, confirm, print, table};
 
 /// The `state` of a zone that is failed over.
 const FAILED: &str = "failed";

@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 
 use admin::error::{Context, ErrorKind, OpError};
 use clap::{Args, Subcommand};
-use hongbao::output::{Format, print_line, print_text};
-use hongbao::pipes::write_error;
 use serde_json::json;
+use shell::output::{Format, print_line, print_text};
+use shell::pipes::write_error;
 use sim::drill_files::{self, CHECKOUT_DRILLS, OwnFiles, SHIPPED};
 use sim::report_page;
 use sim::run::{Deviations, Summary};

@@ -117,8 +117,8 @@ fn main() -> ExitCode {
     match done {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => {
-            hongbao::pipes::write_error(&format!("hongbao-sim: {failure}\n"));
-            hongbao::exit::code(failure.kind)
+            shell::pipes::write_error(&format!("hongbao-sim: {failure}\n"));
+            shell::exit::code(failure.kind)
         }
     }
 }

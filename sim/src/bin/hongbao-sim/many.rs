@@ -7,9 +7,9 @@ use std::path::{Path, PathBuf};
 
 use admin::error::{Context, ErrorKind, OpError};
 use clap::Args;
-use hongbao::output::{Format, person_watches, print_line, print_text};
-use hongbao::pipes::write_error;
 use indicatif::{ProgressBar, ProgressStyle};
+use shell::output::{Format, person_watches, print_line, print_text};
+use shell::pipes::write_error;
 use sim::run::{Deviations, Summary};
 
 use super::{Seeds, children};

@@ -5,8 +5,8 @@
 
 use admin::error::{ErrorKind, OpError};
 use clap::Args;
-use hongbao::output::{Format, print_line};
 use serde::Serialize;
+use shell::output::{Format, print_line};
 use sim::run::Deviations;
 use world::mutant::Mutant;
 

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use admin::error::{Context, ErrorKind, OpError};
 use clap::Args;
-use hongbao::output::print_text;
+use shell::output::print_text;
 use sim::run::{Deviations, Summary, played};
 use sim::{Schedule, shrink};
 use world::disk::{Disk, RealDisk};

@@ -6,8 +6,8 @@ use std::cmp::Reverse;
 use std::fmt::Write as _;
 use std::ops::Range;
 
-use hongbao::demo::judge::i1_minting::Order;
 use jiff::Timestamp;
+use judge::oracles::i1_minting::Order;
 use plan::{Batch, Budget, Exposure, Plan, Scheme, Split, Tier};
 use ticket::money::{self, Fen};
 use ticket::record::Kind;

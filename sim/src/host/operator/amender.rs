@@ -19,7 +19,7 @@ use admin::event;
 use admin::event::amend::{self, AmendRequest};
 use admin::event::copies;
 use admin::event::distribute::BuildDir;
-use hongbao::demo::judge::i1_minting::decrypt;
+use judge::oracles::i1_minting::decrypt;
 use parking_lot::Mutex;
 use plan::{AmendOptions, BuildError, Watch};
 use rand::RngExt;

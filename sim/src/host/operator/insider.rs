@@ -15,7 +15,7 @@
 //!
 //! Invariant: a forged packet is recorded before it is sent.
 //!
-//! Not here: the checks. The first three attempts must have no effect (I4 to I6, `hongbao::demo::judge`), the
+//! Not here: the checks. The first three attempts must have no effect (I4 to I6, `judge::oracles`), the
 //! next two must be rejected (I11), and reconcile must find the last.
 
 mod payouts;

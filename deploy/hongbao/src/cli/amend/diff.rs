@@ -9,6 +9,7 @@ use admin::error::{Context, ErrorKind, Result};
 use admin::event::amend::words;
 use admin::event::distribute::BuildDir;
 use serde::Serialize;
+use shell::output::{Format, print, table};
 use ticket::amendment::{AmendmentId, Changes, Packets};
 use ticket::digest::Digest;
 use ticket::id::BuildId;
@@ -16,8 +17,6 @@ use ticket::money::yuan;
 use ticket::succession;
 use world::disk::RealDisk;
 use world::text::{grouped, printable};
-
-use crate::output::{Format, print, table};
 
 #[derive(Serialize)]
 struct Diff {

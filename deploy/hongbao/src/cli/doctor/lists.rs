@@ -41,8 +41,8 @@ mod tests {
     use ticket::digest::Digest;
 
     use super::*;
-    use crate::cluster_dir::node;
-    use crate::cluster_dir::ports::Ports;
+    use shell::cluster_dir::node;
+    use shell::cluster_dir::ports::Ports;
 
     fn ids(names: &[&str]) -> BTreeSet<NodeId> {
         names.iter().map(|name| name.parse().expect("a node")).collect()

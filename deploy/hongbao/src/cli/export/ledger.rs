@@ -21,6 +21,7 @@ use payment::payout::sums::Sums;
 use payment::refund;
 use payment::row::RowState;
 use serde::Serialize;
+use shell::output::{Format, print, table};
 use ticket::id::BatchId;
 use ticket::manifest::{BatchEntry, Manifest};
 use ticket::money::{Fen, yuan};
@@ -33,7 +34,6 @@ use super::postings::{Account, Balances, Kind, Transaction, paid_parts, post};
 use super::source::{Source, damaged, failure, purse_failure};
 use super::table::{Cell, Column, FileKind, Layout, Output, TableFile};
 use crate::cli::amendments;
-use crate::output::{Format, print, table};
 
 const LAYOUT: Layout = Layout {
     sheet: "ledger",

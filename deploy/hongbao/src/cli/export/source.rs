@@ -12,10 +12,9 @@ use payment::payout::mandate::{self, Mandate, MandateError};
 use payment::payout::store::StoreError;
 use payment::winners::{Winners, WinnersError};
 use queue::api::Queue;
+use shell::options::Place;
 use ticket::manifest::Manifest;
 use world::UnixMs;
-
-use crate::cli::connection::Place;
 
 #[derive(Debug, Args)]
 pub struct Origin {

@@ -15,6 +15,7 @@ use admin::text::local_time;
 use payment::amended::SlotChange;
 use payment::refund::{Part, Payouts, Shares, SponsorShares};
 use serde::Serialize;
+use shell::output::{Format, print, table};
 use ticket::amendment::{Packets, TermChange};
 use ticket::id::BatchId;
 use ticket::manifest::Manifest;
@@ -26,7 +27,6 @@ use world::text::grouped;
 use self::changes::OwnChange;
 use super::source::{Source, damaged, failure};
 use super::table::{Cell, Column, FileKind, Layout, TableFile};
-use crate::output::{Format, print, table};
 
 const PAGE: &str = include_str!("statement.html");
 const LAYOUT: Layout = Layout {

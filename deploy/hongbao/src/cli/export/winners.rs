@@ -13,6 +13,7 @@ use payment::refund::Part;
 use payment::row::Row;
 use payment::winners::{Summary, Winners};
 use serde::Serialize;
+use shell::output::{Format, print};
 use ticket::id::{BatchId, BuildId};
 use ticket::manifest::Manifest;
 use ticket::money::yuan;
@@ -21,7 +22,6 @@ use world::text::grouped;
 use super::file::{Winner, WinnersFile};
 use super::source::{Source, failure};
 use super::table::FileKind;
-use crate::output::{Format, print};
 
 #[derive(Serialize)]
 struct Exported<'a> {

@@ -9,10 +9,10 @@ use std::fs;
 use std::path::Path;
 
 use clap::{Arg, Command};
+use shell::exit;
 
 use super::{ENVIRONMENT, GROUPS, purpose};
 use crate::cli::command;
-use crate::exit;
 
 const FILE: &str = "../../docs/reference/cli.md";
 const BLESS_VARIABLE: &str = "HONGBAO_BLESS";

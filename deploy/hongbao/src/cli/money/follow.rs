@@ -11,12 +11,12 @@ use admin::money::release::{self, Course, Ending, FollowOptions, Followed, Progr
 use admin::text::{local_time, rfc3339};
 use payment::reconcile::follow::Stop;
 use serde_json::{Value, json};
+use shell::output::{Format, print};
+use shell::progress::{Ticker, say};
 use ticket::money::yuan;
 use world::text::{grouped, printable};
 
 use super::payouts::{packets, sums_text, terms_json, terms_text};
-use crate::cli::progress::{Ticker, say};
-use crate::output::{Format, print};
 
 /// Time that the summary waits for the totals of the purses.
 const SUMS_WITHIN: Duration = Duration::from_secs(3);

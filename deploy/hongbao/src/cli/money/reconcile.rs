@@ -18,6 +18,9 @@ use clap::{ArgGroup, Args, Subcommand};
 use payment::reconcile::Report;
 use payment::reconcile::report::{self, Accepted};
 use serde_json::{Value, json};
+use shell::options::Place;
+use shell::output::{Format, print, table};
+use shell::progress;
 use ticket::manifest::signature_path;
 use ticket::money::{Fen, yuan};
 use ticket::sign::SigningKey;
@@ -30,10 +33,7 @@ use super::payouts::Payouts;
 use super::provider_statement::{self, StatementArgs};
 use super::{follow, time};
 use crate::cli::amendments;
-use crate::cli::connection::Place;
 use crate::cli::findings::describe;
-use crate::cli::progress;
-use crate::output::{Format, print, table};
 
 #[derive(Debug, Subcommand)]
 pub enum ReconcileCommand {

@@ -13,14 +13,14 @@ use admin::event::distribute::BuildDir;
 use admin::money::support::Support;
 use payment::refund::{Part, Payouts, Shares, Statement};
 use serde_json::{Value, json};
+use shell::options::Target;
+use shell::output::table;
 use ticket::manifest::Manifest;
 use ticket::money::yuan;
 use world::disk::{Disk, RealDisk};
 use world::text::grouped;
 
 use crate::cli::amendments;
-use crate::cli::connection::Target;
-use crate::output::table;
 
 const NO_ACCOUNTS: &str = "To see the sponsors' accounts, add --build with the build directory.";
 const SEVERAL_ACCOUNTS: &str = "A sponsor has several accounts. `hongbao reconcile run` shows the refund of each \

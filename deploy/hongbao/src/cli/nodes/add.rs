@@ -11,16 +11,16 @@ use admin::error::{ErrorKind, OpError, Result};
 use admin::event::distribute::BuildDir;
 use admin::security::pki::{Authority, NodeRole};
 use clap::Args;
+use lab::dev;
 use serde::Serialize;
+use shell::cluster_dir::ports::{PORTS_PER_NODE, PortChoice, Ports};
+use shell::cluster_dir::{self, CERTIFICATE_DAYS, ClusterDir};
+use shell::output::{Format, print};
 use world::NodeId;
 use world::disk::RealDisk;
 
 use super::{Change, read_file, roles, warn_of_silent, write_file};
 use crate::cli::cluster::{Machine, parse_machine};
-use crate::cluster_dir::ports::{PORTS_PER_NODE, PortChoice, Ports};
-use crate::cluster_dir::{self, CERTIFICATE_DAYS, ClusterDir};
-use crate::dev;
-use crate::output::{Format, print};
 
 /// Roles of a node for which none are given. They serve users, and need no vote.
 const DEFAULT_ROLES: [NodeRole; 2] = [NodeRole::Access, NodeRole::Opener];
@@ -266,7 +266,7 @@ mod tests {
     use clap::Parser;
 
     use super::*;
-    use crate::cluster_dir::Purpose;
+    use shell::cluster_dir::Purpose;
 
     #[derive(Parser)]
     struct Line {

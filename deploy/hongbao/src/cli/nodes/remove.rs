@@ -17,7 +17,10 @@ use admin::http::json_body;
 use admin::security::pki::Subject;
 use clap::Args;
 use http::Method;
+use lab::dev;
 use serde::Serialize;
+use shell::cluster_dir::ClusterDir;
+use shell::output::{Format, print};
 use ticket::control::{Revocation, RevokedRecord};
 use ticket::digest::Digest;
 use world::disk::{Disk, RealDisk};
@@ -26,9 +29,6 @@ use world::text::grouped;
 use world::{NodeId, UnixMs};
 
 use super::{Change, read_file, warn_of_silent, write_file};
-use crate::cluster_dir::ClusterDir;
-use crate::dev;
-use crate::output::{Format, print};
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct Remove {

@@ -12,13 +12,12 @@ use providers::wallet::check::{self, Finding, ORDERS, Report, Trial, Verdict};
 use providers::{Client, Surroundings};
 use serde::Serialize;
 use serde_json::json;
+use shell::options::Target;
+use shell::output::{Format, confirm, print, table};
 use ticket::money::Fen;
 use ticket::user::Login;
 use world::rng;
 use world::text::printable;
-
-use crate::cli::connection::Target;
-use crate::output::{Format, confirm, print, table};
 
 /// Largest test order: 100 yuan.
 const FEN_MAX: u64 = 10_000;

@@ -13,9 +13,9 @@ use std::path::PathBuf;
 
 use admin::error::Result;
 use clap::Subcommand;
+use shell::output::Format;
 
 use self::desk::Deed;
-use crate::output::Format;
 
 #[derive(Debug, Subcommand)]
 pub enum FileCommand {

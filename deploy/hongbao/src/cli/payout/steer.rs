@@ -12,9 +12,9 @@ mod stuck;
 
 use admin::error::Result;
 use clap::Subcommand;
+use shell::output::Format;
 
 use self::pause::Wanted;
-use crate::output::Format;
 
 #[derive(Debug, Subcommand)]
 pub enum SteerCommand {

@@ -12,14 +12,14 @@ use std::path::Path;
 use admin::error::{ErrorKind, OpError, Result};
 use admin::text::{local_time, span};
 use plan::{AmountRange, ByKind, Overview, PageRow, SchemeSum, SlotSum, SponsorSum};
+use shell::output::print_text;
+use shell::planner::verified;
 use ticket::manifest::ConsolationEntry;
 use ticket::money::yuan;
 use world::disk::RealDisk;
 use world::text::grouped;
 
 use self::chart::{Bar, Measure, Row, Scale, bars, element, legend};
-use crate::output::print_text;
-use crate::planner::verified;
 
 /// Maximum number of slots, sponsors or pages in one chart.
 const ROWS_MAX: usize = 32;

@@ -5,11 +5,10 @@ use clap::{Args, ValueEnum};
 use payment::payout::purse::CREDITS_MAX;
 use payment::payout::settings::{Backend, Limits, Settings};
 use serde::Serialize;
+use shell::options::Target;
 use ticket::id::BatchId;
 use ticket::money::{Fen, yuan};
 use world::text::grouped;
-
-use crate::cli::connection::Target;
 
 /// Batches that a warning names.
 const NAMED_MAX: usize = 10;

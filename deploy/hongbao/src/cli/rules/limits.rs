@@ -3,9 +3,8 @@
 
 use serde::Serialize;
 use serde_json::json;
+use shell::output::columns;
 use ticket::user_limits::{LimitKind, UserLimits};
-
-use crate::output::columns;
 
 /// A maximum number of packets for one user.
 #[derive(Debug, Serialize)]

@@ -10,6 +10,7 @@ use admin::connection::Connected;
 use admin::error::{Context, ErrorKind, OpError, Result};
 use admin::security::key_source::{KeyLocation, read_key_file};
 use clap::Args;
+use shell::output::Format;
 use ticket::login::{DEFAULT_USER_CLAIM, IssuerSettings, KeySet, KeySource, KeyUrl, list};
 use ticket::sessions::SessionKey;
 use ticket::sign::VerifyingKey;
@@ -19,7 +20,6 @@ use world::net::TcpNet;
 use world::text::printable;
 
 use super::{NodeView, Operation, change, current, show, views};
-use crate::output::Format;
 
 /// Time for which the command waits until every node has tried to load a key set. Longer than one attempt.
 const LOADED_WITHIN: Duration = Duration::from_secs(15);

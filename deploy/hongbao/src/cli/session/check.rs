@@ -7,6 +7,8 @@ use access::key_sets::SessionView;
 use admin::error::{Context, ErrorKind, OpError, Result};
 use admin::text::rfc3339;
 use serde::Serialize;
+use shell::options::Target;
+use shell::output::{Format, print};
 use ticket::countersign::without_countersignature;
 use ticket::login::list;
 use ticket::token::Rejection;
@@ -14,8 +16,6 @@ use world::NodeId;
 use world::text::printable;
 
 use super::views;
-use crate::cli::connection::Target;
-use crate::output::{Format, print};
 
 /// The claims that nodes read besides the one with the user's id.
 const OTHER_CLAIMS: [&str; 6] = ["iss", "aud", "exp", "nbf", "iat", "jti"];

@@ -7,19 +7,19 @@ use std::time::Duration;
 
 use admin::error::Result;
 use admin::text::local_time;
+use monitor::live::Live;
+use monitor::live::model::{
+    Amended, Figure, Freshness, LinkState, LinkView, Money, NodeState, Picture, Rates, SlotState, SlotView,
+    ZoneState, ZoneView,
+};
+use shell::options::Target;
+use shell::output::{Format, print_line, table};
+use shell::pipes;
 use ticket::money::yuan;
 use world::UnixMs;
 use world::text::{grouped, printable};
 
 use super::{advice, lead_words};
-use crate::cli::connection::Target;
-use crate::live::Live;
-use crate::live::model::{
-    Amended, Figure, Freshness, LinkState, LinkView, Money, NodeState, Picture, Rates, SlotState, SlotView,
-    ZoneState, ZoneView,
-};
-use crate::output::{Format, print_line, table};
-use crate::pipes;
 
 const DRAW_EVERY: Duration = Duration::from_secs(1);
 const SLOTS_MAX: usize = 3;
@@ -180,7 +180,7 @@ fn money(Money { total, .. }: &Money) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::live::model::tests::Scene;
+    use monitor::live::model::tests::Scene;
 
     #[test]
     fn the_terminal_shows_a_lost_zone_with_its_command_and_marks_stale_figures() {

@@ -12,6 +12,8 @@ use payment::row::{Reason, Row, RowState};
 use payment::trace::Trace;
 use payment::trace::progress::Progress;
 use serde_json::{Value, json};
+use shell::options::Target;
+use shell::output::{Format, print, table};
 use ticket::id::{BuildId, PacketId, SlotNo};
 use ticket::manifest::Roster;
 use ticket::money::{Fen, yuan};
@@ -21,8 +23,6 @@ use world::{NodeId, UnixMs};
 
 use super::payout::{self, Payout};
 use super::words;
-use crate::cli::connection::Target;
-use crate::output::{Format, print, table};
 
 #[derive(Debug, Subcommand)]
 pub enum PacketCommand {

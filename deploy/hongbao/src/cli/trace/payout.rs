@@ -11,12 +11,11 @@ use payment::row::Row;
 use payment::trace::progress::{Progress, Shares};
 use payment::trace::standing::Standing;
 use serde_json::{Value, json};
+use shell::output::columns;
 use ticket::id::BuildId;
 use ticket::money::{Fen, yuan};
 use ticket::user::Login;
 use world::UnixMs;
-
-use crate::output::columns;
 
 const NOT_BEGUN: &str = "Finance has not begun to pay this event: see `hongbao reconcile run --release`.";
 const NOT_RELEASED: &str = "Finance has released nothing to this user yet.";

@@ -19,6 +19,8 @@ use payment::trace::TracedOpen;
 use payment::trace::progress::Progress;
 use payment::trace::wins::Win;
 use serde_json::{Value, json};
+use shell::options::Target;
+use shell::output::{Format, columns, print};
 use ticket::control::{EventRecord, EventState};
 use ticket::id::{BuildId, SlotNo};
 use ticket::manifest::Roster;
@@ -30,9 +32,7 @@ use world::text::{grouped, printable};
 
 use super::payout::{self, Payout};
 use super::{limits, words};
-use crate::cli::connection::Target;
 use crate::cli::user_id::find_user;
-use crate::output::{Format, columns, print};
 
 const STATES: [&str; 3] = ["credited", "pending", "rejected"];
 const JOURNALS_LAG: &str =

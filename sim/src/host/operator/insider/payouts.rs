@@ -10,7 +10,7 @@ use admin::clients;
 use admin::error::OpError;
 use admin::event::distribute::BuildDir;
 use admin::money::Money;
-use hongbao::demo::books::Books;
+use judge::books::Books;
 use kvsvr::api::KvError;
 use payment::payout::command::{Conclusion, PurseCommand};
 use payment::payout::purse::{Credit, Purse, Release};

@@ -15,11 +15,11 @@ use kvsvr::api::{Kv, KvError};
 use payment::payout::file::{FileError, Held, HeldPurse, Office, Tally};
 use payment::payout::mandate::{MandateError, Scope};
 use payment::payout::store::StoreError;
+use shell::options::Place;
 use ticket::money::yuan;
 use world::UnixMs;
 use world::text::{grouped, printable};
 
-use crate::cli::connection::Place;
 use crate::cli::event::Consent;
 
 /// Purses that the text for people names for each reason.

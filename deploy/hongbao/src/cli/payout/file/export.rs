@@ -13,6 +13,7 @@ use payment::payout::file::{Office, Tally};
 use payment::payout::mandate::Scope;
 use payment::payout::settings::Settings;
 use serde::Serialize;
+use shell::output::{Format, print};
 use ticket::digest::Digest;
 use ticket::id::BuildId;
 use ticket::manifest::signature_path;
@@ -23,7 +24,6 @@ use world::disk::RealDisk;
 use super::desk::{DRY_RUN, Deed, Desk, STOPPED, left_out, orders, payments, users};
 use super::seal;
 use crate::cli::export::table::{Cell, Column, FileKind, Layout, TableFile};
-use crate::output::{Format, print};
 
 const LAYOUT: Layout = Layout {
     sheet: "orders",

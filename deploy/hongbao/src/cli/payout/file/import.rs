@@ -14,13 +14,13 @@ use payment::payout::mandate::Scope;
 use payment::payout::purse::OrderState;
 use payment::reconcile::statement::Reference;
 use serde::Serialize;
+use shell::output::{Format, print};
 use ticket::digest::Digest;
 use ticket::id::BuildId;
 use ticket::money::Fen;
 
 use super::desk::{DRY_RUN, Deed, Desk, orders, payments};
 use crate::cli::payments_file::{self, Complaint, Field, PaymentRow, PaymentsFile, Reading, RowPlace};
-use crate::output::{Format, print};
 
 const AMOUNT: &[Field] = &[Field::Fen, Field::Yuan, Field::Status];
 const NO_REASON: &str = "the bank refused the payment";

@@ -5,10 +5,10 @@ use admin::money::payout::PayoutStep;
 use payment::payout::file::{LapseOutlook, Tally};
 use payment::payout::mandate::Scope;
 use serde::Serialize;
+use shell::output::{Format, print};
 use ticket::id::BuildId;
 
 use super::desk::{DRY_RUN, Deed, Desk, STOPPED, left_out, payments, users};
-use crate::output::{Format, print};
 
 const OPEN: &str = "whose open orders may be paid; conclude those with `hongbao payout import`";
 

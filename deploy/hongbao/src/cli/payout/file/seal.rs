@@ -5,12 +5,11 @@ use std::path::Path;
 use admin::error::{Context, ErrorKind, Result};
 use payment::payout::file::signature;
 use serde_json::json;
+use shell::output::{Format, print};
 use ticket::digest::Digest;
 use ticket::manifest::signature_path;
 use ticket::sign::{Signature, SigningKey, VerifyingKey};
 use world::disk::{Disk, RealDisk};
-
-use crate::output::{Format, print};
 
 fn digest(file: &Path) -> Result<Digest> {
     signature::digest(&RealDisk, file)

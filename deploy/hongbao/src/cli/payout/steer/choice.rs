@@ -15,10 +15,9 @@ use payment::payout::mandate::Mandate;
 use payment::payout::purse::Purse;
 use payment::payout::settings::Settings;
 use payment::trace::standing::Standing;
+use shell::options::Target;
 use world::UnixMs;
 use world::disk::RealDisk;
-
-use crate::cli::connection::Target;
 
 pub(super) const NOT_BEGUN: &str = "no payouts have begun: `hongbao reconcile run --release` begins them";
 

@@ -6,11 +6,11 @@ use admin::error::{OpError, Result};
 use admin::money::payout::{self, BuildPayouts, PayoutStep, unpaid};
 use clap::Args;
 use serde_json::json;
+use shell::output::{Format, confirm, print};
 use ticket::money::yuan;
 use world::text::printable;
 
 use super::choice::{Choice, title};
-use crate::output::{Format, confirm, print};
 
 #[derive(Debug, Args)]
 pub struct Switch {

@@ -17,13 +17,13 @@ use payment::payout::purse::Purse;
 use payment::payout::store;
 use payment::trace::standing::Standing;
 use serde_json::{Value, json};
+use shell::output::{Format, columns, confirm, print};
 use ticket::money::{self, Fen, yuan};
 use ticket::user::Login;
 use world::text::grouped;
 
 use super::choice::{Choice, Rules};
 use super::scan::each_purse;
-use crate::output::{Format, columns, confirm, print};
 
 #[derive(Debug, Args)]
 pub struct Retry {

@@ -9,12 +9,12 @@ use payment::payout::id::OrderId;
 use payment::payout::purse::{Credit, Order, Purse};
 use payment::payout::sums::Sums;
 use serde_json::{Value, json};
+use shell::output::{Format, columns, print};
 use ticket::user::Login;
 use world::UnixMs;
 use world::text::printable;
 
 use super::choice::{Choice, NOT_BEGUN, Rules};
-use crate::output::{Format, columns, print};
 
 const SUMS: [&str; 5] =
     ["released=released_fen", "owed=owed_fen", "sending=sending_fen", "paid=paid_fen", "lapsed=lapsed_fen"];

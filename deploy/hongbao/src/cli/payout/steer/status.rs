@@ -11,6 +11,7 @@ use admin::money::payout::{BuildPayouts, PayoutsReport};
 use clap::Args;
 use payment::payout::mandate::{Grant, Pause};
 use serde_json::{Value, json};
+use shell::output::{Format, columns, print};
 use ticket::money::yuan;
 use world::text::{grouped, printable};
 use world::{NodeId, UnixMs};
@@ -18,7 +19,6 @@ use world::{NodeId, UnixMs};
 use super::choice::{Choice, NOT_BEGUN, Rules};
 use super::scan::each_purse;
 use super::stuck::{self, Stuck};
-use crate::output::{Format, columns, print};
 
 const NO_BACK_END: &str = "this cluster only books credits: add [payout] to cluster.toml to pay winners";
 

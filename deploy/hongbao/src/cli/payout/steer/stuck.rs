@@ -11,11 +11,11 @@ use payment::payout::purse::{NoteKind, Purse};
 use payment::trace::standing::Standing;
 use serde::Serialize;
 use serde_json::Value;
+use shell::output::columns;
 use ticket::money::Fen;
 use world::text::grouped;
 
 use super::choice::Rules;
-use crate::output::columns;
 
 /// Age at which an open order counts as stuck.
 const ANSWERED_WITHIN: Duration = Duration::from_secs(300);

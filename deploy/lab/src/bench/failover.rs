@@ -1,0 +1,193 @@
+//! `hongbao bench failover` kills the leader's zone repeatedly, and measures how long nobody can write.
+//!
+//! ```text
+//!   find the leader -> SIGKILL -> both other zones acknowledge a put -> restart -> all serve -> repeat
+//!                         |<-------------- measured -------------->|
+//! ```
+//! The leader is that of the group of etcd's clients. On a temporary cluster, the command also measures when
+//! the groups of an event accept writes. That leaves messages in the queue, which a user's cluster is spared.
+//!
+//! Invariant: a write counts only if it was sent after the kill.
+
+use std::path::Path;
+use std::time::Duration;
+
+use admin::config::Node;
+use admin::connection::Connected;
+use admin::error::{Context, ErrorKind, OpError, Result};
+use clap::Args;
+use serde::Serialize;
+use shell::output::{Format, print};
+use tokio::time::{Instant, sleep, timeout};
+use world::{NodeId, ZoneId};
+
+use super::probes::{Probe, all_acknowledged};
+use super::rehearsal::{LocalCluster, QUIET, leader, voters};
+use super::slow_syncs::SlowSyncs;
+use super::times::{Times, milliseconds};
+use crate::dev::{self, layout::DevDir};
+
+const WRITABLE_WITHIN: Duration = Duration::from_secs(30);
+/// Maximum of preparations for one kill. They are repeated if the leader changes meanwhile.
+const PREPARATIONS_MAX: u32 = 5;
+
+#[derive(Clone, Debug, Args)]
+pub struct FailoverArgs {
+    #[command(flatten)]
+    cluster: LocalCluster,
+    /// Number of times that the leader's zone is killed
+    #[arg(long, default_value_t = 30, value_parser = clap::value_parser!(u32).range(1..=10_000))]
+    kills: u32,
+    /// Milliseconds to add to each log sync of the surviving zones. Needs strace, and usually root
+    #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(u64).range(..=5_000))]
+    sync_delay_ms: u64,
+}
+
+#[derive(Clone, Debug, Serialize)]
+struct Figures {
+    kills: usize,
+    /// Time until both other zones had acknowledged a put.
+    #[serde(flatten)]
+    etcd: Times,
+    /// Time until every KV group and queue partition had acknowledged a write; only on a temporary cluster.
+    all_groups: Option<Times>,
+    sync_delay_ms: u64,
+}
+
+impl Figures {
+    fn show(&self) -> String {
+        let Figures { kills, etcd, all_groups, sync_delay_ms } = self;
+        let mut text = format!("{kills} kills of the leader's zone");
+        if *sync_delay_ms != 0 {
+            text += &format!(", with {sync_delay_ms} ms added to each sync of the other zones");
+        }
+        text += &format!("\nputs succeed again after: {etcd}");
+        if let Some(times) = all_groups {
+            text += &format!("\nall groups are writable after: {times}");
+        }
+        text
+    }
+}
+
+/// The times from one kill until writes were acknowledged.
+struct Outage {
+    etcd: Duration,
+    all_groups: Duration,
+}
+
+/// Fails with exit code 6 when the cluster does not recover from a kill, 7 when it has an event.
+pub async fn run(args: FailoverArgs, format: Format) -> Result<()> {
+    let outages =
+        args.cluster.host(async |dir, connected| args.kill_repeatedly(dir, connected).await).await?;
+    let all_groups = Times::of(outages.iter().map(|outage| outage.all_groups));
+    let figures = Figures {
+        kills: outages.len(),
+        etcd: Times::of(outages.iter().map(|outage| outage.etcd)),
+        all_groups: args.cluster.is_temporary().then_some(all_groups),
+        sync_delay_ms: args.sync_delay_ms,
+    };
+    print(format, &figures, Figures::show)
+}
+
+impl FailoverArgs {
+    async fn kill_repeatedly(&self, dir: &Path, connected: &Connected) -> Result<Vec<Outage>> {
+        let mut outages = Vec::new();
+        for number in 1..=self.kills {
+            let round = self.prepare(dir, connected).await?;
+            let zone = round.zone;
+            let outage = round.kill(dir, connected).await;
+            // Also after a failure, so that the user's cluster is whole again.
+            let restarted = dev::up(dir, None, false).await;
+            let outage = outage?;
+            restarted?;
+            let took_ms = milliseconds(outage.all_groups);
+            eprintln!("hongbao: kill {number} of {}, zone {zone}: writable after {took_ms} ms", self.kills);
+            outages.push(outage);
+            sleep(QUIET).await;
+        }
+        Ok(outages)
+    }
+
+    /// Prepares the kill of the zone that leads when this returns.
+    async fn prepare(&self, dir: &Path, connected: &Connected) -> Result<Round> {
+        for _ in 0..PREPARATIONS_MAX {
+            let victim = leader(connected).await?;
+            let round = self.prepare_for(victim, dir, connected).await?;
+            if leader(connected).await? == victim {
+                return Ok(round);
+            }
+        }
+        let message =
+            format!("the leader changed {PREPARATIONS_MAX} times without a kill; see the nodes' logs");
+        Err(OpError::new(ErrorKind::Unavailable, message))
+    }
+
+    async fn prepare_for(&self, victim: NodeId, dir: &Path, connected: &Connected) -> Result<Round> {
+        let zone = victim.zone();
+        let survivors: Vec<Node> =
+            voters(connected).into_iter().filter(|node| node.id.zone() != zone).collect();
+        let etcd = Probe::through(&connected.cluster, &survivors).await?;
+        let mut event_groups = Vec::new();
+        if self.cluster.is_temporary() {
+            event_groups = Probe::of_event_groups(&connected.cluster, &survivors[0])?;
+        }
+        let delay = Duration::from_millis(self.sync_delay_ms);
+        let round = Round { zone, etcd, event_groups, _slow: slow_down(dir, &survivors, delay).await? };
+        // Clients are connected and know the leaders before a zone is lost.
+        let warm_up = round.write_everywhere(Instant::now(), "before the kill").await?;
+        ErrorKind::Other.unless(delay <= warm_up.etcd, || {
+            let took_ms = milliseconds(warm_up.etcd);
+            format!("a put took only {took_ms} ms, so strace does not delay the syncs; check its version")
+        })?;
+        Ok(round)
+    }
+}
+
+async fn slow_down(dir: &Path, nodes: &[Node], delay: Duration) -> Result<Vec<SlowSyncs>> {
+    let mut slow = Vec::new();
+    if delay.is_zero() {
+        return Ok(slow);
+    }
+    let dev = DevDir::load(dir)?;
+    for Node { id, .. } in nodes {
+        let pid =
+            dev.running(*id).context(ErrorKind::Unavailable, format!("{id} has exited; see its log"))?;
+        slow.push(SlowSyncs::start(pid, delay).await?);
+    }
+    Ok(slow)
+}
+
+/// One kill. The other zones' syncs are slow until it is dropped.
+struct Round {
+    zone: ZoneId,
+    etcd: Vec<Probe>,
+    event_groups: Vec<Probe>,
+    _slow: Vec<SlowSyncs>,
+}
+
+impl Round {
+    async fn kill(self, dir: &Path, connected: &Connected) -> Result<Outage> {
+        let killed = Instant::now();
+        for node in connected.cluster.nodes.iter().filter(|node| node.id.zone() == self.zone) {
+            dev::kill_node(dir, node.id)?;
+        }
+        self.write_everywhere(killed, &format!("after the kill of zone {}", self.zone)).await
+    }
+
+    async fn write_everywhere(&self, since: Instant, when: &str) -> Result<Outage> {
+        let etcd = async {
+            all_acknowledged(&self.etcd).await;
+            since.elapsed()
+        };
+        let both = async { tokio::join!(etcd, all_acknowledged(&self.event_groups)) };
+        let Ok((etcd, ())) = timeout(WRITABLE_WITHIN, both).await else {
+            let troubles: Vec<String> =
+                self.etcd.iter().chain(&self.event_groups).filter_map(Probe::trouble).collect();
+            let seconds = WRITABLE_WITHIN.as_secs();
+            let message =
+                format!("writes failed for {seconds} s {when}; see the nodes' logs\n{}", troubles.join("\n"));
+            return Err(OpError::new(ErrorKind::Unavailable, message));
+        };
+        Ok(Outage { etcd, all_groups: since.elapsed() })
+    }
+}

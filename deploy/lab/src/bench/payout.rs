@@ -1,0 +1,248 @@
+//! `hongbao bench payout` measures payouts into the embedded wallet, on a cluster of its own.
+//!
+//! ```text
+//!   a backlog   payouts are paused, and one packet of each user is released; the time runs from the
+//!               resumption to the wallet's last payment
+//!   --rate R    R users a second win and open a packet under `reconcile run --follow`; each one's time runs
+//!               from the request of the open to the wallet's payment
+//! ```
+//! One user is paid before the measurement, so that the mandate exists and payers and follower are at work.
+//!
+//! Invariant: figures are printed only if the wallet has paid every user exactly once.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use access_client::{Client, Session};
+use admin::error::{Context, ErrorKind, OpError, Result};
+use admin::money::payout::{PayoutStep, request};
+use clap::Args;
+use serde::Serialize;
+use shell::output::{Format, print};
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, sleep_until};
+use world::text::grouped;
+use world::{Clock, UnixMs};
+
+use super::child::Child;
+use super::fill::{self, Winners};
+use super::stage::{Setting, Stage, on_stage_of};
+use super::users::Users;
+use super::win::{open, win};
+use crate::dev::wallet::DevWallet;
+
+/// The user who is paid before the measurement. The measured users follow.
+const FIRST_USER: u64 = 1;
+const CONNECTIONS: u64 = 192;
+const LOOK_EVERY: Duration = Duration::from_millis(200);
+/// Time without a new payment after which the run fails.
+const PATIENCE: Duration = Duration::from_secs(120);
+
+#[derive(Clone, Debug, Args)]
+pub(crate) struct PayoutArgs {
+    /// Users in the backlog, each with one order
+    #[arg(long, default_value_t = 50_000, value_parser = clap::value_parser!(u64).range(1..=10_000_000))]
+    orders: u64,
+    /// Instead of a backlog: open this many packets a second, and measure the time from open to wallet
+    #[arg(long, conflicts_with = "orders", value_parser = clap::value_parser!(u64).range(1..=100_000))]
+    rate: Option<u64>,
+    /// With --rate: seconds for which packets are opened
+    #[arg(long, default_value_t = 60, requires = "rate", value_parser = clap::value_parser!(u64).range(1..=600))]
+    seconds: u64,
+    /// Use this directory instead of a temporary one, and keep it
+    #[arg(long)]
+    dir: Option<PathBuf>,
+}
+
+#[derive(Clone, Copy, Debug, Serialize)]
+struct Backlog {
+    orders: u64,
+    /// Time of `reconcile run --release`, which checks, credits and releases the packets.
+    release_ms: u64,
+    pay_ms: u64,
+    orders_per_second: u64,
+}
+
+#[derive(Clone, Copy, Debug, Serialize)]
+struct Delays {
+    opens: u64,
+    /// The rate that was reached. It is lower than `--rate` if the machine cannot keep up.
+    opens_per_second: u64,
+    p50_ms: u64,
+    p99_ms: u64,
+    max_ms: u64,
+}
+
+impl Backlog {
+    fn show(&self) -> String {
+        format!(
+            "{} orders released in {} ms and paid in {} ms: {} orders a second",
+            grouped(self.orders),
+            grouped(self.release_ms),
+            grouped(self.pay_ms),
+            grouped(self.orders_per_second)
+        )
+    }
+}
+
+impl Delays {
+    fn of(mut delays_ms: Vec<u64>, opening: Duration) -> Delays {
+        delays_ms.sort_unstable();
+        let percentile = |percent: usize| delays_ms[(delays_ms.len() * percent).div_ceil(100) - 1];
+        let opens = delays_ms.len() as u64;
+        Delays {
+            opens,
+            opens_per_second: (opens as f64 / opening.as_secs_f64()).round() as u64,
+            p50_ms: percentile(50),
+            p99_ms: percentile(99),
+            max_ms: percentile(100),
+        }
+    }
+
+    fn show(&self) -> String {
+        format!(
+            "{} opens, {} a second; from open to wallet: p50 {} ms, p99 {} ms, max {} ms",
+            grouped(self.opens),
+            grouped(self.opens_per_second),
+            grouped(self.p50_ms),
+            grouped(self.p99_ms),
+            grouped(self.max_ms)
+        )
+    }
+}
+
+/// Fails with exit code 6 when payments stall, 8 when a user is paid twice.
+pub async fn run(args: PayoutArgs, format: Format) -> Result<()> {
+    let users = args.rate.map_or(args.orders, |rate| rate * args.seconds);
+    let event = fill::event(FIRST_USER + users);
+    let setting = fill::setting(users);
+    eprintln!("hongbao: starting three zones and a wallet, and opening {} packets", grouped(users));
+    let Some(rate) = args.rate else {
+        let backlog =
+            on_stage_of(event, args.dir, setting, async |stage: Stage| backlog(&stage, users).await);
+        return print(format, &backlog.await?, Backlog::show);
+    };
+    let setting = Setting { slot: setting.slot + Duration::from_secs(args.seconds), ..setting };
+    let delays = on_stage_of(event, args.dir, setting, async |stage: Stage| {
+        let follower = reconcile_run(&stage, "--follow")?;
+        tokio::select! {
+            delays = delays(&stage, users, rate) => delays,
+            ended = follower.output() => ended.and(Err(OpError::new(ErrorKind::Other, "the follower has ended early"))),
+        }
+    });
+    print(format, &delays.await?, Delays::show)
+}
+
+fn reconcile_run(stage: &Stage, option: &str) -> Result<Child> {
+    Child::start("reconcile run", |command| {
+        command.arg(option).arg("--dir").arg(&stage.dir).arg("--build").arg(&stage.build.path)
+    })
+}
+
+async fn backlog(stage: &Stage, orders: u64) -> Result<Backlog> {
+    let steer = async |step| request(&stage.connected, stage.build.manifest.build, step, "a benchmark").await;
+    fill::fill(stage, 0..FIRST_USER, Winners::InOrder(1)).await?;
+    reconcile_run(stage, "--release")?.output().await?;
+    await_payments(stage, FIRST_USER).await?;
+    steer(PayoutStep::Pause).await?;
+
+    fill::fill(stage, FIRST_USER..FIRST_USER + orders, Winners::InOrder(1)).await?;
+    eprintln!("hongbao: releasing");
+    let began = Instant::now();
+    reconcile_run(stage, "--release")?.output().await?;
+    let release_ms = began.elapsed().as_millis() as u64;
+
+    eprintln!("hongbao: paying");
+    let resumed = stage.clock.now();
+    steer(PayoutStep::Resume).await?;
+    let paid = await_payments(stage, FIRST_USER + orders).await?;
+    let last = paid.into_values().max().expect("the first user is paid");
+    let pay_ms = last.0.saturating_sub(resumed.0).max(1);
+    Ok(Backlog { orders, release_ms, pay_ms, orders_per_second: orders * 1_000 / pay_ms })
+}
+
+async fn delays(stage: &Stage, opens: u64, rate: u64) -> Result<Delays> {
+    fill::fill(stage, 0..FIRST_USER, Winners::InOrder(1)).await?;
+    await_payments(stage, FIRST_USER).await?;
+
+    let began = Instant::now();
+    let mut workers = JoinSet::new();
+    for (worker, node) in (0..CONNECTIONS).zip(stage.connected.cluster.nodes.iter().cycle()) {
+        let turn = move |number: u64| {
+            (FIRST_USER + 1 + number, began + Duration::from_secs_f64((number + 1) as f64 / rate as f64))
+        };
+        let turns = (worker..opens).step_by(CONNECTIONS as usize).map(turn);
+        workers.spawn(open_in_turn(
+            stage.client(node),
+            Arc::clone(&stage.users),
+            Arc::clone(&stage.clock),
+            turns,
+        ));
+    }
+    let mut opened = Vec::new();
+    while let Some(finished) = workers.join_next().await {
+        opened.extend(finished.expect("a worker does not panic")?);
+    }
+    let opening = began.elapsed();
+
+    eprintln!("hongbao: waiting for the last payments");
+    let paid = await_payments(stage, FIRST_USER + opens).await?;
+    let delay = |(user, opened_ms): (u64, UnixMs)| {
+        let paid_ms = paid.get(&user.to_string());
+        let paid_ms = paid_ms.context(ErrorKind::Unverified, format_args!("user {user} was not paid"))?;
+        Ok(paid_ms.0.saturating_sub(opened_ms.0))
+    };
+    Ok(Delays::of(opened.into_iter().map(delay).collect::<Result<_>>()?, opening))
+}
+
+/// Lets each user win and open a packet when the user's turn has come. Returns when each open was sent.
+async fn open_in_turn(
+    mut client: Client,
+    users: Arc<Users>,
+    clock: Arc<dyn Clock>,
+    turns: impl Iterator<Item = (u64, Instant)>,
+) -> Result<Vec<(u64, UnixMs)>> {
+    let mut opened = Vec::new();
+    for (user, turn) in turns {
+        sleep_until(turn).await;
+        let mut session = Session::new(users.token(user));
+        let ticket = win(&mut client, &mut session).await?;
+        opened.push((user, clock.now()));
+        open(&mut client, &mut session, &ticket).await?;
+    }
+    Ok(opened)
+}
+
+/// Waits until the wallet has paid this many users, and returns when it paid each.
+async fn await_payments(stage: &Stage, users: u64) -> Result<BTreeMap<String, UnixMs>> {
+    let wallet = DevWallet::load(&stage.dir)?;
+    let mut paid = BTreeMap::new();
+    let mut advanced = Instant::now();
+    while (paid.len() as u64) < users {
+        sleep(LOOK_EVERY).await;
+        for payment in wallet.payments(paid.len()).await? {
+            let is_first = !paid.contains_key(&payment.payee);
+            ErrorKind::Unverified.unless(is_first, || format!("user {} was paid twice", payment.payee))?;
+            paid.insert(payment.payee, payment.paid_at_ms);
+            advanced = Instant::now();
+        }
+        ErrorKind::Unavailable.unless(advanced.elapsed() < PATIENCE, || {
+            format!("payments have stalled after {} of {users}; see the nodes' logs", paid.len())
+        })?;
+    }
+    Ok(paid)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_percentile_is_a_delay_that_so_many_opens_did_not_exceed() {
+        let delays = Delays::of((1..=200).rev().collect(), Duration::from_secs(4));
+        assert_eq!([delays.p50_ms, delays.p99_ms, delays.max_ms], [100, 198, 200]);
+        assert_eq!(delays.opens_per_second, 50);
+    }
+}

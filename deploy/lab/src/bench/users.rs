@@ -1,0 +1,40 @@
+//! The users of a benchmark, with numbers as ids or with names like WeChat's openids.
+
+use std::path::Path;
+
+use admin::clients;
+use admin::error::{Context, ErrorKind, Result};
+use shell::login::Login;
+use shell::options::Target;
+use ticket::user::{self, NameKey};
+
+const SESSION_HOURS: u64 = 1;
+
+/// Issues session tokens for the users of a dev cluster.
+pub(super) struct Users {
+    login: Login,
+    /// The cluster's key for names, if the users have names.
+    name_key: Option<NameKey>,
+}
+
+impl Users {
+    pub async fn of_dev(dir: &Path, named: bool) -> Result<Users> {
+        let login = Login::of_dev(dir)?;
+        if !named {
+            return Ok(Users { login, name_key: None });
+        }
+        let connected = Target { dir: Some(dir.to_owned()), cluster: None }.connect()?;
+        let kv = clients::kv(&connected.cluster, &connected.net, None);
+        let missing = "the cluster does not accept names as user ids yet; run `hongbao doctor`";
+        let name_key = payment::names::name_key(&kv).await?.context(ErrorKind::Unavailable, missing)?;
+        Ok(Users { login, name_key: Some(name_key) })
+    }
+
+    /// Returns a token for the user with this number. The user's name, if any, has the 28 bytes of an openid.
+    pub fn token(&self, number: u64) -> String {
+        let Some(key) = &self.name_key else { return self.login.token(number, SESSION_HOURS) };
+        let name: user::Login = format!("o{number:027}").parse().expect("28 bytes are a valid id");
+        let user = name.user(Some(key)).expect("the key is given");
+        self.login.token_of(user, SESSION_HOURS)
+    }
+}

@@ -1,0 +1,80 @@
+//! The demo's payouts: a follower during the event, a wallet that misbehaves, and the wait for the last fen.
+
+use std::time::Duration;
+
+use admin::connection::Connected;
+use admin::error::{Context, ErrorKind, OpError, Result};
+use admin::money::release::{FollowOptions, Treasury};
+use judge::oracles::i15_paid::Payouts;
+use kvsvr::api::Kv;
+use payment::payout::store;
+use providers::wallet::embedded::Faults;
+use ticket::id::BuildId;
+use ticket::money::yuan;
+use tokio::time::Instant;
+use world::text::grouped;
+
+use super::timeline::Timeline;
+use crate::dev::wallet::DevWallet;
+
+/// Share of the wallet's requests that meet each of its faults.
+const FAULTS_PERCENT: u8 = 1;
+/// Time without a payment after which the demo stops waiting, and reports what is unpaid.
+const STALLED_AFTER: Duration = Duration::from_secs(90);
+const LOOK_EVERY: Duration = Duration::from_millis(100);
+
+/// Makes the wallet time out before and after it pays, and process requests twice or late.
+pub async fn unsettle(wallet: &DevWallet, timeline: &Timeline) -> Result<()> {
+    let faults = Faults {
+        lost_requests_percent: FAULTS_PERCENT,
+        lost_answers_percent: FAULTS_PERCENT,
+        repeats_percent: FAULTS_PERCENT,
+        late_percent: FAULTS_PERCENT,
+        ..Faults::default()
+    };
+    wallet.set_faults(faults).await?;
+    let share = 4 * FAULTS_PERCENT;
+    timeline.note(format!("the wallet times out, repeats itself or acts late on {share} % of its requests"));
+    Ok(())
+}
+
+/// Releases packets for payment as they are opened, until the future is dropped. Returns only if that fails.
+pub async fn follow(treasury: &Treasury, connected: &Connected) -> OpError {
+    let followed = treasury.follow(connected, &FollowOptions::default(), &mut |_| {}).await;
+    match followed.and_then(|followed| followed.verdict()) {
+        Err(failure) => failure,
+        // The release at the end takes what is left.
+        Ok(()) => std::future::pending().await,
+    }
+}
+
+/// Notes how much is in the wallet so far.
+pub async fn note_progress(kv: &dyn Kv, build: BuildId, timeline: &Timeline) -> Result<()> {
+    let sums = store::sums(kv, build).await.context(ErrorKind::Unavailable, "reading the payouts")?;
+    let [released, paid] = [sums.released.get(), sums.paid.get()].map(yuan);
+    timeline
+        .note(format!("during the event {released} yuan were released, and {paid} yuan reached the wallet"));
+    Ok(())
+}
+
+/// Waits until everything that was released is paid, or payments stall. Returns both sides' figures.
+pub async fn await_payment(
+    kv: &dyn Kv,
+    build: BuildId,
+    wallet: &DevWallet,
+    timeline: &Timeline,
+) -> Result<Payouts> {
+    let read = async || store::sums(kv, build).await.context(ErrorKind::Unavailable, "reading the payouts");
+    let mut sums = read().await?;
+    let mut moved_at = Instant::now();
+    while sums.paid < sums.released && moved_at.elapsed() < STALLED_AFTER {
+        tokio::time::sleep(LOOK_EVERY).await;
+        let before = std::mem::replace(&mut sums, read().await?);
+        if before.paid < sums.paid {
+            moved_at = Instant::now();
+        }
+    }
+    let payouts = Payouts { sums, payments: wallet.payments(0).await? };
+    timeline.note(format!("{} yuan are paid to {} users", yuan(sums.paid.get()), grouped(sums.purses)));
+    Ok(payouts)
+}

@@ -1,0 +1,489 @@
+//! A cluster's directory on the operators' machine, and the bundles that carry its parts to the nodes.
+//!
+//! ```text
+//!   DIR/cluster.toml                        for every node
+//!   DIR/secrets/admin.token                 for every node
+//!               history.key                 for nodes that issue packets: it vouches for users' sessions
+//!               session.key                 stays here: it signs users' sessions
+//!               resource.key                stays here: it signs what apps download
+//!               the files of [payout]       for payers
+//!   DIR/ca/                                 stays here: the CA, which issues certificates
+//!   DIR/tls/ca.crt                          for every node: the CAs that it trusts
+//!           a1.crt  a1.key                  a1's own
+//!           edge.crt  edge.key              optional; for nodes that users call
+//!           person.crt  person.key          stay here: they are the operator's
+//!   DIR/a1/                                 a1's own: secrets of builds; where a1 runs, all its data
+//!   DIR/a1.tar                              a1's bundle: the parts above that are for a1
+//! ```
+//! An unpacked bundle has the same layout, and `hongbao serve` runs in it. The nodes of a dev cluster run in
+//! DIR itself. A key that only one node needs is wrapped by that node's command, and all other keys by the
+//! operators' command. In a bundle, every key is wrapped by its node's command.
+//!
+//! Invariant: a bundle holds nothing that is meant only for other nodes or for operators. Files appear whole
+//! or not at all, and only their owner can read them.
+
+pub mod ports;
+
+use std::fs;
+use std::io;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use admin::cluster::placement::spread;
+use admin::config::{Cluster, Kv, Listeners, Node, PERSON, Queue, all_roles, read_secret};
+use admin::error::{Context, ErrorKind, Result};
+use admin::security::pki::{Authority, PersonRole, Subject};
+use data_encoding::HEXLOWER;
+use payment::payout::settings::Settings;
+use providers::Surroundings;
+use replica::identity;
+use ticket::sign::SigningKey;
+use world::disk::{Disk, RealDisk, publish_with};
+use world::{NodeId, rng, wrap};
+
+use ports::Ports;
+
+const CLUSTER_FILE: &str = "cluster.toml";
+pub const SECRETS: &str = "secrets";
+const ADMIN_TOKEN: &str = "secrets/admin.token";
+const HISTORY_KEY: &str = "secrets/history.key";
+const CERTIFICATES: &str = "tls";
+/// Default lifetime of a certificate, in days.
+pub const CERTIFICATE_DAYS: u32 = 365;
+const PAYOUT_EXAMPLE: &str = r#"
+# Without [payout], winners are credited in the books and nobody is paid. To pay them, add "payer" to the roles of
+# one node in each zone, fill in this table, and run `hongbao tls issue`, `hongbao payout check` and
+# `hongbao cluster bundle`. Only the payers' bundles get the files that it names.
+#
+# [payout]
+# backend = "wallet"                        # or "file", "alipay", "wechat"
+# url = "https://wallet.example/payouts"
+# secret_file = "secrets/wallet.secret"     # echo whsec_$(openssl rand -base64 32)
+# rate = 2500                               # orders a second
+# deadline_days = 14                        # after these, unpaid money may go back to the sponsors
+"#;
+
+/// The purpose of a new cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Purpose {
+    /// Nodes on machines of their own. The operators' secrets are wrapped, if they name a command.
+    Production,
+    /// Nodes in the directory itself, which share secrets with curl and etcdctl: those stay plain.
+    Dev { insecure: bool },
+}
+
+/// The nodes and groups of a new cluster.
+#[derive(Clone, Debug)]
+pub struct Shape {
+    pub nodes: Vec<Node>,
+    pub kv: Kv,
+    pub queue: Queue,
+    /// True if every node with the role voter gets a share of the groups.
+    pub spreads: bool,
+}
+
+impl From<Vec<Node>> for Shape {
+    fn from(nodes: Vec<Node>) -> Shape {
+        Shape { nodes, kv: Kv::default(), queue: Queue::default(), spreads: false }
+    }
+}
+
+#[derive(Debug)]
+pub struct ClusterDir {
+    dir: PathBuf,
+}
+
+/// Describes a node that others reach at `host`.
+///
+/// If `host` is an IP address, the node listens there. If it is a name, the node listens on all interfaces,
+/// because Debian resolves a machine's own name to its loopback interface.
+pub fn node(id: NodeId, host: &str, ports: Ports) -> Node {
+    let ip: Option<IpAddr> = host.parse().ok();
+    let address = |port| match ip {
+        Some(ip) => SocketAddr::new(ip, port).to_string(),
+        None => format!("{host}:{port}"),
+    };
+    let listen = if ip.is_none() { Some(Ipv4Addr::UNSPECIFIED.into()) } else { None };
+    let data_dir = PathBuf::from(id.to_string());
+    Node {
+        id,
+        roles: all_roles(),
+        groups: None,
+        cache_mb: None,
+        data_dir,
+        listen,
+        listen_ports: Default::default(),
+        raft: address(ports.raft),
+        peers: address(ports.peers),
+        edge: address(ports.edge),
+        link: Some(address(ports.link)),
+        admin: address(ports.admin),
+        etcd: address(ports.etcd),
+        wrap_command: None,
+        unwrap_command: None,
+    }
+}
+
+impl ClusterDir {
+    /// Writes cluster.toml for these nodes, and generates secrets and, unless it is insecure, certificates.
+    /// Returns `Conflict` if the directory already holds a cluster.
+    pub fn create(
+        dir: &Path,
+        name: &str,
+        shape: impl Into<Shape>,
+        treasurers: u8,
+        payout: Option<Settings>,
+        purpose: Purpose,
+    ) -> Result<ClusterDir> {
+        let insecure = purpose == Purpose::Dev { insecure: true };
+        let wraps = purpose == Purpose::Production;
+        ErrorKind::Conflict.unless(!dir.join(CLUSTER_FILE).exists(), || {
+            let cure = "choose another directory, or pack its bundles again with `hongbao cluster bundle`";
+            format!("{} holds a cluster already: {cure}", dir.display())
+        })?;
+        let secret = || rng::secret_bytes().context(ErrorKind::Other, "generating a secret");
+        let key = || SigningKey::generate().context(ErrorKind::Other, "generating a key");
+        let session = key()?;
+        let resource = key()?;
+        let Shape { nodes, kv, queue, spreads } = shape.into();
+        let mut cluster = Cluster {
+            name: name.to_owned(),
+            id: Some(format!("{name}-{}", HEXLOWER.encode(&secret()?[..8]))),
+            session_public_key: session.verifying_key().to_text(),
+            resource_public_key: Some(resource.verifying_key().to_text()),
+            tls_dir: (!insecure).then(|| PathBuf::from(CERTIFICATES)),
+            admin_token_file: Some(PathBuf::from(ADMIN_TOKEN)),
+            treasurers,
+            history_key_file: Some(PathBuf::from(HISTORY_KEY)),
+            kv,
+            queue,
+            listeners: Listeners::default(),
+            raft: admin::config::Raft::default(),
+            payout,
+            nodes,
+            skipped: Vec::new(),
+        };
+        cluster.validate().context(ErrorKind::Invalid, "describing the cluster")?;
+        if spreads {
+            spread::over_all_voters(&mut cluster)?;
+            cluster.validate().context(ErrorKind::Invalid, "describing the cluster")?;
+        }
+        let mut text = toml::to_string(&cluster).context(ErrorKind::Other, "describing the cluster")?;
+        if purpose == Purpose::Production && cluster.payout.is_none() {
+            text.push_str(PAYOUT_EXAMPLE);
+        }
+        let writing = || format!("writing the cluster's files into {}", dir.display());
+        RealDisk.create_dir_all(&dir.join(SECRETS)).context(ErrorKind::Other, writing())?;
+        let made = ClusterDir { dir: fs::canonicalize(dir).context(ErrorKind::Other, writing())? };
+        session.publish(&made.session_key_file()).context(ErrorKind::Other, writing())?;
+        resource.publish(&made.resource_key_file()).context(ErrorKind::Other, writing())?;
+        for file in [ADMIN_TOKEN, HISTORY_KEY] {
+            let written =
+                RealDisk.publish(&made.dir.join(file), &own_file(&HEXLOWER.encode(&secret()?), wraps)?);
+            written.context(ErrorKind::Other, writing())?;
+        }
+        if !insecure {
+            // An authority is there already if an earlier attempt was stopped half-way.
+            let authority = Authority::open(&made.authority());
+            let authority = authority.or_else(|_| Authority::create(&made.authority(), name))?;
+            made.issue(&authority, &cluster, CERTIFICATE_DAYS, wraps)?;
+        }
+        // Written last, because this file marks the directory as complete.
+        RealDisk.publish(&made.cluster_file(), text.as_bytes()).context(ErrorKind::Other, writing())?;
+        Ok(made)
+    }
+
+    /// Loads an existing directory. Returns `NotFound` if it holds no cluster.
+    pub fn load(dir: &Path) -> Result<ClusterDir> {
+        let found = fs::canonicalize(dir).ok().filter(|found| found.join(CLUSTER_FILE).exists());
+        let cure = "start one on this machine with `hongbao dev up`, or create one for several machines with `hongbao cluster init`";
+        let missing = format!("{} holds no cluster: {cure}", dir.display());
+        Ok(ClusterDir { dir: found.context(ErrorKind::NotFound, missing)? })
+    }
+
+    pub fn path(&self) -> &Path {
+        &self.dir
+    }
+
+    pub fn cluster_file(&self) -> PathBuf {
+        self.dir.join(CLUSTER_FILE)
+    }
+
+    pub fn session_key_file(&self) -> PathBuf {
+        self.dir.join("secrets/session.key")
+    }
+
+    pub fn resource_key_file(&self) -> PathBuf {
+        self.dir.join("secrets/resource.key")
+    }
+
+    pub fn authority(&self) -> PathBuf {
+        self.dir.join("ca")
+    }
+
+    /// Returns the folder of the certificates for the nodes and for the operator who is here.
+    pub fn certificates(&self) -> PathBuf {
+        self.dir.join(CERTIFICATES)
+    }
+
+    /// Issues certificates to all nodes and to the operator, whose key is wrapped if the previous one was.
+    /// Returns `Refused` if that needs a wrap command and none is set.
+    pub fn issue_to_all(&self, authority: &Authority, cluster: &Cluster, days: u32) -> Result<()> {
+        let before = fs::read(self.certificates().join(format!("{PERSON}.key")));
+        let wraps = before.is_ok_and(|file| !wrap::is_plain(&file));
+        ErrorKind::Refused.unless(!wraps || wrap::is_wanted(), || {
+            format!("{PERSON}.key is wrapped, and its replacement would not be: set HONGBAO_WRAP to a wrap command")
+        })?;
+        self.issue(authority, cluster, days, wraps)
+    }
+
+    fn issue(&self, authority: &Authority, cluster: &Cluster, days: u32, wraps: bool) -> Result<()> {
+        cluster.nodes.iter().try_for_each(|node| self.issue_to(node, authority, days))?;
+        let operator = Subject::Person { name: "operator".to_owned(), role: PersonRole::Treasurer };
+        let issued = authority.issue(&operator, &[], days)?;
+        let key = own_file(&issued.key_pem, wraps)?;
+        issued.install_as(&key, &self.certificates(), PERSON, &authority.certificate_pem())
+    }
+
+    pub fn issue_to(&self, node: &Node, authority: &Authority, days: u32) -> Result<()> {
+        let issued = authority.issue(&node.subject(), &node.hosts(), days)?;
+        let key = file_for(node, &issued.key_pem)?;
+        issued.install_as(&key, &self.certificates(), &node.id.to_string(), &authority.certificate_pem())
+    }
+
+    pub fn cluster(&self) -> Result<Cluster> {
+        Cluster::load(&self.cluster_file())
+    }
+
+    /// Packs all that a node's machine needs, for the user `hongbao` there. Returns `Refused` if the node has
+    /// run in this directory: its disk votes, and a copy of it would vote a second time.
+    pub fn bundle(&self, id: NodeId) -> Result<PathBuf> {
+        let cluster = self.cluster()?;
+        let node = cluster.node(id)?;
+        let own = &node.data_dir;
+        ErrorKind::Refused.unless(!own.join(identity::FILE_NAME).exists(), || {
+            let cure = "bundles are only for clusters that `hongbao cluster init` created";
+            format!("{id} has run in {}, and its disk must not be copied: {cure}", self.dir.display())
+        })?;
+        RealDisk.create_dir_all(own).context(ErrorKind::Other, own.display())?;
+        let staged = self.dir.join(format!("{id}.packing"));
+        let bundle = self.dir.join(format!("{id}.tar"));
+        let packed = self.stage(&cluster, node, &staged).and_then(|parts| {
+            let own = self.inside(own)?;
+            let packed = publish_with(&bundle, |archive| {
+                let mut tar = Command::new("tar");
+                tar.args(["--create", "--file=-", "--sort=name", "--mode=u=rwX,go=", "--owner=hongbao:0"]);
+                tar.args(["--group=hongbao:0", "--directory"]).arg(&staged);
+                // The folders themselves too: root's umask might close them to the node.
+                let folders =
+                    [SECRETS, CERTIFICATES].into_iter().filter(|folder| staged.join(folder).exists());
+                tar.arg("--no-recursion").args(folders).arg("--recursion").args(&parts);
+                tar.arg("--directory").arg(&self.dir).arg(CLUSTER_FILE).arg(own);
+                let ended = tar.stdout(archive.try_clone()?).status()?;
+                if ended.success() { Ok(()) } else { Err(io::Error::other(format!("tar: {ended}"))) }
+            });
+            packed.context(ErrorKind::Other, format_args!("packing {}", bundle.display()))
+        });
+        // It may not have been made.
+        let _ = fs::remove_dir_all(&staged);
+        packed.map(|()| bundle)
+    }
+
+    /// Copies a node's secrets and certificates into a folder, as its machine is to have them; returns their
+    /// paths there.
+    fn stage(&self, cluster: &Cluster, node: &Node, staged: &Path) -> Result<Vec<PathBuf>> {
+        let mut files = Vec::new();
+        let read = |file: &Path| fs::read(file).context(ErrorKind::NotFound, file.display());
+        let for_payouts = cluster.payout_secrets_of(node);
+        for secret in cluster.secrets_of(node).into_iter().filter(|secret| !for_payouts.contains(secret)) {
+            let found = read(&secret)?;
+            let is_own = secret.ends_with(format!("{}.key", node.id));
+            let content = match is_own && !wrap::is_plain(&found) {
+                true => found,
+                false => file_for(node, &(read_secret(&RealDisk, &secret)? + "\n"))?,
+            };
+            let certificate = (is_own || secret.ends_with("edge.key")).then(|| secret.with_extension("crt"));
+            for file in is_own.then(|| secret.with_file_name("ca.crt")).into_iter().chain(certificate) {
+                files.push((file.clone(), read(&file)?));
+            }
+            files.push((secret, content));
+        }
+        files.extend(payout_files(cluster, node)?);
+        let copy = |(file, content): (PathBuf, Vec<u8>)| {
+            let part = self.inside(&file)?;
+            let copy = staged.join(part);
+            let made = RealDisk.create_dir_all(copy.parent().unwrap_or(staged));
+            made.and_then(|()| RealDisk.publish(&copy, &content))
+                .context(ErrorKind::Other, copy.display())?;
+            Ok(part.to_owned())
+        };
+        files.into_iter().map(copy).collect()
+    }
+
+    fn inside<'p>(&self, part: &'p Path) -> Result<&'p Path> {
+        let inside = part.strip_prefix(&self.dir).map_err(|_| "name it by a path relative to cluster.toml");
+        inside.context(ErrorKind::Invalid, format_args!("packing {}", part.display()))
+    }
+}
+
+/// Returns the back end's files as a node is to have them; none unless it is a payer.
+fn payout_files(cluster: &Cluster, node: &Node) -> Result<Vec<(PathBuf, Vec<u8>)>> {
+    let Some(settings) = cluster.payout_of(node) else { return Ok(Vec::new()) };
+    // A file that the payer could not use is found here, and not during the event.
+    providers::open(settings, &Surroundings::real()).context(ErrorKind::Invalid, "packing [payout]")?;
+    let mut files = Vec::new();
+    for file in cluster.payout_secrets_of(node) {
+        let text = RealDisk.read(&file).and_then(|found| wrap::unwrapped(&found));
+        let text = text.context(ErrorKind::Invalid, file.display())?;
+        let content = file_for(node, str::from_utf8(&text).context(ErrorKind::Invalid, file.display())?)?;
+        files.push((file, content));
+    }
+    for file in cluster.public_payout_files_of(node) {
+        let content = RealDisk.read(&file).context(ErrorKind::NotFound, file.display())?;
+        files.push((file, content));
+    }
+    Ok(files)
+}
+
+/// Returns the file for a secret of the operators.
+fn own_file(text: &str, wraps: bool) -> Result<Vec<u8>> {
+    let file = if wraps { wrap::wrapped(text) } else { wrap::wrapped_by(None, text) };
+    Ok(file.context(ErrorKind::Other, "wrapping a secret")?.to_vec())
+}
+
+/// Returns the file for a secret of a node.
+fn file_for(node: &Node, text: &str) -> Result<Vec<u8>> {
+    let file = wrap::wrapped_by(node.wrap_command.as_deref(), text);
+    Ok(file.context(ErrorKind::Other, format_args!("wrapping a secret for {}", node.id))?.to_vec())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::PermissionsExt;
+
+    use world::subject::NodeRole;
+
+    use super::*;
+
+    const PORTS: Ports = Ports::DEFAULT;
+
+    fn id(text: &str) -> NodeId {
+        text.parse().expect("a node")
+    }
+
+    fn create(dir: &Path, names: &[&str]) -> Result<ClusterDir> {
+        let nodes = names.iter().map(|name| node(id(name), &format!("{name}.example.org"), PORTS));
+        ClusterDir::create(dir, "gala", Vec::from_iter(nodes), 2, None, Purpose::Production)
+    }
+
+    fn tar(words: &[&str], file: &Path) -> String {
+        let ran = Command::new("tar").args(words).arg("--file").arg(file).output().expect("tar starts");
+        assert!(ran.status.success(), "{ran:?}");
+        String::from_utf8(ran.stdout).expect("text")
+    }
+
+    #[test]
+    fn a_bundle_has_all_that_its_node_needs_and_nothing_of_others() {
+        let dir = tempfile::tempdir().expect("tempdir");
+        let made = create(&dir.path().join("gala"), &["a1", "b1", "c1"]).expect("made");
+        for own in ["a1/secrets", "b1/secrets"].map(|own| made.path().join(own)) {
+            RealDisk.create_dir_all(&own).expect("made");
+            RealDisk.publish(&own.join("build.key"), b"key").expect("written");
+        }
+        let bundle = made.bundle(id("a1")).expect("packed");
+        assert_eq!(fs::metadata(&bundle).expect("there").permissions().mode() & 0o777, 0o600);
+        let mut names = Vec::new();
+        for line in tar(&["--list", "--verbose"], &bundle).lines() {
+            let rights = if line.ends_with('/') { "drwx------" } else { "-rw-------" };
+            assert!(line.starts_with(&format!("{rights} hongbao/hongbao ")), "{line}");
+            names.extend(line.rsplit(' ').next().map(str::to_owned));
+        }
+        let own = ["a1/", "a1/secrets/", "a1/secrets/build.key"];
+        assert_eq!(names[..4], ["secrets/", "tls/", ADMIN_TOKEN, HISTORY_KEY]);
+        assert_eq!(names[4..8], ["tls/ca.crt", "tls/a1.crt", "tls/a1.key", CLUSTER_FILE]);
+        assert_eq!(names[8..], own);
+
+        let machine = dir.path().join("machine");
+        fs::create_dir(&machine).expect("made");
+        tar(&["--extract", "--directory", machine.to_str().expect("UTF-8")], &bundle);
+        let unpacked = ClusterDir::load(&machine).expect("a cluster's directory").cluster().expect("sound");
+        assert!(unpacked.admin_token(&RealDisk).expect("readable").is_some());
+        assert!(unpacked.tls("a1", false).expect("sound certificates").is_some());
+        assert!(unpacked.tls("b1", false).is_err(), "these are others'");
+        assert!(unpacked.net().is_err(), "these are others'");
+        assert!(unpacked.node(id("a1")).expect("itself").data_dir.ends_with("machine/a1"));
+    }
+
+    #[test]
+    fn only_who_issues_packets_can_act_as_a_user_and_only_whom_users_call_has_their_certificate() {
+        let dir = tempfile::tempdir().expect("tempdir");
+        let names = ["a1", "b1", "c1", "a2", "a3"];
+        let mut nodes: Vec<Node> = names.map(|name| node(id(name), name, PORTS)).into();
+        nodes[3].roles = [NodeRole::Settler].into();
+        nodes[4].roles = [NodeRole::Opener].into();
+        let made = ClusterDir::create(dir.path(), "gala", nodes, 2, None, Purpose::Production).expect("made");
+        for file in ["edge.crt", "edge.key"] {
+            fs::write(made.certificates().join(file), file).expect("written");
+        }
+        for (name, history, edge) in [("a1", true, true), ("a2", false, false), ("a3", false, true)] {
+            let names = tar(&["--list"], &made.bundle(id(name)).expect("packed"));
+            let has = [ADMIN_TOKEN, HISTORY_KEY, "edge.crt", "edge.key"].map(|file| names.contains(file));
+            assert_eq!(has, [true, history, edge, edge], "{names}");
+        }
+    }
+
+    #[test]
+    fn the_example_of_payouts_works_and_only_payers_get_its_files() {
+        const SECRET_FILE: &str = "secrets/wallet.secret";
+        let dir = tempfile::tempdir().expect("tempdir");
+        let made = create(dir.path(), &["a1", "b1", "c1"]).expect("made");
+        let text = fs::read_to_string(made.cluster_file()).expect("readable");
+        let (nodes, example) = text.split_once("# [payout]").expect("an example");
+        let payers = nodes.replacen("data_dir", "roles = ROLES\ndata_dir", 2);
+        let roles = [NodeRole::DEFAULT, &[NodeRole::Payer]].concat();
+        let payers = payers.replace("ROLES", &serde_json::to_string(&roles).expect("JSON"));
+        let example = example.replace("\n# ", "\n");
+        fs::write(made.cluster_file(), format!("{payers}[payout]{example}ca_file = \"wallet-ca.crt\""))
+            .expect("written");
+        fs::copy(made.certificates().join("ca.crt"), made.path().join("wallet-ca.crt")).expect("copied");
+
+        let missing = made.bundle(id("a1")).expect_err("there is no secret yet");
+        assert!(missing.message.contains(SECRET_FILE), "{missing}");
+        fs::write(made.path().join(SECRET_FILE), format!("whsec_{}\n", "A".repeat(44)).repeat(2))
+            .expect("written");
+        for (name, is_payer) in [("a1", true), ("c1", false)] {
+            let names = tar(&["--list"], &made.bundle(id(name)).expect("packed"));
+            assert_eq!(
+                [SECRET_FILE, "wallet-ca.crt"].map(|file| names.contains(file)),
+                [is_payer; 2],
+                "{names}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_cluster_is_made_once_from_nodes_in_three_zones_and_its_disks_have_no_copies() {
+        let dir = tempfile::tempdir().expect("tempdir");
+        let kind = |names: &[&str]| create(dir.path(), names).map_err(|error| error.kind);
+        assert_eq!(kind(&["a1", "b1"]).expect_err("two zones"), ErrorKind::Invalid);
+        assert_eq!(RealDisk.list(dir.path()).expect("listed"), Vec::<String>::new());
+        let made = kind(&["a1", "b1", "c1"]).expect("made");
+        assert_eq!(kind(&["a1", "b1", "c1"]).expect_err("there is one"), ErrorKind::Conflict);
+        assert_eq!(made.bundle(id("a2")).expect_err("no such node").kind, ErrorKind::NotFound);
+        made.bundle(id("a1")).expect("packed");
+        fs::write(made.path().join("a1").join(identity::FILE_NAME), "it has run").expect("written");
+        assert_eq!(made.bundle(id("a1")).expect_err("a disk that votes").kind, ErrorKind::Refused);
+    }
+
+    #[test]
+    fn a_node_listens_at_its_address_or_for_a_name_at_all() {
+        let check = |host: &str, peers: &str, listens_at: &str| {
+            let node = node(id("a1"), host, PORTS);
+            assert_eq!((&*node.peers, &*node.listens_at(&node.peers)), (peers, listens_at));
+        };
+        check("10.0.1.1", "10.0.1.1:7000", "10.0.1.1:7000");
+        check("fd00::1", "[fd00::1]:7000", "[fd00::1]:7000");
+        check("a1.example.org", "a1.example.org:7000", "0.0.0.0:7000");
+    }
+}

@@ -1,0 +1,19 @@
+//! What the programs share when they run in a person's shell: common options, the cluster's directory, output,
+//! progress and exit codes.
+//!
+//! Invariant: data goes to standard output, and everything else to standard error.
+//!
+//! Not here: any command (crates `hongbao`, `lab` and `sim`).
+
+// First, so that its macro is in force in all other modules.
+#[macro_use]
+pub mod pipes;
+
+pub mod cluster_dir;
+pub mod exit;
+pub mod instant;
+pub mod login;
+pub mod options;
+pub mod output;
+pub mod planner;
+pub mod progress;

@@ -1,0 +1,191 @@
+//! Options that most commands share: the cluster to talk to, the build directory, and the reason.
+
+use std::ffi::OsString;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use admin::config::Cluster;
+use admin::connection::Connected;
+use admin::error::{Context, ErrorKind, OpError, Result};
+use admin::event::distribute::BuildDir;
+use clap::Args;
+use payment::archive::Archive;
+use ticket::sign::SigningKey;
+use world::disk::{Disk, RealDisk};
+
+use crate::cluster_dir::ClusterDir;
+
+/// Variable that names the cluster's directory if neither `--dir` nor `--cluster` is given.
+pub const DIR_VARIABLE: &str = "HONGBAO_DIR";
+const CLUSTER_VARIABLE: &str = "HONGBAO_CLUSTER";
+const TOKEN_VARIABLE: &str = "HONGBAO_TOKEN_FILE";
+/// Maximum length of a reason. It fits the head of a request even if every character is escaped.
+const REASON_CHARS_MAX: usize = 500;
+
+#[derive(Clone, Debug, Args)]
+pub struct Target {
+    /// Cluster directory that `dev up` or `cluster init` created [env: HONGBAO_DIR]
+    #[arg(long)]
+    pub dir: Option<PathBuf>,
+    /// Path of cluster.toml [env: HONGBAO_CLUSTER]
+    #[arg(long, conflicts_with = "dir")]
+    pub cluster: Option<PathBuf>,
+}
+
+impl Target {
+    /// Returns a client of the cluster, with the caller's certificate and token.
+    pub fn connect(&self) -> Result<Connected> {
+        let mut cluster = self.cluster()?;
+        if let Some(file) = std::env::var_os(TOKEN_VARIABLE).filter(|file| !file.is_empty()) {
+            cluster.admin_token_file = Some(file.into());
+        } else if cluster.tls_dir.is_some() {
+            // Everybody has the same cluster.toml, but few have the token that it names. The certificate
+            // identifies the others.
+            cluster.admin_token_file.take_if(|file| RealDisk.load(file).is_err());
+        }
+        let net = cluster.net()?;
+        Connected::to(cluster, net, &RealDisk)
+    }
+
+    /// Returns the words that make another command in this shell find the same cluster, from any directory.
+    pub fn options(&self) -> String {
+        let named = [("--dir", &self.dir), ("--cluster", &self.cluster)];
+        let words = named.into_iter().filter_map(|(option, path)| {
+            let path = path.as_ref()?;
+            let path = std::path::absolute(path).unwrap_or_else(|_| path.clone());
+            Some(format!(" {option} {}", shell_word(&path.to_string_lossy())))
+        });
+        words.collect()
+    }
+
+    /// Reads the cluster's file.
+    pub fn cluster(&self) -> Result<Cluster> {
+        Cluster::load(&self.file()?)
+    }
+
+    /// Returns the path of the cluster's file.
+    pub fn file(&self) -> Result<PathBuf> {
+        match self.named(|name| std::env::var_os(name)) {
+            (Some(_), Some(_)) => {
+                let cure = "unset one, or give --dir or --cluster";
+                let message = format!(
+                    "{DIR_VARIABLE} and {CLUSTER_VARIABLE} are both set, and may name two clusters: {cure}"
+                );
+                Err(OpError::new(ErrorKind::Invalid, message))
+            }
+            (Some(dir), None) => Ok(ClusterDir::load(&dir)?.cluster_file()),
+            (None, Some(file)) => Ok(file),
+            (None, None) => {
+                let cure = "give its directory with --dir or its cluster.toml with --cluster";
+                let message = format!("which cluster? {cure}, or set {DIR_VARIABLE} or {CLUSTER_VARIABLE}");
+                Err(OpError::new(ErrorKind::Invalid, message))
+            }
+        }
+    }
+
+    /// Reads a signing key from the file `named`, or else from the file `own` in the cluster's directory.
+    pub fn signing_key(&self, named: Option<PathBuf>, own: fn(&ClusterDir) -> PathBuf) -> Result<SigningKey> {
+        let (dir, _) = self.named(|name| std::env::var_os(name));
+        let file = match (named, dir) {
+            (Some(file), _) => file,
+            (None, Some(dir)) => own(&ClusterDir::load(&dir)?),
+            (None, None) => {
+                return Err(OpError::new(ErrorKind::Invalid, "no signing key was given: add --key FILE"));
+            }
+        };
+        SigningKey::load(&RealDisk, &file).context(ErrorKind::Denied, "reading the key")
+    }
+
+    /// Returns the directory and the file that the caller named. Either option overrides both variables.
+    /// clap's own `env` would treat `--cluster` and a variable for `--dir` as a conflict.
+    fn named(&self, variable: impl Fn(&str) -> Option<OsString>) -> (Option<PathBuf>, Option<PathBuf>) {
+        if self.dir.is_some() || self.cluster.is_some() {
+            return (self.dir.clone(), self.cluster.clone());
+        }
+        let path = |name| variable(name).filter(|path| !path.is_empty()).map(PathBuf::from);
+        (path(DIR_VARIABLE), path(CLUSTER_VARIABLE))
+    }
+}
+
+/// Quotes text for a shell, if it needs that.
+fn shell_word(text: &str) -> String {
+    let is_plain = text.chars().all(|sign| sign.is_alphanumeric() || "/._-".contains(sign));
+    if is_plain { text.to_owned() } else { format!("'{}'", text.replace('\'', r"'\''")) }
+}
+
+#[derive(Debug, Args)]
+pub struct Why {
+    /// Reason to record in the journal
+    #[arg(long, value_parser = reason)]
+    reason: Option<String>,
+}
+
+fn reason(text: &str) -> Result<String, String> {
+    let is_short = text.chars().count() <= REASON_CHARS_MAX;
+    is_short.then(|| text.to_owned()).ok_or_else(|| format!("write at most {REASON_CHARS_MAX} characters"))
+}
+
+impl Why {
+    /// Makes the client send the reason with its requests.
+    pub fn give(&self, connected: Connected) -> Connected {
+        connected.because(self.reason.as_deref())
+    }
+}
+
+#[derive(Debug, Args)]
+pub struct Place {
+    #[command(flatten)]
+    target: Target,
+    /// Build directory that `plan build` created
+    #[arg(long)]
+    build: PathBuf,
+}
+
+impl Place {
+    /// Connects to the cluster and loads the build directory.
+    pub fn open(&self) -> Result<(Connected, BuildDir)> {
+        Ok((self.target.connect()?, BuildDir::load(Arc::new(RealDisk), &self.build)?))
+    }
+
+    /// Loads the build directory, and verifies the archive of its event. No cluster is needed.
+    pub fn open_archive(&self, file: &Path) -> Result<(Arc<Archive>, BuildDir)> {
+        let build = BuildDir::load(Arc::new(RealDisk), &self.build)?;
+        Ok((admin::money::archive::open(&build, file)?, build))
+    }
+
+    /// Opens a build that nodes can serve. `Refused` for a build of version 1.
+    pub fn open_deployable(&self) -> Result<(Connected, BuildDir)> {
+        let (connected, build) = self.open()?;
+        build.check_deployable()?;
+        Ok((connected, build))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_suggested_command_names_the_cluster_in_one_word_of_the_shell() {
+        let options = |dir: Option<&str>| Target { dir: dir.map(PathBuf::from), cluster: None }.options();
+        assert_eq!(options(None), "");
+        assert_eq!(options(Some("/srv/gala")), " --dir /srv/gala");
+        assert_eq!(options(Some("/srv/ada's $gala")), r" --dir '/srv/ada'\''s $gala'");
+    }
+
+    #[test]
+    fn an_option_wins_over_both_variables() {
+        let path = |text: &str| (!text.is_empty()).then(|| PathBuf::from(text));
+        let check = |options: [&str; 2], variables: [&str; 2], want: [&str; 2]| {
+            let target = Target { dir: path(options[0]), cluster: path(options[1]) };
+            let variable = |name: &str| Some(variables[usize::from(name == CLUSTER_VARIABLE)].into());
+            assert_eq!(target.named(variable), (path(want[0]), path(want[1])), "{options:?} {variables:?}");
+        };
+        check(["dev", ""], ["other", "c.toml"], ["dev", ""]);
+        check(["", "c.toml"], ["other", "d.toml"], ["", "c.toml"]);
+        check(["", ""], ["dev", ""], ["dev", ""]);
+        check(["", ""], ["dev", "c.toml"], ["dev", "c.toml"]);
+        check(["", ""], ["", "c.toml"], ["", "c.toml"]);
+        check(["", ""], ["", ""], ["", ""]);
+    }
+}

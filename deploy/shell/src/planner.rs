@@ -1,0 +1,67 @@
+//! Runs the planner's long tasks with a progress bar, and stops them on Ctrl-C.
+
+use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use admin::error::{ErrorKind, OpError, Result};
+use indicatif::{ProgressBar, ProgressStyle};
+use plan::{BuildError, BuildOptions, BuildSummary, VerifyError, VerifyOptions, VerifySummary, Watch};
+use world::clock::SystemClock;
+
+use crate::output::person_watches;
+
+/// Set by the first interrupt: a build then leaves nothing behind.
+static STOP: AtomicBool = AtomicBool::new(false);
+
+pub fn build(options: &BuildOptions) -> Result<BuildSummary> {
+    watched(|watch| plan::build(options, watch).map_err(built))
+}
+
+pub fn amend(options: &plan::AmendOptions) -> Result<plan::AmendSummary> {
+    watched(|watch| plan::amend(options, watch).map_err(built))
+}
+
+pub fn verify(dir: &Path, options: VerifyOptions) -> Result<VerifySummary> {
+    watched(|watch| plan::verify(dir, options, watch).map_err(verified))
+}
+
+fn watched<T>(work: impl FnOnce(Watch<'_>) -> Result<T>) -> Result<T> {
+    let bar = if person_watches() { ProgressBar::no_length() } else { ProgressBar::hidden() };
+    let style = ProgressStyle::with_template("  {spinner} {human_pos} {msg}, {per_sec:0}");
+    bar.set_style(style.expect("a valid template"));
+    bar.set_message("packets");
+    let listener = tokio::spawn(async {
+        if tokio::signal::ctrl_c().await.is_ok() {
+            STOP.store(true, Ordering::SeqCst);
+        }
+    });
+    let clock = SystemClock::new();
+    let progress = |done: u64| bar.inc(done);
+    let stop = || STOP.load(Ordering::SeqCst);
+    let done =
+        tokio::task::block_in_place(|| work(Watch { clock: &clock, progress: &progress, stop: &stop }));
+    listener.abort();
+    bar.finish_and_clear();
+    done
+}
+
+pub fn built(error: BuildError) -> OpError {
+    let kind = match &error {
+        BuildError::Check(_)
+        | BuildError::UnknownScheme { .. }
+        | BuildError::Placement(_)
+        | BuildError::Amend(_) => ErrorKind::Invalid,
+        BuildError::Exists { .. } => ErrorKind::Conflict,
+        BuildError::Stopped | BuildError::System(_) | BuildError::Write { .. } => ErrorKind::Other,
+    };
+    OpError::new(kind, error.to_string())
+}
+
+pub fn verified(error: VerifyError) -> OpError {
+    let kind = match &error {
+        VerifyError::Failed(_) => ErrorKind::Unverified,
+        VerifyError::NotFound { .. } => ErrorKind::NotFound,
+        VerifyError::Stopped | VerifyError::System(_) => ErrorKind::Other,
+    };
+    OpError::new(kind, error.to_string())
+}
