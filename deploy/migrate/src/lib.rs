@@ -1,0 +1,1 @@
+//! Converts data older than release 0.1.0.
