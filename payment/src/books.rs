@@ -28,6 +28,7 @@ mod command;
 mod erase;
 mod excerpt;
 mod payouts;
+pub mod purse;
 
 use std::collections::BTreeSet;
 use std::error::Error;
@@ -46,13 +47,13 @@ use world::mutant::{Mutant, armed};
 pub(crate) use command::Command;
 pub use command::{KINDS, credits, preloads, refunds};
 pub(crate) use erase::TABLES_OF_A_BUILD;
-pub use erase::erase_command;
+pub use erase::{DELETED_PREFIX, erase_command};
 pub use excerpt::KeyExcerpts;
 
+use self::purse::command::PurseCommand;
+use self::purse::id::{DUE, PURSES, SUMS};
 use crate::keyspace::{self, BuildTag, Deposit};
 use crate::ledger::{Account, AccountKind, Ledger, Transfer};
-use crate::payout::command::PurseCommand;
-use crate::payout::id::{DUE, PURSES, SUMS};
 use crate::rejection::Rejection;
 use crate::row::{Reason, Row, RowState, StoredError};
 

@@ -9,20 +9,18 @@
 //! Invariant I15: released = owed + sending + paid + lapsed. No user receives more than the confirmed
 //! credits, and no payment is made twice.
 //!
-//! Not here: the rules that data groups apply (`books/payouts.rs`), and the back ends (crate `providers`).
+//! Not here: the format of purses (`books/purse.rs`), the rules that data groups apply (`books/payouts.rs`),
+//! and the back ends (crate `providers`).
 
-pub mod command;
 pub mod file;
-pub mod id;
 pub mod mandate;
 pub mod payer;
 pub mod provider;
-pub mod purse;
 pub mod release;
 pub mod settings;
 pub mod store;
-pub mod sums;
-mod wire;
+
+pub use crate::books::purse::{self, command, id, sums};
 
 #[cfg(test)]
 pub(crate) mod testing;

@@ -26,7 +26,7 @@ use ticket::opening::Opening;
 use crate::keyspace::{self, BuildTag, Deposit, parts};
 use crate::row::{Reason, Row};
 
-/// Numbers and names of the kinds of commands. Those from 10 to 15 are about purses (`payout/command.rs`).
+/// Numbers and names of the kinds of commands. Those from 10 to 15 are about purses (`purse/command.rs`).
 pub const KINDS: [(u8, &str); 16] = [
     (1, "settle"),
     (2, "keep"),

@@ -14,10 +14,12 @@ use bytes::Bytes;
 use kvsvr::procedure::{Decision, State};
 use ticket::id::BuildId;
 
-use crate::deletion::DELETED_PREFIX;
+use crate::books::purse::id::{DUE, PURSES, SUMS, sums_key};
+use crate::books::purse::sums::GroupSums;
 use crate::keyspace::{self, ACCOUNT, BuildTag, FUND, INSTANT, REJECTED, ROW};
-use crate::payout::id::{DUE, PURSES, SUMS, sums_key};
-use crate::payout::sums::GroupSums;
+
+/// Prefix of the records that say that an event is deleted. Only such a record lets the books erase a build.
+pub const DELETED_PREFIX: &str = "hongbao/deleted/";
 
 const ERASE: u8 = 18;
 pub(super) const ERASED: &[u8] = b"hongbao/erased/";

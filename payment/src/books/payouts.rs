@@ -22,10 +22,10 @@ use kvsvr::procedure::{Decision, State};
 use ticket::money::Fen;
 use world::UnixMs;
 
-use crate::payout::command::{Conclusion, PurseCommand};
-use crate::payout::id::{OrderId, PurseId, due_key, sums_key};
-use crate::payout::purse::{Note, NoteKind, ORDERS_MAX, Order, OrderState, Purse, Release};
-use crate::payout::sums::GroupSums;
+use crate::books::purse::command::{Conclusion, PurseCommand};
+use crate::books::purse::id::{OrderId, PurseId, due_key, sums_key};
+use crate::books::purse::sums::GroupSums;
+use crate::books::purse::{Note, NoteKind, ORDERS_MAX, Order, OrderState, Purse, Release};
 
 type Verdict<T> = Result<T, Box<dyn Error>>;
 

@@ -12,7 +12,7 @@ use ticket::sign::{Signature, SigningKey, VerifyingKey};
 use world::UnixMs;
 
 use super::settings::Backend;
-use super::wire::Writer;
+use crate::books::purse::wire::Writer;
 
 pub const MANDATE_PREFIX: &str = "hongbao/payout/";
 const DOMAIN: &str = "hongbao/payout-terms";

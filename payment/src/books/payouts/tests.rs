@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use proptest::prelude::*;
 
 use super::*;
-use crate::payout::id::DUE;
+use crate::books::purse::id::DUE;
+use crate::books::purse::sums::Sums;
 use crate::payout::store::Purses;
-use crate::payout::sums::Sums;
 use crate::payout::testing::{BUILD, START, Till, order_id, release};
 use crate::testing::block_on;
 

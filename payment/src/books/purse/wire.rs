@@ -55,7 +55,7 @@ impl<'a> Reader<'a> {
 
 /// The bytes that were written so far.
 #[derive(Default)]
-pub(super) struct Writer(pub Vec<u8>);
+pub(crate) struct Writer(pub Vec<u8>);
 
 impl Writer {
     pub fn bytes(&mut self, bytes: &[u8]) {

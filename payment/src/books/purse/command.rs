@@ -17,8 +17,8 @@ use ticket::money::Fen;
 use world::UnixMs;
 
 use super::id::{OrderId, PURSE_ID_LEN, PurseId};
-use super::purse::{NOTE_BYTES_MAX, Note, NoteKind, Release};
 use super::wire::{Reader, Writer};
+use super::{NOTE_BYTES_MAX, Note, NoteKind, Release};
 
 const RELEASE: u8 = 10;
 const ORDER: u8 = 11;

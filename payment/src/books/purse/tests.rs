@@ -5,10 +5,10 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::books::KINDS;
-use crate::payout::command::{Conclusion, PurseCommand};
+use crate::books::purse::command::{Conclusion, PurseCommand};
+use crate::books::purse::sums::GroupSums;
 use crate::payout::mandate::SignedTerms;
 use crate::payout::settings::Backend;
-use crate::payout::sums::GroupSums;
 use crate::payout::testing::{finance_key, login, order_id, release, terms};
 
 fn order(fen: u64, state: OrderState) -> Order {

@@ -77,7 +77,7 @@ impl PurseId {
     }
 
     /// Returns a number that differs between purses, to spread their retries in time.
-    pub(super) fn jitter(self) -> u8 {
+    pub(crate) fn jitter(self) -> u8 {
         self.holder[0]
     }
 }

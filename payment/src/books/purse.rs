@@ -13,6 +13,11 @@
 //! Invariants: credits are distinct packets. Only the last order can be open. Open and paid orders and the
 //! lapsed amount never exceed the credits. Bytes that break one of these do not decode.
 
+pub mod command;
+pub mod id;
+pub mod sums;
+pub(crate) mod wire;
+
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
@@ -24,9 +29,9 @@ use ticket::user::Login;
 use world::UnixMs;
 use world::text::one_line;
 
-use super::id::{OrderId, PurseId};
-use super::sums::Sums;
-use super::wire::{Reader, Writer};
+use self::id::{OrderId, PurseId};
+use self::sums::Sums;
+use self::wire::{Reader, Writer};
 
 const FORMAT: u8 = 1;
 const DOMAIN: &str = "hongbao/release";
@@ -72,12 +77,12 @@ impl Release {
         money::sum(self.credits.iter().map(|credit| credit.amount)).expect("few amounts of 32 bits")
     }
 
-    pub(super) fn write(&self, writer: &mut Writer) {
+    fn write(&self, writer: &mut Writer) {
         writer.bytes(&signed_part(self.build, &self.login, &self.credits));
         writer.bytes(&self.signature.0);
     }
 
-    pub(super) fn read(reader: &mut Reader<'_>) -> Option<Release> {
+    fn read(reader: &mut Reader<'_>) -> Option<Release> {
         let build = BuildId(reader.array()?);
         let login = reader.text()?.parse().ok()?;
         let count = usize::from(reader.u16()?);
@@ -191,7 +196,7 @@ impl Note {
         Note { kind, text: one_line(text) }
     }
 
-    pub(super) fn write(note: Option<&Note>, writer: &mut Writer) {
+    fn write(note: Option<&Note>, writer: &mut Writer) {
         writer.u8(match note.map(|note| note.kind) {
             None => 0,
             Some(NoteKind::Confirm) => 1,
@@ -202,7 +207,7 @@ impl Note {
         writer.text(note.map_or("", |note| &note.text));
     }
 
-    pub(super) fn read(reader: &mut Reader<'_>) -> Option<Option<Note>> {
+    fn read(reader: &mut Reader<'_>) -> Option<Option<Note>> {
         let kind = reader.u8()?;
         let text = reader.text().filter(|text| text.len() <= NOTE_BYTES_MAX)?.to_owned();
         let kind = match kind {
