@@ -20,7 +20,7 @@ pub(crate) mod wire;
 
 use std::collections::BTreeSet;
 
-use bytes::Bytes;
+use bytes::{Buf, BufMut, Bytes};
 use serde::{Deserialize, Serialize};
 use ticket::id::{BuildId, PacketId, SlotNo};
 use ticket::money::{self, Fen};
@@ -31,7 +31,7 @@ use world::text::one_line;
 
 use self::id::{OrderId, PurseId};
 use self::sums::Sums;
-use self::wire::{Reader, Writer};
+use self::wire::{get_array, get_fen, get_flag, get_text, get_time, put_count, put_text};
 
 const FORMAT: u8 = 1;
 const DOMAIN: &str = "hongbao/release";
@@ -77,43 +77,43 @@ impl Release {
         money::sum(self.credits.iter().map(|credit| credit.amount)).expect("few amounts of 32 bits")
     }
 
-    fn write(&self, writer: &mut Writer) {
-        writer.bytes(&signed_part(self.build, &self.login, &self.credits));
-        writer.bytes(&self.signature.0);
+    fn write(&self, bytes: &mut Vec<u8>) {
+        bytes.put_slice(&signed_part(self.build, &self.login, &self.credits));
+        bytes.put_slice(&self.signature.0);
     }
 
-    fn read(reader: &mut Reader<'_>) -> Option<Release> {
-        let build = BuildId(reader.array()?);
-        let login = reader.text()?.parse().ok()?;
-        let count = usize::from(reader.u16()?);
+    fn read(bytes: &mut &[u8]) -> Option<Release> {
+        let build = BuildId(get_array(bytes)?);
+        let login = get_text(bytes)?.parse().ok()?;
+        let count = usize::from(bytes.try_get_u16().ok()?);
         if !(1..=CREDITS_MAX).contains(&count) {
             return None;
         }
-        let credits = (0..count).map(|_| read_credit(reader, build)).collect::<Option<Vec<Credit>>>()?;
+        let credits = (0..count).map(|_| read_credit(bytes, build)).collect::<Option<Vec<Credit>>>()?;
         let packets: BTreeSet<PacketId> = credits.iter().map(|credit| credit.packet).collect();
-        let signature = Signature(reader.array()?);
+        let signature = Signature(get_array(bytes)?);
         (packets.len() == count).then_some(Release { build, login, credits, signature })
     }
 }
 
 fn signed_part(build: BuildId, login: &Login, credits: &[Credit]) -> Vec<u8> {
-    let mut writer = Writer::default();
-    writer.bytes(&build.0);
-    writer.text(&login.to_string());
-    writer.count(credits.len());
+    let mut bytes = Vec::new();
+    bytes.put_slice(&build.0);
+    put_text(&mut bytes, &login.to_string());
+    put_count(&mut bytes, credits.len());
     for Credit { packet, slot, amount } in credits {
-        writer.bytes(&packet.to_bytes()[build.tag().len()..]);
-        writer.u16(slot.0);
-        writer.bytes(&u32::try_from(amount.get()).expect("a packet's amount is u24").to_be_bytes());
+        bytes.put_slice(&packet.to_bytes()[build.tag().len()..]);
+        bytes.put_u16(slot.0);
+        bytes.put_u32(u32::try_from(amount.get()).expect("a packet's amount is u24"));
     }
-    writer.0
+    bytes
 }
 
-fn read_credit(reader: &mut Reader<'_>, build: BuildId) -> Option<Credit> {
-    let packet = [&build.tag()[..], &reader.array::<8>()?].concat();
+fn read_credit(bytes: &mut &[u8], build: BuildId) -> Option<Credit> {
+    let packet = [&build.tag()[..], &get_array::<8>(bytes)?].concat();
     let packet = PacketId::from_bytes(packet.try_into().ok()?);
-    let slot = SlotNo(reader.u16()?);
-    let amount = Fen::new(u32::from_be_bytes(reader.array()?).into());
+    let slot = SlotNo(bytes.try_get_u16().ok()?);
+    let amount = Fen::new(bytes.try_get_u32().ok()?.into());
     (!amount.is_zero()).then_some(Credit { packet, slot, amount })
 }
 
@@ -141,29 +141,29 @@ pub struct Order {
 }
 
 impl Order {
-    fn write(&self, writer: &mut Writer) {
-        writer.fen(self.amount);
-        writer.u8(self.by_file.into());
-        writer.time(self.made_ms);
-        writer.u8(match self.state {
+    fn write(&self, bytes: &mut Vec<u8>) {
+        bytes.put_u64(self.amount.get());
+        bytes.put_u8(self.by_file.into());
+        bytes.put_u64(self.made_ms.0);
+        bytes.put_u8(match self.state {
             OrderState::Open => 1,
             OrderState::Paid => 2,
             OrderState::Refused => 3,
         });
-        writer.time(self.concluded_ms.unwrap_or_default());
+        bytes.put_u64(self.concluded_ms.unwrap_or_default().0);
     }
 
-    fn read(reader: &mut Reader<'_>) -> Option<Order> {
-        let amount = reader.fen()?;
-        let by_file = reader.flag()?;
-        let made_ms = reader.time()?;
-        let state = match reader.u8()? {
+    fn read(bytes: &mut &[u8]) -> Option<Order> {
+        let amount = get_fen(bytes)?;
+        let by_file = get_flag(bytes)?;
+        let made_ms = get_time(bytes)?;
+        let state = match bytes.try_get_u8().ok()? {
             1 => OrderState::Open,
             2 => OrderState::Paid,
             3 => OrderState::Refused,
             _ => return None,
         };
-        let concluded_ms = Some(reader.time()?).filter(|_| state != OrderState::Open);
+        let concluded_ms = Some(get_time(bytes)?).filter(|_| state != OrderState::Open);
         Some(Order { amount, by_file, made_ms, state, concluded_ms })
     }
 }
@@ -196,20 +196,20 @@ impl Note {
         Note { kind, text: one_line(text) }
     }
 
-    fn write(note: Option<&Note>, writer: &mut Writer) {
-        writer.u8(match note.map(|note| note.kind) {
+    fn write(note: Option<&Note>, bytes: &mut Vec<u8>) {
+        bytes.put_u8(match note.map(|note| note.kind) {
             None => 0,
             Some(NoteKind::Confirm) => 1,
             Some(NoteKind::Blocked) => 2,
             Some(NoteKind::Refused) => 3,
             Some(NoteKind::Stopped) => 4,
         });
-        writer.text(note.map_or("", |note| &note.text));
+        put_text(bytes, note.map_or("", |note| &note.text));
     }
 
-    fn read(reader: &mut Reader<'_>) -> Option<Option<Note>> {
-        let kind = reader.u8()?;
-        let text = reader.text().filter(|text| text.len() <= NOTE_BYTES_MAX)?.to_owned();
+    fn read(bytes: &mut &[u8]) -> Option<Option<Note>> {
+        let kind = bytes.try_get_u8().ok()?;
+        let text = get_text(bytes).filter(|text| text.len() <= NOTE_BYTES_MAX)?.to_owned();
         let kind = match kind {
             0 => return text.is_empty().then_some(None),
             1 => NoteKind::Confirm,
@@ -297,33 +297,34 @@ impl Purse {
     }
 
     pub fn encode(&self) -> Bytes {
-        let mut writer = Writer::default();
-        writer.u8(FORMAT);
-        self.release.write(&mut writer);
-        writer.fen(self.lapsed);
-        writer.u8(self.is_requested.into());
-        writer.u8(self.place.is_some().into());
-        writer.u64(self.place.unwrap_or(0));
-        Note::write(self.note.as_ref(), &mut writer);
-        writer.count(self.orders.len());
-        self.orders.iter().for_each(|order| order.write(&mut writer));
-        writer.0.into()
+        let mut bytes = Vec::new();
+        bytes.put_u8(FORMAT);
+        self.release.write(&mut bytes);
+        bytes.put_u64(self.lapsed.get());
+        bytes.put_u8(self.is_requested.into());
+        bytes.put_u8(self.place.is_some().into());
+        bytes.put_u64(self.place.unwrap_or(0));
+        Note::write(self.note.as_ref(), &mut bytes);
+        put_count(&mut bytes, self.orders.len());
+        self.orders.iter().for_each(|order| order.write(&mut bytes));
+        bytes.into()
     }
 
     pub fn decode(bytes: &[u8]) -> Option<Purse> {
-        let mut reader = Reader(bytes.strip_prefix(&[FORMAT])?);
-        let release = Release::read(&mut reader)?;
-        let lapsed = reader.fen()?;
-        let is_requested = reader.flag()?;
-        let is_listed = reader.flag()?;
-        let place = Some(reader.u64()?).filter(|_| is_listed);
-        let note = Note::read(&mut reader)?;
-        let count = reader.u16().filter(|count| usize::from(*count) <= ORDERS_MAX)?;
-        let orders = (0..count).map(|_| Order::read(&mut reader)).collect::<Option<Vec<Order>>>()?;
+        let mut bytes = bytes.strip_prefix(&[FORMAT])?;
+        let release = Release::read(&mut bytes)?;
+        let lapsed = get_fen(&mut bytes)?;
+        let is_requested = get_flag(&mut bytes)?;
+        let is_listed = get_flag(&mut bytes)?;
+        let place = Some(bytes.try_get_u64().ok()?).filter(|_| is_listed);
+        let note = Note::read(&mut bytes)?;
+        let count = bytes.try_get_u16().ok().filter(|count| usize::from(*count) <= ORDERS_MAX)?;
+        let orders = (0..count).map(|_| Order::read(&mut bytes)).collect::<Option<Vec<Order>>>()?;
         if orders.iter().rev().skip(1).any(|order| order.state == OrderState::Open) {
             return None;
         }
-        let purse = reader.end(Purse { release, orders, lapsed, is_requested, note, place })?;
+        let purse =
+            bytes.is_empty().then_some(Purse { release, orders, lapsed, is_requested, note, place })?;
         purse.checked_sums().map(|_| purse)
     }
 }

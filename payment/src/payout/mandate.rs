@@ -3,6 +3,7 @@
 //! Invariant: a build's terms never change, and are signed with its finance key. Payers send nothing after
 //! the deadline, so money that then lapses or is paid by file cannot be paid again, whatever the store says.
 
+use bytes::BufMut;
 use kvsvr::api::{Kv, KvError};
 use serde::{Deserialize, Serialize};
 use ticket::control::{ControlError, decode};
@@ -12,7 +13,7 @@ use ticket::sign::{Signature, SigningKey, VerifyingKey};
 use world::UnixMs;
 
 use super::settings::Backend;
-use crate::books::purse::wire::Writer;
+use crate::books::purse::wire::put_text;
 
 pub const MANDATE_PREFIX: &str = "hongbao/payout/";
 const DOMAIN: &str = "hongbao/payout-terms";
@@ -38,12 +39,12 @@ impl Terms {
     }
 
     fn signed_part(&self) -> Vec<u8> {
-        let mut writer = Writer::default();
-        writer.bytes(&self.build.0);
-        writer.time(self.deadline_ms);
-        writer.text(self.backend.name());
-        writer.bytes(self.event.as_bytes());
-        writer.0
+        let mut bytes = Vec::new();
+        bytes.put_slice(&self.build.0);
+        bytes.put_u64(self.deadline_ms.0);
+        put_text(&mut bytes, self.backend.name());
+        bytes.put_slice(self.event.as_bytes());
+        bytes
     }
 }
 

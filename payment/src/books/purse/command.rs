@@ -12,12 +12,12 @@
 //!
 //! Invariant: each command names a total or a number, never a change, so it is safe to repeat.
 
-use bytes::Bytes;
+use bytes::{Buf, BufMut, Bytes};
 use ticket::money::Fen;
 use world::UnixMs;
 
 use super::id::{OrderId, PURSE_ID_LEN, PurseId};
-use super::wire::{Reader, Writer};
+use super::wire::{get_array, get_fen, get_flag, get_text, get_time, put_text};
 use super::{NOTE_BYTES_MAX, Note, NoteKind, Release};
 
 const RELEASE: u8 = 10;
@@ -84,90 +84,92 @@ impl PurseCommand {
     }
 
     pub fn encode(&self) -> Bytes {
-        let mut writer = Writer::default();
+        let mut bytes = Vec::new();
         let mut begin = |kind: u8, id: OrderId| {
-            writer.u8(kind);
-            writer.bytes(&id.purse.to_bytes());
-            writer.u16(id.number);
+            bytes.put_u8(kind);
+            bytes.put_slice(&id.purse.to_bytes());
+            bytes.put_u16(id.number);
         };
         match self {
             PurseCommand::Release(release) => {
-                writer.u8(RELEASE);
-                release.write(&mut writer);
+                bytes.put_u8(RELEASE);
+                release.write(&mut bytes);
             }
             PurseCommand::Order { id, amount, by_file, at } => {
                 begin(ORDER, *id);
-                writer.fen(*amount);
-                writer.u8((*by_file).into());
-                writer.time(*at);
+                bytes.put_u64(amount.get());
+                bytes.put_u8((*by_file).into());
+                bytes.put_u64(at.0);
             }
             PurseCommand::Conclude { id, conclusion, at } => {
                 begin(CONCLUDE, *id);
-                writer.time(*at);
-                conclusion.write(&mut writer);
+                bytes.put_u64(at.0);
+                conclusion.write(&mut bytes);
             }
             PurseCommand::Note { purse, orders, note } => {
                 begin(NOTE, purse.order(*orders));
-                Note::write(note.as_ref(), &mut writer);
+                Note::write(note.as_ref(), &mut bytes);
             }
             PurseCommand::Request(id) => begin(REQUEST, *id),
             PurseCommand::Lapse { purse, total } => {
-                writer.u8(LAPSE);
-                writer.bytes(&purse.to_bytes());
-                writer.fen(*total);
+                bytes.put_u8(LAPSE);
+                bytes.put_slice(&purse.to_bytes());
+                bytes.put_u64(total.get());
             }
         }
-        writer.0.into()
+        bytes.into()
     }
 
     pub fn decode(command: &[u8]) -> Option<PurseCommand> {
-        let mut reader = Reader(command);
-        let kind = reader.u8()?;
+        let mut bytes = command;
+        let kind = bytes.try_get_u8().ok()?;
         if kind == RELEASE {
-            let release = Release::read(&mut reader)?;
-            return reader.end(PurseCommand::Release(release));
+            let release = Release::read(&mut bytes)?;
+            return bytes.is_empty().then_some(PurseCommand::Release(release));
         }
-        let purse = PurseId::from_bytes(&reader.array::<PURSE_ID_LEN>()?)?;
+        let purse = PurseId::from_bytes(&get_array::<PURSE_ID_LEN>(&mut bytes)?)?;
         let command = match kind {
             ORDER => PurseCommand::Order {
-                id: purse.order(reader.u16()?),
-                amount: reader.fen()?,
-                by_file: reader.flag()?,
-                at: reader.time()?,
+                id: purse.order(bytes.try_get_u16().ok()?),
+                amount: get_fen(&mut bytes)?,
+                by_file: get_flag(&mut bytes)?,
+                at: get_time(&mut bytes)?,
             },
             CONCLUDE => PurseCommand::Conclude {
-                id: purse.order(reader.u16()?),
-                at: reader.time()?,
-                conclusion: Conclusion::read(&mut reader)?,
+                id: purse.order(bytes.try_get_u16().ok()?),
+                at: get_time(&mut bytes)?,
+                conclusion: Conclusion::read(&mut bytes)?,
             },
-            NOTE => PurseCommand::Note { purse, orders: reader.u16()?, note: Note::read(&mut reader)? },
-            REQUEST => PurseCommand::Request(purse.order(reader.u16()?)),
-            LAPSE => PurseCommand::Lapse { purse, total: reader.fen()? },
+            NOTE => {
+                PurseCommand::Note { purse, orders: bytes.try_get_u16().ok()?, note: Note::read(&mut bytes)? }
+            }
+            REQUEST => PurseCommand::Request(purse.order(bytes.try_get_u16().ok()?)),
+            LAPSE => PurseCommand::Lapse { purse, total: get_fen(&mut bytes)? },
             _ => return None,
         };
-        reader.end(command)
+        bytes.is_empty().then_some(command)
     }
 }
 
 impl Conclusion {
-    fn write(&self, writer: &mut Writer) {
+    fn write(&self, bytes: &mut Vec<u8>) {
         match self {
             Conclusion::Paid(amount) => {
-                writer.u8(PAID);
-                writer.fen(*amount);
+                bytes.put_u8(PAID);
+                bytes.put_u64(amount.get());
             }
             Conclusion::Refused(reason) => {
-                writer.u8(REFUSED);
-                writer.text(&Note::new(NoteKind::Refused, reason).text);
+                bytes.put_u8(REFUSED);
+                put_text(bytes, &Note::new(NoteKind::Refused, reason).text);
             }
         }
     }
 
-    fn read(reader: &mut Reader<'_>) -> Option<Conclusion> {
-        match reader.u8()? {
-            PAID => reader.fen().map(Conclusion::Paid),
+    fn read(bytes: &mut &[u8]) -> Option<Conclusion> {
+        match bytes.try_get_u8().ok()? {
+            PAID => get_fen(bytes).map(Conclusion::Paid),
             REFUSED => {
-                let reason = reader.text().filter(|reason| reason.len() <= NOTE_BYTES_MAX)?;
+                let reason = get_text(bytes).filter(|reason| reason.len() <= NOTE_BYTES_MAX)?;
                 Some(Conclusion::Refused(reason.to_owned()))
             }
             _ => None,

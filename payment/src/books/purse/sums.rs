@@ -5,11 +5,11 @@
 //! ```
 //! Invariant I15: released = owed + sending + paid + lapsed.
 
-use bytes::Bytes;
+use bytes::{Buf, BufMut, Bytes};
 use serde::{Deserialize, Serialize};
 use ticket::money::{self, Fen};
 
-use super::wire::{Reader, Writer};
+use super::wire::get_fen;
 
 const FORMAT: u8 = 1;
 
@@ -73,25 +73,25 @@ pub struct GroupSums {
 impl GroupSums {
     pub fn encode(&self) -> Bytes {
         let Sums { released, owed, sending, paid, lapsed, purses, open_orders } = self.sums;
-        let mut writer = Writer::default();
-        writer.u8(FORMAT);
-        [released, owed, sending, paid, lapsed].into_iter().for_each(|amount| writer.fen(amount));
-        [purses, open_orders, self.next_place].into_iter().for_each(|count| writer.u64(count));
-        writer.0.into()
+        let mut bytes = Vec::new();
+        bytes.put_u8(FORMAT);
+        [released, owed, sending, paid, lapsed].into_iter().for_each(|amount| bytes.put_u64(amount.get()));
+        [purses, open_orders, self.next_place].into_iter().for_each(|count| bytes.put_u64(count));
+        bytes.into()
     }
 
     pub fn decode(bytes: &[u8]) -> Option<GroupSums> {
-        let mut reader = Reader(bytes.strip_prefix(&[FORMAT])?);
+        let mut bytes = bytes.strip_prefix(&[FORMAT])?;
         let sums = Sums {
-            released: reader.fen()?,
-            owed: reader.fen()?,
-            sending: reader.fen()?,
-            paid: reader.fen()?,
-            lapsed: reader.fen()?,
-            purses: reader.u64()?,
-            open_orders: reader.u64()?,
+            released: get_fen(&mut bytes)?,
+            owed: get_fen(&mut bytes)?,
+            sending: get_fen(&mut bytes)?,
+            paid: get_fen(&mut bytes)?,
+            lapsed: get_fen(&mut bytes)?,
+            purses: bytes.try_get_u64().ok()?,
+            open_orders: bytes.try_get_u64().ok()?,
         };
-        let next_place = reader.u64()?;
-        reader.end(GroupSums { sums, next_place })
+        let next_place = bytes.try_get_u64().ok()?;
+        bytes.is_empty().then_some(GroupSums { sums, next_place })
     }
 }

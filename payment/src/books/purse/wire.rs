@@ -1,93 +1,44 @@
-//! Reads and writes the fields of purses and their commands. Numbers are big-endian.
+//! The fields of purses and their commands that are more than a number. Numbers are big-endian.
 //!
 //! Invariant: a read beyond the end returns `None`, and never panics.
 
+use bytes::{Buf, BufMut};
 use ticket::money::Fen;
 use world::UnixMs;
 
-/// The bytes that are still to be read.
-pub(super) struct Reader<'a>(pub &'a [u8]);
+pub(super) fn get_array<const LEN: usize>(bytes: &mut &[u8]) -> Option<[u8; LEN]> {
+    let mut field = [0; LEN];
+    bytes.try_copy_to_slice(&mut field).ok()?;
+    Some(field)
+}
 
-impl<'a> Reader<'a> {
-    pub fn array<const LEN: usize>(&mut self) -> Option<[u8; LEN]> {
-        let (field, rest) = self.0.split_first_chunk()?;
-        self.0 = rest;
-        Some(*field)
-    }
+pub(super) fn get_fen(bytes: &mut &[u8]) -> Option<Fen> {
+    bytes.try_get_u64().ok().map(Fen::new)
+}
 
-    pub fn u8(&mut self) -> Option<u8> {
-        self.array().map(u8::from_be_bytes)
-    }
+pub(super) fn get_time(bytes: &mut &[u8]) -> Option<UnixMs> {
+    bytes.try_get_u64().ok().map(UnixMs)
+}
 
-    pub fn u16(&mut self) -> Option<u16> {
-        self.array().map(u16::from_be_bytes)
-    }
-
-    pub fn u64(&mut self) -> Option<u64> {
-        self.array().map(u64::from_be_bytes)
-    }
-
-    pub fn fen(&mut self) -> Option<Fen> {
-        self.u64().map(Fen::new)
-    }
-
-    pub fn time(&mut self) -> Option<UnixMs> {
-        self.u64().map(UnixMs)
-    }
-
-    pub fn flag(&mut self) -> Option<bool> {
-        self.u8().filter(|flag| *flag <= 1).map(|flag| flag == 1)
-    }
-
-    /// Reads UTF-8 that follows its length.
-    pub fn text(&mut self) -> Option<&'a str> {
-        let length = self.u16()?;
-        let (text, rest) = self.0.split_at_checked(usize::from(length))?;
-        self.0 = rest;
-        str::from_utf8(text).ok()
-    }
-
-    /// Returns `value` if nothing is left to read.
-    pub fn end<T>(self, value: T) -> Option<T> {
-        self.0.is_empty().then_some(value)
+pub(super) fn get_flag(bytes: &mut &[u8]) -> Option<bool> {
+    match bytes.try_get_u8().ok()? {
+        0 => Some(false),
+        1 => Some(true),
+        _ => None,
     }
 }
 
-/// The bytes that were written so far.
-#[derive(Default)]
-pub(crate) struct Writer(pub Vec<u8>);
+/// Reads UTF-8 that follows its length.
+pub(super) fn get_text<'a>(bytes: &mut &'a [u8]) -> Option<&'a str> {
+    let length = usize::from(bytes.try_get_u16().ok()?);
+    str::from_utf8(bytes.split_off(..length)?).ok()
+}
 
-impl Writer {
-    pub fn bytes(&mut self, bytes: &[u8]) {
-        self.0.extend_from_slice(bytes);
-    }
+pub(super) fn put_count(bytes: &mut Vec<u8>, count: usize) {
+    bytes.put_u16(u16::try_from(count).expect("lists and texts of a purse are bounded"));
+}
 
-    pub fn u8(&mut self, number: u8) {
-        self.0.push(number);
-    }
-
-    pub fn u16(&mut self, number: u16) {
-        self.bytes(&number.to_be_bytes());
-    }
-
-    pub fn u64(&mut self, number: u64) {
-        self.bytes(&number.to_be_bytes());
-    }
-
-    pub fn fen(&mut self, amount: Fen) {
-        self.u64(amount.get());
-    }
-
-    pub fn time(&mut self, at: UnixMs) {
-        self.u64(at.0);
-    }
-
-    pub fn count(&mut self, count: usize) {
-        self.u16(u16::try_from(count).expect("lists and texts of a purse are bounded"));
-    }
-
-    pub fn text(&mut self, text: &str) {
-        self.count(text.len());
-        self.bytes(text.as_bytes());
-    }
+pub(crate) fn put_text(bytes: &mut Vec<u8>, text: &str) {
+    put_count(bytes, text.len());
+    bytes.put_slice(text.as_bytes());
 }
