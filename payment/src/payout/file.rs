@@ -10,16 +10,16 @@
 //! Invariants: only purses that bear finance's signature are changed or listed. No step moves more than was
 //! approved. Each step is safe to repeat.
 //!
-//! Not here: the grant (`admin::money::payout`), and the files' formats (the command line).
+//! Not here: the grant (`admin::money::payout`), and the files' formats (crates `sheet` and `finance`).
 
 pub mod export;
 pub mod import;
 mod lapse;
-mod office;
+mod mandated;
 pub mod signature;
 
 pub use self::lapse::LapseOutlook;
-pub use self::office::{FileError, Held, HeldPurse, Office, Tally};
+pub use self::mandated::{FileError, Held, HeldPurse, MandatedPurses, Tally};
 
 #[cfg(test)]
 pub(crate) mod tests;

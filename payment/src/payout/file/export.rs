@@ -10,7 +10,7 @@ use ticket::money::Fen;
 use ticket::user::Login;
 use world::UnixMs;
 
-use super::office::{FileError, Held, Office, Tally, unfinished};
+use super::mandated::{FileError, Held, MandatedPurses, Tally, unfinished};
 use crate::payout::command::PurseCommand;
 use crate::payout::id::OrderId;
 use crate::payout::purse::{ORDERS_MAX, Purse};
@@ -61,7 +61,7 @@ enum Part {
     Stopped,
 }
 
-impl<'a> Office<'a> {
+impl<'a> MandatedPurses<'a> {
     /// Returns what an export would list now. It changes nothing.
     pub async fn export_outlook(&self, bounds: Bounds) -> Result<ExportOutlook, FileError> {
         self.check_export()?;
@@ -94,7 +94,7 @@ impl<'a> Office<'a> {
 
     /// Begins the list of all open orders that exports have made.
     pub fn listing(&self) -> Listing<'_, 'a> {
-        Listing { office: self, purses: self.purses() }
+        Listing { mandated: self, purses: self.purses() }
     }
 
     /// Checks that no payer can send what the file will pay.
@@ -144,25 +144,25 @@ impl ExportOutlook {
 
 /// A scan of the open orders that exports have made. Their order is the same in every export.
 pub struct Listing<'o, 'a> {
-    office: &'o Office<'a>,
+    mandated: &'o MandatedPurses<'a>,
     purses: Purses<'a>,
 }
 
 impl Listing<'_, '_> {
     /// Returns the next orders, perhaps none; `None` after the last.
     pub async fn next_page(&mut self) -> Result<Option<Vec<Listed>>, FileError> {
-        let office = self.office;
+        let mandated = self.mandated;
         let listed = |purse: &Purse| {
             let (id, order) = purse.open_order().filter(|(_, order)| order.by_file)?;
-            office.is_sound(purse).then(|| Listed {
+            mandated.is_sound(purse).then(|| Listed {
                 id,
                 payee: purse.release.login,
                 amount: order.amount,
                 made_ms: order.made_ms,
-                is_new: order.made_ms == office.now,
+                is_new: order.made_ms == mandated.now,
             })
         };
-        let page = office.next_page(&mut self.purses).await?;
+        let page = mandated.next_page(&mut self.purses).await?;
         Ok(page.map(|page| page.iter().filter_map(listed).collect()))
     }
 }

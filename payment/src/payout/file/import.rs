@@ -13,7 +13,7 @@ use ticket::money::{Fen, yuan};
 use ticket::user::Login;
 use world::UnixMs;
 
-use super::office::{FileError, Office, Tally};
+use super::mandated::{FileError, MandatedPurses, Tally};
 use crate::payout::command::{Conclusion, PurseCommand};
 use crate::payout::id::{OrderId, PurseId};
 use crate::payout::purse::{ORDERS_MAX, Order, OrderState, Purse};
@@ -168,7 +168,7 @@ impl Import {
 /// The entries that cannot be booked, in the order of the file.
 pub type Problems<'e, P> = Vec<(&'e Entry<P>, Problem<P>)>;
 
-impl Office<'_> {
+impl MandatedPurses<'_> {
     /// Compares all entries with the books. It changes nothing.
     pub async fn check_import<'e, P: Clone + Ord>(
         &self,
@@ -220,7 +220,7 @@ impl Office<'_> {
             Some(purse) => purse,
         };
         let outlook = &mut import.outlook;
-        let mut rehearsal = Rehearsal { office: self, purse, outlook, commands: Vec::new() };
+        let mut rehearsal = Rehearsal { mandated: self, purse, outlook, commands: Vec::new() };
         let problems =
             entries.iter().filter_map(|entry| Some((*entry, rehearsal.play(entry).err()?))).collect();
         let commands = rehearsal.commands;
@@ -231,7 +231,7 @@ impl Office<'_> {
 
 /// A copy of a purse, as the commands so far would leave it.
 struct Rehearsal<'r> {
-    office: &'r Office<'r>,
+    mandated: &'r MandatedPurses<'r>,
     purse: Purse,
     outlook: &'r mut ImportOutlook,
     commands: Vec<PurseCommand>,
@@ -272,7 +272,7 @@ impl Rehearsal<'_> {
 
     /// Makes an order again that a restore has lost. One without a result is made too, because the bank has it.
     fn recreate<P>(&mut self, entry: &Entry<P>) -> Result<(), Problem<P>> {
-        let Office { mandate, now, .. } = self.office;
+        let MandatedPurses { mandate, now, .. } = self.mandated;
         if mandate.paused.is_none() {
             return Err(Problem::NoOrder);
         }
@@ -311,7 +311,7 @@ impl Rehearsal<'_> {
             OrderState::Paid => Conclusion::Paid(order.amount),
             _ => Conclusion::Refused(entry.reason.clone()),
         };
-        let now = self.office.now;
+        let now = self.mandated.now;
         let at = entry.paid_ms.map_or(now, |at| at.max(order.made_ms).min(now));
         self.purse.orders[usize::from(entry.id.number)].state = entry.state;
         self.commands.push(PurseCommand::Conclude { id: entry.id, conclusion, at });
@@ -319,7 +319,7 @@ impl Rehearsal<'_> {
     }
 
     fn check_payers_are_done<P>(&self) -> Result<(), Problem<P>> {
-        let until = self.office.terms().deadline_ms.plus(LATE_REQUESTS_WITHIN);
-        if self.office.now < until { Err(Problem::WithPayer(until)) } else { Ok(()) }
+        let until = self.mandated.terms().deadline_ms.plus(LATE_REQUESTS_WITHIN);
+        if self.mandated.now < until { Err(Problem::WithPayer(until)) } else { Ok(()) }
     }
 }

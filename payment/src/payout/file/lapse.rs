@@ -4,7 +4,7 @@
 
 use serde::Serialize;
 
-use super::office::{FileError, Held, Office, Tally, unfinished};
+use super::mandated::{FileError, Held, MandatedPurses, Tally, unfinished};
 use crate::payout::command::PurseCommand;
 use crate::payout::purse::Purse;
 
@@ -19,7 +19,7 @@ pub struct LapseOutlook {
     pub stopped: Held,
 }
 
-impl Office<'_> {
+impl MandatedPurses<'_> {
     /// Returns what would lapse now. It changes nothing.
     pub async fn lapse_outlook(&self) -> Result<LapseOutlook, FileError> {
         self.check_deadline()?;

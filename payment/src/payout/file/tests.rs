@@ -12,7 +12,7 @@ use world::UnixMs;
 
 use super::export::{Bounds, Listed};
 use super::import::{Entry, ImportOutlook, Problem};
-use super::{FileError, Office, Tally};
+use super::{FileError, MandatedPurses, Tally};
 use crate::books::BOOKS;
 use crate::keyspace;
 use crate::payout::command::{Conclusion, PurseCommand};
@@ -97,15 +97,15 @@ impl Released {
         self.now = self.mandate.terms().deadline_ms.plus(days * DAY);
     }
 
-    pub async fn office<'a>(&self, kv: &'a dyn Kv) -> Result<Office<'a>, FileError> {
-        Office::open(kv, BUILD, finance_key().verifying_key(), self.now).await
+    pub async fn mandated<'a>(&self, kv: &'a dyn Kv) -> Result<MandatedPurses<'a>, FileError> {
+        MandatedPurses::open(kv, BUILD, finance_key().verifying_key(), self.now).await
     }
 
     pub async fn export_through(&self, kv: &dyn Kv, bounds: Bounds) -> Result<Vec<Listed>, FileError> {
-        let office = self.office(kv).await?;
-        office.store_orders(bounds, office.export_outlook(bounds).await?.new).await?;
+        let mandated = self.mandated(kv).await?;
+        mandated.store_orders(bounds, mandated.export_outlook(bounds).await?.new).await?;
         let mut listed = Vec::new();
-        let mut listing = office.listing();
+        let mut listing = mandated.listing();
         while let Some(page) = listing.next_page().await? {
             listed.extend(page);
         }
@@ -124,9 +124,9 @@ impl Released {
         kv: &dyn Kv,
         entries: &[Entry<u64>],
     ) -> Result<Result<ImportOutlook, Vec<(u64, Problem<u64>)>>, FileError> {
-        let office = self.office(kv).await?;
-        match office.check_import(entries).await? {
-            Ok(import) => office.import(&import).await.map(|()| Ok(import.outlook)),
+        let mandated = self.mandated(kv).await?;
+        match mandated.check_import(entries).await? {
+            Ok(import) => mandated.import(&import).await.map(|()| Ok(import.outlook)),
             Err(problems) => Ok(Err(problems.into_iter().map(|(entry, it)| (entry.place, it)).collect())),
         }
     }
@@ -136,8 +136,8 @@ impl Released {
     }
 
     pub async fn lapse_through(&self, kv: &dyn Kv) -> Result<Tally, FileError> {
-        let office = self.office(kv).await?;
-        office.lapse(office.lapse_outlook().await?.due).await
+        let mandated = self.mandated(kv).await?;
+        mandated.lapse(mandated.lapse_outlook().await?.due).await
     }
 
     pub async fn lapse(&self) -> Result<Tally, FileError> {

@@ -9,14 +9,14 @@ use crate::payout::testing::{finance_key, login};
 use crate::row::RowState;
 use crate::testing::build::TestBuild;
 
-struct Desk {
+struct ReleaseFixture {
     test: TestBuild,
     kv: LocalKv,
 }
 
-impl Desk {
-    fn new() -> Desk {
-        Desk { test: TestBuild::new(), kv: LocalKv::with(BOOKS, 3) }
+impl ReleaseFixture {
+    fn new() -> ReleaseFixture {
+        ReleaseFixture { test: TestBuild::new(), kv: LocalKv::with(BOOKS, 3) }
     }
 
     fn releaser(&self) -> Releaser {
@@ -46,64 +46,64 @@ impl Desk {
 
 #[tokio::test]
 async fn credits_add_up_in_a_purse_and_each_packet_counts_once() {
-    let desk = Desk::new();
-    desk.release(&[(1, 1), (1, 1), (2, 2)]).await;
-    let released = desk.release(&[(1, 1), (1, 17), (2, 2)]).await;
-    assert_eq!(released, Released { packets: 1, fen: desk.fen(&[17]) });
-    assert_eq!(desk.purse(1).await.sums().owed, desk.fen(&[1, 17]));
+    let fixture = ReleaseFixture::new();
+    fixture.release(&[(1, 1), (1, 1), (2, 2)]).await;
+    let released = fixture.release(&[(1, 1), (1, 17), (2, 2)]).await;
+    assert_eq!(released, Released { packets: 1, fen: fixture.fen(&[17]) });
+    assert_eq!(fixture.purse(1).await.sums().owed, fixture.fen(&[1, 17]));
 }
 
 #[tokio::test]
 async fn two_names_with_one_number_have_two_purses() {
-    let desk = Desk::new();
-    let mut rows = desk.rows(&[(1, 1), (1, 17)]);
+    let fixture = ReleaseFixture::new();
+    let mut rows = fixture.rows(&[(1, 1), (1, 17)]);
     rows[0].name = ticket::user::UserName::from_bytes(b"ada");
     rows[1].name = ticket::user::UserName::from_bytes(b"bob");
-    let prepared = desk.releaser().prepare(&desk.kv, &rows).await.expect("prepared");
-    prepared.commit(&desk.kv).await.expect("released");
-    let ada = store::purse(&desk.kv, desk.test.build, &rows[0].login()).await.expect("readable");
-    assert_eq!(ada.map(|purse| purse.sums().owed), Some(desk.fen(&[1])));
+    let prepared = fixture.releaser().prepare(&fixture.kv, &rows).await.expect("prepared");
+    prepared.commit(&fixture.kv).await.expect("released");
+    let ada = store::purse(&fixture.kv, fixture.test.build, &rows[0].login()).await.expect("readable");
+    assert_eq!(ada.map(|purse| purse.sums().owed), Some(fixture.fen(&[1])));
 }
 
 #[tokio::test]
 async fn of_two_releases_at_once_the_second_is_refused_and_can_be_prepared_again() {
-    let desk = Desk::new();
-    let second = desk.prepare(&[(1, 17)]).await;
-    desk.release(&[(1, 1)]).await;
-    assert!(matches!(second.commit(&desk.kv).await, Err(KvError::Refused(_))));
-    desk.release(&[(1, 17)]).await;
-    assert_eq!(desk.purse(1).await.sums().owed, desk.fen(&[1, 17]));
+    let fixture = ReleaseFixture::new();
+    let second = fixture.prepare(&[(1, 17)]).await;
+    fixture.release(&[(1, 1)]).await;
+    assert!(matches!(second.commit(&fixture.kv).await, Err(KvError::Refused(_))));
+    fixture.release(&[(1, 17)]).await;
+    assert_eq!(fixture.purse(1).await.sums().owed, fixture.fen(&[1, 17]));
 }
 
 #[tokio::test]
 async fn a_treasurer_never_signs_credits_that_a_voter_added_to_a_purse() {
-    let desk = Desk::new();
-    desk.release(&[(1, 1)]).await;
-    let mut forged = desk.purse(1).await;
+    let fixture = ReleaseFixture::new();
+    fixture.release(&[(1, 1)]).await;
+    let mut forged = fixture.purse(1).await;
     forged.release.credits[0].amount = Fen::new(99_999);
-    desk.kv.overwrite(forged.id().key(), forged.encode());
-    let prepared = desk.prepare(&[(1, 17)]).await;
+    fixture.kv.overwrite(forged.id().key(), forged.encode());
+    let prepared = fixture.prepare(&[(1, 17)]).await;
     assert_eq!(prepared.obstacles, [Obstacle::NotSigned(UserId(1).into())]);
     assert_eq!(prepared.new, Released::default());
 }
 
 #[tokio::test]
 async fn earlier_releases_count_towards_the_ceiling() {
-    let desk = Desk::new();
-    desk.release(&[(1, 1)]).await;
-    let both = desk.fen(&[1, 2]);
-    let under = |ceiling| Releaser::new(&desk.test.manifest, finance_key(), ceiling);
-    under(both).prepare(&desk.kv, &desk.rows(&[(2, 2)])).await.expect("it fits exactly");
-    let beyond = under(Fen::new(both.get() - 1)).prepare(&desk.kv, &desk.rows(&[(2, 2)])).await;
+    let fixture = ReleaseFixture::new();
+    fixture.release(&[(1, 1)]).await;
+    let both = fixture.fen(&[1, 2]);
+    let under = |ceiling| Releaser::new(&fixture.test.manifest, finance_key(), ceiling);
+    under(both).prepare(&fixture.kv, &fixture.rows(&[(2, 2)])).await.expect("it fits exactly");
+    let beyond = under(Fen::new(both.get() - 1)).prepare(&fixture.kv, &fixture.rows(&[(2, 2)])).await;
     assert!(matches!(beyond, Err(ReleaseError::Ceiling { .. })), "{beyond:?}");
 }
 
 #[tokio::test]
 async fn a_user_beyond_the_limits_is_left_out_unless_treasurers_accept_that() {
-    let desk = Desk::new();
+    let fixture = ReleaseFixture::new();
     let greedy: Vec<(u64, usize)> = (1..20).map(|packet| (1, packet)).collect();
-    let prepared = desk.prepare(&greedy).await;
+    let prepared = fixture.prepare(&greedy).await;
     assert!(matches!(prepared.obstacles[..], [Obstacle::OverLimit { .. }]), "{:?}", prepared.obstacles);
-    let accepted = desk.releaser().ignoring_limits().prepare(&desk.kv, &desk.rows(&greedy)).await;
+    let accepted = fixture.releaser().ignoring_limits().prepare(&fixture.kv, &fixture.rows(&greedy)).await;
     assert_eq!(accepted.expect("prepared").new.packets, 19);
 }

@@ -41,8 +41,8 @@ async fn a_second_export_repeats_open_orders_and_marks_only_the_others_as_new() 
 async fn orders_keep_the_bounds_and_leave_no_unpayable_rest() {
     let mut released = Released::under(Backend::File).await;
     let bounds = Bounds { minimum: Fen::new(4), maximum: Some(Fen::new(1_000)) };
-    let office = released.office(&released.scene.kv).await.expect("open");
-    let outlook = office.export_outlook(bounds).await.expect("read");
+    let mandated = released.mandated(&released.scene.kv).await.expect("open");
+    let outlook = mandated.export_outlook(bounds).await.expect("read");
     assert_eq!((outlook.deferred, outlook.below_minimum), (tally(1, 4), tally(1, 3)));
     assert_eq!(amounts(&released.export(bounds).await.expect("exported")), [998, 4]);
 }
@@ -50,8 +50,8 @@ async fn orders_keep_the_bounds_and_leave_no_unpayable_rest() {
 #[tokio::test]
 async fn an_export_orders_no_more_than_was_approved() {
     let released = Released::under(Backend::File).await;
-    let office = released.office(&released.scene.kv).await.expect("open");
-    office.store_orders(UNBOUNDED, tally(3, 7)).await.expect("stored");
+    let mandated = released.mandated(&released.scene.kv).await.expect("open");
+    mandated.store_orders(UNBOUNDED, tally(3, 7)).await.expect("stored");
     assert_eq!(released.money().await, [1_002, 7, 0, 0]);
 }
 
@@ -86,8 +86,8 @@ async fn a_payers_order_is_named_apart_and_never_listed() {
     let id = released.order(1).await;
     released.pass_deadline(5);
     assert_eq!(amounts(&released.export(UNBOUNDED).await.expect("exported")), [3, 4]);
-    let office = released.office(&released.scene.kv).await.expect("open");
-    let with_payers = office.export_outlook(UNBOUNDED).await.expect("read").with_payers;
+    let mandated = released.mandated(&released.scene.kv).await.expect("open");
+    let with_payers = mandated.export_outlook(UNBOUNDED).await.expect("read").with_payers;
     assert_eq!((with_payers.tally, with_payers.first[0].order), (tally(1, 1_002), Some(id)));
 }
 

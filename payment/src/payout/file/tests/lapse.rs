@@ -33,8 +33,8 @@ async fn only_signed_purses_without_an_open_order_lapse() {
     let released = after_deadline().await;
     released.order(2).await;
     released.break_signature(3).await;
-    let office = released.office(&released.scene.kv).await.expect("open");
-    let outlook = office.lapse_outlook().await.expect("read");
+    let mandated = released.mandated(&released.scene.kv).await.expect("open");
+    let outlook = mandated.lapse_outlook().await.expect("read");
     assert_eq!([outlook.open.tally, outlook.stopped.tally], [tally(1, 3), tally(1, 4)]);
     assert_eq!(released.lapse().await, Ok(tally(1, 1_002)));
     assert_eq!(released.money().await, [4, 3, 0, 1_002]);
@@ -43,8 +43,8 @@ async fn only_signed_purses_without_an_open_order_lapse() {
 #[tokio::test]
 async fn no_more_lapses_than_was_approved() {
     let released = after_deadline().await;
-    let office = released.office(&released.scene.kv).await.expect("open");
-    assert_eq!(office.lapse(tally(3, 7)).await, Ok(tally(2, 7)));
+    let mandated = released.mandated(&released.scene.kv).await.expect("open");
+    assert_eq!(mandated.lapse(tally(3, 7)).await, Ok(tally(2, 7)));
 }
 
 #[tokio::test]

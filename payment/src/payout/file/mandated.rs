@@ -112,7 +112,7 @@ pub(super) fn unfinished(purse: &Purse) -> Fen {
 }
 
 /// The purses of one build, under its verified mandate.
-pub struct Office<'a> {
+pub struct MandatedPurses<'a> {
     pub(super) kv: &'a dyn Kv,
     pub(super) mandate: Mandate,
     /// The time at which the step began. Its orders are made at this time.
@@ -120,19 +120,19 @@ pub struct Office<'a> {
     key: VerifyingKey,
 }
 
-impl<'a> Office<'a> {
+impl<'a> MandatedPurses<'a> {
     /// Reads a build's mandate, and checks its terms with `key`, the build's finance key.
     pub async fn open(
         kv: &'a dyn Kv,
         build: BuildId,
         key: VerifyingKey,
         now: UnixMs,
-    ) -> Result<Office<'a>, FileError> {
+    ) -> Result<MandatedPurses<'a>, FileError> {
         let mandate = mandate::read(kv, build).await?.ok_or(FileError::NotBegun(build))?;
         if mandate.terms().build != build || !mandate.signed.is_signed_by(&key) {
             return Err(FileError::TermsNotSigned(build));
         }
-        Ok(Office { kv, mandate, now, key })
+        Ok(MandatedPurses { kv, mandate, now, key })
     }
 
     pub fn terms(&self) -> &Terms {
