@@ -39,12 +39,18 @@ pub enum ErrorKind {
 
 pub type Result<T, E = OpError> = std::result::Result<T, E>;
 
+pub type Cause = Box<dyn Error + Send + Sync>;
+
 #[derive(Debug, thiserror::Error)]
 #[error("{message}")]
 pub struct OpError {
     pub kind: ErrorKind,
     /// One sentence, or a list with one finding a line.
     pub message: String,
+    /// The error from below, for callers that act on it. `message` already has its words. It stays in this
+    /// process: the admin API carries only kind and message.
+    #[source]
+    pub cause: Option<Cause>,
 }
 
 impl ErrorKind {
@@ -56,7 +62,30 @@ impl ErrorKind {
 
 impl OpError {
     pub fn new(kind: ErrorKind, message: impl Into<String>) -> OpError {
-        OpError { kind, message: message.into() }
+        OpError { kind, message: message.into(), cause: None }
+    }
+
+    /// Wraps an error whose message says everything.
+    pub fn from_cause(kind: ErrorKind, cause: impl Into<Cause>) -> OpError {
+        let cause = cause.into();
+        OpError::new(kind, cause.to_string()).with_cause(cause)
+    }
+
+    #[must_use]
+    pub fn with_cause(self, cause: impl Into<Cause>) -> OpError {
+        OpError { cause: Some(cause.into()), ..self }
+    }
+
+    /// Returns the nearest cause of this type, at any depth.
+    pub fn find_cause<E: Error + 'static>(&self) -> Option<&E> {
+        let mut causes = std::iter::successors(self.source(), |&cause| cause.source());
+        causes.find_map(|cause| cause.downcast_ref())
+    }
+
+    /// Puts what was being done, or the place, before the message.
+    #[must_use]
+    pub fn prefixed(self, prefix: impl Display) -> OpError {
+        OpError { message: format!("{prefix}: {}", self.message), ..self }
     }
 
     /// Wraps the error of a repeatable step: `Unknown` if an underlying write is unknown, else `Unavailable`.
@@ -76,7 +105,7 @@ impl OpError {
     /// Prefixes the message with the node that it comes from, unless it already starts with it.
     pub fn of(self, node: NodeId) -> OpError {
         let is_named = self.message.starts_with(&format!("{node} "));
-        if is_named { self } else { OpError { message: format!("{node}: {}", self.message), ..self } }
+        if is_named { self } else { self.prefixed(node) }
     }
 
     /// Returns true if another node, or the same one later, may answer differently.
@@ -110,9 +139,9 @@ pub trait Context<T> {
     fn context(self, kind: ErrorKind, doing: impl Display) -> Result<T>;
 }
 
-impl<T, E: Display> Context<T> for Result<T, E> {
+impl<T, E: Into<Cause>> Context<T> for Result<T, E> {
     fn context(self, kind: ErrorKind, doing: impl Display) -> Result<T> {
-        self.map_err(|error| OpError::new(kind, format!("{doing}: {error}")))
+        self.map_err(|error| OpError::from_cause(kind, error).prefixed(doing))
     }
 }
 
@@ -130,7 +159,7 @@ impl From<KvError> for OpError {
             KvError::Unavailable(_) => (ErrorKind::Unavailable, WITHOUT_QUORUM),
             KvError::Unknown(_) => (ErrorKind::Unknown, ""),
         };
-        OpError::new(kind, format!("KvSvr: {error}{cure}"))
+        OpError::new(kind, format!("KvSvr: {error}{cure}")).with_cause(error)
     }
 }
 
@@ -138,7 +167,7 @@ impl From<RecordError> for OpError {
     fn from(error: RecordError) -> OpError {
         match error {
             RecordError::Kv(error) => error.into(),
-            unreadable => OpError::new(ErrorKind::Other, unreadable.to_string()),
+            unreadable => OpError::from_cause(ErrorKind::Other, unreadable),
         }
     }
 }
@@ -151,12 +180,14 @@ impl From<QueueError> for OpError {
             QueueError::Unavailable { .. } => (ErrorKind::Unavailable, WITHOUT_QUORUM),
             QueueError::Unknown(_) => (ErrorKind::Unknown, ""),
         };
-        OpError::new(kind, format!("queue: {error}{cure}"))
+        OpError::new(kind, format!("queue: {error}{cure}")).with_cause(error)
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::io;
+
     use payment::refund::RefundError;
 
     use super::*;
@@ -170,6 +201,16 @@ mod tests {
         let error = OpError::from(KvError::Unavailable("no leader".to_owned()));
         assert_eq!(error.kind, ErrorKind::Unavailable, "{error}");
         assert!(error.message.contains("hongbao status"), "{error}");
+    }
+
+    #[test]
+    fn a_cause_is_found_below_every_context() {
+        let full: io::Result<()> = Err(io::Error::new(io::ErrorKind::StorageFull, "no space left"));
+        let written = full.context(ErrorKind::Other, "writing the report");
+        let error = written.context(ErrorKind::Other, "reconciling").expect_err("the disk is full");
+        assert_eq!(error.message, "reconciling: writing the report: no space left");
+        assert_eq!(error.find_cause().map(io::Error::kind), Some(io::ErrorKind::StorageFull));
+        assert!(error.find_cause::<KvError>().is_none());
     }
 
     #[test]

@@ -148,7 +148,7 @@ impl End {
     pub fn of<T>(result: &Result<T>, changes: Vec<String>) -> End {
         let (outcome, message) = match result {
             Ok(_) => (Outcome::Done, String::new()),
-            Err(OpError { kind: ErrorKind::Unknown, message }) => (Outcome::Unknown, message.clone()),
+            Err(OpError { kind: ErrorKind::Unknown, message, .. }) => (Outcome::Unknown, message.clone()),
             Err(OpError { message, .. }) => (Outcome::Failed, message.clone()),
         };
         End { outcome, message, changes }
