@@ -34,7 +34,7 @@ pub mod statement;
 pub(crate) use accepted::count_settled;
 pub use plan::{Difference, Tally};
 pub use progress::{Observer, Progress, Stage};
-pub use report::Report;
+pub use report::{FindingKind, Report};
 pub use spill::SpillError;
 
 use std::collections::BTreeSet;

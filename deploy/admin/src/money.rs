@@ -1,11 +1,13 @@
 //! The steps that move the money of one build in one cluster: load, reconcile, credit, release and refund.
 //!
-//! Invariants: only the build directory that its event names moves money. Nothing is refunded while an
-//! open may still be acknowledged, the queue holds its openings, or packets are pending.
+//! Invariant: only the build directory that its event names moves money.
 
 pub mod archive;
+mod credit;
 pub mod deletion;
+pub mod gate;
 pub mod payout;
+mod refund;
 pub mod release;
 pub mod support;
 pub mod users;
@@ -18,43 +20,32 @@ use access::records::{self, Versioned};
 use futures_util::future::BoxFuture;
 use http::Method;
 use kvsvr::api::{Kv, KvError};
-use payment::open::STALE_MS_MAX;
-use payment::payout::release::Releaser;
-use payment::reconcile::credit::{CreditError, Credited};
-use payment::reconcile::release::{ReleaseOutcome, ReleaseRunError};
-use payment::reconcile::{
-    self, Observer, Progress, ReconcileError, Report, Sizes, Sources, Stage, forestalled, journals,
-};
-use payment::refund::{self, Outlook, RefundError, Statement};
+use payment::reconcile::{self, Observer, Progress, ReconcileError, Report, Sizes, Sources, Stage, journals};
 use payment::{fund, keyspace};
 use queue::api::Queue;
 use ticket::claims::Owner;
-use ticket::control::{self, EventRecord, EventState, FORMAT, InstantRecord};
+use ticket::control::{self, EventRecord, FORMAT, InstantRecord};
 use ticket::id::PacketId;
 use ticket::journal::{JournalEntry, held_chunks, publish_chunk};
 use ticket::manifest::Manifest;
-use ticket::money::Fen;
-use tokio::time::Instant;
+use ticket::money::{Fen, yuan};
+use world::Clock;
 use world::clock::SystemClock;
-use world::{Clock, UnixMs};
 
-use crate::api::{EventRequest, NodeReport, Step};
-use crate::config::Node;
-use crate::connection::{Connected, REPORT_WITHIN};
+pub(crate) use self::refund::refund_error;
+pub use self::refund::{RefundOutcome, check_refund_is_due};
+use crate::api::NodeReport;
+use crate::clients;
+use crate::connection::Connected;
 use crate::error::{Context, ErrorKind, OpError, Result};
 use crate::event::distribute::BuildDir;
 use crate::event::issues::Chunks;
 use crate::http::json_body;
 use crate::money::users::UserIds;
 use crate::security::people::{MoneyRequest, MoneyStep};
-use crate::text::local_time;
-use crate::{clients, event};
 
-/// After this long no opener acts on what it knew: its view is too old, and its last open has ended.
-const OPENERS_STALE_AFTER: Duration = Duration::from_millis(STALE_MS_MAX + 10_000);
 /// Time in which a process writes down what it has issued: a second, and its disk.
 const JOURNALLED_WITHIN: Duration = Duration::from_millis(1_500);
-const ASK_AGAIN_AFTER: Duration = Duration::from_millis(150);
 
 pub struct Money {
     sources: Sources,
@@ -171,9 +162,11 @@ impl Money {
         Ok(OpError::new(refused.kind, message))
     }
 
-    /// Checks that this build is the active one, a past one that is not refunded or, if `earlier`, any past one.
+    /// Checks that this build is the active one, a past one that is not refunded or, if `earlier`, any past one
+    /// that is not deleted.
     pub async fn check_meant(&self, earlier: bool) -> Result<()> {
         let build = self.manifest().build;
+        deletion::check_kept(&*self.sources.kv, build).await?;
         let checked = self.active_event().await.map(drop);
         let active = records::event(&*self.sources.kv).await?.map(|active| active.record.build);
         let is_unverified = checked.as_ref().is_err_and(|failure| failure.kind == ErrorKind::Unverified);
@@ -239,33 +232,6 @@ impl Money {
         journals::issues(&self.sources).await.context(ErrorKind::Unavailable, "reading the journals")
     }
 
-    /// Credits the pending packets that match the plan and that a journal or this report covers. Returns
-    /// their number. A repeat resumes where the last call stopped.
-    pub async fn credit_pending(&self, report: &Report) -> Result<u64> {
-        Ok(self.credit(report).await?.count)
-    }
-
-    /// Does the same, and returns what became of the packets.
-    pub async fn credit(&self, report: &Report) -> Result<Credited> {
-        reconcile::credit::credit(&self.sources, report).await.map_err(|error| match error {
-            CreditError::Build(_) | CreditError::File(_) | CreditError::Rows(ReconcileError::Build(_)) => {
-                OpError::new(ErrorKind::Unverified, format!("crediting: {error}"))
-            }
-            error => OpError::repeatable("crediting", &error),
-        })
-    }
-
-    /// Releases for payment the credited packets that match the plan, and that an endorsed journal or this
-    /// report covers. It stops at the ceiling. A repeat releases only what is new.
-    pub async fn release(&self, report: &Report, releaser: &Releaser) -> Result<ReleaseOutcome> {
-        reconcile::release::release(&self.sources, report, releaser).await.map_err(|error| match error {
-            ReleaseRunError::File(_) | ReleaseRunError::Rows(ReconcileError::Build(_)) => {
-                OpError::new(ErrorKind::Unverified, format!("releasing: {error}"))
-            }
-            error => OpError::repeatable("releasing", &error),
-        })
-    }
-
     /// Records a money step of this machine in the cluster's journal. `Refused` until a second treasurer has
     /// approved it, if it needs one.
     pub async fn announce(&self, connected: &Connected, step: MoneyStep, reason: &str) -> Result<()> {
@@ -273,120 +239,15 @@ impl Money {
         connected.call_any(|_| false, Method::POST, "/v1/money", json_body(&request)?).await
     }
 
-    /// Returns what a refund would give back now. `Refused` while openings are queued or packets are pending.
-    pub async fn outlook(&self) -> Result<Outlook> {
-        let Sources { kv, queue, .. } = &self.sources;
-        let outlook = refund::outlook(&**kv, &**queue, self.manifest()).await.map_err(refund_error);
-        // While the event is open, new openings undo whatever the operator does about these.
-        if outlook.as_ref().is_err_and(|error| error.kind == ErrorKind::Refused)
-            && let Ok(event) = self.active_event().await
-        {
-            check_closed(&event)?;
+    /// Records an outcome in the journal. A failure is only a warning, because the books are already written.
+    async fn record_outcome(&self, connected: &Connected, step: MoneyStep) {
+        if let Err(error) = self.announce(connected, step, "").await {
+            tracing::warn!(%error, "cannot record the outcome in the journal");
         }
-        outlook
-    }
-
-    /// Returns each sponsor's totals. `Refused` if the books are inconsistent.
-    pub async fn statement(&self) -> Result<Statement> {
-        refund::statement(&*self.sources.kv, self.manifest()).await.map_err(refund_error)
-    }
-
-    /// Returns true if every batch has been refunded.
-    pub async fn is_refunded(&self) -> Result<bool> {
-        Ok(refund::unpaid(&*self.sources.kv, self.manifest()).await? == 0)
-    }
-
-    /// Ends the closed event, waits until no opener acknowledges opens, and refunds every batch's remainder.
-    /// Returns the refunded fen. A repeat pays nothing more. `Refused` if it is too early; the event's state
-    /// is then unchanged.
-    pub async fn refund(&self, connected: &Connected) -> Result<u64> {
-        let mut ended = self.active_event().await?;
-        if ended.state != EventState::Ended {
-            // Before a second treasurer is asked: an approval is of no use yet.
-            check_closed(&ended)?;
-            self.outlook().await?;
-            let owners =
-                forestalled::count(&self.sources).await.context(ErrorKind::Unavailable, "reconciling")?;
-            ErrorKind::Refused.unless(owners == 0, || {
-                format!(
-                    "{owners} stolen packets have not been credited to their rightful winners: run \
-                     `hongbao reconcile run --credit` first"
-                )
-            })?;
-            let request = EventRequest { build: Some(ended.build), ..EventRequest::new(&ended, Step::End) };
-            let changed = event::change(connected, request).await?.report.event;
-            ended = changed.context(ErrorKind::NotFound, "no event is active")?;
-        }
-        if !self.is_refunded().await? {
-            await_openers(connected, &ended).await;
-        }
-        let Sources { kv, queue, .. } = &self.sources;
-        let refunded = refund::refund(&**kv, &**queue, self.manifest()).await;
-        refunded.map(Fen::get).map_err(refund_error)
     }
 }
 
-/// Refuses to refund an event whose packets can still be opened. This check comes before all others, because
-/// later opens would undo a credit, and a shorter grace period would void an approval.
-pub fn check_refund_is_due(event: &EventRecord, now: UnixMs) -> Result<()> {
-    check_closed(event)?;
-    ErrorKind::Refused.unless(!event.accepts_opens(now), || {
-        let until = event.opens_until_ms.map(|at| local_time(at, &event.timezone)).unwrap_or_default();
-        format!(
-            "the packets of event {} can be opened until {until}. Do these steps in order:\n\
-             1. Wait until then, or shorten the grace period with `hongbao deploy close --grace TIME --build DIR`.\n\
-             2. Credit the pending packets with `hongbao reconcile run --credit`, or pay them with `--release`.\n\
-             3. Repeat `hongbao refund run`.\n\
-             Give each of these commands the same --build as this one.",
-            event.event
-        )
-    })
-}
-
-/// Refuses to refund an event that is open or paused, and lists the missing steps in their order.
-fn check_closed(event: &EventRecord) -> Result<()> {
-    ErrorKind::Refused.unless(matches!(event.state, EventState::Closed | EventState::Ended), || {
-        format!(
-            "event {} is {}, and only a closed event can be refunded. Do these steps in order:\n\
-             1. Close it with `hongbao deploy close`, and wait for its grace period to end.\n\
-             2. Credit its pending packets with `hongbao reconcile run --credit`, or pay them with `--release`.\n\
-             3. Repeat `hongbao refund run`.",
-            event.event,
-            event.state.name()
-        )
-    })
-}
-
-pub(crate) fn refund_error(error: RefundError) -> OpError {
-    match error {
-        RefundError::Kv(denied @ KvError::Denied(_)) => denied.into(),
-        RefundError::Guard(why) => OpError::new(ErrorKind::Refused, why),
-        error => OpError::repeatable("the refund", &error),
-    }
-}
-
-/// Waits until no node acknowledges opens of an ended event: each says so itself, and one that does not
-/// answer has nothing left to act on after [`OPENERS_STALE_AFTER`].
-async fn await_openers(connected: &Connected, ended: &EventRecord) {
-    let started = Instant::now();
-    let mut waiting: Vec<Node> = connected.cluster.nodes.clone();
-    let mut told = false;
-    loop {
-        for (id, report) in connected.reports(&waiting.clone()).await {
-            let has_seen =
-                |it: NodeReport| it.ended == Some(ended.build) || it.ended_past.contains(&ended.build);
-            let seen = report.is_ok_and(has_seen);
-            waiting.retain(|node| !seen || node.id != id);
-        }
-        if waiting.is_empty() || OPENERS_STALE_AFTER <= started.elapsed() {
-            return;
-        }
-        if !told && REPORT_WITHIN <= started.elapsed() {
-            let nodes: Vec<String> = waiting.iter().map(|node| node.id.to_string()).collect();
-            let most = OPENERS_STALE_AFTER.as_secs();
-            tracing::warn!("{} may still accept opens; waiting up to {most} s", nodes.join(", "));
-            told = true;
-        }
-        tokio::time::sleep(ASK_AGAIN_AFTER).await;
-    }
+/// Describes the change of an account's balance for the journal.
+fn balance_change(account: &str, before_fen: u64, after_fen: u64) -> String {
+    format!("{account}: {} -> {} yuan", yuan(before_fen), yuan(after_fen))
 }

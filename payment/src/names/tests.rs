@@ -9,6 +9,7 @@ use ticket::user::UserName;
 use super::*;
 use crate::books::Command;
 use crate::keyspace;
+use crate::reconcile::report::FindingKind;
 use crate::row::{Row, RowState};
 use crate::testing::Scene;
 
@@ -62,7 +63,7 @@ async fn a_name_that_a_settler_has_changed_is_found_and_never_credited() {
     let scene = scene().await;
     let stolen = Opening { name: UserName::from_bytes(b"thief"), ..won_by(&scene, "ada").await };
     scene.settle(&[Command::Settle(stolen, None)]).await.unwrap();
-    assert_eq!(scene.report().await.mismatches["row"], 1);
+    assert_eq!(scene.report().await.mismatches[&FindingKind::Row], 1);
     assert_eq!(scene.credit_all().await.count, 0);
 }
 

@@ -335,6 +335,7 @@ pub(super) fn unreadable(what: &str, key: &[u8]) -> Finding {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::reconcile::report::FindingKind;
     use crate::testing::build::TestBuild;
 
     #[test]
@@ -346,9 +347,12 @@ mod tests {
             auditor.finding(Finding::Unreadable { what: format!("row {number}") });
         }
         let report = auditor.finish(false, Outstanding::default());
-        assert_eq!((report.findings.len(), report.mismatches["unreadable"]), (FINDINGS_MAX, count));
+        assert_eq!(
+            (report.findings.len(), report.mismatches[&FindingKind::Unreadable]),
+            (FINDINGS_MAX, count)
+        );
         // No file was fed in, so no batch has its budget.
-        assert_eq!(report.totals.mismatches, count + report.mismatches["batch"]);
+        assert_eq!(report.totals.mismatches, count + report.mismatches[&FindingKind::Batch]);
     }
 
     #[test]
@@ -363,7 +367,7 @@ mod tests {
             (0..count)
                 .for_each(|_| auditor.rejection(test.packets[1].packet, UserId(7), Fen::new(1), reason));
             let report = auditor.finish(false, Outstanding::default());
-            assert_eq!(report.mismatches.get("rejected"), found, "{count} {reason:?}");
+            assert_eq!(report.mismatches.get(&FindingKind::Rejected), found, "{count} {reason:?}");
         }
     }
 
@@ -390,6 +394,9 @@ mod tests {
         for _ in 0..=SUSPICIOUS_MAX {
             auditor.row(&Row { key: ticket::id::KeyId(999), ..row.clone() }, &slice);
         }
-        assert_eq!(auditor.finish(false, Outstanding::default()).mismatches.get("rejected"), Some(&1));
+        assert_eq!(
+            auditor.finish(false, Outstanding::default()).mismatches.get(&FindingKind::Rejected),
+            Some(&1)
+        );
     }
 }

@@ -55,6 +55,7 @@ use super::plan::Tally;
 use crate::events::{self, Backlog};
 use crate::keyspace::{self, AccountKind};
 use crate::payout::release::{Released, Releaser};
+use crate::reconcile::report::FindingKind;
 use crate::refund;
 use crate::row::Row;
 
@@ -83,7 +84,7 @@ pub struct Follower {
     records: Records,
     releaser: Releaser,
     /// Kinds of findings that do not stop the follower. Their packets are left.
-    accepted: BTreeSet<String>,
+    accepted: BTreeSet<FindingKind>,
     issuers: BTreeMap<Owner, VerifyingKey>,
     /// Chunks in the build directory that are still to be read, the newest last.
     chunks: Vec<ChunkName>,
@@ -101,12 +102,16 @@ pub struct Follower {
 
 impl Follower {
     /// Creates a follower that knows no journal yet, and goes on after findings of the `accepted` kinds.
-    pub fn open(sources: Sources, releaser: Releaser, accepted: &[String]) -> Result<Follower, FileError> {
+    pub fn open(
+        sources: Sources,
+        releaser: Releaser,
+        accepted: &[FindingKind],
+    ) -> Result<Follower, FileError> {
         Ok(Follower {
             records: Records::open(&sources.disk, &sources.build_dir)?,
             sources: Sources { is_for_release: true, ..sources },
             releaser,
-            accepted: accepted.iter().cloned().collect(),
+            accepted: accepted.iter().copied().collect(),
             issuers: BTreeMap::new(),
             chunks: Vec::new(),
             known: Known::default(),
@@ -209,7 +214,7 @@ impl Follower {
 
     /// Fails with a finding, unless its kind is accepted.
     fn found(&self, stop: Stop) -> Result<(), Stop> {
-        if self.accepted.contains(stop.kind()) { Ok(()) } else { Err(stop) }
+        if self.accepted.contains(&stop.kind()) { Ok(()) } else { Err(stop) }
     }
 
     /// Reads those of the packets' rows that exist.

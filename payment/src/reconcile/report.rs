@@ -3,6 +3,7 @@
 //! Invariant: `mismatches` counts every finding, although at most `FINDINGS_MAX` are listed. The totals are
 //! the sums of the batch lines.
 
+mod kind;
 mod payouts;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,6 +14,7 @@ use ticket::id::{BatchId, BuildId, PacketId, UserId};
 use ticket::sign::{BadSignature, Signature, SigningKey, VerifyingKey};
 use world::UnixMs;
 
+pub use self::kind::FindingKind;
 pub use self::payouts::{Discrepancy, PayoutFigures, PayoutFinding, RowFault, StatementFile};
 use super::plan::{Difference, Tally};
 use crate::amended::AmendmentSummary;
@@ -131,46 +133,18 @@ pub enum Finding {
 }
 
 impl Finding {
-    /// The kinds as JSON names them.
-    pub const KINDS: [&str; 24] = [
-        "row",
-        "unreadable",
-        "file",
-        "batch",
-        "over_limit",
-        "issued",
-        "queue",
-        "foreign",
-        "purged",
-        "rejected",
-        "released_beyond_credit",
-        "unsigned_purse",
-        "payout_sums",
-        "above_ceiling",
-        "paid_only_there",
-        "paid_only_here",
-        "other_amount",
-        "other_payee",
-        "paid_twice",
-        "returned",
-        "open_too_long",
-        "paid_but_refused",
-        "paid_but_lapsed",
-        "foreign_order",
-    ];
-
-    pub fn kind(&self) -> &'static str {
+    pub fn kind(&self) -> FindingKind {
         match self {
-            Finding::Row { .. } => "row",
-            Finding::Unreadable { .. } => "unreadable",
-            Finding::File { .. } => "file",
-            Finding::Batch { .. } => "batch",
-            Finding::OverLimit { .. } => "over_limit",
-            Finding::Issued { .. } => "issued",
-            Finding::Queue { .. } => "queue",
-            Finding::Foreign { .. } => "foreign",
-            Finding::Purged { .. } => "purged",
-            Finding::Rejected { .. } => "rejected",
+            Finding::Row { .. } => FindingKind::Row,
+            Finding::Unreadable { .. } => FindingKind::Unreadable,
+            Finding::File { .. } => FindingKind::File,
+            Finding::Batch { .. } => FindingKind::Batch,
+            Finding::OverLimit { .. } => FindingKind::OverLimit,
+            Finding::Issued { .. } => FindingKind::Issued,
+            Finding::Queue { .. } => FindingKind::Queue,
+            Finding::Foreign { .. } => FindingKind::Foreign,
+            Finding::Purged { .. } => FindingKind::Purged,
+            Finding::Rejected { .. } => FindingKind::Rejected,
             Finding::Payout(finding) => finding.what.kind(),
         }
     }
@@ -179,7 +153,7 @@ impl Finding {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Accepted {
     /// The accepted kinds of findings. `incomplete` accepts a report that was not made at rest.
-    pub kinds: Vec<String>,
+    pub kinds: Vec<FindingKind>,
     pub reason: String,
 }
 
@@ -251,7 +225,7 @@ pub struct Report {
     /// Processes with incomplete journals. The owners of their packets were not verified.
     pub missing_journals: Vec<String>,
     /// Findings by kind, also those that are not listed.
-    pub mismatches: BTreeMap<&'static str, u64>,
+    pub mismatches: BTreeMap<FindingKind, u64>,
     pub findings: Vec<Finding>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub accepted: Option<Accepted>,

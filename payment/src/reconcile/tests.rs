@@ -25,6 +25,7 @@ use crate::bulk;
 use crate::keyspace;
 use crate::ledger::{Account, AccountKind};
 use crate::open::route_of;
+use crate::reconcile::report::FindingKind;
 use crate::row::{Reason, Row, RowState};
 use crate::testing::{Scene, block_on, every_fault, lives};
 
@@ -264,7 +265,7 @@ async fn forged_and_repeated_messages_are_listed_with_their_reasons() {
     scene.drain().await;
     assert_eq!(scene.clean_report("the same junk again").await.unread_messages, 2);
     crate::purge::write_off(&scene.kv, vec![(0, 99, "never in the queue".into())]).await.expect("kept");
-    assert_eq!(scene.report().await.mismatches.get("queue"), Some(&1));
+    assert_eq!(scene.report().await.mismatches.get(&FindingKind::Queue), Some(&1));
 }
 
 #[tokio::test(start_paused = true)]

@@ -11,6 +11,7 @@ use ticket::opening::Opening;
 use super::*;
 use crate::books::BOOKS;
 use crate::fund::fund;
+use crate::reconcile::report::FindingKind;
 use crate::row::Reason;
 use crate::testing::{Scene, every_fault};
 use crate::trace::{newest, trace, trace_user};
@@ -51,7 +52,7 @@ async fn a_refund_twice_pays_once_and_what_is_enqueued_later_earns_nothing() {
     scene.drain().await;
     let report = scene.report().await;
     assert_eq!((report.rejections["closed"].count, report.totals.refunded_fen), (1, left(&scene)));
-    assert_eq!(report.mismatches.get("row"), Some(&1), "a user was promised it");
+    assert_eq!(report.mismatches.get(&FindingKind::Row), Some(&1), "a user was promised it");
 }
 
 #[tokio::test(start_paused = true)]

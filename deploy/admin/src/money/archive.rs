@@ -27,8 +27,7 @@ use crate::connection::Connected;
 use crate::error::{Context, ErrorKind, OpError, Result};
 use crate::event::distribute::BuildDir;
 use crate::event::issues::Chunks;
-use crate::money::Money;
-use crate::money::release::{INCOMPLETE, UNJOURNALLED};
+use crate::money::{Money, gate};
 
 const ARCHIVE_AGAIN: &str = "repeat `hongbao event archive`";
 
@@ -50,8 +49,7 @@ impl From<ArchiveError> for OpError {
 }
 
 fn about(path: &Path, error: ArchiveError) -> OpError {
-    let error = OpError::from(error);
-    OpError::new(error.kind, format!("{}: {error}", path.display()))
+    OpError::from(error).prefixed(path.display())
 }
 
 /// Opens an archive and checks every byte. `Unverified` if it was altered, or `signer` has not signed it.
@@ -127,11 +125,12 @@ impl Refunded {
 /// archive names them.
 pub fn write<'a>(
     money: &'a Money,
-    (connected, build): (&'a Connected, &'a BuildDir),
+    connected: &'a Connected,
     path: &'a Path,
 ) -> BoxFuture<'a, Result<Arc<Archive>>> {
     Box::pin(async move {
         let sources = money.sources();
+        let build = &money.build;
         let key = SigningKey::load(&*build.disk, &build.path.join("keys/sign.key"));
         let key = key.context(ErrorKind::Denied, "reading sign.key")?;
         check_replaceable(build, path)?;
@@ -143,7 +142,7 @@ pub fn write<'a>(
         let subject = Subject {
             record: record.as_ref(),
             manifest: build.digest,
-            findings: finding_kinds(&report),
+            findings: gate::kinds_found(&report).iter().map(ToString::to_string).collect(),
             report: &report,
             has_backend: connected.cluster.payout.is_some(),
         };
@@ -158,13 +157,6 @@ fn check_replaceable(build: &BuildDir, path: &Path) -> Result<()> {
     ErrorKind::Conflict.unless(!build.disk.exists(path) || is_own(), || {
         format!("{} exists, and is not an archive of this event: choose another name", path.display())
     })
-}
-
-fn finding_kinds(report: &Report) -> Vec<String> {
-    let mut kinds: Vec<&str> = report.mismatches.keys().copied().collect();
-    kinds.extend((0 < report.unjournalled.count).then_some(UNJOURNALLED));
-    kinds.extend((!report.complete || !report.missing_journals.is_empty()).then_some(INCOMPLETE));
-    kinds.into_iter().map(str::to_owned).collect()
 }
 
 /// Checks that an archive has the cluster's books and records, and every journal entry of the nodes that

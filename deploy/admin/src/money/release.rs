@@ -1,13 +1,11 @@
 //! Releases a build's winnings for payment: once, by a report, or continuously while the event runs.
 //!
 //! ```text
-//!   terms --> grant (two treasurers) --> pin the terms --> credit and release --> give the grant up
+//!   gate --> terms --> grant (two treasurers) --> pin the terms --> credit and release --> give the grant up
 //! ```
 //! Invariants: nothing is released before its terms are in the build directory. Only journals that their nodes
 //! have endorsed confirm a packet. Every step can be dropped at any moment and begun again; while the grant
 //! lasts, that needs no new approval.
-//!
-//! Not here: whether a report's findings are acceptable, which the caller decides.
 
 mod collector;
 mod ending;
@@ -26,7 +24,8 @@ use payment::payout::store::{self, StoreError};
 use payment::payout::sums::Sums;
 pub use payment::reconcile::follow::Progress;
 use payment::reconcile::follow::{Follower, Stop};
-use payment::reconcile::{Report, Tally};
+use payment::reconcile::release::{ReleaseRunError, release};
+use payment::reconcile::{FindingKind, ReconcileError, Report, Tally};
 use queue::api::Queue;
 use serde_json::json;
 use ticket::id::BuildId;
@@ -41,19 +40,15 @@ use self::terms::{TermsFile, Wish};
 use crate::connection::Connected;
 use crate::error::{Context, ErrorKind, OpError, Result};
 use crate::event::distribute::BuildDir;
-use crate::money::Money;
 use crate::money::payout::{self, PayoutStep};
 use crate::money::users::UserIds;
+use crate::money::{Money, gate};
 use crate::security::journal::End;
 use crate::text::local_time;
 
-/// Value of `--accept` for a report that was made while opens were being settled, or without all journals.
-pub const INCOMPLETE: &str = "incomplete";
-/// Narrower value of `--accept`: journals lack the last seconds of processes that were killed.
-pub const UNJOURNALLED: &str = "unjournalled";
-const OVER_LIMIT: &str = "over_limit";
 /// The kinds of findings after which a follower can go on.
-const ACCEPTABLE_WHILE_FOLLOWING: [&str; 4] = ["row", "issued", OVER_LIMIT, "unreadable"];
+const ACCEPTABLE_WHILE_FOLLOWING: [FindingKind; 4] =
+    [FindingKind::Row, FindingKind::Issued, FindingKind::OverLimit, FindingKind::Unreadable];
 /// Time after the last ticket's end for which a follower runs by default, so that the last opens are settled.
 const SETTLED_WITHIN: Duration = Duration::from_secs(600);
 
@@ -63,7 +58,7 @@ pub struct ReleaseOptions {
     pub deadline: Option<UnixMs>,
     pub reason: String,
     /// Kinds of findings that the treasurer accepts.
-    pub accept: Vec<String>,
+    pub accept: Vec<FindingKind>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -75,7 +70,7 @@ pub struct FollowOptions {
     pub deadline: Option<UnixMs>,
     pub reason: String,
     /// Kinds of findings that do not stop the follower. It leaves their packets alone.
-    pub accept: Vec<String>,
+    pub accept: Vec<FindingKind>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -152,12 +147,14 @@ impl Treasury {
 
     /// Returns the terms under which [`Treasury::release`] would release. Changes nothing.
     pub async fn plan_release(&self, connected: &Connected, options: &ReleaseOptions) -> Result<Terms> {
+        self.build.check_deployable()?;
         self.key()?;
         self.choose_terms(connected, Wish { deadline: options.deadline, until: None }).await
     }
 
     /// Returns what [`Treasury::follow`] would ask to have approved. Changes nothing.
     pub async fn plan_follow(&self, connected: &Connected, options: &FollowOptions) -> Result<Course> {
+        self.build.check_deployable()?;
         settings(connected)?;
         let accept = acceptable(&options.accept)?;
         let ceiling = self.ceiling(options.ceiling)?;
@@ -168,7 +165,8 @@ impl Treasury {
     }
 
     /// Credits the pending packets and releases the credited ones, as far as `report` covers them. `Refused`
-    /// until a second treasurer has approved it, unless there is nothing new.
+    /// until a second treasurer has approved it, unless there is nothing new. Fails with a
+    /// [`gate::Objection`] as its cause if the report has a finding that `options` do not accept.
     pub fn release<'a>(
         &'a self,
         connected: &'a Connected,
@@ -176,10 +174,11 @@ impl Treasury {
         options: &'a ReleaseOptions,
     ) -> BoxFuture<'a, Result<ReleaseOutcome>> {
         Box::pin(async move {
+            gate::check(report, &options.accept)?;
             let terms = self.plan_release(connected, options).await?;
             let totals = report.totals;
             // A differing row may hide a winner whom crediting reinstates.
-            let has_credits = 0 < totals.pending || report.mismatches.contains_key("row");
+            let has_credits = 0 < totals.pending || report.mismatches.contains_key(&FindingKind::Row);
             let released = sums(&self.money, self.build.manifest.build).await?.released;
             if !has_credits && totals.credited_fen <= released.get() {
                 return Ok(ReleaseOutcome::default());
@@ -188,14 +187,13 @@ impl Treasury {
             let opened = Fen::new(totals.credited_fen.saturating_add(totals.pending_fen));
             let ceiling = opened.min(self.build.manifest.amount_fen);
             let mut releaser = Releaser::new(&self.build.manifest, self.key()?, ceiling);
-            if report.mismatches.contains_key(OVER_LIMIT)
-                && options.accept.iter().any(|kind| kind == OVER_LIMIT)
-            {
+            // Past the gate, these packets are accepted.
+            if report.mismatches.contains_key(&FindingKind::OverLimit) {
                 releaser = releaser.ignoring_limits();
             }
-            let request = Request { terms, ceiling, until: None, accept: findings_to_approve(report) };
+            let request = Request { terms, ceiling, until: None, accept: gate::findings_to_approve(report) };
             self.obtain_grant(connected, request, &options.reason).await?;
-            let outcome = self.credit_and_release(report, &releaser, has_credits).await;
+            let outcome = self.credit_and_release(report, &options.accept, &releaser, has_credits).await;
             let changes = outcome.iter().flat_map(|it| changes(it.credited, it.released)).collect();
             self.finish(connected, End::of(&outcome, changes)).await;
             outcome
@@ -205,11 +203,12 @@ impl Treasury {
     async fn credit_and_release(
         &self,
         report: &Report,
+        accepted: &[FindingKind],
         releaser: &Releaser,
         has_credits: bool,
     ) -> Result<ReleaseOutcome> {
-        let credited = if has_credits { self.money.credit_pending(report).await? } else { 0 };
-        let outcome = self.money.release(report, releaser).await?;
+        let credited = if has_credits { self.money.credit_pending(report, accepted).await? } else { 0 };
+        let outcome = release(self.money.sources(), report, releaser).await.map_err(release_error)?;
         Ok(ReleaseOutcome {
             credited,
             released: outcome.released,
@@ -235,6 +234,7 @@ impl Treasury {
             let follower = Follower::open(sources.clone(), releaser, &accept);
             let follower = follower.context(ErrorKind::Unverified, "reading the build")?;
             let collector = Collector::open(connected, self.kv(), &self.build)?;
+            let accept = accept.iter().map(ToString::to_string).collect();
             let request = Request { terms, ceiling, until: Some(until), accept };
             self.obtain_grant(connected, request, &options.reason).await?;
 
@@ -348,24 +348,23 @@ fn settings(connected: &Connected) -> Result<&Settings> {
     )
 }
 
-/// Lists a report's findings for the second treasurer. The counts are included, so that an approval does not
-/// cover later findings.
-pub fn findings_to_approve(report: &Report) -> Vec<String> {
-    let found = report.mismatches.clone().into_iter().chain([(UNJOURNALLED, report.unjournalled.count)]);
-    let found = found.filter(|(_, count)| 0 < *count).map(|(kind, count)| format!("{kind} {count}"));
-    let is_incomplete = !report.complete || !report.missing_journals.is_empty();
-    found.chain(is_incomplete.then(|| INCOMPLETE.to_owned())).collect()
+fn release_error(error: ReleaseRunError) -> OpError {
+    match error {
+        ReleaseRunError::File(_) | ReleaseRunError::Rows(ReconcileError::Build(_)) => {
+            OpError::from_cause(ErrorKind::Unverified, error).prefixed("releasing")
+        }
+        error => OpError::repeatable("releasing", &error),
+    }
 }
 
 /// Returns the kinds that a follower may accept, in one order, so that a restart means the same.
-fn acceptable(kinds: &[String]) -> Result<Vec<String>> {
-    if let Some(kind) = kinds.iter().find(|kind| !ACCEPTABLE_WHILE_FOLLOWING.contains(&kind.as_str())) {
-        let known = ACCEPTABLE_WHILE_FOLLOWING.join(", ");
+fn acceptable(kinds: &[FindingKind]) -> Result<Vec<FindingKind>> {
+    if let Some(kind) = kinds.iter().find(|kind| !ACCEPTABLE_WHILE_FOLLOWING.contains(kind)) {
+        let known = ACCEPTABLE_WHILE_FOLLOWING.map(FindingKind::name).join(", ");
         let message = format!("--follow can accept only {known}; accept {kind} with --release afterwards");
         return Err(OpError::new(ErrorKind::Invalid, message));
     }
-    let named = ACCEPTABLE_WHILE_FOLLOWING.into_iter().filter(|known| kinds.iter().any(|kind| kind == known));
-    Ok(named.map(str::to_owned).collect())
+    Ok(ACCEPTABLE_WHILE_FOLLOWING.into_iter().filter(|known| kinds.contains(known)).collect())
 }
 
 fn changes(credited: u64, Released { packets, fen }: Released) -> Vec<String> {

@@ -10,14 +10,13 @@ use std::time::Duration;
 use admin::connection::Connected;
 use admin::error::{Context, ErrorKind, OpError, Result};
 use admin::money::deletion::{self, ASK_EVERY, DeleteRequest, Progress, UNRELEASED};
-use admin::money::release::{INCOMPLETE, UNJOURNALLED};
 use admin::money::{Money, archive};
 use clap::builder::PossibleValuesParser;
 use clap::{Args, Subcommand};
 use payment::archive::Archive;
 use payment::archive::balances::Balances;
 use payment::deletion::Totals;
-use payment::reconcile::report::Finding;
+use payment::reconcile::FindingKind;
 use serde_json::{Value, json};
 use shell::options::{Place, Why};
 use shell::output::{Format, print};
@@ -85,7 +84,7 @@ pub struct DeleteArgs {
 }
 
 fn kinds() -> PossibleValuesParser {
-    PossibleValuesParser::new(Finding::KINDS.into_iter().chain([INCOMPLETE, UNJOURNALLED, UNRELEASED]))
+    PossibleValuesParser::new(FindingKind::ALL.map(FindingKind::name).into_iter().chain([UNRELEASED]))
 }
 
 /// Runs the commands. Exits with 4 if an archive is outdated, 7 if it is too early, and 8 if an archive was
@@ -106,7 +105,7 @@ async fn write(place: &Place, out: &Path, format: Format) -> Result<()> {
     let money = Money::connect(&connected, &build).await?.with_progress(progress::of_reconcile());
     let kv = &*money.sources().kv;
     deletion::check_kept(kv, build.manifest.build).await?;
-    let written = archive::write(&money, (&connected, &build), out).await?;
+    let written = archive::write(&money, &connected, out).await?;
     let unpaid = Balances::read(&*written, build.manifest.build).await?.unpaid();
     if !unpaid.is_zero() {
         let unpaid = yuan(unpaid.get());

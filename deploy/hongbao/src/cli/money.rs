@@ -1,11 +1,9 @@
 //! `hongbao reconcile run`, `hongbao report verify` and `hongbao refund run|show`: the commands for finance.
 //! They run on the machine that has the build directory and its keys.
 //!
-//! Invariant: only packets in the plan are credited, and only if every finding of reconcile was accepted.
+//! Not here: the rules by which money moves (`admin::money`).
 
 mod follow;
-mod journal;
-mod objections;
 mod payouts;
 mod provider_statement;
 mod reconcile;
@@ -15,23 +13,19 @@ mod time;
 use std::path::{Path, PathBuf};
 
 use admin::error::{Context, ErrorKind, Result};
-use admin::money::{Money, check_refund_is_due};
-use admin::security::journal::End;
-use admin::security::people::MoneyStep;
+use admin::money::{Money, RefundOutcome, check_refund_is_due};
 use clap::Subcommand;
 use payment::reconcile::report;
 use payment::refund::Outlook;
 use serde_json::{Value, json};
 use shell::options::{Place, Target, Why};
 use shell::output::{Format, print};
-use ticket::control::EventState;
 use ticket::manifest::signature_path;
 use ticket::money::yuan;
 use ticket::sign::{Signature, VerifyingKey};
 use world::disk::{Disk, RealDisk};
 use world::text::grouped;
 
-use self::journal::{change, tell};
 pub use self::reconcile::{ReconcileCommand, reconcile};
 use self::statement::SponsorStatement;
 use super::event::Consent;
@@ -117,9 +111,8 @@ pub async fn refund(command: RefundCommand, format: Format) -> Result<()> {
     let connected = why.give(connected);
     let event = money.active_event().await?;
     check_refund_is_due(&event, connected.event().await?.now_ms)?;
-    let was_refunded = money.is_refunded().await?;
     let preview = async {
-        if was_refunded {
+        if money.is_refunded().await? {
             return Ok(format!("event {} is already refunded; nothing will change", event.event));
         }
         let Outlook { fen, packets, batches } = money.outlook().await?;
@@ -133,19 +126,8 @@ pub async fn refund(command: RefundCommand, format: Format) -> Result<()> {
         ))
     };
     consent.check(&event.event, Some(&build.manifest.event), preview).await?;
-    let refunded = money.refund(&connected).await;
-    let statement = money.statement().await;
-    // Before the event has ended no money moves.
-    if refunded.is_ok() || !money.active_event().await.is_ok_and(|event| event.state != EventState::Ended) {
-        let changes = refunded.iter().zip(&statement).map(|(now, statement)| {
-            let after = statement.total.refunded.fen.get();
-            let before = if was_refunded { after } else { after.saturating_sub(*now) };
-            change(("refunded", before, after))
-        });
-        tell(&money, &connected, MoneyStep::Refunded(End::of(&refunded, changes.collect()))).await;
-    }
-    let refunded_fen = refunded?;
-    let statement = SponsorStatement::with_accounts(statement?, &build.manifest);
+    let RefundOutcome { refunded_fen, was_refunded, statement } = money.refund_and_record(&connected).await?;
+    let statement = SponsorStatement::with_accounts(statement, &build.manifest);
     let mut refund = statement.to_json();
     refund["refunded_fen"] = json!(refunded_fen);
     refund["already_refunded"] = json!(was_refunded);

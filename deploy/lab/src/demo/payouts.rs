@@ -4,10 +4,14 @@ use std::time::Duration;
 
 use admin::connection::Connected;
 use admin::error::{Context, ErrorKind, OpError, Result};
-use admin::money::release::{FollowOptions, Treasury};
+use admin::money::Money;
+use admin::money::gate::{self, Objection};
+use admin::money::release::{FollowOptions, ReleaseOptions, Treasury};
 use judge::oracles::i15_paid::Payouts;
 use kvsvr::api::Kv;
+use payment::payout::release::Released;
 use payment::payout::store;
+use payment::reconcile::{FindingKind, Report};
 use providers::wallet::embedded::Faults;
 use ticket::id::BuildId;
 use ticket::money::yuan;
@@ -19,6 +23,7 @@ use crate::dev::wallet::DevWallet;
 
 /// Share of the wallet's requests that meet each of its faults.
 const FAULTS_PERCENT: u8 = 1;
+const RECONCILES_MAX: usize = 5;
 /// Time without a payment after which the demo stops waiting, and reports what is unpaid.
 const STALLED_AFTER: Duration = Duration::from_secs(90);
 const LOOK_EVERY: Duration = Duration::from_millis(100);
@@ -77,4 +82,38 @@ pub async fn await_payment(
     let payouts = Payouts { sums, payments: wallet.payments(0).await? };
     timeline.note(format!("{} yuan are paid to {} users", yuan(sums.paid.get()), grouped(sums.purses)));
     Ok(payouts)
+}
+
+/// Reconciles, and repeats that a few times while the last opens or journals are still on their way.
+pub async fn reconcile_at_rest(money: &Money, connected: &Connected) -> Result<Report> {
+    for _ in 1..RECONCILES_MAX {
+        let report = money.reconcile(connected).await?;
+        if !gate::kinds_found(&report).contains(&FindingKind::Incomplete) {
+            return Ok(report);
+        }
+    }
+    money.reconcile(connected).await
+}
+
+/// Releases what the follower has left. The only finding that the demo accepts is the end of a journal whose
+/// node it has killed. A mismatch breaks an invariant.
+pub async fn release_rest(
+    treasury: &Treasury,
+    connected: &Connected,
+    report: &Report,
+    has_killed: bool,
+) -> Result<Released> {
+    let accept = if has_killed { vec![FindingKind::Unjournalled] } else { Vec::new() };
+    let options = ReleaseOptions { accept, ..ReleaseOptions::default() };
+    match treasury.release(connected, report, &options).await {
+        Ok(outcome) => Ok(outcome.released),
+        Err(error) if matches!(error.find_cause(), Some(Objection::Mismatches(_))) => {
+            let mut message = error.message.clone();
+            for finding in &report.findings {
+                message += &format!("\n{}: {}", finding.kind(), finding.describe(|user| user.to_string()));
+            }
+            Err(OpError::new(ErrorKind::InvariantBroken, message).with_cause(error))
+        }
+        Err(error) => Err(error),
+    }
 }

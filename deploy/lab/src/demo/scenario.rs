@@ -13,7 +13,7 @@ use admin::clients;
 use admin::connection::Connected;
 use admin::error::{Context, ErrorKind, Result};
 use admin::event::distribute::BuildDir;
-use admin::money::release::{ReleaseOptions, Treasury};
+use admin::money::release::Treasury;
 use judge::books::{self, Books};
 use judge::crowd::{Crowd, CrowdOptions, Memory};
 use judge::oracles::i1_minting::{Order, Plan};
@@ -300,7 +300,7 @@ async fn settle_up(
     loss: Loss,
 ) -> Result<Report> {
     let money = treasury.money();
-    let before = money.reconcile(&demo.connected).await?;
+    let before = payouts::reconcile_at_rest(money, &demo.connected).await?;
     let [credited, pending] = [before.totals.credited_fen, before.totals.pending_fen].map(yuan);
     let mismatches = before.totals.mismatches;
     demo.timeline
@@ -310,7 +310,7 @@ async fn settle_up(
         demo.timeline
             .note(format!("the killed node had not yet journalled {lost} packets; the demo accepts them"));
     }
-    let rest = treasury.release(&demo.connected, &before, &ReleaseOptions::default()).await?.released;
+    let rest = payouts::release_rest(treasury, &demo.connected, &before, loss.is_some()).await?;
     demo.timeline.note(format!("the last {} packets match the plan and are released", grouped(rest.packets)));
     let paid = payouts::await_payment(&*demo.kv, demo.event.build, &demo.wallet, &demo.timeline).await?;
     // Everybody has gone home, so nothing is left to be opened.

@@ -21,6 +21,7 @@ use admin::error::{Context, ErrorKind, Result};
 use admin::event::distribute::{BuildDir, Schedule};
 use admin::event::resources::{ResourceDir, change};
 use admin::money::Money;
+use payment::reconcile::FindingKind;
 use plan::{BuildOptions, Placement};
 use shell::login::Login;
 use shell::{instant, planner};
@@ -176,7 +177,11 @@ async fn end(connected: &Connected, build: &BuildDir, event: &EventRecord) -> Re
     let money = Money::connect(connected, build).await?;
     if event.state != EventState::Ended {
         admin::event::change(connected, EventRequest::new(event, Step::Close { grace_ms: Some(0) })).await?;
-        money.credit_pending(&money.reconcile(connected).await?).await?;
+        let report = money.reconcile(connected).await?;
+        // People kill the nodes of a dev cluster and wipe their disks, so journals may have gaps.
+        let credited = money.credit_pending(&report, &[FindingKind::Incomplete]).await;
+        let step = format!("hongbao reconcile run --credit --build {}", build.path.display());
+        credited.map_err(|error| error.prefixed(format_args!("the previous event needs `{step}`")))?;
     }
     money.refund(connected).await.map(drop)
 }

@@ -11,7 +11,7 @@ use crate::payout::release::{Obstacle, ReleaseError, Released};
 use crate::payout::store::StoreError;
 use crate::reconcile::ReconcileError;
 use crate::reconcile::plan::{Difference, Tally};
-use crate::reconcile::report::Finding;
+use crate::reconcile::report::{Finding, FindingKind};
 use crate::row::Row;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
@@ -52,12 +52,12 @@ impl Stop {
     }
 
     /// Returns the kind, as `--accept` names it.
-    pub fn kind(&self) -> &'static str {
+    pub fn kind(&self) -> FindingKind {
         match self {
             Stop::Finding(finding) => finding.kind(),
             Stop::Obstacle(obstacle) => match **obstacle {
-                Obstacle::NotSigned(_) => "unreadable",
-                Obstacle::TooMany(_) | Obstacle::OverLimit { .. } => "over_limit",
+                Obstacle::NotSigned(_) => FindingKind::Unreadable,
+                Obstacle::TooMany(_) | Obstacle::OverLimit { .. } => FindingKind::OverLimit,
             },
         }
     }

@@ -16,6 +16,7 @@ use world::disk::RealDisk;
 
 use super::*;
 use crate::payout::store;
+use crate::reconcile::report::FindingKind;
 use crate::row::RowState;
 use crate::testing::{Scene, every_fault};
 
@@ -35,10 +36,9 @@ impl<'a> Run<'a> {
         Run::with(scene, Injector::default(), scene.test.manifest.amount_fen, &[])
     }
 
-    fn with(scene: &'a Scene, faults: Injector, ceiling: Fen, accepted: &[&str]) -> Run<'a> {
+    fn with(scene: &'a Scene, faults: Injector, ceiling: Fen, accepted: &[FindingKind]) -> Run<'a> {
         let releaser = Releaser::new(&scene.test.manifest, SigningKey::from_bytes([9; 32]), ceiling);
-        let accepted: Vec<String> = accepted.iter().map(ToString::to_string).collect();
-        let follower = Follower::open(scene.sources(faults), releaser, &accepted).expect("a build");
+        let follower = Follower::open(scene.sources(faults), releaser, accepted).expect("a build");
         Run { scene, follower, told: BTreeSet::new() }
     }
 

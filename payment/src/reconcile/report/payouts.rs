@@ -5,6 +5,7 @@ use ticket::id::PacketId;
 use ticket::user::Login;
 use world::UnixMs;
 
+use super::kind::FindingKind;
 use crate::payout::id::OrderId;
 use crate::payout::sums::Sums;
 use crate::reconcile::plan::Tally;
@@ -100,22 +101,22 @@ pub enum Discrepancy {
 }
 
 impl Discrepancy {
-    pub fn kind(&self) -> &'static str {
+    pub fn kind(&self) -> FindingKind {
         match self {
-            Discrepancy::ReleasedBeyondCredit { .. } => "released_beyond_credit",
-            Discrepancy::UnsignedPurse { .. } => "unsigned_purse",
-            Discrepancy::PayoutSums { .. } => "payout_sums",
-            Discrepancy::AboveCeiling { .. } => "above_ceiling",
-            Discrepancy::PaidOnlyThere { .. } => "paid_only_there",
-            Discrepancy::PaidOnlyHere { .. } => "paid_only_here",
-            Discrepancy::OtherAmount { .. } => "other_amount",
-            Discrepancy::OtherPayee { .. } => "other_payee",
-            Discrepancy::PaidTwice { .. } => "paid_twice",
-            Discrepancy::Returned { .. } => "returned",
-            Discrepancy::OpenTooLong { .. } => "open_too_long",
-            Discrepancy::PaidButRefused { .. } => "paid_but_refused",
-            Discrepancy::PaidButLapsed { .. } => "paid_but_lapsed",
-            Discrepancy::ForeignOrder { .. } => "foreign_order",
+            Discrepancy::ReleasedBeyondCredit { .. } => FindingKind::ReleasedBeyondCredit,
+            Discrepancy::UnsignedPurse { .. } => FindingKind::UnsignedPurse,
+            Discrepancy::PayoutSums { .. } => FindingKind::PayoutSums,
+            Discrepancy::AboveCeiling { .. } => FindingKind::AboveCeiling,
+            Discrepancy::PaidOnlyThere { .. } => FindingKind::PaidOnlyThere,
+            Discrepancy::PaidOnlyHere { .. } => FindingKind::PaidOnlyHere,
+            Discrepancy::OtherAmount { .. } => FindingKind::OtherAmount,
+            Discrepancy::OtherPayee { .. } => FindingKind::OtherPayee,
+            Discrepancy::PaidTwice { .. } => FindingKind::PaidTwice,
+            Discrepancy::Returned { .. } => FindingKind::Returned,
+            Discrepancy::OpenTooLong { .. } => FindingKind::OpenTooLong,
+            Discrepancy::PaidButRefused { .. } => FindingKind::PaidButRefused,
+            Discrepancy::PaidButLapsed { .. } => FindingKind::PaidButLapsed,
+            Discrepancy::ForeignOrder { .. } => FindingKind::ForeignOrder,
         }
     }
 

@@ -61,7 +61,7 @@ async fn many_slices_on_disk_give_the_report_of_one_slice_in_memory() {
     let scene = troubled().await;
     let whole = report_of(&Sources { sizes: Sizes::default(), ..scene.sources(Injector::default()) }).await;
     assert!(!scene.test.dir.path().join("spill").exists(), "a small event needs no disk");
-    let kinds: Vec<&str> = whole.mismatches.keys().copied().collect();
+    let kinds: Vec<&str> = whole.mismatches.keys().map(|kind| kind.name()).collect();
     assert_eq!(kinds, ["batch", "foreign", "issued", "over_limit", "queue", "row", "unreadable"]);
     assert_eq!(report_of(&tiny(&scene, Injector::default()).0).await, whole);
     assert_eq!(spilled(&scene), Vec::<PathBuf>::new());

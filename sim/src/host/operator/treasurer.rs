@@ -1,8 +1,9 @@
 //! The operator as a treasurer: releases credits, pauses payouts, waits for the payments, and lets the rest
 //! lapse. Each step is the command line's own code.
 //!
-//! Invariant: a one-shot release accepts every finding, as an operator would who has read the report. So
-//! whatever keeps a forged row from being paid is the release's own check.
+//! Invariant: a step by a report with findings is first tried without accepting them, and the gate must refuse it.
+//! The treasurer then accepts every kind that the report names, so whatever keeps a forged row from being paid is
+//! the step's own check.
 
 use std::cell::Cell;
 use std::ops::Range;
@@ -10,6 +11,7 @@ use std::time::Duration;
 
 use admin::error::{Context, ErrorKind, OpError};
 use admin::event::distribute::BuildDir;
+use admin::money::gate::{self, Objection};
 use admin::money::payout::{self, CLOCK_MARGIN, Payments, PayoutStep};
 use admin::money::release::{Ending, FollowOptions, Progress, ReleaseOptions, Treasury};
 use kvsvr::route::data_group;
@@ -21,7 +23,8 @@ use payment::payout::payer::lease;
 use payment::payout::purse::{OrderState, Purse};
 use payment::payout::store::{self, Purses};
 use payment::payout::sums::GroupSums;
-use payment::reconcile::{Report, Sizes};
+use payment::reconcile::report::Verdict;
+use payment::reconcile::{FindingKind, Report, Sizes};
 use rand::RngExt;
 use ticket::id::BuildId;
 use world::UnixMs;
@@ -68,10 +71,11 @@ impl<'a> Treasurer<'a> {
         self.build.manifest.build
     }
 
-    /// Credits or releases while the event runs. Returns only if a follower stops without cause.
+    /// Credits or releases while the event runs. Returns only if a follower stops without cause, or the
+    /// gate lets findings pass.
     pub async fn keep_up(&self) -> Result<(), OpError> {
         if self.tools.knobs.payouts.releasing != Releasing::Following {
-            self.reconcile_again_and_again().await;
+            return self.reconcile_again_and_again().await;
         }
         let mut chance = stream(self.tools.seed, Purpose::Follower, 0);
         loop {
@@ -80,7 +84,7 @@ impl<'a> Treasurer<'a> {
         }
     }
 
-    async fn reconcile_again_and_again(&self) {
+    async fn reconcile_again_and_again(&self) -> Result<(), OpError> {
         let Tools { connected, queue, shared, knobs, .. } = self.tools;
         let money = self.treasury.money();
         let mut newest = None;
@@ -96,18 +100,48 @@ impl<'a> Treasurer<'a> {
             let step = async {
                 match knobs.payouts.releasing {
                     Releasing::Repeatedly => self.release(report).await,
-                    Releasing::Never | Releasing::Following => money.credit_pending(report).await.map(drop),
+                    Releasing::Never | Releasing::Following => self.credit(report).await,
                 }
             };
             let outcome = tokio::time::timeout(CREDITED_WITHIN, step).await;
             tracing::info!(target: "sim::operator", ?outcome, "credited");
+            if let Ok(Err(failure)) = outcome
+                && failure.kind == ErrorKind::InvariantBroken
+            {
+                return Err(failure);
+            }
         }
+    }
+
+    /// Runs `reconcile run --credit`.
+    async fn credit(&self, report: &Report) -> Result<(), OpError> {
+        let money = self.treasury.money();
+        if report.verdict != Verdict::Clean {
+            self.expect_objection(money.credit_pending(report, &[]).await)?;
+        }
+        money.credit_pending(report, &gate::kinds_found(report)).await.map(drop)
+    }
+
+    /// Checks that the gate has refused a step whose findings nobody accepted.
+    fn expect_objection<T>(&self, outcome: Result<T, OpError>) -> Result<(), OpError> {
+        if outcome.is_err_and(|error| error.find_cause::<Objection>().is_some()) {
+            self.tools.shared.happened("gate-refused");
+            return Ok(());
+        }
+        Err(OpError::new(ErrorKind::InvariantBroken, "a step went on despite findings that nobody accepted"))
     }
 
     /// Runs `reconcile run --release`.
     pub async fn release(&self, report: &Report) -> Result<(), OpError> {
-        let accept = report.mismatches.keys().map(|kind| (*kind).to_owned()).collect();
-        let options = ReleaseOptions { deadline: self.deadline().await?, reason: REASON.to_owned(), accept };
+        let mut options = ReleaseOptions {
+            deadline: self.deadline().await?,
+            reason: REASON.to_owned(),
+            accept: Vec::new(),
+        };
+        if report.verdict != Verdict::Clean {
+            self.expect_objection(self.treasury.release(&self.tools.connected, report, &options).await)?;
+            options.accept = gate::kinds_found(report);
+        }
         self.treasury.release(&self.tools.connected, report, &options).await.map(drop)
     }
 
@@ -122,7 +156,7 @@ impl<'a> Treasurer<'a> {
                 until: deadline.map(|deadline| UnixMs(deadline.0 - 1)),
                 deadline,
                 reason: REASON.to_owned(),
-                accept: self.accepts_rows.get().then(|| "row".to_owned()).into_iter().collect(),
+                accept: self.accepts_rows.get().then_some(FindingKind::Row).into_iter().collect(),
             };
             let mut record =
                 |progress: &Progress| shared.grew_to("follower-released-most", progress.released.packets);

@@ -2,7 +2,7 @@
 
 use payment::payout::mandate::Terms;
 use payment::reconcile::follow::{Progress, Stop};
-use payment::reconcile::report::Finding;
+use payment::reconcile::report::{Finding, FindingKind};
 use ticket::money::Fen;
 use world::UnixMs;
 
@@ -15,7 +15,7 @@ pub struct Course {
     pub terms: Terms,
     pub ceiling: Fen,
     pub until: UnixMs,
-    pub accept: Vec<String>,
+    pub accept: Vec<FindingKind>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -24,7 +24,9 @@ const SUMS_WITHIN: Duration = Duration::from_secs(3);
 /// Follows until the end. Exits with 8 at a finding, with 7 at the ceiling or without an approval, and with 4
 /// at an amendment whose directory it cannot find.
 pub(super) async fn run(
-    (treasury, connected, build): (&Treasury, &Connected, &BuildDir),
+    treasury: &Treasury,
+    connected: &Connected,
+    build: &BuildDir,
     options: &FollowOptions,
     dry_run: bool,
     format: Format,

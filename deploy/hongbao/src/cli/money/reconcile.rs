@@ -1,22 +1,20 @@
 //! `hongbao reconcile run`: checks a build, and then credits or releases its packets if asked to.
 //!
-//! Invariant: only packets in the plan are credited or released, and only if every finding was accepted.
+//! Not here: whether the findings allow that. Each step asks `admin::money::gate` itself.
 
 use std::path::{Path, PathBuf};
 
-use admin::api::Stake;
 use admin::connection::Connected;
 use admin::error::{Context, ErrorKind, OpError, Result};
 use admin::event::distribute::BuildDir;
 use admin::money::Money;
-use admin::money::release::{self, FollowOptions, ReleaseOptions, Treasury, findings_to_approve};
+use admin::money::gate::{self, Gap, Objection};
+use admin::money::release::{self, FollowOptions, ReleaseOptions, Treasury};
 use admin::money::users::UserIds;
-use admin::security::journal::End;
-use admin::security::people::MoneyStep;
-use clap::builder::NonEmptyStringValueParser;
+use clap::builder::{NonEmptyStringValueParser, PossibleValuesParser, TypedValueParser};
 use clap::{ArgGroup, Args, Subcommand};
-use payment::reconcile::Report;
 use payment::reconcile::report::{self, Accepted};
+use payment::reconcile::{FindingKind, Report};
 use serde_json::{Value, json};
 use shell::options::Place;
 use shell::output::{Format, print, table};
@@ -27,8 +25,6 @@ use ticket::sign::SigningKey;
 use world::disk::{Disk, RealDisk};
 use world::text::grouped;
 
-use super::journal::{change, tell};
-use super::objections::{gap, kinds, objection};
 use super::payouts::Payouts;
 use super::provider_statement::{self, StatementArgs};
 use super::{follow, time};
@@ -80,7 +76,7 @@ pub struct RunArgs {
     archive: Option<PathBuf>,
     /// Continue despite findings of this kind. The report records it
     #[arg(long, value_name = "KIND", requires = "reason", value_parser = kinds())]
-    accept: Vec<String>,
+    accept: Vec<FindingKind>,
     /// Reason to record in the journal
     #[arg(long, value_parser = NonEmptyStringValueParser::new())]
     reason: Option<String>,
@@ -89,6 +85,11 @@ pub struct RunArgs {
     report: Option<PathBuf>,
     #[command(flatten)]
     statement: StatementArgs,
+}
+
+fn kinds() -> impl TypedValueParser<Value = FindingKind> {
+    let names = PossibleValuesParser::new(FindingKind::ALL.map(FindingKind::name));
+    names.map(|name| FindingKind::from_name(&name).expect("only known names are possible"))
 }
 
 impl RunArgs {
@@ -114,15 +115,13 @@ pub async fn reconcile(command: ReconcileCommand, format: Format) -> Result<()> 
     let (connected, build) = args.place.open()?;
     let pays_out = connected.cluster.payout.is_some();
     let money = Money::connect(&connected, &build).await?.with_progress(progress::of_reconcile());
-    admin::money::deletion::check_kept(&*money.sources().kv, build.manifest.build).await?;
     money.check_meant(args.earlier).await?;
     if !args.release && !args.follow {
         let mut reconciled = check_and_credit(&money, &connected, &args).await?;
         let books = (&money, Some(&connected));
         Box::pin(args.statement.compare(books, &build, &args.accept, &mut reconciled.report)).await?;
-        return conclude(reconciled, (&money, pays_out, &build), args, format).await;
+        return conclude(reconciled, &money, &build, pays_out, args, format).await;
     }
-    build.check_deployable()?;
     let treasury = Treasury::with(money, &build);
     let zone = &build.manifest.timezone;
     let parse = |option, text: &Option<String>| {
@@ -133,11 +132,11 @@ pub async fn reconcile(command: ReconcileCommand, format: Format) -> Result<()> 
     if args.follow {
         let until = parse("--until", &args.until)?;
         let options = FollowOptions { ceiling: args.ceiling, until, deadline, reason: args.reason(), accept };
-        return follow::run((&treasury, &connected, &build), &options, args.dry_run, format).await;
+        return follow::run(&treasury, &connected, &build, &options, args.dry_run, format).await;
     }
     let options = ReleaseOptions { deadline, reason: args.reason(), accept };
     let reconciled = check_and_release(&treasury, &connected, &options, args.dry_run).await?;
-    conclude(reconciled, (treasury.money(), pays_out, &build), args, format).await
+    conclude(reconciled, treasury.money(), &build, pays_out, args, format).await
 }
 
 async fn check_archive(file: &Path, args: RunArgs, format: Format) -> Result<()> {
@@ -146,14 +145,15 @@ async fn check_archive(file: &Path, args: RunArgs, format: Format) -> Result<()>
     let mut report = admin::money::archive::reconcile(&archive, &money).await?;
     args.statement.compare((&money, None), &build, &args.accept, &mut report).await?;
     let reconciled = Reconciled { report, credited_now: None, payouts: Payouts::default() };
-    conclude(reconciled, (&money, archive.summary().has_backend, &build), args, format).await
+    conclude(reconciled, &money, &build, archive.summary().has_backend, args, format).await
 }
 
 async fn check_and_credit(money: &Money, connected: &Connected, args: &RunArgs) -> Result<Reconciled> {
     let mut report = money.reconcile(connected).await?;
     let mut credited_now = None;
-    if args.credit && objection(&report, &args.accept).is_none() {
-        credited_now = Some(credit_pending(money, connected, &mut report, &args.reason()).await?);
+    if args.credit {
+        let credited = money.credit_with_approval(connected, &mut report, &args.accept, &args.reason()).await;
+        credited_now = defer_objection(credited)?;
     }
     Ok(Reconciled { report, credited_now, payouts: Payouts::default() })
 }
@@ -168,10 +168,12 @@ async fn check_and_release(
     let terms = treasury.plan_release(connected, options).await?;
     let mut payouts = Payouts { terms: Some(terms), is_dry_run: dry_run, ..Payouts::default() };
     let mut report = treasury.money().reconcile(connected).await?;
-    if dry_run || objection(&report, &options.accept).is_some() {
+    if dry_run {
         return Ok(Reconciled { report, credited_now: None, payouts });
     }
-    let outcome = treasury.release(connected, &report, options).await?;
+    let Some(outcome) = defer_objection(treasury.release(connected, &report, options).await)? else {
+        return Ok(Reconciled { report, credited_now: None, payouts });
+    };
     if 0 < report.totals.pending || 0 < outcome.credited {
         report = treasury.money().reconcile(connected).await?;
     }
@@ -180,16 +182,26 @@ async fn check_and_release(
     Ok(Reconciled { report, credited_now, payouts })
 }
 
+/// Returns `None` if the gate has refused a step. [`conclude`] prints the report first, and then the objection.
+fn defer_objection<T>(outcome: Result<T>) -> Result<Option<T>> {
+    match outcome {
+        Err(error) if error.find_cause::<Objection>().is_some() => Ok(None),
+        outcome => outcome.map(Some),
+    }
+}
+
 /// Writes and prints the report. Fails with its objection, or if a user's packets were held back.
 async fn conclude(
     reconciled: Reconciled,
-    (money, pays_out, build): (&Money, bool, &BuildDir),
+    money: &Money,
+    build: &BuildDir,
+    pays_out: bool,
     args: RunArgs,
     format: Format,
 ) -> Result<()> {
     let Reconciled { mut report, credited_now, mut payouts } = reconciled;
     let RunArgs { credit, release, dry_run, accept, reason, report: file, .. } = args;
-    let open = objection(&report, &accept);
+    let objection = gate::check(&report, &accept).err();
     report.accepted = reason.filter(|_| !accept.is_empty()).map(|reason| Accepted { kinds: accept, reason });
     let user_ids = money.user_ids(&report).await?;
     let mut with_ids = json!(report);
@@ -207,21 +219,23 @@ async fn conclude(
         text.push_str(&provider_statement::show(&report));
         text.push_str(&payouts.show(&report, &build.manifest.timezone));
         // The failure below says it, unless it was accepted or something worse was found.
-        let gap = gap(&report).filter(|gap| open.as_ref().is_none_or(|failure| failure.message != *gap));
+        let is_said_below = matches!(objection, Some(Objection::Gap(_)));
+        let gap = Gap::of(&report).filter(|_| !is_said_below).map(|gap| gap.to_string());
         text.extend(gap.iter().filter_map(|gap| gap.lines().next()).map(|gap| format!("\n{gap}")));
         text
     })?;
-    let Some(OpError { kind, mut message }) = open else { return payouts.check_obstacles() };
+    let Some(objection) = objection else { return payouts.check_obstacles() };
+    let mut error = OpError::from(objection);
     let finding = if !report.complete && report.mismatches.is_empty() { "incomplete" } else { "KIND" };
     let add = format!("add --accept {finding} --reason WHY");
     match credited_now {
         None if release && !dry_run => {
-            message += &format!("\nnothing was released; to release anyway, {add}")
+            error.message += &format!("\nnothing was released; to release anyway, {add}")
         }
-        None if credit => message += &format!("\nnothing was credited; to credit anyway, {add}"),
+        None if credit => error.message += &format!("\nnothing was credited; to credit anyway, {add}"),
         _ => {}
     }
-    Err(OpError::new(kind, message))
+    Err(error)
 }
 
 fn write_signed(report: &Value, build: &BuildDir, file: &Path) -> Result<()> {
@@ -232,32 +246,6 @@ fn write_signed(report: &Value, build: &BuildDir, file: &Path) -> Result<()> {
     let beside = signature_path(file);
     RealDisk.publish(&beside, format!("{signature}\n").as_bytes()).context(ErrorKind::Other, doing())?;
     RealDisk.publish(file, &bytes).context(ErrorKind::Other, doing())
-}
-
-/// Credits the pending packets despite the report's findings, and renews the report. Returns their number.
-async fn credit_pending(money: &Money, connected: &Connected, report: &mut Report, why: &str) -> Result<u64> {
-    let before = report.totals;
-    // With nothing to credit, no approval is needed. Mismatches still go on, so that a damaged build is
-    // reported.
-    if before.pending == 0 && before.mismatches == 0 {
-        return Ok(0);
-    }
-    let pending = Stake { packets: before.pending, fen: Fen::new(before.pending_fen) };
-    let accept = findings_to_approve(report);
-    money.announce(connected, MoneyStep::Credit { accept, pending }, why).await?;
-    let credited = money.credit_pending(report).await;
-    let after = if credited.is_ok() { Some(money.reconcile(connected).await) } else { None };
-    let changes = after.iter().flatten().flat_map(|Report { totals, .. }| {
-        [
-            ("credited", before.credited_fen, totals.credited_fen),
-            ("pending", before.pending_fen, totals.pending_fen),
-        ]
-    });
-    tell(money, connected, MoneyStep::Credited(End::of(&credited, changes.map(change).collect()))).await;
-    if let Some(after) = after {
-        *report = after?;
-    }
-    credited
 }
 
 fn show(report: &Report, user_ids: &UserIds, credited_now: Option<u64>, timezone: &str) -> String {
@@ -281,6 +269,7 @@ fn show(report: &Report, user_ids: &UserIds, credited_now: Option<u64>, timezone
         format!("event {event}, scheme {scheme}, build {build}\n{rows}\n{} mismatches", totals.mismatches);
     text.extend(report.findings.iter().map(|finding| format!("\n  {}", describe(finding, user_ids))));
     if let Some(Accepted { kinds, reason }) = &report.accepted {
+        let kinds: Vec<&str> = kinds.iter().map(|kind| kind.name()).collect();
         text.push_str(&format!("\naccepted: {} ({reason})", kinds.join(", ")));
     }
     if let Some(credited) = credited_now {

@@ -8,7 +8,7 @@ use crate::payout::command::PurseCommand;
 use crate::payout::purse::{Credit, Release};
 use crate::payout::release::Obstacle;
 use crate::reconcile::Difference;
-use crate::reconcile::report::Finding;
+use crate::reconcile::report::{Finding, FindingKind};
 
 async fn stop_of(run: &mut Run<'_>) -> Stop {
     run.scene.clock.advance(COMPARE_EVERY);
@@ -98,7 +98,7 @@ async fn a_packet_beyond_the_users_limit_stops_it_and_stays_pending() {
     run.after(Duration::ZERO).await;
     scene.journal(("a1", 2), &[(1, 3)]).await;
     forge(&scene, scene.test.opening(1, 3)).await;
-    assert_eq!(stop_of(&mut run).await.kind(), "over_limit");
+    assert_eq!(stop_of(&mut run).await.kind(), FindingKind::OverLimit);
     assert_released(&scene, &allowed, "over the limit").await;
     assert_eq!(scene.audit(&[]).state(&scene.test, 3), Some(RowState::Pending));
 }
@@ -126,7 +126,7 @@ async fn a_damaged_ticket_file_stops_it() {
     let mut bytes = std::fs::read(&path).expect("read");
     bytes[ticket::limits::FILE_HEADER_LEN] ^= 1;
     std::fs::write(&path, bytes).expect("written");
-    assert_eq!(stop_of(&mut Run::new(&scene)).await.kind(), "file");
+    assert_eq!(stop_of(&mut Run::new(&scene)).await.kind(), FindingKind::File);
     assert_released(&scene, &[], "a damaged file").await;
 }
 
@@ -148,7 +148,12 @@ async fn the_packets_of_accepted_findings_are_left_and_all_others_released() {
     for (user, packet) in [(66, 5), (2, 6), (8, 7), (3, 4)] {
         forge(&scene, scene.test.opening(user, packet)).await;
     }
-    let mut run = Run::with(&scene, Injector::default(), Fen::MAX, &["row", "issued", "over_limit"]);
+    let mut run = Run::with(
+        &scene,
+        Injector::default(),
+        Fen::MAX,
+        &[FindingKind::Row, FindingKind::Issued, FindingKind::OverLimit],
+    );
     assert_eq!(run.after(Duration::ZERO).await.left.count, 3);
     assert_released(&scene, &[(3, 2), (3, 3), (2, 6)], "despite findings").await;
 }

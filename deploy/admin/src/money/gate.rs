@@ -1,0 +1,199 @@
+//! Decides whether a report of reconcile allows money to move, and says why not. Pure.
+//!
+//! Invariant: every mismatch and every gap of a report is an objection until a treasurer accepts its kind.
+//! Crediting and releasing pass this gate themselves, before they ask for an approval.
+
+use std::collections::BTreeMap;
+
+use payment::reconcile::{FindingKind, Report, Tally};
+use ticket::money::yuan;
+use world::text::grouped;
+
+use crate::error::{ErrorKind, OpError};
+
+/// The reason why no money may move by a report.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Objection {
+    #[error("mismatches that were not accepted: {}; see the findings", list(.0))]
+    Mismatches(BTreeMap<FindingKind, u64>),
+    #[error(transparent)]
+    Gap(Gap),
+}
+
+/// Something that a report could not check.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Gap {
+    #[error("not complete: opens are still in the queue; repeat the command when it is empty")]
+    Queued,
+    #[error(
+        "not complete: {} opens are dead letters; see why with `hongbao queue peek --dead`, fix the cause, then \
+         run `hongbao queue redrive`",
+        grouped(*.0)
+    )]
+    DeadLetters(u64),
+    #[error(
+        "not complete: parts of the journals of {} are missing\n\
+         If a node is down, start it and repeat the command.\n\
+         After a restore or the loss of disks they are gone: add `--accept incomplete --reason WHY`.\n\
+         If neither happened, somebody may be issuing packets with that node's key.",
+        .0.join(", ")
+    )]
+    MissingJournals(Vec<String>),
+    #[error(
+        "not complete: {} packets of {} yuan are in no journal (a node that is killed loses the last second of \
+         its journal); if a node was killed and no disk was stolen, add `--accept unjournalled --reason WHY`",
+        grouped(.0.count),
+        yuan(.0.fen)
+    )]
+    Unjournalled(Tally),
+}
+
+impl Gap {
+    /// Returns the widest gap of a report.
+    pub fn of(report: &Report) -> Option<Gap> {
+        if !report.complete {
+            let dead = report.outstanding.dead;
+            return Some(if dead > 0 { Gap::DeadLetters(dead) } else { Gap::Queued });
+        }
+        if !report.missing_journals.is_empty() {
+            return Some(Gap::MissingJournals(report.missing_journals.clone()));
+        }
+        (report.unjournalled.count > 0).then_some(Gap::Unjournalled(report.unjournalled))
+    }
+
+    /// Returns the narrowest kind that accepts this gap.
+    pub fn kind(&self) -> FindingKind {
+        match self {
+            Gap::Queued | Gap::DeadLetters(_) | Gap::MissingJournals(_) => FindingKind::Incomplete,
+            Gap::Unjournalled(_) => FindingKind::Unjournalled,
+        }
+    }
+}
+
+impl From<Objection> for OpError {
+    fn from(objection: Objection) -> OpError {
+        let kind = match objection {
+            Objection::Mismatches(_) => ErrorKind::Unverified,
+            Objection::Gap(_) => ErrorKind::Unavailable,
+        };
+        OpError::from_cause(kind, objection)
+    }
+}
+
+/// Checks that everything that a report has found is of an `accepted` kind.
+pub fn check(report: &Report, accepted: &[FindingKind]) -> Result<(), Objection> {
+    let mut open = report.mismatches.clone();
+    open.retain(|kind, _| !accepted.contains(kind));
+    if !open.is_empty() {
+        return Err(Objection::Mismatches(open));
+    }
+    let Some(gap) = Gap::of(report) else { return Ok(()) };
+    if accepted.contains(&gap.kind()) || accepted.contains(&FindingKind::Incomplete) {
+        return Ok(());
+    }
+    Err(Objection::Gap(gap))
+}
+
+/// Returns the kinds of a report's mismatches and gaps.
+pub fn kinds_found(report: &Report) -> Vec<FindingKind> {
+    let mut kinds: Vec<FindingKind> = report.mismatches.keys().copied().collect();
+    if report.unjournalled.count > 0 {
+        kinds.push(FindingKind::Unjournalled);
+    }
+    if Gap::of(report).is_some_and(|gap| gap.kind() == FindingKind::Incomplete) {
+        kinds.push(FindingKind::Incomplete);
+    }
+    kinds
+}
+
+/// Lists a report's findings for the second treasurer. The counts are included, so that an approval does not
+/// cover later findings.
+pub(super) fn findings_to_approve(report: &Report) -> Vec<String> {
+    let with_count = |kind: FindingKind| match kind {
+        FindingKind::Incomplete => kind.to_string(),
+        FindingKind::Unjournalled => format!("{kind} {}", report.unjournalled.count),
+        _ => format!("{kind} {}", report.mismatches[&kind]),
+    };
+    kinds_found(report).into_iter().map(with_count).collect()
+}
+
+fn list(mismatches: &BTreeMap<FindingKind, u64>) -> String {
+    let counts: Vec<String> =
+        mismatches.iter().map(|(kind, count)| format!("{kind} {}", grouped(*count))).collect();
+    counts.join(", ")
+}
+
+#[cfg(test)]
+mod tests {
+    use FindingKind::{Incomplete, OverLimit, Row, Unjournalled};
+
+    use super::*;
+
+    const LOST: Tally = Tally { count: 3, fen: 120 };
+
+    fn clean() -> Report {
+        Report { complete: true, ..Report::default() }
+    }
+
+    fn mismatched() -> Report {
+        Report { mismatches: [(Row, 1), (OverLimit, 2_000)].into(), ..clean() }
+    }
+
+    #[track_caller]
+    fn assert_refused(report: &Report, accepted: &[FindingKind], kind: ErrorKind, words: &str) {
+        let error = OpError::from(check(report, accepted).expect_err("an objection"));
+        assert_eq!(error.kind, kind, "{error}");
+        assert!(error.message.contains(words), "{error}");
+    }
+
+    #[test]
+    fn a_clean_report_passes() {
+        assert_eq!(check(&clean(), &[]), Ok(()));
+    }
+
+    #[test]
+    fn each_kind_of_mismatch_must_be_accepted() {
+        let report = mismatched();
+        assert_refused(&report, &[], ErrorKind::Unverified, "over_limit 2,000, row 1");
+        assert_refused(&report, &[OverLimit], ErrorKind::Unverified, "accepted: row 1");
+        assert_refused(&report, &[Incomplete], ErrorKind::Unverified, "over_limit");
+        assert_eq!(check(&report, &[OverLimit, Row]), Ok(()));
+    }
+
+    #[test]
+    fn accepted_mismatches_do_not_excuse_a_gap() {
+        let report = Report { complete: false, ..mismatched() };
+        assert_refused(&report, &[OverLimit, Row], ErrorKind::Unavailable, "not complete");
+    }
+
+    #[test]
+    fn the_last_second_of_a_killed_node_is_accepted_by_either_kind() {
+        let report = Report { unjournalled: LOST, ..clean() };
+        assert_refused(&report, &[], ErrorKind::Unavailable, "3 packets of 1.20 yuan");
+        assert_eq!(check(&report, &[Unjournalled]), Ok(()));
+        assert_eq!(check(&report, &[Incomplete]), Ok(()));
+    }
+
+    #[test]
+    fn wider_gaps_are_accepted_only_as_incomplete() {
+        let killed = Report { unjournalled: LOST, ..clean() };
+        let queued = Report { complete: false, ..killed.clone() };
+        let mut dead = queued.clone();
+        dead.outstanding.dead = 2;
+        let missing = Report { missing_journals: vec!["b1 (start 2)".to_owned()], ..killed };
+        for (report, words) in [(queued, "in the queue"), (dead, "queue redrive"), (missing, "b1 (start 2)")]
+        {
+            assert_refused(&report, &[Unjournalled], ErrorKind::Unavailable, words);
+            assert_eq!(check(&report, &[Incomplete]), Ok(()));
+        }
+    }
+
+    #[test]
+    fn an_approval_names_every_finding_with_its_count() {
+        let report = Report { complete: false, unjournalled: LOST, ..mismatched() };
+        assert_eq!(
+            findings_to_approve(&report),
+            ["over_limit 2000", "row 1", "unjournalled 3", "incomplete"]
+        );
+    }
+}

@@ -1,0 +1,175 @@
+//! Ends an event, and returns to its sponsors what was not credited.
+//!
+//! Invariant: nothing is refunded while an open may still be acknowledged, the queue holds its openings, or
+//! packets are pending.
+
+use std::time::Duration;
+
+use kvsvr::api::KvError;
+use payment::open::STALE_MS_MAX;
+use payment::reconcile::{Sources, forestalled};
+use payment::refund::{self, Outlook, RefundError, Statement};
+use ticket::control::{EventRecord, EventState};
+use ticket::money::Fen;
+use tokio::time::Instant;
+use world::UnixMs;
+
+use super::{Money, balance_change};
+use crate::api::{EventRequest, NodeReport, Step};
+use crate::config::Node;
+use crate::connection::{Connected, REPORT_WITHIN};
+use crate::error::{Context, ErrorKind, OpError, Result};
+use crate::event;
+use crate::security::journal::End;
+use crate::security::people::MoneyStep;
+use crate::text::local_time;
+
+/// After this long no opener acts on what it knew: its view is too old, and its last open has ended.
+const OPENERS_STALE_AFTER: Duration = Duration::from_millis(STALE_MS_MAX + 10_000);
+const ASK_AGAIN_AFTER: Duration = Duration::from_millis(150);
+
+pub struct RefundOutcome {
+    pub refunded_fen: u64,
+    /// True if an earlier call had refunded everything.
+    pub was_refunded: bool,
+    pub statement: Statement,
+}
+
+impl Money {
+    /// Returns what a refund would give back now. `Refused` while openings are queued or packets are pending.
+    pub async fn outlook(&self) -> Result<Outlook> {
+        let Sources { kv, queue, .. } = &self.sources;
+        let outlook = refund::outlook(&**kv, &**queue, self.manifest()).await.map_err(refund_error);
+        // While the event is open, new openings undo whatever the operator does about these.
+        if outlook.as_ref().is_err_and(|error| error.kind == ErrorKind::Refused)
+            && let Ok(event) = self.active_event().await
+        {
+            check_closed(&event)?;
+        }
+        outlook
+    }
+
+    /// Returns each sponsor's totals. `Refused` if the books are inconsistent.
+    pub async fn statement(&self) -> Result<Statement> {
+        refund::statement(&*self.sources.kv, self.manifest()).await.map_err(refund_error)
+    }
+
+    /// Returns true if every batch has been refunded.
+    pub async fn is_refunded(&self) -> Result<bool> {
+        Ok(refund::unpaid(&*self.sources.kv, self.manifest()).await? == 0)
+    }
+
+    /// Ends the closed event, waits until no opener acknowledges opens, and refunds every batch's remainder.
+    /// Returns the refunded fen. A repeat pays nothing more. `Refused` if it is too early; the event's state
+    /// is then unchanged.
+    pub async fn refund(&self, connected: &Connected) -> Result<u64> {
+        let mut ended = self.active_event().await?;
+        if ended.state != EventState::Ended {
+            // Before a second treasurer is asked: an approval is of no use yet.
+            check_closed(&ended)?;
+            self.outlook().await?;
+            let owners =
+                forestalled::count(&self.sources).await.context(ErrorKind::Unavailable, "reconciling")?;
+            ErrorKind::Refused.unless(owners == 0, || {
+                format!(
+                    "{owners} stolen packets have not been credited to their rightful winners: run \
+                     `hongbao reconcile run --credit` first"
+                )
+            })?;
+            let request = EventRequest { build: Some(ended.build), ..EventRequest::new(&ended, Step::End) };
+            let changed = event::change(connected, request).await?.report.event;
+            ended = changed.context(ErrorKind::NotFound, "no event is active")?;
+        }
+        if !self.is_refunded().await? {
+            await_openers(connected, &ended).await;
+        }
+        let Sources { kv, queue, .. } = &self.sources;
+        let refunded = refund::refund(&**kv, &**queue, self.manifest()).await;
+        refunded.map(Fen::get).map_err(refund_error)
+    }
+
+    /// Does the same, and records the outcome in the journal.
+    pub async fn refund_and_record(&self, connected: &Connected) -> Result<RefundOutcome> {
+        let was_refunded = self.is_refunded().await?;
+        let refunded = self.refund(connected).await;
+        let statement = self.statement().await;
+        let mut changes = Vec::new();
+        if let (Ok(refunded_fen), Ok(statement)) = (&refunded, &statement) {
+            let after = statement.total.refunded.fen.get();
+            let before = if was_refunded { after } else { after.saturating_sub(*refunded_fen) };
+            changes.push(balance_change("refunded", before, after));
+        }
+        // Before the event has ended no money moves.
+        let has_not_ended = |event: EventRecord| event.state != EventState::Ended;
+        let moved_nothing = refunded.is_err() && self.active_event().await.is_ok_and(has_not_ended);
+        if !moved_nothing {
+            self.record_outcome(connected, MoneyStep::Refunded(End::of(&refunded, changes))).await;
+        }
+        Ok(RefundOutcome { refunded_fen: refunded?, was_refunded, statement: statement? })
+    }
+}
+
+/// Refuses to refund an event whose packets can still be opened. This check comes before all others, because
+/// later opens would undo a credit, and a shorter grace period would void an approval.
+pub fn check_refund_is_due(event: &EventRecord, now: UnixMs) -> Result<()> {
+    check_closed(event)?;
+    ErrorKind::Refused.unless(!event.accepts_opens(now), || {
+        let until = event.opens_until_ms.map(|at| local_time(at, &event.timezone)).unwrap_or_default();
+        format!(
+            "the packets of event {} can be opened until {until}. Do these steps in order:\n\
+             1. Wait until then, or shorten the grace period with `hongbao deploy close --grace TIME --build DIR`.\n\
+             2. Credit the pending packets with `hongbao reconcile run --credit`, or pay them with `--release`.\n\
+             3. Repeat `hongbao refund run`.\n\
+             Give each of these commands the same --build as this one.",
+            event.event
+        )
+    })
+}
+
+/// Refuses to refund an event that is open or paused, and lists the missing steps in their order.
+fn check_closed(event: &EventRecord) -> Result<()> {
+    ErrorKind::Refused.unless(matches!(event.state, EventState::Closed | EventState::Ended), || {
+        format!(
+            "event {} is {}, and only a closed event can be refunded. Do these steps in order:\n\
+             1. Close it with `hongbao deploy close`, and wait for its grace period to end.\n\
+             2. Credit its pending packets with `hongbao reconcile run --credit`, or pay them with `--release`.\n\
+             3. Repeat `hongbao refund run`.",
+            event.event,
+            event.state.name()
+        )
+    })
+}
+
+pub(crate) fn refund_error(error: RefundError) -> OpError {
+    match error {
+        RefundError::Kv(denied @ KvError::Denied(_)) => denied.into(),
+        RefundError::Guard(why) => OpError::new(ErrorKind::Refused, why),
+        error => OpError::repeatable("the refund", &error),
+    }
+}
+
+/// Waits until no node acknowledges opens of an ended event: each says so itself, and one that does not
+/// answer has nothing left to act on after [`OPENERS_STALE_AFTER`].
+async fn await_openers(connected: &Connected, ended: &EventRecord) {
+    let started = Instant::now();
+    let mut waiting: Vec<Node> = connected.cluster.nodes.clone();
+    let mut told = false;
+    loop {
+        for (id, report) in connected.reports(&waiting.clone()).await {
+            let has_seen =
+                |it: NodeReport| it.ended == Some(ended.build) || it.ended_past.contains(&ended.build);
+            let seen = report.is_ok_and(has_seen);
+            waiting.retain(|node| !seen || node.id != id);
+        }
+        if waiting.is_empty() || OPENERS_STALE_AFTER <= started.elapsed() {
+            return;
+        }
+        if !told && REPORT_WITHIN <= started.elapsed() {
+            let nodes: Vec<String> = waiting.iter().map(|node| node.id.to_string()).collect();
+            let most = OPENERS_STALE_AFTER.as_secs();
+            tracing::warn!("{} may still accept opens; waiting up to {most} s", nodes.join(", "));
+            told = true;
+        }
+        tokio::time::sleep(ASK_AGAIN_AFTER).await;
+    }
+}
