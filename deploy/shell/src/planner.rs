@@ -4,11 +4,11 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use admin::error::{ErrorKind, OpError, Result};
-use indicatif::{ProgressBar, ProgressStyle};
 use plan::{BuildError, BuildOptions, BuildSummary, VerifyError, VerifyOptions, VerifySummary, Watch};
 use world::clock::SystemClock;
+use world::text::grouped;
 
-use crate::output::person_watches;
+use crate::progress::Meter;
 
 /// Set by the first interrupt: a build then leaves nothing behind.
 static STOP: AtomicBool = AtomicBool::new(false);
@@ -26,22 +26,18 @@ pub fn verify(dir: &Path, options: VerifyOptions) -> Result<VerifySummary> {
 }
 
 fn watched<T>(work: impl FnOnce(Watch<'_>) -> Result<T>) -> Result<T> {
-    let bar = if person_watches() { ProgressBar::no_length() } else { ProgressBar::hidden() };
-    let style = ProgressStyle::with_template("  {spinner} {human_pos} {msg}, {per_sec:0}");
-    bar.set_style(style.expect("a valid template"));
-    bar.set_message("packets");
+    let meter = Meter::bar(None);
     let listener = tokio::spawn(async {
         if tokio::signal::ctrl_c().await.is_ok() {
             STOP.store(true, Ordering::SeqCst);
         }
     });
     let clock = SystemClock::new();
-    let progress = |done: u64| bar.inc(done);
+    let progress = |more: u64| meter.advance(more, |done| format!("{} packets", grouped(done)));
     let stop = || STOP.load(Ordering::SeqCst);
     let done =
         tokio::task::block_in_place(|| work(Watch { clock: &clock, progress: &progress, stop: &stop }));
     listener.abort();
-    bar.finish_and_clear();
     done
 }
 

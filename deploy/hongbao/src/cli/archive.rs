@@ -20,7 +20,7 @@ use payment::reconcile::FindingKind;
 use serde_json::{Value, json};
 use shell::options::{Place, Why};
 use shell::output::{Format, print};
-use shell::progress::{self, Ticker};
+use shell::progress::{self, Meter};
 use ticket::id::BuildId;
 use ticket::money::yuan;
 use ticket::sign::VerifyingKey;
@@ -199,13 +199,13 @@ async fn delete(args: DeleteArgs, format: Format) -> Result<()> {
 
 async fn await_nodes(connected: &Connected, build: BuildId, patience: Duration) -> Progress {
     let started = Instant::now();
-    let mut ticker = Ticker::new();
+    let meter = Meter::lines();
     loop {
         let progress = Progress::read(connected, build).await;
         if progress.is_done() || patience <= started.elapsed() {
             return progress;
         }
-        ticker.tick(|| format!("waiting for the nodes{}", nodes_lines(&progress)));
+        meter.show(|| format!("waiting for the nodes{}", nodes_lines(&progress)));
         tokio::time::sleep(ASK_EVERY).await;
     }
 }

@@ -6,10 +6,9 @@ use std::fmt::{self, Display, Formatter};
 use std::sync::Arc;
 use std::time::Duration;
 
-use indicatif::{ProgressBar, ProgressStyle};
 use parking_lot::Mutex;
 use serde::Serialize;
-use shell::output::person_watches;
+use shell::progress::Meter;
 use world::Clock;
 
 #[derive(Debug, Serialize)]
@@ -28,14 +27,13 @@ pub struct Timeline {
     clock: Arc<dyn Clock>,
     started: Duration,
     moments: Mutex<Vec<Moment>>,
-    bar: ProgressBar,
+    meter: Meter,
 }
 
 impl Timeline {
     pub fn start(clock: Arc<dyn Clock>) -> Timeline {
-        let bar = if person_watches() { ProgressBar::new(100) } else { ProgressBar::hidden() };
-        bar.set_style(ProgressStyle::with_template("  {bar:30.red/dim} {msg}").expect("a valid template"));
-        Timeline { started: clock.uptime(), clock, moments: Mutex::new(Vec::new()), bar }
+        let meter = Meter::bar(Some(100));
+        Timeline { started: clock.uptime(), clock, moments: Mutex::new(Vec::new()), meter }
     }
 
     pub fn elapsed(&self) -> Duration {
@@ -51,21 +49,16 @@ impl Timeline {
 
     /// Prints a line that the report does not keep.
     pub fn say(&self, line: &str) {
-        if self.bar.is_hidden() {
-            eprintln!("{line}");
-        } else {
-            self.bar.println(line);
-        }
+        self.meter.suspend(|| eprintln!("{line}"));
     }
 
     /// Sets the progress bar to `part`, from 0 to 1, and the message beside it.
     pub fn progress(&self, part: f64, message: String) {
-        self.bar.set_position((part.clamp(0.0, 1.0) * 100.0) as u64);
-        self.bar.set_message(message);
+        self.meter.set_done((part.clamp(0.0, 1.0) * 100.0) as u64);
+        self.meter.show(|| message);
     }
 
     pub fn finish(self) -> Vec<Moment> {
-        self.bar.finish_and_clear();
         self.moments.into_inner()
     }
 }

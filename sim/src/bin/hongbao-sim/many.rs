@@ -7,9 +7,9 @@ use std::path::{Path, PathBuf};
 
 use admin::error::{Context, ErrorKind, OpError};
 use clap::Args;
-use indicatif::{ProgressBar, ProgressStyle};
-use shell::output::{Format, person_watches, print_line, print_text};
+use shell::output::{Format, print_line, print_text};
 use shell::pipes::write_error;
+use shell::progress::Meter;
 use sim::run::{Deviations, Summary};
 
 use super::{Seeds, children};
@@ -36,28 +36,25 @@ pub fn run(args: &RunArgs) -> Result<(), OpError> {
     if args.trace.is_some() && seeds.len() != 1 {
         return Err(OpError::new(ErrorKind::Invalid, "--trace records a single seed: remove --seeds"));
     }
-    let bar = if person_watches() { ProgressBar::new(args.seeds.seeds) } else { ProgressBar::hidden() };
-    let style = ProgressStyle::with_template("  {bar:30.red/dim} {pos}/{len} seeds, {msg}{eta} left");
-    bar.set_style(style.expect("a valid template"));
+    let meter = Meter::bar(Some(args.seeds.seeds));
     let mut broken = Vec::new();
     let mut summaries = Vec::new();
     let work = |seed: &u64| children::run(*seed, &args.what, args.trace.as_deref());
     children::in_order(&seeds, args.jobs, work, |seed, result| {
-        bar.inc(1);
         if !result.as_ref().is_ok_and(|summary| summary.ok) {
             broken.push(*seed);
         }
         match result {
             Ok(summary) => {
-                bar.suspend(|| print_line(args.output, &summary, line))?;
+                meter.suspend(|| print_line(args.output, &summary, line))?;
                 summaries.push(summary);
             }
-            Err(failure) => bar.suspend(|| write_error(&format!("{failure}\n"))),
+            Err(failure) => meter.suspend(|| write_error(&format!("{failure}\n"))),
         }
-        bar.set_message(format!("{} broken, ", broken.len()));
+        meter.advance(1, |done| format!("{done} of {} seeds, {} broken", seeds.len(), broken.len()));
         Ok(())
     })?;
-    bar.finish_and_clear();
+    drop(meter);
     if args.output == Format::Table && seeds.len() > 1 {
         conclude(&summaries)?;
     }

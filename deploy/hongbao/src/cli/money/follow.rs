@@ -12,7 +12,7 @@ use admin::text::{local_time, rfc3339};
 use payment::reconcile::follow::Stop;
 use serde_json::{Value, json};
 use shell::output::{Format, print};
-use shell::progress::{Ticker, say};
+use shell::progress::Meter;
 use ticket::money::yuan;
 use world::text::{grouped, printable};
 
@@ -43,12 +43,12 @@ pub(super) async fn run(
         return print(format, &summary, |_| format!("would follow {}", describe(&course, zone)));
     }
     let mut last = None;
-    let mut ticker = Ticker::new();
+    let meter = Meter::lines();
     let mut tell = |progress: &Progress| {
         if last.replace(*progress).is_none() {
-            say(&format!("following {}", describe(&course, zone)));
+            eprintln!("following {}", describe(&course, zone));
         }
-        ticker.tick(|| progress_line(progress));
+        meter.show(|| progress_line(progress));
     };
     let followed = tokio::select! {
         followed = treasury.follow(connected, options, &mut tell) => followed,
