@@ -3,7 +3,6 @@
 //!
 //! With `HONGBAO_SCREENSHOTS=docs/page` it also makes the pictures of the documentation.
 
-pub(crate) mod browser;
 mod phones;
 mod withdrawal;
 
@@ -11,8 +10,8 @@ use std::path::Path;
 
 use access_client::priority::Class;
 use base64_simd::STANDARD;
-use browser::Browser;
 use serde_json::json;
+use tests::browser::Browser;
 use tests::{DevCluster, bearer, free_base_port, here, path, within};
 use ticket::id::UserId;
 use world::UnixMs;

@@ -6,9 +6,8 @@
 use std::path::Path;
 
 use serde_json::json;
+use tests::browser::Browser;
 use tests::{DevCluster, event, free_base_port};
-
-use super::browser::Browser;
 
 /// A name that is no page's id, and that must stay text.
 const SPONSOR: &str = "青禾茶饮 <b>&amp; شاي</b>";

@@ -1,12 +1,11 @@
 //! The page's withdrawal: on the oldest browser, with a stand-in for WeChat's bridge and a local WeChat Pay.
 
 use serde_json::json;
+use tests::browser::Browser;
+use tests::payouts::{OPENID, Phone, begin, close_and_release, cluster_paying_through};
+use tests::providers::wechat_server::{APP, MERCHANT, WechatServer};
 
-use super::browser::Browser;
 use super::photograph;
-use crate::payout_phone::{OPENID, Phone, begin, close_and_release};
-use crate::payout_providers::wechat_server::{APP, MERCHANT, WechatServer};
-use crate::payout_providers::withdrawal::cluster_paying_through;
 
 const STATES: &str = "[...packets.children].map((line) => line.lastChild.textContent).join('|')";
 const SUMS: &str = "[...purses.querySelectorAll('dd')].map((sum) => sum.textContent).join(' ')";

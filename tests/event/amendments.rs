@@ -1,0 +1,170 @@
+//! Amendments on real processes: approval, taking back, a zone that missed the switch, and carrying over.
+//! `amended_event.rs` plays a whole evening of them.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use admin::text::local_time;
+use serde_json::Value;
+use tests::event::{ORDER, build};
+use tests::people::Office;
+use tests::{DevCluster, Ran, eventually, hongbao, path};
+use world::Clock;
+use world::clock::SystemClock;
+
+const HEADER: &str =
+    "batch_id,sponsor_id,sponsor_name,account,kind,count,total_yuan,min_yuan,max_yuan,split,tiers,funded_on";
+/// Its packets are large enough to be credited at once.
+const LATECOMER: &str = "2,2,Bluefin Air,ESC-2,logo,3000,12000.00,,,fixed,,2016-01-25\n";
+/// Time between `slot move` and the slot's start, which must not have passed when the command arrives.
+const NOTICE: Duration = Duration::from_secs(3);
+
+/// Builds and pushes an event of two slots.
+fn pushed(cluster: &DevCluster) -> PathBuf {
+    let original = build(Path::new(cluster.dir()), "gala", ORDER, 3, &["first", "second"], &[]);
+    for line in ["deploy keys --build BUILD", "deploy push --build BUILD"] {
+        cluster.types(line, &original).expect(0);
+    }
+    original
+}
+
+/// Writes a budget, and returns the options that amend `original` with it into the directory `name`.
+fn with_budget(original: &Path, name: &str, orders: &str) -> (String, PathBuf) {
+    let out = original.with_file_name(name);
+    let budget = out.with_extension("csv");
+    std::fs::write(&budget, format!("{HEADER}\n{orders}")).expect("written");
+    (format!("--build {} --budget {} --out {}", path(original), path(&budget), path(&out)), out)
+}
+
+fn start_soon(cluster: &DevCluster, slot: &str) -> Ran {
+    eventually("the command arrives before the slot's start", || {
+        let start = local_time(SystemClock::new().now().plus(NOTICE), "Asia/Shanghai");
+        let time_of_day = start.split(' ').nth(1).expect("a date, a time and an offset");
+        let moved = cluster.run(&format!("slot move {slot} --start {time_of_day} --yes"));
+        (!moved.err.contains("in the past")).then_some(moved)
+    })
+}
+
+fn funded_fen(cluster: &DevCluster) -> Value {
+    cluster.json("event list")["events"][0]["funded_fen"].clone()
+}
+
+#[test]
+fn an_amendment_and_its_withdrawal_each_take_a_second_treasurer_who_sees_the_change() {
+    let mut office = Office(DevCluster::up());
+    let original = pushed(&office.0);
+    office.0.types("deploy activate --build BUILD --start-in 3600 --yes", &original).expect(0);
+    office.0.reconfigure("treasurers = 1", "treasurers = 2");
+    office.add(None, "ada", "treasurer", None);
+    office.add(None, "bob", "treasurer", Some("ada"));
+    let slots = office.0.run("slot list").expect(0).out;
+
+    let (options, amended) = with_budget(&original, "amended", &format!("{ORDER}{LATECOMER}"));
+    let amend = format!("deploy amend {options} --yes");
+    let asked = office.types("ada", &amend).expect(7);
+    let digest = hongbao(&["plan", "diff", path(&amended), "-o", "json"]).json()["manifest"].clone();
+    let change =
+        "sponsor 2 (Bluefin Air) in slot second: 0 packets of 0.00 yuan -> 1500 packets of 6000.00 yuan";
+    office.types("bob", "approvals -o json").says(0, &[digest.as_str().unwrap(), change]);
+    assert_eq!(funded_fen(&office.0), 600_000);
+    office.approve("bob", &asked);
+    let applied = office.types("ada", &amend).says(0, &["The amendment is in force"]);
+    assert!(!applied.err.contains("warning"), "{}", applied.err);
+    office.types("ada", &amend).says(0, &["Nothing changed"]);
+    assert_eq!(funded_fen(&office.0), 1_800_000);
+
+    let undo = format!("deploy amend --build {} --undo --yes", path(&amended));
+    office.approve("bob", &office.types("ada", &undo).expect(7));
+    office.types("ada", &undo).says(0, &["taken back"]);
+    assert_eq!(funded_fen(&office.0), 600_000);
+    assert_eq!(office.0.run("slot list").expect(0).out, slots);
+    office.types("ada", &amend).says(7, &["hongbao approve"]);
+    office.types("ada", &format!("reconcile run --build {}", path(&original))).expect(0);
+}
+
+#[test]
+fn a_zone_that_missed_the_switch_issues_nothing_from_the_replaced_plan() {
+    let cluster = DevCluster::up();
+    let original = pushed(&cluster);
+    cluster.types("deploy activate --build BUILD --start-in 3600 --slot 600 --yes", &original).expect(0);
+    let (options, amended) = with_budget(&original, "amended", LATECOMER);
+    let (rival_options, rival) = with_budget(&original, "rival", &format!("{ORDER}{LATECOMER}"));
+    cluster.run(&format!("plan amend {rival_options}")).expect(0);
+    cluster.types("deploy amend --build BUILD --yes", &rival).says(7, &["hongbao deploy push --build"]);
+    cluster.types("deploy push --build BUILD", &rival).expect(0);
+
+    cluster.signal("c1", "STOP");
+    eventually("two zones amend the event", || {
+        (cluster.run(&format!("deploy amend {options} --yes")).code == 0).then_some(())
+    });
+    cluster.signal("c1", "CONT");
+    cluster.types("deploy amend --build BUILD --yes", &rival).says(4, &["does not follow the plan"]);
+    start_soon(&cluster, "first").expect(0);
+    let winner = cluster.user(1);
+    let ticket = cluster.ticket("a1", &winner);
+    for user in 2..12 {
+        assert_eq!(cluster.shake("c1", &cluster.user(user))["ticket"], Value::Null);
+    }
+    assert_eq!(cluster.open("c1", &winner, &ticket).0, 503, "it must not call the ticket invalid");
+    cluster.types("deploy amend --build BUILD --undo --yes", &amended).says(7, &["too late"]);
+
+    cluster.types("deploy push --build BUILD", &amended).expect(0);
+    let late = cluster.user(12);
+    for (user, ticket) in [(&winner, ticket), (&late, cluster.ticket("c1", &late))] {
+        let opened =
+            eventually("c1 opens", || Some(cluster.open("c1", user, &ticket)).filter(|it| it.0 != 503));
+        assert_eq!((opened.0, &opened.1["amount_fen"]), (200, &Value::from(400)), "{}", opened.1);
+    }
+    eventually("large packets are credited at once", || {
+        (cluster.json("event list")["events"][0]["credited_fen"] == 800).then_some(())
+    });
+}
+
+#[test]
+fn what_a_slot_has_left_is_carried_over_and_cannot_go_out_twice() {
+    let cluster = DevCluster::up();
+    let original = pushed(&cluster);
+    cluster.types("deploy activate --build BUILD --start-in 3600 --slot 2 --yes", &original).expect(0);
+    start_soon(&cluster, "first").expect(0);
+    let amended = original.with_file_name("amended");
+    let line = format!("deploy amend --build BUILD --carry-over --out {} --yes", path(&amended));
+    eventually("the first slot is over", || {
+        let ran = cluster.types(&line, &original);
+        (!ran.err.contains("change nothing")).then(|| ran.expect(0))
+    });
+    let shown = hongbao(&["plan", "show", path(&amended), "-o", "json"]).json();
+    assert_eq!([0, 1].map(|slot| shown["slots"][slot]["total"]["amount_fen"].clone()), [0, 600_000]);
+    assert_eq!(funded_fen(&cluster), 600_000);
+    assert_eq!(cluster.json("slot list")["slots"][0]["carried_over"], true);
+    assert!(cluster.types("deploy push --build BUILD", &original).expect(0).err.contains("is outdated"));
+    start_soon(&cluster, "first").says(7, &["carried its remaining packets over"]);
+}
+
+#[test]
+fn an_amended_event_takes_a_new_node_and_its_tickets_outlive_it() {
+    let mut cluster = DevCluster::up_without_payouts();
+    let original = pushed(&cluster);
+    cluster.types("deploy activate --build BUILD --start-in 3600 --slot 600 --yes", &original).expect(0);
+    let (options, amended) = with_budget(&original, "amended", LATECOMER);
+    cluster.run(&format!("deploy amend {options} --yes")).expect(0);
+
+    cluster.types("node add a2 --build BUILD --yes", &original).says(4, &["is outdated", path(&amended)]);
+    cluster.add_node(&format!("a2 --build {}", path(&amended)));
+    cluster.types("deploy push --build BUILD", &amended).expect(0);
+    start_soon(&cluster, "first").expect(0);
+    let winner = cluster.user(1);
+    let ticket = cluster.ticket("a2", &winner);
+
+    cluster.types("deploy close --grace 1h --yes --build BUILD", &amended).expect(0);
+    cluster.begin(&cluster.build("finale", &[]), 600);
+    cluster.kill("c1");
+    cluster.up_again();
+    let opened =
+        eventually("c1 opens", || Some(cluster.open("c1", &winner, &ticket)).filter(|it| it.0 != 503));
+    assert_eq!((opened.0, &opened.1["amount_fen"]), (200, &Value::from(400)), "{}", opened.1);
+    let shown = eventually("the packet is credited", || {
+        Some(cluster.json("event show gala")).filter(|shown| shown["credited_fen"] == 400)
+    });
+    assert_eq!(shown["amendments"].as_array().map(Vec::len), Some(1), "{shown}");
+    cluster.run("event show gala").says(0, &["Bluefin Air"]);
+}

@@ -1,0 +1,235 @@
+//! The control of payouts on real nodes: approvals, pauses, payers in trouble, and restores from snapshots.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::ops::Range;
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+
+use admin::config::Cluster;
+use serde_json::Value;
+use tests::people::Office;
+use tests::{DevCluster, eventually, free_base_port, hongbao, path};
+use world::subject::NodeRole;
+
+const RELEASE: &str = "reconcile run --release --build BUILD";
+
+type Winnings = BTreeMap<String, u64>;
+
+fn begin(cluster: &DevCluster) -> PathBuf {
+    let build = cluster.build("gala", &[]);
+    cluster.begin(&build, 600);
+    build
+}
+
+/// Has these users win and open a packet each, and waits until a release would find them all.
+fn win(cluster: &DevCluster, build: &Path, users: Range<u64>) -> Winnings {
+    let open = |user: u64| {
+        let token = cluster.user(user);
+        let ticket = cluster.ticket("a1", &token);
+        let fen = eventually("it is opened", || cluster.open("a1", &token, &ticket).1["amount_fen"].as_u64());
+        (user.to_string(), fen)
+    };
+    let won = users.map(open).collect();
+    eventually("all is settled and journalled", || {
+        let ran = cluster.types("reconcile run --build BUILD -o json", build);
+        (ran.code == 0 && ran.json()["report"]["complete"] == true).then_some(())
+    });
+    won
+}
+
+fn payouts(cluster: &DevCluster) -> Value {
+    cluster.json("payout status")["builds"][0].clone()
+}
+
+/// Waits until the books count all of these winnings as paid, and checks the wallet against them.
+fn check_paid(cluster: &DevCluster, won: &Winnings) {
+    let total: u64 = won.values().sum();
+    eventually("all is paid", || (payouts(cluster)["paid_fen"] == total).then_some(()));
+    assert_eq!(cluster.balances(), *won);
+}
+
+fn metric(cluster: &DevCluster, node: &str, beginning: &str, label: &str) -> Option<u64> {
+    let page = cluster.ask((node, "admin"), "GET /metrics", &[], "").body;
+    let line = page.lines().find(|line| line.starts_with(beginning) && line.contains(label))?;
+    line.rsplit(' ').next()?.parse().ok()
+}
+
+#[test]
+fn two_treasurers_release_an_operator_pauses_and_only_two_treasurers_resume() {
+    let mut office = Office(DevCluster::up());
+    let build = begin(&office.0);
+    office.0.reconfigure("treasurers = 1", "treasurers = 2");
+    office.add(None, "ada", "treasurer", None);
+    office.add(None, "bob", "treasurer", Some("ada"));
+    office.add(Some("ada"), "eve", "operator", None);
+    let cluster = &office.0;
+    let release = RELEASE.replace("BUILD", path(&build));
+
+    let mut won = win(cluster, &build, 1..2);
+    office.types("eve", &release).says(5, &["eve has the role operator"]);
+    let refused = office.types("ada", &release).says(7, &["let ada", "through wallet by the deadline"]);
+    assert_eq!(payouts(cluster), Value::Null, "to ask is not enough");
+    office.approve("bob", &refused);
+    office.types("ada", &release).expect(0);
+    check_paid(cluster, &won);
+
+    office.types("eve", "payout pause --reason audit --yes").says(0, &["are now paused"]);
+    let later = win(cluster, &build, 2..3);
+    office.approve("bob", &office.types("ada", &release).expect(7));
+    office.types("ada", &release).expect(0);
+    cluster.run("status").says(0, &["payouts of event gala are paused"]);
+    office.types("eve", "payout resume --yes").says(5, &["eve has the role operator"]);
+    let refused = office.types("ada", "payout resume --yes").says(7, &["which eve paused"]);
+    office.approve("bob", &refused);
+    office.types("eve", "payout status").says(0, &["paused by eve", "(audit)"]);
+    assert_eq!(payouts(cluster)["owed_fen"], later["2"]);
+    assert_eq!(cluster.balances(), won);
+
+    office.types("ada", "payout resume --yes").says(0, &["are now running"]);
+    won.extend(later);
+    check_paid(cluster, &won);
+}
+
+#[test]
+fn a_refused_and_a_blocked_payment_are_listed_with_their_reasons_and_paid_after_a_retry() {
+    let cluster = DevCluster::up();
+    let build = begin(&cluster);
+    let won = win(&cluster, &build, 1..4);
+    cluster.wallet_faults("--refuse 1 --block 2");
+    cluster.types(RELEASE, &build).expect(0);
+    let stuck = eventually("both are stuck, and the third is paid", || {
+        let mut status = cluster.json("payout status --stuck")["builds"][0].take();
+        let is_done = status["stuck"]["purses"].as_array()?.len() == 2 && status["paid_fen"] == won["3"];
+        is_done.then(|| status["stuck"]["purses"].take())
+    });
+    let reasons = [0, 1].map(|at| ["user", "reason"].map(|field| stuck[at][field].as_str().expect("text")));
+    assert_eq!(reasons, [["2", "blocked"], ["1", "refused"]]);
+    let order = stuck[0]["order"].as_str().expect("an order");
+    cluster.run(&format!("payout show {order}")).says(0, &["user 2 in event gala", "blocked", "note: "]);
+    assert_eq!(metric(&cluster, "b1", "hongbao_payout_fen", "state=\"owed\""), Some(won["1"]));
+
+    cluster.wallet_faults("");
+    cluster.run("payout retry 1 4 --yes").says(3, &["nothing was released to user \"4\""]);
+    assert_eq!(cluster.json("payout retry --all --yes")["purses"], 2);
+    check_paid(&cluster, &won);
+}
+
+/// Starts a cluster in which only a2 and b2 pay, and do nothing else.
+fn with_dedicated_payers() -> DevCluster {
+    let mut cluster = DevCluster::up();
+    cluster.run("dev down").expect(0);
+    let file = Path::new(cluster.dir()).join("cluster.toml");
+    let mut described: Cluster =
+        toml::from_str(&fs::read_to_string(&file).expect("read")).expect("a cluster");
+    for node in &mut described.nodes {
+        node.roles.remove(&NodeRole::Payer);
+    }
+    let mut ports = free_base_port()..;
+    for id in ["a2", "b2"] {
+        let mut node = described.nodes[0].clone();
+        node.id = id.parse().expect("a node");
+        node.data_dir = id.into();
+        node.roles = [NodeRole::Payer].into();
+        node.link = None;
+        for address in [&mut node.raft, &mut node.peers, &mut node.edge, &mut node.admin, &mut node.etcd] {
+            *address = format!("127.0.0.1:{}", ports.next().expect("a port"));
+        }
+        described.nodes.push(node);
+    }
+    fs::write(&file, toml::to_string(&described).expect("TOML")).expect("written");
+    cluster.run("tls issue").expect(0);
+    cluster.up_again();
+    cluster
+}
+
+#[test]
+fn nodes_whose_only_role_is_payer_serve_and_pay() {
+    let cluster = with_dedicated_payers();
+    let build = begin(&cluster);
+    let won = win(&cluster, &build, 1..2);
+    cluster.types(RELEASE, &build).expect(0);
+    check_paid(&cluster, &won);
+    cluster.run("status").says(0, &["a2", "b2"]);
+    cluster.run("doctor").says(0, &["no payer is halted"]);
+    let paid = ["a1", "a2", "b2"].map(|node| metric(&cluster, node, "hongbao_payer_paid_fen_total", ""));
+    assert_eq!(paid[0], None);
+    assert_eq!(paid.into_iter().flatten().max(), Some(won["1"]));
+}
+
+#[test]
+fn a_payer_without_its_secret_holds_up_no_user_and_starts_when_the_secret_arrives() {
+    let cluster = DevCluster::up();
+    let dir = PathBuf::from(cluster.dir());
+    let described = fs::read_to_string(dir.join("cluster.toml")).expect("read");
+    let secret = dir.join("wallet/secret");
+    // The wallet goes on with the secret that it has read.
+    fs::write(dir.join("cluster.toml"), described.replace("wallet/secret", "late.secret")).expect("written");
+    let _nodes = tests::NODES.map(|node| {
+        cluster.end(node, "TERM");
+        tests::Background::start(&mut cluster.serve(node))
+    });
+    eventually("all nodes serve", || (cluster.run("status").code == 0).then_some(()));
+    cluster.run("status").says(0, &["a1: payouts are halted: the payer cannot start", "late.secret"]);
+    let build = begin(&cluster);
+    let won = win(&cluster, &build, 1..2);
+    cluster.types(RELEASE, &build).expect(0);
+    assert_eq!(payouts(&cluster)["owed_fen"], won["1"]);
+
+    let draft = dir.join("draft");
+    fs::copy(secret, &draft).expect("copied");
+    fs::set_permissions(&draft, fs::Permissions::from_mode(0o644)).expect("opened to all");
+    fs::rename(draft, dir.join("late.secret")).expect("renamed");
+    check_paid(&cluster, &won);
+    assert_eq!(fs::metadata(dir.join("late.secret")).expect("there").permissions().mode() & 0o077, 0);
+}
+
+fn save(cluster: &DevCluster, name: &str) -> PathBuf {
+    let file = Path::new(cluster.dir()).join(name);
+    cluster.run(&format!("money snapshot save {}", path(&file))).expect(0);
+    file
+}
+
+/// Starts a cluster from a snapshot, with the old cluster's addresses and wallet.
+fn restore(old: &DevCluster, file: &Path, build: &Path) -> DevCluster {
+    let into = tempfile::tempdir().expect("a directory");
+    let described = Path::new(old.dir()).join("cluster.toml");
+    let words = ["money", "snapshot", "restore", path(file), "--dir", path(into.path())];
+    hongbao(&[&words[..], &["--cluster", path(&described)]].concat()).expect(0);
+    let new = DevCluster::up_in(into, &[]);
+    for line in ["deploy keys --build BUILD", "deploy push --build BUILD"] {
+        new.types(line, build).expect(0);
+    }
+    new
+}
+
+#[test]
+fn a_restore_from_before_or_amid_the_payments_pays_nobody_twice() {
+    let old = DevCluster::up();
+    let build = begin(&old);
+    let won = win(&old, &build, 1..5);
+    let before = save(&old, "before");
+    old.wallet_faults("--block 1");
+    old.types(RELEASE, &build).expect(0);
+    let total: u64 = won.values().sum();
+    eventually("the others are paid", || (payouts(&old)["paid_fen"] == total - won["1"]).then_some(()));
+    let amid = save(&old, "amid");
+    old.wallet_faults("");
+    old.run("payout retry 1 --yes").expect(0);
+    check_paid(&old, &won);
+    old.run("dev down").expect(0);
+
+    let new = restore(&old, &amid, &build);
+    let restored = payouts(&new);
+    assert_eq!(restored["paused"]["by"], "restore");
+    assert_eq!(restored["sending_fen"], won["1"], "the books have forgotten that payment");
+    new.run("payout resume --yes").expect(0);
+    check_paid(&new, &won);
+    drop(new);
+
+    let new = restore(&old, &before, &build);
+    assert_eq!(payouts(&new), Value::Null, "the books have forgotten all payments");
+    new.types(RELEASE, &build).expect(0);
+    check_paid(&new, &won);
+    assert_eq!(new.json("dev wallet balances")["payments"], won.len());
+}
