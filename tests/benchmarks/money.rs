@@ -16,7 +16,7 @@ fn number(figures: &Value, field: &str) -> u64 {
 fn the_benchmark_of_reconcile_measures_a_clean_report_of_all_rows() {
     let figures = bench("reconcile --rows 500");
     assert_eq!(number(&figures, "rows"), 500);
-    assert!(0 < number(&figures, "cpu_ms"), "{figures}");
+    assert!(number(&figures, "cpu_ms") > 0, "{figures}");
     assert!(1 << 20 < number(&figures, "peak_bytes"), "{figures}");
 }
 
@@ -25,7 +25,7 @@ fn the_benchmark_of_reconcile_measures_a_clean_report_of_all_rows() {
 fn the_benchmark_of_payouts_pays_a_whole_backlog() {
     let figures = bench("payout --orders 200");
     assert_eq!(number(&figures, "orders"), 200);
-    assert!(0 < number(&figures, "orders_per_second"), "{figures}");
+    assert!(number(&figures, "orders_per_second") > 0, "{figures}");
 }
 
 #[test]
@@ -34,7 +34,7 @@ fn the_benchmark_of_payouts_follows_every_open_into_the_wallet() {
     let figures = bench("payout --rate 50 --seconds 2");
     assert_eq!(number(&figures, "opens"), 100);
     let delays = ["p50_ms", "p99_ms", "max_ms"].map(|field| number(&figures, field));
-    assert!(0 < delays[0] && delays.is_sorted(), "{figures}");
+    assert!(delays[0] > 0 && delays.is_sorted(), "{figures}");
 }
 
 #[test]

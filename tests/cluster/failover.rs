@@ -125,8 +125,8 @@ fn check_without_nodes(cluster: &DevCluster) {
 #[test]
 fn a_command_that_is_sent_twice_is_carried_out_once_and_a_wrong_one_is_refused_without_nodes() {
     let cluster = DevCluster::up();
-    for (line, code, cure) in [("b --yes", 7, "--force"), ("b --force", 2, "--yes")] {
-        cluster.run(&format!("zone failover {line}")).says(code, &[cure]);
+    for (line, code, hint) in [("b --yes", 7, "--force"), ("b --force", 2, "--yes")] {
+        cluster.run(&format!("zone failover {line}")).says(code, &[hint]);
     }
     let token = std::fs::read_to_string(format!("{}/secrets/admin.token", cluster.dir())).expect("the token");
     let send = |node: &str, verb: &str, operation: Option<&str>| -> (u16, Value) {

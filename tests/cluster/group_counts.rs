@@ -28,18 +28,18 @@ fn changed(dir: &str, Edit { from, to }: Edit) -> PathBuf {
 }
 
 /// A node that is expected to end by itself.
-struct Doomed {
+struct FailingNode {
     process: Background,
     log: PathBuf,
 }
 
-impl Doomed {
-    fn start(file: &Path, node: &str) -> Doomed {
+impl FailingNode {
+    fn start(file: &Path, node: &str) -> FailingNode {
         let log = file.with_extension("log");
         let mut serve = Command::new(program());
         serve.args(["serve", "--insecure", "--cluster", path(file), "--node", node]);
         serve.stdout(Stdio::null()).stderr(std::fs::File::create(&log).expect("a log"));
-        Doomed { process: Background(serve.spawn().expect("it starts")), log }
+        FailingNode { process: Background(serve.spawn().expect("it starts")), log }
     }
 
     fn log(&self) -> String {
@@ -57,7 +57,7 @@ fn a_node_does_not_start_with_other_values_than_its_data() {
     let mut cluster = DevCluster::up();
     cluster.run("dev down").expect(0);
     for edit in [PARTITIONS, DATA_GROUPS] {
-        let refused = Doomed::start(&changed(cluster.dir(), edit), "a1").end();
+        let refused = FailingNode::start(&changed(cluster.dir(), edit), "a1").end();
         refused
             .says(7, &[edit.to, "was written with", edit.from, "in cluster.toml and start the node again"]);
     }
@@ -71,13 +71,13 @@ fn a_new_disk_does_not_join_with_other_values() {
     std::fs::remove_dir_all(cluster.data_dir("c1")).expect("a disk is lost");
     let file = changed(cluster.dir(), PARTITIONS);
     let refusal = ["has queue.partitions = 3", "runs with queue.partitions = 2"];
-    Doomed::start(&file, "c1").end().says(7, &refusal);
+    FailingNode::start(&file, "c1").end().says(7, &refusal);
 
     // While no voter answers it starts, and ends when one does.
     for voter in ["a1", "b1"] {
         cluster.signal(voter, "STOP");
     }
-    let unaware = Doomed::start(&file, "c1");
+    let unaware = FailingNode::start(&file, "c1");
     within(PATIENCE, "c1 starts", || unaware.log().contains("started node").then_some(()));
     for voter in ["a1", "b1"] {
         cluster.signal(voter, "CONT");
@@ -104,7 +104,7 @@ fn a_restored_cluster_has_the_values_of_its_snapshot() {
     for value in ["has queue.partitions = 3", "written with queue.partitions = 2"] {
         assert!(warning.contains(value), "{warning}");
     }
-    let refused = Doomed::start(&changed(path(new.path()), PARTITIONS), "a1").end();
+    let refused = FailingNode::start(&changed(path(new.path()), PARTITIONS), "a1").end();
     refused.says(7, &["was written with queue.partitions = 2"]);
     DevCluster::up_in(new, &[]);
 }

@@ -217,7 +217,7 @@ fn a_placed_cluster_is_drained_gets_a_new_disk_and_is_restored_from_a_snapshot()
     std::fs::remove_dir_all(cluster.data_dir("b2")).expect("deleted");
     let b2 = Background::start(&mut cluster.serve("b2"));
     await_running(&cluster, "b2", &[2, 101]);
-    eventually("doctor names the cure", || {
+    eventually("doctor gives the hint", || {
         placement_findings(&cluster).concat().contains("kv member replace b2").then_some(())
     });
     cluster.run("kv member replace b2 --reason lost --yes").expect(0);

@@ -108,7 +108,7 @@ fn an_idle_long_link_takes_less_than_8_kib_of_a_node_and_16_with_tls() {
         let measured = cluster.json("bench link --connections 2000 --seconds 1");
         assert!(measured["bytes_per_connection"].as_u64().expect("a number") < bytes_max, "{measured}");
         for shakes in measured["shakes"].as_array().expect("two loads") {
-            assert!(0 < shakes["ops"].as_u64().expect("a number"), "{shakes}");
+            assert!(shakes["ops"].as_u64().expect("a number") > 0, "{shakes}");
         }
     }
 }

@@ -5,7 +5,7 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use serde_json::Value;
-use tests::streaming::Printing;
+use tests::streaming::StreamingCommand;
 use tests::{Background, DevCluster, program, run, within};
 
 fn report<'v>(members: &'v Value, node: &str) -> Option<&'v Value> {
@@ -26,7 +26,8 @@ fn first_words_of_dev_up(cluster: &DevCluster) -> String {
 fn await_advice(cluster: &DevCluster, advice: &str) {
     let mut watch = Command::new(program());
     watch.args(["status", "--watch", "-o", "json", "--dir", cluster.dir()]);
-    Printing::start(&mut watch).picture(advice, |picture| picture["problems"].to_string().contains(advice));
+    StreamingCommand::start(&mut watch)
+        .picture(advice, |picture| picture["problems"].to_string().contains(advice));
 }
 
 #[test]

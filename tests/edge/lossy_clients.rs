@@ -107,7 +107,7 @@ async fn lost_answers_cost_no_packet_and_forgotten_histories_take_back_no_open()
     eventually("nodes have given what users have opened, no more", || (given()? == packets).then_some(()));
 
     let phones = all(phones, Phone::cheat).await;
-    assert!(phones.iter().any(|phone| 0 < phone.refused), "no cheat was given a ticket");
+    assert!(phones.iter().any(|phone| phone.refused > 0), "no cheat was given a ticket");
     assert!(phones.iter().all(|phone| phone.opened.len() == PACKETS_PER_USER as usize));
     cluster.run("deploy close --grace 0 --yes --event gala").expect(0);
     within(PATIENCE, "what was opened is credited", || {

@@ -7,7 +7,7 @@ use std::process::Stdio;
 
 use serde_json::Value;
 use tempfile::NamedTempFile;
-use tests::etcd::{Etcd, Teller, compare};
+use tests::etcd::{Etcd, ScriptRunner, compare};
 use tests::{Background, DevCluster, Endpoint, eventually};
 
 fn txn(compares: &[&str], then: &[&str], otherwise: &[&str]) -> String {
@@ -72,30 +72,30 @@ fn transactions() -> Vec<String> {
 }
 
 /// Runs each command for programs, and for people, too, if it only reads.
-fn tell(teller: &mut Teller<'_>, script: &str) {
+fn tell(runner: &mut ScriptRunner<'_>, script: &str) {
     for line in script.lines() {
-        teller.step(&format!("{line} -w json"), "");
+        runner.step(&format!("{line} -w json"), "");
         if line.starts_with("get") {
-            teller.step(line, "");
+            runner.step(line, "");
         }
     }
 }
 
-fn leases(teller: &mut Teller<'_>) {
-    teller.grant("100");
+fn leases(runner: &mut ScriptRunner<'_>) {
+    runner.grant("100");
     for line in include_str!("comparison/leases.txt").lines() {
-        teller.step(line, "");
+        runner.step(line, "");
     }
-    teller.grant("1");
-    teller.grant("0");
-    teller.step("put gone v --lease=L1 -w json", "");
+    runner.grant("1");
+    runner.grant("0");
+    runner.step("put gone v --lease=L1 -w json", "");
     eventually("both leases expire", || {
-        teller.run("lease list", "").out.starts_with("found 0 leases").then_some(())
+        runner.run("lease list", "").out.starts_with("found 0 leases").then_some(())
     });
-    teller.step("get gone -w json", "");
-    teller.step("lease timetolive L1", "");
-    teller.step("put after v -w json", "");
-    teller.step("lock l echo held", "");
+    runner.step("get gone -w json", "");
+    runner.step("lease timetolive L1", "");
+    runner.step("put after v -w json", "");
+    runner.step("lock l echo held", "");
 }
 
 #[test]
@@ -104,10 +104,10 @@ fn the_command_line_of_etcd_cannot_tell_us_from_etcd() {
     let etcd = Etcd::start(&[]);
     let zones = cluster.endpoints();
     let watches: Vec<Watch> = zones.iter().chain([&etcd.endpoint]).map(Watch::start).collect();
-    compare(&zones, &etcd, |teller| {
-        tell(teller, include_str!("comparison/keys.txt"));
-        transactions().iter().for_each(|input| teller.step("txn -w json", input));
-        tell(teller, include_str!("comparison/compactions.txt"));
+    compare(&zones, &etcd, |runner| {
+        tell(runner, include_str!("comparison/keys.txt"));
+        transactions().iter().for_each(|input| runner.step("txn -w json", input));
+        tell(runner, include_str!("comparison/compactions.txt"));
     });
     let newest = etcd.endpoint.etcdctl("get a -w json").expect(0).json()["header"]["revision"].take();
     let mut told: Vec<Vec<Value>> = watches.into_iter().map(|watch| watch.events_until(&newest)).collect();
@@ -118,7 +118,7 @@ fn the_command_line_of_etcd_cannot_tell_us_from_etcd() {
     compare(&zones, &etcd, leases);
     // Users, roles and permissions, before and while authentication is enabled.
     let auth = include_str!("comparison/auth.txt");
-    compare(&zones, &etcd, |teller| auth.lines().for_each(|line| teller.step(line, "")));
+    compare(&zones, &etcd, |runner| auth.lines().for_each(|line| runner.step(line, "")));
 }
 
 #[test]

@@ -54,7 +54,7 @@ fn from_environment(name: &str, default: u64) -> u64 {
 }
 
 /// Clients of the zones, and the record of what they were told.
-struct Party {
+struct RecordingClients {
     seed: Seed,
     /// One for each zone.
     etcd: Vec<Etcd>,
@@ -63,8 +63,8 @@ struct Party {
     record: Arc<RunState>,
 }
 
-impl Party {
-    async fn of(zones: &Zones, seed: Seed) -> Party {
+impl RecordingClients {
+    async fn of(zones: &Zones, seed: Seed) -> RecordingClients {
         // Only nodes write the system group.
         let net = tests::clients::net(&zones.tls_dir(), "a1");
         let mut etcd = Vec::new();
@@ -78,7 +78,12 @@ impl Party {
             let config = ClientConfig { deadline: DEADLINE, ..config };
             Native(Arc::new(Client::new(Arc::clone(&net), config)))
         };
-        Party { seed, etcd, native: (0..NODES.len()).map(native).collect(), record: Arc::default() }
+        RecordingClients {
+            seed,
+            etcd,
+            native: (0..NODES.len()).map(native).collect(),
+            record: Arc::default(),
+        }
     }
 
     fn client<A: Api>(&self, number: u32, asks: Option<NodeId>, api: A) -> KvClient<A> {
@@ -152,19 +157,20 @@ async fn play(
     let number = from_environment("HONGBAO_FAULT_SEED", SystemClock::new().now().0);
     println!("seed {number}: {} s of faults", lasts.as_secs());
     let mut zones = Zones::up(mutant);
-    let party = Party::of(&zones, Seed::from_number(number)).await;
-    let working = party.work();
-    let watching = party.watch();
-    let record = &party.record;
-    let own = |zone: usize| party.client(NEMESIS + zone as u32, Some(node(zone)), party.etcd[zone].clone());
-    let mut nemesis = Nemesis::new((0..NODES.len()).map(own).collect(), party.seed.stream(999)).await;
+    let recording = RecordingClients::of(&zones, Seed::from_number(number)).await;
+    let working = recording.work();
+    let watching = recording.watch();
+    let record = &recording.record;
+    let own =
+        |zone: usize| recording.client(NEMESIS + zone as u32, Some(node(zone)), recording.etcd[zone].clone());
+    let mut nemesis = Nemesis::new((0..NODES.len()).map(own).collect(), recording.seed.stream(999)).await;
     let came = nemesis.run(&mut zones, record, faults, lasts, mutant.is_some()).await;
     record.heal();
     record.send_home();
     everybody("clients", working).await;
     let scans = async {
-        final_scan(party.etcd.clone(), record).await;
-        final_scan(party.native.clone(), record).await;
+        final_scan(recording.etcd.clone(), record).await;
+        final_scan(recording.native.clone(), record).await;
     };
     timeout(HOME_WITHIN, Box::pin(scans)).await.expect("a zone is read to the end");
     everybody("watchers", watching).await;

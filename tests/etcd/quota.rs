@@ -1,18 +1,18 @@
 //! Quota and alarm NOSPACE: the same script with etcd's command line against us and against etcd.
 
 use tests::DevCluster;
-use tests::etcd::{Etcd, Teller, compare};
+use tests::etcd::{Etcd, ScriptRunner, compare};
 
 /// What both may hold. etcd's smallest database takes some of it.
 const QUOTA_BYTES: &str = "4194304";
 
 /// Fills the quota and frees it again. Returns how many puts of 500,000 bytes there was room for.
-fn script(teller: &mut Teller<'_>) -> usize {
+fn script(runner: &mut ScriptRunner<'_>) -> usize {
     let large = "v".repeat(500_000);
     let mut puts = 0;
     // The same key again and again: history takes the room.
     let full = loop {
-        let ran = teller.run("put k", &large);
+        let ran = runner.run("put k", &large);
         if ran.code != 0 {
             break ran;
         }
@@ -20,26 +20,26 @@ fn script(teller: &mut Teller<'_>) -> usize {
         assert!(puts < 20, "the quota is never exceeded");
     };
     assert!(full.err.contains("mvcc: database space exceeded"), "{}", full.err);
-    let alarm = teller.run("alarm list", "").expect(0).out;
+    let alarm = runner.run("alarm list", "").expect(0).out;
     assert!(alarm.trim_end().ends_with("alarm:NOSPACE"), "{alarm}");
-    teller.step("put small", "v");
-    teller.step("lease grant 60", "");
-    teller.step("get k --keys-only", "");
+    runner.step("put small", "v");
+    runner.step("lease grant 60", "");
+    runner.step("get k --keys-only", "");
     // Nothing was freed yet: disarmed, it is raised again.
-    teller.run("alarm disarm", "").expect(0);
-    teller.step("put k", &large);
-    teller.step("del k", "");
-    let revision = teller.run("get k -w json", "").expect(0).json()["header"]["revision"].to_string();
-    teller.run(&format!("compact {revision} --physical"), "").expect(0);
+    runner.run("alarm disarm", "").expect(0);
+    runner.step("put k", &large);
+    runner.step("del k", "");
+    let revision = runner.run("get k -w json", "").expect(0).json()["header"]["revision"].to_string();
+    runner.run(&format!("compact {revision} --physical"), "").expect(0);
     // Once at each zone.
     for _ in 0..3 {
-        teller.run("defrag", "").expect(0);
+        runner.run("defrag", "").expect(0);
     }
-    teller.step("put still", "v");
-    teller.run("alarm disarm", "").expect(0);
-    teller.step("alarm list", "");
-    teller.step("put k", &large);
-    teller.step("alarm list", "");
+    runner.step("put still", "v");
+    runner.run("alarm disarm", "").expect(0);
+    runner.step("alarm list", "");
+    runner.step("put k", &large);
+    runner.step("alarm list", "");
     puts
 }
 

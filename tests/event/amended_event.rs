@@ -65,7 +65,7 @@ struct Opened {
     fen: u64,
 }
 
-struct Evening {
+struct AmendedEvent {
     /// The node that was killed, and that the cluster's directory no longer knows as its own.
     restarted: Option<Background>,
     cluster: DevCluster,
@@ -80,11 +80,11 @@ fn yuan(fen: u64) -> String {
     format!("{}.{:02}", fen / 100, fen % 100)
 }
 
-impl Evening {
-    fn activate(sponsors: &[Sponsor]) -> Evening {
+impl AmendedEvent {
+    fn activate(sponsors: &[Sponsor]) -> AmendedEvent {
         let cluster = DevCluster::up();
         let build = Path::new(cluster.dir()).join("original");
-        let evening = Evening {
+        let event = AmendedEvent {
             restarted: None,
             cluster,
             build,
@@ -92,15 +92,15 @@ impl Evening {
             opened: BTreeMap::new(),
             next_user: FIRST_PASSER_BY,
         };
-        let script = evening.file("script.toml");
+        let script = event.file("script.toml");
         fs::write(&script, SCRIPT).expect("written");
-        let inputs = format!("--budget {} --script {script}", evening.budget(sponsors));
-        let line = format!("plan build {inputs} --scheme A --out {}", path(&evening.build));
+        let inputs = format!("--budget {} --script {script}", event.budget(sponsors));
+        let line = format!("plan build {inputs} --scheme A --out {}", path(&event.build));
         run(Command::new(program()).args(line.split(' '))).expect(0);
         for step in ["keys", "push", "activate --start-in 3600 --slot 600 --yes"] {
-            evening.types(&format!("deploy {step} --build BUILD")).expect(0);
+            event.types(&format!("deploy {step} --build BUILD")).expect(0);
         }
-        evening
+        event
     }
 
     fn file(&self, name: &str) -> String {
@@ -346,47 +346,47 @@ impl Evening {
 
 #[test]
 fn statements_are_right_to_the_fen_after_sponsors_leave_join_and_stop_and_a_zone_dies() {
-    let mut evening = Evening::activate(&[STAYS, WITHDRAWS, IS_STOPPED]);
-    let original = evening.build.clone();
-    let follow = ["reconcile", "run", "--follow", "--build", path(&original), "--dir", evening.cluster.dir()];
+    let mut event = AmendedEvent::activate(&[STAYS, WITHDRAWS, IS_STOPPED]);
+    let original = event.build.clone();
+    let follow = ["reconcile", "run", "--follow", "--build", path(&original), "--dir", event.cluster.dir()];
     let mut follower = Background::start(Command::new(program()).args(follow));
     eventually("the follower has begun", || original.join("payout.json").exists().then_some(()));
 
-    evening.play_slots();
-    evening.await_payments();
-    evening.types("deploy close --build BUILD --grace 0 --yes").expect(0);
+    event.play_slots();
+    event.await_payments();
+    event.types("deploy close --build BUILD --grace 0 --yes").expect(0);
     let followed = eventually("the follower ends", || follower.0.try_wait().expect("a process"));
     assert_eq!(followed.code(), Some(0));
 
     for line in ["reconcile run", "refund show", "refund run --yes"] {
-        let refused = evening.cluster.types(&format!("{line} --build BUILD"), &original);
-        refused.says(4, &["outdated", &format!("--build {}", path(&evening.build))]);
+        let refused = event.cluster.types(&format!("{line} --build BUILD"), &original);
+        refused.says(4, &["outdated", &format!("--build {}", path(&event.build))]);
     }
-    let report = evening.json("reconcile run --build BUILD")["report"].take();
+    let report = event.json("reconcile run --build BUILD")["report"].take();
     assert_eq!(report["verdict"], "clean", "{report}");
     assert_eq!(report["amendments"].as_array().map(Vec::len), Some(3));
-    assert_eq!(evening.json("refund run --build BUILD --yes")["amendments"], report["amendments"]);
-    assert_eq!(evening.json("refund show")["amendments"], report["amendments"]);
-    evening.check_statements();
-    evening.check_winners();
-    evening.check_deposits(&report["amendments"]);
+    assert_eq!(event.json("refund run --build BUILD --yes")["amendments"], report["amendments"]);
+    assert_eq!(event.json("refund show")["amendments"], report["amendments"]);
+    event.check_statements();
+    event.check_winners();
+    event.check_deposits(&report["amendments"]);
 
     let audit = here().join("../docs/audit/check_build.py");
-    run(Command::new("/usr/bin/python3").arg(audit).arg(&evening.build)).says(0, &["3 amendments"]);
+    run(Command::new("/usr/bin/python3").arg(audit).arg(&event.build)).says(0, &["3 amendments"]);
 }
 
 #[test]
 fn a_follower_that_cannot_find_the_new_plan_stops_and_says_how_to_go_on() {
-    let mut evening = Evening::activate(&[STAYS]);
-    let original = evening.build.clone();
-    fs::create_dir(evening.file("elsewhere")).expect("a folder");
-    evening.prepare("elsewhere/scheme-b", "--scheme B");
-    let dir = evening.cluster.dir().to_owned();
+    let mut event = AmendedEvent::activate(&[STAYS]);
+    let original = event.build.clone();
+    fs::create_dir(event.file("elsewhere")).expect("a folder");
+    event.prepare("elsewhere/scheme-b", "--scheme B");
+    let dir = event.cluster.dir().to_owned();
     let follow = format!("reconcile run --follow --build {} -o json", path(&original));
     let follower = std::thread::spawn(move || operate(&dir, &follow));
     eventually("the follower has begun", || original.join("payout.json").exists().then_some(()));
 
-    evening.put_in_force();
+    event.put_in_force();
     eventually("the follower stops", || follower.is_finished().then_some(()));
     let stopped =
         follower.join().expect("it ran").says(4, &["was amended", "repeat the command with --build"]);
@@ -395,21 +395,21 @@ fn a_follower_that_cannot_find_the_new_plan_stops_and_says_how_to_go_on() {
 
 #[test]
 fn an_amendment_that_was_taken_back_leaves_nothing_in_the_ledger_or_the_report() {
-    let mut evening = Evening::activate(&[STAYS]);
-    let original = evening.build.clone();
-    let ledger = |evening: &Evening| {
-        let file = evening.file("ledger.beancount");
-        evening.cluster.types(&format!("export ledger --build BUILD --out {file}"), &original).expect(0);
+    let mut event = AmendedEvent::activate(&[STAYS]);
+    let original = event.build.clone();
+    let ledger = |event: &AmendedEvent| {
+        let file = event.file("ledger.beancount");
+        event.cluster.types(&format!("export ledger --build BUILD --out {file}"), &original).expect(0);
         fs::read_to_string(file).expect("a ledger")
     };
-    let before = ledger(&evening);
-    evening.prepare("with-dune", &format!("--budget {}", evening.budget(&[STAYS, JOINS])));
-    evening.types("reconcile run --build BUILD").says(4, &["not in force", "hongbao deploy amend"]);
-    evening.put_in_force();
-    evening.types("deploy amend --build BUILD --undo --yes").expect(0);
-    evening.types("reconcile run --build BUILD").says(4, &["taken back", path(&original)]);
+    let before = ledger(&event);
+    event.prepare("with-dune", &format!("--budget {}", event.budget(&[STAYS, JOINS])));
+    event.types("reconcile run --build BUILD").says(4, &["not in force", "hongbao deploy amend"]);
+    event.put_in_force();
+    event.types("deploy amend --build BUILD --undo --yes").expect(0);
+    event.types("reconcile run --build BUILD").says(4, &["taken back", path(&original)]);
 
-    assert_eq!(ledger(&evening), before);
-    let report = evening.cluster.types("reconcile run --build BUILD", &original).expect(0).out;
+    assert_eq!(ledger(&event), before);
+    let report = event.cluster.types("reconcile run --build BUILD", &original).expect(0).out;
     assert!(!report.contains(JOINS.name), "{report}");
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use admin::text::local_time;
 use serde_json::Value;
 use tests::event::{ORDER, build};
-use tests::people::Office;
+use tests::people::People;
 use tests::{DevCluster, Ran, eventually, hongbao, path};
 use world::Clock;
 use world::clock::SystemClock;
@@ -51,35 +51,35 @@ fn funded_fen(cluster: &DevCluster) -> Value {
 
 #[test]
 fn an_amendment_and_its_withdrawal_each_take_a_second_treasurer_who_sees_the_change() {
-    let mut office = Office(DevCluster::up());
-    let original = pushed(&office.0);
-    office.0.types("deploy activate --build BUILD --start-in 3600 --yes", &original).expect(0);
-    office.0.reconfigure("treasurers = 1", "treasurers = 2");
-    office.add(None, "ada", "treasurer", None);
-    office.add(None, "bob", "treasurer", Some("ada"));
-    let slots = office.0.run("slot list").expect(0).out;
+    let mut people = People { cluster: DevCluster::up() };
+    let original = pushed(&people.cluster);
+    people.cluster.types("deploy activate --build BUILD --start-in 3600 --yes", &original).expect(0);
+    people.cluster.reconfigure("treasurers = 1", "treasurers = 2");
+    people.add(None, "ada", "treasurer", None);
+    people.add(None, "bob", "treasurer", Some("ada"));
+    let slots = people.cluster.run("slot list").expect(0).out;
 
     let (options, amended) = with_budget(&original, "amended", &format!("{ORDER}{LATECOMER}"));
     let amend = format!("deploy amend {options} --yes");
-    let asked = office.types("ada", &amend).expect(7);
+    let asked = people.types("ada", &amend).expect(7);
     let digest = hongbao(&["plan", "diff", path(&amended), "-o", "json"]).json()["manifest"].clone();
     let change =
         "sponsor 2 (Bluefin Air) in slot second: 0 packets of 0.00 yuan -> 1500 packets of 6000.00 yuan";
-    office.types("bob", "approvals -o json").says(0, &[digest.as_str().unwrap(), change]);
-    assert_eq!(funded_fen(&office.0), 600_000);
-    office.approve("bob", &asked);
-    let applied = office.types("ada", &amend).says(0, &["The amendment is in force"]);
+    people.types("bob", "approvals -o json").says(0, &[digest.as_str().unwrap(), change]);
+    assert_eq!(funded_fen(&people.cluster), 600_000);
+    people.approve("bob", &asked);
+    let applied = people.types("ada", &amend).says(0, &["The amendment is in force"]);
     assert!(!applied.err.contains("warning"), "{}", applied.err);
-    office.types("ada", &amend).says(0, &["Nothing changed"]);
-    assert_eq!(funded_fen(&office.0), 1_800_000);
+    people.types("ada", &amend).says(0, &["Nothing changed"]);
+    assert_eq!(funded_fen(&people.cluster), 1_800_000);
 
     let undo = format!("deploy amend --build {} --undo --yes", path(&amended));
-    office.approve("bob", &office.types("ada", &undo).expect(7));
-    office.types("ada", &undo).says(0, &["taken back"]);
-    assert_eq!(funded_fen(&office.0), 600_000);
-    assert_eq!(office.0.run("slot list").expect(0).out, slots);
-    office.types("ada", &amend).says(7, &["hongbao approve"]);
-    office.types("ada", &format!("reconcile run --build {}", path(&original))).expect(0);
+    people.approve("bob", &people.types("ada", &undo).expect(7));
+    people.types("ada", &undo).says(0, &["taken back"]);
+    assert_eq!(funded_fen(&people.cluster), 600_000);
+    assert_eq!(people.cluster.run("slot list").expect(0).out, slots);
+    people.types("ada", &amend).says(7, &["hongbao approve"]);
+    people.types("ada", &format!("reconcile run --build {}", path(&original))).expect(0);
 }
 
 #[test]

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use serde_json::{Value, json};
 use tests::event::build;
-use tests::people::Office;
+use tests::people::People;
 use tests::{DevCluster, NODES, Ran, eventually, hongbao, path};
 
 const SMALL_ORDER: &str = "1,1,Aurora Soda,ESC-1,logo,300,600.00,0.50,5.00,lucky,,2016-01-25\n";
@@ -20,10 +20,10 @@ struct Event {
 
 impl Event {
     /// Begins an event in which three users open a packet. Their names begin with the event's.
-    fn begin(cluster: &DevCluster, desk: &Path, name: &str, order: &str) -> Event {
-        let build = build(desk, name, order, 1, &["rain", "storm"], &[]);
+    fn begin(cluster: &DevCluster, workdir: &Path, name: &str, order: &str) -> Event {
+        let build = build(workdir, name, order, 1, &["rain", "storm"], &[]);
         cluster.begin(&build, 900);
-        let event = Event { name: name.to_owned(), build, archive: desk.join(format!("{name}.hba")) };
+        let event = Event { name: name.to_owned(), build, archive: workdir.join(format!("{name}.hba")) };
         NODES.into_iter().for_each(|node| event.win(cluster, node, node));
         event
     }
@@ -112,36 +112,36 @@ fn files_with(cluster: &DevCluster, node: &str, in_path: &str, in_bytes: &str) -
 }
 
 /// Returns what the reading commands say about an event. `run` runs a command line.
-fn read_all(desk: &Path, run: impl Fn(&str) -> Ran) -> Vec<Value> {
+fn read_all(workdir: &Path, run: impl Fn(&str) -> Ran) -> Vec<Value> {
     let mut report = run("reconcile run -o json").expect(0).json();
     report["report"]["at_ms"].take();
     let mut read = vec![report, run("refund show -o json").expect(0).json()];
     for export in ["winners", "ledger --detail"] {
-        let file = desk.join("export.csv");
+        let file = workdir.join("export.csv");
         run(&format!("export {export} --out {}", path(&file))).expect(0);
         read.push(json!(std::fs::read_to_string(&file).expect("exported")));
         std::fs::remove_file(&file).expect("removed");
     }
-    run(&format!("export statement --out {}", path(&desk.join("statements")))).expect(0);
+    run(&format!("export statement --out {}", path(&workdir.join("statements")))).expect(0);
     read
 }
 
 #[test]
 fn reconcile_and_the_exports_read_an_intact_archive_as_they_read_the_cluster() {
-    let desk = tempfile::tempdir().expect("a directory");
+    let workdir = tempfile::tempdir().expect("a directory");
     let cluster = DevCluster::up();
-    let mut event = Event::begin(&cluster, desk.path(), "gala", SMALL_ORDER);
+    let mut event = Event::begin(&cluster, workdir.path(), "gala", SMALL_ORDER);
     event.amend(&cluster);
     event.run(&cluster, "event archive --out FILE").says(7, &["not ended"]);
     event.finish(&cluster);
-    let in_cluster = read_all(desk.path(), |line| event.run(&cluster, line));
+    let in_cluster = read_all(workdir.path(), |line| event.run(&cluster, line));
     assert_eq!(in_cluster[2].to_string().matches(&event.winners()).count(), 3);
     drop(cluster);
 
     std::fs::remove_dir_all(event.build.join("journals")).expect("removed");
     let offline =
         |line: &str| hongbao(&event.line(&format!("{line} --archive FILE")).split(' ').collect::<Vec<_>>());
-    assert_eq!(read_all(desk.path(), offline), in_cluster);
+    assert_eq!(read_all(workdir.path(), offline), in_cluster);
 
     let key = event.build.join("keys/sign.pub");
     let verify = || hongbao(&["event", "verify", path(&event.archive), "--key", path(&key)]);
@@ -155,12 +155,12 @@ fn reconcile_and_the_exports_read_an_intact_archive_as_they_read_the_cluster() {
 
 #[test]
 fn a_deletion_frees_every_node_of_that_event_alone_also_after_crashes() {
-    let desk = tempfile::tempdir().expect("a directory");
+    let workdir = tempfile::tempdir().expect("a directory");
     let mut cluster = DevCluster::up();
-    let mut first = Event::begin(&cluster, desk.path(), "spring", SMALL_ORDER);
+    let mut first = Event::begin(&cluster, workdir.path(), "spring", SMALL_ORDER);
     first.amend(&cluster);
     let first_build = first.finish(&cluster);
-    let second = Event::begin(&cluster, desk.path(), "autumn", SMALL_ORDER);
+    let second = Event::begin(&cluster, workdir.path(), "autumn", SMALL_ORDER);
     second.until_done(&cluster, "reconcile run");
 
     cluster.kill("c1");
@@ -206,26 +206,29 @@ fn a_deletion_frees_every_node_of_that_event_alone_also_after_crashes() {
 
 #[test]
 fn a_deletion_takes_paid_winners_a_current_archive_and_two_treasurers() {
-    let desk = tempfile::tempdir().expect("a directory");
-    let mut office = Office(DevCluster::up());
-    let event = Event::begin(&office.0, desk.path(), "gala", SMALL_ORDER);
+    let workdir = tempfile::tempdir().expect("a directory");
+    let mut people = People { cluster: DevCluster::up() };
+    let event = Event::begin(&people.cluster, workdir.path(), "gala", SMALL_ORDER);
     let delete = event.line("event delete --archive FILE --yes");
-    event.refund(&office.0);
-    event.run(&office.0, "event archive --out FILE").expect(0);
-    office.0.run(&delete).says(7, &["never released", "--accept unreleased"]);
-    office.0.run(&format!("{delete} --accept unreleased --reason cash --dry-run")).says(0, &["would delete"]);
-    event.pay(&office.0);
-    office.0.run(&delete).says(4, &["repeat `hongbao event archive`"]);
+    event.refund(&people.cluster);
+    event.run(&people.cluster, "event archive --out FILE").expect(0);
+    people.cluster.run(&delete).says(7, &["never released", "--accept unreleased"]);
+    people
+        .cluster
+        .run(&format!("{delete} --accept unreleased --reason cash --dry-run"))
+        .says(0, &["would delete"]);
+    event.pay(&people.cluster);
+    people.cluster.run(&delete).says(4, &["repeat `hongbao event archive`"]);
 
-    office.0.reconfigure("treasurers = 1", "treasurers = 2");
-    let archived = event.run(&office.0, "event archive --out FILE -o json").expect(0).json();
-    office.add(None, "ada", "treasurer", None);
-    office.add(None, "bob", "treasurer", Some("ada"));
-    office.0.run(&delete).says(5, &["needs the role treasurer"]);
-    let asked = office.types("ada", &delete).says(7, &[archived["archive"].as_str().expect("an id")]);
-    assert_eq!(office.0.json("event list")["events"][0]["state"], "refunded");
-    office.approve("bob", &asked);
-    office.types("ada", &delete).says(0, &["event gala is deleted"]);
+    people.cluster.reconfigure("treasurers = 1", "treasurers = 2");
+    let archived = event.run(&people.cluster, "event archive --out FILE -o json").expect(0).json();
+    people.add(None, "ada", "treasurer", None);
+    people.add(None, "bob", "treasurer", Some("ada"));
+    people.cluster.run(&delete).says(5, &["needs the role treasurer"]);
+    let asked = people.types("ada", &delete).says(7, &[archived["archive"].as_str().expect("an id")]);
+    assert_eq!(people.cluster.json("event list")["events"][0]["state"], "refunded");
+    people.approve("bob", &asked);
+    people.types("ada", &delete).says(0, &["event gala is deleted"]);
 }
 
 /// The size of a node's data directory.
@@ -254,10 +257,10 @@ fn size_of(cluster: &DevCluster, node: &str) -> Size {
 fn after_ten_deleted_events_a_disk_holds_at_most_a_fifth_more_than_after_the_first() {
     /// Bytes that an event leaves for good: its entries in the audit journal, and its line in `event list`.
     const LEFT_BYTES_MAX: u64 = 64 << 10;
-    let desk = tempfile::tempdir().expect("a directory");
+    let workdir = tempfile::tempdir().expect("a directory");
     let cluster = DevCluster::up();
     let play = |number: u32| {
-        let event = Event::begin(&cluster, desk.path(), &format!("gala{number}"), LARGE_ORDER);
+        let event = Event::begin(&cluster, workdir.path(), &format!("gala{number}"), LARGE_ORDER);
         event.finish(&cluster);
         let before = NODES.map(|node| size_of(&cluster, node));
         event.delete(&cluster);

@@ -151,7 +151,7 @@ fn a_machine_is_measured_and_an_event_sized_by_its_figures() {
 fn nodes_serve_opens_before_shakes_to_a_crowd_that_is_too_large() {
     let report = hongbao(&["bench", "overload", "--users", "4500", "-o", "json"]).expect(0).json();
     let crowded = |call: &str, figure: &str| report["crowded"][call][figure].as_f64().expect("a number");
-    assert!(0.0 < crowded("shakes", "ops"), "{report:#}");
-    assert!(0.0 < crowded("opens", "ops"), "{report:#}");
+    assert!(crowded("shakes", "ops") > 0.0, "{report:#}");
+    assert!(crowded("opens", "ops") > 0.0, "{report:#}");
     assert!(crowded("opens", "errors") <= crowded("shakes", "errors"), "{report:#}");
 }

@@ -18,7 +18,7 @@ const LATE_ORDER: &str = "3,3,Cedar Bank,ESC-3,logo,500,1000.00,0.50,5.00,lucky,
 const FUNDED_FEN: u64 = 900_000;
 const WINNERS_PER_NODE: usize = 3;
 
-struct Evening {
+struct TwoSponsorEvent {
     cluster: DevCluster,
     build: PathBuf,
     /// Number of users so far. Each has won one packet.
@@ -31,9 +31,9 @@ struct Winner {
     packet: Value,
 }
 
-impl Evening {
+impl TwoSponsorEvent {
     /// Begins a slot whose packets are all due. Nearly every losing shake shows the first sponsor's page.
-    fn begin() -> Evening {
+    fn begin() -> TwoSponsorEvent {
         let cluster = DevCluster::up();
         let dir = Path::new(cluster.dir());
         event::build(dir, "gala", ORDERS, 1, &["rain", "encore"], &[]);
@@ -44,7 +44,7 @@ impl Evening {
         hongbao(&[&["plan", "build", "--scheme", "A"][..], &files].concat()).expect(0);
         cluster.begin(&build, 600);
         cluster.run("rules set finish_percent=1 pace_percent=10000 user_interval_ms=0 --yes").expect(0);
-        Evening { cluster, build, winners: 0, opened_fen: 0 }
+        TwoSponsorEvent { cluster, build, winners: 0, opened_fen: 0 }
     }
 
     fn win(&mut self, node: &str) -> Winner {
@@ -95,7 +95,7 @@ impl Evening {
     }
 
     fn check_that_winners_are_paid_and_the_rest_is_refunded(&self) {
-        let Evening { cluster, build, opened_fen, .. } = self;
+        let TwoSponsorEvent { cluster, build, opened_fen, .. } = self;
         cluster.types("deploy close --build BUILD --grace 0 --yes", build).expect(0);
         eventually("the books are clean, and all is released", || {
             (cluster.types("reconcile run --release --build BUILD", build).code == 0).then_some(())
@@ -110,33 +110,33 @@ impl Evening {
 
 #[test]
 fn a_stopped_sponsor_gives_nothing_more_while_the_other_goes_on_and_the_books_close() {
-    let mut evening = Evening::begin();
-    let early = evening.win_from(STOPPED);
-    let loser = evening.win("a1");
-    evening.wait_for_page(&loser, "soda");
-    evening.cluster.run("sponsor stop 9 --yes").says(3, &["1 (Aurora Soda), 2 (Borealis Tea)"]);
+    let mut event = TwoSponsorEvent::begin();
+    let early = event.win_from(STOPPED);
+    let loser = event.win("a1");
+    event.wait_for_page(&loser, "soda");
+    event.cluster.run("sponsor stop 9 --yes").says(3, &["1 (Aurora Soda), 2 (Borealis Tea)"]);
 
-    evening.cluster.run("sponsor stop 1 --reason withdrawn --yes").says(0, &[STOPPED, "refunded"]);
-    evening.cluster.run("sponsor stop 1 --yes").says(0, &["nothing changed"]);
-    evening.wait_for_page(&loser, "greeting");
-    evening.amend();
+    event.cluster.run("sponsor stop 1 --reason withdrawn --yes").says(0, &[STOPPED, "refunded"]);
+    event.cluster.run("sponsor stop 1 --yes").says(0, &["nothing changed"]);
+    event.wait_for_page(&loser, "greeting");
+    event.amend();
     for node in NODES.repeat(WINNERS_PER_NODE) {
-        let winner = evening.win(node);
+        let winner = event.win(node);
         assert_eq!(winner.packet["sponsor"], OTHER, "at {node}");
-        evening.open(node, &winner);
+        event.open(node, &winner);
     }
-    evening.open("b1", &early);
-    evening.check_that_the_stop_is_shown();
+    event.open("b1", &early);
+    event.check_that_the_stop_is_shown();
 
-    evening.cluster.run("sponsor resume 1 --yes").expect(0);
-    evening.wait_for_page(&loser, "soda");
-    evening.win_from(STOPPED);
-    evening.check_that_winners_are_paid_and_the_rest_is_refunded();
+    event.cluster.run("sponsor resume 1 --yes").expect(0);
+    event.wait_for_page(&loser, "soda");
+    event.win_from(STOPPED);
+    event.check_that_winners_are_paid_and_the_rest_is_refunded();
 
-    let slot = evening.cluster.json("slot list")["slots"][0].take();
-    assert_eq!(slot["given"], evening.winners, "{slot}");
+    let slot = event.cluster.json("slot list")["slots"][0].take();
+    assert_eq!(slot["given"], event.winners, "{slot}");
     assert_ne!(slot["withheld"], 0, "{slot}");
-    evening.cluster.end("a1", "TERM");
-    let later = evening.cluster.json("slot list")["slots"][0].take();
+    event.cluster.end("a1", "TERM");
+    let later = event.cluster.json("slot list")["slots"][0].take();
     assert_eq!((&later["given"], &later["withheld"]), (&slot["given"], &slot["withheld"]), "a1 has ended");
 }

@@ -222,7 +222,7 @@ async fn play_event() -> Vec<(u64, Value)> {
     for (fault, slot) in FAULTS.iter().zip(&slots) {
         let [frozen, skipped] = ["frozen", "skipped"].map(|of| slot[of].as_u64().expect("a count"));
         assert!(frozen + skipped <= CLAIM_MAX, "{slot}");
-        assert_eq!(0 < skipped, fault.slot == "killed", "only a crash skips packets: {slot}");
+        assert_eq!(skipped > 0, fault.slot == "killed", "only a crash skips packets: {slot}");
     }
     reached.into_iter().zip(slots).collect()
 }

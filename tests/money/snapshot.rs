@@ -198,7 +198,7 @@ fn after_all_disks_are_lost_a_new_cluster_has_everybodys_packets_and_the_event_g
             assert_eq!(listed, [(opened.packet.clone(), opened.fen)]);
         }
     }
-    assert!(0 < lost, "{lost} of {} opens were lost", opened.len());
+    assert!(lost > 0, "{lost} of {} opens were lost", opened.len());
     assert!(lost < opened.len(), "{lost} of {} opens were lost", opened.len());
     assert_eq!(rehearsed, opened.len() - lost, "the rehearsal had what the restored cluster has");
 

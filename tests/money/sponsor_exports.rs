@@ -14,7 +14,7 @@ const OTHER_SPONSOR: &str = "Borealis Tea";
 const FUNDED_FEN: u64 = 600_000;
 const REFUSED_USER: u64 = 12;
 
-struct Ended {
+struct EndedEvent {
     cluster: DevCluster,
     build: PathBuf,
     /// Fen that users were told, by batch.
@@ -24,7 +24,7 @@ struct Ended {
 }
 
 /// Plays an event of two sponsors to its refund. The wallet pays all users but one.
-fn play() -> Ended {
+fn play() -> EndedEvent {
     let cluster = DevCluster::up();
     let quoted = SPONSOR.replace('"', "\"\"");
     let orders = format!(
@@ -57,7 +57,7 @@ fn play() -> Ended {
         let status = cluster.json("payout status")["builds"][0].take();
         (status["paid_fen"] == paid_fen && status["sending_fen"] == 0).then_some(())
     });
-    Ended { cluster, build, opened, unpaid }
+    EndedEvent { cluster, build, opened, unpaid }
 }
 
 fn bean_check(file: &Path) -> Ran {
@@ -66,7 +66,7 @@ fn bean_check(file: &Path) -> Ran {
     run(Command::new(Path::new(venv.trim()).join("bin/bean-check")).arg("--no-cache").arg(file))
 }
 
-impl Ended {
+impl EndedEvent {
     fn export(&self, what: &str, name: &str) -> PathBuf {
         let out = Path::new(self.cluster.dir()).join(name);
         self.cluster

@@ -129,16 +129,16 @@ fn the_exported_winners_are_what_users_were_told_also_after_the_next_event_began
 }
 
 /// A machine of support: the common `cluster.toml` and a viewer's certificate, and no secret.
-struct Desk(tempfile::TempDir);
+struct SupportMachine(tempfile::TempDir);
 
-impl Desk {
-    fn at(cluster: &DevCluster) -> Desk {
+impl SupportMachine {
+    fn at(cluster: &DevCluster) -> SupportMachine {
         cluster.run("tls issue sue --role viewer").expect(0);
-        let desk = Desk(tempfile::tempdir().expect("a temporary directory"));
-        let office = Path::new(cluster.dir());
-        fs::copy(office.join("cluster.toml"), desk.cluster_file()).expect("copied");
-        fs::rename(office.join("people/sue"), desk.0.path().join("tls")).expect("moved");
-        desk
+        let machine = SupportMachine(tempfile::tempdir().expect("a temporary directory"));
+        let cluster_dir = Path::new(cluster.dir());
+        fs::copy(cluster_dir.join("cluster.toml"), machine.cluster_file()).expect("copied");
+        fs::rename(cluster_dir.join("people/sue"), machine.0.path().join("tls")).expect("moved");
+        machine
     }
 
     fn cluster_file(&self) -> PathBuf {
@@ -165,14 +165,14 @@ impl Desk {
 #[test]
 fn a_viewer_finds_opened_and_unopened_packets_of_every_event() {
     let cluster = DevCluster::up();
-    let desk = Desk::at(&cluster);
+    let machine = SupportMachine::at(&cluster);
     let gala = build(&cluster, "gala", "3.00");
     cluster.begin(&gala, SLOT_SECONDS);
     let (packet, user, fen) = win_and_open(&cluster, &LARGE_ID.to_string());
     let (named_packet, ..) = win_and_open(&cluster, NAME);
     win(&cluster, &log_in(&cluster, "late"));
     let unopened = within(PATIENCE, "the win is in a journal", || {
-        desk.run("user show late -o json").expect(3).json()["unopened"].get(0).cloned()
+        machine.run("user show late -o json").expect(3).json()["unopened"].get(0).cloned()
     });
     assert_eq!(unopened["state"], "unopened");
     assert_eq!(unopened["sponsor"], SPONSOR);
@@ -180,14 +180,14 @@ fn a_viewer_finds_opened_and_unopened_packets_of_every_event() {
 
     let trace_unopened = format!("packet trace {} -o json", unopened["packet"].as_str().expect("an id"));
     assert!(cluster.run(&trace_unopened).expect(3).json()["instant"].is_u64(), "the books know its amount");
-    assert_eq!(desk.run(&trace_unopened).expect(3).json()["instant"], Value::Null);
-    desk.check_peers_port_is_closed();
-    desk.run("pause --yes --event gala").says(5, &["sue has the role viewer"]);
-    export_is_denied(&desk, &gala);
+    assert_eq!(machine.run(&trace_unopened).expect(3).json()["instant"], Value::Null);
+    machine.check_peers_port_is_closed();
+    machine.run("pause --yes --event gala").says(5, &["sue has the role viewer"]);
+    export_is_denied(&machine, &gala);
 
     finish(&cluster, &gala);
     cluster.begin(&build(&cluster, "finale", "3.00"), SLOT_SECONDS);
-    let shown = desk.run(&format!("user show {user} -o json")).expect(0).json();
+    let shown = machine.run(&format!("user show {user} -o json")).expect(0).json();
     assert_eq!(shown, cluster.json(&format!("user show {user}")), "an operator reads the same directly");
     assert_eq!(shown["user"], LARGE_ID);
     assert_eq!(shown["user_id"], user);
@@ -197,30 +197,32 @@ fn a_viewer_finds_opened_and_unopened_packets_of_every_event() {
     assert_eq!(earlier["credited"], json!({ "fen": fen, "packets": 1 }));
     assert_eq!(earlier["unopened"], json!([]));
     assert_eq!(earlier["problems"], json!([]));
-    desk.run(&format!("user show {NAME}")).says(0, &[&named_packet]);
-    assert_eq!(desk.run(&format!("packet trace {named_packet} -o json")).json()["row"]["user_id"], NAME);
-    let late = desk.run("user show late -o json").expect(3).json();
+    machine.run(&format!("user show {NAME}")).says(0, &[&named_packet]);
+    assert_eq!(machine.run(&format!("packet trace {named_packet} -o json")).json()["row"]["user_id"], NAME);
+    let late = machine.run("user show late -o json").expect(3).json();
     assert_eq!(late["events"][1]["unopened"][0]["state"], "expired");
-    desk.run(&format!("packet trace {packet}"))
+    machine
+        .run(&format!("packet trace {packet}"))
         .says(0, &["event gala", "rain", &format!("credited to user {user}")]);
     for build in [path(&gala), earlier["build"].as_str().expect("an id")] {
-        let statement = desk.run(&format!("refund show --build {build} -o json")).expect(0).json();
+        let statement = machine.run(&format!("refund show --build {build} -o json")).expect(0).json();
         assert_eq!(statement["total"]["credited"]["packets"], 2);
     }
-    assert_eq!(desk.run("refund show -o json").expect(0).json()["total"]["credited"]["packets"], 0);
+    assert_eq!(machine.run("refund show -o json").expect(0).json()["total"]["credited"]["packets"], 0);
 
     cluster.kill("a1");
     let without_issuer = within(PATIENCE, "the others have leaders", || {
-        Some(desk.run("user show late")).filter(|ran| ran.code == 3)
+        Some(machine.run("user show late")).filter(|ran| ran.code == 3)
     });
     for words in ["won and not opened", "node a1 did not search its journals"] {
         assert!(without_issuer.out.contains(words), "{}", without_issuer.out);
     }
 }
 
-fn export_is_denied(desk: &Desk, build: &Path) {
-    let file = desk.0.path().join("winners.csv");
-    desk.run(&format!("export winners --build {} --out {}", path(build), path(&file)))
+fn export_is_denied(machine: &SupportMachine, build: &Path) {
+    let file = machine.0.path().join("winners.csv");
+    machine
+        .run(&format!("export winners --build {} --out {}", path(build), path(&file)))
         .says(5, &["an operator"]);
     assert!(!file.exists());
 }

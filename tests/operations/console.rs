@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use shell::login::Login;
 use tests::browser::Browser;
 use tests::event::build;
-use tests::streaming::Printing;
+use tests::streaming::StreamingCommand;
 use tests::zones::{self, Zones};
 use tests::{DevCluster, eventually, hongbao, operate, path, program, run_with_input};
 use world::Clock;
@@ -36,8 +36,8 @@ const THIRTY_NODES: &str = "
     }";
 
 /// Starts a console, and opens the address that it prints on a laptop's screen.
-fn open_console(target: [&str; 2]) -> (Printing, Browser) {
-    let mut console = Printing::start(Command::new(program()).arg("console").args(target));
+fn open_console(target: [&str; 2]) -> (StreamingCommand, Browser) {
+    let mut console = StreamingCommand::start(Command::new(program()).arg("console").args(target));
     let mut browser = Browser::start();
     let screen = json!({ "width": 1440, "height": 900, "deviceScaleFactor": 1, "mobile": false });
     browser.call("Emulation.setDeviceMetricsOverride", screen);
@@ -144,14 +144,14 @@ fn the_terminal_shows_a_lost_zone_and_marks_what_it_cannot_read() {
     };
     let unknown = Path::new(cluster.dir()).join("unknown.token");
     hongbao(&["person", "token", path(&unknown)]).expect(0);
-    let mut stranger = Printing::start(watch().env("HONGBAO_TOKEN_FILE", &unknown));
+    let mut stranger = StreamingCommand::start(watch().env("HONGBAO_TOKEN_FILE", &unknown));
     let picture = stranger.picture("money is denied", |picture| picture["money"]["freshness"] == "denied");
     assert!(picture["money"]["why"].to_string().contains("HONGBAO_TOKEN_FILE"), "{picture}");
     drop(stranger.lines);
     let ended = eventually("it ends without a reader", || stranger.process.0.try_wait().expect("our child"));
     assert!(ended.success());
 
-    let mut operator = Printing::start(&mut watch());
+    let mut operator = StreamingCommand::start(&mut watch());
     operator.picture("money is read", |picture| picture["money"]["value"]["total"]["funded_fen"] == 600_000);
     cluster.kill("b1");
     operator.picture("b is lost", |picture| picture["problems"][0]["kind"] == "zone_lost");

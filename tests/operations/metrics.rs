@@ -97,7 +97,7 @@ fn idle_nodes_wait_for_changes_and_read_no_records() {
         let pages = NODES.map(|node| metrics(&cluster, node));
         total(&pages, &format!("hongbao_system_reads_total{{kind=\"{kind}\"}}"))
     };
-    assert!(0.0 < reads("range"), "the activation has read records");
+    assert!(reads("range") > 0.0, "the activation has read records");
     eventually("many requests for changes are answered between two reads of records", || {
         let ranges = reads("range");
         let changes = reads("changes");

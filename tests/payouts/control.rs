@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use admin::config::Cluster;
 use serde_json::Value;
-use tests::people::Office;
+use tests::people::People;
 use tests::{DevCluster, eventually, free_base_port, hongbao, path};
 use world::subject::NodeRole;
 
@@ -57,36 +57,36 @@ fn metric(cluster: &DevCluster, node: &str, beginning: &str, label: &str) -> Opt
 
 #[test]
 fn two_treasurers_release_an_operator_pauses_and_only_two_treasurers_resume() {
-    let mut office = Office(DevCluster::up());
-    let build = begin(&office.0);
-    office.0.reconfigure("treasurers = 1", "treasurers = 2");
-    office.add(None, "ada", "treasurer", None);
-    office.add(None, "bob", "treasurer", Some("ada"));
-    office.add(Some("ada"), "eve", "operator", None);
-    let cluster = &office.0;
+    let mut people = People { cluster: DevCluster::up() };
+    let build = begin(&people.cluster);
+    people.cluster.reconfigure("treasurers = 1", "treasurers = 2");
+    people.add(None, "ada", "treasurer", None);
+    people.add(None, "bob", "treasurer", Some("ada"));
+    people.add(Some("ada"), "eve", "operator", None);
+    let cluster = &people.cluster;
     let release = RELEASE.replace("BUILD", path(&build));
 
     let mut won = win(cluster, &build, 1..2);
-    office.types("eve", &release).says(5, &["eve has the role operator"]);
-    let refused = office.types("ada", &release).says(7, &["let ada", "through wallet by the deadline"]);
+    people.types("eve", &release).says(5, &["eve has the role operator"]);
+    let refused = people.types("ada", &release).says(7, &["let ada", "through wallet by the deadline"]);
     assert_eq!(payouts(cluster), Value::Null, "to ask is not enough");
-    office.approve("bob", &refused);
-    office.types("ada", &release).expect(0);
+    people.approve("bob", &refused);
+    people.types("ada", &release).expect(0);
     check_paid(cluster, &won);
 
-    office.types("eve", "payout pause --reason audit --yes").says(0, &["are now paused"]);
+    people.types("eve", "payout pause --reason audit --yes").says(0, &["are now paused"]);
     let later = win(cluster, &build, 2..3);
-    office.approve("bob", &office.types("ada", &release).expect(7));
-    office.types("ada", &release).expect(0);
+    people.approve("bob", &people.types("ada", &release).expect(7));
+    people.types("ada", &release).expect(0);
     cluster.run("status").says(0, &["payouts of event gala are paused"]);
-    office.types("eve", "payout resume --yes").says(5, &["eve has the role operator"]);
-    let refused = office.types("ada", "payout resume --yes").says(7, &["which eve paused"]);
-    office.approve("bob", &refused);
-    office.types("eve", "payout status").says(0, &["paused by eve", "(audit)"]);
+    people.types("eve", "payout resume --yes").says(5, &["eve has the role operator"]);
+    let refused = people.types("ada", "payout resume --yes").says(7, &["which eve paused"]);
+    people.approve("bob", &refused);
+    people.types("eve", "payout status").says(0, &["paused by eve", "(audit)"]);
     assert_eq!(payouts(cluster)["owed_fen"], later["2"]);
     assert_eq!(cluster.balances(), won);
 
-    office.types("ada", "payout resume --yes").says(0, &["are now running"]);
+    people.types("ada", "payout resume --yes").says(0, &["are now running"]);
     won.extend(later);
     check_paid(cluster, &won);
 }

@@ -16,7 +16,7 @@ const ASK: &str = "payout.ask";
 const SEND: &str = "payout.send";
 
 /// A running event whose follower releases each packet, and whose payers call the wallet through a tap.
-struct Evening {
+struct PayingEvent {
     _follower: Background,
     cluster: DevCluster,
     tap: Tap,
@@ -25,8 +25,8 @@ struct Evening {
     told: BTreeMap<String, u64>,
 }
 
-impl Evening {
-    fn begin() -> Evening {
+impl PayingEvent {
+    fn begin() -> PayingEvent {
         let wallet = SampleWallet::start();
         let tap = Tap::before(wallet.port);
         let url = format!("http://127.0.0.1:{}/payouts", tap.port);
@@ -38,7 +38,7 @@ impl Evening {
         cluster.begin(&build, 900);
         let mut follow = Command::new(program());
         follow.args(["reconcile", "run", "--follow", "--build", path(&build)]).args(["--dir", cluster.dir()]);
-        Evening { _follower: Background::start(&mut follow), cluster, tap, wallet, told: BTreeMap::new() }
+        PayingEvent { _follower: Background::start(&mut follow), cluster, tap, wallet, told: BTreeMap::new() }
     }
 
     /// Lets a new user win and open a packet.
@@ -116,15 +116,15 @@ impl Evening {
 
 #[test]
 fn a_payer_that_is_killed_at_any_step_of_an_order_pays_it_once() {
-    let mut evening = Evening::begin();
+    let mut event = PayingEvent::begin();
     for (call, leg) in [(ASK, Leg::Request), (ASK, Leg::Answer), (SEND, Leg::Request), (SEND, Leg::Answer)] {
-        let lost = evening.reach(call, leg);
-        evening.cluster.kill(&evening.payer());
+        let lost = event.reach(call, leg);
+        event.cluster.kill(&event.payer());
         drop(lost);
-        evening.cluster.up_again();
-        evening.check_paid(&format!("killed at the {leg:?} of {call}"));
+        event.cluster.up_again();
+        event.check_paid(&format!("killed at the {leg:?} of {call}"));
     }
-    evening.kill_before_the_order_is_stored();
-    evening.kill_while_the_send_is_delayed();
-    evening.kill_before_the_conclusion_is_stored();
+    event.kill_before_the_order_is_stored();
+    event.kill_while_the_send_is_delayed();
+    event.kill_before_the_conclusion_is_stored();
 }

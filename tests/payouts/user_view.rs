@@ -11,12 +11,12 @@ use tests::{DevCluster, NODES, Ran, eventually, free_base_port, hongbao, path};
 /// Returns a way to run commands with a viewer's certificate and no secret.
 fn viewer(cluster: &DevCluster) -> impl Fn(&str) -> Ran + use<> {
     cluster.run("tls issue sue --role viewer").expect(0);
-    let desk = tempfile::tempdir().expect("a temporary directory");
-    let office = Path::new(cluster.dir());
-    fs::copy(office.join("cluster.toml"), desk.path().join("cluster.toml")).expect("copied");
-    fs::rename(office.join("people/sue"), desk.path().join("tls")).expect("moved");
+    let machine = tempfile::tempdir().expect("a temporary directory");
+    let cluster_dir = Path::new(cluster.dir());
+    fs::copy(cluster_dir.join("cluster.toml"), machine.path().join("cluster.toml")).expect("copied");
+    fs::rename(cluster_dir.join("people/sue"), machine.path().join("tls")).expect("moved");
     move |line| {
-        let file = desk.path().join("cluster.toml");
+        let file = machine.path().join("cluster.toml");
         hongbao(&line.split(' ').chain(["--cluster", path(&file)]).collect::<Vec<_>>())
     }
 }

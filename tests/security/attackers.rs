@@ -167,15 +167,15 @@ struct Winner {
     ticket: String,
 }
 
-struct Scene {
+struct AttackedEvent {
     cluster: DevCluster,
     plan: Plan,
     winners: Vec<Winner>,
 }
 
-impl Scene {
+impl AttackedEvent {
     /// Begins an event of two slots on nodes that log all that they can; twelve users win.
-    fn begin() -> Scene {
+    fn begin() -> AttackedEvent {
         let dir = tempfile::tempdir().expect("tempdir");
         let port = free_base_port().to_string();
         let words = ["dev", "up", "--dir", path(dir.path()), "--base-port", &port];
@@ -185,8 +185,8 @@ impl Scene {
         let build = build(Path::new(cluster.dir()), "gala", ORDER, 1, &["rain", "storm"], &[]);
         cluster.begin(&build, 600);
         cluster.run("rules set finish_percent=1 pace_percent=10000 --yes").expect(0);
-        let scene = Scene { plan: Plan::read(&build), cluster, winners: Vec::new() };
-        Scene { winners: (1..=12).map(|user| scene.win(user)).collect(), ..scene }
+        let event = AttackedEvent { plan: Plan::read(&build), cluster, winners: Vec::new() };
+        AttackedEvent { winners: (1..=12).map(|user| event.win(user)).collect(), ..event }
     }
 
     fn intruder(&self, role: NodeRole) -> Intruder {
@@ -237,42 +237,42 @@ impl Scene {
 /// Once 50 packets of a slot that had not begun were paid to a stranger.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn packets_that_no_node_issued_are_enqueued() {
-    let scene = Scene::begin();
-    let opener = scene.intruder(NodeRole::Opener);
-    let stolen = scene.plan.stolen(LATER);
+    let event = AttackedEvent::begin();
+    let opener = event.intruder(NodeRole::Opener);
+    let stolen = event.plan.stolen(LATER);
     let messages = stolen.iter().take(STOLEN).map(|opening| message(opening, &Limits::default()));
     let answers = opener.queue.enqueue(messages.collect()).await;
     assert!(answers.len() == STOLEN, "an opener may: {answers:?}");
     assert!(answers.iter().all(Result::is_ok), "an opener may: {answers:?}");
-    scene.users_get_what_they_won(&[("not_issued", STOLEN)]);
+    event.users_get_what_they_won(&[("not_issued", STOLEN)]);
 }
 
 /// Once the keys of a build sufficed to be paid any of its packets.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_planner_proves_issues_that_never_were() {
-    let scene = Scene::begin();
-    let opener = scene.intruder(NodeRole::Opener);
-    let dir = &scene.plan.dir;
+    let event = AttackedEvent::begin();
+    let opener = event.intruder(NodeRole::Opener);
+    let dir = &event.plan.dir;
     let node = "c2".parse().expect("a node");
     let proofs = ProofMaster::load(&RealDisk, &dir.path.join("keys/proof.key")).expect("a key");
     let proofs = Proofs::new(proofs, &dir.manifest.event, dir.manifest.build);
-    let opening = Opening { node, ..scene.plan.stolen(SlotNo(0)).pop().expect("it has packets") };
+    let opening = Opening { node, ..event.plan.stolen(SlotNo(0)).pop().expect("it has packets") };
     let proved = message(&Opening { proof: proofs.of(&opening), ..opening }, &Limits::default());
     opener.queue.enqueue(vec![proved]).await.remove(0).expect("an opener may");
-    scene.users_get_what_they_won(&[("not_claimed", 1)]);
+    event.users_get_what_they_won(&[("not_claimed", 1)]);
 }
 
 /// Once all winners were told `already_opened`.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn junk_is_enqueued_under_the_ids_of_packets() {
-    let scene = Scene::begin();
-    let opener = scene.intruder(NodeRole::Opener);
-    let winners = &scene.winners;
+    let event = AttackedEvent::begin();
+    let opener = event.intruder(NodeRole::Opener);
+    let winners = &event.winners;
     let guessed = |Winner { user, ticket, .. }: &Winner| {
         let user = UserId(*user);
         let sealed = URL_SAFE_NO_PAD.decode_to_vec(ticket).expect("base64url");
-        let (issue, ..) = scene.plan.seals.open(user, &sealed).expect("the user's ticket");
-        scene.plan.opening(user, &issue)
+        let (issue, ..) = event.plan.seals.open(user, &sealed).expect("the user's ticket");
+        event.plan.opening(user, &issue)
     };
     for opening in winners.iter().map(guessed) {
         let id = Bytes::copy_from_slice(&opening.packet.to_bytes());
@@ -281,19 +281,19 @@ async fn junk_is_enqueued_under_the_ids_of_packets() {
         let answers = opener.queue.enqueue(vec![junk, forged]).await;
         assert!(answers.iter().all(Result::is_ok), "an opener may: {answers:?}");
     }
-    scene.users_get_what_they_won(&[("not_issued", winners.len())]);
+    event.users_get_what_they_won(&[("not_issued", winners.len())]);
 }
 
 /// Each copy would be acked without a trace in the books, and no later report would be clean.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_opening_is_enqueued_again_under_other_names() {
-    let scene = Scene::begin();
-    let opener = scene.intruder(NodeRole::Opener);
-    let Winner { user, ticket, .. } = &scene.winners[0];
+    let event = AttackedEvent::begin();
+    let opener = event.intruder(NodeRole::Opener);
+    let Winner { user, ticket, .. } = &event.winners[0];
     let user = UserId(*user);
     let sealed = URL_SAFE_NO_PAD.decode_to_vec(ticket).expect("base64url");
-    let (issue, node, proof) = scene.plan.seals.open(user, &sealed).expect("the user's ticket");
-    let own = message(&Opening { node, proof, ..scene.plan.opening(user, &issue) }, &Limits::default());
+    let (issue, node, proof) = event.plan.seals.open(user, &sealed).expect("the user's ticket");
+    let own = message(&Opening { node, proof, ..event.plan.opening(user, &issue) }, &Limits::default());
     let other = || Bytes::from_static(b"other");
     let copies = vec![
         NewMessage { route: other(), ..own.clone() },
@@ -301,26 +301,26 @@ async fn an_opening_is_enqueued_again_under_other_names() {
         NewMessage { dedup_id: other(), ..own },
     ];
     opener.queue.enqueue(copies).await.into_iter().for_each(refused);
-    scene.users_get_what_they_won(&[]);
+    event.users_get_what_they_won(&[]);
 }
 
 /// Once 14 of 14 acknowledged opens vanished.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn openings_are_leased_by_who_settles_none() {
-    let scene = Scene::begin();
-    let opener = scene.intruder(NodeRole::Opener);
+    let event = AttackedEvent::begin();
+    let opener = event.intruder(NodeRole::Opener);
     refused(opener.queue.lease(100, LEASE, Duration::ZERO).await);
     // Nor does he read other tables than those of users' packets.
     refused(opener.kv.read(vec![DataKey { partition: ACCOUNT.into(), key: ACCOUNT.into() }]).await);
-    scene.users_get_what_they_won(&[]);
+    event.users_get_what_they_won(&[]);
 }
 
 /// Once a forged mark had 24 acknowledged opens turned down. Today the accounts say that a batch is refunded.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_books_are_written_without_a_command() {
-    let scene = Scene::begin();
+    let event = AttackedEvent::begin();
     let intruders = [NodeRole::Access, NodeRole::Opener, NodeRole::Settler, NodeRole::Voter]
-        .map(|role| scene.intruder(role));
+        .map(|role| event.intruder(role));
     for intruder in intruders {
         let partition = Bytes::from_static(b"x");
         let key = [ACCOUNT, b"forged"].concat().into();
@@ -328,7 +328,7 @@ async fn the_books_are_written_without_a_command() {
         refused(intruder.kv.write(vec![Unit { partition, ops }]).await.remove(0));
     }
     // Nor does a control node end an event that is open.
-    let kv = scene.intruder(NodeRole::Control).kv;
+    let kv = event.intruder(NodeRole::Control).kv;
     let node = "b2".parse().expect("a node");
     let mut event = access::records::event(&kv).await.expect("nodes read it").expect("it is active");
     event.record.state = ticket::control::EventState::Ended;
@@ -336,30 +336,30 @@ async fn the_books_are_written_without_a_command() {
     refused(kv.put(EVENT_KEY.as_bytes(), &encode(&event.record)).await);
     let end = (access::lifecycle::Change::End, UnixMs(u64::MAX));
     refused(access::records::change_event(&kv, node, end, Some(event.revision), &event.record).await);
-    scene.users_get_what_they_won(&[]);
+    event.users_get_what_they_won(&[]);
 }
 
 /// Once 27 of 90 packets went to two users.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn claims_are_deleted() {
-    let scene = Scene::begin();
+    let event = AttackedEvent::begin();
 
-    for access in [NodeRole::Access, NodeRole::Control].map(|role| scene.intruder(role)) {
+    for access in [NodeRole::Access, NodeRole::Control].map(|role| event.intruder(role)) {
         let claims = access.kv.range(CLAIM_PREFIX.as_bytes()).await.expect("nodes read them").pairs;
         assert!(!claims.is_empty(), "packets are issued, and nobody has claimed them");
         for claim in claims {
             refused(access.kv.txn(Vec::new(), vec![ControlOp::Delete(claim.key)]).await);
         }
     }
-    scene.users_get_what_they_won(&[]);
+    event.users_get_what_they_won(&[]);
 }
 
 /// Once claims that contradict each other kept all openings of a file from being settled.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn records_of_others_are_claimed() {
-    let scene = Scene::begin();
-    let access = scene.intruder(NodeRole::Access);
-    let build = scene.plan.dir.manifest.build;
+    let event = AttackedEvent::begin();
+    let access = event.intruder(NodeRole::Access);
+    let build = event.plan.dir.manifest.build;
     let node = "b2".parse::<NodeId>().expect("a node");
     let claims = access.kv.range(CLAIM_PREFIX.as_bytes()).await.expect("nodes read them").pairs;
     let send = async |node, step| access::records::execute(&access.kv, node, build, step).await;
@@ -382,27 +382,27 @@ async fn records_of_others_are_claimed() {
         let answer = send(node, Step::Claim { place, record, event_revision: event.mod_revision }).await;
         written += u32::from(answer.expect("he may, in his own name") == Answer::Done);
     }
-    assert!(0 < written, "all places are taken");
-    scene.users_get_what_they_won(&[]);
+    assert!(written > 0, "all places are taken");
+    event.users_get_what_they_won(&[]);
 }
 
 /// Once a stranger's word deposed every leader.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_later_term_is_announced_in_the_name_of_b1() {
-    let scene = Scene::begin();
+    let event = AttackedEvent::begin();
     // The last one is a member of every group.
     let intruders = [("b2", NodeRole::Opener), ("b2", NodeRole::Voter), ("a1", NodeRole::Voter)];
-    let members = scene.cluster.json("kv member list");
+    let members = event.cluster.json("kv member list");
     let id = |name: &str| {
         let mut nodes = members["nodes"].as_array().expect("nodes").iter();
         let disk = nodes.find(|node| node["node"] == name).expect("it answers")["disk"].as_str();
         let disk = DiskNo::parse(disk.expect("text")).expect("a disk");
         MemberId { node: name.parse().expect("a node"), disk }.raft_id()
     };
-    let cluster = described(&scene.cluster);
+    let cluster = described(&event.cluster);
     let [from, to] = ["b1", "c1"].map(id);
     for (holder, role) in intruders {
-        let intruder = Intruder::at(holder, role, &scene.cluster);
+        let intruder = Intruder::at(holder, role, &event.cluster);
         let vote = |committed| Some(Vote { term: 1_000, node: from, committed });
         let mut metadata = MetadataMap::new();
         let name = MetadataValue::from_bytes(cluster.disk_mark().as_bytes());
@@ -411,7 +411,7 @@ async fn a_later_term_is_announced_in_the_name_of_b1() {
             metadata.insert(key, format!("{member:016x}").parse().expect("hex digits are ASCII"));
         }
         let at = |port| {
-            let channel = world::net::channel(&intruder.net, &scene.cluster.field("c1", port));
+            let channel = world::net::channel(&intruder.net, &event.cluster.field("c1", port));
             PeerClient::new(channel.expect("an address"))
         };
         let request = VoteRequest { vote: vote(false), group: 1, ..VoteRequest::default() };
@@ -433,47 +433,47 @@ async fn a_later_term_is_announced_in_the_name_of_b1() {
         let refusal = at("peers").vote(VoteRequest::default()).await.expect_err("Raft is not there");
         assert!(refusal.message().contains("does not serve the call"), "{refusal}");
     }
-    scene.users_get_what_they_won(&[]);
+    event.users_get_what_they_won(&[]);
 }
 
 /// A settler may settle: what he steals is credited if it is in the instant set, and found.
-async fn steal_as_a_settler(scene: &Scene) {
-    let settler = scene.intruder(NodeRole::Settler);
-    scene.cluster.run("switch set settling off --yes").expect(0);
+async fn steal_as_a_settler(event: &AttackedEvent) {
+    let settler = event.intruder(NodeRole::Settler);
+    event.cluster.run("switch set settling off --yes").expect(0);
     tokio::time::sleep(SWITCHED_WITHIN).await;
     for user in 201..=203 {
-        scene.open(&scene.win(user));
+        event.open(&event.win(user));
     }
     let leased = settler.queue.lease(10, LEASE, Duration::from_secs(5)).await.expect("he may");
     let receipts: Vec<_> = leased.into_iter().map(|delivery| delivery.receipt).collect();
-    let other = Intruder::at("c2", NodeRole::Settler, &scene.cluster);
+    let other = Intruder::at("c2", NodeRole::Settler, &event.cluster);
     let refusal = other.queue.ack(receipts.clone()).await.remove(0).expect_err("another's openings");
     assert!(refusal.to_string().contains("does not belong to this consumer"), "{refusal}");
     let acked = settler.queue.ack(receipts).await;
     assert!(!acked.is_empty(), "{acked:?}");
     assert!(acked.iter().all(Result::is_ok), "{acked:?}");
 
-    let large = scene.plan.stolen(LATER).into_iter().find(|opening| INSTANT_FEN <= opening.amount.get());
+    let large = event.plan.stolen(LATER).into_iter().find(|opening| INSTANT_FEN <= opening.amount.get());
     let large = large.expect("some are in the instant set");
     let group = data_group(&large.packet.to_bytes(), settler.kv.data_groups());
     // Command 1 of the books (payment/src/books/command.rs), with no reason against it.
     let settle = [&[1u8, 0][..], &large.encode()[..]].concat();
-    let keys = ticket::control::key_list_key(scene.plan.dir.manifest.build);
+    let keys = ticket::control::key_list_key(event.plan.dir.manifest.build);
     settler.kv.execute(vec![(group, settle.into())], Some(&keys)).await.remove(0).expect("he may");
     let credit = vec![(group, Bytes::from_static(b"\x03\x00"))];
     let refusal = settler.kv.execute(credit, None).await.remove(0).expect_err("treasurers credit");
     let expected = r#"may not run the command "finish" on the books: only a person with the role treasurer"#;
     assert!(refusal.to_string().contains(expected), "{refusal}");
-    scene.cluster.run("switch set settling on --yes").expect(0);
+    event.cluster.run("switch set settling on --yes").expect(0);
     let found = within(SETTLED_WITHIN, "the thefts are found", || {
-        Some(scene.reconcile("")).filter(|ran| ran.code == 8 && ran.err.contains("row"))
+        Some(event.reconcile("")).filter(|ran| ran.code == 8 && ran.err.contains("row"))
     });
     found.says(8, &["queue", "row 1", "nothing was credited"]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_settler_takes_openings_and_pays_the_thief() {
-    let scene = Scene::begin();
-    scene.users_get_what_they_won(&[]);
-    steal_as_a_settler(&scene).await;
+    let event = AttackedEvent::begin();
+    event.users_get_what_they_won(&[]);
+    steal_as_a_settler(&event).await;
 }

@@ -200,7 +200,7 @@ fn in_use(cluster: &DevCluster) -> (u64, usize) {
 }
 
 /// A node before a flood.
-struct Quiet {
+struct Baseline {
     probes: [Probe; 6],
     bounds: Bounds,
     wait: Duration,
@@ -208,12 +208,12 @@ struct Quiet {
     files: usize,
 }
 
-impl Quiet {
-    async fn of(cluster: &DevCluster, bounds: Bounds) -> Quiet {
+impl Baseline {
+    async fn of(cluster: &DevCluster, bounds: Bounds) -> Baseline {
         let probes = Probe::all(cluster);
         let wait = others_wait(cluster, &probes, bounds).await;
         let (memory_mib, files) = in_use(cluster);
-        Quiet { probes, bounds, wait, memory_mib, files }
+        Baseline { probes, bounds, wait, memory_mib, files }
     }
 
     /// Insists that others are served as before, and that the node has grown by less than `more_mib`.
@@ -271,7 +271,7 @@ async fn flood_every_port(bounds: Bounds) {
     ];
     let stranger = Caller::at(STRANGER, &cluster);
     for (kind, ports, connections, sent) in floods {
-        let quiet = Quiet::of(&cluster, bounds).await;
+        let baseline = Baseline::of(&cluster, bounds).await;
         let held = flood(&cluster, ports, connections, sent).await;
         if kind == "bad tokens" {
             // All connections send the same ones: 300 different tokens, and 50 may be wrong.
@@ -289,10 +289,10 @@ async fn flood_every_port(bounds: Bounds) {
             }
             assert!(answers.iter().any(Option::is_some), "he may go on guessing");
         }
-        quiet.check(&cluster, kind, 64).await;
+        baseline.check(&cluster, kind, 64).await;
         drop(held);
         let left = Instant::now();
-        for probe in &quiet.probes {
+        for probe in &baseline.probes {
             while probe.ask(&stranger, &cluster, bounds).await.is_none() {
                 assert!(
                     left.elapsed() < bounds.served_within,
@@ -312,7 +312,7 @@ async fn flood_with_unfinished_messages(bounds: Bounds) {
     for (port, method) in [("etcd", "etcdserverpb.KV/Put"), ("peers", "hongbao.kvsvr.v1.DataKv/Write")] {
         let url = format!("http://{}/{method}", cluster.field("a1", port));
         let connect = || channel(&Endpoint { address: cluster.field("a1", port), tls: cluster.tls_dir() });
-        let quiet = Quiet::of(&cluster, bounds).await;
+        let baseline = Baseline::of(&cluster, bounds).await;
         let channel = connect();
         let mut calls = JoinSet::new();
         for _ in 0..=5 * (SHARE_MIB << 20) / half.len() {
@@ -325,7 +325,7 @@ async fn flood_with_unfinished_messages(bounds: Bounds) {
             || (figure(&cluster, ("a1", "admin"), &["refusals_total", port, "memory"]) > 0).then_some(());
         tokio::task::block_in_place(|| eventually("his share is full", refused));
         // A buffer grows by doubling.
-        quiet.check(&cluster, &format!("half messages to {port}"), 2 * SHARE_MIB).await;
+        baseline.check(&cluster, &format!("half messages to {port}"), 2 * SHARE_MIB).await;
         drop((calls, channel));
         let left = Instant::now();
         let channel = connect();
@@ -382,10 +382,10 @@ fn ask_for_leases(client: &Client, count: usize, at_once: usize) -> JoinSet<Vec<
 async fn flood_with_watches_and_leases(bounds: Bounds) {
     let cluster = tight_cluster();
     let connect = async || certified_client(&cluster, "a1").await;
-    let quiet = Quiet::of(&cluster, bounds).await;
+    let baseline = Baseline::of(&cluster, bounds).await;
     let mut client = connect().await;
     let held = flood_with_watches(&mut client).await;
-    quiet.check(&cluster, "watches", SHARE_MIB + 64).await;
+    baseline.check(&cluster, "watches", SHARE_MIB + 64).await;
     drop((held, client));
     let left = Instant::now();
     let mut client = connect().await;
@@ -397,10 +397,10 @@ async fn flood_with_watches_and_leases(bounds: Bounds) {
         assert!(left.elapsed() < bounds.served_within, "he gets no watch again");
     }
 
-    let quiet = Quiet::of(&cluster, bounds).await;
+    let baseline = Baseline::of(&cluster, bounds).await;
     let share = LEASES_MAX / 2;
     let granting = tokio::spawn(ask_for_leases(&client, share, 256).join_all());
-    quiet.check(&cluster, "granted leases", SHARE_MIB).await;
+    baseline.check(&cluster, "granted leases", SHARE_MIB).await;
     assert!(!granting.is_finished(), "others were measured after his flood");
     let since = Instant::now();
     let stop = Arc::new(AtomicBool::new(false));
@@ -416,11 +416,11 @@ async fn flood_with_watches_and_leases(bounds: Bounds) {
     assert!((share..=share + 256).contains(&granted.len()), "{}", granted.len());
     let asking = ask_for_leases(&client, 4 * share, 256);
     sleep(Duration::from_millis(500)).await;
-    quiet.check(&cluster, "refused leases", SHARE_MIB).await;
+    baseline.check(&cluster, "refused leases", SHARE_MIB).await;
     drop(asking);
     let refusal = client.lease_grant(60, None).await.expect_err("he has his share").to_string();
     assert!(refusal.contains("too many requests"), "{refusal}");
-    assert!(0 < figure(&cluster, ("a1", "admin"), &["refusals_total", "etcd", "calls"]));
+    assert!(figure(&cluster, ("a1", "admin"), &["refusals_total", "etcd", "calls"]) > 0);
     for lease in &granted[share - 1..] {
         client.lease_revoke(*lease).await.expect("revoked");
     }

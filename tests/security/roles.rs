@@ -11,94 +11,94 @@ use bytes::Bytes;
 use kvsvr::api::{Kv, KvError};
 use kvsvr::route::data_group;
 use serde_json::json;
-use tests::people::{Office, approval_id};
+use tests::people::{People, approval_id};
 use tests::{DevCluster, eventually, path};
 use ticket::id::{BatchId, PacketId};
 use world::disk::RealDisk;
 
 #[test]
 fn an_event_takes_two_treasurers_and_its_journal_cannot_be_altered() {
-    let mut office = Office(DevCluster::up());
-    office.0.reconfigure("treasurers = 1", "treasurers = 2");
-    office.add(None, "ada", "treasurer", None);
-    office.add(None, "bob", "treasurer", Some("ada"));
-    office.add(Some("ada"), "eve", "operator", None);
+    let mut people = People { cluster: DevCluster::up() };
+    people.cluster.reconfigure("treasurers = 1", "treasurers = 2");
+    people.add(None, "ada", "treasurer", None);
+    people.add(None, "bob", "treasurer", Some("ada"));
+    people.add(Some("ada"), "eve", "operator", None);
 
-    let build = office.0.build("gala", &[]);
+    let build = people.cluster.build("gala", &[]);
     let at = |line: &str| format!("{line} --build {}", path(&build));
     for line in ["deploy keys", "deploy push"] {
-        office.types("eve", &at(line)).expect(0);
+        people.types("eve", &at(line)).expect(0);
     }
     let activate = at("deploy activate --start-in 0 --slot 600 --yes");
-    office.types("eve", &activate).says(5, &["eve has the role operator"]);
-    let refused = office.types("ada", &activate).says(7, &["6000.00 yuan for 3000 packets"]);
-    office.types("ada", &format!("approve {} --yes", approval_id(&refused))).says(5, &["another treasurer"]);
-    office.types("ada", &activate).expect(7);
-    office.approve("bob", &refused);
-    office.types("ada", &activate).expect(0);
+    people.types("eve", &activate).says(5, &["eve has the role operator"]);
+    let refused = people.types("ada", &activate).says(7, &["6000.00 yuan for 3000 packets"]);
+    people.types("ada", &format!("approve {} --yes", approval_id(&refused))).says(5, &["another treasurer"]);
+    people.types("ada", &activate).expect(7);
+    people.approve("bob", &refused);
+    people.types("ada", &activate).expect(0);
 
-    office.types("eve", "pace 50% --reason rain --yes").expect(0);
-    let worth = office.types("eve", "key revoke 1 --dry-run").says(0, &["yuan for"]).out;
-    office.types("eve", "key list").says(0, &["revoked: none"]);
-    office.types("eve", "key revoke 1 --yes").expect(0);
-    office.types("eve", "key activate 1 --yes").expect(5);
+    people.types("eve", "pace 50% --reason rain --yes").expect(0);
+    let worth = people.types("eve", "key revoke 1 --dry-run").says(0, &["yuan for"]).out;
+    people.types("eve", "key list").says(0, &["revoked: none"]);
+    people.types("eve", "key revoke 1 --yes").expect(0);
+    people.types("eve", "key activate 1 --yes").expect(5);
     let worth = worth.trim().rsplit(": ").next().expect("packets and yuan");
     assert!(!worth.contains("3000 packets"), "one key has {worth}");
-    office.approve("bob", &office.types("ada", "key activate 1 --yes").says(7, &[worth]));
-    office.types("ada", "key activate 1 --yes").says(0, &["revoked: none"]);
+    people.approve("bob", &people.types("ada", "key activate 1 --yes").says(7, &[worth]));
+    people.types("ada", "key activate 1 --yes").says(0, &["revoked: none"]);
 
     let add = at("session keys add own --yes").replace("--build ", "") + "/keys/sign.pub";
-    office.types("eve", &add).says(5, &["eve has the role operator"]);
-    office.types("ada", &add).says(7, &["act as any user"]);
+    people.types("eve", &add).says(5, &["eve has the role operator"]);
+    people.types("ada", &add).says(7, &["act as any user"]);
     let login = tests::login::LoginService::start();
-    office.types("eve", &login.add_command()).says(5, &["eve has the role operator"]);
-    office.types("ada", &login.add_command()).says(7, &["act as any user", &login.issuer()]);
-    check_credit(&office, &at("reconcile run --credit"));
+    people.types("eve", &login.add_command()).says(5, &["eve has the role operator"]);
+    people.types("ada", &login.add_command()).says(7, &["act as any user", &login.issuer()]);
+    check_credit(&people, &at("reconcile run --credit"));
 
     let close = "deploy close --grace 0 --yes --event gala";
-    office.types("eve", close).expect(5);
-    office.approve("ada", &office.types("bob", close).says(7, &["for 3000 packets; 5"]));
-    office.types("bob", close).expect(0);
+    people.types("eve", close).expect(5);
+    people.approve("ada", &people.types("bob", close).says(7, &["for 3000 packets; 5"]));
+    people.types("bob", close).expect(0);
     let refund = at("refund run --yes");
-    office.types("eve", &refund).says(5, &["eve has the role operator"]);
-    office.approve("bob", &office.types("ada", &refund).says(7, &["for 3000 packets; 5"]));
-    office.types("ada", &refund).says(0, &["yuan refunded"]);
+    people.types("eve", &refund).says(5, &["eve has the role operator"]);
+    people.approve("bob", &people.types("ada", &refund).says(7, &["for 3000 packets; 5"]));
+    people.types("ada", &refund).says(0, &["yuan refunded"]);
 
-    let found = office.types("eve", "audit search refunded -o json").expect(0).json();
+    let found = people.types("eve", "audit search refunded -o json").expect(0).json();
     assert_eq!((&found[0]["by"], &found[0]["outcome"]), (&json!("ada"), &json!("done")), "{found}");
     assert!(found.to_string().contains("refunded: 0.00 -> 5,9"), "{found}");
-    let found = office.types("eve", "audit search books -o json").expect(0).json();
+    let found = people.types("eve", "audit search books -o json").expect(0).json();
     assert_eq!(found[0]["by"], "operator", "the name in the certificate: {found}");
-    let history = office.types("eve", "rules history -o json").expect(0).json();
+    let history = people.types("eve", "rules history -o json").expect(0).json();
     assert_eq!((&history[0]["by"], &history[0]["reason"]), (&json!("eve"), &json!("rain")), "{history}");
-    check_export(&office, &Path::new(office.0.dir()).join("export"));
+    check_export(&people, &Path::new(people.cluster.dir()).join("export"));
 }
 
 #[test]
 fn approvals_for_one_build_neither_close_nor_refund_the_next_build_of_that_event() {
-    let mut office = Office(DevCluster::up());
-    office.0.reconfigure("treasurers = 1", "treasurers = 2");
-    office.add(None, "ada", "treasurer", None);
-    office.add(None, "bob", "treasurer", Some("ada"));
+    let mut people = People { cluster: DevCluster::up() };
+    people.cluster.reconfigure("treasurers = 1", "treasurers = 2");
+    people.add(None, "ada", "treasurer", None);
+    people.add(None, "bob", "treasurer", Some("ada"));
     for folder in ["first", "second"] {
-        let folder = Path::new(office.0.dir()).join(folder);
+        let folder = Path::new(people.cluster.dir()).join(folder);
         std::fs::create_dir(&folder).expect("made");
         let build = tests::event::small_build(&folder, "gala", &[]);
         let at = |line: &str| format!("{line} --build {}", path(&build));
         for line in ["deploy keys", "deploy push"] {
-            office.types("ada", &at(line)).expect(0);
+            people.types("ada", &at(line)).expect(0);
         }
         for line in ["deploy activate --start-in 0 --slot 600", "deploy close --grace 0", "refund run"] {
             let line = at(&format!("{line} --yes"));
-            office.approve("bob", &office.types("ada", &line).says(7, &["second treasurer", "(build "]));
-            office.types("ada", &line).expect(0);
+            people.approve("bob", &people.types("ada", &line).says(7, &["second treasurer", "(build "]));
+            people.types("ada", &line).expect(0);
             // As after an answer that was lost.
-            office.types("ada", &line).expect(0);
+            people.types("ada", &line).expect(0);
         }
     }
     // One made bob a treasurer.
-    assert_eq!(office.states(), ["spent"; 7]);
-    office.types("bob", "approvals").says(0, &["spent", "leave winners no time"]);
+    assert_eq!(people.states(), ["spent"; 7]);
+    people.types("bob", "approvals").says(0, &["spent", "leave winners no time"]);
 }
 
 /// Beginning of the command that preloads a packet with one fen.
@@ -116,8 +116,8 @@ async fn directly(cluster: &DevCluster, command: &[u8], packet: PacketId) -> Res
 }
 
 /// Has a packet wait for its credit, which a treasurer's certificate does not give without another's consent.
-fn check_credit(office: &Office, credit: &str) {
-    let cluster = &office.0;
+fn check_credit(people: &People, credit: &str) {
+    let cluster = &people.cluster;
     let small = (1..).find_map(|user| {
         let token = cluster.user(user);
         let ticket = cluster.ticket("a1", &token);
@@ -128,7 +128,7 @@ fn check_credit(office: &Office, credit: &str) {
     let packet: PacketId =
         serde_json::from_value(small.expect("most are")["packet_id"].take()).expect("an id");
     let refused =
-        eventually("it is pending", || Some(office.types("ada", credit)).filter(|ran| ran.code == 7));
+        eventually("it is pending", || Some(people.types("ada", credit)).filter(|ran| ran.code == 7));
     let refused = refused.says(7, &["all pending packets", "yuan for 1 packets"]);
     assert!(
         directly(cluster, &[3, 0], packet)
@@ -142,14 +142,14 @@ fn check_credit(office: &Office, credit: &str) {
             .to_string()
             .contains("are loaded and cannot change")
     );
-    office.approve("bob", &refused);
-    office.types("ada", &format!("{credit} --reason payday")).says(0, &["1 pending packets credited"]);
+    people.approve("bob", &refused);
+    people.types("ada", &format!("{credit} --reason payday")).says(0, &["1 pending packets credited"]);
     let again = directly(cluster, &[3, 0], packet).expect_err("the approval is spent");
     assert!(again.to_string().contains("a second treasurer must approve"), "{again}");
-    office.types("ada", &format!("queue redrive --reason {}", "y".repeat(501))).says(2, &["at most 500"]);
-    office.types("ada", "queue redrive --reason 修好/100%").expect(0);
-    office.types("eve", "audit tail").says(0, &["payday", "修好/100%"]);
-    office.types("eve", "audit search credited").says(0, &["-> 0.00 yuan"]);
+    people.types("ada", &format!("queue redrive --reason {}", "y".repeat(501))).says(2, &["at most 500"]);
+    people.types("ada", "queue redrive --reason 修好/100%").expect(0);
+    people.types("eve", "audit tail").says(0, &["payday", "修好/100%"]);
+    people.types("eve", "audit search credited").says(0, &["-> 0.00 yuan"]);
 }
 
 #[test]
@@ -168,39 +168,39 @@ fn a_build_with_other_instant_amounts_than_its_plan_is_not_activated() {
         .says(8, &["instant packets"]);
 }
 
-fn check_export(office: &Office, file: &Path) {
+fn check_export(people: &People, file: &Path) {
     let line = |verb: &str| format!("audit {verb} {}", path(file));
     for _ in 0..2 {
-        office.types("eve", &line("export")).expect(0);
+        people.types("eve", &line("export")).expect(0);
     }
-    office.types("eve", &line("verify")).expect(0);
+    people.types("eve", &line("verify")).expect(0);
     let sound = std::fs::read_to_string(file).expect("an export");
     let altered = sound.replacen("\"reason\":\"rain\"", "\"reason\":\"sun\"", 1);
     let removed: String = sound.lines().skip(1).step_by(2).map(|line| format!("{line}\n")).collect();
     for wrong in [altered, removed] {
         assert_ne!(wrong, sound);
         std::fs::write(file, wrong).expect("written");
-        office.types("eve", &line("verify")).expect(8);
-        office.types("eve", &line("export")).expect(8);
+        people.types("eve", &line("verify")).expect(8);
+        people.types("eve", &line("export")).expect(8);
     }
 }
 
 #[test]
 fn a_purge_takes_two_treasurers() {
-    let mut office = Office(DevCluster::up());
-    office.0.begin(&office.0.build("gala", &[]), 600);
-    office.0.run("switch set settling off --yes").expect(0);
-    office.0.reconfigure("treasurers = 1", "treasurers = 2");
-    office.add(None, "ada", "treasurer", None);
-    office.add(None, "bob", "treasurer", Some("ada"));
-    let token = office.0.user(1);
-    let ticket = office.0.ticket("a1", &token);
-    eventually("it is opened", || (office.0.open("b1", &token, &ticket).0 == 200).then_some(()));
-    tests::clients::make_dead_letter(&office.0);
+    let mut people = People { cluster: DevCluster::up() };
+    people.cluster.begin(&people.cluster.build("gala", &[]), 600);
+    people.cluster.run("switch set settling off --yes").expect(0);
+    people.cluster.reconfigure("treasurers = 1", "treasurers = 2");
+    people.add(None, "ada", "treasurer", None);
+    people.add(None, "bob", "treasurer", Some("ada"));
+    let token = people.cluster.user(1);
+    let ticket = people.cluster.ticket("a1", &token);
+    eventually("it is opened", || (people.cluster.open("b1", &token, &ticket).0 == 200).then_some(()));
+    tests::clients::make_dead_letter(&people.cluster);
 
     let purge = "queue purge --reason rot --yes";
-    office.approve("bob", &office.types("ada", purge).expect(7));
-    office.types("ada", purge).says(0, &["1 dead letters are purged"]);
-    office.types("bob", "audit search purge partition").says(0, &["operator, bob", "dead -> purged"]);
-    assert_eq!(office.states(), ["spent", "spent"]);
+    people.approve("bob", &people.types("ada", purge).expect(7));
+    people.types("ada", purge).says(0, &["1 dead letters are purged"]);
+    people.types("bob", "audit search purge partition").says(0, &["operator, bob", "dead -> purged"]);
+    assert_eq!(people.states(), ["spent", "spent"]);
 }

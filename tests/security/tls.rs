@@ -44,14 +44,14 @@ async fn is_let_in(net: &Arc<dyn Net>, address: &str) -> bool {
     timeout(tests::PATIENCE, answer).await.expect("an answer or the end").is_ok()
 }
 
-struct Site {
+struct TlsCluster {
     cluster: DevCluster,
     runtime: Runtime,
 }
 
-impl Site {
-    fn up() -> Site {
-        Site { cluster: DevCluster::up(), runtime: Runtime::new().expect("a runtime") }
+impl TlsCluster {
+    fn up() -> TlsCluster {
+        TlsCluster { cluster: DevCluster::up(), runtime: Runtime::new().expect("a runtime") }
     }
 
     fn file(&self, name: &str) -> PathBuf {
@@ -79,7 +79,7 @@ impl Site {
 
 #[test]
 fn ports_for_members_let_in_holders_of_a_good_certificate_and_nobody_else() {
-    let site = Site::up();
+    let site = TlsCluster::up();
     let ours = Authority::open(&site.file("ca")).expect("the cluster's authority");
     assert!(site.lets_in(&net(&site.file("tls"), PERSON)));
     assert!(site.lets_in(&site.somebody(&ours, 1)));
@@ -112,7 +112,7 @@ fn ports_for_members_let_in_holders_of_a_good_certificate_and_nobody_else() {
 
 #[test]
 fn a_revoked_certificate_is_worth_nothing_and_one_in_use_is_not_revoked_by_mistake() {
-    let site = Site::up();
+    let site = TlsCluster::up();
     site.cluster.run("tls issue eve b1 --role operator").expect(0);
     assert!(!site.file("people/eve/b1.key").exists(), "she has no other's key");
     let eve = net(&site.file("people/eve"), PERSON);
@@ -148,7 +148,7 @@ fn a_revoked_certificate_is_worth_nothing_and_one_in_use_is_not_revoked_by_mista
 }
 
 /// Node that users, operators and etcd's clients are sent to, by its place; `None` stops them. Locked while they are there.
-type Door = Arc<tokio::sync::Mutex<Option<usize>>>;
+type TargetNode = Arc<tokio::sync::Mutex<Option<usize>>>;
 
 /// Has a user shake and open, asks the admin port, and writes by etcd's API. Returns true if a packet was opened.
 async fn visit(net: &Arc<dyn Net>, [edge, admin, etcd]: &[String; 3], token: String) -> Result<bool, String> {
@@ -169,29 +169,30 @@ async fn visit(net: &Arc<dyn Net>, [edge, admin, etcd]: &[String; 3], token: Str
     ask(edge, Method::POST, "/v1/open", json!({ "ticket": ticket })).await.map(|_| true)
 }
 
-/// Starts to write, to visit the door, and to connect to these addresses. Returns the door, and the check that nothing failed.
+/// Starts to write, to visit the target node, and to connect to these addresses.
+/// Returns the target, and the check that nothing failed.
 fn load(
     runtime: &Runtime,
     cluster: &DevCluster,
     net: Arc<dyn Net>,
     addresses: Vec<String>,
-) -> (Door, impl FnOnce(&Runtime) + use<>) {
+) -> (TargetNode, impl FnOnce(&Runtime) + use<>) {
     let kv = Client::new(Arc::clone(&net), ClientConfig::new(endpoints(cluster), 2));
     let ports = NODES.map(|node| ["edge", "admin", "etcd"].map(|port| cluster.field(node, port)));
     let login = Login::of_dev(Path::new(cluster.dir())).expect("a key");
-    let door = Door::new(Some(1).into());
-    let seen = Arc::clone(&door);
-    let shut = Arc::clone(&door);
+    let target = TargetNode::new(Some(1).into());
+    let seen = Arc::clone(&target);
+    let shut = Arc::clone(&target);
     let loaded = runtime.spawn(async move {
         let mut rounds = 0_u64;
         let mut opened = 0;
         let mut failures = Vec::new();
         loop {
-            let door = seen.lock().await;
-            let Some(at) = *door else { return (opened, failures) };
+            let target = seen.lock().await;
+            let Some(at) = *target else { return (opened, failures) };
             rounds += 1;
             let visited = visit(&net, &ports[at], login.token(rounds, 1)).await;
-            drop(door);
+            drop(target);
             opened += u32::from(visited == Ok(true));
             failures.extend(visited.err());
             failures.extend(
@@ -208,7 +209,7 @@ fn load(
         assert!(failures.is_empty(), "{opened} packets were opened: {failures:?}");
         assert!(10 < opened, "{opened} packets were opened: {failures:?}");
     };
-    (door, check)
+    (target, check)
 }
 
 fn endpoints(cluster: &DevCluster) -> Vec<(NodeId, String)> {
@@ -218,7 +219,7 @@ fn endpoints(cluster: &DevCluster) -> Vec<(NodeId, String)> {
 #[test]
 #[ignore = "long: under load"]
 fn an_authority_takes_over_from_another_without_a_failed_request() {
-    let site = Site::up();
+    let site = TlsCluster::up();
     let old = tempfile::tempdir().expect("tempdir");
     for name in ["ca.crt", "person.crt", "person.key"] {
         fs::copy(site.file("tls").join(name), old.path().join(name)).expect("copied");
@@ -259,11 +260,11 @@ fn a_cluster_goes_over_from_plain_connections_to_tls_without_a_failed_request() 
 
     let tls = Tls::load(Arc::new(RealDisk), &Path::new(cluster.dir()).join("tls"), "a1", "dev", true);
     let net = TlsNet::over(Arc::new(TcpNet), Some(tls.expect("sound files")));
-    let (door, check) = load(&runtime, &cluster, net, Vec::new());
+    let (target, check) = load(&runtime, &cluster, net, Vec::new());
     let mut nodes = Vec::new();
     for (file, takes_plain) in [(&plain, true), (&described, false)] {
         for (at, node) in NODES.iter().enumerate() {
-            *door.blocking_lock() = Some((at + 2) % NODES.len());
+            *target.blocking_lock() = Some((at + 2) % NODES.len());
             hongbao(&["zone", "drain", &node[..1], "--yes", "--cluster", file]).expect(0);
             cluster.end(node, "TERM");
             let started = Background::start(cluster.serve(node).args(takes_plain.then_some("--insecure")));
@@ -302,7 +303,7 @@ fn an_event_runs_on_certificates_that_openssl_has_issued_through_an_intermediate
 
 #[test]
 fn etcdctl_and_curl_use_the_certificates_that_dev_env_names_and_users_shake_and_open() {
-    let site = Site::up();
+    let site = TlsCluster::up();
     let dir = site.cluster.dir();
     let admin = site.cluster.field("b1", "admin");
     let script = format!(

@@ -39,14 +39,14 @@ fn login(user: &str) -> Login {
 }
 
 /// A running payer and its books.
-struct Office {
+struct RunningPayer {
     client: Client,
     kv: LocalKv,
     payer: Payer,
 }
 
-impl Office {
-    fn open(table: &str) -> Office {
+impl RunningPayer {
+    fn open(table: &str) -> RunningPayer {
         let client = Client::open(table);
         let kv = LocalKv::with(BOOKS, 2);
         let backend = client.settings.backend;
@@ -66,7 +66,7 @@ impl Office {
             tuning: Tuning { retry_max: PAUSE_MAX, poll_max: PAUSE_MAX, ..Tuning::default() },
         });
         client.runtime.spawn(payer.clone().run());
-        Office { client, kv, payer }
+        RunningPayer { client, kv, payer }
     }
 
     fn execute(&self, command: PurseCommand) {
@@ -118,9 +118,9 @@ fn alipay_pays_once_although_its_answers_are_lost_and_altered() {
     server.deliver(Delivery::Altered);
     server.deliver(Delivery::Lost);
     server.reply(error(400, "ORDER_NOT_EXIST", ""), Delivery::Unsigned);
-    let office = Office::open(&server.table());
-    office.release(USER_ID, 888);
-    office.await_paid(USER_ID, 888);
+    let running = RunningPayer::open(&server.table());
+    running.release(USER_ID, 888);
+    running.await_paid(USER_ID, 888);
     assert_eq!(server.received(USER_ID), 888);
     assert_eq!(server.requests().iter().filter(|request| request.method == "POST").count(), 2);
 }
@@ -129,23 +129,23 @@ fn alipay_pays_once_although_its_answers_are_lost_and_altered() {
 fn an_empty_alipay_account_halts_the_payer_until_it_is_funded() {
     let server = AlipayServer::start();
     server.with(|api| api.balance_fen = 0);
-    let office = Office::open(&server.table());
-    office.release(USER_ID, 888);
-    office.await_trouble("fund the account");
+    let running = RunningPayer::open(&server.table());
+    running.release(USER_ID, 888);
+    running.await_trouble("fund the account");
     server.with(|api| api.balance_fen = 1_000);
-    office.await_paid(USER_ID, 888);
+    running.await_paid(USER_ID, 888);
     assert_eq!(server.with(|api| api.balance_fen), 112);
 }
 
 #[test]
 fn a_payee_that_alipay_does_not_know_keeps_the_order_and_holds_up_nobody() {
     let server = AlipayServer::start();
-    let office = Office::open(&server.table());
-    office.release(NOBODY, 500);
-    assert!(office.await_note(NOBODY, NoteKind::Blocked).contains("PAYEE_NOT_EXIST"));
-    office.release(USER_ID, 888);
-    office.await_paid(USER_ID, 888);
-    assert_eq!(office.purse(NOBODY).sums().sending, Fen::new(500));
+    let running = RunningPayer::open(&server.table());
+    running.release(NOBODY, 500);
+    assert!(running.await_note(NOBODY, NoteKind::Blocked).contains("PAYEE_NOT_EXIST"));
+    running.release(USER_ID, 888);
+    running.await_paid(USER_ID, 888);
+    assert_eq!(running.purse(NOBODY).sums().sending, Fen::new(500));
 }
 
 #[test]
@@ -153,11 +153,11 @@ fn a_wechat_user_can_confirm_although_the_answer_with_the_package_was_lost() {
     let server = WechatServer::start();
     server.deliver(Delivery::Signed);
     server.deliver(Delivery::Lost);
-    let office = Office::open(&server.table());
-    office.release(OPENID, 888);
-    office.request(OPENID, 0);
-    server.confirm(&office.await_package(OPENID));
-    office.await_paid(OPENID, 888);
+    let running = RunningPayer::open(&server.table());
+    running.release(OPENID, 888);
+    running.request(OPENID, 0);
+    server.confirm(&running.await_package(OPENID));
+    running.await_paid(OPENID, 888);
     assert_eq!(server.received(OPENID), 888);
 }
 
@@ -165,27 +165,27 @@ fn a_wechat_user_can_confirm_although_the_answer_with_the_package_was_lost() {
 fn a_wechat_bill_that_stalled_on_an_empty_account_goes_on_when_it_is_funded() {
     let server = WechatServer::start();
     server.with(|api| api.balance_fen = 0);
-    let office = Office::open(&server.table());
-    office.release(OPENID, 888);
-    office.request(OPENID, 0);
-    office.await_trouble("fund the operating account");
+    let running = RunningPayer::open(&server.table());
+    running.release(OPENID, 888);
+    running.request(OPENID, 0);
+    running.await_trouble("fund the operating account");
     server.with(|api| api.balance_fen = 1_000);
-    server.confirm(&office.await_package(OPENID));
-    office.await_paid(OPENID, 888);
+    server.confirm(&running.await_package(OPENID));
+    running.await_paid(OPENID, 888);
     assert_eq!(server.with(|api| api.balance_fen), 112);
 }
 
 #[test]
 fn money_that_a_wechat_user_did_not_confirm_is_paid_by_the_next_withdrawal() {
     let server = WechatServer::start();
-    let office = Office::open(&server.table());
-    office.release(OPENID, 888);
-    office.request(OPENID, 0);
-    server.expire(&office.await_package(OPENID));
-    office.await_note(OPENID, NoteKind::Refused);
-    assert_eq!(office.purse(OPENID).sums().owed, Fen::new(888));
-    office.request(OPENID, 1);
-    server.confirm(&office.await_package(OPENID));
-    office.await_paid(OPENID, 888);
+    let running = RunningPayer::open(&server.table());
+    running.release(OPENID, 888);
+    running.request(OPENID, 0);
+    server.expire(&running.await_package(OPENID));
+    running.await_note(OPENID, NoteKind::Refused);
+    assert_eq!(running.purse(OPENID).sums().owed, Fen::new(888));
+    running.request(OPENID, 1);
+    server.confirm(&running.await_package(OPENID));
+    running.await_paid(OPENID, 888);
     assert_eq!(server.received(OPENID), 888);
 }

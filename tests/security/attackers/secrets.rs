@@ -7,7 +7,7 @@ use std::process::Command;
 use base64_simd::{STANDARD, URL_SAFE_NO_PAD};
 use tests::{NODES, hongbao, path, run};
 
-use super::{Scene, steal_as_a_settler};
+use super::{AttackedEvent, steal_as_a_settler};
 
 /// Bytes of a secret that are looked for: a multiple of 3, so that base64 writes them alike whatever follows.
 const SOUGHT_BYTES: usize = 15;
@@ -48,10 +48,10 @@ fn found(patterns: &Path, places: &[&Path]) -> String {
 /// Looks for every key, and for what users hold, in the logs, in reports, and in what commands say.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_secret_is_written_down() {
-    let scene = Scene::begin();
-    scene.users_get_what_they_won(&[]);
-    steal_as_a_settler(&scene).await;
-    let cluster = &scene.cluster;
+    let event = AttackedEvent::begin();
+    event.users_get_what_they_won(&[]);
+    steal_as_a_settler(&event).await;
+    let cluster = &event.cluster;
     let home = tempfile::tempdir().expect("tempdir");
     let [patterns, said] = ["patterns", "said"].map(|name| home.path().join(name));
     let mut find = Command::new("find");
@@ -61,11 +61,11 @@ async fn no_secret_is_written_down() {
     assert!(keys.lines().count() > 20, "{keys}");
     let keys: Vec<Vec<u8>> = keys.lines().map(|key| secret(Path::new(key))).collect();
     let mut secrets: Vec<String> = keys.iter().flat_map(|key| key.chunks(32)).flat_map(spellings).collect();
-    secrets.extend(scene.winners.iter().flat_map(|winner| [winner.token.clone(), winner.ticket.clone()]));
+    secrets.extend(event.winners.iter().flat_map(|winner| [winner.token.clone(), winner.ticket.clone()]));
     fs::write(&patterns, secrets.join("\n")).expect("written");
 
     fs::create_dir(&said).expect("a folder");
-    scene.reconcile(&format!(" --report {}", path(&said.join("report")))).expect(8);
+    event.reconcile(&format!(" --report {}", path(&said.join("report")))).expect(8);
     for line in ["status", "tls show", "key list", "session keys list", "kv get", "audit tail", "person list"]
     {
         let ran = cluster.run(&format!("{line} -o json")).expect(0);
@@ -93,12 +93,12 @@ async fn no_secret_is_written_down() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_report_that_was_altered_is_found_by_its_signature() {
-    let scene = Scene::begin();
+    let event = AttackedEvent::begin();
     let home = tempfile::tempdir().expect("tempdir");
-    scene.users_get_what_they_won(&[]);
+    event.users_get_what_they_won(&[]);
     let report = home.path().join("report.json");
-    let key = scene.plan.dir.path.join("keys/sign.pub");
-    scene.reconcile(&format!(" --report {}", path(&report))).expect(0);
+    let key = event.plan.dir.path.join("keys/sign.pub");
+    event.reconcile(&format!(" --report {}", path(&report))).expect(0);
     let verify = || hongbao(&["report", "verify", path(&report), "--key", path(&key)]);
     verify().expect(0);
     let altered = fs::read_to_string(&report).expect("a report").replacen("gala", "fair", 1);
