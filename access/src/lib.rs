@@ -43,7 +43,9 @@ pub mod status;
 pub mod ticket_history;
 mod user_state;
 
+pub use access_client::link::FORMAT as LINK_FORMAT;
 pub use issuer::ISSUED;
+pub use user_state::FORMAT as LAST_TICKETS_FORMAT;
 
 #[cfg(test)]
 mod testkit;

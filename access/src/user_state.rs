@@ -31,6 +31,7 @@ use crate::ticket_history::TicketHistory;
 
 const FILE_NAME: &str = "last-tickets";
 const MAGIC: &[u8; 8] = b"HBLAST02";
+pub const FORMAT: u8 = MAGIC[7] - b'0';
 const CHECK_CONTEXT: &str = "hongbao 2026 last tickets";
 const CHECK_LEN: usize = 16;
 const ROW_LEN: usize = 16 + SEALED_LEN;

@@ -10,7 +10,7 @@
 //! A lagging follower may accept a token whose password has just changed. A write with that token carries an
 //! old auth revision and is rejected. A serializable read may see what the user could read before the change.
 
-mod token;
+pub(crate) mod token;
 
 use std::sync::Arc;
 use std::time::Duration;

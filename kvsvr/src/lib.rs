@@ -53,3 +53,6 @@ pub mod unserved;
 mod watch;
 #[cfg(feature = "server")]
 mod witness;
+
+#[cfg(feature = "server")]
+pub use auth::token::FORMAT as AUTH_TOKEN_FORMAT;

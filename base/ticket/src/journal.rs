@@ -38,6 +38,7 @@ pub const CHUNK_ENTRIES_MAX: usize = 1 << 16;
 pub const CHUNK_BYTES_MAX: usize = HEAD_LEN + CHUNK_ENTRIES_MAX * ENTRY_LEN + DIGEST_LEN + SIGNATURE_LEN;
 
 const MAGIC: &[u8; 8] = b"HBISSUE1";
+pub const FORMAT: u8 = MAGIC[7] - b'0';
 const HEAD_LEN: usize = 38;
 const ENTRY_LEN: usize = 16;
 const DOMAIN: &str = "hongbao/journal";

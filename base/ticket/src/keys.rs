@@ -70,6 +70,7 @@ fn of_node(master: &SecretBytes, info: &[u8], node: NodeId) -> SecretBytes {
 }
 
 const KEY_FORMAT: &str = "hongbao-key-1";
+pub const KEY_FILE_FORMAT: u8 = KEY_FORMAT.as_bytes()[KEY_FORMAT.len() - 1] - b'0';
 const CHECK_CONTEXT: &str = "hongbao 2026 key file check";
 const CHECK_LEN: usize = 4;
 

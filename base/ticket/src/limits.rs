@@ -8,6 +8,8 @@ use crate::id::{PACKET_ID_LEN, SERIAL_MAX};
 pub const CONTROL_FORMAT: u32 = 1;
 /// Format of the record of sessions while it has issuers (`sessions`).
 pub const SESSIONS_FORMAT: u32 = 2;
+/// Format of the list of large packets, which the planner writes into a build.
+pub const INSTANT_LIST_FORMAT: u16 = 1;
 
 pub const RECORD_LEN: usize = 26;
 /// Bytes of a record that are encrypted: amount and flags.

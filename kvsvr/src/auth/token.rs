@@ -11,7 +11,7 @@
 use bytes::{Buf, BufMut};
 use data_encoding::HEXLOWER;
 
-const FORMAT: u8 = 1;
+pub const FORMAT: u8 = 1;
 const MAC_BYTES: usize = 32;
 const HEAD_BYTES: usize = 17;
 

@@ -49,7 +49,7 @@ pub const ZONES: u8 = 3;
 pub const BLANK_SLOT: SlotNo = SlotNo(u16::MAX);
 
 const FORMAT: u16 = 1;
-const FORMAT_AMENDED: u16 = 2;
+pub const FORMAT_AMENDED: u16 = 2;
 const OPENS: u8 = 1;
 const SETTLES: u8 = 2;
 const TAG_LEN: usize = 16;
