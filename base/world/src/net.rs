@@ -3,7 +3,7 @@
 //! This file only declares and re-exports. The files name each other in one direction, from top to bottom:
 //! ```text
 //!   serving     serve > fast_path, body, authority > listener > port
-//!   calling     web_client > http_client, fetch;  leader > directory > grpc;  tls_net, tcp > names
+//!   calling     fetch > web_client > http_client, dialler;  leader > directory > grpc;  tls_net, tcp > names
 //!   security    tls > certificate
 //!   limits      memory_budget, auth_throttle > connections, fair_share, proxies > source
 //!   bytes       transport > identity, threads > buffers;  frames, pages, oversized
@@ -15,6 +15,7 @@ mod body;
 pub mod buffers;
 mod certificate;
 mod connections;
+mod dialler;
 pub mod directory;
 mod fair_share;
 mod fast_path;
@@ -43,8 +44,9 @@ mod web_client;
 pub use auth_throttle::AuthThrottle;
 pub use certificate::Certificate;
 pub use connections::{IDLE_TIMEOUT_MS, Limits};
+pub use dialler::{Authorities, FetchError, UrlError, WebUrl};
 pub use fair_share::RefusalCounters;
-pub use fetch::{Authorities, Fetch, FetchError, UrlError, WebUrl};
+pub use fetch::Fetch;
 pub use grpc::{AddressError, channel, connector};
 pub use http_client::{Answer, HttpClient, HttpError};
 pub use identity::{Fingerprint, PeerIdentity};

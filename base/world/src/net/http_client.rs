@@ -5,6 +5,7 @@
 //! acted on it, and only the caller knows whether repeating it is safe.
 
 use std::error::Error;
+use std::io;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
@@ -186,16 +187,19 @@ impl HttpClient {
     }
 }
 
-type Connected = Result<SendRequest<Full<Bytes>>, Box<dyn Error + Send + Sync>>;
+type Connected = io::Result<SendRequest<Full<Bytes>>>;
 
 /// Opens a connection. Boxed, so that crates that send requests do not compile hyper's client again.
-fn connect<'a>(net: &'a dyn Net, address: &'a str) -> futures_util::future::BoxFuture<'a, Connected> {
+pub(super) fn connect<'a>(
+    net: &'a dyn Net,
+    address: &'a str,
+) -> futures_util::future::BoxFuture<'a, Connected> {
     Box::pin(async move {
         let connection = net.connect(address).await?;
-        let (mut sender, driver) = handshake(TokioIo::new(connection)).await?;
+        let (mut sender, driver) = handshake(TokioIo::new(connection)).await.map_err(io::Error::other)?;
         // A broken connection shows up at the request that uses it.
         tokio::spawn(driver);
-        sender.ready().await?;
+        sender.ready().await.map_err(io::Error::other)?;
         Ok(sender)
     })
 }

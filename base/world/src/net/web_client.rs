@@ -10,12 +10,12 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use http::{HeaderMap, Method, Request, header};
+use http::{HeaderMap, Method, Request, Response, header};
 use http_body_util::Full;
 use parking_lot::Mutex;
 
-use super::fetch::{Authorities, Dialler, FetchError, WebUrl};
-use super::http_client::{Answer, HttpClient, HttpError};
+use super::dialler::{Authorities, Dialler, FetchError, WebUrl};
+use super::http_client::{Answer, HttpClient, HttpError, connect};
 use super::transport::{Connection, Incoming, Net};
 
 const ANSWER_BYTES_MAX: usize = 64 << 10;
@@ -63,18 +63,9 @@ impl WebClient {
     /// Sends one request and waits for the whole answer. An answer with any status is not an error.
     pub fn call(&self, request: WebRequest) -> BoxFuture<'_, Result<Answer, HttpError>> {
         Box::pin(async move {
-            let WebRequest { method, target, headers, body } = request;
-            let mut request = Request::builder()
-                .method(method)
-                .uri(target)
-                .header(header::HOST, &self.authority)
-                .header(header::USER_AGENT, "hongbao");
-            for (name, value) in &headers {
-                request = request.header(name, value);
-            }
             let idle = self.idle.lock().pop();
             let mut client = idle.unwrap_or_else(|| HttpClient::new(Arc::clone(&self.net), &self.address));
-            let request = request.body(Full::new(body));
+            let request = self.build(request);
             let answer = client.exchange(request, ANSWER_BYTES_MAX, self.deadline).await?;
             let mut idle = self.idle.lock();
             if idle.len() < IDLE_MAX {
@@ -82,6 +73,32 @@ impl WebClient {
             }
             Ok(answer)
         })
+    }
+
+    /// Sends one request on a new connection, and returns when the answer's head has arrived. The caller bounds
+    /// the time and the body. Only after [`FetchError::Broken`] may the server have seen the request.
+    pub(super) async fn begin(
+        &self,
+        request: WebRequest,
+    ) -> Result<Response<hyper::body::Incoming>, FetchError> {
+        let request = self.build(request).map_err(|error| FetchError::Broken(error.into()))?;
+        let connected = connect(&*self.net, &self.address).await;
+        // `OneServer` has wrapped the dialler's error.
+        let mut sender = connected.map_err(|error| error.downcast().unwrap_or_else(FetchError::Connect))?;
+        sender.send_request(request).await.map_err(|error| FetchError::Broken(error.into()))
+    }
+
+    fn build(&self, request: WebRequest) -> http::Result<Request<Full<Bytes>>> {
+        let WebRequest { method, target, headers, body } = request;
+        let mut request = Request::builder()
+            .method(method)
+            .uri(target)
+            .header(header::HOST, &self.authority)
+            .header(header::USER_AGENT, "hongbao");
+        for (name, value) in &headers {
+            request = request.header(name, value);
+        }
+        request.body(Full::new(body))
     }
 }
 

@@ -4,6 +4,7 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use ticket::login::{KEY_FILE_BYTES_MAX, KeyFileError, KeyUrl, PublicKey, read_keys};
@@ -63,7 +64,7 @@ impl KeyLocation {
     }
 
     /// Loads the current keys. `net` must not add the cluster's TLS.
-    pub async fn load(&self, net: &dyn Net, disk: &dyn Disk) -> Result<Vec<PublicKey>, LoadError> {
+    pub async fn load(&self, net: Arc<dyn Net>, disk: &dyn Disk) -> Result<Vec<PublicKey>, LoadError> {
         match self {
             KeyLocation::File(path) => off_the_scheduler(|| read_key_file(disk, path)),
             KeyLocation::Web(fetch) => Ok(read_keys(&fetch.send(net).await?)?),

@@ -121,7 +121,7 @@ impl KeyLoader {
         Box::pin(async move {
             let began_at = self.clock.now();
             let keys = match KeyLocation::of(&source) {
-                Ok(location) => location.load(&*self.net, &*self.disk).await,
+                Ok(location) => location.load(Arc::clone(&self.net), &*self.disk).await,
                 Err(error) => Err(error),
             };
             Attempt { name, source, began_at, keys }

@@ -3,12 +3,14 @@
 use rcgen::CertifiedKey;
 use rustls::ServerConfig;
 use rustls::pki_types::PrivateKeyDer;
-use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
-use tokio::net::TcpListener;
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::task::JoinHandle;
 use tokio_rustls::TlsAcceptor;
 
 use super::*;
-use crate::net::{HttpError, TcpNet, WebClient, WebRequest};
+use crate::net::dialler::provider;
+use crate::net::{Connection, HttpError, TcpNet, UrlError};
 
 const HELLO: &str = "HTTP/1.1 200 OK\r\ncontent-length: 5\r\n\r\nhello";
 const BYTES_MAX: usize = 8;
@@ -50,7 +52,7 @@ fn certified(host: &str) -> (TlsAcceptor, Authorities) {
 
 async fn fetch(url: String, authorities: Authorities, deadline: Duration) -> Result<Bytes, FetchError> {
     let url = url.parse().expect("a URL");
-    Fetch { url, authorities, bytes_max: BYTES_MAX, deadline }.send(&TcpNet).await
+    Fetch { url, authorities, bytes_max: BYTES_MAX, deadline }.send(Arc::new(TcpNet)).await
 }
 
 async fn fetch_plain(answer: &'static str, deadline: Duration) -> Result<Bytes, FetchError> {
@@ -77,7 +79,7 @@ fn a_url_is_encrypted_or_on_loopback() {
         ("ftp://login.example/", Err(UrlError::Malformed)),
         ("login.example/jwks", Err(UrlError::Malformed)),
     ] {
-        let parsed = url.parse().map(|url: WebUrl| format!("{} {}", url.address, url.target));
+        let parsed = url.parse().map(|url: WebUrl| format!("{} {}", url.address, url.target()));
         assert_eq!(parsed, expected.map(str::to_owned), "{url}");
     }
 }
@@ -116,6 +118,44 @@ async fn an_answer_that_is_not_the_document_is_an_error_that_says_why() {
 async fn an_answer_that_stalls_ends_at_the_deadline() {
     let half = "HTTP/1.1 200 OK\r\ncontent-length: 5\r\n\r\nhe";
     assert!(matches!(fetch_plain(half, Duration::from_millis(200)).await, Err(FetchError::TimedOut(_))));
+}
+
+/// Starts a fetch. Returns it, and the server's end of the connection once the request has arrived.
+async fn begin_fetch() -> (JoinHandle<Result<Bytes, FetchError>>, BufReader<TcpStream>) {
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+    let url = format!("http://{}/jwks", listener.local_addr().expect("an address"));
+    let fetching = tokio::spawn(fetch(url, Authorities::System, HANG));
+    let mut server = BufReader::new(listener.accept().await.expect("a caller").0);
+    let mut head = String::new();
+    while !head.ends_with("\r\n\r\n") {
+        assert!(server.read_line(&mut head).await.expect("a line") > 0);
+    }
+    (fetching, server)
+}
+
+#[tokio::test]
+async fn a_body_that_arrives_after_its_head_is_read() {
+    let (fetching, mut server) = begin_fetch().await;
+    for piece in HELLO.split_inclusive("\r\n\r\n") {
+        server.write_all(piece.as_bytes()).await.expect("sent");
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+    assert_eq!(fetching.await.expect("no panic").expect("fetched"), "hello");
+}
+
+#[tokio::test]
+async fn a_request_without_an_answer_is_not_taken_for_one_that_was_never_sent() {
+    let (fetching, server) = begin_fetch().await;
+    drop(server);
+    assert!(matches!(fetching.await.expect("no panic"), Err(FetchError::Broken(_))));
+}
+
+#[tokio::test]
+async fn an_abandoned_fetch_closes_its_connection() {
+    let (fetching, mut server) = begin_fetch().await;
+    fetching.abort();
+    let read = tokio::time::timeout(HANG, server.read_u8()).await.expect("closed in time");
+    read.expect_err("the connection is closed");
 }
 
 async fn call(url: &str, authorities: &Authorities) -> Result<Bytes, HttpError> {

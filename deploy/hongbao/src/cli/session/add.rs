@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use access::key_sets::SessionView;
@@ -122,7 +123,7 @@ impl Add {
     async fn published_keys(&self) -> Result<KeySource> {
         let source = KeyUrl { url: self.file.clone(), ca: self.ca.as_deref().map(read_ca).transpose()? };
         let location = KeyLocation::of(&source).context(ErrorKind::Invalid, &source.url)?;
-        let note = match location.load(&TcpNet, &RealDisk).await {
+        let note = match location.load(Arc::new(TcpNet), &RealDisk).await {
             Ok(keys) => format!("{} has the keys {}", source.url, list(&keys)),
             Err(error) => format!("warning: this machine cannot load {}: {error}", source.url),
         };
