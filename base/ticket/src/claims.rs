@@ -59,7 +59,7 @@ impl SlotClaims {
         SlotClaims { slot, claims: BTreeMap::new(), free }
     }
 
-    /// Adds a key and value from the control group, if they are a claim or return of this build and slot. A
+    /// Adds a key and value from the system group, if they are a claim or return of this build and slot. A
     /// repeated or invalid pair changes nothing.
     pub fn add_pair(&mut self, build: BuildId, key: &str, value: &[u8]) -> Result<(), ControlError> {
         match ClaimPlace::parse(build, key).filter(|(place, _)| place.slot == self.slot) {

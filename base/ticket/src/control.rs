@@ -1,4 +1,4 @@
-//! The records in the KV's control group. They say who may issue which packets, and when.
+//! The records in the KV's system group. They say who may issue which packets, and when.
 //!
 //! ```text
 //!   hongbao/event                      EventRecord   the active build, its slots in wall time, state and rules

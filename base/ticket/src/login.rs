@@ -7,7 +7,7 @@
 //! Invariant: the cluster's record says where an issuer publishes its keys, never what a node found there. Each node
 //! loads them for itself, so that no node can make another one trust a key.
 //!
-//! `admin::security::key_source` loads the keys, and `node::key_sets` decides when to reload them.
+//! `admin::security::key_source` loads the keys, and `node::logins::key_sets` decides when to reload them.
 
 mod key_file;
 mod public_key;
