@@ -10,9 +10,10 @@ use std::time::Duration;
 
 use access::records;
 use kvsvr::api::Kv;
-use payment::archive::{SignedSummary, Summary};
+use payment::archive::{Archive, SignedSummary, Summary};
 use payment::deletion;
 use payment::payout::mandate::{Mandate, mandate_key};
+use payment::reconcile::Sources;
 use serde::{Deserialize, Serialize};
 use ticket::control::key_list_key;
 use ticket::id::BuildId;
@@ -22,7 +23,8 @@ use world::{NodeId, UnixMs};
 
 use crate::connection::{Connected, REPORT_WITHIN};
 use crate::error::{ErrorKind, Result};
-use crate::money::archive::Refunded;
+use crate::money::Money;
+use crate::money::archive::{Refunded, check_current};
 
 /// The kind of objection to credits that no purse has, because hongbao was not asked to pay them.
 pub const UNRELEASED: &str = "unreleased";
@@ -142,9 +144,32 @@ fn path(build: BuildId) -> String {
     format!("/v1/builds/{build}/deletion")
 }
 
-/// Asks a node to delete an event. `Refused` until a second treasurer has approved it, if it needs one.
-pub async fn delete(connected: &Connected, build: BuildId, request: &DeleteRequest) -> Result<DeleteOutcome> {
-    connected.command(|_| false, &path(build), (request, false), "repeat the command").await
+/// A request whose archive was compared with the cluster, row by row. Only such a request can be sent.
+pub struct CheckedDeletion {
+    build: BuildId,
+    request: DeleteRequest,
+}
+
+impl CheckedDeletion {
+    /// Checks every condition for deleting the event of `money`, and that `archive` lacks nothing.
+    pub async fn new(
+        money: &Money,
+        connected: &Connected,
+        archive: &Archive,
+        accept: BTreeSet<String>,
+    ) -> Result<CheckedDeletion> {
+        let Sources { kv, clock, .. } = money.sources();
+        let build = money.manifest().build;
+        let request = DeleteRequest { archive: archive.signed().clone(), accept };
+        request.check(&**kv, build, clock.now()).await?;
+        check_current(archive, connected, &**kv).await?;
+        Ok(CheckedDeletion { build, request })
+    }
+
+    /// Asks a node to delete the event. `Refused` until a second treasurer has approved it, if it needs one.
+    pub async fn send(&self, connected: &Connected) -> Result<DeleteOutcome> {
+        connected.command(|_| false, &path(self.build), (&self.request, false), "repeat the command").await
+    }
 }
 
 /// The nodes, by how far they have come with a deletion.

@@ -1,15 +1,12 @@
 //! `hongbao event archive`, `event verify` and `event delete`: keeps a past event in one signed file, and
 //! frees the cluster of it (docs/event/archive.md).
-//!
-//! Invariant: a deletion is requested only after the whole archive was verified and compared with the cluster.
 
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::time::Duration;
 
 use admin::connection::Connected;
 use admin::error::{Context, ErrorKind, OpError, Result};
-use admin::money::deletion::{self, ASK_EVERY, DeleteRequest, Progress, UNRELEASED};
+use admin::money::deletion::{self, ASK_EVERY, CheckedDeletion, Progress, UNRELEASED};
 use admin::money::{Money, archive};
 use clap::builder::PossibleValuesParser;
 use clap::{Args, Subcommand};
@@ -25,9 +22,7 @@ use ticket::id::BuildId;
 use ticket::money::yuan;
 use ticket::sign::VerifyingKey;
 use tokio::time::Instant;
-use world::Clock;
 use world::NodeId;
-use world::clock::SystemClock;
 use world::disk::RealDisk;
 use world::text::{grouped, printable};
 
@@ -160,21 +155,19 @@ async fn delete(args: DeleteArgs, format: Format) -> Result<()> {
     let build = directory.manifest.build;
     let event = &directory.manifest.event;
     let archive = archive::open(&directory, &args.archive)?;
-    let kv = Arc::clone(&Money::connect(&connected, &directory).await?.sources().kv);
+    let money = Money::connect(&connected, &directory).await?;
     let mut outcome = describe(&archive, &args.archive);
     outcome["dry_run"] = json!(args.dry_run);
     outcome["changed"] = json!(false);
-    if let Some(deleted) = payment::deletion::read(&*kv, build).await? {
+    if let Some(deleted) = payment::deletion::read(&*money.sources().kv, build).await? {
         let approved = deleted.record.archive;
         if approved != archive.signed().id() {
             eprintln!("hongbao: warning: the event was deleted with another file; keep archive {approved}");
         }
     } else {
-        let request =
-            DeleteRequest { archive: archive.signed().clone(), accept: args.accept.into_iter().collect() };
-        request.check(&*kv, build, SystemClock::new().now()).await?;
         eprintln!("hongbao: comparing the archive with the cluster");
-        archive::check_current(&archive, &connected, &*kv).await?;
+        let accept = args.accept.into_iter().collect();
+        let deletion = CheckedDeletion::new(&money, &connected, &archive, accept).await?;
         let preview = format!(
             "event {event}: {}\nEvery node would delete its files, keys, rows, purses and users' names for good. \
              Only {} and the build directory would remain",
@@ -185,7 +178,7 @@ async fn delete(args: DeleteArgs, format: Format) -> Result<()> {
             return print(format, &outcome, |_| preview.clone());
         }
         args.consent.check(event, Some(event), async { Ok(preview) }).await?;
-        outcome["changed"] = json!(deletion::delete(&connected, build, &request).await?.changed);
+        outcome["changed"] = json!(deletion.send(&connected).await?.changed);
     }
     let progress = await_nodes(&connected, build, args.wait).await;
     outcome["nodes"] = json!(progress);
