@@ -33,6 +33,7 @@ use ticket::sign::{Signature, SigningKey, VerifyingKey};
 use world::UnixMs;
 
 pub use self::reader::{Archive, build_of};
+pub use self::table::FORMAT as FILE_FORMAT;
 pub use self::writer::{Subject, content_digest, write};
 use crate::deletion::Totals;
 

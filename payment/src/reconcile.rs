@@ -32,6 +32,7 @@ mod spill;
 pub mod statement;
 
 pub(crate) use accepted::count_settled;
+pub use checkpoint::FORMAT as CHECKPOINT_FORMAT;
 pub use plan::{Difference, Tally};
 pub use progress::{Observer, Progress, Stage};
 pub use report::{FindingKind, Report};

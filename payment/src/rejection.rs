@@ -20,7 +20,7 @@ use ticket::opening::Opening;
 
 use crate::row::{Reason, StoredError};
 
-const FORMAT: u8 = 1;
+pub const FORMAT: u8 = 1;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rejection {

@@ -20,6 +20,7 @@ use world::disk::{Draft, Opened};
 use super::{ArchiveError, SignedSummary, Summary};
 
 const HEAD: &[u8] = b"HBARCHIV\x01";
+pub const FORMAT: u8 = HEAD[HEAD.len() - 1];
 const HEAD_BYTES: u64 = HEAD.len() as u64;
 const TAIL_BYTES: u64 = (size_of::<u32>() + SIGNATURE_LEN) as u64;
 const BLOCK_BYTES: usize = 64 << 10;

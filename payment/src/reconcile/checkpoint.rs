@@ -25,7 +25,7 @@ use crate::bulk::each;
 use crate::{keyspace, names};
 
 /// Format of a checkpoint and of its runs.
-const FORMAT: u32 = 1;
+pub const FORMAT: u32 = 1;
 const SUFFIX: &str = ".checkpoint";
 
 /// A digest of everything that changes when a row is written or finished.

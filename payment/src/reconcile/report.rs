@@ -19,7 +19,7 @@ pub use self::payouts::{Discrepancy, PayoutFigures, PayoutFinding, RowFault, Sta
 use super::plan::{Difference, Tally};
 use crate::amended::AmendmentSummary;
 
-pub(super) const FORMAT: u32 = 1;
+pub const FORMAT: u32 = 1;
 const DOMAIN: &str = "hongbao/report";
 pub(crate) const FINDINGS_MAX: usize = 1000;
 pub(crate) const REJECTIONS_MAX: usize = 1000;

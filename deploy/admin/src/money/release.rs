@@ -36,6 +36,7 @@ use world::{Clock, UnixMs};
 use self::collector::Collector;
 pub use self::ending::{Course, Ending, Followed};
 use self::pursuit::Pursuit;
+pub use self::terms::FORMAT as TERMS_FORMAT;
 use self::terms::{TermsFile, Wish};
 use crate::connection::Connected;
 use crate::error::{Context, ErrorKind, OpError, Result};

@@ -22,7 +22,7 @@ use crate::event::distribute::BuildDir;
 use crate::text::local_time;
 
 const FILE: &str = "payout.json";
-const FORMAT: u32 = 1;
+pub const FORMAT: u32 = 1;
 
 #[derive(Serialize, Deserialize)]
 struct Pinned {
