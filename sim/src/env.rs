@@ -16,7 +16,6 @@ pub mod clock;
 pub mod disk;
 pub mod net;
 pub mod processor;
-pub mod purse_recorder;
 pub mod rocks;
 pub mod storage;
 pub mod time;

@@ -19,14 +19,16 @@ use ticket::id::{FileNo, KeyId, PacketId, SlotNo};
 use world::{NodeId, ZoneId};
 
 use crate::history::access::{AccessHistory, Issue, LinkHistory};
+use crate::history::conditions::Conditions;
 use crate::history::kv::{KvEnd, KvHistory, Watcher};
+use crate::history::leases::LeaseLife;
 use crate::history::payouts::PayoutHistory;
 use crate::history::queue::{QueueContents, QueueHistory};
+use crate::history::survival::Survival;
 use crate::history::{HostileHistory, Moment, OperatorHistory};
-use crate::oracle::i8_leases::LeaseLife;
-use crate::oracle::i10_survivors::Survival;
-use crate::oracle::i14_calm::Conditions;
-use crate::oracle::placement::VoterSets;
+
+/// Each set of voters that the leader of a group had, with the time at which it was first seen.
+pub type VoterSets = BTreeMap<(u32, Vec<NodeId>), u64>;
 
 /// Operations of a set of clients, and the store's contents after they finished.
 #[derive(Default)]

@@ -9,9 +9,12 @@ use world::NodeId;
 use crate::schedule::{Expect, Order};
 
 pub mod access;
+pub mod conditions;
 pub mod kv;
+pub mod leases;
 pub mod payouts;
 pub mod queue;
+pub mod survival;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome<R> {

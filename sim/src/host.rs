@@ -4,6 +4,7 @@
 //!   a1 b1 c1   node.rs             the production node, over the environment of `env`
 //!   a2 ...                         further nodes of a zone, in some runs (topology.rs)
 //!              probe.rs            probe writes that show whether the node could claim
+//!              purse_recorder.rs   records the purses that the node stores
 //!   ops        operator.rs         deploys, steers, reconciles and refunds the event
 //!              orders.rs           runs the schedule's commands
 //!              controller.rs       commits a stale decision about a zone
@@ -26,7 +27,6 @@
 pub mod access_recorder;
 pub mod auditor;
 pub mod bank;
-pub mod calls;
 pub mod controller;
 pub mod crowd;
 pub mod etcd;
@@ -37,6 +37,7 @@ pub mod node;
 pub mod operator;
 pub mod orders;
 pub mod probe;
+mod purse_recorder;
 pub mod queue;
 
 use std::time::Duration;
@@ -46,10 +47,11 @@ use rand::RngExt;
 use rand::distr::uniform::SampleRange;
 use world::rng::Stream;
 
+pub(crate) use crate::env::net::APPS;
+
 pub const OPERATOR: &str = "ops";
 pub(crate) const BANK: &str = "bank";
 pub(crate) const CROWD: &str = "crowd";
-pub(crate) const APPS: &str = "apps";
 
 /// Waits for a time that is drawn from a range of milliseconds.
 async fn pause(chance: &mut Stream, ms: impl SampleRange<u64>) {

@@ -27,6 +27,7 @@ pub mod host;
 mod issue_recorder;
 mod judge;
 mod knobs;
+mod kv_calls;
 mod mutants;
 mod narrator;
 mod nemesis;

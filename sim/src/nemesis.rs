@@ -14,11 +14,11 @@ use rand::RngExt;
 use world::NodeId;
 use world::rng::Stream;
 
+use crate::history::conditions::Illness;
 use crate::host::node::Site;
 use crate::host::{APPS, BANK, CROWD, OPERATOR};
 use crate::knobs::{Knobs, Purpose, stream};
 use crate::oracle::i9_island::{Isolation, Outages, Trouble};
-use crate::oracle::i14_calm::Illness;
 use crate::schedule::Schedule;
 use crate::stage::Stage;
 use links::{Impairment, Links, Pair, Reason};

@@ -15,6 +15,7 @@ mod amendment;
 pub mod derive;
 mod episode;
 pub mod fault;
+pub mod loss;
 mod shrink;
 mod validate;
 

@@ -13,8 +13,7 @@ use serde::{Deserialize, Serialize};
 use world::ZoneId;
 
 use crate::history::Outcome;
-use crate::history::access::{AccessCall, AccessHistory, AccessOp, AccessReply};
-use crate::host::access_recorder::{BUSY, SHED};
+use crate::history::access::{AccessCall, AccessHistory, AccessOp, AccessReply, BUSY, SHED};
 
 /// Time after which a call counts as slow.
 pub const SLOW_MS: u64 = 1_000;

@@ -24,8 +24,8 @@ use world::NodeId;
 use world::net::{CONNECT_TIMEOUT, Connection, Incoming, Net, PeerIdentity};
 use world::subject::{NodeRole, PersonRole, Subject};
 
-use crate::host::APPS;
-
+/// Host of the recording clients and of the hostile one.
+pub(crate) const APPS: &str = "apps";
 const CLUSTER: &str = "simulated";
 /// Time limit of a handshake, and maximum number of concurrent handshakes.
 const HANDSHAKE_WITHIN: Duration = Duration::from_secs(5);

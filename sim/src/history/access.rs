@@ -9,6 +9,11 @@ pub use judge::oracles::{Issue, RecordPlace};
 use ticket::id::UserId;
 use world::NodeId;
 
+/// Error code of a call that a node shed because of load.
+pub const SHED: &str = "overloaded";
+/// Code that is recorded for any other call that a node did not take, or that reached none.
+pub const BUSY: &str = "busy";
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AccessCall {
     Shake { user: u64, shows_history: bool, resources: u32 },

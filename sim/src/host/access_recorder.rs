@@ -13,13 +13,8 @@ use world::NodeId;
 use world::net::{Answer, HttpError};
 
 use crate::history::Outcome;
-use crate::history::access::{AccessCall, AccessReply};
+use crate::history::access::{AccessCall, AccessReply, BUSY, SHED};
 use crate::run_state::RunState;
-
-/// Error code of a call that a node shed because of load.
-pub const SHED: &str = "overloaded";
-/// Code that is recorded for any other call that a node did not take, or that reached none.
-pub const BUSY: &str = "busy";
 
 pub struct AccessRecorder {
     pub shared: Arc<RunState>,

@@ -16,7 +16,7 @@ use ticket::id::BuildId;
 
 use crate::env::time::EPOCH_MS;
 use crate::history::Moment;
-use crate::oracle::i14_calm::{Change, Window};
+use crate::history::conditions::{Change, Window};
 use crate::run_state::RunState;
 
 const READ_EVERY: Duration = Duration::from_millis(1_000);

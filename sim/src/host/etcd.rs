@@ -14,7 +14,6 @@ use etcd_client::{
 };
 use world::net::{self, Net};
 
-use super::calls::Removals;
 use super::kv::Api;
 use super::text;
 use crate::evidence::{Evidence, Recorded};
@@ -22,6 +21,7 @@ use crate::history::Outcome;
 use crate::history::kv::{
     Change, Compare, KvCall, KvContents, KvEnd, KvHistory, KvReply, Pair, WatchItem, Write,
 };
+use crate::kv_calls::Removals;
 
 const ANSWER_WITHIN: Duration = Duration::from_millis(2_500);
 

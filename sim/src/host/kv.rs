@@ -16,13 +16,13 @@ use tokio::time::timeout;
 use world::NodeId;
 use world::rng::Stream;
 
-use super::calls::{Calls, Removals};
 use super::{bytes_of, pause, text};
 use crate::evidence::{Evidence, Recorded};
 use crate::history::Outcome;
 use crate::history::kv::{
     Change, Compare, KvCall, KvContents, KvEnd, KvHistory, KvReply, Pair, WatchItem, Watcher, Write,
 };
+use crate::kv_calls::{Calls, Removals};
 use crate::run_state::RunState;
 
 /// Client number of the last write of a scan.

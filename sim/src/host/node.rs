@@ -21,9 +21,9 @@ use crate::env::clock::SimClock;
 use crate::env::disk::SimDisk;
 use crate::env::net::sim_net_of;
 use crate::env::processor::{Processor, Served};
-use crate::env::purse_recorder::Recorded;
 use crate::env::storage::SimStorage;
 use crate::event::Minted;
+use crate::host::purse_recorder::Recorded;
 use crate::run_state::RunState;
 use crate::schedule::{Damage, Store};
 

@@ -15,7 +15,8 @@ use tokio::time::{Instant, sleep_until, timeout};
 
 use super::node::Site;
 use crate::env::time;
-use crate::oracle::i14_calm::{PROBE_EVERY_MS, PROBE_WITHIN_MS, ProbeWrite};
+use crate::history::conditions::ProbeWrite;
+use crate::oracle::i14_calm::{PROBE_EVERY_MS, PROBE_WITHIN_MS};
 use crate::run_state::RunState;
 
 /// Returns whether a slot runs now, going by the plan.

@@ -6,89 +6,14 @@
 //!   deadline     |-- fixed time + a number of syncs ----|
 //! ```
 //!
-//! Invariant: the deadline follows from the schedule and the settings alone, not from what the nodes did.
-//!
 //! Limits: only the first loss of a zone is checked, and only if slow disks and latency are the only other
 //! faults until its deadline. A client may still time out on a group that commits.
 
-use std::collections::{BTreeMap, BTreeSet};
-
-use admin::config::Raft;
-use world::ZoneId;
+use std::collections::BTreeSet;
 
 use super::{Findings, Verdict, at};
-use crate::schedule::{Fault, Kind, Schedule};
-use crate::target::Target;
-
-/// Slowest sync that the invariant covers.
-pub(crate) const SYNC_MAX_MS: u64 = 1_000;
-/// Longest one-way latency that the invariant covers.
-pub(crate) const LATENCY_MAX_MS: u64 = 100;
-/// Time for the election timeouts and messages of a few rounds.
-pub(crate) const ELECTION_MS: u64 = 5_000;
-/// The same in election timeouts, if an operator has set long ones.
-const ELECTION_TIMEOUTS: u64 = 12;
-/// Number of syncs in a row until a new leader commits. Each of six may first wait for another group's.
-pub(crate) const ELECTION_SYNCS: u64 = 12;
-
-/// Loss of a zone that the other two must survive.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Loss {
-    pub zone: ZoneId,
-    pub from_ms: u64,
-    pub deadline_ms: u64,
-}
-
-/// Progress of the groups after a loss.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Survival {
-    pub loss: Loss,
-    /// For each group, the end of the log when a survivor was first seen to lead it.
-    pub to_commit: BTreeMap<u32, u64>,
-    /// For each group, the time at which a leading survivor had applied that entry.
-    pub committed_ms: BTreeMap<u32, u64>,
-}
-
-impl Survival {
-    /// Returns an empty record if the schedule has a loss that can be checked.
-    pub fn of(schedule: &Schedule, raft: Raft) -> Option<Survival> {
-        let election_ms = ELECTION_MS.max(ELECTION_TIMEOUTS * raft.election_timeout_ms);
-        let loss = first_loss(&schedule.faults, election_ms)?;
-        Some(Survival { loss, to_commit: BTreeMap::new(), committed_ms: BTreeMap::new() })
-    }
-
-    /// Records the indexes of a survivor that leads a group.
-    pub fn saw_leader(&mut self, group: u32, last_index: u64, applied_index: u64, now_ms: u64) {
-        if *self.to_commit.entry(group).or_insert(last_index) <= applied_index {
-            self.committed_ms.entry(group).or_insert(now_ms);
-        }
-    }
-}
-
-fn first_loss(faults: &[Fault], election_ms: u64) -> Option<Loss> {
-    let lost = faults.iter().filter(|fault| !is_slowness(fault)).min_by_key(|fault| fault.from_ms)?;
-    let (Kind::Crash | Kind::PowerCut, [Target::Zone(zone)]) = (lost.kind, &lost.place[..]) else {
-        return None;
-    };
-    let slow_disks = faults.iter().filter(|fault| fault.kind == Kind::SlowDisk);
-    let sync_ms = slow_disks.map(|fault| fault.amount.unsigned_abs()).max().unwrap_or(0);
-    let deadline_ms = lost.from_ms + election_ms + ELECTION_SYNCS * sync_ms;
-    let others = faults.iter().filter(|fault| !is_slowness(fault) && fault.from_ms <= deadline_ms);
-    let is_alone = others.count() == 1;
-    (is_alone && deadline_ms <= lost.to_ms).then_some(Loss {
-        zone: *zone,
-        from_ms: lost.from_ms,
-        deadline_ms,
-    })
-}
-
-fn is_slowness(fault: &Fault) -> bool {
-    match fault.kind {
-        Kind::SlowDisk => fault.amount.unsigned_abs() <= SYNC_MAX_MS,
-        Kind::Latency => fault.amount.unsigned_abs() <= LATENCY_MAX_MS,
-        _ => false,
-    }
-}
+use crate::history::survival::Survival;
+use crate::schedule::loss::Loss;
 
 pub fn check(survival: &Survival, groups: &BTreeSet<u32>) -> Verdict {
     let Loss { zone, from_ms, deadline_ms } = survival.loss;
@@ -109,8 +34,11 @@ pub fn check(survival: &Survival, groups: &BTreeSet<u32>) -> Verdict {
 
 #[cfg(test)]
 mod tests {
+    use admin::config::Raft;
+
     use super::*;
     use crate::oracle::testing::expect;
+    use crate::schedule::Schedule;
 
     const LOST: &str = r#"{"from_ms": 2000, "to_ms": 20000, "kind": "crash", "where": ["a"]}"#;
 

@@ -35,12 +35,13 @@ use ticket::manifest::FileEntry;
 use ticket::rules::Rules;
 use world::{NodeId, ZoneId};
 
-use super::i14_calm::{Calm, PROBE_WITHIN_MS, ProbeWrite, Running, Window};
+use super::i14_calm::{Calm, PROBE_WITHIN_MS};
 use super::i14_visits::{Limits, Visit, entitled};
 use super::{Findings, Verdict};
 use crate::evidence::Evidence as Recording;
 use crate::history::Moment;
 use crate::history::access::{AccessCall, Issue};
+use crate::history::conditions::{ProbeWrite, Running, Window};
 
 pub const ID: &str = "I14";
 /// Length of the shortest slot that is judged.

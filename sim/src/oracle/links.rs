@@ -20,12 +20,12 @@ use payment::row::{Row, RowState};
 use ticket::id::{PacketId, UserId};
 use ticket::seal::Sealed;
 
-use super::i14_calm::Running;
 use super::rules::{Course, TIME_ERROR_MAX_MS};
 use super::{Findings, Verdict};
 use crate::evidence::Evidence;
 use crate::history::Moment;
 use crate::history::access::{AccessCall, AccessReply, LinkHistory};
+use crate::history::conditions::Running;
 
 /// Time within which a node reports a change on all its links.
 const TOLD_WITHIN_MS: u64 = 300;
@@ -130,7 +130,7 @@ mod tests {
 
     use super::*;
     use crate::history::Outcome;
-    use crate::oracle::i14_calm::Window;
+    use crate::history::conditions::Window;
     use crate::oracle::rules::tests::steered;
     use crate::oracle::testing::{expect_part, node, row};
 

@@ -10,8 +10,7 @@
 use super::{Findings, Verdict};
 use crate::evidence::{Evidence, Surge, Turn};
 use crate::history::Outcome;
-use crate::history::access::AccessCall;
-use crate::host::access_recorder::SHED;
+use crate::history::access::{AccessCall, SHED};
 
 const ONSET_MS: u64 = 3_000;
 const WAIT_MS_MAX: u64 = 100;

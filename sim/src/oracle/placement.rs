@@ -5,16 +5,12 @@
 //! Limits: the leaders are looked at ten times a second, so a set that lasts less may be missed. I10 checks where
 //! the groups are in the end, and the oracles of money and of the queue check what they hold.
 
-use std::collections::{BTreeMap, BTreeSet};
-
-use world::NodeId;
+use std::collections::BTreeSet;
 
 use super::{Findings, Verdict, at};
+use crate::evidence::VoterSets;
 use crate::schedule::list;
 use crate::topology::ZONES;
-
-/// Each set of voters that the leader of a group had, with the time at which it was first seen.
-pub type VoterSets = BTreeMap<(u32, Vec<NodeId>), u64>;
 
 pub fn check(sets: &VoterSets) -> Verdict {
     let mut findings = Findings::new("placement", "every group has one voter in each zone");

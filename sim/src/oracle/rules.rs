@@ -25,13 +25,13 @@ use ticket::digest::Digest;
 use ticket::rules::{Degrade, RuleTimeline, Rules};
 use world::{NodeId, UnixMs};
 
-use super::i14_calm::{Calm, Change, PROBE_WITHIN_MS};
+use super::i14_calm::{Calm, PROBE_WITHIN_MS};
 use super::{Findings, Verdict};
 use crate::env::time::EPOCH_MS;
 use crate::evidence::Evidence;
-use crate::history::access::{AccessCall, AccessOp, AccessReply, Issue};
+use crate::history::access::{AccessCall, AccessOp, AccessReply, Issue, SHED};
+use crate::history::conditions::Change;
 use crate::history::{Moment, Outcome};
-use crate::host::access_recorder::SHED;
 
 /// Time for which a node must have been calm.
 const CALM_FOR_MS: u64 = 3_000;
@@ -233,7 +233,7 @@ fn judge_issues(issues: &[Issue], course: &Course<'_>, findings: &mut Findings) 
 pub(super) mod tests {
     use super::*;
     use crate::history::Moments;
-    use crate::oracle::i14_calm::ProbeWrite;
+    use crate::history::conditions::ProbeWrite;
     use crate::oracle::testing::{expect_part, issue, node};
 
     /// Returns an event in which one rule is changed from second 5 to second 12, without any call.

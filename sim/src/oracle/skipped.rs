@@ -12,10 +12,11 @@ use judge::oracles::i2_claims::{self, ControlWrite};
 use ticket::control::SlotWindow;
 use world::NodeId;
 
-use super::i14_calm::{PROBE_WITHIN_MS, ProbeWrite};
+use super::i14_calm::PROBE_WITHIN_MS;
 use super::{Findings, Verdict};
 use crate::env::time::EPOCH_MS;
 use crate::history::access::{Issue, RecordPlace};
+use crate::history::conditions::ProbeWrite;
 
 /// Time's worth of packets that a process may always keep: one claim in a short slot.
 const CLAIM_MS: u64 = 400;

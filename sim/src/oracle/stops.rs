@@ -41,7 +41,8 @@ mod tests {
 
     use super::*;
     use crate::history::Moment;
-    use crate::oracle::i14_calm::{Change, PROBE_EVERY_MS, ProbeWrite};
+    use crate::history::conditions::{Change, ProbeWrite};
+    use crate::oracle::i14_calm::PROBE_EVERY_MS;
     use crate::oracle::testing::{expect, issue, node};
 
     #[test]

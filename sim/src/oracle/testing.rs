@@ -19,7 +19,7 @@ use crate::history::access::{Issue, RecordPlace};
 use crate::history::kv::{Change, KvCall, KvEnd, KvHistory, KvOp, KvReply, Pair, Write};
 use crate::history::queue::{Delivery, QueueCall};
 use crate::history::{History, Moment, Moments, Outcome};
-use crate::host::calls::{Calls, Removals};
+use crate::kv_calls::{Calls, Removals};
 
 /// Sizes of made histories.
 const CLIENTS: u32 = 8;

@@ -26,10 +26,10 @@ use world::rng::Stream;
 use world::{NodeId, ZoneId};
 
 use super::fault::Effect;
+use super::loss::{ELECTION_MS, ELECTION_SYNCS, LATENCY_MAX_MS, SYNC_MAX_MS};
 use super::{
     BankFault, Class, Command, Expect, Fault, Kind, Order, Scene, Schedule, Store, TicketDamage, ZoneVerb,
 };
-use crate::oracle::i10_survivors::{ELECTION_MS, ELECTION_SYNCS, LATENCY_MAX_MS, SYNC_MAX_MS};
 use crate::target::Target;
 
 /// Attempts to find room before an episode is left out.

@@ -12,8 +12,8 @@ use world::rng::Stream;
 
 use super::{ANSWER_WITHIN, Api, Etcd, answered};
 use crate::env::time::elapsed_ms as now_ms;
+use crate::history::leases::{Call, LeaseLife, Look};
 use crate::host::pause;
-use crate::oracle::i8_leases::{Call, LeaseLife, Look};
 use crate::run_state::RunState;
 
 const PREFIX: &str = "l/";

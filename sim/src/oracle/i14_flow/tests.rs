@@ -4,9 +4,9 @@ use ticket::control::ClaimPlace;
 use ticket::digest::Digest;
 use ticket::id::{FileNo, SlotNo};
 
-use super::super::i14_calm::{Change, Conditions, Illness, ProbeWrite, Spell};
 use super::*;
 use crate::history::access::{AccessReply, RecordPlace};
+use crate::history::conditions::{Change, Conditions, Illness, ProbeWrite, Spell};
 use crate::history::{Moments, Outcome};
 use crate::oracle::testing::{issue, node};
 

@@ -14,8 +14,8 @@ use payment::payout::purse::Purse;
 use replica::engine::{Batch, Engine, EngineError, Op, View, Visit};
 use replica::host::Engines;
 
-use super::storage::SimStorage;
-use super::time;
+use crate::env::storage::SimStorage;
+use crate::env::time;
 use crate::run_state::RunState;
 
 /// Storage whose state engine records purses.
