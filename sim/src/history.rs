@@ -147,7 +147,7 @@ pub struct OperatorReply {
 }
 
 /// Number of the client whose commands an operator types. The other client is a stale controller.
-pub(crate) const OPERATOR_CLIENT: u32 = 0;
+pub const OPERATOR_CLIENT: u32 = 0;
 
 /// Commands of operators. `Refused` are those whose exit code says that nothing changed.
 pub type OperatorHistory = History<OperatorCall, OperatorReply>;

@@ -16,7 +16,7 @@ mod bank;
 mod client_faults;
 mod convergence;
 mod deviations;
-mod drill;
+pub mod drill;
 pub mod drill_files;
 mod editions;
 mod env;

@@ -166,69 +166,31 @@ pub fn quoted(word: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use std::process::Command;
-
-    use ticket::id::KeyId;
-
     use super::*;
     use crate::drill::lanes::lanes;
-    use crate::drill::own_cluster::OwnCluster;
     use crate::drill::parse_for;
     use crate::history::{OperatorCall, OperatorReply, Outcome};
     use crate::oracle::testing::{node, played};
-    use crate::schedule::{Build, Expect};
-    use crate::topology::tests::cluster;
+    use crate::schedule::Expect;
 
-    /// Zone b is down throughout, and every class of faults occurs that has a command of its own.
+    /// Zone b is down throughout.
     const DRILL: &str = r#"
         title = "T"
-        fault = [
-            { at = "0 s", kind = "power-cut", where = ["b"] },
-            { at = "0 s", kind = "bank-fault", how = "outage", amount = 1 },
-            { at = "0 s", kind = "stop-settlers", where = ["b"] },
-            { at = "0 s", kind = "clock-jump", where = ["b"], amount = 1 },
-        ]"#;
+        fault = [{ at = "0 s", kind = "power-cut", where = ["b"] }]"#;
 
     fn done(order: Order, was_forced: bool) -> (u32, OperatorCall, Outcome<OperatorReply>) {
         let reply = OperatorReply { changed: true, was_forced, said: String::new() };
         (OPERATOR_CLIENT, OperatorCall { order, expect: Expect::Any }, Outcome::Done(reply))
     }
 
-    fn lines(own: Option<OwnCluster>, commands: &OperatorHistory) -> Vec<String> {
-        let drill = parse_for(DRILL, own).expect("a drill");
+    fn lines(commands: &OperatorHistory) -> Vec<String> {
+        let drill = parse_for(DRILL, None).expect("a drill");
         let spells = lanes(&drill.schedule, &drill.scene(), drill.setting.ends_ms);
         steps(&drill, commands, &spells).into_iter().map(|step| step.command).collect()
     }
 
     fn zone_lines(commands: &OperatorHistory) -> Vec<String> {
-        lines(None, commands).into_iter().filter(|line| line.starts_with("hongbao zone")).collect()
-    }
-
-    #[test]
-    fn a_shell_and_the_real_command_line_accept_every_command() {
-        let b4 = node("b4");
-        let orders = [
-            Order::Failover(b4.zone()),
-            Order::Revoke(KeyId(1)),
-            Order::Replace(b4),
-            Order::Push(Build::Late),
-            Order::Activate(Build::Late),
-            Order::Amend(vec![Change::CarryOver].into()),
-            Order::Undo,
-            Order::Stop(1_001),
-            Order::Resume(1_001),
-        ];
-        let file = "-Li's gala/$cluster.toml";
-        let own = OwnCluster::new(&cluster("abc", "1=access 4"), file.to_owned()).expect("a cluster");
-        let lines = lines(Some(own), &played(orders.map(|order| done(order, true))));
-        assert_eq!(lines.len(), 16, "{lines:#?}");
-        for line in lines {
-            let split = Command::new("sh").args(["-c", &format!("printf '%s\\n' {line}")]).output();
-            let words = String::from_utf8(split.expect("a shell starts").stdout).expect("text");
-            assert!(words.ends_with(&format!("--cluster={file}\n")), "{words}");
-            let parsed = hongbao::cli::command().try_get_matches_from(words.lines());
-            parsed.unwrap_or_else(|error| panic!("{line}: {error}"));
-        }
+        lines(commands).into_iter().filter(|line| line.starts_with("hongbao zone")).collect()
     }
 
     #[test]
@@ -241,7 +203,7 @@ mod tests {
     #[test]
     fn each_step_names_the_directory_in_force() {
         let amend = Order::Amend(vec![Change::Join].into());
-        let lines = lines(None, &played([amend, amend, Order::Undo].map(|order| done(order, false))));
+        let lines = lines(&played([amend, amend, Order::Undo].map(|order| done(order, false))));
         let expected = [
             "hongbao deploy amend --build amended-1 --budget budget.csv --script script.toml --out amended-2",
             "hongbao deploy amend --undo --build amended-2",
