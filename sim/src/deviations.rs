@@ -11,6 +11,8 @@ use world::mutant::Mutant;
 use crate::drill::advice::quoted;
 use crate::drill_files::OwnFiles;
 use crate::env::backend::EngineKind;
+use crate::knobs::Scenario;
+use crate::knobs::pinned::Feature;
 
 /// Maximum number of nodes in a zone. A run takes minutes with that many.
 const NODES_MAX: u8 = 64;
@@ -18,6 +20,12 @@ const NODES_MAX: u8 = 64;
 /// Command-line options that override what the seed derives.
 #[derive(Args, Clone, Debug, Default)]
 pub struct Deviations {
+    /// Run this scenario with only the features that other options ask for, instead of those that the seed draws
+    #[arg(long, conflicts_with = "drill")]
+    pub scenario: Option<Scenario>,
+    /// Add these features to the scenario
+    #[arg(long, value_name = "FEATURE", value_delimiter = ',', requires = "scenario")]
+    pub with: Vec<Feature>,
     /// Inject no faults
     #[arg(long)]
     pub calm: bool,
@@ -38,7 +46,7 @@ pub struct Deviations {
     pub drill: Option<PathBuf>,
     #[command(flatten)]
     pub own: OwnFiles,
-    /// Run this many nodes in each zone [default: 1 for even seeds and for presets, else 2 or 3]
+    /// Run this many nodes in each zone [default: 1 for even seeds, presets and scenarios, else 2 or 3]
     #[arg(long, conflicts_with = "drill", value_parser = value_parser!(u8).range(1..=i64::from(NODES_MAX)))]
     pub nodes_per_zone: Option<u8>,
     /// Enable a mutant (a deliberate bug) to see whether an oracle detects it
@@ -60,7 +68,8 @@ impl Deviations {
     pub fn words(&self) -> Vec<OsString> {
         let flags =
             [("--calm", self.calm), ("--i14", self.i14), ("--amend", self.amend), ("--moves", self.moves)];
-        let options: [(&str, Option<OsString>); 7] = [
+        let options: [(&str, Option<OsString>); 8] = [
+            ("--scenario", self.scenario.map(|scenario| scenario.name().into())),
             ("--nodes-per-zone", self.nodes_per_zone.map(|nodes| nodes.to_string().into())),
             ("--engine", self.engine.map(|engine| engine.to_string().into())),
             ("--schedule", self.schedule.clone().map(Into::into)),
@@ -73,6 +82,9 @@ impl Deviations {
         words.extend(flags.iter().filter(|(_, set)| *set).map(|(flag, _)| OsString::from(flag)));
         for (option, value) in options {
             words.extend(value.into_iter().flat_map(|value| [OsString::from(option), value]));
+        }
+        for feature in &self.with {
+            words.extend([OsString::from("--with"), feature.to_string().into()]);
         }
         words.extend(self.own.words());
         words

@@ -3,11 +3,13 @@
 //! Invariant: the same seed gives the same knobs. Draw a new knob last, so that it changes no existing one.
 
 pub mod payouts;
+pub mod pinned;
 
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
 use admin::config::Raft;
+use clap::ValueEnum;
 use rand::RngExt;
 use replica::config::ReplicaConfig;
 use world::rng::{Seed, Stream};
@@ -62,6 +64,8 @@ const OWN_CROWD_WORKERS: usize = 36;
 const HIGH_WATER_FAR: u64 = 10_000_000;
 /// Of the seeds with several nodes a zone, one in this many has three. The others have two, which costs less.
 const THREE_NODES_ONE_IN: u32 = 8;
+/// Earliest and latest end of the faults.
+const SAFETY_MS: RangeInclusive<u64> = 14_000..=24_000;
 /// Fault-free time from the end of the faults to the end of the last slot.
 pub const LAST_SLOT_ENDS_AFTER_MS: u64 = 5_500;
 /// Start of the first slot, if slots are set: the event is active by then.
@@ -83,13 +87,11 @@ const LONG_SLOTS_USERS: u64 = 40;
 const SECOND_STORAGE_NODE: u8 = 2;
 /// Of the seeds with several nodes a zone, groups move in one of this many.
 const MOVES_ONE_IN: u32 = 2;
-/// First seed that may draw amendments and moves. Tests pin lower seeds, and `make sim` takes higher ones.
-const AMENDED_FROM_SEED: u64 = 1_000_000;
 const AMENDED_ONE_IN: u32 = 4;
 /// Slots of an amended event, unless I14 judges it: enough that several are still to come.
 const AMENDED_SLOTS: u32 = 5;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Scenario {
     /// Whole event: mint, deploy, shake, open, settle, reconcile, refund.
     Event,
@@ -178,6 +180,8 @@ pub struct Knobs {
     pub payouts: Payouts,
     /// True if the operator amends the event. Its script then has the simulated times of its slots.
     pub amended: bool,
+    /// True if some amendments wait for their approval while the event goes on.
+    pub approves_late: bool,
     /// True if the operator stops and resumes sponsors.
     pub stops_sponsors: bool,
     /// True if each zone has two storage nodes, between which the operator moves groups.
@@ -187,6 +191,22 @@ pub struct Knobs {
 impl Knobs {
     pub fn derive(seed: u64) -> Knobs {
         let chance = &mut stream(seed, Purpose::Knobs, 0);
+        let mut knobs = Knobs::draw(seed, chance);
+        if chance.random_ratio(1, AMENDED_ONE_IN) && knobs.scenario == Scenario::Event {
+            knobs.amend();
+        }
+        let may_move = knobs.topology.issuers_per_zone > 1;
+        knobs.moves = may_move && stream(seed, Purpose::Moves, 0).random_ratio(1, MOVES_ONE_IN);
+        knobs
+    }
+
+    /// Returns the knobs from which a mutant's preset starts: the seed's, without amendments and moves.
+    /// Amendments bring faults of their own, which would hide some mutants.
+    pub(crate) fn for_preset(seed: u64) -> Knobs {
+        Knobs::draw(seed, &mut stream(seed, Purpose::Knobs, 0))
+    }
+
+    fn draw(seed: u64, chance: &mut Stream) -> Knobs {
         let heartbeat = chance.random_range(30..=60);
         let election = chance.random_range(4..=6) * heartbeat;
         let latency_min = chance.random_range(0..=2);
@@ -216,7 +236,7 @@ impl Knobs {
             kv_clients: chance.random_range(3..=5),
             kv_keys: chance.random_range(2..=5),
             queue_clients: chance.random_range(3..=5),
-            safety_ms: chance.random_range(14_000..=24_000),
+            safety_ms: chance.random_range(SAFETY_MS),
             high_water: pick(chance, &[HIGH_WATER_FAR, HIGH_WATER_FAR, 400, 60]),
             etcd_keys: chance.random_range(1..=4),
             revoked_key: chance.random_ratio(1, 3),
@@ -233,6 +253,7 @@ impl Knobs {
             c_only_opens: false,
             payouts: Payouts::PLAIN,
             amended: false,
+            approves_late: true,
             stops_sponsors: false,
             moves: false,
         };
@@ -248,11 +269,6 @@ impl Knobs {
         knobs.page_bytes = pick(chance, &[None, None, Some(1), Some(400)]);
         knobs.c_only_opens = chance.random_ratio(1, 4);
         knobs.payouts = Payouts::draw(chance);
-        if chance.random_ratio(1, AMENDED_ONE_IN) && event && AMENDED_FROM_SEED <= seed {
-            knobs.amend();
-        }
-        let may_move = 1 < knobs.topology.issuers_per_zone && AMENDED_FROM_SEED <= seed;
-        knobs.moves = may_move && stream(seed, Purpose::Moves, 0).random_ratio(1, MOVES_ONE_IN);
         knobs
     }
 
@@ -337,6 +353,29 @@ impl Knobs {
         Slots { first_ms: SET_SLOTS_FROM_MS, length_ms, gap_ms: SET_SLOTS_GAP_MS, count: self.slots }
     }
 
+    /// Turns off what only some seeds have. Sizes and timings stay.
+    fn without_features(self) -> Knobs {
+        Knobs {
+            revoked_key: false,
+            forged_packets: 0,
+            greedy_one_in: 0,
+            engine: EngineKind::Memory,
+            slots_at: None,
+            flow: None,
+            crowd_at: None,
+            steered: false,
+            hostile: false,
+            linked: false,
+            page_bytes: None,
+            c_only_opens: false,
+            payouts: Payouts::PLAIN,
+            amended: false,
+            stops_sponsors: false,
+            moves: false,
+            ..self
+        }
+    }
+
     /// Returns the knobs of a drill: an event of the drill's size and slots, the rest from the seed.
     pub(crate) fn of_drill(seed: u64, drill: &Drill) -> Knobs {
         let setting = &drill.setting;
@@ -351,22 +390,10 @@ impl Knobs {
             users: u64::from(setting.users).clamp(1, DRILL_USERS_MAX),
             safety_ms: setting.ends_ms,
             slots_at: Some(slots),
-            flow: None,
             crowd_at: setting.crowd,
-            revoked_key: false,
-            forged_packets: 0,
-            greedy_one_in: 0,
-            engine: EngineKind::Memory,
-            steered: false,
-            hostile: false,
-            linked: false,
-            page_bytes: None,
-            c_only_opens: false,
-            payouts: Payouts::PLAIN,
             amended: drill.schedule.amends(),
             stops_sponsors: drill.schedule.stops(),
-            moves: false,
-            ..Knobs::derive(seed)
+            ..Knobs::derive(seed).without_features()
         };
         knobs.take_own(drill);
         knobs
@@ -408,60 +435,4 @@ fn pick<T: Copy>(chance: &mut Stream, from: &[T]) -> T {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn every_seed_gives_knobs_that_a_cluster_accepts() {
-        for seed in 0..2_000 {
-            let knobs = Knobs::derive(seed);
-            assert!(3 * knobs.raft.heartbeat_ms <= knobs.raft.election_timeout_ms, "{knobs:?}");
-            assert!(knobs.latency_ms.start() < knobs.latency_ms.end(), "{knobs:?}");
-            assert!(u64::from(knobs.partitions) <= knobs.high_water, "{knobs:?}");
-            assert!(knobs.syncs.min_ms <= knobs.syncs.max_ms, "{knobs:?}");
-            let slots = knobs.slots_to_the_end();
-            assert!(2_000 <= slots.length_ms);
-            assert!(slots.end_ms() <= knobs.safety_ms + LAST_SLOT_ENDS_AFTER_MS);
-            assert!(knobs.safety_ms + 2_000 < slots.end_ms(), "no user could shake in peace: {slots:?}");
-        }
-    }
-
-    #[test]
-    fn fresh_seeds_draw_amendments_and_pinned_ones_do_not() {
-        let amended = |first: u64| (first..first + 1_000).filter(|seed| Knobs::derive(*seed).amended).count();
-        assert_eq!(amended(AMENDED_FROM_SEED - 1_000), 0);
-        assert!((120..260).contains(&amended(AMENDED_FROM_SEED)));
-    }
-
-    #[test]
-    fn half_of_the_seeds_have_several_nodes_a_zone() {
-        let sizes: Vec<usize> = (0..1_000).map(|seed| Knobs::derive(seed).topology.nodes().len()).collect();
-        assert_eq!(sizes.iter().filter(|nodes| **nodes == 3).count(), 500);
-        assert_eq!(BTreeSet::from_iter(sizes), BTreeSet::from([3, 6, 9]));
-    }
-
-    #[test]
-    fn long_slots_are_long_enough_and_cost_no_longer_run() {
-        let mut places = std::collections::BTreeSet::new();
-        let mut events = 0;
-        let mut long = 0;
-        for seed in 0..2_000 {
-            let drawn = Knobs::derive(seed);
-            let mut knobs = drawn.clone();
-            knobs.lengthen_slots();
-            let slots = knobs.slots_at.expect("set");
-            assert!(crate::oracle::i14_flow::SLOT_MIN_MS <= slots.length_ms, "{slots:?}");
-            assert!(knobs.safety_ms <= drawn.safety_ms.max(LONG_SLOTS_SAFETY_MS), "{knobs:?}");
-            let packets = u64::from(knobs.packets.iter().sum::<u32>());
-            assert!(packets < knobs.users * u64::from(knobs.claims_per_user), "too few users: {knobs:?}");
-            places.insert(knobs.crowd_at);
-            events += u32::from(drawn.scenario == Scenario::Event);
-            if drawn.flow.is_some() {
-                long += 1;
-                assert_eq!((knobs.users, knobs.crowd_at), (drawn.users, drawn.crowd_at), "lengthened twice");
-            }
-        }
-        assert!((events / 5..events / 3).contains(&long), "{long} of {events} events are judged by I14");
-        assert_eq!(places.len(), 4, "one of the zones, or all: {places:?}");
-    }
-}
+mod tests;

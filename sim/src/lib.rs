@@ -19,6 +19,7 @@ mod deviations;
 pub mod drill;
 pub mod drill_files;
 mod editions;
+mod effects;
 mod env;
 mod event;
 mod evidence;

@@ -3,7 +3,7 @@
 //! For example, a bug in lease checks shows only with consumers, and a missing sync only with power cuts. A
 //! preset forces conditions that ordinary seeds also produce by chance, and adds no others.
 //!
-//! Invariant: the seed still decides everything else.
+//! Invariant: a preset has amendments and moves only if it asks for them. The seed decides everything else.
 
 use world::mutant::Mutant;
 
@@ -121,7 +121,6 @@ pub fn shape(mutant: Mutant, knobs: &mut Knobs) {
     knobs.scenario = scenario.unwrap_or(knobs.scenario);
     // Further nodes would take faults away from the voters, where most mutants are.
     knobs.topology = Topology::uniform(1);
-    knobs.moves = false;
     adjust(knobs);
 }
 
@@ -144,7 +143,7 @@ mod tests {
     #[test]
     fn ordinary_seeds_draw_the_sizes_of_every_preset() {
         for mutant in Mutant::ALL {
-            let mut wanted = Knobs::derive(1);
+            let mut wanted = Knobs::for_preset(1);
             shape(*mutant, &mut wanted);
             let like = |seed| {
                 let drawn = Knobs::derive(seed);

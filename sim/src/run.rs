@@ -10,7 +10,7 @@
 //! Invariant: everything in the summary except the real times follows from the seed.
 
 use std::backtrace::{Backtrace, BacktraceStatus};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -37,12 +37,11 @@ use crate::judge::{self, Ending};
 use crate::knobs::{Flow, Knobs, Scenario};
 use crate::nemesis::Nemesis;
 use crate::oracle::{Verdict, i14_flow};
-use crate::run_state::RunState;
 use crate::schedule::derive::{amend, derive, mix};
 use crate::schedule::{Amending, Class, Scene, Schedule, validate};
 use crate::stage::Stage;
 use crate::topology::{Topology, ZONES};
-use crate::{convergence, mutants, narrator, trace};
+use crate::{convergence, effects, mutants, narrator, trace};
 
 /// Maximum time from the end of the faults to the end of the run.
 const LIVENESS_MS: u64 = 90_000;
@@ -123,7 +122,7 @@ pub fn run(seed: u64, options: &Options) -> Result<Summary, OpError> {
     };
     let mut stage = Stage::set(seed, &knobs, &schedule, scratch.as_ref())?;
     stage.shared.evidence().survival = Survival::of(&schedule, knobs.raft);
-    let mut nemesis = Nemesis::new(schedule, seed, &knobs);
+    let mut nemesis = Nemesis::new(schedule.clone(), seed, &knobs);
     let hunted = options.what.mutant.is_some();
     let ending = guarded(|| drive(&mut stage, &knobs, &mut nemesis, hunted));
     let simulated_ms = u64::try_from(stage.sim.elapsed().as_millis()).unwrap_or(u64::MAX);
@@ -132,7 +131,8 @@ pub fn run(seed: u64, options: &Options) -> Result<Summary, OpError> {
     let ok = invariants.iter().filter(must).all(|verdict| verdict.held);
     let mut faults = nemesis.counts;
     let replay = options.what.replay(seed);
-    let amendments = count_amendments(&stage.shared);
+    let amendments = effects::count_amendments(&stage.shared);
+    effects::count(&stage.shared, &schedule);
     faults.extend(stage.shared.effects());
     let story = options.drill.as_ref().map(|drill| {
         let mut story = narrator::story(drill, seed, &stage, simulated_ms);
@@ -173,30 +173,17 @@ pub fn run(seed: u64, options: &Options) -> Result<Summary, OpError> {
     })
 }
 
-/// Returns the number of amendments that came into force, and counts their changes as effects.
-fn count_amendments(shared: &RunState) -> u64 {
-    let switches = shared.evidence().switches.clone();
-    let mut seen = BTreeSet::new();
-    for (_, edition) in switches {
-        if !seen.insert(edition) {
-            shared.happened("amendments-undone");
-            continue;
-        }
-        for change in &shared.editions.get(edition).changes {
-            shared.happened(&format!("amended-{}", change.name()));
-        }
-    }
-    seen.iter().filter(|edition| edition.amendment.is_some()).count() as u64
-}
-
 fn knobs(seed: u64, options: &Options) -> Knobs {
-    let mut knobs = match &options.drill {
-        Some(drill) => Knobs {
+    let preset = options.what.mutant.or(options.what.preset);
+    let mut knobs = match (&options.drill, options.what.scenario) {
+        (Some(drill), _) => Knobs {
             // I14 expects every released packet to go out, also those of a stopped sponsor.
             flow: (drill.wants(i14_flow::ID) && !drill.schedule.stops()).then_some(Flow::MustBeSeen),
             ..Knobs::of_drill(seed, drill)
         },
-        None => Knobs::derive(seed),
+        (None, Some(scenario)) => Knobs::plain(seed, scenario),
+        (None, None) if preset.is_some() => Knobs::for_preset(seed),
+        (None, None) => Knobs::derive(seed),
     };
     if options.what.i14 {
         knobs.lengthen_slots();
@@ -204,7 +191,7 @@ fn knobs(seed: u64, options: &Options) -> Knobs {
     if options.what.amend {
         knobs.amend();
     }
-    if let Some(mutant) = options.what.mutant.or(options.what.preset) {
+    if let Some(mutant) = preset {
         mutants::shape(mutant, &mut knobs);
     }
     let drilled = options.drill.as_ref().map(|drill| drill.topology.clone());
@@ -214,6 +201,9 @@ fn knobs(seed: u64, options: &Options) -> Knobs {
     }
     if options.what.moves {
         knobs.move_groups();
+    }
+    if options.what.scenario.is_some() {
+        knobs.pin(&options.what.with);
     }
     knobs.engine = options.what.engine.unwrap_or(knobs.engine);
     knobs

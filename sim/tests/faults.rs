@@ -1,12 +1,14 @@
 //! Runs each kind of fault and every shipped drill. All invariants must hold, and each fault must have a
 //! visible effect.
 //!
-//! Not here: crashes, power cuts and partitions, whose effects the simulator's other tests depend on.
+//! Invariant: a scenario is a drill, or pins its features with `--scenario`. All its faults must happen.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::process::Command;
 use std::sync::Mutex;
+
+use serde_json::Value;
 
 /// Runs at the same time: each computes on one core.
 const AT_ONCE: usize = 2;
@@ -60,12 +62,15 @@ const FAULTS: &[(&str, Effects)] = &[
     ),
     // A packet that the bank may have paid is not refunded to the sponsor when its key is revoked.
     ("drill run paid-then-revoked.toml", &[("bank-paid-silently", 10)]),
-    // After the deadline, what was not paid goes back to the sponsors.
-    ("run --seed 12 --calm", &[("purses-lapsed", 1)]),
     // A follower is killed, and later stops at an embezzled packet, which is never paid.
     (
-        "run --seed 15 --calm --preset instant-unjudged",
-        &[("follower-killed", 1), ("instant-packets-embezzled", 1), ("follower-stopped", 1)],
+        "run --scenario event --with follower --calm --preset instant-unjudged",
+        &[
+            ("follower-killed", 1),
+            ("instant-packets-embezzled", 1),
+            ("follower-stopped", 1),
+            ("gate-refused", 1),
+        ],
     ),
     // A damaged ticket file is issued by its next holder.
     ("drill run ticket-files.toml", &[("damage-ticket-file", 5), ("damaged-file-issued-by-another", 5)]),
@@ -75,20 +80,22 @@ const FAULTS: &[(&str, Effects)] = &[
         &[("burst-shakes", 200), ("devices-failed", 2), ("requests-arrived-twice", 20), ("backlog-most", 20)],
     ),
     (
-        "run --seed 1002 --schedule producers.json",
+        "run --scenario queue --schedule producers.json",
         &[("burst-producers", 1), ("clients-failed", 1), ("enqueue-arrived-twice", 1), ("messages-lost", 1)],
     ),
-    ("run --seed 1002 --calm --preset files-ignored", &[("resources-downloaded", 5)]),
+    ("run --scenario event --calm --preset files-ignored", &[("resources-downloaded", 5)]),
     // A message delayed while clocks are ten minutes ahead still falls due after they are corrected.
-    ("run --seed 1002 --schedule clocks-ahead.json", &[("clock-jump", 1)]),
-    // Packets keep flowing when a zone is far from the leader or the store is slow.
-    ("run --seed 4 --i14 --schedule far-zone.json", &[("latency", 1)]),
-    ("run --seed 6 --i14 --schedule slow-store.json", &[("latency", 2)]),
-    // No quorum, and then the only zone with users is failed over: no packet leaves, and none had to.
-    ("run --seed 383688", &[("lose-disk", 1), ("full-disk", 1)]),
+    ("run --scenario queue --schedule clocks-ahead.json", &[("delayed-with-clock-ahead", 1)]),
+    // Packets keep flowing when a zone is far from the leader.
+    ("run --scenario event --with crowd-in-a --i14 --schedule far-zone.json", &[("latency", 1)]),
+    // The only zone with users is failed over, and then the quorum is lost: no packet leaves, and none had to.
+    (
+        "run --scenario event --i14 --with crowd-in-a,long-faults --schedule no-chance.json",
+        &[("nobody-won", 1)],
+    ),
     // Every attempt of the insider gets an answer in a run without faults.
     (
-        "run --seed 1 --calm --preset proof-ignored",
+        "run --scenario event --calm --preset proof-ignored",
         &[
             ("packets-made-up", 1),
             ("packets-of-others-opened", 1),
@@ -100,10 +107,19 @@ const FAULTS: &[(&str, Effects)] = &[
         ],
     ),
     // A node with a new disk switches the plan, and lacks an amendment that was taken back before.
-    ("run --seed 1798690181 --amend", &[("amendments-undone", 1), ("lose-disk", 1)]),
+    (
+        "run --scenario event --amend --schedule amended-on-new-disk.json",
+        &[("amendments-undone", 1), ("disk-replaced", 1), ("amended-join", 1)],
+    ),
     // Claims grow with a slow store, so that slots still empty: with users in all zones, and in one.
-    ("run --seed 50 --i14 --schedule slow-store.json", &[("latency", 2), ("slots-given-out", 2)]),
-    ("run --seed 63 --nodes-per-zone 1 --i14 --schedule slow-store.json", &[("latency", 2)]),
+    // These three depend on their seeds: about one in twenty narrowly breaks I14 (docs/design/claims.md),
+    // and most leave more than 1 % of a slot. If one fails, fix the claims and keep the seed.
+    ("run --seed 6 --scenario event --i14 --schedule slow-store.json", &[("latency", 2)]),
+    (
+        "run --seed 50 --scenario event --with crowd-in-b --i14 --schedule slow-store.json",
+        &[("latency", 2), ("slots-given-out", 2)],
+    ),
+    ("run --seed 63 --scenario event --with crowd-in-b --i14 --schedule slow-store.json", &[("latency", 2)]),
 ];
 
 /// What drills must show.
@@ -129,24 +145,47 @@ fn run(words: &str, least: Effects) -> Run {
     (words.split(' ').map(word).collect(), least)
 }
 
-/// Returns what was wrong.
-fn play((words, least): &Run) -> Option<String> {
+/// Returns how often each kind of fault stands in the drill or the schedule that the arguments name.
+fn scheduled_faults(words: &[String]) -> BTreeMap<String, u64> {
+    let mut counts = BTreeMap::new();
+    for word in words {
+        let text = || std::fs::read_to_string(word).expect("a scenario's file");
+        let faults = match word.rsplit_once('.') {
+            Some((_, "toml")) => toml::from_str::<Value>(&text()).expect("a drill")["fault"].take(),
+            Some((_, "json")) => serde_json::from_str::<Value>(&text()).expect("a schedule")["faults"].take(),
+            _ => continue,
+        };
+        for fault in faults.as_array().into_iter().flatten() {
+            let kind = fault["kind"].as_str().expect("a fault has a kind");
+            *counts.entry(kind.to_owned()).or_default() += 1;
+        }
+    }
+    counts
+}
+
+/// Returns the summary, or what was wrong.
+fn play((words, least): &Run) -> Result<Value, String> {
     let ran = Command::new(env!("CARGO_BIN_EXE_hongbao-sim")).args(words).args(["-o", "json"]).output();
     let ran = ran.expect("the simulator starts");
     let out = String::from_utf8_lossy(&ran.stdout);
     let err = String::from_utf8_lossy(&ran.stderr);
     if !ran.status.success() {
-        return Some(format!("{words:?}: {}\n{out}\n{err}", ran.status));
+        return Err(format!("{words:?}: {}\n{out}\n{err}", ran.status));
     }
-    let summary: serde_json::Value =
-        serde_json::from_str(out.lines().last().unwrap_or_default()).expect("a summary");
+    let summary: Value = serde_json::from_str(out.lines().last().unwrap_or_default()).expect("a summary");
     let faults: BTreeMap<String, u64> =
         serde_json::from_value(summary["faults"].clone()).expect("counts by name");
     if let Some(name) = faults.keys().find(|name| name.starts_with("not-played")) {
-        return Some(format!("{words:?}: {name}"));
+        return Err(format!("{words:?}: {name}"));
     }
-    let missing = least.iter().find(|(effect, times)| faults.get(*effect).is_none_or(|seen| seen < times));
-    missing.map(|(effect, times)| format!("{words:?}: not {times} {effect}: {faults:?}"))
+    let mut expected = scheduled_faults(words);
+    expected.extend(least.iter().map(|(effect, times)| ((*effect).to_owned(), *times)));
+    let missing =
+        expected.iter().find(|(effect, times)| faults.get(*effect).is_none_or(|seen| seen < *times));
+    match missing {
+        Some((effect, times)) => Err(format!("{words:?}: not {times} {effect}: {faults:?}")),
+        None => Ok(summary),
+    }
 }
 
 fn check(runs: Vec<Run>) {
@@ -156,7 +195,7 @@ fn check(runs: Vec<Run>) {
         for _ in 0..AT_ONCE {
             scope.spawn(|| {
                 while let Some(run) = { waiting.lock().expect("no holder panics").pop() } {
-                    let found = play(&run);
+                    let found = play(&run).err();
                     wrong.lock().expect("no holder panics").extend(found);
                 }
             });
@@ -192,13 +231,32 @@ fn every_shipped_drill_is_played_and_holds() {
 fn the_drill_that_kills_a_zone_holds() {
     let drill = concat!(env!("CARGO_MANIFEST_DIR"), "/../deploy/drills/zone-kill.toml");
     let words = ["drill", "run", drill].map(str::to_owned);
-    check(vec![(words.into(), &[])]);
+    check(vec![(words.into(), &[("power-cut", 1), ("operator", 2)])]);
+}
+
+#[test]
+fn an_amended_event_holds_every_invariant_and_counts_its_amendments() {
+    let effects = &[("amended-lower", 1), ("amended-join", 1), ("amended-raise", 1)];
+    let summary = play(&run("run --scenario event --amend --schedule amendments.json", effects));
+    assert_eq!(summary.expect("the scenario holds")["amendments"], 2);
+}
+
+#[test]
+fn groups_that_move_under_faults_hold_every_invariant() {
+    check(vec![run("run --scenario event --moves --schedule moves.json", &[("groups-moved", 1)])]);
+}
+
+#[test]
+fn a_payer_whose_wall_clock_has_passed_the_deadline_may_send_until_event_time_does() {
+    // Any zone's payer may hold the lease, so each zone's clock is ahead in turn. Later wins lapse.
+    let effects = &[("sent-with-wall-clock-past-deadline", 1), ("purses-lapsed", 1)];
+    check(vec![run("run --scenario event --with deadline --schedule payer-ahead.json", effects)]);
 }
 
 #[test]
 fn the_torn_end_of_a_real_log_is_cut_off_and_nothing_that_was_acknowledged_is_missing() {
     let trace = std::env::temp_dir().join(format!("hongbao-sim-torn-{}.trace", std::process::id()));
-    let words = "run --seed 6 --engine rocks --schedule torn.json --trace";
+    let words = "run --scenario event --engine rocks --schedule torn.json --trace";
     let (mut words, least) = run(words, &[("unsynced-writes-lost", 1)]);
     words.push(trace.display().to_string());
     check(vec![(words, least)]);

@@ -1,9 +1,12 @@
 //! Tests the simulator's command line: equal traces in two processes, a fixed set of seeds, and a mutant that
 //! must be detected.
+//!
+//! Invariant: a test expects of a seed only what every seed must do.
 
 use std::process::Command;
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_hongbao-sim");
+const SCHEDULES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/faults");
 
 /// Runs a command line, which must end with this code; returns its output, and all that it said.
 fn run(line: &str, code: i32) -> (String, String) {
@@ -27,47 +30,30 @@ fn a_fixed_set_of_seeds_holds_every_invariant() {
 }
 
 #[test]
-fn a_seed_with_amendments_holds_every_invariant_and_counts_them() {
-    let (out, said) = run(&format!("{PROGRAM} run --seed 10 --amend --calm --engine memory -o json"), 0);
-    let summary: serde_json::Value = serde_json::from_str(&out).expect("JSON");
-    assert!(summary["amendments"].as_u64() > Some(0), "{said}");
-}
-
-#[test]
-fn a_seed_in_which_groups_move_under_faults_holds_every_invariant() {
-    let (out, said) = run(&format!("{PROGRAM} run --seed 2 --moves --engine memory -o json"), 0);
-    let summary: serde_json::Value = serde_json::from_str(&out).expect("JSON");
-    let verdicts = summary["invariants"].as_array().expect("verdicts");
-    let placement = verdicts.iter().find(|verdict| verdict["id"] == "placement").expect("a verdict");
-    // A cluster has at most six groups, each with one set of voters until it moves.
-    assert!(Some(6) < placement["checked"].as_u64(), "{placement}\n{said}");
-}
-
-#[test]
-fn a_payer_whose_wall_clock_has_passed_the_deadline_may_send_until_event_time_does() {
-    // In this seed, c1 pays shortly before the deadline while its wall clock is 2.8 s ahead.
-    run(&format!("{PROGRAM} run --seed 1798800842"), 0);
-}
-
-#[test]
 #[ignore = "long: 150 nodes"]
 fn an_event_on_150_nodes_holds_every_invariant() {
-    let (out, said) = run(&format!("{PROGRAM} run --seed 3 --nodes-per-zone 50 --moves --calm -o json"), 0);
+    let (out, said) = run(
+        &format!("{PROGRAM} run --seed 3 --scenario event --nodes-per-zone 50 --moves --calm -o json"),
+        0,
+    );
     let summary: serde_json::Value = serde_json::from_str(&out).expect("JSON");
     assert_eq!(summary["nodes"], 150, "{said}");
     assert_eq!(summary["scenario"], "event", "{said}");
+    assert!(summary["faults"]["groups-moved"].as_u64() > Some(0), "{said}");
 }
 
 #[test]
 fn a_claim_from_a_replaced_plan_is_detected() {
-    let (_, said) = run(&format!("{PROGRAM} run --seed 2 --calm --mutant claim-ignores-amendment"), 11);
+    let scenario = format!("--scenario event --schedule '{SCHEDULES}/amendments.json'");
+    let (_, said) = run(&format!("{PROGRAM} run {scenario} --mutant claim-ignores-amendment"), 11);
     assert!(said.contains("outside the plan in force"), "{said}");
 }
 
 #[test]
 fn a_broken_invariant_ends_with_exit_code_11_and_the_command_that_repeats_it() {
-    let (_, said) = run(&format!("{PROGRAM} run --seed 3 --mutant delete-forgotten"), 11);
-    assert!(said.contains("replay: hongbao-sim run --seed 3 --mutant delete-forgotten"), "{said}");
+    let words = "run --seed 3 --calm --scenario event --mutant delete-forgotten --with follower";
+    let (_, said) = run(&format!("{PROGRAM} {words}"), 11);
+    assert!(said.contains(&format!("replay: hongbao-sim {words}")), "{said}");
 }
 
 #[test]
@@ -89,7 +75,12 @@ fn a_seed_that_ends_without_a_verdict_is_a_broken_one_and_has_its_line() {
 fn a_broken_seed_is_shrunk_to_the_faults_it_needs() {
     let least = std::env::temp_dir().join(format!("hongbao-sim-least-{}.json", std::process::id()));
     let out = least.display();
-    run(&format!("{PROGRAM} shrink --seed 3 --mutant delete-forgotten --runs 6 --out {out}"), 0);
+    let scenario = format!("--scenario queue --schedule '{SCHEDULES}/producers.json'");
+    let (_, said) = run(
+        &format!("{PROGRAM} shrink --seed 3 {scenario} --mutant delete-forgotten --runs 6 --out {out}"),
+        0,
+    );
+    assert!(said.contains("0 of 5 faults"), "{said}");
     let left = std::fs::read_to_string(&least).expect("the schedule that is left");
     let left: serde_json::Value = serde_json::from_str(&left).expect("JSON");
     // This mutant shows without any fault.

@@ -65,6 +65,8 @@ pub struct Sent {
     pub node: NodeId,
     /// The event time of the payer's node.
     pub clock: UnixMs,
+    /// The wall clock of its machine, which decides nothing.
+    pub wall_clock: UnixMs,
     pub id: OrderId,
     pub amount: Fen,
 }

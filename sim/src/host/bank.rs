@@ -125,6 +125,7 @@ fn respond(verified: &Verified, secrets: &Secrets, answer: &Answer) -> Response 
 pub struct BankLine {
     wallet: Wallet,
     node: NodeId,
+    wall_clock: SimClock,
     event_clock: OnceLock<Arc<dyn Clock>>,
     shared: Arc<RunState>,
 }
@@ -133,7 +134,13 @@ impl BankLine {
     pub fn new(node: NodeId, clock: &SimClock, shared: &Arc<RunState>) -> BankLine {
         let client = WebClient::over(sim_net(), &address(), ANSWERED_WITHIN);
         let wallet = Wallet::new(client, PATH, Secrets::from_key(&KEY), Arc::new(clock.clone()));
-        BankLine { wallet, node, event_clock: OnceLock::new(), shared: Arc::clone(shared) }
+        BankLine {
+            wallet,
+            node,
+            wall_clock: clock.clone(),
+            event_clock: OnceLock::new(),
+            shared: Arc::clone(shared),
+        }
     }
 
     /// Dates requests by the node's event time. The payer keeps the deadline by it, whatever the wall clock shows.
@@ -151,7 +158,14 @@ impl Provider for BankLine {
     async fn send(&self, transfer: &Transfer) -> Answer {
         let Transfer { id, amount, .. } = *transfer;
         let clock = self.event_clock.get().expect("a payer runs only after its node has started").now();
-        let sent = Sent { at_ms: time::elapsed_ms(), node: self.node, clock, id, amount };
+        let sent = Sent {
+            at_ms: time::elapsed_ms(),
+            node: self.node,
+            clock,
+            wall_clock: self.wall_clock.now(),
+            id,
+            amount,
+        };
         self.shared.evidence().payouts.sent.push(sent);
         self.wallet.send(transfer).await
     }

@@ -42,7 +42,7 @@ pub fn check(history: &PayoutHistory, limits: &Limits) -> Verdict {
 }
 
 fn one_request(history: &PayoutHistory, limits: &Limits, sent: &Sent, findings: &mut Findings) {
-    let Sent { at_ms, node, clock, id, amount } = *sent;
+    let Sent { at_ms, node, clock, id, amount, .. } = *sent;
     findings.must(history.deadline.is_none_or(|deadline| clock < deadline), at(at_ms), || {
         format!("{node} sent order {id} after the deadline")
     });

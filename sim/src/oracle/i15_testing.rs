@@ -45,7 +45,14 @@ pub fn history() -> PayoutHistory {
         let arrived_ms = at_ms + LATENCY_MS;
         let concluded = Some(Decision { at_ms: arrived_ms + LATENCY_MS, state });
         history.stored.insert(id, Stored { amount: WON, at_ms, concluded });
-        history.sent.push(Sent { at_ms, node: node("a1"), clock: UnixMs(at_ms), id, amount: WON });
+        history.sent.push(Sent {
+            at_ms,
+            node: node("a1"),
+            clock: UnixMs(at_ms),
+            wall_clock: UnixMs(at_ms),
+            id,
+            amount: WON,
+        });
         history.bank.received.push((arrived_ms, transfer(WINNER.0, number, WON.get())));
         let decision = Some(Decision { at_ms: arrived_ms, state });
         history

@@ -169,7 +169,7 @@ impl Tools {
         let planned = self.plan_amendment(&base, changes, progress, chance);
         let (dir, said) = planned.inspect_err(|_| self.shared.happened("amendments-not-planned"))?;
         persist(|| async { copies::judge(&dir.push(&self.connected).await?, &dir.roster) }).await?;
-        if chance.random_ratio(1, APPROVED_LATE_ONE_IN) {
+        if self.knobs.approves_late && chance.random_ratio(1, APPROVED_LATE_ONE_IN) {
             self.await_approval(&event, chance).await;
         }
         self.switch(&dir, false).await?;
