@@ -114,16 +114,16 @@ impl OpError {
     }
 
     /// Appends advice on how to check the outcome, if it is unknown.
-    pub fn if_unknown(mut self, cure: &str) -> OpError {
+    pub fn if_unknown(mut self, hint: &str) -> OpError {
         if self.kind == ErrorKind::Unknown {
-            self.message.push_str(&format!("\nThe command may or may not have taken effect: {cure}"));
+            self.message.push_str(&format!("\nThe command may or may not have taken effect: {hint}"));
         }
         self
     }
 
     /// Returns the error of a command that was sent, or tried by a `dry_run`.
-    pub(crate) fn of_command(self, dry_run: bool, cure: &str) -> OpError {
-        if dry_run { self.of_read() } else { self.if_unknown(cure) }
+    pub(crate) fn of_command(self, dry_run: bool, hint: &str) -> OpError {
+        if dry_run { self.of_read() } else { self.if_unknown(hint) }
     }
 
     /// Returns the error of a call that changes nothing, whose outcome is therefore never unknown.
@@ -153,13 +153,13 @@ impl<T> Context<T> for Option<T> {
 
 impl From<KvError> for OpError {
     fn from(error: KvError) -> OpError {
-        let (kind, cure) = match error {
+        let (kind, hint) = match error {
             KvError::Refused(_) => (ErrorKind::Other, ""),
             KvError::Denied(_) => (ErrorKind::Denied, ""),
             KvError::Unavailable(_) => (ErrorKind::Unavailable, WITHOUT_QUORUM),
             KvError::Unknown(_) => (ErrorKind::Unknown, ""),
         };
-        OpError::new(kind, format!("KvSvr: {error}{cure}")).with_cause(error)
+        OpError::new(kind, format!("KvSvr: {error}{hint}")).with_cause(error)
     }
 }
 
@@ -174,13 +174,13 @@ impl From<RecordError> for OpError {
 
 impl From<QueueError> for OpError {
     fn from(error: QueueError) -> OpError {
-        let (kind, cure) = match error {
+        let (kind, hint) = match error {
             QueueError::Refused(_) | QueueError::Capped(_) => (ErrorKind::Other, ""),
             QueueError::Denied(_) => (ErrorKind::Denied, ""),
             QueueError::Unavailable { .. } => (ErrorKind::Unavailable, WITHOUT_QUORUM),
             QueueError::Unknown(_) => (ErrorKind::Unknown, ""),
         };
-        OpError::new(kind, format!("queue: {error}{cure}")).with_cause(error)
+        OpError::new(kind, format!("queue: {error}{hint}")).with_cause(error)
     }
 }
 
@@ -193,7 +193,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_error_names_its_node_once_and_the_cure() {
+    fn an_error_names_its_node_once_and_the_fix() {
         let node: NodeId = "c1".parse().expect("a node");
         let named = |message: &str| OpError::new(ErrorKind::Unavailable, message).of(node).message;
         assert_eq!(named("c1 (127.0.0.1:7023) cannot be reached"), "c1 (127.0.0.1:7023) cannot be reached");

@@ -137,9 +137,10 @@ struct Devices {
 
 impl CrowdOptions {
     fn connections(&self, net: &Arc<dyn Net>) -> Box<dyn Transport> {
-        match self.links.is_empty() {
-            true => Box::new(Connections::new(net, &[&self.edges[..], &self.openers].concat())),
-            false => Box::new(Links::new(net, &self.links)),
+        if self.links.is_empty() {
+            Box::new(Connections::new(net, &[&self.edges[..], &self.openers].concat()))
+        } else {
+            Box::new(Links::new(net, &self.links))
         }
     }
 

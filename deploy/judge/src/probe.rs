@@ -64,8 +64,10 @@ pub struct Probes {
 impl Probes {
     pub fn start(
         kv: &Arc<dyn Kv>,
-        (queue, partitions): (&Arc<dyn Queue>, u32),
-        (witnesses, tickets): (&Witnesses, Unsealer),
+        queue: &Arc<dyn Queue>,
+        partitions: u32,
+        witnesses: &Witnesses,
+        tickets: Unsealer,
         clock: &Arc<dyn Clock>,
     ) -> Probes {
         let stop = Arc::new(AtomicBool::new(false));

@@ -154,8 +154,8 @@ pub async fn run(command: BenchCommand, format: Format) -> Result<()> {
 
 async fn connect(target: &Target) -> Result<Connected> {
     let connected = target.connect()?;
-    let cure = "start a separate cluster for it: `hongbao dev up --dir bench --base-port 17000`";
-    refuse_event(&connected, None, |_| cure.to_owned()).await?;
+    let hint = "start a separate cluster for it: `hongbao dev up --dir bench --base-port 17000`";
+    refuse_event(&connected, None, |_| hint.to_owned()).await?;
     Ok(connected)
 }
 
@@ -166,7 +166,7 @@ async fn check_use_up(dir: &Path, use_up: Option<&str>) -> Result<()> {
 }
 
 /// Rejects a cluster that has an event in any state, because even an ended event has books.
-async fn refuse_event(connected: &Connected, but: Option<&str>, cure: impl Fn(&str) -> String) -> Result<()> {
+async fn refuse_event(connected: &Connected, but: Option<&str>, hint: impl Fn(&str) -> String) -> Result<()> {
     let kv = clients::kv(&connected.cluster, &connected.net, connected.near().await);
     let Some(Versioned { record, .. }) = records::event(&kv).await? else { return Ok(()) };
     let event = record.event;
@@ -174,7 +174,7 @@ async fn refuse_event(connected: &Connected, but: Option<&str>, cure: impl Fn(&s
     ErrorKind::Refused.unless(but == Some(&event), || {
         format!(
             "event {event} is {state} on this cluster, and a benchmark would disturb it; {}",
-            cure(&event)
+            hint(&event)
         )
     })
 }

@@ -32,7 +32,7 @@ use std::process::Command;
 
 use admin::cluster::placement::spread;
 use admin::config::{Cluster, Kv, Listeners, Node, PERSON, Queue, all_roles, read_secret};
-use admin::error::{Context, ErrorKind, Result};
+use admin::error::{Context, ErrorKind, OpError, Result};
 use admin::security::pki::{Authority, PersonRole, Subject};
 use data_encoding::HEXLOWER;
 use payment::payout::settings::Settings;
@@ -138,10 +138,11 @@ impl ClusterDir {
     ) -> Result<ClusterDir> {
         let insecure = purpose == Purpose::Dev { insecure: true };
         let wraps = purpose == Purpose::Production;
-        ErrorKind::Conflict.unless(!dir.join(CLUSTER_FILE).exists(), || {
-            let cure = "choose another directory, or pack its bundles again with `hongbao cluster bundle`";
-            format!("{} holds a cluster already: {cure}", dir.display())
-        })?;
+        if dir.join(CLUSTER_FILE).exists() {
+            let hint = "choose another directory, or pack its bundles again with `hongbao cluster bundle`";
+            let message = format!("{} holds a cluster already: {hint}", dir.display());
+            return Err(OpError::new(ErrorKind::Conflict, message));
+        }
         let secret = || rng::secret_bytes().context(ErrorKind::Other, "generating a secret");
         let key = || SigningKey::generate().context(ErrorKind::Other, "generating a key");
         let session = key()?;
@@ -197,8 +198,8 @@ impl ClusterDir {
     /// Loads an existing directory. Returns `NotFound` if it holds no cluster.
     pub fn load(dir: &Path) -> Result<ClusterDir> {
         let found = fs::canonicalize(dir).ok().filter(|found| found.join(CLUSTER_FILE).exists());
-        let cure = "start one on this machine with `hongbao dev up`, or create one for several machines with `hongbao cluster init`";
-        let missing = format!("{} holds no cluster: {cure}", dir.display());
+        let hint = "start one on this machine with `hongbao dev up`, or create one for several machines with `hongbao cluster init`";
+        let missing = format!("{} holds no cluster: {hint}", dir.display());
         Ok(ClusterDir { dir: found.context(ErrorKind::NotFound, missing)? })
     }
 
@@ -232,9 +233,13 @@ impl ClusterDir {
     pub fn issue_to_all(&self, authority: &Authority, cluster: &Cluster, days: u32) -> Result<()> {
         let before = fs::read(self.certificates().join(format!("{PERSON}.key")));
         let wraps = before.is_ok_and(|file| !wrap::is_plain(&file));
-        ErrorKind::Refused.unless(!wraps || wrap::is_wanted(), || {
-            format!("{PERSON}.key is wrapped, and its replacement would not be: set HONGBAO_WRAP to a wrap command")
-        })?;
+        let lacks_wrapping = wraps && !wrap::is_wanted();
+        if lacks_wrapping {
+            let message = format!(
+                "{PERSON}.key is wrapped, and its replacement would not be: set HONGBAO_WRAP to a wrap command"
+            );
+            return Err(OpError::new(ErrorKind::Refused, message));
+        }
         self.issue(authority, cluster, days, wraps)
     }
 
@@ -262,10 +267,12 @@ impl ClusterDir {
         let cluster = self.cluster()?;
         let node = cluster.node(id)?;
         let own = &node.data_dir;
-        ErrorKind::Refused.unless(!own.join(identity::FILE_NAME).exists(), || {
-            let cure = "bundles are only for clusters that `hongbao cluster init` created";
-            format!("{id} has run in {}, and its disk must not be copied: {cure}", self.dir.display())
-        })?;
+        if own.join(identity::FILE_NAME).exists() {
+            let hint = "bundles are only for clusters that `hongbao cluster init` created";
+            let message =
+                format!("{id} has run in {}, and its disk must not be copied: {hint}", self.dir.display());
+            return Err(OpError::new(ErrorKind::Refused, message));
+        }
         RealDisk.create_dir_all(own).context(ErrorKind::Other, own.display())?;
         let staged = self.dir.join(format!("{id}.packing"));
         let bundle = self.dir.join(format!("{id}.tar"));
@@ -299,9 +306,10 @@ impl ClusterDir {
         for secret in cluster.secrets_of(node).into_iter().filter(|secret| !for_payouts.contains(secret)) {
             let found = read(&secret)?;
             let is_own = secret.ends_with(format!("{}.key", node.id));
-            let content = match is_own && !wrap::is_plain(&found) {
-                true => found,
-                false => file_for(node, &(read_secret(&RealDisk, &secret)? + "\n"))?,
+            let content = if is_own && !wrap::is_plain(&found) {
+                found
+            } else {
+                file_for(node, &(read_secret(&RealDisk, &secret)? + "\n"))?
             };
             let certificate = (is_own || secret.ends_with("edge.key")).then(|| secret.with_extension("crt"));
             for file in is_own.then(|| secret.with_file_name("ca.crt")).into_iter().chain(certificate) {

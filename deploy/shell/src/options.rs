@@ -67,17 +67,17 @@ impl Target {
     pub fn file(&self) -> Result<PathBuf> {
         match self.named(|name| std::env::var_os(name)) {
             (Some(_), Some(_)) => {
-                let cure = "unset one, or give --dir or --cluster";
+                let hint = "unset one, or give --dir or --cluster";
                 let message = format!(
-                    "{DIR_VARIABLE} and {CLUSTER_VARIABLE} are both set, and may name two clusters: {cure}"
+                    "{DIR_VARIABLE} and {CLUSTER_VARIABLE} are both set, and may name two clusters: {hint}"
                 );
                 Err(OpError::new(ErrorKind::Invalid, message))
             }
             (Some(dir), None) => Ok(ClusterDir::load(&dir)?.cluster_file()),
             (None, Some(file)) => Ok(file),
             (None, None) => {
-                let cure = "give its directory with --dir or its cluster.toml with --cluster";
-                let message = format!("which cluster? {cure}, or set {DIR_VARIABLE} or {CLUSTER_VARIABLE}");
+                let hint = "give its directory with --dir or its cluster.toml with --cluster";
+                let message = format!("which cluster? {hint}, or set {DIR_VARIABLE} or {CLUSTER_VARIABLE}");
                 Err(OpError::new(ErrorKind::Invalid, message))
             }
         }
@@ -109,7 +109,7 @@ impl Target {
 
 /// Quotes text for a shell, if it needs that.
 fn shell_word(text: &str) -> String {
-    let is_plain = text.chars().all(|sign| sign.is_alphanumeric() || "/._-".contains(sign));
+    let is_plain = text.chars().all(|character| character.is_alphanumeric() || "/._-".contains(character));
     if is_plain { text.to_owned() } else { format!("'{}'", text.replace('\'', r"'\''")) }
 }
 

@@ -30,8 +30,8 @@ pub fn disk_of(connected: &Connected, node: NodeId) -> BoxFuture<'_, Result<Stri
         let known = connected.cluster.node(node)?;
         let asked = connected.call(known, Method::GET, "/v1/members", Bytes::new()).await;
         let report: MembersReport = asked.map_err(|failure| {
-            let cure = format!("start {node} on an empty data directory first");
-            let message = format!("cannot ask {node} for its new disk ({failure}): {cure}");
+            let hint = format!("start {node} on an empty data directory first");
+            let message = format!("cannot ask {node} for its new disk ({failure}): {hint}");
             OpError::new(failure.kind, message)
         })?;
         Ok(report.disk)
@@ -108,10 +108,11 @@ impl<'a> Change<'a> {
                     Err(failure) => return Err(failure),
                 }
             }
-            ErrorKind::Unavailable.unless(!groups.is_empty(), || {
+            if groups.is_empty() {
                 let reasons = silent.join("\n");
-                format!("no group has a leader now: two of three zones must serve\n{reasons}")
-            })?;
+                let message = format!("no group has a leader now: two of three zones must serve\n{reasons}");
+                return Err(OpError::new(ErrorKind::Unavailable, message));
+            }
             name_leaderless(&mut groups, &self.groups);
             Ok(groups)
         })

@@ -125,8 +125,8 @@ impl NodesRecord {
         file.check_zone(id.zone())?;
         if let Ok(known) = self.apply(file).node(id) {
             ErrorKind::Conflict.unless(without_paths(known) == node, || {
-                let cure = format!("choose another number, or run `hongbao node remove {id}` first");
-                format!("the cluster has a node {id} with other roles or addresses: {cure}")
+                let hint = format!("choose another number, or run `hongbao node remove {id}` first");
+                format!("the cluster has a node {id} with other roles or addresses: {hint}")
             })?;
             // Other nodes may have started with an older file.
             if file.is_voter(id) || self.added.contains(&node) {
@@ -157,13 +157,15 @@ impl NodesRecord {
 
 /// Refuses to remove a voter, and names the command that replaces one.
 pub fn check_no_voter(cluster: &Cluster, id: NodeId) -> Result<()> {
-    ErrorKind::Refused.unless(!cluster.is_voter(id), || {
-        format!(
+    if cluster.is_voter(id) {
+        let message = format!(
             "{id} is the voter of zone {}, and every zone needs one. To move it to another disk or machine, \
              start it there and run `hongbao kv member replace {id} --reason WHY`",
             id.zone()
-        )
-    })
+        );
+        return Err(OpError::new(ErrorKind::Refused, message));
+    }
+    Ok(())
 }
 
 /// Returns a node as all machines describe it.

@@ -23,9 +23,9 @@ pub async fn request(
 ) -> Result<ZoneOutcome> {
     connected.cluster.check_zone(zone)?;
     let request = ZoneRequest { operation: Some(operation_name()?), ..request };
-    let cure = format!("check `hongbao zone list`, or repeat `hongbao zone {verb} {zone}`");
+    let hint = format!("check `hongbao zone list`, or repeat `hongbao zone {verb} {zone}`");
     let last = |node: NodeId| node.zone() == zone;
-    connected.command(last, &format!("/v1/zones/{zone}/{verb}"), (&request, request.dry_run), &cure).await
+    connected.command(last, &format!("/v1/zones/{zone}/{verb}"), (&request, request.dry_run), &hint).await
 }
 
 #[derive(Debug, Serialize)]
@@ -54,8 +54,8 @@ pub async fn drain(connected: &Connected, zone: ZoneId, request: &DrainRequest) 
     let mut outcome = Drained { zone, drained: drain, dry_run, moved: Vec::new(), left: Vec::new() };
     for node in &here {
         let report = connected.call(node, Method::POST, "/v1/drain", body.clone()).await;
-        let cure = "check `hongbao zone list`, or repeat the command";
-        let report: DrainReport = report.map_err(|error: OpError| error.of_command(dry_run, cure))?;
+        let hint = "check `hongbao zone list`, or repeat the command";
+        let report: DrainReport = report.map_err(|error: OpError| error.of_command(dry_run, hint))?;
         outcome.moved.extend(report.moved);
         outcome.left.extend(report.left);
     }

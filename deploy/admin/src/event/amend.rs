@@ -48,10 +48,10 @@ pub struct AmendRequest {
 impl AmendRequest {
     /// Returns the request to switch `event` to the amendment in `build`. `Invalid` if that is an original.
     pub fn new(build: &BuildDir, event: &EventRecord) -> Result<AmendRequest> {
-        let cure = "make one with `hongbao plan amend`";
+        let hint = "make one with `hongbao plan amend`";
         let amendment = build.manifest.edition().amendment;
         let amendment = amendment
-            .context(ErrorKind::Invalid, format_args!("{} is no amendment: {cure}", build.path.display()))?;
+            .context(ErrorKind::Invalid, format_args!("{} is no amendment: {hint}", build.path.display()))?;
         Ok(AmendRequest {
             build: build.manifest.build,
             amendment,
@@ -79,8 +79,8 @@ impl AmendRequest {
 /// `Conflict` if the event changed meanwhile.
 pub fn amend<'a>(connected: &'a Connected, request: &'a AmendRequest) -> BoxFuture<'a, Result<EventOutcome>> {
     Box::pin(async move {
-        let cure = "check `hongbao event show`, or repeat the command, which is safe";
-        connected.command(|_| false, "/v1/amendment", (request, request.dry_run), cure).await
+        let hint = "check `hongbao event show`, or repeat the command, which is safe";
+        connected.command(|_| false, "/v1/amendment", (request, request.dry_run), hint).await
     })
 }
 
@@ -93,8 +93,8 @@ pub fn progress<'a>(
     Box::pin(async move {
         let report = connected.event().await?;
         let now = report.now_ms;
-        let cure = "before `deploy activate`, change a plan by running `hongbao plan build` again";
-        let event = report.event.context(ErrorKind::NotFound, format_args!("no event is active: {cure}"))?;
+        let hint = "before `deploy activate`, change a plan by running `hongbao plan build` again";
+        let event = report.event.context(ErrorKind::NotFound, format_args!("no event is active: {hint}"))?;
         build.check_event(&event)?;
         check_open(&event)?;
         let open = event.slots.iter().map(|window| window.slot).filter(|slot| !event.has_begun(*slot, now));

@@ -75,8 +75,8 @@ pub fn judge(copies: &[NodeCopies], roster: &Roster) -> Result<Vec<String>> {
     let lacking = copies.iter().filter_map(NodeCopies::lack);
     let absent = absent_holders(copies, roster, &zones);
     if short == 0 {
-        let cure = "every file has two verified copies; repeat `hongbao deploy push` when the node is ready";
-        return Ok(lacking.map(|lack| format!("{lack}; {cure}")).chain(absent).collect());
+        let hint = "every file has two verified copies; repeat `hongbao deploy push` when the node is ready";
+        return Ok(lacking.map(|lack| format!("{lack}; {hint}")).chain(absent).collect());
     }
     let mut lines = vec![format!(
         "{short} of {} files would have fewer than two verified copies: fix the problems below and repeat \
@@ -92,11 +92,11 @@ pub fn judge(copies: &[NodeCopies], roster: &Roster) -> Result<Vec<String>> {
 pub fn judge_without(copies: &[NodeCopies], files: &[FileNo], leaving: NodeId) -> Result<Vec<String>> {
     let zones = Zones::of(copies);
     let short = files.iter().filter(|no| zones.count(**no) < ZONES_MIN).count();
-    if 0 < short {
-        let cure = "start the nodes that are down or add others, and run `hongbao deploy push`; or wait until \
+    if short > 0 {
+        let hint = "start the nodes that are down or add others, and run `hongbao deploy push`; or wait until \
                     the last slot is over";
         let what = format!("without {leaving}, {short} ticket files would be in fewer than two zones");
-        let mut lines = vec![format!("{what}: {cure}")];
+        let mut lines = vec![format!("{what}: {hint}")];
         lines.extend(copies.iter().filter_map(NodeCopies::lack));
         return Err(OpError::new(ErrorKind::Refused, lines.join("\n")));
     }
@@ -105,7 +105,7 @@ pub fn judge_without(copies: &[NodeCopies], files: &[FileNo], leaving: NodeId) -
     let warning = format!(
         "without {leaving}, zone {zone} has no copy of {gone} ticket files; the other zones issue their packets"
     );
-    Ok(Vec::from_iter((0 < gone).then_some(warning)))
+    Ok(Vec::from_iter((gone > 0).then_some(warning)))
 }
 
 /// Names the roster's holders that are not in the cluster, unless other nodes of their zones have their files.
@@ -117,9 +117,9 @@ fn absent_holders(copies: &[NodeCopies], roster: &Roster, zones: &Zones) -> Opti
         absent.extend(file.holders.iter().filter(is_missed).copied());
     }
     let names: Vec<String> = absent.iter().map(NodeId::to_string).collect();
-    let cure = "add each with `hongbao node add`, or build the plan with a lower --nodes-per-zone";
+    let hint = "add each with `hongbao node add`, or build the plan with a lower --nodes-per-zone";
     let message =
-        format!("the build has files for nodes that the cluster lacks ({}): {cure}", names.join(", "));
+        format!("the build has files for nodes that the cluster lacks ({}): {hint}", names.join(", "));
     (!absent.is_empty()).then_some(message)
 }
 

@@ -179,15 +179,19 @@ impl BuildDir {
             ErrorKind::Refused.unless(self.manifest.amendments.is_empty(), || {
                 format!("{} is an amendment: switch to it with `hongbao deploy amend`", self.path.display())
             })?;
-            ErrorKind::Refused.unless(!self.disk.exists(&self.begun()), || {
+            if self.disk.exists(&self.begun()) {
                 let why = "its winners hold tickets that this cluster would pay again";
-                format!("build {} was activated before: {why}. Build the plan again", self.manifest.build)
-            })?;
+                let message = format!(
+                    "build {} was activated before: {why}. Build the plan again",
+                    self.manifest.build
+                );
+                return Err(OpError::new(ErrorKind::Refused, message));
+            }
             let entries = u32::try_from(self.manifest.batches.len() + self.manifest.files.len());
             let work = ACTIVATION_PER_ENTRY * entries.expect("the planner limits both");
             let answer = connected.call_any_for(work, Method::PUT, "/v1/event", json_body(&request)?).await;
-            let cure = "check `hongbao slot list`, or repeat the command, which is safe";
-            let outcome: EventOutcome = answer.map_err(|error: OpError| error.of_command(dry_run, cure))?;
+            let hint = "check `hongbao slot list`, or repeat the command, which is safe";
+            let outcome: EventOutcome = answer.map_err(|error: OpError| error.of_command(dry_run, hint))?;
             if outcome.changed {
                 self.note_begun();
             }
@@ -245,8 +249,8 @@ impl BuildDir {
         }
         ErrorKind::Unverified.unless((self.digest, self.signer) == (event.manifest, event.signer), || {
             let why = format!("its manifest or signer differs from what event {id} names");
-            let cure = "use the original directory from `hongbao plan build`";
-            format!("{dir} is not the build directory that was activated: {why}; {cure}")
+            let hint = "use the original directory from `hongbao plan build`";
+            format!("{dir} is not the build directory that was activated: {why}; {hint}")
         })
     }
 

@@ -35,7 +35,7 @@ struct Wanted<'a> {
 }
 
 /// The chunks that one node is asked for in a round.
-struct Errand<'a> {
+struct NodeFetch<'a> {
     node: &'a Node,
     client: HttpClient,
     chunks: Vec<Wanted<'a>>,
@@ -110,9 +110,9 @@ impl<'a> Chunks<'a> {
     }
 
     async fn fetch_round(&mut self) {
-        let mut errands = self.plan_round();
-        let answers = join_all(errands.iter_mut().map(|errand| self.run(errand))).await;
-        for (Errand { node, client, chunks }, answers) in errands.into_iter().zip(answers) {
+        let mut node_fetches = self.plan_round();
+        let answers = join_all(node_fetches.iter_mut().map(|node_fetch| self.run(node_fetch))).await;
+        for (NodeFetch { node, client, chunks }, answers) in node_fetches.into_iter().zip(answers) {
             self.clients.insert(node.id, client);
             let mut answers = answers.into_iter();
             for chunk in chunks {
@@ -135,27 +135,28 @@ impl<'a> Chunks<'a> {
     }
 
     /// Gives each of the next chunks to its least busy holder. Drops those that have no holder left.
-    fn plan_round(&mut self) -> Vec<Errand<'a>> {
-        let mut errands: BTreeMap<NodeId, Errand<'a>> = BTreeMap::new();
+    fn plan_round(&mut self) -> Vec<NodeFetch<'a>> {
+        let mut node_fetches: BTreeMap<NodeId, NodeFetch<'a>> = BTreeMap::new();
         for mut chunk in self.wanted.drain(..CHUNKS_PER_ROUND.min(self.wanted.len())) {
             chunk.holders.retain(|node| !self.silent.contains(&node.id));
-            let load = |node: &&Node| errands.get(&node.id).map_or(0, |errand| errand.chunks.len());
+            let load =
+                |node: &&Node| node_fetches.get(&node.id).map_or(0, |node_fetch| node_fetch.chunks.len());
             let Some(node) = chunk.holders.iter().copied().min_by_key(load) else { continue };
             chunk.holders.retain(|holder| holder.id != node.id);
-            let errand = errands.entry(node.id).or_insert_with(|| {
+            let node_fetch = node_fetches.entry(node.id).or_insert_with(|| {
                 let client = self.clients.remove(&node.id).unwrap_or_else(|| self.connected.client(node));
-                Errand { node, client, chunks: Vec::new() }
+                NodeFetch { node, client, chunks: Vec::new() }
             });
-            errand.chunks.push(chunk);
+            node_fetch.chunks.push(chunk);
         }
-        errands.into_values().collect()
+        node_fetches.into_values().collect()
     }
 
     /// Asks a node for one chunk after the other, until it fails to answer.
-    async fn run(&self, errand: &mut Errand<'_>) -> Vec<Result<Bytes>> {
+    async fn run(&self, node_fetch: &mut NodeFetch<'_>) -> Vec<Result<Bytes>> {
         let mut answers = Vec::new();
-        for chunk in &errand.chunks {
-            let answer = self.read(&mut errand.client, chunk.name).await;
+        for chunk in &node_fetch.chunks {
+            let answer = self.read(&mut node_fetch.client, chunk.name).await;
             let is_silent = answer.as_ref().is_err_and(|failure| failure.is_transient());
             answers.push(answer);
             if is_silent {

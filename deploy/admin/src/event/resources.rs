@@ -112,8 +112,8 @@ impl ResourceDir {
         let zones: BTreeSet<ZoneId> = published.nodes.iter().map(|node| node.zone()).collect();
         ErrorKind::Refused.unless(zones.len() >= 2, || {
             let reasons: Vec<&str> = published.lacking.values().map(String::as_str).collect();
-            let cure = "fix the problems below and repeat the command";
-            format!("fewer than two zones have all files: {cure}\n{}", reasons.join("\n"))
+            let hint = "fix the problems below and repeat the command";
+            format!("fewer than two zones have all files: {hint}\n{}", reasons.join("\n"))
         })?;
         let request = ResourcesRequest { revision, step: ResourceStep::Publish(self.signed.clone()) };
         change(connected, &request).await.map(|_| published)
@@ -165,7 +165,7 @@ fn list(dir: &Path, prefix: &str, found: &mut BTreeMap<String, PathBuf>) -> Resu
             return Err(invalid(
                 "is a link or a special file: replace it with a copy, since a link may lead anywhere",
             ));
-        } else if FILE_BYTES_MAX < metadata.len() || found.len() == FILES_MAX {
+        } else if metadata.len() > FILE_BYTES_MAX || found.len() == FILES_MAX {
             // An operator who names the wrong folder does not wait until all of it is read.
             return Err(invalid("exceeds the limits of a version: at most 1,000 files, each at most 64 MiB"));
         } else {

@@ -103,8 +103,8 @@ impl Refunded {
         match &record {
             Some(EventRecord { event, state, .. }) => {
                 ErrorKind::Refused.unless(*state == EventState::Ended, || {
-                    let cure = "close it, credit its packets, and run `hongbao refund run` first";
-                    format!("event {event} is {}, not ended: {cure}", state.name())
+                    let hint = "close it, credit its packets, and run `hongbao refund run` first";
+                    format!("event {event} is {}, not ended: {hint}", state.name())
                 })?;
             }
             None => {
@@ -154,9 +154,13 @@ pub fn write<'a>(
 /// Refuses to replace anything but an archive of this build. Another event's may be its only copy.
 fn check_replaceable(build: &BuildDir, path: &Path) -> Result<()> {
     let is_own = || archive::build_of(&*build.disk, path).is_ok_and(|found| found == build.manifest.build);
-    ErrorKind::Conflict.unless(!build.disk.exists(path) || is_own(), || {
-        format!("{} exists, and is not an archive of this event: choose another name", path.display())
-    })
+    let is_taken = build.disk.exists(path) && !is_own();
+    if is_taken {
+        let message =
+            format!("{} exists, and is not an archive of this event: choose another name", path.display());
+        return Err(OpError::new(ErrorKind::Conflict, message));
+    }
+    Ok(())
 }
 
 /// Checks that an archive has the cluster's books and records, and every journal entry of the nodes that

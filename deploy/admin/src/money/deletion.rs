@@ -22,7 +22,7 @@ use ticket::money::Fen;
 use world::{NodeId, UnixMs};
 
 use crate::connection::{Connected, REPORT_WITHIN};
-use crate::error::{ErrorKind, Result};
+use crate::error::{ErrorKind, OpError, Result};
 use crate::money::Money;
 use crate::money::archive::{Refunded, check_current};
 
@@ -77,8 +77,8 @@ impl DeleteRequest {
         })?;
         let event = &summary.event;
         ErrorKind::Refused.unless(balances.unpaid().is_zero(), || {
-            let cure = "see `hongbao payout status`, and archive the event when all is paid or lapsed";
-            format!("event {event} still owes its winners {} yuan: {cure}", balances.unpaid())
+            let hint = "see `hongbao payout status`, and archive the event when all is paid or lapsed";
+            format!("event {event} still owes its winners {} yuan: {hint}", balances.unpaid())
         })?;
         ErrorKind::Conflict.unless(balances.digest == summary.balances, || {
             format!("money of event {event} has moved since it was archived: repeat `hongbao event archive`")
@@ -121,10 +121,16 @@ impl DeleteRequest {
 async fn check_no_leak(kv: &dyn Kv, summary: &Summary) -> Result<()> {
     let is_active = records::event(kv).await?.is_some_and(|active| active.record.build == summary.build);
     let keys = records::get::<KeyList>(kv, &key_list_key(summary.build)).await?;
-    ErrorKind::Refused.unless(!is_active || keys.is_none_or(|keys| keys.record.nodes.is_empty()), || {
+    let must_stay = is_active && keys.is_some_and(|keys| !keys.record.nodes.is_empty());
+    if must_stay {
         let why = "the next activation checks that its history.key was replaced";
-        format!("a node was revoked in event {}, and {why}: activate the next event first", summary.event)
-    })
+        let message = format!(
+            "a node was revoked in event {}, and {why}: activate the next event first",
+            summary.event
+        );
+        return Err(OpError::new(ErrorKind::Refused, message));
+    }
+    Ok(())
 }
 
 /// Refuses a build whose event was deleted.

@@ -113,17 +113,19 @@ impl Money {
 /// later opens would undo a credit, and a shorter grace period would void an approval.
 pub fn check_refund_is_due(event: &EventRecord, now: UnixMs) -> Result<()> {
     check_closed(event)?;
-    ErrorKind::Refused.unless(!event.accepts_opens(now), || {
+    if event.accepts_opens(now) {
         let until = event.opens_until_ms.map(|at| local_time(at, &event.timezone)).unwrap_or_default();
-        format!(
+        let message = format!(
             "the packets of event {} can be opened until {until}. Do these steps in order:\n\
              1. Wait until then, or shorten the grace period with `hongbao deploy close --grace TIME --build DIR`.\n\
              2. Credit the pending packets with `hongbao reconcile run --credit`, or pay them with `--release`.\n\
              3. Repeat `hongbao refund run`.\n\
              Give each of these commands the same --build as this one.",
             event.event
-        )
-    })
+        );
+        return Err(OpError::new(ErrorKind::Refused, message));
+    }
+    Ok(())
 }
 
 /// Refuses to refund an event that is open or paused, and lists the missing steps in their order.
@@ -161,10 +163,10 @@ async fn await_openers(connected: &Connected, ended: &EventRecord) {
             let seen = report.is_ok_and(has_seen);
             waiting.retain(|node| !seen || node.id != id);
         }
-        if waiting.is_empty() || OPENERS_STALE_AFTER <= started.elapsed() {
+        if waiting.is_empty() || started.elapsed() >= OPENERS_STALE_AFTER {
             return;
         }
-        if !told && REPORT_WITHIN <= started.elapsed() {
+        if !told && started.elapsed() >= REPORT_WITHIN {
             let nodes: Vec<String> = waiting.iter().map(|node| node.id.to_string()).collect();
             let most = OPENERS_STALE_AFTER.as_secs();
             tracing::warn!("{} may still accept opens; waiting up to {most} s", nodes.join(", "));

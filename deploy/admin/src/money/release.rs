@@ -9,7 +9,7 @@
 
 mod collector;
 mod ending;
-mod pursuit;
+mod follow_loop;
 mod terms;
 
 use std::sync::Arc;
@@ -34,10 +34,10 @@ use ticket::sign::SigningKey;
 use world::{Clock, UnixMs};
 
 use self::collector::Collector;
-pub use self::ending::{Course, Ending, Followed};
-use self::pursuit::Pursuit;
+pub use self::ending::{ApprovedLimits, Ending, Followed};
+use self::follow_loop::FollowLoop;
 pub use self::terms::FORMAT as TERMS_FORMAT;
-use self::terms::{TermsFile, Wish};
+use self::terms::{RequestedTerms, TermsFile};
 use crate::connection::Connected;
 use crate::error::{Context, ErrorKind, OpError, Result};
 use crate::event::distribute::BuildDir;
@@ -150,19 +150,24 @@ impl Treasury {
     pub async fn plan_release(&self, connected: &Connected, options: &ReleaseOptions) -> Result<Terms> {
         self.build.check_deployable()?;
         self.key()?;
-        self.choose_terms(connected, Wish { deadline: options.deadline, until: None }).await
+        self.choose_terms(connected, RequestedTerms { deadline: options.deadline, until: None }).await
     }
 
     /// Returns what [`Treasury::follow`] would ask to have approved. Changes nothing.
-    pub async fn plan_follow(&self, connected: &Connected, options: &FollowOptions) -> Result<Course> {
+    pub async fn plan_follow(
+        &self,
+        connected: &Connected,
+        options: &FollowOptions,
+    ) -> Result<ApprovedLimits> {
         self.build.check_deployable()?;
         settings(connected)?;
         let accept = acceptable(&options.accept)?;
         let ceiling = self.ceiling(options.ceiling)?;
         let until = self.until(options.until).await?;
-        let terms =
-            self.choose_terms(connected, Wish { deadline: options.deadline, until: Some(until) }).await?;
-        Ok(Course { terms, ceiling, until, accept })
+        let terms = self
+            .choose_terms(connected, RequestedTerms { deadline: options.deadline, until: Some(until) })
+            .await?;
+        Ok(ApprovedLimits { terms, ceiling, until, accept })
     }
 
     /// Credits the pending packets and releases the credited ones, as far as `report` covers them. `Refused`
@@ -179,7 +184,7 @@ impl Treasury {
             let terms = self.plan_release(connected, options).await?;
             let totals = report.totals;
             // A differing row may hide a winner whom crediting reinstates.
-            let has_credits = 0 < totals.pending || report.mismatches.contains_key(&FindingKind::Row);
+            let has_credits = totals.pending > 0 || report.mismatches.contains_key(&FindingKind::Row);
             let released = sums(&self.money, self.build.manifest.build).await?.released;
             if !has_credits && totals.credited_fen <= released.get() {
                 return Ok(ReleaseOutcome::default());
@@ -228,8 +233,8 @@ impl Treasury {
         tell: &'a mut (dyn FnMut(&Progress) + Send),
     ) -> BoxFuture<'a, Result<Followed>> {
         Box::pin(async move {
-            let course = self.plan_follow(connected, options).await?;
-            let Course { terms, ceiling, until, accept } = course.clone();
+            let limits = self.plan_follow(connected, options).await?;
+            let ApprovedLimits { terms, ceiling, until, accept } = limits.clone();
             let sources = self.money.sources();
             let releaser = Releaser::new(&self.build.manifest, self.key()?, ceiling);
             let follower = Follower::open(sources.clone(), releaser, &accept);
@@ -239,13 +244,14 @@ impl Treasury {
             let request = Request { terms, ceiling, until: Some(until), accept };
             self.obtain_grant(connected, request, &options.reason).await?;
 
-            let mut pursuit = Pursuit::new(follower, &collector, &self.build, &*sources.clock, &course);
+            let mut follow_loop =
+                FollowLoop::new(follower, &collector, &self.build, &*sources.clock, &limits);
             let ending = tokio::select! {
                 biased;
                 error = collector.run() => Err(error),
-                ending = pursuit.run(tell) => ending,
+                ending = follow_loop.run(tell) => ending,
             };
-            let progress = pursuit.progress();
+            let progress = follow_loop.progress();
             let changes = changes(progress.credited.count, progress.released);
             let followed = match ending {
                 Ok(ending) => Ok(Followed { progress, user_ids: self.user_ids(&ending).await, ending }),
@@ -260,19 +266,23 @@ impl Treasury {
         })
     }
 
-    fn ceiling(&self, wished: Option<Fen>) -> Result<Fen> {
+    fn ceiling(&self, requested: Option<Fen>) -> Result<Fen> {
         let budget = self.build.manifest.amount_fen;
-        let ceiling = wished.unwrap_or(budget);
-        ErrorKind::Invalid.unless(!ceiling.is_zero() && ceiling <= budget, || {
-            format!("--ceiling {ceiling}: give an amount between 0.01 yuan and the budget of {budget} yuan")
-        })?;
+        let ceiling = requested.unwrap_or(budget);
+        let is_out_of_range = ceiling.is_zero() || ceiling > budget;
+        if is_out_of_range {
+            let message = format!(
+                "--ceiling {ceiling}: give an amount between 0.01 yuan and the budget of {budget} yuan"
+            );
+            return Err(OpError::new(ErrorKind::Invalid, message));
+        }
         Ok(ceiling)
     }
 
-    async fn until(&self, wished: Option<UnixMs>) -> Result<UnixMs> {
+    async fn until(&self, requested: Option<UnixMs>) -> Result<UnixMs> {
         let event = self.money.active_event().await?;
-        let until = wished.unwrap_or(event.last_ticket_ends().plus(SETTLED_WITHIN));
-        let (kind, message) = match wished {
+        let until = requested.unwrap_or(event.last_ticket_ends().plus(SETTLED_WITHIN));
+        let (kind, message) = match requested {
             Some(_) => {
                 let shown = local_time(until, &event.timezone);
                 (ErrorKind::Invalid, format!("--until {shown} has passed: give a later time"))
@@ -303,12 +313,12 @@ impl Treasury {
     }
 
     /// Returns the terms in force, or chooses the first ones.
-    async fn choose_terms(&self, connected: &Connected, wish: Wish) -> Result<Terms> {
+    async fn choose_terms(&self, connected: &Connected, requested: RequestedTerms) -> Result<Terms> {
         let settings = settings(connected)?;
         let Some(signed) = self.terms_in_force(connected).await? else {
-            return self.terms.first(settings, wish, self.now());
+            return self.terms.first(settings, requested, self.now());
         };
-        self.terms.check(&signed.terms, settings, wish)?;
+        self.terms.check(&signed.terms, settings, requested)?;
         Ok(signed.terms)
     }
 

@@ -135,9 +135,10 @@ fn show(archive: &Archive, file: &Path, format: Format) -> Result<()> {
     let summary = archive.summary();
     print(format, &describe(archive, file), |_| {
         let event = printable(&summary.event);
-        let findings = match summary.findings.is_empty() {
-            true => "it reconciled without findings".to_owned(),
-            false => format!("findings of reconcile: {}", summary.findings.join(", ")),
+        let findings = if summary.findings.is_empty() {
+            "it reconciled without findings".to_owned()
+        } else {
+            format!("findings of reconcile: {}", summary.findings.join(", "))
         };
         let lines = [
             format!("{}: signed and unaltered, archive {}", file.display(), archive.signed().id()),

@@ -132,9 +132,10 @@ pub async fn refund(command: RefundCommand, format: Format) -> Result<()> {
     refund["refunded_fen"] = json!(refunded_fen);
     refund["already_refunded"] = json!(was_refunded);
     let total = yuan(refunded_fen);
-    let summary = match was_refunded {
-        true => format!("nothing changed: an earlier command already refunded these {total} yuan"),
-        false => format!("{total} yuan refunded"),
+    let summary = if was_refunded {
+        format!("nothing changed: an earlier command already refunded these {total} yuan")
+    } else {
+        format!("{total} yuan refunded")
     };
     print(format, &refund, |_| format!("{}\n{summary}", statement.to_table()))
 }

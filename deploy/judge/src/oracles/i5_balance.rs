@@ -178,14 +178,14 @@ fn one_batch(
         let was = of(last, kind);
         let is = of(now, kind);
         let overdraft = if kind == AccountKind::Escrow { forged } else { 0 };
-        findings.must(!reading.at_once || 0 <= is.saturating_add_unsigned(overdraft), at, || {
+        findings.must(!reading.at_once || is.saturating_add_unsigned(overdraft) >= 0, at, || {
             format!("account {kind} of batch {batch} stands at {is} fen")
         });
         let may_fall = matches!(kind, AccountKind::Escrow | AccountKind::Held);
         findings.must(may_fall || was <= is, at, || {
             format!("account {kind} of batch {batch} fell from {was} to {is} fen")
         });
-        let again = kind == AccountKind::Refunded && 0 < was && was < is;
+        let again = kind == AccountKind::Refunded && was > 0 && was < is;
         findings.must(!again, at, || format!("batch {batch} was refunded {was} fen and then {is}"));
     }
 }

@@ -80,12 +80,12 @@ impl Figures {
     pub fn costs(&self) -> Result<Costs> {
         let ns = |Measured { what, server_us_per_op, .. }: &Measured| {
             let us = server_us_per_op.filter(|us| (0.001..1e6).contains(us));
-            let cure = "measure again with `hongbao bench capacity -o json`";
-            let wrong = format!("the processor time of {what} is missing or invalid: {cure}");
+            let hint = "measure again with `hongbao bench capacity -o json`";
+            let wrong = format!("the processor time of {what} is missing or invalid: {hint}");
             us.map(|us| (us * 1e3) as u64).context(ErrorKind::Invalid, wrong)
         };
         ErrorKind::Invalid
-            .unless(0 < self.processors, || "the figures need at least one processor".to_owned())?;
+            .unless(self.processors > 0, || "the figures need at least one processor".to_owned())?;
         Ok(Costs {
             processors: self.processors,
             shake_ns: ns(&self.shakes)?,
@@ -131,11 +131,11 @@ async fn measure_in(setting: Setting, dir: Option<PathBuf>, seconds: u64) -> Res
         let queue = clients::queue(&stage.connected.cluster, &stage.connected.net, None)?;
         let bench = Bench { stage, queue, callers };
         // Nodes check the sessions, and claim as much as is asked for.
-        bench.load(Act::Shake, 1).await?;
-        let shakes = bench.load(Act::Shake, seconds).await?;
-        let connections = bench.load(Act::Connect, seconds).await?;
+        bench.load(Workload::Shake, 1).await?;
+        let shakes = bench.load(Workload::Shake, seconds).await?;
+        let connections = bench.load(Workload::Connect, seconds).await?;
         bench.stage.set(&[("switch.settling", "off")]).await?;
-        let opens = bench.load(Act::Open, seconds).await?;
+        let opens = bench.load(Workload::Open, seconds).await?;
         let on = [("switch.settling", "on")];
         let ((), settled) = tokio::try_join!(bench.stage.set(&on), bench.settle())?;
         Ok(Figures { processors, shakes, connections, opens, settled })
@@ -144,7 +144,7 @@ async fn measure_in(setting: Setting, dir: Option<PathBuf>, seconds: u64) -> Res
 }
 
 #[derive(Clone, Copy, Debug)]
-enum Act {
+enum Workload {
     Shake,
     Connect,
     Open,
@@ -157,11 +157,11 @@ struct Bench {
 }
 
 impl Bench {
-    async fn load(&self, act: Act, seconds: u64) -> Result<Measured> {
-        let what = match act {
-            Act::Shake => "shakes",
-            Act::Connect => "connections",
-            Act::Open => "opens",
+    async fn load(&self, workload: Workload, seconds: u64) -> Result<Measured> {
+        let what = match workload {
+            Workload::Shake => "shakes",
+            Workload::Connect => "connections",
+            Workload::Open => "opens",
         };
         let clients = u32::try_from(self.callers.len()).expect("at most CALLS_MAX");
         let load = LoadArgs { clients, seconds, size: 0 };
@@ -169,7 +169,7 @@ impl Bench {
             let caller = Arc::clone(&self.callers[client as usize]);
             move |_| {
                 let caller = Arc::clone(&caller);
-                async move { caller.lock().await.act(act).await }
+                async move { caller.lock().await.workload(workload).await }
             }
         });
         let measured = with_server_time(&self.stage.pids, measured).await?;
@@ -229,13 +229,13 @@ struct Caller {
 }
 
 impl Caller {
-    async fn act(&mut self, act: Act) -> Result<(), String> {
-        if let Act::Connect = act {
+    async fn workload(&mut self, workload: Workload) -> Result<(), String> {
+        if let Workload::Connect = workload {
             self.client.transport = Connections::new(&self.net, &self.edge);
         }
-        let done = match act {
-            Act::Shake | Act::Connect => self.shake().await,
-            Act::Open => self.open().await,
+        let done = match workload {
+            Workload::Shake | Workload::Connect => self.shake().await,
+            Workload::Open => self.open().await,
         };
         if done.is_err() {
             // A user who is refused and asks again at once is one caller more.

@@ -155,7 +155,7 @@ impl Filler {
                 let ticket = win(&mut client, &mut session).await?;
                 messages.push(message(&self.opening(user, &ticket)?, &self.limits));
             }
-            if OPENINGS_PER_CALL <= messages.len() {
+            if messages.len() >= OPENINGS_PER_CALL {
                 self.await_backlog(BACKLOG_MAX).await?;
                 self.enqueue(std::mem::take(&mut messages)).await?;
             }

@@ -86,7 +86,7 @@ pub async fn run(args: LinkArgs, format: Format) -> Result<()> {
     let mut packets = Vec::new();
     let thread = crowd_thread()?;
     for in_flight in [1, 16] {
-        let measured = measure((pid, thread.next()), &busy, in_flight, args.seconds).await?;
+        let measured = measure(pid, thread.next(), &busy, in_flight, args.seconds).await?;
         measured.check()?;
         shakes.push(measured);
         let mut won = 0;
@@ -137,12 +137,12 @@ async fn open(place: &Place, login: Login, count: u32) -> Result<Vec<Link>> {
             io::Result::Ok(links)
         });
     }
-    let cure = "links may use a quarter of a node's limit on open files: see `ulimit -Hn`";
+    let hint = "links may use a quarter of a node's limit on open files: see `ulimit -Hn`";
     let mut links = Vec::new();
     // The first failure ends the other workers.
     while let Some(opened) = workers.join_next().await {
         let opened = opened.expect("a worker does not panic");
-        links.extend(opened.context(ErrorKind::Unavailable, format_args!("opening {count} links ({cure})"))?);
+        links.extend(opened.context(ErrorKind::Unavailable, format_args!("opening {count} links ({hint})"))?);
     }
     Ok(links)
 }
@@ -153,7 +153,8 @@ async fn greet(place: &Place, number: u32, token: &str) -> io::Result<Link> {
 
 /// Shakes on all links, each with this number of requests in flight.
 async fn measure(
-    (pid, thread): (u32, &Handle),
+    pid: u32,
+    thread: &Handle,
     shakers: &[Arc<Mutex<Shaker>>],
     in_flight: u64,
     seconds: u64,
@@ -188,7 +189,7 @@ impl Shaker {
         self.link.send((1..=in_flight).map(|id| (id, Call::Shake(shake.clone())))).await?;
         let mut left = in_flight;
         let mut outcome = Ok(());
-        while 0 < left {
+        while left > 0 {
             let reply = self.link.receive().await?;
             left -= u64::from(reply.id != 0);
             match reply.body {

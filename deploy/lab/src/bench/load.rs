@@ -140,7 +140,7 @@ impl Measured {
 
     pub fn check(&self) -> Result<()> {
         let error = self.first_error.as_deref().unwrap_or("no answer in time");
-        ErrorKind::Unavailable.unless(0 < self.ops, || format!("no operation succeeded: {error}"))
+        ErrorKind::Unavailable.unless(self.ops > 0, || format!("no operation succeeded: {error}"))
     }
 }
 

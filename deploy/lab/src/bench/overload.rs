@@ -127,7 +127,7 @@ pub async fn run(args: OverloadArgs, format: Format) -> Result<()> {
     // A node has a third of the users, and for them a quarter of the files that its storage leaves.
     let files = 3_000 + u64::from(args.users) * 11 / 8;
     let mut for_crowd = sched_getaffinity(None).context(ErrorKind::Other, "asking for the processors")?;
-    ErrorKind::Refused.unless(1 < for_crowd.count() && files <= node::raise_descriptors(), || {
+    ErrorKind::Refused.unless(for_crowd.count() > 1 && files <= node::raise_descriptors(), || {
         format!("this benchmark needs two processors (`nproc`) and {files} open files (`ulimit -Hn`), or fewer --users")
     })?;
     let first = (0..CpuSet::MAX_CPU).find(|number| for_crowd.is_set(*number)).expect("there are two");

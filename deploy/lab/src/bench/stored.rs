@@ -72,7 +72,7 @@ struct Step {
 pub async fn run(args: StoredArgs, format: Format) -> Result<()> {
     let packets = args.packets.next_multiple_of(PACKETS_PER_USER_MAX);
     let all = packets * args.steps;
-    ErrorKind::Invalid.unless(args.pad_to.is_none() || 1 < args.steps, || {
+    ErrorKind::Invalid.unless(args.pad_to.is_none() || args.steps > 1, || {
         "--pad-to pads the stores after the first step: set --steps to 2 or more".to_owned()
     })?;
     ErrorKind::Invalid.unless(args.pad_to.is_none_or(|pad_to| packets < pad_to), || {
@@ -88,7 +88,7 @@ pub async fn run(args: StoredArgs, format: Format) -> Result<()> {
         let mut steps = Vec::new();
         let mut padded = 0;
         for first in (0..args.steps).map(|step| step * packets) {
-            if first == packets && 0 < copies {
+            if first == packets && copies > 0 {
                 padded = copies * packets;
                 eprintln!("hongbao: padding the stores with {} packets", grouped(padded));
                 pad(&mut stage, copies).await?;

@@ -220,8 +220,8 @@ fn page(figures: &Value, timeline: &[Moment], verdicts: &[Verdict]) -> String {
     ));
     let unopened = planned - opened;
     if planned < 20 * unopened {
-        let cure = "If this machine is slow, try longer slots: --slot 20";
-        page.push_str(&format!("         {} packets were not opened. {cure}\n", grouped(unopened)));
+        let hint = "If this machine is slow, try longer slots: --slot 20";
+        page.push_str(&format!("         {} packets were not opened. {hint}\n", grouped(unopened)));
     }
     if let Some(ms) = figures["writable_again_ms"].as_u64() {
         let [kv, queue] = ["/kv_writable_again_ms", "/queue_writable_again_ms"].map(count);

@@ -87,7 +87,7 @@ pub async fn play(args: &DemoArgs, workspace: &Workspace) -> Result<Report> {
     let key = SealMaster::load(&*demo.build.disk, &demo.build.path.join("keys/seal.key"));
     let key = key.context(ErrorKind::Other, "reading the key of the tickets")?;
     let tickets = Unsealer::new(key, &demo.event.event, demo.event.build);
-    let probes = Probes::start(&demo.kv, (&demo.queue, partitions), (&witnesses, tickets), &demo.clock);
+    let probes = Probes::start(&demo.kv, &demo.queue, partitions, &witnesses, tickets, &demo.clock);
     let crowd = gather_crowd(&demo, tokens, &witnesses);
     let loss = tokio::select! {
         loss = Box::pin(play_slots(&demo, &crowd)) => loss?,
@@ -305,7 +305,7 @@ async fn settle_up(
     let mismatches = before.totals.mismatches;
     demo.timeline
         .note(format!("reconciled: {credited} yuan credited, {pending} pending, {mismatches} mismatches"));
-    if 0 < before.unjournalled.count {
+    if before.unjournalled.count > 0 {
         let lost = grouped(before.unjournalled.count);
         demo.timeline
             .note(format!("the killed node had not yet journalled {lost} packets; the demo accepts them"));

@@ -58,9 +58,14 @@ impl DevDir {
         if let Ok(dev) = DevDir::load(dir) {
             dev.check(base_port)?;
             payouts.check_same(&dev.cluster()?, &dev.cluster_file())?;
-            ErrorKind::Conflict.unless(!insecure || dev.cluster()?.tls_dir.is_none(), || {
-                format!("{} was created with TLS; use another directory for --insecure", dev.path().display())
-            })?;
+            let would_drop_tls = insecure && dev.cluster()?.tls_dir.is_some();
+            if would_drop_tls {
+                let message = format!(
+                    "{} was created with TLS; use another directory for --insecure",
+                    dev.path().display()
+                );
+                return Err(OpError::new(ErrorKind::Conflict, message));
+            }
             return Ok(dev);
         }
         let base_port = base_port.unwrap_or(BASE_PORT);
@@ -131,7 +136,7 @@ impl DevDir {
             let mut bytes = Vec::new();
             file.read_to_end(&mut bytes)?;
             let tail = String::from_utf8_lossy(&bytes);
-            let cut_line = tail.split_once('\n').filter(|(_, rest)| 0 < start && !rest.is_empty());
+            let cut_line = tail.split_once('\n').filter(|(_, rest)| start > 0 && !rest.is_empty());
             Ok(cut_line.map_or(&*tail, |(_, rest)| rest).to_owned())
         };
         read().unwrap_or_else(|error| format!("(the log cannot be read: {error})"))
@@ -141,8 +146,8 @@ impl DevDir {
     fn check(&self, base_port: Option<u16>) -> Result<()> {
         let nodes = self.cluster()?.nodes;
         if let Some(Node { id, peers, .. }) = nodes.iter().find(|node| !is_here(&node.peers)) {
-            let cure = format!("start each node on its own, with `systemctl start hongbao@{id}`");
-            let message = format!("{id} runs at {peers}, which is another machine: {cure}");
+            let hint = format!("start each node on its own, with `systemctl start hongbao@{id}`");
+            let message = format!("{id} runs at {peers}, which is another machine: {hint}");
             return Err(OpError::new(ErrorKind::Refused, message));
         }
         let Some(asked) = base_port else { return Ok(()) };

@@ -64,8 +64,8 @@ impl Payouts {
         let is_same = self.is_embedded()
             || self.other_wallet()?.as_ref().map(place) == cluster.payout.as_ref().map(place);
         ErrorKind::Conflict.unless(is_same, || {
-            let cure = "edit [payout] and the role payer there, or use another directory";
-            format!("{} has other payouts than these options ask for: {cure}", file.display())
+            let hint = "edit [payout] and the role payer there, or use another directory";
+            format!("{} has other payouts than these options ask for: {hint}", file.display())
         })
     }
 

@@ -60,9 +60,9 @@ pub struct DevWallet {
 impl DevWallet {
     /// Returns the wallet of the dev cluster in `dir`; `NotFound` if it does not pay into the embedded one.
     pub fn load(dir: &Path) -> Result<DevWallet> {
-        let cure =
+        let hint =
             "its cluster.toml names another back end or none; `hongbao dev up` in a new directory has it";
-        let missing = format!("{} does not use the embedded wallet: {cure}", dir.display());
+        let missing = format!("{} does not use the embedded wallet: {hint}", dir.display());
         DevWallet::of(&DevDir::load(dir)?.cluster()?)?.context(ErrorKind::NotFound, missing)
     }
 
@@ -132,8 +132,8 @@ impl DevWallet {
         let wallet = opened.await.context(ErrorKind::Other, "starting the wallet")?;
         eprintln!("hongbao: the wallet serves at {}", embedded::url(self.address));
         wallet.serve().await;
-        let cure = "free space on its disk, and run `hongbao dev up`";
-        Err(OpError::new(ErrorKind::Other, format!("cannot write {}: {cure}", self.journal.display())))
+        let hint = "free space on its disk, and run `hongbao dev up`";
+        Err(OpError::new(ErrorKind::Other, format!("cannot write {}: {hint}", self.journal.display())))
     }
 }
 
@@ -143,8 +143,8 @@ fn explain(error: ControlError) -> OpError {
             OpError::new(ErrorKind::Unavailable, format!("{error}; start it with `hongbao dev up`"))
         }
         ControlError::Rejected(..) | ControlError::Unverified => {
-            let cure = "restart it with `hongbao dev down` and `hongbao dev up`";
-            OpError::new(ErrorKind::Other, format!("{error}; {cure}"))
+            let hint = "restart it with `hongbao dev down` and `hongbao dev up`";
+            OpError::new(ErrorKind::Other, format!("{error}; {hint}"))
         }
     }
 }

@@ -5,7 +5,7 @@
 use std::num::NonZeroU16;
 use std::str::FromStr;
 
-use admin::error::{Context, ErrorKind, Result};
+use admin::error::{Context, ErrorKind, OpError, Result};
 use world::NodeId;
 
 /// Distance between the blocks of two nodes on one host.
@@ -85,8 +85,10 @@ impl PortChoice {
                 format!("--port {prefix}{name} names an unknown node; add that node with --node")
             })?;
             let is_repeated = choices[..at].iter().any(|other| other.node == *node && other.name == *name);
-            ErrorKind::Invalid
-                .unless(!is_repeated, || format!("--port {prefix}{name} is given twice; keep one"))?;
+            if is_repeated {
+                let message = format!("--port {prefix}{name} is given twice; keep one");
+                return Err(OpError::new(ErrorKind::Invalid, message));
+            }
         }
         Ok(())
     }

@@ -20,7 +20,7 @@ use crate::http::{HttpClient, admin_bytes};
 const ZONES_MIN: usize = 2;
 
 /// The chunks of one build on the nodes that answer.
-struct Stock {
+struct ChunkInventory {
     build: BuildId,
     leaving: NodeId,
     held: BTreeMap<NodeId, BTreeSet<ChunkName>>,
@@ -44,9 +44,9 @@ pub async fn hand_over(connected: &Connected, leaving: &Node, force: bool) -> Re
     }
     let mut copied = 0;
     for build in builds {
-        let mut stock = Stock::list(connected, &nodes, build, leaving.id).await?;
-        for name in stock.short() {
-            match stock.spread(name).await {
+        let mut inventory = ChunkInventory::list(connected, &nodes, build, leaving.id).await?;
+        for name in inventory.short() {
+            match inventory.spread(name).await {
                 Ok(()) => copied += 1,
                 Err(failure) if force => tracing::warn!("{failure}"),
                 Err(failure) => return Err(failure),
@@ -56,8 +56,13 @@ pub async fn hand_over(connected: &Connected, leaving: &Node, force: bool) -> Re
     Ok(copied)
 }
 
-impl Stock {
-    async fn list(connected: &Connected, nodes: &[Node], build: BuildId, leaving: NodeId) -> Result<Stock> {
+impl ChunkInventory {
+    async fn list(
+        connected: &Connected,
+        nodes: &[Node],
+        build: BuildId,
+        leaving: NodeId,
+    ) -> Result<ChunkInventory> {
         let path = format!("/v1/builds/{build}/journals");
         let mut held = BTreeMap::new();
         for (id, answer) in connected.ask_all::<BTreeSet<ChunkName>>(nodes, &path, CALL_WITHIN).await {
@@ -68,7 +73,7 @@ impl Stock {
             }
         }
         let clients = nodes.iter().map(|node| (node.id, connected.client(node))).collect();
-        Ok(Stock { build, leaving, held, clients })
+        Ok(ChunkInventory { build, leaving, held, clients })
     }
 
     fn holders(&self, name: ChunkName) -> impl Iterator<Item = NodeId> {
@@ -96,7 +101,7 @@ impl Stock {
         let mut reasons = BTreeSet::new();
         for target in targets {
             for source in &sources {
-                if ZONES_MIN <= zones.len() || zones.contains(&target.zone()) {
+                if zones.len() >= ZONES_MIN || zones.contains(&target.zone()) {
                     break;
                 }
                 match self.copy(name, *source, target).await {
@@ -105,12 +110,12 @@ impl Stock {
                 };
             }
         }
-        if ZONES_MIN <= zones.len() {
+        if zones.len() >= ZONES_MIN {
             return Ok(());
         }
         let what = format!("cannot copy the journal {name} of build {} to two zones", self.build);
-        let cure = "make sure that two zones serve, and repeat the command. If it is damaged, add --force";
-        let mut lines = vec![format!("{what}: {cure}")];
+        let hint = "make sure that two zones serve, and repeat the command. If it is damaged, add --force";
+        let mut lines = vec![format!("{what}: {hint}")];
         lines.extend(reasons);
         Err(OpError::new(ErrorKind::Unavailable, lines.join("\n")))
     }
@@ -139,9 +144,13 @@ mod tests {
             (node, numbers.iter().map(chunk).collect())
         });
         let leaving = "a2".parse().expect("a node");
-        let stock =
-            Stock { build: BuildId([1; 16]), leaving, held: held.collect(), clients: BTreeMap::new() };
-        stock.short().iter().map(|name| name.number).collect()
+        let inventory = ChunkInventory {
+            build: BuildId([1; 16]),
+            leaving,
+            held: held.collect(),
+            clients: BTreeMap::new(),
+        };
+        inventory.short().iter().map(|name| name.number).collect()
     }
 
     #[test]

@@ -11,7 +11,7 @@ use world::{GroupId, NodeId, ZoneId};
 
 use super::{Assignment, Placement};
 use crate::config::{Cluster, QUEUE_GROUPS_FROM};
-use crate::error::{ErrorKind, Result};
+use crate::error::{ErrorKind, OpError, Result};
 
 /// Returns the assignments that spread the groups over all storage nodes. If some are `left_out`, only their
 /// groups move. `Refused` if that leaves a zone without a storage node.
@@ -24,9 +24,12 @@ pub fn evenly(cluster: &Cluster, placement: &Placement, left_out: &[NodeId]) -> 
         let nodes = nodes.filter(|node| node.zone() == zone && !left_out.contains(node));
         let given = nodes.map(|node| (node, 0)).collect();
         let mut spread = Spread { cluster, placement, zone, given, only_empties: !left_out.is_empty() };
-        ErrorKind::Refused.unless(!spread.given.is_empty(), || {
-            format!("zone {zone} would have no storage node left: add one with `hongbao node add --storage`")
-        })?;
+        if spread.given.is_empty() {
+            let message = format!(
+                "zone {zone} would have no storage node left: add one with `hongbao node add --storage`"
+            );
+            return Err(OpError::new(ErrorKind::Refused, message));
+        }
         assignments.extend(spread.kind(&data));
         assignments.extend(spread.kind(&partitions));
     }

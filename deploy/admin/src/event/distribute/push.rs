@@ -94,8 +94,8 @@ impl BuildDir {
         let idle = nodes.find(|node| !node.plays(NodeRole::Access));
         ErrorKind::Refused.unless(idle.is_none(), || {
             let id = idle.map(|node| node.id.to_string()).unwrap_or_default();
-            let cure = "in each zone, give that role to the lowest-numbered nodes";
-            format!("the build has files for {id}, which lacks the role access in cluster.toml: {cure}")
+            let hint = "in each zone, give that role to the lowest-numbered nodes";
+            format!("the build has files for {id}, which lacks the role access in cluster.toml: {hint}")
         })
     }
 }

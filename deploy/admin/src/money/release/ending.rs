@@ -11,7 +11,7 @@ use crate::money::users::UserIds;
 
 /// A follower's options, with the defaults filled in.
 #[derive(Clone, Debug)]
-pub struct Course {
+pub struct ApprovedLimits {
     pub terms: Terms,
     pub ceiling: Fen,
     pub until: UnixMs,

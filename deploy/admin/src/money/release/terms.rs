@@ -33,7 +33,7 @@ struct Pinned {
 
 /// What a command asks of the deadline.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Wish {
+pub(super) struct RequestedTerms {
     pub deadline: Option<UnixMs>,
     /// The follower's end, which the deadline must come after.
     pub until: Option<UnixMs>,
@@ -123,13 +123,14 @@ impl TermsFile {
     }
 
     /// Refuses settings and options that contradict the terms in force.
-    pub fn check(&self, terms: &Terms, settings: &Settings, wish: Wish) -> Result<()> {
+    pub fn check(&self, terms: &Terms, settings: &Settings, requested: RequestedTerms) -> Result<()> {
         check_backend(terms, settings.backend)?;
         let deadline = local_time(terms.deadline_ms, &self.timezone);
-        ErrorKind::Conflict.unless(wish.deadline.is_none_or(|wished| wished == terms.deadline_ms), || {
-            format!("the first release fixed this build's deadline at {deadline}: leave --deadline out")
-        })?;
-        ErrorKind::Invalid.unless(wish.until.is_none_or(|until| until < terms.deadline_ms), || {
+        ErrorKind::Conflict
+            .unless(requested.deadline.is_none_or(|requested| requested == terms.deadline_ms), || {
+                format!("the first release fixed this build's deadline at {deadline}: leave --deadline out")
+            })?;
+        ErrorKind::Invalid.unless(requested.until.is_none_or(|until| until < terms.deadline_ms), || {
             format!(
                 "payouts end at {deadline}, and the follower must end before that: give an earlier --until"
             )
@@ -137,10 +138,11 @@ impl TermsFile {
     }
 
     /// Chooses the terms of a build's first release.
-    pub fn first(&self, settings: &Settings, wish: Wish, now: UnixMs) -> Result<Terms> {
+    pub fn first(&self, settings: &Settings, requested: RequestedTerms, now: UnixMs) -> Result<Terms> {
         let backend = settings.backend;
         let days_max = backend.deadline_days_max();
-        let deadline_ms = wish.deadline.unwrap_or_else(|| default_deadline(settings, wish.until, now));
+        let deadline_ms =
+            requested.deadline.unwrap_or_else(|| default_deadline(settings, requested.until, now));
         let shown = local_time(deadline_ms, &self.timezone);
         ErrorKind::Invalid.unless(now < deadline_ms, || {
             format!("the deadline {shown} has passed: give a later --deadline")
@@ -152,7 +154,7 @@ impl TermsFile {
         )
     })?;
         let terms = Terms { build: self.build, event: self.event.clone(), backend, deadline_ms };
-        self.check(&terms, settings, wish)?;
+        self.check(&terms, settings, requested)?;
         Ok(terms)
     }
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use admin::connection::Connected;
 use admin::error::{ErrorKind, OpError, Result};
 use admin::event::distribute::BuildDir;
-use admin::money::release::{self, Course, Ending, FollowOptions, Followed, Progress, Treasury};
+use admin::money::release::{self, ApprovedLimits, Ending, FollowOptions, Followed, Progress, Treasury};
 use admin::text::{local_time, rfc3339};
 use payment::reconcile::follow::Stop;
 use serde_json::{Value, json};
@@ -32,21 +32,21 @@ pub(super) async fn run(
     format: Format,
 ) -> Result<()> {
     let zone = &build.manifest.timezone;
-    let course = treasury.plan_follow(connected, options).await?;
+    let limits = treasury.plan_follow(connected, options).await?;
     let mut summary = json!({
         "build": build.manifest.build,
-        "terms": terms_json(&course.terms),
-        "ceiling_fen": course.ceiling,
-        "until": rfc3339(course.until),
+        "terms": terms_json(&limits.terms),
+        "ceiling_fen": limits.ceiling,
+        "until": rfc3339(limits.until),
     });
     if dry_run {
-        return print(format, &summary, |_| format!("would follow {}", describe(&course, zone)));
+        return print(format, &summary, |_| format!("would follow {}", describe(&limits, zone)));
     }
     let mut last = None;
     let meter = Meter::lines();
     let mut tell = |progress: &Progress| {
         if last.replace(*progress).is_none() {
-            eprintln!("following {}", describe(&course, zone));
+            eprintln!("following {}", describe(&limits, zone));
         }
         meter.show(|| progress_line(progress));
     };
@@ -74,13 +74,13 @@ pub(super) async fn run(
     followed?.verdict().map_err(|error| OpError::new(error.kind, printable(&error.message)))
 }
 
-fn describe(course: &Course, zone: &str) -> String {
+fn describe(limits: &ApprovedLimits, zone: &str) -> String {
     format!(
         "event {} until {}, up to {} yuan ({})",
-        course.terms.event,
-        local_time(course.until, zone),
-        yuan(course.ceiling.get()),
-        terms_text(&course.terms, zone)
+        limits.terms.event,
+        local_time(limits.until, zone),
+        yuan(limits.ceiling.get()),
+        terms_text(&limits.terms, zone)
     )
 }
 
@@ -92,7 +92,7 @@ fn progress_line(progress: &Progress) -> String {
         (left.count, "left for a full reconcile"),
         (unread_chunks, "journal chunks to read"),
     ];
-    let others = others.into_iter().filter(|(count, _)| 0 < *count);
+    let others = others.into_iter().filter(|(count, _)| *count > 0);
     let others: String = others.map(|(count, what)| format!("; {} {what}", grouped(count))).collect();
     format!("{} released{others}", packets(confirmed.count, confirmed.fen))
 }
@@ -114,18 +114,18 @@ fn summary_lines(progress: &Progress, ending: Option<&Ending>) -> Vec<String> {
         ),
         _ => {}
     }
-    if 0 < unjournalled.count {
+    if unjournalled.count > 0 {
         lines.push(format!(
             "{} wait, because no journal has them; if a node was killed, release them after the event with \
              `hongbao reconcile run --release --accept unjournalled --reason WHY`",
             packets(unjournalled.count, unjournalled.fen)
         ));
     }
-    if 0 < left.count {
+    if left.count > 0 {
         let why = "their key is revoked or they are findings; `hongbao reconcile run --release` decides them";
         lines.push(format!("{} are left, because {why}", packets(left.count, left.fen)));
     }
-    if 0 < ignored_chunks {
+    if ignored_chunks > 0 {
         lines.push(format!(
             "{} journal chunks were ignored; the errors above say why",
             grouped(ignored_chunks)

@@ -45,10 +45,11 @@ impl Payouts {
             (Some(ReleaseOutcome { released, left, is_at_ceiling, .. }), Some(terms)) => {
                 let released = packets(released.packets, released.fen.get());
                 lines.push(format!("{released} released for payment ({})", terms_text(terms, zone)));
-                if 0 < left.count {
-                    let why = match is_at_ceiling {
-                        true => "more was opened than the approved report showed; repeat the command",
-                        false => "the report does not confirm them, or their users' purses are blocked",
+                if left.count > 0 {
+                    let why = if is_at_ceiling {
+                        "more was opened than the approved report showed; repeat the command"
+                    } else {
+                        "the report does not confirm them, or their users' purses are blocked"
                     };
                     lines
                         .push(format!("{} are credited but held back: {why}", packets(left.count, left.fen)));
@@ -58,7 +59,7 @@ impl Payouts {
                 let most = yuan(unreleased.saturating_add(report.totals.pending_fen));
                 lines.push(format!("would release up to {most} yuan ({})", terms_text(terms, zone)));
             }
-            (None, None) if 0 < unreleased => lines.push(format!(
+            (None, None) if unreleased > 0 => lines.push(format!(
                 "{} yuan are credited but not released; nothing of it is paid until `hongbao reconcile run \
                  --release`",
                 yuan(unreleased)

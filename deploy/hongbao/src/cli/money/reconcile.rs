@@ -118,8 +118,14 @@ pub async fn reconcile(command: ReconcileCommand, format: Format) -> Result<()> 
     money.check_meant(args.earlier).await?;
     if !args.release && !args.follow {
         let mut reconciled = check_and_credit(&money, &connected, &args).await?;
-        let books = (&money, Some(&connected));
-        Box::pin(args.statement.compare(books, &build, &args.accept, &mut reconciled.report)).await?;
+        Box::pin(args.statement.compare(
+            &money,
+            Some(&connected),
+            &build,
+            &args.accept,
+            &mut reconciled.report,
+        ))
+        .await?;
         return conclude(reconciled, &money, &build, pays_out, args, format).await;
     }
     let treasury = Treasury::with(money, &build);
@@ -143,7 +149,7 @@ async fn check_archive(file: &Path, args: RunArgs, format: Format) -> Result<()>
     let (archive, build) = args.place.open_archive(file)?;
     let money = admin::money::archive::money(&archive, &build).with_progress(progress::of_reconcile());
     let mut report = admin::money::archive::reconcile(&archive, &money).await?;
-    args.statement.compare((&money, None), &build, &args.accept, &mut report).await?;
+    args.statement.compare(&money, None, &build, &args.accept, &mut report).await?;
     let reconciled = Reconciled { report, credited_now: None, payouts: Payouts::default() };
     conclude(reconciled, &money, &build, archive.summary().has_backend, args, format).await
 }
@@ -174,7 +180,7 @@ async fn check_and_release(
     let Some(outcome) = defer_objection(treasury.release(connected, &report, options).await)? else {
         return Ok(Reconciled { report, credited_now: None, payouts });
     };
-    if 0 < report.totals.pending || 0 < outcome.credited {
+    if report.totals.pending > 0 || outcome.credited > 0 {
         report = treasury.money().reconcile(connected).await?;
     }
     let credited_now = Some(outcome.credited);
@@ -274,13 +280,13 @@ fn show(report: &Report, user_ids: &UserIds, credited_now: Option<u64>, timezone
     }
     if let Some(credited) = credited_now {
         text.push_str(&format!("\n{} pending packets credited", grouped(credited)));
-        if 0 < totals.pending {
+        if totals.pending > 0 {
             let why =
                 "they were opened after the check, or their journal has not arrived yet: repeat the command";
             text.push_str(&format!("; {} are left: {why}", grouped(totals.pending)));
         }
     }
-    if 0 < report.skipped.count {
+    if report.skipped.count > 0 {
         let count = grouped(report.skipped.count);
         let fen = yuan(report.skipped.fen);
         let what = "packets that nodes have claimed but not issued";

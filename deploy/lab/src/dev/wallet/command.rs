@@ -128,9 +128,12 @@ pub async fn run(command: WalletCommand, format: Format) -> Result<()> {
         WalletCommand::Faults { dir: Dir { dir }, faults } => {
             let faults = Faults::from(faults);
             DevWallet::load(&dir)?.set_faults(faults.clone()).await?;
-            print(format, &faults, |faults| match *faults == Faults::default() {
-                true => "the wallet has no faults".to_owned(),
-                false => "the wallet has these faults until it restarts or you replace them".to_owned(),
+            print(format, &faults, |faults| {
+                if *faults == Faults::default() {
+                    "the wallet has no faults".to_owned()
+                } else {
+                    "the wallet has these faults until it restarts or you replace them".to_owned()
+                }
             })
         }
         WalletCommand::Serve(Dir { dir }) => DevWallet::load(&dir)?.serve().await,

@@ -226,14 +226,14 @@ impl Findings<'_> {
         let picture = self.picture;
         let recent = picture.history.iter().rev().take(RECENT_SAMPLES);
         let recent: Vec<Rates> = recent.filter_map(|sample| sample.rates).collect();
-        if recent.iter().any(|rates| 0.0 < rates.failures) {
+        if recent.iter().any(|rates| rates.failures > 0.0) {
             let en = "Users' requests fail even after retries.";
             self.add(Critical, "failures", [en, "用户请求在重试后仍然失败。"], "doctor");
         }
         // At a degrade level, calls are shed on purpose.
         let rules = observed.event().map(|event| event.steering.rules.at(picture.now_ms));
         let is_at_full_service = rules.is_some_and(|rules| rules.degrade == Degrade::L0);
-        if is_at_full_service && recent.iter().any(|rates| 0.0 < rates.shed) {
+        if is_at_full_service && recent.iter().any(|rates| rates.shed > 0.0) {
             let text = ["Nodes are overloaded and shed calls.", "节点过载，正在丢弃请求。"];
             self.add(Warning, "overload", text, "degrade set L2 --ttl 10m --reason overload").needs(Operator);
         }
@@ -241,13 +241,13 @@ impl Findings<'_> {
 
     fn check_queue(&mut self) {
         let Some(queue) = self.picture.queue.fresh().copied() else { return };
-        if QUEUE_AGE_MS_MAX < queue.oldest_age_ms {
+        if queue.oldest_age_ms > QUEUE_AGE_MS_MAX {
             let en = "Opens have waited for settlement for over a minute. They are safe.";
             let zh = "已拆红包等待结算超过一分钟，但不会丢失。";
             let words = "pace 50 --ttl 10m --reason 'the queue backs up'";
             self.add(Warning, "queue_old", [en, zh], words).needs(Operator);
         }
-        if 0 < queue.dead {
+        if queue.dead > 0 {
             let text = [
                 "Some opens could not be settled, and block the refund.",
                 "部分已拆红包无法结算，会阻止退款。",

@@ -118,7 +118,7 @@ pub fn leads(report: &NodeReport, all: &[&GroupReport]) -> Vec<Lead> {
         let parts = report.groups.iter().filter(|group| is_of_kind(group, kind)).filter(is_led).count();
         let existing = all.iter().copied().chain(&report.groups).filter(|group| is_of_kind(group, kind));
         let existing: BTreeSet<u32> = existing.map(|group| group.group).collect();
-        (0 < parts).then_some(Lead { store, parts, of: existing.len() })
+        (parts > 0).then_some(Lead { store, parts, of: existing.len() })
     };
     STORES.into_iter().filter_map(lead).collect()
 }

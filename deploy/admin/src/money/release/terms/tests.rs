@@ -27,20 +27,21 @@ fn file(dir: &TempDir) -> TermsFile {
     }
 }
 
-fn first(settings: &Settings, wish: Wish, now: UnixMs) -> Result<Terms> {
-    file(&tempfile::tempdir().expect("a directory")).first(settings, wish, now)
+fn first(settings: &Settings, requested: RequestedTerms, now: UnixMs) -> Result<Terms> {
+    file(&tempfile::tempdir().expect("a directory")).first(settings, requested, now)
 }
 
 /// Returns a wallet's terms that end after these days.
 fn terms(days: u32) -> Terms {
-    let wish = Wish { deadline: Some(NOW.plus(DAY * days)), until: None };
-    first(&Settings::new(Backend::Wallet), wish, NOW).expect("valid terms")
+    let requested = RequestedTerms { deadline: Some(NOW.plus(DAY * days)), until: None };
+    first(&Settings::new(Backend::Wallet), requested, NOW).expect("valid terms")
 }
 
 #[test]
 fn the_default_deadline_is_the_same_midnight_all_day() {
-    let deadline =
-        |now| first(&Settings::new(Backend::Wallet), Wish::default(), now).expect("terms").deadline_ms;
+    let deadline = |now| {
+        first(&Settings::new(Backend::Wallet), RequestedTerms::default(), now).expect("terms").deadline_ms
+    };
     assert_eq!(deadline(NOW), NOW.plus(14 * DAY + 12 * HOUR));
     assert_eq!(deadline(NOW.plus(11 * HOUR)), deadline(NOW));
 }
@@ -48,13 +49,13 @@ fn the_default_deadline_is_the_same_midnight_all_day() {
 #[test]
 fn the_default_deadline_stays_within_what_the_back_end_remembers() {
     let settings = Settings { deadline_days: Some(28), ..Settings::new(Backend::Alipay) };
-    let terms = first(&settings, Wish::default(), NOW).expect("terms");
+    let terms = first(&settings, RequestedTerms::default(), NOW).expect("terms");
     assert_eq!(terms.deadline_ms, NOW.plus(27 * DAY + 12 * HOUR));
 }
 
 #[test]
 fn the_default_deadline_outlasts_the_follower_or_is_refused() {
-    let until = |days: u32| Wish { deadline: None, until: Some(NOW.plus(DAY * days)) };
+    let until = |days: u32| RequestedTerms { deadline: None, until: Some(NOW.plus(DAY * days)) };
     let settings = Settings::new(Backend::Alipay);
     assert_eq!(first(&settings, until(20), NOW).expect("terms").deadline_ms, NOW.plus(21 * DAY + 12 * HOUR));
     let error = first(&settings, until(30), NOW).expect_err("beyond 28 days");
@@ -64,8 +65,8 @@ fn the_default_deadline_outlasts_the_follower_or_is_refused() {
 #[test]
 fn a_deadline_in_the_past_or_beyond_the_maximum_is_refused() {
     for deadline in [NOW, NOW.plus(81 * DAY)] {
-        let wish = Wish { deadline: Some(deadline), until: None };
-        let error = first(&Settings::new(Backend::Wallet), wish, NOW).expect_err("out of range");
+        let requested = RequestedTerms { deadline: Some(deadline), until: None };
+        let error = first(&Settings::new(Backend::Wallet), requested, NOW).expect_err("out of range");
         assert_eq!(error.kind, ErrorKind::Invalid, "{error}");
     }
 }
@@ -114,9 +115,9 @@ fn an_edited_file_is_refused() {
 fn settings_and_options_cannot_change_terms_in_force() {
     let file = file(&tempfile::tempdir().expect("a directory"));
     let wallet = Settings::new(Backend::Wallet);
-    let wish = |days: u32| Wish { deadline: Some(NOW.plus(DAY * days)), until: None };
-    file.check(&terms(3), &wallet, wish(3)).expect("the same deadline");
-    assert_eq!(file.check(&terms(3), &wallet, wish(4)).expect_err("later").kind, ErrorKind::Conflict);
-    let by_file = file.check(&terms(3), &Settings::new(Backend::File), Wish::default());
+    let requested = |days: u32| RequestedTerms { deadline: Some(NOW.plus(DAY * days)), until: None };
+    file.check(&terms(3), &wallet, requested(3)).expect("the same deadline");
+    assert_eq!(file.check(&terms(3), &wallet, requested(4)).expect_err("later").kind, ErrorKind::Conflict);
+    let by_file = file.check(&terms(3), &Settings::new(Backend::File), RequestedTerms::default());
     assert_eq!(by_file.expect_err("another back end").kind, ErrorKind::Conflict);
 }

@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep};
 use world::Clock;
 
 use super::collector::Collector;
-use super::ending::{Course, Ending};
+use super::ending::{ApprovedLimits, Ending};
 use super::terms::TermsFile;
 use crate::error::{Context, ErrorKind, OpError, Result};
 use crate::event::distribute::BuildDir;
@@ -37,14 +37,14 @@ enum Phase {
     LastSweep,
 }
 
-pub(super) struct Pursuit<'a> {
+pub(super) struct FollowLoop<'a> {
     follower: Follower,
     collector: &'a Collector<'a>,
     /// The directory with which the follower began.
     build: &'a BuildDir,
     clock: &'a dyn Clock,
     /// The terms, ceiling and end that were approved. An amendment does not change them.
-    course: &'a Course,
+    limits: &'a ApprovedLimits,
     phase: Phase,
     ask_at: Instant,
     /// Failures since the last whole round, and the refusals among them.
@@ -52,21 +52,21 @@ pub(super) struct Pursuit<'a> {
     refusals: u32,
 }
 
-impl<'a> Pursuit<'a> {
+impl<'a> FollowLoop<'a> {
     pub fn new(
         follower: Follower,
         collector: &'a Collector<'a>,
         build: &'a BuildDir,
         clock: &'a dyn Clock,
-        course: &'a Course,
-    ) -> Pursuit<'a> {
+        limits: &'a ApprovedLimits,
+    ) -> FollowLoop<'a> {
         let ask_at = Instant::now();
-        Pursuit {
+        FollowLoop {
             follower,
             collector,
             build,
             clock,
-            course,
+            limits,
             phase: Phase::Running,
             ask_at,
             failures: 0,
@@ -80,7 +80,7 @@ impl<'a> Pursuit<'a> {
 
     /// Follows until the end, and tells the progress after each round.
     pub async fn run(&mut self, tell: &mut (dyn FnMut(&Progress) + Send)) -> Result<Ending> {
-        while self.clock.now() < self.course.until {
+        while self.clock.now() < self.limits.until {
             self.follower.add_chunks(self.collector.take());
             let round = self.follower.round().await;
             tell(&self.progress());
@@ -96,7 +96,7 @@ impl<'a> Pursuit<'a> {
     }
 
     async fn after_round(&mut self, pace: Pace) -> Result<Option<Ending>> {
-        if 0 < self.failures {
+        if self.failures > 0 {
             tracing::warn!("the cluster answers again; following goes on");
         }
         self.failures = 0;
@@ -127,7 +127,7 @@ impl<'a> Pursuit<'a> {
     async fn close(&mut self) -> Result<()> {
         match self.phase {
             Phase::Running => self.phase = Phase::Closing(Instant::now()),
-            Phase::Closing(since) if OVER_FOR <= since.elapsed() => match self.collector.fetch_listed().await
+            Phase::Closing(since) if since.elapsed() >= OVER_FOR => match self.collector.fetch_listed().await
             {
                 Ok(()) => {
                     self.follower.sweep_now();
@@ -151,7 +151,7 @@ impl<'a> Pursuit<'a> {
         }
         tracing::warn!("event {} was amended; following goes on with {dir}", event.event);
         let fix = format!("to cover it, restart the follower with --build {dir}");
-        let Course { ceiling, until, .. } = *self.course;
+        let ApprovedLimits { ceiling, until, .. } = *self.limits;
         let budget = found.manifest.amount_fen;
         if self.build.manifest.amount_fen < budget {
             tracing::warn!(
@@ -179,8 +179,8 @@ impl<'a> Pursuit<'a> {
         };
         let is_denied = matches!(error, KvError::Denied(_));
         self.refusals += u32::from(is_denied || matches!(error, KvError::Refused(_)));
-        if REFUSALS_MAX <= self.refusals {
-            if is_denied && self.course.until <= self.clock.now().plus(CLOCKS_DIFFER_MAX) {
+        if self.refusals >= REFUSALS_MAX {
+            if is_denied && self.limits.until <= self.clock.now().plus(CLOCKS_DIFFER_MAX) {
                 return Ok(Some(Ending::Until));
             }
             let mut failure = OpError::from(error);
