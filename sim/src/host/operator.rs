@@ -435,9 +435,9 @@ impl Tools {
 }
 
 /// Returns the error if retrying cannot fix it.
-fn check_repeatable(what: &str, OpError { kind, message }: OpError) -> Result<(), OpError> {
+fn check_repeatable(what: &str, failure: OpError) -> Result<(), OpError> {
     use ErrorKind::{Invalid, InvariantBroken, NotFound, Unhealthy, Unverified};
-    tracing::info!(target: "sim::operator", %what, exit = ?kind, failure = %message, "the attempt failed");
-    let is_final = [Invalid, NotFound, Unverified, Unhealthy, InvariantBroken].contains(&kind);
-    kind.unless(!is_final, || format!("{what}: {message}"))
+    tracing::info!(target: "sim::operator", %what, exit = ?failure.kind, %failure, "the attempt failed");
+    let is_final = [Invalid, NotFound, Unverified, Unhealthy, InvariantBroken].contains(&failure.kind);
+    if is_final { Err(failure.prefixed(what)) } else { Ok(()) }
 }

@@ -54,9 +54,9 @@ async fn carry_out(tools: &Tools, call: OperatorCall) -> bool {
     let id = shared.evidence().commands.invoke(shared.moment(), OPERATOR_CLIENT, None, call);
     let outcome = match send(tools, order).await {
         Ok(reply) => Outcome::Done(reply),
-        Err(OpError { kind: Conflict | Denied | Invalid | NotFound | Refused | Unverified, message }) => {
-            Outcome::Refused(message)
-        }
+        Err(OpError {
+            kind: Conflict | Denied | Invalid | NotFound | Refused | Unverified, message, ..
+        }) => Outcome::Refused(message),
         Err(_) => Outcome::Unknown,
     };
     tracing::info!(target: "sim::operator", %order, ?outcome, "command finished");

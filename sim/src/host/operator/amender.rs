@@ -152,7 +152,7 @@ impl Tools {
         let chance = desk.as_mut().ok_or_else(too_late)?;
         for _ in 1..PLANS {
             match self.amend_once(changes, chance).await {
-                Err(OpError { kind: ErrorKind::Refused | ErrorKind::Conflict, message }) => {
+                Err(OpError { kind: ErrorKind::Refused | ErrorKind::Conflict, message, .. }) => {
                     tracing::info!(target: "sim::operator", failure = %message, "planning again");
                 }
                 answer => return answer,
