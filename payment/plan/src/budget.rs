@@ -1,7 +1,7 @@
 //! The budget: one row per batch, that is, per order of a sponsor. It is read as finance saved it.
 //!
 //! ```text
-//!   bytes --`workbook` or `delimited`--> `sheet` --`header`--> `table` --`batch`--> Budget --> clean CSV
+//!   bytes --`workbook` or `delimited`--> `worksheet` --`header`--> `table` --`batch`--> Budget --> clean CSV
 //!
 //!   batch_id,sponsor_id,sponsor_name,account,kind,count,total_yuan,min_yuan,max_yuan,split,tiers,funded_on
 //!   2,1001,Aurora Soda,ESC-1001-P,picture,20000,23996.58,0.01,6.00,double-mean,,2016-01-20
@@ -18,26 +18,24 @@
 mod batch;
 mod bounds;
 mod column;
-mod date;
 mod delimited;
 mod findings;
-pub mod grid;
 mod header;
-mod number;
 mod role;
-mod sheet;
 mod table;
-mod words;
+mod terms;
 mod workbook;
+mod worksheet;
 
 use std::collections::BTreeSet;
 
+use sheet::workbook::is_workbook;
 use ticket::id::BatchId;
 use ticket::money::Fen;
 use ticket::record::Kind;
 
 pub(crate) use self::column::Column;
-pub(crate) use self::findings::{Fault, Findings, Place};
+pub(crate) use self::findings::Findings;
 use super::input_file::Origin;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -152,9 +150,10 @@ impl Budget {
 
 /// Reads a workbook or a CSV file; its first bytes tell which, not its name.
 pub(crate) fn read(bytes: &[u8], origin: Origin, findings: &mut Findings) -> Budget {
-    let sheet = match workbook::is_workbook(bytes) {
-        true => workbook::read(bytes, findings),
-        false => delimited::read(bytes, origin, findings),
+    let sheet = if is_workbook(bytes) {
+        workbook::read(bytes, findings)
+    } else {
+        delimited::read(bytes, origin, findings)
     };
     match sheet {
         Ok(sheet) => table::read(&sheet, origin, findings),

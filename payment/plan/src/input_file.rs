@@ -11,11 +11,11 @@ use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::ops::RangeInclusive;
 
+use sheet::encoding::{self, SAVE_AS_UTF8};
 use ticket::money::{Fen, MoneyError};
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
-use super::encoding::{self, SAVE_AS_UTF8};
 use super::error::PlanError;
 use super::limits::{ID_BYTES_MAX, NAME_BYTES_MAX};
 

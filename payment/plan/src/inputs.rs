@@ -8,10 +8,11 @@ use std::path::Path;
 
 use jiff::civil::Date;
 use serde::Serialize;
+use sheet::error::{Fault, Place};
 use ticket::money::Fen;
 use world::disk::Disk;
 
-use super::budget::{self, Batch, Budget, Fault, Findings, Place};
+use super::budget::{self, Batch, Budget, Findings};
 use super::error::{CheckError, PlanError, PlanErrors, capped};
 use super::input_file::{InputFile, Origin};
 use super::limits::{BUDGET_BYTES_MAX, SCRIPT_BYTES_MAX};

@@ -18,7 +18,6 @@ mod audit;
 mod budget;
 mod build;
 mod capacity;
-mod encoding;
 mod error;
 mod input_file;
 mod inputs;
@@ -39,7 +38,7 @@ mod template;
 mod verify;
 
 pub use amend::{AmendOptions, AmendSummary, amend};
-pub use budget::{Batch, Budget, Split, Tier, grid};
+pub use budget::{Batch, Budget, Split, Tier};
 pub use build::{BuildOptions, BuildSummary, Watch, build};
 pub use capacity::{Costs, Crowd, GROUPS_MAX, PARTITION_MESSAGES_MAX, Proposal, SlotProposal};
 pub use error::{BuildError, CheckError, PlanError, VerifyError};

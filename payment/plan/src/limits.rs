@@ -1,5 +1,6 @@
 //! Bounds of a plan. The relations at the end hold at compile time.
 
+pub(crate) use sheet::grid::{SHEET_COLUMNS_MAX, TITLE_ROWS_MAX};
 use ticket::id::SERIAL_MAX;
 pub use ticket::limits::AMOUNT_FEN_MAX;
 
@@ -34,14 +35,9 @@ pub(crate) const BUDGET_BYTES_MAX: u64 = 64 << 20;
 pub(crate) const SCRIPT_BYTES_MAX: u64 = 8 << 20;
 /// Bytes of all parts of a workbook, unpacked.
 pub(crate) const UNPACKED_BYTES_MAX: u64 = 128 << 20;
-/// Bytes of a workbook's styles, unpacked. In memory they take many times as much.
-pub(crate) const STYLES_BYTES_MAX: u64 = 16 << 20;
 pub(crate) const SHEETS_MAX: usize = 256;
-/// Rows above a budget's header that are not empty.
-pub(crate) const TITLE_ROWS_MAX: usize = 100;
 /// Rows of a sheet that are not empty: the batches, and room for titles, sums and remarks.
 pub(crate) const SHEET_ROWS_MAX: usize = BATCH_COUNT_MAX + 4096;
-pub(crate) const SHEET_COLUMNS_MAX: usize = 1024;
 pub(crate) const SHEET_CELLS_MAX: usize = 1 << 21;
 /// Text in all cells. A workbook stores equal texts once, so its size does not bound this.
 pub(crate) const SHEET_TEXT_BYTES_MAX: usize = 128 << 20;

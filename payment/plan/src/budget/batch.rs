@@ -6,18 +6,20 @@
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
+use sheet::encoding::is_garbled;
+use sheet::error::{Fault, Place, quoted};
+use sheet::number::{self, DecimalMark, Notation, NumberError, SPREADSHEET_DIGITS, is_digits};
+use sheet::row::{Cell, Form, Row};
+use sheet::{date, words};
 use ticket::id::BatchId;
 use ticket::money::Fen;
 use ticket::record::Kind;
 
 use super::bounds::{self, Order};
 use super::column::Column;
-use super::findings::{Fault, Place, quoted};
 use super::header::Header;
-use super::number::{self, DecimalMark, Notation, NumberError, SPREADSHEET_DIGITS, is_digits};
-use super::sheet::{Cell, Form, Row, Sheet};
-use super::{Batch, Split, Tier, date, words};
-use crate::encoding::is_garbled;
+use super::worksheet::Sheet;
+use super::{Batch, Split, Tier, terms};
 use crate::input_file::Origin;
 use crate::limits::{BATCH_COUNT_MAX, NAME_BYTES_MAX, PACKETS_MAX};
 
@@ -100,7 +102,7 @@ impl<'a> RowReader<'a> {
         let sponsor_id = self.whole(Column::SponsorId, 0..=u64::from(u32::MAX), "use the sponsor's number");
         let sponsor_name = self.name(Column::SponsorName).map(|cell| cell.text.clone());
         let account = self.account();
-        let kind = self.word(Column::Kind, "a kind of packet", "use logo, picture or video", words::kind);
+        let kind = self.word(Column::Kind, "a kind of packet", "use logo, picture or video", terms::kind);
         let count = self.count();
         let total = self.money(Column::Total);
         let order = self.order(count, total);
@@ -289,7 +291,7 @@ impl<'a> RowReader<'a> {
         };
         let order = Order { count, total, min, max, split };
         for (column, fault) in order.faults() {
-            self.note(column, fault.message, fault.cure);
+            self.note(column, fault.message, fault.hint);
         }
         Some(order)
     }
@@ -299,7 +301,7 @@ impl<'a> RowReader<'a> {
             Column::Split,
             "a way to split",
             "use double-mean, lucky, fixed or tiers",
-            words::split,
+            terms::split,
         )?;
         match (&split, self.is_given(Column::Tiers)) {
             (Split::Tiers(_), true) => return self.tiers().map(Split::Tiers),

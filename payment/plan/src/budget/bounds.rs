@@ -1,9 +1,9 @@
 //! The arithmetic of one order: can its total be split into its count of packets, each within its bounds?
 
+use sheet::error::Fault;
 use ticket::money::{Fen, plain_yuan};
 
 use super::column::Column;
-use super::findings::Fault;
 use super::{Split, Tier};
 use crate::limits::AMOUNT_FEN_MAX;
 

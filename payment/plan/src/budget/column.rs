@@ -1,6 +1,6 @@
 //! The columns of a budget and the names that they go by.
 
-use super::words::key;
+use sheet::words::key;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Column {

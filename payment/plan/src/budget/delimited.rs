@@ -1,18 +1,20 @@
 //! A budget as text: CSV with commas, semicolons or tabs. The delimiter is the one that gives the best header.
 
-use super::findings::{Fault, Findings, Place, Refusal, quoted};
-use super::number::DecimalMark;
-use super::sheet::{Cell, Form, Sheet};
-use super::{header, words};
-use crate::encoding::{self, Doubt, SAVE_AS_UTF8};
+use sheet::delimited::{Cleaning, Dialect, Rows};
+use sheet::encoding::{self, Doubt, SAVE_AS_UTF8};
+use sheet::error::{Fault, Place, ReadError, quoted};
+
+use super::findings::Findings;
+use super::header;
+use super::worksheet::Sheet;
 use crate::input_file::Origin;
-use crate::limits::TITLE_ROWS_MAX;
+use crate::limits::{SHEET_COLUMNS_MAX, TITLE_ROWS_MAX};
 
 const DELIMITERS: [u8; 3] = [b',', b';', b'\t'];
 /// Delimiters in one line that make it a row of the table rather than a remark.
 const DELIMITERS_OF_A_ROW: usize = 8;
 
-pub(super) fn read(bytes: &[u8], origin: Origin, findings: &mut Findings) -> Result<Sheet, Refusal> {
+pub(super) fn read(bytes: &[u8], origin: Origin, findings: &mut Findings) -> Result<Sheet, ReadError> {
     let decoded = encoding::decode(bytes);
     if decoded.text.trim().is_empty() {
         return Err(Fault::new("the file is empty", "`hongbao plan init` writes one to start from").of_file());
@@ -41,26 +43,22 @@ fn delimiter_of(text: &str) -> u8 {
 }
 
 /// Reads the first `rows_max` rows that are not empty.
-fn rows(text: &str, delimiter: u8, origin: Origin, rows_max: usize) -> Result<Sheet, Refusal> {
-    let mut builder = csv::ReaderBuilder::new();
-    let mut reader =
-        builder.has_headers(false).flexible(true).delimiter(delimiter).from_reader(text.as_bytes());
+fn rows(text: &str, delimiter: u8, origin: Origin, rows_max: usize) -> Result<Sheet, ReadError> {
+    let cleaning = match origin {
+        Origin::Person => Cleaning::Typed,
+        Origin::Build => Cleaning::Spaces,
+    };
+    // One cell beyond the limit is enough for the sheet to refuse a row.
+    let dialect = Dialect { delimiter, cleaning, cells_max: SHEET_COLUMNS_MAX + 1 };
     let mut sheet = Sheet::default();
-    // Spreadsheets write semicolons where the comma is the decimal mark, but people do so anywhere.
-    sheet.mark = if delimiter == b';' { DecimalMark::Unknown } else { DecimalMark::Point };
-    let mut record = csv::StringRecord::new();
-    let mut breaks_in_cells = 0;
-    while sheet.rows.len() < rows_max {
-        let line = line_of_next_record(text, reader.position());
-        let unreadable = |error| Fault::new(format!("cannot be read as CSV: {error}"), "check the quotes");
-        if !reader.read_record(&mut record).map_err(|error| unreadable(error).at(Place::line(line)))? {
-            break;
+    sheet.mark = dialect.mark();
+    for row in Rows::new(text, dialect) {
+        let row = row?;
+        for cell in row.cells {
+            sheet.push(row.number, row.line, row.fields, cell)?;
         }
-        let number = line.saturating_sub(breaks_in_cells);
-        for (column, field) in record.iter().enumerate() {
-            breaks_in_cells += field.matches('\n').count();
-            let Some(cell) = cell(column, field, origin) else { continue };
-            sheet.push(number, line, Some(record.len()), cell)?;
+        if sheet.rows.len() == rows_max {
+            break;
         }
     }
     Ok(sheet)
@@ -71,34 +69,12 @@ pub(super) fn is_whole_row(text: &str) -> bool {
     text.bytes().filter(|byte| DELIMITERS.contains(byte)).count() >= DELIMITERS_OF_A_ROW
 }
 
-/// Returns the line at which the next record begins: the reader passes over empty lines before it.
-pub(super) fn line_of_next_record(text: &str, position: &csv::Position) -> usize {
-    let rest = text.as_bytes().get(position.byte() as usize..).unwrap_or_default();
-    position.line() as usize + rest.iter().take_while(|byte| **byte == b'\n').count()
-}
-
 /// Refuses a quote that is not closed: in a column that is not read, it would swallow batches unnoticed.
-fn check_quotes(sheet: &Sheet, delimiter: u8) -> Result<(), Refusal> {
+fn check_quotes(sheet: &Sheet, delimiter: u8) -> Result<(), ReadError> {
     let is_row = |line: &str| line.matches(char::from(delimiter)).count() >= DELIMITERS_OF_A_ROW;
     let Some((row, cell)) = sheet.find(|cell| cell.text.lines().skip(1).any(is_row)) else { return Ok(()) };
     let message = "a quote opens here and is not closed, so this cell swallows the next rows";
     Err(Fault::new(message, "close the quote, or remove it").at(sheet.place(row, cell.column)))
-}
-
-pub(super) fn cell(column: usize, field: &str, origin: Origin) -> Option<Cell> {
-    let text = match origin {
-        Origin::Person => words::trimmed(without_text_formula(words::trimmed(field))),
-        Origin::Build => field.trim(),
-    };
-    let is_error = origin == Origin::Person && words::is_error_value(text);
-    let form = if is_error { Form::Error } else { Form::Text };
-    (!text.is_empty()).then(|| Cell { column, text: text.to_owned(), form })
-}
-
-/// Returns the text in `="0123"`, which banks write so that spreadsheets leave a number alone.
-fn without_text_formula(field: &str) -> &str {
-    let inner = field.strip_prefix("=\"").and_then(|rest| rest.strip_suffix('"'));
-    inner.filter(|inner| !inner.contains('"')).unwrap_or(field)
 }
 
 /// Returns the first cell beyond ASCII in the line of a doubt.

@@ -5,34 +5,12 @@
 
 use std::collections::BTreeMap;
 
+use sheet::error::{Fault, Place};
+
 use crate::error::PlanError;
 
 /// Further places of a cause that are named.
 const PLACES_NAMED_MAX: usize = 8;
-/// Characters of a cell that a message repeats.
-const QUOTED_CHARACTERS_MAX: usize = 60;
-
-/// Something that is wrong, and what to do about it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Fault {
-    pub message: String,
-    pub cure: String,
-}
-
-/// A line of a file or a row of a sheet, and perhaps a cell in it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Place {
-    pub line: usize,
-    /// The name that a spreadsheet shows, like `D2` or `Sheet1!D2`.
-    pub cell: Option<String>,
-}
-
-/// A fault after which nothing more is read.
-#[derive(Debug)]
-pub(super) struct Refusal {
-    pub place: Place,
-    pub fault: Fault,
-}
 
 pub(crate) struct Findings {
     file: String,
@@ -50,27 +28,6 @@ struct Cause {
     /// The first of the further places.
     named: Vec<Place>,
     further: usize,
-}
-
-impl Fault {
-    pub fn new(message: impl Into<String>, cure: impl Into<String>) -> Fault {
-        Fault { message: message.into(), cure: cure.into() }
-    }
-
-    pub(super) fn at(self, place: Place) -> Refusal {
-        Refusal { place, fault: self }
-    }
-
-    /// Returns the refusal of a file as a whole.
-    pub(super) fn of_file(self) -> Refusal {
-        self.at(Place::line(1))
-    }
-}
-
-impl Place {
-    pub fn line(line: usize) -> Place {
-        Place { line, cell: None }
-    }
 }
 
 impl Findings {
@@ -101,9 +58,9 @@ impl Findings {
 
 impl Causes {
     fn add(&mut self, place: Place, fault: Fault) {
-        let Some(cause) = self.0.get_mut(&fault.cure) else {
+        let Some(cause) = self.0.get_mut(&fault.hint) else {
             let cause = Cause { first: place, message: fault.message, named: Vec::new(), further: 0 };
-            self.0.insert(fault.cure, cause);
+            self.0.insert(fault.hint, cause);
             return;
         };
         cause.further += 1;
@@ -137,13 +94,5 @@ impl Cause {
             0 => format!("{} (likewise {named})", self.message),
             more => format!("{} (likewise {named} and {more} more)", self.message),
         }
-    }
-}
-
-/// Returns the beginning of a text in quotes, with control characters spelt out.
-pub(super) fn quoted(text: &str) -> String {
-    match text.char_indices().nth(QUOTED_CHARACTERS_MAX) {
-        Some((end, _)) => format!("{:?}…", &text[..end]),
-        None => format!("{text:?}"),
     }
 }

@@ -5,10 +5,13 @@
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
+use sheet::error::{Fault, Place, quoted};
+use sheet::row::{Cell, Row};
+use sheet::words::{folded, key};
+
 use super::column::Column;
-use super::findings::{Fault, Findings, Place, quoted};
-use super::sheet::{Cell, Row, Sheet};
-use super::words::{folded, key};
+use super::findings::Findings;
+use super::worksheet::Sheet;
 use crate::limits::{NAME_BYTES_MAX, TITLE_ROWS_MAX};
 
 /// Known names that make a row the header for certain. A title such as `赞助商 | 青禾茶饮 | 总额 | 600` has fewer.

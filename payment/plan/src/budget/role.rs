@@ -2,11 +2,12 @@
 //!
 //! Invariant: a row with any sign of a batch is never a remark, so no order is dropped with a mere warning.
 
+use sheet::row::{Cell, Form, Row};
+use sheet::words::{self, Sum};
+
 use super::batch::Layout;
 use super::column::Column;
-use super::delimited;
-use super::sheet::{Cell, Form, Row};
-use super::words::{self, Sum};
+use super::{delimited, terms};
 
 /// Values in required columns from which a row is read as a batch: more than half of them.
 const VALUES_OF_A_BATCH: usize = 5;
@@ -33,7 +34,7 @@ impl Role {
         }
         let cell = |column: Column| layout.header.cell(row, column);
         let filled: Vec<Column> = Column::required().filter(|column| cell(*column).is_some()).collect();
-        let has_split = cell(Column::Split).is_some_and(|cell| words::split(&cell.text).is_some());
+        let has_split = cell(Column::Split).is_some_and(|cell| terms::split(&cell.text).is_some());
         let has_id = [Column::BatchId, Column::SponsorId].into_iter().filter_map(cell).any(is_id);
         let has_quantity = [Column::Count, Column::Total].into_iter().filter_map(cell).any(is_quantity);
         let label = row.cells.iter().find_map(|cell| words::sum(&cell.text));
@@ -54,7 +55,7 @@ impl Role {
 
 /// Returns true if the row has a kind of packet in that column, as only batches do.
 pub(super) fn names_a_kind(layout: Layout<'_>, row: &Row) -> bool {
-    layout.header.cell(row, Column::Kind).is_some_and(|cell| words::kind(&cell.text).is_some())
+    layout.header.cell(row, Column::Kind).is_some_and(|cell| terms::kind(&cell.text).is_some())
 }
 
 fn repeats(layout: Layout<'_>, head: &Row, row: &Row) -> bool {
@@ -79,5 +80,5 @@ fn is_quantity(cell: &Cell) -> bool {
 
 /// Returns true for a cell of a batch whose values stand in other columns than they should.
 fn is_misplaced(cell: &Cell) -> bool {
-    delimited::is_whole_row(&cell.text) || words::kind(&cell.text).is_some()
+    delimited::is_whole_row(&cell.text) || terms::kind(&cell.text).is_some()
 }

@@ -5,17 +5,19 @@
 
 use std::collections::BTreeMap;
 
+use sheet::error::{Fault, Place, quoted};
+use sheet::row::{Cell, Form, Row};
+use sheet::words::{self, Sum};
 use ticket::money::Fen;
 
-use super::Budget;
 use super::batch::{Fields, Layout, RowReader};
 use super::bounds::Order;
 use super::column::Column;
-use super::findings::{Fault, Findings, Place, quoted};
+use super::findings::Findings;
 use super::header::Header;
 use super::role::{Role, names_a_kind};
-use super::sheet::{Cell, Form, Row, Sheet, too_many_batches};
-use super::words::{self, Sum};
+use super::worksheet::{Sheet, too_many_batches};
+use super::{Budget, terms};
 use crate::input_file::Origin;
 use crate::limits::{BATCH_COUNT_MAX, PACKETS_MAX, TOTAL_FEN_MAX};
 use crate::tally::Tally;
@@ -119,7 +121,7 @@ impl<'a> Table<'a> {
     }
 
     fn check_unit(&mut self, row: &Row) {
-        let Some(cell) = row.cells.iter().find(|cell| words::names_other_unit(&cell.text)) else { return };
+        let Some(cell) = row.cells.iter().find(|cell| terms::names_other_unit(&cell.text)) else { return };
         let message = format!("{} says that amounts are not in yuan", quoted(&cell.text));
         let fault = Fault::new(message, "write all amounts in yuan, and remove this remark");
         self.has_doubtful_sums = true;

@@ -2,20 +2,22 @@
 //!
 //! Invariant: until [`TableFile::publish`] returns, an existing file at that path is untouched.
 
+mod csv_text;
+
 use std::borrow::Cow;
 use std::io::{self, BufWriter, Write};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 
-use admin::error::{Context, ErrorKind, OpError, Result};
 use rust_xlsxwriter::{Format, Workbook, Worksheet, XlsxError};
 use serde::{Serialize, Serializer};
 use ticket::money::Fen;
 use world::disk::{Disk, Draft, RealDisk};
 
-use super::csv_text::cell;
+use self::csv_text::cell;
+use crate::error::WriteError;
 
-pub(crate) struct Column {
+pub struct Column {
     pub name: &'static str,
     /// Width in a workbook, in characters.
     pub width: u8,
@@ -23,13 +25,13 @@ pub(crate) struct Column {
 
 /// The columns of a table, and the name of its sheet in a workbook.
 #[derive(Clone, Copy)]
-pub(crate) struct Layout {
+pub struct Layout {
     pub sheet: &'static str,
     pub columns: &'static [Column],
 }
 
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Cell<'a> {
+pub enum Cell<'a> {
     /// Text that a user, a sponsor or a back end chose. In CSV it is marked if a spreadsheet would change it.
     Text(&'a str),
     /// Text of our own, such as an id or a time, which is written as it is.
@@ -51,24 +53,21 @@ const FEN_PER_YUAN: f64 = 100.0;
 const EXACT_MAX: u64 = 999_999_999_999_999;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum FileKind {
+pub enum FileKind {
     Csv,
     Xlsx,
     JsonLines,
 }
 
 impl FileKind {
-    /// Chooses the format by the extension of a path. Returns `Invalid` for an unknown one.
-    pub fn of(path: &Path) -> Result<FileKind> {
+    /// Chooses the format by the extension of a path.
+    pub fn of(path: &Path) -> Result<FileKind, WriteError> {
         let ending = path.extension().unwrap_or_default().to_string_lossy().to_lowercase();
         match ending.as_str() {
             "csv" => Ok(FileKind::Csv),
             "xlsx" => Ok(FileKind::Xlsx),
             "jsonl" | "ndjson" => Ok(FileKind::JsonLines),
-            _ => {
-                let message = format!("--out {}: the name must end in .xlsx, .csv or .jsonl", path.display());
-                Err(OpError::new(ErrorKind::Invalid, message))
-            }
+            _ => Err(WriteError::UnknownExtension { path: path.to_owned(), known: ".xlsx, .csv or .jsonl" }),
         }
     }
 }
@@ -100,7 +99,7 @@ impl Serialize for Cell<'_> {
 }
 
 /// Adapter that lets the libraries write to a draft.
-pub(super) struct Output(pub Box<dyn Draft>);
+struct Output(Box<dyn Draft>);
 
 impl Write for Output {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
@@ -119,30 +118,53 @@ enum Encoder {
     JsonLines(&'static [Column], BufWriter<Output>),
 }
 
-pub(crate) struct TableFile {
+pub struct TableFile {
     path: PathBuf,
     encoder: Encoder,
 }
 
 impl TableFile {
-    pub fn create(path: &Path, kind: FileKind, layout: Layout) -> Result<TableFile> {
-        let encoder = Encoder::new(path, kind, layout).context(ErrorKind::Other, writing(path))?;
+    pub fn create(path: &Path, kind: FileKind, layout: Layout) -> Result<TableFile, WriteError> {
+        let encoder = Encoder::new(path, kind, layout).map_err(WriteError::at(path))?;
         Ok(TableFile { path: path.to_owned(), encoder })
     }
 
     /// Adds a row, with one cell for each column.
-    pub fn add(&mut self, cells: &[Cell<'_>]) -> Result<()> {
-        self.encoder.add(cells).or_else(|error| Err(error).context(ErrorKind::Other, writing(&self.path)))
+    pub fn add(&mut self, cells: &[Cell<'_>]) -> Result<(), WriteError> {
+        self.encoder.add(cells).map_err(WriteError::at(&self.path))
     }
 
     /// Puts the file in its place, durably.
-    pub fn publish(self) -> Result<()> {
-        self.encoder.publish().context(ErrorKind::Other, writing(&self.path))
+    pub fn publish(self) -> Result<(), WriteError> {
+        self.encoder.publish().map_err(WriteError::at(&self.path))
     }
 }
 
-fn writing(path: &Path) -> String {
-    format!("writing {}", path.display())
+/// A text file in a format of the caller's own, which appears whole as a table does.
+pub struct TextFile {
+    path: PathBuf,
+    output: BufWriter<Output>,
+}
+
+impl TextFile {
+    pub fn create(path: &Path) -> Result<TextFile, WriteError> {
+        let draft = RealDisk.draft(path).map_err(WriteError::at(path))?;
+        Ok(TextFile { path: path.to_owned(), output: BufWriter::new(Output(draft)) })
+    }
+
+    pub fn add(&mut self, text: &str) -> Result<(), WriteError> {
+        self.output.write_all(text.as_bytes()).map_err(WriteError::at(&self.path))
+    }
+
+    /// Puts the file in its place, durably.
+    pub fn publish(self) -> Result<(), WriteError> {
+        publish(self.output).map_err(WriteError::at(&self.path))
+    }
+}
+
+fn publish(output: BufWriter<Output>) -> io::Result<()> {
+    let Output(draft) = output.into_inner().map_err(io::IntoInnerError::into_error)?;
+    draft.publish()
 }
 
 impl Encoder {
@@ -188,8 +210,7 @@ impl Encoder {
             }
             Encoder::JsonLines(_, output) => output,
         };
-        let Output(draft) = output.into_inner().map_err(io::IntoInnerError::into_error)?;
-        draft.publish()
+        publish(output)
     }
 }
 
@@ -271,7 +292,7 @@ impl Sheets {
 
 /// Returns a number as the float that a cell holds, unless a spreadsheet would round it.
 fn exact(number: u64) -> Result<f64, XlsxError> {
-    if EXACT_MAX < number {
+    if number > EXACT_MAX {
         return Err(XlsxError::ParameterError(format!("{number} has too many digits for a spreadsheet")));
     }
     Ok(number as f64)

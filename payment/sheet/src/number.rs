@@ -7,12 +7,12 @@
 
 use ticket::money::Fen;
 
-use super::words::folded;
+use crate::words::folded;
 
 const GROUP_DIGITS: usize = 3;
 const FEN_DIGITS: usize = 2;
 /// Digits that spreadsheets keep of a number. What a float has beyond them is noise.
-pub(super) const SPREADSHEET_DIGITS: usize = 15;
+pub const SPREADSHEET_DIGITS: usize = 15;
 /// Digits behind the fen that have to be all 0 or all 9 for the rest to count as noise.
 const GUARD_DIGITS: usize = 3;
 
@@ -21,7 +21,7 @@ const MONEY_UNITS: [&str; 5] = ["元", "yuan", "cny", "rmb", "¥"];
 const COUNT_UNITS: [&str; 2] = ["个", "份"];
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum DecimalMark {
+pub enum DecimalMark {
     #[default]
     Point,
     Comma,
@@ -30,14 +30,14 @@ pub(super) enum DecimalMark {
 
 /// The way in which the digits of a cell came about.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Notation {
+pub enum Notation {
     /// A number of a workbook: no groups, and a point before the decimals.
     Stored,
     Typed(DecimalMark),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum NumberError {
+pub enum NumberError {
     Malformed,
     Negative,
     /// The mark may stand before thousands or before decimals.
@@ -79,20 +79,20 @@ impl DecimalMark {
 }
 
 /// Reads an amount in yuan.
-pub(super) fn money(text: &str, notation: Notation) -> Result<Fen, NumberError> {
+pub fn money(text: &str, notation: Notation) -> Result<Fen, NumberError> {
     let text = folded(text);
     let number = decimal(without_units(&text, &CURRENCIES, &MONEY_UNITS), notation)?;
     number.scaled(FEN_DIGITS).map(Fen::new)
 }
 
 /// Reads a count or an id.
-pub(super) fn whole(text: &str, notation: Notation) -> Result<u64, NumberError> {
+pub fn whole(text: &str, notation: Notation) -> Result<u64, NumberError> {
     let text = folded(text);
     decimal(without_units(&text, &[], &COUNT_UNITS), notation)?.scaled(0)
 }
 
 /// Returns true for `6.22202E+18`.
-pub(super) fn is_scientific(text: &str) -> bool {
+pub fn is_scientific(text: &str) -> bool {
     let Some((mantissa, exponent)) = text.split_once(['e', 'E']) else { return false };
     let (first, decimals) = mantissa.split_once(['.', ',']).unwrap_or((mantissa, "0"));
     // An account may well be called `1E5`.
@@ -101,7 +101,7 @@ pub(super) fn is_scientific(text: &str) -> bool {
     is_marked && first.len() == 1 && [first, decimals, exponent].into_iter().all(is_digits)
 }
 
-pub(super) fn is_digits(text: &str) -> bool {
+pub fn is_digits(text: &str) -> bool {
     !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit())
 }
 
@@ -134,7 +134,7 @@ fn decimal(text: &str, notation: Notation) -> Result<Decimal, NumberError> {
 
 /// Returns the decimal mark of one number; `None` if it has no decimals.
 fn decimal_mark(text: &str, usual: DecimalMark) -> Result<Option<char>, NumberError> {
-    let Some(last) = text.chars().rfind(|sign| matches!(sign, '.' | ',')) else { return Ok(None) };
+    let Some(last) = text.chars().rfind(|character| matches!(character, '.' | ',')) else { return Ok(None) };
     let Some((before, behind)) = text.rsplit_once(last) else { return Ok(None) };
     if before.contains(last) {
         return Ok(None);
@@ -155,7 +155,7 @@ fn is_first_group(digits: &str) -> bool {
 
 /// Returns the digits of `1,200,000`; `None` unless all groups but the first have three.
 fn ungrouped(text: &str) -> Option<String> {
-    let Some(separator) = text.chars().find(|sign| matches!(sign, ',' | '.' | ' ' | '\'')) else {
+    let Some(separator) = text.chars().find(|character| matches!(character, ',' | '.' | ' ' | '\'')) else {
         return is_digits(text).then(|| text.to_owned());
     };
     let mut groups = text.split(separator);

@@ -1,57 +1,23 @@
 //! The cells of a budget, from a workbook or a CSV file alike.
 //!
-//! Only cells that hold something are kept, so a value far from the table costs no more than one beside it.
-//!
 //! Invariant: a sheet is within the limits. Reading stops at the first row that exceeds one.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
-use super::date::Epoch;
-use super::findings::{Fault, Place, Refusal};
-use super::number::DecimalMark;
+use sheet::date::Epoch;
+use sheet::error::{Fault, Place, ReadError};
+use sheet::number::DecimalMark;
+use sheet::row::{Cell, Row, cell_name};
+
 use crate::limits::{
     BATCH_COUNT_MAX, SHEET_CELLS_MAX, SHEET_COLUMNS_MAX, SHEET_ROWS_MAX, SHEET_TEXT_BYTES_MAX,
 };
 
-const LETTERS: usize = 26;
-
-/// The way in which a cell stores its value.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Form {
-    Text,
-    Number,
-    /// A number that is formatted as a date. Some money formats look like dates, so the column decides.
-    Date,
-    /// A spreadsheet's error value, such as `#REF!`.
-    Error,
-    /// A formula without a result, or with the 0 that programs write which do not calculate.
-    Uncalculated,
-}
-
-#[derive(Clone, Debug)]
-pub(super) struct Cell {
-    /// Position from 0.
-    pub column: usize,
-    /// The value; of a number its decimal digits, without an exponent.
-    pub text: String,
-    pub form: Form,
-}
-
-#[derive(Debug)]
-pub(super) struct Row {
-    /// Number from 1, as a spreadsheet shows it.
-    pub number: usize,
-    /// Line in a text file, where a cell may have several; in a workbook the row's number.
-    pub line: usize,
-    /// Number of fields in a text file, empty ones included.
-    pub fields: Option<usize>,
-    pub cells: Vec<Cell>,
-}
-
 #[derive(Debug, Default)]
 pub(super) struct Sheet {
     /// Name within a workbook.
-    pub name: Option<String>,
+    pub name: Option<Arc<str>>,
     /// Rows that are not empty, from the top.
     pub rows: Vec<Row>,
     /// Day from which a workbook counts its dates.
@@ -64,18 +30,6 @@ pub(super) struct Sheet {
     text_bytes: usize,
 }
 
-impl Cell {
-    pub fn is_number(&self) -> bool {
-        matches!(self.form, Form::Number | Form::Date)
-    }
-}
-
-impl Row {
-    pub fn cell(&self, column: usize) -> Option<&Cell> {
-        self.cells.iter().find(|cell| cell.column == column)
-    }
-}
-
 impl Sheet {
     /// Adds a cell to the row of this number, which is the last one or a new one.
     pub fn push(
@@ -84,13 +38,21 @@ impl Sheet {
         line: usize,
         fields: Option<usize>,
         cell: Cell,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), ReadError> {
         self.cells += 1;
         self.text_bytes += cell.text.len();
         let column = cell.column;
         match self.rows.last_mut().filter(|row| row.number == number) {
             Some(row) => row.cells.push(cell),
-            None => self.rows.push(Row { number, line, fields, cells: vec![cell] }),
+            None => self.rows.push(Row {
+                number,
+                line,
+                fields,
+                cells: vec![cell],
+                mark: self.mark,
+                epoch: self.epoch,
+                sheet: self.name.clone(),
+            }),
         }
         let (Some(row), Some(fault)) = (self.rows.last(), self.passed_limit(column)) else { return Ok(()) };
         Err(fault.at(self.place(row, column)))
@@ -125,11 +87,7 @@ impl Sheet {
     }
 
     pub fn place(&self, row: &Row, column: usize) -> Place {
-        let address = format!("{}{}", column_letters(column), row.number);
-        let cell = match &self.name {
-            Some(name) => format!("{}!{address}", name.escape_debug()),
-            None => address,
-        };
+        let cell = cell_name(self.name.as_deref(), column, row.number);
         Place { line: row.line, cell: Some(cell) }
     }
 }
@@ -140,13 +98,4 @@ pub(super) fn too_many_batches() -> Fault {
         message,
         format!("an event has at most {BATCH_COUNT_MAX} batches: combine orders, or plan two events"),
     )
-}
-
-/// Returns `A` for column 0 and `AA` for column 26.
-pub(super) fn column_letters(column: usize) -> String {
-    let last = char::from(b'A' + (column % LETTERS) as u8);
-    match column / LETTERS {
-        0 => last.to_string(),
-        before => format!("{}{last}", column_letters(before - 1)),
-    }
 }

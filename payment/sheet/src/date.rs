@@ -8,8 +8,8 @@ use std::ops::RangeInclusive;
 use jiff::Span;
 use jiff::civil::{Date, date};
 
-use super::number::is_digits;
-use super::words::folded;
+use crate::number::is_digits;
+use crate::words::folded;
 
 /// Years in which a workbook's number is taken for a day. Outside them it is some other number.
 const PLAUSIBLE_YEARS: RangeInclusive<i16> = 1990..=2100;
@@ -22,7 +22,7 @@ const FORMATS_WITH_NAMES: [&str; 6] =
 
 /// The date system of a workbook.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Epoch {
+pub enum Epoch {
     Year1900,
     Year1904,
 }
@@ -38,7 +38,7 @@ impl Epoch {
 }
 
 /// Reads a workbook's number: days since its epoch, perhaps with a time of day, or `20270120`.
-pub(super) fn from_number(digits: &str, epoch: Epoch) -> Option<Date> {
+pub fn from_number(digits: &str, epoch: Epoch) -> Option<Date> {
     let days = digits.split('.').next()?;
     let day = match days.len() {
         COMPACT_DIGITS => from_text(digits)?,
@@ -51,7 +51,7 @@ pub(super) fn from_number(digits: &str, epoch: Epoch) -> Option<Date> {
 }
 
 /// Reads `2027-01-20`, `2027/1/20 9:30`, `2027.1.20`, `2027年1月20日`, `20270120` or `20 Jan 2027`.
-pub(super) fn from_text(text: &str) -> Option<Date> {
+pub fn from_text(text: &str) -> Option<Date> {
     let text = folded(text);
     let parts: Vec<&str> = without_time(&text)?.split(is_separator).filter(|part| !part.is_empty()).collect();
     match parts[..] {
@@ -70,8 +70,8 @@ pub(super) fn from_text(text: &str) -> Option<Date> {
     }
 }
 
-fn is_separator(sign: char) -> bool {
-    "-/., –年月日号".contains(sign)
+fn is_separator(character: char) -> bool {
+    "-/., –年月日号".contains(character)
 }
 
 fn from_digits(year: &str, month: &str, day: &str) -> Option<Date> {
@@ -85,8 +85,9 @@ fn from_digits(year: &str, month: &str, day: &str) -> Option<Date> {
 fn without_time(text: &str) -> Option<&str> {
     let text = ["星期", "周"].iter().find_map(|word| text.split_once(word)).map_or(text, |(day, _)| day);
     let Some((before, minutes)) = text.split_once(':') else { return Some(text) };
-    let day = before.trim_end_matches(|sign: char| sign.is_ascii_digit());
-    let is_zero = |digits: &str| digits.chars().all(|sign| !sign.is_ascii_digit() || sign == '0');
+    let day = before.trim_end_matches(|character: char| character.is_ascii_digit());
+    let is_zero =
+        |digits: &str| digits.chars().all(|character| !character.is_ascii_digit() || character == '0');
     if text.ends_with('z') && !(is_zero(&before[day.len()..]) && is_zero(minutes)) {
         return None;
     }

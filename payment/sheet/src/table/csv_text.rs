@@ -34,7 +34,7 @@ const MONTH_LETTERS_MIN: usize = 3;
 const CHINESE_DATE: &str = "〇零一二三四五六七八九十年月日时時分秒上下午";
 
 /// Returns the cell for a text.
-pub(super) fn cell(text: &str) -> Cow<'_, str> {
+pub fn cell(text: &str) -> Cow<'_, str> {
     let starts_badly = text.starts_with(|first: char| {
         first == MARK || first.is_whitespace() || first.is_control() || FORMULA_STARTS.contains(first)
     });
@@ -50,13 +50,13 @@ fn is_plain_number(text: &str) -> bool {
 
 /// Returns true unless the text has a word that no number, date, time or truth value has.
 fn may_be_value(text: &str) -> bool {
-    let words = text.split(|sign: char| !sign.is_alphabetic()).filter(|word| !word.is_empty());
+    let words = text.split(|character: char| !character.is_alphabetic()).filter(|word| !word.is_empty());
     !text.is_empty() && words.map(str::to_lowercase).all(|word| is_value_word(&word))
 }
 
 fn is_value_word(word: &str) -> bool {
     let is_month = word.len() >= MONTH_LETTERS_MIN && MONTHS.iter().any(|month| month.starts_with(word));
-    is_month || VALUE_WORDS.contains(&word) || word.chars().all(|sign| CHINESE_DATE.contains(sign))
+    is_month || VALUE_WORDS.contains(&word) || word.chars().all(|character| CHINESE_DATE.contains(character))
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! The encoding of a budget or a script: UTF-8, UTF-16 or GB18030.
+//! The encoding of a text file: UTF-8, UTF-16 or GB18030.
 //!
 //! A byte order mark decides. Without one, zero bytes show UTF-16, and what is not UTF-8 is tried as GB18030.
 //! Nearly any bytes are valid GB18030, so that reading is trusted only if it gives characters in common use.
@@ -9,7 +9,7 @@ use encoding_rs::{Encoding, GB18030, GBK, UTF_8, UTF_16BE, UTF_16LE, WINDOWS_125
 use world::text::with_unix_lines;
 
 /// Advice for every doubt about an encoding.
-pub(crate) const SAVE_AS_UTF8: &str =
+pub const SAVE_AS_UTF8: &str =
     "save the file as UTF-8 with a byte order mark (spreadsheets call it \"CSV UTF-8\")";
 
 /// Bytes at the beginning of a file in which zeros are counted.
@@ -21,7 +21,7 @@ const CHARACTERS_PER_RARE: usize = 4;
 /// Lowest second byte of a character of GB2312, the part of GB18030 that is in common use.
 const GB2312_TRAIL_MIN: u8 = 0xa1;
 
-pub(crate) struct Decoded {
+pub struct Decoded {
     /// The content without a byte order mark, with LF at the ends of lines.
     pub text: String,
     /// True if no mark named the encoding and GB18030 was inferred.
@@ -30,12 +30,12 @@ pub(crate) struct Decoded {
 }
 
 /// Reason not to trust a decoded text, at the first line that shows it.
-pub(crate) struct Doubt {
+pub struct Doubt {
     pub line: usize,
     pub message: String,
 }
 
-pub(crate) fn decode(bytes: &[u8]) -> Decoded {
+pub fn decode(bytes: &[u8]) -> Decoded {
     let marked = Encoding::for_bom(bytes).map(|(encoding, _)| encoding);
     let known = marked.or_else(|| unmarked_utf16(bytes));
     let encoding = known.unwrap_or(if str::from_utf8(bytes).is_ok() { UTF_8 } else { GB18030 });
@@ -55,7 +55,7 @@ pub(crate) fn decode(bytes: &[u8]) -> Decoded {
 }
 
 /// Returns true for what is left of a text that was read in a wrong encoding and saved again.
-pub(crate) fn is_garbled(text: &str) -> bool {
+pub fn is_garbled(text: &str) -> bool {
     // The second is what two replacement characters become in GB18030.
     if text.contains(char::REPLACEMENT_CHARACTER) || text.contains("锟斤拷") {
         return true;
@@ -112,7 +112,8 @@ fn also_gb18030(text: &str) -> Option<Doubt> {
         word.chars().all(is_in_gb2312) && neighbours.any(|(left, right)| alphabet(left) != alphabet(right))
     };
     (1..).zip(text.lines()).find_map(|(line, content)| {
-        let mut words = content.split(|sign: char| sign.is_ascii() && !sign.is_ascii_alphabetic());
+        let mut words =
+            content.split(|character: char| character.is_ascii() && !character.is_ascii_alphabetic());
         let word = words.find(is_odd)?;
         let (chinese, _) = GB18030.decode_without_bom_handling(word.as_bytes());
         let message =

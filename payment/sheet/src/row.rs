@@ -1,57 +1,53 @@
-//! Reads any table of finance row by row, from CSV or a workbook, with the budget's rules for encodings,
-//! numbers and dates. Payouts read results and statements with it.
+//! A row of a table, from a workbook or a text file alike, and the values of its cells.
 //!
-//! Memory holds the file and one row, so a table may be far longer than a budget.
+//! Only cells that hold something are kept, so a value far from the table costs no more than one beside it.
 //!
 //! Invariant: an amount is exact to the fen or refused.
 
-use std::io::Cursor;
 use std::sync::Arc;
 
-use calamine::{Reader, SheetType, SheetVisible, Xlsx};
 use jiff::civil::Time;
 use jiff::tz::TimeZone;
 use jiff::{SignedDuration, Timestamp};
 use world::UnixMs;
 
-use super::date::{self, Epoch};
-use super::findings::{Fault, Place, Refusal, quoted};
-use super::number::{self, DecimalMark, Notation, NumberError};
-use super::sheet::{Cell, Form, column_letters};
-use super::{delimited, words, workbook};
-use crate::encoding::{self, SAVE_AS_UTF8};
-use crate::input_file::Origin;
-use crate::limits::{SHEET_COLUMNS_MAX, TITLE_ROWS_MAX};
+use crate::date::{self, Epoch};
+use crate::error::quoted;
+use crate::number::{self, DecimalMark, Notation, NumberError};
+use crate::words;
 
-const DELIMITERS: [u8; 4] = [b',', b';', b'\t', b'|'];
-/// Bytes of all parts of a workbook, unpacked: about three million rows.
-const UNPACKED_BYTES_MAX: u64 = 2 << 30;
 const MINUS_SIGNS: [char; 2] = ['-', '−'];
 const SECONDS_PER_DAY: f64 = 86_400.0;
+const LETTERS: usize = 26;
 
-/// A reason why nothing more of a file can be read.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{message}; {cure}")]
-pub struct GridError {
-    pub line: usize,
-    message: String,
-    cure: String,
+/// The way in which a cell stores its value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Form {
+    Text,
+    Number,
+    /// A number that is formatted as a date. Some money formats look like dates, so the column decides.
+    Date,
+    /// A spreadsheet's error value, such as `#REF!`.
+    Error,
+    /// A formula without a result, or with the 0 that programs write which do not calculate.
+    Uncalculated,
 }
 
-impl From<Refusal> for GridError {
-    fn from(Refusal { place, fault: Fault { message, cure } }: Refusal) -> GridError {
-        GridError { line: place.line, message, cure }
+#[derive(Clone, Debug)]
+pub struct Cell {
+    /// Position from 0.
+    pub column: usize,
+    /// The value; of a number its decimal digits, without an exponent.
+    pub text: String,
+    pub form: Form,
+}
+
+impl Cell {
+    pub fn is_number(&self) -> bool {
+        matches!(self.form, Form::Number | Form::Date)
     }
 }
 
-/// The content of a file.
-pub enum Grid {
-    /// Decoded text, with LF at the ends of lines.
-    Text(String),
-    Workbook(Vec<u8>),
-}
-
-/// A row that is not empty.
 #[derive(Debug, Default)]
 pub struct Row {
     /// Name of the sheet in a workbook.
@@ -60,94 +56,22 @@ pub struct Row {
     pub number: usize,
     /// Line in a text file, where a cell may have several; in a workbook the row's number.
     pub line: usize,
-    cells: Vec<Cell>,
-    mark: DecimalMark,
-    epoch: Option<Epoch>,
+    /// Number of fields in a text file, empty ones included.
+    pub fields: Option<usize>,
+    pub cells: Vec<Cell>,
+    /// Decimal mark that holds unless an amount shows another.
+    pub mark: DecimalMark,
+    /// Day from which a workbook counts its dates.
+    pub epoch: Option<Epoch>,
 }
 
-impl Grid {
-    /// Tells a workbook from text, and decodes text from UTF-8, UTF-16 or GB18030.
-    pub fn open(bytes: Vec<u8>) -> Result<Grid, GridError> {
-        if workbook::is_workbook(&bytes) {
-            workbook::check_archive(&bytes, UNPACKED_BYTES_MAX)?;
-            return Ok(Grid::Workbook(bytes));
-        }
-        let decoded = encoding::decode(&bytes);
-        // Users choose their names, and an odd one must not cast doubt on a file that a program wrote.
-        let is_utf8 = !bytes.contains(&0) && str::from_utf8(&bytes).is_ok();
-        match decoded.doubt.filter(|_| !is_utf8) {
-            Some(doubt) => Err(Fault::new(doubt.message, SAVE_AS_UTF8).at(Place::line(doubt.line)).into()),
-            None => Ok(Grid::Text(decoded.text)),
-        }
+/// Returns `A` for column 0 and `AA` for column 26.
+fn column_letters(column: usize) -> String {
+    let last = char::from(b'A' + (column % LETTERS) as u8);
+    match column / LETTERS {
+        0 => last.to_string(),
+        before => format!("{}{last}", column_letters(before - 1)),
     }
-
-    /// Calls `see` with each row; in a workbook, of each visible sheet. The delimiter of text is the one with
-    /// which a row near the top `is_header`.
-    pub fn read(&self, is_header: &dyn Fn(&Row) -> bool, see: &mut dyn FnMut(&Row)) -> Result<(), GridError> {
-        let text = match self {
-            Grid::Text(text) => text,
-            Grid::Workbook(bytes) => return Ok(read_workbook(bytes, see)?),
-        };
-        let has_header = |delimiter: &u8| {
-            let mut is_found = false;
-            let top = read_text(text, *delimiter, TITLE_ROWS_MAX + 1, &mut |row| is_found |= is_header(row));
-            top.is_ok() && is_found
-        };
-        let delimiter = DELIMITERS.into_iter().find(has_header).unwrap_or(b',');
-        Ok(read_text(text, delimiter, usize::MAX, see)?)
-    }
-}
-
-fn read_text(text: &str, delimiter: u8, rows_max: usize, see: &mut dyn FnMut(&Row)) -> Result<(), Refusal> {
-    let mut builder = csv::ReaderBuilder::new();
-    let mut reader =
-        builder.has_headers(false).flexible(true).delimiter(delimiter).from_reader(text.as_bytes());
-    let mark = if delimiter == b';' { DecimalMark::Unknown } else { DecimalMark::Point };
-    let mut row = Row { mark, ..Row::default() };
-    let mut record = csv::StringRecord::new();
-    let mut breaks_in_cells = 0;
-    for _ in 0..rows_max {
-        row.line = delimited::line_of_next_record(text, reader.position());
-        row.number = row.line.saturating_sub(breaks_in_cells);
-        let unreadable = |error| Fault::new(format!("cannot be read as CSV: {error}"), "check the quotes");
-        if !reader.read_record(&mut record).map_err(|error| unreadable(error).at(Place::line(row.line)))? {
-            break;
-        }
-        breaks_in_cells += record.as_slice().matches('\n').count();
-        let fields = record.iter().take(SHEET_COLUMNS_MAX).enumerate();
-        row.cells.extend(fields.filter_map(|(column, field)| delimited::cell(column, field, Origin::Person)));
-        row.flush(see);
-    }
-    Ok(())
-}
-
-fn read_workbook(bytes: &[u8], see: &mut dyn FnMut(&Row)) -> Result<(), Refusal> {
-    let mut book = Xlsx::new(Cursor::new(bytes)).map_err(workbook::unreadable)?;
-    let epoch = Some(if book.has_1904_epoch() { Epoch::Year1904 } else { Epoch::Year1900 });
-    let mut sheets = book.sheets_metadata().to_vec();
-    sheets.retain(|sheet| sheet.typ == SheetType::WorkSheet && sheet.visible == SheetVisible::Visible);
-    for sheet in sheets {
-        let mut row = Row { sheet: Some(sheet.name.as_str().into()), epoch, ..Row::default() };
-        let mut cells = book.worksheet_cells_reader(&sheet.name).map_err(workbook::unreadable)?;
-        while let Some(stored) = cells.next_cell_with_formula_metadata().map_err(workbook::unreadable)? {
-            let (number, column) = (stored.pos.0 as usize + 1, stored.pos.1 as usize);
-            if number != row.number {
-                row.flush(see);
-                row.number = number;
-                row.line = number;
-            }
-            let content = workbook::content(&stored.value, stored.formula.is_some());
-            let content = content.filter(|_| row.cells.len() < SHEET_COLUMNS_MAX);
-            row.cells.extend(content.map(|(text, form)| Cell { column, text, form }));
-        }
-        row.flush(see);
-    }
-    Ok(())
-}
-
-/// Returns the form in which words are compared: narrow lower case, without spaces and punctuation.
-pub fn word(text: &str) -> String {
-    words::key(text)
 }
 
 /// Returns the name of a cell as a spreadsheet shows it: `D2` or `Sheet1!D2`. Columns count from 0.
@@ -158,11 +82,8 @@ pub fn cell_name(sheet: Option<&str>, column: usize, row: usize) -> String {
 
 /// The readers of a cell return `None` for an empty one. Their errors say what is wrong, and what to do.
 impl Row {
-    fn flush(&mut self, see: &mut dyn FnMut(&Row)) {
-        if !self.cells.is_empty() {
-            see(self);
-        }
-        self.cells.clear();
+    pub fn cell(&self, column: usize) -> Option<&Cell> {
+        self.cells.iter().find(|cell| cell.column == column)
     }
 
     /// Returns the columns that hold something, with their texts.
@@ -175,8 +96,8 @@ impl Row {
         self.cells.first().is_some_and(|cell| words::sum(&cell.text).is_some())
     }
 
-    fn cell(&self, column: usize) -> Result<Option<&Cell>, String> {
-        match self.cells.iter().find(|cell| cell.column == column) {
+    fn value(&self, column: usize) -> Result<Option<&Cell>, String> {
+        match self.cell(column) {
             Some(Cell { form: Form::Uncalculated, .. }) => {
                 Err("the formula has no value; open the file in a spreadsheet and save it".to_owned())
             }
@@ -188,7 +109,7 @@ impl Row {
     }
 
     pub fn text(&self, column: usize) -> Result<Option<&str>, String> {
-        Ok(self.cell(column)?.map(|cell| cell.text.as_str()))
+        Ok(self.value(column)?.map(|cell| cell.text.as_str()))
     }
 
     /// Reads yuan, and returns fen.
@@ -214,7 +135,7 @@ impl Row {
         form: &str,
         read: impl Fn(&str, bool) -> Result<u64, NumberError>,
     ) -> Result<Option<i64>, String> {
-        let Some(cell) = self.cell(column)? else { return Ok(None) };
+        let Some(cell) = self.value(column)? else { return Ok(None) };
         let (digits, sign) = without_sign(&words::folded(&cell.text));
         let size = read(&digits, cell.is_number());
         let size = size.and_then(|size| i64::try_from(size).map_err(|_| NumberError::TooLarge));
@@ -232,13 +153,13 @@ impl Row {
 
     /// Reads a time. One without an offset is in `zone`.
     pub fn time(&self, column: usize, zone: &TimeZone) -> Result<Option<UnixMs>, String> {
-        let Some(cell) = self.cell(column)? else { return Ok(None) };
+        let Some(cell) = self.value(column)? else { return Ok(None) };
         let at = match self.epoch.filter(|_| cell.is_number()) {
             Some(epoch) => stored_time(&cell.text, epoch, zone),
             None => time(&cell.text, zone),
         };
-        let cure = "write it with the year first, like 2027-02-06 20:15:00";
-        at.map(Some).ok_or_else(|| format!("{} is not a time; {cure}", quoted(&cell.text)))
+        let hint = "write it with the year first, like 2027-02-06 20:15:00";
+        at.map(Some).ok_or_else(|| format!("{} is not a time; {hint}", quoted(&cell.text)))
     }
 }
 
@@ -263,10 +184,11 @@ fn time(text: &str, zone: &TimeZone) -> Option<UnixMs> {
     let (day, clock) = match text.split_once(':') {
         None => (text.as_str(), Time::midnight()),
         Some((before, rest)) => {
-            let day = before.trim_end_matches(|sign: char| sign.is_ascii_digit());
+            let day = before.trim_end_matches(|character: char| character.is_ascii_digit());
             let clock = format!("{:0>2}:{rest}", &before[day.len()..]);
             // The parser would ignore an offset.
-            let is_plain = clock.chars().all(|sign| sign.is_ascii_digit() || ":.".contains(sign));
+            let is_plain =
+                clock.chars().all(|character| character.is_ascii_digit() || ":.".contains(character));
             (day.trim_end_matches('t'), clock.parse::<Time>().ok().filter(|_| is_plain)?)
         }
     };
