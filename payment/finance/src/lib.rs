@@ -1,1 +1,16 @@
-//! Finance's reports.
+//! The files of a finance department: it writes winners, ledgers and sponsors' statements, and reads what
+//! banks and providers say that they paid.
+//!
+//! Invariants: an export changes nothing in the books, and appears whole or not at all. A line about an order
+//! is read exactly, or its file is refused.
+//!
+//! Not here: connecting to a cluster, and printing.
+
+pub mod bank_results;
+pub mod error;
+pub mod ledger;
+pub mod payments_file;
+pub mod source;
+pub mod sponsor;
+pub mod statement;
+pub mod winners;

@@ -1,24 +1,22 @@
 //! `hongbao export`: files about an event's money, for finance and for sponsors. Nothing here changes the books.
 
-mod beancount;
-mod csv_text;
-mod file;
 mod ledger;
-mod postings;
 mod source;
 mod statement;
-pub(super) mod table;
 mod winners;
 
 use std::path::PathBuf;
 
-use admin::error::Result;
+use admin::error::{ErrorKind, OpError, Result};
+use admin::money::refund_error;
 use clap::Subcommand;
+use finance::error::FinanceError;
+use finance::ledger::LedgerKind;
+use sheet::error::WriteError;
+use sheet::table::FileKind;
 use shell::output::Format;
 
-use self::ledger::LedgerKind;
-use self::source::{Origin, Source};
-use self::table::FileKind;
+use self::source::Origin;
 
 #[derive(Debug, Subcommand)]
 pub enum ExportCommand {
@@ -64,15 +62,53 @@ pub enum ExportCommand {
 pub async fn run(command: ExportCommand, format: Format) -> Result<()> {
     match command {
         ExportCommand::Winners { origin, out } => {
-            let kind = FileKind::of(&out)?;
-            winners::run(&Source::open(&origin).await?, &out, kind, format).await
+            let kind = FileKind::of(&out).map_err(failure)?;
+            winners::run(&origin.open().await?, &out, kind, format).await
         }
         ExportCommand::Statement { origin, out, sponsor } => {
-            statement::run(&Source::open(&origin).await?, &out, sponsor, format).await
+            statement::run(&origin.open().await?, &out, sponsor, format).await
         }
         ExportCommand::Ledger { origin, out, detail } => {
-            let kind = LedgerKind::of(&out)?;
-            ledger::run(&Source::open(&origin).await?, &out, kind, detail, format).await
+            let kind = LedgerKind::of(&out).map_err(failure)?;
+            ledger::run(&origin.open().await?, &out, kind, detail, format).await
+        }
+    }
+}
+
+/// Gives an error of finance's files the kind that selects its exit code.
+pub(super) fn failure(error: impl Into<FinanceError>) -> OpError {
+    let error = error.into();
+    let kind = match error {
+        FinanceError::Kv(error) => return error.into(),
+        FinanceError::Queue(error) => return error.into(),
+        FinanceError::Refund(error) => return refund_error(error),
+        FinanceError::Load { .. } | FinanceError::UnknownSponsor(_) | FinanceError::NeverBegan(_) => {
+            ErrorKind::NotFound
+        }
+        FinanceError::Unreadable { .. }
+        | FinanceError::NoHeader { .. }
+        | FinanceError::NoStatus { .. }
+        | FinanceError::WrongCells(_)
+        | FinanceError::Statement(_)
+        | FinanceError::EmptyPeriod
+        | FinanceError::Write(WriteError::UnknownExtension { .. }) => ErrorKind::Invalid,
+        FinanceError::Damaged(_) | FinanceError::Mandate(_) => ErrorKind::Unverified,
+        FinanceError::Folder { .. } | FinanceError::Write(WriteError::Io { .. }) => ErrorKind::Other,
+    };
+    OpError::from_cause(kind, error)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use super::*;
+
+    #[test]
+    fn another_ending_is_refused() {
+        for name in ["w.xls", "w.json", "w"] {
+            let error = FileKind::of(Path::new(name)).expect_err(name);
+            assert_eq!(failure(error).kind, ErrorKind::Invalid);
         }
     }
 }

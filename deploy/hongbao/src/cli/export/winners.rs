@@ -1,111 +1,35 @@
-//! `hongbao export winners`: writes a file for finance that lists what each winner is owed.
-//!
-//! Invariants: the file appears whole, and only after its sums were checked against the books. Memory holds
-//! one page of winners at a time.
+//! `hongbao export winners`: prints the sums of the list, and why it may not be final.
 
-use std::collections::BTreeMap;
 use std::path::Path;
 
 use admin::error::{ErrorKind, OpError, Result};
-use admin::text::{timestamp, timezone};
-use jiff::tz::TimeZone;
+use finance::source::Source;
+use finance::winners::{self, Exported};
 use payment::refund::Part;
-use payment::row::Row;
-use payment::winners::{Summary, Winners};
-use serde::Serialize;
+use payment::winners::Summary;
+use sheet::table::FileKind;
 use shell::output::{Format, print};
-use ticket::id::{BatchId, BuildId};
-use ticket::manifest::Manifest;
 use ticket::money::yuan;
 use world::text::grouped;
 
-use super::file::{Winner, WinnersFile};
-use super::source::{Source, failure};
-use super::table::FileKind;
-
-#[derive(Serialize)]
-struct Exported<'a> {
-    file: String,
-    event: &'a str,
-    build: BuildId,
-    #[serde(flatten)]
-    summary: Summary,
-    /// True if users can still open packets, or will be able to.
-    event_running: bool,
-    /// True if hongbao pays the winners itself.
-    pays_out: bool,
-}
+use super::failure;
 
 pub(super) async fn run(source: &Source, out: &Path, kind: FileKind, format: Format) -> Result<()> {
-    let manifest = source.manifest();
-    let written = async {
-        let winners = source.winners().await?;
-        write(winners, manifest, WinnersFile::create(out, kind)?).await
-    };
-    let summary = written.await.map_err(|error| not_written(error, out))?;
-
-    let exported = Exported {
-        file: out.display().to_string(),
-        event: &manifest.event,
-        build: manifest.build,
-        summary,
-        event_running: source.is_running,
-        pays_out: source.mandate().await?.is_some() || source.has_backend,
-    };
+    let exported = winners::export(source, out, kind).await;
+    let exported = exported.map_err(|error| not_written(failure(error), out))?;
     for warning in warnings(&exported) {
         eprintln!("hongbao: {warning}");
     }
     print(format, &exported, show)
 }
 
-async fn write(mut winners: Winners<'_>, manifest: &Manifest, mut file: WinnersFile) -> Result<Summary> {
-    let labels = Labels::of(manifest);
-    while let Some(rows) = winners.next_page().await.map_err(failure)? {
-        for row in &rows {
-            file.add(&labels.winner(row))?;
-        }
-    }
-    let summary = winners.finish().await.map_err(failure)?;
-    file.publish()?;
-    Ok(summary)
-}
-
-fn not_written(error: OpError, out: &Path) -> OpError {
-    let cause = match error.kind {
+fn not_written(mut error: OpError, out: &Path) -> OpError {
+    let reason = match error.kind {
         ErrorKind::Denied => "exporting all winners needs the certificate of an operator or a treasurer",
         _ => &error.message,
     };
-    OpError::new(error.kind, format!("{cause}\n{} was not written", out.display())).of_read()
-}
-
-/// The plan's names for sponsors and slots, which rows store as numbers.
-struct Labels<'a> {
-    manifest: &'a Manifest,
-    sponsors: BTreeMap<BatchId, &'a str>,
-    timezone: TimeZone,
-}
-
-impl<'a> Labels<'a> {
-    fn of(manifest: &'a Manifest) -> Labels<'a> {
-        let sponsors = manifest.batches.iter().map(|entry| (entry.batch, entry.sponsor.as_str())).collect();
-        Labels { manifest, sponsors, timezone: timezone(&manifest.timezone) }
-    }
-
-    /// Describes a row. A name that the plan lacks stays empty; reconcile reports such a row.
-    fn winner(&self, row: &Row) -> Winner<'a> {
-        let opened = timestamp(row.opened_ms).map(|at| at.to_zoned(self.timezone.clone()));
-        Winner {
-            packet_id: row.packet.to_string(),
-            user: row.login().to_string(),
-            amount_fen: row.amount.get(),
-            sponsor: self.sponsors.get(&row.packet.batch).copied().unwrap_or_default(),
-            slot: self.manifest.slot(row.slot).map_or("", |slot| &slot.id),
-            state: row.state.name(),
-            opened_at: opened
-                .map(|at| at.strftime("%Y-%m-%dT%H:%M:%S%.3f%:z").to_string())
-                .unwrap_or_default(),
-        }
-    }
+    error.message = format!("{reason}\n{} was not written", out.display());
+    error.of_read()
 }
 
 /// Returns the reasons why this list may not be final.
@@ -146,12 +70,12 @@ fn show(exported: &Exported<'_>) -> String {
     if sums.rejected.packets > 0 {
         lines.push(format!("rejected, and not in the file: {}", part(sums.rejected)));
     }
-    lines.push(match summary.equals_books {
-        true => "These sums equal the books in every batch, to the fen.".to_owned(),
-        false => {
-            "The books changed during the export, so these sums could not be checked exactly.".to_owned()
-        }
-    });
+    let verdict = if summary.equals_books {
+        "These sums equal the books in every batch, to the fen."
+    } else {
+        "The books changed during the export, so these sums could not be checked exactly."
+    };
+    lines.push(verdict.to_owned());
     if exported.pays_out {
         lines.push(
             "Do not pay from this list: hongbao pays these winners. See `hongbao payout status`.".to_owned(),

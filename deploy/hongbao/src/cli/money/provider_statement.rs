@@ -1,42 +1,25 @@
 //! `hongbao reconcile run --statement`: compares rows and purses with the statement of a back end.
-//!
-//! Invariant: money that has left without an explanation pauses the payouts, unless a treasurer has accepted
-//! that kind of finding.
 
-mod read;
-
-use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use admin::connection::Connected;
-use admin::error::{ErrorKind, OpError, Result};
+use admin::error::Result;
 use admin::event::distribute::BuildDir;
 use admin::money::Money;
 use admin::money::payout::{self, PayoutStep};
 use admin::text::{local_time, timezone};
 use clap::Args;
-use payment::payout::mandate::MandateError;
-use payment::reconcile::report::{Finding, PayoutFigures, StatementFile};
-use payment::reconcile::statement::{self, Books, Statement};
-use payment::reconcile::{Report, Tally};
+use finance::statement::{Comparison, StatedPeriod, add_file};
+use payment::reconcile::report::{PayoutFigures, StatementFile};
+use payment::reconcile::statement::{Books, Statement};
+use payment::reconcile::{FindingKind, Report, Tally};
 use ticket::money::yuan;
 use world::UnixMs;
 use world::text::{grouped, printable};
 
-use self::read::Limits;
 use super::time;
-use crate::cli::export::table::{Cell, Column, FileKind, Layout, TableFile};
+use crate::cli::export::failure;
 
-const DIFFERENCES: Layout = Layout {
-    sheet: "differences",
-    columns: &[
-        Column { name: "kind", width: 24 },
-        Column { name: "order_id", width: 36 },
-        Column { name: "user", width: 38 },
-        Column { name: "lines", width: 30 },
-        Column { name: "finding", width: 160 },
-    ],
-};
 /// The zone in which statements count their days.
 const CHINA: &str = "Asia/Shanghai";
 
@@ -62,9 +45,10 @@ impl StatementArgs {
     /// `connected` is `None` for an archive, which has no payouts to pause.
     pub async fn compare(
         &self,
-        (money, connected): (&Money, Option<&Connected>),
+        money: &Money,
+        connected: Option<&Connected>,
         build: &BuildDir,
-        accept: &[String],
+        accept: &[FindingKind],
         report: &mut Report,
     ) -> Result<()> {
         if self.statement.is_empty() {
@@ -76,35 +60,14 @@ impl StatementArgs {
         };
         let now = payouts.as_ref().map_or_else(|| money.sources().clock.now(), |payouts| payouts.now_ms);
         let statement = self.read(build, now)?;
-        let create = |path: &PathBuf| TableFile::create(path, FileKind::of(path)?, DIFFERENCES);
-        let mut differences = self.differences.as_ref().map(create).transpose()?;
+        let comparison = Comparison::new(accept, self.differences.as_deref()).map_err(failure)?;
         let books = Books { kv: &*money.sources().kv, key: build.signer, now };
-
-        let mut alarms = BTreeSet::new();
-        let mut written = Ok(());
-        let mut see = |finding: &Finding| {
-            let is_alarm = matches!(finding, Finding::Payout(payout) if payout.what.calls_for_pause());
-            alarms.extend(
-                (is_alarm && !accept.iter().any(|kind| kind == finding.kind())).then(|| finding.kind()),
-            );
-            if let (Some(file), true) = (&mut differences, written.is_ok()) {
-                written = write(file, finding);
-            }
-        };
+        let builds = payouts.iter().flat_map(|payouts| &payouts.builds);
+        let mandate = builds.map(|own| &own.mandate).find(|own| own.terms().build == report.build);
         eprintln!("hongbao: comparing the purses with their rows and the statement");
-        let compared = Box::pin(statement::compare(books, statement, report, &mut see)).await;
-        // Also after a failure: what was found until then is true.
-        let mut mandates = payouts.iter().flat_map(|payouts| &payouts.builds).map(|own| &own.mandate);
-        let mandate = mandates.find(|own| own.terms().build == report.build);
-        let is_paying = mandate.is_some_and(|mandate| mandate.paused.is_none());
-        let paused = match connected {
-            Some(connected) if is_paying && !alarms.is_empty() => pause(connected, build, alarms).await,
-            _ => false,
-        };
-        compared.map_err(failure)?;
-        report.payouts.iter_mut().for_each(|figures| figures.paused = paused);
-        written?;
-        differences.map_or(Ok(()), TableFile::publish)
+        let compared =
+            comparison.run(books, statement, report, mandate, |reason| pause(connected, build, reason));
+        compared.await.map_err(|error| failure(error).of_read())
     }
 
     fn read(&self, build: &BuildDir, now: UnixMs) -> Result<Statement> {
@@ -114,44 +77,19 @@ impl StatementArgs {
         };
         let from = parse("--statement-from", &self.statement_from)?;
         let until = parse("--statement-until", &self.statement_until)?;
-        ErrorKind::Invalid.unless(from.zip(until).is_none_or(|(from, until)| from < until), || {
-            "--statement-from must be earlier than --statement-until".to_owned()
-        })?;
+        let stated = StatedPeriod::new(from, until).map_err(failure)?;
         let mut statement = Statement::new(build.manifest.build);
         for path in &self.statement {
             eprintln!("hongbao: reading {}", path.display());
-            read::add_file(&mut statement, path, Limits { from, until }, &zone)?;
+            add_file(&mut statement, path, stated, &zone).map_err(failure)?;
         }
         Ok(statement)
     }
 }
 
-fn failure(error: MandateError) -> OpError {
-    match error {
-        MandateError::Kv(error) => OpError::from(error).of_read(),
-        MandateError::Unreadable(error) => OpError::new(ErrorKind::Unverified, error.to_string()),
-    }
-}
-
-fn write(file: &mut TableFile, finding: &Finding) -> Result<()> {
-    let payout = match finding {
-        Finding::Payout(payout) => Some(payout),
-        _ => None,
-    };
-    file.add(&[
-        Cell::Own(finding.kind()),
-        Cell::Own(&payout.and_then(|payout| payout.order).map(|id| id.to_string()).unwrap_or_default()),
-        Cell::Text(
-            &payout.and_then(|payout| payout.user_id).map(|user| user.to_string()).unwrap_or_default(),
-        ),
-        Cell::Text(&payout.map(|payout| payout.lines.join(", ")).unwrap_or_default()),
-        Cell::Text(&finding.to_string()),
-    ])
-}
-
 /// Pauses the payouts, and returns whether that succeeded. A failure must not hide the findings.
-async fn pause(connected: &Connected, build: &BuildDir, kinds: BTreeSet<&str>) -> bool {
-    let reason = format!("reconcile found {}", Vec::from_iter(kinds).join(", "));
+async fn pause(connected: Option<&Connected>, build: &BuildDir, reason: String) -> bool {
+    let Some(connected) = connected else { return false };
     let paused = payout::request(connected, build.manifest.build, PayoutStep::Pause, &reason).await;
     if let Err(failure) = &paused {
         eprintln!(
@@ -172,15 +110,15 @@ pub(super) fn show(report: &Report) -> String {
         ("orders that these files do not cover, and that were NOT checked", figures.outside_period),
         ("packets that are credited and not released", figures.unreleased),
     ];
-    let tallies = tallies.into_iter().filter(|(_, some)| 0 < some.count);
+    let tallies = tallies.into_iter().filter(|(_, some)| some.count > 0);
     lines.extend(tallies.map(|(label, some)| format!("{label}: {}", tally(some))));
-    if 0 < repeated_lines + other_builds_lines + unrelated_lines {
+    if repeated_lines + other_builds_lines + unrelated_lines > 0 {
         let [repeated, other, unrelated] = [repeated_lines, other_builds_lines, unrelated_lines].map(grouped);
         lines.push(format!(
             "lines ignored: {repeated} in several files, {other} of other builds, {unrelated} not hongbao's"
         ));
     }
-    if report.mismatches.contains_key("paid_only_here") {
+    if report.mismatches.contains_key(&FindingKind::PaidOnlyHere) {
         lines.push(
             "If the statement was made before the last payments, give its time with --statement-until."
                 .to_owned(),

@@ -38,10 +38,7 @@ pub(super) struct SponsorStatement {
 
 impl SponsorStatement {
     pub fn with_accounts(statement: Statement, manifest: &Manifest) -> SponsorStatement {
-        let mut accounts: BTreeMap<u32, BTreeSet<String>> = BTreeMap::new();
-        for batch in &manifest.batches {
-            accounts.entry(batch.sponsor_id).or_default().insert(batch.account.clone());
-        }
+        let accounts = finance::sponsor::accounts(manifest);
         SponsorStatement { statement, accounts: Some(accounts), timezone: manifest.timezone.clone() }
     }
 
@@ -104,7 +101,7 @@ impl SponsorStatement {
         rows.push_str(&amendments::show(&self.statement.amendments, &self.timezone));
         match &self.accounts {
             None => format!("{rows}\n{NO_ACCOUNTS}"),
-            Some(accounts) if accounts.values().any(|own| 1 < own.len()) => {
+            Some(accounts) if accounts.values().any(|own| own.len() > 1) => {
                 format!("{rows}\n{SEVERAL_ACCOUNTS}")
             }
             Some(_) => rows,

@@ -5,39 +5,42 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use admin::error::{ErrorKind, OpError, Result};
 use jiff::tz::TimeZone;
 use payment::payout::purse::OrderState;
 use payment::reconcile::statement::{Line, Place, Reference, Source, Statement};
-use plan::grid::Grid;
+use sheet::grid::Grid;
 use world::UnixMs;
-use world::text::printable;
 
-use crate::cli::payments_file::{self, Complaint, Field, PaymentRow, PaymentsFile, Reading};
+use super::provider;
+use crate::error::{FinanceError, Result};
+use crate::payments_file::{self, Complaint, Field, PaymentRow, PaymentsFile, Reading};
 
 /// The ends of the period that the caller has stated. They override a file's own.
 #[derive(Clone, Copy, Default)]
-pub(super) struct Limits {
-    pub from: Option<UnixMs>,
-    pub until: Option<UnixMs>,
+pub struct StatedPeriod {
+    from: Option<UnixMs>,
+    until: Option<UnixMs>,
 }
 
-pub(super) fn add_file(
-    statement: &mut Statement,
-    path: &Path,
-    limits: Limits,
-    zone: &TimeZone,
-) -> Result<()> {
+impl StatedPeriod {
+    pub fn new(from: Option<UnixMs>, until: Option<UnixMs>) -> Result<StatedPeriod> {
+        if from.zip(until).is_some_and(|(from, until)| from >= until) {
+            return Err(FinanceError::EmptyPeriod);
+        }
+        Ok(StatedPeriod { from, until })
+    }
+}
+
+/// Adds the lines of a file to a statement. A time without an offset is in `zone`.
+pub fn add_file(statement: &mut Statement, path: &Path, stated: StatedPeriod, zone: &TimeZone) -> Result<()> {
     let file = PaymentsFile::new(path, payments_file::load(path)?)?;
     let mut reader = statement.file(file.name.clone());
     if let Grid::Text(text) = &file.grid
-        && providers::statement::recognises(text)
+        && provider::recognises(text)
     {
-        let period = providers::statement::read(&file.name, text, &mut |line| reader.add(line));
-        let period =
-            period.map_err(|error| OpError::new(ErrorKind::Invalid, printable(&error.to_string())))?;
-        let from = limits.from.or(period.map(|period| period.from));
-        let until = limits.until.or(period.map(|period| period.until));
+        let period = provider::read(&file.name, text, &mut |line| reader.add(line))?;
+        let from = stated.from.or(period.map(|period| period.from));
+        let until = stated.until.or(period.map(|period| period.until));
         reader.finish(Source::Account, from, until);
         return Ok(());
     }
@@ -46,7 +49,7 @@ pub(super) fn add_file(
         Ok(())
     })?;
     payments_file::refuse(&file.name, complaints)?;
-    reader.finish(if has_status { Source::Results } else { Source::Account }, limits.from, limits.until);
+    reader.finish(if has_status { Source::Results } else { Source::Account }, stated.from, stated.until);
     Ok(())
 }
 

@@ -24,7 +24,7 @@ use ticket::money::Fen;
 use world::UnixMs;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Account {
+pub enum Account {
     Cash,
     Unopened(BatchId),
     Pending(BatchId),
@@ -40,7 +40,7 @@ impl Account {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]
-pub(super) enum Kind {
+pub enum Kind {
     Funded,
     Opened,
     Credited,
@@ -63,7 +63,7 @@ impl Kind {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Transaction {
+pub struct Transaction {
     pub date: Date,
     pub kind: Kind,
     pub batch: BatchId,
@@ -98,9 +98,9 @@ impl Transaction {
 }
 
 /// Balances in fen. A debit is positive, so liabilities are negative.
-pub(super) type Balances = BTreeMap<Account, i128>;
+pub type Balances = BTreeMap<Account, i128>;
 
-pub(super) fn post(balances: &mut Balances, transaction: &Transaction) {
+pub fn post(balances: &mut Balances, transaction: &Transaction) {
     let fen = i128::from(transaction.amount.get());
     *balances.entry(transaction.debit()).or_default() += fen;
     *balances.entry(transaction.credit()).or_default() -= fen;
@@ -108,7 +108,7 @@ pub(super) fn post(balances: &mut Balances, transaction: &Transaction) {
 
 /// The part of a paid order that one packet's batch bears.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct PaidPart {
+pub struct PaidPart {
     pub order: OrderId,
     pub at: UnixMs,
     pub batch: BatchId,
@@ -116,7 +116,7 @@ pub(super) struct PaidPart {
 }
 
 /// Divides a purse's paid orders among its packets, the oldest first, as `Purse::shares` divides their sum.
-pub(super) fn paid_parts(purse: &Purse) -> Vec<PaidPart> {
+pub fn paid_parts(purse: &Purse) -> Vec<PaidPart> {
     let mut packets = purse.release.credits.iter().map(|credit| (credit.packet.batch, credit.amount.get()));
     let mut packet = packets.next();
     let mut parts = Vec::new();

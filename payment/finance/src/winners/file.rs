@@ -2,9 +2,8 @@
 
 use std::path::Path;
 
-use admin::error::Result;
-
-use super::table::{Cell, Column, FileKind, Layout, TableFile};
+use sheet::error::WriteError;
+use sheet::table::{Cell, Column, FileKind, Layout, TableFile};
 
 const COLUMNS: [Column; 7] = [
     Column { name: "packet_id", width: 28 },
@@ -17,7 +16,7 @@ const COLUMNS: [Column; 7] = [
 ];
 
 #[derive(Clone, Debug)]
-pub(super) struct Winner<'a> {
+pub struct Winner<'a> {
     pub packet_id: String,
     pub user: String,
     pub amount_fen: u64,
@@ -27,14 +26,14 @@ pub(super) struct Winner<'a> {
     pub opened_at: String,
 }
 
-pub(super) struct WinnersFile(TableFile);
+pub struct WinnersFile(TableFile);
 
 impl WinnersFile {
-    pub fn create(path: &Path, kind: FileKind) -> Result<WinnersFile> {
+    pub fn create(path: &Path, kind: FileKind) -> Result<WinnersFile, WriteError> {
         TableFile::create(path, kind, Layout { sheet: "winners", columns: &COLUMNS }).map(WinnersFile)
     }
 
-    pub fn add(&mut self, winner: &Winner<'_>) -> Result<()> {
+    pub fn add(&mut self, winner: &Winner<'_>) -> Result<(), WriteError> {
         self.0.add(&[
             Cell::Own(&winner.packet_id),
             Cell::Text(&winner.user),
@@ -47,7 +46,7 @@ impl WinnersFile {
     }
 
     /// Puts the file in its place, durably.
-    pub fn publish(self) -> Result<()> {
+    pub fn publish(self) -> Result<(), WriteError> {
         self.0.publish()
     }
 }
@@ -57,7 +56,6 @@ mod tests {
     use std::fs;
     use std::path::PathBuf;
 
-    use admin::error::ErrorKind;
     use calamine::{Data, Reader, Xlsx, open_workbook};
     use serde_json::Value;
     use world::disk::{Disk, RealDisk};
@@ -140,13 +138,6 @@ mod tests {
             drop(begin(&path, &USERS));
             assert_eq!(fs::read(&path).expect("read"), earlier);
             assert_eq!(RealDisk.list(dir.path()).expect("listed"), [name]);
-        }
-    }
-
-    #[test]
-    fn another_ending_is_refused() {
-        for name in ["w.xls", "w.json", "w"] {
-            assert_eq!(FileKind::of(Path::new(name)).expect_err(name).kind, ErrorKind::Invalid);
         }
     }
 }

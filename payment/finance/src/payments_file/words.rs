@@ -1,12 +1,12 @@
-//! The names of columns and the words for results, in the form that `plan::grid::word` gives them.
+//! The names of columns and the words for results, in the form that `sheet::words::key` gives them.
 //!
 //! Invariant: a status that is not listed is refused. A guess could book a payment that was not made.
 
 use payment::payout::purse::OrderState;
-use plan::grid::word;
+use sheet::words::key;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Field {
+pub enum Field {
     Order,
     Payee,
     Fen,
@@ -52,15 +52,15 @@ const STATUSES: [(OrderState, &str); 3] = [
 ];
 
 fn find<T: Copy>(table: &[(T, &str)], text: &str) -> Option<T> {
-    let word = word(text);
+    let word = key(text);
     table.iter().find(|(_, names)| names.split(' ').any(|name| name == word)).map(|(value, _)| *value)
 }
 
-pub(super) fn field(text: &str) -> Option<Field> {
+pub fn field(text: &str) -> Option<Field> {
     find(&FIELDS, text)
 }
 
-pub(super) fn status(text: &str) -> Result<OrderState, String> {
+pub fn status(text: &str) -> Result<OrderState, String> {
     find(&STATUSES, text).ok_or_else(|| {
         format!("{text:?} is not a status; write paid (成功) or refused (失败), or leave it empty")
     })

@@ -14,7 +14,7 @@ const PAGE_TERM: &str = "page ";
 
 /// The part of one amendment that concerns one sponsor.
 #[derive(Debug, Serialize)]
-pub(super) struct OwnChange {
+pub struct OwnChange {
     pub id: AmendmentId,
     pub made_ms: UnixMs,
     pub deposit_fen: Fen,

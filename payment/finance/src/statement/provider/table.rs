@@ -12,22 +12,18 @@ use payment::payout::id::ORDER_ID_PREFIX;
 use payment::reconcile::statement::{Line, Place, Reference};
 use ticket::money::Fen;
 use world::UnixMs;
+use world::text::excerpt;
 
-use crate::rsa::shown;
+use crate::error::StatementError;
 
 /// The time zone of both providers.
 const CHINA: Offset = Offset::constant(8);
 const TIME_FORMAT: &str = "%Y-%m-%d %H:%M:%S";
 /// Words for a fee in the kind of a movement.
 const FEE_WORDS: [&str; 3] = ["手续费", "服务费", "收费"];
-pub const AS_DOWNLOADED: &str = "download the statement again, and do not edit it";
-
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{place}: {problem}")]
-pub struct StatementError {
-    pub place: Place,
-    pub problem: String,
-}
+/// Characters of a cell that a message repeats.
+const SHOWN_CHARS_MAX: usize = 200;
+const AS_DOWNLOADED: &str = "download the statement again, and do not edit it";
 
 /// Parses a time in China.
 pub fn time_of(text: &str, format: &str) -> Option<UnixMs> {
@@ -121,7 +117,7 @@ impl Row {
 
     /// Creates the error for a text of this row that is not `what` it should be.
     pub fn invalid(&self, text: &str, what: &str) -> StatementError {
-        self.error(format!("\"{}\" is not {what}: {AS_DOWNLOADED}", shown(text)))
+        self.error(format!("\"{}\" is not {what}: {AS_DOWNLOADED}", excerpt(text, SHOWN_CHARS_MAX)))
     }
 
     /// Parses yuan without a sign, and returns fen.

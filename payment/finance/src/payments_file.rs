@@ -9,20 +9,19 @@ use std::fmt;
 use std::path::Path;
 use std::sync::Arc;
 
-use admin::error::{Context, ErrorKind, OpError, Result};
 use jiff::tz::TimeZone;
 use payment::payout::purse::OrderState;
 use payment::reconcile::statement::Reference;
-use plan::grid::{Grid, GridError, Row, cell_name};
+use sheet::grid::Grid;
+use sheet::row::{Row, cell_name};
 use world::UnixMs;
 use world::disk::{Disk, RealDisk};
 use world::text::{grouped, printable};
 
-pub(super) use self::words::Field;
+pub use self::words::Field;
+use crate::error::{FinanceError, NO_HEADER, Result};
 
 const COMPLAINTS_SHOWN_MAX: usize = 100;
-const NO_HEADER: &str =
-    "the table needs a header with order_id (订单号), and with fen, yuan (金额) or status (状态)";
 
 /// The columns of a table. A bank may add its own column for a field that the export has.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -46,7 +45,7 @@ impl Header {
 
 /// A row of a file. Rows are ordered by sheet and line.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct RowPlace {
+pub struct RowPlace {
     pub sheet: Option<Arc<str>>,
     pub line: usize,
     number: usize,
@@ -78,14 +77,17 @@ impl fmt::Display for RowPlace {
 
 /// Something that is wrong with a cell, and what to do about it.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Complaint {
+pub struct Complaint {
     place: RowPlace,
     column: usize,
     message: String,
 }
 
-/// Returns `Invalid` with the first complaints, one a line, if there are any.
-pub(super) fn refuse(file: &str, mut complaints: Vec<Complaint>) -> Result<()> {
+/// Fails with the first complaints, one a line, if there are any.
+pub fn refuse(file: &str, mut complaints: Vec<Complaint>) -> Result<()> {
+    if complaints.is_empty() {
+        return Ok(());
+    }
     complaints.sort();
     let show = |Complaint { place, column, message }: &Complaint| {
         let cell = cell_name(place.sheet.as_deref(), *column, place.number);
@@ -95,11 +97,11 @@ pub(super) fn refuse(file: &str, mut complaints: Vec<Complaint>) -> Result<()> {
     if lines.len() < complaints.len() {
         lines.push(format!("{file}: and {} more", grouped((complaints.len() - lines.len()) as u64)));
     }
-    ErrorKind::Invalid.unless(lines.is_empty(), || lines.join("\n"))
+    Err(FinanceError::WrongCells(lines))
 }
 
 /// A row below a header. Its readers return `None` for a cell that is empty or has no column.
-pub(super) struct PaymentRow<'r> {
+pub struct PaymentRow<'r> {
     row: &'r Row,
     header: &'r Header,
     pub place: RowPlace,
@@ -169,7 +171,8 @@ impl PaymentRow<'_> {
 
     /// Refuses a quote that is not closed: it would swallow the next rows unnoticed.
     fn check_quotes(&self) -> Result<(), Complaint> {
-        let has_order = |line: &str| line.split(|sign: char| !sign.is_ascii_alphanumeric()).any(is_order);
+        let has_order =
+            |line: &str| line.split(|character: char| !character.is_ascii_alphanumeric()).any(is_order);
         // A user may choose any name. A payee that has swallowed rows differs from its order's.
         let is_payee = |column| self.header.columns(Field::Payee).any(|payee| payee == column);
         let mut cells = self.row.texts().filter(|(column, _)| !is_payee(*column));
@@ -195,31 +198,28 @@ fn is_order(text: &str) -> bool {
     matches!(reference(text), Reference::Order(_))
 }
 
-pub(super) struct PaymentsFile {
+pub struct PaymentsFile {
     /// The path as the caller gave it.
     pub name: Arc<str>,
     pub grid: Grid,
 }
 
 /// The outcome of reading a file whose header was found.
-pub(super) struct Reading {
+pub struct Reading {
     pub has_status: bool,
     pub complaints: Vec<Complaint>,
 }
 
-/// Reads the bytes of a file. `NotFound` if that fails.
-pub(super) fn load(path: &Path) -> Result<Vec<u8>> {
-    RealDisk.read(path).context(ErrorKind::NotFound, format_args!("reading {}", path.display()))
-}
-
-fn unreadable(file: &str, error: &GridError) -> OpError {
-    OpError::new(ErrorKind::Invalid, printable(&format!("{file}:{}: {error}", error.line)))
+/// Reads the bytes of a file.
+pub fn load(path: &Path) -> Result<Vec<u8>> {
+    RealDisk.read(path).map_err(|source| FinanceError::Load { path: path.to_owned(), source })
 }
 
 impl PaymentsFile {
     pub fn new(path: &Path, bytes: Vec<u8>) -> Result<PaymentsFile> {
         let name: Arc<str> = path.display().to_string().into();
-        let grid = Grid::open(bytes).map_err(|error| unreadable(&name, &error))?;
+        let grid =
+            Grid::open(bytes).map_err(|source| FinanceError::Unreadable { file: name.clone(), source })?;
         Ok(PaymentsFile { name, grid })
     }
 
@@ -259,8 +259,10 @@ impl PaymentsFile {
             reading.complaints.extend(seen.err());
         };
         let read = self.grid.read(&|row| Header::of(row).is_some(), &mut see_row);
-        read.map_err(|error| unreadable(&self.name, &error))?;
-        ErrorKind::Invalid.unless(has_header, || format!("{}:1: {NO_HEADER}", self.name))?;
+        read.map_err(|source| FinanceError::Unreadable { file: self.name.clone(), source })?;
+        if !has_header {
+            return Err(FinanceError::NoHeader { file: self.name.clone() });
+        }
         Ok(reading)
     }
 }

@@ -19,7 +19,7 @@ use super::postings::{Account, Balances, Transaction};
 const OPENED_ON: &str = "1900-01-01";
 
 /// The names of one build's accounts. They include the build's tag, so that several events fit into one book.
-pub(super) struct Names {
+pub struct Names {
     build: String,
 }
 

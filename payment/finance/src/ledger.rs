@@ -1,0 +1,357 @@
+//! Writes an event's postings as a table or for beancount.
+//!
+//! Postings come from the plan, the rows and the purses. The closing balances come from the books' accounts
+//! and sums, which are stored apart from those, so the two check each other.
+//!
+//! Invariants: the file appears whole, and only if both agree, unless money moved during the export. Memory
+//! holds one page, and the sums of each batch and day.
+
+mod beancount;
+mod postings;
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use jiff::civil::Date;
+use payment::amended::AmendmentSummary;
+use payment::ledger::{AccountKind, Ledger};
+use payment::payout::store::{self, Purses};
+use payment::payout::sums::Sums;
+use payment::refund;
+use payment::row::RowState;
+use serde::Serialize;
+use sheet::error::WriteError;
+use sheet::table::{Cell, Column, FileKind, Layout, TableFile, TextFile};
+use ticket::id::BatchId;
+use ticket::manifest::{BatchEntry, Manifest};
+use ticket::money::Fen;
+use world::UnixMs;
+
+use self::beancount::Names;
+pub use self::postings::Kind;
+use self::postings::{Account, Balances, Transaction, paid_parts, post};
+use crate::error::{Result, damaged};
+use crate::source::Source;
+
+const LAYOUT: Layout = Layout {
+    sheet: "ledger",
+    columns: &[
+        Column { name: "transaction", width: 12 },
+        Column { name: "date", width: 12 },
+        Column { name: "kind", width: 10 },
+        Column { name: "account", width: 52 },
+        Column { name: "debit_yuan", width: 14 },
+        Column { name: "credit_yuan", width: 14 },
+        Column { name: "sponsor", width: 24 },
+        Column { name: "reference", width: 34 },
+        Column { name: "user", width: 30 },
+    ],
+};
+
+#[derive(Clone, Copy, Debug)]
+pub enum LedgerKind {
+    Table(FileKind),
+    Beancount,
+}
+
+impl LedgerKind {
+    /// Chooses the format by the extension of a path.
+    pub fn of(path: &Path) -> Result<LedgerKind, WriteError> {
+        let ending = path.extension().unwrap_or_default().to_string_lossy().to_lowercase();
+        if ["beancount", "bean"].contains(&ending.as_str()) {
+            return Ok(LedgerKind::Beancount);
+        }
+        let known = ".csv, .xlsx, .jsonl or .beancount";
+        let unknown = |_| WriteError::UnknownExtension { path: path.to_owned(), known };
+        FileKind::of(path).map(LedgerKind::Table).map_err(unknown)
+    }
+}
+
+#[derive(Serialize)]
+pub struct Exported {
+    pub file: String,
+    pub transactions: u64,
+    /// Fen of each kind of transaction.
+    pub totals_fen: BTreeMap<Kind, u64>,
+    /// True if no money moved during the export, and the postings add up to the books' balances.
+    pub equals_books: bool,
+    pub event_running: bool,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub amendments: Vec<AmendmentSummary>,
+}
+
+/// The books' own totals at one time.
+#[derive(PartialEq, Eq)]
+struct Totals {
+    accounts: Ledger,
+    payouts: Sums,
+}
+
+impl Totals {
+    async fn read(source: &Source) -> Result<Totals> {
+        let build = source.manifest.build;
+        let (accounts, unreadable) = refund::accounts(&*source.kv, build.tag()).await?;
+        if let Some(what) = unreadable.first() {
+            return Err(damaged(what.as_str()));
+        }
+        Ok(Totals { accounts, payouts: store::sums(&*source.kv, build).await? })
+    }
+
+    /// Returns the balances that the books keep themselves.
+    fn balances(&self, manifest: &Manifest) -> Balances {
+        let mut balances = Balances::from([(Account::Cash, -i128::from(self.payouts.paid.get()))]);
+        for (account, fen) in self.accounts.iter() {
+            // An amendment that was taken back leaves empty accounts.
+            if fen == 0 && manifest.batch(account.batch).is_none() {
+                continue;
+            }
+            let account = match account.kind {
+                AccountKind::Sponsor => Account::Cash,
+                AccountKind::Escrow => Account::Unopened(account.batch),
+                AccountKind::Held => Account::Pending(account.batch),
+                AccountKind::Payable | AccountKind::Refunded => continue,
+            };
+            *balances.entry(account).or_default() -= i128::from(fen);
+        }
+        balances
+    }
+}
+
+/// Writes the ledger: with `detail` a transaction for each packet and payment, else sums by batch and day.
+pub async fn export(source: &Source, out: &Path, kind: LedgerKind, detail: bool) -> Result<Exported> {
+    let before = Totals::read(source).await?;
+    let mut journal = Journal::create(source, out, kind, detail)?;
+    journal.add_deposits()?;
+    journal.add_amendments()?;
+    let last_open = journal.add_packets().await?;
+    journal.add_refunds(&before.accounts, last_open)?;
+    journal.add_payouts().await?;
+    journal.write_sums()?;
+
+    let equals_books = before == Totals::read(source).await?;
+    let closing = if equals_books { before.balances(&source.manifest) } else { Balances::new() };
+    if let Some((account, _)) =
+        closing.iter().find(|(it, fen)| journal.balances.get(it).unwrap_or(&0) != *fen)
+    {
+        return Err(damaged(format!(
+            "the postings of {} differ from the books",
+            journal.names.account(*account)
+        )));
+    }
+    let exported = Exported {
+        file: out.display().to_string(),
+        transactions: journal.written,
+        totals_fen: journal.totals.clone(),
+        equals_books,
+        event_running: source.is_running,
+        amendments: AmendmentSummary::all(&source.manifest),
+    };
+    journal.publish(&closing)?;
+    Ok(exported)
+}
+
+enum Sink {
+    Table(TableFile),
+    Beancount(TextFile),
+}
+
+/// The transactions of one build, on their way into a file.
+struct Journal<'a> {
+    source: &'a Source,
+    batches: BTreeMap<BatchId, &'a BatchEntry>,
+    names: Names,
+    sink: Sink,
+    /// Fen that wait to be written as sums; `None` if every transaction is written at once. The text is the
+    /// reference of a deposit, so that each amendment's stays a transaction of its own.
+    sums: Option<BTreeMap<(Date, Kind, BatchId, String), u64>>,
+    balances: Balances,
+    totals: BTreeMap<Kind, u64>,
+    written: u64,
+    last_date: Date,
+}
+
+impl<'a> Journal<'a> {
+    fn create(source: &'a Source, out: &Path, kind: LedgerKind, detail: bool) -> Result<Journal<'a>> {
+        let manifest = &source.manifest;
+        let names = Names::of(manifest);
+        let sink = match kind {
+            LedgerKind::Table(kind) => Sink::Table(TableFile::create(out, kind, LAYOUT)?),
+            LedgerKind::Beancount => {
+                let mut file = TextFile::create(out)?;
+                file.add(&names.openings(manifest))?;
+                Sink::Beancount(file)
+            }
+        };
+        Ok(Journal {
+            source,
+            batches: manifest.batches.iter().map(|batch| (batch.batch, batch)).collect(),
+            names,
+            sink,
+            sums: (!detail).then(BTreeMap::new),
+            balances: Balances::new(),
+            totals: BTreeMap::new(),
+            written: 0,
+            last_date: Date::MIN,
+        })
+    }
+
+    fn date(&self, at: UnixMs) -> Result<Date> {
+        let time = self
+            .source
+            .local(at)
+            .ok_or_else(|| damaged(format!("the books hold the impossible time {at}")))?;
+        Ok(time.date())
+    }
+
+    /// Adds the deposits of the original budget.
+    fn add_deposits(&mut self) -> Result<()> {
+        let first_slot = self.source.manifest.slots.first().map(|slot| slot.start_ms).unwrap_or_default();
+        let undated = self.date(first_slot)?;
+        for batch in &self.source.manifest.batches {
+            let later =
+                self.source.manifest.amendments.iter().flat_map(|amendment| &amendment.changes.deposits);
+            let mut later = later.filter(|deposit| deposit.batch == batch.batch);
+            let first =
+                later.try_fold(batch.amount_fen, |rest, deposit| rest.checked_sub(deposit.amount_fen));
+            let excess = || damaged(format!("the amendments deposit more than batch {} has", batch.batch));
+            let date = batch.funded_on.parse().unwrap_or(undated);
+            self.add(Transaction::sum(date, Kind::Funded, batch.batch, first.ok_or_else(excess)?))?;
+        }
+        Ok(())
+    }
+
+    /// Adds the deposits of each amendment, on the day on which it was made.
+    fn add_amendments(&mut self) -> Result<()> {
+        for amendment in &self.source.manifest.amendments {
+            let date = self.date(amendment.made_ms)?;
+            if let Sink::Beancount(file) = &mut self.sink {
+                let note = self.names.note(date, &AmendmentSummary::of(amendment));
+                file.add(&note)?;
+            }
+            for deposit in &amendment.changes.deposits {
+                let sum = Transaction::sum(date, Kind::Funded, deposit.batch, deposit.amount_fen);
+                self.add(Transaction { reference: amendment.id.to_string(), ..sum })?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds the opened packets, and returns the date of the last deposit or open.
+    async fn add_packets(&mut self) -> Result<Date> {
+        let mut winners = self.source.winners().await?;
+        while let Some(rows) = winners.next_page().await? {
+            for row in rows {
+                let kind = if row.state == RowState::Credited { Kind::Credited } else { Kind::Opened };
+                let sum = Transaction::sum(self.date(row.opened_ms)?, kind, row.packet.batch, row.amount);
+                self.add(Transaction {
+                    reference: row.packet.to_string(),
+                    user: row.login().to_string(),
+                    ..sum
+                })?;
+            }
+        }
+        winners.finish().await?;
+        Ok(self.last_date)
+    }
+
+    fn add_refunds(&mut self, accounts: &Ledger, date: Date) -> Result<()> {
+        for (account, fen) in accounts.iter().filter(|(account, _)| account.kind == AccountKind::Refunded) {
+            let negative = |_| damaged(format!("the refund of batch {} is negative", account.batch));
+            let amount = Fen::new(u64::try_from(fen).map_err(negative)?);
+            self.add(Transaction::sum(date, Kind::Refunded, account.batch, amount))?;
+        }
+        Ok(())
+    }
+
+    async fn add_payouts(&mut self) -> Result<()> {
+        let Some(mandate) = self.source.mandate().await? else { return Ok(()) };
+        let deadline = self.date(mandate.terms().deadline_ms)?;
+        let mut purses = Purses::new(&*self.source.kv, self.source.manifest.build);
+        while let Some(page) = purses.next_page().await? {
+            for purse in page {
+                let user = purse.release.login.to_string();
+                for part in paid_parts(&purse) {
+                    let sum = Transaction::sum(self.date(part.at)?, Kind::Paid, part.batch, part.amount);
+                    self.add(Transaction { reference: part.order.to_string(), user: user.clone(), ..sum })?;
+                }
+                for (credit, share) in purse.shares() {
+                    let sum = Transaction::sum(deadline, Kind::Lapsed, credit.packet.batch, share.lapsed);
+                    self.add(Transaction {
+                        reference: credit.packet.to_string(),
+                        user: user.clone(),
+                        ..sum
+                    })?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn add(&mut self, transaction: Transaction) -> Result<()> {
+        let Transaction { date, kind, batch, amount, .. } = transaction;
+        if amount.is_zero() {
+            return Ok(());
+        }
+        if !self.batches.contains_key(&batch) {
+            return Err(damaged(format!("the books hold money of batch {batch}, which the plan lacks")));
+        }
+        post(&mut self.balances, &transaction);
+        let total = self.totals.entry(kind).or_default();
+        *total = total.checked_add(amount.get()).ok_or_else(|| damaged("the books' amounts overflow"))?;
+        self.last_date = self.last_date.max(date);
+        let reference = if kind == Kind::Funded { transaction.reference.clone() } else { String::new() };
+        match &mut self.sums {
+            // It is a part of the total, so it fits.
+            Some(sums) => *sums.entry((date, kind, batch, reference)).or_default() += amount.get(),
+            None => self.write(&transaction)?,
+        }
+        Ok(())
+    }
+
+    fn write_sums(&mut self) -> Result<()> {
+        for ((date, kind, batch, reference), fen) in self.sums.take().unwrap_or_default() {
+            self.write(&Transaction { reference, ..Transaction::sum(date, kind, batch, Fen::new(fen)) })?;
+        }
+        Ok(())
+    }
+
+    fn write(&mut self, transaction: &Transaction) -> Result<()> {
+        self.written += 1;
+        let sponsor = &self.batches[&transaction.batch].sponsor;
+        let table = match &mut self.sink {
+            Sink::Table(table) => table,
+            Sink::Beancount(file) => {
+                let text = self.names.transaction(transaction, sponsor);
+                return Ok(file.add(&text)?);
+            }
+        };
+        let date = transaction.date.to_string();
+        let amount = transaction.amount;
+        for (account, debit, credit) in
+            [(transaction.debit(), amount, Fen::ZERO), (transaction.credit(), Fen::ZERO, amount)]
+        {
+            table.add(&[
+                Cell::Number(self.written),
+                Cell::Own(&date),
+                Cell::Own(transaction.kind.name()),
+                Cell::Own(&self.names.account(account)),
+                Cell::Yuan(debit),
+                Cell::Yuan(credit),
+                Cell::Text(sponsor),
+                Cell::Own(&transaction.reference),
+                Cell::Text(&transaction.user),
+            ])?;
+        }
+        Ok(())
+    }
+
+    fn publish(self, closing: &Balances) -> Result<()> {
+        let mut file = match self.sink {
+            Sink::Table(table) => return Ok(table.publish()?),
+            Sink::Beancount(file) => file,
+        };
+        let next_day = self.last_date.tomorrow().unwrap_or(Date::MAX);
+        file.add(&self.names.assertions(next_day, closing))?;
+        Ok(file.publish()?)
+    }
+}

@@ -1,0 +1,47 @@
+//! The build and the books from which a report reads. The books are a cluster's or an archive's.
+
+use std::sync::Arc;
+
+use jiff::tz::TimeZone;
+use jiff::{Timestamp, Zoned};
+use kvsvr::api::Kv;
+use payment::payout::mandate::{self, Mandate, MandateError};
+use payment::winners::Winners;
+use queue::api::Queue;
+use ticket::manifest::Manifest;
+use world::UnixMs;
+
+use crate::error::{Result, damaged};
+
+pub struct Source {
+    pub manifest: Manifest,
+    /// The zone that the manifest names.
+    pub timezone: TimeZone,
+    pub kv: Arc<dyn Kv>,
+    pub queue: Arc<dyn Queue>,
+    /// True if users can still open packets of this build, or will be able to.
+    pub is_running: bool,
+    /// True if `cluster.toml` names a back end for payouts.
+    pub has_backend: bool,
+    /// The cluster's time at the start of the export, or of the archive.
+    pub now: UnixMs,
+}
+
+impl Source {
+    /// Returns an instant in the event's time zone; `None` if no calendar has it.
+    pub(crate) fn local(&self, at: UnixMs) -> Option<Zoned> {
+        let time = Timestamp::from_millisecond(i64::try_from(at.0).ok()?).ok()?;
+        Some(time.to_zoned(self.timezone.clone()))
+    }
+
+    pub(crate) async fn winners(&self) -> Result<Winners<'_>> {
+        Ok(Winners::begin(&*self.kv, &*self.queue, &self.manifest).await?)
+    }
+
+    pub(crate) async fn mandate(&self) -> Result<Option<Mandate>> {
+        mandate::read(&*self.kv, self.manifest.build).await.map_err(|error| match error {
+            MandateError::Kv(error) => error.into(),
+            MandateError::Unreadable(error) => damaged(error),
+        })
+    }
+}

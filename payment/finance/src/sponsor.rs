@@ -1,0 +1,240 @@
+//! Writes each sponsor's own statement, as a workbook and as a page to print.
+//!
+//! Invariants: a statement names no user and no other sponsor. Its two files have the same lines. Sponsors'
+//! text stays text in both.
+
+mod changes;
+mod document;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+
+use payment::amended::SlotChange;
+use payment::refund::{self, Part, Payouts, Shares, SponsorShares};
+use serde::Serialize;
+use ticket::amendment::{Packets, TermChange};
+use ticket::id::BatchId;
+use ticket::manifest::Manifest;
+use ticket::money::{self, Fen};
+use ticket::view_counts::ViewCounts;
+use world::UnixMs;
+use world::disk::{Disk, RealDisk};
+
+use self::changes::OwnChange;
+use self::document::{Line, write_page, write_workbook};
+use crate::error::{FinanceError, Result, damaged};
+use crate::source::Source;
+
+#[derive(Serialize)]
+struct PageViews {
+    page: String,
+    /// The number in the script, if it names one.
+    promised: Option<u64>,
+    shown: u64,
+}
+
+#[derive(Serialize)]
+pub struct Statement {
+    #[serde(flatten)]
+    pub money: SponsorShares,
+    /// Credited and pending packets.
+    pub opened: Part,
+    exposures: Vec<PageViews>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    amendments: Vec<OwnChange>,
+    /// True if all of the sponsor's money is paid or goes back, so that no figure will change.
+    pub is_final: bool,
+    pub files: [PathBuf; 2],
+}
+
+/// Writes the statements of all sponsors, or of `only` one, into the folder `out`.
+pub async fn export(
+    source: &Source,
+    views: &ViewCounts,
+    out: &Path,
+    only: Option<u32>,
+) -> Result<Vec<Statement>> {
+    let manifest = &source.manifest;
+    if let Some(id) = only
+        && manifest.batches.iter().all(|batch| batch.sponsor_id != id)
+    {
+        return Err(FinanceError::UnknownSponsor(id));
+    }
+    let statements = read(source, views, out, only).await?;
+    RealDisk.create_dir_all(out).map_err(|source| FinanceError::Folder { path: out.to_owned(), source })?;
+    let as_of = shown_time(source, source.now);
+    for statement in &statements {
+        let head = statement.head(manifest, &as_of);
+        let mut figures = statement.figures();
+        figures.extend(statement.amendments.iter().flat_map(|change| change_lines(change, source)));
+        let [workbook, page] = &statement.files;
+        write_workbook(workbook, head.iter().chain(&figures))?;
+        write_page(page, &statement.money.sponsor, &head, &figures)?;
+    }
+    Ok(statements)
+}
+
+/// Returns the accounts from which each sponsor has paid, and to which its refund goes, by the sponsor's id.
+pub fn accounts(manifest: &Manifest) -> BTreeMap<u32, BTreeSet<String>> {
+    let mut accounts: BTreeMap<u32, BTreeSet<String>> = BTreeMap::new();
+    for batch in &manifest.batches {
+        accounts.entry(batch.sponsor_id).or_default().insert(batch.account.clone());
+    }
+    accounts
+}
+
+fn shown_time(source: &Source, at: UnixMs) -> String {
+    match source.local(at) {
+        Some(time) => time.strftime("%Y-%m-%d %H:%M:%S %:z").to_string(),
+        None => "out of range".to_owned(),
+    }
+}
+
+async fn read(source: &Source, views: &ViewCounts, out: &Path, only: Option<u32>) -> Result<Vec<Statement>> {
+    let manifest = &source.manifest;
+    // It fails first, and best, for a build that was never activated.
+    let mut winners = source.winners().await?;
+    let sponsors = refund::statement(&*source.kv, manifest).await?.sponsors;
+    // Read second, so that it includes all that is credited.
+    let sponsor_of: BTreeMap<BatchId, u32> =
+        manifest.batches.iter().map(|it| (it.batch, it.sponsor_id)).collect();
+    let mut opened: BTreeMap<Option<u32>, Part> = BTreeMap::new();
+    while let Some(rows) = winners.next_page().await? {
+        for row in rows {
+            let part = opened.entry(sponsor_of.get(&row.packet.batch).copied()).or_default();
+            part.fen =
+                part.fen.checked_add(row.amount).ok_or_else(|| damaged("the books' amounts overflow"))?;
+            part.packets += 1;
+        }
+    }
+    winners.finish().await?;
+
+    let statement = |money: SponsorShares| {
+        let id = money.sponsor_id;
+        let amendments = OwnChange::all(manifest, id);
+        Statement {
+            opened: opened.get(&Some(id)).copied().unwrap_or_default(),
+            exposures: exposures(manifest, id, &amendments, views),
+            amendments,
+            is_final: !source.is_running && is_settled(&money.shares, source.has_backend),
+            files: ["xlsx", "html"].map(|ending| out.join(format!("sponsor-{id}.{ending}"))),
+            money,
+        }
+    };
+    Ok(sponsors.into_iter().filter(|it| only.is_none_or(|id| id == it.sponsor_id)).map(statement).collect())
+}
+
+/// Returns the views of a sponsor's pages, including pages that an amendment has removed.
+fn exposures(manifest: &Manifest, id: u32, changes: &[OwnChange], views: &ViewCounts) -> Vec<PageViews> {
+    let planned = manifest.consolations.iter().filter(|page| page.sponsor_id == Some(id));
+    let planned = planned.map(|it| (it.page.as_str(), it.exposures_max));
+    let mut removed: BTreeSet<&str> = changes.iter().flat_map(OwnChange::removed_pages).collect();
+    removed.retain(|page| manifest.consolations.iter().all(|it| it.page != *page));
+    let pages = planned.chain(removed.into_iter().map(|page| (page, None)));
+    pages
+        .map(|(page, promised)| PageViews { page: page.to_owned(), promised, shown: views.of(page) })
+        .collect()
+}
+
+fn change_lines(change: &OwnChange, source: &Source) -> Vec<Line> {
+    let mut lines = vec![Line::text("Plan amended", "计划变更", shown_time(source, change.made_ms))];
+    if !change.deposit_fen.is_zero() {
+        lines.push(Line::part("funded with it", "追加出资", change.deposit_fen));
+    }
+    for SlotChange { slot, before, after } in &change.slots {
+        let planned = |english, chinese, packets: &Packets| Line {
+            count: Some(packets.count),
+            detail: slot.clone(),
+            ..Line::part(english, chinese, packets.amount_fen)
+        };
+        lines.push(planned("planned before", "变更前", before));
+        lines.push(planned("planned after", "变更后", after));
+    }
+    for TermChange { what, after, .. } in &change.terms {
+        let line = match after {
+            Some(term) => Line::text("new terms", "新条款", format!("{what}: {}", term.text)),
+            None => Line::text("removed", "已取消", what.clone()),
+        };
+        lines.push(Line { is_part: true, ..line });
+    }
+    lines
+}
+
+/// Returns true if a sponsor is refunded, and hongbao has nothing left to pay for that sponsor.
+fn is_settled(shares: &Shares, has_backend: bool) -> bool {
+    let is_paid = match shares.payouts {
+        Some(Payouts { paid, lapsed, .. }) => paid.checked_add(lapsed) == Some(shares.credited.fen),
+        None => !has_backend || shares.credited.fen.is_zero(),
+    };
+    is_paid && shares.left.fen.is_zero()
+}
+
+/// Subtracts figures that were read at different moments.
+fn rest(whole: Part, parts: &[Part]) -> Part {
+    let less = |rest: Part, part: &Part| Part {
+        fen: rest.fen.checked_sub(part.fen).unwrap_or_default(),
+        packets: rest.packets.saturating_sub(part.packets),
+    };
+    parts.iter().fold(whole, less)
+}
+
+impl Statement {
+    fn head(&self, manifest: &Manifest, as_of: &str) -> Vec<Line> {
+        let state = if self.is_final { "final 最终" } else { "provisional 暂定" };
+        let batches = manifest.batches.iter().filter(|batch| batch.sponsor_id == self.money.sponsor_id);
+        let accounts: BTreeSet<&str> = batches.map(|batch| batch.account.as_str()).collect();
+        vec![
+            Line::text("Sponsor", "赞助商", self.money.sponsor.clone()),
+            Line::text("Account", "账户", Vec::from_iter(accounts).join(", ")),
+            Line::text("Event", "活动", manifest.event.clone()),
+            Line::text("Build", "构建编号", manifest.build.to_string()),
+            Line::text("As of", "截至", as_of.to_owned()),
+            Line::text("State", "状态", state.to_owned()),
+        ]
+    }
+
+    fn figures(&self) -> Vec<Line> {
+        let Shares { funded, credited, refunded, payouts, .. } = self.money.shares;
+        let mut lines = vec![
+            Line::packets("Funded", "出资", funded),
+            Line::packets("Opened by users", "用户已拆开", self.opened),
+        ];
+        match payouts {
+            Some(Payouts { unreleased, owed, sending, paid, lapsed }) => {
+                let unpaid = money::sum([unreleased, owed, sending]).expect("parts of the credited money");
+                lines.push(Line::part("paid to users", "已付给用户", paid));
+                lines.push(Line::part("not yet paid", "尚未支付", unpaid));
+                lines.push(Line::part("lapsed, and due to you", "逾期未领，应退还", lapsed));
+            }
+            None => lines.push(Line::part("credited to users", "已记入用户", credited.fen)),
+        }
+        lines.push(Line::part("not yet confirmed", "待核对", rest(self.opened, &[credited]).fen));
+        lines.push(Line::packets("Not opened, and due to you", "未拆开，应退还", refunded));
+        lines.push(Line::packets(
+            "Not opened, refund not yet booked",
+            "未拆开，尚未结算",
+            rest(funded, &[self.opened, refunded]),
+        ));
+        let returned = Line::part("Due to you in all", "应退还合计", self.returned());
+        lines.push(Line { is_part: false, ..returned });
+        for PageViews { page, promised, shown } in &self.exposures {
+            lines
+                .push(Line { count: Some(*shown), ..Line::text("Page shown", "页面曝光", page.clone()) });
+            if promised.is_some() {
+                lines.push(Line {
+                    count: *promised,
+                    is_part: true,
+                    ..Line::text("promised", "承诺曝光", page.clone())
+                });
+            }
+        }
+        lines
+    }
+
+    /// Returns all that goes back to the sponsor: the refund and the lapsed money.
+    pub fn returned(&self) -> Fen {
+        let Shares { refunded, payouts, .. } = self.money.shares;
+        let lapsed = payouts.map(|payouts| payouts.lapsed).unwrap_or_default();
+        refunded.fen.checked_add(lapsed).expect("parts of a budget")
+    }
+}
