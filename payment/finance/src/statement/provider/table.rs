@@ -5,17 +5,18 @@
 use std::fmt::Display;
 use std::sync::Arc;
 
-use csv::{Position, Reader, ReaderBuilder, StringRecord};
 use jiff::civil::DateTime;
 use jiff::tz::Offset;
 use payment::payout::id::ORDER_ID_PREFIX;
 use payment::reconcile::statement::{Line, Place, Reference};
+use sheet::delimited::{self, Cleaning, Dialect};
 use ticket::money::Fen;
 use world::UnixMs;
 use world::text::excerpt;
 
 use crate::error::StatementError;
 
+const DIALECT: Dialect = Dialect { delimiter: b',', cleaning: Cleaning::Spaces, cells_max: usize::MAX };
 /// The time zone of both providers.
 const CHINA: Offset = Offset::constant(8);
 const TIME_FORMAT: &str = "%Y-%m-%d %H:%M:%S";
@@ -33,50 +34,33 @@ pub fn time_of(text: &str, format: &str) -> Option<UnixMs> {
 
 /// The rows of a file that are not empty.
 pub struct Rows<'a> {
-    text: &'a str,
-    reader: Reader<&'a [u8]>,
-    /// The place of the last row, and the offset at which it begins.
+    reader: delimited::Rows<'a>,
+    /// The place of the last row.
     place: Place,
-    offset: usize,
 }
 
 impl<'a> Rows<'a> {
     pub fn new(file: &Arc<str>, text: &'a str) -> Rows<'a> {
         let text = text.trim_start_matches('\u{feff}');
-        let reader = ReaderBuilder::new().has_headers(false).flexible(true).from_reader(text.as_bytes());
-        Rows { text, reader, place: Place { file: Arc::clone(file), line: 1 }, offset: 0 }
+        Rows { reader: delimited::Rows::new(text, DIALECT), place: Place { file: Arc::clone(file), line: 1 } }
     }
 
     pub fn next_row(&mut self) -> Result<Option<Row>, StatementError> {
-        loop {
-            let mut cells = StringRecord::new();
-            if !self.reader.read_record(&mut cells).map_err(|error| self.error(error))? {
-                return Ok(None);
-            }
-            self.advance(cells.position());
+        while let Some(cells) = self.reader.next() {
+            let cells = cells.map_err(|error| self.error(error))?;
+            self.place.line = cells.line as u64;
             let row = Row { cells, place: self.place.clone() };
             if row.cells().any(|cell| !cell.is_empty()) {
                 return Ok(Some(row));
             }
         }
+        Ok(None)
     }
 
     /// Returns the next row, which the file must have. `what` describes it.
     pub fn expect_row(&mut self, what: &str) -> Result<Row, StatementError> {
         let row = self.next_row()?;
         row.ok_or_else(|| self.error(format!("the file ends before {what}: {AS_DOWNLOADED}")))
-    }
-
-    /// Counts the lines up to a record. The reader's own count leaves out the line ends that it skips.
-    fn advance(&mut self, record: Option<&Position>) {
-        let rest = &self.text.as_bytes()[self.offset..];
-        let start = record.and_then(|record| usize::try_from(record.byte()).ok()).unwrap_or_default();
-        let (passed, ahead) = rest.split_at(start.saturating_sub(self.offset));
-        let skipped = ahead.iter().take_while(|byte| matches!(byte, b'\r' | b'\n'));
-        for byte in passed.iter().chain(skipped) {
-            self.offset += 1;
-            self.place.line += u64::from(*byte == b'\n');
-        }
     }
 
     /// Creates an error at the last row.
@@ -86,28 +70,31 @@ impl<'a> Rows<'a> {
 }
 
 pub struct Row {
-    cells: StringRecord,
+    cells: sheet::row::Row,
     place: Place,
 }
 
-/// Removes the tabs and the backtick by which the providers keep spreadsheets from changing a cell.
+/// Removes the backtick by which the providers keep spreadsheets from changing a cell.
 fn bare(cell: &str) -> &str {
-    cell.trim().trim_start_matches('`')
+    cell.trim_start_matches('`')
 }
 
 impl Row {
     pub fn cells(&self) -> impl Iterator<Item = &str> {
-        self.cells.iter().map(bare)
+        self.cells.texts().map(|(_, text)| bare(text))
     }
 
     /// Returns a cell; an empty text if the row is shorter.
     pub fn cell(&self, column: usize) -> &str {
-        self.cells.get(column).map(bare).unwrap_or_default()
+        self.cells.cell(column).map(|cell| bare(&cell.text)).unwrap_or_default()
     }
 
     /// Finds a column in a row of headings. A unit may follow its name.
     pub fn column(&self, name: &str) -> Result<usize, StatementError> {
-        let found = self.cells().position(|heading| heading.starts_with(name));
+        let found = self
+            .cells
+            .texts()
+            .find_map(|(column, heading)| bare(heading).starts_with(name).then_some(column));
         found.ok_or_else(|| self.error(format!("the column {name} is missing: {AS_DOWNLOADED}")))
     }
 
