@@ -115,22 +115,25 @@ pub struct PaidPart {
     pub amount: Fen,
 }
 
-/// Divides a purse's paid orders among its packets, the oldest first, as `Purse::shares` divides their sum.
+/// Names the orders that paid each packet. `Purse::shares` alone decides how much of a packet is paid, so the
+/// ledger agrees with the sponsors' statements.
 pub fn paid_parts(purse: &Purse) -> Vec<PaidPart> {
-    let mut packets = purse.release.credits.iter().map(|credit| (credit.packet.batch, credit.amount.get()));
+    let shares = purse.shares().into_iter().filter(|(_, share)| !share.paid.is_zero());
+    let mut packets = shares.map(|(credit, share)| (credit.packet.batch, share.paid.get()));
     let mut packet = packets.next();
     let mut parts = Vec::new();
     for (number, order) in (0..).zip(&purse.orders).filter(|(_, order)| order.state == OrderState::Paid) {
         let at = order.concluded_ms.unwrap_or(order.made_ms);
         let mut undivided = order.amount.get();
-        while 0 < undivided {
-            let (batch, unpaid) = packet.expect("a purse pays no more than its credits");
-            let fen = undivided.min(unpaid);
+        while undivided > 0 {
+            let (batch, unassigned) = packet.expect("the paid shares cover the paid orders");
+            let fen = undivided.min(unassigned);
             parts.push(PaidPart { order: purse.id().order(number), at, batch, amount: Fen::new(fen) });
             undivided -= fen;
-            packet = if fen < unpaid { Some((batch, unpaid - fen)) } else { packets.next() };
+            packet = if fen < unassigned { Some((batch, unassigned - fen)) } else { packets.next() };
         }
     }
+    assert!(packet.is_none(), "the paid shares exceed the paid orders");
     parts
 }
 
