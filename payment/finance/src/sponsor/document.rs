@@ -2,9 +2,9 @@
 //!
 //! Invariant: a sponsor's text stays text in both.
 
-use std::fmt::Write;
 use std::path::Path;
 
+use askama::Template;
 use payment::refund::Part;
 use sheet::error::WriteError;
 use sheet::table::{Cell, Column, FileKind, Layout, TableFile};
@@ -12,7 +12,6 @@ use ticket::money::{Fen, yuan};
 use world::disk::{Disk, RealDisk};
 use world::text::grouped;
 
-const PAGE: &str = include_str!("../../templates/statement.html");
 const LAYOUT: Layout = Layout {
     sheet: "statement",
     columns: &[
@@ -48,6 +47,22 @@ impl Line {
     pub fn part(english: &'static str, chinese: &'static str, amount: Fen) -> Line {
         Line { english, chinese, amount: Some(amount), is_part: true, ..Line::default() }
     }
+
+    fn shown_amount(&self) -> String {
+        self.amount.map(|amount| yuan(amount.get())).unwrap_or_default()
+    }
+
+    fn shown_count(&self) -> String {
+        self.count.map(grouped).unwrap_or_default()
+    }
+}
+
+#[derive(Template)]
+#[template(path = "statement.html")]
+struct Page<'a> {
+    sponsor: &'a str,
+    head: &'a [Line],
+    figures: &'a [Line],
 }
 
 pub fn write_workbook<'a>(path: &Path, lines: impl Iterator<Item = &'a Line>) -> Result<(), WriteError> {
@@ -66,30 +81,36 @@ pub fn write_workbook<'a>(path: &Path, lines: impl Iterator<Item = &'a Line>) ->
 }
 
 pub fn write_page(path: &Path, sponsor: &str, head: &[Line], figures: &[Line]) -> Result<(), WriteError> {
-    RealDisk.publish(path, html(sponsor, head, figures).as_bytes()).map_err(WriteError::at(path))
+    let html = Page { sponsor, head, figures }.render().expect("text is written to memory");
+    RealDisk.publish(path, html.as_bytes()).map_err(WriteError::at(path))
 }
 
-fn html(sponsor: &str, head: &[Line], figures: &[Line]) -> String {
-    let label = |line: &Line| format!("{} <span lang=\"zh\">{}</span>", line.english, line.chinese);
-    let mut page = format!(
-        "{PAGE}<title>{0}</title>\n<h1>Statement <span lang=\"zh\">对账单</span></h1>\n<table class=\"head\">\n",
-        escaped(sponsor)
-    );
-    for line in head {
-        let _ = writeln!(page, "<tr><th>{}<td>{}", label(line), escaped(&line.detail));
-    }
-    page.push_str("</table>\n<table class=\"figures\">\n");
-    page.push_str("<tr><td><th>yuan <span lang=\"zh\">元</span><th>count <span lang=\"zh\">数量</span>\n");
-    for line in figures {
-        let class = if line.is_part { " class=\"part\"" } else { "" };
-        let amount = line.amount.map(|amount| yuan(amount.get())).unwrap_or_default();
-        let count = line.count.map(grouped).unwrap_or_default();
-        let _ =
-            writeln!(page, "<tr{class}><th>{} {}<td>{amount}<td>{count}", label(line), escaped(&line.detail));
-    }
-    page + "</table>\n"
-}
+#[cfg(test)]
+mod tests {
+    use super::*;
 
-fn escaped(text: &str) -> String {
-    text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;")
+    /// Returns a page with this text in its title, its head and its figures.
+    fn page(text: &str) -> String {
+        let head = [Line::text("Sponsor", "赞助商", text.to_owned())];
+        let paid = Line::part("paid", "已付", Fen::new(123_456));
+        let figures = [Line { count: Some(3_000), detail: text.to_owned(), ..paid }];
+        Page { sponsor: text, head: &head, figures: &figures }.render().expect("a page")
+    }
+
+    #[test]
+    fn hostile_text_stays_text_everywhere_on_the_page() {
+        let hostile = "</title><script>alert(\"1\")</script>'&lt;{{ sponsor }}";
+        let escaped =
+            "&#60;/title&#62;&#60;script&#62;alert(&#34;1&#34;)&#60;/script&#62;&#39;&#38;lt;{{ sponsor }}";
+        let harmless = page("Acme");
+        assert_eq!(harmless.matches("Acme").count(), 3);
+        assert_eq!(page(hostile), harmless.replace("Acme", escaped));
+    }
+
+    #[test]
+    fn a_figure_has_both_labels_its_yuan_and_its_count() {
+        let row = "<tr class=\"part\"><th>paid <span lang=\"zh\">已付</span> Acme<td>1,234.56<td>3,000";
+        let page = page("Acme");
+        assert!(page.lines().any(|line| line == row), "{page}");
+    }
 }
