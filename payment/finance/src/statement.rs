@@ -114,3 +114,43 @@ fn write(file: &mut TableFile, finding: &Finding) -> Result<(), WriteError> {
         Cell::Text(&finding.to_string()),
     ])
 }
+
+#[cfg(test)]
+mod tests {
+    use payment::reconcile::report::{Discrepancy, PayoutFinding};
+
+    use super::*;
+
+    const TWICE: Discrepancy = Discrepancy::PaidTwice { payments: 2, statement_fen: 200 };
+    const REFUSED: Discrepancy = Discrepancy::PaidButRefused { statement_fen: 100 };
+
+    fn reason(accepted: &[FindingKind], found: Vec<Discrepancy>) -> Option<String> {
+        let mut comparison = Comparison::new(accepted, None).expect("no file to create");
+        for what in found {
+            let finding = PayoutFinding { what, order: None, user_id: None, lines: Vec::new() };
+            comparison.see(&Finding::Payout(Box::new(finding)));
+        }
+        comparison.reason_to_pause()
+    }
+
+    #[test]
+    fn unexplained_money_calls_for_a_pause_that_names_each_kind_once() {
+        let reason = reason(&[], vec![TWICE, REFUSED, TWICE]);
+        assert_eq!(reason.as_deref(), Some("reconcile found paid_but_refused, paid_twice"));
+    }
+
+    #[test]
+    fn accepting_a_kind_excuses_only_that_kind() {
+        let accepted = [FindingKind::PaidTwice];
+        assert_eq!(reason(&accepted, vec![TWICE]), None);
+        assert_eq!(
+            reason(&accepted, vec![TWICE, REFUSED]).as_deref(),
+            Some("reconcile found paid_but_refused")
+        );
+    }
+
+    #[test]
+    fn money_that_has_not_left_calls_for_no_pause() {
+        assert_eq!(reason(&[], vec![Discrepancy::PaidOnlyHere { fen: 100 }]), None);
+    }
+}
