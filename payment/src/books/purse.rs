@@ -33,7 +33,7 @@ use self::id::{OrderId, PurseId};
 use self::sums::Sums;
 use self::wire::{get_array, get_fen, get_flag, get_text, get_time, put_count, put_text};
 
-const FORMAT: u8 = 1;
+pub const FORMAT: u8 = 1;
 const DOMAIN: &str = "hongbao/release";
 /// Maximum number of packets that are paid to one user in one event.
 pub const CREDITS_MAX: usize = 4_096;
@@ -323,8 +323,10 @@ impl Purse {
         if orders.iter().rev().skip(1).any(|order| order.state == OrderState::Open) {
             return None;
         }
-        let purse =
-            bytes.is_empty().then_some(Purse { release, orders, lapsed, is_requested, note, place })?;
+        if !bytes.is_empty() {
+            return None;
+        }
+        let purse = Purse { release, orders, lapsed, is_requested, note, place };
         purse.checked_sums().map(|_| purse)
     }
 }

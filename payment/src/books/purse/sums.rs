@@ -11,7 +11,7 @@ use ticket::money::{self, Fen};
 
 use super::wire::get_fen;
 
-const FORMAT: u8 = 1;
+pub const FORMAT: u8 = 1;
 
 /// The state of the money of one purse, or of many.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
