@@ -3,10 +3,25 @@
 //! A treasurer's machine changes purses itself, because it has the build's keys. Before that it asks for a
 //! grant here, which takes a second treasurer, and afterwards it gives the grant up.
 
+pub mod export;
+pub mod import;
+pub mod lapse;
+pub mod pause;
+pub mod retry;
+pub mod rules;
+pub mod seal;
+pub mod selection;
+pub mod session;
+pub mod trial;
+
+#[cfg(test)]
+mod testing;
+
 use std::fmt;
 use std::time::Duration;
 
 use http::Method;
+use payment::payout::file::Tally;
 use payment::payout::mandate::{Mandate, Scope, SignedTerms};
 use payment::payout::payer::PayerStatus;
 use payment::payout::payer::lease::Lease;
@@ -34,6 +49,12 @@ pub const CLOCK_MARGIN: Duration = Duration::from_secs(60);
 pub struct Payments {
     pub count: u64,
     pub fen: Fen,
+}
+
+impl From<Tally> for Payments {
+    fn from(Tally { count, fen }: Tally) -> Payments {
+        Payments { count, fen }
+    }
 }
 
 impl fmt::Display for Payments {

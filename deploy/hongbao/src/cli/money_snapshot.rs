@@ -5,14 +5,13 @@
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
-use access::records;
 use admin::clients;
 use admin::config::Cluster;
 use admin::connection::Connected;
 use admin::error::{ErrorKind, OpError, Result};
 use admin::event::issues::Chunks;
+use admin::money::snapshot::journalled_builds;
 use bytes::Bytes;
 use clap::Subcommand;
 use node::cluster::layout::Layout;
@@ -20,16 +19,12 @@ use node::cluster::snapshot::{self, Contents, NewDisk};
 use serde_json::json;
 use shell::options::Target;
 use shell::output::{Format, print, table};
-use ticket::control::EventState;
 use tokio::sync::mpsc;
 use world::clock::SystemClock;
 use world::text::grouped;
 use world::{Clock, ZoneId};
 
 use super::snapshot::{Made, NewCluster, PIECES_WAITING_MAX, START, failed, length, open, receive};
-
-/// Time after which an issued packet is in a chunk of its node's journal.
-const JOURNALLED_AFTER: Duration = Duration::from_millis(1_500);
 
 #[derive(Debug, Subcommand)]
 pub(super) enum MoneyCommand {
@@ -123,13 +118,7 @@ async fn save(file: &Path, target: &Target) -> Result<Contents> {
 /// that answer have them.
 async fn send_journals(connected: &Connected, pieces: mpsc::Sender<Bytes>) -> Result<()> {
     let kv = clients::kv(&connected.cluster, &connected.net, connected.near().await);
-    let active = records::event(&kv).await?.map(|active| active.record.build);
-    let mut events = records::events(&kv).await?;
-    events.retain(|event| event.record.state != EventState::Ended || Some(event.record.build) == active);
-    if !events.is_empty() {
-        tokio::time::sleep(JOURNALLED_AFTER).await;
-    }
-    for build in events.into_iter().map(|event| event.record.build) {
+    for build in journalled_builds(&kv).await? {
         let mut chunks = Chunks::list(connected, &kv, build, BTreeSet::new()).await?;
         while let Some((name, bytes)) = chunks.fetch().await
             && pieces.send(snapshot::journal_part(Some((build, name, &bytes)))).await.is_ok()

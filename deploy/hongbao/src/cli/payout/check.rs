@@ -5,6 +5,7 @@
 use std::path::PathBuf;
 
 use admin::error::{Context, ErrorKind, OpError, Result};
+use admin::money::payout::trial::{FEN_MAX, TrialPayments};
 use clap::Args;
 use payment::payout::settings::{Backend, Settings};
 use providers::wallet::Wallet;
@@ -18,9 +19,6 @@ use ticket::money::Fen;
 use ticket::user::Login;
 use world::rng;
 use world::text::printable;
-
-/// Largest test order: 100 yuan.
-const FEN_MAX: u64 = 10_000;
 
 #[derive(Debug, Args)]
 pub struct Check {
@@ -76,9 +74,10 @@ pub(super) async fn run(options: Check, format: Format) -> Result<()> {
     };
     let passed = outcome.is_ok();
     print(format, &json!({ "backend": backend, "url": url, "passed": passed, "paid_fen": 0 }), |_| {
-        match passed {
-            true => format!("{backend} at {url} accepts our key and signs its answers; nothing was paid"),
-            false => format!("{backend} at {url} failed the check; nothing was paid"),
+        if passed {
+            format!("{backend} at {url} accepts our key and signs its answers; nothing was paid")
+        } else {
+            format!("{backend} at {url} failed the check; nothing was paid")
         }
     })?;
     outcome.map_err(|why| OpError::new(ErrorKind::Unverified, printable(&why)))
@@ -93,8 +92,8 @@ impl Check {
                     format!("{error}\nTo test a wallet alone, give --url and --secret-file."),
                 )
             })?;
-            let cure = "add it, or name a wallet with --url and --secret-file";
-            let missing = format!("{} has no [payout]: {cure}", file.display());
+            let hint = "add it, or name a wallet with --url and --secret-file";
+            let missing = format!("{} has no [payout]: {hint}", file.display());
             return self.target.cluster()?.payout.context(ErrorKind::NotFound, missing);
         }
         Ok(Settings {
@@ -113,11 +112,9 @@ async fn check_wallet(
     settings: &Settings,
     format: Format,
 ) -> Result<()> {
-    let missing = "the check really pays a test user: name one with --payee";
-    let payee = options.payee.context(ErrorKind::Invalid, missing)?;
-    let fen = options.fen.map_or(settings.limits().minimum, Fen::new);
-    let total =
-        fen.get().checked_mul(ORDERS).context(ErrorKind::Invalid, "the amount is too large: lower --fen")?;
+    let payments = TrialPayments::plan(settings, options.payee, options.fen.map(Fen::new), ORDERS)?;
+    let payee = payments.payee;
+    let total = payments.total.get();
     let plan = printable(&format!("{total} fen to {payee} at {url}, and more if the wallet is broken"));
     if options.dry_run {
         let shown = json!({
@@ -130,7 +127,7 @@ async fn check_wallet(
         confirm("test user", &payee.to_string())?;
     }
     let random = rng::secret_bytes().context(ErrorKind::Other, "generating order ids")?;
-    let trial = Trial { payee, fen, nonce: std::array::from_fn(|at| random[at]) };
+    let trial = Trial { payee, fen: payments.each, nonce: std::array::from_fn(|at| random[at]) };
     let report = check::run(wallet, &trial).await.context(ErrorKind::Unavailable, "nothing was paid")?;
     let broken: Vec<&str> = with_verdict(&report, Verdict::Broken).map(|finding| finding.rule.name).collect();
     let checked = Checked { backend: Backend::Wallet, url, payee, passed: broken.is_empty(), report };

@@ -1,13 +1,15 @@
 //! `hongbao payout export|verify|import|lapse`: paying by file, and ending the payouts of a build. They run on the
 //! machine that has the build directory.
 //!
-//! Invariant: a command changes purses only after its preview was confirmed and the cluster has granted it.
+//! Invariant: a command changes purses only after its preview was confirmed.
+//!
+//! Not here: the steps and their rules (`admin::money::payout`).
 
-mod desk;
 mod export;
 mod import;
 mod lapse;
-mod seal;
+mod step;
+mod verify;
 
 use std::path::PathBuf;
 
@@ -15,7 +17,7 @@ use admin::error::Result;
 use clap::Subcommand;
 use shell::output::Format;
 
-use self::desk::Deed;
+use self::step::StepOptions;
 
 #[derive(Debug, Subcommand)]
 pub enum FileCommand {
@@ -40,19 +42,19 @@ pub enum FileCommand {
         /// CSV or XLSX with order_id, status and amount, such as an export with its status column filled in
         file: PathBuf,
         #[command(flatten)]
-        deed: Deed,
+        options: StepOptions,
     },
     /// After the deadline, return to the sponsors what winners are still owed
     ///
     /// This is final. Users with an open order are left out until `payout import` has concluded it.
-    Lapse(Deed),
+    Lapse(StepOptions),
 }
 
 pub(super) async fn run(command: FileCommand, format: Format) -> Result<()> {
     match command {
         FileCommand::Export(export) => Box::pin(export::run(export, format)).await,
-        FileCommand::Verify { file, key } => seal::verify(&file, &key, format),
-        FileCommand::Import { file, deed } => Box::pin(import::run(&file, deed, format)).await,
-        FileCommand::Lapse(deed) => Box::pin(lapse::run(deed, format)).await,
+        FileCommand::Verify { file, key } => verify::run(&file, &key, format),
+        FileCommand::Import { file, options } => Box::pin(import::run(&file, options, format)).await,
+        FileCommand::Lapse(options) => Box::pin(lapse::run(options, format)).await,
     }
 }

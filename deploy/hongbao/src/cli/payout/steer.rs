@@ -11,10 +11,9 @@ mod status;
 mod stuck;
 
 use admin::error::Result;
+use admin::money::payout::pause::PayoutState;
 use clap::Subcommand;
 use shell::output::Format;
-
-use self::pause::Wanted;
 
 #[derive(Debug, Subcommand)]
 pub enum SteerCommand {
@@ -34,8 +33,8 @@ pub(super) async fn run(command: SteerCommand, format: Format) -> Result<()> {
     match command {
         SteerCommand::Status(status) => status::run(status, format).await,
         SteerCommand::Show(show) => show::run(show, format).await,
-        SteerCommand::Pause(switch) => pause::run(switch, Wanted::Paused, format).await,
-        SteerCommand::Resume(switch) => pause::run(switch, Wanted::Running, format).await,
+        SteerCommand::Pause(switch) => pause::run(switch, PayoutState::Paused, format).await,
+        SteerCommand::Resume(switch) => pause::run(switch, PayoutState::Running, format).await,
         SteerCommand::Retry(retry) => retry::run(retry, format).await,
     }
 }

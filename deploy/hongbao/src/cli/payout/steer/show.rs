@@ -4,6 +4,8 @@
 
 use admin::error::{ErrorKind, Result};
 use admin::money::payout;
+use admin::money::payout::rules::PurseRules;
+use admin::money::payout::selection::NOT_BEGUN;
 use clap::Args;
 use payment::payout::id::OrderId;
 use payment::payout::purse::{Credit, Order, Purse};
@@ -14,7 +16,7 @@ use ticket::user::Login;
 use world::UnixMs;
 use world::text::printable;
 
-use super::choice::{Choice, NOT_BEGUN, Rules};
+use super::choice::Choice;
 
 const SUMS: [&str; 5] =
     ["released=released_fen", "owed=owed_fen", "sending=sending_fen", "paid=paid_fen", "lapsed=lapsed_fen"];
@@ -38,7 +40,7 @@ pub(super) async fn run(Show { id, choice }: Show, format: Format) -> Result<()>
         let Some(purse) = payout::purse(&connected, payouts.mandate.terms().build, &id).await? else {
             continue;
         };
-        let rules = Rules::new(&connected.cluster, &payouts.mandate, report.now_ms);
+        let rules = PurseRules::new(connected.cluster.payout.as_ref(), &payouts.mandate, report.now_ms);
         let mut described = describe(&purse, &rules, &time);
         described["paused"] = payouts.mandate.paused.is_some().into();
         described["unknown_order"] = json!(unknown_order(&purse, &id));
@@ -61,7 +63,7 @@ fn unknown_order(purse: &Purse, asked: &Login) -> Option<OrderId> {
     (order.purse == purse.id() && purse.next_number() <= order.number).then_some(order)
 }
 
-fn describe(purse: &Purse, rules: &Rules, time: &dyn Fn(UnixMs) -> String) -> Value {
+fn describe(purse: &Purse, rules: &PurseRules, time: &dyn Fn(UnixMs) -> String) -> Value {
     let amounts = |sums: Sums, mut object: Value| {
         object["released_fen"] = json!(sums.released);
         object["owed_fen"] = json!(sums.owed);
@@ -81,7 +83,7 @@ fn describe(purse: &Purse, rules: &Rules, time: &dyn Fn(UnixMs) -> String) -> Va
             "concluded": order.concluded_ms.map(time),
         })
     };
-    let terms = rules.mandate.terms();
+    let terms = rules.terms();
     let described = json!({
         "user": purse.release.login.to_string(),
         "event": terms.event,

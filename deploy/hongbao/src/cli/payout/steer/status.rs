@@ -7,6 +7,8 @@ use admin::clients;
 use admin::config::Node;
 use admin::connection::Connected;
 use admin::error::Result;
+use admin::money::payout::rules::PurseRules;
+use admin::money::payout::selection::NOT_BEGUN;
 use admin::money::payout::{BuildPayouts, PayoutsReport};
 use clap::Args;
 use payment::payout::mandate::{Grant, Pause};
@@ -16,7 +18,7 @@ use ticket::money::yuan;
 use world::text::{grouped, printable};
 use world::{NodeId, UnixMs};
 
-use super::choice::{Choice, NOT_BEGUN, Rules};
+use super::choice::Choice;
 use super::scan::each_purse;
 use super::stuck::{self, Stuck};
 
@@ -62,7 +64,7 @@ fn active_payer(report: &PayoutsReport) -> Option<NodeId> {
 
 async fn find_stuck(connected: &Connected, payouts: &BuildPayouts, now: UnixMs, limit: u64) -> Result<Value> {
     let kv = clients::kv(&connected.cluster, &connected.net, connected.near().await);
-    let rules = Rules::new(&connected.cluster, &payouts.mandate, now);
+    let rules = PurseRules::new(connected.cluster.payout.as_ref(), &payouts.mandate, now);
     let mut stuck = Stuck::default();
     each_purse(&kv, payouts, |purse| stuck.add(purse, &rules, limit)).await?;
     Ok(stuck.into_json())

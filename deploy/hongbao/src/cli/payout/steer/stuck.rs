@@ -1,24 +1,18 @@
-//! Finds the purses whose money does not move, for `hongbao payout status --stuck`.
+//! Lists the purses whose money does not move, for `hongbao payout status --stuck`.
 //!
 //! Invariant: the totals cover every such purse, also those that the list leaves out.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
+use admin::money::payout::rules::{PurseRules, StuckReason};
 use admin::money::payout::unpaid;
 use payment::payout::id::OrderId;
 use payment::payout::purse::{NoteKind, Purse};
-use payment::trace::standing::Standing;
 use serde::Serialize;
 use serde_json::Value;
 use shell::output::columns;
 use ticket::money::Fen;
 use world::text::grouped;
-
-use super::choice::Rules;
-
-/// Age at which an open order counts as stuck.
-const ANSWERED_WITHIN: Duration = Duration::from_secs(300);
 
 #[derive(Debug, Serialize)]
 struct Total {
@@ -47,8 +41,8 @@ pub(super) struct Stuck {
 impl Stuck {
     /// Counts a purse if it is stuck. At most `limit` purses are listed for each reason, so that a common
     /// reason does not hide a rare one.
-    pub fn add(&mut self, purse: &Purse, rules: &Rules, limit: u64) {
-        let Some(reason) = reason(purse, rules) else { return };
+    pub fn add(&mut self, purse: &Purse, rules: &PurseRules, limit: u64) {
+        let Some(reason) = rules.stuck_reason(purse).map(StuckReason::code) else { return };
         let unpaid_fen = unpaid(&purse.sums());
         let total = self.totals.entry(reason).or_insert(Total { reason, purses: 0, unpaid_fen: Fen::ZERO });
         total.purses += 1;
@@ -73,17 +67,6 @@ impl Stuck {
     }
 }
 
-/// Returns the code of what holds up a purse's money; `None` if nothing does.
-fn reason(purse: &Purse, rules: &Rules) -> Option<&'static str> {
-    let is_overdue =
-        purse.open_order().is_some_and(|(_, order)| order.made_ms.plus(ANSWERED_WITHIN) <= rules.now);
-    match rules.standing(purse) {
-        Standing::OnItsWay if is_overdue => Some("unanswered"),
-        Standing::Settled | Standing::OnItsWay | Standing::ByFile => None,
-        standing => Some(standing.code()),
-    }
-}
-
 /// Lays out what [`Stuck::into_json`] returned.
 pub(super) fn show(stuck: &Value) -> Vec<String> {
     let list = |field: &str| stuck[field].as_array().map_or(&[][..], Vec::as_slice);
@@ -97,7 +80,7 @@ pub(super) fn show(stuck: &Value) -> Vec<String> {
         columns(&["user", "yuan=unpaid_fen", "reason", "order", "note"], &stuck["purses"]),
     ];
     let left_out = count.saturating_sub(list("purses").len() as u64);
-    if 0 < left_out {
+    if left_out > 0 {
         lines.push(format!("{} more are not listed: raise --limit", grouped(left_out)));
     }
     lines

@@ -1,0 +1,162 @@
+//! The export: stores orders, and then writes all open ones to a signed file.
+//!
+//! Invariants: the file appears whole, and lists no more than a second treasurer has approved. It never replaces
+//! an export that somebody has edited.
+
+use std::path::{Path, PathBuf};
+
+use payment::payout::file::Tally;
+use payment::payout::file::export::{Bounds, ExportOutlook, Listed};
+use payment::payout::mandate::Scope;
+use payment::payout::settings::Settings;
+use ticket::digest::Digest;
+use ticket::money::Fen;
+use ticket::sign::SigningKey;
+
+use super::session::{PayoutSession, orders};
+use super::{PayoutStep, seal};
+use crate::error::{Context, ErrorKind, OpError, Result};
+
+/// A file of orders for a bank. It must not appear before it is published.
+pub trait OrderFile {
+    fn add(&mut self, order: &Listed) -> Result<()>;
+
+    /// Makes the whole file appear at the planned path, on the disk of the build directory.
+    fn publish(self) -> Result<()>;
+}
+
+/// An export that has changed nothing yet.
+pub struct ExportPlan {
+    path: PathBuf,
+    bounds: Bounds,
+    outlook: ExportOutlook,
+}
+
+impl ExportPlan {
+    pub fn outlook(&self) -> &ExportOutlook {
+        &self.outlook
+    }
+
+    pub fn has_orders(&self) -> bool {
+        self.outlook.listed().count > 0
+    }
+}
+
+/// The content of a file that was written and signed.
+pub struct SignedFile {
+    pub new: Tally,
+    pub repeated: Tally,
+    pub digest: Digest,
+}
+
+impl SignedFile {
+    fn changes(&self) -> Vec<String> {
+        vec![
+            format!("new: {}", orders(self.new)),
+            format!("repeated: {}", orders(self.repeated)),
+            format!("file: {}", self.digest),
+        ]
+    }
+}
+
+/// Returns the bounds that flags or `cluster.toml` set. A provider's default limits are not a bank's.
+pub fn bounds(settings: Option<&Settings>, minimum: Option<Fen>, maximum: Option<Fen>) -> Result<Bounds> {
+    let minimum = minimum.or(settings.and_then(|set| set.minimum_fen)).unwrap_or_default().max(Fen::new(1));
+    let maximum = maximum.or(settings.and_then(|set| set.maximum_fen));
+    ErrorKind::Invalid.unless(maximum.is_none_or(|maximum| minimum <= maximum), || {
+        format!("the maximum is below the minimum of {minimum} yuan: change --minimum or --maximum")
+    })?;
+    Ok(Bounds { minimum, maximum })
+}
+
+impl PayoutSession<'_> {
+    /// Returns what an export to `path` would list. `Refused` while payouts are paused or payers may still pay.
+    pub async fn plan_export(&self, bounds: Bounds, path: &Path) -> Result<ExportPlan> {
+        seal::check_replaceable(&*self.build.disk, path, &self.build.signer)?;
+        let outlook = self.purses.export_outlook(bounds).await;
+        let outlook = outlook.map_err(|error| self.failure(error).of_read())?;
+        Ok(ExportPlan { path: path.to_owned(), bounds, outlook })
+    }
+
+    /// Stores the planned orders, and writes and signs the file. `on_start` is called once nothing more has to
+    /// be approved. `Refused` until then.
+    pub async fn export(
+        &self,
+        plan: &ExportPlan,
+        file: impl OrderFile,
+        on_start: impl FnOnce(),
+    ) -> Result<SignedFile> {
+        // The key comes first, so that a missing one costs no approval and stores no order.
+        let key = SigningKey::load(&*self.build.disk, &self.build.path.join("keys/sign.key"));
+        let key = key.context(ErrorKind::Denied, "reading sign.key")?;
+        if plan.has_orders() {
+            // The whole file is approved, so the request stays the same when an interrupted export is repeated.
+            self.request(PayoutStep::Export(plan.outlook.listed().into())).await?;
+        }
+        on_start();
+        let outcome = self.store_and_write(plan, file, &key).await;
+        if plan.has_orders() {
+            self.finish(Scope::Export, &outcome, SignedFile::changes).await;
+        }
+        outcome
+    }
+
+    async fn store_and_write(
+        &self,
+        plan: &ExportPlan,
+        mut file: impl OrderFile,
+        key: &SigningKey,
+    ) -> Result<SignedFile> {
+        self.purses.store_orders(plan.bounds, plan.outlook.new).await.map_err(|error| self.failure(error))?;
+        let mut new = Tally::default();
+        let mut repeated = Tally::default();
+        let mut listing = self.purses.listing();
+        while let Some(page) = listing.next_page().await.map_err(|error| self.failure(error))? {
+            for order in &page {
+                let tally = if order.is_new { &mut new } else { &mut repeated };
+                tally.add(order.amount);
+                file.add(order)?;
+            }
+        }
+        check_approved(new.plus(repeated), plan.outlook.listed())?;
+        file.publish()?;
+        let digest = seal::sign(&*self.build.disk, &plan.path, key)?;
+        Ok(SignedFile { new, repeated, digest })
+    }
+}
+
+fn check_approved(listed: Tally, approved: Tally) -> Result<()> {
+    if listed.fen > approved.fen {
+        let open = orders(listed);
+        let message = format!("another export ran meanwhile, and {open} are open now; repeat the command");
+        return Err(OpError::new(ErrorKind::Conflict, message));
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use payment::payout::settings::Backend;
+
+    use super::*;
+
+    #[test]
+    fn a_flag_overrides_the_configured_bound_and_a_providers_default_does_not_count() {
+        let fen = |fen| Some(Fen::new(fen));
+        let settings =
+            Settings { minimum_fen: fen(30), maximum_fen: fen(900), ..Settings::new(Backend::File) };
+        let of = |settings, minimum, maximum| bounds(Some(settings), minimum, maximum).ok();
+        assert_eq!(of(&settings, fen(5), None), Some(Bounds { minimum: Fen::new(5), maximum: fen(900) }));
+        assert_eq!(of(&settings, None, fen(29)), None);
+        let wechat = Settings::new(Backend::Wechat);
+        assert_eq!(of(&wechat, None, None), Some(Bounds { minimum: Fen::new(1), maximum: None }));
+    }
+
+    #[test]
+    fn a_file_may_list_less_than_was_approved_but_not_a_fen_more() {
+        let tally = |fen| Tally { count: 2, fen: Fen::new(fen) };
+        check_approved(tally(99), tally(100)).expect("less");
+        check_approved(tally(100), tally(100)).expect("as approved");
+        assert_eq!(check_approved(tally(101), tally(100)).expect_err("more").kind, ErrorKind::Conflict);
+    }
+}

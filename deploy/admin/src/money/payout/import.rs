@@ -1,0 +1,96 @@
+//! The import: books which orders a bank has paid or refused.
+//!
+//! Invariant: nothing changes unless every row of the file was read, and agrees with the books.
+
+use payment::payout::file::import::{Entry, Import, ImportOutlook, Problems};
+use payment::payout::mandate::Scope;
+use ticket::digest::Digest;
+
+use super::PayoutStep;
+use super::session::{PayoutSession, orders};
+use crate::error::Result;
+
+/// A bank's file, as far as it could be read. `P` is a place in it.
+pub struct BankResults<P> {
+    /// BLAKE3 of the file, which the approval names.
+    pub digest: Digest,
+    pub entries: Vec<Entry<P>>,
+    pub has_unreadable_rows: bool,
+}
+
+/// A file that can be booked.
+pub struct ImportPlan {
+    digest: Digest,
+    import: Import,
+}
+
+impl ImportPlan {
+    fn of<P>(results: &BankResults<P>, import: Import) -> Option<ImportPlan> {
+        if results.has_unreadable_rows {
+            return None;
+        }
+        Some(ImportPlan { digest: results.digest, import })
+    }
+
+    pub fn outlook(&self) -> ImportOutlook {
+        self.import.outlook
+    }
+
+    /// Returns false if the books have everything that the file says.
+    pub fn changes_books(&self) -> bool {
+        !self.import.is_booked()
+    }
+
+    /// Describes the results, for a person and for the journal.
+    pub fn describe(&self) -> Vec<String> {
+        let ImportOutlook { paid, refused, open, already_booked, recreated } = self.outlook();
+        let always = [("paid", paid), ("refused, and owed again", refused)];
+        let if_any = [
+            ("of these, booked before", already_booked),
+            ("still open", open),
+            ("lost in a restore, and made again", recreated),
+        ];
+        let shown = always.into_iter().chain(if_any.into_iter().filter(|(_, tally)| tally.count > 0));
+        shown.map(|(label, tally)| format!("{label}: {}", orders(tally))).collect()
+    }
+}
+
+impl PayoutSession<'_> {
+    /// Compares a file with the books. If it cannot be booked, returns the entries that disagree with them;
+    /// none if its only fault is unreadable rows.
+    pub async fn plan_import<'e, P: Clone + Ord>(
+        &self,
+        results: &'e BankResults<P>,
+    ) -> Result<Result<ImportPlan, Problems<'e, P>>> {
+        let checked = self.purses.check_import(&results.entries).await;
+        let checked = checked.map_err(|error| self.failure(error).of_read())?;
+        Ok(checked.and_then(|import| ImportPlan::of(results, import).ok_or_else(Vec::new)))
+    }
+
+    /// Books the file's new results, if it has any. `Refused` until they are approved.
+    pub async fn import(&self, plan: &ImportPlan) -> Result<()> {
+        if !plan.changes_books() {
+            return Ok(());
+        }
+        let ImportOutlook { paid, refused, .. } = plan.outlook();
+        let step = PayoutStep::Import { file: plan.digest, paid: paid.into(), refused: refused.into() };
+        self.request(step).await?;
+        let outcome = self.purses.import(&plan.import).await.map_err(|error| self.failure(error));
+        self.finish(Scope::Import, &outcome, |()| plan.describe()).await;
+        outcome
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_unreadable_row_keeps_the_whole_file_from_being_booked() {
+        let digest = Digest::of(b"results");
+        let results =
+            |has_unreadable_rows| BankResults::<u32> { digest, entries: Vec::new(), has_unreadable_rows };
+        assert!(ImportPlan::of(&results(false), Import::default()).is_some());
+        assert!(ImportPlan::of(&results(true), Import::default()).is_none());
+    }
+}

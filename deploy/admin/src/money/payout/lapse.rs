@@ -1,0 +1,29 @@
+//! The lapse: after the deadline, returns to the sponsors what winners are still owed.
+//!
+//! Invariant: no more lapses than a second treasurer has approved.
+
+use payment::payout::file::{LapseOutlook, Tally};
+use payment::payout::mandate::Scope;
+
+use super::PayoutStep;
+use super::session::{PayoutSession, users};
+use crate::error::Result;
+
+impl PayoutSession<'_> {
+    /// Returns what would lapse. `Refused` before the deadline, and while payouts are paused.
+    pub async fn plan_lapse(&self) -> Result<LapseOutlook> {
+        self.purses.lapse_outlook().await.map_err(|error| self.failure(error).of_read())
+    }
+
+    /// Lets the planned money lapse, and returns what has: less, if purses have changed since. `Refused` until
+    /// it is approved.
+    pub async fn lapse(&self, plan: &LapseOutlook) -> Result<Tally> {
+        if plan.due.count == 0 {
+            return Ok(Tally::default());
+        }
+        self.request(PayoutStep::Lapse(plan.due.into())).await?;
+        let outcome = self.purses.lapse(plan.due).await.map_err(|error| self.failure(error));
+        self.finish(Scope::Lapse, &outcome, |lapsed| vec![format!("lapsed: {}", users(*lapsed))]).await;
+        outcome
+    }
+}

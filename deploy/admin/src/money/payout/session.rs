@@ -1,0 +1,147 @@
+//! What export, import and lapse share: the checks before a step, its grant, and its entry in the journal.
+//!
+//! Each step has a plan, which changes nothing and can be shown to a person. The step takes that plan, and asks
+//! the cluster to grant its figures.
+//!
+//! Invariant: purses change only under the terms in force, by the cluster's clock, and after a grant.
+
+use kvsvr::api::KvError;
+use payment::payout::file::{FileError, MandatedPurses, Tally};
+use payment::payout::mandate::{MandateError, Scope, SignedTerms, Terms};
+use payment::payout::store::StoreError;
+use ticket::money::yuan;
+use world::UnixMs;
+use world::text::{grouped, printable};
+
+use crate::connection::Connected;
+use crate::error::{ErrorKind, OpError, Result};
+use crate::event::distribute::BuildDir;
+use crate::money::payout::{self, PayoutStep};
+use crate::money::release::Treasury;
+use crate::security::journal::End;
+use crate::text::local_time;
+
+/// A treasurer's checked access to the purses of one build, for one step.
+pub struct PayoutSession<'a> {
+    connected: &'a Connected,
+    pub(super) build: &'a BuildDir,
+    pub(super) purses: MandatedPurses<'a>,
+    reason: &'a str,
+}
+
+impl<'a> PayoutSession<'a> {
+    /// Checks that the build directory and the cluster's terms are those in force. `treasury` must be of this
+    /// build. `reason` is recorded in the journal.
+    pub async fn open(
+        connected: &'a Connected,
+        treasury: &'a Treasury,
+        build: &'a BuildDir,
+        reason: &'a str,
+    ) -> Result<PayoutSession<'a>> {
+        build.check_edition(connected).await?;
+        // This machine's clock may be wrong.
+        let now = payout::report(connected).await?.now_ms;
+        let kv = &*treasury.money().sources().kv;
+        let purses = MandatedPurses::open(kv, build.manifest.build, build.signer, now).await;
+        let purses = purses.map_err(|error| failure(error, &build.manifest.timezone))?;
+        let in_force = treasury.terms_in_force(connected).await?;
+        check_terms(purses.terms(), in_force.as_ref())?;
+        Ok(PayoutSession { connected, build, purses, reason })
+    }
+
+    /// Writes a time in the event's time zone.
+    pub fn time(&self, at: UnixMs) -> String {
+        local_time(at, &self.build.manifest.timezone)
+    }
+
+    pub(super) async fn request(&self, step: PayoutStep) -> Result<()> {
+        payout::request(self.connected, self.build.manifest.build, step, self.reason).await.map(drop)
+    }
+
+    /// Records the outcome in the journal. A failure is only a warning, because the books are already written.
+    pub(super) async fn finish<T>(
+        &self,
+        scope: Scope,
+        outcome: &Result<T>,
+        changes: impl FnOnce(&T) -> Vec<String>,
+    ) {
+        let end = End::of(outcome, outcome.as_ref().map(changes).unwrap_or_default());
+        if let Err(failure) = self.request(PayoutStep::Finish { scope, end }).await {
+            tracing::warn!("cannot record the outcome in the journal: {failure}");
+        }
+    }
+
+    pub(super) fn failure(&self, error: FileError) -> OpError {
+        failure(error, &self.build.manifest.timezone)
+    }
+}
+
+/// Refuses terms that are not in force. Finance may have signed them for a release that was never approved.
+fn check_terms(found: &Terms, in_force: Option<&SignedTerms>) -> Result<()> {
+    if in_force.is_some_and(|signed| signed.terms == *found) {
+        return Ok(());
+    }
+    let message = "the cluster's payout terms have changed; run `hongbao payout pause`, and read the journal";
+    Err(OpError::new(ErrorKind::Unverified, message))
+}
+
+fn failure(error: FileError, timezone: &str) -> OpError {
+    let (kind, message) = match &error {
+        FileError::Store(StoreError::Kv(KvError::Refused(why))) => {
+            let message = format!("{why}\nAnother command changed a purse meanwhile; repeat this one.");
+            (ErrorKind::Conflict, message)
+        }
+        FileError::Store(StoreError::Kv(error)) | FileError::Mandate(MandateError::Kv(error)) => {
+            return OpError::from(error.clone()).if_unknown("repeat the command, which is safe");
+        }
+        FileError::TooEarly { deadline_ms } => {
+            let deadline = local_time(*deadline_ms, timezone);
+            let message = format!("{error}: winners can be paid until {deadline}; repeat the command then");
+            (ErrorKind::Refused, message)
+        }
+        FileError::NotBegun(_) => (ErrorKind::NotFound, error.to_string()),
+        FileError::Paused(_) => (ErrorKind::Refused, error.to_string()),
+        FileError::Store(_)
+        | FileError::Mandate(_)
+        | FileError::TermsNotSigned(_)
+        | FileError::AboveCeiling { .. } => (ErrorKind::Unverified, error.to_string()),
+    };
+    OpError::new(kind, printable(&message)).with_cause(error)
+}
+
+/// Writes `12.50 yuan in 3 orders`.
+pub fn orders(tally: Tally) -> String {
+    let noun = if tally.count == 1 { "order" } else { "orders" };
+    format!("{} yuan in {} {noun}", yuan(tally.fen.get()), grouped(tally.count))
+}
+
+/// Writes `12.50 yuan of 3 users`.
+pub fn users(tally: Tally) -> String {
+    let noun = if tally.count == 1 { "user" } else { "users" };
+    format!("{} yuan of {} {noun}", yuan(tally.fen.get()), grouped(tally.count))
+}
+
+#[cfg(test)]
+mod tests {
+    use payment::payout::settings::{Backend, DAY};
+
+    use super::*;
+    use crate::money::payout::testing::{DEADLINE, mandate};
+
+    #[test]
+    fn only_the_terms_in_force_are_accepted() {
+        let signed = mandate(Backend::File).signed;
+        check_terms(&signed.terms, Some(&signed)).expect("in force");
+        let later = Terms { deadline_ms: DEADLINE.plus(DAY), ..signed.terms.clone() };
+        assert_eq!(check_terms(&later, Some(&signed)).expect_err("changed").kind, ErrorKind::Unverified);
+        assert_eq!(check_terms(&signed.terms, None).expect_err("lost").kind, ErrorKind::Unverified);
+    }
+
+    #[test]
+    fn a_lost_answer_is_told_apart_from_a_refusal() {
+        let kind = |error: FileError| failure(error, "UTC").kind;
+        assert_eq!(kind(KvError::Unknown("lost".to_owned()).into()), ErrorKind::Unknown);
+        assert_eq!(kind(KvError::Refused("changed".to_owned()).into()), ErrorKind::Conflict);
+        assert_eq!(kind(FileError::TooEarly { deadline_ms: DEADLINE }), ErrorKind::Refused);
+    }
+}

@@ -1,0 +1,79 @@
+//! The options, the confirmation and the words that export, import and lapse share.
+
+use admin::connection::Connected;
+use admin::error::Result;
+use admin::event::distribute::BuildDir;
+use admin::money::payout::session::{PayoutSession, users};
+use admin::money::release::Treasury;
+use admin::money::users::shown;
+use clap::Args;
+use clap::builder::NonEmptyStringValueParser;
+use payment::payout::file::{Held, HeldPurse};
+use shell::options::Place;
+use ticket::money::yuan;
+use world::text::grouped;
+
+use crate::cli::event::Consent;
+
+/// Purses that the text for people names for each reason.
+const SHOWN_MAX: usize = 20;
+
+#[derive(Debug, Args)]
+pub struct StepOptions {
+    #[command(flatten)]
+    place: Place,
+    #[command(flatten)]
+    consent: Consent,
+    /// Show what would happen, and change nothing
+    #[arg(long)]
+    pub dry_run: bool,
+    /// Reason to record in the journal
+    #[arg(long, value_parser = NonEmptyStringValueParser::new())]
+    reason: Option<String>,
+}
+
+/// The cluster and the build that the options name.
+pub(super) struct StepTarget {
+    pub connected: Connected,
+    pub build: BuildDir,
+    treasury: Treasury,
+    options: StepOptions,
+}
+
+impl StepTarget {
+    pub async fn connect(options: StepOptions) -> Result<StepTarget> {
+        let (connected, build) = options.place.open()?;
+        let treasury = Treasury::connect(&connected, &build).await?;
+        Ok(StepTarget { connected, build, treasury, options })
+    }
+
+    pub async fn session(&self) -> Result<PayoutSession<'_>> {
+        let reason = self.options.reason.as_deref().unwrap_or_default();
+        PayoutSession::open(&self.connected, &self.treasury, &self.build, reason).await
+    }
+
+    /// Asks the person to confirm a preview.
+    pub async fn confirm(&self, preview: String) -> Result<()> {
+        let event = &self.build.manifest.event;
+        self.options.consent.check(event, Some(event), async { Ok(preview) }).await
+    }
+}
+
+/// Names the purses that are left out for one reason; empty if there are none.
+pub(super) fn left_out(held: &Held, why: &str) -> Vec<String> {
+    if held.tally.count == 0 {
+        return Vec::new();
+    }
+    let show = |HeldPurse { user_id, order, fen }: &HeldPurse| {
+        let order = order.map(|id| format!(", order {id}")).unwrap_or_default();
+        format!("  user {}: {} yuan{order}", shown(*user_id), yuan(fen.get()))
+    };
+    let mut lines = vec![format!("left out: {}, {why}", users(held.tally))];
+    lines.extend(held.first.iter().take(SHOWN_MAX).map(show));
+    let more = held.tally.count.saturating_sub(SHOWN_MAX as u64);
+    lines.extend((more > 0).then(|| format!("  and {} more", grouped(more))));
+    lines
+}
+
+pub(super) const STOPPED: &str = "whose purses are unsigned or stopped; see `hongbao payout show`";
+pub(super) const DRY_RUN: &str = "dry run: nothing was changed";
