@@ -30,7 +30,7 @@ use ticket::money::Fen;
 use world::disk::{self, Disk, Opened};
 
 const MAGIC: [u8; 8] = *b"HBINSTNT";
-const VERSION: u16 = 1;
+const VERSION: u16 = ticket::limits::INSTANT_LIST_FORMAT;
 pub(crate) const ENTRY_LEN: usize = 16;
 const HEADER_LEN: usize = 40;
 const DIGEST_LEN: usize = 32;
