@@ -9,30 +9,24 @@ mod chart;
 use std::cmp::Reverse;
 use std::path::Path;
 
-use admin::error::{ErrorKind, OpError, Result};
+use admin::error::{Context, ErrorKind, OpError, Result};
 use admin::text::{local_time, span};
+use askama::Template;
 use plan::{AmountRange, ByKind, Overview, PageRow, SchemeSum, SlotSum, SponsorSum};
 use shell::output::print_text;
 use shell::planner::verified;
 use ticket::manifest::ConsolationEntry;
 use ticket::money::yuan;
 use world::disk::RealDisk;
-use world::text::grouped;
+use world::text::{grouped, printable};
 
-use self::chart::{Bar, Measure, Row, Scale, bars, element, legend};
+use self::chart::{Bar, Block, Measure, Page, Row, Scale, bars, heading, legend, paragraph};
 
 /// Maximum number of slots, sponsors or pages in one chart.
 const ROWS_MAX: usize = 32;
 
 /// Packets per second from which a rate is shown without decimals.
 const WHOLE_RATES_FROM: f64 = 10.0;
-
-const HEAD: &str = r#"<!DOCTYPE html>
-<html lang="en">
-<meta charset="utf-8">
-<meta name="viewport" content="width=device-width, initial-scale=1">
-<meta http-equiv="Content-Security-Policy" content="default-src 'none'; style-src 'unsafe-inline'">
-"#;
 
 /// Prints the page of the build in `dir`. `compare` names the scheme to set beside the build's own. Exits with
 /// 2 if the script has no such scheme, and 8 if the manifest, the budget or the script was altered.
@@ -44,10 +38,6 @@ pub(super) fn run(dir: &Path, compare: Option<&str>) -> Result<()> {
 fn page(overview: &Overview, compare: Option<&str>) -> Result<String> {
     let title = format!("{}: scheme {}", overview.name, overview.manifest.scheme);
     let parts = [
-        HEAD.to_owned(),
-        element("title", &title),
-        format!("<style>\n{}</style>\n", include_str!("html/page.css")),
-        element("h1", &title),
         summary(overview),
         kinds(overview),
         slots(overview),
@@ -57,10 +47,13 @@ fn page(overview: &Overview, compare: Option<&str>) -> Result<String> {
         schemes(overview, compare)?,
         amendments::section(&overview.manifest),
     ];
-    Ok(parts.concat() + "</html>")
+    let blocks = parts.into_iter().flatten().collect();
+    let html = Page { title, blocks }.render().context(ErrorKind::Other, "rendering the page")?;
+    // The page may be printed on a terminal.
+    Ok(printable(&html))
 }
 
-fn summary(overview: &Overview) -> String {
+fn summary(overview: &Overview) -> Vec<Block> {
     let manifest = &overview.manifest;
     let planned = overview.planned.total();
     let mut about = format!("Event {}, build {}.", manifest.event, manifest.edition());
@@ -77,32 +70,25 @@ fn summary(overview: &Overview) -> String {
     if planned.amount_fen.get() < funded_fen {
         tiles.push(("yuan left unplanned", yuan(funded_fen - planned.amount_fen.get())));
     }
-    let tile = |(name, value): &(&str, String)| {
-        format!("<div>{}{}</div>", element("dt", name), element("dd", value))
-    };
-    format!(
-        "{}<dl class=\"tiles\">{}</dl>\n",
-        element("p", &about),
-        tiles.iter().map(tile).collect::<String>()
-    )
+    vec![paragraph(&about), Block::Tiles(tiles)]
 }
 
-fn kinds(overview: &Overview) -> String {
+fn kinds(overview: &Overview) -> Vec<Block> {
     let rows = overview.planned.0.iter().map(|(kind, packets)| {
         let mean = packets.amount_fen.get() / packets.count.max(1);
         let detail = format!("{} yuan on average", yuan(mean));
         Row::of(kind.to_string(), detail, &ByKind([(*kind, *packets)].into()))
     });
-    let chart = bars(["kind", "yuan", "packets"], &rows.collect::<Vec<_>>(), Scale::PerColumn);
-    element("h2", "By kind") + &chart
+    let chart = bars(["kind", "yuan", "packets"], rows.collect(), Scale::PerColumn);
+    vec![heading("By kind"), chart]
 }
 
-fn slots(overview: &Overview) -> String {
+fn slots(overview: &Overview) -> Vec<Block> {
     let slots = &overview.slots;
     let time = |at| local_time(at, &overview.manifest.timezone);
     let busiest = slots.iter().max_by(|one, other| chart::rate(one).total_cmp(&chart::rate(other)));
     let (Some(first), Some(last), Some(busiest)) = (slots.first(), slots.last(), busiest) else {
-        return String::new();
+        return Vec::new();
     };
     let peak = chart::rate(busiest);
     let peak = if peak < WHOLE_RATES_FROM { format!("{peak:.2}") } else { grouped(peak.round() as u64) };
@@ -118,14 +104,13 @@ fn slots(overview: &Overview) -> String {
         Row::of(label, detail, &ByKind::sum(group.iter().map(|slot| &slot.planned)))
     };
     let rows: Vec<Row> = slots.chunks(group_size(slots.len())).map(row).collect();
-    [
-        element("h2", "By slot"),
-        element("p", &about),
+    vec![
+        heading("By slot"),
+        paragraph(&about),
         chart::timeline(slots, [time(first.entry.start_ms), time(last.entry.end_ms)]),
         legend(&overview.planned),
-        bars(["slot", "yuan", "packets"], &rows, Scale::PerColumn),
+        bars(["slot", "yuan", "packets"], rows, Scale::PerColumn),
     ]
-    .concat()
 }
 
 /// Returns how many consecutive slots share a row.
@@ -140,7 +125,7 @@ fn group_label<T>(group: &[T], id: impl Fn(&T) -> &String) -> String {
     }
 }
 
-fn sponsors(overview: &Overview) -> String {
+fn sponsors(overview: &Overview) -> Vec<Block> {
     let (largest, rest) = overview.sponsors.split_at(overview.sponsors.len().min(ROWS_MAX));
     let row = |sponsor: &SponsorSum| {
         let mut detail = format!("sponsor {}", sponsor.id);
@@ -158,11 +143,11 @@ fn sponsors(overview: &Overview) -> String {
             bars: [Measure::Yuan, Measure::Packets].map(|it| Bar::text(it.text(it.of(together)))),
         });
     }
-    let chart = bars(["sponsor", "yuan", "packets"], &rows, Scale::PerColumn);
-    element("h2", "By sponsor") + &legend(&overview.planned) + &chart
+    let chart = bars(["sponsor", "yuan", "packets"], rows, Scale::PerColumn);
+    vec![heading("By sponsor"), legend(&overview.planned), chart]
 }
 
-fn amounts(overview: &Overview) -> String {
+fn amounts(overview: &Overview) -> Vec<Block> {
     let all = overview.planned.total();
     let row = |range: &AmountRange| {
         let [min, max] = [range.min_fen, range.max_fen].map(|fen| yuan(fen.get()));
@@ -175,28 +160,28 @@ fn amounts(overview: &Overview) -> String {
         let detail = format!("about {} {noun}", grouped(range.packets.count));
         Row { label, detail, bars: [Measure::Yuan, Measure::Packets].map(bar) }
     };
-    let rows: Vec<Row> = overview.amounts.iter().filter(|range| 0 < range.packets.count).map(row).collect();
+    let rows: Vec<Row> = overview.amounts.iter().filter(|range| range.packets.count > 0).map(row).collect();
     let about = "Fixed amounts and tiers are counted. Random amounts are encrypted, so they are estimated by \
                  splitting the budget again. The ranges widen as the amounts grow.";
     let chart =
-        bars(["amount of a packet", "share of the money", "share of the packets"], &rows, Scale::PerColumn);
-    element("h2", "Spread of amounts") + &element("p", about) + &chart
+        bars(["amount of a packet", "share of the money", "share of the packets"], rows, Scale::PerColumn);
+    vec![heading("Spread of amounts"), paragraph(about), chart]
 }
 
 fn percent(part: u64, whole: u64) -> String {
     const SMALLEST_SHOWN: f64 = 0.1;
     let percent = 100.0 * part as f64 / whole.max(1) as f64;
-    if 0 < part && percent < SMALLEST_SHOWN {
+    if part > 0 && percent < SMALLEST_SHOWN {
         format!("<{SMALLEST_SHOWN}%")
     } else {
         format!("{percent:.1}%")
     }
 }
 
-fn exposures(overview: &Overview) -> String {
-    let title = element("h2", "Promised exposures");
+fn exposures(overview: &Overview) -> Vec<Block> {
+    let title = heading("Promised exposures");
     if overview.pages.is_empty() {
-        return title + &element("p", "The script has no pages, so a losing shake shows nothing.");
+        return vec![title, paragraph("The script has no pages, so a losing shake shows nothing.")];
     }
     let weights: u64 = overview.pages.iter().map(|page| u64::from(page.weight)).sum();
     let mut pages: Vec<_> = overview.pages.iter().zip(&overview.manifest.consolations).collect();
@@ -217,16 +202,16 @@ fn exposures(overview: &Overview) -> String {
     if rows.len() < pages.len() {
         about += &format!(" These are the first {ROWS_MAX} of {} pages.", grouped(pages.len() as u64));
     }
-    let chart = bars(["page", "views promised", "losing shakes needed"], &rows, Scale::PerColumn);
-    title + &element("p", &about) + &chart
+    let chart = bars(["page", "views promised", "losing shakes needed"], rows, Scale::PerColumn);
+    vec![title, paragraph(&about), chart]
 }
 
 /// Sets the build's scheme beside the one that `compare` names, or else beside the script's first other one.
-fn schemes(overview: &Overview, compare: Option<&str>) -> Result<String> {
+fn schemes(overview: &Overview, compare: Option<&str>) -> Result<Vec<Block>> {
     let ids = overview.scheme_ids();
     let own = overview.manifest.scheme.as_str();
     let Some(other) = compare.or_else(|| ids.iter().copied().find(|id| *id != own)) else {
-        return Ok(element("h2", "Schemes") + &element("p", "The script has no other scheme to compare."));
+        return Ok(vec![heading("Schemes"), paragraph("The script has no other scheme to compare.")]);
     };
     let Some((own, other)) = overview.scheme(own).zip(overview.scheme(other)) else {
         let message = format!("the build's script has no scheme {other:?}; give one of: {}", ids.join(", "));
@@ -242,17 +227,16 @@ fn schemes(overview: &Overview, compare: Option<&str>) -> Result<String> {
     if ids.iter().any(|id| *id != own.id && *id != other.id) {
         about += &format!(" The script has {} schemes: choose another with --compare.", ids.len());
     }
-    let parts = [
-        element("h2", &format!("Schemes {} and {}", own.id, other.id)),
-        element("p", &about),
+    Ok(vec![
+        heading(&format!("Schemes {} and {}", own.id, other.id)),
+        paragraph(&about),
         legend(&overview.planned),
         side_by_side(&own, &other, Measure::Yuan),
         side_by_side(&own, &other, Measure::Packets),
-    ];
-    Ok(parts.concat())
+    ])
 }
 
-fn side_by_side(own: &SchemeSum, other: &SchemeSum, measure: Measure) -> String {
+fn side_by_side(own: &SchemeSum, other: &SchemeSum, measure: Measure) -> Block {
     let size = group_size(own.slots.len());
     let rows = own.slots.chunks(size).zip(other.slots.chunks(size)).map(|(left, right)| {
         let sums = [left, right].map(|group| ByKind::sum(group.iter().map(|(_, kinds)| kinds)));
@@ -261,7 +245,7 @@ fn side_by_side(own: &SchemeSum, other: &SchemeSum, measure: Measure) -> String 
     });
     let left = format!("{} in {}", measure.name(), own.id);
     let right = format!("{} in {}", measure.name(), other.id);
-    bars(["slot", &left, &right], &rows.collect::<Vec<_>>(), Scale::Shared)
+    bars(["slot", &left, &right], rows.collect(), Scale::Shared)
 }
 
 #[cfg(test)]

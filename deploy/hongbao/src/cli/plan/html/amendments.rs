@@ -11,7 +11,7 @@ use ticket::manifest::Manifest;
 use ticket::money::yuan;
 use world::text::grouped;
 
-use super::chart::{Measure, element, table};
+use super::chart::{Block, Measure, Table, heading, paragraph};
 
 /// Maximum number of rows in each table of an amendment.
 const ROWS_MAX: usize = 12;
@@ -23,24 +23,25 @@ struct Difference {
     packets: i128,
 }
 
-pub(super) fn section(manifest: &Manifest) -> String {
+pub(super) fn section(manifest: &Manifest) -> Vec<Block> {
     if manifest.amendments.is_empty() {
-        return String::new();
+        return Vec::new();
     }
-    let numbered = (1..).zip(&manifest.amendments);
-    let all: String = numbered.map(|(number, it)| amendment(number, it, &manifest.timezone)).collect();
-    element("h2", "Amendments")
-        + &element("p", "The figures by kind, slot, sponsor and amount include them.")
-        + &all
+    let about = "The figures by kind, slot, sponsor and amount include them.";
+    let mut blocks = vec![heading("Amendments"), paragraph(about)];
+    for (number, made) in (1..).zip(&manifest.amendments) {
+        blocks.extend(amendment(number, made, &manifest.timezone));
+    }
+    blocks
 }
 
-fn amendment(number: u32, amendment: &Amendment, timezone: &str) -> String {
+fn amendment(number: u32, amendment: &Amendment, timezone: &str) -> Vec<Block> {
     let Amendment { id, scheme, changes, .. } = amendment;
     let made = local_time(amendment.made_ms, timezone);
     let mut about = format!("Planned at {made} with scheme {scheme}.");
     let carried = amendment.carried.iter().flat_map(|file| &file.batches);
     let carried_fen: u64 = carried.map(|part| part.amount_fen.get()).sum();
-    if 0 < carried_fen {
+    if carried_fen > 0 {
         about += &format!(" It carries {} yuan over from slots that had ended.", yuan(carried_fen));
     }
     let sponsor = |change: &PacketChange| format!("{} ({})", change.sponsor, change.sponsor_id);
@@ -48,15 +49,12 @@ fn amendment(number: u32, amendment: &Amendment, timezone: &str) -> String {
     let by_slot = differences(&changes.packets, |change| change.slot.clone());
     let deposits: Vec<_> = changes.deposits.iter().map(deposit).collect();
     let terms: Vec<_> = changes.terms.iter().map(|change| term(change, timezone)).collect();
-    [
-        element("h3", &format!("Amendment {number}: {id}")),
-        element("p", &about),
-        cut_table(["sponsor", "yuan", "packets"], &by_sponsor),
-        cut_table(["slot", "yuan", "packets"], &by_slot),
-        cut_table(["new money from", "batch", "yuan"], &deposits),
-        cut_table(["term", "before", "after"], &terms),
-    ]
-    .concat()
+    let mut blocks = vec![Block::Subheading(format!("Amendment {number}: {id}")), paragraph(&about)];
+    blocks.extend(cut_table(["sponsor", "yuan", "packets"], &by_sponsor));
+    blocks.extend(cut_table(["slot", "yuan", "packets"], &by_slot));
+    blocks.extend(cut_table(["new money from", "batch", "yuan"], &deposits));
+    blocks.extend(cut_table(["term", "before", "after"], &terms));
+    blocks
 }
 
 /// Nets the changes that have the same label. Returns those that do not cancel out, the largest first.
@@ -96,13 +94,17 @@ fn term(change: &TermChange, timezone: &str) -> [String; 3] {
     [change.what.clone(), describe(&change.before), describe(&change.after)]
 }
 
-fn cut_table(heads: [&str; 3], rows: &[[String; 3]]) -> String {
+/// Returns a table of the first rows; nothing if there are none.
+fn cut_table(heads: [&'static str; 3], rows: &[[String; 3]]) -> Vec<Block> {
+    if rows.is_empty() {
+        return Vec::new();
+    }
     let (shown, rest) = rows.split_at(rows.len().min(ROWS_MAX));
-    let mut text = table(&heads, shown);
+    let mut blocks = vec![Block::Table(Table { heads, rows: shown.to_vec() })];
     if !rest.is_empty() {
         let more = grouped(rest.len() as u64);
-        text +=
-            &element("p", &format!("And {more} more. Run “hongbao plan diff” on that amendment’s build."));
+        let hint = format!("And {more} more. Run “hongbao plan diff” on that amendment’s build.");
+        blocks.push(paragraph(&hint));
     }
-    text
+    blocks
 }

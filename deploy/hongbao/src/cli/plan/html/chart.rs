@@ -1,20 +1,53 @@
-//! Draws the charts of the plan's page.
+//! The parts of the plan's page, and the geometry of its charts.
 //!
 //! A bar chart is a table whose cells hold a number and a small picture. All text stays HTML, so it wraps on a
 //! phone and can be searched.
 //!
-//! Invariant: every text that a caller passes is escaped here.
+//! Invariant: all markup is in `templates/plan/`, which escapes every text.
 
+use askama::Template;
 use plan::{ByKind, SlotSum};
 use ticket::amendment::Packets;
 use ticket::money::yuan;
-use world::text::{grouped, printable};
+use world::text::grouped;
 
 /// Width and height of a picture, in its own units. The page stretches it.
 const EXTENT: f64 = 1_000.0;
 /// Minimum extent of a shape that is not zero, so that it stays visible.
 const VISIBLE: f64 = 4.0;
 const SECOND_MS: f64 = 1_000.0;
+
+#[derive(Template)]
+#[template(path = "plan/page.html")]
+pub(super) struct Page {
+    pub title: String,
+    pub blocks: Vec<Block>,
+}
+
+pub(super) enum Block {
+    Heading(String),
+    Subheading(String),
+    Paragraph(String),
+    /// Figures in large print, each after its name.
+    Tiles(Vec<(&'static str, String)>),
+    Bars(BarChart),
+    Table(Table),
+    Timeline(Timeline),
+    /// The names of kinds, which are their CSS classes too.
+    Legend(Vec<&'static str>),
+}
+
+pub(super) struct Table {
+    pub heads: [&'static str; 3],
+    pub rows: Vec<[String; 3]>,
+}
+
+pub(super) struct Timeline {
+    /// The data of an SVG path.
+    outline: String,
+    start: String,
+    end: String,
+}
 
 /// The quantity that a bar shows.
 #[derive(Clone, Copy)]
@@ -58,6 +91,13 @@ struct Part {
     tooltip: String,
 }
 
+/// The place of a part in the picture of its bar.
+struct Shape<'a> {
+    part: &'a Part,
+    x: f64,
+    width: f64,
+}
+
 impl Bar {
     pub fn plain(value: u64, text: String) -> Bar {
         Bar { parts: vec![Part { class: "plain", value, tooltip: text.clone() }], text }
@@ -82,18 +122,15 @@ impl Bar {
         self.parts.iter().map(|part| part.value).sum()
     }
 
-    fn cell(&self, longest: u64) -> String {
-        let mut shapes = String::new();
+    fn shapes(&self, longest: u64) -> Vec<Shape<'_>> {
+        let mut shapes = Vec::new();
         let mut x = 0.0;
-        for Part { class, value, tooltip } in self.parts.iter().filter(|part| 0 < part.value) {
-            let width = *value as f64 / longest as f64 * EXTENT;
-            let size = format!(r#"x="{x:.1}" width="{:.1}" height="{EXTENT}""#, width.max(VISIBLE));
-            shapes += &format!(r#"<rect class="{class}" {size}><title>{}</title></rect>"#, escape(tooltip));
+        for part in self.parts.iter().filter(|part| part.value > 0) {
+            let width = part.value as f64 / longest as f64 * EXTENT;
+            shapes.push(Shape { part, x, width: width.max(VISIBLE) });
             x += width;
         }
-        let picture =
-            if self.parts.is_empty() { String::new() } else { svg(r#"aria-hidden="true""#, &shapes) };
-        format!("<td><div><span>{}</span>{picture}</div></td>", escape(&self.text))
+        shapes
     }
 }
 
@@ -118,7 +155,23 @@ pub(super) enum Scale {
     Shared,
 }
 
-pub(super) fn bars(heads: [&str; 3], rows: &[Row], scale: Scale) -> String {
+pub(super) struct BarChart {
+    heads: [String; 3],
+    rows: Vec<Row>,
+    /// The value that fills each column.
+    longest: [u64; 2],
+    /// Length of the longest number beside a bar.
+    digits: usize,
+}
+
+impl BarChart {
+    /// Returns the bars of a row, each with its shapes at the scale of its column.
+    fn cells<'a>(&self, row: &'a Row) -> Vec<(&'a Bar, Vec<Shape<'a>>)> {
+        row.bars.iter().zip(self.longest).map(|(bar, longest)| (bar, bar.shapes(longest))).collect()
+    }
+}
+
+pub(super) fn bars(heads: [&str; 3], rows: Vec<Row>, scale: Scale) -> Block {
     let longest = [0, 1].map(|column| rows.iter().map(|row| row.bars[column].length()).max().unwrap_or(0));
     let longest = match scale {
         Scale::PerColumn => longest,
@@ -126,27 +179,7 @@ pub(super) fn bars(heads: [&str; 3], rows: &[Row], scale: Scale) -> String {
     };
     let drawn = rows.iter().flat_map(|row| &row.bars).filter(|bar| !bar.parts.is_empty());
     let digits = drawn.map(|bar| bar.text.len()).max().unwrap_or(0);
-    let row = |Row { label, detail, bars }: &Row| {
-        let cells: String = bars.iter().zip(longest).map(|(bar, longest)| bar.cell(longest)).collect();
-        format!("<tr><th>{} <small>{}</small></th>{cells}</tr>\n", escape(label), escape(detail))
-    };
-    let rows: String = rows.iter().map(row).collect();
-    let head = table_row("th", &heads);
-    format!("<table class=\"bars\" style=\"--digits:{digits}\">\n<thead>{head}</thead>\n{rows}</table>\n")
-}
-
-/// Returns a table of text; nothing if it has no rows.
-pub(super) fn table(heads: &[&str], rows: &[[String; 3]]) -> String {
-    if rows.is_empty() {
-        return String::new();
-    }
-    let rows: String = rows.iter().map(|row| table_row("td", row) + "\n").collect();
-    format!("<table class=\"changes\">\n<thead>{}</thead>\n{rows}</table>\n", table_row("th", heads))
-}
-
-fn table_row(tag: &str, cells: &[impl AsRef<str>]) -> String {
-    let cells = cells.iter().map(|cell| format!("<{tag}>{}</{tag}>", escape(cell.as_ref())));
-    format!("<tr>{}</tr>", cells.collect::<String>())
+    Block::Bars(BarChart { heads: heads.map(str::to_owned), rows, longest, digits })
 }
 
 /// Returns the packets per second of a slot, on average.
@@ -156,43 +189,31 @@ pub(super) fn rate(slot: &SlotSum) -> f64 {
 }
 
 /// Draws each slot as wide as it lasts, and as high as its rate. `ends` label the first and the last moment.
-pub(super) fn timeline(slots: &[SlotSum], ends: [String; 2]) -> String {
+pub(super) fn timeline(slots: &[SlotSum], ends: [String; 2]) -> Block {
     let first_ms = slots.iter().map(|slot| slot.entry.start_ms.0).min().unwrap_or(0);
     let last_ms = slots.iter().map(|slot| slot.entry.end_ms.0).max().unwrap_or(0);
     let x_of = |at_ms: u64| (at_ms - first_ms) as f64 / (last_ms - first_ms) as f64 * (EXTENT - VISIBLE);
     let peak = slots.iter().map(rate).fold(f64::MIN_POSITIVE, f64::max);
     let mut outline = String::new();
-    for slot in slots.iter().filter(|slot| 0.0 < rate(slot)) {
+    for slot in slots.iter().filter(|slot| rate(slot) > 0.0) {
         let x = x_of(slot.entry.start_ms.0);
         let width = (x_of(slot.entry.end_ms.0) - x).max(VISIBLE);
         let top = EXTENT - (rate(slot) / peak * EXTENT).max(VISIBLE);
         outline += &format!("M{x:.1} {EXTENT}V{top:.0}h{width:.1}V{EXTENT}z");
     }
-    let attributes = r#"class="timeline" role="img" aria-label="Packets per second over time""#;
-    let picture = svg(attributes, &format!(r#"<path class="plain" d="{outline}"/>"#));
-    let [start, end] = ends.map(|text| escape(&text));
-    format!("{picture}\n<p class=\"axis\"><span>{start}</span><span>{end}</span></p>\n")
+    let [start, end] = ends;
+    Block::Timeline(Timeline { outline, start, end })
 }
 
 /// Names the colours of these kinds.
-pub(super) fn legend(kinds: &ByKind) -> String {
-    let keys = kinds.0.keys().map(|kind| {
-        let square = format!(r#"<rect class="{kind}" width="{EXTENT}" height="{EXTENT}"/>"#);
-        format!("<span>{}{kind}</span>", svg(r#"aria-hidden="true""#, &square))
-    });
-    format!("<p class=\"legend\">{}</p>\n", keys.collect::<String>())
+pub(super) fn legend(kinds: &ByKind) -> Block {
+    Block::Legend(kinds.0.keys().map(|kind| kind.as_str()).collect())
 }
 
-fn svg(attributes: &str, shapes: &str) -> String {
-    format!(r#"<svg {attributes} viewBox="0 0 {EXTENT} {EXTENT}" preserveAspectRatio="none">{shapes}</svg>"#)
+pub(super) fn heading(text: &str) -> Block {
+    Block::Heading(text.to_owned())
 }
 
-/// Returns an element that holds only this text.
-pub(super) fn element(tag: &str, text: &str) -> String {
-    format!("<{tag}>{}</{tag}>\n", escape(text))
-}
-
-/// Escapes text for the content of an element. No text is ever put into an attribute.
-fn escape(text: &str) -> String {
-    printable(text).replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;")
+pub(super) fn paragraph(text: &str) -> Block {
+    Block::Paragraph(text.to_owned())
 }

@@ -81,7 +81,7 @@ fn names_stay_text_and_the_page_loads_nothing_and_names_no_account() {
     let name = "</title><script src=x>&";
     let overview = overview(&ORDERS.replace("Aurora", name), &SCRIPT.replace("Gala", name));
     let page = page(&overview, None).expect("a page");
-    assert!(page.contains("<th>&lt;/title&gt;&lt;script src=x&gt;&amp; <small>"), "{page}");
+    assert!(page.contains("<th>&#60;/title&#62;&#60;script src=x&#62;&#38; <small>"), "{page}");
     for absent in ["<script", "href", "url(", "://", "ESC-SECRET"] {
         assert!(!page.contains(absent), "{absent} is in {page}");
     }
@@ -116,9 +116,9 @@ fn an_amendment_shows_its_net_changes_its_deposits_and_its_terms() {
     overview.manifest.amendments.push(from_value(amendment).expect("an amendment"));
     let expected = [
         "Amendment 1: 0123456789abcdef",
-        "A&lt;b&gt; (7) +20.00 +10",
+        "A&#60;b&#62; (7) +20.00 +10",
         "late +80.00 +40 early −60.00 −30",
-        "A&lt;b&gt; 1 20.00",
+        "A&#60;b&#62; 1 20.00",
         "slot encore none 1970-01-01 08:00:00 +08:00 to 1970-01-01 08:01:00 +08:00",
     ];
     check(&overview, None, &expected);
