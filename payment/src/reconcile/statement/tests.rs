@@ -17,7 +17,7 @@ use crate::payout::purse::{Credit, OrderState, Release};
 use crate::payout::settings::{Backend, DAY};
 use crate::payout::testing::{BUILD, START, finance_key, login, order_id};
 use crate::reconcile::Report;
-use crate::reconcile::report::{FINDINGS_MAX, Finding, PayoutFigures, Verdict};
+use crate::reconcile::report::{FINDINGS_MAX, Finding, FindingKind, PayoutFigures, Verdict};
 use crate::testing::every_fault;
 
 /// Returns a line about a user's first order.
@@ -80,7 +80,7 @@ impl Compared {
     }
 
     fn kinds(&self) -> Vec<&'static str> {
-        self.findings.iter().map(Finding::kind).collect()
+        self.findings.iter().map(|finding| finding.kind().name()).collect()
     }
 
     fn figures(&self) -> &PayoutFigures {
@@ -100,7 +100,7 @@ impl Compared {
         let sentence = self.findings[0].to_string().replace(&order_id(2, 0).to_string(), "ID");
         assert!(sentence.contains(words), "{sentence}");
         assert_eq!(json!(self.findings[0])["kind"], kind);
-        assert!(Finding::KINDS.contains(&kind));
+        assert!(FindingKind::ALL.iter().any(|known| known.name() == kind));
         assert_eq!(self.report.verdict, Verdict::Mismatched);
         self
     }
@@ -347,7 +347,10 @@ async fn a_damaged_purse_is_a_finding_and_the_others_are_still_compared() {
     let released = paid().await;
     released.scene.kv.overwrite(order_id(2, 0).purse.key(), keyspace::fen_value(1));
     let compared = Compared::with(&released, with([])).await;
-    assert_eq!((compared.report.mismatches["unreadable"], compared.figures().confirmed.count), (1, 2));
+    assert_eq!(
+        (compared.report.mismatches[&FindingKind::Unreadable], compared.figures().confirmed.count),
+        (1, 2)
+    );
 }
 
 #[tokio::test]
