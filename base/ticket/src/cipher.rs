@@ -23,7 +23,7 @@ use zeroize::Zeroize;
 
 use crate::ghash::Ghash;
 use crate::id::{BatchId, BuildId, FileNo, KeyId, SERIAL_MAX, SlotNo};
-use crate::keys::SecretBytes;
+use crate::key_format::SecretBytes;
 #[cfg(feature = "open")]
 use crate::limits::RECORD_LEN;
 use crate::limits::{RECORD_SECRET_LEN, RECORD_TAG_LEN};

@@ -36,7 +36,10 @@ use crate::digest::Digest;
 pub use crate::error::FileError;
 use crate::error::Problem;
 use crate::id::{BuildId, EventTag, FileNo, SlotNo};
-use crate::limits::{CHUNK_LEN, CHUNK_RECORDS, DIGEST_LEN, FILE_HEADER_LEN, FILE_RECORDS_MAX, RECORD_LEN};
+pub use crate::limits::file_size;
+use crate::limits::{
+    CHUNK_LEN, CHUNK_RECORDS, DIGEST_LEN, FILE_HEADER_LEN, FILE_RECORDS_MAX, RECORD_LEN, chunk_count,
+};
 use crate::manifest::{FileEntry, Manifest};
 use crate::record::Record;
 
@@ -63,16 +66,6 @@ pub struct Written {
 
 fn damaged(first: u32, last: u32) -> Problem {
     format!("it is damaged in records {first} to {last}: copy it again from another holder").into()
-}
-
-fn chunk_count(count: u32) -> usize {
-    count.div_ceil(CHUNK_RECORDS) as usize
-}
-
-pub fn file_size(count: u32) -> u64 {
-    let body = u64::from(count) * RECORD_LEN as u64;
-    let digests = (chunk_count(count) as u64 + 1) * DIGEST_LEN as u64;
-    FILE_HEADER_LEN as u64 + body + digests
 }
 
 impl TicketFileHeader {

@@ -8,12 +8,6 @@
 //!   ProofMaster  --HKDF(info domain|node)--'-> NodeSealKey  (one node's tickets, and its proofs of issue in them)
 //!   KeyList      whitelist and blacklist of data keys, nodes whose keys leaked; public, changed while the event runs
 //! ```
-//! Each key is stored in a one-line file. The kind prevents one key from being used as another, and the
-//! checksum detects a lost or mistyped digit.
-//! ```text
-//!   hongbao-key-1 build 000102…1f 9a8b7c6d
-//!   `-- format --' kind  key, hex  first four bytes of BLAKE3(kind | key)
-//! ```
 //! The planning machine has all keys, and [`BuildSecret`] never leaves it. An access node has only its own
 //! [`NodeSealKey`]. When a slot begins, openers get its data keys and [`SealMaster`], and settlers get its
 //! data keys and [`ProofMaster`].
@@ -22,38 +16,32 @@
 //! reveals nothing about another node's, and neither master reveals anything about the other. Secrets are
 //! wiped when dropped and never printed, not even in errors. Like every file that `world::disk` publishes, a
 //! key file is readable only by its owner.
+//!
+//! Not here: the format of key files (`key_format.rs`).
 
 pub mod endorsement;
 #[cfg(feature = "open")]
 pub mod slots;
 
-use std::borrow::Cow;
 use std::collections::BTreeSet;
-use std::path::Path;
 
-use data_encoding::HEXLOWER;
 use serde::{Deserialize, Serialize};
 use world::NodeId;
-use world::disk::Disk;
 use world::mutant::{Mutant, armed};
 use world::rng::{self, EntropyError};
 use zeroize::Zeroizing;
 
 use crate::edition::AmendmentId;
-use crate::error::FileError;
 use crate::id::{BuildId, EventTag, KeyId};
+pub use crate::key_format::{KEY_FILE_FORMAT, KeyTextError, SECRET_LEN};
+use crate::key_format::{SecretBytes, key_file, key_text, parse_key};
 use crate::limits::CONTROL_FORMAT as FORMAT;
-use crate::text::from_hex;
-
-pub const SECRET_LEN: usize = 32;
 
 const NODE_SEAL_INFO: &[u8] = b"hongbao/node-seal/v1";
 const NODE_PROOF_INFO: &[u8] = b"hongbao/node-proof/v1";
 const SEAL_KEY_INFO: &[u8] = b"hongbao/seal/v1";
 /// A proof takes two independent keys.
 const PROOF_KEY_INFOS: [&[u8]; 2] = [b"hongbao/proof-1/v1", b"hongbao/proof-2/v1"];
-
-pub(crate) type SecretBytes = Zeroizing<[u8; SECRET_LEN]>;
 
 /// Derives a key by HKDF-SHA256 (RFC 5869). `info` parts are of fixed width except the first, a constant.
 fn derive(ikm: &SecretBytes, salt: &[u8], info: &[&[u8]]) -> SecretBytes {
@@ -68,105 +56,6 @@ fn derive(ikm: &SecretBytes, salt: &[u8], info: &[&[u8]]) -> SecretBytes {
 fn of_node(master: &SecretBytes, info: &[u8], node: NodeId) -> SecretBytes {
     derive(master, &[], &[info, &node.as_u16().to_be_bytes()])
 }
-
-const KEY_FORMAT: &str = "hongbao-key-1";
-pub const KEY_FILE_FORMAT: u8 = KEY_FORMAT.as_bytes()[KEY_FORMAT.len() - 1] - b'0';
-const CHECK_CONTEXT: &str = "hongbao 2026 key file check";
-const CHECK_LEN: usize = 4;
-
-/// The error for text that is not a key of the expected kind. It never includes the text.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{0}")]
-pub struct KeyTextError(Cow<'static, str>);
-
-impl KeyTextError {
-    const FORMAT: KeyTextError = KeyTextError(Cow::Borrowed(
-        "it is not a key file of this program: expected one line that starts with \"hongbao-key-1\". If it is \
-         wrapped, set HONGBAO_UNWRAP or the node's unwrap_command to the command that unwraps it",
-    ));
-    pub(crate) const DAMAGED: KeyTextError = KeyTextError(Cow::Borrowed(
-        "the key in it is damaged: copy the file again from the machine that generated it",
-    ));
-    pub(crate) const NO_ED25519: KeyTextError = KeyTextError(Cow::Borrowed(
-        "it holds no Ed25519 key: generate one with `openssl genpkey -algorithm ed25519`",
-    ));
-}
-
-fn check_of(kind: &str, key: &[u8]) -> [u8; CHECK_LEN] {
-    let mut hasher = blake3::Hasher::new_derive_key(CHECK_CONTEXT);
-    hasher.update(kind.as_bytes()).update(b"|").update(key);
-    let [a, b, c, d, ..] = *hasher.finalize().as_bytes();
-    [a, b, c, d]
-}
-
-pub(crate) fn key_text(kind: &'static str, key: &[u8]) -> Zeroizing<String> {
-    assert!(!kind.contains(' '), "words are separated by spaces");
-    let digits = Zeroizing::new(HEXLOWER.encode(key));
-    let check = HEXLOWER.encode(&check_of(kind, key));
-    Zeroizing::new(format!("{KEY_FORMAT} {kind} {} {check}\n", digits.as_str()))
-}
-
-pub(crate) fn parse_key<const LEN: usize>(
-    kind: &'static str,
-    text: &str,
-) -> Result<Zeroizing<[u8; LEN]>, KeyTextError> {
-    let line = text.trim_end_matches([' ', '\r', '\n']);
-    let mut words = line.split(' ');
-    let mut next = || words.next().ok_or(KeyTextError::FORMAT);
-    let format = next()?;
-    let found = next()?;
-    let digits = next()?;
-    let check = next()?;
-    if words.next().is_some() || format != KEY_FORMAT {
-        return Err(KeyTextError::FORMAT);
-    }
-    if found != kind {
-        let found = format!("it holds a {found} key where a {kind} key is needed: name the right file");
-        return Err(KeyTextError(found.into()));
-    }
-    let key: Zeroizing<[u8; LEN]> = Zeroizing::new(from_hex(digits).ok_or(KeyTextError::DAMAGED)?);
-    let check: [u8; CHECK_LEN] = from_hex(check).ok_or(KeyTextError::DAMAGED)?;
-    if check != check_of(kind, &*key) {
-        return Err(KeyTextError::DAMAGED);
-    }
-    Ok(key)
-}
-
-pub(crate) fn load_key<T>(
-    disk: &dyn Disk,
-    path: &Path,
-    parse: impl FnOnce(&str) -> Result<T, KeyTextError>,
-) -> Result<T, FileError> {
-    let bytes = Zeroizing::new(disk.read(path).map_err(|cause| FileError::new(path, cause))?);
-    let bytes = world::wrap::unwrapped(&bytes).map_err(|cause| FileError::new(path, cause))?;
-    let text = std::str::from_utf8(&bytes).map_err(|_| KeyTextError::FORMAT);
-    text.and_then(parse).map_err(|cause| FileError::new(path, cause))
-}
-
-/// Implements `load` and `publish` for a key type, using its `to_text` and `parse`. `$file` turns the text
-/// into the file's bytes.
-macro_rules! key_file {
-    ($key:ident) => {
-        crate::keys::key_file!($key, world::wrap::wrapped);
-    };
-    ($key:ident, $file:expr) => {
-        impl $key {
-            pub fn load(
-                disk: &dyn world::disk::Disk,
-                path: &std::path::Path,
-            ) -> Result<$key, crate::error::FileError> {
-                crate::keys::load_key(disk, path, $key::parse)
-            }
-
-            /// Publishes the key file, readable by its owner only.
-            pub fn publish(&self, path: &std::path::Path) -> std::io::Result<()> {
-                let file = $file(&self.to_text())?;
-                world::disk::Disk::publish(&world::disk::RealDisk, path, &file)
-            }
-        }
-    };
-}
-pub(crate) use key_file;
 
 macro_rules! secrets {
     ($($(#[$doc:meta])* $name:ident: $kind:literal;)+) => {$(

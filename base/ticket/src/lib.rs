@@ -19,6 +19,7 @@ pub mod file;
 mod ghash;
 pub mod id;
 pub mod journal;
+mod key_format;
 pub mod keys;
 pub mod light_mac;
 pub mod limits;

@@ -50,3 +50,14 @@ const _: () = assert!(FILE_RECORDS_MAX.is_multiple_of(CHUNK_RECORDS));
 const _: () = assert!(FILE_RECORDS_MAX as u64 * RECORD_LEN as u64 <= 512 << 20, "a file fits in memory");
 const _: () =
     assert!(AMOUNT_FEN_MAX * FILE_RECORDS_MAX as u64 <= u64::MAX >> 8, "a file's sum cannot overflow");
+
+pub(crate) fn chunk_count(count: u32) -> usize {
+    count.div_ceil(CHUNK_RECORDS) as usize
+}
+
+/// Returns the size in bytes of a ticket file with `count` records.
+pub fn file_size(count: u32) -> u64 {
+    let body = u64::from(count) * RECORD_LEN as u64;
+    let digests = (chunk_count(count) as u64 + 1) * DIGEST_LEN as u64;
+    FILE_HEADER_LEN as u64 + body + digests
+}

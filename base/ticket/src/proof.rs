@@ -15,7 +15,8 @@ use std::sync::OnceLock;
 use world::NodeId;
 
 use crate::id::{BuildId, EventTag, UserId};
-use crate::keys::{ProofMaster, SecretBytes};
+use crate::key_format::SecretBytes;
+use crate::keys::ProofMaster;
 use crate::light_mac::LightMac;
 use crate::opening::Opening;
 use crate::record::Issue;

@@ -19,7 +19,7 @@ use serde::{Deserialize, Serialize};
 use world::rng::{self, EntropyError};
 use zeroize::Zeroizing;
 
-use crate::keys::{KeyTextError, SecretBytes, key_file, key_text, parse_key};
+use crate::key_format::{KeyTextError, SecretBytes, key_file, key_text, parse_key};
 use crate::text::{TextError, from_hex, hex_text};
 
 const SIGNING_KIND: &str = "sign";

@@ -13,8 +13,9 @@
 use data_encoding::HEXLOWER;
 use world::NodeId;
 
-use super::{NODE_PROOF_INFO, NodeSealKey, ProofMaster, SecretBytes, derive, of_node};
+use super::{NODE_PROOF_INFO, NodeSealKey, ProofMaster, derive, of_node};
 use crate::id::BuildId;
+use crate::key_format::SecretBytes;
 use crate::sign::VerifyingKey;
 
 pub const ENDORSEMENT_PREFIX: &str = "hongbao/endorsed/";

@@ -34,13 +34,11 @@ use aes_gcm::{AeadInOut, Aes256Gcm, KeyInit};
 use world::disk::Disk;
 use zeroize::Zeroizing;
 
-use super::{
-    BuildSecret, KeyTextError, ProofMaster, SECRET_LEN, SealMaster, SecretBytes, SlotShare, derive, key_file,
-    key_text, parse_key,
-};
+use super::{BuildSecret, KeyTextError, ProofMaster, SECRET_LEN, SealMaster, SlotShare, derive};
 use crate::amendment::{AmendmentId, Lot};
 use crate::error::FileError;
 use crate::id::{BuildId, KeyId, SlotNo};
+use crate::key_format::{SecretBytes, key_file, key_text, parse_key};
 
 /// Zones of a data centre.
 pub const ZONES: u8 = 3;

@@ -7,9 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{FileEntry, MANIFEST_FORMAT_AMENDED, Manifest, Roster, Signed, SlotEntry, format_for};
 use crate::amendment::{AMENDMENTS_MAX, Packets};
-use crate::file::file_size;
 use crate::id::{BatchId, SlotNo};
-use crate::limits::{FILE_HOLDERS_MAX, FILE_RECORDS_MAX};
+use crate::limits::{FILE_HOLDERS_MAX, FILE_RECORDS_MAX, file_size};
 use crate::money::{self, Fen};
 use crate::user_limits::PeriodLimits;
 

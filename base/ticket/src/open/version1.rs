@@ -15,7 +15,7 @@ use aes_gcm::{AeadInOut, AesGcm, KeyInit};
 
 use crate::cipher::Secret;
 use crate::id::{BuildId, SlotNo};
-use crate::keys::SecretBytes;
+use crate::key_format::SecretBytes;
 use crate::limits::{RECORD_SECRET_LEN, RECORD_TAG_LEN};
 use crate::record::Record;
 
