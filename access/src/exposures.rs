@@ -9,7 +9,6 @@
 //! Invariant: no node is granted more than the remainder of the promise. A crash costs the sponsor the node's
 //! two seconds' worth of views, and never adds a view.
 
-pub mod command;
 mod stored;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,9 +23,10 @@ use ticket::rules::Rules;
 use tokio::sync::watch;
 use world::NodeId;
 
-use self::command::Views;
 use self::stored::Stored;
 pub use self::stored::{begin_sum, totals};
+pub use crate::ownership::views as command;
+use crate::ownership::views::Views;
 use crate::records::RecordError;
 
 const ADJUST_EVERY: Duration = Duration::from_secs(1);

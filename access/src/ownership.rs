@@ -17,6 +17,8 @@
 //! The crate `node` checks that a command comes from the node that it names. `ticket::claims` resolves
 //! overlapping ranges.
 
+pub mod views;
+
 use std::collections::BTreeMap;
 use std::error::Error;
 
@@ -35,7 +37,7 @@ use ticket::view_counts::{node_views_key, view_sum_key};
 use world::mutant::{Mutant, armed};
 use world::{Epoch, NodeId, UnixMs};
 
-use crate::exposures::command::{self, Views};
+use self::views::Views;
 use crate::lifecycle::{self, Change};
 
 /// Procedure of the system group.
@@ -256,7 +258,7 @@ fn expose(
     let sum = read(state, &sum_key)?.ok_or("the event has no sum of page views")?;
     let own = read(state, &own_key)?.unwrap_or_default();
     let is_current = state.revision(own_key.as_bytes()) == revision;
-    Ok(match command::count(sum, own, pages).filter(|_| is_current) {
+    Ok(match views::count(sum, own, pages).filter(|_| is_current) {
         Some((sum, own)) => decision(&Answer::Done, vec![(sum_key, encode(&sum)), (own_key, encode(&own))]),
         None => decision(&Answer::Outdated, Vec::new()),
     })

@@ -13,7 +13,7 @@ use ticket::id::BuildId;
 use ticket::view_counts::{ViewCounts, node_views_key, view_sum_key};
 use world::NodeId;
 
-use super::command::Views;
+use crate::ownership::views::Views;
 use crate::ownership::{Answer, Step};
 use crate::records::{self, RecordError, Versioned};
 
