@@ -20,8 +20,8 @@ use parking_lot::Mutex;
 use world::{GroupId, NodeId};
 
 use crate::group::Group;
+use crate::link::Answer;
 use crate::member_id::{MemberId, shown};
-use crate::network::link::Answer;
 use crate::types::Peer;
 
 /// Pause between two rounds of handshakes, for a founder and for every other member.
@@ -204,8 +204,8 @@ fn waiting<T>(text: &str) -> Result<T, Obstacle> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::link::PeerInfo;
     use crate::member_id::member;
-    use crate::network::link::PeerInfo;
 
     fn voters() -> Vec<(NodeId, String)> {
         ["a1", "b1", "c1"].map(|name| (name.parse().expect("a node"), format!("{name}:7000"))).into()

@@ -15,6 +15,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+/// Advice for a disk that may have lost votes or acknowledged entries.
+pub(crate) const REPLACE: &str = "Move the whole data directory away, start the node on an empty one, \
+    and run `hongbao kv member replace` for it. The other zones hold the data";
+
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum EngineError {
     /// The disk or the engine failed. The state in memory is no longer known to match the disk.

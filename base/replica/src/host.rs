@@ -18,19 +18,20 @@ use world::{Clock, GroupId, NodeId};
 use crate::bootstrap::Obstacles;
 use crate::change::ChangeError;
 use crate::config::ReplicaConfig;
-use crate::engine::{Engine, EngineError};
+use crate::engine::{EngineError, REPLACE};
 use crate::error::{ReadError, TransferError};
 use crate::group::batcher::Batcher;
 use crate::group::reads::ReadGate;
 use crate::group::{Group, Holders};
-use crate::identity::{HOST_GROUP, Identity, LOG_DIR, REPLACE, STATE_DIR};
-use crate::log::{BootstrapVote, Departure, LogReader, LogStore, LogWriter};
+use crate::identity::{HOST_GROUP, Identity, LOG_DIR, STATE_DIR};
+use crate::link::Links;
+pub use crate::log::Engines;
+use crate::log::{BootstrapVote, Departure, LogReader, LogStore};
 use crate::machine::Machine;
 use crate::member::Member;
 use crate::member_id::MemberId;
 use crate::members::Step;
 use crate::network::client::Factory;
-use crate::network::link::Links;
 use crate::network::pace::BeatPace;
 use crate::network::registry::Registry;
 use crate::network::service::PeerService;
@@ -43,13 +44,6 @@ use crate::types::{LogId, TypeConfig};
 pub struct HostConfig {
     pub identity: Identity,
     pub replica: ReplicaConfig,
-}
-
-#[derive(Clone)]
-pub struct Engines {
-    pub log: Arc<dyn Engine>,
-    pub log_writer: LogWriter,
-    pub state: Arc<dyn Engine>,
 }
 
 #[derive(Debug, thiserror::Error)]

@@ -30,7 +30,6 @@ use crate::codec::{self, pb};
 use crate::engine::{Batch, Engine, EngineError, is_empty};
 use crate::member_id::{DiskNo, MemberId};
 
-pub(crate) use decide::REPLACE;
 use decide::{EngineMark, Kept};
 
 pub const FILE_NAME: &str = "member.json";

@@ -6,6 +6,7 @@
 //! that was queued before it.
 
 mod departure;
+mod engines;
 mod keys;
 mod reader;
 pub mod skip;
@@ -15,12 +16,14 @@ pub(crate) mod vote_write;
 mod writer;
 
 pub(crate) use departure::Departure;
+pub use engines::Engines;
 pub use reader::LogReader;
 pub(crate) use reader::has_begun;
 pub(crate) use store::BootstrapVote;
 pub use store::LogStore;
-pub(crate) use writer::DurableNext;
-pub use writer::{FlushedNext, LogWriter, Pause};
+pub use writer::{LogWriter, Pause};
+
+pub use crate::watermark::FlushedNext;
 
 #[cfg(test)]
 mod tests;

@@ -15,11 +15,10 @@
 //! Invariant: the replies of a session arrive in the order of its requests. A call reaches only the member
 //! that it is addressed to. Every wait has a deadline. Raft pauses before it retries an unreachable peer.
 //!
-//! Not here: keepalive and dialling (`world::net`), encryption, and membership.
+//! Not here: the link to one member (`link.rs`), keepalive and dialling (`world::net`), encryption, and
+//! membership.
 
 pub(crate) mod client;
-mod envelope;
-pub(crate) mod link;
 pub(crate) mod pace;
 pub(crate) mod registry;
 pub(crate) mod service;

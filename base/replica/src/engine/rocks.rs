@@ -27,8 +27,7 @@ use rocksdb::{
     WriteOptions,
 };
 
-use crate::engine::{Batch, Engine, EngineError, Op, View, Visit};
-use crate::identity::REPLACE;
+use crate::engine::{Batch, Engine, EngineError, Op, REPLACE, View, Visit};
 use world::blocking::off_the_scheduler;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

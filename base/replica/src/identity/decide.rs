@@ -14,6 +14,7 @@ use world::NodeId;
 
 use super::{FILE_NAME, LOG_DIR, STATE_DIR};
 use crate::codec::pb;
+use crate::engine::REPLACE;
 use crate::member_id::{DiskNo, MemberId, shown};
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -40,10 +41,6 @@ pub(super) enum EngineMark {
     Unmarked,
     Marked(pb::Mark),
 }
-
-/// Advice for a disk that may have lost votes or acknowledged entries.
-pub(crate) const REPLACE: &str = "Move the whole data directory away, start the node on an empty one, \
-    and run `hongbao kv member replace` for it. The other zones hold the data";
 
 /// Checks that this node may start on this disk. The error describes the mismatch and the fix.
 pub(super) fn check(

@@ -16,8 +16,8 @@ use world::GroupId;
 
 use crate::codec::{self, pb};
 use crate::engine::{Batch, EngineError, scan};
-use crate::host::Engines;
 use crate::identity::{HOST_GROUP, Identity};
+use crate::log::engines::Engines;
 use crate::log::keys::{self, Kind};
 use crate::log::reader;
 use crate::state;

@@ -24,8 +24,9 @@ use crate::log::keys::{self, Kind};
 use crate::log::reader::{self, LogReader, Shared};
 use crate::log::tail::Tail;
 use crate::log::vote_write::{StoredVote, VoteWrite};
-use crate::log::writer::{DurableNext, FlushedNext, LogWriter};
+use crate::log::writer::LogWriter;
 use crate::types::{Entry, LogId, TypeConfig, Vote};
+use crate::watermark::{DurableNext, FlushedNext};
 
 /// Bytes of durable entries kept in memory per group, so that replication rarely reads the disk.
 const CACHE_BYTES_MAX: usize = 8 << 20;

@@ -11,7 +11,7 @@
 use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::Ordering;
 
 use futures_util::FutureExt;
 use parking_lot::Mutex;
@@ -20,7 +20,7 @@ use tokio::sync::oneshot;
 use world::mutant::{Mutant, armed};
 
 use crate::engine::{Batch, Engine, EngineError};
-use crate::types::LogId;
+use crate::watermark::DurableNext;
 
 /// Bytes gathered into one round at most, so that a backlog does not become one giant batch.
 const ROUND_BYTES_MAX: usize = 16 << 20;
@@ -30,23 +30,6 @@ const LAZY_BYTES_MAX: usize = 1 << 20;
 
 /// A delay that stands for one sync. The simulated writer awaits it once per durable point.
 pub type Pause = Arc<dyn Fn() -> Pin<Box<dyn Future<Output = ()> + Send>> + Send + Sync>;
-
-/// Indexes below this are durable. Set in queue order: a truncation lowers it before appends raise it.
-pub(crate) type DurableNext = Arc<AtomicU64>;
-
-/// The first index that is not durably applied. Entries below it stay applied after a power cut.
-#[derive(Clone, Debug, Default)]
-pub struct FlushedNext(Arc<AtomicU64>);
-
-impl FlushedNext {
-    pub(crate) fn get(&self) -> u64 {
-        self.0.load(Ordering::Acquire)
-    }
-
-    pub(crate) fn raise(&self, applied: Option<LogId>) {
-        self.0.fetch_max(applied.map_or(0, |id| id.index + 1), Ordering::AcqRel);
-    }
-}
 
 pub(super) type Done = Box<dyn FnOnce(io::Result<()>) + Send>;
 

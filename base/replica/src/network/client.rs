@@ -25,7 +25,6 @@ use tonic::{Request, Response, Status};
 use world::GroupId;
 use world::mutant::{Mutant, armed};
 
-use super::link::{Calls, Link, Links, SessionChannel};
 use super::pace::BeatPace;
 use super::snapshot;
 use super::wire::{
@@ -36,6 +35,7 @@ use crate::codec::{CodecError, pb};
 use crate::limits::{
     APPEND_ANSWER_DEADLINE, APPEND_WINDOW_BYTES, APPEND_WINDOW_FRAMES, PRE_VOTE_DEADLINE, VOTE_DEADLINE,
 };
+use crate::link::{Calls, Link, Links, SessionChannel};
 use crate::member_id::MemberId;
 use crate::state::{SnapshotData, StateSnapshot};
 use crate::types::{

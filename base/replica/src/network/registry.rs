@@ -18,12 +18,12 @@ use tokio::time::Instant;
 use tonic::Status;
 use world::{GroupId, NodeId};
 
-use super::link::PeerInfo;
 use super::snapshot::SnapshotReceiver;
 use super::wire::{append_from_pb, beat_to_pb, transfer_from_pb, vote_request_from_pb, vote_response_to_pb};
 use crate::codec::pb;
 use crate::group::Group;
 use crate::limits::TERM_AHEAD_MAX;
+use crate::link::PeerInfo;
 use crate::member::Member;
 use crate::member_id::{MemberId, node_of};
 use crate::members::best_successor;

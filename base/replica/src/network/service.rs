@@ -18,7 +18,6 @@ use tonic::{Request, Response, Status, Streaming};
 use world::mutant::{Mutant, armed};
 use world::mux::{self, AnswerStream, Calls};
 
-use super::envelope::{admit, admit_anybody, check_own_vote, check_sender};
 use super::registry::{Answers, Registry};
 use super::snapshot;
 use super::wire::{append_from_pb, outcome_to_pb};
@@ -26,6 +25,7 @@ use crate::codec::pb::peer_server::{Peer, PeerServer};
 use crate::codec::{CodecError, log_id_from_pb, pb, vote_to_pb};
 use crate::identity::Identity;
 use crate::limits::{APPEND_WINDOW_FRAMES, LINK_FRAMES_MAX, LINK_SESSIONS_MAX, MESSAGE_BYTES_MAX};
+use crate::link::envelope::{admit, admit_anybody, check_own_vote, check_sender};
 use crate::member_id::MemberId;
 use crate::types::AppendRequest;
 

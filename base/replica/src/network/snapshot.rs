@@ -19,8 +19,6 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 use world::GroupId;
 
-use super::envelope::check_own_vote;
-use super::link::Link;
 use super::wire::{check_leader, unreachable};
 use crate::codec::{
     CodecError, log_id_to_pb, pb, snapshot_meta_from_pb, snapshot_meta_to_pb, vote_from_pb, vote_to_pb,
@@ -29,6 +27,8 @@ use crate::group::Group;
 use crate::limits::{
     SNAPSHOT_INSTALL_DEADLINE, SNAPSHOT_PAGE_BYTES, SNAPSHOT_PAGE_DEADLINE, SNAPSHOT_PAGES_AHEAD,
 };
+use crate::link::Link;
+use crate::link::envelope::check_own_vote;
 use crate::member_id::MemberId;
 use crate::state::{OutgoingSnapshot, SnapshotData, StagedSnapshot, StateSnapshot};
 use crate::types::{LogId, SnapshotMeta, TypeConfig, Vote};

@@ -16,12 +16,12 @@ use world::{GroupId, UnixMs};
 
 use crate::codec::{self, pb};
 use crate::engine::{Batch, Engine, EngineError, View, is_empty};
-use crate::log::{DurableNext, FlushedNext};
 use crate::machine::{At, Machine, PrefixView, Txn};
 use crate::state::keys::{self, Kind};
 use crate::state::read_cache::{CachedView, ReadCache};
 use crate::state::snapshot::{OutgoingSnapshot, StagedSnapshot};
 use crate::types::{LogId, SnapshotMeta, StoredMembership};
+use crate::watermark::{DurableNext, FlushedNext};
 
 /// Time that a short read waits for a run. Beyond it the read takes a snapshot of the engine, past the cache.
 const RUN_PATIENCE: Duration = Duration::from_micros(200);

@@ -19,8 +19,7 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use crate::engine::EngineError;
-use crate::identity::REPLACE;
+use crate::engine::{EngineError, REPLACE};
 pub(super) use manifest::lost_the_newest;
 use scan::{BLOCK, Blocks};
 pub use scan::{Damage, Kind};

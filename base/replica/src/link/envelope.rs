@@ -44,7 +44,7 @@ fn id_value(member: MemberId) -> MetadataValue<Ascii> {
 }
 
 impl Envelope {
-    pub(super) fn new(own: &Identity, to: Option<MemberId>) -> Envelope {
+    pub(crate) fn new(own: &Identity, to: Option<MemberId>) -> Envelope {
         Envelope {
             cluster: MetadataValue::from_bytes(own.cluster.as_bytes()),
             settings: own.settings.as_ref().map(|settings| MetadataValue::from_bytes(settings.as_bytes())),
@@ -75,7 +75,7 @@ fn member(metadata: &MetadataMap, key: &str) -> Option<MemberId> {
 }
 
 /// Accepts a call from the same cluster, even one that is addressed to another member. Returns the sender.
-pub(super) fn admit_anybody(own: &Identity, metadata: &MetadataMap) -> Result<MemberId, Status> {
+pub(crate) fn admit_anybody(own: &Identity, metadata: &MetadataMap) -> Result<MemberId, Status> {
     let from = member(metadata, FROM)
         .ok_or_else(|| Status::invalid_argument("the call does not say which member it comes from"))?;
     let cluster = metadata.get_bin(CLUSTER).and_then(|value| value.to_bytes().ok()).unwrap_or_default();
@@ -103,23 +103,23 @@ pub(super) fn admit_anybody(own: &Identity, metadata: &MetadataMap) -> Result<Me
 }
 
 /// Accepts a call that is addressed to this member. Returns the sender.
-pub(super) fn admit(own: &Identity, metadata: &MetadataMap) -> Result<MemberId, Status> {
+pub(crate) fn admit(own: &Identity, metadata: &MetadataMap) -> Result<MemberId, Status> {
     let from = admit_anybody(own, metadata)?;
     let to = member(metadata, TO)
         .ok_or_else(|| Status::invalid_argument("the call does not say which member it is meant for"))?;
     if to == own.member {
         return Ok(from);
     }
-    let cure = if to.node == own.member.node {
+    let hint = if to.node == own.member.node {
         format!("if that disk is gone, run `hongbao kv member replace {} --reason WHY`", to.node)
     } else {
         "two nodes have exchanged their addresses in cluster.toml".to_owned()
     };
-    Err(Status::failed_precondition(format!("this is {}, not {to}: {cure}", own.member)))
+    Err(Status::failed_precondition(format!("this is {}, not {to}: {hint}", own.member)))
 }
 
 /// Rejects a call whose stated sender does not match the certificate of its connection.
-pub(super) fn check_sender<T>(from: MemberId, request: &Request<T>) -> Result<(), Status> {
+pub(crate) fn check_sender<T>(from: MemberId, request: &Request<T>) -> Result<(), Status> {
     match request.extensions().get::<Arc<PeerIdentity>>() {
         Some(identity) if !identity.subject.is_node(from.node) => {
             let shown = &identity.subject;
@@ -132,7 +132,7 @@ pub(super) fn check_sender<T>(from: MemberId, request: &Request<T>) -> Result<()
 }
 
 /// Rejects a vote that names a member other than the sender. A leader or candidate sends only its own vote.
-pub(super) fn check_own_vote(from: MemberId, vote: Option<&pb::Vote>) -> Result<(), Status> {
+pub(crate) fn check_own_vote(from: MemberId, vote: Option<&pb::Vote>) -> Result<(), Status> {
     match vote {
         Some(vote) if vote.node != from.raft_id() => Err(Status::failed_precondition(format!(
             "{from} sends the vote of {} instead of its own",

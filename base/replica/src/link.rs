@@ -3,6 +3,8 @@
 //! Invariant: a reply goes to the session that sent the request, or is dropped. When the stream breaks, every
 //! session on it is told. If the wrong member answers at an address, the link records and logs that.
 
+pub(crate) mod envelope;
+
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -26,8 +28,8 @@ use crate::identity::Identity;
 use crate::limits::{
     HANDSHAKE_DEADLINE, LINK_FRAMES_MAX, LINK_OPEN_DEADLINE, LINK_RETRY_PAUSE, MESSAGE_BYTES_MAX,
 };
+use crate::link::envelope::Envelope;
 use crate::member_id::{MemberId, shown};
-use crate::network::envelope::Envelope;
 
 pub(crate) type Calls = PeerClient<InterceptedService<Channel, Envelope>>;
 
@@ -125,19 +127,19 @@ pub(crate) struct Link {
     pub(crate) bulk: Calls,
     /// Heartbeats of all groups; the stream is opened with the first.
     beats: OnceLock<Mux>,
-    pub(super) refusal: Arc<Refusal>,
+    pub(crate) refusal: Arc<Refusal>,
     dial: tokio::sync::Mutex<Dial>,
     next_session: AtomicU64,
 }
 
-pub(super) struct Refusal {
+pub(crate) struct Refusal {
     address: String,
     reason: Mutex<Option<String>>,
 }
 
 impl Refusal {
     /// Remembers a refusal by another member; an answer of the right one clears it.
-    pub(super) fn heard<T>(&self, answer: &Result<T, Status>) {
+    pub(crate) fn heard<T>(&self, answer: &Result<T, Status>) {
         let refused = match answer {
             Ok(_) => None,
             Err(status) if status.code() == Code::FailedPrecondition => Some(status.message().to_owned()),
