@@ -165,12 +165,74 @@ pub async fn compare_and_set<T: Serialize>(
     record: &T,
     others: Vec<ControlOp>,
 ) -> Result<bool, KvError> {
-    let mut writes = vec![put(key.to_owned(), record)];
+    set_if(kv, key, vec![unchanged(key.to_owned(), revision)], encode(record).into(), others).await
+}
+
+/// Writes `value` and `others` if the conditions hold, of which the first is about `key`. Returns true if `value`
+/// is now stored.
+async fn set_if(
+    kv: &dyn Kv,
+    key: &str,
+    conditions: Vec<Compare>,
+    value: Bytes,
+    others: Vec<ControlOp>,
+) -> Result<bool, KvError> {
+    let mut writes = vec![ControlOp::Put(key.to_owned().into(), value.clone())];
     writes.extend(others);
-    let outcome = write(kv, vec![unchanged(key.to_owned(), revision)], writes).await?;
+    let outcome = write(kv, conditions, writes).await?;
     // An earlier sending may have arrived first.
     let found = outcome.found.first().and_then(Option::as_ref);
-    Ok(outcome.succeeded || found.is_some_and(|pair| pair.value == encode(record)))
+    Ok(outcome.succeeded || found.is_some_and(|pair| pair.value == value))
+}
+
+/// What a caller of [`update`] decides about the record that was read.
+pub enum Update<R, T> {
+    /// Nothing is written, and this is the outcome.
+    Keep(T),
+    /// The record is replaced, if the `conditions` on other records hold too.
+    Write { record: R, conditions: Vec<Compare>, outcome: T },
+}
+
+impl<R, T> Update<R, T> {
+    /// Returns a write that depends on no other record.
+    pub fn write(record: R, outcome: T) -> Update<R, T> {
+        Update::Write { record, conditions: Vec::new(), outcome }
+    }
+}
+
+/// Reads a record, lets `decide` change it, and writes it back unless another writer was faster. In that case it
+/// begins again, and fails with `contended` after `attempts_max` decisions. Returns the last decision's outcome.
+///
+/// An error ends the update at once; after [`KvError::Unknown`] the write may have taken effect. A change must be
+/// idempotent: if an answer is lost while another writer builds on the write, `decide` sees its own change.
+pub async fn update<R, T, E, F>(
+    kv: &dyn Kv,
+    key: &str,
+    attempts_max: u32,
+    mut decide: impl FnMut(Option<Versioned<R>>) -> F,
+    contended: fn() -> E,
+) -> Result<T, E>
+where
+    R: Serialize + DeserializeOwned,
+    E: From<RecordError>,
+    F: Future<Output = Result<Update<R, T>, E>>,
+{
+    for _ in 0..attempts_max {
+        let seen = get::<R>(kv, key).await?;
+        let revision = seen.as_ref().map(|seen| seen.revision);
+        let decision = decide(seen).await?;
+        match decision {
+            Update::Keep(outcome) => return Ok(outcome),
+            Update::Write { record, mut conditions, outcome } => {
+                conditions.insert(0, unchanged(key.to_owned(), revision));
+                let value = Bytes::from(encode(&record));
+                if set_if(kv, key, conditions, value, Vec::new()).await.map_err(RecordError::Kv)? {
+                    return Ok(outcome);
+                }
+            }
+        }
+    }
+    Err(contended())
 }
 
 /// Makes a conditional write, and retries it while it is unanswered. [`KvError::Unavailable`] means that no
@@ -282,33 +344,4 @@ pub(crate) async fn take_boot_epoch(
 }
 
 #[cfg(test)]
-mod tests {
-    use kvsvr::testing::{Fault, LocalKv};
-    use ticket::control::{BOOT_PREFIX, FORMAT};
-
-    use super::*;
-
-    #[tokio::test]
-    async fn a_record_is_replaced_only_by_who_has_seen_it() {
-        let kv = LocalKv::new(1);
-        let node = "b1".parse().expect("a node");
-        let key = boot_key(node);
-        let write = async |revision: Option<i64>, boot_epoch: u32| {
-            let record = BootRecord { format: FORMAT, boot_epoch };
-            compare_and_set(&kv, &key, revision, &record, Vec::new()).await
-        };
-        assert_eq!(write(None, 1).await, Ok(true));
-        assert_eq!(write(None, 1).await, Ok(true), "an earlier sending arrived");
-        assert_eq!(write(None, 2).await, Ok(false));
-        let first = get::<BootRecord>(&kv, &key).await.expect("read").expect("a record").revision;
-        kv.faults.set(Some(Fault::UnknownDone));
-        assert!(matches!(write(Some(first), 2).await, Err(KvError::Unknown(_))), "it was written");
-        kv.faults.set(None);
-        assert_eq!(write(Some(first), 2).await, Ok(true));
-        assert_eq!(write(Some(first), 3).await, Ok(false));
-        let all: BTreeMap<NodeId, Versioned<BootRecord>> = range(&kv, BOOT_PREFIX).await.expect("read");
-        assert_eq!(all[&node].record.boot_epoch, 2);
-        kv.put(key.as_bytes(), b"{}").await.expect("put");
-        get::<BootRecord>(&kv, &key).await.expect_err("what cannot be read is not absent");
-    }
-}
+mod tests;

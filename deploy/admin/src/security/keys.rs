@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 
-use access::records::{self, Versioned};
+use access::records::{self, Update, Versioned};
 use kvsvr::api::Kv;
 use ticket::control;
 use ticket::id::{BuildId, KeyId};
@@ -29,9 +29,12 @@ pub enum Verb {
 }
 
 async fn current(kv: &dyn Kv, build: BuildId) -> Result<Versioned<KeyList>> {
-    let cure = "activate it with `hongbao deploy activate`";
-    let list = records::get(kv, &control::key_list_key(build)).await?;
-    list.context(ErrorKind::NotFound, format_args!("build {build} has no key list in KvSvr: {cure}"))
+    required(build, records::get(kv, &control::key_list_key(build)).await?)
+}
+
+fn required(build: BuildId, list: Option<Versioned<KeyList>>) -> Result<Versioned<KeyList>> {
+    let hint = "activate it with `hongbao deploy activate`";
+    list.context(ErrorKind::NotFound, format_args!("build {build} has no key list in KvSvr: {hint}"))
 }
 
 pub async fn show(kv: &dyn Kv, build: BuildId) -> Result<KeysReport> {
@@ -50,25 +53,22 @@ pub async fn install(kv: &dyn Kv, build: BuildId, list: &KeyList) -> Result<Keys
 
 /// Adds an amendment's keys to the list, up to `key_count`. Revoked keys stay revoked.
 pub async fn extend(kv: &dyn Kv, build: BuildId, key_count: u16) -> Result<()> {
-    for _ in 0..ATTEMPTS_MAX {
-        let Versioned { record: mut list, revision } = current(kv, build).await?;
+    let decide = |seen| async move {
+        let mut list = required(build, seen)?.record;
         let listed = list.whitelist.len();
         list.whitelist.extend((1..=key_count).map(KeyId));
-        let key = control::key_list_key(build);
-        if listed == list.whitelist.len()
-            || records::compare_and_set(kv, &key, Some(revision), &list, Vec::new()).await?
-        {
-            return Ok(());
-        }
-    }
-    Err(OpError::new(ErrorKind::Conflict, "other commands keep changing the key list: try again"))
+        Ok(if listed == list.whitelist.len() { Update::Keep(()) } else { Update::write(list, ()) })
+    };
+    let contended =
+        || OpError::new(ErrorKind::Conflict, "other commands keep changing the key list: try again");
+    records::update(kv, &control::key_list_key(build), ATTEMPTS_MAX, decide, contended).await
 }
 
 /// Revokes or reactivates keys. `Invalid` if the build has no such key, `NotFound` if it has no list,
 /// `Conflict` if others keep changing it.
 pub async fn change(kv: &dyn Kv, build: BuildId, verb: Verb, request: &KeysRequest) -> Result<KeysReport> {
-    for _ in 0..ATTEMPTS_MAX {
-        let Versioned { record: list, revision } = current(kv, build).await?;
+    let decide = |seen| async move {
+        let Versioned { record: list, revision } = required(build, seen)?;
         if let Some(unknown) = request.keys.iter().find(|key| !list.whitelist.contains(key)) {
             let range = match (list.whitelist.first(), list.whitelist.last()) {
                 (Some(first), Some(last)) => format!("its keys are {first} to {last}"),
@@ -79,22 +79,26 @@ pub async fn change(kv: &dyn Kv, build: BuildId, verb: Verb, request: &KeysReque
         }
         let changed = apply(&list, verb, request);
         if changed == list || request.dry_run {
-            return Ok(report(build, &Versioned { record: list, revision }, false));
+            return Ok(Update::Keep((report(build, &Versioned { record: list, revision }, false), None)));
         }
         if request.revision.is_some_and(|seen| seen != revision) {
-            break;
+            return Err(contended());
         }
-        let key = control::key_list_key(build);
-        if records::compare_and_set(kv, &key, Some(revision), &changed, Vec::new()).await? {
-            let listed =
-                |list: &KeyList| Some(names(&list.blacklist, &list.nodes)).filter(|it| !it.is_empty());
-            let [before, after] = [&list, &changed].map(|list| listed(list).unwrap_or("none".to_owned()));
-            journal::note([format!("revoked keys: {before} -> {after}")]);
-            return Ok(report(build, &Versioned { record: changed, revision }, true));
-        }
-    }
+        let listed = |list: &KeyList| Some(names(&list.blacklist, &list.nodes)).filter(|it| !it.is_empty());
+        let [before, after] = [&list, &changed].map(|list| listed(list).unwrap_or("none".to_owned()));
+        let note = format!("revoked keys: {before} -> {after}");
+        let report = report(build, &Versioned { record: changed.clone(), revision }, true);
+        Ok(Update::write(changed, (report, Some(note))))
+    };
+    let key = control::key_list_key(build);
+    let (report, note) = records::update(kv, &key, ATTEMPTS_MAX, decide, contended).await?;
+    journal::note(note);
+    Ok(report)
+}
+
+fn contended() -> OpError {
     let message = "another command changed the key list at the same time: check the list and try again";
-    Err(OpError::new(ErrorKind::Conflict, message))
+    OpError::new(ErrorKind::Conflict, message)
 }
 
 /// Formats data keys and nodes as operators type them: `3 7 a1`.

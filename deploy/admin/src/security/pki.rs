@@ -10,7 +10,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use access::records;
+use access::records::{self, Update, Versioned};
 use data_encoding::HEXLOWER;
 use kvsvr::api::Kv;
 use rcgen::{
@@ -254,10 +254,8 @@ pub async fn revoked(kv: &dyn Kv) -> Result<RevokedRecord> {
 /// Revokes certificates permanently. `Conflict` if others keep changing the list.
 pub async fn revoke(kv: &dyn Kv, request: &RevokeRequest, by: &str, now: UnixMs) -> Result<RevokedRecord> {
     let short = |text: &str| excerpt(text, TEXT_MAX);
-    for _ in 0..ATTEMPTS_MAX {
-        let found = records::get::<RevokedRecord>(kv, REVOKED_KEY).await?;
-        let revision = found.as_ref().map(|found| found.revision);
-        let mut record = found.map(|found| found.record).unwrap_or_default();
+    let decide = |seen: Option<Versioned<RevokedRecord>>| async move {
+        let mut record = seen.unwrap_or_default().record;
         record.certificates.retain(|_, revocation| now < revocation.expires_ms);
         for (certificate, Revocation { name, reason, expires_ms, .. }) in &request.certificates {
             let name = short(name);
@@ -274,14 +272,17 @@ pub async fn revoke(kv: &dyn Kv, request: &RevokeRequest, by: &str, now: UnixMs)
             let cure = "ask another person to revoke it, or replace the authority with `hongbao tls rotate`";
             format!("{by} has reached the limit of {REVOKED_MAX} revoked certificates: {cure}")
         })?;
-        if records::compare_and_set(kv, REVOKED_KEY, revision, &record, Vec::new()).await? {
-            let revoked = |one: &Revocation| format!("certificate of {}: trusted -> revoked", one.name);
-            journal::note(request.certificates.values().map(revoked));
-            return Ok(record);
-        }
-    }
+        Ok(Update::write(record.clone(), record))
+    };
+    let record = records::update(kv, REVOKED_KEY, ATTEMPTS_MAX, decide, contended).await?;
+    let revoked = |one: &Revocation| format!("certificate of {}: trusted -> revoked", one.name);
+    journal::note(request.certificates.values().map(revoked));
+    Ok(record)
+}
+
+fn contended() -> OpError {
     let message = "another command changed the list of revoked certificates at the same time: try again";
-    Err(OpError::new(ErrorKind::Conflict, message))
+    OpError::new(ErrorKind::Conflict, message)
 }
 
 #[cfg(test)]

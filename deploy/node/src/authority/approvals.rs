@@ -17,7 +17,7 @@
 
 use std::collections::BTreeMap;
 
-use access::records::{self, Versioned};
+use access::records::{self, Update, Versioned};
 use admin::error::{Context, ErrorKind, OpError, Result};
 use admin::security::journal;
 use admin::security::people::{APPROVAL_PREFIX, Approval, ApprovalState};
@@ -141,31 +141,27 @@ fn next(request: &Approval, end: DeedEnd) -> Next {
 
 /// Starts using the approval of a deed. `Refused`, with the id to approve, until there is one.
 pub(crate) async fn take(kv: &dyn Kv, asker: &str, deed: &Deed, reason: &str, now: UnixMs) -> Result<Permit> {
-    for _ in 0..ATTEMPTS_MAX {
-        let requests = all(kv).await?;
-        let Some((id, Versioned { record, revision })) = newest(&requests, asker, &deed.sentence, now) else {
-            return Err(ask(kv, &requests, deed, request(asker, deed, reason, now)).await?);
-        };
-        match next(record, deed.end) {
-            Next::Wait => return Err(waiting(deed, id)),
-            Next::AskAgain => {
-                let round = record.round.saturating_add(1);
-                let again = Approval { round, ..request(asker, deed, reason, now) };
-                return Err(ask(kv, &requests, deed, again).await?);
-            }
-            Next::Continue => {}
+    let requests = &all(kv).await?;
+    let ask_in = |round| ask(kv, requests, deed, Approval { round, ..request(asker, deed, reason, now) });
+    let Some((id, _)) = newest(requests, asker, &deed.sentence, now) else {
+        return Err(ask_in(0).await?);
+    };
+    let decide = |seen: Option<Versioned<Approval>>| async move {
+        // Only a request that has just expired is cleared away.
+        let record = seen.ok_or_else(contended)?.record;
+        match next(&record, deed.end) {
+            Next::Wait => Err(waiting(deed, id)),
+            Next::AskAgain => Err(ask_in(record.round.saturating_add(1)).await?),
+            Next::Continue => Ok(Update::Keep(Permit::of(id, &record))),
             Next::Begin => {
-                let version = deed.end.version();
-                let in_use = Approval { state: ApprovalState::InUse, version, ..record.clone() };
-                if !records::compare_and_set(kv, &key(id), Some(*revision), &in_use, Vec::new()).await? {
-                    continue;
-                }
+                let permit = Permit::of(id, &record);
+                let in_use = Approval { state: ApprovalState::InUse, version: deed.end.version(), ..record };
+                Ok(Update::write(in_use, permit))
             }
         }
-        return Permit::of(id, record)
-            .context(ErrorKind::Unverified, format!("approval {id} names no approver"));
-    }
-    Err(contended())
+    };
+    let permit = records::update(kv, &key(id), ATTEMPTS_MAX, decide, contended).await?;
+    permit.context(ErrorKind::Unverified, format!("approval {id} names no approver"))
 }
 
 fn request(asker: &str, deed: &Deed, reason: &str, now: UnixMs) -> Approval {
@@ -257,16 +253,14 @@ pub(crate) async fn approve(kv: &dyn Kv, id: &str, by: &str, now: UnixMs) -> Res
 
 /// Changes an approval if it is in use.
 async fn update(kv: &dyn Kv, id: &str, change: impl Fn(&mut Approval)) -> Result<()> {
-    for _ in 0..ATTEMPTS_MAX {
-        let seen = records::get::<Approval>(kv, &key(id)).await?;
+    let change = &change;
+    let decide = |seen: Option<Versioned<Approval>>| async move {
         let in_use = seen.filter(|seen| seen.record.state == ApprovalState::InUse);
-        let Some(Versioned { mut record, revision }) = in_use else { return Ok(()) };
+        let Some(Versioned { mut record, .. }) = in_use else { return Ok(Update::Keep(())) };
         change(&mut record);
-        if records::compare_and_set(kv, &key(id), Some(revision), &record, Vec::new()).await? {
-            return Ok(());
-        }
-    }
-    Err(contended())
+        Ok(Update::write(record, ()))
+    };
+    records::update(kv, &key(id), ATTEMPTS_MAX, decide, contended).await
 }
 
 /// Marks an approval as spent.

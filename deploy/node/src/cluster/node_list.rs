@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use access::mirror::Mirror;
 use access::node::AccessNode;
-use access::records;
+use access::records::{self, Versioned};
 use admin::cluster::nodes::{NODES_KEY, NodesRecord};
 use admin::config::Cluster;
 use admin::error::Result;
@@ -79,7 +79,12 @@ impl NodeList {
     pub(crate) async fn read(&self, kv: &dyn Kv) -> Result<(NodesRecord, Option<i64>)> {
         let stored = records::get::<NodesRecord>(kv, NODES_KEY).await?;
         let revision = stored.as_ref().map(|stored| stored.revision);
-        Ok((NodesRecord::of(&self.file, stored.map(|stored| stored.record)), revision))
+        Ok((self.record_of(stored), revision))
+    }
+
+    /// Returns the record that is in force, given what KvSvr holds.
+    pub(crate) fn record_of(&self, stored: Option<Versioned<NodesRecord>>) -> NodesRecord {
+        NodesRecord::of(&self.file, stored.map(|stored| stored.record))
     }
 
     /// Follows the record, and ends the service of users if this node is removed. Never returns.
@@ -87,9 +92,7 @@ impl NodeList {
         loop {
             match mirror.records().map(|records| records.get::<NodesRecord>(NODES_KEY)) {
                 None => {}
-                Some(Ok(stored)) => {
-                    self.take_in(NodesRecord::of(&self.file, stored.map(|stored| stored.record)))
-                }
+                Some(Ok(stored)) => self.take_in(self.record_of(stored)),
                 Some(Err(error)) => {
                     tracing::debug!(%error, "cannot read the list of nodes; keeping the last one")
                 }

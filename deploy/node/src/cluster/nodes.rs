@@ -6,9 +6,9 @@
 //!
 //! Not here: the journals of a node that leaves, which the command copies (`admin::cluster::nodes::journals`).
 
-use access::records::{self, unchanged};
+use access::records::{self, Update, Versioned, unchanged};
 use admin::cluster::nodes::{
-    NODES_KEY, NodeStep, NodesOutcome, NodesReport, NodesRequest, settings, without_paths,
+    NODES_KEY, NodeStep, NodesOutcome, NodesRecord, NodesReport, NodesRequest, settings, without_paths,
 };
 use admin::cluster::placement::PLACEMENT_KEY;
 use admin::config::Cluster;
@@ -23,7 +23,7 @@ use world::{Clock, NodeId};
 use crate::cluster::upgraded;
 use crate::context::AdminContext;
 
-const ATTEMPTS_MAX: usize = 3;
+const ATTEMPTS_MAX: u32 = 3;
 
 /// Reports this node's list. It reads the node's disk.
 pub(crate) fn report(admin: &AdminContext) -> NodesReport {
@@ -41,14 +41,14 @@ pub(crate) fn report(admin: &AdminContext) -> NodesReport {
 /// list.
 pub(crate) async fn change(admin: &AdminContext, request: &NodesRequest) -> Result<NodesOutcome> {
     let kv = &*admin.kv;
-    for _ in 0..ATTEMPTS_MAX {
-        let (record, revision) = admin.nodes.read(kv).await?;
+    let decide = |seen: Option<Versioned<NodesRecord>>| async move {
+        let record = admin.nodes.record_of(seen);
         let next = record.after(&admin.cluster, &request.step)?;
         if next == record {
-            return Ok(NodesOutcome { changed: false, warnings: Vec::new() });
+            return Ok(Update::Keep((NodesOutcome { changed: false, warnings: Vec::new() }, None)));
         }
         let (placement, placed_at) = admin.placement.read(kv).await?;
-        let mut conditions = vec![unchanged(NODES_KEY, revision)];
+        let mut conditions = Vec::new();
         let (note, warnings) = match &request.step {
             NodeStep::Add(node) => {
                 if node.groups.is_some() || node.cache_mb.is_some() {
@@ -64,17 +64,19 @@ pub(crate) async fn change(admin: &AdminContext, request: &NodesRequest) -> Resu
             }
         };
         if request.dry_run {
-            return Ok(NodesOutcome { changed: false, warnings });
+            return Ok(Update::Keep((NodesOutcome { changed: false, warnings }, None)));
         }
-        let outcome = records::write(kv, conditions, vec![records::put(NODES_KEY, &next)]).await?;
-        // An earlier sending may have arrived first.
-        if outcome.succeeded || admin.nodes.read(kv).await?.0 == next {
-            journal::note([note]);
-            return Ok(NodesOutcome { changed: true, warnings });
-        }
-    }
+        let outcome = (NodesOutcome { changed: true, warnings }, Some(note));
+        Ok(Update::Write { record: next, conditions, outcome })
+    };
+    let (outcome, note) = records::update(kv, NODES_KEY, ATTEMPTS_MAX, decide, contended).await?;
+    journal::note(note);
+    Ok(outcome)
+}
+
+fn contended() -> OpError {
     let message = "another command changed the list of nodes at the same time: try again";
-    Err(OpError::new(ErrorKind::Conflict, message))
+    OpError::new(ErrorKind::Conflict, message)
 }
 
 /// Checks the copies of the files that the active event still needs from a node. Returns warnings.

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use access::mirror::Mirror;
-use access::records::{self, unchanged};
+use access::records::{self, Update, Versioned, unchanged};
 use admin::clients::Directories;
 use admin::cluster::nodes::NODES_KEY;
 use admin::cluster::placement::{Assignment, PLACEMENT_KEY, Placement, PlacementRequest};
@@ -21,7 +21,7 @@ use world::{GroupId, NodeId};
 use crate::cluster::node_list::NodeList;
 
 /// Attempts at a change. The leaders of other groups write the record as their moves end.
-const ATTEMPTS_MAX: usize = 20;
+const ATTEMPTS_MAX: u32 = 20;
 
 /// The placement, and the nodes that this node knew when it learned of it.
 pub(crate) struct Known {
@@ -84,22 +84,23 @@ impl PlacementView {
 
     /// Has the cluster want these moves, and returns its placement. Fails as [`Placement::check`] does.
     pub async fn change(&self, kv: &dyn Kv, file: &Cluster, request: &PlacementRequest) -> Result<Placement> {
-        for _ in 0..ATTEMPTS_MAX {
+        let decide = |seen: Option<Versioned<Placement>>| async move {
             let (nodes, nodes_revision) = self.nodes.read(kv).await?;
-            let (placement, revision) = self.read(kv).await?;
+            let placement = Placement::of(&self.nodes.cluster(), seen.map(|seen| seen.record));
             placement.check(&nodes.apply(file), &request.moves)?;
             let next = placement.with(&request.moves);
             if next == placement {
-                return Ok(next);
+                return Ok(Update::Keep((next, Vec::new())));
             }
-            let conditions = vec![unchanged(PLACEMENT_KEY, revision), unchanged(NODES_KEY, nodes_revision)];
-            if records::write(kv, conditions, vec![records::put(PLACEMENT_KEY, &next)]).await?.succeeded {
-                let note =
-                    |Assignment { group, to }| format!("{}: moves to {to}", group_name(GroupId(group)));
-                journal::note(placement.towards(&next).into_iter().map(note));
-                return Ok(next);
-            }
-        }
-        Err(OpError::new(ErrorKind::Conflict, "the placement kept changing meanwhile: try again"))
+            let moves = placement.towards(&next);
+            let conditions = vec![unchanged(NODES_KEY, nodes_revision)];
+            Ok(Update::Write { record: next.clone(), conditions, outcome: (next, moves) })
+        };
+        let contended =
+            || OpError::new(ErrorKind::Conflict, "the placement kept changing meanwhile: try again");
+        let (placement, moves) = records::update(kv, PLACEMENT_KEY, ATTEMPTS_MAX, decide, contended).await?;
+        let note = |Assignment { group, to }| format!("{}: moves to {to}", group_name(GroupId(group)));
+        journal::note(moves.into_iter().map(note));
+        Ok(placement)
     }
 }

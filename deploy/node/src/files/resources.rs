@@ -9,9 +9,9 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use access::records;
+use access::records::{self, Update};
 use admin::api::{ResourceStep, ResourcesReport, ResourcesRequest, RolloutStep, SignedManifest};
-use admin::error::{Context, ErrorKind, Result};
+use admin::error::{Context, ErrorKind, OpError, Result};
 use admin::security::journal;
 use kvsvr::api::Kv;
 use ticket::control::{self, RESOURCES_KEY};
@@ -28,6 +28,8 @@ use crate::files::arrival::{Arrival, Arrivals};
 
 /// Folder of the files, which the first manifest makes.
 const OBJECTS: &str = "resources/objects";
+/// A request names one revision, so the second attempt only finds out whether a twin of it was faster.
+const ATTEMPTS_MAX: u32 = 2;
 
 pub struct ResourceStore {
     disk: Arc<dyn Disk>,
@@ -153,8 +155,8 @@ impl ResourceStore {
         request: &ResourcesRequest,
         now: UnixMs,
     ) -> Result<ResourcesReport> {
-        loop {
-            let ResourcesReport { revision, record } = report(kv).await?;
+        let decide = |seen: Option<ResourcesReport>| async move {
+            let ResourcesReport { revision, record } = seen.unwrap_or_default();
             let mut next = record.clone();
             match &request.step {
                 ResourceStep::Publish(pushed) => drop(self.check(pushed, &mut next)?),
@@ -164,27 +166,31 @@ impl ResourceStore {
                 }
             }
             if next == record {
-                return Ok(ResourcesReport { revision, record });
+                return Ok(Update::Keep((ResourcesReport { revision, record }, None)));
             }
-            ErrorKind::Conflict.unless(revision == request.revision, || {
-                "another command changed the versions: check `hongbao resource status` and try again"
-                    .to_owned()
-            })?;
-            let seen = Some(revision).filter(|revision| *revision != 0);
-            // If not, another request was faster, perhaps this very one.
-            if records::compare_and_set(kv, RESOURCES_KEY, seen, &next, Vec::new()).await? {
-                let [before, after] = [&record, &next].map(|record| {
-                    let shares = record.versions.iter().map(|(version, to)| {
-                        format!("{version} to {}% of users over {} ms", to.percent, to.spread_ms)
-                    });
-                    let cap = format!("{} bytes/s per node", record.node_bytes_per_s);
-                    shares.chain([cap]).collect::<Vec<_>>().join(", ")
+            if revision != request.revision {
+                return Err(contended());
+            }
+            let [before, after] = [&record, &next].map(|record| {
+                let shares = record.versions.iter().map(|(version, to)| {
+                    format!("{version} to {}% of users over {} ms", to.percent, to.spread_ms)
                 });
-                journal::note([format!("versions: {before} -> {after}")]);
-                return report(kv).await;
-            }
-        }
+                let cap = format!("{} bytes/s per node", record.node_bytes_per_s);
+                shares.chain([cap]).collect::<Vec<_>>().join(", ")
+            });
+            let note = format!("versions: {before} -> {after}");
+            Ok(Update::write(next, (ResourcesReport { revision, record }, Some(note))))
+        };
+        let (before, note) = records::update(kv, RESOURCES_KEY, ATTEMPTS_MAX, decide, contended).await?;
+        let Some(note) = note else { return Ok(before) };
+        journal::note([note]);
+        report(kv).await
     }
+}
+
+fn contended() -> OpError {
+    let message = "another command changed the versions: check `hongbao resource status` and try again";
+    OpError::new(ErrorKind::Conflict, message)
 }
 
 fn roll_out(record: &mut ResourceRecord, step: &RolloutStep, now: UnixMs) -> Result<()> {

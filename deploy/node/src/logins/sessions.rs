@@ -4,7 +4,7 @@
 
 use access::key_sets::SessionView;
 use access::node::AccessNode;
-use access::records;
+use access::records::{self, Update};
 use admin::api::{SessionsReport, SessionsRequest};
 use admin::error::{Context, ErrorKind, OpError, Result};
 use admin::security::journal;
@@ -18,8 +18,12 @@ use world::UnixMs;
 const ATTEMPTS_MAX: u32 = 8;
 
 pub async fn report(kv: &dyn Kv) -> Result<SessionsReport> {
+    required(records::get(kv, SESSIONS_KEY).await?)
+}
+
+fn required(seen: Option<SessionsReport>) -> Result<SessionsReport> {
     let starting = "the nodes have not written the first session key yet: repeat the command in a moment";
-    records::get(kv, SESSIONS_KEY).await?.context(ErrorKind::Unavailable, starting)
+    seen.context(ErrorKind::Unavailable, starting)
 }
 
 /// Returns the keys and revocations against which this node checks tokens.
@@ -39,8 +43,8 @@ fn validate(issuer: &IssuerSettings) -> Result<()> {
 /// Changes the record. `Conflict` if an added key clashes with an existing one or others keep changing the
 /// record. `Refused` if nobody could log in afterwards, or if too much would be revoked.
 pub async fn change(kv: &dyn Kv, request: &SessionsRequest, now: UnixMs) -> Result<SessionsReport> {
-    for _ in 0..ATTEMPTS_MAX {
-        let SessionsReport { revision, record } = report(kv).await?;
+    let decide = |seen| async move {
+        let SessionsReport { revision, record } = required(seen)?;
         let mut next = record.clone();
         let (kind, changed) = match request {
             SessionsRequest::Add { id, key, .. } => (ErrorKind::Conflict, next.add(id, key)),
@@ -55,29 +59,30 @@ pub async fn change(kv: &dyn Kv, request: &SessionsRequest, now: UnixMs) -> Resu
         };
         changed.map_err(|reason| OpError::new(kind, reason))?;
         if next == record {
-            return Ok(SessionsReport { revision, record });
+            return Ok(Update::Keep((SessionsReport { revision, record }, None)));
         }
         if let SessionsRequest::Add { revision: seen, .. } | SessionsRequest::AddIssuer { revision: seen, .. } =
             request
             && *seen != revision
         {
-            break;
+            return Err(contended());
         }
-        if records::compare_and_set(kv, SESSIONS_KEY, Some(revision), &next, Vec::new()).await? {
-            let [before, after] = [&record, &next].map(|it| {
-                let keys: Vec<&str> = it.names().collect();
-                format!(
-                    "keys {}; {} users and tokens revoked",
-                    keys.join(" "),
-                    it.users.len() + it.tokens.len()
-                )
-            });
-            journal::note([format!("sessions: {before} -> {after}")]);
-            return report(kv).await;
-        }
-    }
+        let [before, after] = [&record, &next].map(|it| {
+            let keys: Vec<&str> = it.names().collect();
+            format!("keys {}; {} users and tokens revoked", keys.join(" "), it.users.len() + it.tokens.len())
+        });
+        let note = format!("sessions: {before} -> {after}");
+        Ok(Update::write(next, (SessionsReport { revision, record }, Some(note))))
+    };
+    let (before, note) = records::update(kv, SESSIONS_KEY, ATTEMPTS_MAX, decide, contended).await?;
+    let Some(note) = note else { return Ok(before) };
+    journal::note([note]);
+    report(kv).await
+}
+
+fn contended() -> OpError {
     let message = "another command changed the session keys: check `hongbao session keys list` and try again";
-    Err(OpError::new(ErrorKind::Conflict, message))
+    OpError::new(ErrorKind::Conflict, message)
 }
 
 #[cfg(test)]

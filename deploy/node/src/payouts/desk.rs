@@ -7,7 +7,7 @@
 
 use std::sync::Arc;
 
-use access::records::{self, Versioned};
+use access::records::{self, Update, Versioned};
 use admin::error::{ErrorKind, OpError, Result};
 use admin::money::payout::PayoutRequest;
 use admin::security::journal;
@@ -75,7 +75,8 @@ impl Desk {
         asker: Asker<'_>,
         now: UnixMs,
     ) -> Result<(Option<String>, i64)> {
-        let Plan { revision, effect } = self.plan(request, asker, now).await?;
+        let seen = records::get(&*self.kv, &mandate_key(request.build)).await?;
+        let Plan { revision, effect } = self.plan(seen, request, asker, now).await?;
         let sentence = match effect {
             Effect::None(_) => None,
             Effect::Change(change) => change.sentence,
@@ -86,27 +87,29 @@ impl Desk {
     /// Takes a step, and returns the mandate after it. A step with no effect succeeds at any revision.
     pub async fn take(&self, request: &PayoutRequest, asker: Asker<'_>, now: UnixMs) -> Result<Mandate> {
         let key = mandate_key(request.build);
-        for _ in 0..ATTEMPTS_MAX {
-            let Plan { revision, effect } = self.plan(request, asker, now).await?;
+        let decide = |seen| async move {
+            let Plan { revision, effect } = self.plan(seen, request, asker, now).await?;
             let change = match effect {
-                Effect::None(mandate) => return Ok(mandate),
+                Effect::None(mandate) => return Ok(Update::Keep((mandate, Vec::new()))),
                 Effect::Change(change) => change,
             };
             if request.revision.is_some_and(|meant| meant != revision.unwrap_or(ABSENT)) {
-                break;
+                return Err(contended());
             }
-            if records::compare_and_set(&*self.kv, &key, revision, &change.next, Vec::new()).await? {
-                journal::note(change.notes);
-                return Ok(change.next);
-            }
-        }
-        let message =
-            "another command changed the payouts meanwhile: check `hongbao payout status` and try again";
-        Err(OpError::new(ErrorKind::Conflict, message))
+            Ok(Update::write(change.next.clone(), (change.next, change.notes)))
+        };
+        let (mandate, notes) = records::update(&*self.kv, &key, ATTEMPTS_MAX, decide, contended).await?;
+        journal::note(notes);
+        Ok(mandate)
     }
 
-    async fn plan(&self, request: &PayoutRequest, asker: Asker<'_>, now: UnixMs) -> Result<Plan> {
-        let seen: Option<Versioned<Mandate>> = records::get(&*self.kv, &mandate_key(request.build)).await?;
+    async fn plan(
+        &self,
+        seen: Option<Versioned<Mandate>>,
+        request: &PayoutRequest,
+        asker: Asker<'_>,
+        now: UnixMs,
+    ) -> Result<Plan> {
         let effect = self.decide(request, asker, seen.as_ref().map(|seen| &seen.record), now).await?;
         if seen.is_none() {
             self.check_may_begin(request.build).await?;
@@ -137,6 +140,12 @@ impl Desk {
         })?;
         PURSES.check(&*self.kv, &self.premises.ask_voters().await, "payouts").await
     }
+}
+
+fn contended() -> OpError {
+    let message =
+        "another command changed the payouts meanwhile: check `hongbao payout status` and try again";
+    OpError::new(ErrorKind::Conflict, message)
 }
 
 #[cfg(test)]

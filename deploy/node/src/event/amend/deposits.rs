@@ -12,8 +12,8 @@ use std::time::Duration;
 
 use access::mirror::Records;
 use access::node::AccessNode;
-use access::records;
-use admin::error::Result;
+use access::records::{self, Update, Versioned};
+use admin::error::{ErrorKind, OpError, Result};
 use kvsvr::api::Kv;
 use payment::deletion::booked_key;
 use payment::fund;
@@ -26,6 +26,8 @@ use world::blocking::off_the_scheduler;
 use crate::files::store::TicketStore;
 
 const LOOK_EVERY: Duration = Duration::from_secs(2);
+/// Attempts while other nodes record earlier switches.
+const ATTEMPTS_MAX: u32 = 8;
 
 /// The switch up to which a build's deposits are booked.
 #[derive(Default, Serialize, Deserialize)]
@@ -47,21 +49,17 @@ pub(crate) fn are_awaited(records: &Records, event: &EventRecord) -> bool {
 /// Books the deposits of the event's edition, unless that is done.
 pub(crate) async fn book(kv: &dyn Kv, store: &TicketStore, event: &EventRecord) -> Result<()> {
     let switch = event.steering.switches();
-    let key = booked_key(event.build);
-    // Another node may record an earlier switch meanwhile.
-    loop {
-        let seen = records::get::<Booked>(kv, &key).await?;
-        let revision = seen.as_ref().map(|seen| seen.revision);
+    let decide = |seen: Option<Versioned<Booked>>| async move {
         let before = seen.unwrap_or_default().record;
         if switch <= before.switch {
-            return Ok(());
+            return Ok(Update::Keep(()));
         }
         adjust(kv, store, event, &before).await?;
         let booked = Booked { format: FORMAT, switch, withdrawn: event.steering.withdrawn.len() };
-        if records::compare_and_set(kv, &key, revision, &booked, Vec::new()).await? {
-            return Ok(());
-        }
-    }
+        Ok(Update::write(booked, ()))
+    };
+    let contended = || OpError::new(ErrorKind::Conflict, "other nodes are still booking earlier amendments");
+    records::update(kv, &booked_key(event.build), ATTEMPTS_MAX, decide, contended).await
 }
 
 async fn adjust(kv: &dyn Kv, store: &TicketStore, event: &EventRecord, before: &Booked) -> Result<()> {
