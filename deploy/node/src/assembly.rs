@@ -256,7 +256,7 @@ fn start_host(
     let data_dir = &node.data_dir;
     let made = environment.disk.create_dir_all(data_dir);
     made.context(ErrorKind::Other, format_args!("making {}", data_dir.display()))?;
-    crate::migrate::check_converted(&*environment.disk, data_dir)?;
+    crate::process::data_dir::check_converted(&*environment.disk, data_dir)?;
     let engines = environment.storage.open(data_dir)?;
     let writer = engines.log_writer.clone();
     let start = || {

@@ -14,7 +14,6 @@ mod files;
 mod groups;
 pub mod health;
 mod logins;
-pub mod migrate;
 pub mod payments;
 mod payouts;
 pub mod process;

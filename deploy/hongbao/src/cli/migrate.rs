@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use admin::config::{Cluster, former};
 use admin::error::{Context, ErrorKind, Result};
 use clap::Args;
-use node::migrate::{KEPT, Migration, Place, Summary};
+use migrate::{KEPT, Migration, Place, Summary};
 use serde::Serialize;
 use shell::options::Target;
 use shell::output::{Format, confirm, print, table};

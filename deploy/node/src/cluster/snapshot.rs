@@ -239,7 +239,7 @@ pub async fn restore(
 }
 
 /// Writes one group to a new disk, with exactly these pairs.
-pub(crate) async fn bootstrap(
+pub async fn bootstrap(
     disk: SnapshotBootstrap<'_>,
     cluster: &Cluster,
     engines: &Engines,
@@ -292,7 +292,7 @@ fn fence(txn: &mut Txn<'_>, cluster: &Cluster, saved: UnixMs, now: UnixMs) -> io
 }
 
 /// Returns the writes that add a finished command to the audit journal of a cluster that does not run yet.
-pub(crate) fn journal_writes(
+pub fn journal_writes(
     txn: &Txn<'_>,
     at: At,
     call: &str,

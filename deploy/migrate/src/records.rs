@@ -42,7 +42,7 @@ struct OldRecord {
 }
 
 /// The event of an old cluster. Such a cluster ran at most one.
-pub(super) struct OldEvent {
+pub(crate) struct OldEvent {
     /// The record in today's format, still in its old state.
     pub record: EventRecord,
     pub manifest: Manifest,
@@ -128,7 +128,7 @@ impl OldEvent {
 }
 
 /// Returns the writes that delete the records which have no successor.
-pub(super) fn deletions(system: &dyn View) -> Result<Vec<ControlOp>> {
+pub(crate) fn deletions(system: &dyn View) -> Result<Vec<ControlOp>> {
     let mut writes = Vec::new();
     for prefix in DELETED_PREFIXES {
         let page =

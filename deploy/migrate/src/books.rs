@@ -16,11 +16,11 @@ use replica::scratch::Scratch;
 use ticket::manifest::Manifest;
 use world::GroupId;
 
-use super::old_data::{DATA, stored};
+use crate::old_data::{DATA, stored};
 
 type Outcome<T = ()> = Result<T, EngineError>;
 
-pub(super) struct Books<'s> {
+pub(crate) struct Books<'s> {
     pub scratch: &'s Scratch,
     pub groups: u32,
 }

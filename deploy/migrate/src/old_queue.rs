@@ -149,7 +149,7 @@ fn finish(txn: &mut Txn<'_>, table: u8, message: &Queued) {
     txn.put(index_key(&message.dedup_id), vec![FORMAT, DONE]);
 }
 
-pub(super) fn apply(txn: &mut Txn<'_>, at: At, command: Bytes) -> Outcome {
+pub(crate) fn apply(txn: &mut Txn<'_>, at: At, command: Bytes) -> Outcome {
     let mut fields = Fields::of(command)?;
     let step = match fields.u8()? {
         ENQUEUE => enqueue,
@@ -238,7 +238,7 @@ fn seq_of(key: &[u8]) -> Outcome<u64> {
 
 /// Visits the dead letters and then the live messages, each in the order of their arrival. The flag is true
 /// for a dead letter.
-pub(super) fn each_message(view: &dyn View, mut visit: impl FnMut(Queued, bool) -> Outcome) -> Outcome {
+pub(crate) fn each_message(view: &dyn View, mut visit: impl FnMut(Queued, bool) -> Outcome) -> Outcome {
     for table in [DEAD, LIVE] {
         scan(view, &[table], &[table + 1], |key, _| {
             let message = read(view, table, seq_of(key)?)?.ok_or_else(unreadable)?;
@@ -249,7 +249,7 @@ pub(super) fn each_message(view: &dyn View, mut visit: impl FnMut(Queued, bool) 
 }
 
 /// Visits every dedup id. The flag is true if its message was acked or purged.
-pub(super) fn each_id(view: &dyn View, mut visit: impl FnMut(&[u8], bool) -> Outcome) -> Outcome {
+pub(crate) fn each_id(view: &dyn View, mut visit: impl FnMut(&[u8], bool) -> Outcome) -> Outcome {
     scan(view, &[INDEX], &[INDEX + 1], |key, stored| {
         let [FORMAT, state, ..] = stored else { return Err(unreadable()) };
         visit(&key[1..], *state != KEPT).map(|()| true)

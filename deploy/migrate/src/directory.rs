@@ -16,6 +16,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use admin::error::{Context, ErrorKind, Result};
+use node::process::data_dir::{OLD_MARK, READY};
 use replica::identity::{FILE_NAME, LOG_DIR, STATE_DIR, inspect};
 use ticket::id::BuildId;
 use world::NodeId;
@@ -23,10 +24,8 @@ use world::disk::{Disk, RealDisk, sync_dir};
 
 pub const KEPT: &str = "before-migrate";
 const STAGED: &str = "migrating";
-const READY: &str = "migrating/ready";
 const SCRATCH: &str = "migrating/scratch";
 const ACCESS: &str = "access";
-const OLD_MARK: &str = "access/incarnation.json";
 /// The folders that have a subfolder for each build, and the files in it that a node still needs. The secrets
 /// that mint and seal packets are not among them.
 const BUILD_FILES: [(&str, &[&str]); 2] = [
@@ -34,18 +33,7 @@ const BUILD_FILES: [(&str, &[&str]); 2] = [
     ("tickets", &["roster.json", "roster.json.sig"]),
 ];
 
-/// Refuses a data directory that is old or half converted.
-pub(crate) fn check_converted(disk: &dyn Disk, dir: &Path) -> Result<()> {
-    ErrorKind::Refused.unless(!disk.exists(&dir.join(READY)), || {
-        format!("the migration of {} was interrupted: repeat `hongbao migrate`", dir.display())
-    })?;
-    ErrorKind::Refused.unless(!disk.exists(&dir.join(OLD_MARK)), || {
-        let cure = "stop every node, and convert the cluster with `hongbao migrate`";
-        format!("{} was written by a program older than release 0.1.0: {cure}", dir.display())
-    })
-}
-
-pub(super) struct Directory {
+pub(crate) struct Directory {
     pub node: NodeId,
     pub path: PathBuf,
 }
@@ -205,6 +193,8 @@ fn remove_all(dir: &Path) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
+    use node::process::data_dir::check_converted;
+
     use super::*;
 
     const BUILD: &str = "07070707070707070707070707070707";

@@ -25,12 +25,12 @@ use replica::machine::Txn;
 use ticket::manifest::Manifest;
 use world::GroupId;
 
-use super::books::Books;
-use super::old_queue::{each_id, each_message};
+use crate::books::Books;
+use crate::old_queue::{each_id, each_message};
 
 type Outcome<T = ()> = Result<T, EngineError>;
 
-pub(super) struct Messages<'s> {
+pub(crate) struct Messages<'s> {
     pub books: &'s Books<'s>,
     /// The old partitions, with their logs applied.
     pub old: &'s [Txn<'s>],

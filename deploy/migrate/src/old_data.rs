@@ -17,7 +17,7 @@ use replica::machine::Txn;
 use replica::stopped::Logged;
 
 /// First byte of every key of a data group, then and now.
-pub(super) const DATA: &[u8] = b"d";
+pub(crate) const DATA: &[u8] = b"d";
 
 #[derive(Clone, PartialEq, Message)]
 struct DataCommand {
@@ -80,11 +80,11 @@ struct Add {
 /// New values by stored key; `None` deletes.
 type Draft = BTreeMap<Bytes, Option<Bytes>>;
 
-pub(super) fn stored(key: &[u8]) -> Bytes {
+pub(crate) fn stored(key: &[u8]) -> Bytes {
     [DATA, key].concat().into()
 }
 
-pub(super) fn apply(txn: &mut Txn<'_>, logged: Logged) -> Result<(), EngineError> {
+pub(crate) fn apply(txn: &mut Txn<'_>, logged: Logged) -> Result<(), EngineError> {
     if let Some(file) = logged.attachment {
         let draft = ingest(txn, file)?;
         commit(txn, draft);

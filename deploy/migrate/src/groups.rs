@@ -10,6 +10,8 @@ use admin::error::{Context, ErrorKind, OpError, Result};
 use kvsvr::limits::TXN_OPS_MAX;
 use kvsvr::machine::control::{self, format2};
 use kvsvr::unserved;
+use node::cluster::snapshot::{bootstrap, journal_writes};
+use node::process::storage::{RocksStorage, Storage};
 use replica::engine::{EngineError, View, scan};
 use replica::identity;
 use replica::machine::{At, PrefixView, Txn};
@@ -22,13 +24,11 @@ use ticket::id::BuildId;
 use world::disk::{Disk, RealDisk};
 use world::{GroupId, UnixMs};
 
-use super::books::Books;
-use super::directory::Directory;
-use super::messages::Messages;
-use super::records::{self, OldEvent};
-use super::{old_data, old_queue};
-use crate::cluster::snapshot::{bootstrap, journal_writes};
-use crate::process::storage::{RocksStorage, Storage};
+use crate::books::Books;
+use crate::directory::Directory;
+use crate::messages::Messages;
+use crate::records::{self, OldEvent};
+use crate::{old_data, old_queue};
 
 /// Receiver of a line for each step.
 pub type Progress<'p> = &'p dyn Fn(&str);
@@ -58,7 +58,7 @@ pub struct MigratedEvent {
 }
 
 /// All groups in their new formats.
-pub(super) struct Converted {
+pub(crate) struct Converted {
     scratch: Scratch,
     /// A time that no group's clock had passed.
     now: UnixMs,
@@ -76,9 +76,10 @@ fn in_group<T>(group: GroupId, outcome: Result<T, EngineError>) -> Result<T> {
 }
 
 /// Converts the groups on the old disks, which lie in `data_dirs`.
-pub(super) fn convert(
+pub(crate) fn convert(
     cluster: &Cluster,
-    (disks, data_dirs): (&[StoppedDisk], &[&Path]),
+    disks: &[StoppedDisk],
+    data_dirs: &[&Path],
     scratch_dir: &Path,
     now: UnixMs,
     progress: Progress<'_>,
