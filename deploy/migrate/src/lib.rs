@@ -48,7 +48,7 @@ pub struct Migration<'c> {
 
 /// A directory that a migration changes.
 #[derive(Debug, Serialize)]
-pub struct Place {
+pub struct ChangedDirectory {
     pub node: NodeId,
     pub dir: PathBuf,
 }
@@ -128,8 +128,8 @@ impl<'c> Migration<'c> {
     }
 
     /// Lists the directories that the migration changes.
-    pub fn places(&self) -> Vec<Place> {
-        self.directories().map(|dir| Place { node: dir.node, dir: dir.path.clone() }).collect()
+    pub fn changed_directories(&self) -> Vec<ChangedDirectory> {
+        self.directories().map(|dir| ChangedDirectory { node: dir.node, dir: dir.path.clone() }).collect()
     }
 
     fn directories(&self) -> impl Iterator<Item = &Directory> {

@@ -41,7 +41,7 @@ use crate::files::{amended_secrets, resources, slot_keys};
 use crate::health::machine;
 use crate::logins::sessions;
 use crate::payments::late_opens;
-use crate::payouts::desk::Desk;
+use crate::payouts::mandates::Mandates;
 use crate::payouts::reports;
 use crate::payouts::rules::Asker;
 
@@ -66,14 +66,15 @@ pub fn router(admin: Arc<AdminContext>, token: Option<String>) -> Router {
     let reader = Arc::clone(&admin);
     let manifests = move |edition: Edition| Ok(reader.manifest(edition)?.0);
     let builds = deeds::Builds { worth: Box::new(worth), manifest: Box::new(manifests) };
-    let guard = Guard::new((admin.node, kv, clock), token, admin.cluster.treasurers, builds, desk(&admin));
+    let guard =
+        Guard::new((admin.node, kv, clock), token, admin.cluster.treasurers, builds, mandates(&admin));
     Router::new().fallback(move |request: Request| async move {
         guard.pass(request, |call| answer(admin, call)).await.map_err(Refusal)
     })
 }
 
-fn desk(admin: &Arc<AdminContext>) -> Desk {
-    Desk { kv: Arc::clone(&admin.kv), premises: Arc::clone(admin) as _ }
+fn mandates(admin: &Arc<AdminContext>) -> Mandates {
+    Mandates { kv: Arc::clone(&admin.kv), facts: Arc::clone(admin) as _ }
 }
 
 async fn answer(admin: Arc<AdminContext>, Call { method, path, body, by, holder }: Call) -> Result<Response> {
@@ -113,7 +114,7 @@ async fn answer(admin: Arc<AdminContext>, Call { method, path, body, by, holder 
         ("POST", words @ ["payouts"]) => {
             let request = parse_json(&receive(words, body).await?)?;
             let asker = Asker::new(&by, holder.as_ref());
-            json(Box::pin(desk(&admin).take(&request, asker, admin.clock.now())).await?)
+            json(Box::pin(mandates(&admin).take(&request, asker, admin.clock.now())).await?)
         }
         ("POST", words @ ["builds", build, "deletion"]) => {
             let request = parse_json(&receive(words, body).await?)?;

@@ -3,7 +3,7 @@
 //! Not here: how a payer works (`payment::payout::payer`), and who may send which command about a purse
 //! (`authority/rights.rs`).
 
-pub(crate) mod desk;
+pub(crate) mod mandates;
 pub(crate) mod metrics;
 pub(crate) mod payer;
 pub(crate) mod reports;

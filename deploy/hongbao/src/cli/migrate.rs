@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use admin::config::{Cluster, former};
 use admin::error::{Context, ErrorKind, Result};
 use clap::Args;
-use migrate::{KEPT, Migration, Place, Summary};
+use migrate::{ChangedDirectory, KEPT, Migration, Summary};
 use serde::Serialize;
 use shell::options::Target;
 use shell::output::{Format, confirm, print, table};
@@ -50,7 +50,7 @@ struct Migrated {
     dry_run: bool,
     /// Absent if `cluster.toml` needed no conversion.
     settings: Option<Settings>,
-    directories: Vec<Place>,
+    directories: Vec<ChangedDirectory>,
     /// Absent if no groups were converted in this run.
     contents: Option<Summary>,
 }
@@ -104,7 +104,7 @@ pub(super) async fn run(args: Migrate, format: Format) -> Result<()> {
     let elsewhere: BTreeMap<NodeId, PathBuf> = args.data.into_iter().collect();
     let migration = Migration::plan(&cluster, &elsewhere, args.lost)?;
     migration.check_stopped(&TcpNet).await?;
-    let directories = migration.places();
+    let directories = migration.changed_directories();
     let has_work = settings.is_some() || !directories.is_empty();
     if has_work && !args.dry_run && !args.yes {
         eprintln!(
@@ -134,7 +134,9 @@ fn show(migrated: &Migrated) -> String {
         lines.push(format!("{} {verb}, and the old file kept as {}", file.display(), kept_as.display()));
         lines.extend(notes.iter().map(|note| format!("  {note}")));
     }
-    lines.extend(directories.iter().map(|Place { node, dir }| format!("{node}: {} {verb}", dir.display())));
+    lines.extend(
+        directories.iter().map(|ChangedDirectory { node, dir }| format!("{node}: {} {verb}", dir.display())),
+    );
     lines.push(match (dry_run, directories.is_empty()) {
         (true, _) => "dry run: nothing was changed".to_owned(),
         (false, true) => "no old data directory is on this machine".to_owned(),
@@ -159,7 +161,7 @@ fn show_contents(contents: &Summary) -> Vec<String> {
     ];
     let rows = rows.map(|(what, count)| [what.to_owned(), grouped(count)]);
     let mut lines = vec![table(&["converted and compared", "count"], rows)];
-    if 0 < contents.dead_letters {
+    if contents.dead_letters > 0 {
         let commands =
             "see them with `hongbao queue peek --dead`, and discard them with `hongbao queue purge`";
         lines.push(format!("dead messages block credits and the refund: {commands}"));

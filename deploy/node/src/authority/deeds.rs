@@ -47,7 +47,7 @@ use crate::context::parse_json;
 use crate::deletion;
 use crate::event::{record, succession};
 use crate::logins::sessions;
-use crate::payouts::desk::Desk;
+use crate::payouts::mandates::Mandates;
 use crate::payouts::rules::Asker;
 
 /// Time for the figures of a deed. Figures that cannot be had hold nothing up.
@@ -174,7 +174,7 @@ pub(crate) struct Verdict {
 pub(crate) struct Judge<'j> {
     pub kv: &'j dyn Kv,
     pub builds: &'j Builds,
-    pub payouts: &'j Desk,
+    pub payouts: &'j Mandates,
     pub asker: &'j str,
     /// Holder of the asker's certificate, if the connection names one.
     pub holder: Option<&'j Subject>,

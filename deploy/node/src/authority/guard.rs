@@ -39,7 +39,7 @@ use crate::authority::journal;
 use crate::authority::people::{self, ADMIN, ANYBODY, People};
 use crate::authority::rights;
 use crate::context::{parse_json, receive};
-use crate::payouts::desk::Desk;
+use crate::payouts::mandates::Mandates;
 
 /// Different wrong tokens that one address may send at once. Then none of its tokens is looked at.
 const WRONG_TOKENS_MAX: u32 = 50;
@@ -69,7 +69,7 @@ pub(crate) struct Guard {
     /// True if moving or writing off money needs two treasurers.
     takes_two: bool,
     builds: Builds,
-    payouts: Desk,
+    payouts: Mandates,
     known: tokio::sync::Mutex<Known>,
     wrong: Mutex<AuthThrottle>,
     last_wrong: Mutex<VecDeque<Digest>>,
@@ -134,7 +134,7 @@ impl Guard {
         token: Option<String>,
         treasurers: u8,
         builds: Builds,
-        payouts: Desk,
+        payouts: Mandates,
     ) -> Arc<Guard> {
         let wrong = Mutex::new(AuthThrottle::new(WRONG_TOKENS_MAX, WRONG_TOKEN_EVERY));
         let takes_two = people::takes_two(treasurers, token.as_deref());

@@ -21,10 +21,10 @@ use ticket::user::Login;
 use world::Clock;
 use world::blocking::off_the_scheduler;
 
-use super::desk::Premises;
 use super::rules::Build;
 use crate::cluster::upgraded::{Answers, PURSES};
 use crate::context::AdminContext;
+use crate::payouts::mandates::PayoutFacts;
 
 pub(crate) async fn report(admin: &AdminContext) -> Result<PayoutsReport> {
     Ok(PayoutsReport {
@@ -76,7 +76,7 @@ pub(crate) fn store_error(error: StoreError) -> OpError {
     }
 }
 
-impl Premises for AdminContext {
+impl PayoutFacts for AdminContext {
     fn backend(&self) -> Option<Backend> {
         self.cluster.payout.as_ref().map(|payout| payout.backend)
     }

@@ -15,9 +15,9 @@ use ticket::money::Fen;
 use ticket::sign::SigningKey;
 use world::UnixMs;
 
-use super::desk::{Desk, Premises};
 use super::rules::Build;
 use crate::cluster::upgraded::Answers;
+use crate::payouts::mandates::{Mandates, PayoutFacts};
 
 /// The only build that was activated.
 pub const BUILD: BuildId = BuildId([1; 16]);
@@ -44,7 +44,7 @@ pub fn request(step: PayoutStep) -> PayoutRequest {
 
 struct Gala(Backend);
 
-impl Premises for Gala {
+impl PayoutFacts for Gala {
     fn backend(&self) -> Option<Backend> {
         Some(self.0)
     }
@@ -63,11 +63,11 @@ impl Premises for Gala {
     }
 }
 
-pub fn desk_for(kv: &Arc<LocalKv>, backend: Backend) -> Desk {
-    Desk { kv: kv.clone(), premises: Arc::new(Gala(backend)) }
+pub fn mandates_for(kv: &Arc<LocalKv>, backend: Backend) -> Mandates {
+    Mandates { kv: kv.clone(), facts: Arc::new(Gala(backend)) }
 }
 
-/// Returns the desk of a cluster that pays through a wallet.
-pub fn desk(kv: &Arc<LocalKv>) -> Desk {
-    desk_for(kv, Backend::Wallet)
+/// Returns the mandates of a cluster that pays through a wallet.
+pub fn mandates(kv: &Arc<LocalKv>) -> Mandates {
+    mandates_for(kv, Backend::Wallet)
 }

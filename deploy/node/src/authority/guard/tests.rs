@@ -17,7 +17,7 @@ use world::subject::NodeRole;
 
 use super::*;
 use crate::authority::deeds::Worth;
-use crate::payouts::testing::desk;
+use crate::payouts::testing::mandates;
 
 const NOW: UnixMs = UnixMs(1_000_000);
 
@@ -53,7 +53,7 @@ impl Scene {
             Some(ADMIN.to_owned()),
             2,
             Builds::worth(worth),
-            desk(&kv),
+            mandates(&kv),
         );
         Scene { kv, clock, guard }
     }

@@ -31,7 +31,7 @@ use crate::event::record;
 use crate::event::steer::tests::{event, roster};
 use crate::logins::sessions;
 use crate::payouts::rules::Asker;
-use crate::payouts::testing::desk;
+use crate::payouts::testing::mandates;
 
 /// Within the first slot of [`event`].
 const NOW: UnixMs = UnixMs(120);
@@ -54,7 +54,7 @@ struct Office {
 }
 
 async fn endpoint(kv: &Arc<LocalKv>, call: Call, now: UnixMs) -> Result<()> {
-    let desk = desk(kv);
+    let mandates = mandates(kv);
     let kv = &**kv;
     let words = words(&call.path);
     let body = receive(&words, call.body).await?;
@@ -74,7 +74,7 @@ async fn endpoint(kv: &Arc<LocalKv>, call: Call, now: UnixMs) -> Result<()> {
         (_, ["sessions"]) => _ = sessions::change(kv, &parse_json(&body)?, now).await?,
         (_, ["people"]) => _ = people::put(kv, &parse_json(&body)?, now).await?,
         (_, ["money"]) => deeds::conclude(kv, &call.by, &parse_json(&body)?, now).await?,
-        (_, ["payouts"]) => _ = desk.take(&parse_json(&body)?, Asker::new(&call.by, None), now).await?,
+        (_, ["payouts"]) => _ = mandates.take(&parse_json(&body)?, Asker::new(&call.by, None), now).await?,
         (_, ["queue", "purge"]) => {}
         _ => return Err(unknown(&words)),
     }
@@ -95,7 +95,7 @@ impl Office {
             Some(ADMIN.to_owned()),
             2,
             Builds::worth(worth),
-            desk(&kv),
+            mandates(&kv),
         );
         let office = Office { kv, clock, guard };
         office.install(BUILD, state).await;

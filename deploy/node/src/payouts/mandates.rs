@@ -29,7 +29,7 @@ const ABSENT: i64 = 0;
 const ATTEMPTS_MAX: u32 = 8;
 
 /// The facts that a step needs from outside the system group.
-pub(crate) trait Premises: Send + Sync {
+pub(crate) trait PayoutFacts: Send + Sync {
     /// Returns the back end in `cluster.toml`.
     fn backend(&self) -> Option<Backend>;
 
@@ -41,10 +41,11 @@ pub(crate) trait Premises: Send + Sync {
     fn ask_voters(&self) -> BoxFuture<'_, Answers>;
 }
 
+/// The mandates of all builds in the system group.
 #[derive(Clone)]
-pub(crate) struct Desk {
+pub(crate) struct Mandates {
     pub kv: Arc<dyn Kv>,
-    pub premises: Arc<dyn Premises>,
+    pub facts: Arc<dyn PayoutFacts>,
 }
 
 /// A step's effect on the mandate as it was read.
@@ -67,7 +68,7 @@ impl<'a> Asker<'a> {
     }
 }
 
-impl Desk {
+impl Mandates {
     /// Returns the sentence of a step's deed, if it has one now, and the revision of the mandate.
     pub async fn judge(
         &self,
@@ -125,8 +126,8 @@ impl Desk {
         now: UnixMs,
     ) -> Result<Effect> {
         let edition = records::edition_of(&*self.kv, request.build).await?;
-        let build = || self.premises.build(edition);
-        let case = Case { request, asker, mandate, backend: self.premises.backend(), build: &build, now };
+        let build = || self.facts.build(edition);
+        let case = Case { request, asker, mandate, backend: self.facts.backend(), build: &build, now };
         match case.decide()? {
             Some(change) => Ok(Effect::Change(change)),
             None => Ok(Effect::None(case.mandate()?.clone())),
@@ -135,10 +136,10 @@ impl Desk {
 
     async fn check_may_begin(&self, build: BuildId) -> Result<()> {
         let is_active = records::event(&*self.kv).await?.is_some_and(|active| active.record.build == build);
-        ErrorKind::Refused.unless(is_active || self.premises.is_funded(build).await?, || {
+        ErrorKind::Refused.unless(is_active || self.facts.is_funded(build).await?, || {
             format!("build {build} was never activated in this cluster: pass the directory of one that was")
         })?;
-        PURSES.check(&*self.kv, &self.premises.ask_voters().await, "payouts").await
+        PURSES.check(&*self.kv, &self.facts.ask_voters().await, "payouts").await
     }
 }
 

@@ -13,26 +13,26 @@ use ticket::sign::SigningKey;
 
 use super::*;
 use crate::payouts::rules::{ONE_RUN_FOR, granted};
-use crate::payouts::testing::{BUDGET, BUILD, DEADLINE, desk_for, finance, release, request, terms};
+use crate::payouts::testing::{BUDGET, BUILD, DEADLINE, finance, mandates_for, release, request, terms};
 
 const ADA: Asker<'static> = Asker { name: "ada", certified: "ada" };
 const BOB: Asker<'static> = Asker { name: "bob", certified: "bob" };
 const NOW: UnixMs = UnixMs(1_000);
 const SOME: Payments = Payments { count: 2, fen: Fen::new(70) };
 
-fn new_desk(backend: Backend) -> Desk {
-    desk_for(&Arc::new(LocalKv::new(1)), backend)
+fn new_mandates(backend: Backend) -> Mandates {
+    mandates_for(&Arc::new(LocalKv::new(1)), backend)
 }
 
-/// Returns a desk at which ada has a grant to release 1 yuan.
-async fn begun(backend: Backend) -> Desk {
-    let desk = new_desk(backend);
-    take(&desk, release(terms(backend).sign(&finance()), 100), NOW).await.expect("begun");
-    desk
+/// Returns mandates under which ada has a grant to release 1 yuan.
+async fn begun(backend: Backend) -> Mandates {
+    let mandates = new_mandates(backend);
+    take(&mandates, release(terms(backend).sign(&finance()), 100), NOW).await.expect("begun");
+    mandates
 }
 
-async fn take(desk: &Desk, step: PayoutStep, now: UnixMs) -> Result<Mandate> {
-    desk.take(&request(step), ADA, now).await
+async fn take(mandates: &Mandates, step: PayoutStep, now: UnixMs) -> Result<Mandate> {
+    mandates.take(&request(step), ADA, now).await
 }
 
 fn import() -> PayoutStep {
@@ -54,7 +54,7 @@ async fn a_first_release_that_fails_a_check_creates_no_mandate() {
         until_ms: Some(until),
         accept: Vec::new(),
     };
-    let desk = new_desk(Backend::Wallet);
+    let mandates = new_mandates(Backend::Wallet);
     for (step, expected) in [
         (release(sound().sign(&SigningKey::from_bytes([9; 32])), 100), "finance has not signed"),
         (signed(Terms { build: BuildId([2; 16]), ..sound() }), "finance has not signed"),
@@ -67,44 +67,45 @@ async fn a_first_release_that_fails_a_check_creates_no_mandate() {
         (following(UnixMs(u64::MAX)), "more than 366 days away"),
         (PayoutStep::Pause, "have not begun"),
     ] {
-        let refusal = take(&desk, step, NOW).await.expect_err(expected);
+        let refusal = take(&mandates, step, NOW).await.expect_err(expected);
         assert!(refusal.message.contains(expected), "{refusal}");
     }
-    assert_eq!(mandate::read_all(&*desk.kv).await, Ok(Vec::new()));
+    assert_eq!(mandate::read_all(&*mandates.kv).await, Ok(Vec::new()));
 }
 
 #[tokio::test]
 async fn a_build_that_was_never_activated_gets_no_mandate() {
     let build = BuildId([2; 16]);
     let step = release(Terms { build, ..terms(Backend::Wallet) }.sign(&finance()), 100);
-    let refused = new_desk(Backend::Wallet).take(&PayoutRequest { build, ..request(step) }, ADA, NOW).await;
+    let refused =
+        new_mandates(Backend::Wallet).take(&PayoutRequest { build, ..request(step) }, ADA, NOW).await;
     assert!(refused.expect_err("not funded").message.contains("never activated"));
 }
 
 #[tokio::test]
 async fn terms_never_change() {
-    let desk = begun(Backend::Wallet).await;
+    let mandates = begun(Backend::Wallet).await;
     let later = Terms { deadline_ms: DEADLINE.plus(DAY), ..terms(Backend::Wallet) };
-    let refusal = take(&desk, release(later.sign(&finance()), 100), NOW).await.expect_err("other terms");
+    let refusal = take(&mandates, release(later.sign(&finance()), 100), NOW).await.expect_err("other terms");
     assert!(refusal.message.contains("these terms cannot change"), "{refusal}");
 }
 
 #[tokio::test]
 async fn the_ceiling_only_grows() {
-    let desk = begun(Backend::Wallet).await;
+    let mandates = begun(Backend::Wallet).await;
     for (asked, expected) in [(50, 100), (300, 300), (100, 300)] {
         let step = release(terms(Backend::Wallet).sign(&finance()), asked);
-        assert_eq!(take(&desk, step, NOW).await.expect("granted").ceiling, Fen::new(expected));
+        assert_eq!(take(&mandates, step, NOW).await.expect("granted").ceiling, Fen::new(expected));
     }
 }
 
 #[tokio::test]
 async fn treasurers_pay_or_lapse_nothing_while_a_payer_may_still_send_it() {
     let allowed = async |backend, now| {
-        let desk = begun(backend).await;
+        let mandates = begun(backend).await;
         let mut allowed = Vec::new();
         for step in [PayoutStep::Export(SOME), import(), PayoutStep::Lapse(SOME)] {
-            allowed.push(take(&desk, step, now).await.is_ok());
+            allowed.push(take(&mandates, step, now).await.is_ok());
         }
         allowed
     };
@@ -118,11 +119,11 @@ async fn treasurers_pay_or_lapse_nothing_while_a_payer_may_still_send_it() {
 
 #[tokio::test]
 async fn a_pause_stops_exports_also_under_an_earlier_grant_and_lets_results_be_imported() {
-    let desk = begun(Backend::File).await;
-    take(&desk, PayoutStep::Export(SOME), NOW).await.expect("granted");
-    take(&desk, PayoutStep::Pause, NOW).await.expect("paused");
-    take(&desk, PayoutStep::Export(SOME), NOW).await.expect_err("paused");
-    let mandate = take(&desk, import(), NOW).await.expect("granted");
+    let mandates = begun(Backend::File).await;
+    take(&mandates, PayoutStep::Export(SOME), NOW).await.expect("granted");
+    take(&mandates, PayoutStep::Pause, NOW).await.expect("paused");
+    take(&mandates, PayoutStep::Export(SOME), NOW).await.expect_err("paused");
+    let mandate = take(&mandates, import(), NOW).await.expect("granted");
     assert_eq!(granted(&mandate, "ada", NOW), [Scope::Release, Scope::Import]);
 }
 
@@ -137,41 +138,42 @@ async fn a_grant_is_its_treasurers_own_and_expires() {
 
 #[tokio::test]
 async fn only_the_success_of_its_own_treasurer_ends_a_grant() {
-    let desk = begun(Backend::Wallet).await;
+    let mandates = begun(Backend::Wallet).await;
     for (asker, outcome, left) in
         [(BOB, Outcome::Done, 1), (ADA, Outcome::Unknown, 1), (ADA, Outcome::Done, 0)]
     {
-        let mandate = desk.take(&request(finish(outcome)), asker, NOW).await.expect("noted");
+        let mandate = mandates.take(&request(finish(outcome)), asker, NOW).await.expect("noted");
         assert_eq!(mandate.grants.len(), left);
     }
 }
 
 #[tokio::test]
 async fn a_grant_goes_to_the_certificate_and_its_sentence_names_the_person() {
-    let desk = begun(Backend::File).await;
+    let mandates = begun(Backend::File).await;
     let asker = Asker { name: "bob", certified: "finance" };
-    let mandate = desk.take(&request(PayoutStep::Export(SOME)), asker, NOW).await.expect("granted");
+    let mandate = mandates.take(&request(PayoutStep::Export(SOME)), asker, NOW).await.expect("granted");
     assert_eq!(granted(&mandate, "finance", NOW), [Scope::Export]);
     assert!(mandate.grants[1].deed.contains("let bob (certificate finance) export"), "{mandate:?}");
 }
 
 #[tokio::test]
 async fn a_request_for_an_outdated_revision_changes_nothing() {
-    let desk = begun(Backend::Wallet).await;
-    take(&desk, PayoutStep::Pause, NOW).await.expect("paused");
-    let (_, revision) = desk.judge(&request(PayoutStep::Resume), ADA, NOW).await.expect("judged");
-    desk.take(&request(PayoutStep::Pause), BOB, NOW.plus(Duration::from_secs(1)))
+    let mandates = begun(Backend::Wallet).await;
+    take(&mandates, PayoutStep::Pause, NOW).await.expect("paused");
+    let (_, revision) = mandates.judge(&request(PayoutStep::Resume), ADA, NOW).await.expect("judged");
+    mandates
+        .take(&request(PayoutStep::Pause), BOB, NOW.plus(Duration::from_secs(1)))
         .await
         .expect("paused again");
     let late = PayoutRequest { revision: Some(revision), ..request(PayoutStep::Resume) };
-    assert_eq!(desk.take(&late, ADA, NOW).await.expect_err("outdated").kind, ErrorKind::Conflict);
-    assert!(mandate::read(&*desk.kv, BUILD).await.expect("read").expect("a mandate").paused.is_some());
+    assert_eq!(mandates.take(&late, ADA, NOW).await.expect_err("outdated").kind, ErrorKind::Conflict);
+    assert!(mandate::read(&*mandates.kv, BUILD).await.expect("read").expect("a mandate").paused.is_some());
 }
 
 /// A sentence is its deed's identity: rewording it voids the approvals that wait.
 #[tokio::test]
 async fn the_sentence_of_each_deed_names_all_that_it_allows() {
-    let desk = begun(Backend::Wallet).await;
+    let mandates = begun(Backend::Wallet).await;
     let now = DEADLINE.plus(CLOCK_MARGIN);
     let follow = PayoutStep::Release {
         terms: Box::new(terms(Backend::Wallet).sign(&finance())),
@@ -197,7 +199,7 @@ async fn the_sentence_of_each_deed_names_all_that_it_allows() {
         ),
         (PayoutStep::Lapse(SOME), "return the unpaid 0.70 yuan for 2 users to the sponsors"),
     ] {
-        let (sentence, _) = desk.judge(&request(step), ADA, now).await.expect("judged");
+        let (sentence, _) = mandates.judge(&request(step), ADA, now).await.expect("judged");
         assert_eq!(sentence, Some(format!("in event gala (build {BUILD}), let ada {what}")));
     }
 }
