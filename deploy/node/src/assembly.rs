@@ -42,10 +42,6 @@ use self::groups::Groups;
 use crate::authority::direct_writes::{DirectWrites, Journalled};
 use crate::authority::people::takes_two;
 use crate::authority::rights::Checked;
-use crate::cluster::layout::{self, Layout, Witnesses};
-use crate::cluster::node_list::NodeList;
-use crate::cluster::placement::PlacementView;
-use crate::cluster::timekeeper::Timekeeper;
 use crate::context::AdminContext;
 use crate::deletion::janitor::Janitor;
 use crate::endpoints;
@@ -56,10 +52,14 @@ use crate::groups::keeper::Keeper;
 use crate::groups::mover::Mover;
 use crate::payments::Payments;
 use crate::payouts::payer::{self, PayerRole};
+use crate::peers::layout::{self, Layout, Witnesses};
+use crate::peers::node_list::NodeList;
+use crate::peers::placement::PlacementView;
+use crate::peers::timekeeper::Timekeeper;
 use crate::process::listeners::Listeners;
 use crate::process::settings::Settings;
 use crate::process::storage::identify;
-use crate::process::tasks::Tasks;
+use crate::tasks::Tasks;
 
 /// Time that a stopping node has to hand its leaderships over. The others elect leaders for what is left.
 const HANDOVER_WITHIN: Duration = Duration::from_secs(1);

@@ -1,7 +1,5 @@
-//! Authorisation: people, approvals, the rights of certificates, and the audit journal.
+//! Authorisation: people, deeds that need an approval, the rights of certificates, and the audit journal.
 
-pub(crate) mod approvals;
-pub(crate) mod certificates;
 pub(crate) mod deeds;
 pub(crate) mod direct_writes;
 pub(crate) mod guard;

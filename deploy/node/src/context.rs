@@ -8,9 +8,12 @@ use admin::config::Cluster;
 use admin::connection::Connected;
 use admin::error::{Context, ErrorKind, OpError, Result};
 use axum::body::{Body, Bytes, to_bytes};
+use futures_util::future::BoxFuture;
 use kvsvr::api::Kv;
 use kvsvr::control_member::ControlMember;
 use kvsvr::server::SystemReads;
+use payment::keyspace;
+use payment::payout::settings::Backend;
 use queue::partition::Partition;
 use replica::host::Host;
 use serde::de::DeserializeOwned;
@@ -26,17 +29,20 @@ use world::net::directory::Held;
 use world::net::{Net, RefusalCounters, Tls};
 use world::{NodeId, UnixMs};
 
-use crate::cluster::node_list::NodeList;
-use crate::cluster::pins::Pins;
-use crate::cluster::placement::PlacementView;
-use crate::cluster::timekeeper::Links;
 use crate::deletion::janitor::Janitor;
-use crate::event::tally::Tally;
 use crate::files::issue_journals::JournalStore;
 use crate::files::resources::ResourceStore;
 use crate::files::store::TicketStore;
+use crate::groups::pins::Pins;
 use crate::payments::Payments;
+use crate::payouts::mandates::PayoutFacts;
 use crate::payouts::payer::PayerRole;
+use crate::payouts::rules::Build;
+use crate::peers::node_list::NodeList;
+use crate::peers::placement::PlacementView;
+use crate::peers::timekeeper::Links;
+use crate::peers::upgraded::{Answers, EDITIONS, MOVES, PURSES};
+use crate::tally::Tally;
 
 /// Reads the body of a command. `Invalid` if it is longer than its route allows.
 pub(super) async fn receive(words: &[&str], body: Body) -> Result<Bytes> {
@@ -107,8 +113,59 @@ impl AdminContext {
         Ok(access::records::edition_of(&*self.kv, build).await?)
     }
 
+    /// Checks that every node knows [`EDITIONS`]. `Refused`, naming the nodes that stand in the way. `what`
+    /// follows "a version of hongbao without" in the error.
+    pub(crate) async fn check_editions(&self, what: &str) -> Result<()> {
+        EDITIONS.check(&*self.kv, &EDITIONS.ask(&self.connected()).await, what).await
+    }
+
+    /// Does the same as [`Self::check_editions`], but asks no node once all have reported. An urgent command
+    /// must not wait for a zone that is down.
+    pub(crate) async fn check_editions_without_delay(&self, what: &str) -> Result<()> {
+        if EDITIONS.is_recorded(&*self.kv).await? {
+            return Ok(());
+        }
+        self.check_editions(what).await
+    }
+
+    /// Checks that every node knows [`MOVES`]. It asks no node once all have reported, because a move is a way
+    /// to leave a node that is down.
+    pub(crate) async fn check_moves(&self) -> Result<()> {
+        if MOVES.is_recorded(&*self.kv).await? {
+            return Ok(());
+        }
+        MOVES.check(&*self.kv, &MOVES.ask(&self.connected()).await, "further storage nodes").await
+    }
+
     fn elsewhere(&self, error: &OpError) -> OpError {
         OpError::new(ErrorKind::Unavailable, format!("{} cannot read this build: {error}", self.node))
+    }
+}
+
+impl PayoutFacts for AdminContext {
+    fn backend(&self) -> Option<Backend> {
+        self.cluster.payout.as_ref().map(|payout| payout.backend)
+    }
+
+    fn build(&self, edition: Edition) -> Result<Build> {
+        let (manifest, _, signer) = off_the_scheduler(|| self.manifest(edition))?;
+        Ok(Build { event: manifest.event, timezone: manifest.timezone, budget: manifest.amount_fen, signer })
+    }
+
+    fn is_funded(&self, build: BuildId) -> BoxFuture<'_, Result<bool>> {
+        Box::pin(async move {
+            let edition = self.edition(build).await?;
+            let (manifest, ..) = off_the_scheduler(|| self.manifest(edition))?;
+            let batch = manifest.batches.iter().find(|batch| !batch.amount_fen.is_zero());
+            let Some(batch) = batch else { return Ok(false) };
+            let found = self.kv.read(vec![keyspace::fund(build.tag(), batch.batch)]).await?;
+            Ok(found.iter().any(Option::is_some))
+        })
+    }
+
+    fn ask_voters(&self) -> BoxFuture<'_, Answers> {
+        let connected = Connected::without_token(self.cluster.clone(), self.net.clone());
+        Box::pin(async move { PURSES.ask(&connected).await })
     }
 }
 

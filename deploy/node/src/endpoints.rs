@@ -30,20 +30,20 @@ use world::subject::Subject;
 use world::{Clock, GroupId};
 
 use crate::authority::guard::{Call, Guard, unknown, words};
-use crate::authority::{approvals, deeds, journal, people};
-use crate::cluster::{members, nodes, saver, upgraded, zones};
+use crate::authority::{deeds, journal, people};
+use crate::cluster::{members, nodes, saver, zones};
 use crate::context::{AdminContext, parse_json, receive};
-use crate::deletion;
 use crate::event::dead_letters::{check_redrive, redrive, write_off};
 use crate::event::{activate, amend, balances, history, record, support};
 use crate::files::arrival::Arrival;
 use crate::files::{amended_secrets, resources, slot_keys};
-use crate::health::machine;
+use crate::health::{machine, payouts};
 use crate::logins::sessions;
 use crate::payments::late_opens;
 use crate::payouts::mandates::Mandates;
 use crate::payouts::reports;
 use crate::payouts::rules::Asker;
+use crate::{approvals, deletion};
 
 struct Refusal(OpError);
 
@@ -118,7 +118,7 @@ async fn answer(admin: Arc<AdminContext>, Call { method, path, body, by, holder 
         }
         ("POST", words @ ["builds", build, "deletion"]) => {
             let request = parse_json(&receive(words, body).await?)?;
-            upgraded::check(&admin, "the deletion of events").await?;
+            admin.check_editions("the deletion of events").await?;
             let asked = (by.as_str(), admin.clock.now());
             json(Box::pin(deletion::delete((&*admin.kv, admin.node), parse(build)?, &request, asked)).await?)
         }
@@ -180,7 +180,7 @@ async fn read(admin: &AdminContext, words: &[&str]) -> Result<Response> {
             json(support::wins(admin, parse(build)?, UserId(parse(user)?)).await?)
         }
         ["builds", build, "purses", user] => json(reports::purse(kv, parse(build)?, user).await?),
-        ["payouts"] => json(reports::report(admin).await?),
+        ["payouts"] => json(payouts::report(admin).await?),
         ["packets", id] => json(support::packet(admin, parse(id)?).await?),
         ["event"] => json(record::report(admin).await?),
         ["events"] => json(history::list(admin).await?),
@@ -270,7 +270,7 @@ async fn change(
 }
 
 async fn move_groups(admin: &AdminContext, request: &PlacementRequest) -> Result<Placement> {
-    upgraded::check_moves(admin).await?;
+    admin.check_moves().await?;
     admin.placement.change(&*admin.kv, &admin.cluster, request).await
 }
 

@@ -11,4 +11,3 @@ pub mod sponsors;
 pub mod steer;
 pub(crate) mod succession;
 pub(crate) mod support;
-pub(crate) mod tally;

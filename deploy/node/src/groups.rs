@@ -2,4 +2,5 @@
 
 pub(crate) mod keeper;
 pub(crate) mod mover;
+pub(crate) mod pins;
 pub(crate) mod replicas;

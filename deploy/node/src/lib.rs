@@ -3,6 +3,7 @@
 //! Invariant: a node reports that it serves only if each of its groups has a leader, its disk votes in each,
 //! its access role can seal tickets, and its opener and settler have the keys of the slots that have begun.
 
+mod approvals;
 pub mod assembly;
 pub mod authority;
 pub mod cluster;
@@ -16,7 +17,11 @@ pub mod health;
 mod logins;
 pub mod payments;
 mod payouts;
+mod peers;
 pub mod process;
+mod span;
+mod tally;
+mod tasks;
 
 use std::path::Path;
 use std::sync::Arc;

@@ -5,6 +5,7 @@
 //! without a restart. Once a node reports that a build has ended, it acknowledges no open of that build; refunds
 //! rely on this.
 
+pub(crate) mod deposits;
 mod lanes;
 pub(crate) mod late_opens;
 mod lists;

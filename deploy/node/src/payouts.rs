@@ -4,7 +4,6 @@
 //! (`authority/rights.rs`).
 
 pub(crate) mod mandates;
-pub(crate) mod metrics;
 pub(crate) mod payer;
 pub(crate) mod reports;
 pub(crate) mod rules;

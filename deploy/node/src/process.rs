@@ -1,4 +1,4 @@
-//! What one process sets up before it serves: settings, listeners, storage engines and tasks.
+//! What one process sets up before it serves: data directory, settings, listeners and storage engines.
 
 pub mod data_dir;
 pub mod listeners;
@@ -6,4 +6,3 @@ pub(crate) mod resources;
 pub(crate) mod secrets;
 pub(crate) mod settings;
 pub mod storage;
-pub(crate) mod tasks;

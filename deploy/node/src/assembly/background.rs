@@ -14,20 +14,20 @@ use world::background::persist;
 use world::subject::NodeRole;
 
 use super::environment::Environment;
-use crate::authority::certificates;
-use crate::cluster::node_list::UserService;
-use crate::cluster::timekeeper::Timekeeper;
-use crate::cluster::{first_zone, layout, members};
+use crate::cluster::{first_zone, members};
 use crate::context::AdminContext;
 use crate::deletion::janitor::Stores;
-use crate::event::amend::deposits;
-use crate::event::tally;
 use crate::files::issue_journals;
 use crate::files::slot_keys::Neighbours;
 use crate::logins::key_sets::KeyLoader;
 use crate::logins::name_key::FirstRecords;
+use crate::payments::deposits;
 use crate::payouts::payer::PayerRole;
-use crate::process::tasks::Tasks;
+use crate::peers::node_list::UserService;
+use crate::peers::timekeeper::Timekeeper;
+use crate::peers::{certificates, layout};
+use crate::tally;
+use crate::tasks::Tasks;
 
 /// The records that these tasks read from the node's mirror, beyond those of the access role.
 pub(super) const FOLLOWED_RECORDS: [&str; 5] =

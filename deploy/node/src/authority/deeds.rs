@@ -41,7 +41,7 @@ use world::UnixMs;
 use world::subject::PersonRole::Treasurer;
 use world::subject::Subject;
 
-use crate::authority::approvals::{self, Deed, DeedEnd};
+use crate::approvals::{self, Deed, DeedEnd};
 use crate::authority::people;
 use crate::context::parse_json;
 use crate::deletion;

@@ -44,8 +44,9 @@ use world::net::{PeerIdentity, Source};
 use world::subject::{PersonRole, Subject};
 use world::{Clock, NodeId};
 
+use crate::approvals;
+use crate::authority::journal;
 use crate::authority::rights::{Checked, Consent, Credits, INSTANT_PREFIX};
-use crate::authority::{approvals, journal};
 use crate::payouts::{reports, rules};
 
 const WRITE: &str = "/hongbao.kvsvr.v1.DataKv/Write";
@@ -322,7 +323,7 @@ mod tests {
     use world::subject::NodeRole;
 
     use super::*;
-    use crate::authority::approvals::{Deed, DeedEnd};
+    use crate::approvals::{Deed, DeedEnd};
 
     fn peers_port(writes: Arc<DirectWrites>) -> Journalled {
         let checked = Checked { port: world::rights::PortKind::Peers, routes: Routes::default() };

@@ -33,7 +33,7 @@ use world::subject::PersonRole::{Operator, Treasurer};
 use world::subject::{PersonRole, Subject};
 use world::{Clock, NodeId};
 
-use crate::authority::approvals::{self, DeedEnd, Permit};
+use crate::approvals::{self, DeedEnd, Permit};
 use crate::authority::deeds::{self, Builds, Judge, Proposal, Verdict};
 use crate::authority::journal;
 use crate::authority::people::{self, ADMIN, ANYBODY, People};

@@ -15,7 +15,7 @@ use ticket::digest::Digest;
 use world::UnixMs;
 use world::subject::PersonRole;
 
-use crate::event::steer::{DAY_MS, check_span};
+use crate::span::{DAY_MS, check_span};
 
 /// Names for callers without a record: the holder of the cluster's token, and any caller if there is no
 /// token.

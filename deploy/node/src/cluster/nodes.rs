@@ -20,7 +20,6 @@ use ticket::control::EventState;
 use world::subject::NodeRole;
 use world::{Clock, NodeId};
 
-use crate::cluster::upgraded;
 use crate::context::AdminContext;
 
 const ATTEMPTS_MAX: u32 = 3;
@@ -52,7 +51,7 @@ pub(crate) async fn change(admin: &AdminContext, request: &NodesRequest) -> Resu
         let (note, warnings) = match &request.step {
             NodeStep::Add(node) => {
                 if node.groups.is_some() || node.cache_mb.is_some() {
-                    upgraded::check_moves(admin).await?;
+                    admin.check_moves().await?;
                 }
                 (format!("node {}: added at {}", node.id, node.admin), Vec::new())
             }

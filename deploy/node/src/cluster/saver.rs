@@ -33,9 +33,9 @@ use tokio::sync::mpsc;
 use tokio::time::timeout;
 use world::{GroupId, NodeId, UnixMs, rng};
 
-use super::pins::{Clocks, KEPT_FOR, PinRequest, pin_all};
 use super::snapshot::list_part;
 use crate::context::AdminContext;
+use crate::groups::pins::{Clocks, KEPT_FOR, PinRequest, pin_all};
 
 const PAUSE: Duration = Duration::from_millis(PAUSE_MS_MAX);
 const TRIES: u32 = 5;

@@ -45,10 +45,10 @@ use world::disk::{Disk, RealDisk};
 use world::subject::PersonRole;
 use world::{GroupId, NodeId, UnixMs, ZoneId};
 
-use super::layout::{self, Layout};
 use crate::authority::people::ANYBODY;
 use crate::event::steer;
 use crate::payouts::rules;
+use crate::peers::layout::{self, Layout};
 use crate::process::storage::data_machine;
 
 /// No node starts more often.

@@ -5,18 +5,13 @@
 //! write can be retried while its outcome is unknown.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 
 use access::records::{self, RecordError, Versioned, unchanged};
 use admin::api::{NodeReport, ZoneOutcome, ZoneReport, ZoneRequest, ZonesReport};
 use admin::cluster::failover::{Guard, NodeView, Operation, View, decide};
-use admin::connection::votes;
 use admin::error::{Context, ErrorKind, OpError, Result};
-use admin::http::{admin_call, client_of};
 use admin::security::journal;
-use bytes::Bytes;
-use http::Method;
 use kvsvr::api::{Kv, TxnOutcome};
 use ticket::control::{self, ZoneRecord, ZoneState};
 use tokio::time::Instant;
@@ -24,9 +19,8 @@ use world::{Clock, NodeId, ZoneId};
 
 use crate::context::AdminContext;
 use crate::event::slots::{self, Answering};
+use crate::health::survey::ask_nodes;
 
-/// Time for a node's report. A dead one must not hold a failover up.
-const ASK_WITHIN: Duration = Duration::from_millis(700);
 /// Timeout for one read. The KV client spends up to a second of it on a stalled node.
 const READ_WITHIN: Duration = Duration::from_millis(2_500);
 /// Time for the other zones to elect leaders after a loss. Meanwhile they say that they do not serve.
@@ -137,23 +131,6 @@ async fn in_time<T>(read: impl Future<Output = Result<T, RecordError>>) -> Resul
 
 pub async fn read_zones(kv: &dyn Kv) -> Result<BTreeMap<ZoneId, Versioned<ZoneRecord>>> {
     in_time(records::range(kv, control::ZONE_PREFIX)).await
-}
-
-/// Asks all nodes for their reports in parallel; `None` for a silent one. A voter without a vote does not
-/// serve.
-pub(crate) async fn ask_nodes(admin: &AdminContext) -> BTreeMap<NodeId, Option<NodeReport>> {
-    let cluster = admin.nodes.cluster();
-    let asks = cluster.nodes.iter().map(|node| async move {
-        if node.id == admin.node {
-            return (node.id, Some(admin.report()));
-        }
-        let mut client = client_of(Arc::clone(&admin.net), node);
-        let ask = admin_call::<NodeReport>(&mut client, Method::GET, "/v1/status", Bytes::new(), ASK_WITHIN);
-        (node.id, tokio::time::timeout(ASK_WITHIN, ask).await.ok().and_then(Result::ok))
-    });
-    let mut nodes: BTreeMap<_, _> = futures_util::future::join_all(asks).await.into_iter().collect();
-    votes::check(nodes.values_mut().flatten().collect());
-    nodes
 }
 
 /// Writes the zone's record, unless any zone's record has changed since the decision. Returns the stored

@@ -24,10 +24,11 @@ use ticket::rules::{RuleTimeline, Rules};
 use ticket::steering::{Released, Steering};
 use world::{Clock, UnixMs};
 
-use crate::cluster::upgraded::VIEW_SUMS;
 use crate::context::AdminContext;
 use crate::event::amend::switch::with_windows;
 use crate::event::{record, steer, succession};
+use crate::peers::upgraded::VIEW_SUMS;
+use crate::span::check_span;
 
 /// Makes the requested build the active event, unless it already is. `Conflict` if another event is not
 /// closed, `Refused` if a check fails, `Unverified` if this node holds another manifest.
@@ -113,7 +114,7 @@ fn check_slots(record: &EventRecord, now: UnixMs) -> Result<()> {
     ErrorKind::Invalid.unless(begins, || "a new event must be open and have at least one slot".to_owned())?;
     for slot in &record.slots {
         let ahead_ms = slot.end_ms.0.saturating_sub(now.0);
-        steer::check_span(&format!("the time from now to the end of slot {}", slot.id), 0, ahead_ms)?;
+        check_span(&format!("the time from now to the end of slot {}", slot.id), 0, ahead_ms)?;
         let in_order = slot.start_ms < slot.end_ms;
         ErrorKind::Invalid.unless(in_order, || format!("slot {} ends before it starts", slot.id))?;
     }

@@ -8,7 +8,6 @@
 //! ```
 //! Invariant: the record is the only switch. It is written only if nothing that it replaces has been claimed.
 
-pub(crate) mod deposits;
 pub mod switch;
 
 use std::collections::BTreeSet;
@@ -27,9 +26,9 @@ use ticket::succession;
 use world::blocking::off_the_scheduler;
 use world::{Clock, UnixMs};
 
-use crate::cluster::upgraded;
 use crate::context::AdminContext;
 use crate::event::record;
+use crate::payments::deposits;
 
 /// Deposits that the journal's entry lists one by one.
 const NOTED_DEPOSITS_MAX: usize = 10;
@@ -57,7 +56,7 @@ pub async fn amend(admin: &AdminContext, request: &AmendRequest) -> Result<Event
     let mut unclaimed = switch::replaced_places(from, to);
     decide(admin.clock.now())?;
     if !request.undo {
-        upgraded::check(admin, "amendments").await?;
+        admin.check_editions("amendments").await?;
         unclaimed.extend(carried_places(kv, &record, &earlier, &amended, admin.clock.now()).await?);
     }
     let roster = to.roster();

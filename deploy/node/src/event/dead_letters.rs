@@ -18,7 +18,7 @@ use ticket::money::Fen;
 use ticket::opening::Opening;
 use world::UnixMs;
 
-use crate::authority::approvals;
+use crate::approvals;
 
 /// Advice for an unknown outcome.
 pub const CURE: &str = "check `hongbao queue stats`, or repeat the command";

@@ -15,9 +15,9 @@ use ticket::manifest::{ConsolationEntry, Roster};
 use ticket::rules::{Rules, sponsor_of};
 use world::{Clock, NodeId, UnixMs};
 
-use crate::cluster::{upgraded, zones};
 use crate::context::AdminContext;
 use crate::event::{slots, steer};
+use crate::health::survey::ask_nodes;
 
 /// Commands whose names an event keeps. A sending that is later than that is refused.
 const OPERATIONS_KEPT: usize = 8;
@@ -34,7 +34,7 @@ pub async fn report(admin: &AdminContext) -> Result<EventReport> {
         });
     };
     let roster = admin.roster(event.edition())?;
-    let nodes = zones::ask_nodes(admin).await;
+    let nodes = ask_nodes(admin).await;
     let slots = slots::report((&*admin.kv, &admin.tally), &roster, &slots::answering(&nodes)).await?;
     let pages = exposures(&*admin.kv, &roster, event.steering.rules.at(now_ms)).await?;
     let silent = nodes.iter().filter(|(_, report)| report.is_none()).map(|(node, _)| *node).collect();
@@ -82,7 +82,7 @@ pub async fn change(admin: &AdminContext, request: &EventRequest) -> Result<Even
             place.parse().map_or(Ok(()), |node| admin.nodes.cluster().node(node).map(drop))?;
         }
         if rules.keys().any(|key| sponsor_of(key).is_some()) {
-            upgraded::check_without_delay(admin, "`sponsor stop`").await?;
+            admin.check_editions_without_delay("`sponsor stop`").await?;
         }
     }
     let (event, changed) =

@@ -24,7 +24,7 @@ use ticket::id::SlotNo;
 use ticket::manifest::Roster;
 use world::NodeId;
 
-use super::tally::{SlotTally, Tally};
+use crate::tally::{SlotTally, Tally};
 
 /// Processes that answer, by node, with what they have issued and withheld in each slot.
 pub(crate) type Answering = BTreeMap<NodeId, (u32, BTreeMap<SlotNo, SlotStatus>)>;

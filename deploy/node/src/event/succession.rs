@@ -13,7 +13,6 @@ use ticket::control::{EventRecord, EventState};
 use world::subject::NodeRole;
 use world::{Clock, NodeId, UnixMs};
 
-use crate::cluster::upgraded;
 use crate::context::AdminContext;
 
 /// Past events that have not ended. Every node polls their records, and holds their keys.
@@ -45,7 +44,7 @@ pub(super) async fn check(
             last.event
         )
     })?;
-    match upgraded::check(admin, "events that begin before the last one is refunded").await {
+    match admin.check_editions("events that begin before the last one is refunded").await {
         Ok(()) => Ok(Change::Succeed),
         Err(outdated) if outdated.kind == ErrorKind::Refused && is_finished => Ok(Change::Activate),
         Err(error) => Err(error),

@@ -34,9 +34,9 @@ use world::disk::Disk;
 use world::net::Net;
 use world::{NodeId, ZoneId};
 
-use crate::cluster::node_list::NodeList;
 use crate::files::store::TicketStore;
-use crate::process::tasks::Tasks;
+use crate::peers::node_list::NodeList;
+use crate::tasks::Tasks;
 
 const SHIP_EVERY: Duration = Duration::from_secs(1);
 const SHIPPED_WITHIN: Duration = Duration::from_secs(5);

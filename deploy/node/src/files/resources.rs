@@ -25,6 +25,7 @@ use world::UnixMs;
 use world::disk::{Disk, PARTIAL_SUFFIX};
 
 use crate::files::arrival::{Arrival, Arrivals};
+use crate::span::check_span;
 
 /// Folder of the files, which the first manifest makes.
 const OBJECTS: &str = "resources/objects";
@@ -198,7 +199,7 @@ fn roll_out(record: &mut ResourceRecord, step: &RolloutStep, now: UnixMs) -> Res
     ErrorKind::Invalid.unless(percent <= 100, || {
         format!("the share of users must be at most 100 percent, not {percent}")
     })?;
-    crate::event::steer::check_span("the spread of downloads", 0, spread_ms.unwrap_or_default())?;
+    check_span("the spread of downloads", 0, spread_ms.unwrap_or_default())?;
     let rollout = record.versions.get_mut(&version);
     let rollout = rollout.context(ErrorKind::NotFound, format_args!("version {version} is not published"))?;
     let next = Rollout { percent, spread_ms: spread_ms.unwrap_or(rollout.spread_ms), ..*rollout };

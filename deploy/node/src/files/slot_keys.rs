@@ -30,9 +30,9 @@ use world::blocking::off_the_scheduler;
 use world::subject::{NodeRole, Subject};
 use world::{NodeId, UnixMs};
 
-use crate::cluster::node_list::NodeList;
 use crate::files::issue_journals::keepers;
 use crate::files::store::TicketStore;
+use crate::peers::node_list::NodeList;
 
 /// Times before a slot from which its shares travel. They are told earlier than asked, since clocks differ.
 struct LeadTimes {

@@ -19,7 +19,7 @@ use world::mutant::{Mutant, armed};
 use world::{GroupId, NodeId};
 
 use super::replicas::Replicas;
-use crate::cluster::placement::{Known, PlacementView};
+use crate::peers::placement::{Known, PlacementView};
 
 /// Pause before another attempt to erase a member.
 const LOOK_AGAIN_AFTER: Duration = Duration::from_millis(500);

@@ -22,7 +22,7 @@ use replica::moving::{Move, MoveStep};
 use world::{GroupId, NodeId};
 
 use super::keeper::holders_of;
-use crate::cluster::placement::{Known, PlacementView};
+use crate::peers::placement::{Known, PlacementView};
 
 const STEP_EVERY: Duration = Duration::from_millis(100);
 

@@ -18,7 +18,7 @@ use world::Clock;
 use world::metrics::{Page, label};
 
 use crate::context::AdminContext;
-use crate::payouts::metrics::{read_builds, write_builds, write_payer};
+use crate::health::payouts::{read_builds, write_builds, write_payer};
 
 /// Time that a partition without a quorum may hold up the answer.
 const QUEUE_WITHIN: Duration = Duration::from_secs(1);

@@ -9,9 +9,9 @@ use admin::connection::votes;
 use replica::status::GroupStatus;
 use world::subject::NodeRole::{Opener, Settler};
 
-use crate::authority::certificates;
 use crate::context::AdminContext;
 use crate::health::program;
+use crate::peers::certificates;
 
 const CHECK_ZONES: &str = "check that the other zones are up, and that they and this node can reach each other at the addresses \
      in cluster.toml";

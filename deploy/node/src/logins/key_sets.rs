@@ -30,7 +30,7 @@ use world::disk::Disk;
 use world::net::Net;
 use world::{Clock, UnixMs};
 
-use crate::process::tasks::Tasks;
+use crate::tasks::Tasks;
 
 const FILE_NAME: &str = "key-sets.json";
 const REFRESH_EVERY: Duration = Duration::from_secs(60);

@@ -3,7 +3,7 @@
 //! A node of release 0.1.0 cannot read an opening with a name: as a settler it would drop the money, and as a
 //! voter it would diverge. So an upgraded cluster gets its name key only when every node reports that it
 //! reads names. A new cluster gets it at once. The records that allow newer features are written the same
-//! way (`cluster/upgraded.rs`).
+//! way (`peers/upgraded.rs`).
 //!
 //! Invariant: the name key is written once.
 
@@ -19,8 +19,8 @@ use ticket::control::{FORMAT, NAME_KEY, SESSIONS_KEY};
 use ticket::sessions::SessionRecord;
 use ticket::user::{NameKey, NameKeyRecord};
 
-use crate::cluster::upgraded::{EDITIONS, MOVES, PURSES, VIEW_SUMS};
 use crate::files::slot_keys::Neighbours;
+use crate::peers::upgraded::{EDITIONS, MOVES, PURSES, VIEW_SUMS};
 
 const TRY_AGAIN_AFTER: Duration = Duration::from_millis(200);
 const ASK_AGAIN_AFTER: Duration = Duration::from_secs(2);

@@ -27,8 +27,8 @@ use world::blocking::off_the_scheduler;
 
 use super::lanes::Lane;
 use super::{AMENDED_KEYS, Payments, SECRETS, SHARE, Sponsors, late_opens};
-use crate::event::amend::deposits;
 use crate::files::slot_keys::{Neighbours, SlotLocks};
+use crate::payments::deposits;
 
 pub(super) struct Served {
     pub lane: Arc<Lane>,

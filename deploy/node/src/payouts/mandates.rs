@@ -21,7 +21,7 @@ use world::UnixMs;
 use world::subject::Subject;
 
 use super::rules::{Asker, Build, Case, Change};
-use crate::cluster::upgraded::{Answers, PURSES};
+use crate::peers::upgraded::{Answers, PURSES};
 
 /// Revision by which a request says that a build has no mandate.
 const ABSENT: i64 = 0;

@@ -16,8 +16,8 @@ use ticket::sign::SigningKey;
 use world::UnixMs;
 
 use super::rules::Build;
-use crate::cluster::upgraded::Answers;
 use crate::payouts::mandates::{Mandates, PayoutFacts};
+use crate::peers::upgraded::Answers;
 
 /// The only build that was activated.
 pub const BUILD: BuildId = BuildId([1; 16]);

@@ -21,7 +21,7 @@ use replica::log::skip::{self, Skip};
 use world::GroupId;
 use world::disk::Disk;
 
-use crate::cluster::layout::Layout;
+use crate::peers::layout::Layout;
 use crate::process::resources::{self, Resources};
 
 pub trait Storage: Send + Sync + 'static {

@@ -20,6 +20,7 @@ use world::UnixMs;
 use world::mutant::{Mutant, armed};
 
 use crate::event::steer;
+use crate::span::check_span;
 
 /// Returns the event under `amended`, whose file has this digest. `Refused` if it is too late for that.
 pub fn applied(
@@ -120,7 +121,7 @@ fn switched(
             ErrorKind::Refused.unless(now < window.start_ms, || {
                 format!("slot {} would start at {}, which is past: {cure}", window.id, time(window.start_ms))
             })?;
-            steer::check_span(
+            check_span(
                 &format!("the time from now to the end of slot {}", window.id),
                 0,
                 window.end_ms.0 - now.0,

@@ -25,7 +25,7 @@ use world::UnixMs;
 use world::clock::ManualClock;
 
 use super::super::*;
-use crate::authority::approvals::tests::id_in;
+use crate::approvals::tests::id_in;
 use crate::authority::deeds::Worth;
 use crate::event::record;
 use crate::event::steer::tests::{event, roster};

@@ -19,8 +19,6 @@ use serde::Serialize;
 use ticket::control::FORMAT;
 use world::NodeId;
 
-use crate::context::AdminContext;
-
 const ASK_AGAIN_AFTER: Duration = Duration::from_secs(2);
 
 /// Commands or records that earlier versions do not know.
@@ -62,30 +60,6 @@ pub(crate) type Answers = BTreeMap<NodeId, Option<bool>>;
 #[derive(Serialize)]
 struct Record {
     format: u32,
-}
-
-/// Checks that every node knows [`EDITIONS`]. `Refused`, naming the nodes that stand in the way. `what`
-/// follows "a version of hongbao without" in the error.
-pub(crate) async fn check(admin: &AdminContext, what: &str) -> Result<()> {
-    EDITIONS.check(&*admin.kv, &EDITIONS.ask(&admin.connected()).await, what).await
-}
-
-/// Does the same as [`check`], but asks no node once all have reported. An urgent command must not wait for a
-/// zone that is down.
-pub(crate) async fn check_without_delay(admin: &AdminContext, what: &str) -> Result<()> {
-    if EDITIONS.is_recorded(&*admin.kv).await? {
-        return Ok(());
-    }
-    check(admin, what).await
-}
-
-/// Checks that every node knows [`MOVES`]. It asks no node once all have reported, because a move is a way to leave
-/// a node that is down.
-pub(crate) async fn check_moves(admin: &AdminContext) -> Result<()> {
-    if MOVES.is_recorded(&*admin.kv).await? {
-        return Ok(());
-    }
-    MOVES.check(&*admin.kv, &MOVES.ask(&admin.connected()).await, "further storage nodes").await
 }
 
 impl Feature {

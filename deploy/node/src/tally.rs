@@ -29,7 +29,7 @@ const UPDATE_EVERY: Duration = Duration::from_secs(10);
 
 /// The state of a process in a slot, according to its claims and returns.
 #[derive(Clone, Copy, Default)]
-pub(super) struct LastWord {
+pub(crate) struct LastWord {
     /// Revision and place of its last claim.
     claim: Option<(i64, ClaimPlace)>,
     /// Upper bound of the records that it still holds.
@@ -37,7 +37,7 @@ pub(super) struct LastWord {
     pub withheld: u64,
 }
 
-pub(super) struct SlotTally {
+pub(crate) struct SlotTally {
     pub claims: SlotClaims,
     pub words: BTreeMap<Owner, LastWord>,
 }
@@ -128,7 +128,7 @@ pub(crate) struct Tally {
 
 impl Tally {
     /// Updates the claims of the roster's edition, and shows them to `visit`.
-    pub(super) async fn visit<R>(
+    pub(crate) async fn visit<R>(
         &self,
         kv: &dyn Kv,
         roster: &Roster,

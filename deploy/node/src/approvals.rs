@@ -13,7 +13,7 @@
 //! Invariants: nobody approves their own deed. A request only moves forward, by conditional writes. Asking
 //! for the same deed again makes a request with a new id, so that a late `approve` does not reach it.
 //!
-//! Not here: which commands are deeds, and what they name (`deeds.rs`).
+//! Not here: which commands are deeds, and what they name (`authority/deeds.rs`).
 
 use std::collections::BTreeMap;
 

@@ -18,7 +18,7 @@ use tokio::sync::watch;
 use world::net::Net;
 use world::{GroupId, NodeId};
 
-use crate::cluster::node_list::NodeList;
+use crate::peers::node_list::NodeList;
 
 /// Attempts at a change. The leaders of other groups write the record as their moves end.
 const ATTEMPTS_MAX: u32 = 20;

@@ -1,21 +1,33 @@
-//! The metrics of payouts: each build's money, from the books, and this node's payer.
+//! The report and the metrics of payouts: each build's money, from the books, and this node's payer.
 //!
 //! Invariant: a figure that cannot be read is absent, never 0. Every control node reports the builds' figures,
 //! because voters may not read the books; rules take the maximum.
 
 use std::time::Duration;
 
-use admin::money::payout::BuildPayouts;
-use payment::payout::payer::{Counts, PayerStatus};
-use world::UnixMs;
+use admin::error::Result;
+use admin::money::payout::{BuildPayouts, PayoutsReport};
+use payment::payout::payer::{Counts, PayerStatus, lease};
 use world::metrics::{Page, label};
 use world::subject::NodeRole;
+use world::{Clock, UnixMs};
 
-use super::reports;
 use crate::context::AdminContext;
+use crate::payouts::mandates::PayoutFacts;
+use crate::payouts::reports;
 
 /// Time that a group without a quorum may hold up the answer.
 const READ_WITHIN: Duration = Duration::from_secs(1);
+
+pub(crate) async fn report(admin: &AdminContext) -> Result<PayoutsReport> {
+    Ok(PayoutsReport {
+        backend: admin.backend(),
+        builds: reports::builds(&*admin.kv).await?,
+        lease: lease::read(&*admin.kv).await?,
+        payer: admin.payer.as_ref().map(|payer| payer.status()),
+        now_ms: admin.clock.now(),
+    })
+}
 
 /// Reads the builds that this node reports on.
 pub(crate) async fn read_builds(admin: &AdminContext) -> Vec<BuildPayouts> {

@@ -34,7 +34,7 @@ use ticket::control::{self, decode, encode};
 use world::net::Net;
 use world::{GroupId, NodeId};
 
-use crate::process::tasks::Tasks;
+use crate::tasks::Tasks;
 
 /// Format of the record, which is read like those of KvSvr.
 pub(crate) const FORMAT: u32 = control::FORMAT;
@@ -171,7 +171,7 @@ pub(crate) fn settle(
     Ok(is_confirmed)
 }
 
-pub(super) fn record(engines: &Engines, layout: Layout) -> Result<(), EngineError> {
+pub(crate) fn record(engines: &Engines, layout: Layout) -> Result<(), EngineError> {
     at_rest::record_settings(engines, encode(&Record { format: FORMAT, layout }).into())
 }
 

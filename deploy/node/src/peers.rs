@@ -1,0 +1,9 @@
+//! What a node must agree on with the other nodes: who they are, whom they trust, where groups live, which
+//! features all know, and the time.
+
+pub(crate) mod certificates;
+pub mod layout;
+pub(crate) mod node_list;
+pub(crate) mod placement;
+pub mod timekeeper;
+pub(crate) mod upgraded;
