@@ -28,7 +28,7 @@ fn photograph(browser: &mut Browser, name: &str) {
 }
 
 /// Goes on with `act` until a packet lies on the screen.
-fn win(browser: &mut Browser, act: impl Fn(&mut Browser)) {
+fn act_until_won(browser: &mut Browser, act: impl Fn(&mut Browser)) {
     within(std::time::Duration::from_secs(60), "a packet is won", || {
         act(browser);
         (browser.run("won.open") == true).then_some(())
@@ -47,7 +47,7 @@ fn a_person_shakes_and_opens_and_is_credited_although_the_zone_fails_meanwhile()
     browser.visit(&pages[0], "en");
     assert_eq!(browser.run("location.hash"), "", "the session does not stay in the address");
 
-    win(&mut browser, |browser| browser.tap("shake"));
+    act_until_won(&mut browser, |browser| browser.tap("shake"));
     browser.until("card.firstChild?.naturalWidth > 0 && !card.hidden");
     photograph(&mut browser, "won.webp");
     let kept = "(({ ticket, token }) => [ticket, token.length > 140])(JSON.parse(localStorage.hongbao))";
@@ -55,7 +55,7 @@ fn a_person_shakes_and_opens_and_is_credited_although_the_zone_fails_meanwhile()
     assert_eq!(won[1], true, "the session is the one that the node has checked");
     // Browsers close the window when a person insists, and apps bring people here anew.
     browser.run("won.close()");
-    win(&mut browser, |browser| browser.tap("shake"));
+    act_until_won(&mut browser, |browser| browser.tap("shake"));
     // A device that has lost the ticket finds it in the list.
     for lose in ["", "delete kept.ticket"] {
         browser.run(&format!("{{ const kept = JSON.parse(localStorage.hongbao); {lose}; localStorage.hongbao = JSON.stringify(kept) }}"));
@@ -75,7 +75,7 @@ fn a_person_shakes_and_opens_and_is_credited_although_the_zone_fails_meanwhile()
 
     let jolts = "for (const x of [30, -30, 30]) dispatchEvent(new DeviceMotionEvent('devicemotion', \
                  { accelerationIncludingGravity: { x, y: 0, z: 0 } }))";
-    win(&mut browser, |browser| drop(browser.run(jolts)));
+    act_until_won(&mut browser, |browser| drop(browser.run(jolts)));
     browser.tap("open");
     browser.until(&format!("packets.children.length === 2 && {IS_CREDITED}"));
     browser.tap("done");

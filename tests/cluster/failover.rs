@@ -95,19 +95,13 @@ fn all_nodes_of_a_zone_serve_and_the_second_goes_on_without_the_first() {
     let build = cluster.build("gala", &["--nodes-per-zone", "2"]);
     cluster.begin(&build, 600);
     let mut users = 1..;
-    let mut win_and_open = |node: &str, other: &str| {
-        let token = cluster.user(users.next().expect("another user"));
-        let ticket = cluster.ticket(node, &token);
-        eventually(&format!("a packet of {node} is opened at {other}"), || {
-            (cluster.open(other, &token, &ticket).0 == 200).then_some(())
-        });
-    };
+    let mut next_user = || cluster.user(users.next().expect("another user"));
     for pair in ["a1", "a2", "b1", "b2", "c1", "c2", "a1"].windows(2) {
-        win_and_open(pair[0], pair[1]);
+        cluster.win_and_open(pair[0], pair[1], &next_user());
     }
     cluster.run("status").expect(0);
     cluster.kill("a1");
-    win_and_open("a2", "a2");
+    cluster.win_and_open("a2", "a2", &next_user());
 }
 
 /// Names a zone that is not in the cluster, when nobody can be asked.

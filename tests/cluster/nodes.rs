@@ -32,13 +32,6 @@ fn chunks(cluster: &DevCluster, node: &str, issuer: &str) -> BTreeSet<String> {
     names.filter(|name| name.starts_with(issuer) && name.ends_with(".hbj")).collect()
 }
 
-/// Lets a user win at one node, and open at another.
-fn win_and_open(cluster: &DevCluster, user: u64, [shakes_at, opens_at]: [&str; 2]) {
-    let token = cluster.user(user);
-    let ticket = cluster.ticket(shakes_at, &token);
-    eventually("the packet is opened", || (cluster.open(opens_at, &token, &ticket).0 == 200).then_some(()));
-}
-
 #[test]
 fn a_node_joins_a_running_slot_issues_packets_and_leaves_while_the_others_keep_running() {
     let mut cluster = DevCluster::up_without_payouts();
@@ -55,8 +48,8 @@ fn a_node_joins_a_running_slot_issues_packets_and_leaves_while_the_others_keep_r
     cluster.types("deploy push --build BUILD", &build).expect(0);
     eventually("a2 is healthy", || (probe(&cluster, "a2") == 200).then_some(()));
     eventually("doctor finds nothing", || findings(&cluster).is_empty().then_some(()));
-    win_and_open(&cluster, 1, ["a2", "b1"]);
-    win_and_open(&cluster, 2, ["a1", "a2"]);
+    cluster.win_and_open("a2", "b1", &cluster.user(1));
+    cluster.win_and_open("a1", "a2", &cluster.user(2));
     eventually("the slot's figures count both", || {
         let (_, event) = cluster.ask(("b1", "admin"), "GET /v1/event", &[], "").json();
         (event["slots"][0]["given"] == 2).then_some(())

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use tests::{Background, DevCluster, LIBFAKETIME, eventually, within};
+use tests::{Background, DevCluster, LIBFAKETIME, within};
 
 #[test]
 fn a_wall_clock_that_is_an_hour_ahead_is_named_and_changes_nothing() {
@@ -18,6 +18,5 @@ fn a_wall_clock_that_is_an_hour_ahead_is_named_and_changes_nothing() {
     assert_eq!(status.out.matches("wall clock").count(), 1, "{}", status.out);
     // By its own clock the slot is over.
     let token = cluster.user(1);
-    let ticket = cluster.ticket("c1", &token);
-    eventually("it is opened", || (cluster.open("c1", &token, &ticket).0 == 200).then_some(()));
+    cluster.win_and_open("c1", "c1", &token);
 }

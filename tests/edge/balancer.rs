@@ -65,14 +65,6 @@ impl Site {
         self.tried(&self.nginx.ask("GET /v1/packets", token, "")) == [node]
     }
 
-    /// Shakes until a ticket comes.
-    fn win(&self, token: &str) -> String {
-        within(PATIENCE, "a packet is won", || {
-            let (_, shaken) = self.nginx.post("/v1/shake", token, "{}");
-            shaken["ticket"].as_str().map(str::to_owned)
-        })
-    }
-
     /// Returns the local addresses of the open connections to a node's edge.
     fn connections_to(&self, node: &str) -> BTreeSet<String> {
         let edge = self.cluster.field(node, "edge");
@@ -85,7 +77,11 @@ impl Site {
             let token = self.login.token(user, 1);
             let first = self.nginx.ask("POST /v1/shake", &token, "{}");
             let countersigned = header(&first, "session-token").expect("a countersigned token");
-            assert_eq!(self.win(&token), self.win(countersigned), "user {user}");
+            assert_eq!(
+                self.nginx.endpoint.ticket(&token),
+                self.nginx.endpoint.ticket(countersigned),
+                "user {user}"
+            );
         }
     }
 
@@ -144,14 +140,14 @@ fn nginx_carries_the_calls_of_users_to_their_nodes() {
 fn nginx_repeats_at_another_node_an_open_but_no_shake_that_was_sent() {
     let site = Site::up();
     let token = site.user_at("c1");
-    let ticket = site.win(&token);
+    let ticket = site.nginx.endpoint.ticket(&token);
 
     site.cluster.signal("c1", "STOP");
     let (status, body) = site.nginx.post("/v1/shake", &token, "{}");
     site.cluster.signal("c1", "CONT");
     assert_eq!(status, 503, "{body}");
     assert_eq!(body["error"]["code"], "unknown");
-    assert_eq!(site.win(&token), ticket, "the user repeats it at the same node");
+    assert_eq!(site.nginx.endpoint.ticket(&token), ticket, "the user repeats it at the same node");
 
     site.cluster.signal("c1", "STOP");
     let open = json!({ "ticket": ticket }).to_string();

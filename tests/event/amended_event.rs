@@ -179,12 +179,6 @@ impl AmendedEvent {
         (self.next_user, self.cluster.user(self.next_user))
     }
 
-    fn win(&self, node: &str, token: &str) -> Value {
-        eventually("a packet is won", || {
-            Some(self.cluster.shake(node, token)).filter(|it| it["ticket"].is_string())
-        })
-    }
-
     /// Opens a packet of the running slot, and notes it. Returns the status of the answer.
     fn open(&mut self, node: &str, (user, token): (u64, &str), won: &Value) -> u16 {
         let ticket = won["ticket"].as_str().expect("a ticket");
@@ -201,14 +195,14 @@ impl AmendedEvent {
     /// Has the regular win at a node that has not seen this user, and open the packet.
     fn regular_plays(&mut self, node: &str) -> u16 {
         let token = self.cluster.user(REGULAR);
-        let won = self.win(node, &token);
+        let won = self.cluster.edge(node).win(&token);
         self.open(node, (REGULAR, &token), &won)
     }
 
     /// Has a new user win and open a packet. Returns the answer to the shake.
     fn passer_by_plays(&mut self, node: &str) -> Value {
         let (user, token) = self.passer_by();
-        let won = self.win(node, &token);
+        let won = self.cluster.edge(node).win(&token);
         assert_eq!(self.open(node, (user, &token), &won), 200);
         won
     }
@@ -254,7 +248,7 @@ impl AmendedEvent {
         self.crowd_plays(&[STAYS, IS_STOPPED]);
         assert_eq!(self.regular_plays("a1"), 200);
         let latecomer = self.cluster.user(LATECOMER);
-        let kept = self.win("b1", &latecomer);
+        let kept = self.cluster.edge("b1").win(&latecomer);
         self.end_slot();
 
         let all = [STAYS, IS_STOPPED, JOINS];

@@ -24,7 +24,9 @@ impl Event {
         let build = build(workdir, name, order, 1, &["rain", "storm"], &[]);
         cluster.begin(&build, 900);
         let event = Event { name: name.to_owned(), build, archive: workdir.join(format!("{name}.hba")) };
-        NODES.into_iter().for_each(|node| event.win(cluster, node, node));
+        for node in NODES {
+            cluster.win_and_open(node, node, &event.session(cluster, node));
+        }
         event
     }
 
@@ -43,12 +45,9 @@ impl Event {
         format!("{}-winner-", self.name)
     }
 
-    fn win(&self, cluster: &DevCluster, node: &str, user: &str) {
-        let token = cluster.run(&format!("token issue --user {}{user}", self.winners())).expect(0).out;
-        let ticket = cluster.ticket(node, token.trim());
-        eventually("the packet is opened", || {
-            cluster.open(node, token.trim(), &ticket).1["amount_fen"].as_u64()
-        });
+    /// Returns a session of a user whose name begins with the event's.
+    fn session(&self, cluster: &DevCluster, user: &str) -> String {
+        cluster.run(&format!("token issue --user {}{user}", self.winners())).expect(0).out.trim().to_owned()
     }
 
     /// Completes a command line with the event's build directory, and its archive in place of `FILE`.
@@ -184,7 +183,7 @@ fn a_deletion_frees_every_node_of_that_event_alone_also_after_crashes() {
         .says(3, &["spring was deleted"]);
 
     // The running event has lost nothing, and reconciles although the queue's counts include the first.
-    second.win(&cluster, "c1", "late");
+    cluster.win_and_open("c1", "c1", &second.session(&cluster, "late"));
     let second_build = second.finish(&cluster);
     let begun = second.run(&cluster, "event delete --archive FILE --yes --wait 0 -o json").json();
     assert_eq!((&begun["changed"], &begun["totals"]["packets"]), (&json!(true), &json!(4)));

@@ -428,8 +428,7 @@ fn the_journal_of_a_dead_node_is_compared_and_a_part_that_nobody_has_is_missed()
     };
     for (user, number) in [(1, 1), (2, 2)] {
         let token = cluster.user(user);
-        let ticket = cluster.ticket("a1", &token);
-        eventually("it is opened", || (cluster.open("b1", &token, &ticket).0 == 200).then_some(()));
+        cluster.win_and_open("a1", "b1", &token);
         eventually("the journal is in the other zones", || copies(number));
     }
     cluster.kill("a1");

@@ -46,7 +46,7 @@ impl Overlap {
     }
 
     /// Wins and opens a packet of `finale`; returns its fen.
-    fn win(&self, user: u64) -> u64 {
+    fn open_new_ticket(&self, user: u64) -> u64 {
         let session = self.cluster.user(user);
         self.open("b1", &session, &self.cluster.ticket("b1", &session))
     }
@@ -109,7 +109,7 @@ fn a_ticket_of_the_last_event_is_opened_listed_and_paid_while_the_next_one_runs(
     overlap.cluster.kill("c1");
     overlap.cluster.up_again();
     let old_fen = overlap.open_old_ticket("c1");
-    let new_fen = overlap.win(1);
+    let new_fen = overlap.open_new_ticket(1);
     let Overlap { cluster, gala, .. } = &overlap;
     assert_eq!(cluster.shake("b1", &overlap.session)["error"]["code"], "unauthorized");
 
@@ -143,7 +143,7 @@ fn two_treasurers_refund_the_last_event_while_opens_of_the_next_one_wait_in_the_
     overlap.cluster.run("switch set settling off --yes").expect(0);
     // The restart also makes sure that every settler has seen the switch.
     overlap.require_two_treasurers();
-    let new_fen = overlap.win(2);
+    let new_fen = overlap.open_new_ticket(2);
 
     overlap.typed_by("ada", "refund run --yes --build GALA").says(7, &["can be opened until"]);
     overlap.approved("deploy close --grace 0 --yes --build GALA");

@@ -47,24 +47,22 @@ impl TwoSponsorEvent {
         TwoSponsorEvent { cluster, build, winners: 0, opened_fen: 0 }
     }
 
-    fn win(&mut self, node: &str) -> Winner {
+    fn next_winner(&mut self, node: &str) -> Winner {
         self.winners += 1;
         let token = self.cluster.user(self.winners);
-        let shake = || Some(self.cluster.shake(node, &token)).filter(|it| it["outcome"] == "packet");
-        let packet = eventually("a packet is won", shake);
+        let packet = self.cluster.edge(node).win(&token);
         Winner { token, packet }
     }
 
-    fn win_from(&mut self, sponsor: &str) -> Winner {
+    fn next_winner_of(&mut self, sponsor: &str) -> Winner {
         eventually("that sponsor's packet is won", || {
-            Some(self.win("a1")).filter(|it| it.packet["sponsor"] == sponsor)
+            Some(self.next_winner("a1")).filter(|it| it.packet["sponsor"] == sponsor)
         })
     }
 
     fn open(&mut self, node: &str, winner: &Winner) {
         let ticket = winner.packet["ticket"].as_str().expect("a ticket");
-        let open = || self.cluster.open(node, &winner.token, ticket).1["amount_fen"].as_u64();
-        self.opened_fen += eventually("it is opened", open);
+        self.opened_fen += self.cluster.edge(node).open(&winner.token, ticket).fen;
     }
 
     /// Waits until a user who can win no more sees this page at each node.
@@ -111,8 +109,8 @@ impl TwoSponsorEvent {
 #[test]
 fn a_stopped_sponsor_gives_nothing_more_while_the_other_goes_on_and_the_books_close() {
     let mut event = TwoSponsorEvent::begin();
-    let early = event.win_from(STOPPED);
-    let loser = event.win("a1");
+    let early = event.next_winner_of(STOPPED);
+    let loser = event.next_winner("a1");
     event.wait_for_page(&loser, "soda");
     event.cluster.run("sponsor stop 9 --yes").says(3, &["1 (Aurora Soda), 2 (Borealis Tea)"]);
 
@@ -121,7 +119,7 @@ fn a_stopped_sponsor_gives_nothing_more_while_the_other_goes_on_and_the_books_cl
     event.wait_for_page(&loser, "greeting");
     event.amend();
     for node in NODES.repeat(WINNERS_PER_NODE) {
-        let winner = event.win(node);
+        let winner = event.next_winner(node);
         assert_eq!(winner.packet["sponsor"], OTHER, "at {node}");
         event.open(node, &winner);
     }
@@ -130,7 +128,7 @@ fn a_stopped_sponsor_gives_nothing_more_while_the_other_goes_on_and_the_books_cl
 
     event.cluster.run("sponsor resume 1 --yes").expect(0);
     event.wait_for_page(&loser, "soda");
-    event.win_from(STOPPED);
+    event.next_winner_of(STOPPED);
     event.check_that_winners_are_paid_and_the_rest_is_refunded();
 
     let slot = event.cluster.json("slot list")["slots"][0].take();

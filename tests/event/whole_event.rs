@@ -135,14 +135,6 @@ fn openid(number: usize) -> String {
     format!("oQx7k5Tn2LmA9-vB_c3dE4fG5h{number:02}")
 }
 
-/// Shakes until the user wins; returns the answer.
-fn win(nginx: &Nginx, token: &str) -> Value {
-    within(PATIENCE, "a packet is won", || {
-        let (_, answer) = nginx.post("/v1/shake", token, "{}");
-        answer["ticket"].is_string().then_some(answer)
-    })
-}
-
 /// Opens a packet, again while the outcome is unknown. Returns what the user was told.
 fn open(nginx: &Nginx, token: &str, user: &str, won: &Value) -> Winner {
     let body = json!({ "ticket": won["ticket"] }).to_string();
@@ -166,7 +158,7 @@ fn play(operator: &mut Operator<'_>, nginx: &Nginx, login: &LoginService) -> BTr
     let mut unopened = Vec::new();
     for (number, user) in early.iter().enumerate() {
         let token = login.token(user);
-        let won = win(nginx, &token);
+        let won = nginx.endpoint.win(&token);
         if number.is_multiple_of(2) {
             told.insert(open(nginx, &token, user, &won));
         } else {
@@ -180,7 +172,7 @@ fn play(operator: &mut Operator<'_>, nginx: &Nginx, login: &LoginService) -> BTr
     operator.insist("zone failover");
     for user in late {
         let token = login.token(user);
-        told.insert(open(nginx, &token, user, &win(nginx, &token)));
+        told.insert(open(nginx, &token, user, &nginx.endpoint.win(&token)));
     }
     told
 }

@@ -45,15 +45,13 @@ impl Crowd<'_> {
     }
 
     fn open(&self, user: u64, ticket: &str) -> Opened {
-        let open = || self.cluster.open(node(user), &self.login.token(user, 1), ticket);
-        let body = within(PATIENCE, "it is opened", || Some(open()).filter(|(status, _)| *status == 200)).1;
-        let (packet, fen) = packet(&body);
-        Opened { user, ticket: ticket.to_owned(), packet, fen }
+        let told = self.cluster.edge(node(user)).open(&self.login.token(user, 1), ticket);
+        Opened { user, ticket: told.ticket, packet: told.packet, fen: told.fen }
     }
 
-    fn win(&self, user: u64) -> Opened {
-        let won = || self.shake(user)["ticket"].as_str().map(str::to_owned);
-        self.open(user, &within(PATIENCE, "a packet is won", won))
+    fn open_new(&self, user: u64) -> Opened {
+        let ticket = self.cluster.ticket(node(user), &self.login.token(user, 1));
+        self.open(user, &ticket)
     }
 
     /// Returns the packets that a user sees; `None` while he is refused.
@@ -74,7 +72,7 @@ fn save_under_load(crowd: &Crowd<'_>, file: &Path) -> Vec<(Opened, bool)> {
             let users = (first..).step_by(OPENERS).take_while(|_| !over.load(Ordering::SeqCst));
             let opened = users.map(|user| {
                 std::thread::sleep(Duration::from_millis(20));
-                (crowd.win(user), !began.load(Ordering::SeqCst))
+                (crowd.open_new(user), !began.load(Ordering::SeqCst))
             });
             opened.collect::<Vec<_>>()
         };
@@ -209,7 +207,7 @@ fn after_all_disks_are_lost_a_new_cluster_has_everybodys_packets_and_the_event_g
     }
     new.run(&format!("slot move late --start {} --yes", soon())).expect(0);
     let mut all: Vec<Opened> = opened.into_iter().map(|(opened, _)| opened).collect();
-    all.extend((60_000..60_009).map(|user| crowd.win(user)));
+    all.extend((60_000..60_009).map(|user| crowd.open_new(user)));
     let mut packets: Vec<&str> = all.iter().map(|opened| opened.packet.as_str()).collect();
     packets.sort_unstable();
     packets.dedup();

@@ -31,24 +31,10 @@ fn build(cluster: &DevCluster, name: &str, min_yuan: &str) -> PathBuf {
     event::build(Path::new(cluster.dir()), name, &order, 1, &["rain"], &[])
 }
 
-/// Returns a session. A new cluster takes names only when all its nodes have answered.
-fn log_in(cluster: &DevCluster, user: &str) -> String {
-    let issue = || Some(cluster.run(&format!("token issue --user {user}"))).filter(|ran| ran.code == 0);
-    within(PATIENCE, "a token is issued", issue).out.trim().to_owned()
-}
-
-fn win(cluster: &DevCluster, token: &str) -> String {
-    within(PATIENCE, "a packet is won", || cluster.shake("a1", token)["ticket"].as_str().map(str::to_owned))
-}
-
-/// Has a user win and open a packet, and returns what the user was told.
-fn win_and_open(cluster: &DevCluster, user: &str) -> Winner {
-    let token = log_in(cluster, user);
-    let ticket = win(cluster, &token);
-    let (_, told) = within(PATIENCE, "it is opened", || {
-        Some(cluster.open("b1", &token, &ticket)).filter(|it| it.0 == 200)
-    });
-    winner(&told["packet_id"], user.to_owned(), &told["amount_fen"])
+/// Has a user win and open a packet, and returns the row that an export must have for it.
+fn new_winner(cluster: &DevCluster, user: &str) -> Winner {
+    let opened = cluster.win_and_open("a1", "b1", &cluster.log_in(user));
+    (opened.packet, user.to_owned(), opened.fen)
 }
 
 fn winner(packet: &Value, user: String, fen: &Value) -> Winner {
@@ -104,7 +90,7 @@ fn the_exported_winners_are_what_users_were_told_also_after_the_next_event_began
     let finale = build(&cluster, "finale", "0.50");
     cluster.begin(&gala, SLOT_SECONDS);
     let told: BTreeSet<Winner> =
-        ["1", "007", NAME, &LARGE_ID.to_string()].map(|user| win_and_open(&cluster, user)).into();
+        ["1", "007", NAME, &LARGE_ID.to_string()].map(|user| new_winner(&cluster, user)).into();
     let totals = finish(&cluster, &gala);
     export(&cluster, &finale, &file("early.csv")).says(3, &["was never activated", "was not written"]);
     assert!(!file("early.csv").exists());
@@ -113,7 +99,7 @@ fn the_exported_winners_are_what_users_were_told_also_after_the_next_event_began
     cluster.run("switch set settling off --yes").expect(0);
     let mut users = 10..;
     let unfinished = within(PATIENCE, "an open waits in the queue", || {
-        win_and_open(&cluster, &format!("user-{}", users.next().expect("another user")));
+        new_winner(&cluster, &format!("user-{}", users.next().expect("another user")));
         Some(export(&cluster, &finale, &file("finale.csv")).expect(0)).filter(|ran| ran.json()["queued"] != 0)
     });
     assert_eq!(unfinished.json()["complete"], false);
@@ -168,9 +154,9 @@ fn a_viewer_finds_opened_and_unopened_packets_of_every_event() {
     let machine = SupportMachine::at(&cluster);
     let gala = build(&cluster, "gala", "3.00");
     cluster.begin(&gala, SLOT_SECONDS);
-    let (packet, user, fen) = win_and_open(&cluster, &LARGE_ID.to_string());
-    let (named_packet, ..) = win_and_open(&cluster, NAME);
-    win(&cluster, &log_in(&cluster, "late"));
+    let (packet, user, fen) = new_winner(&cluster, &LARGE_ID.to_string());
+    let (named_packet, ..) = new_winner(&cluster, NAME);
+    cluster.ticket("a1", &cluster.log_in("late"));
     let unopened = within(PATIENCE, "the win is in a journal", || {
         machine.run("user show late -o json").expect(3).json()["unopened"].get(0).cloned()
     });

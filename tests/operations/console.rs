@@ -74,12 +74,6 @@ fn viewers_file(cluster: &DevCluster) -> PathBuf {
     desk.join("cluster.toml")
 }
 
-fn win_and_open(cluster: &DevCluster, user: u64) {
-    let token = cluster.user(user);
-    let ticket = cluster.ticket("a1", &token);
-    eventually("the packet is opened", || (cluster.open("a1", &token, &ticket).0 == 200).then_some(()));
-}
-
 fn check_one_screen(browser: &mut Browser) {
     browser.run(THIRTY_NODES);
     browser.until("document.querySelectorAll('.node').length === 30");
@@ -94,7 +88,7 @@ fn a_viewer_follows_an_event_in_the_browser_while_a_zone_hangs() {
     let cluster = DevCluster::up();
     cluster.begin(&build_with_sponsors(Path::new(cluster.dir())), 600);
     hongbao(&["pace", "200", "--reason", MARKUP, "--yes", "--dir", cluster.dir()]).expect(0);
-    win_and_open(&cluster, 1);
+    cluster.win_and_open("a1", "a1", &cluster.user(1));
     let (console, mut browser) = open_console(["--cluster", path(&viewers_file(&cluster))]);
 
     browser.until(IS_ALL_SERVING);
@@ -116,7 +110,7 @@ fn a_viewer_follows_an_event_in_the_browser_while_a_zone_hangs() {
     cluster.signal("b1", "STOP");
     wait_for_text(&mut browser, "[data-kind=zone_lost]", "needs the role operator");
     wait_for_text(&mut browser, "#shakes", "2 of 3 nodes");
-    win_and_open(&cluster, 2);
+    cluster.win_and_open("a1", "a1", &cluster.user(2));
     wait_for_text(&mut browser, ".slot.running", "2 / 1,000");
     wait_for_text(&mut browser, "#money tfoot", "4,000.004.00");
     check_one_screen(&mut browser);

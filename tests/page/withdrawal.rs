@@ -23,7 +23,7 @@ fn a_user_withdraws_inside_wechat_and_sees_the_money_arrive() {
     let cluster = cluster_paying_through(&wechat);
     let build = begin(&cluster, "gala");
     let phone = Phone::of(&cluster, OPENID);
-    let fen = phone.win(&cluster).1 + phone.win(&cluster).1;
+    let fen: u64 = (0..2).map(|_| cluster.win_and_open("a1", "a1", &phone.token).fen).sum();
     let yuan = format!("¥{}.{:02}", fen / 100, fen % 100);
     let page = format!("https://{}/#token={}", cluster.field("a1", "edge"), phone.token);
     let mut browser = Browser::start();

@@ -23,11 +23,10 @@ fn begin(cluster: &DevCluster) -> PathBuf {
 }
 
 /// Has these users win and open a packet each, and waits until a release would find them all.
-fn win(cluster: &DevCluster, build: &Path, users: Range<u64>) -> Winnings {
+fn settled_winnings(cluster: &DevCluster, build: &Path, users: Range<u64>) -> Winnings {
     let open = |user: u64| {
         let token = cluster.user(user);
-        let ticket = cluster.ticket("a1", &token);
-        let fen = eventually("it is opened", || cluster.open("a1", &token, &ticket).1["amount_fen"].as_u64());
+        let fen = cluster.win_and_open("a1", "a1", &token).fen;
         (user.to_string(), fen)
     };
     let won = users.map(open).collect();
@@ -66,7 +65,7 @@ fn two_treasurers_release_an_operator_pauses_and_only_two_treasurers_resume() {
     let cluster = &people.cluster;
     let release = RELEASE.replace("BUILD", path(&build));
 
-    let mut won = win(cluster, &build, 1..2);
+    let mut won = settled_winnings(cluster, &build, 1..2);
     people.types("eve", &release).says(5, &["eve has the role operator"]);
     let refused = people.types("ada", &release).says(7, &["let ada", "through wallet by the deadline"]);
     assert_eq!(payouts(cluster), Value::Null, "to ask is not enough");
@@ -75,7 +74,7 @@ fn two_treasurers_release_an_operator_pauses_and_only_two_treasurers_resume() {
     check_paid(cluster, &won);
 
     people.types("eve", "payout pause --reason audit --yes").says(0, &["are now paused"]);
-    let later = win(cluster, &build, 2..3);
+    let later = settled_winnings(cluster, &build, 2..3);
     people.approve("bob", &people.types("ada", &release).expect(7));
     people.types("ada", &release).expect(0);
     cluster.run("status").says(0, &["payouts of event gala are paused"]);
@@ -95,7 +94,7 @@ fn two_treasurers_release_an_operator_pauses_and_only_two_treasurers_resume() {
 fn a_refused_and_a_blocked_payment_are_listed_with_their_reasons_and_paid_after_a_retry() {
     let cluster = DevCluster::up();
     let build = begin(&cluster);
-    let won = win(&cluster, &build, 1..4);
+    let won = settled_winnings(&cluster, &build, 1..4);
     cluster.wallet_faults("--refuse 1 --block 2");
     cluster.types(RELEASE, &build).expect(0);
     let stuck = eventually("both are stuck, and the third is paid", || {
@@ -147,7 +146,7 @@ fn with_dedicated_payers() -> DevCluster {
 fn nodes_whose_only_role_is_payer_serve_and_pay() {
     let cluster = with_dedicated_payers();
     let build = begin(&cluster);
-    let won = win(&cluster, &build, 1..2);
+    let won = settled_winnings(&cluster, &build, 1..2);
     cluster.types(RELEASE, &build).expect(0);
     check_paid(&cluster, &won);
     cluster.run("status").says(0, &["a2", "b2"]);
@@ -172,7 +171,7 @@ fn a_payer_without_its_secret_holds_up_no_user_and_starts_when_the_secret_arrive
     eventually("all nodes serve", || (cluster.run("status").code == 0).then_some(()));
     cluster.run("status").says(0, &["a1: payouts are halted: the payer cannot start", "late.secret"]);
     let build = begin(&cluster);
-    let won = win(&cluster, &build, 1..2);
+    let won = settled_winnings(&cluster, &build, 1..2);
     cluster.types(RELEASE, &build).expect(0);
     assert_eq!(payouts(&cluster)["owed_fen"], won["1"]);
 
@@ -207,7 +206,7 @@ fn restore(old: &DevCluster, file: &Path, build: &Path) -> DevCluster {
 fn a_restore_from_before_or_amid_the_payments_pays_nobody_twice() {
     let old = DevCluster::up();
     let build = begin(&old);
-    let won = win(&old, &build, 1..5);
+    let won = settled_winnings(&old, &build, 1..5);
     let before = save(&old, "before");
     old.wallet_faults("--block 1");
     old.types(RELEASE, &build).expect(0);

@@ -25,9 +25,7 @@ impl Event {
         cluster.begin(&build, 600);
         let fen = [1, 2, 3].map(|user| {
             let token = cluster.user(user);
-            let ticket = cluster.ticket("a1", &token);
-            let open = || Some(cluster.open("a1", &token, &ticket)).filter(|(status, _)| *status == 200);
-            eventually("it is opened", open).1["amount_fen"].as_u64().expect("an amount")
+            cluster.win_and_open("a1", "a1", &token).fen
         });
         let event = Event { cluster, build, fen };
         eventually("all is released", || {

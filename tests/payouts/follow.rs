@@ -5,15 +5,6 @@ use std::process::Command;
 
 use tests::{Background, DevCluster, Ran, eventually, path, program, run};
 
-/// Wins and opens a packet; returns its fen.
-fn win(cluster: &DevCluster, node: &str, user: u64) -> u64 {
-    let token = cluster.user(user);
-    let ticket = cluster.ticket(node, &token);
-    let opened =
-        eventually("it is opened", || Some(cluster.open(node, &token, &ticket)).filter(|it| it.0 == 200));
-    opened.1["amount_fen"].as_u64().expect("an amount")
-}
-
 fn await_balance(cluster: &DevCluster, user: u64, fen: u64) {
     eventually("the money is in the wallet", || (cluster.balance(&user.to_string()) == fen).then_some(()));
 }
@@ -58,14 +49,14 @@ fn one_approval_pays_winners_through_a_restart_of_the_follower_and_the_loss_of_a
     assert!(!build.join("payout.json").exists());
     approve(&cluster, "bob", &refused);
     let follower = Background::start(&mut typed(&cluster, "ada", &follow));
-    await_balance(&cluster, 1, win(&cluster, "a1", 1));
+    await_balance(&cluster, 1, cluster.win_and_open("a1", "a1", &cluster.user(1)).fen);
     drop(follower);
 
-    let while_stopped = win(&cluster, "b1", 2);
+    let while_stopped = cluster.win_and_open("b1", "b1", &cluster.user(2)).fen;
     let mut follower = Background::start(&mut typed(&cluster, "ada", &follow));
     await_balance(&cluster, 2, while_stopped);
     cluster.kill("c1");
-    await_balance(&cluster, 3, win(&cluster, "a1", 3));
+    await_balance(&cluster, 3, cluster.win_and_open("a1", "a1", &cluster.user(3)).fen);
 
     let close = "deploy close --grace 0 --yes --event gala";
     approve(&cluster, "ada", &run(&mut typed(&cluster, "bob", close)).expect(7));
@@ -81,7 +72,7 @@ fn credited_money_is_paid_only_after_its_release_which_fixes_the_deadline() {
     let cluster = DevCluster::up();
     let build = cluster.build("gala", &[]);
     cluster.begin(&build, 600);
-    let fen = win(&cluster, "a1", 1);
+    let fen = cluster.win_and_open("a1", "a1", &cluster.user(1)).fen;
     let reconcile = |options: &str| cluster.types(&format!("reconcile run --build BUILD {options}"), &build);
     let credited = eventually("it is settled", || Some(reconcile("--credit")).filter(|ran| ran.code == 0));
     credited.says(0, &["nothing of it is paid until `hongbao reconcile run --release`"]);
@@ -95,6 +86,6 @@ fn credited_money_is_paid_only_after_its_release_which_fixes_the_deadline() {
     assert_eq!(again["payouts"]["released_fen"], fen);
     reconcile("--release --deadline 2099-01-01T00:00").says(4, &["the first release fixed"]);
 
-    win(&cluster, "a1", 2);
+    cluster.win_and_open("a1", "a1", &cluster.user(2));
     reconcile("--follow --ceiling 0.01").says(7, &["exceed the ceiling of 0.01 yuan"]);
 }

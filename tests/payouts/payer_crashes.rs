@@ -42,19 +42,17 @@ impl PayingEvent {
     }
 
     /// Lets a new user win and open a packet.
-    fn win(&mut self) {
+    fn add_winner(&mut self) {
         let user = self.told.len() as u64 + 1;
         let token = self.cluster.user(user);
-        let ticket = self.cluster.ticket("a1", &token);
-        let opened = || self.cluster.open("a1", &token, &ticket).1["amount_fen"].as_u64();
-        let fen = eventually("the packet is opened", opened);
+        let fen = self.cluster.win_and_open("a1", "a1", &token).fen;
         self.told.insert(user.to_string(), fen);
     }
 
     /// Lets a user win, and waits until the tap holds this leg of that order's call.
     fn reach(&mut self, call: &'static str, leg: Leg) -> Held {
         let caught = self.tap.hold(call, leg);
-        self.win();
+        self.add_winner();
         eventually("the order reaches its step", || caught.try_recv().ok())
     }
 
@@ -83,7 +81,7 @@ impl PayingEvent {
     fn kill_before_the_order_is_stored(&mut self) {
         let payer = self.payer();
         self.cluster.run("payout pause --yes --reason test").expect(0);
-        self.win();
+        self.add_winner();
         eventually("the packet is released", || (self.sum("released_fen") == self.won_fen()).then_some(()));
         self.cluster.kill(&payer);
         self.cluster.run("payout resume --yes --reason test").expect(0);

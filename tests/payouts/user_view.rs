@@ -4,6 +4,7 @@ use std::fs;
 use std::path::Path;
 
 use serde_json::{Value, json};
+use tests::event::Opened;
 use tests::payouts::{OPENID, Phone, begin, close_and_release, cluster_paying_through, succeed};
 use tests::providers::wechat_server::WechatServer;
 use tests::{DevCluster, NODES, Ran, eventually, free_base_port, hongbao, path};
@@ -27,7 +28,7 @@ fn a_cluster_without_payouts_says_so_and_lists_packets_without_progress() {
     let cluster = DevCluster::up_in(dir, &["--base-port", &free_base_port().to_string(), "--no-payouts"]);
     begin(&cluster, "gala");
     let phone = Phone::of(&cluster, "7");
-    let (packet, _) = phone.win(&cluster);
+    let packet = cluster.win_and_open("a1", "a1", &phone.token).packet;
 
     for request in ["GET /v1/payout", "POST /v1/payout"] {
         let payout = phone.until(&cluster, request, "/enabled", false);
@@ -44,7 +45,7 @@ fn user_and_support_follow_a_packet_into_the_wallet() {
     let support = viewer(&cluster);
     let build = begin(&cluster, "gala");
     let phone = Phone::of(&cluster, OPENID);
-    let (packet, fen) = phone.win(&cluster);
+    let Opened { packet, fen, .. } = cluster.win_and_open("a1", "a1", &phone.token);
     let user_show = format!("user show {OPENID}");
     support(&user_show).says(0, &["Finance has not begun to pay"]);
 
@@ -76,7 +77,7 @@ fn money_is_withdrawn_after_the_refund_a_restart_and_the_start_of_the_next_event
     let mut cluster = cluster_paying_through(&wechat);
     let build = begin(&cluster, "gala");
     let phone = Phone::of(&cluster, OPENID);
-    let (_, fen) = phone.win(&cluster);
+    let fen = cluster.win_and_open("a1", "a1", &phone.token).fen;
     close_and_release(&cluster, &build);
     succeed(&cluster, "refund run --yes --build BUILD", &build);
     NODES.into_iter().for_each(|node| cluster.kill(node));

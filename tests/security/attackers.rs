@@ -186,7 +186,7 @@ impl AttackedEvent {
         cluster.begin(&build, 600);
         cluster.run("rules set finish_percent=1 pace_percent=10000 --yes").expect(0);
         let event = AttackedEvent { plan: Plan::read(&build), cluster, winners: Vec::new() };
-        AttackedEvent { winners: (1..=12).map(|user| event.win(user)).collect(), ..event }
+        AttackedEvent { winners: (1..=12).map(|user| event.winner(user)).collect(), ..event }
     }
 
     fn intruder(&self, role: NodeRole) -> Intruder {
@@ -195,7 +195,7 @@ impl AttackedEvent {
 
     /// Checks that those who won before an attack, and twelve after it, are paid, and that these forgeries are listed.
     fn users_get_what_they_won(&self, rejected: &[(&str, usize)]) {
-        let later: Vec<Winner> = (101..=112).map(|user| self.win(user)).collect();
+        let later: Vec<Winner> = (101..=112).map(|user| self.winner(user)).collect();
         let opened: BTreeMap<String, u64> =
             self.winners.iter().chain(&later).map(|winner| self.open(winner)).collect();
         assert_eq!(opened.len(), self.winners.len() + later.len(), "a packet went to two users");
@@ -214,7 +214,7 @@ impl AttackedEvent {
         }
     }
 
-    fn win(&self, user: u64) -> Winner {
+    fn winner(&self, user: u64) -> Winner {
         let token = self.cluster.user(user);
         let ticket = self.cluster.ticket(NODES[user as usize % NODES.len()], &token);
         Winner { user, token, ticket }
@@ -330,12 +330,12 @@ async fn the_books_are_written_without_a_command() {
     // Nor does a control node end an event that is open.
     let kv = event.intruder(NodeRole::Control).kv;
     let node = "b2".parse().expect("a node");
-    let mut event = access::records::event(&kv).await.expect("nodes read it").expect("it is active");
-    event.record.state = ticket::control::EventState::Ended;
-    event.record.steering.version += 1;
-    refused(kv.put(EVENT_KEY.as_bytes(), &encode(&event.record)).await);
+    let mut stored = access::records::event(&kv).await.expect("nodes read it").expect("it is active");
+    stored.record.state = ticket::control::EventState::Ended;
+    stored.record.steering.version += 1;
+    refused(kv.put(EVENT_KEY.as_bytes(), &encode(&stored.record)).await);
     let end = (access::lifecycle::Change::End, UnixMs(u64::MAX));
-    refused(access::records::change_event(&kv, node, end, Some(event.revision), &event.record).await);
+    refused(access::records::change_event(&kv, node, end, Some(stored.revision), &stored.record).await);
     event.users_get_what_they_won(&[]);
 }
 
@@ -365,7 +365,7 @@ async fn records_of_others_are_claimed() {
     let send = async |node, step| access::records::execute(&access.kv, node, build, step).await;
     let boot = Step::Boot { boot_epoch: 1, key: SigningKey::from_bytes([6; 32]).verifying_key() };
     assert_eq!(send(node, boot).await, Ok(Answer::Done), "he may start");
-    let event = access.kv.get(EVENT_KEY.as_bytes()).await.expect("nodes read it").expect("a record");
+    let stored = access.kv.get(EVENT_KEY.as_bytes()).await.expect("nodes read it").expect("a record");
     let mut written = 0;
     for claim in claims {
         let place = ClaimPlace::parse(build, &String::from_utf8_lossy(&claim.key)).expect("a place");
@@ -379,7 +379,7 @@ async fn records_of_others_are_claimed() {
         let place = ClaimPlace { generation: place.generation + 1, ..place };
         let record = ClaimRecord { node, boot_epoch: 1, ..theirs };
         refused(access.kv.put(place.key(build).as_bytes(), &encode(&record)).await);
-        let answer = send(node, Step::Claim { place, record, event_revision: event.mod_revision }).await;
+        let answer = send(node, Step::Claim { place, record, event_revision: stored.mod_revision }).await;
         written += u32::from(answer.expect("he may, in his own name") == Answer::Done);
     }
     assert!(written > 0, "all places are taken");
@@ -442,7 +442,7 @@ async fn steal_as_a_settler(event: &AttackedEvent) {
     event.cluster.run("switch set settling off --yes").expect(0);
     tokio::time::sleep(SWITCHED_WITHIN).await;
     for user in 201..=203 {
-        event.open(&event.win(user));
+        event.open(&event.winner(user));
     }
     let leased = settler.queue.lease(10, LEASE, Duration::from_secs(5)).await.expect("he may");
     let receipts: Vec<_> = leased.into_iter().map(|delivery| delivery.receipt).collect();

@@ -194,8 +194,7 @@ fn a_purge_takes_two_treasurers() {
     people.add(None, "ada", "treasurer", None);
     people.add(None, "bob", "treasurer", Some("ada"));
     let token = people.cluster.user(1);
-    let ticket = people.cluster.ticket("a1", &token);
-    eventually("it is opened", || (people.cluster.open("b1", &token, &ticket).0 == 200).then_some(()));
+    people.cluster.win_and_open("a1", "b1", &token);
     tests::clients::make_dead_letter(&people.cluster);
 
     let purge = "queue purge --reason rot --yes";

@@ -297,8 +297,7 @@ fn an_event_runs_on_certificates_that_openssl_has_issued_through_an_intermediate
     cluster.etcdctl("b1", "put greeting hello").expect(0);
     cluster.begin(&cluster.build("gala", &[]), 600);
     let token = cluster.user(7);
-    let ticket = cluster.ticket("a1", &token);
-    eventually("it is opened", || (cluster.open("c1", &token, &ticket).0 == 200).then_some(()));
+    cluster.win_and_open("a1", "c1", &token);
 }
 
 #[test]
@@ -318,6 +317,5 @@ fn etcdctl_and_curl_use_the_certificates_that_dev_env_names_and_users_shake_and_
 
     site.cluster.begin(&site.cluster.build("safe", &[]), 600);
     let token = site.cluster.user(7);
-    let ticket = site.cluster.ticket("a1", &token);
-    eventually("it is opened", || (site.cluster.open("c1", &token, &ticket).0 == 200).then_some(()));
+    site.cluster.win_and_open("a1", "c1", &token);
 }

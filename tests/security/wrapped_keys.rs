@@ -4,9 +4,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use serde_json::json;
 use tests::event::small_build;
-use tests::{Background, Endpoint, NODES, Ran, bearer, eventually, operate, path, program, run};
+use tests::{Background, Endpoint, NODES, Ran, eventually, operate, path, program, run};
 
 /// Makes an identity of age for the planner and for two nodes, and a token for the third.
 const SET_UP: &str = r#"
@@ -95,17 +94,6 @@ fn serve(home: &Path, node: &str) -> Command {
     command
 }
 
-/// Lets a user win at the node of his number, and open at the next.
-fn win_and_open(user: u32, token: &str, tls: &Path) {
-    let post = |net: u32, call: &str, body: &str| {
-        let edge = Endpoint { address: format!("127.78.{net}.1:7001"), tls: Some(tls.to_owned()) };
-        edge.ask(&format!("POST /v1/{call}"), &[&bearer(token)], body).json()
-    };
-    let ticket = eventually("a packet is won", || post(user, "shake", "{}").1.get("ticket").cloned());
-    let body = json!({ "ticket": ticket }).to_string();
-    eventually("it is opened", || (post(user % 3 + 1, "open", &body).0 == 200).then_some(()));
-}
-
 #[test]
 fn keys_that_age_or_a_token_wraps_run_an_event_and_a_copy_of_the_disks_shows_none() {
     let safe = tempfile::tempdir().expect("tempdir");
@@ -155,12 +143,11 @@ fn keys_that_age_or_a_token_wraps_run_an_event_and_a_copy_of_the_disks_shows_non
     fs::remove_file(safe.join("b1.id")).expect("removed");
 
     plans("deploy activate --start-in 0 --slot 600 --yes --build BUILD").expect(0);
+    let edge = |zone: u32| Endpoint { address: format!("127.78.{zone}.1:7001"), tls: Some(safe.join("eve")) };
     for user in 1..=3 {
-        win_and_open(
-            user,
-            plans(&format!("token issue --user {user}")).expect(0).out.trim(),
-            &safe.join("eve"),
-        );
+        let token = plans(&format!("token issue --user {user}")).expect(0).out;
+        let ticket = edge(user).ticket(token.trim());
+        edge(user % 3 + 1).open(token.trim(), &ticket);
     }
     eventually("they are credited", || {
         (plans("reconcile run --credit --build BUILD").code == 0).then_some(())

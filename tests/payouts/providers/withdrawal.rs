@@ -17,8 +17,7 @@ fn wechat_pay_gets_an_order_only_after_a_withdrawal_and_pays_it_after_the_confir
     let build = cluster.build("gala", &[]);
     cluster.begin(&build, SLOT_SECONDS);
     let token = cluster.run(&format!("token issue --user {OPENID}")).expect(0).out.trim().to_owned();
-    let ticket = cluster.ticket("a1", &token);
-    eventually("the packet is opened", || (cluster.open("a1", &token, &ticket).0 == 200).then_some(()));
+    cluster.win_and_open("a1", "a1", &token);
     let purse_with = |field: &str, is_wanted: &dyn Fn(&Value) -> bool| {
         let (_, answer) = cluster.ask(EDGE, "GET /v1/payout", &[&bearer(&token)], "").json();
         Some(answer["purses"][0].clone()).filter(|purse| is_wanted(&purse[field]))
