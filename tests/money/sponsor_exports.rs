@@ -95,7 +95,7 @@ impl EndedEvent {
         assert_eq!(fen("Due to you in all"), FUNDED_FEN - opened);
 
         let page = fs::read_to_string(folder.join("sponsor-1.html")).expect("the page");
-        assert!(page.contains("&lt;script&gt;"), "{page}");
+        assert!(page.contains("&#60;script&#62;"), "{page}");
         assert!(page.contains("<td>6,000.00<td>3,000"), "{page}");
         assert!(!page.contains("<script"), "{page}");
         assert!(!page.contains(OTHER_SPONSOR), "{page}");

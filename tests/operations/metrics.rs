@@ -13,7 +13,7 @@ use replica::identity::STATE_DIR;
 use tests::{DevCluster, NODES, eventually, here, run_with_input};
 
 const ALERTS: &str = "../deploy/alerts";
-const PAGE: &str = "../docs/operating/metrics.md";
+const PAGE: &str = "../docs/reference/metrics.md";
 
 fn read(file: &str) -> String {
     std::fs::read_to_string(here().join(file)).unwrap_or_else(|error| panic!("{file}: {error}"))
