@@ -26,7 +26,6 @@ mod money;
 mod money_snapshot;
 mod moves;
 mod nodes;
-mod payments_file;
 mod payout;
 mod people;
 pub(crate) mod plan;
@@ -195,7 +194,7 @@ enum Command {
     #[command(subcommand)]
     Person(people::PersonCommand),
     /// List the last hour's requests for a second treasurer's approval
-    Approvals(connection::Target),
+    Approvals(shell::options::Target),
     /// Approve another treasurer's request
     Approve(people::Approve),
     /// Read, verify and export the journal of commands

@@ -168,7 +168,7 @@ impl Target {
 }
 
 /// Returns a partition key or a route that `fits` a data group or a queue partition.
-pub(crate) fn key_where(fits: impl Fn(&[u8]) -> bool) -> Bytes {
+pub fn key_where(fits: impl Fn(&[u8]) -> bool) -> Bytes {
     let mut keys = (0..PARTITIONS_TRIED_MAX).map(|number| Bytes::copy_from_slice(&number.to_be_bytes()));
     keys.find(|key| fits(key)).expect("so many keys miss no group")
 }

@@ -17,7 +17,7 @@
 //! find messages that are not opens. The exceptions are `link`, `shake` and `win`, which use up a dev
 //! cluster's event if it is named.
 
-pub(crate) mod capacity;
+pub mod capacity;
 mod child;
 mod churn;
 mod device;

@@ -15,7 +15,7 @@
 
 mod env;
 pub mod layout;
-pub(crate) mod nodes;
+pub mod nodes;
 pub(crate) mod party;
 mod payouts;
 pub mod process;

@@ -1,6 +1,8 @@
-//! Watches a running cluster. [`live`] keeps a picture of it, and [`console`] serves that picture as a page.
+//! Watches a running cluster. [`live`] keeps a picture of it. [`console`] serves that picture as a page, and
+//! [`screen`] formats it for a terminal.
 //!
 //! Invariant: nothing here changes the cluster.
 
 pub mod console;
 pub mod live;
+pub mod screen;

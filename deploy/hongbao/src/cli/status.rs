@@ -13,9 +13,8 @@ use admin::error::{ErrorKind, OpError, Result};
 use admin::money::payout::{self, BuildPayouts, PayoutsReport, unpaid};
 use admin::text::local_time;
 use clap::Args;
-use monitor::live::model::{
-    self, Lead, LinkState, Now, Observed, Picture, Problem, Records, Setting, Severity,
-};
+use monitor::live::model::{self, LinkState, Now, Observed, Picture, Problem, Records, Setting};
+use monitor::screen::{advice, lead_words};
 use node::cluster::{timekeeper, zones};
 use serde_json::json;
 use shell::options::Target;
@@ -118,26 +117,6 @@ async fn zone_problems(connected: &Connected, answers: &[(NodeId, Answer)], opti
     problems
 }
 
-/// Lists problems, each with its command below it.
-fn advice(problems: &[Problem]) -> String {
-    let lines = problems.iter().map(|problem| {
-        let label = if problem.severity == Severity::Critical { "problem" } else { "warning" };
-        let detail = problem.detail.as_ref().map(|detail| format!(" ({detail})")).unwrap_or_default();
-        let place = problem.machine.map(|node| format!("    # on the machine of {node}")).unwrap_or_default();
-        format!("{label}: {}{detail}\n    {}{place}", problem.en, problem.command)
-    });
-    lines.collect::<Vec<_>>().join("\n")
-}
-
-/// Names the stores that a node leads: `event, books (1 of 2)`.
-fn lead_words(leads: &[Lead]) -> String {
-    let words = leads.iter().map(|Lead { store, parts, of }| match parts == of {
-        true => (*store).to_owned(),
-        false => format!("{store} ({parts} of {of})"),
-    });
-    words.collect::<Vec<_>>().join(", ")
-}
-
 /// Returns a line for each warning about payouts; none if the cluster has no payouts, or is slow to say.
 async fn payout_lines(connected: &Connected) -> String {
     if connected.cluster.payout.is_none() {
@@ -234,8 +213,9 @@ fn programs(answers: &[(NodeId, Answer)]) -> String {
     let mut nodes_by_program: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for (node, answer) in answers {
         let Ok(report) = answer else { continue };
-        let program = report.program.as_ref().map_or_else(|| FIRST_RELEASE.to_owned(), Program::summary);
-        nodes_by_program.entry(program).or_default().push(node.to_string());
+        let program = report.program.as_ref().map(Program::corrected);
+        let summary = program.as_ref().map_or_else(|| FIRST_RELEASE.to_owned(), Program::summary);
+        nodes_by_program.entry(summary).or_default().push(node.to_string());
     }
     let line = |(program, nodes): (String, Vec<String>)| format!("\n{}: hongbao {program}", nodes.join(", "));
     nodes_by_program.into_iter().map(line).collect()

@@ -34,7 +34,7 @@ use world::text::grouped;
 use super::load::{LoadArgs, Measured, closed_loop, with_server_time};
 use super::stage::{SLOT, Setting, Stage, on_stage};
 
-pub(crate) const SECONDS: u64 = 8;
+pub const SECONDS: u64 = 8;
 /// Longest measured time of an operation, in seconds. Shakes and connections fit in the slot together.
 const SECONDS_MAX: u64 = 20;
 const _: () = assert!(2 * SECONDS_MAX + 10 <= SLOT.as_secs(), "nobody wins after the slot");
@@ -49,7 +49,7 @@ const CALLS_MAX: u32 = 768;
 const USERS_PER_CALLER: u64 = 64;
 
 #[derive(Clone, Debug, Args)]
-pub(crate) struct CapacityArgs {
+pub struct CapacityArgs {
     /// Use this directory instead of a temporary one; choose a disk like the nodes'
     #[arg(long)]
     dir: Option<PathBuf>,

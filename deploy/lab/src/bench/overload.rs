@@ -57,7 +57,7 @@ const RECOVERED_WITHIN: Duration = Duration::from_secs(20);
 const ANSWER_WITHIN: Duration = Duration::from_secs(3);
 
 #[derive(Clone, Debug, Args)]
-pub(crate) struct OverloadArgs {
+pub struct OverloadArgs {
     /// Offered load, as a multiple of what the nodes can serve
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(2..=10))]
     times: u32,

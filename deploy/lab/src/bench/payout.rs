@@ -41,7 +41,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(200);
 const PATIENCE: Duration = Duration::from_secs(120);
 
 #[derive(Clone, Debug, Args)]
-pub(crate) struct PayoutArgs {
+pub struct PayoutArgs {
     /// Users in the backlog, each with one order
     #[arg(long, default_value_t = 50_000, value_parser = clap::value_parser!(u64).range(1..=10_000_000))]
     orders: u64,

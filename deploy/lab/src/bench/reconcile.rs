@@ -31,7 +31,7 @@ use super::stage::{Stage, on_stage_of};
 use crate::dev::process::peak_resident_bytes;
 
 #[derive(Clone, Debug, Args)]
-pub(crate) struct ReconcileArgs {
+pub struct ReconcileArgs {
     /// Opened packets to reconcile; each user has three
     #[arg(long, default_value_t = 100_000, value_parser = clap::value_parser!(u64).range(1..=1_000_000_000))]
     rows: u64,

@@ -56,7 +56,7 @@ const SETTLED_WITHIN: Duration = Duration::from_secs(120);
 const LOOK_EVERY: Duration = Duration::from_millis(200);
 
 #[derive(Clone, Debug, Args)]
-pub(crate) struct ScaleArgs {
+pub struct ScaleArgs {
     /// Sizes of the clusters: nodes in all three zones together
     #[arg(long, value_delimiter = ',', default_value = "3,9,30", value_parser = clap::value_parser!(u8).range(3..=NODES_MAX))]
     nodes: Vec<u8>,

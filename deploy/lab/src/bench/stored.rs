@@ -36,7 +36,7 @@ use crate::dev::process::peak_resident_bytes;
 const PADDED_PER_SECOND_MIN: u64 = 50_000;
 
 #[derive(Clone, Debug, Args)]
-pub(crate) struct StoredArgs {
+pub struct StoredArgs {
     /// Packets to open in each step, rounded up to three for each user
     #[arg(long, default_value_t = 600_000, value_parser = clap::value_parser!(u64).range(3..=100_000_000))]
     packets: u64,

@@ -32,7 +32,7 @@ pub(crate) const NODES: [&str; 3] = ["a1", "b1", "c1"];
 const WORKERS: &str = "TOKIO_WORKER_THREADS";
 
 #[derive(Debug)]
-pub(crate) struct DevDir(ClusterDir);
+pub struct DevDir(ClusterDir);
 
 impl Deref for DevDir {
     type Target = ClusterDir;

@@ -15,17 +15,17 @@ use super::layout::{DevDir, check_free};
 use super::{LOOK_EVERY, SERVING_WITHIN, STOP_WITHIN, health, process, start_node};
 
 /// Returns true if `dev up` has run the nodes in this directory.
-pub(crate) fn runs_in(dir: &ClusterDir) -> bool {
+pub fn runs_in(dir: &ClusterDir) -> bool {
     dir.path().join(process::LOCK_FILE).exists()
 }
 
 /// Checks that a new node can listen on this machine. `Conflict` if a port is in use.
-pub(crate) fn check_ports(node: &Node) -> Result<()> {
+pub fn check_ports(node: &Node) -> Result<()> {
     node.addresses().try_for_each(check_free)
 }
 
 /// Starts a node, and waits until it answers. It may still lack the event's keys and files.
-pub(crate) async fn start(dir: &Path, id: NodeId) -> Result<()> {
+pub async fn start(dir: &Path, id: NodeId) -> Result<()> {
     start_node(dir, id)?;
     let dev = DevDir::load(dir)?;
     let cluster = dev.cluster()?;
@@ -42,7 +42,7 @@ pub(crate) async fn start(dir: &Path, id: NodeId) -> Result<()> {
 }
 
 /// Stops a node if it runs, and waits until its process is gone.
-pub(crate) async fn stop(dir: &Path, id: NodeId) -> Result<()> {
+pub async fn stop(dir: &Path, id: NodeId) -> Result<()> {
     let dev = DevDir::load(dir)?;
     let _lock = process::lock(dir)?;
     let Some(pid) = dev.running(id) else { return Ok(()) };

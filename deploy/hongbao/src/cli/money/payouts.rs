@@ -46,7 +46,7 @@ impl Payouts {
                 let released = packets(released.packets, released.fen.get());
                 lines.push(format!("{released} released for payment ({})", terms_text(terms, zone)));
                 if left.count > 0 {
-                    let why = if is_at_ceiling {
+                    let why = if *is_at_ceiling {
                         "more was opened than the approved report showed; repeat the command"
                     } else {
                         "the report does not confirm them, or their users' purses are blocked"

@@ -1,29 +1,16 @@
 //! `hongbao status --watch`: shows the console's picture in a terminal, once a second.
-//!
-//! Problems come last, so that they stay visible in a window that is too short.
 
 use std::io::{self, IsTerminal};
 use std::time::Duration;
 
 use admin::error::Result;
-use admin::text::local_time;
 use monitor::live::Live;
-use monitor::live::model::{
-    Amended, Figure, Freshness, LinkState, LinkView, Money, NodeState, Picture, Rates, SlotState, SlotView,
-    ZoneState, ZoneView,
-};
+use monitor::screen::show;
 use shell::options::Target;
-use shell::output::{Format, print_line, table};
+use shell::output::{Format, print_line};
 use shell::pipes;
-use ticket::money::yuan;
-use world::UnixMs;
-use world::text::{grouped, printable};
-
-use super::{advice, lead_words};
 
 const DRAW_EVERY: Duration = Duration::from_secs(1);
-const SLOTS_MAX: usize = 3;
-const COMMANDS_MAX: usize = 3;
 const CURSOR_HOME: &str = "\x1b[H";
 const ERASE_LINE: &str = "\x1b[K";
 const ERASE_BELOW: &str = "\x1b[J";
@@ -49,156 +36,4 @@ pub(super) async fn run(target: &Target, format: Format) -> Result<()> {
 /// Writes a screen over the previous one. Erasing that first would flicker.
 fn over_the_last(screen: &str) -> String {
     format!("{CURSOR_HOME}{}{ERASE_BELOW}", screen.replace('\n', &format!("{ERASE_LINE}\n")))
-}
-
-fn show(picture: &Picture) -> String {
-    let timezone = picture.event.value.as_ref().map_or("", |event| &event.timezone);
-    let time = |at: UnixMs| local_time(at, timezone);
-    let event = figure(&picture.event, |event| {
-        let amended = event.amended.as_ref().map(|Amended { count, at_ms, scheme }| {
-            format!("; scheme {scheme}, amendment {count} since {}", time(*at_ms))
-        });
-        format!("{} is {}{}", event.id, event.state.name(), amended.unwrap_or_default())
-    });
-    let queue = figure(&picture.queue, |queue| {
-        let oldest_s = queue.oldest_age_ms / 1_000;
-        format!(
-            "{} opens wait, the oldest for {oldest_s} s; {} dead",
-            grouped(queue.depth),
-            grouped(queue.dead)
-        )
-    });
-    let rules = figure(&picture.rules, |rules| {
-        let changed = rules.iter().filter(|rule| !rule.is_default);
-        let changed: Vec<String> = changed.map(|rule| format!("{}={}", rule.key, rule.value)).collect();
-        if changed.is_empty() { "all at their defaults".to_owned() } else { changed.join(" ") }
-    });
-    let commands = figure(&picture.commands, |commands| {
-        let lines = commands.iter().take(COMMANDS_MAX).map(|command| {
-            format!("{}  {}: {} ({})", time(command.at_ms), command.by, command.action, command.outcome)
-        });
-        lines
-            .reduce(|newer, older| format!("{newer}\n          {older}"))
-            .unwrap_or_else(|| "none".to_owned())
-    });
-    let links: Vec<String> = picture.links.iter().map(link).collect();
-    let problems =
-        if picture.problems.is_empty() { "No problems.".to_owned() } else { advice(&picture.problems) };
-    let lines = [
-        format!("cluster   {} at {}", picture.cluster, time(picture.now_ms)),
-        format!("event     {event}"),
-        zones(picture),
-        format!("links     {}", links.join(", ")),
-        format!("queue     {queue}"),
-        format!("slots     {}", figure(&picture.slots, |views| slots(views))),
-        format!("money     {}", figure(&picture.money, money)),
-        format!("rules     {rules}"),
-        format!("commands  {commands}"),
-        format!("\n{problems}"),
-    ];
-    printable(&lines.join("\n"))
-}
-
-/// Formats a figure, and says if it is stale or missing.
-fn figure<T>(figure: &Figure<T>, show: impl FnOnce(&T) -> String) -> String {
-    let why = figure.why.as_deref().unwrap_or_default();
-    let age_s = figure.age_ms.unwrap_or_default() / 1_000;
-    match (figure.freshness, &figure.value) {
-        (Freshness::Denied, _) => format!("your credentials may not read this: {why}"),
-        (Freshness::Unsupported, _) => "the nodes are too old to report this".to_owned(),
-        (Freshness::Loading, _) => "loading".to_owned(),
-        (Freshness::Fresh, Some(value)) => show(value),
-        (Freshness::Fresh, None) => "none".to_owned(),
-        (Freshness::Stale, Some(value)) => format!("[STALE, {age_s} s old] {}", show(value)),
-        (Freshness::Stale, None) => format!("unknown: {why}"),
-    }
-}
-
-fn zones(picture: &Picture) -> String {
-    let row = |name: String, state: String, nodes: String, rates: Option<Rates>, leads: String| {
-        let whole = |rate: f64| grouped(rate.round() as u64);
-        let rates =
-            rates.map(|rates| [whole(rates.shakes), whole(rates.opens), format!("{:.1}", rates.failures)]);
-        let [shakes, opens, failures] = rates.unwrap_or_default();
-        [name, state, nodes, shakes, opens, failures, leads]
-    };
-    let rows = picture.zones.iter().map(|zone| {
-        let serving = zone.nodes.iter().filter(|node| node.state == NodeState::Serving).count();
-        let nodes = format!("{serving} of {}", zone.nodes.len());
-        let leads: Vec<_> = zone.nodes.iter().flat_map(|node| node.leads.iter().copied()).collect();
-        row(zone.zone.to_string(), zone_state(zone), nodes, zone.rates, lead_words(&leads))
-    });
-    let all = row("all".to_owned(), String::new(), String::new(), picture.rates, String::new());
-    table(&["zone", "state", "nodes", "shakes/s", "opens/s", "failures/s", "leads"], rows.chain([all]))
-}
-
-fn zone_state(zone: &ZoneView) -> String {
-    let state = match zone.state {
-        ZoneState::Unknown => "loading",
-        ZoneState::Serving => "serving",
-        ZoneState::Partial => "PARTLY SERVING",
-        ZoneState::Waiting => "NOT SERVING",
-        ZoneState::CutOff => "CUT OFF",
-        ZoneState::Unseen => "NOT REACHED FROM HERE",
-        ZoneState::Lost => "DOWN",
-    };
-    let words =
-        [Some(state), zone.is_failed_over.then_some("failed over"), zone.is_drained.then_some("drained")];
-    words.into_iter().flatten().collect::<Vec<_>>().join(", ")
-}
-
-fn link(link: &LinkView) -> String {
-    let [one, other] = link.zones;
-    match (link.state, link.round_trip_ms) {
-        (LinkState::Up, Some(round_trip_ms)) => format!("{one}-{other} {round_trip_ms} ms"),
-        (LinkState::Down, _) => format!("{one}-{other} DOWN"),
-        _ => format!("{one}-{other} unknown"),
-    }
-}
-
-/// Lists the running or next slot between its neighbours.
-fn slots(slots: &[SlotView]) -> String {
-    let over = slots.iter().filter(|slot| slot.state == SlotState::Over).count();
-    let first = over.saturating_sub(1).min(slots.len().saturating_sub(SLOTS_MAX));
-    let lines = slots.iter().skip(first).take(SLOTS_MAX).map(|slot| {
-        let [given, due, planned] = [slot.given, slot.due, slot.planned].map(grouped);
-        match slot.state {
-            SlotState::ToCome => format!("{} is to come: {planned} packets", slot.id),
-            SlotState::Running => format!("{} is running: {given} given, {due} due, of {planned}", slot.id),
-            SlotState::Over => format!("{} is over: {given} given of {planned}", slot.id),
-        }
-    });
-    lines.collect::<Vec<_>>().join("\n          ")
-}
-
-fn money(Money { total, .. }: &Money) -> String {
-    let stages = [total.funded_fen, total.opened_fen, total.credited_fen, total.paid_fen, total.refunded_fen];
-    let [funded, opened, credited, paid, refunded] = stages.map(|fen| yuan(fen.get()));
-    format!("{funded} yuan funded, {opened} opened, {credited} credited, {paid} paid, {refunded} refunded")
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use monitor::live::model::tests::Scene;
-
-    #[test]
-    fn the_terminal_shows_a_lost_zone_with_its_command_and_marks_stale_figures() {
-        let mut scene = Scene::running();
-        scene.queue = None;
-        scene.pass(10, &["a1", "c1"]);
-        let screen = show(&scene.picture());
-        for expected in
-            ["DOWN", "a-b DOWN", "\n    hongbao zone failover b", "queue     [STALE, 10 s old] 7 opens"]
-        {
-            assert!(screen.contains(expected), "{expected:?} is not in\n{screen}");
-        }
-    }
-
-    #[test]
-    fn text_from_the_cluster_does_not_steer_the_terminal() {
-        let mut picture = Scene::running().picture();
-        picture.event.value.as_mut().expect("an event").id = "\x1b[2J".to_owned();
-        assert!(!show(&picture).contains('\x1b'));
-    }
 }
