@@ -1,7 +1,7 @@
 //! The program that runs in this process, as `--version` and a node's status describe it.
 //!
-//! Invariant: each format's number is the newest constant that its writer uses. The manual's installation
-//! page says what each format holds.
+//! Invariant: each format's number is the newest constant that its writer uses. `tests/release/formats.rs` finds
+//! those that are missing, and `docs/reference/formats.md` says what each holds.
 
 use std::sync::OnceLock;
 
@@ -17,18 +17,33 @@ pub fn set_commit(commit: &'static str) {
 /// Describes the program that runs.
 pub fn current() -> Program {
     let formats: [(&str, u32); _] = [
+        ("archive", payment::archive::FILE_FORMAT.into()),
+        ("checkpoint", payment::reconcile::CHECKPOINT_FORMAT),
         ("disk", replica::identity::FORMAT),
+        ("etcd_token", kvsvr::AUTH_TOKEN_FORMAT.into()),
         ("history", access::ticket_history::VERSION_WITH_PERIODS.into()),
-        ("layout", crate::cluster::layout::FORMAT),
-        ("manifest", ticket::manifest::MANIFEST_FORMAT_WITH_PERIODS),
+        ("instant_list", ticket::limits::INSTANT_LIST_FORMAT.into()),
+        ("journal", ticket::journal::FORMAT.into()),
+        ("key_file", ticket::keys::KEY_FILE_FORMAT.into()),
+        ("last_tickets", access::LAST_TICKETS_FORMAT.into()),
+        ("layout", crate::peers::layout::FORMAT),
+        ("link", access::LINK_FORMAT),
+        ("manifest", ticket::manifest::MANIFEST_FORMAT_AMENDED),
         ("opening", ticket::opening::NAMED_OPENING_FORMAT.into()),
+        ("payout_sums", payment::payout::sums::FORMAT.into()),
+        ("placement", ticket::control::FORMAT),
+        ("purse", payment::payout::purse::FORMAT.into()),
         ("queue", queue::STORED_FORMAT.into()),
         ("raft_log", replica::codec::FORMAT.into()),
         ("record", ticket::control::FORMAT),
+        ("rejection", payment::rejection::FORMAT.into()),
+        ("report", payment::reconcile::report::FORMAT),
         ("row", payment::row::NAMED_FORMAT.into()),
         ("sessions", ticket::limits::SESSIONS_FORMAT),
+        ("slot_keys", ticket::keys::slots::FORMAT_AMENDED.into()),
         ("snapshot", kvsvr::snapshot::FORMAT.into()),
         ("store", kvsvr::machine::control::STORED_FORMAT.into()),
+        ("terms", admin::money::release::TERMS_FORMAT),
         ("ticket", ticket::seal::SEAL_VERSION.into()),
         ("ticket_file", ticket::file::FILE_VERSION.into()),
         ("token", ticket::token::NAMED_VERSION.into()),
