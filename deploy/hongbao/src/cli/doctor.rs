@@ -136,7 +136,8 @@ pub(super) async fn run(Doctor { target, build }: Doctor, format: Format) -> Res
     if !reports.is_empty() {
         let own = cluster.tls(PERSON, false)?.map(|tls| tls.expires());
         check_reports(&mut checks, &reports, own, now);
-        let programs: Vec<_> = reports.iter().map(|(node, report)| (*node, report.program.clone())).collect();
+        let program_of = |report: &NodeReport| report.program.as_ref().map(Program::corrected);
+        let programs: Vec<_> = reports.iter().map(|(node, report)| (*node, program_of(report))).collect();
         check_programs(&mut checks, &programs, &node::health::program::current());
         let mut nodes = cluster.nodes.clone();
         nodes.retain(|node| reports.iter().any(|(id, _)| *id == node.id));
