@@ -1,11 +1,15 @@
-//! The current program reads what release 0.1.0 wrote, and keeps its names. `tests/release/README.md`
+//! The current program reads what earlier releases wrote, and keeps their names. `tests/release/README.md`
 //! describes the samples.
 //!
 //! Invariant: the samples never change. When a test fails here, an upgrade would break for somebody.
 
 mod files;
+mod formats;
 mod migration;
 mod names;
+mod past_events;
+mod paths;
+mod payouts;
 mod rolling;
 mod running;
 mod samples;

@@ -1,11 +1,11 @@
-//! Build, report and snapshots of the release, read years later.
+//! Build, report and snapshots of each release, read years later.
 
 use std::fs;
 
 use serde_json::Value;
 use tests::{NODES, hongbao, path, within};
 
-use super::samples::{ADMIN, OldCluster, PATIENCE, fen_of, opened_packets, sample, unpack};
+use super::samples::{ADMIN, OldCluster, PATIENCE, Release, fen_of, opened_packets};
 
 fn check_keys(cluster: &OldCluster) {
     for node in NODES {
@@ -19,33 +19,47 @@ fn check_keys(cluster: &OldCluster) {
 #[test]
 fn every_record_of_the_build_verifies() {
     let dir = tempfile::tempdir().expect("a temporary directory");
-    let build = unpack("build", dir.path());
+    let build = Release::V0_1.unpack("build", dir.path());
     hongbao(&["plan", "verify", path(&build), "--full"]).says(0, &["600", "1,778.00"]);
 }
 
 #[test]
-fn the_signed_report_verifies_until_it_is_altered() {
+fn every_record_of_the_amended_build_verifies() {
     let dir = tempfile::tempdir().expect("a temporary directory");
-    let key = unpack("build", dir.path()).join("keys/sign.pub");
+    let build = Release::V0_2.unpack("build", dir.path());
+    hongbao(&["plan", "verify", path(&build), "--full"]).says(0, &["800", "2,178.00"]);
+    hongbao(&["plan", "diff", path(&build)]).says(0, &["Cedar Tea", "400.00"]);
+}
+
+#[test]
+fn the_signed_report_verifies_until_it_is_altered() {
+    Release::ALL.into_iter().for_each(check_report);
+}
+
+fn check_report(release: Release) {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let key = release.unpack("build", dir.path()).join("keys/sign.pub");
     let verify = |report: &str| hongbao(&["report", "verify", report, "--key", path(&key), "-o", "json"]);
-    let signed = fs::read_to_string(sample("report.json")).expect("readable");
+    let signed = release.read("report.json");
     let expected: Value = serde_json::from_str(&signed).expect("JSON");
-    assert_eq!(verify(path(&sample("report.json"))).expect(0).json()["totals"], expected["totals"]);
+    assert_eq!(verify(path(&release.sample("report.json"))).expect(0).json()["totals"], expected["totals"]);
 
     let altered = dir.path().join("report.json");
     fs::write(&altered, signed.replace("Aurora", "Borora")).expect("written");
-    fs::copy(sample("report.json.sig"), dir.path().join("report.json.sig")).expect("copied");
+    fs::copy(release.sample("report.json.sig"), dir.path().join("report.json.sig")).expect("copied");
     verify(path(&altered)).expect(8);
 }
 
 #[test]
 fn the_kv_snapshot_restores_keys_with_their_history_and_leases() {
-    check_keys(&OldCluster::restore("kv"));
+    for release in Release::ALL {
+        check_keys(&OldCluster::restore(release, "kv"));
+    }
 }
 
 #[test]
 fn the_money_snapshot_restores_an_event_that_ends_with_books_that_agree() {
-    let cluster = OldCluster::restore("money");
+    let cluster = OldCluster::restore(Release::V0_1, "money");
     let told = opened_packets(&cluster.event);
     let done = |line: &str| cluster.json(ADMIN, line);
     check_keys(&cluster);

@@ -17,9 +17,23 @@ INPUT = Path(__file__).parent / "input"
 DATA_KEY = re.compile(r"\d+|[abc]\d*|[0-9a-f]{12,}")
 #: gRPC codes for a method that does not exist: the peers port says "denied", the others "unimplemented".
 GRPC_UNKNOWN_METHOD = ("7", "12")
+#: Whether a rebalance moves anything depends on the elections before it, and the other answer is documentation.
+UNPINNED_ANSWERS = ("/v1/rebalance", "/v1/openapi.json")
+#: Names that a run shows only by chance: they depend on elections, on timing, or on which packets were won.
+BY_CHANCE = (
+    "/v1/members .leads[]",
+    "/v1/packets?events=all .won",
+    "payout retry .skipped[]",
+    "zone undrain .left[]",
+    "zone undrain .moved[]",
+    ".troubles[]",
+)
 #: A value for every rule of a running event.
 RULES = {
     "claims_per_user_max": "1",
+    "claims_per_user_per_day_max": "1",
+    "claims_per_user_per_slot_max": "1",
+    "claims_per_user_per_sponsor_max": "1",
     "degrade": "L1",
     "exposures.aurora": "5",
     "finish_percent": "50",
@@ -33,6 +47,7 @@ RULES = {
     "shows.page": "video",
     "shows.picture": "video",
     "shows.video": "logo",
+    "sponsor.1001": "stopped",
     "switch.opens": "off",
     "switch.packets": "off",
     "switch.pages": "off",
@@ -72,7 +87,7 @@ class Names:
         """Returns the list. A field that was seen with a value is not listed as null, too."""
         typed = {line.rpartition(" : ")[0] for line in self.lines if not line.endswith(" : null")}
         kept = (line for line in self.lines if line.removesuffix(" : null") not in typed)
-        return "".join(f"{line}\n" for line in sorted(kept))
+        return "".join(f"{line}\n" for line in sorted(kept) if not any(name in line for name in BY_CHANCE))
 
     def note_json(self, place: str, value: Any) -> None:
         """Notes the fields of an output or an answer."""
@@ -98,9 +113,14 @@ class Names:
             flag = re.match(r"\s*cand (-\S+)", line)
             if flag and flag[1] not in ("-h", "--help"):
                 self.lines.add(f"flag {command} {flag[1]}")
-        for command in ("serve", "status", "kv snapshot save"):
+        for command in ("", "serve", "status", "kv snapshot save"):
             text = self.cluster.run(f"{command} --help").stdout
             self.lines.update(f"setting environment {name}" for name in re.findall(r"HONGBAO_[A-Z_]+", text))
+
+    def note_keys(self, file: str, text: str) -> None:
+        """Notes the keys of a TOML file that the program has accepted."""
+        keys = fields(tomllib.loads(text))
+        self.lines.update(f"setting {file} {path}" for path, _ in keys if not path.endswith("[]"))
 
     def note_settings(self) -> None:
         """Has the program read every key and every rule. It refuses one that it does not know."""
@@ -108,12 +128,13 @@ class Names:
         text = (INPUT / "cluster.toml").read_text()
         text = text.replace("SESSION_KEY", own["session_public_key"].strip())
         text = text.replace("RESOURCE_KEY", own["resource_public_key"].strip())
-        (self.cluster.work / "every-key.toml").write_text(text)
-        self.cluster.run("token issue --user 1 --cluster every-key.toml --key cluster/secrets/session.key")
+        for backend in sorted((INPUT / "payout").iterdir()):
+            settings = text + backend.read_text()
+            (self.cluster.work / "every-key.toml").write_text(settings)
+            self.cluster.run("token issue --user 1 --cluster every-key.toml --key cluster/secrets/session.key")
+            self.note_keys("cluster.toml", settings)
         self.cluster.run("plan check --budget input/budget.csv --script input/script.toml")
-        for file in ("cluster.toml", "script.toml"):
-            keys = fields(tomllib.loads((INPUT / file).read_text()))
-            self.lines.update(f"setting {file} {path}" for path, _ in keys if not path.endswith("[]"))
+        self.note_keys("script.toml", (INPUT / "script.toml").read_text())
         columns = (INPUT / "budget.csv").read_text().splitlines()[0].split(",")
         self.lines.update(f"setting budget.csv {column}" for column in columns)
         rules = " ".join(f"{key}={value}" for key, value in RULES.items())
@@ -154,8 +175,7 @@ class Names:
                 continue
             self.lines.add(f"route {route}")
             body = answer.json()
-            # Whether a rebalance moves anything depends on the elections before it.
-            if answer.status == 200 and path != "/v1/rebalance":
+            if answer.status == 200 and path not in UNPINNED_ANSWERS:
                 self.note_json(route, body)
             elif answer.status != 200 and port == "admin" and body:
                 self.note_json("admin refusal", body)

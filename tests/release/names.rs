@@ -1,4 +1,4 @@
-//! Commands, flags, routes, JSON fields, settings and metrics of the release are still there. New ones are welcome.
+//! Commands, flags, routes, JSON fields, settings and metrics of each release are still there. New ones are welcome.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -6,7 +6,7 @@ use std::process::Command;
 
 use tests::{free_base_port, path, program, run};
 
-use super::samples::sample;
+use super::samples::Release;
 
 /// Reads a list: each name with the types that it was seen with. `null` says nothing about a type.
 fn parse(list: &str) -> BTreeMap<&str, BTreeSet<&str>> {
@@ -35,16 +35,17 @@ fn broken(pinned: &str, today: &str) -> Vec<String> {
 }
 
 #[test]
-fn every_name_of_the_release_is_still_there() {
+fn every_name_of_every_release_is_still_there() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let out = dir.path().join("today");
     let mut pin = Command::new("python3");
     pin.arg("-B").arg(tests::here().join("release/pin.py")).arg(program());
     pin.args([path(&out), "--names-only", "--base-port", &free_base_port().to_string()]);
+    pin.args(["--storage-port", &free_base_port().to_string()]);
     // The script makes its own false clock, and Python cannot sleep under one.
     run(pin.env_remove("LD_PRELOAD")).expect(0);
 
-    let pinned = fs::read_to_string(sample("names.txt")).expect("readable");
+    let pinned = Release::ALL.map(|release| release.read("names.txt")).concat();
     let today = fs::read_to_string(out.join("names.txt")).expect("written");
     let findings = broken(&pinned, &today);
     assert!(findings.is_empty(), "programs rely on these names; keep them:\n{}", findings.join("\n"));

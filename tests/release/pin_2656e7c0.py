@@ -15,7 +15,8 @@ from pathlib import Path
 from typing import Any
 
 from cluster import NODES, Cluster, Failure, wait_for
-from pin import HOST, pack
+from event import HOST
+from pin import pack
 
 BUILD = "--build build"
 BUDGET = """\

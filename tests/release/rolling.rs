@@ -1,8 +1,9 @@
-//! A cluster of release 0.1.0 is upgraded zone by zone while users open packets.
+//! A cluster of an earlier release is upgraded zone by zone while users open packets.
 //!
 //! Users behave like an app behind a balancer: they try the next zone if one does not answer or asks for a retry.
 //! Each ticket is opened first in another zone than the one that issued it, so it crosses between the versions.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -11,9 +12,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use tests::{DevCluster, Endpoint, NODES, Ran, bearer, eventually, free_base_port, here, path, run};
+use tests::{
+    Background, DevCluster, Endpoint, NODES, Ran, bearer, eventually, free_base_port, here, path, run,
+};
 
-use super::samples::text;
+use super::samples::{Release, list, text};
 
 const ORDERS: &str = "1,1,Aurora Soda,ESC-1,logo,18000,36000.00,0.50,5.00,lucky,,2016-01-25\n";
 const BUDGET_FEN: u64 = 3_600_000;
@@ -32,13 +35,15 @@ enum Version {
     New,
 }
 
-/// Returns the program of release 0.1.0.
-fn old_program() -> PathBuf {
-    run(&mut Command::new(here().join("../deploy/setup/release.sh"))).expect(0).out.trim().into()
+/// Returns the program of a release.
+fn program_of(release: Release) -> PathBuf {
+    let mut script = Command::new(here().join("../deploy/setup/release.sh"));
+    run(script.arg(release.version())).expect(0).out.trim().into()
 }
 
 struct Upgrade {
     cluster: DevCluster,
+    from: Release,
     old: PathBuf,
     build: PathBuf,
     /// `cluster.toml` as the old program wrote it.
@@ -47,8 +52,8 @@ struct Upgrade {
 
 impl Upgrade {
     /// Starts a cluster and its event with the old program alone.
-    fn begin() -> Upgrade {
-        let old = old_program();
+    fn begin(from: Release) -> Upgrade {
+        let old = program_of(from);
         let dir = tempfile::tempdir().expect("a temporary directory");
         let in_dir =
             |line: &str| run(Command::new(&old).args(line.split(' ')).current_dir(dir.path())).expect(0);
@@ -57,7 +62,7 @@ impl Upgrade {
         in_dir(&format!("dev up --dir {} --base-port {}", path(dir.path()), free_base_port()));
         let build = dir.path().join("build");
         let settings = fs::read_to_string(dir.path().join("cluster.toml")).expect("readable");
-        let upgrade = Upgrade { cluster: DevCluster::up_in(dir, &[]), old, build, settings };
+        let upgrade = Upgrade { cluster: DevCluster::up_in(dir, &[]), from, old, build, settings };
         for line in ["keys", "push", "activate --start-in 1 --slot 1800 --yes"] {
             upgrade.run_old(&format!("deploy {line} --build {}", path(&upgrade.build))).expect(0);
         }
@@ -68,7 +73,7 @@ impl Upgrade {
         run(Command::new(&self.old).args(line.split(' ')).args(["--dir", self.cluster.dir()]))
     }
 
-    /// Restarts a zone as the manual says. Only the new program gets settings with payouts.
+    /// Restarts a zone as the manual says. Release 0.1.0 cannot read settings with payouts.
     fn restart(&mut self, node: &str, version: Version) {
         let zone = &node[..1];
         eventually("the zone is drained", || {
@@ -80,7 +85,9 @@ impl Upgrade {
             fs::write(&file, &self.settings).expect("written");
             self.run_old("dev up").expect(0);
         }
-        fs::write(&file, format!("{}{PAYOUT}", self.settings)).expect("written");
+        if self.from == Release::V0_1 {
+            fs::write(&file, format!("{}{PAYOUT}", self.settings)).expect("written");
+        }
         self.cluster.up_again();
         eventually("the cluster serves", || (self.cluster.run("status").code == 0).then_some(()));
         self.cluster.run(&format!("zone undrain {zone}")).expect(0);
@@ -89,12 +96,43 @@ impl Upgrade {
         assert_eq!(running == self.old, version == Version::Old, "{node} runs {}", running.display());
     }
 
-    /// Checks that names and payouts, which the old program cannot read, are refused.
+    /// Checks that names and payouts, which release 0.1.0 cannot read, are refused.
     fn check_features_wait(&self) {
         let named = self.cluster.run("token issue --user ada");
         assert_ne!(named.code, 0, "{}", named.out);
         assert!(named.err.contains("upgraded"), "{}", named.err);
         self.cluster.types(RELEASE, &self.build).says(7, &["without payouts", "Upgrade them first"]);
+    }
+
+    /// Checks that `status` and `doctor` tell release 0.2.0 from this program, although it misreports itself.
+    fn check_versions_are_named(&self) {
+        let new = concat!("hongbao ", env!("CARGO_PKG_VERSION"));
+        self.cluster.run("status").says(0, &["hongbao 0.2.0", new]);
+        self.run_old("status").says(0, &[new]);
+        let checks = self.cluster.run("doctor -o json").json()["checks"].take();
+        let line = |name: &str| list(&checks).iter().find(|line| line["check"] == name).expect("a check");
+        assert!(text(&line("versions")["detail"]).contains("it runs 0.2.0"), "{checks}");
+        assert_eq!(line("formats")["verdict"], "ok", "{checks}");
+    }
+
+    fn paid_fen(&self) -> u64 {
+        self.cluster.json("payout status")["builds"][0]["paid_fen"].as_u64().unwrap_or_default()
+    }
+
+    /// Checks that names are accepted, and that winners are still being paid.
+    fn check_features_work(&self) {
+        self.cluster.run("token issue --user ada").expect(0);
+        let before = self.paid_fen();
+        eventually("more is paid", || (self.paid_fen() > before).then_some(()));
+    }
+
+    /// Refunds the event, and compares its books with what users were told.
+    fn check_refund(&self, told_fen: u64) {
+        self.cluster.types("refund run --build BUILD --yes", &self.build).expect(0);
+        let report = eventually("a report", || self.report(""));
+        assert_eq!(report["verdict"], "clean", "{report}");
+        assert_eq!(report["totals"]["credited_fen"], told_fen);
+        assert_eq!(report["totals"]["refunded_fen"], BUDGET_FEN - told_fen);
     }
 
     fn report(&self, more: &str) -> Option<Value> {
@@ -138,7 +176,7 @@ impl Crowd {
     }
 
     fn play(&self, zone: usize, token: &str) {
-        let mut tickets = std::collections::BTreeSet::new();
+        let mut tickets = BTreeSet::new();
         while !self.is_over.load(Ordering::SeqCst) {
             std::thread::sleep(PAUSE);
             let shaken = self.post(zone, "/v1/shake", token, &json!({})).unwrap_or_default();
@@ -171,16 +209,17 @@ impl Crowd {
 }
 
 /// Sends the users home when the upgrade ends, also by a panic.
-struct Curtain<'c>(&'c Crowd);
+struct StopOnDrop<'c>(&'c Crowd);
 
-impl Drop for Curtain<'_> {
+impl Drop for StopOnDrop<'_> {
     fn drop(&mut self) {
         self.0.is_over.store(true, Ordering::SeqCst);
     }
 }
 
-/// Upgrades all zones under load, with one going back in between. Returns the fen of each opened packet.
-fn upgrade_under_load(upgrade: &mut Upgrade) -> Vec<u64> {
+/// Upgrades all zones under load, with one going back in between. `check_mixed` runs whenever the versions
+/// differ. Returns the fen of each packet that the users 1 to 3 opened.
+fn upgrade_under_load(upgrade: &mut Upgrade, check_mixed: impl Fn(&Upgrade)) -> [Vec<u64>; 3] {
     let cluster = &upgrade.cluster;
     let edges = NODES.map(|node| Endpoint { address: cluster.field(node, "edge"), tls: cluster.tls_dir() });
     let tokens = [1, 2, 3].map(|user| upgrade.run_old(&format!("token issue --user {user}")).expect(0).out);
@@ -191,7 +230,7 @@ fn upgrade_under_load(upgrade: &mut Upgrade) -> Vec<u64> {
         is_over: AtomicBool::new(false),
     };
     std::thread::scope(|scope| {
-        let _curtain = Curtain(&crowd);
+        let _stop = StopOnDrop(&crowd);
         for (zone, token) in tokens.iter().enumerate() {
             let crowd = &crowd;
             scope.spawn(move || crowd.play(zone, token.trim()));
@@ -201,20 +240,20 @@ fn upgrade_under_load(upgrade: &mut Upgrade) -> Vec<u64> {
         for (node, version) in mixed {
             upgrade.restart(node, version);
             crowd.await_opens();
-            upgrade.check_features_wait();
+            check_mixed(upgrade);
         }
         upgrade.restart("a1", Version::New);
         crowd.await_opens();
     });
     assert_eq!(crowd.failures.into_inner().expect("no user panics"), [""; 0]);
-    crowd.told.into_iter().flat_map(|told| told.into_inner().expect("no user panics")).collect()
+    crowd.told.map(|told| told.into_inner().expect("no user panics"))
 }
 
 #[test]
 #[ignore = "long: builds release 0.1.0, and restarts five zones under load"]
-fn zones_are_upgraded_and_taken_back_in_a_running_event_without_a_failed_open() {
-    let mut upgrade = Upgrade::begin();
-    let mut told = upgrade_under_load(&mut upgrade);
+fn zones_are_upgraded_from_0_1_0_and_taken_back_in_a_running_event_without_a_failed_open() {
+    let mut upgrade = Upgrade::begin(Release::V0_1);
+    let mut told = upgrade_under_load(&mut upgrade, Upgrade::check_features_wait).concat();
     let Upgrade { cluster, build, .. } = &upgrade;
 
     let issued = || Some(cluster.run("token issue --user ada -o json")).filter(|ran| ran.code == 0);
@@ -230,9 +269,34 @@ fn zones_are_upgraded_and_taken_back_in_a_running_event_without_a_failed_open() 
     });
     let released = cluster.types(RELEASE, build).expect(0).json();
     assert_eq!(released["released_now"]["fen"], told_fen, "{released}");
-    cluster.types("refund run --build BUILD --yes", build).expect(0);
-    let report = eventually("a report", || upgrade.report(""));
-    assert_eq!(report["verdict"], "clean", "{report}");
-    assert_eq!(report["totals"]["credited_fen"], told_fen);
-    assert_eq!(report["totals"]["refunded_fen"], BUDGET_FEN - told_fen);
+    upgrade.check_refund(told_fen);
+}
+
+#[test]
+#[ignore = "long: builds release 0.2.0, and restarts five zones under load"]
+fn zones_are_upgraded_from_0_2_0_and_taken_back_while_each_winner_is_paid_once() {
+    let mut upgrade = Upgrade::begin(Release::V0_2);
+    // Lost answers keep orders open, so that one version concludes what the other has sent.
+    upgrade.run_old("dev wallet faults --lose-answers 20").expect(0);
+    let mut follow = Command::new(&upgrade.old);
+    follow.args(["reconcile", "run", "--follow", "--build", path(&upgrade.build)]);
+    let follower = Background::start(follow.args(["--dir", upgrade.cluster.dir()]));
+    let told = upgrade_under_load(&mut upgrade, |mixed| {
+        mixed.check_versions_are_named();
+        mixed.check_features_work();
+    });
+    drop(follower);
+
+    let cluster = &upgrade.cluster;
+    let won: BTreeMap<String, u64> =
+        (1..).zip(&told).map(|(user, fen)| (format!("{user}"), fen.iter().sum())).collect();
+    let told_fen: u64 = won.values().sum();
+    cluster.run("dev wallet faults").expect(0);
+    cluster.run("deploy close --grace 0 --yes --event gala").expect(0);
+    eventually("all is released", || {
+        upgrade.report(" --release").filter(|report| report["totals"]["credited_fen"] == told_fen)
+    });
+    eventually("all is paid", || (upgrade.paid_fen() == told_fen).then_some(()));
+    assert_eq!(cluster.balances(), won);
+    upgrade.check_refund(told_fen);
 }

@@ -1,12 +1,9 @@
-//! The release's cluster was stopped in mid-event, and today's program goes on with it.
+//! A release's cluster was stopped in mid-event, and today's program goes on with it.
 
 use serde_json::{Value, json};
-use tests::{NODES, path, within};
+use tests::{NODES, within};
 
-use super::samples::{OldCluster, PATIENCE, fen_of, list, opened_packets, sample, text};
-
-const CLOSE: &str = "deploy close --grace 0 --yes --event gala";
-const RECONCILE: &str = "reconcile run --build build";
+use super::samples::{CLOSE, OldCluster, PATIENCE, RECONCILE, Release, fen_of, list, opened_packets, text};
 
 /// Returns `opened`, or the code of the refusal.
 fn outcome(answer: &Value) -> &str {
@@ -20,18 +17,9 @@ fn open_the_rest(cluster: &OldCluster, part: &str) -> Vec<Value> {
     packets.map(|(packet, node)| cluster.open(node, user, packet)).collect()
 }
 
-/// Waits until the books hold this many packets; returns the totals of a report without findings.
-fn settled(cluster: &OldCluster, packets: usize) -> Value {
-    within(PATIENCE, "the queue is settled", || {
-        let totals = cluster.json("ada", RECONCILE)["report"]["totals"].take();
-        let booked = totals["credited"].as_u64()? + totals["pending"].as_u64()?;
-        (booked == packets as u64).then_some(totals)
-    })
-}
-
 #[test]
-fn the_event_ends_with_books_that_agree_with_what_users_were_told() {
-    let cluster = OldCluster::start();
+fn the_event_of_0_1_0_ends_with_books_that_agree_with_what_users_were_told() {
+    let cluster = OldCluster::start(Release::V0_1);
     let mut told = opened_packets(&cluster.event);
     let in_state = |state: &str| told.iter().filter(|it| it["state"] == state).cloned().collect::<Vec<_>>();
     // While openings are queued the report is incomplete, and printed with an exit code.
@@ -59,7 +47,7 @@ fn the_event_ends_with_books_that_agree_with_what_users_were_told() {
     }
 
     cluster.json("eve", "switch set settling on --yes");
-    settled(&cluster, told.len());
+    cluster.await_settled("build", told.len());
     cluster.with_two(CLOSE);
     within(PATIENCE, "all is credited", || {
         let totals = cluster.with_two(&format!("{RECONCILE} --credit"))["report"]["totals"].take();
@@ -76,11 +64,10 @@ fn the_event_ends_with_books_that_agree_with_what_users_were_told() {
     assert_eq!(report["totals"]["refunded_fen"], budget_fen - fen_of(&told));
 }
 
-#[test]
-fn what_users_opened_under_the_release_counts_towards_their_limits() {
-    let cluster = OldCluster::start();
+/// Checks that what users opened under the release counts towards their limits.
+fn check_limits(cluster: &OldCluster) {
     let check = |part: &str, expected: &[&str]| {
-        let answers = open_the_rest(&cluster, part);
+        let answers = open_the_rest(cluster, part);
         assert_eq!(answers.iter().map(outcome).collect::<Vec<_>>(), expected, "{part}");
     };
     check("at_limit", &["limit_reached"]);
@@ -93,9 +80,8 @@ fn what_users_opened_under_the_release_counts_towards_their_limits() {
     assert_eq!(outcome(&cluster.open("c1", user, &won)), "limit_reached");
 }
 
-#[test]
-fn sessions_of_the_release_name_the_same_user_and_revoked_ones_stay_revoked() {
-    let cluster = OldCluster::start();
+/// Checks that the release's sessions name the same user, and revoked ones stay revoked.
+fn check_sessions(cluster: &OldCluster) {
     let ids = |packets: &Value| {
         let mut ids: Vec<String> = list(packets).iter().map(|it| it["packet_id"].to_string()).collect();
         ids.sort();
@@ -113,9 +99,8 @@ fn sessions_of_the_release_name_the_same_user_and_revoked_ones_stay_revoked() {
     }
 }
 
-#[test]
-fn shakes_honour_histories_and_last_tickets_of_the_release() {
-    let cluster = OldCluster::start();
+/// Checks that shakes honour the release's histories and last tickets.
+fn check_shakes(cluster: &OldCluster) {
     let user = cluster.user("full_history");
     let history = &list(&user["unopened"]).last().expect("a packet")["history"];
     // This user has shaken at a1 only. Without the history the user wins; with it, that ticket is withheld.
@@ -127,24 +112,29 @@ fn shakes_honour_histories_and_last_tickets_of_the_release() {
     assert_eq!(cluster.win("a1", text(&user["token"]))["ticket"], user["unopened"][0]["ticket"]);
 }
 
-#[test]
-fn people_keep_their_roles_and_their_journal_and_renew_an_open_request() {
-    let cluster = OldCluster::start();
+/// Checks that people keep their roles, their journal and their request to close the event.
+fn check_people(cluster: &OldCluster) {
     let request = text(&cluster.event["approvals"]["open"]);
     let listed = cluster.json("eve", "approvals").to_string();
     assert!(listed.contains(request), "{listed}");
     cluster.run("eve", CLOSE).expect(5);
     cluster.run("ada", CLOSE).expect(7);
     cluster.run("ada", &format!("approve {request} --yes")).expect(5);
-    // It names no build, so it is asked for anew.
-    cluster.run("bob", &format!("approve {request} --yes")).says(4, &["repeat the command"]);
-    cluster.with_two(CLOSE);
-    cluster.json("eve", &format!("audit verify {}", path(&sample("journal.jsonl"))));
+    let approved = cluster.run("bob", &format!("approve {request} --yes"));
+    if cluster.release == Release::V0_1 {
+        // Its requests name no build, so they are asked for anew.
+        approved.says(4, &["repeat the command"]);
+        cluster.with_two(CLOSE);
+    } else {
+        approved.expect(0);
+        cluster.json("ada", CLOSE);
+    }
+    cluster.copy_sample("journal.jsonl");
+    cluster.json("eve", "audit verify journal.jsonl");
 }
 
-#[test]
-fn keys_of_etcds_clients_and_published_resources_are_kept() {
-    let cluster = OldCluster::start();
+/// Checks that the keys of etcd's clients and the published resources are kept.
+fn check_keys_and_resources(cluster: &OldCluster) {
     let token = text(&cluster.user("at_limit")["token"]);
     for node in NODES {
         assert_eq!(cluster.etcdctl(node, "get a z"), "greeting\nsecond\nleased\nhere\n");
@@ -154,4 +144,24 @@ fn keys_of_etcds_clients_and_published_resources_are_kept() {
         assert_eq!(status, 200);
         assert!(picture.starts_with("<svg"), "{picture}");
     }
+}
+
+/// Runs the checks on one cluster, because its start takes most of the time. Those that change it come last.
+fn check_all_is_kept(release: Release) {
+    let cluster = OldCluster::start(release);
+    check_keys_and_resources(&cluster);
+    check_sessions(&cluster);
+    check_shakes(&cluster);
+    check_limits(&cluster);
+    check_people(&cluster);
+}
+
+#[test]
+fn users_people_and_etcds_clients_keep_what_they_had_under_0_1_0() {
+    check_all_is_kept(Release::V0_1);
+}
+
+#[test]
+fn users_people_and_etcds_clients_keep_what_they_had_under_0_2_0() {
+    check_all_is_kept(Release::V0_2);
 }

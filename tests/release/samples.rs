@@ -12,7 +12,6 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 use tests::{Endpoint, LIBFAKETIME, NODES, Ran, bearer, free_base_port, path, program, run, within};
 
-const RELEASE: &str = "0.1.0";
 /// Time after which a wait counts as a hang.
 pub const PATIENCE: Duration = Duration::from_secs(60);
 const STOPPED_FOR_SECONDS: i64 = 60;
@@ -20,30 +19,55 @@ const STOPPED_FOR_SECONDS: i64 = 60;
 const RESTORED_AFTER_SECONDS: i64 = 5 * 365 * 86_400;
 /// The person who has the cluster's own token.
 pub const ADMIN: &str = "admin";
+pub const CLOSE: &str = "deploy close --grace 0 --yes --event gala";
+pub const RECONCILE: &str = "reconcile run --build build";
 const PORTS_PER_NODE: usize = 10;
 const PORTS: [&str; 6] = ["peers", "edge", "link", "admin", "etcd", "raft"];
+/// The embedded wallet's port follows those of the first node.
+const WALLET_PORT_OFFSET: u16 = 6;
 const EXIT_UNAVAILABLE: i32 = 6;
 const EXIT_REFUSED: i32 = 7;
 const EXIT_UNKNOWN: i32 = 12;
 const TRY_AGAIN: u16 = 503;
 
-/// Returns the path of a sample.
-pub fn sample(name: &str) -> PathBuf {
-    tests::here().join("release").join(RELEASE).join(name)
+/// A release that has written samples.
+#[derive(Clone, Copy, PartialEq)]
+pub enum Release {
+    V0_1,
+    V0_2,
 }
 
-/// Reads what users and treasurers held when the cluster stopped.
-fn event() -> Value {
-    let text = fs::read_to_string(sample("event.json")).expect("the sample is readable");
-    serde_json::from_str(&text).expect("the sample is JSON")
-}
+impl Release {
+    pub const ALL: [Release; 2] = [Release::V0_1, Release::V0_2];
 
-/// Unpacks the folder `name` of the samples into `dir`; returns its path.
-pub fn unpack(name: &str, dir: &Path) -> PathBuf {
-    let archive = sample(&format!("{name}.tar.gz"));
-    let words = ["--extract", "--no-same-owner", "--file", path(&archive), "--directory", path(dir)];
-    run(Command::new("tar").args(words)).expect(0);
-    dir.join(name)
+    pub fn version(self) -> &'static str {
+        match self {
+            Release::V0_1 => "0.1.0",
+            Release::V0_2 => "0.2.0",
+        }
+    }
+
+    /// Returns the path of a sample.
+    pub fn sample(self, name: &str) -> PathBuf {
+        tests::here().join("release").join(self.version()).join(name)
+    }
+
+    pub fn read(self, name: &str) -> String {
+        fs::read_to_string(self.sample(name)).expect("the sample is readable")
+    }
+
+    /// Reads what users and treasurers held when the cluster stopped.
+    pub fn event(self) -> Value {
+        serde_json::from_str(&self.read("event.json")).expect("the sample is JSON")
+    }
+
+    /// Unpacks the folder `name` of the samples into `dir`; returns its path.
+    pub fn unpack(self, name: &str, dir: &Path) -> PathBuf {
+        let archive = self.sample(&format!("{name}.tar.gz"));
+        let words = ["--extract", "--no-same-owner", "--file", path(&archive), "--directory", path(dir)];
+        run(Command::new("tar").args(words)).expect(0);
+        dir.join(name)
+    }
 }
 
 pub fn text(value: &Value) -> &str {
@@ -98,54 +122,106 @@ impl FalseClock {
 pub struct OldCluster {
     home: TempDir,
     clock: FalseClock,
+    /// The cluster's folder in `home`.
+    dir: &'static str,
+    /// Ports of each zone's first node begin here.
     base_port: u16,
+    /// Ports of each zone's second node begin here.
+    storage_port: u16,
+    pub release: Release,
     pub event: Value,
 }
 
 impl OldCluster {
     /// Starts the nodes on the release's data directories, a minute after they stopped.
-    pub fn start() -> OldCluster {
-        let cluster = OldCluster::prepare(STOPPED_FOR_SECONDS);
-        let dir = unpack("cluster", cluster.home.path());
-        cluster.move_to_free_ports(&dir.join("cluster.toml"));
+    pub fn start(release: Release) -> OldCluster {
+        OldCluster::start_with(release, |_| {})
+    }
+
+    /// Does the same after a change of `cluster.toml`.
+    pub fn start_with(release: Release, change: fn(&mut toml::Table)) -> OldCluster {
+        let cluster = OldCluster::prepare(release, STOPPED_FOR_SECONDS);
+        cluster.unpack_on_free_ports(change);
         cluster.json(ADMIN, "dev up");
         cluster
     }
 
     /// Starts a new cluster with a single treasurer from the snapshot of `kv` or `money`, five years later.
-    pub fn restore(kind: &str) -> OldCluster {
-        let cluster = OldCluster::prepare(RESTORED_AFTER_SECONDS);
-        fs::copy(sample(&format!("{kind}.snapshot")), cluster.home.path().join("snapshot")).expect("copied");
-        cluster.json(ADMIN, &format!("{kind} snapshot restore snapshot --base-port {}", cluster.base_port));
-        cluster.json(ADMIN, "dev up");
+    pub fn restore(release: Release, kind: &str) -> OldCluster {
+        let cluster = OldCluster::prepare(release, RESTORED_AFTER_SECONDS);
+        cluster.start_from_snapshot(kind, &format!("--base-port {}", cluster.base_port));
         cluster
     }
 
-    fn prepare(seconds_later: i64) -> OldCluster {
-        let event = event();
-        let stopped_at = event["stopped_at"].as_i64().expect("seconds since 1970");
-        let home = tempfile::tempdir().expect("a temporary directory");
-        unpack("build", home.path());
-        let clock = FalseClock::showing(stopped_at + seconds_later);
-        OldCluster { home, clock, base_port: free_base_port(), event }
+    /// Starts a cluster from the money snapshot a minute after the stop, with the old settings and wallet.
+    pub fn restore_with_wallet(release: Release) -> OldCluster {
+        let mut cluster = OldCluster::prepare(release, STOPPED_FOR_SECONDS);
+        cluster.unpack_on_free_ports(|_| {});
+        cluster.dir = "restored";
+        cluster.start_from_snapshot("money", "--cluster cluster/cluster.toml");
+        cluster
     }
 
-    fn move_to_free_ports(&self, file: &Path) {
-        let mut settings: toml::Table = fs::read_to_string(file).expect("readable").parse().expect("TOML");
-        let nodes = settings["node"].as_array_mut().expect("nodes");
-        for (node, name) in nodes.iter_mut().zip(NODES) {
+    fn prepare(release: Release, seconds_later: i64) -> OldCluster {
+        let event = release.event();
+        let stopped_at = event["stopped_at"].as_i64().expect("seconds since 1970");
+        let home = tempfile::tempdir().expect("a temporary directory");
+        release.unpack("build", home.path());
+        let clock = FalseClock::showing(stopped_at + seconds_later);
+        let base_port = free_base_port();
+        let storage_port = free_base_port();
+        OldCluster { home, clock, dir: "cluster", base_port, storage_port, release, event }
+    }
+
+    fn start_from_snapshot(&self, kind: &str, options: &str) {
+        self.copy_sample(&format!("{kind}.snapshot"));
+        self.json(ADMIN, &format!("{kind} snapshot restore {kind}.snapshot {options}"));
+        self.json(ADMIN, "dev up");
+    }
+
+    fn unpack_on_free_ports(&self, change: fn(&mut toml::Table)) {
+        let file = self.release.unpack("cluster", self.home()).join("cluster.toml");
+        let mut settings: toml::Table = fs::read_to_string(&file).expect("readable").parse().expect("TOML");
+        for node in settings["node"].as_array_mut().expect("nodes") {
+            let id = node["id"].as_str().expect("an id").to_owned();
             for port in PORTS {
-                node[port] = self.endpoint(name, port).address.into();
+                if let Some(address) = node.get_mut(port) {
+                    *address = self.endpoint(&id, port).address.into();
+                }
             }
         }
+        if let Some(payout) = settings.get_mut("payout") {
+            let url = payout["url"].as_str().expect("a URL");
+            let (_, path) = url.trim_start_matches("http://").split_once('/').expect("a path");
+            payout["url"] = format!("http://127.0.0.1:{}/{path}", self.base_port + WALLET_PORT_OFFSET).into();
+        }
+        change(&mut settings);
         fs::write(file, settings.to_string()).expect("written");
     }
 
     fn endpoint(&self, node: &str, port: &str) -> Endpoint {
-        let node = NODES.iter().position(|known| *known == node).expect("a node");
+        let base_port = if NODES.contains(&node) { self.base_port } else { self.storage_port };
+        let zone = NODES.iter().position(|first| first[..1] == node[..1]).expect("a zone");
         let port = PORTS.iter().position(|known| *known == port).expect("a port");
-        let number = usize::from(self.base_port) + node * PORTS_PER_NODE + port;
-        Endpoint { address: format!("127.0.0.1:{number}"), tls: Some(self.home.path().join("cluster/tls")) }
+        let number = usize::from(base_port) + zone * PORTS_PER_NODE + port;
+        Endpoint { address: format!("127.0.0.1:{number}"), tls: Some(self.home().join("cluster/tls")) }
+    }
+
+    /// Returns the folder in which commands run.
+    pub fn home(&self) -> &Path {
+        self.home.path()
+    }
+
+    /// Copies a sample to where commands find it by its name.
+    pub fn copy_sample(&self, name: &str) {
+        fs::copy(self.release.sample(name), self.home().join(name)).expect("copied");
+    }
+
+    /// Returns the time of day that the event's clocks will show after `wait`.
+    pub fn time_after(&self, wait: Duration) -> String {
+        let mut date = Command::new("date");
+        date.env("TZ", "CST-8").arg(format!("--date={} seconds", wait.as_secs())).arg("+%T");
+        run(self.clock.set(&mut date)).expect(0).out.trim().to_owned()
     }
 
     pub fn user(&self, part: &str) -> &Value {
@@ -154,7 +230,7 @@ impl OldCluster {
 
     pub fn attempt(&self, person: &str, line: &str) -> Ran {
         let mut command = Command::new(program());
-        command.args(line.split(' ')).args(["--dir", "cluster", "-o", "json"]).current_dir(self.home.path());
+        command.args(line.split(' ')).args(["--dir", self.dir, "-o", "json"]).current_dir(self.home());
         command.env_remove("HONGBAO_TOKEN_FILE");
         if person != ADMIN {
             command.env("HONGBAO_TOKEN_FILE", format!("cluster/people/{person}.token"));
@@ -181,6 +257,16 @@ impl OldCluster {
         let id: String = rest.chars().take_while(char::is_ascii_alphanumeric).collect();
         self.json("bob", &format!("approve {id} --yes"));
         self.json("ada", line)
+    }
+
+    /// Waits until a build's books hold this many packets, and its report has no findings.
+    pub fn await_settled(&self, build: &str, packets: usize) {
+        within(PATIENCE, "the queue is settled", || {
+            let totals =
+                self.json("ada", &format!("reconcile run --build {build}"))["report"]["totals"].take();
+            let booked = totals["credited"].as_u64()? + totals["pending"].as_u64()?;
+            (booked == packets as u64).then_some(())
+        });
     }
 
     pub fn etcdctl(&self, node: &str, line: &str) -> String {

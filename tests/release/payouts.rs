@@ -1,0 +1,139 @@
+//! Release 0.2.0 was stopped while it paid the winners of an amended event, and today's program pays the rest.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::time::Duration;
+
+use serde_json::Value;
+use tests::{NODES, within};
+
+use super::samples::{ADMIN, CLOSE, OldCluster, PATIENCE, RECONCILE, Release, fen_of, list, text};
+
+/// The original budget, and the amendment's deposit.
+const BUDGET_FEN: u64 = 177_800 + 40_000;
+const ADDED_SPONSOR: &str = "Cedar Tea";
+/// Time between `slot move` and the slot's start, which must not have passed when the command arrives.
+const NOTICE: Duration = Duration::from_secs(2);
+
+/// The answers to opens, by the user's id.
+type Told = BTreeMap<String, Vec<Value>>;
+
+fn told_in(event: &Value) -> Told {
+    let users = event["users"].as_object().expect("users by their part in the samples");
+    let told = users.values().map(|user| (text(&user["id"]).to_owned(), list(&user["opened"]).to_vec()));
+    told.filter(|(_, opened)| !opened.is_empty()).collect()
+}
+
+fn payouts(cluster: &OldCluster) -> Value {
+    cluster.json("eve", "payout status --build build")["builds"][0].take()
+}
+
+/// Checks that a user has one order, for what the user was told, in this state.
+fn check_order(cluster: &OldCluster, part: &str, state: &str) {
+    let user = cluster.user(part);
+    let shown = cluster.json("eve", &format!("payout show {} --build build", text(&user["id"])));
+    let [order] = list(&shown["purses"][0]["orders"]) else { panic!("not one order: {shown}") };
+    assert_eq!(order["state"], state, "{part}");
+    assert_eq!(order["amount_fen"], fen_of(list(&user["opened"])), "{part}");
+}
+
+fn check_storage_nodes_hold_books(cluster: &OldCluster) {
+    let status = cluster.run("eve", "status").json();
+    for id in ["a2", "b2"] {
+        let node = list(&status["nodes"]).iter().find(|node| node["node"] == id).expect("a storage node");
+        let groups = list(&node["report"]["groups"]);
+        assert!(groups.iter().any(|group| text(&group["name"]).starts_with("data")), "{node}");
+    }
+}
+
+fn check_doctor_reads_amended_build(cluster: &OldCluster) {
+    let checks = cluster.run("eve", "doctor").json()["checks"].take();
+    let keys = list(&checks).iter().find(|line| line["check"] == "keys").expect("a check");
+    assert_eq!(keys["verdict"], "ok", "{keys}");
+}
+
+/// Starts the slot that the amendment changed, and opens a packet of the added sponsor from each zone.
+fn open_added_packets(cluster: &OldCluster, told: &mut Told) {
+    cluster.json("eve", "slot skip early --yes");
+    let moved = within(PATIENCE, "the command arrives before the slot's start", || {
+        let moved =
+            cluster.run("eve", &format!("slot move late --start {} --yes", cluster.time_after(NOTICE)));
+        (!moved.err.contains("in the past")).then_some(moved)
+    });
+    moved.expect(0);
+    cluster.json("eve", "rules set finish_percent=1 pace_percent=10000 --yes");
+    let mut id = 1_000;
+    for node in NODES {
+        let opened = within(PATIENCE, "a packet of the added sponsor is won", || {
+            id += 1;
+            let user = cluster.json("eve", &format!("token issue --user {id}"));
+            let won = cluster.win(node, text(&user["token"]));
+            (won["sponsor"] == ADDED_SPONSOR).then(|| cluster.open(node, &user, &won))
+        });
+        told.insert(id.to_string(), vec![opened]);
+    }
+}
+
+/// Closes, pays and refunds the event. Books and wallet must agree with what users were told.
+fn finish(cluster: &OldCluster, told: Told) {
+    let packets: Vec<Value> = told.values().flatten().cloned().collect();
+    let told_fen = fen_of(&packets);
+    let terms = || fs::read_to_string(cluster.home().join("build/payout.json")).expect("the signed terms");
+    let signed = terms();
+    cluster.json("eve", "switch set settling on --yes");
+    cluster.with_two("payout resume --build build --yes");
+    cluster.await_settled("build", packets.len());
+    cluster.with_two(CLOSE);
+    cluster.with_two(&format!("{RECONCILE} --release"));
+    cluster.json("ada", "payout retry --all --build build --yes");
+    within(PATIENCE, "all is paid", || (payouts(cluster)["paid_fen"] == told_fen).then_some(()));
+    cluster.with_two("refund run --build build --yes");
+    assert_eq!(terms(), signed);
+
+    cluster.json(ADMIN, "dev wallet statement --out statement.csv");
+    let report = cluster.json("ada", &format!("{RECONCILE} --statement statement.csv"))["report"].take();
+    assert_eq!(report["verdict"], "clean", "{report}");
+    assert_eq!(report["totals"]["credited_fen"], told_fen);
+    assert_eq!(report["totals"]["refunded_fen"], BUDGET_FEN - told_fen);
+    assert_eq!(report["payouts"]["confirmed"]["fen"], told_fen);
+    check_wallet(cluster, told);
+}
+
+fn check_wallet(cluster: &OldCluster, mut told: Told) {
+    // That event's winners were paid into the same wallet.
+    told.extend(told_in(&cluster.event["past"]["autumn"]));
+    let won: BTreeMap<&str, u64> = told.iter().map(|(id, opened)| (id.as_str(), fen_of(opened))).collect();
+    let wallet = cluster.json(ADMIN, "dev wallet balances");
+    let rows = list(&wallet["balances"]).iter();
+    let balances: BTreeMap<&str, u64> =
+        rows.map(|row| (text(&row["payee"]), row["balance_fen"].as_u64().expect("fen"))).collect();
+    assert_eq!(balances, won);
+}
+
+#[test]
+fn the_amended_event_ends_with_books_and_wallet_that_agree_with_what_users_were_told() {
+    let cluster = OldCluster::start(Release::V0_2);
+    check_storage_nodes_hold_books(&cluster);
+    check_doctor_reads_amended_build(&cluster);
+    assert_eq!(payouts(&cluster)["paused"]["by"], "eve");
+    check_order(&cluster, "paid", "paid");
+    check_order(&cluster, "refused", "refused");
+    check_order(&cluster, "blocked", "open");
+    check_order(&cluster, "paid_after_snapshot", "paid");
+
+    let mut told = told_in(&cluster.event);
+    let user = cluster.user("lost_answer");
+    told.insert(text(&user["id"]).to_owned(), vec![cluster.open("b1", user, &user["unopened"][0])]);
+    open_added_packets(&cluster, &mut told);
+    finish(&cluster, told);
+}
+
+#[test]
+fn the_money_snapshot_restores_payouts_that_pay_nobody_twice() {
+    let cluster = OldCluster::restore_with_wallet(Release::V0_2);
+    cluster.json(ADMIN, "deploy keys --build build");
+    cluster.json(ADMIN, "deploy push --build build");
+    check_storage_nodes_hold_books(&cluster);
+    check_order(&cluster, "paid_after_snapshot", "open");
+    finish(&cluster, told_in(&cluster.event));
+}
