@@ -3,6 +3,7 @@
 mod closed_pipes;
 mod console;
 mod doctor;
+mod drill_advice;
 mod install;
 mod metrics;
 mod package;
