@@ -82,7 +82,7 @@ endif
 
 verify-cheap: setup-tests
 	cargo fmt --all --check
-	cargo clippy --locked --workspace --all-targets --no-deps -- -D warnings
+	cargo clippy --locked --workspace --all-targets --features fuzz/check --no-deps -- -D warnings
 	cargo fmt --manifest-path tests/peers/Cargo.toml --check
 	cargo clippy --locked --manifest-path tests/peers/Cargo.toml --target-dir $(TARGET)/peers -- -D warnings
 	deploy/setup/lint.sh
@@ -97,7 +97,7 @@ doc: setup
 
 fix: setup-tests
 	cargo fmt --all
-	cargo clippy --locked --workspace --all-targets --fix --allow-dirty --allow-staged
+	cargo clippy --locked --workspace --all-targets --features fuzz/check --fix --allow-dirty --allow-staged
 
 bench: setup
 	@cargo build --locked --release -p hongbao

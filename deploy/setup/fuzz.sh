@@ -7,11 +7,11 @@ seconds=$1
 shift
 cargo fuzz --version >/dev/null 2>&1 || cargo install --locked cargo-fuzz
 export CARGO_TARGET_DIR="${CARGO_TARGET_DIR:-$PWD/target}/fuzz"
-# The versions of the product.
-cp Cargo.lock tests/fuzz/Cargo.lock
+# Link-time optimisation would compile the whole system again for each target.
+export CARGO_PROFILE_RELEASE_LTO=false
 # cargo-fuzz sets RUSTFLAGS, and then .cargo/config.toml does not count. No sanitizer, which would need a nightly
 # compiler: what is fuzzed has no unsafe code of ours.
-RUSTFLAGS="--cfg tokio_unstable" cargo fuzz build --fuzz-dir tests/fuzz --sanitizer none --codegen-units 16
+RUSTFLAGS="--cfg tokio_unstable" cargo fuzz build --fuzz-dir tests/fuzz --features link --sanitizer none --codegen-units 16
 programs=$(realpath "$CARGO_TARGET_DIR")/$(rustc --print host-tuple)/release
 targets=${*:-$(cargo fuzz list --fuzz-dir tests/fuzz)}
 

@@ -7,10 +7,10 @@ use std::time::Duration;
 use std::{fs, io};
 
 use admin::api::Accept;
-use admin::event::distribute::{BuildDir, Schedule};
 use admin::config::{Cluster, all_roles};
 use admin::connection::Connected;
 use admin::error::OpError;
+use admin::event::distribute::{BuildDir, Schedule};
 use admin::money::Money;
 use node::assembly::{Environment, Running, Tuning};
 use node::process::storage::Storage;
@@ -107,10 +107,10 @@ impl Nodes {
     pub async fn start(is_active: bool) -> Nodes {
         let dir = tempfile::tempdir().expect("a folder");
         let cluster = describe(dir.path());
-let build = mint(dir.path());
-let net = MemoryNet::default();
+        let build = mint(dir.path());
+        let net = MemoryNet::default();
         let machine = Arc::new(InMemory(Instant::now()));
-let mut running = Vec::new();
+        let mut running = Vec::new();
         for node in &cluster.nodes {
             build.install_secrets(node.id, &all_roles(), &node.data_dir, None).expect("written");
             let environment = Environment {
@@ -132,7 +132,7 @@ let mut running = Vec::new();
             sleep(Duration::from_millis(100)).await;
         }
         let path = build.path.join("instant.bin");
-let manifest = &build.manifest;
+        let manifest = &build.manifest;
         let instant =
             InstantFile::load(&RealDisk, &path, manifest.build, &manifest.instant).expect("readable");
         let money = Money::connect(&connected, &build).await.expect("the nodes answer");

@@ -59,7 +59,7 @@ static STAGES: Mutex<[Option<Stage>; 2]> = Mutex::new([None, None]);
 /// Returns the holder of a certificate with one role, or nobody.
 fn caller(choice: u8) -> Option<Subject> {
     let node: NodeId = "a1".parse().expect("a node");
-let choice = usize::from(choice % 9);
+    let choice = usize::from(choice % 9);
     let nodes =
         NodeRole::ALL.iter().map(|role| Subject::Node { zone: node.zone(), node, roles: [*role].into() });
     let people = PersonRole::ALL.iter().map(|role| Subject::Person { name: "ada".to_owned(), role: *role });
@@ -69,7 +69,7 @@ let choice = usize::from(choice % 9);
 /// Sends bytes, and returns what comes until the node closes the connection; `None` if it does not in this time.
 async fn exchange(net: &dyn Net, address: &str, sent: &[u8], patience: Duration) -> Option<String> {
     let mut connection = net.connect(address).await.expect("it listens");
-let mut answer = Vec::new();
+    let mut answer = Vec::new();
     // A node that has answered may not take the rest.
     let _ = connection.write_all(sent).await;
     let ended = timeout(patience, connection.read_to_end(&mut answer)).await;
@@ -117,7 +117,7 @@ async fn by_http(nodes: &Nodes, net: &dyn Net, (address, session): (&str, &str),
 /// Makes calls of the peers port. Returns true if one may have changed the cluster.
 async fn by_grpc(net: &Arc<dyn Net>, address: &str, input: &[u8]) -> bool {
     let channel = world::net::channel(net, address).expect("an address");
-let mut has_written = false;
+    let mut has_written = false;
     for call in Calls::decode(input).unwrap_or_default().calls.into_iter().take(REQUESTS_MAX) {
         let path = &METHODS[(call.id % METHODS.len() as u64) as usize];
         let body = Body::new(StreamBody::new(stream::iter([port::frame(&call.body)])));
@@ -147,7 +147,7 @@ async fn play(nodes: &mut Nodes, (port, choice, number): (u8, u8, u32), input: &
         1 => by_http(nodes, &*net, ("a1:2", &token), input).await,
         2 => {
             let hello = pb::request::Call::Hello(pb::Hello { format: FORMAT, token });
-let mut sent = Vec::new();
+            let mut sent = Vec::new();
             put_message(&pb::Request { id: 1, call: Some(hello) }, &mut sent);
             exchange(&*net, "a1:3", &[&sent, input].concat(), Duration::from_millis(5)).await;
             false

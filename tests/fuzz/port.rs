@@ -7,6 +7,7 @@ use std::time::Duration;
 use bytes::{BufMut, Bytes};
 use futures_util::{StreamExt, stream};
 use http_body_util::{BodyExt, StreamBody};
+use hyper::body::Frame;
 use tokio::time::sleep;
 use tonic::body::Body;
 use tonic::codegen::{Service, http};
@@ -57,9 +58,9 @@ where
     });
 }
 
-pub fn frame(message: &[u8]) -> Result<http_body::Frame<Bytes>, Infallible> {
+pub fn frame(message: &[u8]) -> Result<Frame<Bytes>, Infallible> {
     let mut frame = vec![0];
     frame.put_u32(message.len() as u32);
     frame.put_slice(message);
-    Ok(http_body::Frame::data(frame.into()))
+    Ok(Frame::data(frame.into()))
 }
