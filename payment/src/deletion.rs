@@ -19,9 +19,9 @@ use ticket::keys::endorsement;
 use ticket::money::Fen;
 use world::UnixMs;
 
+pub use crate::books::DELETED_PREFIX;
 use crate::payout::mandate::mandate_key;
 
-pub const DELETED_PREFIX: &str = "hongbao/deleted/";
 pub const BOOKED_PREFIX: &str = "hongbao/booked/";
 const ERASED: &str = "/erased";
 

@@ -9,6 +9,7 @@ pub mod gate;
 pub mod payout;
 mod refund;
 pub mod release;
+pub mod snapshot;
 pub mod support;
 pub mod users;
 
@@ -32,8 +33,7 @@ use ticket::money::{Fen, yuan};
 use world::Clock;
 use world::clock::SystemClock;
 
-pub(crate) use self::refund::refund_error;
-pub use self::refund::{RefundOutcome, check_refund_is_due};
+pub use self::refund::{RefundOutcome, check_refund_is_due, refund_error};
 use crate::api::NodeReport;
 use crate::clients;
 use crate::connection::Connected;

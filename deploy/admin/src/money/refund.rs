@@ -142,7 +142,8 @@ fn check_closed(event: &EventRecord) -> Result<()> {
     })
 }
 
-pub(crate) fn refund_error(error: RefundError) -> OpError {
+/// Gives the error of a refund or a statement its kind.
+pub fn refund_error(error: RefundError) -> OpError {
     match error {
         RefundError::Kv(denied @ KvError::Denied(_)) => denied.into(),
         RefundError::Guard(why) => OpError::new(ErrorKind::Refused, why),

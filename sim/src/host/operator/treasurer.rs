@@ -12,16 +12,17 @@ use std::time::Duration;
 use admin::error::{Context, ErrorKind, OpError};
 use admin::event::distribute::BuildDir;
 use admin::money::gate::{self, Objection};
-use admin::money::payout::{self, CLOCK_MARGIN, Payments, PayoutStep};
+use admin::money::payout::retry::RetryPlan;
+use admin::money::payout::rules::PurseRules;
+use admin::money::payout::session::PayoutSession;
+use admin::money::payout::{self, CLOCK_MARGIN, PayoutStep};
 use admin::money::release::{Ending, FollowOptions, Progress, ReleaseOptions, Treasury};
 use kvsvr::route::data_group;
-use payment::payout::command::PurseCommand;
-use payment::payout::file::Office;
 use payment::payout::id::SUMS;
 use payment::payout::mandate::{self, Mandate};
 use payment::payout::payer::lease;
 use payment::payout::purse::{OrderState, Purse};
-use payment::payout::store::{self, Purses};
+use payment::payout::store::Purses;
 use payment::payout::sums::GroupSums;
 use payment::reconcile::report::Verdict;
 use payment::reconcile::{FindingKind, Report, Sizes};
@@ -265,24 +266,23 @@ impl<'a> Treasurer<'a> {
             let refused = || purse.orders.iter().rev().take_while(|order| order.state == OrderState::Refused);
             REFUSALS_MAX <= refused().count() || refused().any(|order| Some(now) < order.concluded_ms)
         };
-        let request = |purse: &Purse| PurseCommand::Request(purse.id().order(purse.next_number()));
-        let requests: Vec<PurseCommand> = rest.purses().filter(is_stuck).map(request).collect();
-        let answers = store::execute(&*self.tools.kv, &requests).await;
-        self.tools.shared.count("payouts-retried", answers.iter().flatten().count() as u64);
+        let Ok(Some(mandate)) = self.mandate().await else { return };
+        let rules = PurseRules::new(self.tools.connected.cluster.payout.as_ref(), &mandate, now);
+        let mut plan = RetryPlan::default();
+        for purse in rest.purses().filter(is_stuck) {
+            // The command skips a user whom a retry cannot help.
+            let _ = plan.add(purse, &rules);
+        }
+        if plan.send(&*self.tools.kv).await.is_ok() {
+            self.tools.shared.count("payouts-retried", plan.tally().count);
+        }
     }
 
     /// Runs `payout lapse`.
     async fn lapse(&self) -> Result<(), OpError> {
-        let failed = |error| OpError::repeatable("the lapse", &error);
-        let office =
-            Office::open(&*self.tools.kv, self.build_id(), self.build.signer, self.tools.clock.now());
-        let office = office.await.map_err(failed)?;
-        let due = office.lapse_outlook().await.map_err(failed)?.due;
-        if due.count == 0 {
-            return Ok(());
-        }
-        self.step(PayoutStep::Lapse(Payments { count: due.count, fen: due.fen })).await?;
-        self.tools.shared.count("purses-lapsed", office.lapse(due).await.map_err(failed)?.count);
+        let session = PayoutSession::open(&self.tools.connected, &self.treasury, self.build, REASON).await?;
+        let plan = session.plan_lapse().await?;
+        self.tools.shared.count("purses-lapsed", session.lapse(&plan).await?.count);
         Ok(())
     }
 
