@@ -10,9 +10,9 @@ use std::sync::Arc;
 use kvsvr::api::KvError;
 use payment::payout::mandate::MandateError;
 use payment::payout::store::StoreError;
-use payment::reconcile::statement::Place;
 use payment::refund::RefundError;
 use payment::winners::WinnersError;
+use providers::statement::StatementError;
 use queue::api::QueueError;
 use sheet::error::{ReadError, WriteError};
 use ticket::control::ControlError;
@@ -61,14 +61,6 @@ pub enum FinanceError {
     Kv(#[from] KvError),
     #[error(transparent)]
     Queue(#[from] QueueError),
-}
-
-/// A reason not to trust the statement of a provider.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{place}: {problem}")]
-pub struct StatementError {
-    pub place: Place,
-    pub problem: String,
 }
 
 fn unreadable(file: &str, error: &ReadError) -> String {

@@ -5,7 +5,6 @@
 //!
 //! Not here: the rules by which an order and its lines differ (`payment::reconcile::statement`).
 
-pub mod provider;
 mod read;
 
 use std::collections::BTreeSet;

@@ -7,6 +7,7 @@
 pub mod alipay;
 mod rsa;
 mod setup;
+pub mod statement;
 pub mod wallet;
 pub mod wechat;
 

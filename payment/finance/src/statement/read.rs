@@ -11,7 +11,6 @@ use payment::reconcile::statement::{Line, Place, Reference, Source, Statement};
 use sheet::grid::Grid;
 use world::UnixMs;
 
-use super::provider;
 use crate::error::{FinanceError, Result};
 use crate::payments_file::{self, Complaint, Field, PaymentRow, PaymentsFile, Reading};
 
@@ -36,9 +35,9 @@ pub fn add_file(statement: &mut Statement, path: &Path, stated: StatedPeriod, zo
     let file = PaymentsFile::new(path, payments_file::load(path)?)?;
     let mut reader = statement.file(file.name.clone());
     if let Grid::Text(text) = &file.grid
-        && provider::recognises(text)
+        && providers::statement::recognises(text)
     {
-        let period = provider::read(&file.name, text, &mut |line| reader.add(line))?;
+        let period = providers::statement::read(&file.name, text, &mut |line| reader.add(line))?;
         let from = stated.from.or(period.map(|period| period.from));
         let until = stated.until.or(period.map(|period| period.until));
         reader.finish(Source::Account, from, until);

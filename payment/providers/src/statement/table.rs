@@ -14,7 +14,13 @@ use ticket::money::Fen;
 use world::UnixMs;
 use world::text::excerpt;
 
-use crate::error::StatementError;
+/// A reason not to trust the statement of a provider.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{place}: {problem}")]
+pub struct StatementError {
+    pub place: Place,
+    pub problem: String,
+}
 
 const DIALECT: Dialect = Dialect { delimiter: b',', cleaning: Cleaning::Spaces, cells_max: usize::MAX };
 /// The time zone of both providers.

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use payment::reconcile::statement::{Line, Period};
 
 use self::table::Rows;
-pub use crate::error::StatementError;
+pub use self::table::StatementError;
 
 /// Returns true if a text is meant as a statement of either provider.
 pub fn recognises(text: &str) -> bool {

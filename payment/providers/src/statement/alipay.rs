@@ -12,8 +12,7 @@
 
 use payment::reconcile::statement::{Line, Period};
 
-use super::table::{Columns, Row, Rows, Total, time_of};
-use crate::error::StatementError;
+use super::table::{Columns, Row, Rows, StatementError, Total, time_of};
 
 /// Beginning of every file in Alipay's archives of statements.
 const ANY_TITLE: &str = "#支付宝";

@@ -12,8 +12,7 @@ use payment::payout::settings::{DAY, next_midnight};
 use payment::reconcile::statement::{Line, Period};
 use world::UnixMs;
 
-use super::table::{Columns, Rows, Total};
-use crate::error::StatementError;
+use super::table::{Columns, Rows, StatementError, Total};
 
 const TIME: &str = "记账时间";
 const OWN_HEADING: &str = "微信支付业务单号";
