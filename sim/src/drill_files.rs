@@ -108,7 +108,7 @@ pub fn read(drill: &Path, own: &OwnFiles) -> Result<Drill, OpError> {
         return Ok(parsed);
     };
     let plan = plan::load(&RealDisk, budget, script);
-    let plan = plan.map_err(|error| OpError::new(ErrorKind::Invalid, error.to_string()))?;
+    let plan = plan.map_err(|error| OpError::from_cause(ErrorKind::Invalid, error))?;
     let choice = Choice { plan: &plan, scheme, slot: own.slot.as_deref() };
     parsed.with_event(choice).context(ErrorKind::Invalid, script.display())
 }

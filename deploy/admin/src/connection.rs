@@ -153,7 +153,7 @@ impl Connected {
             Ok(_) => self.silent.lock().remove(&node.id),
             Err(_) => self.silent.lock().insert(node.id),
         };
-        answer.map(drop).map_err(|error| OpError::new(ErrorKind::Unavailable, error.to_string()))
+        answer.map(drop).map_err(|error| OpError::from_cause(ErrorKind::Unavailable, error))
     }
 
     /// Finds a voter that answers, for KV and queue clients to try first: a write sent to a stalled node has

@@ -89,16 +89,13 @@ impl OpError {
     }
 
     /// Wraps the error of a repeatable step: `Unknown` if an underlying write is unknown, else `Unavailable`.
-    pub fn repeatable(doing: impl Display, error: &(dyn Error + 'static)) -> OpError {
-        let mut is_unknown = false;
-        let mut cause = Some(error);
-        while let Some(error) = cause {
-            is_unknown |= matches!(error.downcast_ref::<KvError>(), Some(KvError::Unknown(_)))
-                || matches!(error.downcast_ref::<QueueError>(), Some(QueueError::Unknown(_)));
-            cause = error.source();
+    pub fn repeatable(doing: impl Display, cause: impl Into<Cause>) -> OpError {
+        let mut error = OpError::from_cause(ErrorKind::Unavailable, cause).prefixed(doing);
+        if matches!(error.find_cause(), Some(KvError::Unknown(_)))
+            || matches!(error.find_cause(), Some(QueueError::Unknown(_)))
+        {
+            error.kind = ErrorKind::Unknown;
         }
-        let kind = if is_unknown { ErrorKind::Unknown } else { ErrorKind::Unavailable };
-        let error = OpError::new(kind, format!("{doing}: {error}"));
         error.if_unknown("repeat the command, which is safe")
     }
 
@@ -219,7 +216,8 @@ mod tests {
         assert_eq!(OpError::from(KvError::Unknown(lost())).kind, ErrorKind::Unknown);
         assert_eq!(OpError::from(QueueError::Unknown(lost())).kind, ErrorKind::Unknown);
         let check = |error: RefundError, expected| {
-            assert_eq!(OpError::repeatable("refunding", &error).kind, expected, "{error}");
+            let error = OpError::repeatable("refunding", error);
+            assert_eq!(error.kind, expected, "{error}");
         };
         check(KvError::Unknown(lost()).into(), ErrorKind::Unknown);
         check(QueueError::Unknown(lost()).into(), ErrorKind::Unknown);

@@ -104,8 +104,8 @@ pub(crate) async fn admin_bytes(
     let error = match client.send(method, path, body, deadline).await {
         Ok(answer) if answer.status.is_success() => return Ok(answer.body),
         Ok(answer) => OpError::from_answer(path, &answer),
-        Err(error @ HttpError::Unreachable { .. }) => OpError::new(ErrorKind::Unavailable, error.to_string()),
-        Err(error @ HttpError::NoAnswer { .. }) => OpError::new(ErrorKind::Unknown, error.to_string()),
+        Err(error @ HttpError::Unreachable { .. }) => OpError::from_cause(ErrorKind::Unavailable, error),
+        Err(error @ HttpError::NoAnswer { .. }) => OpError::from_cause(ErrorKind::Unknown, error),
     };
     Err(if is_read { error.of_read() } else { error })
 }
@@ -120,7 +120,7 @@ pub(crate) async fn admin_download(
     match client.download(path, patience, pieces).await {
         Ok(answer) if answer.status.is_success() => Ok(()),
         Ok(answer) => Err(OpError::from_answer(path, &answer)),
-        Err(error) => Err(OpError::new(ErrorKind::Unavailable, error.to_string())),
+        Err(error) => Err(OpError::from_cause(ErrorKind::Unavailable, error)),
     }
 }
 

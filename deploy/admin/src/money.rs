@@ -120,9 +120,9 @@ impl Money {
             return Ok(list.count);
         }
         let loaded = fund::preload(kv, manifest, blocks).await;
-        loaded.map_err(|error| OpError::repeatable("loading the instant amounts", &error))?;
+        loaded.map_err(|error| OpError::repeatable("loading the instant amounts", error))?;
         let recorded = records::compare_and_set(kv, &key, None, &record, Vec::new()).await;
-        if recorded.map_err(|error| OpError::repeatable("loading the instant amounts", &error))? {
+        if recorded.map_err(|error| OpError::repeatable("loading the instant amounts", error))? {
             return Ok(list.count);
         }
         let message =

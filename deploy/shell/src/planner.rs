@@ -50,7 +50,7 @@ pub fn built(error: BuildError) -> OpError {
         BuildError::Exists { .. } => ErrorKind::Conflict,
         BuildError::Stopped | BuildError::System(_) | BuildError::Write { .. } => ErrorKind::Other,
     };
-    OpError::new(kind, error.to_string())
+    OpError::from_cause(kind, error)
 }
 
 pub fn verified(error: VerifyError) -> OpError {
@@ -59,5 +59,5 @@ pub fn verified(error: VerifyError) -> OpError {
         VerifyError::NotFound { .. } => ErrorKind::NotFound,
         VerifyError::Stopped | VerifyError::System(_) => ErrorKind::Other,
     };
-    OpError::new(kind, error.to_string())
+    OpError::from_cause(kind, error)
 }

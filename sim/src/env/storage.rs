@@ -106,7 +106,9 @@ impl Storage for SimStorage {
             return Err(OpError::new(ErrorKind::Other, reason.clone()));
         }
         let refused = |of: &'static str| {
-            move |error: EngineError| OpError::new(ErrorKind::Other, format!("opening {of}: {error}"))
+            move |error: EngineError| {
+                OpError::new(ErrorKind::Other, format!("opening {of}: {error}")).with_cause(error)
+            }
         };
         let log = self.log.open(Mode::Log).map_err(refused(LOG_DIR))?;
         let state = self.state.open(Mode::State).map_err(refused(STATE_DIR))?;

@@ -44,7 +44,7 @@ impl From<ArchiveError> for OpError {
             | ArchiveError::OtherSigner(_)
             | ArchiveError::Books(_) => ErrorKind::Unverified,
         };
-        OpError::new(kind, error.to_string())
+        OpError::from_cause(kind, error)
     }
 }
 

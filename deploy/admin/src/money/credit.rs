@@ -63,6 +63,6 @@ fn credit_error(error: CreditError) -> OpError {
         CreditError::Build(_) | CreditError::File(_) | CreditError::Rows(ReconcileError::Build(_)) => {
             OpError::from_cause(ErrorKind::Unverified, error).prefixed("crediting")
         }
-        error => OpError::repeatable("crediting", &error),
+        error => OpError::repeatable("crediting", error),
     }
 }

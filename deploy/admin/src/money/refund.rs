@@ -147,7 +147,7 @@ pub fn refund_error(error: RefundError) -> OpError {
     match error {
         RefundError::Kv(denied @ KvError::Denied(_)) => denied.into(),
         RefundError::Guard(why) => OpError::new(ErrorKind::Refused, why),
-        error => OpError::repeatable("the refund", &error),
+        error => OpError::repeatable("the refund", error),
     }
 }
 

@@ -137,7 +137,7 @@ impl Treasury {
         let mandate =
             mandate::read(self.kv(), self.build.manifest.build).await.map_err(|error| match error {
                 MandateError::Kv(error) => error.into(),
-                MandateError::Unreadable(error) => OpError::new(ErrorKind::Unverified, error.to_string()),
+                MandateError::Unreadable(error) => OpError::from_cause(ErrorKind::Unverified, error),
             })?;
         let in_force = self.terms.in_force(mandate.map(|mandate| mandate.signed))?;
         if let Some((signed, settings)) = in_force.as_ref().zip(connected.cluster.payout.as_ref()) {
@@ -346,7 +346,7 @@ impl Treasury {
 pub async fn sums(money: &Money, build: BuildId) -> Result<Sums> {
     store::sums(&*money.sources().kv, build).await.map_err(|error| match error {
         StoreError::Kv(error) => error.into(),
-        StoreError::Unreadable(_) => OpError::new(ErrorKind::Unverified, error.to_string()),
+        StoreError::Unreadable(_) => OpError::from_cause(ErrorKind::Unverified, error),
     })
 }
 
@@ -364,7 +364,7 @@ fn release_error(error: ReleaseRunError) -> OpError {
         ReleaseRunError::File(_) | ReleaseRunError::Rows(ReconcileError::Build(_)) => {
             OpError::from_cause(ErrorKind::Unverified, error).prefixed("releasing")
         }
-        error => OpError::repeatable("releasing", &error),
+        error => OpError::repeatable("releasing", error),
     }
 }
 

@@ -86,7 +86,7 @@ fn failure(error: TrimError) -> OpError {
         TrimError::Refused(_) => ErrorKind::Refused,
         TrimError::Disk { .. } => ErrorKind::Other,
     };
-    OpError::new(kind, error.to_string())
+    OpError::from_cause(kind, error)
 }
 
 fn advice(kind: Kind) -> (&'static str, &'static str) {
@@ -231,7 +231,7 @@ fn look(dir: &Path, group: GroupId, index: u64) -> Result<Summary> {
     engines.log_writer.stop();
     found.map_err(|error| match error {
         SkipError::Refused(reason) => OpError::new(ErrorKind::Refused, reason),
-        SkipError::Engine(error) => OpError::new(ErrorKind::Unverified, error.to_string()),
+        SkipError::Engine(error) => OpError::from_cause(ErrorKind::Unverified, error),
     })
 }
 

@@ -165,7 +165,7 @@ pub async fn run(command: PlanCommand, format: Format) -> Result<()> {
 
 fn check(inputs: &Inputs, backend: &BackendArgs, format: Format) -> Result<()> {
     let loaded = plan::load(&RealDisk, &inputs.budget, &inputs.script);
-    let plan = loaded.map_err(|error| OpError::new(ErrorKind::Invalid, error.to_string()))?;
+    let plan = loaded.map_err(|error| OpError::from_cause(ErrorKind::Invalid, error))?;
     let summary = plan.summary();
     let smallest: Vec<_> = plan.budget.batches.iter().map(|batch| (batch.id, batch.min)).collect();
     let below = paying::below_minimum(&smallest, &backend.settings()?);

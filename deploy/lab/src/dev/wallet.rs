@@ -141,10 +141,11 @@ fn explain(error: ControlError) -> OpError {
     match error {
         ControlError::NoAnswer(_) => {
             OpError::new(ErrorKind::Unavailable, format!("{error}; start it with `hongbao dev up`"))
+                .with_cause(error)
         }
         ControlError::Rejected(..) | ControlError::Unverified => {
             let hint = "restart it with `hongbao dev down` and `hongbao dev up`";
-            OpError::new(ErrorKind::Other, format!("{error}; {hint}"))
+            OpError::new(ErrorKind::Other, format!("{error}; {hint}")).with_cause(error)
         }
     }
 }

@@ -57,7 +57,7 @@ pub async fn activate(admin: &AdminContext, request: &ActivateRequest) -> Result
     let warnings = copies::judge(&copies::ask(&connected, &roster).await, &roster)?;
     if !request.dry_run {
         let funded = fund::fund(kv, &manifest).await;
-        funded.map_err(|error| OpError::repeatable("booking the sponsors' money", &error))?;
+        funded.map_err(|error| OpError::repeatable("booking the sponsors' money", error))?;
         // The first key list comes from the build; from then on it is changed in KvSvr only.
         keys::install(kv, record.build, &KeyList::all(manifest.key_count)).await?;
         if VIEW_SUMS.is_recorded(kv).await? {
@@ -94,7 +94,7 @@ fn with_rules(
     let released = started.map(|window| Released { slot: window.slot, at_ms: now, share_ppb: 0 }).collect();
     let first = RuleTimeline { first: first_rules(), then: Vec::new() };
     let rules = with_windows(first, record, slots, windows, now);
-    let rules = rules.map_err(|error| OpError::new(ErrorKind::Invalid, error.to_string()))?;
+    let rules = rules.map_err(|error| OpError::from_cause(ErrorKind::Invalid, error))?;
     let steering = Steering { rules, released, ..Steering::default() };
     Ok(EventRecord { steering, ..record.clone() })
 }

@@ -106,6 +106,6 @@ impl PayerRole {
         let Parts { disk, outside, clock, .. } = &self.parts;
         let surroundings = Surroundings { disk: &**disk, net: Arc::clone(outside), clock: Arc::clone(clock) };
         let opened = providers::open(&self.settings, &surroundings);
-        opened.map_err(|error| OpError::new(ErrorKind::Invalid, error.to_string()))
+        opened.map_err(|error| OpError::from_cause(ErrorKind::Invalid, error))
     }
 }

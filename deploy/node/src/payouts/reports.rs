@@ -26,7 +26,7 @@ pub(crate) async fn builds(kv: &dyn Kv) -> Result<Vec<BuildPayouts>> {
 pub(crate) async fn mandates(kv: &dyn Kv) -> Result<Vec<Mandate>> {
     mandate::read_all(kv).await.map_err(|error| match error {
         MandateError::Kv(error) => error.into(),
-        unreadable => OpError::new(ErrorKind::Other, unreadable.to_string()),
+        unreadable => OpError::from_cause(ErrorKind::Other, unreadable),
     })
 }
 
@@ -49,6 +49,6 @@ pub(crate) async fn purse(kv: &dyn Kv, build: BuildId, encoded: &str) -> Result<
 pub(crate) fn store_error(error: StoreError) -> OpError {
     match error {
         StoreError::Kv(error) => error.into(),
-        unreadable => OpError::new(ErrorKind::Unverified, unreadable.to_string()),
+        unreadable => OpError::from_cause(ErrorKind::Unverified, unreadable),
     }
 }

@@ -56,7 +56,7 @@ impl Storage for RocksStorage {
                     EngineError::Corrupt(_) => ErrorKind::Unverified,
                     EngineError::Failed(_) => ErrorKind::Other,
                 };
-                OpError::new(kind, format!("opening {}: {error}", path.display()))
+                OpError::new(kind, format!("opening {}: {error}", path.display())).with_cause(error)
             })
         };
         let log = open(LOG_DIR, Mode::Log, resources::for_log())?;

@@ -169,12 +169,13 @@ impl<'a> FollowLoop<'a> {
         let error = match error {
             FollowError::Kv(error) => error,
             FollowError::Queue(error) => return Err(error.into()),
-            FollowError::Build(error) => return Err(OpError::new(ErrorKind::Unverified, error.to_string())),
+            FollowError::Build(error) => return Err(OpError::from_cause(ErrorKind::Unverified, error)),
             FollowError::Found(stop) => return Ok(Some(Ending::Finding(stop))),
             FollowError::Ceiling { ceiling } => return Ok(Some(Ending::Ceiling { ceiling })),
             FollowError::Amended(event) => return self.adopt(&event),
             FollowError::Rewound { .. } => {
-                return Err(OpError::new(ErrorKind::Conflict, format!("{error}: repeat the command")));
+                return Err(OpError::new(ErrorKind::Conflict, format!("{error}: repeat the command"))
+                    .with_cause(error));
             }
         };
         let is_denied = matches!(error, KvError::Denied(_));
