@@ -30,22 +30,33 @@ const CRATES: &[Crate] = &[
     Crate { name: "commit", folder: "deploy/commit", allowed: "" },
     Crate { name: "ticket", folder: "base/ticket", allowed: "world" },
     Crate { name: "replica", folder: "base/replica", allowed: "world" },
-    Crate { name: "kvsvr", folder: "kvsvr", allowed: "replica world" },
-    Crate { name: "queue", folder: "queue", allowed: "replica world" },
-    Crate { name: "access-client", folder: "access/client", allowed: "ticket world" },
-    Crate { name: "access", folder: "access", allowed: "ticket kvsvr world access-client" },
-    Crate { name: "payment", folder: "payment", allowed: "ticket kvsvr queue world" },
-    Crate { name: "plan", folder: "payment/plan", allowed: "ticket world" },
-    Crate { name: "providers", folder: "payment/providers", allowed: "ticket payment world" },
+    Crate { name: "kvsvr", folder: "kvsvr", allowed: "world replica" },
+    Crate { name: "queue", folder: "queue", allowed: "world replica" },
+    Crate { name: "access-client", folder: "access/client", allowed: "world ticket" },
+    Crate { name: "access", folder: "access", allowed: "world ticket kvsvr access-client" },
+    Crate { name: "payment", folder: "payment", allowed: "world ticket kvsvr queue" },
+    Crate { name: "sheet", folder: "payment/sheet", allowed: "world ticket" },
+    Crate { name: "plan", folder: "payment/plan", allowed: "world ticket sheet" },
+    Crate { name: "providers", folder: "payment/providers", allowed: "world ticket payment sheet" },
+    Crate {
+        name: "finance",
+        folder: "payment/finance",
+        allowed: "world ticket kvsvr queue payment sheet providers",
+    },
     Crate {
         name: "admin",
         folder: "deploy/admin",
-        allowed: "world ticket kvsvr queue access payment access-client",
+        allowed: "world ticket kvsvr queue access-client access payment",
     },
     Crate {
         name: "node",
         folder: "deploy/node",
-        allowed: "world ticket replica kvsvr queue access payment providers admin access-client",
+        allowed: "world ticket replica kvsvr queue access payment providers admin",
+    },
+    Crate {
+        name: "migrate",
+        folder: "deploy/migrate",
+        allowed: "world ticket replica kvsvr queue access payment admin node",
     },
     Crate {
         name: "judge",
@@ -53,34 +64,39 @@ const CRATES: &[Crate] = &[
         allowed: "world ticket kvsvr queue access-client payment providers admin",
     },
     Crate {
-        name: "monitor",
-        folder: "deploy/monitor",
-        allowed: "world ticket kvsvr queue access admin node",
-    },
-    Crate {
         name: "shell",
         folder: "deploy/shell",
         allowed: "world ticket replica payment plan providers admin",
     },
     Crate {
+        name: "monitor",
+        folder: "deploy/monitor",
+        allowed: "world ticket kvsvr queue access admin node shell",
+    },
+    Crate {
         name: "lab",
         folder: "deploy/lab",
-        allowed: "world ticket replica kvsvr queue access access-client payment plan providers admin node \
-                  judge monitor shell",
+        allowed: "world ticket replica kvsvr queue access-client access payment plan providers admin node \
+                  judge shell monitor",
     },
     Crate {
         name: "hongbao",
         folder: "deploy/hongbao",
-        allowed: "world commit ticket replica kvsvr queue access payment plan providers admin node \
-                  judge monitor shell lab",
+        allowed: "world commit ticket replica kvsvr queue access payment sheet plan providers finance \
+                  admin node migrate judge shell monitor lab",
     },
     Crate {
         name: "sim",
         folder: "sim",
-        allowed: "world ticket replica kvsvr queue access access-client payment plan providers admin node \
+        allowed: "world ticket replica kvsvr queue access-client access payment plan providers admin node \
                   judge shell",
     },
-    Crate { name: "tests", folder: "tests", allowed: "" },
+    Crate { name: "tests", folder: "tests", allowed: "world queue admin" },
+    Crate {
+        name: "fuzz",
+        folder: "tests/fuzz",
+        allowed: "world ticket replica kvsvr queue access-client access payment plan admin node",
+    },
     Crate { name: "tidy", folder: "tests/tidy", allowed: "" },
 ];
 
@@ -110,7 +126,7 @@ const PURE: &[&str] = &[
     "access/src/pacing.rs",
     "access/src/claim.rs",
     "access/src/lifecycle.rs",
-    "access/src/exposures/command.rs",
+    "access/src/ownership/views.rs",
     "access/src/ownership.rs",
     "access/src/overload.rs",
     "access/client/src/decide.rs",
@@ -124,7 +140,8 @@ const PURE: &[&str] = &[
     "payment/src/payout/payer/agenda.rs",
     "payment/src/payout/payer/decide",
     "payment/src/payout/payer/gate.rs",
-    "payment/src/payout/purse",
+    "deploy/admin/src/money/gate.rs",
+    "deploy/admin/src/money/payout/rules",
     "payment/src/settle/check.rs",
     "payment/plan/src/capacity.rs",
     "deploy/judge/src/oracles",
@@ -133,6 +150,7 @@ const PURE: &[&str] = &[
     "deploy/admin/src/cluster/placement",
     "deploy/node/src/process/listeners.rs",
     "deploy/node/src/event/steer",
+    "deploy/node/src/span.rs",
     "sim/src/target.rs",
     "sim/src/schedule",
     "sim/src/history",
@@ -173,6 +191,12 @@ const BANS: &[Ban] = &[
             "rocksdb::",
         ],
         fix: "use the api and client modules only",
+    },
+    Ban {
+        below: &["deploy/", "sim/"],
+        except: &["deploy/admin/src/money/"],
+        words: &["reconcile::credit", "reconcile::release"],
+        fix: "credit and release through admin::money, whose steps pass the gate",
     },
     Ban { below: PURE, except: &[], words: &["tokio::", "async fn"], fix: "a decision core does not wait" },
     Ban {
@@ -293,6 +317,15 @@ fn nodes_do_not_link_the_planner() {
     assert!(linked.len() > 5, "the lint followed no dependency: {linked:?}");
     assert!(!linked.contains("plan"), "node links {linked:?}: the planner has to stay out of it");
     assert!(!linked.contains("hongbao"), "node links {linked:?}: the command line stands above it");
+}
+
+/// Otherwise a change to a help text would compile the simulator again.
+#[test]
+fn not_even_the_tests_of_the_simulator_use_the_command_line() {
+    let manifest = manifest("sim");
+    for name in ["hongbao", "lab"] {
+        assert_eq!(manifest.get("dev-dependencies").and_then(|section| section.get(name)), None, "{name}");
+    }
 }
 
 /// A node that sent the operators' token would hand it to whoever has broken into another one.

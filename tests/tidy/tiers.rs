@@ -46,14 +46,7 @@ fn every_ignored_test_names_its_tier() {
 #[test]
 fn no_test_stands_in_a_target_that_is_not_tested() {
     let sources = files(".rs");
-    let (_, helpers) = sources.iter().find(|(path, _)| path == "tests/lib.rs").expect("the tests' library");
-    let mut places =
-        ["deploy/hongbao/src/main.rs", "sim/src/bin/", "tests/lib.rs"].map(str::to_owned).to_vec();
-    for line in helpers.lines().map(|line| line.trim_start_matches("pub ")) {
-        if let Some(module) = line.strip_prefix("mod ").and_then(|rest| rest.strip_suffix(';')) {
-            places.extend([format!("tests/{module}.rs"), format!("tests/{module}/")]);
-        }
-    }
+    let places = ["deploy/hongbao/src/main.rs", "sim/src/bin/", "tests/fixtures/", "tests/fuzz/"];
     let mut findings = Vec::new();
     for (path, text) in &sources {
         let is_untested = places.iter().any(|place| path.starts_with(place));

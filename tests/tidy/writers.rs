@@ -25,7 +25,7 @@ fn every_control_record_and_every_operation_has_a_writer() {
     for key in keys {
         let mut named = writers.iter().filter(|text| text.contains(&key));
         // Ways to write with `access::records`, or in a procedure; reading alone is not enough.
-        let writes = ["::put(", "[put(", "compare_and_set(", "Decision::new(writes"];
+        let writes = ["::put(", "[put(", "compare_and_set(", "records::update(", "Decision::new(writes"];
         if !named.any(|text| writes.iter().any(|write| text.contains(write))) {
             findings.push(format!("{KEYS}: no product code writes under {key}"));
         }
