@@ -1,4 +1,4 @@
-# Alert rules for Prometheus, on the metrics in docs/operating/metrics.md. The job `hongbao` must scrape every
+# Alert rules for Prometheus, on the metrics in docs/reference/metrics.md. The job `hongbao` must scrape every
 # node's admin port. Severity `page` needs action at once; `ticket` can wait for working hours.
 #
 # Scrape every 15 seconds, or at least once a minute. A rate needs two samples, so each rate over one minute falls
@@ -16,7 +16,7 @@ groups:
         labels: { severity: page }
         annotations:
           summary: '{{ $labels.service }}: {{ printf "%.1f" $value }} requests a second fail after all retries'
-          runbook: docs/operating/metrics.md#final-system-failures
+          runbook: docs/reference/metrics.md#final-system-failures
 
       - alert: NoPacketsGoOut
         expr: >
@@ -158,14 +158,14 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: '{{ $labels.instance }} had a panic; search its log for "panicked"'
-          runbook: docs/operating/metrics.md#the-node
+          runbook: docs/reference/metrics.md#the-node
 
       - alert: EtcdServiceRestarts
         expr: increase(hongbao_control_restarts_total[10m]) > 0
         labels: { severity: ticket }
         annotations:
           summary: "{{ $labels.instance }} restarted its service for etcd clients; see its log"
-          runbook: docs/operating/metrics.md#the-node
+          runbook: docs/reference/metrics.md#the-node
 
       - alert: NodeIsDown
         expr: up{job="hongbao"} == 0
@@ -213,7 +213,7 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: The wall clock of {{ $labels.instance }} is off by {{ humanizeDuration $value }}
-          runbook: docs/operating/clocks.md
+          runbook: docs/operating/on-call.md#a-clock-is-wrong
 
       - alert: CertificateEnds
         expr: hongbao_certificate_expires_seconds < 14 * 86400
@@ -245,4 +245,4 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: Port {{ $labels.port }} rejects {{ printf "%.0f" $value }} callers a second
-          runbook: docs/operating/metrics.md#the-node
+          runbook: docs/reference/metrics.md#the-node

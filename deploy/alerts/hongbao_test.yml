@@ -1,4 +1,4 @@
-# Run by tests/metrics/alerts.rs: `promtool test rules hongbao_test.yml`. Every case has the scrape interval of the
+# Run by tests/operations/metrics/alerts.rs: `promtool test rules hongbao_test.yml`. Every case has the scrape interval of the
 # manual's sample. That test runs them again with every fourth sample, as Prometheus scrapes by default.
 rule_files: [hongbao.yml]
 evaluation_interval: 15s

@@ -1,5 +1,5 @@
 //! The archive of an event: one signed file with the event's books, records and journals of issue. It stands
-//! in for the cluster when reconcile and the exports read an event (docs/event/archive.md).
+//! in for the cluster when reconcile and the exports read an event (docs/reference/formats.md#archives).
 //!
 //! ```text
 //!   finance's signature -> summary -> index -> blocks of pairs (`table`)

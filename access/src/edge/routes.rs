@@ -18,7 +18,7 @@ use super::{
     shake,
 };
 
-/// OpenAPI description of [`calls`]. `tests/openapi` checks it against a running edge.
+/// OpenAPI description of [`calls`]. `tests/edge/openapi.rs` checks it against a running edge.
 const DESCRIPTION: &str = include_str!("openapi.json");
 
 pub(super) fn calls() -> Vec<(&'static str, MethodRouter<Arc<Edge>>)> {

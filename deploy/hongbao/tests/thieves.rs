@@ -4,7 +4,7 @@
 //! The thief also has all ticket files, and any number of accounts.
 //!
 //! Not here: an access node's key for sessions (`access/src/edge/tests/sessions.rs`), certificates
-//! (`tests/attackers.rs`).
+//! (`tests/security/attackers.rs`).
 
 use std::collections::BTreeSet;
 use std::fs;

@@ -1,4 +1,5 @@
-//! Converts the data directories of a stopped cluster that commit 2656e7c0 wrote (docs/operating/upgrade.md).
+//! Converts the data directories of a stopped cluster that commit 2656e7c0 wrote
+//! (docs/reference/compatibility.md#from-commit-2656e7c0).
 //!
 //! ```text
 //!   old disks --recover--> convert into a scratch store --compare--> bootstrap three new disks --compare--> swap

@@ -1,6 +1,6 @@
 //! Tests the client against the services of three members.
 //!
-//! Not here: watches that move between members, and calls during leader changes. `tests/promises` covers
+//! Not here: watches that move between members, and calls during leader changes. `tests/etcd/consistency.rs` covers
 //! them.
 
 use replica::member::Member;

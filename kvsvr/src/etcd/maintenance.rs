@@ -3,7 +3,7 @@
 //! Invariant: long reads (hashes, snapshots) use a pinned state, so they block nothing.
 //!
 //! Not here: membership changes. Members also vote in the groups that hold money, so only `hongbao kv member`
-//! changes them (`docs/operating/members.md`).
+//! changes them (`docs/operating/storage.md#replace-a-member`).
 
 use replica::engine::{View, Visit};
 use replica::error::TransferError;

@@ -1,6 +1,6 @@
 //! Tests the Auth service, and how authentication affects the other services.
 //!
-//! Not here: what etcdctl shows of users and roles. `tests/etcd_compare.rs` compares that with etcd.
+//! Not here: what etcdctl shows of users and roles. `tests/etcd/comparison.rs` compares that with etcd.
 
 use std::fmt::Debug;
 

@@ -1,6 +1,6 @@
 //! The KV, Lease and Maintenance services: a request means the same at the leader and at followers.
 //!
-//! Not here: what etcd's command line shows. `tests/etcd_compare.rs` and `tests/quota.rs` have that.
+//! Not here: what etcd's command line shows. `tests/etcd/comparison.rs` and `tests/etcd/quota.rs` have that.
 
 use std::collections::BTreeSet;
 

@@ -3,7 +3,7 @@
 //! Invariant: a request is recorded before it is sent. No request changes what another client observes: the
 //! hostile client writes only its own keys and takes no message from the queue.
 //!
-//! Not here: bytes that do not decode, and callers that take more than their share (`tests/floods.rs`).
+//! Not here: bytes that do not decode, and callers that take more than their share (`tests/security/floods.rs`).
 
 mod describe;
 mod purses;

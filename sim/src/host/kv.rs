@@ -1,5 +1,5 @@
 //! KV clients and watchers that record their calls and answers, for either API. They also run against real
-//! processes (`tests/promises`).
+//! processes (`tests/etcd/consistency.rs`).
 //!
 //! Invariant: an operation is recorded before it is sent. Its moment is numbered while the history is locked,
 //! so the numbers never imply a stricter order than real time. When a client's device fails, the client drops

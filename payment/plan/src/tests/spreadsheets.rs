@@ -331,7 +331,7 @@ fn the_template_has_no_finding_and_no_warning() {
 
 #[test]
 fn the_manual_has_every_name_of_every_column() {
-    let manual = include_str!("../../../../docs/event/plan.md");
+    let manual = include_str!("../../../../docs/reference/budget-and-script.md");
     for column in Column::ALL {
         let start = format!("| `{}` |", column.name());
         let row = manual.lines().find(|line| line.starts_with(&start)).expect("a row for each column");
