@@ -319,7 +319,7 @@ async fn check_event(checks: &mut Checks, connected: &Connected, named: Option<R
     };
     let roster = match (named, active) {
         (Some(roster), _) => Ok(roster),
-        (None, Some(build)) => connected.get(&format!("/v1/builds/{build}/roster")).await,
+        (None, Some(edition)) => connected.get(&format!("/v1/builds/{edition}/roster")).await,
         (None, None) => {
             return checks.add(
                 "files",
@@ -333,7 +333,7 @@ async fn check_event(checks: &mut Checks, connected: &Connected, named: Option<R
         Ok(copies::judge(&copies::ask(connected, &roster).await, &roster)?.into_iter().map(warning).collect())
     };
     checks.add_asked("files", "every file is verified in all zones", files.await);
-    let Some(build) = active else { return };
+    let Some(build) = active.map(|edition| edition.build) else { return };
     let revoked = connected.get(&format!("/v1/builds/{build}/keys")).await.map(|list: KeysReport| {
         let revoked = Some(keys::names(&list.revoked, &list.nodes)).filter(|names| !names.is_empty());
         Vec::from_iter(revoked.map(|names| warning(format!("revoked: {names}; see `hongbao key list`"))))
