@@ -25,7 +25,7 @@ use ticket::sign::SigningKey;
 use world::disk::{Disk, RealDisk};
 use world::text::grouped;
 
-use super::payouts::Payouts;
+use super::payouts::{Payouts, packets};
 use super::provider_statement::{self, StatementArgs};
 use super::{follow, time};
 use crate::cli::amendments;
@@ -226,8 +226,9 @@ async fn conclude(
         text.push_str(&payouts.show(&report, &build.manifest.timezone));
         // The failure below says it, unless it was accepted or something worse was found.
         let is_said_below = matches!(objection, Some(Objection::Gap(_)));
-        let gap = Gap::of(&report).filter(|_| !is_said_below).map(|gap| gap.to_string());
-        text.extend(gap.iter().filter_map(|gap| gap.lines().next()).map(|gap| format!("\n{gap}")));
+        if !is_said_below && let Some(gap) = Gap::of(&report) {
+            text.push_str(&format!("\nnot complete: {}", describe_gap(&gap)));
+        }
         text
     })?;
     let Some(objection) = objection else { return payouts.check_obstacles() };
@@ -293,4 +294,29 @@ fn show(report: &Report, user_ids: &UserIds, credited_now: Option<u64>, timezone
         text.push_str(&format!("\n{what}: {count}, worth {fen} yuan"));
     }
     text
+}
+
+/// Says what a report could not check. Unlike an objection it gives no advice, since the gap may be accepted.
+fn describe_gap(gap: &Gap) -> String {
+    match gap {
+        Gap::Queued => "opens are still in the queue".to_owned(),
+        Gap::DeadLetters(count) => format!("{} opens are dead letters", grouped(*count)),
+        Gap::MissingJournals(processes) => {
+            format!("parts of the journals of {} are missing", processes.join(", "))
+        }
+        Gap::Unjournalled(lost) => format!("{} are in no journal", packets(lost.count, lost.fen)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use payment::reconcile::Tally;
+
+    use super::*;
+
+    #[test]
+    fn a_report_states_its_gap_without_asking_to_accept_it() {
+        let gap = Gap::Unjournalled(Tally { count: 2, fen: 156 });
+        assert_eq!(describe_gap(&gap), "2 packets of 1.56 yuan are in no journal");
+    }
 }
