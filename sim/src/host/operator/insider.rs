@@ -95,8 +95,12 @@ pub async fn run(tools: &Tools) -> Result<(), OpError> {
         let index = chance.random_range(place.from..owned.to);
         let stolen = steal(build, Opening { user: thief, index, ..forged })?;
         enqueue((tools, &queue), &stolen, "packets-of-others-opened").await;
+        let other = if index == forged.index { neighbour(build, &forged) } else { Some(index) };
         // Under a revoked key no tag is looked at.
-        if index != forged.index && !tools.knobs.revoked_key {
+        if let Some(index) = other
+            && !tools.knobs.revoked_key
+        {
+            let stolen = steal(build, Opening { index, ..stolen })?;
             let moved = prove(build, Opening { index: forged.index, ..stolen })?;
             enqueue((tools, &queue), &moved, "packets-in-the-place-of-others").await;
         }
@@ -118,6 +122,13 @@ pub async fn run(tools: &Tools) -> Result<(), OpError> {
         payouts::tamper_with_a_purse(tools, build).await;
     }
     Ok(())
+}
+
+/// Returns the index of a record beside that of an opening; `None` if its file has no other.
+fn neighbour(build: &BuildDir, opening: &Opening) -> Option<u32> {
+    let count = build.manifest.file(opening.file)?.entry.count;
+    let index = opening.index.checked_sub(1).unwrap_or(1);
+    (index < count).then_some(index)
 }
 
 /// Waits for the next record that leaves a node: a lucky guess, made before its ticket has reached the user.
