@@ -29,7 +29,7 @@ fn the_package_has_the_notices_of_rust_and_native_libraries() {
     let docs = dir.path().join("usr/share/doc/hongbao");
     let notices = read(&docs.join("third-party-notices.txt"));
     for library in
-        ["h2", "tokio", "openraft", "ring", "aws-lc-sys", "libmimalloc-sys", "librocksdb-sys", "turmoil"]
+        ["h2", "tokio", "openraft", "rustls", "aws-lc-sys", "libmimalloc-sys", "librocksdb-sys", "turmoil"]
     {
         assert!(notices.contains(&format!("\n{library} ")), "{library} is missing");
     }
