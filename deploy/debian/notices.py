@@ -38,8 +38,8 @@ def run(*command: str) -> str:
 
 def linked_crates() -> list[Crate]:
     """Returns the published crates in the programs, without those that only run while these are compiled."""
-    # The simulator links the library of hongbao, and so everything in that program.
-    tree = run("cargo", "tree", "--locked", "--package=sim", "--edges=normal,no-proc-macro", "--prefix=none")
+    programs = ["--package=hongbao", "--package=sim"]
+    tree = run("cargo", "tree", "--locked", *programs, "--edges=normal,no-proc-macro", "--prefix=none")
     linked = {tuple(line.split()[:2]) for line in tree.splitlines()}
     host = run("rustc", "--print=host-tuple").strip()
     metadata = json.loads(run("cargo", "metadata", "--locked", "--format-version=1", f"--filter-platform={host}"))
