@@ -71,7 +71,8 @@ fn verified(file: &Path, key: &Path) -> Result<Value> {
 pub enum RefundCommand {
     /// End a closed event for good, and refund to each sponsor what was not credited
     ///
-    /// First run `deploy close` and wait until its grace period is over. Then run `reconcile run --credit`.
+    /// First run `deploy close` and wait until its grace period is over. Then run `reconcile run --release`,
+    /// or `--credit` if the cluster pays nobody.
     Run {
         #[command(flatten)]
         place: Place,
