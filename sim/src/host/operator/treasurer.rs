@@ -17,6 +17,7 @@ use admin::money::payout::rules::PurseRules;
 use admin::money::payout::session::PayoutSession;
 use admin::money::payout::{self, CLOCK_MARGIN, PayoutStep};
 use admin::money::release::{Ending, FollowOptions, Progress, ReleaseOptions, Treasury};
+use futures_util::FutureExt;
 use kvsvr::route::data_group;
 use payment::payout::id::SUMS;
 use payment::payout::mandate::{self, Mandate};
@@ -118,14 +119,15 @@ impl<'a> Treasurer<'a> {
     async fn credit(&self, report: &Report) -> Result<(), OpError> {
         let money = self.treasury.money();
         if report.verdict != Verdict::Clean {
-            self.expect_objection(money.credit_pending(report, &[]).await)?;
+            self.expect_objection(money.credit_pending(report, &[]))?;
         }
         money.credit_pending(report, &gate::kinds_found(report)).await.map(drop)
     }
 
-    /// Checks that the gate has refused a step whose findings nobody accepted.
-    fn expect_objection<T>(&self, outcome: Result<T, OpError>) -> Result<(), OpError> {
-        if outcome.is_err_and(|error| error.find_cause::<Objection>().is_some()) {
+    /// Checks that the gate refuses a step whose findings nobody accepted, before the step makes any call.
+    fn expect_objection<T>(&self, step: impl Future<Output = Result<T, OpError>>) -> Result<(), OpError> {
+        let refusal = step.now_or_never().and_then(Result::err);
+        if refusal.is_some_and(|error| error.find_cause::<Objection>().is_some()) {
             self.tools.shared.happened("gate-refused");
             return Ok(());
         }
@@ -140,7 +142,7 @@ impl<'a> Treasurer<'a> {
             accept: Vec::new(),
         };
         if report.verdict != Verdict::Clean {
-            self.expect_objection(self.treasury.release(&self.tools.connected, report, &options).await)?;
+            self.expect_objection(self.treasury.release(&self.tools.connected, report, &options))?;
             options.accept = gate::kinds_found(report);
         }
         self.treasury.release(&self.tools.connected, report, &options).await.map(drop)
