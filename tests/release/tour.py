@@ -70,5 +70,7 @@ def finish(event: Event) -> None:
     event.do_with_two(f"payout resume {BUILD} --yes")
     event.do_with_two(f"reconcile run {BUILD} --follow")
     event.do("payout check --payee tester --yes")
+    # The first archive followed the close at once, and records of the event may have changed since.
+    event.do("event archive --build autumn --out autumn.hba")
     event.do_with_two("event delete --build autumn --archive autumn.hba --yes")
     event.do("event show autumn")
