@@ -185,7 +185,7 @@ async fn set_if(
     Ok(outcome.succeeded || found.is_some_and(|pair| pair.value == value))
 }
 
-/// What a caller of [`update`] decides about the record that was read.
+/// The decision of a caller of [`update`] about the record that was read.
 pub enum Update<R, T> {
     /// Nothing is written, and this is the outcome.
     Keep(T),

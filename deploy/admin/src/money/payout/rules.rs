@@ -15,7 +15,7 @@ use world::UnixMs;
 /// Age at which an open order counts as stuck.
 const ANSWERED_WITHIN: Duration = Duration::from_secs(300);
 
-/// What holds up the money of a purse.
+/// The reason why the money of a purse waits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StuckReason {
     /// The back end has given no final answer in time.
