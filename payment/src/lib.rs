@@ -25,6 +25,7 @@ pub mod purge;
 pub mod reconcile;
 pub mod refund;
 pub mod rejection;
+pub mod restored;
 pub mod row;
 pub mod settle;
 pub mod trace;

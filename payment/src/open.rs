@@ -128,6 +128,12 @@ impl PacketOpener {
             }
         };
         let packet = opening.packet;
+        // Catching up after a restore may have booked this packet under another proof, which the queue cannot match.
+        if view.event.may_lack_claims(opening.slot)
+            && let Ok(Some(opened)) = self.ask_books(user, packet).await
+        {
+            return Ok(opened);
+        }
         let limits = view.limits.under(view.event.steering.rules.at(now));
         match self.enqueue(user, packet, opening.slot, message(&opening, &limits)).await? {
             Answer::New => Ok(Opened { packet, amount: opening.amount, again: false }),

@@ -13,8 +13,10 @@
 //! and the back ends (crate `providers`).
 
 pub mod file;
+pub mod log;
 pub mod mandate;
 pub mod payer;
+pub mod postponement;
 pub mod provider;
 pub mod release;
 pub mod settings;

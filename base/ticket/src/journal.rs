@@ -131,6 +131,16 @@ pub fn open_chunk(
     bytes: &[u8],
     key: &VerifyingKey,
 ) -> Result<Vec<JournalEntry>, ChunkError> {
+    read_chunk(build, name, bytes, Some(key))
+}
+
+/// Decodes a chunk. Without a key it is checked only for damage, and anybody may have written it.
+pub fn read_chunk(
+    build: BuildId,
+    name: ChunkName,
+    bytes: &[u8],
+    key: Option<&VerifyingKey>,
+) -> Result<Vec<JournalEntry>, ChunkError> {
     let error = |problem| ChunkError { name, problem };
     let cut = || error("its length is not that of a valid chunk");
     let (content, signature) = bytes.split_last_chunk::<SIGNATURE_LEN>().ok_or_else(cut)?;
@@ -146,7 +156,7 @@ pub fn open_chunk(
     if blake3::hash(content).as_bytes() != digest {
         return Err(error("it is damaged"));
     }
-    let signed = key.verify(DOMAIN, digest, &Signature(*signature));
+    let signed = key.map_or(Ok(()), |key| key.verify(DOMAIN, digest, &Signature(*signature)));
     signed.map_err(|_| error("the process that it names did not sign it"))?;
     let entry = |[f0, f1, f2, f3, i0, i1, i2, i3, user @ ..]: &[u8; ENTRY_LEN]| JournalEntry {
         file: FileNo(u32::from_be_bytes([*f0, *f1, *f2, *f3])),

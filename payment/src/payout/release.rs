@@ -4,7 +4,7 @@
 //! earlier ones. It extends a purse only if that bears its own signature.
 //!
 //! Invariants: a signed purse holds distinct packets, each of which the caller has confirmed as this user's.
-//! A release that would exceed the ceiling releases nothing.
+//! A release that would exceed the ceiling releases nothing. The payout log has it before the books do.
 //!
 //! Not here: the comparison of rows with plan and journals (`reconcile`).
 
@@ -20,6 +20,7 @@ use ticket::user::{Login, User};
 
 use super::command::PurseCommand;
 use super::id::PurseId;
+use super::log::{Addition, Entry, LogError, PayoutLog};
 use super::purse::{CREDITS_MAX, Credit, Purse, Release};
 use super::store::{self, StoreError};
 use crate::limits::{Held, Limits, kind_of};
@@ -33,6 +34,8 @@ const SIGNED_PER_TURN: usize = 64;
 pub enum ReleaseError {
     #[error(transparent)]
     Store(#[from] StoreError),
+    #[error(transparent)]
+    Log(#[from] LogError),
     #[error(
         "releasing {wanted} yuan more would exceed the ceiling of {ceiling} yuan; {released} yuan are released"
     )]
@@ -73,7 +76,7 @@ impl Released {
 /// Purses that are signed, and not yet stored.
 #[derive(Debug, Default)]
 pub struct Prepared {
-    commands: Vec<PurseCommand>,
+    additions: Vec<Addition>,
     pub new: Released,
     /// Users who are left out.
     pub obstacles: Vec<Obstacle>,
@@ -83,7 +86,9 @@ impl Prepared {
     /// Stores the purses. Their rows must be credited by now. `KvError::Refused` means that another release
     /// changed a purse meanwhile: prepare again.
     pub async fn commit(self, kv: &dyn Kv) -> Result<Released, KvError> {
-        let answers = store::execute(kv, &self.commands).await;
+        let commands: Vec<PurseCommand> =
+            self.additions.into_iter().map(|addition| PurseCommand::Release(addition.release)).collect();
+        let answers = store::execute(kv, &commands).await;
         answers.into_iter().find_map(Result::err).map_or(Ok(self.new), Err)
     }
 }
@@ -93,13 +98,37 @@ pub struct Releaser {
     key: SigningKey,
     /// `None` if treasurers have accepted users beyond their limits.
     limits: Option<Limits>,
+    log: Option<PayoutLog>,
     ceiling: Fen,
 }
 
 impl Releaser {
     /// Creates a releaser that signs with the build's finance key, up to a total of `ceiling` for the build.
     pub fn new(manifest: &Manifest, key: SigningKey, ceiling: Fen) -> Releaser {
-        Releaser { build: manifest.build, key, limits: Some(Limits::of(manifest)), ceiling }
+        Releaser { build: manifest.build, key, limits: Some(Limits::of(manifest)), log: None, ceiling }
+    }
+
+    /// Has every release written to `log` before it can be stored.
+    #[must_use]
+    pub fn keeping(self, log: PayoutLog) -> Releaser {
+        Releaser { log: Some(log), ..self }
+    }
+
+    /// Moves the log, if there is one, to the directory of another edition.
+    pub fn move_log(&mut self, next: PayoutLog) -> Result<(), LogError> {
+        if let Some(log) = &mut self.log {
+            next.merge(log)?;
+            *log = next;
+        }
+        Ok(())
+    }
+
+    pub(crate) fn key(&self) -> &SigningKey {
+        &self.key
+    }
+
+    pub fn ceiling(&self) -> Fen {
+        self.ceiling
     }
 
     /// Counts limits by another edition of the build, which may have new sponsors and slots.
@@ -117,7 +146,7 @@ impl Releaser {
     }
 
     /// Signs the purses that gain one of these rows. The caller must have compared each row with the plan, and
-    /// a journal or two treasurers must have confirmed its user.
+    /// a journal or two treasurers must have confirmed its user, unless a killed process explains it.
     pub async fn prepare(&self, kv: &dyn Kv, rows: &[Row]) -> Result<Prepared, ReleaseError> {
         let mut prepared = Prepared::default();
         if rows.is_empty() {
@@ -143,6 +172,10 @@ impl Releaser {
             let released = store::sums(kv, self.build).await?.released;
             if released.checked_add(wanted).is_none_or(|total| self.ceiling < total) {
                 return Err(ReleaseError::Ceiling { ceiling: self.ceiling, released, wanted });
+            }
+            if let Some(log) = &self.log {
+                let additions = prepared.additions.clone();
+                log.keep(&Entry::Release { before: released, ceiling: self.ceiling, additions })?;
             }
         }
         Ok(prepared)
@@ -177,12 +210,8 @@ impl Releaser {
         }
         self.check_limits(user, &credits)?;
         rows.iter().for_each(|row| prepared.new.merge(Released { packets: 1, fen: row.amount }));
-        prepared.commands.push(PurseCommand::Release(Release::sign(
-            self.build,
-            user.login(),
-            credits,
-            &self.key,
-        )));
+        let release = Release::sign(self.build, user.login(), credits, &self.key);
+        prepared.additions.push(Addition { release, rows: rows.into_iter().cloned().collect() });
         Ok(())
     }
 

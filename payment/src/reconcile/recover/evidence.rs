@@ -1,0 +1,297 @@
+//! Compares what a build directory remembers with the books: its payout log, and its journals of issue.
+//!
+//! Invariant: nothing is written. A logged row counts only if a purse with finance's signature lists it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use kvsvr::api::Kv;
+use ticket::id::{FileNo, SlotNo};
+use ticket::journal::{ChunkName, held_chunks, read_chunk};
+use ticket::money::Fen;
+use ticket::sign::VerifyingKey;
+use ticket::user::Login;
+use world::UnixMs;
+
+use super::error::RecoverError;
+use super::records::Records;
+use crate::keyspace;
+use crate::payout::id::PurseId;
+use crate::payout::log::{Addition, Entry, PayoutLog};
+use crate::payout::purse::{Credit, NoteKind, Purse};
+use crate::payout::store::{self, Purses};
+use crate::reconcile::journals::trusted_issuers;
+use crate::reconcile::{Sources, Stage, Tally};
+use crate::row::{Row, RowState};
+
+const ROWS_PER_CALL: usize = 1_000;
+
+/// The content of a payout log, compared with the books.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct LogSurvey {
+    /// The distinct packets that the log has released.
+    pub logged: Tally,
+    /// Those of them that no purse holds.
+    pub missing: Tally,
+    /// The slots of the missing packets.
+    pub slots: BTreeSet<SlotNo>,
+    /// The last time at which a logged packet was opened.
+    pub newest_ms: Option<UnixMs>,
+    /// Money that is known to be released, and that this log lacks.
+    pub unlogged: Fen,
+    /// The highest ceiling under which anything was released.
+    pub ceiling: Fen,
+    /// True if the log has orders, results or lapses that the books lack.
+    pub has_newer_orders: bool,
+    /// The time of the last export in the log.
+    pub exported_ms: Option<UnixMs>,
+    /// True if the books have a later export.
+    pub lacks_export: bool,
+    /// True if a payer has found that the back end disagrees with a purse.
+    pub has_stopped_purse: bool,
+    pub has_refund: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum WinState {
+    /// The books have no row: the packet was never opened, or its open was lost.
+    Unbooked,
+    Unreleased,
+    Released,
+}
+
+/// A packet that a journal gives to a user.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Win {
+    /// The row of an unbooked packet has neither a name nor times, because journals keep none.
+    pub row: Row,
+    pub state: WinState,
+    /// False if the cluster has no endorsed key of the journal, as for a process that began after the snapshot.
+    pub is_endorsed: bool,
+}
+
+pub struct Evidence<'a> {
+    pub(super) sources: &'a Sources,
+    pub(super) log: PayoutLog,
+    pub(super) records: Records<'a>,
+    signer: VerifyingKey,
+}
+
+/// A set of places in the ticket files, at a bit each.
+#[derive(Default)]
+struct Places(BTreeMap<(FileNo, u32), u64>);
+
+impl Places {
+    /// Adds a row's place, and returns true if it is new.
+    fn insert(&mut self, row: &Row) -> bool {
+        let word = self.0.entry((row.file, row.index / u64::BITS)).or_default();
+        let bit = 1_u64 << (row.index % u64::BITS);
+        let is_new = *word & bit == 0;
+        *word |= bit;
+        is_new
+    }
+}
+
+impl<'a> Evidence<'a> {
+    pub fn open(sources: &'a Sources, signer: VerifyingKey) -> Result<Evidence<'a>, RecoverError> {
+        let log = PayoutLog::new(Arc::clone(&sources.disk), &sources.build_dir);
+        Ok(Evidence { sources, log, records: Records::open(sources)?, signer })
+    }
+
+    pub(super) fn kv(&self) -> &'a dyn Kv {
+        &*self.sources.kv
+    }
+
+    /// Reads the whole payout log.
+    pub async fn survey(&self) -> Result<LogSurvey, RecoverError> {
+        let in_books = store::sums(self.kv(), self.records.manifest().build).await?.released;
+        let mut survey = LogSurvey::default();
+        let mut logged = Places::default();
+        let mut missing = Places::default();
+        let mut gap_max: u64 = 0;
+        for name in self.log.names()? {
+            match self.log.read(&name)? {
+                Entry::Release { before, ceiling, additions } => {
+                    // Whatever the books held then was released at a lower total, and so precedes this file.
+                    gap_max = gap_max.max(before.get().saturating_sub(survey.logged.fen));
+                    survey.ceiling = survey.ceiling.max(ceiling);
+                    for row in additions.iter().flat_map(|it| &it.rows).filter(|row| logged.insert(row)) {
+                        survey.logged.add(row.amount.get());
+                        survey.newest_ms = survey.newest_ms.max(Some(row.opened_ms));
+                    }
+                    let rows = self.missing_rows(&name, additions).await?;
+                    for row in rows.iter().filter(|row| missing.insert(row)) {
+                        survey.missing.add(row.amount.get());
+                        survey.slots.insert(row.slot);
+                    }
+                }
+                Entry::Purses(images) => {
+                    survey.exported_ms = survey.exported_ms.max(last_export(&images));
+                    survey.has_newer_orders |= !self.newer(images).await?.is_empty();
+                }
+                Entry::Refund => survey.has_refund = true,
+            }
+        }
+        let released = in_books.get().saturating_add(survey.missing.fen);
+        survey.unlogged = Fen::new(released.saturating_sub(survey.logged.fen).max(gap_max));
+        let mut purses = Purses::new(self.kv(), self.records.manifest().build);
+        while let Some(page) = purses.next_page().await? {
+            survey.lacks_export |= last_export(&page) > survey.exported_ms;
+            survey.has_stopped_purse |= page.iter().any(|purse| purse.note_kind() == Some(NoteKind::Stopped));
+        }
+        Ok(survey)
+    }
+
+    /// Returns each user's purse as far as the log alone knows it.
+    pub fn logged_purses(&self) -> Result<BTreeMap<Login, Purse>, RecoverError> {
+        let mut purses: BTreeMap<Login, Purse> = BTreeMap::new();
+        for name in self.log.names()? {
+            let images = match self.log.read(&name)? {
+                Entry::Release { additions, .. } => {
+                    additions.into_iter().map(|it| Purse::new(it.release)).collect()
+                }
+                Entry::Purses(images) => images,
+                Entry::Refund => Vec::new(),
+            };
+            for image in images {
+                let known = purses.entry(image.release.login).or_insert_with(|| image.clone());
+                *known = known.joined(&image);
+                if image.release.total() > known.release.total() {
+                    known.release = image.release;
+                }
+            }
+        }
+        Ok(purses)
+    }
+
+    /// Returns the rows of one file of the log that their users' purses lack.
+    pub(super) async fn missing_rows(
+        &self,
+        name: &str,
+        additions: Vec<Addition>,
+    ) -> Result<Vec<Row>, RecoverError> {
+        let ids: Vec<PurseId> = additions.iter().map(|addition| addition.release.purse()).collect();
+        let purses = store::purses(self.kv(), &ids).await?;
+        let mut missing = Vec::new();
+        for (Addition { release, mut rows }, purse) in additions.into_iter().zip(purses) {
+            rows.retain(|row| !holds(purse.as_ref(), row));
+            if rows.is_empty() {
+                continue;
+            }
+            let is_listed = |row: &Row| {
+                let credit = Credit { packet: row.packet, slot: row.slot, amount: row.amount };
+                row.login() == release.login && release.credits.contains(&credit)
+            };
+            let is_own = release.build == self.records.manifest().build && release.is_signed_by(&self.signer);
+            if !is_own || !rows.iter().all(is_listed) {
+                return Err(self.log.unreadable(name, "it does not bear this build's signature").into());
+            }
+            missing.extend(rows);
+        }
+        Ok(missing)
+    }
+
+    /// Returns those of the logged purses that have something which the books lack.
+    pub(super) async fn newer(&self, images: Vec<Purse>) -> Result<Vec<Purse>, RecoverError> {
+        let stored = stored_purses(self.kv(), &images).await?;
+        let if_newer = |(image, stored): (Purse, Option<Purse>)| {
+            stored.is_none_or(|stored| stored.joined(&image) != stored).then_some(image)
+        };
+        Ok(images.into_iter().zip(stored).filter_map(if_newer).collect())
+    }
+
+    /// Calls `see` with each packet in the journals, unless the books have rejected it or give it to another user.
+    pub async fn each_win(&mut self, see: &mut (dyn FnMut(Win) + Send)) -> Result<(), RecoverError> {
+        let sources = self.sources;
+        let build = self.records.manifest().build;
+        let keys = trusted_issuers(sources, build).await?;
+        let names = held_chunks(&*sources.disk, &sources.build_dir);
+        let names = names.map_err(|error| RecoverError::Damaged(format!("listing the journals: {error}")))?;
+        for (done, name) in (1..).zip(&names) {
+            let key = keys.get(&name.issuer);
+            let issued = self.issued(*name, key)?;
+            let stored = stored_rows(self.kv(), &issued).await?;
+            let is_endorsed = key.is_some();
+            let mut booked = Vec::new();
+            for (row, stored) in issued.into_iter().zip(stored) {
+                match stored {
+                    None => see(Win { row, state: WinState::Unbooked, is_endorsed }),
+                    Some(stored) => booked.extend(accepted_as(&Row { name: stored.name, ..row }, stored)),
+                }
+            }
+            let ids: Vec<PurseId> = booked.iter().map(|row| PurseId::of(build, &row.login())).collect();
+            let purses = store::purses(self.kv(), &ids).await?;
+            for (row, purse) in booked.into_iter().zip(purses) {
+                let state =
+                    if holds(purse.as_ref(), &row) { WinState::Released } else { WinState::Unreleased };
+                see(Win { row, state, is_endorsed });
+            }
+            sources.progress.tell(Stage::Journals, done, Some(names.len() as u64));
+        }
+        Ok(())
+    }
+
+    /// Returns a row for each planned packet in a chunk; none if the chunk is damaged, which reconcile reports.
+    fn issued(&mut self, name: ChunkName, key: Option<&VerifyingKey>) -> Result<Vec<Row>, RecoverError> {
+        let build = self.records.manifest().build;
+        let bytes = self.sources.disk.read(&name.path_in(&self.sources.build_dir)).unwrap_or_default();
+        let mut entries = read_chunk(build, name, &bytes, key).unwrap_or_else(|error| {
+            tracing::warn!(%error, "ignoring a journal chunk; its winners are missing from the account");
+            Vec::new()
+        });
+        entries.sort_by_key(|entry| (entry.file, entry.index));
+        let mut rows = Vec::new();
+        for entry in entries {
+            let Some((_, packet)) = self.records.read(entry.file, entry.index)? else { continue };
+            rows.push(Row {
+                packet: packet.id,
+                user: entry.user,
+                name: None,
+                amount: packet.amount,
+                slot: packet.position.slot,
+                file: entry.file,
+                index: entry.index,
+                key: packet.key,
+                node: name.issuer.node,
+                state: RowState::Pending,
+                issued_ms: UnixMs::default(),
+                opened_ms: UnixMs::default(),
+            });
+        }
+        Ok(rows)
+    }
+}
+
+fn last_export(purses: &[Purse]) -> Option<UnixMs> {
+    let orders = purses.iter().flat_map(|purse| &purse.orders);
+    orders.filter(|order| order.by_file).map(|order| order.made_ms).max()
+}
+
+fn holds(purse: Option<&Purse>, row: &Row) -> bool {
+    purse.is_some_and(|purse| purse.release.credits.iter().any(|credit| credit.packet == row.packet))
+}
+
+/// Returns a stored row if it is the expected one, and is not rejected.
+pub(super) fn accepted_as(expected: &Row, stored: Row) -> Option<Row> {
+    (stored.state.accepted() && stored.is_of(&expected.opening())).then_some(stored)
+}
+
+/// Reads what the books have for the packets of these rows.
+pub(super) async fn stored_rows(kv: &dyn Kv, rows: &[Row]) -> Result<Vec<Option<Row>>, RecoverError> {
+    let mut stored = Vec::with_capacity(rows.len());
+    for some in rows.chunks(ROWS_PER_CALL) {
+        let keys = some.iter().map(|row| keyspace::row(row.packet)).collect();
+        let values = kv.read(keys).await?;
+        for (row, value) in some.iter().zip(values) {
+            let decoded = value.map(|bytes| Row::decode(row.packet, &bytes)).transpose();
+            stored.push(decoded.map_err(|error| RecoverError::Damaged(error.to_string()))?);
+        }
+    }
+    Ok(stored)
+}
+
+/// Reads what the books have for the users of these purses.
+pub(super) async fn stored_purses(kv: &dyn Kv, purses: &[Purse]) -> Result<Vec<Option<Purse>>, RecoverError> {
+    let ids: Vec<PurseId> = purses.iter().map(Purse::id).collect();
+    Ok(store::purses(kv, &ids).await?)
+}

@@ -1,0 +1,149 @@
+//! Puts packets whose opens were lost back into the books, by the way that every open takes.
+//!
+//! The build directory has the records and the secret of the proofs, so it can make an opening again. The queue
+//! then counts it against its user's limits, lists it, and recognises the user's own repeat.
+//!
+//! Invariant: a packet that has a row is not enqueued.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use kvsvr::api::Kv;
+use ticket::claims::SlotClaims;
+use ticket::control::file_claims_prefix;
+use ticket::id::{BuildId, FileNo};
+use ticket::keys::ProofMaster;
+use ticket::opening::Opening;
+use ticket::proof::Proofs;
+
+use super::error::RecoverError;
+use super::evidence::{Evidence, accepted_as, stored_rows};
+use super::nodes::Nodes;
+use crate::books::Command;
+use crate::reconcile::credit::current_keys;
+use crate::row::{Row, RowState};
+use crate::{bulk, keyspace};
+
+const OPENINGS_PER_CALL: usize = 1_000;
+const LOOK_EVERY: Duration = Duration::from_millis(100);
+const LOOKS_MAX: u32 = 300;
+/// Rejected openings of one packet and user after which no further one is made.
+const REJECTIONS_MAX: u32 = 8;
+
+pub(super) struct Reopener<'a> {
+    nodes: &'a dyn Nodes,
+    proofs: Proofs,
+    /// True if packets under revoked keys are left out. Otherwise they are an error.
+    skips_revoked: bool,
+}
+
+impl<'a> Reopener<'a> {
+    pub fn new(
+        evidence: &Evidence<'_>,
+        nodes: &'a dyn Nodes,
+        skips_revoked: bool,
+    ) -> Result<Reopener<'a>, RecoverError> {
+        let sources = evidence.sources;
+        let manifest = evidence.records.manifest();
+        let master = ProofMaster::load(&*sources.disk, &sources.build_dir.join("keys/proof.key"))?;
+        Ok(Reopener { nodes, proofs: Proofs::new(master, &manifest.event, manifest.build), skips_revoked })
+    }
+
+    /// Credits these packets, and returns their rows. Those that the books reject are left out.
+    pub async fn credit(
+        &self,
+        evidence: &mut Evidence<'_>,
+        mut rows: Vec<Row>,
+    ) -> Result<Vec<Row>, RecoverError> {
+        let kv = evidence.kv();
+        rows.sort_by_key(|row| (row.file, row.index));
+        rows.dedup_by_key(|row| row.packet);
+        let mut lost = without_rows(kv, rows.clone()).await?;
+        let keys = current_keys(kv, evidence.records.manifest().build).await?;
+        let revoked = lost.iter().find(|row| keys.check(row.key).is_err()).map(|row| row.key);
+        if let Some(key) = revoked.filter(|_| !self.skips_revoked) {
+            return Err(RecoverError::Revoked(key));
+        }
+        lost.retain(|row| keys.check(row.key).is_ok());
+        for some in lost.chunks(OPENINGS_PER_CALL) {
+            let mut openings = openings_of(evidence, some).await?;
+            self.prove(kv, &mut openings).await?;
+            self.nodes.enqueue(&openings).await.map_err(RecoverError::Nodes)?;
+        }
+        await_rows(kv, lost).await?;
+
+        let stored = stored_rows(kv, &rows).await?;
+        let rows: Vec<Row> =
+            rows.iter().zip(stored).filter_map(|(row, stored)| accepted_as(row, stored?)).collect();
+        let pending = rows.iter().filter(|row| row.state == RowState::Pending);
+        let commands: Vec<Command> = pending.map(|row| Command::Finish(row.clone(), None)).collect();
+        bulk::execute(kv, &commands, None).await?;
+        Ok(rows)
+    }
+
+    /// Gives the openings their proofs. The queue takes no proof twice, so an opening that was rejected before
+    /// its slot was known to have run gets another time of issue.
+    async fn prove(&self, kv: &dyn Kv, openings: &mut [Opening]) -> Result<(), RecoverError> {
+        openings.iter_mut().for_each(|opening| opening.proof = self.proofs.of(opening));
+        for _ in 0..REJECTIONS_MAX {
+            let keys = openings.iter().map(|it| keyspace::rejected(it.packet, it.user, &it.proof)).collect();
+            let rejections = kv.read(keys).await?;
+            if rejections.iter().all(Option::is_none) {
+                break;
+            }
+            for (opening, _) in openings.iter_mut().zip(rejections).filter(|(_, found)| found.is_some()) {
+                opening.issued_ms = opening.issued_ms.plus(Duration::from_millis(1));
+                opening.proof = self.proofs.of(opening);
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Returns the openings that left these rows, without proofs.
+async fn openings_of(evidence: &mut Evidence<'_>, rows: &[Row]) -> Result<Vec<Opening>, RecoverError> {
+    let build = evidence.records.manifest().build;
+    let first_rows: BTreeMap<FileNo, &Row> = rows.iter().map(|row| (row.file, row)).collect();
+    let mut claims = BTreeMap::new();
+    for (file, row) in first_rows {
+        claims.insert(file, claims_on_file(evidence.kv(), build, row).await?);
+    }
+    let mut openings = Vec::new();
+    for row in rows {
+        let planned = evidence.records.read(row.file, row.index)?;
+        let planned =
+            planned.filter(|(_, it)| it.id == row.packet && it.key == row.key && it.amount == row.amount);
+        let (record, _) = planned.ok_or(RecoverError::NotInPlan(row.packet))?;
+        // A record may have passed to another node after the snapshot. Settlers know only its earlier owner.
+        let node = claims[&row.file].owner(row.file, row.index).map_or(row.node, |owner| owner.node);
+        openings.push(Opening { record, node, ..row.opening() });
+    }
+    Ok(openings)
+}
+
+async fn claims_on_file(kv: &dyn Kv, build: BuildId, row: &Row) -> Result<SlotClaims, RecoverError> {
+    let pairs = kv.range(file_claims_prefix(build, row.slot, row.file).as_bytes()).await?.pairs;
+    // The file's length does not matter here.
+    let mut claims = SlotClaims::new(row.slot, [(row.file, u32::MAX)]);
+    for pair in pairs {
+        let added = claims.add_pair(build, &String::from_utf8_lossy(&pair.key), &pair.value);
+        added.map_err(|error| RecoverError::Damaged(error.to_string()))?;
+    }
+    Ok(claims)
+}
+
+async fn without_rows(kv: &dyn Kv, rows: Vec<Row>) -> Result<Vec<Row>, RecoverError> {
+    let stored = stored_rows(kv, &rows).await?;
+    Ok(rows.into_iter().zip(stored).filter(|(_, stored)| stored.is_none()).map(|(row, _)| row).collect())
+}
+
+async fn await_rows(kv: &dyn Kv, mut waiting: Vec<Row>) -> Result<(), RecoverError> {
+    for _ in 0..LOOKS_MAX {
+        waiting = without_rows(kv, waiting).await?;
+        if waiting.is_empty() {
+            return Ok(());
+        }
+        tokio::time::sleep(LOOK_EVERY).await;
+    }
+    Err(RecoverError::Unsettled(waiting.len()))
+}
