@@ -5,3 +5,4 @@ mod dead_letters;
 mod snapshot;
 mod sponsor_exports;
 mod winners;
+mod worst_week;

@@ -222,6 +222,8 @@ fn a_restore_from_before_or_amid_the_payments_pays_nobody_twice() {
     let restored = payouts(&new);
     assert_eq!(restored["paused"]["by"], "restore");
     assert_eq!(restored["sending_fen"], won["1"], "the books have forgotten that payment");
+    new.run("payout resume --yes").says(7, &["hongbao money catch-up"]);
+    new.types(RELEASE, &build).expect(0);
     new.run("payout resume --yes").expect(0);
     check_paid(&new, &won);
     drop(new);

@@ -27,6 +27,7 @@ use crate::connection::Connected;
 use crate::error::{Context, ErrorKind, OpError, Result};
 use crate::event::distribute::BuildDir;
 use crate::event::issues::Chunks;
+use crate::money::restored::check_caught_up;
 use crate::money::{Money, gate};
 
 const ARCHIVE_AGAIN: &str = "repeat `hongbao event archive`";
@@ -99,6 +100,7 @@ pub struct Refunded {
 impl Refunded {
     /// Reads a build's event. `Refused` unless it has ended and is refunded.
     pub async fn read(kv: &dyn Kv, build: BuildId) -> Result<Refunded> {
+        check_caught_up(kv, build).await?;
         let record = records::event_of(kv, build).await?.map(|found| found.record);
         match &record {
             Some(EventRecord { event, state, .. }) => {

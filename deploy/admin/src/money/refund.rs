@@ -14,6 +14,7 @@ use ticket::money::Fen;
 use tokio::time::Instant;
 use world::UnixMs;
 
+use super::restored::check_caught_up;
 use super::{Money, balance_change};
 use crate::api::{EventRequest, NodeReport, Step};
 use crate::config::Node;
@@ -59,28 +60,48 @@ impl Money {
         Ok(refund::unpaid(&*self.sources.kv, self.manifest()).await? == 0)
     }
 
+    /// Makes the checks of [`Money::refund`], and returns what it would give back; `None` if all is refunded.
+    pub async fn plan_refund(&self) -> Result<Option<Fen>> {
+        check_caught_up(&*self.sources.kv, self.manifest().build).await?;
+        if self.is_refunded().await? {
+            return Ok(None);
+        }
+        let event = self.active_event().await?;
+        if event.state != EventState::Ended {
+            self.check_may_end(&event).await?;
+        }
+        Ok(Some(self.outlook().await?.fen))
+    }
+
+    async fn check_may_end(&self, event: &EventRecord) -> Result<()> {
+        check_closed(event)?;
+        self.outlook().await?;
+        let owners =
+            forestalled::count(&self.sources).await.context(ErrorKind::Unavailable, "reconciling")?;
+        ErrorKind::Refused.unless(owners == 0, || {
+            format!(
+                "{owners} stolen packets have not been credited to their rightful winners: run \
+                 `hongbao reconcile run --credit` first"
+            )
+        })
+    }
+
     /// Ends the closed event, waits until no opener acknowledges opens, and refunds every batch's remainder.
     /// Returns the refunded fen. A repeat pays nothing more. `Refused` if it is too early; the event's state
     /// is then unchanged.
     pub async fn refund(&self, connected: &Connected) -> Result<u64> {
+        check_caught_up(&*self.sources.kv, self.manifest().build).await?;
         let mut ended = self.active_event().await?;
         if ended.state != EventState::Ended {
             // Before a second treasurer is asked: an approval is of no use yet.
-            check_closed(&ended)?;
-            self.outlook().await?;
-            let owners =
-                forestalled::count(&self.sources).await.context(ErrorKind::Unavailable, "reconciling")?;
-            ErrorKind::Refused.unless(owners == 0, || {
-                format!(
-                    "{owners} stolen packets have not been credited to their rightful winners: run \
-                     `hongbao reconcile run --credit` first"
-                )
-            })?;
+            self.check_may_end(&ended).await?;
             let request = EventRequest { build: Some(ended.build), ..EventRequest::new(&ended, Step::End) };
             let changed = event::change(connected, request).await?.report.event;
             ended = changed.context(ErrorKind::NotFound, "no event is active")?;
         }
         if !self.is_refunded().await? {
+            // A restored cluster must not hand out what the sponsors have got back.
+            self.build.payout_log().keep_refund().context(ErrorKind::Other, "before the refund")?;
             await_openers(connected, &ended).await;
         }
         let Sources { kv, queue, .. } = &self.sources;

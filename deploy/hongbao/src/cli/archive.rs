@@ -100,6 +100,7 @@ async fn write(place: &Place, out: &Path, format: Format) -> Result<()> {
     let money = Money::connect(&connected, &build).await?.with_progress(progress::of_reconcile());
     let kv = &*money.sources().kv;
     deletion::check_kept(kv, build.manifest.build).await?;
+    super::catch_up::if_behind(&connected, &build).await?;
     let written = archive::write(&money, &connected, out).await?;
     let unpaid = Balances::read(&*written, build.manifest.build).await?.unpaid();
     if !unpaid.is_zero() {

@@ -153,6 +153,9 @@ pub(crate) fn in_ms(length: Duration) -> u64 {
 pub async fn run(change: Change, step: Step, format: Format) -> Result<()> {
     let connected = change.target.connect()?;
     let build = change.build.map(|dir| BuildDir::load(Arc::new(RealDisk), &dir)).transpose()?;
+    if let Some(build) = build.as_ref().filter(|_| matches!(step, Step::Resume)) {
+        super::catch_up::if_behind(&connected, build).await?;
+    }
     let (event, is_past) = meant(&connected, build.as_ref(), &step).await?;
     let request = EventRequest { build: Some(event.build), ..change.because.request(&event, step) };
     let preview = async {

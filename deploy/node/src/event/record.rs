@@ -7,6 +7,7 @@ use access::lifecycle::Change;
 use access::records::{self, Versioned};
 use admin::api::{EventOutcome, EventReport, EventRequest, PageFigures, Step};
 use admin::error::{Context, ErrorKind, OpError, Result};
+use admin::money::restored::{check_caught_up, check_may_resume};
 use admin::security::journal;
 use kvsvr::api::Kv;
 use ticket::control::EventRecord;
@@ -117,6 +118,11 @@ pub async fn take(
             format!("{} (the event has version {has}, not {seen})", changed_meanwhile().message)
         })?;
         return Ok((record, true));
+    }
+    match request.step {
+        Step::Resume => check_may_resume(kv, record.build).await?,
+        Step::End => check_caught_up(kv, record.build).await?,
+        _ => {}
     }
     let roster = roster(record.edition())?;
     let claimed_ppb = match &request.step {

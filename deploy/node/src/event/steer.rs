@@ -12,6 +12,7 @@ use admin::error::{ErrorKind, OpError, Result};
 use admin::text::{local_time, nearest};
 use serde_json::Value;
 use ticket::control::{EventRecord, EventState, SlotWindow};
+use ticket::id::SlotNo;
 use ticket::manifest::Roster;
 use ticket::rules::{KEYS, RuleError, page_of, value_text};
 use ticket::steering::{FormerEnd, Released};
@@ -128,6 +129,25 @@ pub fn restored(record: &EventRecord, saved: UnixMs, now: UnixMs) -> EventRecord
     // It answers nobody's request.
     next.steering.operations.push(String::new());
     next
+}
+
+/// Returns a restored event in which these slots count as begun before the restore, and so are over. The old
+/// cluster may have moved them forward after the snapshot. `None` if that changes nothing.
+pub fn with_slots_run(record: &EventRecord, slots: &BTreeSet<SlotNo>) -> Option<EventRecord> {
+    let restored = record.steering.restored_ms?;
+    let mut next = record.clone();
+    for window in next.slots.iter_mut().filter(|it| slots.contains(&it.slot) && it.start_ms > restored) {
+        window.start_ms = restored;
+        window.end_ms = restored;
+    }
+    if next == *record {
+        return None;
+    }
+    next.slots.sort_by_key(|window| window.start_ms);
+    keep_former_ends(record, &mut next);
+    next.steering.version += 1;
+    next.steering.operations.push(String::new());
+    Some(next)
 }
 
 fn check_times(step: &Step, now: UnixMs) -> Result<()> {

@@ -7,6 +7,7 @@ use access::lifecycle::Change;
 use access::records;
 use admin::api::{Accept, ActivateRequest};
 use admin::error::{ErrorKind, OpError, Result};
+use admin::money::restored::check_caught_up;
 use admin::security::keys;
 use payment::events::is_refunded;
 use ticket::control::{EventRecord, EventState};
@@ -35,6 +36,10 @@ pub(super) async fn check(
         check_no_leak(admin, event, request).await?;
     }
     let Some(last) = last else { return Ok(Change::Activate) };
+    // Only the active event can get back the amendments and slots that a restore has lost.
+    if last.state != EventState::Ended {
+        check_caught_up(&*admin.kv, last.build).await?;
+    }
     check_opens_are_on(last, admin.clock.now())?;
     let is_finished = last.state == EventState::Ended && is_refunded(&*admin.kv, last.build.tag()).await?;
     // Its dead letters have keys of an old format, by which the queue cannot tell whose they are.

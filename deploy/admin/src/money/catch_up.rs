@@ -1,0 +1,344 @@
+//! Catches a restored cluster up with a build's directories and with the back end.
+//!
+//! ```text
+//!   amendments --> gather the directories --> grant (two treasurers) --> end slots that ran
+//!     --> replay the payout log, ask the back end --> lift the hold --> account
+//! ```
+//! Invariants: the hold is lifted last, so the procedure can be dropped at any moment and begun again. It resumes
+//! neither the event nor its payouts. A build of which nothing was ever released needs no approval.
+
+mod account;
+mod directories;
+mod doubts;
+mod nodes;
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use access::records;
+use futures_util::future::BoxFuture;
+use kvsvr::api::{Kv, KvError};
+use payment::payout::mandate::{Scope, SignedTerms, Terms};
+use payment::payout::release::{Released, Releaser};
+use payment::payout::settings::{Backend, Settings};
+use payment::payout::store::{self, StoreError};
+use payment::reconcile::Sources;
+use payment::reconcile::recover::{Evidence, Inquiry, RecoverError, Recovered, Replay, ReplayParts};
+use payment::reconcile::statement::StatedPayments;
+use payment::refund::check_drained;
+use payment::restored::{self, Restored};
+use ticket::control::{EventRecord, EventState};
+use ticket::id::{BuildId, SlotNo};
+use ticket::money::Fen;
+use world::mutant::{Mutant, armed};
+use world::text::printable;
+
+pub use self::account::{Account, LostWin, UnbookedPurse, UserSum};
+use self::doubts::Survey;
+use self::nodes::ClusterNodes;
+use super::payout::{self, CLOCK_MARGIN, PayoutStep};
+use super::release::{self, Treasury};
+use super::restored::CatchUpStep;
+use super::{Money, deletion};
+use crate::connection::Connected;
+use crate::error::{ErrorKind, OpError, Result};
+use crate::event::amend::{Reinstate, reinstate};
+use crate::event::distribute::BuildDir;
+use crate::security::journal::End;
+
+/// Time in which every settler sees a change of the event.
+const SEEN_WITHIN: Duration = Duration::from_secs(2);
+const LOOK_EVERY: Duration = Duration::from_millis(200);
+/// Looks after which a wait ends. Dead letters, for one, never leave the queue.
+const LOOKS_MAX: u32 = 75;
+
+#[derive(Clone, Debug, Default)]
+pub struct CatchUpOptions {
+    /// Further directories of the build, such as another treasurer's. Those beside it are found.
+    pub with: Vec<PathBuf>,
+    /// What each user received, according to statements of the back end or the bank.
+    pub statement: Option<StatedPayments>,
+    /// True if treasurers vouch that the directory holds the plan that was last in force.
+    pub newest: bool,
+    /// True if treasurers go on without what is lost, and write off payments that nothing explains.
+    pub accept_loss: bool,
+    pub dry_run: bool,
+    pub reason: String,
+}
+
+/// Catches one build up, and returns the account. `Refused` until a second treasurer has approved it, and while
+/// something is missing that `options` do not accept. `NotFound` if the build has seen no restore.
+pub fn catch_up<'a>(
+    connected: &'a Connected,
+    treasury: &'a Treasury,
+    options: &'a CatchUpOptions,
+) -> BoxFuture<'a, Result<Account>> {
+    Box::pin(async move {
+        let sources = treasury.money().sources();
+        let given = treasury.build();
+        let mut account = Account::new(given);
+        if armed(Mutant::RestoreNotBehind) {
+            return Ok(account);
+        }
+        deletion::check_kept(&*sources.kv, account.build).await?;
+        let others = directories::others(given, &options.with)?;
+        let Some(restored) = restored::read(&*sources.kv, account.build).await? else {
+            return account_without_books(treasury, &others, options, account).await;
+        };
+        let mut build = given.clone();
+        if restored.holds_event() {
+            let wanted =
+                Reinstate { vouch: options.newest, dry_run: options.dry_run, with: options.with.clone() };
+            let reinstated = reinstate(connected, given, wanted).await?;
+            reinstated.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
+            build = reinstated.build;
+            account.dir.clone_from(&build.path);
+            account.amendments_applied = reinstated.applied;
+            account.amendments_withdrawn = reinstated.withdrawn;
+            account.plan_doubt = reinstated.doubt;
+        }
+        let sources = Sources { build_dir: build.path.clone(), ..sources.clone() };
+        let treasury = Treasury::with(Money { sources, build: build.clone() }, &build);
+        let run = Run { connected, treasury: &treasury, options, restored };
+        run.run(&others, &mut account).await?;
+        Ok(account)
+    })
+}
+
+/// Returns true if the cluster or a directory beside this one shows that the build's payouts have begun.
+pub async fn has_payouts(treasury: &Treasury) -> Result<bool> {
+    let others = directories::others(treasury.build(), &[])?;
+    Ok(treasury.newest_terms(&others).await?.is_some())
+}
+
+/// Lists the wins of an event that began after the snapshot. The cluster has no books in which to put them.
+async fn account_without_books(
+    treasury: &Treasury,
+    others: &[BuildDir],
+    options: &CatchUpOptions,
+    mut account: Account,
+) -> Result<Account> {
+    let sources = treasury.money().sources();
+    if records::event_of(&*sources.kv, account.build).await?.is_some()
+        || treasury.money().is_refunded().await?
+    {
+        let message =
+            format!("event {} was not restored from a snapshot: nothing is to catch up", account.event);
+        return Err(OpError::new(ErrorKind::NotFound, message));
+    }
+    let build = treasury.build();
+    directories::gather(build, others)?;
+    let mut evidence = Evidence::open(sources, build.signer)?;
+    let slots = build.manifest.slots.iter().map(|slot| (slot.slot, None)).collect();
+    account.add_lost(&mut evidence, &slots).await?;
+    account.add_unbooked(&evidence, options.statement.as_ref())?;
+    Ok(account)
+}
+
+struct Run<'a> {
+    connected: &'a Connected,
+    /// Of the directory that is in force.
+    treasury: &'a Treasury,
+    options: &'a CatchUpOptions,
+    restored: Restored,
+}
+
+impl Run<'_> {
+    fn kv(&self) -> &dyn Kv {
+        &*self.treasury.money().sources().kv
+    }
+
+    fn id(&self) -> BuildId {
+        self.restored.build
+    }
+
+    async fn event(&self) -> Result<Option<EventRecord>> {
+        Ok(records::event_of(self.kv(), self.id()).await?.map(|found| found.record))
+    }
+
+    async fn run(&self, others: &[BuildDir], account: &mut Account) -> Result<()> {
+        let build = self.treasury.build();
+        let money = self.treasury.money();
+        if let Some(event) = self.event().await?.filter(|_| !self.options.dry_run) {
+            build.check_event(&event)?;
+        }
+        directories::gather(build, others)?;
+        money.collect_journals(self.connected).await?;
+        self.await_queue().await;
+        let mut evidence = Evidence::open(money.sources(), build.signer)?;
+        let survey = Survey::of(&mut evidence).await?;
+        let terms = self.treasury.newest_terms(others).await?;
+        account.restored = Some(self.restored.clone());
+        account.unlogged = survey.log.unlogged;
+        account.was_refunded = survey.log.has_refund;
+        if let Some(signed) = &terms {
+            account.needs_bank_files = survey.may_lack_files(&signed.terms, &self.restored);
+            if self.restored.is_behind() && !self.options.accept_loss {
+                survey.check(&signed.terms, &self.restored, self.options.statement.is_some())?;
+            }
+        }
+        if self.options.dry_run {
+            account.released =
+                Released { packets: survey.log.missing.count, fen: Fen::new(survey.log.missing.fen) };
+            return Ok(());
+        }
+
+        let has_news =
+            survey.log.missing.count > 0 || survey.log.has_newer_orders || self.options.statement.is_some();
+        let is_vouched = self.restored.is_plan_in_doubt && account.plan_doubt.is_none();
+        let has_work = self.restored.is_behind() || is_vouched || has_news;
+        if has_work || survey.log.has_stopped_purse {
+            match &terms {
+                Some(signed) => self.with_grant(signed, &survey, &mut evidence, account).await?,
+                None => {
+                    account.ended_slots = self.end_slots(&survey).await?;
+                    self.lift_hold(account, self.options.newest).await?;
+                }
+            }
+        }
+        let slots = account::slots_at_risk(self.event().await?.as_ref(), &self.restored);
+        account.add_lost(&mut evidence, &slots).await?;
+        account.add_books(self.kv()).await
+    }
+
+    /// Waits until the opens that the snapshot held in the queue are settled, so that none counts as lost.
+    async fn await_queue(&self) {
+        let queue = &*self.treasury.money().sources().queue;
+        for _ in 0..LOOKS_MAX {
+            if !self.restored.is_behind() || check_drained(self.kv(), queue, self.id().tag()).await.is_ok() {
+                return;
+            }
+            tokio::time::sleep(LOOK_EVERY).await;
+        }
+        tracing::warn!(
+            "opens are still in the queue; until they are settled, the account lists them as lost"
+        );
+    }
+
+    /// Gives the nodes of an earlier version's snapshot the time to report that they run this one.
+    async fn await_upgrade(&self) -> Result<()> {
+        for _ in 0..LOOKS_MAX {
+            if store::is_upgraded(self.kv()).await? {
+                break;
+            }
+            tokio::time::sleep(LOOK_EVERY).await;
+        }
+        Ok(())
+    }
+
+    async fn with_grant(
+        &self,
+        signed: &SignedTerms,
+        survey: &Survey,
+        evidence: &mut Evidence<'_>,
+        account: &mut Account,
+    ) -> Result<()> {
+        let build = self.treasury.build();
+        let key = self.treasury.key()?;
+        let ceiling = survey.ceiling().min(build.manifest.amount_fen);
+        let what =
+            survey.deed(self.options.statement.as_ref(), self.options.accept_loss, self.options.newest);
+        self.await_upgrade().await?;
+        let step = PayoutStep::CatchUp { terms: Box::new(signed.clone()), ceiling, what };
+        let mandate = payout::request(self.connected, self.id(), step, &self.options.reason).await?;
+        release::TermsFile::of(build).pin(signed.clone())?;
+        // These packets have passed the limits before, or were paid.
+        let releaser = Releaser::new(&build.manifest, key, mandate.ceiling).ignoring_limits();
+        let releaser = releaser.keeping(build.payout_log());
+        let outcome = async {
+            let before = release::sums(self.treasury.money(), self.id()).await?;
+            account.ended_slots = self.end_slots(survey).await?;
+            let recovered = self.replay(&signed.terms, releaser, evidence).await?;
+            if !self.options.accept_loss {
+                doubts::check_explained(&recovered.unexplained)?;
+            }
+            account.add_recovered(recovered, before, release::sums(self.treasury.money(), self.id()).await?);
+            // The grant's approval has covered the asker's word.
+            self.lift_hold(account, false).await
+        };
+        let outcome = outcome.await;
+        let step = PayoutStep::Finish { scope: Scope::CatchUp, end: End::of(&outcome, account.changes()) };
+        if let Err(error) = payout::request(self.connected, self.id(), step, "").await {
+            tracing::warn!(%error, "cannot record the outcome in the journal; the grant lasts until its end");
+        }
+        outcome
+    }
+
+    async fn replay(
+        &self,
+        terms: &Terms,
+        releaser: Releaser,
+        evidence: &mut Evidence<'_>,
+    ) -> Result<Recovered> {
+        let settings = self.connected.cluster.payout.clone().unwrap_or_else(|| Settings::new(terms.backend));
+        let limits = settings.limits();
+        let has_payers =
+            terms.backend != Backend::File && terms.deadline_ms.plus(CLOCK_MARGIN) > self.restored.saved_ms;
+        let now = payout::report(self.connected).await?.now_ms;
+        let is_past_deadline = now >= terms.deadline_ms;
+        if has_payers
+            && self.restored.is_behind()
+            && !self.options.accept_loss
+            && self.options.statement.is_none()
+        {
+            doubts::check_remembered(terms.backend, now.since(self.restored.saved_ms))?;
+        }
+        let event = self.event().await?;
+        let slots = self.treasury.build().manifest.slots.iter().map(|slot| slot.slot);
+        let had_begun = |slot: &SlotNo| {
+            event.as_ref().is_none_or(|event| account::had_begun(event, &self.restored, *slot))
+        };
+        let nodes = ClusterNodes::new(self.connected, self.id(), limits.rate);
+        let none_stated = StatedPayments::new();
+        let parts = ReplayParts {
+            nodes: &nodes,
+            releaser,
+            restored: &self.restored,
+            slots: slots.filter(had_begun).collect(),
+            inquiry: has_payers.then_some(Inquiry { limits, is_past_deadline }),
+            stated: self.options.statement.as_ref().unwrap_or(&none_stated),
+            accept_loss: self.options.accept_loss,
+        };
+        Ok(Replay::run(evidence, &parts).await?)
+    }
+
+    /// Ends the slots that have run although the snapshot has them still ahead. Returns their ids.
+    async fn end_slots(&self, survey: &Survey) -> Result<Vec<String>> {
+        let active = records::event(self.kv()).await?.map(|active| active.record);
+        let event = active.filter(|event| event.build == self.id() && event.state != EventState::Ended);
+        let Some(mut event) = event else { return Ok(Vec::new()) };
+        let restored = &self.restored;
+        event.slots.retain(|it| it.start_ms > restored.restored_ms && survey.has_run(it.slot, restored));
+        let slots: BTreeSet<SlotNo> = event.slots.iter().map(|window| window.slot).collect();
+        if !slots.is_empty() {
+            nodes::take(self.connected, self.id(), &CatchUpStep::EndSlots(slots)).await?;
+            tokio::time::sleep(SEEN_WITHIN).await;
+        }
+        Ok(event.slots.into_iter().map(|window| window.id).collect())
+    }
+
+    async fn lift_hold(&self, account: &mut Account, is_vouched: bool) -> Result<()> {
+        let step = CatchUpStep::Finish { is_plan_in_doubt: account.plan_doubt.is_some(), is_vouched };
+        account.restored = Some(nodes::take(self.connected, self.id(), &step).await?);
+        Ok(())
+    }
+}
+
+impl From<RecoverError> for OpError {
+    fn from(error: RecoverError) -> OpError {
+        let kind = match &error {
+            RecoverError::Kv(denied @ KvError::Denied(_)) => return denied.clone().into(),
+            RecoverError::Revoked(_) | RecoverError::Unanswered { .. } => ErrorKind::Refused,
+            RecoverError::NotStated(_) => ErrorKind::Invalid,
+            RecoverError::BackEndDown(_) => ErrorKind::Unavailable,
+            RecoverError::Build(_)
+            | RecoverError::Log(_)
+            | RecoverError::Damaged(_)
+            | RecoverError::NotInPlan(_)
+            | RecoverError::Store(StoreError::Unreadable(_)) => ErrorKind::Unverified,
+            _ => return OpError::repeatable("catching up", error),
+        };
+        OpError::new(kind, printable(&error.to_string())).with_cause(error)
+    }
+}

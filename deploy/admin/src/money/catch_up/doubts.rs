@@ -1,0 +1,166 @@
+//! Judges whether a build's directories remember enough to catch up from.
+//!
+//! Invariant: a known gap that could hide a payment is refused until treasurers fill or accept it.
+//!
+//! Limits: a copy that was made after the snapshot and before the last release shows no gap. The back end reveals
+//! it, here or when a payer first looks at a purse. A bank does not.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use payment::payout::mandate::Terms;
+use payment::payout::settings::{Backend, DAY};
+use payment::reconcile::Tally;
+use payment::reconcile::recover::{Evidence, LogSurvey, Win, WinState};
+use payment::reconcile::statement::StatedPayments;
+use payment::restored::Restored;
+use ticket::id::SlotNo;
+use ticket::money::{self, Fen};
+use ticket::user::Login;
+
+use crate::error::{ErrorKind, OpError, Result};
+use crate::money::users::shown;
+use crate::text::rfc3339;
+
+/// Users' numbers below this are their ids. Only one name in 16 million gets such a number.
+const PLAIN_NUMBERS: u64 = 1 << 40;
+const USERS_NAMED_MAX: usize = 10;
+const FIND_DIRECTORY: &str = "Pass the newest directory as --build, and other treasurers' with --with.";
+
+/// The content of the gathered directories, compared with the books.
+#[derive(Default)]
+pub(super) struct Survey {
+    pub log: LogSurvey,
+    /// All packets in the journals.
+    won: Tally,
+    slots: BTreeSet<SlotNo>,
+    has_unbooked: bool,
+    /// True if the user of an unbooked packet may have a name, without which the back end cannot be asked.
+    has_nameless: bool,
+}
+
+impl Survey {
+    pub async fn of(evidence: &mut Evidence<'_>) -> Result<Survey> {
+        let mut survey = Survey { log: evidence.survey().await?, ..Survey::default() };
+        evidence.each_win(&mut |win| survey.add(&win)).await?;
+        Ok(survey)
+    }
+
+    fn add(&mut self, win: &Win) {
+        self.won.add(win.row.amount.get());
+        self.slots.insert(win.row.slot);
+        if win.state == WinState::Unbooked {
+            self.has_unbooked = true;
+            self.has_nameless |= win.row.user.0 >= PLAIN_NUMBERS;
+        }
+    }
+
+    /// Returns the most that catching up can lead to be released.
+    pub fn ceiling(&self) -> Fen {
+        self.log.ceiling.max(Fen::new(self.won.fen.max(self.log.logged.fen)))
+    }
+
+    /// Returns true if the lost cluster has handed out or refunded packets of a slot.
+    pub fn has_run(&self, slot: SlotNo, restored: &Restored) -> bool {
+        // Once the event goes on, the journals also have the slots that this cluster runs.
+        let is_spent = restored.holds_event() && (self.log.has_refund || self.slots.contains(&slot));
+        is_spent || self.log.slots.contains(&slot)
+    }
+
+    /// Returns true if a release or an export is known that the log lacks. Release 0.2.0 signed no rider and kept no log.
+    fn has_gap(&self, terms: &Terms) -> bool {
+        !self.log.unlogged.is_zero()
+            || self.log.lacks_export
+            || (terms.rider.is_none() && self.log.logged.count == 0)
+    }
+
+    /// Returns true if files may have gone to a bank that the log does not know.
+    pub fn may_lack_files(&self, terms: &Terms, restored: &Restored) -> bool {
+        self.has_gap(terms) && (terms.backend == Backend::File || terms.deadline_ms <= restored.restored_ms)
+    }
+
+    /// Refuses to go on if payments may have been made that neither the log nor the back end would show.
+    pub fn check(&self, terms: &Terms, restored: &Restored, has_statement: bool) -> Result<()> {
+        if !self.has_gap(terms) {
+            return Ok(());
+        }
+        if terms.rider.is_some() && (restored.took_opens || self.may_lack_files(terms, restored)) {
+            let missing = match self.log.unlogged {
+                Fen::ZERO => "orders were exported".to_owned(),
+                unlogged => format!("{unlogged} yuan were released"),
+            };
+            let message = format!(
+                "{missing} from another copy of this build's directory, which may have released or \
+                 exported more after the snapshot.\n{FIND_DIRECTORY}\n\
+                 If that copy is lost, add --statement FILE --accept-loss --reason WHY."
+            );
+            return Err(OpError::new(ErrorKind::Refused, message));
+        }
+        let cannot_ask = self.has_nameless || (self.has_unbooked && self.may_lack_files(terms, restored));
+        if restored.took_opens && cannot_ask && !has_statement {
+            let message = "an earlier version of hongbao released this event and kept no log of it, so only a statement \
+                           shows who was paid for packets that the books lack.\nAdd --statement with the back end's \
+                           statement or the bank's results. Without them, add --accept-loss --reason WHY.";
+            return Err(OpError::new(ErrorKind::Refused, message));
+        }
+        Ok(())
+    }
+
+    /// Words the deed for the second treasurer, who can tell from the time whether a directory is missing.
+    pub fn deed(&self, stated: Option<&StatedPayments>, accept_loss: bool, is_vouched: bool) -> String {
+        let mut deed = match self.log.newest_ms {
+            Some(newest) => format!(
+                "book what the back end has paid, and a payout log of {} yuan whose last packet was opened at {}",
+                Fen::new(self.log.logged.fen),
+                rfc3339(newest)
+            ),
+            None => "book what the back end has paid, without a payout log".to_owned(),
+        };
+        match self.log.exported_ms {
+            Some(exported) => {
+                deed.push_str(&format!(", taking the export of {} as the last", rfc3339(exported)))
+            }
+            None => deed.push_str(", knowing of no export"),
+        }
+        if let Some(stated) = stated {
+            let paid = money::sum(stated.values().flat_map(BTreeMap::values).copied()).unwrap_or(Fen::MAX);
+            deed.push_str(&format!(", with a statement of {paid} yuan for {} users", stated.len()));
+        }
+        if is_vouched {
+            deed.push_str(", on the asker's word that no later plan was in force");
+        }
+        if accept_loss {
+            deed.push_str(", going on without lost records and writing off payments that no packet explains");
+        }
+        deed
+    }
+}
+
+/// Refuses to rely on a back end that may have forgotten the orders which followed a snapshot of this age.
+pub(super) fn check_remembered(backend: Backend, age: Duration) -> Result<()> {
+    let days = backend.deadline_days_max();
+    if age > DAY * (days + 1) {
+        let message = format!(
+            "the snapshot is over {days} days old, so the back end {backend} may have forgotten its payments: add \
+             --statement with its statements since then, or --accept-loss --reason WHY"
+        );
+        return Err(OpError::new(ErrorKind::Refused, message));
+    }
+    Ok(())
+}
+
+/// Refuses to finish while users have received more than their known packets.
+pub(super) fn check_explained(unexplained: &BTreeMap<Login, Fen>) -> Result<()> {
+    if unexplained.is_empty() {
+        return Ok(());
+    }
+    let first = unexplained.iter().take(USERS_NAMED_MAX);
+    let first: Vec<String> = first.map(|(login, fen)| format!("{} ({fen} yuan)", shown(*login))).collect();
+    let message = format!(
+        "{} users were paid for packets that these directories do not know, such as {}.\n{FIND_DIRECTORY}\n\
+         If they are lost, add --accept-loss --reason WHY, which writes these payments off.",
+        unexplained.len(),
+        first.join(", ")
+    );
+    Err(OpError::new(ErrorKind::Refused, message))
+}

@@ -1,0 +1,272 @@
+//! `hongbao money catch-up`, and the same step for the commands that take it by themselves after a restore.
+//!
+//! Not here: the procedure and its rules (`admin::money::catch_up`).
+
+use std::path::{Path, PathBuf};
+
+use admin::connection::Connected;
+use admin::error::{ErrorKind, OpError, Result};
+use admin::event::distribute::BuildDir;
+use admin::money::Money;
+use admin::money::catch_up::{Account, CatchUpOptions, LostWin, UnbookedPurse, catch_up, has_payouts};
+use admin::money::release::Treasury;
+use admin::money::users::{UserIds, shown};
+use admin::text::{local_time, timezone};
+use clap::Args;
+use clap::builder::NonEmptyStringValueParser;
+use finance::profile::Profile;
+use finance::statement::{StatedPeriod, add_file};
+use kvsvr::api::KvError;
+use payment::payout::sums::Sums;
+use payment::reconcile::statement::{StatedPayments, Statement};
+use payment::restored::{self, Restored};
+use serde_json::json;
+use shell::options::Place;
+use shell::output::{Format, confirm, print, table};
+use shell::progress;
+use ticket::money::{self, Fen};
+
+use super::export::failure;
+
+/// Lines of each list that a person is shown.
+const LISTED_MAX: usize = 50;
+
+#[derive(Debug, Args)]
+pub struct CatchUpArgs {
+    #[command(flatten)]
+    place: Place,
+    /// Another directory of this build, such as a second treasurer's. Those beside --build are found
+    #[arg(long, value_name = "DIR")]
+    with: Vec<PathBuf>,
+    /// Statements of the back end, or results of the bank, for payments that no directory has logged
+    #[arg(long, value_name = "FILE", num_args = 1..)]
+    statement: Vec<PathBuf>,
+    /// File that describes the columns and words of the bank's statements
+    #[arg(long, value_name = "FILE", requires = "statement")]
+    profile: Option<PathBuf>,
+    /// Vouch that --build holds the plan that was last in force, if the directories cannot show it
+    #[arg(long)]
+    newest: bool,
+    /// Go on without records that are lost, and write off payments that no packet explains
+    #[arg(long, requires = "reason")]
+    accept_loss: bool,
+    /// Reason to record in the journal
+    #[arg(long, value_parser = NonEmptyStringValueParser::new())]
+    reason: Option<String>,
+    /// Show what the directories would add to the books, and change nothing in the cluster
+    #[arg(long)]
+    dry_run: bool,
+    /// Do not ask for confirmation
+    #[arg(long)]
+    yes: bool,
+}
+
+/// Runs `money catch-up`. Exits with 3 if the event was not restored, 6 if the back end does not answer, and 7 if
+/// an approval or a directory is missing, or the snapshot lacks the event.
+pub(super) async fn run(args: CatchUpArgs, format: Format) -> Result<()> {
+    let (connected, build) = args.place.open()?;
+    let connected = connected.because(args.reason.as_deref());
+    let options = CatchUpOptions {
+        statement: payments(&args.statement, args.profile.as_deref(), &build)?,
+        with: args.with,
+        newest: args.newest,
+        accept_loss: args.accept_loss,
+        dry_run: args.dry_run,
+        reason: args.reason.unwrap_or_default(),
+    };
+    let event = &build.manifest.event;
+    if !args.yes && !args.dry_run {
+        eprintln!(
+            "This books what happened to event {event} after the snapshot, and leaves its payouts paused.\n\
+             No node of the old cluster may run, and every treasurer's directory must be beside --build or named with --with."
+        );
+        confirm("event's id", event)?;
+    }
+    let treasury = treasury(&connected, &build).await?;
+    let account = catch_up(&connected, &treasury, &options).await?;
+    let mut found = json!(account);
+    let ids = UserIds::of(&*treasury.money().sources().kv, &found).await?;
+    ids.add_to(&mut found);
+    found["dry_run"] = json!(args.dry_run);
+    print(format, &found, |_| match args.dry_run && account.restored.is_some() {
+        true => outlook(&account),
+        false => show(&account, &ids, &build.manifest.timezone),
+    })?;
+    if account.restored.is_none() {
+        let message = format!(
+            "event {event} is not in this cluster, so nothing of it can be booked: restore a snapshot from after its \
+             activation, or add --statement, and pay the rest by hand"
+        );
+        return Err(OpError::new(ErrorKind::Refused, message));
+    }
+    Ok(())
+}
+
+/// Catches up first, if the build is behind. The account goes to stderr.
+pub(crate) async fn if_behind(connected: &Connected, build: &BuildDir) -> Result<()> {
+    let Some(treasury) = Box::pin(behind(connected, build)).await? else { return Ok(()) };
+    Box::pin(run_first(connected, &treasury)).await
+}
+
+/// Does the same for a command that only checks, unless that would book money. A failure is only a warning.
+pub(crate) async fn if_nothing_was_paid(connected: &Connected, build: &BuildDir) {
+    let Ok(Some(treasury)) = Box::pin(behind(connected, build)).await else { return };
+    if has_payouts(&treasury).await.unwrap_or(true) {
+        eprintln!(
+            "hongbao: warning: these books end at the snapshot; `hongbao money catch-up` adds what came later"
+        );
+    } else if let Err(error) = Box::pin(run_first(connected, &treasury)).await {
+        eprintln!("hongbao: warning: {error}");
+    }
+}
+
+async fn run_first(connected: &Connected, treasury: &Treasury) -> Result<()> {
+    let build = treasury.build();
+    let command = format!("hongbao money catch-up --build {}", build.path.display());
+    eprintln!("hongbao: the cluster was restored, so `{command}` runs first");
+    let account = catch_up(connected, treasury, &CatchUpOptions::default()).await;
+    let account = account.map_err(|error| error.prefixed(format!("`{command}`")))?;
+    let ids = UserIds::of(&*treasury.money().sources().kv, &json!(account)).await?;
+    eprintln!("{}\n", show(&account, &ids, &build.manifest.timezone));
+    Ok(())
+}
+
+/// Connects to a build's books if they are behind. A caller who may not read them is left to the nodes' guards.
+async fn behind(connected: &Connected, build: &BuildDir) -> Result<Option<Treasury>> {
+    let treasury = treasury(connected, build).await?;
+    let found = restored::read(&*treasury.money().sources().kv, build.manifest.build).await;
+    if matches!(found, Err(KvError::Denied(_))) {
+        return Ok(None);
+    }
+    Ok(found?.filter(Restored::is_behind).map(|_| treasury))
+}
+
+async fn treasury(connected: &Connected, build: &BuildDir) -> Result<Treasury> {
+    let money = Money::connect(connected, build).await?.with_progress(progress::of_reconcile());
+    Ok(Treasury::with(money, build))
+}
+
+/// Reads what each user has received; `None` without files.
+fn payments(files: &[PathBuf], profile: Option<&Path>, build: &BuildDir) -> Result<Option<StatedPayments>> {
+    let zone = timezone(&build.manifest.timezone);
+    let period = StatedPeriod::new(None, None).map_err(failure)?;
+    let profile = Profile::load(profile).map_err(failure)?;
+    let mut statement = Statement::keeping_payees(build.manifest.build);
+    for path in files {
+        if let Some(warning) = add_file(&mut statement, path, period, &zone, &profile).map_err(failure)? {
+            eprintln!("hongbao: warning: {warning}");
+        }
+    }
+    let (payments, unnamed) = statement.payments_by_user();
+    if unnamed > 0 {
+        eprintln!(
+            "hongbao: warning: {unnamed} payments are ignored, because the statement does not name their users"
+        );
+    }
+    Ok((!payments.is_empty() || (!files.is_empty() && unnamed == 0)).then_some(payments))
+}
+
+fn plan_changes(account: &Account) -> Vec<String> {
+    let withdrawn = account.amendments_withdrawn.iter().map(|id| format!("amendment {id}: taken back again"));
+    let applied = account.amendments_applied.iter().map(|id| format!("amendment {id}: in force again"));
+    let ended =
+        account.ended_slots.iter().map(|slot| format!("slot {slot}: over, because its packets are spent"));
+    withdrawn.chain(applied).chain(ended).collect()
+}
+
+fn outlook(account: &Account) -> String {
+    let mut lines = plan_changes(account);
+    lines.extend(account.changes().into_iter().take(1));
+    lines.extend(account.plan_doubt.clone());
+    format!(
+        "dry run: nothing was changed, and the back end was not asked. Catching up means:\n  {}",
+        lines.join("\n  ")
+    )
+}
+
+fn show(account: &Account, ids: &UserIds, zone: &str) -> String {
+    let Some(restored) = &account.restored else { return losses(account, ids, zone) };
+    let Sums { released, owed, sending, paid, lapsed, .. } = account.sums;
+    let saved = local_time(restored.saved_ms, zone);
+    let parts = [
+        format!("Event {} has caught up from the snapshot of {saved}.", account.event),
+        format!(
+            "Recovered by this run:\n  {}",
+            [plan_changes(account), account.changes()].concat().join("\n  ")
+        ),
+        format!(
+            "Payouts now, in yuan: {released} released = {paid} paid + {sending} sending + {owed} owed + {lapsed} lapsed"
+        ),
+        losses(account, ids, zone),
+        format!("Next:\n  {}", next_steps(account).join("\n  ")),
+    ];
+    parts.join("\n\n")
+}
+
+fn losses(account: &Account, ids: &UserIds, zone: &str) -> String {
+    let Account { lost, written_off, unbooked, .. } = account;
+    let mut lines = Vec::new();
+    if lost.is_empty() {
+        lines.push("Lost: none of the wins that the journals know.".to_owned());
+    } else {
+        let total = money::sum(lost.iter().map(|win| win.fen)).unwrap_or(Fen::MAX);
+        lines.push(format!(
+            "Lost: {} packets of {total} yuan were won and are not in the books. Some may never have been opened.",
+            lost.len()
+        ));
+        let row = |win: &LostWin| {
+            let until = win.opens_until_ms.map(|at| local_time(at, zone)).unwrap_or_default();
+            [ids.shown(win.user), win.packet.to_string(), win.fen.to_string(), until]
+        };
+        lines.push(table(
+            &["user", "packet", "yuan", "its ticket opens until"],
+            lost.iter().take(LISTED_MAX).map(row),
+        ));
+    }
+    lines.push(
+        "Wins after the last snapshot and the last reconcile are known only to their users' apps.".to_owned(),
+    );
+    if !written_off.is_empty() {
+        let total = money::sum(written_off.iter().map(|sum| sum.fen)).unwrap_or(Fen::MAX);
+        lines.push(format!(
+            "Written off: {total} yuan were paid for unknown packets, so refunds still include them."
+        ));
+        let rows = written_off.iter().take(LISTED_MAX).map(|sum| [shown(sum.user_id), sum.fen.to_string()]);
+        lines.push(table(&["user", "yuan"], rows));
+    }
+    if !unbooked.is_empty() {
+        lines.push(
+            "Released, and not in the books. Only --statement shows what a back end has paid of it."
+                .to_owned(),
+        );
+        let row =
+            |it: &UnbookedPurse| [shown(it.user_id), it.released_fen.to_string(), it.paid_fen.to_string()];
+        lines.push(table(&["user", "released", "paid"], unbooked.iter().take(LISTED_MAX).map(row)));
+    }
+    if lost.len().max(written_off.len()).max(unbooked.len()) > LISTED_MAX {
+        lines.push("`hongbao money catch-up -o json` lists all users.".to_owned());
+    }
+    lines.join("\n")
+}
+
+fn next_steps(account: &Account) -> Vec<String> {
+    let dir = account.dir.display();
+    let mut steps = vec!["Repeat the revocations and rules of the time after the snapshot.".to_owned()];
+    steps.push(match &account.plan_doubt {
+        _ if account.was_refunded => {
+            "The event was refunded. If it has not ended here, close and refund it again, but pay no sponsor twice."
+                .to_owned()
+        }
+        Some(doubt) => format!("Later slots do not run: {doubt}"),
+        None => format!("If the event was still running: `hongbao resume --build {dir}`"),
+    });
+    if account.needs_bank_files {
+        steps.push(
+            "Import every file that went to a bank since the snapshot: `hongbao payout import`".to_owned(),
+        );
+    }
+    steps.push("If payouts had begun: `hongbao payout resume`".to_owned());
+    let others = account.still_behind.iter();
+    steps.extend(others.map(|other| format!("Catch up event {} (build {}) too.", other.event, other.build)));
+    steps
+}
