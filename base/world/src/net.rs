@@ -39,6 +39,7 @@ mod threads;
 mod tls;
 mod tls_net;
 mod transport;
+mod tunnel;
 mod web_client;
 
 pub use auth_throttle::AuthThrottle;
@@ -64,4 +65,5 @@ pub use threads::{Line, UserThreads, at_home};
 pub use tls::{HttpVersion, Security, Tls};
 pub use tls_net::{AppNet, TlsNet};
 pub use transport::{CONNECT_TIMEOUT, Connection, Incoming, Net};
+pub use tunnel::{Proxy, ProxyError};
 pub use web_client::{WebClient, WebRequest};

@@ -73,6 +73,12 @@ impl WebUrl {
         self.is_encrypted
     }
 
+    /// Returns scheme, host and port, in one spelling.
+    pub fn origin(&self) -> String {
+        let scheme = if self.is_encrypted { "https" } else { "http" };
+        format!("{scheme}://{}", self.address.to_ascii_lowercase())
+    }
+
     /// Returns the path and the query.
     pub fn target(&self) -> &str {
         &self.target

@@ -10,7 +10,7 @@ use tokio_rustls::TlsAcceptor;
 
 use super::*;
 use crate::net::dialler::provider;
-use crate::net::{Connection, HttpError, TcpNet, UrlError};
+use crate::net::{Connection, HttpError, Proxy, ProxyError, TcpNet, UrlError};
 
 const HELLO: &str = "HTTP/1.1 200 OK\r\ncontent-length: 5\r\n\r\nhello";
 const BYTES_MAX: usize = 8;
@@ -185,4 +185,46 @@ async fn an_answer_that_is_too_long_for_a_web_client_has_an_unknown_outcome() {
     let port = serve(answer.leak(), None).await;
     let cut = call(&format!("http://127.0.0.1:{port}/"), &Authorities::System).await;
     assert!(matches!(cut, Err(HttpError::NoAnswer { .. })), "{cut:?}");
+}
+
+/// Fetches through a proxy that gives this answer, and then joins its caller to a port on loopback.
+async fn fetch_proxied(scheme: &str, answer: &'static str) -> Result<Bytes, FetchError> {
+    let (server, authorities) = certified("localhost");
+    let port = serve(HELLO, Some(server)).await;
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+    let proxy: Proxy =
+        format!("http://{}", listener.local_addr().expect("an address")).parse().expect("a proxy");
+    tokio::spawn(async move {
+        let mut caller = BufReader::new(listener.accept().await?.0);
+        let mut head = String::new();
+        while !head.ends_with("\r\n\r\n") && caller.read_line(&mut head).await? > 0 {}
+        assert!(head.starts_with(&format!("CONNECT localhost:{port} HTTP/1.1")), "{head}");
+        caller.write_all(answer.as_bytes()).await?;
+        let mut server = TcpStream::connect(("127.0.0.1", port)).await?;
+        tokio::io::copy_bidirectional(&mut caller, &mut server).await
+    });
+    let url = format!("{scheme}://localhost:{port}/").parse().expect("a URL");
+    Fetch { url, authorities, bytes_max: BYTES_MAX, deadline: HANG }.send(proxy.over(Arc::new(TcpNet))).await
+}
+
+#[tokio::test]
+async fn a_proxy_carries_tls_and_no_plain_text() {
+    let joined = "HTTP/1.1 200 OK\r\n\r\n";
+    assert_eq!(fetch_proxied("https", joined).await.expect("fetched"), "hello");
+    assert!(matches!(fetch_proxied("http", joined).await, Err(FetchError::NotLoopback)));
+}
+
+#[tokio::test]
+async fn a_proxy_that_refuses_is_named_and_not_bypassed() {
+    let error = fetch_proxied("https", "HTTP/1.1 403 Forbidden\r\n\r\n").await.expect_err("refused");
+    assert!(error.to_string().contains("the proxy 127.0.0.1:"), "{error}");
+}
+
+#[test]
+fn a_proxy_is_a_host_and_a_port() {
+    for text in ["proxy.example:3128", "http://proxy.example", "socks5://proxy.example:1080", "http://a:1/b"]
+    {
+        assert_eq!(text.parse::<Proxy>(), Err(ProxyError::Malformed), "{text}");
+    }
+    assert_eq!("http://ada:secret@proxy.example:1".parse::<Proxy>(), Err(ProxyError::HasCredentials));
 }
