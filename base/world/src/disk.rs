@@ -10,7 +10,7 @@
 //! Not here: RocksDB's files, which it writes itself.
 
 use std::fs::{self, DirBuilder, File, OpenOptions};
-use std::io::{self, Write};
+use std::io::{self, Read, Write};
 use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
@@ -18,6 +18,38 @@ use std::path::{Path, PathBuf};
 pub const PARTIAL_SUFFIX: &str = ".partial";
 /// Permission bits of the group and of others.
 const OF_OTHERS: u32 = 0o077;
+/// Files and bytes at which a [`FileBatch`] is written.
+const BATCH_FILES_MAX: usize = 8_192;
+const BATCH_BYTES_MAX: usize = 64 << 20;
+
+/// Bytes of a file that is read whole, unless its reader has a limit of its own.
+const FILE_BYTES_MAX: u64 = 2 << 30;
+/// The same for a pipe or a device, whose size shows only once it is in memory.
+const STREAM_BYTES_MAX: u64 = 64 << 20;
+
+/// Reads a source to its end, but stops with `FileTooLarge` after `bytes_max`.
+pub fn read_at_most(source: impl Read, bytes_max: u64) -> io::Result<Vec<u8>> {
+    read_expecting(source, 0, bytes_max)
+}
+
+/// Reserves the expected length at once, so that a growing buffer leaves no copies of a secret.
+fn read_expecting(source: impl Read, expected: u64, bytes_max: u64) -> io::Result<Vec<u8>> {
+    check_size(expected, bytes_max)?;
+    let mut bytes = Vec::new();
+    bytes.try_reserve_exact(usize::try_from(expected).unwrap_or(usize::MAX))?;
+    source.take(bytes_max.saturating_add(1)).read_to_end(&mut bytes)?;
+    check_size(bytes.len() as u64, bytes_max)?;
+    Ok(bytes)
+}
+
+fn check_size(len: u64, bytes_max: u64) -> io::Result<()> {
+    if len > bytes_max {
+        let message =
+            format!("it is larger than {} MiB; name the right file, or make it smaller", bytes_max >> 20);
+        return Err(io::Error::new(io::ErrorKind::FileTooLarge, message));
+    }
+    Ok(())
+}
 
 /// A loaded file, which is read at offsets.
 pub trait Opened: Send + Sync {
@@ -44,6 +76,13 @@ pub trait Draft: Send {
 pub trait Disk: Send + Sync + 'static {
     fn read(&self, path: &Path) -> io::Result<Vec<u8>>;
 
+    /// Reads a file or a pipe. `FileTooLarge` if it has more than `bytes_max`.
+    fn read_at_most(&self, path: &Path, bytes_max: u64) -> io::Result<Vec<u8>> {
+        let bytes = self.read(path)?;
+        check_size(bytes.len() as u64, bytes_max)?;
+        Ok(bytes)
+    }
+
     /// Begins a file that will be published at `path`, replacing any file there. A path may have only one
     /// draft at a time.
     fn draft(&self, path: &Path) -> io::Result<Box<dyn Draft>>;
@@ -53,6 +92,11 @@ pub trait Disk: Send + Sync + 'static {
         let mut draft = self.draft(path)?;
         draft.append(bytes)?;
         draft.publish()
+    }
+
+    /// Publishes files of one file system. Each appears atomically. After an error, some may be missing.
+    fn publish_all(&self, files: &[(PathBuf, Vec<u8>)]) -> io::Result<()> {
+        files.iter().try_for_each(|(path, bytes)| self.publish(path, bytes))
     }
 
     /// Loads an existing file for reading.
@@ -72,6 +116,49 @@ pub trait Disk: Send + Sync + 'static {
     fn remove_dir_all(&self, path: &Path) -> io::Result<()>;
 }
 
+/// A writer of many small files, which share their syncs. They are durable after [`FileBatch::flush`].
+pub struct FileBatch<'a> {
+    disk: &'a dyn Disk,
+    files: Vec<(PathBuf, Vec<u8>)>,
+    bytes: usize,
+}
+
+impl<'a> FileBatch<'a> {
+    pub fn new(disk: &'a dyn Disk) -> FileBatch<'a> {
+        FileBatch { disk, files: Vec::new(), bytes: 0 }
+    }
+
+    /// Adds a file, and creates its folder.
+    pub fn add(&mut self, path: PathBuf, bytes: Vec<u8>) -> io::Result<()> {
+        self.disk.create_dir_all(parent_of(&path))?;
+        self.bytes += bytes.len();
+        self.files.push((path, bytes));
+        if self.files.len() >= BATCH_FILES_MAX || self.bytes >= BATCH_BYTES_MAX {
+            self.flush()?;
+        }
+        Ok(())
+    }
+
+    pub fn flush(&mut self) -> io::Result<()> {
+        self.bytes = 0;
+        self.disk.publish_all(&std::mem::take(&mut self.files))
+    }
+}
+
+/// Returns true if a write failed for lack of space or quota.
+pub fn is_full(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
+}
+
+/// Adds place and fix to the error of a full disk. Other errors stay as they are.
+fn explain_full(path: &Path, error: io::Error) -> io::Error {
+    if !is_full(&error) || error.raw_os_error().is_none() {
+        return error;
+    }
+    let folder = parent_of(path).display();
+    io::Error::new(error.kind(), format!("the disk of {folder} is full: {error}; free space there"))
+}
+
 #[derive(Clone, Copy, Debug, Default)]
 pub struct RealDisk;
 
@@ -87,11 +174,36 @@ impl Opened for File {
 
 impl Disk for RealDisk {
     fn read(&self, path: &Path) -> io::Result<Vec<u8>> {
-        fs::read(path)
+        let is_file = fs::metadata(path)?.is_file();
+        self.read_at_most(path, if is_file { FILE_BYTES_MAX } else { STREAM_BYTES_MAX })
+    }
+
+    fn read_at_most(&self, path: &Path, bytes_max: u64) -> io::Result<Vec<u8>> {
+        let file = File::open(path)?;
+        let expected = file.metadata()?.len();
+        read_expecting(file, expected, bytes_max)
     }
 
     fn draft(&self, path: &Path) -> io::Result<Box<dyn Draft>> {
         Ok(Box::new(FileDraft::create(path)?))
+    }
+
+    /// Syncs the whole file system twice, instead of each file and its folder.
+    fn publish_all(&self, files: &[(PathBuf, Vec<u8>)]) -> io::Result<()> {
+        let Some((first, _)) = files.first() else { return Ok(()) };
+        // Opened first, because `syncfs` reports the write errors since then.
+        let folder = File::open(parent_of(first))?;
+        let publish = || -> io::Result<()> {
+            for (path, bytes) in files {
+                create_partial(&partial_of(path))?.write_all(bytes)?;
+            }
+            rustix::fs::syncfs(&folder)?;
+            for (path, _) in files {
+                fs::rename(partial_of(path), path)?;
+            }
+            Ok(rustix::fs::syncfs(&folder)?)
+        };
+        publish().map_err(|error| explain_full(first, error))
     }
 
     fn load(&self, path: &Path) -> io::Result<Box<dyn Opened>> {
@@ -99,7 +211,8 @@ impl Disk for RealDisk {
     }
 
     fn create_dir_all(&self, path: &Path) -> io::Result<()> {
-        DirBuilder::new().recursive(true).mode(!OF_OTHERS & 0o777).create(path)
+        let created = DirBuilder::new().recursive(true).mode(!OF_OTHERS & 0o777).create(path);
+        created.map_err(|error| explain_full(path, error))
     }
 
     fn list(&self, path: &Path) -> io::Result<Vec<String>> {
@@ -135,24 +248,28 @@ struct FileDraft {
 impl FileDraft {
     fn create(path: &Path) -> io::Result<FileDraft> {
         let partial = partial_of(path);
-        // A partial file from a killed process may be open in another user's process, which could read what
-        // we write.
-        match fs::remove_file(&partial) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-            _ => {}
-        }
-        let file = OpenOptions::new().write(true).create_new(true).mode(!OF_OTHERS & 0o666).open(&partial)?;
+        let file = create_partial(&partial).map_err(|error| explain_full(path, error))?;
         Ok(FileDraft { file, partial, path: path.to_owned() })
     }
 }
 
+fn create_partial(partial: &Path) -> io::Result<File> {
+    // A partial file from a killed process may be open in another user's process, which could read what we
+    // write.
+    match fs::remove_file(partial) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+        _ => {}
+    }
+    OpenOptions::new().write(true).create_new(true).mode(!OF_OTHERS & 0o666).open(partial)
+}
+
 impl Draft for FileDraft {
     fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
-        self.file.write_all(bytes)
+        self.file.write_all(bytes).map_err(|error| explain_full(&self.path, error))
     }
 
     fn publish(mut self: Box<Self>) -> io::Result<()> {
-        self.file.sync_all()?;
+        self.file.sync_all().map_err(|error| explain_full(&self.path, error))?;
         fs::rename(&self.partial, &self.path)?;
         // The partial path may belong to the next draft from here on.
         self.partial.clear();
@@ -170,7 +287,7 @@ impl Drop for FileDraft {
 /// Publishes a file whose bytes `write` streams; for files too large to hold in memory.
 pub fn publish_with(path: &Path, write: impl FnOnce(&mut File) -> io::Result<()>) -> io::Result<()> {
     let mut draft = Box::new(FileDraft::create(path)?);
-    write(&mut draft.file)?;
+    write(&mut draft.file).map_err(|error| explain_full(path, error))?;
     draft.publish()
 }
 
@@ -272,6 +389,16 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_limit_holds_also_for_a_source_without_an_end() {
+        let endless = Path::new("/dev/zero");
+        for read in [RealDisk.read(endless), RealDisk.read_at_most(endless, 9), read_at_most(&b"abc"[..], 2)]
+        {
+            assert_eq!(read.map(drop).expect_err("too large").kind(), io::ErrorKind::FileTooLarge);
+        }
+        assert_eq!(read_at_most(&b"abc"[..], 3).expect("at the limit"), b"abc");
+    }
+
+    #[test]
     fn a_file_is_published_whole_or_keeps_its_old_content_and_leaves_no_partial() {
         let dir = tempfile::tempdir().expect("tempdir");
         let path = dir.path().join("file");
@@ -292,6 +419,29 @@ mod tests {
         draft.append(b"half").expect("written");
         drop(draft);
         check(b"two");
+    }
+
+    #[test]
+    fn a_batch_waits_for_its_flush_and_leaves_only_whole_files() {
+        let dir = tempfile::tempdir().expect("tempdir");
+        let folder = dir.path().join("new");
+        let mut batch = FileBatch::new(&RealDisk);
+        for name in ["one", "two"] {
+            batch.add(folder.join(name), name.into()).expect("added");
+        }
+        assert!(RealDisk.list(&folder).expect("list").is_empty());
+        batch.flush().expect("written");
+        assert_eq!(RealDisk.list(&folder).expect("list"), ["one", "two"]);
+        assert_eq!(RealDisk.read(&folder.join("two")).expect("read"), b"two");
+    }
+
+    #[test]
+    fn a_full_disk_is_named_with_its_folder() {
+        let dir = tempfile::tempdir().expect("tempdir");
+        let written = publish_with(&dir.path().join("file"), |_| Err(rustix::io::Errno::NOSPC.into()));
+        let error = written.expect_err("no space");
+        assert!(is_full(&error));
+        assert!(error.to_string().contains(&format!("{} is full", dir.path().display())), "{error}");
     }
 
     fn mode(path: &Path) -> u32 {

@@ -82,6 +82,11 @@ impl OpError {
         causes.find_map(|cause| cause.downcast_ref())
     }
 
+    /// Returns true if a disk of this machine is full.
+    pub fn is_disk_full(&self) -> bool {
+        self.find_cause().is_some_and(world::disk::is_full)
+    }
+
     /// Puts what was being done, or the place, before the message.
     #[must_use]
     pub fn prefixed(self, prefix: impl Display) -> OpError {
@@ -207,6 +212,7 @@ mod tests {
         let error = written.context(ErrorKind::Other, "reconciling").expect_err("the disk is full");
         assert_eq!(error.message, "reconciling: writing the report: no space left");
         assert_eq!(error.find_cause().map(io::Error::kind), Some(io::ErrorKind::StorageFull));
+        assert!(error.is_disk_full());
         assert!(error.find_cause::<KvError>().is_none());
     }
 

@@ -3,34 +3,35 @@
 //!
 //! Invariants: those of `snapshot.rs` hold. Also, a restored event issues nothing until somebody resumes it.
 
-use std::collections::BTreeSet;
+use std::fs::File;
+use std::io::{self, BufReader, Read};
 use std::path::{Path, PathBuf};
 
-use admin::clients;
 use admin::config::Cluster;
-use admin::connection::Connected;
-use admin::error::{ErrorKind, OpError, Result};
-use admin::event::issues::Chunks;
-use admin::money::snapshot::journalled_builds;
-use bytes::Bytes;
+use admin::error::Result;
 use clap::Subcommand;
 use node::cluster::layout::Layout;
 use node::cluster::snapshot::{self, Contents, NewDisk};
 use serde_json::json;
 use shell::options::Target;
 use shell::output::{Format, print, table};
-use tokio::sync::mpsc;
+use shell::progress::Meter;
 use world::clock::SystemClock;
 use world::text::grouped;
 use world::{Clock, ZoneId};
 
-use super::snapshot::{Made, NewCluster, PIECES_WAITING_MAX, START, failed, length, open, receive};
+use super::snapshot::{Made, NewCluster, START, failed, length, receive};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum MoneyCommand {
     /// Save all of a cluster's data in one file, or create a new cluster from such a file
     #[command(subcommand)]
     Snapshot(MoneySnapshotCommand),
+    /// After a restore, book what was amended, released and paid since the snapshot, and list what is lost
+    ///
+    /// The event and its payouts cannot resume before this. Run it for each event, with its newest build
+    /// directory. It sends no money, and is safe to repeat.
+    CatchUp(super::catch_up::CatchUpArgs),
 }
 
 #[derive(Debug, Subcommand)]
@@ -60,10 +61,16 @@ pub(super) enum MoneySnapshotCommand {
 
 /// Runs `money snapshot`. Exits with 3 if the file is missing, 4 if the directory is not empty, 6 if no node
 /// can provide a snapshot, and 8 if the file was altered or truncated.
-pub(super) async fn run(MoneyCommand::Snapshot(command): MoneyCommand, format: Format) -> Result<()> {
+pub(super) async fn run(command: MoneyCommand, format: Format) -> Result<()> {
+    let command = match command {
+        MoneyCommand::Snapshot(command) => command,
+        MoneyCommand::CatchUp(args) => return Box::pin(super::catch_up::run(args, format)).await,
+    };
     let (file, contents) = match command {
         MoneySnapshotCommand::Save { file, target } => {
-            let contents = save(&file, &target).await?;
+            let connected = target.connect()?;
+            let contents =
+                snapshot::save(&connected, |pieces| receive(&file, pieces, snapshot::verify)).await?;
             (file, contents)
         }
         MoneySnapshotCommand::Verify { file } => {
@@ -89,44 +96,34 @@ pub(super) async fn run(MoneyCommand::Snapshot(command): MoneyCommand, format: F
     })
 }
 
+/// A file that shows how much of it was read.
+struct MeteredFile {
+    file: File,
+    bytes: u64,
+    doing: String,
+    meter: Meter,
+}
+
+impl MeteredFile {
+    fn open(path: &Path, doing: String) -> Result<BufReader<MeteredFile>> {
+        let bytes = length(path)?;
+        let file = File::open(path).map_err(|error| failed(path, &error))?;
+        Ok(BufReader::new(MeteredFile { file, bytes, doing, meter: Meter::bar(Some(bytes)) }))
+    }
+}
+
+impl Read for MeteredFile {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let count = self.file.read(buffer)?;
+        let line = |done: u64| format!("{}: {} of {} bytes", self.doing, grouped(done), grouped(self.bytes));
+        self.meter.advance(count as u64, line);
+        Ok(count)
+    }
+}
+
 fn verify(file: &Path) -> Result<Contents> {
-    snapshot::verify(&mut open(file)?).map_err(|error| failed(file, &error))
-}
-
-async fn save(file: &Path, target: &Target) -> Result<Contents> {
-    let connected = target.connect()?;
-    let mut refusals = Vec::new();
-    for (id, _) in connected.cluster.voters() {
-        let (pieces, arriving) = mpsc::channel(PIECES_WAITING_MAX);
-        let sent = async {
-            connected.download(connected.cluster.node(id)?, "/v1/snapshot", pieces.clone()).await?;
-            send_journals(&connected, pieces).await.map_err(OpError::of_read)
-        };
-        match tokio::join!(sent, receive(file, arriving, snapshot::verify)) {
-            (Ok(()), received) => return received,
-            (Err(error), _) if error.is_transient() => refusals.push(error.of(id).message),
-            (Err(error), _) => return Err(error),
-        }
-    }
-    Err(OpError::new(
-        ErrorKind::Unavailable,
-        format!("no node could provide a snapshot:\n{}", refusals.join("\n")),
-    ))
-}
-
-/// Sends the journals of issue of the active event and of every event that has not ended, as far as the nodes
-/// that answer have them.
-async fn send_journals(connected: &Connected, pieces: mpsc::Sender<Bytes>) -> Result<()> {
-    let kv = clients::kv(&connected.cluster, &connected.net, connected.near().await);
-    for build in journalled_builds(&kv).await? {
-        let mut chunks = Chunks::list(connected, &kv, build, BTreeSet::new()).await?;
-        while let Some((name, bytes)) = chunks.fetch().await
-            && pieces.send(snapshot::journal_part(Some((build, name, &bytes)))).await.is_ok()
-        {}
-    }
-    // A receiver that has given up says why.
-    let _ = pieces.send(snapshot::journal_part(None)).await;
-    Ok(())
+    let mut source = MeteredFile::open(file, "verifying".to_owned())?;
+    snapshot::verify(&mut source).map_err(|error| failed(file, &error))
 }
 
 async fn restore(file: &Path, new: &NewCluster, format: Format) -> Result<()> {
@@ -147,8 +144,12 @@ async fn restore(file: &Path, new: &NewCluster, format: Format) -> Result<()> {
         }
     };
     let fill = async |cluster: &Cluster, disks: &[NewDisk], zone: ZoneId| {
-        let restored = snapshot::restore(open(file)?, cluster, (disks, zone), now).await;
-        restored.map_err(|error| failed(file, &error))
+        let doing = format!("restoring zone {zone}");
+        let source = MeteredFile::open(file, doing.clone())?;
+        let restored = snapshot::restore(source, cluster, (disks, zone), now).await;
+        restored.map_err(|error| failed(file, &error).prefixed(doing))?;
+        eprintln!("restored zone {zone}");
+        Ok(())
     };
     let Made { dir, cluster_id, disks } = new.make(shape, fill).await?;
     let mut restored = json!(contents);
@@ -159,8 +160,8 @@ async fn restore(file: &Path, new: &NewCluster, format: Format) -> Result<()> {
         let saved = format.time(contents.saved_ms, "");
         format!(
             "{dir} holds cluster {cluster_id} as of {saved}.\n{START}.\nIts event is paused, and slots that have begun \
-             issue nothing more. Repeat `hongbao deploy keys` and `deploy push`, check with `reconcile run`, then \
-             run `resume`"
+             issue nothing more. Repeat `hongbao deploy keys` and `deploy push`, then run \
+             `hongbao money catch-up --build DIR` with the newest build directory"
         )
     })
 }

@@ -9,6 +9,7 @@
 use std::fs::{self, File};
 use std::io::{self, BufReader, Read, Write};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use admin::config::{CONTROL_GROUP, Cluster, Node};
@@ -23,9 +24,8 @@ use kvsvr::wire::etcdserverpb::cluster_client::ClusterClient;
 use kvsvr::wire::etcdserverpb::maintenance_client::MaintenanceClient;
 use kvsvr::wire::etcdserverpb::{AuthenticateRequest, MemberListRequest, SnapshotRequest};
 use lab::dev::layout::DevDir;
-use node::cluster::snapshot::{NewDisk, voters_among};
+use node::cluster::snapshot::{NewDisk, PIECES_WAITING_MAX, voters_among};
 use node::process::storage::{RocksStorage, Storage};
-use replica::identity;
 use replica::restore::SnapshotBootstrap;
 use serde::Serialize;
 use serde_json::json;
@@ -41,8 +41,6 @@ use world::text::grouped;
 use world::{Clock, NodeId, ZoneId, rng};
 
 const CAUGHT_UP_WITHIN: Duration = Duration::from_secs(5);
-/// Pieces of a snapshot that wait for the disk.
-pub(super) const PIECES_WAITING_MAX: usize = 4;
 
 #[derive(Debug, Subcommand)]
 pub enum SnapshotCommand {
@@ -134,7 +132,7 @@ pub(super) fn length(file: &Path) -> Result<u64> {
     fs::metadata(file).map(|found| found.len()).map_err(|error| failed(file, &error))
 }
 
-pub(super) fn open(file: &Path) -> Result<BufReader<File>> {
+fn open(file: &Path) -> Result<BufReader<File>> {
     File::open(file).map(BufReader::new).map_err(|error| failed(file, &error))
 }
 
@@ -194,7 +192,7 @@ pub(super) async fn receive<T: Send + 'static>(
     };
     let written: io::Result<T> =
         tokio::task::spawn_blocking(write).await.context(ErrorKind::Other, "writing a file")?;
-    written.map_err(|error| failed(file, &error))
+    written.map_err(|error| failed(file, &error).with_cause(error))
 }
 
 /// Saves a snapshot, and returns its contents and the member that provided it.
@@ -366,10 +364,7 @@ fn open_disks(cluster: &Cluster) -> Result<Vec<NewDisk>> {
         let dir = &node.data_dir;
         fs::create_dir_all(dir).context(ErrorKind::Other, format!("making {}", dir.display()))?;
         let engines = RocksStorage::default().open(dir)?;
-        let mark = cluster.disk_mark();
-        let identity = identity::settle(&RealDisk, dir, mark, node.id, &*engines.log, &*engines.state)
-            .context(ErrorKind::Other, format!("marking {}", dir.display()))?;
-        Ok(NewDisk { engines, member: identity.member, address: node.raft.clone() })
+        NewDisk::mark(cluster, node, Arc::new(RealDisk), engines)
     };
     cluster.storage_nodes().into_iter().map(begin).collect()
 }

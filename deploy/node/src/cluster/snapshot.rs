@@ -7,52 +7,49 @@
 //!   end      no pair. A node's stream stops after the groups, since no node has all journals
 //! ```
 //!
-//! Invariants: a restored cluster issues no record that the old one may have issued after the snapshot, and reuses
-//! none of the old cluster's boot epochs. It pays nobody until treasurers resume payouts.
+//! Invariant: a snapshot is read whole, with every digest verified, or not at all.
 //!
 //! Not here: pinning the groups of a running cluster (`saver.rs`).
 
-use std::collections::BTreeMap;
+mod fence;
+
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, BufRead, BufReader, Read};
+use std::path::Path;
+use std::sync::Arc;
 
 use access::deployed::build_dir;
-use access::records::put;
-use admin::cluster::placement::{PLACEMENT_KEY, Placement};
-use admin::config::{CONTROL_GROUP, Cluster, QUEUE_GROUPS_FROM, SYSTEM_GROUP, group_name};
-use admin::security::journal::{Command, End, HEAD_KEY, JournalHead, Note, Outcome, entry_key};
-use admin::security::people::APPROVAL_PREFIX;
-use admin::text::local_time;
+use admin::clients;
+use admin::config::{CONTROL_GROUP, Cluster, Node, QUEUE_GROUPS_FROM, SYSTEM_GROUP, group_name};
+use admin::connection::Connected;
+use admin::error::{Context, ErrorKind, OpError, Result};
+use admin::event::issues::Chunks;
+use admin::money::snapshot::journalled_builds;
 use axum::body::Bytes;
-use kvsvr::api::ControlOp;
-use kvsvr::limits::TXN_OPS_MAX;
 use kvsvr::machine::control::ControlMachine;
 use kvsvr::snapshot::{self, Reader};
-use kvsvr::unserved;
-use payment::payout::mandate::{MANDATE_PREFIX, Mandate};
 use queue::machine::QueueMachine;
 use replica::engine::{EngineError, Visit};
 use replica::host::Engines;
-use replica::machine::{At, Txn};
+use replica::identity;
+use replica::machine::Txn;
 use replica::member_id::MemberId;
 use replica::moving::record_departure;
 use replica::restore::SnapshotBootstrap;
 use serde::Serialize;
-use serde::de::DeserializeOwned;
-use ticket::control::{BOOT_PREFIX, BootRecord, EVENT_KEY, EventRecord, FORMAT, boot_key, decode};
 use ticket::id::BuildId;
-use ticket::journal::{ChunkName, publish_chunk};
-use world::disk::{Disk, RealDisk};
-use world::subject::PersonRole;
+use ticket::journal::ChunkName;
+use tokio::sync::mpsc;
+use world::disk::{Disk, FileBatch};
 use world::{GroupId, NodeId, UnixMs, ZoneId};
 
-use crate::authority::people::ANYBODY;
-use crate::event::steer;
-use crate::payouts::rules;
+use self::fence::fence;
+pub use self::fence::journal_writes;
 use crate::peers::layout::{self, Layout};
 use crate::process::storage::data_machine;
 
-/// No node starts more often.
-const START_MS_MIN: u64 = 100;
+/// Pieces of a snapshot that wait for the disk.
+pub const PIECES_WAITING_MAX: usize = 4;
 
 /// The new disk of a storage node.
 pub struct NewDisk {
@@ -60,6 +57,58 @@ pub struct NewDisk {
     pub member: MemberId,
     /// The node's Raft address.
     pub address: String,
+    files: Arc<dyn Disk>,
+}
+
+impl NewDisk {
+    /// Marks an empty data directory and its engines as those of `node`.
+    pub fn mark(cluster: &Cluster, node: &Node, files: Arc<dyn Disk>, engines: Engines) -> Result<NewDisk> {
+        let dir = &node.data_dir;
+        let mark = cluster.disk_mark();
+        let identity = identity::settle(&*files, dir, mark, node.id, &*engines.log, &*engines.state)
+            .context(ErrorKind::Other, format!("marking {}", dir.display()))?;
+        Ok(NewDisk { engines, member: identity.member, address: node.raft.clone(), files })
+    }
+}
+
+/// Saves a snapshot from the first voter that can provide one. `receive` is called for each attempt. It stores the
+/// pieces, and must keep them only if [`verify`] accepts them.
+pub async fn save<T, F: Future<Output = Result<T>>>(
+    connected: &Connected,
+    receive: impl Fn(mpsc::Receiver<Bytes>) -> F,
+) -> Result<T> {
+    let mut refusals = Vec::new();
+    for (id, _) in connected.cluster.voters() {
+        let (pieces, arriving) = mpsc::channel(PIECES_WAITING_MAX);
+        let sent = async {
+            connected.download(connected.cluster.node(id)?, "/v1/snapshot", pieces.clone()).await?;
+            send_journals(connected, pieces).await.map_err(OpError::of_read)
+        };
+        match tokio::join!(sent, receive(arriving)) {
+            (Ok(()), received) => return received,
+            // The receiver's own disk is full, so no other node can help.
+            (_, Err(error)) if error.is_disk_full() => return Err(error),
+            (Err(error), _) if error.is_transient() => refusals.push(error.of(id).message),
+            (Err(error), _) => return Err(error),
+        }
+    }
+    let message = format!("no node could provide a snapshot:\n{}", refusals.join("\n"));
+    Err(OpError::new(ErrorKind::Unavailable, message))
+}
+
+/// Sends the journals of issue of the active event and of every event that has not ended, as far as the nodes
+/// that answer have them.
+async fn send_journals(connected: &Connected, pieces: mpsc::Sender<Bytes>) -> Result<()> {
+    let kv = clients::kv(&connected.cluster, &connected.net, connected.near().await);
+    for build in journalled_builds(&kv).await? {
+        let mut chunks = Chunks::list(connected, &kv, build, BTreeSet::new()).await?;
+        while let Some((name, bytes)) = chunks.fetch().await
+            && pieces.send(journal_part(Some((build, name, &bytes)))).await.is_ok()
+        {}
+    }
+    // A receiver that has given up says why.
+    let _ = pieces.send(journal_part(None)).await;
+    Ok(())
 }
 
 /// Returns the members and addresses of these nodes' disks.
@@ -196,7 +245,7 @@ pub fn verify(source: &mut dyn Read) -> io::Result<Contents> {
     contents.ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "the snapshot is cut off"))
 }
 
-/// Writes each group to the new disk of its holder in one zone, and the journals to every first voter's. `now`
+/// Writes each group to the new disk of its holder in one zone, and the journals to its first voter's. `now`
 /// must be the same for all zones of the new cluster.
 pub async fn restore(
     mut source: impl BufRead,
@@ -229,13 +278,18 @@ pub async fn restore(
     for disk in disks.iter().filter(|disk| disk.member.node.zone() == zone) {
         layout::record(&disk.engines, Layout::of(cluster)).map_err(io::Error::other)?;
     }
+    let is_first = |disk: &&NewDisk| disk.member.node.zone() == zone && cluster.is_voter(disk.member.node);
+    let first = disks.iter().find(is_first).expect("every zone has a first voter");
+    let node = cluster.node(first.member.node).map_err(io::Error::other)?;
+    restore_journals(source, &*first.files, &node.data_dir)
+}
+
+fn restore_journals(source: impl BufRead, disk: &dyn Disk, data_dir: &Path) -> io::Result<()> {
+    let mut batch = FileBatch::new(disk);
     read_journals(source, |build, name, bytes| {
-        let voters = cluster.nodes.iter().filter(|node| cluster.is_voter(node.id));
-        let dirs = voters.map(|node| build_dir(&node.data_dir, build));
-        let mut lacking = dirs.filter(|dir| !RealDisk.exists(&name.path_in(dir)));
-        lacking.try_for_each(|dir| publish_chunk(&RealDisk, &dir, name, bytes))
+        batch.add(name.path_in(&build_dir(data_dir, build)), bytes.to_vec())
     })?;
-    Ok(())
+    batch.flush()
 }
 
 /// Writes one group to a new disk, with exactly these pairs.
@@ -253,88 +307,9 @@ pub async fn bootstrap(
     }
 }
 
-/// Changes the cluster's own records for what may have happened after the snapshot was `saved`.
-fn fence(txn: &mut Txn<'_>, cluster: &Cluster, saved: UnixMs, now: UnixMs) -> io::Result<()> {
-    let mut writes = Vec::new();
-    let mut boots: BTreeMap<String, u32> = cluster.nodes.iter().map(|node| (boot_key(node.id), 0)).collect();
-    for pair in unserved::range(txn, BOOT_PREFIX.as_bytes()).map_err(io::Error::other)?.pairs {
-        let key = String::from_utf8_lossy(&pair.key).into_owned();
-        let boot: BootRecord = decode(&key, &pair.value).map_err(io::Error::other)?;
-        boots.insert(key, boot.boot_epoch);
-    }
-    let starts_max = u32::try_from((now.0 - saved.0) / START_MS_MIN).unwrap_or(u32::MAX).saturating_add(1);
-    for (key, boot_epoch) in boots {
-        let boot_epoch = boot_epoch.saturating_add(starts_max);
-        writes.push(put(key, &BootRecord { format: FORMAT, boot_epoch }));
-    }
-    if cluster.has_several_storage_nodes() {
-        writes.push(put(PLACEMENT_KEY, &Placement::as_configured(cluster)));
-    }
-    // The old cluster may have spent them.
-    let approvals = unserved::range(txn, APPROVAL_PREFIX.as_bytes()).map_err(io::Error::other)?.pairs;
-    writes.extend(approvals.into_iter().map(|pair| ControlOp::Delete(pair.key)));
-    let mut changes = Vec::new();
-    if let Some(event) = read::<EventRecord>(txn, EVENT_KEY)? {
-        let next = steer::restored(&event, saved, now);
-        changes = steer::differences(&event, &next, now);
-        writes.push(put(EVENT_KEY, &next));
-    }
-    let reason = format!("restored from the snapshot of {}", local_time(saved, ""));
-    for pair in unserved::range(txn, MANDATE_PREFIX.as_bytes()).map_err(io::Error::other)?.pairs {
-        let key = String::from_utf8_lossy(&pair.key).into_owned();
-        let mandate: Mandate = decode(&key, &pair.value).map_err(io::Error::other)?;
-        changes.push(format!("payouts of build {}: paused, without grants", mandate.terms().build));
-        writes.push(put(key, &rules::restored(mandate, &reason, now)));
-    }
-    let at = At { index: 0, term: 1, leader: cluster.nodes[0].id, now };
-    writes.extend(journal_writes(txn, at, "money snapshot restore", reason, changes)?);
-    writes.chunks(TXN_OPS_MAX).try_for_each(|some| unserved::write(txn, at, some)).map_err(io::Error::other)
-}
-
-/// Returns the writes that add a finished command to the audit journal of a cluster that does not run yet.
-pub fn journal_writes(
-    txn: &Txn<'_>,
-    at: At,
-    call: &str,
-    reason: String,
-    changes: Vec<String>,
-) -> io::Result<Vec<ControlOp>> {
-    let mut writes = Vec::new();
-    let mut journal: JournalHead = read(txn, HEAD_KEY)?.unwrap_or_default();
-    let command = Command {
-        by: ANYBODY.to_owned(),
-        role: PersonRole::Treasurer,
-        from: String::new(),
-        call: call.to_owned(),
-        request: String::new(),
-        reason,
-        approved_by: None,
-    };
-    let end = End { outcome: Outcome::Done, message: String::new(), changes };
-    for note in [Note::Begun(command), Note::Ended { of: journal.next, end }] {
-        let entry = journal.add(at.now, at.leader, note);
-        writes.push(put(entry_key(entry.number), &entry));
-    }
-    writes.push(put(HEAD_KEY, &journal));
-    Ok(writes)
-}
-
-fn read<T: DeserializeOwned>(txn: &Txn<'_>, key: &str) -> io::Result<Option<T>> {
-    let pair = unserved::get(txn, key.as_bytes()).map_err(io::Error::other)?;
-    pair.map(|pair| decode(key, &pair.value)).transpose().map_err(io::Error::other)
-}
-
 #[cfg(test)]
 mod tests {
-    use payment::payout::mandate::{Grant, Scope, mandate_key};
-    use payment::payout::settings::Backend;
-    use replica::testing::MemoryView;
-    use serde_json::{from_value, json};
-    use ticket::control::EventState;
-
     use super::*;
-    use crate::event::steer::tests::event;
-    use crate::payouts::testing::{BUDGET, BUILD, DEADLINE, finance, terms};
 
     #[test]
     fn journals_are_read_back_whole_or_not_at_all() {
@@ -355,63 +330,5 @@ mod tests {
             [None, Some(0), Some(2)].map(Some)
         );
         assert_eq!([count(&[&part]), count(&[&end, &part])], [None, None]);
-    }
-
-    fn cluster() -> Cluster {
-        let addresses =
-            json!({ "peers": "h:1", "edge": "h:2", "admin": "h:3", "etcd": "h:4", "raft": "h:5" });
-        let node = |id: &str| {
-            let mut node = addresses.clone();
-            node["id"] = json!(id);
-            node["data_dir"] = json!(id);
-            node
-        };
-        let nodes = ["a1", "b1", "c1"].map(node);
-        let cluster = json!({ "name": "n", "session_public_key": "", "node": nodes });
-        from_value(cluster).expect("a cluster")
-    }
-
-    #[test]
-    fn a_restored_cluster_takes_up_no_boot_epoch_and_no_slot_of_the_old_one() {
-        let cluster = cluster();
-        let view = MemoryView::default();
-        let mut txn = Txn::new(&view);
-        let at = At { index: 1, term: 1, leader: cluster.nodes[0].id, now: UnixMs(1) };
-        let boot = |boot_epoch| BootRecord { format: FORMAT, boot_epoch };
-        let before = [
-            put("hongbao/boot/a2", &boot(3)),
-            put("hongbao/boot/b1", &boot(7)),
-            put("hongbao/approval/5a", &"approved"),
-            put(EVENT_KEY, &event(EventState::Open, None)),
-        ];
-        unserved::write(&mut txn, at, &before).expect("written");
-
-        fence(&mut txn, &cluster, UnixMs(150), UnixMs(1_160)).expect("changed");
-        let found = |prefix: &str| unserved::range(&txn, prefix.as_bytes()).expect("readable").pairs;
-        let epoch = |value: &[u8]| decode::<BootRecord>("a boot", value).expect("a record").boot_epoch;
-        let epochs: Vec<u32> = found(BOOT_PREFIX).iter().map(|pair| epoch(&pair.value)).collect();
-        assert_eq!(epochs, [11, 14, 18, 11]);
-        let event: EventRecord = decode(EVENT_KEY, &found(EVENT_KEY)[0].value).expect("an event");
-        assert_eq!((event.state, event.slots[0].end_ms), (EventState::Paused, UnixMs(150)));
-        assert_eq!(found(&format!("{HEAD_KEY}/")).len(), 2);
-        assert_eq!(found(APPROVAL_PREFIX).len(), 0);
-    }
-
-    #[test]
-    fn a_restored_mandate_is_paused_and_has_no_grants() {
-        let cluster = cluster();
-        let view = MemoryView::default();
-        let mut txn = Txn::new(&view);
-        let at = At { index: 1, term: 1, leader: cluster.nodes[0].id, now: UnixMs(1) };
-        let treasurer = "ada".to_owned();
-        let grant = Grant { treasurer, scope: Scope::Release, until_ms: DEADLINE, deed: String::new() };
-        let signed = terms(Backend::Wallet).sign(&finance());
-        let saved = Mandate { format: FORMAT, signed, ceiling: BUDGET, paused: None, grants: vec![grant] };
-        unserved::write(&mut txn, at, &[put(mandate_key(BUILD), &saved)]).expect("written");
-
-        fence(&mut txn, &cluster, UnixMs(150), UnixMs(1_160)).expect("changed");
-        let restored: Mandate = read(&txn, &mandate_key(BUILD)).expect("readable").expect("a mandate");
-        assert!(restored.paused.is_some());
-        assert_eq!(Mandate { paused: None, ..restored }, Mandate { grants: Vec::new(), ..saved });
     }
 }
