@@ -20,7 +20,7 @@ mod line;
 mod net;
 
 pub use compare::{Books, compare};
-pub use gathered::{FileReader, Source, Statement};
+pub use gathered::{FileReader, Source, StatedPayments, Statement};
 pub use line::{Line, Period, Place, Reference};
 
 #[cfg(test)]

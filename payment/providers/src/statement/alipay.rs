@@ -10,13 +10,16 @@
 //! ```
 //! Other lines that begin with `#` are left out. Payees are masked, so no line has one.
 
+use std::borrow::Cow;
+
 use payment::reconcile::statement::{Line, Period};
 
 use super::table::{Columns, Row, Rows, StatementError, Total, time_of};
 
 /// Beginning of every file in Alipay's archives of statements.
 const ANY_TITLE: &str = "#支付宝";
-const TITLE: &str = "#支付宝账务明细";
+pub const TITLE: &str = "#支付宝账务明细";
+const TIME: &str = "发生时间";
 const PERIOD: &str = "#起始日期";
 const PERIOD_FORMAT: &str = "%Y年%m月%d日 %H:%M:%S";
 const SPENT: &str = "#支出合计";
@@ -27,11 +30,24 @@ pub fn recognises(text: &str) -> bool {
         .starts_with(ANY_TITLE)
 }
 
+/// Removes the quotes of lines that need none, because all their commas divide columns. A stray quote in
+/// somebody else's text would swallow the lines after it.
+pub fn without_stray_quotes(text: &str) -> Cow<'_, str> {
+    if !text.contains('"') {
+        return Cow::Borrowed(text);
+    }
+    let commas = |line: &str| line.matches(',').count();
+    let in_headings = text.lines().find(|line| line.contains(TIME)).map(commas);
+    let plain =
+        |line: &str| if Some(commas(line)) == in_headings { line.replace('"', "") } else { line.to_owned() };
+    Cow::Owned(text.split_inclusive('\n').map(plain).collect())
+}
+
 fn is_comment(row: &Row) -> bool {
     row.cell(0).starts_with('#')
 }
 
-pub fn read(mut rows: Rows<'_>, see: &mut dyn FnMut(Line)) -> Result<Option<Period>, StatementError> {
+pub fn read(mut rows: Rows<'_>, see: &mut dyn FnMut(Line, &str)) -> Result<Option<Period>, StatementError> {
     let title = rows.expect_row("its title")?;
     if !title.cell(0).starts_with(TITLE) {
         let fix = "name the file 账务明细 of the account statement, not its summary (汇总) or the trades (业务明细)";
@@ -48,7 +64,7 @@ pub fn read(mut rows: Rows<'_>, see: &mut dyn FnMut(Line)) -> Result<Option<Peri
         }
     };
     let columns = Columns {
-        time: headings.column("发生时间")?,
+        time: headings.column(TIME)?,
         kind: headings.column("业务类型")?,
         number: headings.column("商户订单号")?,
     };
@@ -62,7 +78,7 @@ pub fn read(mut rows: Rows<'_>, see: &mut dyn FnMut(Line)) -> Result<Option<Peri
         let fen_back = fen_in(&row, row.cell(in_column).trim_start_matches('+'))?;
         spent.add(fen_out);
         received.add(fen_back);
-        see(row.movement(&columns, fen_out - fen_back)?);
+        see(row.movement(&columns, fen_out - fen_back)?, "");
         row = rows.expect_row("its totals")?;
     }
     check_totals(rows, row, vec![(SPENT, spent), (RECEIVED, received)])?;

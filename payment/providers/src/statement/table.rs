@@ -133,12 +133,16 @@ impl Row {
         })
     }
 
+    pub fn is_fee(&self, columns: &Columns) -> bool {
+        FEE_WORDS.iter().any(|word| self.cell(columns.kind).contains(word))
+    }
+
     /// Finds the order's id. The providers do not document its column, so any may hold it.
     fn reference(&self, columns: &Columns) -> Reference {
         let number = self.cell(columns.number);
         let kind = self.cell(columns.kind);
         // A fee may bear the id of its order, but does not reach the payee.
-        if FEE_WORDS.iter().any(|word| kind.contains(word)) {
+        if self.is_fee(columns) {
             return Reference::Other(format!("{kind} {number}"));
         }
         let cells = std::iter::once(number).chain(self.cells());

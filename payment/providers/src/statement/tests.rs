@@ -56,7 +56,7 @@ fn alipay() -> String {
 fn lines(text: &str) -> Result<(Vec<Line>, Option<Period>), String> {
     assert!(recognises(text), "{text}");
     let mut lines = Vec::new();
-    let period = read(&Arc::from("bill.csv"), text, &mut |line| lines.push(line));
+    let period = read(&Arc::from("bill.csv"), text, &mut |line, _| lines.push(line));
     Ok((lines, period.map_err(|error| error.to_string())?))
 }
 
@@ -95,7 +95,7 @@ fn a_file_that_is_cut_before_its_totals_end_is_rejected() {
     for (text, end) in [(wechat(), "`1.16"), (alipay(), "共101.15")] {
         let whole = text.find(end).unwrap() + end.len();
         for (cut, _) in text[..whole].char_indices() {
-            assert!(read(&Arc::from("bill.csv"), &text[..cut], &mut drop).is_err(), "{}", &text[..cut]);
+            assert!(read(&Arc::from("bill.csv"), &text[..cut], &mut |_, _| {}).is_err(), "{}", &text[..cut]);
         }
     }
 }
@@ -147,4 +147,17 @@ fn other_files_are_not_recognised() {
     for text in ["", "id,yuan\n", "记账时间,金额\n"] {
         assert!(!recognises(text), "{text}");
     }
+}
+
+#[test]
+fn a_stray_quote_in_one_line_hides_no_other() {
+    let stray = alipay().replacen("Gala", "\"Gala", 1);
+    assert_eq!(lines(&stray).unwrap(), lines(&alipay()).unwrap());
+}
+
+#[test]
+fn wechat_pays_own_number_is_given_for_all_but_fees() {
+    let mut numbers = Vec::new();
+    read(&Arc::from("bill.csv"), &wechat(), &mut |_, number| numbers.push(number.to_owned())).unwrap();
+    assert_eq!(numbers, ["17954", "13300", "", "13300"]);
 }

@@ -23,13 +23,14 @@ pub fn recognises(text: &str) -> bool {
     headings.contains(TIME) && headings.contains(OWN_HEADING)
 }
 
-pub fn read(mut rows: Rows<'_>, see: &mut dyn FnMut(Line)) -> Result<Option<Period>, StatementError> {
+pub fn read(mut rows: Rows<'_>, see: &mut dyn FnMut(Line, &str)) -> Result<Option<Period>, StatementError> {
     let headings = rows.expect_row("its headings")?;
     let columns = Columns {
         time: headings.column(TIME)?,
         kind: headings.column("业务类型")?,
         number: headings.column("业务凭证号")?,
     };
+    let own_number = headings.column(OWN_HEADING)?;
     let direction = headings.column("收支类型")?;
     let amount = headings.column("收支金额")?;
     let mut spent = Total::default();
@@ -49,7 +50,7 @@ pub fn read(mut rows: Rows<'_>, see: &mut dyn FnMut(Line)) -> Result<Option<Peri
         total.add(fen);
         let line = row.movement(&columns, out)?;
         period = line.at.map(|at| with_day_of(period, at));
-        see(line);
+        see(line, if row.is_fee(&columns) { "" } else { row.cell(own_number) });
     };
     let totals = rows.expect_row("its totals")?;
     spent.check(&totals, totals.cell(total_headings.column("支出金额")?))?;

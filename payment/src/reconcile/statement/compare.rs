@@ -8,7 +8,7 @@ use ticket::sign::VerifyingKey;
 use ticket::user::Login;
 use world::UnixMs;
 
-use super::gathered::{Movement, Statement};
+use super::gathered::{Movement, Source, Statement};
 use super::judge::{Judge, Judgement};
 use super::net::Net;
 use crate::bulk::Walk;
@@ -16,7 +16,7 @@ use crate::keyspace;
 use crate::payout::file::import::is_payee;
 use crate::payout::id::{OrderId, PURSES, PurseId};
 use crate::payout::mandate::{self, MandateError};
-use crate::payout::purse::{Credit, Purse};
+use crate::payout::purse::{Credit, OrderState, Purse};
 use crate::payout::settings::Backend;
 use crate::payout::store::{self, StoreError};
 use crate::payout::sums::Sums;
@@ -60,6 +60,7 @@ pub async fn compare(
     let Books { kv, now, .. } = books;
     let build = statement.build();
     let backend = mandate::read(kv, build).await?.map_or(Backend::File, |mandate| mandate.terms().backend);
+    statement.tie_lines();
     statement.movements.sort_unstable_by_key(|movement| (movement.id, movement.file, movement.place.line));
     let mut comparison = Comparison {
         books,
@@ -156,7 +157,7 @@ impl Comparison<'_> {
 
     fn check_purse(&mut self, purse: &Purse) {
         let release = &purse.release;
-        if release.build != self.statement.build() || !release.is_signed_by(&self.books.key) {
+        if release.build != self.statement.build() || !purse.is_signed_by(&self.books.key) {
             self.differs(Discrepancy::UnsignedPurse { fen: release.total().get() }, Some(release.login));
         }
         let sums = &mut self.statement.figures.sums;
@@ -186,7 +187,10 @@ impl Comparison<'_> {
         let login = purse.release.login;
         let order = purse.orders.get(usize::from(id.number));
         let has_two_ways = self.judge.backend != Backend::File && order.is_some_and(|order| order.by_file);
-        let net = Net::of(movements, has_two_ways);
+        let net = match order.filter(|_| purse.corrected.contains(&id.number)) {
+            Some(order) => Net::of(&without_corrected(movements, order.state), has_two_ways),
+            None => Net::of(movements, has_two_ways),
+        };
         figures.repeated_lines += net.repeated_lines;
         let finding = |what, lines| PayoutFinding { what, order: Some(id), user_id: Some(login), lines };
         let stranger = movements.iter().find_map(|Movement { payee, place, .. }| {
@@ -258,6 +262,13 @@ impl Comparison<'_> {
         report.payouts = Some(figures);
         report.verdict = report.judge();
     }
+}
+
+/// Leaves out the results that treasurers have since corrected to this state.
+fn without_corrected(movements: &[Movement], state: OrderState) -> Vec<Movement> {
+    let is_paid = state == OrderState::Paid;
+    let stands = |movement: &&Movement| movement.source != Source::Results || (movement.fen != 0) == is_paid;
+    movements.iter().filter(stands).cloned().collect()
 }
 
 fn row_fault(login: &Login, credit: &Credit, stored: Option<Bytes>) -> Option<RowFault> {

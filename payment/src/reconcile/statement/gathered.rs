@@ -1,13 +1,17 @@
 //! The lines of all files of a statement that concern one build, and the time that the files cover.
 //!
-//! Memory grows by one `Movement` for each line of the build. Other lines are only counted.
+//! Memory grows by one `Movement` for each line of the build. Other lines are only counted, unless
+//! a provider's own number may tie them to an order.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
 use data_encoding::HEXLOWER;
 use ticket::id::BuildId;
+use ticket::money::Fen;
+use ticket::user::Login;
 use world::UnixMs;
 
 use super::line::{Line, Period, Place, Reference};
@@ -20,6 +24,9 @@ use crate::reconcile::report::{PayoutFigures, StatementFile};
 const CLOCKS_DIFFER_BY: Duration = Duration::from_secs(5);
 const ALWAYS: Period = Period { from: UnixMs(0), until: UnixMs(u64::MAX) };
 
+/// What each user has received, by the number of the order. It is 0 for an order that failed or came back.
+pub type StatedPayments = BTreeMap<Login, BTreeMap<u16, Fen>>;
+
 /// The orders that a file is about.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Source {
@@ -30,7 +37,7 @@ pub enum Source {
 }
 
 /// A line about one of the build's orders.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Movement {
     pub id: OrderId,
     pub fen: i64,
@@ -43,6 +50,16 @@ pub(super) struct Movement {
     pub place: Place,
 }
 
+/// A provider's own number of a transfer, and its fen without their sign.
+type TransferKey = (Box<str>, u64);
+
+/// A line that names a transfer only by the provider's number.
+struct Unnamed {
+    transfer: TransferKey,
+    file: u32,
+    line: Line,
+}
+
 /// A statement that is being read, one file after another.
 pub struct Statement {
     build: BuildId,
@@ -53,6 +70,11 @@ pub struct Statement {
     pub(super) lookalikes: Vec<(String, i64, Place)>,
     pub(super) figures: PayoutFigures,
     periods: Vec<(Source, Period)>,
+    /// The users whom the lines name, if they are kept.
+    payees: Option<BTreeMap<PurseId, Login>>,
+    /// The order of each transfer; `None` if lines name several.
+    orders: BTreeMap<TransferKey, Option<OrderId>>,
+    unnamed: Vec<Unnamed>,
 }
 
 /// One file of a statement that is being read.
@@ -75,7 +97,35 @@ impl Statement {
             lookalikes: Vec::new(),
             figures: PayoutFigures::default(),
             periods: Vec::new(),
+            orders: BTreeMap::new(),
+            unnamed: Vec::new(),
+            payees: None,
         }
+    }
+
+    /// Creates a statement that can tell [`Statement::payments_by_user`].
+    pub fn keeping_payees(build: BuildId) -> Statement {
+        Statement { payees: Some(BTreeMap::new()), ..Statement::new(build) }
+    }
+
+    /// Returns the result of each order, and the number of orders whose users no line names.
+    pub fn payments_by_user(mut self) -> (StatedPayments, u64) {
+        self.tie_lines();
+        let payees = self.payees.unwrap_or_default();
+        let mut payments = StatedPayments::new();
+        let mut nameless = 0;
+        self.movements.sort_by_key(|movement| (movement.id, movement.fen));
+        for own in self.movements.chunk_by(|one, next| one.id == next.id) {
+            let largest = &own[own.len() - 1];
+            let Some(login) = payees.get(&largest.id.purse) else {
+                nameless += 1;
+                continue;
+            };
+            let returned = own[0].fen.min(0);
+            let paid = Fen::new(u64::try_from(largest.fen.saturating_add(returned)).unwrap_or(0));
+            payments.entry(*login).or_default().insert(largest.id.number, paid);
+        }
+        (payments, nameless)
     }
 
     pub fn build(&self) -> BuildId {
@@ -84,6 +134,18 @@ impl Statement {
 
     pub fn file(&mut self, name: Arc<str>) -> FileReader<'_> {
         FileReader { earlier: self.movements.len(), statement: self, name, lines: 0, days: None }
+    }
+
+    /// Gives each line without an order's id the id that another line of its transfer has, in any file.
+    pub(super) fn tie_lines(&mut self) {
+        let orders = std::mem::take(&mut self.orders);
+        for Unnamed { transfer, file, line } in std::mem::take(&mut self.unnamed) {
+            let id = orders.get(&transfer).copied().flatten();
+            let Some(id) = id.filter(|id| id.purse.tag == self.build.tag()) else { continue };
+            let Line { fen, at, place, .. } = line;
+            self.movements.push(Movement { id, fen, at, payee: None, source: Source::Account, file, place });
+            self.figures.unrelated_lines -= 1;
+        }
     }
 
     /// Returns where the sorted movements have those of one purse.
@@ -104,6 +166,25 @@ impl Statement {
 }
 
 impl FileReader<'_> {
+    /// Adds a line with the provider's own number of its transfer. A return may bear only that number.
+    pub fn add_numbered(&mut self, line: Line, number: &str) {
+        let Statement { prefix, figures, orders, unnamed, .. } = &mut *self.statement;
+        let transfer: TransferKey = (number.into(), line.fen.unsigned_abs());
+        match &line.reference {
+            _ if !number.bytes().any(|byte| byte.is_ascii_digit()) => {}
+            Reference::Order(id) => {
+                let known = orders.entry(transfer).or_insert(Some(*id));
+                *known = known.filter(|known| known == id);
+            }
+            Reference::Other(text) if text.to_ascii_lowercase().starts_with(&*prefix) => {}
+            Reference::Other(_) => {
+                let file = u32::try_from(figures.files.len()).expect("a command names few files");
+                unnamed.push(Unnamed { transfer, file, line: line.clone() });
+            }
+        }
+        self.add(line);
+    }
+
     pub fn add(&mut self, Line { reference, fen, at, payee, place }: Line) {
         self.lines += 1;
         if let Some(until) = at.map(next_midnight) {
@@ -111,12 +192,15 @@ impl FileReader<'_> {
             let days = self.days.get_or_insert(Period { from, until });
             *days = Period { from: days.from.min(from), until: days.until.max(until) };
         }
-        let Statement { build, prefix, movements, lookalikes, figures, .. } = &mut *self.statement;
+        let Statement { build, prefix, movements, lookalikes, figures, payees, .. } = &mut *self.statement;
         match reference {
             Reference::Order(id) if id.purse.tag == build.tag() => {
-                let is_named_by_id =
-                    |payee: &String| payee.parse().is_ok_and(|login| PurseId::of(*build, &login) == id.purse);
-                let payee = payee.filter(|payee| !is_named_by_id(payee)).map(String::into_boxed_str);
+                let login = payee.as_ref().and_then(|payee| payee.parse::<Login>().ok());
+                let login = login.filter(|login| PurseId::of(*build, login) == id.purse);
+                if let Some((payees, login)) = payees.as_mut().zip(login) {
+                    payees.insert(id.purse, login);
+                }
+                let payee = payee.filter(|_| login.is_none()).map(String::into_boxed_str);
                 let file = u32::try_from(figures.files.len()).expect("a command names few files");
                 movements.push(Movement { id, fen, at, payee, source: Source::Account, file, place });
             }

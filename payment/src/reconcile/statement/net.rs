@@ -3,12 +3,13 @@
 //! Within one file every line is a movement of its own. A line of a later file repeats one of an earlier file
 //! if both have the same amount and, where both have times, the same time.
 
-use std::time::Duration;
+use world::UnixMs;
 
 use super::gathered::{Movement, Source};
+use crate::payout::settings::day_of;
 
-/// Difference between two files' times of one movement. Spreadsheets save times without their seconds.
-const SAME_TIME_WITHIN: Duration = Duration::from_secs(60);
+/// The units to which files round their times. Spreadsheets save them without their seconds.
+const TIME_UNITS_MS: [u64; 3] = [1, 1_000, 60_000];
 /// Movements of one order that later files can repeat. It keeps the time linear; an honest order has two.
 const COMPARED_MAX: usize = 64;
 /// Lines that a finding names.
@@ -68,9 +69,16 @@ impl Net {
 }
 
 fn repeats(line: &Movement, earlier: &Movement, has_two_ways: bool) -> bool {
-    let apart = line.at.zip(earlier.at).map(|(one, other)| one.since(other).max(other.since(one)));
     let is_same_way = line.source == earlier.source;
     // People note the day of a result, and the bank the second.
-    let is_same_time = !is_same_way || apart.is_none_or(|apart| apart < SAME_TIME_WITHIN);
+    let is_same_time =
+        !is_same_way || line.at.zip(earlier.at).is_none_or(|(one, other)| is_same_moment(one, other));
     line.fen == earlier.fen && is_same_time && (is_same_way || !has_two_ways)
+}
+
+/// Returns true if one time can be the other, rounded. Files of different days share no movement.
+fn is_same_moment(one: UnixMs, other: UnixMs) -> bool {
+    let is_rounded = |unit: u64| one.0.is_multiple_of(unit) || other.0.is_multiple_of(unit);
+    let apart_ms = one.0.abs_diff(other.0);
+    day_of(one) == day_of(other) && TIME_UNITS_MS.into_iter().any(|unit| is_rounded(unit) && apart_ms < unit)
 }

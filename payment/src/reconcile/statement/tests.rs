@@ -14,7 +14,7 @@ use crate::payout::file::tests::{OWED, Released, UNBOUNDED, entry};
 use crate::payout::id::PurseId;
 use crate::payout::mandate::MandateError;
 use crate::payout::purse::{Credit, OrderState, Release};
-use crate::payout::settings::{Backend, DAY};
+use crate::payout::settings::{Backend, DAY, next_midnight};
 use crate::payout::testing::{BUILD, START, finance_key, login, order_id};
 use crate::reconcile::Report;
 use crate::reconcile::report::{FINDINGS_MAX, Finding, FindingKind, PayoutFigures, Verdict};
@@ -372,5 +372,35 @@ async fn a_fault_of_the_store_gives_an_error_and_never_a_wrong_report() {
     for (faults, when) in every_fault(counter.calls()) {
         let compared = Compared::through(&released.scene.kv.through(faults), &released, statement()).await;
         assert!(compared.ok().is_none_or(|compared| compared.report == true_one), "{when}");
+    }
+}
+
+#[tokio::test]
+async fn two_payments_seconds_apart_in_two_files_are_both_counted() {
+    let midnight = next_midnight(START).0;
+    let at = |ms: u64| Line { at: Some(UnixMs(ms)), ..line(2, 3) };
+    for (first, second) in [
+        (midnight - 10_000, midnight + 10_000),
+        (midnight - 10_000, midnight),
+        (START.0 + 1_000, START.0 + 2_000),
+    ] {
+        let files = vec![(Source::Account, with([at(first)])), (Source::Account, vec![at(second)])];
+        assert_eq!(Compared::with_files(&paid().await, files).await.kinds(), ["paid_twice"]);
+    }
+}
+
+#[tokio::test]
+async fn a_return_with_only_the_providers_number_is_tied_to_its_order_in_another_file() {
+    let released = refused(Backend::Wechat).await;
+    for (number, expected) in [("1330", vec![]), ("1331", vec!["paid_but_refused"])] {
+        let mut statement = Statement::new(BUILD);
+        for (line, number) in [(on_day(1, Line { fen: -3, ..under(number) }), number), (line(2, 3), "1330")] {
+            let mut file = statement.file("bill".into());
+            file.add_numbered(line, number);
+            file.finish(Source::Account, None, None);
+        }
+        let compared =
+            Compared::through(&released.scene.kv, &released, statement).await.expect("no faults here");
+        assert_eq!(compared.kinds(), expected);
     }
 }
