@@ -28,21 +28,56 @@ work=$folder/.probe.$$
 mkdir "$work"
 trap 'rm -rf "$work"' EXIT
 
-# curl retries after a second, so that one slow or refused answer does not remove a node.
-for node in "${nodes[@]}"; do
+# Prints the address of a host:port, or nothing if its name does not resolve. nginx gets no names, because it rejects
+# its whole configuration if one of them fails, even for a server that is down.
+resolve() {
+  local host=${1%:*} port=${1##*:} found
+  if [[ $host =~ ^(\[.*|[0-9.]+)$ ]]; then
+    echo "$1"
+    return
+  fi
+  # Sorted, so that a name with several addresses causes no reloads. IPv4 comes first.
+  found=$(timeout 2 getent ahosts "$host" | awk '{ print ($1 ~ /:/ ? "[" $1 "]" : $1) }' | LC_ALL=C sort | sed -n 1p) || true
+  echo "${found:+$found:$port}"
+}
+
+probe() {
+  local node=$1 address
+  address=$(resolve "$node")
+  # While the name server is down, a node is still at its last address.
+  if [ -z "$address" ] && [ -e "$servers" ]; then
+    address=$(awk -v node="$node" '$1 == "server" && $NF == node { print $2; exit }' "$servers")
+  fi
+  if [ -z "$address" ]; then
+    return
+  fi
+  echo "$address" >"$work/$node.address"
+  # curl retries after a second, so that one slow or refused answer does not remove a node.
   curl --silent --show-error --fail --max-time 2 --retry 1 --noproxy '*' --output /dev/null --cacert "$folder/ca.crt" \
-    --connect-to "::$node" "https://$name/healthz" 2>"$work/$node.error" && touch "$work/$node.healthy" &
+    --connect-to "::$address" "https://$name/healthz" 2>"$work/$node.error" && touch "$work/$node.healthy"
+}
+
+for node in "${nodes[@]}"; do
+  probe "$node" &
 done
 wait
+if [ -z "$(find "$work" -name '*.address' -print -quit)" ]; then
+  echo "no name in $folder/nodes resolves: correct them, or check the name server" >&2
+  exit 1
+fi
 
 # If no node is healthy, keep all of them: without a quorum they still show pages and tell users to wait.
 any_healthy=$(find "$work" -name '*.healthy' -print -quit)
 for node in "${nodes[@]}"; do
+  if [ ! -e "$work/$node.address" ]; then
+    echo "# $node does not resolve"
+    continue
+  fi
   state=
   if [ -n "$any_healthy" ] && [ ! -e "$work/$node.healthy" ]; then
     state=" down"
   fi
-  echo "server $node max_fails=3 fail_timeout=5s$state;"
+  echo "server $(<"$work/$node.address") max_fails=3 fail_timeout=5s$state; # $node"
 done >"$work/next"
 if cmp --silent "$work/next" "$servers"; then
   exit 0
@@ -51,6 +86,8 @@ fi
 for node in "${nodes[@]}"; do
   if [ -e "$work/$node.healthy" ]; then
     echo "$node: healthy"
+  elif [ ! -e "$work/$node.address" ]; then
+    echo "$node: not healthy: its name does not resolve"
   else
     echo "$node: not healthy: $(grep '^curl: (' "$work/$node.error" | tail -n 1)"
   fi

@@ -205,3 +205,22 @@ fn behind_nginx_a_guesser_holds_up_only_his_own_address() {
     assert!(of_neighbour.contains_key("401"), "{of_neighbour:?}");
     assert!(!of_neighbour.contains_key("429"), "{of_neighbour:?}");
 }
+
+#[test]
+fn the_probe_gives_nginx_no_name_that_may_fail_to_resolve() {
+    let dir = tempfile::tempdir().expect("a directory");
+    std::fs::write(dir.path().join("nodes"), "here.test:7001\ngone.test:7001\n").expect("written");
+    // The only name that resolves is `known`, and every node is healthy.
+    let servers = |known: &str| {
+        let stand_ins = format!(
+            "timeout() {{ [ $4 = {known} ] && echo 127.0.0.1 STREAM; }}; curl() {{ true; }}; source \"$0\" \"$1\""
+        );
+        let script = tests::here().join("../deploy/nginx/probe.sh");
+        run(Command::new("bash").args(["-c", &stand_ins]).arg(script).arg(dir.path())).expect(0);
+        let list = std::fs::read_to_string(dir.path().join("servers.conf")).expect("written");
+        let addresses = list.lines().filter_map(|line| line.strip_prefix("server ")?.split(' ').next());
+        addresses.map(str::to_owned).collect::<Vec<_>>()
+    };
+    assert_eq!(servers("here.test"), ["127.0.0.1:7001"]);
+    assert_eq!(servers("neither"), ["127.0.0.1:7001"], "a node keeps its last address");
+}
