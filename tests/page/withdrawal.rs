@@ -46,6 +46,11 @@ fn a_user_withdraws_inside_wechat_and_sees_the_money_arrive() {
     browser.until("withdraw.textContent === 'Withdraw' && packets.children.length === 2 && !withdraw.hidden");
     browser.run("scrollTo(0, 9999)");
     photograph(&mut browser, "packets.webp");
+    browser.run("self.__wxjs_environment = 'miniprogram'");
+    browser.tap("withdraw");
+    browser.until("withdrawal.textContent.includes('inside a mini program')");
+    assert!(wechat.requests().is_empty());
+    browser.run("delete self.__wxjs_environment");
     tap_until_called(&mut browser, 1);
     let call = browser.run("WeixinJSBridge.calls[0]");
     let package = call["argument"]["package"].as_str().expect("a package");

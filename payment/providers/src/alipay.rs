@@ -28,6 +28,7 @@ use world::disk::Disk;
 use world::net::WebClient;
 
 use self::answers::Order;
+use crate::payee;
 use crate::rsa::{self, Certificate, Failure, KeyFile, PrivateKey, SignatureHeaders, Verifier};
 use crate::setup::SetupError;
 
@@ -107,14 +108,13 @@ impl Alipay {
 
     /// Returns the answer for a login that cannot be an id of the kind that the settings name.
     fn invalid_payee(&self, transfer: &Transfer) -> Option<Answer> {
-        let login = transfer.payee.to_string();
-        let is_number = transfer.payee.name().is_none();
-        let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_".contains(&byte);
+        let login = payee::id_of(transfer);
+        let is_number = login.bytes().all(|byte| byte.is_ascii_digit());
         let (is_valid, kind) = match self.settings.payee {
             Payee::UserId => {
                 (is_number && login.len() == USER_ID_LEN && login.starts_with(USER_ID_PREFIX), "user id")
             }
-            Payee::OpenId => (!is_number && login.bytes().all(is_allowed), "openid"),
+            Payee::OpenId => (payee::is_openid(&login), "openid"),
         };
         let fix = "check payout.alipay.payee, or pay this user by file";
         (!is_valid).then(|| Answer::Blocked(format!("the login is not an Alipay {kind}: {fix}")))
@@ -159,7 +159,9 @@ impl Provider for Alipay {
             "product_code": settings.product.code(),
             "biz_scene": BIZ_SCENE,
             "order_title": settings.remark_for(&transfer.event),
-            "payee_info": { "identity": transfer.payee.to_string(), "identity_type": identity_type },
+            // Alipay demands it from 50,000 yuan on.
+            "remark": settings.remark_for(&transfer.event),
+            "payee_info": { "identity": payee::id_of(transfer), "identity_type": identity_type },
             "transfer_scene_name": settings.scene(),
             "transfer_scene_report_infos": settings.report_for(&transfer.event),
         });

@@ -5,6 +5,8 @@
 //! Not here: when an order is made, sent or repeated (`payment::payout::payer`).
 
 pub mod alipay;
+mod payee;
+mod retry_after;
 mod rsa;
 mod setup;
 pub mod statement;
@@ -43,7 +45,13 @@ impl Client {
             }
             Backend::Wechat => {
                 let own = settings.wechat.as_ref().ok_or_else(missing)?;
-                Client::Wechat(Arc::new(Wechat::open(own, web_client()?, surroundings.disk, clock)?))
+                let mut wechat = Wechat::open(own, web_client()?, surroundings.disk, clock)?;
+                if own.fallback_url.is_some() {
+                    let fallback = Settings { url: own.fallback_url.clone(), ..settings.clone() };
+                    let (_, client) = surroundings.web_client(&fallback)?;
+                    wechat.add_fallback(client);
+                }
+                Client::Wechat(Arc::new(wechat))
             }
             Backend::File => {
                 let why =

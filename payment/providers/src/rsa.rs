@@ -64,7 +64,8 @@ pub fn request(
 ) -> Result<WebRequest, Failure> {
     let mut headers = HeaderMap::new();
     headers.insert(header::ACCEPT, JSON);
-    if !body.is_empty() {
+    if method == Method::POST {
+        headers.insert(header::CONTENT_LENGTH, HeaderValue::from(body.len()));
         headers.insert(header::CONTENT_TYPE, JSON);
     }
     for (name, value) in further {

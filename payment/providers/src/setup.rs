@@ -7,7 +7,7 @@ use payment::payout::settings::Settings;
 use world::Clock;
 use world::clock::SystemClock;
 use world::disk::{Disk, RealDisk};
-use world::net::{Authorities, Net, TcpNet, WebClient, WebUrl};
+use world::net::{Authorities, Net, Proxy, TcpNet, WebClient, WebUrl};
 
 /// Time that a back end has for a connection, and again for an answer.
 pub const ANSWER_WITHIN: Duration = Duration::from_secs(10);
@@ -47,7 +47,13 @@ impl Surroundings<'_> {
                 Authorities::from_pem(&pem).map_err(|error| bad_file(error.to_string()))?
             }
         };
-        let client = WebClient::new(Arc::clone(&self.net), &url, &authorities, ANSWER_WITHIN);
+        let mut net = Arc::clone(&self.net);
+        if let Some(proxy) = &settings.proxy {
+            let proxy =
+                proxy.parse::<Proxy>().map_err(|error| SetupError(format!("payout.proxy: {error}")))?;
+            net = proxy.over(net);
+        }
+        let client = WebClient::new(net, &url, &authorities, ANSWER_WITHIN);
         Ok((url, client.map_err(|error| bad_url(error.to_string()))?))
     }
 }

@@ -3,6 +3,7 @@
 //! ```text
 //!   send    POST /v3/fund-app/mch-transfer/transfer-bills
 //!   ask     GET  /v3/fund-app/mch-transfer/transfer-bills/out-bill-no/{id}
+//!   cancel  POST /v3/fund-app/mch-transfer/transfer-bills/out-bill-no/{id}/cancel
 //!   check   POST /v3/security/echo
 //!
 //!   signed  method, path, seconds, nonce and body, each followed by a newline
@@ -14,6 +15,7 @@
 mod answers;
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -26,6 +28,8 @@ use world::Clock;
 use world::disk::Disk;
 use world::net::WebClient;
 
+use self::answers::Bill;
+use crate::payee;
 use crate::rsa::{self, Failure, KeyFile, PrivateKey, PublicKey, SignatureHeaders, Verifier};
 use crate::setup::SetupError;
 
@@ -40,10 +44,15 @@ const HEADERS: SignatureHeaders = SignatureHeaders {
 };
 const PLATFORM_KEY_SETTING: &str = "payout.wechat.platform_key_file";
 const OPENID_LEN_MAX: usize = 64;
+/// Answers with a deliberately wrong signature after which a check still tries again.
+const PROBES_MAX: usize = 2;
 
 pub struct Wechat {
     settings: WechatSettings,
-    client: WebClient,
+    /// One client for each domain.
+    clients: Vec<WebClient>,
+    /// Index of the client in use. A call without an answer moves it on.
+    current: AtomicUsize,
     clock: Arc<dyn Clock>,
     key: PrivateKey,
     /// The serial of the merchant's certificate.
@@ -67,21 +76,49 @@ impl Wechat {
         let platform_file = KeyFile::read(disk, PLATFORM_KEY_SETTING, &settings.platform_key_file)?;
         let keys = platform_keys(&platform_file, settings.platform_key_id.as_deref())?;
         platform_file.check_foreign(&keys, &key)?;
-        let (platform_serial, _) = keys.first().cloned().expect("a file has at least one key");
+        let platform_serial = match &settings.platform_key_id {
+            Some(id) => id.clone(),
+            None => newest_serial(&platform_file, &keys)?,
+        };
         let verifier =
             Verifier { provider: "WeChat Pay", headers: HEADERS, setting: PLATFORM_KEY_SETTING, keys };
-        Ok(Wechat { settings: settings.clone(), client, clock, key, serial, platform_serial, verifier })
+        Ok(Wechat {
+            settings: settings.clone(),
+            clients: vec![client],
+            current: AtomicUsize::new(0),
+            clock,
+            key,
+            serial,
+            platform_serial,
+            verifier,
+        })
+    }
+
+    /// Adds the client of another domain of WeChat Pay.
+    pub fn add_fallback(&mut self, client: WebClient) {
+        self.clients.push(client);
     }
 
     /// Checks that WeChat Pay accepts our signature, and we its. It pays nothing.
     pub async fn check(&self) -> Result<(), String> {
         let message = rsa::nonce().map_err(|failure| failure.to_string())?;
         let body = json!({ "echo_message": message }).to_string();
-        match self.call::<Value>(Method::POST, ECHO.to_owned(), body).await {
+        let mut probes = 0;
+        let reply = loop {
+            match self.call::<Value>(Method::POST, ECHO.to_owned(), body.clone()).await {
+                Err(Failure::Probe) if probes < PROBES_MAX => probes += 1,
+                reply => break reply,
+            }
+        };
+        match reply {
             Ok(echo) if echo["echo_message"] == message => Ok(()),
             Ok(_) => Err("WeChat Pay did not echo the message: check payout.url".to_owned()),
             Err(failure) => Err(answers::explain(&failure)),
         }
+    }
+
+    async fn query(&self, transfer: &Transfer) -> Result<Bill, Failure> {
+        self.call(Method::GET, format!("{BILLS}/out-bill-no/{}", transfer.id), String::new()).await
     }
 
     async fn call<T: DeserializeOwned>(
@@ -101,29 +138,45 @@ impl Wechat {
         );
         let headers =
             [("authorization", authorization.as_str()), (HEADERS.serial, self.platform_serial.as_str())];
-        let answer = self.client.call(rsa::request(method, target, headers, body)?).await?;
-        self.verifier.verify(&answer, self.clock.now())
-    }
-}
-
-fn platform_keys(file: &KeyFile, id: Option<&str>) -> Result<Vec<(String, PublicKey)>, SetupError> {
-    match (file.has_certificate(), id) {
-        (true, None) => file.signers(|certificate| certificate.serial_hex.clone()),
-        (true, Some(_)) => {
-            Err(file.error("it holds a certificate, which needs no id: delete platform_key_id"))
+        let current = self.current.load(Ordering::Relaxed);
+        let answer = self.clients[current].call(rsa::request(method, target, headers, body)?).await;
+        if answer.is_err() {
+            self.current.store((current + 1) % self.clients.len(), Ordering::Relaxed);
         }
-        (false, Some(id)) => Ok(vec![(id.to_owned(), file.public_key()?)]),
-        (false, None) => Err(file.error("it holds no certificate: for a public key, add platform_key_id")),
+        self.verifier.verify(&answer?, self.clock.now())
     }
 }
 
-/// Returns the answer for a login that cannot be an openid. A plain number is the id of another service.
+/// Returns all keys of WeChat Pay in a file. It signs with both kinds while a merchant changes to the public key.
+fn platform_keys(file: &KeyFile, id: Option<&str>) -> Result<Vec<(String, PublicKey)>, SetupError> {
+    if !file.has_certificate() {
+        let id =
+            id.ok_or_else(|| file.error("it holds no certificate: for a public key, add platform_key_id"))?;
+        return Ok(vec![(id.to_owned(), file.public_key()?)]);
+    }
+    let mut keys = file.signers(|certificate| certificate.serial_hex.clone())?;
+    match file.public_key() {
+        Ok(key) => keys.push((id.unwrap_or_default().to_owned(), key)),
+        Err(_) if id.is_some() => {
+            return Err(file.error("it holds a certificate, which needs no id: delete platform_key_id"));
+        }
+        Err(_) => {}
+    }
+    Ok(keys)
+}
+
+/// Returns the serial of the newest certificate among the keys.
+fn newest_serial(file: &KeyFile, keys: &[(String, PublicKey)]) -> Result<String, SetupError> {
+    let mut certificates = file.certificates()?;
+    certificates.retain(|certificate| keys.iter().any(|(serial, _)| *serial == certificate.serial_hex));
+    let newest = certificates.into_iter().max_by_key(|certificate| certificate.not_before);
+    Ok(newest.expect("the first certificate is among the keys").serial_hex)
+}
+
+/// Returns the answer for a login that cannot be an openid.
 fn invalid_payee(transfer: &Transfer) -> Option<Answer> {
-    let is_allowed = |byte: &u8| byte.is_ascii_alphanumeric() || b"-_".contains(byte);
-    let is_openid = transfer.payee.name().is_some_and(|name| {
-        let bytes = name.as_bytes();
-        bytes.len() <= OPENID_LEN_MAX && bytes.iter().all(is_allowed)
-    });
+    let id = payee::id_of(transfer);
+    let is_openid = id.len() <= OPENID_LEN_MAX && payee::is_openid(&id);
     (!is_openid)
         .then(|| Answer::Blocked("the login is not a WeChat openid: pay this user by file".to_owned()))
 }
@@ -134,8 +187,22 @@ impl Provider for Wechat {
         if let Some(blocked) = invalid_payee(transfer) {
             return blocked;
         }
-        let target = format!("{BILLS}/out-bill-no/{}", transfer.id);
-        answers::to_ask(self.call(Method::GET, target, String::new()).await, transfer, &self.settings)
+        answers::to_ask(self.query(transfer).await, transfer, &self.settings)
+    }
+
+    async fn cancel(&self, transfer: &Transfer) -> Answer {
+        // The bill may be much younger than its order, which may have waited for funds.
+        let mut reply = self.query(transfer).await;
+        let is_stale =
+            |bill: &Bill| bill.is_about(transfer, &self.settings) && bill.is_stale(self.clock.now());
+        if reply.as_ref().is_ok_and(is_stale) {
+            let target = format!("{BILLS}/out-bill-no/{}/cancel", transfer.id);
+            reply = self.call(Method::POST, target, String::new()).await;
+        }
+        match answers::to_ask(reply, transfer, &self.settings) {
+            Answer::Absent => Answer::Unknown("WeChat Pay did not find the bill to cancel".to_owned()),
+            answer => answer,
+        }
     }
 
     async fn send(&self, transfer: &Transfer) -> Answer {
@@ -150,7 +217,7 @@ impl Provider for Wechat {
             "appid": settings.app_id,
             "out_bill_no": transfer.id.to_string(),
             "transfer_scene_id": settings.scene(),
-            "openid": transfer.payee.to_string(),
+            "openid": payee::id_of(transfer),
             "transfer_amount": transfer.amount.get(),
             "transfer_remark": settings.remark_for(&transfer.event),
             "transfer_scene_report_infos": settings.report_for(&transfer.event),

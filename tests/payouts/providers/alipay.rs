@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use tests::providers::alipay_server::{APP, AlipayServer};
 use tests::providers::server::{Delivery, Reply, error};
 
-use super::client::{Client, USER_ID, assert_says, kind, paid, transfer};
+use super::client::{Client, EVENT, USER_ID, assert_says, kind, paid, transfer};
 
 const OPEN_ID: &str = "074a1CcTG1LelxKe4xQC0zgNdId0nxi95b5lsNpazWYoCo5";
 
@@ -125,8 +125,10 @@ fn an_error_to_a_send_only_makes_the_payer_wait_and_blocks_only_if_signed() {
         (
             "PAYEE_NOT_EXIST PAYEE_ACCOUNT_NOT_EXSIT EXCEED_LIMIT_DC_RECEIVED openid-error",
             "Blocked",
-            "Unknown",
+            "Rejected",
         ),
+        ("TRUSTEESHIP_RECIEVE_QUOTA_LIMIT ACCOUNT_IN_NOT_EXIST", "Blocked", "Rejected"),
+        ("NEW", "Rejected", "Rejected"),
         ("PAYER_BALANCE_NOT_ENOUGH BALANCE_IS_NOT_ENOUGH EXCEED_LIMIT_MM_AMOUNT", "Paused", "Paused"),
         (
             "invalid-signature illegal-client-ip PRODUCT_NOT_SIGN TRANSFER_SCENE_NAME_BLANK",
@@ -134,11 +136,7 @@ fn an_error_to_a_send_only_makes_the_payer_wait_and_blocks_only_if_signed() {
             "Paused",
         ),
         ("RESOURCE_LIMIT_EXCEED app-call-limited method-call-limited", "Throttled", "Throttled"),
-        (
-            "SYSTEM_ERROR REQUEST_PROCESSING PAYMENT_FAIL ORDER_NOT_EXIST unknow-error NEW",
-            "Unknown",
-            "Unknown",
-        ),
+        ("SYSTEM_ERROR REQUEST_PROCESSING PAYMENT_FAIL ORDER_NOT_EXIST unknow-error", "Unknown", "Unknown"),
     ];
     for (codes, signed, unsigned) in groups {
         for code in codes.split(' ') {
@@ -151,10 +149,10 @@ fn an_error_to_a_send_only_makes_the_payer_wait_and_blocks_only_if_signed() {
 }
 
 #[test]
-fn the_daily_limit_pauses_payouts() {
+fn the_daily_limit_stops_sending() {
     let (server, client, order) = start();
     server.with(|api| api.left_today_fen = 887);
-    assert_says(&client.send(&order), "Paused", "wait for the next day");
+    assert_says(&client.send(&order), "DailyLimit", "wait for the next day");
 }
 
 #[test]
@@ -195,4 +193,19 @@ fn the_check_names_the_settings_that_alipay_rejects() {
     let server = AlipayServer::start();
     let reason = Client::open(&server.table().replace(APP, "1")).check().unwrap_err();
     assert!(reason.contains("401 invalid-signature: 验签出错; check app_id"), "{reason}");
+}
+
+#[test]
+fn a_grand_prize_has_the_remark_that_alipay_demands() {
+    let (server, client, _) = start();
+    assert_eq!(client.send(&transfer(USER_ID, 5_000_000)), paid(5_000_000));
+    assert_eq!(server.requests()[0].json()["remark"], EVENT);
+}
+
+#[test]
+fn the_prefix_of_an_issuer_is_no_part_of_the_user_id() {
+    let (server, client, _) = start();
+    let order = transfer(&format!("ali:{USER_ID}"), 888);
+    assert_eq!([client.send(&order), client.ask(&order)], [paid(888), paid(888)]);
+    assert_eq!(server.received(USER_ID), 888);
 }

@@ -70,6 +70,10 @@ impl Client {
         self.runtime.block_on(self.provider.send(transfer))
     }
 
+    pub fn cancel(&self, transfer: &Transfer) -> Answer {
+        self.runtime.block_on(self.provider.cancel(transfer))
+    }
+
     /// Checks the keys, as `payout check` does.
     pub fn check(&self) -> Result<(), String> {
         match providers::Client::open(&self.settings, &Surroundings::real()).expect("valid files") {

@@ -102,9 +102,37 @@ fn a_wrong_file_is_named_with_its_fix() {
 }
 
 #[test]
-fn a_probe_with_a_signature_that_is_not_base64_fails_the_check() {
+fn the_check_accepts_no_probe_and_tries_again_twice() {
     let server = WechatServer::start();
     let probe = [("Wechatpay-Signature".to_owned(), "WECHATPAY/SIGNTEST/%".to_owned())];
-    server.deliver(Delivery::SignedBy(probe.into()));
-    assert!(Client::open(&server.table()).check().unwrap_err().contains("wrong signature"));
+    let check_after = |probes: usize| {
+        (0..probes).for_each(|_| server.deliver(Delivery::SignedBy(probe.clone().into())));
+        Client::open(&server.table()).check()
+    };
+    assert_eq!(check_after(2), Ok(()));
+    assert!(check_after(3).unwrap_err().contains("wrong signature"));
+}
+
+#[test]
+fn a_public_key_and_a_certificate_of_wechat_pay_are_trusted_together() {
+    let server = WechatServer::start();
+    let dir: PathBuf = server.with(|api| api.dir.path().to_owned());
+    let other = Identity::generate(&dir, "other", "2");
+    let both = openssl(&dir, "pkey -in platform.key -pubout") + &openssl(&dir, "x509 -in other.crt");
+    std::fs::write(dir.join("platform.pub"), both).expect("written");
+    let client = Client::open(&server.table());
+    assert_eq!(client.check(), Ok(()));
+    server.with(|api| api.platform = other);
+    assert_eq!(client.check(), Ok(()));
+}
+
+#[test]
+fn wechat_pay_is_asked_to_sign_with_its_renewed_certificate() {
+    let server = WechatServer::start();
+    let dir: PathBuf = server.with(|api| api.dir.path().to_owned());
+    let renewed = openssl(&dir, "x509 -new -key platform.key -subj /CN=renewed -set_serial 0x77");
+    std::fs::write(dir.join("platform.pub"), openssl(&dir, "x509 -in platform.crt") + &renewed)
+        .expect("written");
+    server.with(|api| api.platform_serial = "77");
+    assert_eq!(Client::open(&without_key_id(&server.table())).check(), Ok(()));
 }

@@ -50,8 +50,13 @@ impl RunningPayer {
         let client = Client::open(table);
         let kv = LocalKv::with(BOOKS, 2);
         let backend = client.settings.backend;
-        let terms =
-            Terms { build: BUILD, event: EVENT.to_owned(), backend, deadline_ms: UnixMs(now_ms()).plus(DAY) };
+        let terms = Terms {
+            build: BUILD,
+            event: EVENT.to_owned(),
+            backend,
+            deadline_ms: UnixMs(now_ms()).plus(DAY),
+            rider: None,
+        };
         let signed = terms.sign(&finance_key());
         let mandate = Mandate { format: FORMAT, signed, ceiling: Fen::MAX, paused: None, grants: Vec::new() };
         client.runtime.block_on(kv.put(mandate_key(BUILD).as_bytes(), &encode(&mandate))).expect("stored");
@@ -60,6 +65,7 @@ impl RunningPayer {
             kv: Arc::new(kv.clone()),
             clock: Arc::new(SystemClock::new()),
             backend,
+            identity: client.settings.identity(),
             provider: Arc::clone(&client.provider),
             limits: client.settings.limits(),
             keys: Arc::new(|_| Some(finance_key().verifying_key())),

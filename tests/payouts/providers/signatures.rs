@@ -79,7 +79,7 @@ fn no_error_is_final<A: Api>(server: &Server<A>, payee: &str) {
         }
     }
     server.reply((429, json!("<html>")), Delivery::Unsigned);
-    assert_eq!(client.send(&order), Answer::Throttled);
+    assert_eq!(client.send(&order), Answer::Throttled(None));
 }
 
 #[test]

@@ -1,6 +1,9 @@
 //! The client of WeChat Pay: its requests, and the meaning of each state and error.
 
+use std::time::Duration;
+
 use payment::payout::provider::{Answer, Transfer};
+use payment::payout::settings::DAY;
 use serde_json::{Value, json};
 use tests::providers::server::{Delivery, error};
 use tests::providers::wechat_server::{APP, MERCHANT, WechatServer};
@@ -126,8 +129,8 @@ fn a_signed_bill_that_is_not_this_order_or_is_incomplete_is_unknown() {
 fn an_error_to_a_send_only_makes_the_payer_wait_and_blocks_only_if_signed() {
     let (server, client, order) = start();
     let errors = [
-        (error(400, "PARAM_ERROR", "openid不属于该appid"), "Blocked", "Unknown"),
-        (error(400, "INVALID_REQUEST", "用户未实名"), "Blocked", "Unknown"),
+        (error(400, "PARAM_ERROR", "openid不属于该appid"), "Blocked", "Rejected"),
+        (error(400, "INVALID_REQUEST", "用户未实名"), "Blocked", "Rejected"),
         (error(400, "INVALID_REQUEST", "此IP地址不允许调用该接口"), "Paused", "Paused"),
         (error(400, "INVALID_REQUEST", "超出商户单月转账额度"), "Paused", "Paused"),
         (error(400, "APPID_MCHID_NOT_MATCH", ""), "Paused", "Paused"),
@@ -140,7 +143,9 @@ fn an_error_to_a_send_only_makes_the_payer_wait_and_blocks_only_if_signed() {
         (error(400, "ALREADY_EXISTS", ""), "Unknown", "Unknown"),
         (error(404, "NOT_FOUND", ""), "Unknown", "Unknown"),
         (error(500, "SYSTEM_ERROR", ""), "Unknown", "Unknown"),
-        (error(400, "A_NEW_CODE", ""), "Unknown", "Unknown"),
+        (error(400, "A_NEW_CODE", ""), "Rejected", "Rejected"),
+        (error(403, "USER_ERROR", ""), "Paused", "Paused"),
+        (error(429, "QUOTA_EXCEED", ""), "DailyLimit", "DailyLimit"),
     ];
     for (reply, signed, unsigned) in errors {
         server.reply(reply.clone(), Delivery::Signed);
@@ -151,10 +156,10 @@ fn an_error_to_a_send_only_makes_the_payer_wait_and_blocks_only_if_signed() {
 }
 
 #[test]
-fn the_merchants_daily_limit_pauses_payouts() {
+fn the_merchants_daily_limit_stops_sending() {
     let (server, client, order) = start();
     server.with(|api| api.left_today_fen = 887);
-    assert_says(&client.send(&order), "Paused", "check the limits");
+    assert_says(&client.send(&order), "DailyLimit", "check the limits");
 }
 
 #[test]
@@ -204,4 +209,55 @@ fn the_check_names_the_settings_that_wechat_pay_rejects() {
     let server = WechatServer::start();
     let reason = Client::open(&server.table().replace(MERCHANT, "1")).check().unwrap_err();
     assert!(reason.contains("401 SIGN_ERROR: 签名错误; check merchant_id"), "{reason}");
+}
+
+#[test]
+fn the_prefix_of_an_issuer_is_no_part_of_the_openid() {
+    let (server, client, _) = start();
+    let order = transfer(&format!("wx:{OPENID}"), 888);
+    server.confirm(&package_of(client.send(&order)));
+    assert_eq!(client.ask(&order), paid(888));
+    assert_eq!(server.received(OPENID), 888);
+}
+
+#[test]
+fn a_bill_is_cancelled_only_after_its_user_has_had_a_day() {
+    let (server, client, order) = start();
+    let package = package_of(client.send(&order));
+    assert_eq!(client.cancel(&order), Answer::Unconfirmed(None));
+    server.age(&package, DAY * 2);
+    assert_eq!(client.cancel(&order), Answer::Waiting);
+    assert_says(&client.ask(&order), "Refused", "cancelled");
+}
+
+#[test]
+fn a_bill_that_was_confirmed_just_before_its_cancellation_is_paid() {
+    let (server, client, order) = start();
+    let package = package_of(client.send(&order));
+    server.age(&package, DAY * 2);
+    server.confirm(&package);
+    assert_eq!(client.cancel(&order), paid(888));
+}
+
+#[test]
+fn the_wait_that_an_answer_asks_for_reaches_the_payer() {
+    let (server, client, order) = start();
+    for status in [429, 503] {
+        server.reply(
+            error(status, "", ""),
+            Delivery::SignedBy([("Retry-After".to_owned(), "7".to_owned())].into()),
+        );
+        assert_eq!(client.send(&order), Answer::Throttled(Some(Duration::from_secs(7))));
+    }
+}
+
+#[test]
+fn after_a_call_without_an_answer_the_other_domain_is_used() {
+    let (server, _, order) = start();
+    let broken = WechatServer::start();
+    broken.deliver(Delivery::Lost);
+    let table = server.table().replace(&server.url(), &broken.url());
+    let client = Client::open(&format!("{table}fallback_url = \"{}\"\n", server.url()));
+    let answers = [client.ask(&order), client.ask(&order), client.ask(&order)];
+    assert_eq!(answers.each_ref().map(kind), ["Unknown", "Absent", "Absent"]);
 }

@@ -51,6 +51,7 @@ const ENGLISH = {
   withdraw: 'Withdraw',
   confirm: 'Confirm in WeChat',
   retry: 'Try again',
+  miniProgram: 'This payment cannot be confirmed inside a mini program. Open this page from a WeChat chat, and withdraw there.',
   outside: 'Only WeChat can confirm this payment. Open this page inside WeChat, and withdraw there.',
   preparing: 'Preparing your payment…',
   slow: 'This takes longer than usual. You can confirm here once the payment is ready.',
@@ -62,7 +63,7 @@ const ENGLISH = {
     needs_confirmation: 'This payment waits for your confirmation.',
     by_file: 'The organiser pays this by bank transfer, which can take some days.',
     below_minimum: (least) => `The smallest payment is ${least}. Packets of one event add up.`,
-    daily_limit: 'You have received as much as is possible in a day. The rest can be paid tomorrow.',
+    daily_limit: 'The limit for payments today has been reached. Come back tomorrow for the rest.',
     refused: 'The last payment did not go through. Check your account, then try again later.',
     blocked: 'Your account cannot receive this payment. Check your account, then try again.',
     held: 'This payment has to be checked. Ask the organiser.',
@@ -116,6 +117,7 @@ const CHINESE = {
   withdraw: '提现',
   confirm: '确认收款',
   retry: '重试',
+  miniProgram: '小程序内的网页无法确认收款。请从微信聊天中打开本页再提现。',
   outside: '只能在微信中确认收款。请在微信中打开本页再提现。',
   preparing: '正在发起提现…',
   slow: '处理时间较长，准备好后可在这里确认收款。',
@@ -127,7 +129,7 @@ const CHINESE = {
     needs_confirmation: '这笔款项等待你确认收款。',
     by_file: '主办方将通过银行转账发放，可能需要几天。',
     below_minimum: (least) => `满 ${least} 才能发放，同一活动的红包可以累计。`,
-    daily_limit: '今日收款已达上限，其余金额明天可以发放。',
+    daily_limit: '今日发放已达上限，其余金额请明天再来查看或领取。',
     refused: '上次发放未成功，请检查收款账户，稍后重试。',
     blocked: '你的账户暂时无法收款，请检查账户后重试。',
     held: '这笔款项需要核查，请联系主办方。',
@@ -713,6 +715,8 @@ async function withdraw() {
   await whileBusy(control, async () => {
     // An order that nobody can confirm would hold the money until it expires.
     if (payout.needs_withdrawal && !(await hasBridge())) return fill(note, text.outside);
+    const isWebView = self.__wxjs_environment === 'miniprogram' || /miniProgram/i.test(navigator.userAgent);
+    if (payout.needs_withdrawal && isWebView) return fill(note, text.miniProgram);
     fill(note, text.preparing);
     fill(note, confirmation() ? '' : await order());
     // The button does not wait for WeChat, whose old versions may never answer.

@@ -3,13 +3,13 @@
 //! Invariants: only a signed success with the order's id is `Paid` or `Refused`. An unsigned error can at most
 //! make the payer wait, or send the same id again.
 
-use http::StatusCode;
 use payment::payout::provider::{Answer, Transfer};
 use payment::payout::settings::alipay::Payee;
 use serde::Deserialize;
 use ticket::money::Fen;
 
 use super::codes;
+use crate::payee::id_of;
 use crate::rsa::{ErrorAnswer, Failure, shown};
 
 /// An order as Alipay reports it, after a transfer or a query.
@@ -41,7 +41,7 @@ impl Order {
             Payee::UserId => given(&self.receiver_user_id),
             Payee::OpenId => given(&self.receiver_open_id),
         };
-        let is_for_another = receiver.is_some_and(|receiver| receiver != transfer.payee.to_string());
+        let is_for_another = receiver.is_some_and(|receiver| receiver != id_of(transfer));
         if self.out_biz_no != transfer.id.to_string() || is_for_another {
             return Answer::Unknown("Alipay answered about another order or payee".to_owned());
         }
@@ -87,10 +87,18 @@ pub(super) fn to_send(reply: Result<Order, Failure>, transfer: &Transfer, payee:
     match reply {
         // Alipay rejects a known id with another amount, so a success is about this amount.
         Ok(order) => order.meaning(transfer, payee, Some(transfer.amount)),
+        Err(Failure::Error(error)) if codes::DAILY_LIMIT.contains(&error.code.as_str()) => {
+            Answer::DailyLimit(format!("{error}; wait for the next day, or ask Alipay for a higher limit"))
+        }
         Err(Failure::Error(error)) if error.is_signed && codes::BLOCKING.contains(&error.code.as_str()) => {
             Answer::Blocked(error.to_string())
         }
-        Err(failure) => failed(&failure),
+        Err(failure) => match (failed(&failure), &failure) {
+            (Answer::Unknown(why), Failure::Error(error)) if error.is_rejection(codes::DOUBTFUL) => {
+                Answer::Rejected(why)
+            }
+            (answer, _) => answer,
+        },
     }
 }
 
@@ -117,8 +125,8 @@ fn is_not_found(error: &ErrorAnswer) -> bool {
 
 fn failed(failure: &Failure) -> Answer {
     let Failure::Error(error) = failure else { return Answer::Unknown(failure.to_string()) };
-    if error.status == StatusCode::TOO_MANY_REQUESTS || codes::THROTTLING.contains(&error.code.as_str()) {
-        return Answer::Throttled;
+    if error.is_throttling(codes::THROTTLING) {
+        return Answer::Throttled(error.retry_after);
     }
     match codes::fix_for(&error.code) {
         Some(fix) => Answer::Paused(format!("{error}; {fix}")),

@@ -38,6 +38,8 @@ pub struct Certificate {
     pub is_signed_with_rsa: bool,
     /// The issuer's name from its last part to its first, such as `CN=Root,O=Bank,C=CN`.
     pub issuer: String,
+    /// Beginning of its validity, in seconds since 1970.
+    pub not_before: i64,
     pub serial_decimal: String,
     /// Upper-case digits, as `openssl x509 -serial` prints them.
     pub serial_hex: String,
@@ -57,6 +59,7 @@ impl Certificate {
             is_ca: parsed.is_ca(),
             is_signed_with_rsa: parsed.signature_algorithm.algorithm.to_id_string().starts_with(RSA_OIDS),
             issuer: issuer.join(","),
+            not_before: parsed.validity().not_before.timestamp(),
             serial_decimal: parsed.serial.to_string(),
             serial_hex: data_encoding::HEXUPPER.encode(&parsed.serial.to_bytes_be()),
         })

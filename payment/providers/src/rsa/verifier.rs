@@ -21,12 +21,15 @@ use world::net::{Answer, HttpError};
 use world::text::excerpt;
 
 use super::PublicKey;
+use crate::retry_after;
 
 /// Maximum difference between an answer's timestamp and our clock.
 const SKEW_MAX: Duration = Duration::from_secs(300);
 /// Timestamps below this are in seconds, the others in milliseconds.
 const SECONDS_BELOW: u64 = 100_000_000_000;
 const SHOWN_CHARS_MAX: usize = 200;
+/// Beginning of the wrong signatures by which WeChat Pay tests whether a merchant verifies its answers.
+const PROBE_PREFIX: &str = "WECHATPAY/SIGNTEST/";
 
 /// The names of the headers in which a provider signs.
 pub struct SignatureHeaders {
@@ -41,6 +44,8 @@ pub struct SignatureHeaders {
 #[derive(Debug)]
 pub enum Failure {
     Error(ErrorAnswer),
+    /// The provider signed wrongly on purpose. The outcome is unknown.
+    Probe,
     /// With the reason.
     Unknown(String),
 }
@@ -49,6 +54,7 @@ impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Failure::Error(error) => error.fmt(f),
+            Failure::Probe => f.write_str("WeChat Pay sent a wrong signature as a test: try again"),
             Failure::Unknown(reason) => f.write_str(reason),
         }
     }
@@ -69,6 +75,19 @@ pub struct ErrorAnswer {
     pub code: String,
     pub message: String,
     pub is_signed: bool,
+    pub retry_after: Option<Duration>,
+}
+
+impl ErrorAnswer {
+    /// Returns true if the status, or one of these codes, asks calls to slow down.
+    pub fn is_throttling(&self, codes: &[&str]) -> bool {
+        retry_after::is_throttling(self.status, self.retry_after) || codes.contains(&self.code.as_str())
+    }
+
+    /// Returns true if the provider blames the request, by a code that is not among the `doubtful` ones.
+    pub fn is_rejection(&self, doubtful: &[&str]) -> bool {
+        self.status.is_client_error() && !self.code.is_empty() && !doubtful.contains(&self.code.as_str())
+    }
 }
 
 impl fmt::Display for ErrorAnswer {
@@ -113,6 +132,9 @@ impl Verifier {
     pub fn verify<T: DeserializeOwned>(&self, answer: &Answer, now: UnixMs) -> Result<T, Failure> {
         let provider = self.provider;
         let unknown = |problem: String| Failure::Unknown(format!("the answer of {provider} {problem}"));
+        if header(answer, self.headers.signature).starts_with(PROBE_PREFIX) {
+            return Err(Failure::Probe);
+        }
         // Alipay's own SDK takes the word "null" for no signature.
         let is_signed = !matches!(header(answer, self.headers.signature), "" | "null");
         if is_signed {
@@ -129,6 +151,7 @@ impl Verifier {
                 code,
                 message,
                 is_signed,
+                retry_after: retry_after::wait(answer, now),
             }));
         }
         if !is_signed {

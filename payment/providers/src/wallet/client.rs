@@ -10,17 +10,22 @@ use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header};
 use payment::payout::provider::{Answer, Provider, Transfer};
 use payment::payout::settings::Settings;
-use world::Clock;
 use world::net::{self, HttpError, WebClient, WebRequest};
 use world::text::excerpt;
+use world::{Clock, UnixMs};
 
 use super::contract::{Kind, Reply, Request, Status};
 use super::signature::{Secrets, Stamp};
+use crate::retry_after;
 use crate::setup::{SetupError, Surroundings};
 
 const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
 /// Maximum length of the wallet's text in a message.
 const REASON_CHARS_MAX: usize = 200;
+
+/// Statuses of requests that a wallet, or its gateway, did not act on.
+const REJECTIONS: [StatusCode; 4] =
+    [StatusCode::BAD_REQUEST, StatusCode::NOT_FOUND, StatusCode::METHOD_NOT_ALLOWED, StatusCode::GONE];
 
 /// A client of one wallet.
 pub struct Wallet {
@@ -83,7 +88,7 @@ impl Wallet {
     async fn call(&self, request: Request) -> Answer {
         let signed = self.sign(&request);
         match self.post(&signed).await {
-            Ok(answer) => judge(&request, &signed.stamp, &self.secrets, &answer),
+            Ok(answer) => judge(&request, &signed.stamp, &self.secrets, &answer, self.clock.now()),
             Err(error) => Answer::Unknown(format!("the wallet at {error}")),
         }
     }
@@ -101,11 +106,15 @@ impl Provider for Wallet {
 }
 
 /// Decides what an HTTP answer says about an order.
-fn judge(request: &Request, stamp: &Stamp, secrets: &Secrets, answer: &net::Answer) -> Answer {
+fn judge(request: &Request, stamp: &Stamp, secrets: &Secrets, answer: &net::Answer, now: UnixMs) -> Answer {
     let unknown = |what: &str| Answer::Unknown(format!("the wallet {what}"));
+    let wait = retry_after::wait(answer, now);
     match answer.status {
         StatusCode::OK => {}
-        StatusCode::TOO_MANY_REQUESTS => return Answer::Throttled,
+        status if retry_after::is_throttling(status, wait) => return Answer::Throttled(wait),
+        status if REJECTIONS.contains(&status) => {
+            return Answer::Rejected(format!("the wallet answered {status}"));
+        }
         status @ (StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN) => {
             let fix = "compare payout.secret_file with its secret, and the clocks of both machines";
             return Answer::Paused(format!("the wallet answered {status}: {fix}"));
@@ -150,7 +159,6 @@ pub(super) fn sanitize(text: &str) -> String {
 mod tests {
     use serde_json::{Value, json};
     use ticket::money::Fen;
-    use world::UnixMs;
 
     use super::*;
     use crate::wallet::signature::SIGNATURE;
@@ -181,7 +189,7 @@ mod tests {
     }
 
     fn judged(answer: &net::Answer) -> Answer {
-        judge(&request(Kind::Send), &stamp(), &secrets(), answer)
+        judge(&request(Kind::Send), &stamp(), &secrets(), answer, NOW)
     }
 
     fn judged_body(body: &Value) -> Answer {
@@ -252,7 +260,8 @@ mod tests {
             let answer = judged(&net::Answer { status, ..signed(&reply("refused"), &stamp(), &secrets()) });
             match code {
                 401 | 403 => assert!(matches!(answer, Answer::Paused(_)), "{answer:?}"),
-                429 => assert_eq!(answer, Answer::Throttled),
+                400 | 404 | 405 | 410 => assert!(matches!(answer, Answer::Rejected(_)), "{answer:?}"),
+                429 => assert_eq!(answer, Answer::Throttled(None)),
                 _ => assert!(matches!(answer, Answer::Unknown(_)), "{code}: {answer:?}"),
             }
         }

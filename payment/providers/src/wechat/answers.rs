@@ -6,17 +6,23 @@
 use http::StatusCode;
 use payment::payout::provider::{Answer, Transfer};
 use payment::payout::purse::NOTE_BYTES_MAX;
+use payment::payout::settings::DAY;
 use payment::payout::settings::wechat::WechatSettings;
 use serde::Deserialize;
 use serde_json::json;
 use ticket::money::Fen;
+use world::UnixMs;
 
+use crate::payee;
 use crate::rsa::{ErrorAnswer, Failure, shown};
 
 const THROTTLING: &[&str] = &["FREQUENCY_LIMITED", "FREQUENCY_LIMIT_EXCEED", "RATELIMIT_EXCEEDED"];
-/// Words by which the message of `INVALID_REQUEST` blames the merchant's address, or its daily or monthly limit.
+/// Words by which the message of `INVALID_REQUEST` blames the merchant's address, or its monthly limit.
 /// WeChat Pay may change its messages, so they only choose between two ways of waiting.
-const MERCHANT_WORDS: &[&str] = &["IP", "商户单日", "商户单月"];
+const MERCHANT_WORDS: &[&str] = &["IP", "商户单月"];
+const DAILY_LIMIT_WORD: &str = "商户单日";
+/// Codes after which the bill may exist.
+const DOUBTFUL: &[&str] = &["ALREADY_EXISTS", "NOT_FOUND", "SYSTEM_ERROR"];
 
 /// A transfer bill. Only a query names merchant, payee and amount, and only a send has `package_info`.
 #[derive(Deserialize)]
@@ -28,13 +34,22 @@ pub(super) struct Bill {
     transfer_amount: Option<u64>,
     package_info: Option<String>,
     fail_reason: Option<String>,
+    /// In RFC 3339.
+    create_time: Option<String>,
 }
 
 impl Bill {
-    fn is_about(&self, transfer: &Transfer, settings: &WechatSettings) -> bool {
+    /// Returns true if the bill still waits for its user, who had one day to confirm it.
+    pub fn is_stale(&self, now: UnixMs) -> bool {
+        let created = self.create_time.as_ref().and_then(|time| time.parse::<jiff::Timestamp>().ok());
+        let created = created.and_then(|time| u64::try_from(time.as_millisecond()).ok()).map(UnixMs);
+        self.state == "WAIT_USER_CONFIRM" && created.is_none_or(|created| now.since(created) >= DAY)
+    }
+
+    pub fn is_about(&self, transfer: &Transfer, settings: &WechatSettings) -> bool {
         self.out_bill_no == transfer.id.to_string()
             && self.mch_id.as_ref().is_none_or(|merchant| *merchant == settings.merchant_id)
-            && self.openid.as_ref().is_none_or(|openid| *openid == transfer.payee.to_string())
+            && self.openid.as_ref().is_none_or(|openid| *openid == payee::id_of(transfer))
     }
 
     fn meaning(&self, settings: &WechatSettings) -> Answer {
@@ -97,8 +112,16 @@ pub(super) fn to_send(
         // An earlier send made this bill. The next query will tell its payee and amount.
         Ok(bill) if bill.state == "SUCCESS" => Answer::Waiting,
         Ok(bill) => bill.meaning(settings),
+        Err(Failure::Error(error)) if is_daily_limit(&error) => {
+            Answer::DailyLimit(format!("{error}; check the limits on the merchant platform"))
+        }
         Err(Failure::Error(error)) if blocks_the_payee(&error) => Answer::Blocked(error.to_string()),
-        Err(failure) => failed(&failure),
+        Err(failure) => match (failed(&failure), &failure) {
+            (Answer::Unknown(why), Failure::Error(error)) if error.is_rejection(DOUBTFUL) => {
+                Answer::Rejected(why)
+            }
+            (answer, _) => answer,
+        },
     }
 }
 
@@ -111,10 +134,15 @@ fn blocks_the_payee(error: &ErrorAnswer) -> bool {
     error.is_signed && is_rejection && fix_for(error).is_none()
 }
 
+fn is_daily_limit(error: &ErrorAnswer) -> bool {
+    error.code == "QUOTA_EXCEED"
+        || (error.code == "INVALID_REQUEST" && error.message.contains(DAILY_LIMIT_WORD))
+}
+
 fn failed(failure: &Failure) -> Answer {
     let Failure::Error(error) = failure else { return Answer::Unknown(failure.to_string()) };
-    if error.status == StatusCode::TOO_MANY_REQUESTS || THROTTLING.contains(&error.code.as_str()) {
-        return Answer::Throttled;
+    if error.is_throttling(THROTTLING) {
+        return Answer::Throttled(error.retry_after);
     }
     match fix_for(error) {
         Some(_) => Answer::Paused(explain(failure)),
@@ -128,7 +156,7 @@ pub(super) fn explain(failure: &Failure) -> String {
         Failure::Error(error) => {
             fix_for(error).map_or_else(|| error.to_string(), |fix| format!("{error}; {fix}"))
         }
-        Failure::Unknown(reason) => reason.clone(),
+        Failure::Probe | Failure::Unknown(_) => failure.to_string(),
     }
 }
 
@@ -138,6 +166,7 @@ fn fix_for(error: &ErrorAnswer) -> Option<&'static str> {
         "NOT_ENOUGH" => Some("fund the operating account"),
         "SIGN_ERROR" => Some("check merchant_id, key_file and cert_file in [payout.wechat], and the clock"),
         "NO_AUTH" => Some("enable transfers and the scene, and register the payers' IP addresses"),
+        "USER_ERROR" => Some("ask WeChat Pay why the merchant is suspended"),
         "APPID_MCHID_NOT_MATCH" => Some("bind app_id to the merchant"),
         "INVALID_REQUEST" if MERCHANT_WORDS.iter().any(|word| error.message.contains(word)) => {
             Some("check the limits and IP addresses on the merchant platform")

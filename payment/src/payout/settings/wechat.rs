@@ -6,6 +6,7 @@ use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 use ticket::money::Fen;
+use world::net::WebUrl;
 
 use super::limits::Limits;
 use super::scene::{self, ReportEntry};
@@ -37,11 +38,14 @@ pub struct WechatSettings {
     pub key_file: PathBuf,
     /// File with the certificate of that key: `apiclient_cert.pem`.
     pub cert_file: PathBuf,
-    /// File with WeChat Pay's public key, or with its platform certificates.
+    /// File with WeChat Pay's public key, its platform certificates, or both.
     pub platform_key_file: PathBuf,
     /// The id of that public key. Certificates need none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub platform_key_id: Option<String>,
+    /// The second domain of WeChat Pay, to which payers switch when `payout.url` does not answer.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub fallback_url: Option<String>,
     /// The id of the transfer scene. Cash marketing by default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub scene: Option<String>,
@@ -71,6 +75,9 @@ impl WechatSettings {
 
     pub(super) fn validate(&self, limits: &Limits) -> Result<(), String> {
         self.check_ids()?;
+        if let Some(url) = &self.fallback_url {
+            url.parse::<WebUrl>().map_err(|error| format!("{TABLE}.fallback_url = {url:?}: {error}"))?;
+        }
         let other_scene = Some(self.scene()).filter(|scene| *scene != CASH_MARKETING);
         scene::validate(TABLE, other_scene, &self.scene_report, self.remark.as_deref())?;
         if limits.maximum.is_none_or(|maximum| ORDER_MAX < maximum) {
@@ -126,6 +133,7 @@ mod tests {
             cert_file: PathBuf::new(),
             platform_key_file: PathBuf::new(),
             platform_key_id: Some("PUB_KEY_ID_0114232134912410000000000000".to_owned()),
+            fallback_url: None,
             scene: None,
             scene_report: Vec::new(),
             remark: None,
