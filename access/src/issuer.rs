@@ -84,6 +84,8 @@ pub struct Issuer {
     snapshot: ArcSwapOption<IssuerSnapshot>,
     idle: AtomicBool,
     quota_level_ns: AtomicU64,
+    /// Uptime from which no record is taken.
+    pub(crate) permitted_until_ms: AtomicU64,
     /// Differs between nodes, so that they make different random choices.
     salt: u64,
     pub counters: Counters,
@@ -97,6 +99,7 @@ impl Issuer {
             snapshot: ArcSwapOption::empty(),
             idle: AtomicBool::new(false),
             quota_level_ns: AtomicU64::new(0),
+            permitted_until_ms: AtomicU64::new(u64::MAX),
             salt,
             counters: Counters::default(),
             demand: Demand::default(),
@@ -238,7 +241,7 @@ impl Issuer {
         if let Some(pending) = self.issue_again(call, state) {
             return packet(call, state, pending);
         }
-        if is_eligible(&facts) {
+        if is_eligible(&facts) && uptime_ms < self.permitted_until_ms.load(Ordering::Relaxed) {
             if let Some((range, index)) = take(snapshot, window, now) {
                 assert!(
                     snapshot.terms.has_room(state.claims, &state.periods),

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use arc_swap::{ArcSwap, Guard};
 use serde::{Deserialize, Serialize};
-use ticket::login::KeySets;
+use ticket::login::{KeySets, KeySource};
 use ticket::sessions::SessionRecord;
 use ticket::user::NameKey;
 use ticket::verifier::Verifier;
@@ -18,6 +18,8 @@ use world::UnixMs;
 pub struct SharedKeySets {
     sets: ArcSwap<KeySets>,
     is_refresh_wanted: AtomicBool,
+    /// True once this process has had the keys of all login services.
+    was_complete: AtomicBool,
 }
 
 impl SharedKeySets {
@@ -27,6 +29,26 @@ impl SharedKeySets {
 
     pub fn replace(&self, sets: KeySets) {
         self.sets.store(Arc::new(sets));
+    }
+
+    /// Names a login service of which this node has no key, and says why. One that is added to a running node counts
+    /// only after a failed attempt; otherwise all nodes would fail their probes at once.
+    pub(crate) fn lacking(&self, record: &SessionRecord) -> Option<String> {
+        let sets = self.current();
+        for (name, issuer) in &record.issuers {
+            let KeySource::Published(source) = &issuer.settings().keys else { continue };
+            let set = sets.get(name).filter(|set| set.url == source.url);
+            if set.is_some_and(|set| !set.keys.is_empty()) {
+                continue;
+            }
+            match set.and_then(|set| set.error.as_ref()) {
+                Some(error) => return Some(format!("{name} ({error})")),
+                None if self.was_complete.load(Ordering::Relaxed) => {}
+                None => return Some(format!("{name} ({} has not answered yet)", source.url)),
+            }
+        }
+        self.was_complete.store(true, Ordering::Relaxed);
+        None
     }
 
     /// Notes that a token came which none of the keys verifies.

@@ -11,6 +11,7 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use kvsvr::api::Kv;
 use parking_lot::Mutex;
+use ticket::control::{EventRecord, EventState};
 use ticket::login::KeySets;
 use ticket::resources::ResourceRecord;
 use ticket::sessions::SessionRecord;
@@ -20,14 +21,14 @@ use world::Clock;
 use world::background::persist;
 use world::disk::Disk;
 
-use crate::deployed::NodeConfig;
+use crate::deployed::{NodeConfig, build_dir};
 use crate::driver::Driver;
 use crate::issuer::Issuer;
 use crate::key_sets::{SessionView, SharedKeySets};
 use crate::mirror::Mirror;
 use crate::pacing::Share;
 use crate::shake::phase;
-use crate::status::{NodeStatus, StatusSnapshot};
+use crate::status::{NodeStatus, Obstacle, StatusSnapshot};
 
 /// A running access node. Dropping it without [`AccessNode::stop`] is a crash: nothing is written.
 pub struct AccessNode {
@@ -39,6 +40,7 @@ pub struct AccessNode {
     pub(crate) status: Arc<ArcSwap<StatusSnapshot>>,
     key_sets: Arc<SharedKeySets>,
     stopping: AtomicBool,
+    is_revoked: AtomicBool,
     stop: watch::Sender<bool>,
     driver: Mutex<Option<JoinHandle<()>>>,
 }
@@ -77,6 +79,7 @@ impl AccessNode {
             status,
             key_sets,
             stopping,
+            is_revoked: AtomicBool::new(false),
             stop,
             driver,
         })
@@ -105,7 +108,7 @@ impl AccessNode {
     }
 
     /// Returns the active event, as the store last showed it.
-    pub fn event(&self) -> Option<Arc<ticket::control::EventRecord>> {
+    pub fn event(&self) -> Option<Arc<EventRecord>> {
         self.status.load().record.clone()
     }
 
@@ -138,6 +141,37 @@ impl AccessNode {
             problems: status.problems.clone(),
             counters: self.issuer.counters.read(),
         }
+    }
+
+    /// Returns the first obstacle to serving users.
+    pub fn obstacle(&self) -> Option<Obstacle> {
+        let status = self.status.load();
+        if self.is_revoked.load(Ordering::Relaxed) {
+            return Some(Obstacle::Revoked);
+        }
+        if self.issuer.snapshot().is_some_and(|snapshot| snapshot.journal.is_disk_full()) {
+            return Some(Obstacle::DiskFull);
+        }
+        if status.record.as_ref().is_some_and(|event| self.lacks_amendment(event)) {
+            return Some(Obstacle::NoAmendment);
+        }
+        self.key_sets.lacking(status.sessions.as_deref()?).map(Obstacle::NoLoginKeys)
+    }
+
+    fn lacks_amendment(&self, event: &EventRecord) -> bool {
+        let roster = build_dir(&self.data_dir, event.build).join(event.edition().file_name("roster.json"));
+        event.steering.switches() > 0 && event.state != EventState::Ended && !self.disk.exists(&roster)
+    }
+
+    /// Notes whether the other nodes reject this node's certificate, and returns the previous value.
+    pub fn set_revoked(&self, is_revoked: bool) -> bool {
+        self.is_revoked.swap(is_revoked, Ordering::Relaxed)
+    }
+
+    /// Allows new packets until this uptime. Before the first call there is no such limit.
+    pub fn permit_until(&self, uptime: Duration) {
+        let uptime_ms = u64::try_from(uptime.as_millis()).unwrap_or(u64::MAX);
+        self.issuer.permitted_until_ms.store(uptime_ms, Ordering::Relaxed);
     }
 
     /// Marks the node as stopping but keeps serving, so that connected users lose nothing.

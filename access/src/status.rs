@@ -24,6 +24,31 @@ use crate::overload::CLASSES;
 use crate::shelf::ShelfRange;
 pub use crate::shelf::SlotStatus;
 
+/// A reason why a node cannot serve users, beyond those in [`NodeStatus`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Obstacle {
+    /// The other nodes reject its certificate, usually because it was removed.
+    Revoked,
+    /// It cannot write its journal of issue.
+    DiskFull,
+    /// The plan in force was not pushed to it.
+    NoAmendment,
+    /// It cannot check the tokens of a login service, which the text names with the cause.
+    NoLoginKeys(String),
+}
+
+impl Obstacle {
+    /// Returns the status with which the probe fails.
+    pub fn name(&self) -> &'static str {
+        match self {
+            Obstacle::Revoked => "revoked",
+            Obstacle::DiskFull => "disk full",
+            Obstacle::NoAmendment => "no files",
+            Obstacle::NoLoginKeys(_) => "no login keys",
+        }
+    }
+}
+
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct NodeStatus {
     /// False if the node only forwards calls to a service that opens packets.

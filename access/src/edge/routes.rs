@@ -68,6 +68,9 @@ async fn description() -> impl IntoResponse {
 
 pub(super) async fn health(State(edge): State<Arc<Edge>>) -> Response {
     let status = edge.node.status();
+    if let Some(obstacle) = edge.node.obstacle().filter(|_| !status.stopping) {
+        return (StatusCode::SERVICE_UNAVAILABLE, Json(json!({ "status": obstacle.name() }))).into_response();
+    }
     let (code, text) = match status.boot_epoch {
         _ if status.superseded => (StatusCode::SERVICE_UNAVAILABLE, "superseded"),
         _ if status.stopping => (StatusCode::SERVICE_UNAVAILABLE, "stopping"),

@@ -4,6 +4,7 @@
 pub(crate) mod certificates;
 pub mod layout;
 pub(crate) mod node_list;
+pub(crate) mod permit;
 pub(crate) mod placement;
 pub mod timekeeper;
 pub(crate) mod upgraded;

@@ -135,3 +135,16 @@ async fn rejections_are_counted_by_reason_and_in_all() {
     assert_eq!(counted, [("key_pending", 1), ("malformed", 2), ("missing", 1)]);
     assert_eq!(counters.unauthorized, 4);
 }
+
+#[tokio::test]
+async fn the_probe_fails_while_a_login_service_has_never_delivered_keys() {
+    let scene = scene().await;
+    let error = Some("connection refused".to_owned());
+    let empty = KeySet { url: URL.to_owned(), keys: Vec::new(), loaded_at_ms: None, error };
+    scene.edge.node.key_sets().replace(KeySets::from([("login".to_owned(), empty)]));
+    let (status, _, body) = ask(&scene.router, ("GET", "/healthz"), &[], b"").await;
+    assert_eq!(status, StatusCode::SERVICE_UNAVAILABLE);
+    assert_eq!(String::from_utf8_lossy(&body), r#"{"status":"no login keys"}"#);
+    load(&scene, &[1], START);
+    assert_eq!(scene.send("GET", "/healthz", None, b"").await.0, StatusCode::OK);
+}

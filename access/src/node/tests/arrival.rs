@@ -1,4 +1,4 @@
-//! A node that the build was not made for, before and after its files arrive.
+//! What a node needs before it issues: its files, the plan in force, and its permit.
 
 use super::*;
 
@@ -25,4 +25,30 @@ async fn an_added_node_lacks_files_until_all_have_arrived_and_then_issues_other_
         eventually("a user of the holder wins", || users.shake(&holder)).await;
     }
     assert_eq!(users.len(), 40);
+}
+
+#[tokio::test]
+async fn a_node_whose_permit_has_expired_issues_none_of_its_stock() {
+    let scene = Deployment::new(&[(0, &["a1"][..], 400)], SLOT_MS as i64 / 2);
+    scene.activate(|_| {}).await;
+    let node = scene.start("a1");
+    let users = Users { unsealer: scene.unsealer(), held: Mutex::default(), next: AtomicU64::new(0) };
+    eventually("it has stock left after a win", || {
+        users.shake(&node) && node.status().slots.values().any(|slot| slot.held > 0)
+    })
+    .await;
+    node.permit_until(Duration::ZERO);
+    assert!(!users.shake(&node));
+    node.permit_until(Duration::MAX);
+    eventually("it issues again", || users.shake(&node)).await;
+}
+
+#[tokio::test]
+async fn a_node_without_the_amendment_in_force_says_so() {
+    let scene = Deployment::new(&[(0, &["a1"][..], 400)], SLOT_MS as i64 / 2);
+    let amendment = serde_json::json!({ "id": "03".repeat(8), "at_ms": 0, "base": "02".repeat(32) });
+    let amendment = serde_json::from_value(amendment).expect("an amendment");
+    scene.activate(|event| event.steering.amendments.push(amendment)).await;
+    let node = scene.start("a1");
+    eventually("it misses the plan", || node.obstacle() == Some(crate::status::Obstacle::NoAmendment)).await;
 }

@@ -17,6 +17,7 @@
 //! certificate.
 
 pub(super) mod dial;
+mod revocation;
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -40,6 +41,7 @@ use tokio::io::AsyncReadExt;
 use tokio::time::Instant;
 use tokio_rustls::TlsAcceptor;
 
+use self::revocation::RevocationCheck;
 use super::certificate::{Certificate, chain};
 use super::identity::{Fingerprint, PeerIdentity, Revoked, refused};
 use super::transport::Connection;
@@ -156,6 +158,8 @@ pub struct Tls {
     plain_too: bool,
     loaded: Mutex<Loaded>,
     revoked: Revoked,
+    /// Our own certificate, if a peer has called it revoked.
+    rejected: Mutex<Option<Fingerprint>>,
 }
 
 struct Loaded {
@@ -192,13 +196,23 @@ impl Tls {
         plain_too: bool,
     ) -> io::Result<Arc<Tls>> {
         let files = Files::read(&*disk, folder, name);
-        let keys = Arc::new(files.keys(name, cluster)?);
+        let revoked = Revoked::default();
+        let keys = Arc::new(files.keys(name, cluster, &revoked)?);
         let loaded =
             Mutex::new(Loaded { looked: Instant::now(), files: files.digest(), is_behind: false, keys });
         let folder = folder.to_owned();
         let name = name.to_owned();
         let cluster = cluster.to_owned();
-        Ok(Arc::new(Tls { disk, folder, name, cluster, plain_too, loaded, revoked: Revoked::default() }))
+        Ok(Arc::new(Tls {
+            disk,
+            folder,
+            name,
+            cluster,
+            plain_too,
+            loaded,
+            revoked,
+            rejected: Mutex::new(None),
+        }))
     }
 
     /// Returns the certificate that is currently presented.
@@ -227,6 +241,12 @@ impl Tls {
         self.revoked.store(Arc::new(certificates));
     }
 
+    /// Returns true if a peer has rejected the current certificate as revoked. One peer may be wrong.
+    pub fn is_called_revoked(&self) -> bool {
+        let own = self.keys().own.fingerprint;
+        *self.rejected.lock() == Some(own)
+    }
+
     fn keys(&self) -> Arc<Keys> {
         let mut loaded = self.loaded.lock();
         if LOOK_EVERY <= loaded.looked.elapsed() {
@@ -241,7 +261,7 @@ impl Tls {
                     return Arc::clone(&loaded.keys);
                 }
                 loaded.files = digest;
-                match files.keys(&self.name, &self.cluster) {
+                match files.keys(&self.name, &self.cluster, &self.revoked) {
                     Ok(keys) => {
                         loaded.keys = Arc::new(keys);
                         loaded.is_behind = false;
@@ -270,8 +290,15 @@ impl Tls {
 
     /// Starts TLS on a new connection to `address`, and verifies the server's certificate for that address.
     pub async fn connect(&self, connection: Connection, address: &str) -> io::Result<Connection> {
-        let config = Arc::clone(&self.keys().client);
-        dial::greet(config, connection, address, |shown| self.identify(shown)).await
+        let keys = self.keys();
+        match dial::greet(Arc::clone(&keys.client), connection, address, |shown| self.identify(shown)).await {
+            Err(error) if revocation::is_alert(&error) => {
+                *self.rejected.lock() = Some(keys.own.fingerprint);
+                let file = self.folder.join(format!("{}.crt", self.name));
+                Err(refused(format!("the certificate {} is revoked", file.display())))
+            }
+            greeted => greeted,
+        }
     }
 }
 
@@ -331,7 +358,7 @@ impl Files {
     }
 
     /// Builds the TLS configurations from the files. The error names the file that is missing or wrong.
-    fn keys(&self, name: &str, cluster: &str) -> io::Result<Keys> {
+    fn keys(&self, name: &str, cluster: &str, revoked: &Revoked) -> io::Result<Keys> {
         let [authorities, own, own_key, edge, edge_key] = &self.0;
         let has_edge = edge.bytes.is_ok();
         let for_users = if has_edge { edge } else { own };
@@ -361,6 +388,8 @@ impl Files {
         let roots = Arc::new(roots);
         let verifier = WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), Arc::clone(&provider));
         let verifier = verifier.build().map_err(|error| wrong(&authorities.path, &error))?;
+        let verifier: Arc<dyn ClientCertVerifier> =
+            Arc::new(RevocationCheck { inner: verifier, revoked: Arc::clone(revoked) });
         let known = "the provider speaks TLS 1.2 and 1.3";
         let server = |versions: &[&'static SupportedProtocolVersion],
                       callers: Arc<dyn ClientCertVerifier>,

@@ -25,7 +25,7 @@ use crate::payments::deposits;
 use crate::payouts::payer::PayerRole;
 use crate::peers::node_list::UserService;
 use crate::peers::timekeeper::Timekeeper;
-use crate::peers::{certificates, layout};
+use crate::peers::{certificates, layout, permit};
 use crate::tally;
 use crate::tasks::Tasks;
 
@@ -73,6 +73,10 @@ impl Background {
         tasks.run((Arc::clone(mirror), tls.clone()), |(mirror, tls)| {
             certificates::follow_revoked(mirror, tls)
         });
+        if let Some(tls) = tls {
+            let parts = (Arc::clone(tls), Arc::clone(mirror), Arc::clone(access), Arc::clone(clock));
+            tasks.run(parts, permit::renew);
+        }
         issue_journals::start_shipping(tasks, &context.nodes, node.id, net, (journals, access));
         tasks.run((Arc::clone(host), is_drained), |(host, drained)| members::keep_drained(host, drained));
         if node.plays(NodeRole::Control) {

@@ -2,8 +2,8 @@
 //!
 //! Each `waiting_for` completes the words "the node waits for", and then says what to do.
 
-use access::status::NodeStatus;
-use admin::api::{EVENT_FILES, GroupReport, NodeReport};
+use access::status::{NodeStatus, Obstacle};
+use admin::api::{DISK_SPACE, EVENT_FILES, GroupReport, NodeReport};
 use admin::config::group_name;
 use admin::connection::votes;
 use replica::status::GroupStatus;
@@ -11,7 +11,7 @@ use world::subject::NodeRole::{Opener, Settler};
 
 use crate::context::AdminContext;
 use crate::health::program;
-use crate::peers::certificates;
+use crate::peers::{certificates, permit};
 
 const CHECK_ZONES: &str = "check that the other zones are up, and that they and this node can reach each other at the addresses \
      in cluster.toml";
@@ -29,6 +29,21 @@ impl AdminContext {
                  back, and restart it"
             )
         })
+    }
+
+    /// Adds the access role's obstacle. One that causes `other` problems comes before them.
+    fn with_obstacle(&self, other: Option<String>) -> Option<String> {
+        let has_users = self.cluster.node(self.node).is_ok_and(|node| node.has_users());
+        match self.access.obstacle() {
+            Some(Obstacle::Revoked) => Some(permit::REVOKED.to_owned()),
+            Some(Obstacle::DiskFull) => Some(DISK_SPACE.to_owned()),
+            _ if other.is_some() || !has_users => other,
+            Some(Obstacle::NoAmendment) => Some(EVENT_FILES.to_owned()),
+            Some(Obstacle::NoLoginKeys(service)) => {
+                Some(format!("the keys of login service {service}: check that this node can reach it"))
+            }
+            None => None,
+        }
     }
 
     pub fn report(&self) -> NodeReport {
@@ -59,7 +74,7 @@ impl AdminContext {
         let opens = self.cluster.node(self.node).is_ok_and(|node| node.plays(Opener) || node.plays(Settler));
         let keys = self.payments.waits_for().filter(|_| opens).map(str::to_owned);
         let waiting_for = waiting_for(&groups, &problems, &access, !verified.is_empty()).or(keys);
-        let waiting_for = self.unserved_groups().or(waiting_for);
+        let waiting_for = self.unserved_groups().or(self.with_obstacle(waiting_for));
         let waiting_for = self.nodes.waits_for(self.node).map(str::to_owned).or(waiting_for);
         // While the command runs, the access role asks KvSvr nothing.
         let unwraps = self.cluster.node(self.node).is_ok_and(|node| node.unwrap_command.is_some());
@@ -88,6 +103,7 @@ impl AdminContext {
             knows_editions: true,
             knows_view_sums: true,
             knows_placement: true,
+            knows_corrections: true,
             group_counts: Some([self.cluster.kv.data_groups, self.cluster.queue.partitions]),
             ended_past: self.payments.ended_past(),
             payer: self.payer.as_ref().map(|payer| payer.status()),

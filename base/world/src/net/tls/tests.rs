@@ -181,12 +181,14 @@ async fn a_revoked_certificate_ends_the_connections_that_it_has() {
     let [server, client] = ["a1", "b1"].map(|name| load(&dir, name, CLUSTER, false).expect("sound files"));
     let address = start(Security::Members(Arc::clone(&server)), Limits::for_programs("test")).await;
     let stolen = client.certificate().fingerprint;
-    let net = TlsNet::over(Arc::new(TcpNet), Some(client));
+    let net = TlsNet::over(Arc::new(TcpNet), Some(Arc::clone(&client)));
     let mut connected = HttpClient::new(Arc::clone(&net), &address);
     assert_eq!(ask(&mut connected).await.expect("served"), "b1");
+    assert!(!client.is_called_revoked());
     server.revoke(BTreeSet::from([stolen]));
     ask(&mut connected).await.expect_err("on the old connection");
     ask(&mut HttpClient::new(net, &address)).await.expect_err("on a new one");
+    assert!(client.is_called_revoked());
 }
 
 #[test]
