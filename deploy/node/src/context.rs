@@ -48,7 +48,7 @@ use crate::tally::Tally;
 pub(super) async fn receive(words: &[&str], body: Body) -> Result<Bytes> {
     let mebibytes_max = match words {
         // Lists of all files or keys, some 200 bytes each.
-        ["builds", _, "roster" | "keys" | "secrets"] | ["resources", "manifest"] => 64,
+        ["builds", _, "roster" | "keys" | "secrets" | "backup"] | ["resources", "manifest"] => 64,
         _ => 1,
     };
     let what = format!("receiving the request (at most {mebibytes_max} MiB)");
@@ -145,6 +145,10 @@ impl AdminContext {
 impl PayoutFacts for AdminContext {
     fn backend(&self) -> Option<Backend> {
         self.cluster.payout.as_ref().map(|payout| payout.backend)
+    }
+
+    fn identity(&self) -> Option<String> {
+        self.cluster.payout.as_ref()?.identity()
     }
 
     fn build(&self, edition: Edition) -> Result<Build> {

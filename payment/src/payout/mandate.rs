@@ -1,63 +1,24 @@
 //! The mandate: the record by which treasurers allow the payouts of one build. It outlives the event.
 //!
-//! Invariant: a build's terms never change, and are signed with its finance key. Payers send nothing after
-//! the deadline, so money that then lapses or is paid by file cannot be paid again, whatever the store says.
+//! Invariant: a build's terms are signed with its finance key. Payers send nothing after the deadline, and
+//! finance signs no later one once money has lapsed or gone by file. So that money cannot be paid again,
+//! whatever the store says.
 
-use bytes::BufMut;
+mod terms;
+
 use kvsvr::api::{Kv, KvError};
 use serde::{Deserialize, Serialize};
 use ticket::control::{ControlError, decode};
 use ticket::id::BuildId;
 use ticket::money::Fen;
-use ticket::sign::{Signature, SigningKey, VerifyingKey};
 use world::UnixMs;
 
-use super::settings::Backend;
-use crate::books::purse::wire::put_text;
+pub use self::terms::{Rider, SignedTerms, Terms, last_open};
 
 pub const MANDATE_PREFIX: &str = "hongbao/payout/";
-const DOMAIN: &str = "hongbao/payout-terms";
 
 pub fn mandate_key(build: BuildId) -> String {
     format!("{MANDATE_PREFIX}{build}")
-}
-
-/// The conditions under which a build's winners are paid.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Terms {
-    pub build: BuildId,
-    /// The event's name, which the back end is told.
-    pub event: String,
-    pub backend: Backend,
-    /// Time until which unpaid money stays its user's.
-    pub deadline_ms: UnixMs,
-}
-
-impl Terms {
-    pub fn sign(self, key: &SigningKey) -> SignedTerms {
-        SignedTerms { signature: key.sign(DOMAIN, &self.signed_part()), terms: self }
-    }
-
-    fn signed_part(&self) -> Vec<u8> {
-        let mut bytes = Vec::new();
-        bytes.put_slice(&self.build.0);
-        bytes.put_u64(self.deadline_ms.0);
-        put_text(&mut bytes, self.backend.name());
-        bytes.put_slice(self.event.as_bytes());
-        bytes
-    }
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SignedTerms {
-    pub terms: Terms,
-    pub signature: Signature,
-}
-
-impl SignedTerms {
-    pub fn is_signed_by(&self, key: &VerifyingKey) -> bool {
-        key.verify(DOMAIN, &self.terms.signed_part(), &self.signature).is_ok()
-    }
 }
 
 /// The commands that a grant allows.
@@ -71,6 +32,12 @@ pub enum Scope {
     /// Concluding orders from a file.
     Import,
     Lapse,
+    /// Replacing orders that the back end does not take by smaller ones.
+    Close,
+    /// Putting revised terms in force.
+    Revise,
+    /// Restoring purses after a restore. It includes `Release`.
+    CatchUp,
 }
 
 /// One treasurer's approved right to change purses from his or her own machine.

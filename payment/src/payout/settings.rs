@@ -12,7 +12,10 @@ use std::fmt;
 use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
+use ticket::digest::Digest;
 use ticket::money::Fen;
+use world::UnixMs;
+use world::net::{Proxy, WebUrl};
 
 use self::alipay::AlipaySettings;
 pub(crate) use self::limits::without_unpayable_rest;
@@ -21,6 +24,8 @@ use self::wechat::WechatSettings;
 
 const DEADLINE_DAYS_DEFAULT: u32 = 14;
 const RATE_MAX: u32 = 100_000;
+/// Digits of the digest that stands for the query of a wallet's URL.
+const QUERY_DIGITS: usize = 12;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -58,6 +63,11 @@ impl Backend {
             Backend::Alipay | Backend::Wechat => 28,
         }
     }
+
+    /// Returns the last midnight in China that can be the deadline of payouts that begin at `begin`.
+    pub fn latest_deadline(self, begin: UnixMs) -> UnixMs {
+        next_midnight(begin).plus(DAY * (self.deadline_days_max() - 1))
+    }
 }
 
 impl fmt::Display for Backend {
@@ -73,6 +83,9 @@ pub struct Settings {
     /// The wallet's URL, or the provider's scheme and host.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub url: Option<String>,
+    /// The HTTP proxy through which payers reach that URL.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub proxy: Option<String>,
     /// File with the CA that signed the back end's certificate. The machine's own CAs by default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ca_file: Option<PathBuf>,
@@ -104,6 +117,7 @@ impl Settings {
         Settings {
             backend,
             url: None,
+            proxy: None,
             ca_file: None,
             secret_file: None,
             rate: None,
@@ -133,6 +147,21 @@ impl Settings {
         }
     }
 
+    /// Returns the name of the party that remembers the orders' ids: a wallet's address, or a merchant. Terms
+    /// are signed with it, so its form must not change. Keys are no part of it, because they are renewed.
+    pub fn identity(&self) -> Option<String> {
+        match self.backend {
+            Backend::File => None,
+            Backend::Wallet => self.url.as_ref()?.parse().ok().as_ref().map(wallet_identity),
+            Backend::Alipay => {
+                self.alipay.as_ref().map(|own| format!("app {}, product {}", own.app_id, own.product.code()))
+            }
+            Backend::Wechat => {
+                self.wechat.as_ref().map(|own| format!("merchant {}, app {}", own.merchant_id, own.app_id))
+            }
+        }
+    }
+
     pub fn deadline_days(&self) -> u32 {
         self.deadline_days.unwrap_or(DEADLINE_DAYS_DEFAULT)
     }
@@ -148,6 +177,7 @@ impl Settings {
     /// Checks every value. The error names the key and the fix.
     pub fn validate(&self) -> Result<(), String> {
         self.check_backend()?;
+        self.check_proxy()?;
         self.check_limits()?;
         let days_max = self.backend.deadline_days_max();
         let days = self.deadline_days();
@@ -177,10 +207,22 @@ impl Settings {
             }
         }
         if let Some(url) = &self.url {
-            url.parse::<world::net::WebUrl>().map_err(|error| format!("payout.url = {url:?}: {error}"))?;
+            url.parse::<WebUrl>().map_err(|error| format!("payout.url = {url:?}: {error}"))?;
         }
         self.alipay.iter().try_for_each(|alipay| alipay.validate(&self.limits()))?;
         self.wechat.iter().try_for_each(|wechat| wechat.validate(&self.limits()))
+    }
+
+    fn check_proxy(&self) -> Result<(), String> {
+        let Some(proxy) = &self.proxy else { return Ok(()) };
+        proxy.parse::<Proxy>().map_err(|error| format!("payout.proxy: {error}"))?;
+        let url = self.url.as_ref().and_then(|url| url.parse::<WebUrl>().ok());
+        if !url.is_some_and(|url| url.is_encrypted()) {
+            return Err(
+                "payout.proxy: it needs a payout.url with https: change that, or delete it".to_owned()
+            );
+        }
+        Ok(())
     }
 
     fn check_limits(&self) -> Result<(), String> {
@@ -200,5 +242,45 @@ impl Settings {
             }
         }
         Ok(())
+    }
+}
+
+/// Returns the identity of the wallet at a URL. A query may hold a secret, so only its digest is shown.
+pub fn wallet_identity(url: &WebUrl) -> String {
+    let origin = url.origin();
+    let Some((path, query)) = url.target().split_once('?') else {
+        return format!("{origin}{}", url.target());
+    };
+    let digest = Digest::of(query.as_bytes()).to_string();
+    format!("{origin}{path}?{}", &digest[..QUERY_DIGITS])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn wallet(url: &str) -> Settings {
+        Settings {
+            url: Some(url.to_owned()),
+            secret_file: Some("secret".into()),
+            ..Settings::new(Backend::Wallet)
+        }
+    }
+
+    #[test]
+    fn a_wallets_identity_is_its_address_however_that_is_written() {
+        let identity = |url: &str| wallet(url).identity().expect("an identity");
+        assert_eq!(identity("https://Wallet.example/pay"), "https://wallet.example:443/pay");
+        assert_eq!(identity("https://wallet.example:443/pay"), "https://wallet.example:443/pay");
+        assert_ne!(identity("https://wallet.example/?shop=1"), identity("https://wallet.example/?shop=2"));
+        assert!(!identity("https://wallet.example/?key=sesame").contains("sesame"));
+    }
+
+    #[test]
+    fn a_proxy_carries_only_https() {
+        let through =
+            |url: &str| Settings { proxy: Some("http://proxy.example:3128".to_owned()), ..wallet(url) };
+        assert_eq!(through("https://wallet.example/").validate(), Ok(()));
+        assert!(through("http://localhost/").validate().unwrap_err().starts_with("payout.proxy"));
     }
 }

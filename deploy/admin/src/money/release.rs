@@ -8,8 +8,10 @@
 //! lasts, that needs no new approval.
 
 mod collector;
+pub mod coverage;
 mod ending;
 mod follow_loop;
+mod revision;
 mod terms;
 
 use std::sync::Arc;
@@ -36,8 +38,10 @@ use world::{Clock, UnixMs};
 use self::collector::Collector;
 pub use self::ending::{ApprovedLimits, Ending, Followed};
 use self::follow_loop::FollowLoop;
+pub use self::revision::{Revision, RevisionPlan};
 pub use self::terms::FORMAT as TERMS_FORMAT;
-use self::terms::{RequestedTerms, TermsFile};
+pub(crate) use self::terms::TermsFile;
+use self::terms::{Outset, RequestedTerms};
 use crate::connection::Connected;
 use crate::error::{Context, ErrorKind, OpError, Result};
 use crate::event::distribute::BuildDir;
@@ -122,6 +126,10 @@ impl Treasury {
         &self.money
     }
 
+    pub fn build(&self) -> &BuildDir {
+        &self.build
+    }
+
     fn kv(&self) -> &dyn Kv {
         &*self.money.sources().kv
     }
@@ -134,16 +142,25 @@ impl Treasury {
     /// Returns the build's terms; `None` before its first release. Fails if the build directory, the cluster
     /// and `cluster.toml` disagree about them.
     pub async fn terms_in_force(&self, connected: &Connected) -> Result<Option<SignedTerms>> {
-        let mandate =
-            mandate::read(self.kv(), self.build.manifest.build).await.map_err(|error| match error {
-                MandateError::Kv(error) => error.into(),
-                MandateError::Unreadable(error) => OpError::from_cause(ErrorKind::Unverified, error),
-            })?;
-        let in_force = self.terms.in_force(mandate.map(|mandate| mandate.signed))?;
+        let in_force = self.newest_terms(&[]).await?;
         if let Some((signed, settings)) = in_force.as_ref().zip(connected.cluster.payout.as_ref()) {
             terms::check_backend(&signed.terms, settings.backend)?;
         }
         Ok(in_force)
+    }
+
+    /// Returns the latest revision of the terms in the cluster, this directory and `others`. Pins nothing.
+    pub(crate) async fn newest_terms(&self, others: &[BuildDir]) -> Result<Option<SignedTerms>> {
+        let own = self.terms.in_force(self.terms_in_cluster().await?)?;
+        others.iter().try_fold(own, |newest, other| TermsFile::of(other).in_force(newest))
+    }
+
+    async fn terms_in_cluster(&self) -> Result<Option<SignedTerms>> {
+        match mandate::read(self.kv(), self.build.manifest.build).await {
+            Ok(mandate) => Ok(mandate.map(|mandate| mandate.signed)),
+            Err(MandateError::Kv(error)) => Err(error.into()),
+            Err(MandateError::Unreadable(error)) => Err(OpError::from_cause(ErrorKind::Unverified, error)),
+        }
     }
 
     /// Returns the terms under which [`Treasury::release`] would release. Changes nothing.
@@ -192,7 +209,7 @@ impl Treasury {
             // Forged rows may name any amount.
             let opened = Fen::new(totals.credited_fen.saturating_add(totals.pending_fen));
             let ceiling = opened.min(self.build.manifest.amount_fen);
-            let mut releaser = Releaser::new(&self.build.manifest, self.key()?, ceiling);
+            let mut releaser = self.releaser(ceiling)?;
             // Past the gate, these packets are accepted.
             if report.mismatches.contains_key(&FindingKind::OverLimit) {
                 releaser = releaser.ignoring_limits();
@@ -236,11 +253,11 @@ impl Treasury {
             let limits = self.plan_follow(connected, options).await?;
             let ApprovedLimits { terms, ceiling, until, accept } = limits.clone();
             let sources = self.money.sources();
-            let releaser = Releaser::new(&self.build.manifest, self.key()?, ceiling);
+            let releaser = self.releaser(ceiling)?;
             let follower = Follower::open(sources.clone(), releaser, &accept);
             let follower = follower.context(ErrorKind::Unverified, "reading the build")?;
             let collector = Collector::open(connected, self.kv(), &self.build)?;
-            let accept = accept.iter().map(ToString::to_string).collect();
+            let accept = gate::findings_to_follow(&accept, ceiling);
             let request = Request { terms, ceiling, until: Some(until), accept };
             self.obtain_grant(connected, request, &options.reason).await?;
 
@@ -264,6 +281,10 @@ impl Treasury {
             self.finish(connected, end).await;
             followed
         })
+    }
+
+    fn releaser(&self, ceiling: Fen) -> Result<Releaser> {
+        Ok(Releaser::new(&self.build.manifest, self.key()?, ceiling).keeping(self.build.payout_log()))
     }
 
     fn ceiling(&self, requested: Option<Fen>) -> Result<Fen> {
@@ -302,7 +323,7 @@ impl Treasury {
         UserIds::of(self.kv(), &json!(finding)).await.unwrap_or_default()
     }
 
-    fn key(&self) -> Result<SigningKey> {
+    pub(crate) fn key(&self) -> Result<SigningKey> {
         let path = self.build.path.join("keys/sign.key");
         let key =
             SigningKey::load(&*self.build.disk, &path).context(ErrorKind::Denied, "reading sign.key")?;
@@ -316,7 +337,10 @@ impl Treasury {
     async fn choose_terms(&self, connected: &Connected, requested: RequestedTerms) -> Result<Terms> {
         let settings = settings(connected)?;
         let Some(signed) = self.terms_in_force(connected).await? else {
-            return self.terms.first(settings, requested, self.now());
+            let now = self.now();
+            let last_open = coverage::last_open(self.kv(), self.build.manifest.build, now).await?;
+            let is_upgraded = store::is_upgraded(self.kv()).await?;
+            return self.terms.first(settings, requested, Outset { now, last_open, is_upgraded });
         };
         self.terms.check(&signed.terms, settings, requested)?;
         Ok(signed.terms)
@@ -344,10 +368,14 @@ impl Treasury {
 
 /// Returns the totals of a build's purses.
 pub async fn sums(money: &Money, build: BuildId) -> Result<Sums> {
-    store::sums(&*money.sources().kv, build).await.map_err(|error| match error {
+    store::sums(&*money.sources().kv, build).await.map_err(store_error)
+}
+
+fn store_error(error: StoreError) -> OpError {
+    match error {
         StoreError::Kv(error) => error.into(),
         StoreError::Unreadable(_) => OpError::from_cause(ErrorKind::Unverified, error),
-    })
+    }
 }
 
 /// Returns the table `[payout]` of the cluster's file.

@@ -8,7 +8,7 @@ mod payouts;
 mod provider_statement;
 mod reconcile;
 mod statement;
-mod time;
+pub(super) mod time;
 
 use std::path::{Path, PathBuf};
 
@@ -80,6 +80,9 @@ pub enum RefundCommand {
         consent: Consent,
         #[command(flatten)]
         why: Why,
+        /// Show what would be refunded, and change nothing
+        #[arg(long)]
+        dry_run: bool,
     },
     /// Show how much of each sponsor's money was credited and refunded
     Show {
@@ -97,8 +100,8 @@ pub enum RefundCommand {
 
 /// Runs `refund`. Exits with 7 if it is too early for a refund.
 pub async fn refund(command: RefundCommand, format: Format) -> Result<()> {
-    let (place, consent, why) = match command {
-        RefundCommand::Run { place, consent, why } => (place, consent, why),
+    let (place, consent, why, dry_run) = match command {
+        RefundCommand::Run { place, consent, why, dry_run } => (place, consent, why, dry_run),
         RefundCommand::Show { target, build, archive } => {
             let statement = match archive.as_deref().zip(build.as_deref()) {
                 Some((file, dir)) => SponsorStatement::of_archive(file, dir).await?,
@@ -110,6 +113,9 @@ pub async fn refund(command: RefundCommand, format: Format) -> Result<()> {
     let (connected, build) = place.open()?;
     let money = Money::connect(&connected, &build).await?;
     let connected = why.give(connected);
+    if !dry_run {
+        super::catch_up::if_behind(&connected, &build).await?;
+    }
     let event = money.active_event().await?;
     check_refund_is_due(&event, connected.event().await?.now_ms)?;
     let preview = async {
@@ -126,6 +132,15 @@ pub async fn refund(command: RefundCommand, format: Format) -> Result<()> {
             event.state.name()
         ))
     };
+    if dry_run {
+        let named = Consent { yes: true, ..consent };
+        named.check(&event.event, Some(&build.manifest.event), async { Ok(String::new()) }).await?;
+        let planned = money.plan_refund().await?;
+        let found = json!({ "dry_run": true, "refunded_fen": planned.unwrap_or_default(), "already_refunded": planned.is_none() });
+        let preview: Result<String> = preview.await;
+        let text = format!("dry run: {}", preview?);
+        return print(format, &found, |_| text);
+    }
     consent.check(&event.event, Some(&build.manifest.event), preview).await?;
     let RefundOutcome { refunded_fen, was_refunded, statement } = money.refund_and_record(&connected).await?;
     let statement = SponsorStatement::with_accounts(statement, &build.manifest);

@@ -65,6 +65,10 @@ pub enum PlanCommand {
     /// Sponsors may join, leave or change their amounts; slots may be added, dropped or given other shares. Only
     /// what changes is minted. The event stays as it is until `deploy amend`.
     Amend(super::amend::PlanArgs),
+    /// Rebuild the lost directory of an amended event
+    ///
+    /// --build names a backup of the original, or of any amendment. The nodes provide the rest.
+    Recover(super::amend::recover::RecoverArgs),
     /// Show what an amendment changes, by sponsor and slot
     Diff {
         /// Directory that `plan amend` created. With a second one: the earlier edition
@@ -149,6 +153,7 @@ pub async fn run(command: PlanCommand, format: Format) -> Result<()> {
             print(format, &build(&options)?, show_build)
         }
         PlanCommand::Amend(args) => Box::pin(super::amend::plan(args, format)).await,
+        PlanCommand::Recover(args) => Box::pin(super::amend::recover::run(args, format)).await,
         PlanCommand::Diff { dir, later: None } => super::amend::diff(None, &dir, format),
         PlanCommand::Diff { dir, later: Some(later) } => super::amend::diff(Some(&dir), &later, format),
         PlanCommand::Verify { dir, full, jobs } => {
@@ -168,12 +173,16 @@ fn check(inputs: &Inputs, backend: &BackendArgs, format: Format) -> Result<()> {
     let plan = loaded.map_err(|error| OpError::from_cause(ErrorKind::Invalid, error))?;
     let summary = plan.summary();
     let smallest: Vec<_> = plan.budget.batches.iter().map(|batch| (batch.id, batch.min)).collect();
-    let below = paying::below_minimum(&smallest, &backend.settings()?);
+    let backends = backend.settings()?;
+    let below = paying::below_minimum(&smallest, &backends);
+    let too_long = paying::too_long(&plan, &backends);
     let mut checked = json!(summary);
     checked["below_minimum"] = json!(below);
+    checked["too_long"] = json!(too_long);
     print(format, &checked, |_| {
         let mut text = show_check(&summary);
         text.extend(below.iter().map(paying::BelowMinimum::warning));
+        text.extend(too_long.iter().map(|warning| format!("\nwarning: {warning}")));
         text + &paying::too_many_packets(summary.packets.min(plan.script.event.packets_per_user_max.into()))
     })
 }

@@ -9,12 +9,14 @@ use std::sync::Arc;
 
 use access::records::{self, Update, Versioned};
 use admin::error::{ErrorKind, OpError, Result};
-use admin::money::payout::PayoutRequest;
+use admin::money::payout::{PayoutRequest, PayoutStep};
+use admin::money::restored::check_caught_up;
 use admin::security::journal;
 use futures_util::future::BoxFuture;
 use kvsvr::api::Kv;
-use payment::payout::mandate::{Mandate, mandate_key};
+use payment::payout::mandate::{Mandate, last_open, mandate_key};
 use payment::payout::settings::Backend;
+use payment::payout::store;
 use ticket::edition::Edition;
 use ticket::id::BuildId;
 use world::UnixMs;
@@ -32,6 +34,9 @@ const ATTEMPTS_MAX: u32 = 8;
 pub(crate) trait PayoutFacts: Send + Sync {
     /// Returns the back end in `cluster.toml`.
     fn backend(&self) -> Option<Backend>;
+
+    /// Returns the identity of that back end.
+    fn identity(&self) -> Option<String>;
 
     fn build(&self, edition: Edition) -> Result<Build>;
 
@@ -111,7 +116,14 @@ impl Mandates {
         asker: Asker<'_>,
         now: UnixMs,
     ) -> Result<Plan> {
-        let effect = self.decide(request, asker, seen.as_ref().map(|seen| &seen.record), now).await?;
+        let mandate = seen.as_ref().map(|seen| &seen.record);
+        if !is_allowed_while_behind(&request.step, mandate) {
+            check_caught_up(&*self.kv, request.build).await?;
+        }
+        if needs_upgrade(&request.step) && !store::is_upgraded(&*self.kv).await? {
+            return Err(OpError::new(ErrorKind::Refused, store::NOT_UPGRADED));
+        }
+        let effect = self.decide(request, asker, mandate, now).await?;
         if seen.is_none() {
             self.check_may_begin(request.build).await?;
         }
@@ -125,9 +137,21 @@ impl Mandates {
         mandate: Option<&Mandate>,
         now: UnixMs,
     ) -> Result<Effect> {
-        let edition = records::edition_of(&*self.kv, request.build).await?;
+        let event = records::event_of(&*self.kv, request.build).await?.map(|event| event.record);
+        let is_restored = payment::restored::read(&*self.kv, request.build).await?.is_some();
+        let edition = event.as_ref().map_or(Edition::from(request.build), |event| event.edition());
         let build = || self.facts.build(edition);
-        let case = Case { request, asker, mandate, backend: self.facts.backend(), build: &build, now };
+        let case = Case {
+            request,
+            asker,
+            mandate,
+            backend: self.facts.backend(),
+            identity: self.facts.identity(),
+            last_open: event.and_then(|event| last_open(&event, now)),
+            is_restored,
+            build: &build,
+            now,
+        };
         match case.decide()? {
             Some(change) => Ok(Effect::Change(change)),
             None => Ok(Effect::None(case.mandate()?.clone())),
@@ -140,6 +164,29 @@ impl Mandates {
             format!("build {build} was never activated in this cluster: pass the directory of one that was")
         })?;
         PURSES.check(&*self.kv, &self.facts.ask_voters().await, "payouts").await
+    }
+}
+
+/// Returns true if a restored cluster takes a step before it has caught up. To catch up, it may need a wallet's
+/// new address.
+fn is_allowed_while_behind(step: &PayoutStep, mandate: Option<&Mandate>) -> bool {
+    match step {
+        PayoutStep::CatchUp { .. } | PayoutStep::Adopt(_) | PayoutStep::Finish { .. } | PayoutStep::Pause => {
+            true
+        }
+        PayoutStep::Revise(terms) => {
+            mandate.is_some_and(|mandate| mandate.terms().deadline_ms == terms.deadline_ms)
+        }
+        _ => false,
+    }
+}
+
+/// Returns true if release 0.2.0 could not read the mandate after a step.
+fn needs_upgrade(step: &PayoutStep) -> bool {
+    match step {
+        PayoutStep::Release { terms, .. } => terms.terms.rider.is_some(),
+        PayoutStep::CatchUp { .. } | PayoutStep::Reduce { .. } | PayoutStep::Revise(_) => true,
+        _ => false,
     }
 }
 

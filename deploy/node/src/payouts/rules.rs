@@ -2,27 +2,35 @@
 //!
 //! ```text
 //!   step      needs                                                   the mandate gets
-//!   release   signed terms, the same as before; ceiling <= budget     a grant; the higher ceiling
+//!   release   signed terms, the same or revised; ceiling <= budget    a grant; the higher ceiling
+//!   catch up  the same, in a restored cluster                         the same, and a pause
 //!   export    the back end `file`, or a deadline that is over;        a grant
 //!             no pause
 //!   import    the back end `file`, or a deadline that is over         a grant
-//!   lapse     a deadline that is over                                 a grant
+//!   reduce                                                            a grant
+//!   close     a deadline that is over                                 a grant
+//!   lapse     a deadline that is over; no packet can be opened        a grant
+//!   revise    a revision of the terms                                 a grant
+//!   adopt     that grant, and finance's signature                     the terms
 //!   finish                                                            loses the grant, if the work is done
 //!   pause                                                             a pause
 //!   resume                                                            loses its pause
 //! ```
-//! Invariants: terms never change, and the ceiling never falls. Every change that allows more has a sentence,
+//! Invariants: neither the deadline nor the ceiling ever falls. Every change that allows more has a sentence,
 //! which names all that it allows. Treasurers pay or lapse nothing while a payer may still send it.
+
+mod terms;
 
 use std::time::Duration;
 
-use admin::error::{Context, ErrorKind, Result};
-use admin::money::payout::{CLOCK_MARGIN, PayoutRequest, PayoutStep};
+use admin::error::{Context, ErrorKind, OpError, Result};
+use admin::money::payout::{CLOCK_MARGIN, Payments, PayoutRequest, PayoutStep};
+use admin::money::release::coverage;
 use admin::security::journal::Outcome;
 use admin::text::{local_time, rfc3339};
 use payment::payout::mandate::{Grant, Mandate, Pause, Scope, SignedTerms, Terms};
 use payment::payout::settings::{Backend, DAY};
-use ticket::control::FORMAT;
+use ticket::digest::Digest;
 use ticket::money::Fen;
 use ticket::sign::VerifyingKey;
 use world::UnixMs;
@@ -68,6 +76,12 @@ pub(super) struct Case<'a> {
     pub mandate: Option<&'a Mandate>,
     /// The back end in `cluster.toml`.
     pub backend: Option<Backend>,
+    /// The identity of that back end.
+    pub identity: Option<String>,
+    /// The last moment at which a packet of the build can be opened, unless it has passed.
+    pub last_open: Option<UnixMs>,
+    /// True if the build was restored from a snapshot.
+    pub is_restored: bool,
     /// Reads the build. A pause never calls it, and so works on a node that cannot.
     pub build: &'a dyn Fn() -> Result<Build>,
     pub now: UnixMs,
@@ -80,22 +94,43 @@ impl Case<'_> {
             PayoutStep::Release { terms, ceiling, until_ms, accept } => {
                 self.release(terms, *ceiling, *until_ms, accept)
             }
-            PayoutStep::Export(payments) => {
-                self.check_not_paused()?;
-                self.check_no_payer_sends("be exported")?;
-                self.one_run(Scope::Export, &format!("export {payments} as a file to be paid"))
+            PayoutStep::CatchUp { terms, ceiling, what } => self.catch_up(terms, *ceiling, what),
+            PayoutStep::Export(payments) => self.export(&format!("export {payments} as a file to be paid")),
+            PayoutStep::ExportAgain { new, repeated } => self.export(&format!(
+                "export {new} as a file to be paid, and REPEAT {repeated} of earlier exports, which a bank may pay \
+                 a second time"
+            )),
+            PayoutStep::Import { file, paid, refused } => self.import(*file, *paid, *refused, ""),
+            PayoutStep::Correct { file, paid, refused, returned, paid_after_all } => {
+                let corrections = format!(
+                    "; this changes earlier results: {returned} came back and are owed again, and \
+                     {paid_after_all} were paid after all"
+                );
+                self.import(*file, *paid, *refused, &corrections)
             }
-            PayoutStep::Import { file, paid, refused } => {
-                self.check_no_payer_sends("be imported")?;
+            PayoutStep::Reduce { orders, maximum } => {
+                let what = format!(
+                    "close the orders of {orders} that the back end does not take, and pay them in orders of at \
+                     most {maximum} yuan"
+                );
+                self.one_run(Scope::Close, &what)
+            }
+            PayoutStep::Close(orders) => {
+                self.check_deadline_is_over("be closed")?;
                 let what =
-                    format!("book {paid} as paid and {refused} as refused, from the file with digest {file}");
+                    format!("close the orders of {orders} that the back end never took, so that they are owed again");
                 self.one_run(Scope::Import, &what)
             }
             PayoutStep::Lapse(payments) => {
                 self.check_deadline_is_over("lapse")?;
+                coverage::check_may_lapse(self.last_open, &self.timezone())?;
                 let what = format!("return the unpaid {payments} to the sponsors");
                 self.one_run(Scope::Lapse, &what)
             }
+            PayoutStep::Revise(terms) => self.revise(terms),
+            PayoutStep::Adopt(signed) => self.adopt(signed),
+            // That grant holds up other treasurers, so it ends after a failure too.
+            PayoutStep::Finish { scope: Scope::Revise, .. } => self.end_grant(Scope::Revise),
             PayoutStep::Finish { scope, end } if end.outcome == Outcome::Done => self.end_grant(*scope),
             // The grant stays, so that the command can be repeated.
             PayoutStep::Finish { .. } => self.mandate().map(|_| None),
@@ -119,69 +154,67 @@ impl Case<'_> {
         findings: &[String],
     ) -> Result<Option<Change>> {
         let build = (self.build)()?;
-        self.check_terms(signed, &build)?;
-        ErrorKind::Invalid.unless(ceiling <= build.budget, || {
-            format!("the ceiling of {ceiling} yuan exceeds the budget of {} yuan: lower it", build.budget)
-        })?;
+        let before = self.with_terms(signed, &build)?;
+        if self.mandate.is_none() {
+            self.check_first_terms(&signed.terms, &build)?;
+        }
+        let limits = describe_limits(&signed.terms, ceiling, &build)?;
         until.map_or(Ok(()), |until| self.check_ahead("the end", until, GRANT_DAYS_MAX, &build))?;
 
         let time = |at| local_time(at, &build.timezone);
-        let Terms { backend, deadline_ms, .. } = signed.terms;
-        let deadline = time(deadline_ms);
         let during = until.map_or("once".to_owned(), |until| format!("until {}", time(until)));
-        let mut what = format!(
-            "credit pending packets and release credits {during}, up to {ceiling} yuan in all, to be paid \
-             through {backend} by the deadline {deadline}"
-        );
+        let mut what = format!("credit pending packets and release credits {during}, {limits}");
         if !findings.is_empty() {
             what.push_str(&format!(", in spite of these findings: {}", findings.join(", ")));
         }
-
-        let first = || Mandate {
-            format: FORMAT,
-            signed: signed.clone(),
-            ceiling: Fen::ZERO,
-            paused: None,
-            grants: Vec::new(),
-        };
-        let before = self.mandate.cloned().unwrap_or_else(first);
         let until = until.unwrap_or(self.now.plus(ONE_RUN_FOR));
-        let Some(mut change) = self.grant(&before, Scope::Release, until, &what) else { return Ok(None) };
-        if self.mandate.is_none() {
-            change.notes.push(format!("terms: none -> through {backend}, deadline {deadline}"));
-        }
-        if before.ceiling < ceiling {
-            change.next.ceiling = ceiling;
-            change.notes.push(format!("ceiling: {} -> {ceiling} yuan", before.ceiling));
-        }
-        Ok(Some(change))
+        let change = self.grant(&before, Scope::Release, until, &what);
+        Ok(change.map(|change| self.with_ceiling(change, ceiling, &build)))
     }
 
-    fn check_terms(&self, signed: &SignedTerms, build: &Build) -> Result<()> {
-        let terms = &signed.terms;
-        let id = self.request.build;
-        let is_genuine =
-            terms.build == id && terms.event == build.event && signed.is_signed_by(&build.signer);
-        ErrorKind::Unverified.unless(is_genuine, || {
-            format!("finance has not signed these terms for build {id}: use the directory that was activated")
+    /// Grants a release that may begin after its deadline, because the snapshot lacks the mandate.
+    fn catch_up(&self, signed: &SignedTerms, ceiling: Fen, what: &str) -> Result<Option<Change>> {
+        ErrorKind::Refused.unless(self.is_restored, || {
+            format!(
+                "build {} was not restored from a snapshot, so it has nothing to catch up",
+                self.request.build
+            )
         })?;
-        if let Some(known) = self.mandate.map(Mandate::terms) {
-            ErrorKind::Refused.unless(known == terms, || {
-                let deadline = local_time(known.deadline_ms, &build.timezone);
-                let backend = known.backend;
-                format!("build {id} is paid through {backend} by {deadline}, and these terms cannot change")
-            })?;
+        let build = (self.build)()?;
+        let mut before = self.with_terms(signed, &build)?;
+        before.paused.get_or_insert_with(|| pause_by_restore("catching up after a restore", self.now));
+        let limits = describe_limits(&signed.terms, ceiling, &build)?;
+        let what = format!("catch up after a restore: {what}, {limits}");
+        let change = self.grant(&before, Scope::CatchUp, self.now.plus(ONE_RUN_FOR), &what);
+        Ok(change.map(|change| self.with_ceiling(change, ceiling, &build)))
+    }
+
+    /// Raises the ceiling of a change, and notes its new terms and ceiling.
+    fn with_ceiling(&self, mut change: Change, ceiling: Fen, build: &Build) -> Change {
+        let note = self.note_on_terms(change.next.terms(), build);
+        change.notes.extend(note);
+        if ceiling > change.next.ceiling {
+            change.notes.push(format!("ceiling: {} -> {ceiling} yuan", change.next.ceiling));
+            change.next.ceiling = ceiling;
         }
-        let backend = terms.backend;
-        ErrorKind::Refused.unless(self.backend == Some(backend), || {
-            let own = self.backend.map_or("no back end", Backend::name);
-            let fix = "set it in [payout] on every node, and restart them";
-            format!("the terms name the back end {backend}, but this node's cluster.toml names {own}: {fix}")
-        })?;
-        match self.mandate {
-            Some(_) => Ok(()),
-            None => self.check_ahead("the deadline", terms.deadline_ms, backend.deadline_days_max(), build),
-        }
+        change
+    }
+
+    fn export(&self, what: &str) -> Result<Option<Change>> {
+        self.check_not_paused()?;
+        self.check_no_payer_sends("be exported")?;
+        self.one_run(Scope::Export, what)
+    }
+
+    fn import(&self, file: Digest, paid: Payments, refused: Payments, more: &str) -> Result<Option<Change>> {
+        self.check_no_payer_sends("be imported")?;
+        let what =
+            format!("book {paid} as paid and {refused} as refused, from the file with digest {file}{more}");
+        self.one_run(Scope::Import, &what)
+    }
+
+    fn timezone(&self) -> String {
+        (self.build)().map(|build| build.timezone).unwrap_or_default()
     }
 
     /// Checks that a time lies in the future, and at the latest on the day after `days_max` days.
@@ -211,13 +244,13 @@ impl Case<'_> {
 
     fn check_deadline_is_over(&self, verb: &str) -> Result<()> {
         let Terms { build, backend, deadline_ms, .. } = self.mandate()?.terms();
+        self.check_no_grant(|grant| grant.scope == Scope::Revise)?;
         let over = deadline_ms.plus(CLOCK_MARGIN);
         ErrorKind::Refused.unless(over <= self.now, || {
-            let timezone = (self.build)().map(|build| build.timezone).unwrap_or_default();
             format!(
                 "no payment of build {build} can {verb} before its deadline, because it may still be made \
                  through {backend}: repeat the command after {}",
-                local_time(over, &timezone)
+                local_time(over, &self.timezone())
             )
         })
     }
@@ -226,27 +259,53 @@ impl Case<'_> {
         Ok(self.grant(self.mandate()?, scope, self.now.plus(ONE_RUN_FOR), what))
     }
 
-    /// Gives the asker a grant, in place of any other of this scope. `None` if the same grant still lasts.
+    /// Gives the asker a grant, in place of any other of this scope. `None` if nothing would change.
     fn grant(&self, mandate: &Mandate, scope: Scope, until: UnixMs, what: &str) -> Option<Change> {
-        let Asker { name, certified } = self.asker;
-        let Terms { event, build, .. } = mandate.terms();
-        let certificate =
-            if certified == name { String::new() } else { format!(" (certificate {certified})") };
-        let deed = format!("in event {event} (build {build}), let {name}{certificate} {what}");
+        let deed = self.deed(mandate.terms(), what);
         let mut next = mandate.clone();
         next.grants.retain(|grant| self.now < grant.until_ms);
-        if next.grants.iter().any(|grant| self.is_askers(grant, scope) && grant.deed == deed) {
+        if self.mandate == Some(mandate) && self.holds(scope, &deed) {
             return None;
         }
         next.grants.retain(|grant| !self.is_askers(grant, scope));
         next.grants.push(Grant {
-            treasurer: certified.to_owned(),
+            treasurer: self.asker.certified.to_owned(),
             scope,
             until_ms: until,
             deed: deed.clone(),
         });
         let notes = vec![format!("granted until {}: {deed}", rfc3339(until))];
         Some(Change { next, sentence: Some(deed), notes })
+    }
+
+    fn deed(&self, Terms { event, build, .. }: &Terms, what: &str) -> String {
+        let Asker { name, certified } = self.asker;
+        let certificate =
+            if certified == name { String::new() } else { format!(" (certificate {certified})") };
+        format!("in event {event} (build {build}), let {name}{certificate} {what}")
+    }
+
+    fn lasting_grants(&self) -> Vec<&Grant> {
+        let grants = self.mandate.into_iter().flat_map(|mandate| &mandate.grants);
+        grants.filter(|grant| self.now < grant.until_ms).collect()
+    }
+
+    fn holds(&self, scope: Scope, deed: &str) -> bool {
+        self.lasting_grants().into_iter().any(|grant| self.is_askers(grant, scope) && grant.deed == deed)
+    }
+
+    /// Refuses a step while a grant lasts that it must not overlap.
+    fn check_no_grant(&self, conflicts: impl Fn(&Grant) -> bool) -> Result<()> {
+        let Some(grant) = self.lasting_grants().into_iter().find(|grant| conflicts(grant)) else {
+            return Ok(());
+        };
+        let message = format!(
+            "another step is not finished ({}): have {} repeat its command, or wait until {}",
+            grant.deed,
+            grant.treasurer,
+            local_time(grant.until_ms, &self.timezone())
+        );
+        Err(OpError::new(ErrorKind::Refused, message))
     }
 
     fn is_askers(&self, grant: &Grant, scope: Scope) -> bool {
@@ -291,15 +350,34 @@ impl Case<'_> {
     }
 }
 
+/// Words the limits of a release. `Invalid` if the ceiling exceeds the budget.
+fn describe_limits(terms: &Terms, ceiling: Fen, build: &Build) -> Result<String> {
+    ErrorKind::Invalid.unless(ceiling <= build.budget, || {
+        format!("the ceiling of {ceiling} yuan exceeds the budget of {} yuan: lower it", build.budget)
+    })?;
+    let deadline = local_time(terms.deadline_ms, &build.timezone);
+    Ok(format!(
+        "up to {ceiling} yuan in all, to be paid through {} by the deadline {deadline}",
+        terms.account()
+    ))
+}
+
+fn pause_by_restore(reason: &str, now: UnixMs) -> Pause {
+    Pause { by: "restore".to_owned(), reason: reason.to_owned(), at_ms: now }
+}
+
 /// Returns a mandate as a restored cluster has it. The old cluster may still pay, and may have used the grants.
 pub(crate) fn restored(mandate: Mandate, reason: &str, now: UnixMs) -> Mandate {
-    let pause = Pause { by: "restore".to_owned(), reason: reason.to_owned(), at_ms: now };
-    Mandate { paused: Some(pause), grants: Vec::new(), ..mandate }
+    Mandate { paused: Some(pause_by_restore(reason, now)), grants: Vec::new(), ..mandate }
 }
 
 /// Returns the scopes in which the holder of a certificate may change the purses of a mandate's build now.
 pub(crate) fn granted(mandate: &Mandate, certified: &str, now: UnixMs) -> Vec<Scope> {
     let own = mandate.grants.iter().filter(|grant| grant.treasurer == certified && now < grant.until_ms);
     let is_paused = |scope: &Scope| *scope == Scope::Export && mandate.paused.is_some();
-    own.map(|grant| grant.scope).filter(|scope| !is_paused(scope)).collect()
+    let mut scopes: Vec<Scope> = own.map(|grant| grant.scope).filter(|scope| !is_paused(scope)).collect();
+    if scopes.contains(&Scope::CatchUp) {
+        scopes.push(Scope::Release);
+    }
+    scopes
 }

@@ -21,6 +21,7 @@ use crate::peers::upgraded::Answers;
 
 /// The only build that was activated.
 pub const BUILD: BuildId = BuildId([1; 16]);
+pub const IDENTITY: &str = "https://wallet.example:443/";
 pub const BUDGET: Fen = Fen::new(900);
 pub const DEADLINE: UnixMs = UnixMs(3 * 86_400_000);
 
@@ -29,7 +30,7 @@ pub fn finance() -> SigningKey {
 }
 
 pub fn terms(backend: Backend) -> Terms {
-    Terms { build: BUILD, event: "gala".to_owned(), backend, deadline_ms: DEADLINE }
+    Terms { build: BUILD, event: "gala".to_owned(), backend, deadline_ms: DEADLINE, rider: None }
 }
 
 /// Returns a release for one run.
@@ -47,6 +48,10 @@ struct Gala(Backend);
 impl PayoutFacts for Gala {
     fn backend(&self) -> Option<Backend> {
         Some(self.0)
+    }
+
+    fn identity(&self) -> Option<String> {
+        Some(IDENTITY.to_owned())
     }
 
     fn build(&self, _: Edition) -> Result<Build> {

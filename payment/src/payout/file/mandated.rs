@@ -140,7 +140,7 @@ impl<'a> MandatedPurses<'a> {
     }
 
     pub(super) fn is_genuine(&self, purse: &Purse) -> bool {
-        purse.release.build == self.terms().build && purse.release.is_signed_by(&self.key)
+        purse.release.build == self.terms().build && purse.is_signed_by(&self.key)
     }
 
     /// Returns true if the purse is genuine, and no payer has found that the back end disagrees with it.

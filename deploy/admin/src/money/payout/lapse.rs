@@ -4,26 +4,37 @@
 
 use payment::payout::file::{LapseOutlook, Tally};
 use payment::payout::mandate::Scope;
+use payment::payout::purse::Purse;
 
 use super::PayoutStep;
 use super::session::{PayoutSession, users};
 use crate::error::Result;
+use crate::money::release::coverage;
 
 impl PayoutSession<'_> {
-    /// Returns what would lapse. `Refused` before the deadline, and while payouts are paused.
+    /// Returns what would lapse. `Refused` before the deadline, while packets can be opened, and during a pause.
     pub async fn plan_lapse(&self) -> Result<LapseOutlook> {
-        self.purses.lapse_outlook().await.map_err(|error| self.failure(error).of_read())
+        let outlook = self.purses.lapse_outlook().await.map_err(|error| self.failure(error).of_read())?;
+        coverage::check_may_lapse(self.last_open, &self.build.manifest.timezone)?;
+        Ok(outlook)
     }
 
     /// Lets the planned money lapse, and returns what has: less, if purses have changed since. `Refused` until
     /// it is approved.
     pub async fn lapse(&self, plan: &LapseOutlook) -> Result<Tally> {
         if plan.due.count == 0 {
+            self.keep_images(&has_lapsed).await?;
             return Ok(Tally::default());
         }
         self.request(PayoutStep::Lapse(plan.due.into())).await?;
         let outcome = self.purses.lapse(plan.due).await.map_err(|error| self.failure(error));
         self.finish(Scope::Lapse, &outcome, |lapsed| vec![format!("lapsed: {}", users(*lapsed))]).await;
-        outcome
+        let lapsed = outcome?;
+        self.keep_images(&has_lapsed).await?;
+        Ok(lapsed)
     }
+}
+
+fn has_lapsed(purse: &Purse) -> bool {
+    !purse.lapsed.is_zero()
 }

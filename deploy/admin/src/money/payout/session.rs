@@ -8,6 +8,7 @@
 use kvsvr::api::KvError;
 use payment::payout::file::{FileError, MandatedPurses, Tally};
 use payment::payout::mandate::{MandateError, Scope, SignedTerms, Terms};
+use payment::payout::settings::Backend;
 use payment::payout::store::StoreError;
 use ticket::money::yuan;
 use world::UnixMs;
@@ -17,15 +18,17 @@ use crate::connection::Connected;
 use crate::error::{ErrorKind, OpError, Result};
 use crate::event::distribute::BuildDir;
 use crate::money::payout::{self, PayoutStep};
-use crate::money::release::Treasury;
+use crate::money::release::{TermsFile, Treasury, coverage};
 use crate::security::journal::End;
 use crate::text::local_time;
 
 /// A treasurer's checked access to the purses of one build, for one step.
 pub struct PayoutSession<'a> {
-    connected: &'a Connected,
+    pub(super) connected: &'a Connected,
     pub(super) build: &'a BuildDir,
     pub(super) purses: MandatedPurses<'a>,
+    /// The last moment at which a packet can be opened, unless it has passed.
+    pub(super) last_open: Option<UnixMs>,
     reason: &'a str,
 }
 
@@ -46,7 +49,8 @@ impl<'a> PayoutSession<'a> {
         let purses = purses.map_err(|error| failure(error, &build.manifest.timezone))?;
         let in_force = treasury.terms_in_force(connected).await?;
         check_terms(purses.terms(), in_force.as_ref())?;
-        Ok(PayoutSession { connected, build, purses, reason })
+        let last_open = coverage::last_open(kv, build.manifest.build, now).await?;
+        Ok(PayoutSession { connected, build, purses, last_open, reason })
     }
 
     /// Writes a time in the event's time zone.
@@ -54,8 +58,18 @@ impl<'a> PayoutSession<'a> {
         local_time(at, &self.build.manifest.timezone)
     }
 
+    /// Takes a step. If it relies on the deadline, the build directory notes that this is final.
     pub(super) async fn request(&self, step: PayoutStep) -> Result<()> {
-        payout::request(self.connected, self.build.manifest.build, step, self.reason).await.map(drop)
+        let relies_on_deadline = match step {
+            PayoutStep::Finish { .. } | PayoutStep::Reduce { .. } => false,
+            PayoutStep::Lapse(_) => true,
+            _ => self.purses.terms().backend != Backend::File,
+        };
+        let mandate = payout::request(self.connected, self.build.manifest.build, step, self.reason).await?;
+        if relies_on_deadline {
+            TermsFile::of(self.build).make_final(mandate.signed)?;
+        }
+        Ok(())
     }
 
     /// Records the outcome in the journal. A failure is only a warning, because the books are already written.
@@ -80,6 +94,11 @@ impl<'a> PayoutSession<'a> {
 fn check_terms(found: &Terms, in_force: Option<&SignedTerms>) -> Result<()> {
     if in_force.is_some_and(|signed| signed.terms == *found) {
         return Ok(());
+    }
+    if in_force.is_some_and(|signed| signed.terms.supersedes(found)) {
+        let message = "the build directory has newer payout terms than the cluster: repeat the last `hongbao \
+                       payout extend` or `payout readdress`; after a restore, run `hongbao money catch-up`";
+        return Err(OpError::new(ErrorKind::Refused, message));
     }
     let message = "the cluster's payout terms have changed; run `hongbao payout pause`, and read the journal";
     Err(OpError::new(ErrorKind::Unverified, message))

@@ -29,7 +29,7 @@ use crate::config::Node;
 use crate::connection::{Connected, REPORT_WITHIN};
 use crate::error::{Context, ErrorKind, OpError, Result};
 use crate::event::distribute::BuildDir;
-use crate::event::issues::Chunks;
+use crate::event::issues::{Chunks, running_processes};
 use crate::http::{HttpClient, admin_bytes};
 
 /// A process writes a chunk every second.
@@ -95,6 +95,13 @@ impl<'a> Collector<'a> {
             self.store(name, bytes).await?;
         }
         Ok(())
+    }
+
+    /// Returns the processes that run, and fetches all that is left of the others' journals.
+    pub async fn fetch_ended(&self) -> Result<BTreeSet<Owner>> {
+        let running = running_processes(self.connected).await;
+        self.fetch_listed().await?;
+        Ok(running)
     }
 
     async fn keep_issuers(&self) -> Result<Infallible> {

@@ -113,6 +113,9 @@ impl<'a> FollowLoop<'a> {
             return Ok(None);
         }
         self.ask_at = Instant::now() + ASK_IF_OVER_EVERY;
+        if self.follower.suspects_a_kill() {
+            self.collect_ended().await?;
+        }
         match self.follower.is_event_over().await {
             Ok(true) => self.close().await?,
             Ok(false) => self.phase = Phase::Running,
@@ -123,19 +126,28 @@ impl<'a> FollowLoop<'a> {
         Ok(None)
     }
 
+    /// Collects all journals, and tells the follower which processes run. Returns false if no node answered.
+    async fn collect_ended(&mut self) -> Result<bool> {
+        match self.collector.fetch_ended().await {
+            Ok(running) => {
+                self.follower.set_running(running);
+                Ok(true)
+            }
+            Err(error) if error.is_transient() => Ok(false),
+            Err(error) => Err(error),
+        }
+    }
+
     /// Moves towards the last sweep, while the event is over.
     async fn close(&mut self) -> Result<()> {
         match self.phase {
             Phase::Running => self.phase = Phase::Closing(Instant::now()),
-            Phase::Closing(since) if since.elapsed() >= OVER_FOR => match self.collector.fetch_listed().await
-            {
-                Ok(()) => {
+            Phase::Closing(since) if since.elapsed() >= OVER_FOR => {
+                if self.collect_ended().await? {
                     self.follower.sweep_now();
                     self.phase = Phase::LastSweep;
                 }
-                Err(error) if error.is_transient() => {}
-                Err(error) => return Err(error),
-            },
+            }
             Phase::Closing(_) | Phase::LastSweep => {}
         }
         Ok(())
@@ -149,6 +161,7 @@ impl<'a> FollowLoop<'a> {
         if let Some(signed) = TermsFile::of(self.build).in_force(None)? {
             TermsFile::of(&found).pin(signed)?;
         }
+        self.follower.move_log(found.payout_log()).context(ErrorKind::Other, "copying the payout log")?;
         tracing::warn!("event {} was amended; following goes on with {dir}", event.event);
         let fix = format!("to cover it, restart the follower with --build {dir}");
         let ApprovedLimits { ceiling, until, .. } = *self.limits;
@@ -169,6 +182,7 @@ impl<'a> FollowLoop<'a> {
         let error = match error {
             FollowError::Kv(error) => error,
             FollowError::Queue(error) => return Err(error.into()),
+            FollowError::Log(error) => return Err(OpError::from_cause(ErrorKind::Other, error)),
             FollowError::Build(error) => return Err(OpError::from_cause(ErrorKind::Unverified, error)),
             FollowError::Found(stop) => return Ok(Some(Ending::Finding(stop))),
             FollowError::Ceiling { ceiling } => return Ok(Some(Ending::Ceiling { ceiling })),

@@ -2,33 +2,54 @@
 //!
 //! Payers stop at the deadline, and treasurers let money lapse after it. Both must mean the same deadline,
 //! also if the cluster has lost its mandate or lies about it. So the first release writes the signed terms to
-//! `payout.json`, and that file has the last word.
+//! `payout.json`, and a revision is there before the cluster gets it.
 //!
-//! Invariant: once the file exists, no other terms are signed for the build.
+//! Invariants: once the file exists, only revisions of its terms are signed for the build. It notes that the
+//! deadline is final before any money lapses or goes by file, so that no restore lets the deadline move again.
 
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use payment::payout::mandate::{SignedTerms, Terms};
+use payment::payout::mandate::{Rider, SignedTerms, Terms};
 use payment::payout::settings::{Backend, DAY, Settings, next_midnight};
 use serde::{Deserialize, Serialize};
+use ticket::digest::Digest;
 use ticket::id::BuildId;
 use ticket::sign::VerifyingKey;
 use world::UnixMs;
 use world::disk::Disk;
+use world::mutant::{Mutant, armed};
 
 use crate::error::{Context, ErrorKind, OpError, Result};
 use crate::event::distribute::BuildDir;
 use crate::text::local_time;
 
 const FILE: &str = "payout.json";
-pub const FORMAT: u32 = 1;
+const SCRIPT: &str = "script.toml";
+pub const FORMAT: u32 = 2;
+/// The format without a rider or a final deadline, which release 0.2.0 reads.
+const PLAIN_FORMAT: u32 = 1;
+/// Characters of an event's name that the terms keep. Providers show fewer.
+const TITLE_CHARS_MAX: usize = 128;
 
 #[derive(Serialize, Deserialize)]
 struct Pinned {
     format: u32,
     #[serde(flatten)]
     signed: SignedTerms,
+    /// True once treasurers have relied on the deadline.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_final: bool,
+}
+
+/// The state of the cluster at a build's first release.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Outset {
+    pub now: UnixMs,
+    /// The last moment at which a packet can be opened, unless it has passed.
+    pub last_open: Option<UnixMs>,
+    /// True if every node can read a rider.
+    pub is_upgraded: bool,
 }
 
 /// What a command asks of the deadline.
@@ -40,13 +61,14 @@ pub(super) struct RequestedTerms {
 }
 
 /// The file with a build's terms, which may not exist yet.
-pub(super) struct TermsFile {
+pub(crate) struct TermsFile {
     disk: Arc<dyn Disk>,
     path: PathBuf,
     build: BuildId,
     event: String,
     timezone: String,
     signer: VerifyingKey,
+    script_digest: Digest,
 }
 
 impl TermsFile {
@@ -58,6 +80,7 @@ impl TermsFile {
             event: dir.manifest.event.clone(),
             timezone: dir.manifest.timezone.clone(),
             signer: dir.signer,
+            script_digest: dir.manifest.script_digest,
         }
     }
 
@@ -66,10 +89,10 @@ impl TermsFile {
     }
 
     fn describe(&self, terms: &Terms) -> String {
-        format!("back end {}, deadline {}", terms.backend, local_time(terms.deadline_ms, &self.timezone))
+        format!("back end {}, deadline {}", terms.account(), local_time(terms.deadline_ms, &self.timezone))
     }
 
-    fn pinned(&self) -> Result<Option<SignedTerms>> {
+    fn pinned(&self) -> Result<Option<Pinned>> {
         let path = &self.path;
         if !self.disk.exists(path) {
             return Ok(None);
@@ -77,24 +100,28 @@ impl TermsFile {
         let bytes =
             self.disk.read(path).context(ErrorKind::Other, format_args!("reading {}", path.display()))?;
         let pinned = serde_json::from_slice::<Pinned>(&world::text::normalized(&bytes)).ok();
-        let pinned = pinned.filter(|pinned| pinned.format == FORMAT && self.is_of(&pinned.signed));
+        let pinned = pinned
+            .filter(|pinned| (PLAIN_FORMAT..=FORMAT).contains(&pinned.format) && self.is_of(&pinned.signed));
         let message = format_args!(
             "{} does not hold this build's signed payout terms: copy it back from a backup of the build directory",
             path.display()
         );
-        Ok(Some(pinned.context(ErrorKind::Unverified, message)?.signed))
+        Ok(Some(pinned.context(ErrorKind::Unverified, message)?))
     }
 
-    /// Returns the terms in force: those in the build directory, or else the cluster's. `Unverified` if they
-    /// differ, or if finance has not signed them.
+    /// Returns the terms in force: the later revision of the directory's and the cluster's. `Unverified` if
+    /// they contradict each other, or if finance has not signed them.
     pub fn in_force(&self, cluster: Option<SignedTerms>) -> Result<Option<SignedTerms>> {
         let next_step =
             "somebody has changed the cluster's record: run `hongbao payout pause`, and read the journal";
         ErrorKind::Unverified.unless(cluster.as_ref().is_none_or(|signed| self.is_of(signed)), || {
             format!("the cluster's payout terms do not bear this build's signature; {next_step}")
         })?;
-        match (self.pinned()?, cluster) {
-            (Some(own), Some(cluster)) if own.terms != cluster.terms => {
+        match (self.pinned()?.map(|pinned| pinned.signed), cluster) {
+            (Some(own), Some(cluster)) if cluster.terms.supersedes(&own.terms) => Ok(Some(cluster)),
+            (Some(own), Some(cluster))
+                if own.terms != cluster.terms && !own.terms.supersedes(&cluster.terms) =>
+            {
                 let message = format!(
                     "the cluster's payout terms ({}) differ from those in {} ({}); either two copies of the build \
                  directory have begun payouts, or {next_step}",
@@ -108,41 +135,68 @@ impl TermsFile {
         }
     }
 
-    /// Writes terms to the build directory, unless it has them.
+    /// Writes terms to the build directory, unless it has them or a later revision.
     pub fn pin(&self, signed: SignedTerms) -> Result<()> {
-        let path = &self.path;
+        self.write(signed, self.is_final()?)
+    }
+
+    /// Returns true if the deadline can no longer move.
+    pub fn is_final(&self) -> Result<bool> {
+        Ok(self.pinned()?.is_some_and(|pinned| pinned.is_final))
+    }
+
+    /// Notes that the deadline of these terms can no longer move.
+    pub fn make_final(&self, signed: SignedTerms) -> Result<()> {
+        self.write(signed, true)
+    }
+
+    fn write(&self, signed: SignedTerms, is_final: bool) -> Result<()> {
         let signed = self.in_force(Some(signed))?.expect("the cluster has terms");
-        if self.disk.exists(path) {
+        if self.pinned()?.is_some_and(|pinned| pinned.signed == signed && pinned.is_final == is_final) {
             return Ok(());
         }
-        let doing = || format!("writing {} before the first release", path.display());
-        let mut bytes = serde_json::to_vec_pretty(&Pinned { format: FORMAT, signed })
-            .context(ErrorKind::Other, doing())?;
+        let is_plain = signed.terms.rider.is_none() && !is_final;
+        let format = if is_plain { PLAIN_FORMAT } else { FORMAT };
+        let doing = || format!("writing the payout terms to {}", self.path.display());
+        let pinned = Pinned { format, signed, is_final };
+        let mut bytes = serde_json::to_vec_pretty(&pinned).context(ErrorKind::Other, doing())?;
         bytes.push(b'\n');
-        self.disk.publish(path, &bytes).context(ErrorKind::Other, doing())
+        self.disk.publish(&self.path, &bytes).context(ErrorKind::Other, doing())
     }
 
     /// Refuses settings and options that contradict the terms in force.
-    pub fn check(&self, terms: &Terms, settings: &Settings, requested: RequestedTerms) -> Result<()> {
+    pub(super) fn check(&self, terms: &Terms, settings: &Settings, requested: RequestedTerms) -> Result<()> {
         check_backend(terms, settings.backend)?;
         let deadline = local_time(terms.deadline_ms, &self.timezone);
-        ErrorKind::Conflict
-            .unless(requested.deadline.is_none_or(|requested| requested == terms.deadline_ms), || {
-                format!("the first release fixed this build's deadline at {deadline}: leave --deadline out")
-            })?;
+        ErrorKind::Conflict.unless(
+            requested.deadline.is_none_or(|requested| requested == terms.deadline_ms),
+            || {
+                let fix = "leave --deadline out, or move it with `hongbao payout extend`";
+                format!("the first release fixed this build's deadline at {deadline}: {fix}")
+            },
+        )?;
         ErrorKind::Invalid.unless(requested.until.is_none_or(|until| until < terms.deadline_ms), || {
             format!(
-                "payouts end at {deadline}, and the follower must end before that: give an earlier --until"
+                "payouts end at {deadline}, and the follower must end before that: give an earlier --until, \
+                 or move the deadline with `hongbao payout extend`"
             )
         })
     }
 
     /// Chooses the terms of a build's first release.
-    pub fn first(&self, settings: &Settings, requested: RequestedTerms, now: UnixMs) -> Result<Terms> {
+    pub(super) fn first(
+        &self,
+        settings: &Settings,
+        requested: RequestedTerms,
+        outset: Outset,
+    ) -> Result<Terms> {
+        let now = outset.now;
+        let last_open = outset.last_open.filter(|_| !armed(Mutant::DeadlineIgnoresEvent));
         let backend = settings.backend;
         let days_max = backend.deadline_days_max();
-        let deadline_ms =
-            requested.deadline.unwrap_or_else(|| default_deadline(settings, requested.until, now));
+        let deadline_ms = requested
+            .deadline
+            .unwrap_or_else(|| default_deadline(settings, requested.until.max(last_open), now));
         let shown = local_time(deadline_ms, &self.timezone);
         ErrorKind::Invalid.unless(now < deadline_ms, || {
             format!("the deadline {shown} has passed: give a later --deadline")
@@ -153,9 +207,36 @@ impl TermsFile {
              release; give an earlier --deadline"
         )
     })?;
-        let terms = Terms { build: self.build, event: self.event.clone(), backend, deadline_ms };
+        let rider = Rider {
+            revision: 0,
+            title: self.title(backend),
+            identities: Vec::from_iter(settings.identity()),
+            latest_ms: backend.latest_deadline(now).max(deadline_ms),
+        };
+        let rider = outset.is_upgraded.then_some(rider);
+        let terms = Terms { build: self.build, event: self.event.clone(), backend, deadline_ms, rider };
         self.check(&terms, settings, requested)?;
         Ok(terms)
+    }
+
+    /// Returns what a back end is told of the event. Providers show it to payees; a wallet needs a key.
+    fn title(&self, backend: Backend) -> String {
+        let name = match backend {
+            Backend::Alipay | Backend::Wechat => self.event_name(),
+            Backend::Wallet | Backend::File => None,
+        };
+        name.unwrap_or_else(|| self.event.clone())
+    }
+
+    /// Reads the event's name; `None` unless the directory has the script that the manifest names.
+    fn event_name(&self) -> Option<String> {
+        let bytes = self.disk.read(&self.path.with_file_name(SCRIPT)).ok()?;
+        if Digest::of(&bytes) != self.script_digest {
+            return None;
+        }
+        let script: toml::Table = str::from_utf8(&bytes).ok()?.parse().ok()?;
+        let name = script.get("event")?.get("name")?.as_str()?;
+        Some(name.chars().take(TITLE_CHARS_MAX).collect())
     }
 }
 
@@ -171,13 +252,12 @@ pub(super) fn check_backend(terms: &Terms, configured: Backend) -> Result<()> {
 }
 
 /// Returns a midnight in China, so that a command means the same when it is repeated after its approval. The
-/// follower's last packets get at least a whole day, if the back end allows that.
+/// last packets, which come at `until`, get at least a whole day, if the back end allows that.
 fn default_deadline(settings: &Settings, until: Option<UnixMs>, now: UnixMs) -> UnixMs {
     let tonight = next_midnight(now);
     let configured = tonight.plus(DAY * settings.deadline_days());
-    let after_follower = until.map(|until| next_midnight(until).plus(DAY)).unwrap_or_default();
-    let latest = tonight.plus(DAY * (settings.backend.deadline_days_max() - 1));
-    configured.max(after_follower).min(latest)
+    let after_last = until.map(|until| next_midnight(until).plus(DAY)).unwrap_or_default();
+    configured.max(after_last).min(settings.backend.latest_deadline(now))
 }
 
 #[cfg(test)]

@@ -12,7 +12,7 @@ use world::UnixMs;
 use crate::cli::event::moment;
 
 /// Parses a date with a time, or the time of day that is nearest to `now`. Without an offset it is in `zone`.
-pub(super) fn parse(option: &str, text: &str, now: UnixMs, zone: &str) -> Result<UnixMs> {
+pub(crate) fn parse(option: &str, text: &str, now: UnixMs, zone: &str) -> Result<UnixMs> {
     let text = text.trim();
     let is_fixed = text.contains(':') && !text.starts_with('+');
     let at = is_fixed.then(|| dated(text, zone).or_else(|| moment(text, now, zone).ok())).flatten();

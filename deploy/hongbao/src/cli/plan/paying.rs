@@ -1,6 +1,9 @@
 //! The effect of a payment back end's limits on a plan: packets too small to pay, and the time that paying takes.
 
+use std::time::Duration;
+
 use admin::error::Result;
+use admin::money::release::coverage;
 use clap::{Args, ValueEnum};
 use payment::payout::purse::CREDITS_MAX;
 use payment::payout::settings::{Backend, Limits, Settings};
@@ -82,6 +85,18 @@ impl BelowMinimum {
             named.join(", ")
         )
     }
+}
+
+/// Warns of each back end whose payouts cannot last from a plan's first slot until its last ticket expires.
+pub(super) fn too_long(plan: &plan::Plan, backends: &[Settings]) -> Vec<String> {
+    let slots = &plan.script.slots;
+    let begin = slots.iter().map(|slot| slot.start_ms).min().unwrap_or_default();
+    let end = slots.iter().map(|slot| slot.end_ms).max().unwrap_or_default();
+    let last_open = end.plus(Duration::from_millis(plan.script.event.open_grace_ms));
+    backends
+        .iter()
+        .filter_map(|settings| coverage::backend_warning(settings.backend, begin, last_open))
+        .collect()
 }
 
 /// Warns if the script lets a user win more packets than a purse holds.

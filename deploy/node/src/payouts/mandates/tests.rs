@@ -5,15 +5,18 @@ use std::time::Duration;
 use admin::money::payout::{CLOCK_MARGIN, Payments, PayoutStep};
 use admin::security::journal::{End, Outcome};
 use kvsvr::testing::LocalKv;
-use payment::payout::mandate::{self, Scope, Terms};
+use payment::payout::mandate::{self, Rider, Scope, Terms};
 use payment::payout::settings::DAY;
+use ticket::control::{EVENT_KEY, EventRecord, EventState, encode};
 use ticket::digest::Digest;
 use ticket::money::Fen;
 use ticket::sign::SigningKey;
 
 use super::*;
 use crate::payouts::rules::{ONE_RUN_FOR, granted};
-use crate::payouts::testing::{BUDGET, BUILD, DEADLINE, finance, mandates_for, release, request, terms};
+use crate::payouts::testing::{
+    BUDGET, BUILD, DEADLINE, IDENTITY, finance, mandates_for, release, request, terms,
+};
 
 const ADA: Asker<'static> = Asker { name: "ada", certified: "ada" };
 const BOB: Asker<'static> = Asker { name: "bob", certified: "bob" };
@@ -83,7 +86,7 @@ async fn a_build_that_was_never_activated_gets_no_mandate() {
 }
 
 #[tokio::test]
-async fn terms_never_change() {
+async fn a_release_cannot_replace_the_terms() {
     let mandates = begun(Backend::Wallet).await;
     let later = Terms { deadline_ms: DEADLINE.plus(DAY), ..terms(Backend::Wallet) };
     let refusal = take(&mandates, release(later.sign(&finance()), 100), NOW).await.expect_err("other terms");
@@ -201,5 +204,86 @@ async fn the_sentence_of_each_deed_names_all_that_it_allows() {
     ] {
         let (sentence, _) = mandates.judge(&request(step), ADA, now).await.expect("judged");
         assert_eq!(sentence, Some(format!("in event gala (build {BUILD}), let ada {what}")));
+    }
+}
+
+/// Returns the wallet's terms with a deadline that is so many days later.
+fn extended(days: u32) -> Terms {
+    let identities = vec![IDENTITY.to_owned()];
+    let rider =
+        Rider { revision: 1, title: "gala".to_owned(), identities, latest_ms: DEADLINE.plus(DAY * 9) };
+    Terms { deadline_ms: DEADLINE.plus(DAY * days), rider: Some(rider), ..terms(Backend::Wallet) }
+}
+
+fn revise(days: u32) -> PayoutStep {
+    PayoutStep::Revise(Box::new(extended(days)))
+}
+
+fn adopt(days: u32) -> PayoutStep {
+    PayoutStep::Adopt(Box::new(extended(days).sign(&finance())))
+}
+
+async fn upgraded(mandates: Mandates) -> Mandates {
+    mandates.kv.put(store::UPGRADED_KEY.as_bytes(), b"{}").await.expect("written");
+    mandates
+}
+
+#[tokio::test]
+async fn only_the_approved_revision_is_adopted_and_only_by_its_treasurer() {
+    let mandates = upgraded(begun(Backend::Wallet).await).await;
+    take(&mandates, adopt(1), NOW).await.expect_err("not approved");
+    let (sentence, _) = mandates.judge(&request(revise(1)), ADA, NOW).await.expect("judged");
+    assert!(sentence.expect("a deed").contains("from 1970-01-04 00:00:00 +00:00 to 1970-01-05"));
+    take(&mandates, revise(1), NOW).await.expect("granted");
+    take(&mandates, adopt(2), NOW).await.expect_err("another deadline");
+    mandates.take(&request(adopt(1)), BOB, NOW).await.expect_err("ada's grant");
+    let mandate = take(&mandates, adopt(1), NOW).await.expect("adopted");
+    assert_eq!(*mandate.terms(), extended(1));
+    assert_eq!(granted(&mandate, "ada", NOW), [Scope::Release]);
+}
+
+#[tokio::test]
+async fn the_deadline_is_never_moved_and_relied_on_at_once() {
+    let over = DEADLINE.plus(CLOCK_MARGIN);
+    for step in [PayoutStep::Export(SOME), import(), PayoutStep::Lapse(SOME)] {
+        for [first, second] in [[step.clone(), revise(1)], [revise(1), step]] {
+            let mandates = upgraded(begun(Backend::Wallet).await).await;
+            take(&mandates, first, over).await.expect("granted");
+            let refusal = mandates.take(&request(second), BOB, over).await.expect_err("they overlap");
+            assert!(refusal.message.contains("another step is not finished"), "{refusal}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn terms_are_not_revised_beside_a_node_that_could_not_read_them() {
+    let refusal = take(&begun(Backend::Wallet).await, revise(1), NOW).await.expect_err("not upgraded");
+    assert_eq!(refusal.message, store::NOT_UPGRADED);
+}
+
+#[tokio::test]
+async fn a_first_release_pins_no_other_wallet_than_the_nodes() {
+    let mandates = upgraded(new_mandates(Backend::Wallet)).await;
+    let rider = extended(0).rider.map(|rider| Rider { identities: vec!["stale".to_owned()], ..rider });
+    let stale = Terms { rider, ..extended(0) }.sign(&finance());
+    let refusal = take(&mandates, release(stale, 100), NOW).await.expect_err("another wallet");
+    assert!(refusal.message.contains("the terms name wallet (stale)"), "{refusal}");
+}
+
+#[tokio::test]
+async fn nothing_lapses_while_a_packet_can_be_opened() {
+    let over = DEADLINE.plus(CLOCK_MARGIN);
+    for (state, opens_until, may_lapse) in [
+        (EventState::Open, None, false),
+        (EventState::Paused, None, false),
+        (EventState::Closed, Some(over), false),
+        (EventState::Closed, Some(DEADLINE), true),
+        (EventState::Ended, None, true),
+    ] {
+        let mandates = begun(Backend::Wallet).await;
+        let running = crate::event::steer::tests::event(state, opens_until.map(|until| until.0));
+        let event = EventRecord { build: BUILD, open_grace_ms: over.0, ..running };
+        mandates.kv.put(EVENT_KEY.as_bytes(), &encode(&event)).await.expect("written");
+        assert_eq!(take(&mandates, PayoutStep::Lapse(SOME), over).await.is_ok(), may_lapse, "{state:?}");
     }
 }

@@ -11,6 +11,8 @@ use super::*;
 /// Noon in China.
 const NOW: UnixMs = UnixMs(1_798_603_200_000);
 const HOUR: Duration = Duration::from_secs(3_600);
+const SCRIPT_TEXT: &str = "[event]\nid = \"gala\"\nname = \"春节红包\"\n";
+const OUTSET: Outset = Outset { now: NOW, last_open: None, is_upgraded: true };
 
 fn key() -> SigningKey {
     SigningKey::from_bytes([9; 32])
@@ -24,11 +26,12 @@ fn file(dir: &TempDir) -> TermsFile {
         event: "gala".to_owned(),
         timezone: "Asia/Shanghai".to_owned(),
         signer: key().verifying_key(),
+        script_digest: Digest::of(SCRIPT_TEXT.as_bytes()),
     }
 }
 
 fn first(settings: &Settings, requested: RequestedTerms, now: UnixMs) -> Result<Terms> {
-    file(&tempfile::tempdir().expect("a directory")).first(settings, requested, now)
+    file(&tempfile::tempdir().expect("a directory")).first(settings, requested, Outset { now, ..OUTSET })
 }
 
 /// Returns a wallet's terms that end after these days.
@@ -120,4 +123,51 @@ fn settings_and_options_cannot_change_terms_in_force() {
     assert_eq!(file.check(&terms(3), &wallet, requested(4)).expect_err("later").kind, ErrorKind::Conflict);
     let by_file = file.check(&terms(3), &Settings::new(Backend::File), RequestedTerms::default());
     assert_eq!(by_file.expect_err("another back end").kind, ErrorKind::Conflict);
+}
+
+fn default_terms(backend: Backend, outset: Outset) -> Terms {
+    let dir = tempfile::tempdir().expect("a directory");
+    std::fs::write(dir.path().join(SCRIPT), SCRIPT_TEXT).expect("written");
+    file(&dir).first(&Settings::new(backend), RequestedTerms::default(), outset).expect("terms")
+}
+
+#[test]
+fn the_default_deadline_leaves_a_whole_day_after_the_last_ticket() {
+    let outset = Outset { last_open: Some(NOW.plus(20 * DAY)), ..OUTSET };
+    assert_eq!(default_terms(Backend::Wallet, outset).deadline_ms, NOW.plus(21 * DAY + 12 * HOUR));
+}
+
+#[test]
+fn providers_are_told_the_events_name_and_a_wallet_its_id() {
+    assert_eq!(default_terms(Backend::Wechat, OUTSET).title(), "春节红包");
+    assert_eq!(default_terms(Backend::Wallet, OUTSET).title(), "gala");
+}
+
+#[test]
+fn terms_have_no_rider_while_a_node_could_not_read_it() {
+    assert_eq!(default_terms(Backend::Wechat, Outset { is_upgraded: false, ..OUTSET }).rider, None);
+}
+
+fn revised(days: u32) -> SignedTerms {
+    let rider = terms(days).rider.map(|rider| Rider { revision: 1, ..rider });
+    Terms { rider, ..terms(days) }.sign(&key())
+}
+
+#[test]
+fn the_later_revision_holds_whether_the_directory_or_the_cluster_has_it() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let original = Terms { rider: None, ..terms(3) }.sign(&key());
+    file(&dir).pin(original.clone()).expect("pinned");
+    assert_eq!(file(&dir).in_force(Some(revised(5))).expect("an old directory"), Some(revised(5)));
+    file(&dir).pin(revised(5)).expect("pinned");
+    file(&dir).pin(original.clone()).expect("ignored");
+    assert_eq!(file(&dir).in_force(Some(original)).expect("a restored cluster"), Some(revised(5)));
+}
+
+#[test]
+fn a_final_deadline_stays_final_through_a_revision() {
+    let dir = tempfile::tempdir().expect("a directory");
+    file(&dir).make_final(terms(3).sign(&key())).expect("noted");
+    file(&dir).pin(revised(3)).expect("pinned");
+    assert!(file(&dir).is_final().expect("read"));
 }

@@ -1,7 +1,7 @@
 //! The deeds of payouts: each grant, and the end of a pause.
 
 use admin::money::payout::{CLOCK_MARGIN, Payments, PayoutStep};
-use payment::payout::mandate::{self, Mandate, Scope};
+use payment::payout::mandate::{self, Mandate, Rider, Scope, Terms};
 use payment::payout::settings::Backend;
 
 use super::*;
@@ -138,4 +138,19 @@ async fn the_journal_has_the_outcome_that_the_treasurers_machine_reports() {
     let act = acts(check(&page.entries).expect("sound")).pop().expect("an entry");
     assert_eq!(act.action, "finish releasing credits");
     assert_eq!(act.end, end);
+}
+
+#[tokio::test]
+async fn one_treasurer_alone_cannot_revise_the_terms() {
+    let office = Office::paying().await;
+    office.kv.put(payment::payout::store::UPGRADED_KEY.as_bytes(), b"{}").await.expect("written");
+    let identities = vec!["https://new.example:443/".to_owned()];
+    let rider = Rider { revision: 1, title: "gala".to_owned(), identities, latest_ms: DEADLINE };
+    let revised = Terms { rider: Some(rider), ..terms(Backend::Wallet) };
+    let adopt = body(PayoutStep::Adopt(Box::new(revised.clone().sign(&finance()))));
+    office.send(PAYOUTS, &adopt).await.expect_err("not approved");
+    office.ask(PAYOUTS, &body(release(revised.clone().sign(&finance()), 100))).await;
+    office.do_together(PAYOUTS, &body(PayoutStep::Revise(Box::new(revised.clone())))).await;
+    office.send(PAYOUTS, &adopt).await.expect("granted");
+    assert_eq!(*office.mandate().await.terms(), revised);
 }
