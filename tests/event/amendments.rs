@@ -1,6 +1,8 @@
 //! Amendments on real processes: approval, taking back, a zone that missed the switch, and carrying over.
 //! `amended_event.rs` plays a whole evening of them.
 
+mod losses;
+
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -106,6 +108,7 @@ fn a_zone_that_missed_the_switch_issues_nothing_from_the_replaced_plan() {
         assert_eq!(cluster.shake("c1", &cluster.user(user))["ticket"], Value::Null);
     }
     assert_eq!(cluster.open("c1", &winner, &ticket).0, 503, "it must not call the ticket invalid");
+    assert_eq!(cluster.ask(("c1", "edge"), "GET /healthz", &[], "").json().0, 503);
     cluster.types("deploy amend --build BUILD --undo --yes", &amended).says(7, &["too late"]);
 
     cluster.types("deploy push --build BUILD", &amended).expect(0);

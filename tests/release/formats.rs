@@ -16,6 +16,7 @@ const CONSTANT: &str = r#"const (\w*(FORMAT|VERSION)\w*: u(8|16|32) =|.* = \*?b"
 /// Each format's name in `--version`, and a part of `FILE:CONSTANT` that selects its constants.
 const WRITERS: &[(&str, &str)] = &[
     ("archive", "payment/src/archive/table.rs"),
+    ("backup", "keys/backup.rs"),
     ("checkpoint", "reconcile/checkpoint.rs"),
     ("disk", "replica/src/identity.rs"),
     ("etcd token", "kvsvr/src/auth/token.rs"),
@@ -29,6 +30,7 @@ const WRITERS: &[(&str, &str)] = &[
     ("link", "access/client/src/link.rs"),
     ("manifest", ":MANIFEST_FORMAT"),
     ("opening", "ticket/src/opening.rs"),
+    ("payout log", "payout/log.rs"),
     ("payout sums", "purse/sums.rs"),
     ("placement", ":CONTROL_FORMAT"),
     ("purse", "books/purse.rs"),

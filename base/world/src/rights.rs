@@ -141,7 +141,10 @@ const ROWS: &[Row] = &[
     // These list users, or contain all data.
     row(Admin, Unrecorded(Operator), "GET", &["/v1/builds/*/journals/*", "/v1/snapshot"]),
     row(Admin, Unrecorded(Operator), "PUT", &["/v1/builds/*/files/*", "/v1/resources/files/*"]),
-    row(Admin, Unrecorded(Operator), "PUT", &["/v1/builds/*/secrets"]),
+    row(Admin, Unrecorded(Operator), "PUT", &["/v1/builds/*/secrets", "/v1/builds/*/backup"]),
+    // The parts from which finance recovers a lost build directory.
+    row(Admin, Unrecorded(Treasurer), "GET", &["/v1/builds/*/manifest", "/v1/builds/*/backup"]),
+    row(Admin, Unrecorded(Operator), "GET", &["/v1/builds/*/files/*"]),
     row(Admin, Command(Operator), "PUT", &["/v1/builds/*/roster", "/v1/builds/*/keys", "/v1/resources/manifest"]),
     row(Admin, Command(Operator), "POST", &["/v1/zones/*/failover", "/v1/zones/*/restore", "/v1/drain"]),
     row(Admin, Command(Operator), "POST", &["/v1/rebalance", "/v1/members/*", "/v1/nodes", "/v1/queue/redrive"]),
@@ -150,7 +153,11 @@ const ROWS: &[Row] = &[
     row(Admin, Command(Treasurer), "PUT", &["/v1/event", "/v1/people"]),
     row(Admin, Command(Treasurer), "POST", &["/v1/builds/*/keys/activate", "/v1/money", "/v1/approvals/*"]),
     row(Admin, Command(Treasurer), "POST", &["/v1/queue/purge", "/v1/builds/*/deletion", "/v1/amendment"]),
+    row(Admin, Command(Treasurer), "POST", &["/v1/reinstatement"]),
     row(Admin, Unrecorded(Viewer), "GET", &["/v1/builds/*/deletion"]),
+    // Catching up after a restore. Once payouts have begun, each of these also needs the caller's grant.
+    row(Admin, Command(Operator), "POST", &["/v1/builds/*/catch-up"]),
+    row(Admin, Unrecorded(Treasurer), "POST", &["/v1/builds/*/catch-up/opens", "/v1/builds/*/catch-up/orders"]),
 
     row(Edge, Session, "POST", &["/v1/shake", "/v1/open", "/v1/payout"]),
     row(Edge, Session, "GET", &["/v1/packets", "/v1/payout", "/v1/resources/manifest"]),

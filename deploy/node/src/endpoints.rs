@@ -31,7 +31,7 @@ use world::{Clock, GroupId};
 
 use crate::authority::guard::{Call, Guard, unknown, words};
 use crate::authority::{deeds, journal, people};
-use crate::cluster::{members, nodes, saver, zones};
+use crate::cluster::{members, nodes, restored, saver, zones};
 use crate::context::{AdminContext, parse_json, receive};
 use crate::event::dead_letters::{check_redrive, redrive, write_off};
 use crate::event::{activate, amend, balances, history, record, support};
@@ -116,6 +116,11 @@ async fn answer(admin: Arc<AdminContext>, Call { method, path, body, by, holder 
             let asker = Asker::new(&by, holder.as_ref());
             json(Box::pin(mandates(&admin).take(&request, asker, admin.clock.now())).await?)
         }
+        ("POST", words @ ["builds", build, "catch-up", below @ ..]) => {
+            let body = receive(words, body).await?;
+            let asker = Asker::new(&by, holder.as_ref());
+            json(Box::pin(restored::answer(&admin, parse(build)?, below, asker, &body)).await?)
+        }
         ("POST", words @ ["builds", build, "deletion"]) => {
             let request = parse_json(&receive(words, body).await?)?;
             admin.check_editions("the deletion of events").await?;
@@ -166,12 +171,14 @@ async fn read(admin: &AdminContext, words: &[&str]) -> Result<Response> {
             admin.store.verified(edition)
         }),
         ["builds", build, "roster"] => local(|| admin.roster(parse::<Edition>(build)?)),
+        ["builds", build, "manifest"] => local(|| admin.store.signed_manifest(parse(build)?)),
+        ["builds", build, "backup"] => bytes(|| admin.store.backup(parse(build)?)),
+        ["builds", build, "files", no] => {
+            bytes(|| admin.store.ticket_file(parse(build)?, FileNo(parse(no)?)))
+        }
         ["builds", build, "keys"] => json(keys::show(kv, parse(build)?).await?),
         ["builds", build, "journals"] => local(|| admin.journals.held(parse(build)?)),
-        ["builds", build, "journals", chunk] => {
-            let bytes = off_the_scheduler(|| admin.journals.read(parse(build)?, parse(chunk)?))?;
-            Ok(bytes.into_response())
-        }
+        ["builds", build, "journals", chunk] => bytes(|| admin.journals.read(parse(build)?, parse(chunk)?)),
         ["builds", build, "deletion"] => json(admin.janitor.clearance(parse(build)?, admin.report().serving)),
         ["builds", build, "balances"] => json(balances::read(kv, parse(build)?).await?),
         ["builds", build, "statement"] => json(support::statement(admin, parse(build)?).await?),
@@ -252,6 +259,8 @@ async fn change(
             let verb = if *verb == "revoke" { Verb::Revoke } else { Verb::Activate };
             json(change_keys(admin, parse(build)?, verb, &parse_json(body)?).await?)
         }
+        ("PUT", ["builds", build, "backup"]) => local(|| admin.store.put_backup(parse(build)?, body)),
+        ("POST", ["reinstatement"]) => json(Box::pin(amend::reinstate(admin, &parse_json(body)?)).await?),
         ("PUT", ["event"]) => json(activate::activate(admin, &parse_json(body)?).await?),
         ("POST", ["event"]) => json(record::change(admin, &parse_json(body)?).await?),
         ("PUT", ["people"]) => json(people::put(kv, &parse_json(body)?, now).await?),
@@ -340,6 +349,11 @@ fn json<T: Serialize>(answer: T) -> Result<Response> {
 /// Answers with what reading and writing files on this node brings.
 fn local<T: Serialize>(work: impl FnOnce() -> Result<T>) -> Result<Response> {
     json(off_the_scheduler(work)?)
+}
+
+/// Answers with the content of a file on this node.
+fn bytes<T: IntoResponse>(read: impl FnOnce() -> Result<T>) -> Result<Response> {
+    Ok(off_the_scheduler(read)?.into_response())
 }
 
 fn parse<T: std::str::FromStr>(text: &str) -> Result<T>

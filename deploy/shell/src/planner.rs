@@ -1,11 +1,16 @@
 //! Runs the planner's long tasks with a progress bar, and stops them on Ctrl-C.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use admin::error::{ErrorKind, OpError, Result};
+use admin::event::amend::note_planned;
+use admin::event::distribute::BuildDir;
 use plan::{BuildError, BuildOptions, BuildSummary, VerifyError, VerifyOptions, VerifySummary, Watch};
+use ticket::digest::Digest;
 use world::clock::SystemClock;
+use world::disk::RealDisk;
 use world::text::grouped;
 
 use crate::progress::Meter;
@@ -17,8 +22,49 @@ pub fn build(options: &BuildOptions) -> Result<BuildSummary> {
     watched(|watch| plan::build(options, watch).map_err(built))
 }
 
+/// Plans an amendment, and logs that in both directories.
 pub fn amend(options: &plan::AmendOptions) -> Result<plan::AmendSummary> {
-    watched(|watch| plan::amend(options, watch).map_err(built))
+    let summary = watched(|watch| plan::amend(options, watch).map_err(built))?;
+    let base = BuildDir::load(Arc::new(RealDisk), &options.build)?;
+    let amended = BuildDir::load(Arc::new(RealDisk), &options.out)?;
+    note_planned(&base, &amended)?;
+    Ok(summary)
+}
+
+/// The inputs that an amendment changes. `None` keeps the build's own.
+pub struct RequestedChanges {
+    pub budget: Option<PathBuf>,
+    pub script: Option<PathBuf>,
+    pub scheme: Option<String>,
+    pub carry_over: bool,
+}
+
+impl RequestedChanges {
+    /// Loads the directory `out`. `Conflict` unless it is what these changes make of `base`.
+    pub fn load_result(&self, base: &BuildDir, out: &Path) -> Result<BuildDir> {
+        let build = BuildDir::load(Arc::clone(&base.disk), out)?;
+        if !self.lead_to(base, &build) {
+            let message = format!(
+                "{} exists, and is not this amendment: name another directory with --out",
+                out.display()
+            );
+            return Err(OpError::new(ErrorKind::Conflict, message));
+        }
+        Ok(build)
+    }
+
+    fn lead_to(&self, base: &BuildDir, build: &BuildDir) -> bool {
+        let budget = self.budget.clone().unwrap_or_else(|| base.path.join("budget.csv"));
+        let script = self.script.clone().unwrap_or_else(|| base.path.join("script.toml"));
+        let Ok(plan) = plan::load(&*base.disk, &budget, &script) else { return false };
+        let manifest = &build.manifest;
+        let Some(amendment) = manifest.amendment() else { return false };
+        amendment.base == base.digest
+            && (self.carry_over || amendment.carried.is_empty())
+            && manifest.scheme == *self.scheme.as_ref().unwrap_or(&base.manifest.scheme)
+            && manifest.budget_digest == Digest::of(&plan.budget_bytes)
+            && manifest.script_digest == Digest::of(&plan.script_bytes)
+    }
 }
 
 pub fn verify(dir: &Path, options: VerifyOptions) -> Result<VerifySummary> {

@@ -1,9 +1,14 @@
 //! Amends a running event: reads its progress for the planner, and switches to the new edition or back.
 //!
-//! Invariant: a request names the manifest and the event's version, so a repeated or delayed one switches to
-//! nothing but what its sender saw.
+//! It also repairs the two losses: of the cluster (`reinstate.rs`), and of the build directory (`recover.rs`).
 
+mod backup;
+mod lost_event;
+mod recover;
+mod reinstate;
+mod request;
 mod secrets;
+mod switch_log;
 pub mod words;
 
 use std::collections::BTreeMap;
@@ -11,78 +16,23 @@ use std::collections::BTreeMap;
 use access::records;
 use futures_util::future::BoxFuture;
 use kvsvr::api::Kv;
-use serde::{Deserialize, Serialize};
-use ticket::amendment::{AmendmentId, CarriedRange, Edition, Progress};
+use ticket::amendment::{CarriedRange, Progress};
 use ticket::control::{EventRecord, EventState};
-use ticket::digest::Digest;
-use ticket::id::{BuildId, FileNo, SlotNo};
+use ticket::id::{FileNo, SlotNo};
 use ticket::manifest::Roster;
 use world::UnixMs;
 
+pub use self::backup::verify_backup;
+pub use self::lost_event::spent_slots;
+pub use self::recover::{Recovered, recover};
+pub use self::reinstate::{Reinstate, ReinstateRequest, Reinstated, reinstate};
+pub use self::request::{AmendRequest, amend, switch};
 pub use self::secrets::{SLOT_KEYS_DOMAIN, Secrets, signed_slot_keys};
-use crate::api::EventOutcome;
+pub use self::switch_log::note_planned;
 use crate::clients;
 use crate::connection::Connected;
 use crate::error::{Context, ErrorKind, Result};
 use crate::event::distribute::BuildDir;
-
-/// Body of `POST /v1/amendment`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct AmendRequest {
-    pub build: BuildId,
-    pub amendment: AmendmentId,
-    /// Digest of the amendment's manifest.
-    pub manifest: Digest,
-    /// True to take the amendment back.
-    #[serde(default)]
-    pub undo: bool,
-    /// Version of the event that the caller saw.
-    pub version: u64,
-    #[serde(default)]
-    pub reason: String,
-    #[serde(default)]
-    pub dry_run: bool,
-}
-
-impl AmendRequest {
-    /// Returns the request to switch `event` to the amendment in `build`. `Invalid` if that is an original.
-    pub fn new(build: &BuildDir, event: &EventRecord) -> Result<AmendRequest> {
-        let hint = "make one with `hongbao plan amend`";
-        let amendment = build.manifest.edition().amendment;
-        let amendment = amendment
-            .context(ErrorKind::Invalid, format_args!("{} is no amendment: {hint}", build.path.display()))?;
-        Ok(AmendRequest {
-            build: build.manifest.build,
-            amendment,
-            manifest: build.digest,
-            undo: false,
-            version: event.steering.version,
-            reason: String::new(),
-            dry_run: false,
-        })
-    }
-
-    pub fn edition(&self) -> Edition {
-        Edition { build: self.build, amendment: Some(self.amendment) }
-    }
-
-    /// Returns true if the event is already as this request asks.
-    pub fn is_done(&self, event: &EventRecord) -> bool {
-        let is_in_force = event.steering.amendments.iter().any(|applied| applied.id == self.amendment);
-        let is_withdrawn = !is_in_force && event.steering.withdrawn.contains(&self.amendment);
-        event.build == self.build && if self.undo { is_withdrawn } else { is_in_force }
-    }
-}
-
-/// Switches the event. `Refused` if a slot that the amendment touches has begun, or a file has too few copies.
-/// `Conflict` if the event changed meanwhile.
-pub fn amend<'a>(connected: &'a Connected, request: &'a AmendRequest) -> BoxFuture<'a, Result<EventOutcome>> {
-    Box::pin(async move {
-        let hint = "check `hongbao event show`, or repeat the command, which is safe";
-        connected.command(|_| false, "/v1/amendment", (request, request.dry_run), hint).await
-    })
-}
 
 /// Reads how far the event has come. `build` must hold the edition in force.
 pub fn progress<'a>(

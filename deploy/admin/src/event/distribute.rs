@@ -14,6 +14,7 @@ use std::time::Duration;
 use access::deployed::{build_dir, seal_key_path};
 use futures_util::future::BoxFuture;
 use http::Method;
+use payment::payout::log::PayoutLog;
 use ticket::control::{EventRecord, EventState, FORMAT, SlotWindow};
 use ticket::digest::Digest;
 use ticket::keys::slots::ZONES;
@@ -74,6 +75,10 @@ impl BuildDir {
         let roster = load_signed(&*disk, &path.join("roster.json"), &signer);
         let roster = roster.context(ErrorKind::Unverified, "reading the roster")?;
         Ok(BuildDir { disk, path: path.to_owned(), manifest, digest, signer, roster })
+    }
+
+    pub fn payout_log(&self) -> PayoutLog {
+        PayoutLog::new(Arc::clone(&self.disk), &self.path)
     }
 
     /// Installs the secrets of this build that a node's roles need, and deletes the others. `data_dir` must
@@ -215,6 +220,11 @@ impl BuildDir {
 
     fn begun(&self) -> PathBuf {
         self.path.join("begun")
+    }
+
+    /// Returns false if this directory has not seen its build's activation.
+    pub(crate) fn may_have_begun(&self) -> bool {
+        self.manifest.seeded || self.disk.exists(&self.begun())
     }
 
     /// Marks the build as activated. A second cluster would issue its packets again, under the same keys and

@@ -10,15 +10,16 @@ use std::sync::Arc;
 
 use ticket::control::EventRecord;
 use ticket::digest::Digest;
+use ticket::manifest::Manifest;
 
 use crate::connection::Connected;
 use crate::error::{ErrorKind, OpError, Result};
 use crate::event;
-use crate::event::distribute::BuildDir;
+use crate::event::distribute::{BuildDir, load_manifest};
 
 impl BuildDir {
     /// Returns the directories beside this one.
-    fn neighbours(&self) -> impl Iterator<Item = PathBuf> + use<> {
+    pub(crate) fn neighbours(&self) -> impl Iterator<Item = PathBuf> + use<> {
         let folder = match self.path.file_name().and(self.path.parent()) {
             Some(parent) => parent.to_owned(),
             None => self.path.join(".."),
@@ -26,6 +27,12 @@ impl BuildDir {
         let listed = if folder.as_os_str().is_empty() { Path::new(".") } else { &folder };
         let names = self.disk.list(listed).unwrap_or_default();
         names.into_iter().map(move |name| folder.join(name))
+    }
+
+    /// Reads the manifest of an earlier edition. The original has number 0.
+    pub(super) fn earlier_manifest(&self, number: usize) -> Result<Manifest> {
+        let path = self.path.join(format!("earlier/{number}/manifest.json"));
+        load_manifest(&*self.disk, &path, &self.signer).map(|(manifest, _)| manifest)
     }
 
     /// Searches beside this directory for the edition that `event` runs.
@@ -52,7 +59,10 @@ impl BuildDir {
         let fix = match (self.find_in_force(event), event.edition().amendment) {
             (Some(found), _) => format!("repeat the command with --build {}", found.path.display()),
             (None, Some(id)) => {
-                format!("pass the directory that `hongbao plan amend` wrote for amendment {id}")
+                format!(
+                    "pass the directory that `hongbao plan amend` wrote for amendment {id}. If it is lost, run \
+                 `hongbao plan recover --build {dir} --out DIR`"
+                )
             }
             (None, None) => "pass the original directory from `hongbao plan build`".to_owned(),
         };
@@ -61,6 +71,10 @@ impl BuildDir {
             Some(id) if event.steering.withdrawn.contains(&id) => {
                 format!("{dir} holds amendment {id} of event {name}, which was taken back: {fix}")
             }
+            Some(id) if !is_applied(id) && event.steering.restored_ms.is_some() => format!(
+                "{dir} holds amendment {id} of event {name}, which is not in force. If it was before the restore, \
+                 run `hongbao money catch-up --build {dir}`; a new one needs `hongbao deploy amend`"
+            ),
             Some(id) if !is_applied(id) => format!(
                 "{dir} holds amendment {id} of event {name}, which is not in force: apply it with \
                  `hongbao deploy amend`, or {fix}"

@@ -4,13 +4,15 @@
 //! Invariant: only `deploy amend` changes the event, and every command can be repeated.
 
 mod diff;
+pub mod recover;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use admin::api::EventOutcome;
 use admin::connection::Connected;
 use admin::error::{ErrorKind, OpError, Result};
-use admin::event::amend::{self, AmendRequest};
+use admin::event::amend::{self, AmendRequest, Reinstate};
 use admin::event::copies;
 use admin::event::distribute::BuildDir;
 use admin::money::Money;
@@ -18,7 +20,9 @@ use clap::Args;
 use plan::{AmendOptions, AmendSummary};
 use shell::options::{Place, Why};
 use shell::output::{Format, print};
+use shell::planner::RequestedChanges;
 use shell::{instant, planner};
+use ticket::control::EventRecord;
 use ticket::money::yuan;
 use world::disk::RealDisk;
 use world::text::{grouped, printable};
@@ -27,7 +31,7 @@ pub use self::diff::run as diff;
 use super::event::{Consent, show_event};
 
 /// The inputs that an amendment changes.
-#[derive(Debug, Args)]
+#[derive(Clone, Debug, Args)]
 #[group(id = "changes", multiple = true)]
 pub struct Changed {
     /// The whole event's budget, with the changes [default: the build's]
@@ -151,15 +155,23 @@ fn show_minted(summary: &AmendSummary) -> String {
 pub async fn deploy(args: DeployArgs, format: Format) -> Result<()> {
     let (connected, mut build) = args.place.open_deployable()?;
     let connected = args.why.give(connected);
+    let is_reinstated = !args.dry_run && reinstate(&connected, &build, &args.consent).await?;
     if let Some(out) = &args.out {
         build = plan_and_push(&connected, &build, &args.changed, out).await?;
     }
-    let (event, _) = admin::event::active(&connected).await?;
+    let (mut event, _) = admin::event::active(&connected).await?;
     let request =
         AmendRequest { undo: args.undo, dry_run: args.dry_run, ..AmendRequest::new(&build, &event)? };
+    // A script that repeats an amendment and its withdrawal finds both done.
+    let is_repeated = is_reinstated && event.steering.withdrawn.contains(&request.amendment);
+    let request = AmendRequest { undo: args.undo || (is_repeated && !request.is_done(&event)), ..request };
     if !request.is_done(&event) {
+        if !args.dry_run {
+            event = caught_up(&connected, &build, event).await?;
+        }
+        let trial = AmendRequest { dry_run: true, version: event.steering.version, ..request.clone() };
         // A second treasurer is asked only for what can be done.
-        let would = amend::amend(&connected, &AmendRequest { dry_run: true, ..request.clone() }).await;
+        let would = amend::amend(&connected, &trial).await;
         let would = would.map_err(|failure| explain(failure, &build))?;
         let preview = format!("{}\nthen: {}", show_request(&build, args.undo), show_event(&would.report));
         if args.dry_run {
@@ -170,27 +182,58 @@ pub async fn deploy(args: DeployArgs, format: Format) -> Result<()> {
     }
     // A person may have taken a while to confirm, and rules may have changed meanwhile.
     let version = admin::event::active(&connected).await?.0.steering.version;
-    let outcome = amend::amend(&connected, &AmendRequest { version, ..request }).await?;
+    let request = AmendRequest { version, ..request };
+    let mut outcome = amend::switch(&connected, &build, &request).await?;
+    outcome.changed |= is_reinstated;
     outcome.warnings.iter().for_each(|line| eprintln!("hongbao: {line}"));
     let is_in_force = outcome.report.event.as_ref().is_some_and(|event| event.manifest == build.digest);
     if is_in_force && !args.dry_run {
         load_instant(&connected, &build).await;
     }
     print(format, &outcome, |outcome| {
-        let done = match (outcome.changed, args.undo) {
-            (false, _) => "Nothing changed.".to_owned(),
-            (true, true) => {
-                let earlier = outcome.report.event.as_ref().and_then(|event| build.find_in_force(event));
-                let earlier = earlier.map(|earlier| format!("--build {}", earlier.path.display()));
-                let earlier = earlier.unwrap_or("the directory that it amended".to_owned());
-                format!("The amendment was taken back. Use {earlier} again.")
-            }
-            (true, false) => {
-                format!("The amendment is in force. Use --build {} from now on.", build.path.display())
-            }
-        };
-        format!("{}\n{done}", show_event(&outcome.report))
+        format!("{}\n{}", show_event(&outcome.report), show_outcome(outcome, &build, request.undo))
     })
+}
+
+fn show_outcome(outcome: &EventOutcome, build: &BuildDir, undo: bool) -> String {
+    if !outcome.changed {
+        return "Nothing changed.".to_owned();
+    }
+    let event = outcome.report.event.as_ref().filter(|event| event.manifest != build.digest);
+    let other = event.and_then(|event| build.find_in_force(event));
+    if undo {
+        let earlier = other.map(|earlier| format!("--build {}", earlier.path.display()));
+        let earlier = earlier.unwrap_or("the directory that it amended".to_owned());
+        return format!("The amendment was taken back. Use {earlier} again, and back it up.");
+    }
+    let path = other.as_ref().unwrap_or(build).path.display();
+    format!(
+        "The amendment is in force. Use --build {path} from now on.\n\
+         Now back up {path}, and save a snapshot. If the cluster is lost, no other directory can continue the event."
+    )
+}
+
+/// Lets a restored event catch up before a new switch, and returns it.
+async fn caught_up(connected: &Connected, build: &BuildDir, event: EventRecord) -> Result<EventRecord> {
+    let in_force = event.steering.restored_ms.and_then(|_| build.find_in_force(&event));
+    let Some(in_force) = in_force else { return Ok(event) };
+    super::catch_up::if_behind(connected, &in_force).await?;
+    Ok(admin::event::active(connected).await?.0)
+}
+
+/// Repeats the switches that a restore has lost. Returns true if there were any.
+async fn reinstate(connected: &Connected, build: &BuildDir, consent: &Consent) -> Result<bool> {
+    let would =
+        amend::reinstate(connected, build, Reinstate { dry_run: true, ..Reinstate::default() }).await?;
+    if would.changes().is_empty() {
+        return Ok(false);
+    }
+    let preview = format!("the cluster was restored; then:\n{}", would.changes().join("\n"));
+    let event = &build.manifest.event;
+    consent.check(event, Some(event), async { Ok(preview) }).await?;
+    let done = amend::reinstate(connected, build, Reinstate::default()).await?;
+    done.changes().iter().chain(&done.warnings).for_each(|line| eprintln!("hongbao: {line}"));
+    Ok(true)
 }
 
 /// Names the missing step if the nodes answer that they lack the amendment.
@@ -221,27 +264,10 @@ async fn plan_and_push(
         warn(&summary);
         eprintln!("{}\n\n{}", diff::show(&summary.changes, &summary.timezone), show_minted(&summary));
     }
-    let build = BuildDir::load(Arc::new(RealDisk), out)?;
-    ErrorKind::Conflict.unless(is_result_of(&build, base, changed), || {
-        format!("{} exists, and is not this amendment: name another directory with --out", out.display())
-    })?;
+    let Changed { budget, script, scheme, carry_over } = changed.clone();
+    let build = RequestedChanges { budget, script, scheme, carry_over }.load_result(base, out)?;
     copies::judge(&build.push(connected).await?, &build.roster)?;
     Ok(build)
-}
-
-/// Returns true if `build` is what these changes make of `base`.
-fn is_result_of(build: &BuildDir, base: &BuildDir, changed: &Changed) -> bool {
-    let input = |given: &Option<PathBuf>, name| given.clone().unwrap_or_else(|| base.path.join(name));
-    let plan =
-        plan::load(&RealDisk, &input(&changed.budget, "budget.csv"), &input(&changed.script, "script.toml"));
-    let Ok(plan) = plan else { return false };
-    let inputs = [&plan.budget_bytes, &plan.script_bytes].map(|bytes| ticket::digest::Digest::of(bytes));
-    let manifest = &build.manifest;
-    let follows = manifest.amendment().is_some_and(|amendment| {
-        amendment.base == base.digest && (changed.carry_over || amendment.carried.is_empty())
-    });
-    let scheme = changed.scheme.as_ref().unwrap_or(&base.manifest.scheme);
-    follows && manifest.scheme == *scheme && inputs == [manifest.budget_digest, manifest.script_digest]
 }
 
 /// Loads the amendment's large packets. Without that they wait for reconcile, so a failure is only a warning.

@@ -17,10 +17,11 @@ use admin::api::{
     Accept, ActivateRequest, EventRequest, KeysRequest, Letters, PurgeRequest, SessionsRequest, Stake, Step,
 };
 use admin::error::{Context, ErrorKind, OpError, Result};
-use admin::event::amend::{AmendRequest, words};
+use admin::event::amend::{AmendRequest, ReinstateRequest, words};
 use admin::http::json_body;
 use admin::money::deletion::DeleteRequest;
 use admin::money::payout::{PayoutRequest, PayoutStep};
+use admin::money::restored::CatchUpStep;
 use admin::security::journal::Outcome;
 use admin::security::keys;
 use admin::security::people::{MoneyRequest, MoneyStep, PersonRequest};
@@ -29,6 +30,7 @@ use axum::body::Bytes;
 use kvsvr::api::Kv;
 use payment::ledger::AccountKind;
 use payment::refund::accounts;
+use payment::restored::{Restored, restored_key};
 use ticket::control::{EventRecord, EventState, encode};
 use ticket::digest::Digest;
 use ticket::edition::Edition;
@@ -79,6 +81,7 @@ impl Builds {
 pub(crate) enum Proposal {
     Activate(Box<ActivateRequest>),
     Amend(AmendRequest),
+    Reinstate(Box<ReinstateRequest>),
     /// A close, a reopening or the end.
     Event(EventRequest),
     ActivateKeys(BuildId, KeysRequest),
@@ -89,6 +92,8 @@ pub(crate) enum Proposal {
     },
     /// Any step of payouts except a pause.
     Payout(PayoutRequest),
+    /// The word that a restored event has the plan that was last in force.
+    Vouch(BuildId),
     Purge(Letters),
     Delete(BuildId, DeleteRequest),
     AddSessionKey {
@@ -109,6 +114,7 @@ pub(crate) async fn recognise(kv: &dyn Kv, call: (&str, &[&str]), body: &[u8]) -
     Ok(match call {
         ("PUT", ["event"]) => Some(Proposal::Activate(parse_json(body)?)),
         ("POST", ["amendment"]) => Some(Proposal::Amend(parse_json(body)?)),
+        ("POST", ["reinstatement"]) => Some(Proposal::Reinstate(parse_json(body)?)),
         ("POST", ["event"]) => {
             let request: EventRequest = parse_json(body)?;
             let takes_two = match request.step {
@@ -125,6 +131,11 @@ pub(crate) async fn recognise(kv: &dyn Kv, call: (&str, &[&str]), body: &[u8]) -
         ("POST", ["builds", build, "deletion"]) => {
             let build = build.parse().context(ErrorKind::Invalid, "invalid build id")?;
             Some(Proposal::Delete(build, parse_json(body)?))
+        }
+        ("POST", ["builds", build, "catch-up"]) => {
+            let build = build.parse().context(ErrorKind::Invalid, "invalid build id")?;
+            let step: CatchUpStep = parse_json(body)?;
+            matches!(step, CatchUpStep::Finish { is_vouched: true, .. }).then_some(Proposal::Vouch(build))
         }
         ("POST", ["money"]) => match parse_json(body)? {
             MoneyRequest { build, step: MoneyStep::Credit { accept, pending }, .. } => {
@@ -190,6 +201,7 @@ impl Judge<'_> {
             Proposal::AddTreasurer(request) => return self.add_treasurer(request).await,
             Proposal::Payout(request) => return self.change_payouts(request).await,
             Proposal::Amend(request) => return self.amend(request).await,
+            Proposal::Reinstate(request) => return self.reinstate(request).await,
             Proposal::Activate(request) => self.activate(&request).await?,
             Proposal::Credit { build, findings, pending } => Some(credit(build, &findings, pending)),
             Proposal::Delete(build, request) => {
@@ -197,6 +209,7 @@ impl Judge<'_> {
                 // A build is deleted only once, so there is no version to name.
                 sentence.map(|sentence| Deed { sentence, figures: None, end: DeedEnd::Write { version: 0 } })
             }
+            Proposal::Vouch(build) => vouch(self.kv, build).await?,
             Proposal::Purge(letters) => Some(purge(letters)),
             Proposal::AddSessionKey { id, key, revision } => {
                 self.add_session_key(&id, &key, revision).await?
@@ -256,6 +269,19 @@ impl Judge<'_> {
             format!("{verb} amendment {amendment} of event {event} (build {build}, manifest {manifest})");
         let deed =
             Deed { sentence, figures: changes, end: DeedEnd::Write { version: version.cast_signed() } };
+        Ok(Verdict { deed: Some(deed), request: None })
+    }
+
+    /// Judges the return to the plan that a lost cluster ran last.
+    async fn reinstate(&self, mut request: Box<ReinstateRequest>) -> Result<Verdict> {
+        let active =
+            records::event(self.kv).await?.context(ErrorKind::NotFound, "no event is active")?.record;
+        if request.is_done(&active) || request.version != active.steering.version {
+            request.version = u64::MAX;
+            return Ok(Verdict { deed: None, request: Some(json_body(&request)?) });
+        }
+        let end = DeedEnd::Write { version: request.version.cast_signed() };
+        let deed = Deed { sentence: request.sentence(), figures: Some(request.figures()), end };
         Ok(Verdict { deed: Some(deed), request: None })
     }
 
@@ -320,7 +346,8 @@ impl Judge<'_> {
     }
 
     async fn change_payouts(&self, mut request: PayoutRequest) -> Result<Verdict> {
-        if matches!(request.step, PayoutStep::Finish { .. }) {
+        // These steps only end a grant, or use one.
+        if matches!(request.step, PayoutStep::Finish { .. } | PayoutStep::Adopt(_)) {
             return Ok(Verdict::default());
         }
         let asker = Asker::new(self.asker, self.holder);
@@ -427,6 +454,14 @@ pub(crate) async fn conclude(kv: &dyn Kv, by: &str, request: &MoneyRequest, now:
         }
         _ => Ok(()),
     }
+}
+
+async fn vouch(kv: &dyn Kv, build: BuildId) -> Result<Option<Deed>> {
+    let held = records::get::<Restored>(kv, &restored_key(build)).await?.filter(|it| it.record.holds_event());
+    let edition = records::edition_of(kv, build).await?;
+    let sentence =
+        format!("go on after a restore, on the asker's word that plan {edition} was last in force");
+    Ok(held.map(|held| Deed { sentence, figures: None, end: DeedEnd::Write { version: held.revision } }))
 }
 
 fn purge(Letters { digest, stake }: Letters) -> Deed {

@@ -12,22 +12,24 @@ pub mod switch;
 
 use std::collections::BTreeSet;
 
+use access::lifecycle::Change;
 use access::records::{self, Versioned};
 use admin::api::EventOutcome;
 use admin::error::{Context, ErrorKind, OpError, Result};
-use admin::event::amend::{AmendRequest, can_carry, check_open, free_ranges, words};
+use admin::event::amend::{AmendRequest, ReinstateRequest, can_carry, check_open, free_ranges, words};
 use admin::event::copies;
 use admin::security::{journal, keys};
 use kvsvr::api::Kv;
+use payment::restored;
 use ticket::amendment::Edition;
-use ticket::control::{ClaimPlace, EventRecord};
+use ticket::control::{ClaimPlace, EventRecord, EventState};
 use ticket::manifest::Manifest;
 use ticket::succession;
 use world::blocking::off_the_scheduler;
 use world::{Clock, UnixMs};
 
 use crate::context::AdminContext;
-use crate::event::record;
+use crate::event::{record, steer};
 use crate::payments::deposits;
 
 /// Deposits that the journal's entry lists one by one.
@@ -44,6 +46,7 @@ pub async fn amend(admin: &AdminContext, request: &AmendRequest) -> Result<Event
         let report = record::report(admin).await?;
         return Ok(EventOutcome { report, changed: false, warnings });
     }
+    check_not_held(kv, &record).await?;
     let (earlier, amended) = editions(admin, &record, request)?;
     if request.version != record.steering.version {
         return Err(record::changed_meanwhile());
@@ -75,6 +78,84 @@ pub async fn amend(admin: &AdminContext, request: &AmendRequest) -> Result<Event
     }
     let report = record::report_after(admin, next, !request.dry_run).await?;
     Ok(EventOutcome { report, changed: !request.dry_run, warnings })
+}
+
+/// Refuses a new switch while the plan that it would change may be outdated.
+async fn check_not_held(kv: &dyn Kv, event: &EventRecord) -> Result<()> {
+    let is_restored = event.steering.restored_ms.is_some();
+    if is_restored && restored::read(kv, event.build).await?.is_some_and(|restore| restore.holds_event()) {
+        let message = "the cluster was restored, and may not know which slots and amendments have run: first run \
+                       `hongbao money catch-up` with the newest build directory";
+        return Err(OpError::new(ErrorKind::Refused, message));
+    }
+    Ok(())
+}
+
+/// Gives a restored event the plan that the lost cluster ran last. `Refused` once it has caught up, because it may
+/// have issued packets since.
+pub async fn reinstate(admin: &AdminContext, request: &ReinstateRequest) -> Result<EventOutcome> {
+    let kv = &*admin.kv;
+    let lost = &request.lost;
+    let seen = records::event(kv).await?.context(ErrorKind::NotFound, "no event is active")?;
+    if request.is_done(&seen.record) {
+        let warnings = book(admin, &seen.record).await;
+        return Ok(EventOutcome { report: record::report(admin).await?, changed: false, warnings });
+    }
+    if request.version != seen.record.steering.version || lost.build != seen.record.build {
+        return Err(record::changed_meanwhile());
+    }
+    let restore = restored::read(kv, lost.build).await?.filter(|restore| restore.holds_event());
+    let restore = restore
+        .context(ErrorKind::Refused, "only a restored event that has not caught up takes a lost plan")?;
+    let (manifest, digest, _) = admin.manifest(lost.edition())?;
+    if digest != lost.manifest {
+        let message =
+            format!("{} holds another manifest of that plan: repeat `hongbao deploy keys`", admin.node);
+        return Err(OpError::new(ErrorKind::Unverified, message));
+    }
+    let decide = |event: &EventRecord| {
+        switch::reinstated(event, lost, &manifest, restore.saved_ms, restore.restored_ms)
+    };
+    decide(&seen.record)?;
+    admin.check_editions("amendments").await?;
+    let roster = manifest.roster();
+    let mut warnings = copies::judge(&copies::ask(&admin.connected(), &roster).await, &roster)?;
+    keys::extend(kv, lost.build, manifest.key_count).await?;
+    if seen.record.state == EventState::Closed {
+        warnings.push("the closed event is paused now: repeat `hongbao deploy close`".to_owned());
+    }
+    let Versioned { record: before, revision } = pause_if_closed(admin, seen).await?;
+    let next = decide(&before)?;
+    if !records::amend_event(kv, admin.node, revision, &next, Vec::new()).await? {
+        // Another node may have been a moment faster with the same request.
+        let found = records::event(kv).await?.filter(|found| request.is_done(&found.record));
+        found.ok_or_else(record::changed_meanwhile)?;
+    }
+    let plan = format!("plan: {} -> {}", before.edition(), next.edition());
+    journal::note([plan].into_iter().chain(steer::differences(&before, &next, admin.clock.now())));
+    if switch::is_steered(&before) {
+        let check = "check `hongbao rules show` and `hongbao slot list`";
+        warnings.push(format!("the event keeps its rules, but later slots have their lost times: {check}"));
+    }
+    warnings.extend(book(admin, &next).await);
+    Ok(EventOutcome { report: record::report_after(admin, next, true).await?, changed: true, warnings })
+}
+
+/// Turns a closed event into a paused one, because the store switches no other.
+async fn pause_if_closed(
+    admin: &AdminContext,
+    seen: Versioned<EventRecord>,
+) -> Result<Versioned<EventRecord>> {
+    if seen.record.state != EventState::Closed {
+        return Ok(seen);
+    }
+    let kv = &*admin.kv;
+    let mut paused = EventRecord { state: EventState::Paused, opens_until_ms: None, ..seen.record.clone() };
+    paused.steering.version += 1;
+    paused.steering.operations.push("reinstatement".to_owned());
+    records::change_event(kv, admin.node, (Change::Steer, admin.clock.now()), Some(seen.revision), &paused)
+        .await?;
+    records::event(kv).await?.filter(|found| found.record == paused).ok_or_else(record::changed_meanwhile)
 }
 
 /// Loads the edition before the amendment and the amendment, and checks that the event runs the right one.

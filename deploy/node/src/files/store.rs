@@ -9,7 +9,7 @@
 //!                        slots.keys                            openers and settlers: sealed slot keys
 //!                        zone.key                              the same: the zone's part of their key
 //! ```
-//! An amended edition has its own roster, mark, manifest and slot keys, with its id in their names.
+//! An amended edition has its own roster, mark, manifest, slot keys and backup, with its id in their names.
 //!
 //! Invariants: a file counts as verified only after its digest on this disk has matched the signed roster.
 //! After a restart the files are verified again, a few with each query, so that no query waits for gigabytes.
@@ -47,7 +47,7 @@ use crate::files::arrival::{Arrival, Arrivals};
 const READ_AGAIN_BYTES: u64 = 16 << 20;
 
 pub struct TicketStore {
-    disk: Arc<dyn Disk>,
+    pub(super) disk: Arc<dyn Disk>,
     data_dir: PathBuf,
     node: NodeId,
     /// True for an access node, which also holds files of a build that was not made for it.
@@ -130,7 +130,7 @@ impl TicketStore {
         Ok(roster)
     }
 
-    fn pushed_roster(&self, edition: Edition) -> Result<Arc<Roster>> {
+    pub(super) fn pushed_roster(&self, edition: Edition) -> Result<Arc<Roster>> {
         let pushed = self.pushed.lock().clone().filter(|roster| roster.edition() == edition);
         pushed.map_or_else(|| self.roster(edition).map(Arc::new), Ok)
     }
@@ -139,7 +139,7 @@ impl TicketStore {
         self.tickets_dir(edition.build).join(edition.file_name("roster.json"))
     }
 
-    fn secret_path(&self, edition: Edition, name: &str) -> PathBuf {
+    pub(super) fn secret_path(&self, edition: Edition, name: &str) -> PathBuf {
         self.secrets_dir(edition.build).join(edition.file_name(name))
     }
 

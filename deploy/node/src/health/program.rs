@@ -18,6 +18,7 @@ pub fn set_commit(commit: &'static str) {
 pub fn current() -> Program {
     let formats: [(&str, u32); _] = [
         ("archive", payment::archive::FILE_FORMAT.into()),
+        ("backup", ticket::keys::backup::FORMAT.into()),
         ("checkpoint", payment::reconcile::CHECKPOINT_FORMAT),
         ("disk", replica::identity::FORMAT),
         ("etcd_token", kvsvr::AUTH_TOKEN_FORMAT.into()),
@@ -44,6 +45,7 @@ pub fn current() -> Program {
         ("snapshot", kvsvr::snapshot::FORMAT.into()),
         ("store", kvsvr::machine::control::STORED_FORMAT.into()),
         ("terms", admin::money::release::TERMS_FORMAT),
+        ("payout_log", payment::payout::log::FORMAT.into()),
         ("ticket", ticket::seal::SEAL_VERSION.into()),
         ("ticket_file", ticket::file::FILE_VERSION.into()),
         ("token", ticket::token::NAMED_VERSION.into()),

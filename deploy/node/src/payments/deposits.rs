@@ -17,6 +17,7 @@ use admin::error::{ErrorKind, OpError, Result};
 use kvsvr::api::Kv;
 use payment::deletion::booked_key;
 use payment::fund;
+use payment::refund::accounts;
 use serde::{Deserialize, Serialize};
 use ticket::amendment::{Amendment, Edition};
 use ticket::control::{EventRecord, FORMAT};
@@ -34,8 +35,7 @@ const ATTEMPTS_MAX: u32 = 8;
 struct Booked {
     format: u32,
     switch: u64,
-    /// Amendments that had been taken back by then. Their deposits are reversed for good, so a node with a new
-    /// disk does not need their manifests.
+    /// Amendments that had been taken back by then.
     #[serde(default)]
     withdrawn: usize,
 }
@@ -68,8 +68,15 @@ async fn adjust(kv: &dyn Kv, store: &TicketStore, event: &EventRecord, before: &
     let manifest = load(event.edition())?;
     let mut batches: BTreeSet<BatchId> = manifest.amendments.iter().flat_map(funded_by).collect();
     for id in event.steering.withdrawn.iter().skip(before.withdrawn) {
-        let withdrawn = load(Edition { build: event.build, amendment: Some(*id) })?;
-        batches.extend(withdrawn.amendment().into_iter().flat_map(funded_by));
+        match load(Edition { build: event.build, amendment: Some(*id) }) {
+            Ok(withdrawn) => batches.extend(withdrawn.amendment().into_iter().flat_map(funded_by)),
+            // After a restore, no node may have that manifest. Any batch in the books may then be affected.
+            Err(_) if event.steering.restored_ms.is_some() => {
+                let (books, _) = accounts(kv, event.build.tag()).await?;
+                batches.extend(books.iter().map(|(account, _)| account.batch));
+            }
+            Err(error) => return Err(error),
+        }
     }
     Ok(fund::adjust(kv, &manifest, batches, event.steering.switches()).await?)
 }

@@ -3,7 +3,7 @@
 //! ```text
 //!   manifest.json, roster.json, budget.csv, script.toml    the new ones
 //!   earlier/N/                                             manifest and inputs of each earlier edition, from 0
-//!   files/, instant*.bin, keys/, journals/, payout.json    what is kept, as hard links if the disk allows
+//!   files/, instant*.bin, keys/, journals/, payout*        what is kept, as hard links if the disk allows
 //! ```
 //! Invariant: a linked file is never written again. Every file of a build is replaced only by renaming.
 
@@ -22,7 +22,7 @@ use crate::inputs::Plan;
 use crate::verify::{EARLIER_FILES, earlier_dir};
 
 /// Files and folders that an edition inherits, if they exist.
-const INHERITED: [&str; 5] = ["begun", "earlier", "journals", "keys", "payout.json"];
+const INHERITED: [&str; 6] = ["begun", "earlier", "journals", "keys", "payout.json", "payouts"];
 
 pub(super) fn finish(base: &Base, plan: &Plan, manifest: &Manifest, dir: &Path) -> Result<(), BuildError> {
     let failed = |source| BuildError::write(dir, source);

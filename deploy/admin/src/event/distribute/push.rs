@@ -40,6 +40,8 @@ struct Push<'a> {
     connected: &'a Connected,
     /// The request that carries the signed roster.
     roster: Bytes,
+    /// An amendment's backup, which control nodes keep.
+    backup: Option<Bytes>,
     places: Semaphore,
     progress: Mutex<PushProgress>,
     show: &'a (dyn Fn(PushProgress) + Sync),
@@ -64,7 +66,9 @@ impl BuildDir {
             self.check_holders(connected)?;
             let roster = self.roster_request()?;
             let places = Semaphore::new(NODES_IN_FLIGHT);
-            let push = Push { build: self, connected, roster, places, progress: Mutex::default(), show };
+            let backup = self.backup_request();
+            let push =
+                Push { build: self, connected, roster, backup, places, progress: Mutex::default(), show };
             let nodes = connected.cluster.nodes_with_files();
             let answers = join_all(nodes.iter().map(|node| push.to(node))).await;
             if answers.iter().all(Result::is_err) {
@@ -86,17 +90,29 @@ impl BuildDir {
         Ok(Bytes::from(body.to_string()))
     }
 
+    /// Packs the backup of an amendment. A directory without keys can still push its files.
+    fn backup_request(&self) -> Option<Bytes> {
+        self.manifest.amendment()?;
+        let packed = self.pack_backup();
+        packed.inspect_err(|error| tracing::warn!("the nodes get no backup of this amendment: {error}")).ok()
+    }
+
     /// Checks that the nodes which hold the build's files issue packets.
     fn check_holders(&self, connected: &Connected) -> Result<()> {
         let holders: BTreeSet<NodeId> =
             self.roster.files.iter().flat_map(|file| file.holders.clone()).collect();
-        let mut nodes = connected.cluster.nodes.iter().filter(|node| holders.contains(&node.id));
-        let idle = nodes.find(|node| !node.plays(NodeRole::Access));
-        ErrorKind::Refused.unless(idle.is_none(), || {
-            let id = idle.map(|node| node.id.to_string()).unwrap_or_default();
-            let hint = "in each zone, give that role to the lowest-numbered nodes";
-            format!("the build has files for {id}, which lacks the role access in cluster.toml: {hint}")
-        })
+        let nodes = connected.cluster.nodes.iter().filter(|node| holders.contains(&node.id));
+        let idle = nodes.filter(|node| !node.plays(NodeRole::Access)).map(|node| node.id);
+        let Some(id) = idle.min_by_key(|id| id.number()) else { return Ok(()) };
+        let fix = match id.number() - 1 {
+            0 => "in each zone, give that role to the lowest-numbered nodes".to_owned(),
+            usable => format!(
+                "plan it again with --nodes-per-zone {usable}; further access nodes share those files"
+            ),
+        };
+        let message =
+            format!("the build has files for {id}, which lacks the role access in cluster.toml: {fix}");
+        Err(OpError::new(ErrorKind::Refused, message))
     }
 }
 
@@ -122,11 +138,27 @@ impl Push<'_> {
             answer = connected.call(node, Method::PUT, &path, self.roster.clone()).await;
         }
         let missing: Vec<FileNo> = answer?;
+        self.send_backup(node).await?;
         stream::iter(missing)
             .map(Ok)
             .try_for_each_concurrent(FILES_IN_FLIGHT, |no| self.send(node, no))
             .await?;
         connected.call(node, Method::GET, &format!("/v1/builds/{edition}"), Bytes::new()).await
+    }
+
+    async fn send_backup(&self, node: &Node) -> Result<()> {
+        let Some(backup) = self.backup.clone().filter(|_| node.plays(NodeRole::Control)) else {
+            return Ok(());
+        };
+        let path = format!("/v1/builds/{}/backup", self.build.manifest.edition());
+        match self.connected.call::<()>(node, Method::PUT, &path, backup).await {
+            // Release 0.2.0 has no such route, and may close the connection without reading the request.
+            Err(error) if matches!(error.kind, ErrorKind::NotFound | ErrorKind::Unknown) => {
+                tracing::warn!("{} may keep no backup of this amendment: {error}", node.id);
+                Ok(())
+            }
+            sent => sent,
+        }
     }
 
     async fn send(&self, node: &Node, no: FileNo) -> Result<()> {

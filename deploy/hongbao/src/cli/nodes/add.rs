@@ -100,7 +100,8 @@ impl Add {
             dev::nodes::check_ports(&node)?;
         }
         let step = NodeStep::Add(Box::new(nodes::without_paths(&node)));
-        nodes::change(&connected, step.clone(), true).await?;
+        let checked = nodes::change(&connected, step.clone(), true).await?;
+        checked.warnings.iter().for_each(|warning| eprintln!("hongbao: {warning}"));
         let dry_run = self.change.dry_run;
         let mut added =
             Added { node, changed: false, dry_run, bundle: None, silent: Vec::new(), next: Vec::new() };

@@ -1,7 +1,7 @@
 //! Decides how an amendment, or its withdrawal, changes the event's record. Pure.
 //!
-//! Invariants: a slot that has begun does not change. A slot whose planned times are the same in both editions
-//! keeps the times that operators gave it.
+//! Invariants: a slot that has begun does not change, except back to what it was before a restore. A slot whose
+//! planned times are the same in both editions keeps the times that operators gave it.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -72,10 +72,87 @@ pub fn undone(
     Ok(next)
 }
 
+/// Returns the restored event `record` with the plan of `lost`, which is the lost cluster's event after its last
+/// switch. Slots that had begun by the restore issue no more. `Invalid` unless `lost` agrees with its `manifest`.
+pub fn reinstated(
+    record: &EventRecord,
+    lost: &EventRecord,
+    manifest: &Manifest,
+    saved: UnixMs,
+    restored: UnixMs,
+) -> Result<EventRecord> {
+    check_lost(record, lost, manifest)?;
+    let fenced = steer::restored(lost, saved, restored);
+    let mut next = EventRecord { scheme: manifest.scheme.clone(), manifest: lost.manifest, ..record.clone() };
+    // No switch changes a slot that had begun, and a slot that was skipped since the restore stays so.
+    let is_final =
+        |own: &&SlotWindow| own.start_ms <= saved || (own.start_ms >= restored && own.start_ms == own.end_ms);
+    let window =
+        |theirs: &SlotWindow| find(&record.slots, theirs.slot).filter(is_final).unwrap_or(theirs).clone();
+    next.slots = fenced.slots.iter().map(window).collect();
+    next.slots.sort_by_key(|window| window.start_ms);
+    steer::check_apart(
+        next.slots.iter().filter(|window| window.end_ms > restored.max(window.start_ms)),
+        &record.timezone,
+    )?;
+
+    let steering = &mut next.steering;
+    for theirs in fenced.steering.former_ends {
+        match steering.former_ends.iter_mut().find(|own| own.slot == theirs.slot) {
+            Some(own) => own.end_ms = own.end_ms.max(theirs.end_ms),
+            None => steering.former_ends.push(theirs),
+        }
+    }
+    if !is_steered(record) {
+        steering.rules = fenced.steering.rules;
+    }
+    steering.amendments = fenced.steering.amendments;
+    steering.withdrawn = fenced.steering.withdrawn;
+    steering.version += 1;
+    steering.operations.push(String::new());
+    Ok(next)
+}
+
+/// Returns true if the event's last change was an operator's step, and neither a restore nor a switch.
+pub(super) fn is_steered(record: &EventRecord) -> bool {
+    record.steering.operations.last().is_some_and(|operation| !operation.is_empty())
+}
+
+fn check_lost(record: &EventRecord, lost: &EventRecord, manifest: &Manifest) -> Result<()> {
+    let steering = &lost.steering;
+    let stated = steering.amendments.iter().map(|it| (it.id, it.base, it.spent_slots.clone()));
+    let signed = manifest
+        .amendments
+        .iter()
+        .map(|it| (it.id, it.base, Vec::from_iter(admin::event::amend::spent_slots(manifest, it))));
+    let slots: BTreeSet<SlotNo> = lost.slots.iter().map(|window| window.slot).collect();
+    let is_planned = |window: &SlotWindow| {
+        window.start_ms <= window.end_ms
+            && manifest.slot(window.slot).is_some_and(|slot| slot.id == window.id)
+    };
+    let problem = if !stated.eq(signed) {
+        "its amendments are not those of its manifest"
+    } else if slots.len() != lost.slots.len() || !lost.slots.iter().all(is_planned) {
+        "its slots are not those of its manifest"
+    } else if steering.amendments.len() + steering.withdrawn.len() > AMENDMENTS_MAX {
+        "it has too many amendments"
+    } else if steering.switches() <= record.steering.switches()
+        || !steering.withdrawn.starts_with(&record.steering.withdrawn)
+    {
+        "it does not follow the restored event"
+    } else {
+        return Ok(());
+    };
+    let fix = "pass the newest build directory, with its switches.json unchanged";
+    Err(OpError::new(
+        ErrorKind::Invalid,
+        format!("the lost cluster's event cannot be reinstated: {problem}; {fix}"),
+    ))
+}
+
 /// Returns the slots whose rest the newest amendment carries over.
 pub(super) fn spent_slots(amended: &Manifest) -> BTreeSet<SlotNo> {
-    let carried = amended.amendment().into_iter().flat_map(|amendment| &amendment.carried);
-    carried.filter_map(|carried| Some(amended.file(carried.file)?.entry.slot)).collect()
+    amended.amendment().map(|newest| admin::event::amend::spent_slots(amended, newest)).unwrap_or_default()
 }
 
 /// Returns the place of the first claim in each file of the slots that a switch touches.

@@ -91,3 +91,33 @@ fn a_changed_window_replaces_the_former_one_and_leaves_the_operators_rules() {
     assert_eq!(seen(&next), [(0, 50), (70, 50), (0, 100)]);
     assert_eq!(seen(&undone(&next, &earlier, &amended, UnixMs(160)).expect("undone")), seen(&record));
 }
+
+/// Amends the event at 160 to these slots, and restores a snapshot of 150 at 350.
+fn reinstate(slots: &[(u16, &str, u64)], tamper: impl FnOnce(&mut EventRecord)) -> Result<EventRecord> {
+    let amended = manifest(slots, json!([]), true);
+    let record = EventRecord { manifest: amended.amendments[0].base, ..event(EventState::Open, None) };
+    let mut lost = apply(&original(), &amended, &record, 160).expect("applied");
+    tamper(&mut lost);
+    let restored = steer::restored(&record, UnixMs(150), UnixMs(350));
+    reinstated(&restored, &lost, &amended, UnixMs(150), UnixMs(350))
+}
+
+#[test]
+fn a_reinstated_slot_runs_only_if_it_had_not_begun_under_the_amendment() {
+    let next = reinstate(&[(0, "s", 5_000), (3, "u", 220), (1, "t", 900)], |_| {}).expect("reinstated");
+    let times: Vec<_> = next.slots.iter().map(|it| (&*it.id, it.start_ms.0, it.end_ms.0)).collect();
+    assert_eq!(times, [("s", 100, 150), ("u", 220, 220), ("t", 900, 1_000)]);
+    assert!(next.may_lack_claims(SlotNo(3)));
+    assert!(next.tickets_end(&next.slots[1]) >= UnixMs(350));
+    assert_eq!(next.state, EventState::Paused);
+    assert_eq!(next.manifest, Digest::of(b"amended"));
+}
+
+#[test]
+fn a_lost_event_that_contradicts_its_manifest_is_not_reinstated() {
+    let slots = [(0, "s", 5_000), (1, "t", 900)];
+    let unsigned = reinstate(&slots, |lost| lost.steering.amendments.clear());
+    assert_eq!(unsigned.expect_err("no amendment").kind, ErrorKind::Invalid);
+    let doubled = reinstate(&slots, |lost| lost.slots.push(lost.slots[1].clone()));
+    assert_eq!(doubled.expect_err("a slot twice").kind, ErrorKind::Invalid);
+}

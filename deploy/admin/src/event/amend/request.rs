@@ -1,0 +1,110 @@
+//! Asks the cluster to switch its event to an amendment, or back.
+//!
+//! Invariant: a request names the manifest and the event's version, so a repeated or delayed one switches to
+//! nothing but what its sender saw.
+
+use futures_util::future::BoxFuture;
+use serde::{Deserialize, Serialize};
+use ticket::amendment::{AmendmentId, Edition};
+use ticket::control::EventRecord;
+use ticket::digest::Digest;
+use ticket::id::BuildId;
+
+use super::switch_log::{Directories, Switch};
+use crate::api::EventOutcome;
+use crate::connection::Connected;
+use crate::error::{Context, ErrorKind, Result};
+use crate::event::distribute::BuildDir;
+
+/// Body of `POST /v1/amendment`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct AmendRequest {
+    pub build: BuildId,
+    pub amendment: AmendmentId,
+    /// Digest of the amendment's manifest.
+    pub manifest: Digest,
+    /// True to take the amendment back.
+    #[serde(default)]
+    pub undo: bool,
+    /// Version of the event that the caller saw.
+    pub version: u64,
+    #[serde(default)]
+    pub reason: String,
+    #[serde(default)]
+    pub dry_run: bool,
+}
+
+impl AmendRequest {
+    /// Returns the request to switch `event` to the amendment in `build`. `Invalid` if that is an original.
+    pub fn new(build: &BuildDir, event: &EventRecord) -> Result<AmendRequest> {
+        let hint = "make one with `hongbao plan amend`";
+        let amendment = build.manifest.edition().amendment;
+        let amendment = amendment
+            .context(ErrorKind::Invalid, format_args!("{} is no amendment: {hint}", build.path.display()))?;
+        Ok(AmendRequest {
+            build: build.manifest.build,
+            amendment,
+            manifest: build.digest,
+            undo: false,
+            version: event.steering.version,
+            reason: String::new(),
+            dry_run: false,
+        })
+    }
+
+    pub fn edition(&self) -> Edition {
+        Edition { build: self.build, amendment: Some(self.amendment) }
+    }
+
+    /// Returns true if the event is already as this request asks.
+    pub fn is_done(&self, event: &EventRecord) -> bool {
+        let is_in_force = event.steering.amendments.iter().any(|applied| applied.id == self.amendment);
+        let is_withdrawn = !is_in_force && event.steering.withdrawn.contains(&self.amendment);
+        event.build == self.build && if self.undo { is_withdrawn } else { is_in_force }
+    }
+}
+
+/// Sends a request without logging it; see [`switch`].
+///
+/// `Refused` if a slot that the amendment touches has begun, or a file has too few copies.
+/// `Conflict` if the event changed meanwhile.
+pub fn amend<'a>(connected: &'a Connected, request: &'a AmendRequest) -> BoxFuture<'a, Result<EventOutcome>> {
+    Box::pin(async move {
+        let hint = "check `hongbao event show`, or repeat the command, which is safe";
+        connected.command(|_| false, "/v1/amendment", (request, request.dry_run), hint).await
+    })
+}
+
+/// Switches the event to the amendment in `build`, or back, and logs that in the build's directories. Fails as
+/// [`amend`] does.
+pub fn switch<'a>(
+    connected: &'a Connected,
+    build: &'a BuildDir,
+    request: &'a AmendRequest,
+) -> BoxFuture<'a, Result<EventOutcome>> {
+    Box::pin(async move {
+        let Some(forward) = Switch::to(build).filter(|_| !request.dry_run) else {
+            return amend(connected, request).await;
+        };
+        let asked = Switch { undo: request.undo, ..forward };
+        let mut directories = Directories::around(build, &[])?;
+        let is_first_attempt = directories.log.asked.insert(asked);
+        directories.save()?;
+        let mut answer = amend(connected, request).await;
+        let log = &mut directories.log;
+        match &answer {
+            Ok(outcome) => {
+                log.observe(outcome.report.active()?);
+                // A new version of the event makes all earlier requests void.
+                log.asked.retain(|other| !outcome.changed && *other != asked);
+            }
+            Err(error) if error.kind == ErrorKind::Unknown || !is_first_attempt => {}
+            Err(_) => log.asked.retain(|other| *other != asked),
+        }
+        if let (Err(error), Ok(outcome)) = (directories.save(), &mut answer) {
+            outcome.warnings.push(format!("{error}; repeat the command, because a restore needs that file"));
+        }
+        answer
+    })
+}

@@ -1,0 +1,44 @@
+//! `hongbao plan recover`: rebuilds a lost build directory from an older backup and the cluster.
+
+use std::path::PathBuf;
+
+use admin::error::Result;
+use admin::event::amend::{Recovered, recover};
+use clap::Args;
+use serde_json::json;
+use shell::options::Place;
+use shell::output::{Format, print};
+use world::text::grouped;
+
+#[derive(Debug, Args)]
+pub struct RecoverArgs {
+    #[command(flatten)]
+    place: Place,
+    /// Build directory to create. After an interruption, the same command continues it
+    #[arg(long)]
+    out: PathBuf,
+}
+
+pub async fn run(args: RecoverArgs, format: Format) -> Result<()> {
+    let (connected, backup) = args.place.open_deployable()?;
+    let Recovered { build, fetched_files, missing } = recover(&connected, &backup, &args.out).await?;
+    let out = args.out.display().to_string();
+    let edition = build.manifest.edition();
+    if !missing.is_empty() {
+        eprintln!(
+            "hongbao: warning: cannot recover {}. Nodes have no copy of these if release 0.2.0 pushed the amendment. \
+             {out} can reconcile, pay and refund, but `plan amend` and `plan verify` need those files",
+            missing.join(", ")
+        );
+    }
+    let recovered = json!({
+        "out": out, "build": edition.build, "amendment": edition.amendment, "fetched_files": fetched_files,
+        "missing": missing,
+    });
+    print(format, &recovered, |_| {
+        let fetched = grouped(fetched_files);
+        format!(
+            "{out} holds plan {edition}; {fetched} ticket files came from the nodes.\nUse --build {out} from now on, and back it up."
+        )
+    })
+}
