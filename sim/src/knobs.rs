@@ -45,6 +45,8 @@ pub enum Purpose {
     Moves = 13,
     /// Lives of followers; 1 is added for the pause of payouts.
     Follower = 20,
+    /// The steps of a week; 1 is added for their particulars.
+    Week = 30,
     Devices = 1 << 48,
     /// Lengths of syncs; the node's number is added.
     Syncs = 100,
@@ -62,6 +64,8 @@ const CROWD_WORKERS: usize = 6;
 const OWN_CROWD_WORKERS: usize = 36;
 /// Limit of the queue that no run reaches.
 const HIGH_WATER_FAR: u64 = 10_000_000;
+/// One seed in this many has several nodes a zone.
+const SEVERAL_NODES_ONE_IN: u32 = 2;
 /// Of the seeds with several nodes a zone, one in this many has three. The others have two, which costs less.
 const THREE_NODES_ONE_IN: u32 = 8;
 /// Earliest and latest end of the faults.
@@ -97,6 +101,8 @@ pub enum Scenario {
     Event,
     /// No event: producers and consumers use the queue, which settlers would disturb.
     Queue,
+    /// An operator's week: events, payouts, restores and banks, step by step.
+    Week,
 }
 
 impl Scenario {
@@ -105,6 +111,7 @@ impl Scenario {
         match self {
             Scenario::Event => "event",
             Scenario::Queue => "queue",
+            Scenario::Week => "week",
         }
     }
 }
@@ -206,12 +213,17 @@ impl Knobs {
         Knobs::draw(seed, &mut stream(seed, Purpose::Knobs, 0))
     }
 
-    fn draw(seed: u64, chance: &mut Stream) -> Knobs {
+    /// Returns the seed's sizes and timings, without what only some seeds have.
+    fn without_features(seed: u64) -> Knobs {
+        Knobs::draw_sizes(seed, &mut stream(seed, Purpose::Knobs, 0))
+    }
+
+    fn draw_sizes(seed: u64, chance: &mut Stream) -> Knobs {
         let heartbeat = chance.random_range(30..=60);
         let election = chance.random_range(4..=6) * heartbeat;
         let latency_min = chance.random_range(0..=2);
         let sync_min = chance.random_range(0..=2);
-        let mut knobs = Knobs {
+        Knobs {
             scenario: if chance.random_ratio(1, 4) { Scenario::Queue } else { Scenario::Event },
             topology: Topology::uniform(nodes_per_zone(seed)),
             own_event: None,
@@ -239,10 +251,10 @@ impl Knobs {
             safety_ms: chance.random_range(SAFETY_MS),
             high_water: pick(chance, &[HIGH_WATER_FAR, HIGH_WATER_FAR, 400, 60]),
             etcd_keys: chance.random_range(1..=4),
-            revoked_key: chance.random_ratio(1, 3),
-            forged_packets: pick(chance, &[0, 0, 1, 3]),
-            greedy_one_in: pick(chance, &[0, 0, 5, 1]),
-            engine: if chance.random_ratio(1, ROCKS_ONE_IN) { EngineKind::Rocks } else { EngineKind::Memory },
+            revoked_key: false,
+            forged_packets: 0,
+            greedy_one_in: 0,
+            engine: EngineKind::Memory,
             slots_at: None,
             flow: None,
             crowd_at: None,
@@ -256,7 +268,17 @@ impl Knobs {
             approves_late: true,
             stops_sponsors: false,
             moves: false,
-        };
+        }
+    }
+
+    fn draw(seed: u64, chance: &mut Stream) -> Knobs {
+        let mut knobs = Knobs::draw_sizes(seed, chance);
+        knobs.revoked_key = chance.random_ratio(1, 3);
+        knobs.forged_packets = pick(chance, &[0, 0, 1, 3]);
+        knobs.greedy_one_in = pick(chance, &[0, 0, 5, 1]);
+        if chance.random_ratio(1, ROCKS_ONE_IN) {
+            knobs.engine = EngineKind::Rocks;
+        }
         let event = knobs.scenario == Scenario::Event;
         // In some events the slots are known beforehand, so that faults come when files are claimed.
         knobs.slots_at = (chance.random_ratio(1, 3) && event).then(|| knobs.slots_to_the_end());
@@ -353,29 +375,6 @@ impl Knobs {
         Slots { first_ms: SET_SLOTS_FROM_MS, length_ms, gap_ms: SET_SLOTS_GAP_MS, count: self.slots }
     }
 
-    /// Turns off what only some seeds have. Sizes and timings stay.
-    fn without_features(self) -> Knobs {
-        Knobs {
-            revoked_key: false,
-            forged_packets: 0,
-            greedy_one_in: 0,
-            engine: EngineKind::Memory,
-            slots_at: None,
-            flow: None,
-            crowd_at: None,
-            steered: false,
-            hostile: false,
-            linked: false,
-            page_bytes: None,
-            c_only_opens: false,
-            payouts: Payouts::PLAIN,
-            amended: false,
-            stops_sponsors: false,
-            moves: false,
-            ..self
-        }
-    }
-
     /// Returns the knobs of a drill: an event of the drill's size and slots, the rest from the seed.
     pub(crate) fn of_drill(seed: u64, drill: &Drill) -> Knobs {
         let setting = &drill.setting;
@@ -393,7 +392,7 @@ impl Knobs {
             crowd_at: setting.crowd,
             amended: drill.schedule.amends(),
             stops_sponsors: drill.schedule.stops(),
-            ..Knobs::derive(seed).without_features()
+            ..Knobs::without_features(seed)
         };
         knobs.take_own(drill);
         knobs
@@ -422,12 +421,10 @@ impl Knobs {
     }
 }
 
-/// Returns 1 for an even seed and more for an odd one, so that any range of seeds has half of each.
 fn nodes_per_zone(seed: u64) -> u8 {
-    if seed.is_multiple_of(2) {
-        return 1;
-    }
-    if stream(seed, Purpose::Topology, 0).random_ratio(1, THREE_NODES_ONE_IN) { 3 } else { 2 }
+    let mut chance = stream(seed, Purpose::Topology, 0);
+    let several = if chance.random_ratio(1, THREE_NODES_ONE_IN) { 3 } else { 2 };
+    if chance.random_ratio(1, SEVERAL_NODES_ONE_IN) { several } else { 1 }
 }
 
 fn pick<T: Copy>(chance: &mut Stream, from: &[T]) -> T {

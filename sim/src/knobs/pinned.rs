@@ -47,7 +47,7 @@ impl Knobs {
             high_water: HIGH_WATER_FAR,
             claims_per_user: DRILL_CLAIMS,
             approves_late: false,
-            ..Knobs::derive(seed).without_features()
+            ..Knobs::without_features(seed)
         }
     }
 

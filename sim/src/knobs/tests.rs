@@ -29,10 +29,16 @@ fn low_and_high_seeds_draw_amendments_and_moves_alike() {
 }
 
 #[test]
-fn half_of_the_seeds_have_several_nodes_a_zone() {
-    let sizes: Vec<usize> = (0..1_000).map(|seed| Knobs::derive(seed).topology.nodes().len()).collect();
-    assert_eq!(sizes.iter().filter(|nodes| **nodes == 3).count(), 500);
-    assert_eq!(BTreeSet::from_iter(sizes), BTreeSet::from([3, 6, 9]));
+fn the_remainder_of_a_seed_decides_no_feature() {
+    const DIVISOR: u64 = 12;
+    for remainder in 0..DIVISOR {
+        let drawn: Vec<Knobs> = (0..400).map(|times| Knobs::derive(times * DIVISOR + remainder)).collect();
+        let sizes: Vec<usize> = drawn.iter().map(|knobs| knobs.topology.nodes().len()).collect();
+        let small = sizes.iter().filter(|nodes| **nodes == 3).count();
+        assert!((150..250).contains(&small), "remainder {remainder}: {small} seeds have three nodes");
+        assert_eq!(BTreeSet::from_iter(sizes), BTreeSet::from([3, 6, 9]));
+        assert!(drawn.iter().any(|knobs| knobs.moves && knobs.amended), "remainder {remainder}");
+    }
 }
 
 #[test]
